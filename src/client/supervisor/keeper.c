@@ -128,8 +128,10 @@ void keeper_run(const struct supervisor_config *config, int socket)
     struct pollfd fds[] = {{.fd = signalfd(-1, &all, SFD_NONBLOCK | SFD_CLOEXEC), .events = POLLIN},
                            {.fd = socket, .events = POLLIN}};
     while (orders_execute(&k)) {
-        if (remaining_ms(&k) == 0)
+        if (remaining_ms(&k) == 0) {
+            (void)send(socket, &(int){KEEPER_KILLS}, sizeof(int), MSG_NOSIGNAL);
             tree_end(&k, KEEPER_EXPIRED);
+        }
         children_reap(&k);
         (void)poll(fds, 2, remaining_ms(&k));
         if (fds[0].revents)

@@ -23,7 +23,7 @@ static void *thread_run(void *argument)
     struct client_lease l = t->lease;
     while (t->order != LEASE_STOP) {
         /* Also a lost one: after a recovery, standbys wait until the invalid grant is released. */
-        if (t->order == LEASE_RESTART && l.state != CLIENT_LEASE_RELEASED)
+        if (t->order != LEASE_CONTINUE && l.state != CLIENT_LEASE_RELEASED)
             client_lease_release(&l);
         if (!client_lease_has_ended(&l)) {
             pthread_mutex_unlock(&t->mutex);
@@ -67,10 +67,19 @@ struct client_lease lease_thread_get(struct lease_thread *t)
     return l;
 }
 
-void lease_thread_restart(struct lease_thread *t, const struct client_lease *next)
+void lease_thread_release(struct lease_thread *t)
 {
     pthread_mutex_lock(&t->mutex);
     ASSERT(t->order == LEASE_CONTINUE);
+    t->order = LEASE_RELEASE;
+    pthread_cond_signal(&t->has_order);
+    pthread_mutex_unlock(&t->mutex);
+}
+
+void lease_thread_restart(struct lease_thread *t, const struct client_lease *next)
+{
+    pthread_mutex_lock(&t->mutex);
+    ASSERT(t->order == LEASE_RELEASE);
     t->order = LEASE_RESTART;
     t->lease = *next;
     pthread_cond_signal(&t->has_order);

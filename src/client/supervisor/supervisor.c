@@ -139,8 +139,8 @@ static void keeper_send(const struct supervisor *s, const struct keeper_order *o
 
 static void program_start(struct supervisor *s, uint64_t deadline_ns)
 {
-    ASSERT(!s->is_running);
-    s->is_running = true;
+    ASSERT(s->tree == TREE_NONE);
+    s->tree = TREE_RUNNING;
     s->deadline_ns = deadline_ns;
     s->starts++;
     keeper_send(s, &(struct keeper_order){
@@ -155,13 +155,26 @@ static uint64_t deadline_of(const struct supervisor *s)
     return s->timeout_ns ? s->lease.confirmed_ns + s->timeout_ns : UINT64_MAX;
 }
 
-static void standby_resume(struct supervisor *s)
+/* Lets a standby start. event: what has happened to the program. */
+static void lease_abandon(struct supervisor *s, const char *event)
 {
+    const bool is_lost = s->lease.state == CLIENT_LEASE_LOST;
+
+    env_warn(s->env, s->config.command, "the program %s, because the lease %s %s: %s", event,
+             s->config.options.single, is_lost ? "was lost" : "was not renewed in time",
+             is_lost || s->lease.failures > 0 ? s->lease.error.text
+                                              : "this host or the cluster has paused");
+    s->logged.text[0] = '\0';
     s->losses++;
-    claim_create(s);
-    lease_thread_restart(&s->lease_thread, &s->lease);
+    lease_thread_release(&s->lease_thread);
     if (s->config.set_active)
         s->config.set_active(s->config.ctx, false);
+}
+
+static void standby_resume(struct supervisor *s)
+{
+    claim_create(s);
+    lease_thread_restart(&s->lease_thread, &s->lease);
 }
 
 static int lease_follow(struct supervisor *s)
@@ -174,7 +187,9 @@ static int lease_follow(struct supervisor *s)
                   s->config.options.single, s->lease.error.text);
         return SUPERVISOR_FAILED;
     }
-    if (s->is_running) {
+    if (s->tree == TREE_KILLED)
+        return CONTINUES;
+    if (s->tree == TREE_RUNNING) {
         s->deadline_ns = deadline_ns;
         keeper_send(s, &(struct keeper_order){.kind = KEEPER_DEADLINE, .deadline_ns = deadline_ns});
     } else if (client_lease_is_confirmed(&s->lease, now_ns) && now_ns < deadline_ns) {
@@ -183,6 +198,7 @@ static int lease_follow(struct supervisor *s)
         client_http_token_set(s->lease.token);
         program_start(s, deadline_ns);
     } else if (s->lease.state == CLIENT_LEASE_LOST) { /* this process has paused after the grant */
+        lease_abandon(s, "is not started");
         standby_resume(s);
     }
     supervisor_report_lease(s);
@@ -214,18 +230,20 @@ static int keeper_receive(struct supervisor *s)
         s->keeper = 0;
         return SUPERVISOR_FAILED;
     }
-    ASSERT(s->is_running);
-    s->is_running = false;
+    ASSERT(s->tree != TREE_NONE);
+    if (status == KEEPER_KILLS) {
+        s->tree = TREE_KILLED;
+        lease_abandon(s, "is killed");
+        return CONTINUES;
+    }
+    const bool was_killed = s->tree == TREE_KILLED;
+    s->tree = TREE_NONE;
     if (!s->config.options.single || s->was_told_to_stop || status == 0)
         return status == KEEPER_EXPIRED ? 128 + SIGKILL : status;
     if (status != KEEPER_EXPIRED && !lease_was_lost(s))
         return status;
-    const bool is_lost = s->lease.state == CLIENT_LEASE_LOST;
-    env_warn(s->env, s->config.command, "the program has ended, because the lease %s %s: %s",
-             s->config.options.single, is_lost ? "was lost" : "was not renewed in time",
-             is_lost || s->lease.failures > 0 ? s->lease.error.text
-                                              : "this host or the cluster has paused");
-    s->logged.text[0] = '\0';
+    if (!was_killed)
+        lease_abandon(s, "has ended");
     standby_resume(s);
     return CONTINUES;
 }
@@ -254,7 +272,7 @@ static int signal_receive(struct supervisor *s)
     if (number == SIGCHLD) {
         children_reap(s);
         s->check_ns = 0;
-    } else if (s->is_running) {
+    } else if (s->tree != TREE_NONE) {
         s->was_told_to_stop |= stops;
         /* A terminal sends the signals of its keys to the program too. */
         if (info.ssi_code != SI_KERNEL || number == SIGHUP)

@@ -40,7 +40,7 @@ struct lease_thread {
     int event_fd;          /* borrowed; the thread increments it after each request */
     pthread_mutex_t mutex; /* for the rest */
     pthread_cond_t has_order;
-    enum { LEASE_CONTINUE, LEASE_RESTART, LEASE_STOP } order;
+    enum { LEASE_CONTINUE, LEASE_RELEASE, LEASE_RESTART, LEASE_STOP } order;
     struct client_lease lease; /* after the last request; with LEASE_RESTART, the next claim */
 };
 /* first, next: results of client_lease_init; copied. */
@@ -48,7 +48,9 @@ int lease_thread_start(struct lease_thread *t, const struct client_http_options 
                        const struct client_lease *first, int event_fd,
                        struct err_text *why) MUST_USE;
 struct client_lease lease_thread_get(struct lease_thread *t);
-/* Makes the thread release its claim, and compete with the next one. */
+/* Makes the thread release its claim, and then wait. lease_thread_get keeps its result. */
+void lease_thread_release(struct lease_thread *t);
+/* Makes it compete with the next claim, once that release has succeeded. */
 void lease_thread_restart(struct lease_thread *t, const struct client_lease *next);
 void lease_thread_stop(struct lease_thread *t); /* releases the lease, and joins any thread */
 /* Tries to release the lease for a short time. After a failure, the lease expires. */
@@ -62,8 +64,9 @@ struct keeper_order {
     uint64_t deadline_ns;      /* START, DEADLINE: when the tree is killed; UINT64_MAX: never */
     struct client_lease lease; /* START, with --single */
 };
-/* When the tree of a START has ended, the keeper sends an int: the exit status, or this. */
-enum { KEEPER_EXPIRED = -1 };
+/* When the tree of a START has ended, the keeper sends an int: the exit status, or KEEPER_EXPIRED. At the
+ * deadline it first sends KEEPER_KILLS, because a process cannot end during its call to a mount. */
+enum { KEEPER_EXPIRED = -1, KEEPER_KILLS = -2 };
 /* The main function of the keeper. When the socket is closed, it kills the tree, releases the lease,
  * and returns. */
 void keeper_run(const struct supervisor_config *config, int socket);
@@ -99,16 +102,16 @@ struct supervisor {
     struct env *env;
     uint64_t timeout_ns; /* the duration of --single-timeout; 0: no limit */
     pid_t helper;
-    int keeper_socket, signal_fd, event_fd; /* -1: none */
-    pid_t keeper;                           /* 0: none, or it was reaped */
-    bool is_running;                        /* the keeper has not reported the end of the tree */
-    bool was_told_to_stop;                  /* so it does not become a standby again */
-    uint64_t deadline_ns;                   /* the last one that the keeper has got */
-    uint64_t check_ns;                      /* of the next config.check */
-    uint64_t starts, losses;                /* of the program; of the lease */
-    struct client_lease lease;              /* the last copy */
-    struct err_text logged;                 /* the last line about it */
-    struct err_text logged_reason;          /* of the last failure in the log */
+    int keeper_socket, signal_fd, event_fd;             /* -1: none */
+    pid_t keeper;                                       /* 0: none, or it was reaped */
+    enum { TREE_NONE, TREE_RUNNING, TREE_KILLED } tree; /* as the keeper has reported it */
+    bool was_told_to_stop;                              /* so it does not become a standby again */
+    uint64_t deadline_ns;                               /* the last one that the keeper has got */
+    uint64_t check_ns;                                  /* of the next config.check */
+    uint64_t starts, losses;                            /* of the program; of the lease */
+    struct client_lease lease;                          /* the last copy */
+    struct err_text logged;                             /* the last line about it */
+    struct err_text logged_reason;                      /* of the last failure in the log */
     uint64_t logged_ns;
     struct lease_thread lease_thread;
     struct health_server health;

@@ -12,9 +12,10 @@ static enum state state_of(const struct supervisor *s)
 
     if (!s->config.options.single)
         return ACTIVE;
-    if (s->is_running && now_ns < s->deadline_ns && client_lease_is_confirmed(&s->lease, now_ns))
+    if (s->tree == TREE_RUNNING && now_ns < s->deadline_ns &&
+        client_lease_is_confirmed(&s->lease, now_ns))
         return ACTIVE;
-    if (s->is_running)
+    if (s->tree != TREE_NONE)
         return UNCONFIRMED;
     if (confirmed_ns && now_ns - confirmed_ns < WIRE_LEASE_SILENCE_MS * ENV_MS_NS)
         return STANDBY;

@@ -8,7 +8,7 @@
 enum { RECORDS_BYTES = 64 << 20, PATIENCE_MS = 250, PAUSE_FACTOR = 10, PAUSE_MAX_MS = 5000 };
 
 /* The caller frees `records`, also after a failure. */
-static bool placeholders_create(struct fs *fs, bool all, struct buf *records)
+static int placeholders_create(struct fs *fs, bool all, struct buf *records)
 {
     const unsigned removals = fs->listing.removals;
     struct err_text why;
@@ -16,8 +16,9 @@ static bool placeholders_create(struct fs *fs, bool all, struct buf *records)
     struct stat st;
 
     buf_init(records, RECORDS_BYTES);
-    if (fs_cluster_list(fs, all, records, &why))
-        return false;
+    const int rc = fs_cluster_list(fs, all, records, &why);
+    if (rc)
+        return rc;
     for (size_t at = 0; at < buf_len(records); at += sizeof(struct fs_record)) {
         struct fs_record *r = (void *)(records->data + at), again;
         if (!r->path[0] || fstatat(fs->root.pinned, r->path, &st, AT_SYMLINK_NOFOLLOW) == 0)
@@ -28,7 +29,27 @@ static bool placeholders_create(struct fs *fs, bool all, struct buf *records)
             (void)fs_placeholder_create(fs, &p);
         fs_place_leave(fs, &p);
     }
-    return true;
+    return 0;
+}
+
+/* Many programs run their installer if their database is missing. So the files of a successor wait for
+ * a complete list, for as long as it holds the lease. */
+static void required_await(struct fs *fs)
+{
+    enum { RETRY_MS = 100 };
+
+    while (fs->listing.is_required && !fs->stopping) {
+        struct buf records;
+        fs->unreachable_ns = 0;
+        const int rc = placeholders_create(fs, true, &records);
+        buf_fini(&records);
+        if (rc == ERR_UNREACHABLE) {
+            (void)fs_refuse(fs, EIO, "the program waits for the list of databases");
+            fs_sleep(RETRY_MS);
+        } else {
+            fs->listing.is_required = false;
+        }
+    }
 }
 
 static int name_compare(const void *a, const void *b)
@@ -67,7 +88,7 @@ void fs_databases_refresh(struct fs *fs)
 {
     struct buf records;
 
-    if (placeholders_create(fs, true, &records))
+    if (placeholders_create(fs, true, &records) == 0)
         (void)fs_tree_walk(fs, "", false, unlisted_remove, &records);
     buf_fini(&records);
 }
@@ -76,6 +97,7 @@ void fs_listing_refresh(struct fs *fs, struct fs_node *directory)
 {
     char path[PATH_MAX];
 
+    required_await(fs);
     if (directory == &fs->root) {
         fs_databases_refresh(fs);
     } else if (fs_node_path(fs, directory, NULL, path) == 0) {
@@ -98,7 +120,7 @@ static void list_fetch(struct fs *fs)
 {
     struct fs_listing *l = &fs->listing;
     struct buf records;
-    const bool fetched = placeholders_create(fs, false, &records);
+    const bool fetched = placeholders_create(fs, false, &records) == 0;
 
     pthread_mutex_lock(&fs->mutex);
     buf_fini(fetched ? &l->records : &records);
@@ -134,10 +156,7 @@ bool fs_listing_update(struct fs *fs)
     struct fs_listing *l = &fs->listing;
 
     if (l->is_required) {
-        struct buf records;
-        (void)placeholders_create(fs, false, &records);
-        buf_fini(&records);
-        l->is_required = false;
+        required_await(fs);
         return true;
     }
     pthread_mutex_lock(&fs->mutex);

@@ -138,6 +138,42 @@ def test_former_holder_is_fenced_and_becomes_a_standby(cluster, node, kind):
 
 
 @pytest.mark.slow
+def test_successor_waits_for_the_list_of_databases(cluster, node):
+    relay = Relay(cluster, node)
+    a, b = Host(cluster, [node], "a"), Host(cluster, [relay], "b")
+    a.launch().said("read")
+    b.launch().becomes("standby")
+    relay.hold(b"?match=")
+    (a.path / "data").mkdir()
+    a.connect("data/late.db")("CREATE TABLE t(n)")
+    a.terminate()
+    until(lambda: "waits for the list" in b.log(), b.tail)
+    assert not b.said("pid", 0)
+    relay.release()
+    b.said("read")
+    assert (b.path / "data/late.db").exists()
+    b.terminate()
+
+
+@pytest.mark.slow
+def test_killed_program_in_a_write_keeps_no_lease(cluster, node):
+    inner = Relay(cluster, node)
+    outer = Relay(cluster, inner)
+    a, b = Host(cluster, [outer], "a", flags=["--single", "app", "--single-timeout", "2s", "--timeout", "100s"]), Host(cluster, [node], "b")
+    a.launch().said("read")
+    inner.hold(b"POST /databases/default/")
+    a.process.send_signal(signal.SIGUSR1)
+    outer.hold(b"/leases/")
+    until(lambda: "the program is killed" in a.log(), a.tail)
+    outer.release()
+    b.launch().said("read")
+    assert state(a) == "unconfirmed"
+    inner.release()
+    a.becomes("standby").terminate()
+    b.terminate()
+
+
+@pytest.mark.slow
 def test_program_ends_without_renewals(cluster, node):
     """Even if its supervisor is stopped. The next start has a valid token."""
     a = Host(cluster, [node], "a", flags=["--single", "app", "--single-timeout", "2s"])
