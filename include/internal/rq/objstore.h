@@ -20,6 +20,7 @@ enum objstore_use {
     OBJSTORE_BACKUP,
     OBJSTORE_RESTORE,
     OBJSTORE_READ_BACKUP, /* the file is that of a backup, and its identities are read */
+    OBJSTORE_VERIFY,      /* as READ_BACKUP, but identities that cannot be read are left out */
     OBJSTORE_INSPECT,     /* as RESTORE, but the file need not name an identity */
 };
 

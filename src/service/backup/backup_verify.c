@@ -116,7 +116,6 @@ static int objects_verify(struct backup_verify *v, struct archive_access *a)
     return rc != 0 || v->export_is_intact ? rc : archive_report_add(&v->found, &v->export.finding);
 }
 
-/* The identity file may be named for restores, but be absent from the nodes. */
 static int with_store(struct backup_verify *v,
                       int (*work)(struct backup_verify *v, struct archive_access *a))
 {
@@ -125,13 +124,9 @@ static int with_store(struct backup_verify *v,
                                     .timeout_ns = DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS,
                                     .cancel = &v->task.cancel};
     struct objstore_config settings;
-    struct err_text unused;
-    int rc = objstore_open(access.env, v->config.path, OBJSTORE_READ_BACKUP, &settings,
-                           &access.store, &unused);
-
-    if (rc != 0)
-        rc = objstore_open(access.env, v->config.path, OBJSTORE_BACKUP, &settings, &access.store,
+    int rc = objstore_open(access.env, v->config.path, OBJSTORE_VERIFY, &settings, &access.store,
                            &v->task.why);
+
     if (rc != 0)
         return rc;
     access.identities = settings.identities;

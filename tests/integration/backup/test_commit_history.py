@@ -3,6 +3,7 @@ import os
 import pathlib
 import re
 import subprocess
+import time
 import urllib.parse
 
 from harness import Writers, eventually, program, stores, wait_equal, wait_leader
@@ -32,10 +33,10 @@ def shell(node, *commands):
     return subprocess.run([program("rqlite"), "-p", str(node.http), *arguments], capture_output=True, text=True, check=True, timeout=60).stdout
 
 
-def archive_config(cluster):
+def archive_config(cluster, **more):
     return stores.config(cluster, "b", interval="1h", archive=True, archive_interval="50ms", archive_retention="1h",
                          archive_snapshot_interval="1h", type="file",
-                         sub={"dir": os.path.join(cluster.root, "store"), "name": "db"})
+                         sub={"dir": os.path.join(cluster.root, "store"), "name": "db"}, **more)
 
 
 def wait_archived(node):
@@ -104,6 +105,14 @@ def test_a_new_leader_does_not_create_a_missing_backup_directory(cluster):
     leader.terminate()
     leader = wait_leader([n for n in nodes if n is not leader])
     eventually(lambda: os.path.exists(store) or "failed to update the archive" in leader.log(), "an upload is tried")
+    assert not os.path.exists(store)
+
+
+def test_a_verification_does_not_create_a_missing_backup_directory(cluster):
+    node = cluster.start(flags=["-auto-backup", archive_config(cluster, verify_interval="100ms")])
+    wait_archived(node)
+    os.rename(store := os.path.join(cluster.root, "store"), store + ".away")
+    time.sleep(1)  # several verifications, each of which stores its result
     assert not os.path.exists(store)
 
 

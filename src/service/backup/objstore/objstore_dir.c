@@ -322,9 +322,9 @@ static int backup_put(struct objstore *s, const struct objstore_put *p,
     bool keeps_name = strcmp(p->name, s->dir.name) == 0;
     if (rc == 0)
         rc = path_make(path, s->dir.dir, p->name, "");
-    if (rc == 0 && !s->dir.was_created) {
+    if (rc == 0 && s->dir.needs_creation) {
         rc = env_dir_create(s->env, s->dir.dir);
-        s->dir.was_created = rc == 0;
+        s->dir.needs_creation = rc != 0;
     }
     if (rc == 0)
         rc = part_write(s, p, part, version, l);
@@ -350,10 +350,11 @@ static int backup_put(struct objstore *s, const struct objstore_put *p,
 /* The sync fails if the directory has vanished. env_dir_create would create it again. */
 static int archive_create(struct objstore *s, const char *folder)
 {
-    int rc = s->dir.was_created ? names_sync(s, s->dir.dir) : 0;
+    int rc = s->dir.needs_creation ? 0 : env_dir_sync(s->env, s->dir.dir);
     if (rc == 0)
         rc = env_dir_create(s->env, folder);
-    s->dir.was_created |= rc == 0;
+    if (rc == 0)
+        s->dir.needs_creation = false;
     return rc;
 }
 
@@ -458,7 +459,7 @@ static int try_writing(struct objstore *s, struct err_text *why)
     char path[PATH_BYTES] = "";
     struct env_file *f = NULL;
     int rc = env_dir_create(s->env, s->dir.dir);
-    s->dir.was_created = rc == 0;
+    s->dir.needs_creation = rc != 0;
     if (rc != 0 && rc != ERR_NOSPC)
         return err_set(why, rc, "failed to create directory %s: %s", s->dir.dir, err_text_of(rc));
     if (rc == 0)

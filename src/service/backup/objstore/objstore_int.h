@@ -288,9 +288,9 @@ struct objstore {
         struct env_file_facts summed; /* the last file whose checksum was computed */
         uint32_t sum;
         bool writes; /* opened for OBJSTORE_BACKUP */
-        /* false: the disk was full at the start. A directory that vanishes later is not created
+        /* The disk was full at the start. A directory that vanishes later is not created
          * again, because its disk may have been unmounted. */
-        bool was_created;
+        bool needs_creation;
         bool has_archive; /* its folder was created; it is created again only if the directory
                              exists */
     } dir;
