@@ -43,6 +43,11 @@ struct uv_job_queue {
     struct env_job *tail;
 };
 
+struct uv_env_thread {
+    pthread_t id;
+    void *stack; /* NULL: the C library has allocated it */
+};
+
 /* The lane READ. mutex protects queue and stopping. */
 struct uv_read_lane {
     uv_mutex_t mutex;
@@ -50,7 +55,7 @@ struct uv_read_lane {
     struct uv_job_queue queue;
     bool stopping;
     unsigned thread_count, thread_max, job_count; /* only the loop uses these */
-    uv_thread_t *threads;
+    struct uv_env_thread *threads;
 };
 
 /* The lane DATABASES. */
@@ -103,7 +108,7 @@ struct uv_batches {
 
 struct uv_workers {
     struct platform_waiter *waiter;
-    uv_thread_t threads[UV_WORKERS];
+    struct uv_env_thread threads[UV_WORKERS];
     unsigned thread_count;
 
     uv_mutex_t mutex; /* protects the fields below */
@@ -284,7 +289,9 @@ void uv_env_held_remove(struct uv_held *h); /* before the descriptor is closed *
 struct uv_held *uv_env_held_find(const struct uv_env *u, enum uv_held_kind kind); /* NULL: none */
 
 /* thread.c: starts a thread that may run SQLite. Returns 0 or ERR_NOMEM. */
-int uv_env_thread_start(struct uv_env *u, uv_thread_t *thread, void (*run)(void *arg), void *arg);
+int uv_env_thread_start(struct uv_env *u, struct uv_env_thread *thread, void (*run)(void *arg),
+                        void *arg);
+void uv_env_thread_join(struct uv_env_thread *thread);
 /* Makes this thread of a guest independent of the signals and the locale of the program. */
 void uv_env_thread_isolate(void);
 

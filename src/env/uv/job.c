@@ -281,7 +281,7 @@ void uv_env_jobs_stop(struct uv_env *u)
     uv_mutex_unlock(&lane->mutex);
     uv_cond_broadcast(&lane->wake);
     for (unsigned i = 0; i < lane->thread_count; i++)
-        (void)uv_thread_join(&lane->threads[i]);
+        uv_env_thread_join(&lane->threads[i]);
     uv_env_pool_stop(u);
     env_timer_disarm(&u->load.tick);
     uv_mutex_destroy(&u->load.confine_mutex);

@@ -14,7 +14,7 @@ struct uv_pool_thread {
     struct list link; /* in uv_pool.running or .idle, unless it is waking */
     struct uv_pool_thread *next;
     struct uv_env *env;
-    uv_thread_t thread;
+    struct uv_env_thread thread;
     uv_sem_t wake;
     uint64_t started_ns; /* of its job */
 };
@@ -157,7 +157,7 @@ void uv_env_pool_stop(struct uv_env *u)
     atomic_store(&p->stopping, true);
     for (struct uv_pool_thread *t = p->threads; t; t = t->next) {
         uv_sem_post(&t->wake);
-        (void)uv_thread_join(&t->thread);
+        uv_env_thread_join(&t->thread);
     }
     while (p->threads) {
         struct uv_pool_thread *t = p->threads;

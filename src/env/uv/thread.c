@@ -6,6 +6,7 @@
 
 #include <locale.h>
 #include <signal.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 
 struct thread {
@@ -40,7 +41,7 @@ void uv_env_thread_isolate(void)
 }
 
 /* A sanitizer has installed a stack of its own, which it frees when the thread ends. */
-static void thread_main(void *ctx)
+static void *thread_main(void *ctx)
 {
     struct thread *t = ctx;
     const stack_t own = {.ss_sp = t->signal_stack, .ss_size = sizeof(t->signal_stack)};
@@ -53,31 +54,65 @@ static void thread_main(void *ctx)
     t->run(t->arg);
     (void)sigaltstack(&before, NULL);
     mem_free(t);
+    return NULL;
 }
 
-/* Unused stack needs no memory, but RLIMIT_DATA counts it. */
-static size_t stack_bytes(void)
+static bool data_is_limited(void)
 {
     struct rlimit data;
 
-    if (getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur != RLIM_INFINITY)
-        return 2 * LIMIT_SQL_STACK_BYTES;
-    return LIMIT_THREAD_STACK_BYTES;
+    return getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur != RLIM_INFINITY;
 }
 
-int uv_env_thread_start(struct uv_env *u, uv_thread_t *thread, void (*run)(void *arg), void *arg)
+/* Unused stack needs no memory. But RLIMIT_DATA counts the stacks of the C library, so allocations
+ * would fail long before the memory budget is used. It does not count MAP_GROWSDOWN. */
+static bool stack_set(struct uv_env_thread *thread, pthread_attr_t *attributes)
 {
-    const uv_thread_options_t options = {.flags = UV_THREAD_HAS_STACK_SIZE,
-                                         .stack_size = stack_bytes()};
-    struct thread *t = mem_alloc(sizeof(*t));
+    enum { GUARD_BYTES = 64 * 1024 };
 
-    if (!t)
+    if (!data_is_limited())
+        return pthread_attr_setstacksize(attributes, LIMIT_THREAD_STACK_BYTES) == 0;
+    void *stack = mmap(NULL, LIMIT_THREAD_STACK_BYTES, PROT_READ | PROT_WRITE,
+                       MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK | MAP_GROWSDOWN, -1, 0);
+    if (stack == MAP_FAILED)
+        return false;
+    thread->stack = stack;
+    return mprotect(stack, GUARD_BYTES, PROT_NONE) == 0 &&
+           pthread_attr_setstack(attributes, stack, LIMIT_THREAD_STACK_BYTES) == 0;
+}
+
+static void stack_free(struct uv_env_thread *thread)
+{
+    if (thread->stack)
+        (void)munmap(thread->stack, LIMIT_THREAD_STACK_BYTES);
+}
+
+int uv_env_thread_start(struct uv_env *u, struct uv_env_thread *thread, void (*run)(void *arg),
+                        void *arg)
+{
+    struct thread *t = mem_alloc(sizeof(*t));
+    pthread_attr_t attributes;
+
+    if (!t || pthread_attr_init(&attributes) != 0) {
+        mem_free(t);
         return ERR_NOMEM;
+    }
     t->env = u;
     t->run = run;
     t->arg = arg;
-    if (uv_thread_create_ex(thread, &options, thread_main, t) == 0)
+    thread->stack = NULL;
+    const bool runs = stack_set(thread, &attributes) &&
+                      pthread_create(&thread->id, &attributes, thread_main, t) == 0;
+    (void)pthread_attr_destroy(&attributes);
+    if (runs)
         return 0;
+    stack_free(thread);
     mem_free(t);
     return ERR_NOMEM;
+}
+
+void uv_env_thread_join(struct uv_env_thread *thread)
+{
+    (void)pthread_join(thread->id, NULL);
+    stack_free(thread);
 }

@@ -217,7 +217,7 @@ void uv_env_workers_stop(struct uv_env *u)
     if (w->waiter)
         wake_one(w);
     for (unsigned i = 0; i < w->thread_count; i++)
-        (void)uv_thread_join(&w->threads[i]);
+        uv_env_thread_join(&w->threads[i]);
     uv_cond_destroy(&w->stopped);
     uv_mutex_destroy(&w->mutex);
 }

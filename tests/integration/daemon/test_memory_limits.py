@@ -127,6 +127,15 @@ def test_writes_beyond_rlimit_data_are_refused(cluster):
     too_little_memory(cluster, ["sh", "-c", f'ulimit -d {MEMORY_MB * 1024}; exec "$@"', "sh"], TOO_LARGE)
 
 
+def test_stacks_leave_rlimit_data_to_the_budget(cluster):
+    skip_with_sanitizers(cluster)
+    node = cluster.start(wrapper=["prlimit", f"--data={MEMORY_MB * MB}"])
+    node.execute("CREATE TABLE t(v)")
+    with open(f"/proc/{node.process.pid}/status") as status:
+        kilobytes = next(int(line.split()[1]) for line in status if line.startswith("VmData:"))
+    assert kilobytes * 1024 < MEMORY_MB * MB / 8
+
+
 def test_memory_reserve_holds_with_transactions_and_an_old_reader(cluster):
     skip_with_sanitizers(cluster)
     node = cluster.start("1", wrapper=["sh", "-c", f'ulimit -d {4 * MEMORY_MB * 1024}; exec "$@"', "sh"])
@@ -161,7 +170,7 @@ ROW = "SELECT v FROM large"
 
 
 def start_small(node):
-    """Without a control group, RLIMIT_DATA only tells the node its limit: it would also count unused stack."""
+    """Without a control group, RLIMIT_DATA only tells the node its limit: it would also count freed memory."""
     node.start()
     eventually(lambda: "rqlited starting" in node.log_since_start(), "the node has read its limit")
     resource.prlimit(node.process.pid, resource.RLIMIT_DATA, resource.getrlimit(resource.RLIMIT_DATA))
