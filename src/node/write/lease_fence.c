@@ -14,7 +14,10 @@ bool lease_end_is_proposed(const struct node *n, const struct catalog_lease *l)
 {
     const struct lease_module *all = &n->write.leases;
 
-    return n->routed_index < all->change_index && all->ended_token == l->stored.grant.token;
+    for (const struct lease_change *c = all->changes; c < all->changes + LEASE_CHANGES_MAX; c++)
+        if (n->routed_index < c->index && c->ended_token == l->stored.grant.token)
+            return true;
+    return false;
 }
 
 struct catalog_lease_contact *lease_contact(struct node *n, struct catalog_lease *l)

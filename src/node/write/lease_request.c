@@ -2,8 +2,8 @@
  * moves (docs/decisions/0090).
  *
  * A request without news waits in the state LEASE, and is then dispatched again, so each step here may
- * be repeated. One change of a lease is in the log at a time, so each is decided on the catalog to which
- * it will be applied. */
+ * be repeated. Each lease has one change in the log at a time, so that change is decided on the grant to
+ * which it will be applied. */
 #include "node_int.h"
 
 #include <rq/node/leases.h>
@@ -97,20 +97,58 @@ void lease_request_wake_all(struct node *n)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-static bool change_is_pending(const struct node *n)
+static uint64_t owner_of(const struct lease_call *c)
 {
-    return n->routed_index < n->write.leases.change_index;
+    const struct slice user = c->req->args.f.user;
+
+    return user.len > 0 ? prng_hash(0, user.data, user.len) : 0;
+}
+
+static uint64_t name_hash(const struct lease_call *c)
+{
+    return prng_hash(0, c->name.data, c->name.len);
+}
+
+/* The changes that are not routed yet. */
+struct pending_changes {
+    bool has_this_lease;
+    uint32_t count, own_count;         /* of other leases; own: by the user of the call */
+    uint32_t new_count, own_new_count; /* those of them that add a lease */
+};
+
+static struct pending_changes pending_count(const struct lease_call *c)
+{
+    const struct lease_change *changes = c->node->write.leases.changes;
+    const uint64_t name = name_hash(c), owner = owner_of(c);
+    struct pending_changes p = {.has_this_lease = false};
+
+    for (const struct lease_change *x = changes; x < changes + LEASE_CHANGES_MAX; x++) {
+        if (x->index <= c->node->routed_index)
+            continue;
+        if (x->name == name) {
+            p.has_this_lease = true;
+            continue;
+        }
+        p.count++;
+        p.own_count += x->owner == owner;
+        p.new_count += x->ended_token == 0;
+        p.own_new_count += x->ended_token == 0 && x->owner == owner;
+    }
+    return p;
 }
 
 void lease_request_on_appended(struct node *n)
 {
-    n->write.leases.change_index = n->view.last_index;
-    request_write_cache(n, n->write.leases.proposal);
+    struct lease_module *all = &n->write.leases;
+
+    all->changes[all->next_change].index = n->view.last_index;
+    all->next_change = (all->next_change + 1) % LEASE_CHANGES_MAX;
+    request_write_cache(n, all->proposal);
 }
 
 void lease_request_on_elected(struct node *n)
 {
-    n->write.leases.change_index = 0;
+    memset(n->write.leases.changes, 0, sizeof(n->write.leases.changes));
     n->write.leases.elected_ns = env_now_ns(n->env);
     lease_fence_on_elected(n);
 }
@@ -135,8 +173,11 @@ static void change_try(const struct lease_call *c, struct wire_catalog_change ch
 {
     struct node *n = c->node;
     struct lease_module *all = &n->write.leases;
+    const struct pending_changes pending = pending_count(c);
     const bool may_propose =
-        !change_is_pending(n) && !n->replication.log.full && !node_former_is_pending(n);
+        !pending.has_this_lease &&
+        catalog_share_allows(pending.own_count, pending.count, 1, LEASE_CHANGES_MAX) &&
+        !n->replication.log.full && !node_former_is_pending(n);
 
     change.name = c->name;
     change.user = c->req->args.f.user;
@@ -145,19 +186,16 @@ static void change_try(const struct lease_call *c, struct wire_catalog_change ch
     if (all->proposal) {
         struct raft_in in = {.kind = RAFT_IN_PROPOSE,
                              .u.propose = {.count = 1, .bytes = &all->proposal->len}};
-        all->ended_token = c->lease ? c->lease->stored.grant.token : 0;
+        ASSERT(all->changes[all->next_change].index <= n->routed_index);
+        all->changes[all->next_change] =
+            (struct lease_change){.name = name_hash(c),
+                                  .owner = owner_of(c),
+                                  .ended_token = c->lease ? c->lease->stored.grant.token : 0};
         (void)!raft_driver_step(n, &in); /* refused during a leadership transfer */
         entry_cache_unref(all->proposal);
         all->proposal = NULL;
     }
     change_await(c);
-}
-
-static uint64_t owner_of(const struct lease_call *c)
-{
-    const struct slice user = c->req->args.f.user;
-
-    return user.len > 0 ? prng_hash(0, user.data, user.len) : 0;
 }
 
 static void grant_try(const struct lease_call *c)
@@ -227,7 +265,7 @@ static void release(const struct lease_call *c)
     if (is_of_holder(c)) {
         c->contact->serial = RELEASED;
         revoke_try(c);
-    } else if (change_is_pending(c->node)) { /* it may be a grant to this client */
+    } else if (pending_count(c).has_this_lease) { /* it may be a grant to this client */
         change_await(c);
     } else {
         reply_ended(c);
@@ -267,11 +305,12 @@ static bool has_room(const struct lease_call *c)
 {
     const struct catalog_leases *all = &c->node->catalog.leases;
     const uint64_t owner = owner_of(c);
-    uint32_t own = 0;
+    const struct pending_changes pending = pending_count(c);
+    uint32_t own = pending.own_new_count;
 
     for (uint32_t i = 0; i < all->count; i++)
         own += all->at[i].stored.grant.owner == owner;
-    return catalog_share_allows(own, all->count, 1, CATALOG_LEASES_MAX);
+    return catalog_share_allows(own, all->count + pending.new_count, 1, CATALOG_LEASES_MAX);
 }
 
 static void acquire(const struct lease_call *c)

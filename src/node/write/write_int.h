@@ -370,12 +370,17 @@ void writer_holder_on_rename(struct database *d);
 
 /* ---- lease_fence.c, lease_request.c ---------------------------------------------------------- */
 
+enum { LEASE_CHANGES_MAX = 64 };
 struct lease_module {
-    struct list waiting;        /* struct request_pending in the state LEASE */
-    uint64_t elected_ns;        /* when this node last became the leader */
-    uint64_t change_index;      /* of the last change of a lease that it has proposed since then */
-    uint64_t ended_token;       /* by that change; 0: none */
-    struct log_entry *proposal; /* during the Raft step that proposes it; else NULL */
+    struct list waiting;          /* struct request_pending in the state LEASE */
+    uint64_t elected_ns;          /* when this node last became the leader */
+    struct lease_change {         /* that it has proposed since then */
+        uint64_t index;           /* the element is free once this entry is routed */
+        uint64_t name, owner;     /* hashes */
+        uint64_t ended_token;     /* 0: the lease was free */
+    } changes[LEASE_CHANGES_MAX]; /* a ring, in the order of the log */
+    uint32_t next_change;
+    struct log_entry *proposal; /* during the Raft step that proposes the next one; else NULL */
 };
 
 struct catalog_lease_contact *lease_contact(struct node *n,

@@ -1,4 +1,5 @@
 """Leases over HTTP: permissions, operators, recovery, and the token of librqlite. The scenarios lease_* have the timing."""
+import concurrent.futures
 import contextlib
 import itertools
 import os
@@ -137,10 +138,14 @@ def test_a_closed_connection_moves_the_lease_before_it_expires(cluster):
 
 
 def tenants_start(cluster):
-    return cluster.start(flags=cluster.credentials(
-        "users.json", {"username": "*", "perms": ["status", "ready"]}, {"username": "admin", "password": "x", "perms": ["all"]},
+    return cluster.start(flags=tenants_flags(cluster))
+
+
+def tenants_flags(cluster):
+    return cluster.credentials(
+        "users.json", {"username": "*", "perms": ["status", "ready", "join"]}, {"username": "admin", "password": "x", "perms": ["all"]},
         {"username": "reader", "password": "x", "databases": {"*": ["pages", "query"]}},
-        *({"username": name, "password": "x", "databases": {f"{name}-*": ["all"]}} for name in "ab")))
+        *({"username": name, "password": "x", "databases": {f"{name}-*": ["all"]}} for name in "ab"))
 
 
 def test_tenants_have_their_own_leases(cluster):
@@ -164,3 +169,25 @@ def test_one_user_cannot_take_all_leases(cluster):
     assert Instance(node, "a-more", "a:x").send(ACQUIRE).status == 413
     Instance(node, "b-app", "b:x").expect(ACQUIRE, GRANTED)
     assert len(leases(node, user="admin:x")) == 769
+
+
+@pytest.mark.slow
+def test_changes_of_one_user_do_not_delay_those_of_another(cluster):
+    """Nothing commits, so the log has exactly the changes that need not wait."""
+    def last_index():
+        return leader.status()["store"]["raft"]["last_log_index"]
+
+    nodes = cluster.three([*tenants_flags(cluster), *(f"-raft-{name}-timeout=8s" for name in ("heartbeat", "election", "leader-lease"))])
+    leader = wait_leader(nodes)
+    Instance(leader, "b-first", "b:x").expect(ACQUIRE, GRANTED)
+    before = last_index()
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(70) as pool:
+        for node in set(nodes) - {leader}:
+            node.pause()
+            stack.callback(node.resume)
+        list(pool.map(lambda i: Instance(leader, f"a-{i}", "a:x").send(ACQUIRE), range(70)))
+        assert last_index() == before + 48
+        first, second = (Instance(leader, "b-app", "b:x").expect(ACQUIRE, TAKEN) for _ in range(2))
+        assert last_index() == before + 49
+    first.expect(ACQUIRE, GRANTED)
+    second.expect(ACQUIRE, TAKEN)
