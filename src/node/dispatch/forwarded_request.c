@@ -248,7 +248,7 @@ static uint32_t forward_perms(const struct wire_forward *f)
  * load. */
 static bool ends_load(const struct wire_catalog_change *c)
 {
-    return c->operation == WIRE_CATALOG_ALTER && c->new_name.len == 0 &&
+    return c->operation == WIRE_CATALOG_ALTER && c->new_name.len == 0 && c->path.len == 0 &&
            c->given == 1U << WIRE_DATABASE_INCOMPLETE && c->settings[WIRE_DATABASE_INCOMPLETE] == 0;
 }
 

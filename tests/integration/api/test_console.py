@@ -782,6 +782,7 @@ def test_backup_of_all_databases(stage, tmp_path):
     archived(node)
     populate(node)
     call(node, "PATCH", "/c", {"limits": {"size": 1}})
+    call(node, "PATCH", "/a?path=x/%C3%84%2B", {})
     expected = everything(node)
     stage.open("cluster", node, ".members td")
     page.run("URL.createObjectURL = (blob) => { window.saved = blob; return 'blob:none'; }; HTMLAnchorElement.prototype.click = () => {};")
@@ -797,6 +798,7 @@ def test_backup_of_all_databases(stage, tmp_path):
         page.click("=Restore")
         page.wait_text(place, text, 60)
     assert everything(node) == expected
+    assert call(node, "GET", "/a").json()["path"] == "x/Ä+"
     spoil()
     subprocess.run(["tar", "-xf", path, "--strip-components=1"], cwd=tmp_path, check=True)
     shell(node, f".restore --all {tmp_path}")
@@ -812,7 +814,10 @@ def test_backup_of_all_databases(stage, tmp_path):
     page.wait_text(".facts", "Backup verified")
     page.until(lambda: "never" not in page.text(".facts").split("Newest restorable moment")[1], "a verification", 60)
     call(node, "DELETE", "/a")
+    call(node, "PUT", "/my-data-0123456789ab?path=My.data", status=201)
     page.click("=Databases")
+    page.wait_text(".databases tbody", "My.data")
+    call(node, "DELETE", "/my-data-0123456789ab")
     page.click("=Restore a dropped one…")
     page.type("dialog input[name=name]", "a")
     page.keys("Enter")

@@ -5,6 +5,7 @@ import { readSchema } from './schema.mjs';
 
 const PAGE_ROWS = 100;
 const NAME = /^[a-z0-9_-]{1,63}$/;
+const NAME_FROM_PATH = /-[0-9a-f]{12}$/; // mounts ignore the path of a database that was renamed
 const SWITCH = [['true', 'on'], ['false', 'off']];
 const SETTINGS = [['foreign_keys', 'Enforce foreign keys', SWITCH], ['maintenance', 'Automatic ANALYZE and VACUUM', SWITCH],
   ['concurrent_transactions', 'Concurrent transactions (ids are then not in the order of commits)', SWITCH],
@@ -47,9 +48,10 @@ export class DatabasesView {
     }
   }
 
-  row({ name, size, last_write: written, incomplete }) {
+  row({ name, path, size, last_write: written, incomplete }) {
     const button = (verb, onclick) => h('button', { 'aria-label': `${verb} ${name}`, onclick }, `${verb}…`);
-    return h('tr', {}, h('th', { scope: 'row' }, h('a', { href: `?database=${name}#data` }, name)),
+    return h('tr', {}, h('th', { scope: 'row' }, h('a', { href: `?database=${name}#data` }, name),
+      path && NAME_FROM_PATH.test(name) && h('div', { class: 'muted', title: 'Its file in a mount' }, path)),
       h('td', {}, incomplete ? 'incomplete' : bytes(size)), h('td', {}, written ? new Date(written).toLocaleString('sv') : '–'),
       h('td', { class: 'actions' }, session.may.databases && [
         name !== 'default' && [button('Drop', () => this.drop(name)), button('Rename', () => this.rename(name))], button('Fork', () => this.fork(name)),
