@@ -183,7 +183,8 @@ def copy(cluster, o):
     for _ in range(o.mb // 20):
         connect(cluster, cluster.root, LARGE).close()
     file, folder, leader = f"{cluster.root}/default.db", mounted(cluster), wait_leader(cluster.nodes)
-    compare(f"cp of {o.mb} MB in MB per second, against /db/load", o.rounds, lambda: speed("cp", file, f"{folder}/copy.db"), load)
+    rounds = min(o.rounds, max(1, 2000 // o.mb))  # a load of 1 GB can take half a minute
+    compare(f"cp of {o.mb} MB in MB per second, against /db/load", rounds, lambda: speed("cp", file, f"{folder}/copy.db"), load)
 
 
 def main():

@@ -80,6 +80,7 @@ struct mount_config {
     /* A write lock waits for a cluster that has not answered for up to this time. */
     uint64_t timeout_ns;
     uint64_t idle_ns;           /* a replica without open files is closed after so long */
+    uint64_t kept_max;          /* or earlier, if there are so many replicas; 0: 1024 */
     uint32_t checkpoint_frames; /* at least 1; SQLite's default is 1000 */
 };
 

@@ -94,6 +94,12 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
     }
     if (f.status == 412)
         return err_set(why, ERR_DENIED, "%s", err_text_of(ERR_FENCED));
+    if ((f.status == 401 || f.status == 403) && r->name[0])
+        return err_set(why, ERR_DENIED,
+                       "the cluster denies access to the database %s; check --user and its "
+                       "permissions (a new database needs `databases`, an import also `load`), or "
+                       "choose the name with --db FILE=NAME",
+                       r->name);
     if (f.status == 401 || f.status == 403)
         return err_set(why, ERR_DENIED,
                        "the cluster denies access; check --user and its permissions");

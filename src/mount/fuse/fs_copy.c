@@ -1,11 +1,11 @@
 /* fs_copy.c — turns local files into databases (docs/decisions/0092).
  *
  * A copy is a local file until it is complete. One request then creates the database with its content,
- * within a call whose result the tool checks: close(2) for cp and mv, rename(2) for rsync. A file whose
- * path is not declared is imported at SQLite's first lock.
+ * within a call whose result the tool checks: close(2) for cp and mv, rename(2) for rsync. A file that an
+ * application has stored is imported only at SQLite's first lock.
  *
  * A WAL or journal that has arrived before is applied first. One can also follow, when mv has already
- * removed the source of the main file. So the original is kept until the database is opened. */
+ * removed the source of the main file. So the original is kept until SQLite uses the database. */
 #include "fs_int.h"
 
 #include <dirent.h>
@@ -17,12 +17,13 @@ enum { FOLLOW_S = 600, MARKER_BYTES = 32 };
 
 struct import {
     struct fs *fs;
-    struct fs_node *node; /* the local file; its copy.mutex is held */
+    struct fs_node *node; /* the local file; its copy.mutex is held. NULL: none */
     int fd;               /* of that file */
     struct stat facts;
-    enum mount_kind kind; /* what its name makes it */
-    char path[PATH_MAX];  /* of the main file */
-    pid_t thread;         /* of the caller */
+    enum mount_kind kind;    /* what its name makes it */
+    char path[PATH_MAX];     /* of the main file */
+    const char *loaded_path; /* of its database, if that does not have `path` yet */
+    pid_t thread;            /* of the caller */
     struct err_text why;
 };
 
@@ -44,6 +45,12 @@ static void marker_create(const struct fs *fs, const struct fs_handle *h, const 
         h->node->copy.marker = st.st_ino;
 }
 
+void fs_copy_unpause(struct fs *fs, struct fs_node *n)
+{
+    if (n && atomic_exchange(&n->copy.is_paused, false))
+        fs_node_forget(fs, n, 1);
+}
+
 /* is_removed: otherwise the file stays, as a local one or as a placeholder. */
 static void copy_end(struct fs *fs, struct fs_node *n, bool is_removed)
 {
@@ -56,6 +63,7 @@ static void copy_end(struct fs *fs, struct fs_node *n, bool is_removed)
         unlinkat(fs->identity.state_fd, marker_name(n->copy.marker, name), 0) == 0)
         (void)fsync(fs->identity.state_fd);
     n->copy.marker = 0;
+    fs_copy_unpause(fs, n);
 }
 
 void fs_copy_clean(struct fs *fs)
@@ -211,7 +219,8 @@ static int file_send(struct import *i, int fd, uint64_t if_index)
     if (settings.maintenance != WIRE_SWITCH_ON)
         settings.maintenance = WIRE_SWITCH_OFF;
     put_be32(header + FILE_SETTINGS_AT, wire_settings_pack(settings));
-    const int rc = fs_cluster_load(i->fs, i->path, body, if_index, &i->why);
+    const int rc =
+        fs_cluster_load(i->fs, text_or(i->loaded_path, i->path), body, if_index, &i->why);
     env_file_close(body.file);
     return rc;
 }
@@ -221,10 +230,10 @@ static int files_load(struct import *i, int file, uint64_t if_index)
 {
     struct flock range = {
         .l_type = F_WRLCK, .l_start = FS_SQLITE_LOCKS_AT, .l_len = FS_SQLITE_LOCKS_BYTES};
-    const struct fs_copy *c = &i->node->copy;
     int scratch = -1;
 
-    if (c->is_preallocated && c->written_bytes < (uint64_t)i->facts.st_size)
+    if (i->node && i->node->copy.space != FS_SPACE_GROWS &&
+        i->node->copy.written_bytes < (uint64_t)i->facts.st_size)
         return err_set(&i->why, ERR_INVALID,
                        "it is incomplete: only a part of its space was written");
     if (fcntl(file, F_OFD_GETLK, &range) == 0 && range.l_type != F_UNLCK)
@@ -240,32 +249,49 @@ static int files_load(struct import *i, int file, uint64_t if_index)
     return rc;
 }
 
+static void original_keep(const struct import *i, struct fs_database *d, uint64_t index,
+                          uint64_t process)
+{
+    pthread_mutex_lock(&d->change_mutex);
+    if (d->handle_count == 0 && !d->guarded && d->original.fd < 0) {
+        d->original.index = index;
+        d->original.process = process;
+        d->original.fd = fcntl(i->fd, F_DUPFD_CLOEXEC, 0);
+    }
+    pthread_mutex_unlock(&d->change_mutex);
+    import_record(i, d);
+}
+
+/* The directory was not locked during the load, so the file may have got another name. */
+static void replaced_discard(const struct import *i, struct fs_node *replaced)
+{
+    char path[PATH_MAX];
+
+    if (replaced && !replaced->database && fs_node_path(i->fs, replaced, NULL, path) == 0 &&
+        strcmp(path, i->path) == 0)
+        fs_tree_discard(i->fs, replaced);
+}
+
 /* replaced: another local file that has the path, or NULL. */
 static int main_import(struct import *i, struct fs_node *replaced)
 {
     struct fs_record record;
-    const int rc = files_load(i, i->fd, 0);
+    const int rc = files_load(i, i->fd, fs_default_empty_index(i->fs, i->path));
 
+    if (fs_default_has_path(i->fs, i->path))
+        i->fs->vacant_ns = 0;
     if (rc) {
         import_record(i, NULL);
         return rc;
     }
     copy_end(i->fs, i->node, true);
-    if (replaced)
-        fs_tree_discard(i->fs, replaced);
+    replaced_discard(i, replaced);
     struct fs_database *d = fs_database_at(i->fs, i->path, true);
     if (!d) /* a later lookup creates the placeholder */
         return 0;
     const bool is_found = fs_cluster_find(i->fs, d->name, &record, &i->why) == 0;
-    (void)fs_current_lookup(d); /* the inherited time stands for this version */
     fs_database_inherit(d, &i->facts);
-    pthread_mutex_lock(&d->change_mutex);
-    if (d->handle_count == 0 && !d->guarded && d->original.fd < 0) {
-        d->original.index = is_found ? record.altered_index : 0;
-        d->original.fd = fcntl(i->fd, F_DUPFD_CLOEXEC, 0);
-    }
-    pthread_mutex_unlock(&d->change_mutex);
-    import_record(i, d);
+    original_keep(i, d, is_found ? record.altered_index : 0, i->node->copy.process);
     return 0;
 }
 
@@ -305,6 +331,7 @@ static int early_companion_check(struct import *i)
 
 static int companion_import(struct import *i, struct fs_database *d)
 {
+    struct wire_version version;
     struct stat st;
     int rc;
 
@@ -324,6 +351,9 @@ static int companion_import(struct import *i, struct fs_database *d)
             rc = files_load(i, original, d->original.index);
         if (rc)
             original_save(i, original);
+        else if (fs_cluster_version(i->fs, d->name, &version) ==
+                 0) /* a reader may have opened the replica */
+            mount_complete(i->fs->mount, d->name, &version);
     }
     pthread_mutex_unlock(&d->change_mutex);
     return rc;
@@ -340,25 +370,48 @@ static int import_open(struct import *i, const char *path, int flags)
                : 0;
 }
 
+/* Returns true if these bytes can be the start of a SQLite file, a WAL or a hot journal. */
+static bool has_magic(struct slice start, enum mount_kind kind)
+{
+    static const char *const magics[FS_KINDS] = {[MOUNT_MAIN] = "SQLite format 3",
+                                                 [MOUNT_WAL] = "\x37\x7F\x06",
+                                                 [MOUNT_JOURNAL] = "\xD9\xD5\x05\xF9"};
+    const size_t len = strlen(magics[kind]);
+
+    return memcmp(start.data, magics[kind], start.len < len ? start.len : len) == 0;
+}
+
 static bool import_is_wanted(const struct import *i)
 {
     const struct fs_options *o = &i->fs->options;
+    uint8_t start[FILE_HEADER_BYTES] = {0};
 
     if (!S_ISREG(i->facts.st_mode) || i->facts.st_nlink == 0 || i->facts.st_size == 0)
         return false;
+    if (pread(i->fd, start, sizeof(start), 0) < 0)
+        return true; /* the import reports that */
+    const enum fs_content content = fs_content_of(slice_of(start, sizeof(start)));
+    if (content == FS_SQLITE)
+        return true;
     if (i->kind != MOUNT_MAIN)
-        return fs_replay_is_needed(i->fd);
+        return i->kind != MOUNT_SHM && has_magic(slice_of(start, sizeof(start)), i->kind);
     for (size_t at = 0; at < o->mapping_count; at++) /* no other kind of file can have that path */
         if (slice_equal_str(o->mappings[at].path, i->path))
             return true;
-    return fs_content_variant(i->fd) ||
-           fs_content_take(fcntl(i->fd, F_DUPFD_CLOEXEC, 0)) != FS_OTHER;
+    if (fs_default_has_path(i->fs, i->path))
+        return true;
+    /* By its content, an encrypted database is like any other encrypted or compressed file. */
+    return fs_options_is_declared(o, i->path) &&
+           (content == FS_PLACEHOLDER || fs_content_variant(i->fd));
 }
 
 static int import_run(struct import *i, struct fs_node *replaced)
 {
     if (i->kind == MOUNT_MAIN)
         return main_import(i, replaced);
+    if (fs_content_take(fcntl(i->fd, F_DUPFD_CLOEXEC, 0)) == FS_SQLITE)
+        return err_set(&i->why, ERR_INVALID, "the name of a database cannot end with %s",
+                       fs_endings[i->kind]);
     return companion_import(i, fs_database_at(i->fs, i->path, false));
 }
 
@@ -374,13 +427,28 @@ static int import_close(struct import *i, const char *path, int rc)
 
 /* ---- the calls ------------------------------------------------------------------------------- */
 
-/* Returns true for a declared path, and for that of its WAL or journal. */
+/* Returns false if --local keeps the file, or its main file. */
 static bool is_target(const struct fs *fs, const char *path)
 {
     char base[PATH_MAX];
 
     (void)text_copy(base, sizeof(base), slice_str(path));
-    return fs_ending_cut(base) != MOUNT_SHM && fs_options_is_declared(&fs->options, base);
+    (void)fs_ending_cut(base);
+    if (strcmp(text_or(strrchr(base, '.'), ""), ".imported") ==
+        0) /* from a backup of the directory */
+        return false;
+    return fs_options_is_configured(&fs->options, base) || !fs_options_is_local(&fs->options, base);
+}
+
+/* An import changes the bytes of a file, and an application needs those of its users' files. */
+static bool is_kept_for(struct fs *fs, uint64_t process, const char *path)
+{
+    char base[PATH_MAX];
+
+    (void)text_copy(base, sizeof(base), slice_str(path));
+    const bool follows_import = fs_ending_cut(base) != MOUNT_MAIN && fs_placeholder_is_at(fs, base);
+    return !follows_import && !fs_options_is_configured(&fs->options, base) &&
+           fs_process_is_application(fs, process);
 }
 
 /* At a write to the start of a file. */
@@ -388,22 +456,32 @@ static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
 {
     const bool opens_like_sqlite = (h->flags & (O_ACCMODE | O_TRUNC | O_EXCL)) == O_RDWR;
     const bool is_sqlite = fs_content_of(bytes) == FS_SQLITE;
-    char path[PATH_MAX];
+    char path[PATH_MAX], base[PATH_MAX];
 
     if (fs_node_path(fs, h->node, NULL, path) || !is_target(fs, path))
         return 0;
-    if (opens_like_sqlite && is_sqlite)
+    (void)text_copy(base, sizeof(base), slice_str(path));
+    const enum mount_kind kind = fs_ending_cut(base);
+    const bool is_declared = fs_options_is_declared(&fs->options, path);
+    const bool matches = is_sqlite || (kind != MOUNT_SHM && has_magic(bytes, kind));
+    if (!is_sqlite && kind == MOUNT_MAIN && opens_like_sqlite)
+        return 0;
+    /* The name of a temporary file follows with rename(2). */
+    if (!is_declared && (!matches || (h->is_temporary && kind == MOUNT_MAIN)))
+        return 0;
+    const uint64_t process = fs_process_of(h->opener);
+    const bool is_kept = is_kept_for(fs, process, path);
+    if (opens_like_sqlite && is_sqlite && (is_declared || !is_kept))
         return fs_refuse(fs, EPERM,
                          "%s: a SQLite file that is written without locks would not be replicated; "
                          "copy it with cp, or use --local GLOB",
                          path);
-    const bool is_main = fs_options_is_declared(&fs->options, path);
-    if (opens_like_sqlite && is_main)
+    if (is_kept)
         return 0;
-    /* Other libraries also call their files .db and .db-wal, and need them after a crash. */
-    if (is_sqlite || slice_begins_with(bytes, "\x37\x7F\x06") ||
-        slice_begins_with(bytes, "\xD9\xD5\x05\xF9"))
+    /* Only what certainly is a file of SQLite may be removed after a crash. */
+    if (is_sqlite || (matches && kind != MOUNT_MAIN && bytes.len >= sizeof(uint32_t)))
         marker_create(fs, h, path);
+    h->node->copy.process = process;
     h->node->copy.state = FS_COPY_WRITING;
     return 0;
 }
@@ -432,12 +510,12 @@ int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t
     return error;
 }
 
-void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes)
+void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes, enum fs_space how)
 {
     pthread_mutex_lock(&n->copy.mutex);
     if (former_bytes == 0 || bytes == 0) {
         n->copy.written_bytes = 0;
-        n->copy.is_preallocated = bytes > 0;
+        n->copy.space = bytes > 0 ? how : FS_SPACE_GROWS;
     }
     pthread_mutex_unlock(&n->copy.mutex);
 }
@@ -452,7 +530,8 @@ static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
         (rc = import_open(&i, path, O_RDONLY)) == 0) {
         if (import_is_wanted(&i))
             rc = import_run(&i, NULL);
-        else if (i.kind == MOUNT_MAIN && i.facts.st_nlink > 0)
+        else if (i.kind == MOUNT_MAIN && i.facts.st_nlink > 0 &&
+                 fs_options_is_declared(&fs->options, path))
             (void)fs_refuse(fs, 0, "%s stays local: it is not a SQLite file", path);
     }
     n->copy.error = import_close(&i, path, rc);
@@ -462,15 +541,39 @@ static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
         copy_end(fs, n, false);
 }
 
+/* restic reserves the space of a file, and opens it again for each part. Returns true if parts are
+ * missing. Only the node has their size, so it must outlast the kernel's references. */
+static bool copy_pause(struct fs *fs, const struct fs_handle *h)
+{
+    struct fs_copy *c = &h->node->copy;
+    struct stat st;
+
+    if (c->space != FS_SPACE_RESERVED || fstat(h->fd, &st) || st.st_nlink == 0 ||
+        c->written_bytes >= (uint64_t)st.st_size) {
+        fs_copy_unpause(fs, h->node);
+        return false;
+    }
+    fs_node_hold(fs, h->node);
+    if (atomic_exchange(&c->is_paused, true))
+        fs_node_forget(fs, h->node, 1);
+    return true;
+}
+
 /* A child process that closes an inherited descriptor also gets here, while the copy continues. */
 int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last)
 {
     struct fs_copy *c = &h->node->copy;
 
-    if (c->state == FS_COPY_NONE || (h->flags & O_ACCMODE) == O_RDONLY)
+    if (h->node->database || (h->flags & O_ACCMODE) == O_RDONLY)
         return 0;
+    /* copy_begin has the mutex while it waits for an execve(2), which may be closing this file. */
+    if (c->state == FS_COPY_NONE) {
+        (void)copy_pause(fs, h);
+        return 0;
+    }
     pthread_mutex_lock(&c->mutex);
-    if (c->state == FS_COPY_WRITING)
+    const bool is_paused = copy_pause(fs, h);
+    if (c->state == FS_COPY_WRITING && !is_paused)
         copy_finish(fs, h->node, thread);
     const int error = c->state == FS_COPY_NONE ? 0 : c->error;
     if (c->state == FS_COPY_REFUSED && (is_last || thread == h->opener) &&
@@ -480,14 +583,14 @@ int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last
     return error;
 }
 
-bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path)
+bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path, pid_t thread)
 {
     struct import i = {.fs = fs, .node = n, .fd = -1};
     const bool is_import =
         is_target(fs, path) && import_open(&i, path, O_RDONLY) == 0 && import_is_wanted(&i);
 
     fs_close(i.fd);
-    return is_import;
+    return is_import && !is_kept_for(fs, fs_process_of(thread), path);
 }
 
 int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs_node *replaced,
@@ -500,6 +603,57 @@ int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs
     rc = rc ? rc : import_run(&i, replaced);
     pthread_mutex_unlock(&n->copy.mutex);
     return import_close(&i, path, rc);
+}
+
+/* A tool removes its temporary file if it cannot rename it. */
+int fs_copy_drop(struct fs_database *d, pid_t thread)
+{
+    const uint64_t process = fs_process_of(thread);
+
+    if (fs_default_vacate(d))
+        return 0;
+    pthread_mutex_lock(&d->change_mutex);
+    const bool is_own = d->original.fd >= 0 && process != 0 && d->original.process == process;
+    pthread_mutex_unlock(&d->change_mutex);
+    return fs_database_remove(d, NULL, is_own);
+}
+
+static bool companion_waits(const struct import *i, enum mount_kind kind)
+{
+    const int fd = sibling_open(i, fs_endings[kind], O_RDONLY);
+    struct stat st;
+    const bool waits =
+        fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && fs_replay_is_needed(fd);
+
+    fs_close(fd);
+    return waits;
+}
+
+/* The WAL or journal belongs to the final name, so the original moves with its database. */
+int fs_copy_move(struct fs_database *d, const char *path, pid_t thread)
+{
+    struct import i = {.fs = d->fs, .fd = -1, .thread = thread, .loaded_path = d->path};
+    int rc = 0;
+
+    (void)text_copy(i.path, sizeof(i.path), slice_str(path));
+    pthread_mutex_lock(&d->change_mutex);
+    const uint64_t index = d->original.index;
+    if (d->original.fd >= 0)
+        i.fd = fcntl(d->original.fd, F_DUPFD_CLOEXEC, 0);
+    if (is_target(d->fs, path) &&
+        (companion_waits(&i, MOUNT_WAL) || companion_waits(&i, MOUNT_JOURNAL)))
+        rc = i.fd >= 0 && index > 0
+                 ? files_load(&i, i.fd, index)
+                 : err_set(&i.why, ERR_DENIED, "that name has the WAL or journal of another file");
+    pthread_mutex_unlock(&d->change_mutex);
+    if (rc)
+        return import_close(&i, path, rc);
+    const int error = fs_database_remove(d, path, i.fd >= 0);
+    struct fs_database *moved = error ? NULL : fs_database_at(d->fs, path, false);
+    if (moved && i.fd >= 0)
+        original_keep(&i, moved, index, 0);
+    fs_close(i.fd);
+    return error;
 }
 
 static int file_adopt(struct import *i, const char *path)

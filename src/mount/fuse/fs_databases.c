@@ -7,7 +7,7 @@
 
 #include <search.h>
 
-enum { CLOSE_MS = 1000 };
+enum { CLOSE_MS = 1000, VACANT_S = 2, PLACEHOLDER_BYTES_MAX = 320 };
 
 static const char placeholder[] =
     CLIENT_PATH_PLACEHOLDER "Start `rqlite mount` for this directory before the program.\n";
@@ -27,6 +27,8 @@ int fs_placeholder_create(struct fs *fs, const struct fs_place *p)
     const char *name = p->name;
     struct stat st;
 
+    if (env_now_ns(fs->env) < fs->vacant_ns && fs_default_has_path(fs, p->path))
+        return ENOENT;
     if (fstat(directory_fd, &st))
         return errno;
     pthread_mutex_lock(&fs->tree_mutex); /* no lookup sees it while it is empty */
@@ -44,11 +46,11 @@ int fs_placeholder_create(struct fs *fs, const struct fs_place *p)
     return error;
 }
 
-/* Only `rqlite run` writes placeholders of another size, so most files need not be opened. */
+/* Most files need not be opened. The placeholders of `rqlite run` have a longer text. */
 static bool is_placeholder(const struct fs *fs, const char *path, const struct stat *st)
 {
-    if (!S_ISREG(st->st_mode) ||
-        (st->st_size != (off_t)strlen(placeholder) && !fs_options_is_declared(&fs->options, path)))
+    if (!S_ISREG(st->st_mode) || st->st_size < (off_t)strlen(CLIENT_PATH_PLACEHOLDER) ||
+        st->st_size > PLACEHOLDER_BYTES_MAX)
         return false;
     return fs_content_take(fs_content_open(fs->root.pinned, path)) == FS_PLACEHOLDER;
 }
@@ -211,7 +213,8 @@ struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p)
         fs_node_forget(fs, n, 1);
     /* Even if its placeholder was deleted, an open database must not get a local WAL. */
     struct fs_database *d = fs_database_known(fs, name);
-    return d && !fs_node_is_stale(&d->nodes[kind]) && strcmp(d->path, base.path) == 0
+    return d && !fs_node_is_stale(&d->nodes[kind]) && !fs_node_awaits_copy(&d->nodes[kind]) &&
+                   strcmp(d->path, base.path) == 0
                ? &d->nodes[kind]
                : NULL;
 }
@@ -263,6 +266,7 @@ void fs_database_inherit(struct fs_database *d, const struct stat *st)
 {
     struct fs *fs = d->fs;
 
+    (void)fs_current_lookup(d); /* the inherited time stands for this version */
     pthread_mutex_lock(&fs->tree_mutex);
     struct fs_node *n = d->main;
     if (n)
@@ -287,13 +291,13 @@ void fs_database_settle(struct fs_database *d)
         return;
     pthread_mutex_lock(&d->change_mutex);
     const int fd = atomic_exchange(&d->original.fd, -1);
-    if (fd >= 0) /* they replace the copied WAL and journal */
-        (void)fs_guards_create(d);
+    if (fd >= 0) /* the copied WAL and journal */
+        fs_guards_clear(d);
     pthread_mutex_unlock(&d->change_mutex);
     fs_close(fd);
 }
 
-bool fs_database_dropped(struct fs_database *d)
+static bool placeholder_remove(struct fs_database *d, const char *reason)
 {
     struct fs *fs = d->fs;
 
@@ -307,13 +311,18 @@ bool fs_database_dropped(struct fs_database *d)
     ASSERT(n->database == d);
     fs->listing.removals++;
     mount_forget(fs->mount, d->name);
-    (void)fs_guards_create(d); /* no WAL may be left for the next file with this name */
+    fs_guards_clear(d); /* no WAL may be left for the next file with this name */
     fs_guards_remove(fs, d->path);
     d->guarded = false;
-    env_log(fs->env, "mount", "%s: the cluster no longer has this database", d->path);
+    env_log(fs->env, "mount", "%s: %s", d->path, reason);
     fs_tree_discard(fs, n);
     fs_node_forget(fs, n, 1);
     return true;
+}
+
+bool fs_database_dropped(struct fs_database *d)
+{
+    return placeholder_remove(d, "the cluster no longer has this database");
 }
 
 /* The kernel releases a handle only after close(2) has returned. */
@@ -324,7 +333,7 @@ bool fs_database_await_closed(struct fs_database *d)
     return d->handle_count == 0;
 }
 
-int fs_database_remove(struct fs_database *d, const char *new_path)
+int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy)
 {
     const char *action = new_path ? "renamed" : "removed";
     struct fs *fs = d->fs;
@@ -332,7 +341,7 @@ int fs_database_remove(struct fs_database *d, const char *new_path)
     int rc;
 
     fs_database_settle(d);
-    if (!fs->options.allow_drop)
+    if (!fs->options.allow_drop && !ends_copy)
         return fs_refuse(
             fs, EPERM,
             "%s: a database can be %s only with --allow-drop, or with .database in the shell",
@@ -357,4 +366,34 @@ int fs_database_remove(struct fs_database *d, const char *new_path)
     if (renamed)
         fs_database_inherit(renamed, &facts);
     return 0;
+}
+
+/* ---- `default` is in each backup of the directory, and exists in each new cluster ------------ */
+
+bool fs_default_has_path(const struct fs *fs, const char *path)
+{
+    char name[FS_NAME_BYTES];
+
+    return fs_options_database(&fs->options, slice_str(path), name) &&
+           strcmp(name, WIRE_DEFAULT_DATABASE) == 0;
+}
+
+uint64_t fs_default_empty_index(struct fs *fs, const char *path)
+{
+    struct wire_version v;
+
+    if (!fs_default_has_path(fs, path) || fs_cluster_version(fs, WIRE_DEFAULT_DATABASE, &v) ||
+        v.page_count > 1)
+        return 0;
+    return v.index ? v.index : 1;
+}
+
+bool fs_default_vacate(struct fs_database *d)
+{
+    struct fs *fs = d->fs;
+
+    if (!fs_default_empty_index(fs, d->path) || !fs_database_await_closed(d))
+        return false;
+    fs->vacant_ns = env_now_ns(fs->env) + VACANT_S * ENV_S_NS;
+    return placeholder_remove(d, "this database is empty, so a copy can replace it");
 }

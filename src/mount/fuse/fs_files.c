@@ -6,7 +6,7 @@
 
 double fs_files_cached_s(const struct fs_node *n, const struct stat *st)
 {
-    if (n->database || n->slow_commits > 0 || n->copy.state != FS_COPY_NONE)
+    if (n->database || n->slow_changes > 0 || n->copy.state != FS_COPY_NONE)
         return 0;
     /* A file of whole pages can become a database. */
     return S_ISREG(st->st_mode) && st->st_size % 512 == 0 ? 0 : FS_CACHED_S;
@@ -28,13 +28,16 @@ static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info 
     struct fs_node *n = fs_node_of(fs, number);
     struct stat st = fs->hidden_facts;
 
-    fs_journal_await(fs, n, libfuse.req_ctx(req)->pid);
+    fs_retry_await(fs, n, libfuse.req_ctx(req)->pid);
     int error = n->database || n == &fs->hidden ? 0 : local_stat(fs, n, &st);
 
-    if (n->database && n->kind == MOUNT_MAIN && !fi)
-        fs_unused_note(n->database, FS_EVENT_GETATTR);
     if (n->database && (error = fs_database_stat(n, &st)) == ENOENT)
         error = 0; /* it is open, and still empty */
+    if (fs_node_awaits_copy(n) && !fs_cache_is_caller(fs, libfuse.req_ctx(req)->pid))
+        error = ESTALE;
+    if (n->database && n->kind == MOUNT_MAIN && !fi &&
+        fs_unused_note(n->database, FS_EVENT_GETATTR, libfuse.req_ctx(req)->pid))
+        st.st_size = 0;
     if (error)
         libfuse.reply_err(req, error);
     else
@@ -61,7 +64,7 @@ static int size_set(struct fs *fs, struct fs_node *n, struct fs_handle *h, off_t
     const off_t former_bytes = fd < 0 ? 0 : lseek(fd, 0, SEEK_END);
     error = fs_errno_if(fd < 0 || ftruncate(fd, bytes));
     if (!error)
-        fs_copy_resized(n, former_bytes, bytes);
+        fs_copy_resized(n, former_bytes, bytes, FS_SPACE_SIZED);
     if (!h && fd >= 0)
         (void)close(fd);
     return error;
@@ -244,7 +247,7 @@ static void on_fsync(fuse_req_t req, fuse_ino_t number, int only_data, struct fu
     const struct fs_handle *h = fs_handle_of(fi);
 
     (void)number;
-    if (h->file && libfuse.req_ctx(req)->pid == 0) /* see fs_journal.c */
+    if (h->file && libfuse.req_ctx(req)->pid == 0) /* see fs_retry.c */
         mount_sync(h->file);
     if (h->node->database) /* a commit is durable when its last write returns */
         libfuse.reply_err(req, 0);
@@ -262,7 +265,7 @@ static void on_fallocate(fuse_req_t req, fuse_ino_t number, int mode, off_t offs
 
     (void)number;
     if (!d && mode == 0)
-        fs_copy_resized(h->node, lseek(h->fd, 0, SEEK_END), offset + len);
+        fs_copy_resized(h->node, lseek(h->fd, 0, SEEK_END), offset + len, FS_SPACE_RESERVED);
     /* SQLite accepts EINVAL. After EOPNOTSUPP the C library would write zeros instead. */
     libfuse.reply_err(
         req, d ? fs_refuse(d->fs, EINVAL, "%s: fallocate is not possible for a database", d->name)

@@ -37,6 +37,11 @@ static bool guard_create(int parent, const char *guard)
     return mkdirat(parent, guard, 0700) == 0 || errno == EEXIST;
 }
 
+static bool file_remove(int parent, const char *guard)
+{
+    return unlinkat(parent, guard, 0) == 0;
+}
+
 static bool guard_remove(int parent, const char *guard)
 {
     return unlinkat(parent, guard, AT_REMOVEDIR) == 0;
@@ -68,6 +73,11 @@ int fs_guards_create(struct fs_database *d)
     if (d->guarded || !fs_session_is_unmounted(d->fs))
         return 0;
     return fs_refuse(d->fs, EIO, "%s: the directory is no longer mounted", d->name);
+}
+
+void fs_guards_clear(const struct fs_database *d)
+{
+    (void)guards_change(d->fs, d->path, file_remove);
 }
 
 void fs_guards_remove(const struct fs *fs, const char *path)

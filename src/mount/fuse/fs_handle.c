@@ -8,8 +8,9 @@ static bool open_continues(void *req)
 
 /* Counts a new handle of a program, and makes sure that the database has its guards and the lock of
  * its placeholder. After an error the handle is not counted. */
-static int program_admit(struct fs_node *n)
+static int program_admit(const struct fs_handle *h)
 {
+    const struct fs_node *n = h->node;
     struct fs_database *d = n->database;
     const bool is_main = n->kind == MOUNT_MAIN;
 
@@ -17,14 +18,16 @@ static int program_admit(struct fs_node *n)
     if (is_main)
         pthread_mutex_lock(&d->change_mutex);
     d->handle_count++;
-    if (is_main) {
+    if (is_main)
         pthread_mutex_unlock(&d->change_mutex);
-        fs_database_settle(d);
-    }
     /* Only the open of the main file waits for the lock. A program that opens only a companion
      * holds the conflicting lock itself. */
     int error = fs_node_is_stale(n) ? ESTALE : fs_guards_lock(d, is_main);
-    error = error ? error : fs_guards_create(d);
+    /* A reader changes nothing before its first lock: tar fails if the directory changes, and rsync opens a file before it copies the WAL. */
+    if (!error && (!is_main || (h->flags & O_ACCMODE) != O_RDONLY)) {
+        fs_database_settle(d);
+        error = fs_guards_create(d);
+    }
     if (error)
         fs_guards_release(d);
     return error;
@@ -35,7 +38,7 @@ static int file_attach(struct fs_handle *h, fuse_req_t req)
 {
     struct fs_database *d = h->node->database;
     struct mount_file *f = NULL, *none = NULL;
-    const int error = h->of_cache ? 0 : program_admit(h->node);
+    const int error = h->of_cache ? 0 : program_admit(h);
 
     if (error)
         return error;
@@ -66,14 +69,19 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     /* Programs open the main file in this way to make sure that it exists. A write is refused. */
     const bool may_append = kind == MOUNT_MAIN && access == O_WRONLY;
 
-    fs_database_settle(d); /* also if it is refused: the WAL of another file may follow */
+    h->of_cache = fs_cache_is_caller(d->fs, libfuse.req_ctx(req)->pid);
+    if (!h->of_cache && fs_node_awaits_copy(h->node))
+        return ESTALE;
+    if (!h->of_cache && access != O_RDONLY)
+        fs_database_settle(d); /* also if it is refused: the WAL of another file may follow */
+    if (fi->flags & O_TRUNC && kind == MOUNT_MAIN && fs_default_vacate(d))
+        return ESTALE; /* the kernel looks the name up again */
     if (fi->flags & O_TRUNC || (fi->flags & O_APPEND && !may_append) ||
         (kind == MOUNT_SHM && fi->flags & O_WRONLY))
         return fs_refuse(d->fs, EPERM,
                          "%s: the files of a database cannot be overwritten or appended to; to "
                          "replace its content, use .restore in the shell",
                          d->name);
-    h->of_cache = fs_cache_is_caller(d->fs, libfuse.req_ctx(req)->pid);
     if (h->of_cache && access == O_RDONLY) { /* fs_cache_drop */
         ASSERT(kind == MOUNT_MAIN);
         fi->keep_cache = false;
@@ -91,6 +99,15 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     return 0;
 }
 
+/* fd: of a file that this call has created, or -1. */
+static bool is_like_mkstemp(int fd, int flags)
+{
+    struct stat st;
+
+    return fd >= 0 && (flags & (O_ACCMODE | O_EXCL)) == (O_RDWR | O_EXCL) && fstat(fd, &st) == 0 &&
+           (st.st_mode & 0777) == 0600;
+}
+
 int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_info *fi)
 {
     struct fs *fs = libfuse.req_userdata(req);
@@ -100,6 +117,7 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
     *h = (struct fs_handle){.node = n,
                             .fd = fd,
                             .flags = fi->flags,
+                            .is_temporary = is_like_mkstemp(fd, fi->flags),
                             .opener = libfuse.req_ctx(req)->pid,
                             .watch = {.mutex = PTHREAD_MUTEX_INITIALIZER, .table_fd = -1}};
     fs_node_hold(fs, n);
@@ -113,7 +131,7 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
     else if (fd < 0) /* the kernel implements O_APPEND and O_SYNC */
         error = fs_errno_if((h->fd = fs_node_open(fs, n, fi->flags & (O_ACCMODE | O_TRUNC))) < 0);
     if (!error && !n->database && fi->flags & O_TRUNC)
-        fs_copy_resized(n, 0, 0);
+        fs_copy_resized(n, 0, 0, FS_SPACE_GROWS);
     h->is_plain_writer = !h->of_cache && (fi->flags & O_ACCMODE) != O_RDONLY;
     n->plain_writers += h->is_plain_writer;
     if (error)

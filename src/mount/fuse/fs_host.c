@@ -1,6 +1,8 @@
 /* fs_host.c — struct mount_host, with POSIX threads, client_http and the cache process. */
 #include "fs_int.h"
 
+#include <sys/resource.h>
+
 enum { IDLE_S = 60, CHECKPOINT_FRAMES = 1000, CONDITION_COUNT = 251 };
 
 struct fs_host {
@@ -138,6 +140,15 @@ static void cache_close(void *ctx, const char *database)
     fs_cache_close(database_of(ctx, database));
 }
 
+/* A backup opens each database once. Their replicas must leave descriptors for the programs. */
+static uint64_t replicas_kept_max(void)
+{
+    enum { DESCRIPTORS_PER_REPLICA = 16 };
+    struct rlimit files;
+
+    return getrlimit(RLIMIT_NOFILE, &files) ? 0 : files.rlim_cur / DESCRIPTORS_PER_REPLICA;
+}
+
 int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
 {
     struct fs_host *h = fs->host = mem_must_alloc(sizeof(*h));
@@ -170,6 +181,7 @@ int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
         .staleness_ns = (uint64_t)fs->options.staleness_ns,
         .timeout_ns = (uint64_t)fs->options.timeout_ns,
         .idle_ns = IDLE_S * ENV_S_NS,
+        .kept_max = replicas_kept_max(),
         .checkpoint_frames = CHECKPOINT_FRAMES,
     });
     return fs->mount ? 0 : err_set(why, ERR_NOMEM, "out of memory");

@@ -8,7 +8,9 @@
  *   covered directory   the directory on disk that the mount hides; it stores the local files
  *   local file          any file that does not belong to a database
  *   placeholder         a text file in the covered directory, at the path of a database
- *   declared path       one with the ending of a database, or of --db: a copy to it is imported
+ *   configured path     one of --db, or NAME.db in the top directory: it is never a local SQLite file
+ *   declared path       one of --db, or with a usual ending: it gets checks that content cannot decide
+ *   application         a process that has taken a lock of SQLite on this mount
  *   companion           the WAL, SHM or JOURNAL of a database
  *   guard               an empty directory in the covered directory, at the path of a companion
  *   cache process       a child that reads and writes the kernel's page cache (fs_cache.c)
@@ -80,10 +82,16 @@ struct fs_copy { /* fs_copy.c: a local file that may become a database when it i
         FS_COPY_REFUSED, /* a further write can still complete it */
         FS_COPY_ENDED,   /* it was imported or refused, and removed */
     } state;
-    int error;              /* of the last attempt to import it */
-    uint64_t written_bytes; /* since it was empty */
-    bool is_preallocated;   /* so its size does not show if it is complete */
-    ino_t marker;           /* the number of its marker; 0: none */
+    int error;                      /* of the last attempt to import it */
+    _Atomic uint64_t written_bytes; /* since it was empty */
+    _Atomic enum fs_space {         /* unless it grows, its size does not show if it is complete */
+                            FS_SPACE_GROWS,
+                            FS_SPACE_SIZED,    /* by ftruncate(2) */
+                            FS_SPACE_RESERVED, /* by fallocate(2) */
+    } space;
+    atomic_bool is_paused; /* it was closed with unwritten reserved space; that holds a reference */
+    uint64_t process;      /* that has begun the copy */
+    ino_t marker;          /* the number of its marker; 0: none */
 };
 
 /* An inode of the kernel; its address is the number. */
@@ -100,7 +108,7 @@ struct fs_node {
     enum mount_kind kind;
     atomic_bool cache_is_suspect; /* the kernel may have bytes that were refused in a local file */
     atomic_uint plain_writers;    /* handles with is_plain_writer */
-    atomic_uint slow_commits;     /* of a directory: those of fs_journal.c in it */
+    atomic_uint slow_changes;     /* of a directory: those of fs_retry.c in it */
     struct list lockers;          /* fs_locks.c */
     struct fs_copy copy;
 };
@@ -112,20 +120,23 @@ struct
     uint64_t sqlite_until_ns; /* until then, a read-only open is probably one of SQLite */
 };
 
-struct fs_original { /* an imported file, while its WAL or journal can still follow */
-    atomic_int fd;   /* -1: none */
-    uint64_t index;  /* of the log, when the import was complete */
+struct fs_original {  /* an imported file, while its WAL or journal can still follow */
+    atomic_int fd;    /* -1: none */
+    uint64_t index;   /* of the log, when the import was complete */
+    uint64_t process; /* that has written it; 0: unknown */
 };
 
 struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
     _Atomic enum {
         FS_UNUSED_NO,
         FS_UNUSED_NEW,
+        FS_UNUSED_READING,
         FS_UNUSED_READ,
         FS_UNUSED_MEASURED,
         FS_UNUSED_CIPHER
     } state;
     _Atomic uint64_t sum; /* of its empty version */
+    atomic_int thread;    /* that has created it */
 };
 
 struct fs_database { /* exists until the mount ends */
@@ -155,7 +166,13 @@ static inline bool fs_node_is_stale(const struct fs_node *n)
 
     if (n->kind == MOUNT_MAIN)
         return main_node != n;
-    return main_node == NULL || n->database->original.fd >= 0;
+    return main_node == NULL;
+}
+
+/* Returns true for a companion whose path is still that of a local file, because a copy can follow. */
+static inline bool fs_node_awaits_copy(const struct fs_node *n)
+{
+    return n->kind != MOUNT_MAIN && n->database->original.fd >= 0;
 }
 
 enum { FS_POINTS_MAX = 16 };
@@ -181,6 +198,7 @@ struct fs_handle { /* an open file or directory */
     atomic_bool is_plain_writer; /* a program can write with it, and has taken no lock of SQLite */
     atomic_bool has_locked;      /* it has asked for a lock of SQLite */
     int flags;                   /* of open(2) */
+    bool is_temporary;           /* it has created its file as mkstemp(3) does */
     pid_t opener;                /* the thread */
     struct fs_watch watch;
 };
@@ -214,6 +232,11 @@ struct fs_imports { /* fs_copy.c, with fs->mutex: the latest ones, in a ring */
     } at[FS_IMPORTS_MAX];
 };
 
+struct fs_applications { /* fs_processes.c */
+    uint64_t *processes;
+    size_t count, cap;
+};
+
 struct fs {
     struct fs_options options;
     char path[PATH_MAX]; /* of the mount point */
@@ -236,11 +259,13 @@ struct fs {
     pthread_mutex_t mutex;
     void *databases; /* tsearch(3) */
     struct list handles, workers;
-    struct fs_removal *removals; /* fs_journal.c */
+    struct fs_retry *retries;
+    struct fs_applications applications;
     unsigned worker_count;
     struct env_log_limit refusals;
     struct fs_listing listing;
     struct fs_imports imports;
+    _Atomic uint64_t vacant_ns;   /* `default` gets no placeholder before this time */
     _Atomic uint64_t versions_ns; /* fs_cluster_version fails at once before this time */
 
     atomic_uint idle_workers, lock_waiters;
@@ -265,6 +290,7 @@ extern const char fs_usage[];
 int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_text *why) MUST_USE;
 /* Paths are relative to the directory. Returns true and name if a database can have this path. */
 bool fs_options_database(const struct fs_options *o, struct slice path, char name[FS_NAME_BYTES]);
+bool fs_options_is_configured(const struct fs_options *o, const char *path);
 bool fs_options_is_declared(const struct fs_options *o, const char *path);
 /* Writes where a database is shown; "": nowhere. stored: its path in the cluster, or empty. */
 void fs_options_path(const struct fs_options *o, const char *name, struct slice stored,
@@ -297,6 +323,14 @@ void fs_close(int fd); /* it may be -1 */
 extern const char *const fs_endings[FS_KINDS];
 /* Makes the path of a WAL, SHM or JOURNAL that of its main file. Returns which it was. */
 enum mount_kind fs_ending_cut(char *path);
+
+/* ---- fs_processes.c -------------------------------------------------------------------------- */
+
+/* Returns a number for the process of a thread; 0: /proc does not show it. It waits for an execve(2)
+ * of that process, so a flush must not call it. */
+uint64_t fs_process_of(pid_t thread);
+void fs_process_note_lock(struct fs *fs, pid_t thread); /* makes its process an application */
+bool fs_process_is_application(struct fs *fs, uint64_t process);
 
 /* ---- fs_identity.c --------------------------------------------------------------------------- */
 
@@ -419,13 +453,18 @@ int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks_cluster
 /* Removes the placeholder, unless a program has the database open. Returns true if it was removed. */
 bool fs_database_dropped(struct fs_database *d);
 bool fs_database_await_closed(struct fs_database *d); /* false: a program still has it open */
-/* unlink(2), or with a path rename(2). */
-int fs_database_remove(struct fs_database *d, const char *new_path);
+/* unlink(2), or with a path rename(2). ends_copy: so it needs no --allow-drop. */
+int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy);
+bool fs_default_has_path(const struct fs *fs, const char *path);
+/* Returns an if_index if this is the path of `default`, and that is empty; otherwise 0. */
+uint64_t fs_default_empty_index(struct fs *fs, const char *path);
+/* Returns true if d is an empty and closed `default`. Its path is then free for a moment. */
+bool fs_default_vacate(struct fs_database *d);
 void fs_databases_fini(struct fs *fs);
 
 /* ---- fs_prepare.c ---------------------------------------------------------------------------- */
 
-/* Before the mount: imports local SQLite files at declared paths, or refuses them. */
+/* Before the mount: imports local SQLite files, or refuses those at configured paths. */
 int fs_databases_prepare(struct fs *fs, struct err_text *why) MUST_USE;
 
 /* ---- fs_listing.c ---------------------------------------------------------------------------- */
@@ -452,14 +491,19 @@ void fs_current_flush(const struct fs_handle *h);
 
 /* Writes to a local file. Sets bytes->len to the number of bytes that were written. */
 int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset);
-void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes); /* without a write */
+/* A local file has got another size without a write. */
+void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes, enum fs_space how);
+void fs_copy_unpause(struct fs *fs, struct fs_node *n); /* at its removal; n may be NULL */
 /* At close(2) by this thread: imports a copy. is_last: the handle is released. */
 int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last);
 /* Returns true if the local file n must not simply get this path. */
-bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path);
+bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path, pid_t thread);
 /* In that case, call this before rename(2), which is not needed if the copy has ended. replaced: the local file at the path, or NULL. */
 int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs_node *replaced,
                    pid_t thread);
+/* unlink(2) and rename(2) of a database, which may have been imported under a temporary name. */
+int fs_copy_drop(struct fs_database *d, pid_t thread);
+int fs_copy_move(struct fs_database *d, const char *path, pid_t thread);
 /* At a lock of SQLite on a local file: makes it a database, or allows or refuses the lock. */
 int fs_copy_adopt(struct fs *fs, struct fs_node *n, pid_t thread);
 void fs_copy_expire(struct fs *fs); /* call it every few seconds */
@@ -468,14 +512,16 @@ void fs_copy_clean(struct fs *fs);  /* before the mount: removes interrupted cop
 /* ---- fs_unused.c ----------------------------------------------------------------------------- */
 
 void fs_unused_begin(struct fs_database *d, pid_t thread); /* it has created the database */
-enum fs_event { FS_EVENT_READ_LOCK, FS_EVENT_READ_UNLOCK, FS_EVENT_GETATTR, FS_EVENT_LOOKUP };
-void fs_unused_note(struct fs_database *d, enum fs_event event);
+enum fs_event { FS_EVENT_READ_LOCK, FS_EVENT_READ_UNLOCK, FS_EVENT_GETATTR, FS_EVENT_OTHER };
+/* Returns true for a getattr that shall report the size 0. */
+bool fs_unused_note(struct fs_database *d, enum fs_event event, pid_t thread);
 void fs_unused_end(struct fs_database *d); /* after each release of a handle */
 
 /* ---- fs_guards.c ----------------------------------------------------------------------------- */
 
 /* Creates the missing guards. Without an error, SQLite may open the WAL or journal. */
 int fs_guards_create(struct fs_database *d);
+void fs_guards_clear(const struct fs_database *d);            /* removes the files at their paths */
 void fs_guards_remove(const struct fs *fs, const char *path); /* of an unused database */
 /* Returns true if the covered file is open. Only its owner, or CAP_LEASE, can find that out. */
 bool fs_guards_is_open(const struct fs *fs, const char *path);
@@ -519,16 +565,28 @@ void fs_standby_join(struct fs *fs);
 void fs_list_register(struct fuse_lowlevel_ops *ops);
 int fs_list_main(const char *directory); /* all of --list; returns the exit status */
 
-/* ---- fs_journal.c: thread is the caller of a request ----------------------------------------- */
+/* ---- fs_retry.c: thread is the caller of a request ------------------------------------------- */
 
-/* unlink(2) of the journal, which is a COMMIT. ESTALE: the kernel shall repeat the call. */
-int fs_journal_remove(struct fs_database *d, struct fs_node *directory, pid_t thread);
+struct fs_change { /* an unlink(2) or rename(2) that waits for the cluster */
+    int (*run)(struct fs *fs, const struct fs_change *change);
+    pid_t thread;
+    struct fs_node *directory, *node; /* of the name that disappears */
+    struct fs_node *replaced;         /* may be NULL */
+    struct stat facts;                /* of node, if that is a local file */
+    const char *path, *new_path;      /* new_path "": none */
+};
+/* change: copied. Returns the result of run(); or ESTALE: the kernel shall repeat the call. */
+int fs_retry_run(struct fs *fs, const struct fs_change *change);
+/* Returns true and the result, if this is the repeated call. */
+bool fs_retry_result(struct fs *fs, pid_t thread, const char *path, int *error);
+/* Returns true if the repeated call needs this name as it was before. Then it sets *st and *out, which
+ * has a reference, or is NULL for a missing name. */
+bool fs_retry_lookup(struct fs *fs, pid_t thread, const char *path, struct fs_node **out,
+                     struct stat *st);
 /* The thread has closed a journal, so its next unlink(2) is another COMMIT. */
-void fs_journal_forget(struct fs *fs, pid_t thread);
-/* Returns true if the kernel is repeating that call, for which the journal must still exist. */
-bool fs_journal_is_being_removed(struct fs_database *d, pid_t thread);
-/* For a request that holds no lock of the directory: waits for the COMMIT of this thread, if any. */
-void fs_journal_await(struct fs *fs, const struct fs_node *directory, pid_t thread);
+void fs_retry_forget(struct fs *fs, pid_t thread);
+/* For a request that holds no lock of the directory: waits for the change of this thread, if any. */
+void fs_retry_await(struct fs *fs, const struct fs_node *directory, pid_t thread);
 
 /* ---- fs_host.c ------------------------------------------------------------------------------- */
 

@@ -108,6 +108,14 @@ static uint64_t last_byte_of(const struct flock *range)
     return range->l_len ? (uint64_t)range->l_start + (uint64_t)range->l_len - 1 : INT64_MAX;
 }
 
+static enum fs_event event_of(const struct flock *range)
+{
+    if (range->l_start < READ_LOCKS_AT || range->l_start >= INDEX_IN_USE_AT ||
+        range->l_type == F_WRLCK)
+        return FS_EVENT_OTHER;
+    return range->l_type == F_UNLCK ? FS_EVENT_READ_UNLOCK : FS_EVENT_READ_LOCK;
+}
+
 /* Returns true if the owner has locked the main file, and opens the WAL index for the first time. */
 static bool index_follows_main(struct fs_database *d, struct fs_handle *h, uint64_t owner)
 {
@@ -154,21 +162,21 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
         of_sqlite && !h->node->database ? fs_copy_adopt(fs, h->node, libfuse.req_ctx(req)->pid) : 0;
 
     error = error ? error : fs_handle_file(h, &f);
-    if (!error && f && of_sqlite) /* creating the guards may have failed at the open */
+    if (!error && f && of_sqlite) { /* the open may not have done these */
+        fs_database_settle(h->node->database);
         error = fs_guards_create(h->node->database);
+    }
     if (!error && f && range->l_type != F_UNLCK)
         error = connection_check(req, fi, range);
     if (!error)
         error = locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
+    if (!error && of_sqlite && !atomic_exchange(&h->has_locked, true))
+        fs_process_note_lock(fs, libfuse.req_ctx(req)->pid);
     if (error || !f)
         return error;
-    if (of_sqlite) {
+    if (of_sqlite)
         fs_handle_uncount(h);
-        h->has_locked = true;
-    }
-    if (range->l_start >= READ_LOCKS_AT && range->l_start < INDEX_IN_USE_AT)
-        fs_unused_note(h->node->database,
-                       range->l_type == F_UNLCK ? FS_EVENT_READ_UNLOCK : FS_EVENT_READ_LOCK);
+    (void)fs_unused_note(h->node->database, event_of(range), libfuse.req_ctx(req)->pid);
     if (range->l_type == F_WRLCK && (of_sqlite || range->l_start == WRITE_LOCK_AT))
         h->node->database->writing_thread = libfuse.req_ctx(req)->pid;
     fs_host_caller_set(libfuse.req_ctx(req)->pid);
@@ -237,7 +245,7 @@ static void on_flush(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
 
     (void)number;
     if (h->node->kind == MOUNT_JOURNAL)
-        fs_journal_forget(libfuse.req_userdata(req), libfuse.req_ctx(req)->pid);
+        fs_retry_forget(libfuse.req_userdata(req), libfuse.req_ctx(req)->pid);
     if (k) /* the owner may have locked through another handle, after this one was opened */
         (void)fs_handle_file(h, &f);
     if (f)

@@ -11,6 +11,7 @@ struct call { /* a request about one name */
     struct fs_place place;
     struct fs_node *node; /* with a reference; NULL: the name does not exist */
     struct stat st;
+    bool is_repeated; /* node and st are from before a change of fs_retry.c */
 };
 
 /* Looks the name up; a missing name is no error. Call call_end also after an error. asks_cluster:
@@ -21,9 +22,14 @@ static int call_begin(struct call *c, fuse_req_t req, fuse_ino_t parent, const c
     c->req = req;
     c->fs = libfuse.req_userdata(req);
     c->node = NULL;
+    c->is_repeated = false;
     int error = fs_place_open(c->fs, fs_node_of(c->fs, parent), name, &c->place);
     if (error)
         return error;
+    c->is_repeated =
+        fs_retry_lookup(c->fs, libfuse.req_ctx(req)->pid, c->place.path, &c->node, &c->st);
+    if (c->is_repeated)
+        return 0;
     error = fs_databases_find(c->fs, &c->place, asks_cluster, &c->node, &c->st);
     return error == ENOENT ? 0 : error;
 }
@@ -39,7 +45,7 @@ static bool entry_may_be_cached(const struct call *c)
 {
     char name[NAME_MAX + 1];
 
-    if (c->place.parent == &c->fs->hidden)
+    if (c->place.parent == &c->fs->hidden || c->is_repeated)
         return false;
     if (c->node->database)
         return c->node->kind == MOUNT_SHM;
@@ -60,8 +66,7 @@ static void entry_reply(struct call *c, int error, struct fuse_file_info *fi, in
         error = fs_database_stat(n, &c->st);
         if (error == ENOENT && fi) /* this call creates the WAL or journal */
             error = 0;
-        if (error == ENOENT && n->kind == MOUNT_JOURNAL &&
-            fs_journal_is_being_removed(n->database, libfuse.req_ctx(c->req)->pid))
+        if (error == ENOENT && c->is_repeated)
             error = 0;
     }
     if (!error && fi)
@@ -127,7 +132,7 @@ static int lookup_update(struct call *c)
     struct fs_database *d = c->node->database;
     if (!d || c->node->kind != MOUNT_MAIN)
         return 0;
-    fs_unused_note(d, FS_EVENT_LOOKUP);
+    (void)fs_unused_note(d, FS_EVENT_OTHER, libfuse.req_ctx(c->req)->pid);
     if (!fs_current_lookup(d))
         (void)fs_database_dropped(d);
     return fs_node_is_stale(c->node) ? ENOENT : 0;
@@ -146,7 +151,7 @@ static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         c.node = hidden_find(fs, req, name);
     else if (c.place.parent == &fs->root && strcmp(name, FS_HIDDEN) == 0)
         c.node = &fs->hidden;
-    else if ((error = call_begin(&c, req, parent, name, true)) == 0)
+    else if ((error = call_begin(&c, req, parent, name, true)) == 0 && !c.is_repeated)
         error = lookup_update(&c);
     entry_reply(&c, error, NULL, -1);
 }
@@ -369,7 +374,8 @@ static int new_name_check(struct fs_node *n, const struct call *to)
             "%s: the files of a database cannot be renamed or linked; use .database or "
             ".backup in the shell",
             n->database->name);
-    if (fs_copy_is_import(to->fs, n, to->place.path))
+    if (fs_options_is_configured(&to->fs->options, to->place.path) &&
+        fs_copy_is_import(to->fs, n, to->place.path, 0))
         return fs_refuse(to->fs, EPERM,
                          "%s: a link or an exchange does not import a SQLite file; use cp or mv",
                          to->place.path);
@@ -392,14 +398,39 @@ static void on_link(fuse_req_t req, fuse_ino_t number, fuse_ino_t parent, const 
 
 /* ---- removing and renaming ------------------------------------------------------------------- */
 
+/* to: NULL for unlink(2). */
+static int change_run(const struct call *from, const struct call *to,
+                      int (*run)(struct fs *fs, const struct fs_change *change))
+{
+    return fs_retry_run(from->fs, &(struct fs_change){.run = run,
+                                                      .thread = libfuse.req_ctx(from->req)->pid,
+                                                      .directory = from->place.parent,
+                                                      .node = from->node,
+                                                      .replaced = to ? to->node : NULL,
+                                                      .facts = from->st,
+                                                      .path = from->place.path,
+                                                      .new_path = to ? to->place.path : ""});
+}
+
+static int journal_remove(struct fs *fs, const struct fs_change *c)
+{
+    return fs_errno_of(mount_remove(fs->mount, c->node->database->name, MOUNT_JOURNAL));
+}
+
 static int name_remove(struct call *c, int flags)
 {
-    const struct fs_node *n = c->node;
+    const pid_t thread = libfuse.req_ctx(c->req)->pid;
+    struct fs_node *n = c->node;
+    int error;
 
-    if (!n || !n->database)
+    if (fs_retry_result(c->fs, thread, c->place.path, &error))
+        return error;
+    if (!n || !n->database) {
+        fs_copy_unpause(c->fs, n);
         return fs_tree_remove(c->fs, &c->place, flags);
+    }
     if (n->kind == MOUNT_MAIN)
-        return fs_database_remove(n->database, NULL);
+        return fs_copy_drop(n->database, thread);
     /* A program that removes a database may begin with its other files. */
     struct mount_state state;
     const bool is_in_use = mount_state(c->fs->mount, n->database->name, &state) && !state.is_quiet;
@@ -407,10 +438,9 @@ static int name_remove(struct call *c, int flags)
         fs_database_await_closed(n->database))
         return 0;
     c->fs->changes++;
-    const int error =
-        n->kind == MOUNT_JOURNAL
-            ? fs_journal_remove(n->database, c->place.parent, libfuse.req_ctx(c->req)->pid)
-            : fs_errno_of(mount_remove(c->fs->mount, n->database->name, n->kind));
+    error = n->kind == MOUNT_JOURNAL
+                ? change_run(c, NULL, journal_remove)
+                : fs_errno_of(mount_remove(c->fs->mount, n->database->name, n->kind));
     c->fs->changes--;
     return error;
 }
@@ -461,20 +491,55 @@ static int rename_check(const struct call *from, const struct call *to, unsigned
     return error;
 }
 
-static int name_change(const struct call *from, const struct call *to, unsigned flags)
+static int copy_rename(struct fs *fs, const struct fs_change *c)
 {
-    struct fs_node *n = from->node;
+    return fs_copy_rename(fs, c->node, c->new_path, c->replaced, c->thread);
+}
 
+/* A WAL or journal is still a local file after its import. */
+static int import_finish(const struct call *from, const struct call *to, unsigned flags, int error)
+{
+    if (error || !from->node || from->node->copy.state == FS_COPY_ENDED)
+        return error;
+    if (fs_databases_companion(to->fs,
+                               &to->place)) /* a program has opened the database meanwhile */
+        return fs_tree_remove(from->fs, &from->place, 0);
+    return fs_tree_rename(to->fs, &from->place, &to->place, flags);
+}
+
+/* Frees the name of an empty `default` for a copy. */
+static void target_vacate(const struct call *from, struct call *to)
+{
+    struct fs_node *n = to->node;
+
+    if (!from->node || from->node->database || !S_ISREG(from->st.st_mode) || !n || !n->database ||
+        n->kind != MOUNT_MAIN || !fs_default_vacate(n->database))
+        return;
+    fs_node_forget(to->fs, n, 1);
+    to->node = NULL;
+}
+
+static int name_change(const struct call *from, struct call *to, unsigned flags)
+{
+    const pid_t thread = libfuse.req_ctx(to->req)->pid;
+    struct fs_node *n = from->node;
+    int error;
+
+    if (fs_retry_result(to->fs, thread, from->place.path, &error))
+        return import_finish(from, to, flags, error);
+    if (flags == 0)
+        target_vacate(from, to);
+    if ((error = rename_check(from, to, flags)))
+        return error;
     if (n->database && to->node)
         return database_refuse(from, "moved onto a local file");
     if (n->database)
-        return fs_database_remove(n->database, to->place.path);
-    if (fs_copy_is_import(to->fs, n, to->place.path)) {
-        const int error =
-            fs_copy_rename(to->fs, n, to->place.path, to->node, libfuse.req_ctx(to->req)->pid);
-        if (error || n->copy.state == FS_COPY_ENDED)
-            return error;
-    }
+        return fs_copy_move(n->database, to->place.path, thread);
+    if (flags & FS_RENAME_EXCHANGE)
+        return fs_tree_rename(to->fs, &from->place, &to->place, flags);
+    fs_copy_unpause(to->fs, to->node);
+    if (S_ISREG(from->st.st_mode) && fs_copy_is_import(to->fs, n, to->place.path, thread))
+        return import_finish(from, to, flags, change_run(from, to, copy_rename));
     return fs_tree_rename(to->fs, &from->place, &to->place, flags);
 }
 
@@ -486,7 +551,6 @@ static void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_
     const int to_error = call_begin(&to, req, new_parent, new_name, false);
     int error = from_error ? from_error : to_error;
 
-    error = error ? error : rename_check(&from, &to, flags);
     error = error ? error : name_change(&from, &to, flags);
     call_end(&from);
     call_end(&to);

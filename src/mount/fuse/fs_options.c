@@ -11,7 +11,8 @@ const char fs_usage[] =
     "Usage: rqlite mount [OPTIONS] --url URL[,URL...] DIR [-- PROGRAM [ARGUMENTS]]\n"
     "       rqlite mount --list DIR\n\n"
     "Shows each database of a cluster as the file DIR/NAME.db, which any SQLite can use.\n"
-    "Other files in DIR stay local. With PROGRAM, the mount lasts as long as that runs.\n\n"
+    "SQLite files with other names are replicated too; all other files stay local.\n"
+    "With PROGRAM, the mount lasts as long as that runs.\n\n"
     "  rqlite mount --url http://node1:4001,http://node2:4001 /data -- gitea web\n\n"
     "  --url URLS               the nodes are tried in this order\n"
     "  --single NAME            run PROGRAM on only one of the hosts that give this name; the\n"
@@ -212,6 +213,16 @@ static const struct fs_mapping *mapping_find(const struct fs_options *o, struct 
     return NULL;
 }
 
+/* Returns NAME for the path NAME.db; otherwise it is empty. */
+static struct slice stem_of(const struct fs_options *o, const char *path)
+{
+    const struct slice stem = slice_of(path, strcspn(path, "."));
+
+    return wire_database_name_is_valid(stem) && strcmp(path + stem.len, o->suffix) == 0
+               ? stem
+               : slice_str("");
+}
+
 bool fs_options_database(const struct fs_options *o, struct slice path, char name[FS_NAME_BYTES])
 {
     const struct fs_mapping *m = mapping_find(o, path, "");
@@ -223,12 +234,18 @@ bool fs_options_database(const struct fs_options *o, struct slice path, char nam
         fs_options_is_local(o, text) || ends_with(text, ".imported") ||
         fs_ending_cut(text) != MOUNT_MAIN)
         return false;
-    const struct slice stem = slice_of(text, strcspn(text, "."));
-    if (wire_database_name_is_valid(stem) && strcmp(text + stem.len, o->suffix) == 0)
+    const struct slice stem = stem_of(o, text);
+    if (stem.len > 0)
         (void)text_copy(name, FS_NAME_BYTES, stem);
     else
         name_derive(path, name);
     return !mapping_find(o, path, name);
+}
+
+bool fs_options_is_configured(const struct fs_options *o, const char *path)
+{
+    return mapping_find(o, slice_str(path), "") ||
+           (stem_of(o, path).len > 0 && !fs_options_is_local(o, path));
 }
 
 bool fs_options_is_declared(const struct fs_options *o, const char *path)

@@ -48,20 +48,24 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
     return 0;
 }
 
-/* Imports or refuses a local SQLite file at a declared path. */
+/* Imports a local SQLite file, or refuses it at a configured path. */
 static int file_prepare(struct fs *fs, const char *path, void *why)
 {
     char name[FS_NAME_BYTES];
     struct stat st;
 
-    if (!fs_options_is_declared(&fs->options, path) ||
-        !fs_options_database(&fs->options, slice_str(path), name))
+    if (!fs_options_database(&fs->options, slice_str(path), name))
         return 0;
     const int fd = fs_content_open(fs->root.pinned, path);
     const char *variant = fs_content_variant(fd);
     const enum fs_content content = fs_content_take(fd);
+    if (content != FS_SQLITE && !fs_options_is_declared(&fs->options, path))
+        return 0;
     const bool is_empty = fstatat(fs->root.pinned, path, &st, 0) == 0 && st.st_size == 0;
-    if (variant && (fs->options.imports || content == FS_SQLITE))
+    /* Elsewhere, a file that an application has stored must not prevent the next start. */
+    const bool is_wanted = content == FS_SQLITE &&
+                           (fs->options.imports || fs_options_is_configured(&fs->options, path));
+    if (variant && (fs->options.imports || is_wanted))
         return err_set(why, ERR_INVALID, "%s cannot be imported: %s", path, variant);
     if (variant || (fs->options.imports && fd >= 0 && content == FS_OTHER && !is_empty))
         env_warn(fs->env, "mount", "%s stays local: %s", path,
@@ -71,7 +75,7 @@ static int file_prepare(struct fs *fs, const char *path, void *why)
                        "%s is open in another program, which would go on using the local file; "
                        "stop that program first",
                        path);
-    return content == FS_SQLITE ? file_import(fs, path, name, why) : 0;
+    return is_wanted ? file_import(fs, path, name, why) : 0;
 }
 
 static bool has_replica(const struct fs *fs)

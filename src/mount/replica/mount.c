@@ -11,6 +11,8 @@ struct mount *mount_create(const struct mount_config *config)
     if (!m)
         return NULL;
     m->config = *config;
+    if (config->kept_max == 0 || config->kept_max > REPLICAS_MAX)
+        m->config.kept_max = REPLICAS_MAX;
     list_init(&m->replicas);
     list_init(&m->files);
     return m;
@@ -92,7 +94,7 @@ void mount_keep(struct mount *m, const char *database)
     mount_enter(m);
     struct replica *r = replica_find(m, database);
 
-    if (!r && !m->stopping && list_length(&m->replicas) < REPLICAS_MAX)
+    if (!r && !m->stopping && list_length(&m->replicas) < m->config.kept_max)
         r = replica_create(m, database);
     if (r)
         r->used_ns = mount_now_ns(m);
@@ -111,7 +113,7 @@ static bool room_make(struct mount *m)
 {
     unsigned count = 0;
 
-    for (struct list *l = m->replicas.next; l != &m->replicas && count < REPLICAS_MAX / 8;
+    for (struct list *l = m->replicas.next; l != &m->replicas && count <= m->config.kept_max / 8;
          l = l->next) {
         struct replica *r = LIST_ENTRY(l, struct replica, link);
         if (r->users == 0 && r->phase == REPLICA_OPEN)
@@ -119,8 +121,6 @@ static bool room_make(struct mount *m)
         if (r->phase == REPLICA_CLOSING)
             count++;
     }
-    if (count == 0)
-        env_warn(m->config.env, "mount", "at most %d databases can be open at once", REPLICAS_MAX);
     return count > 0;
 }
 
@@ -178,8 +178,14 @@ static int open_attempt(struct mount *m, const char *name, struct mount_file *f)
     if (!f->for_cache && m->stopping)
         return ERR_CANCELED;
     if (!r) {
-        if (list_length(&m->replicas) >= REPLICAS_MAX)
-            return room_make(m) ? ERR_BUSY : ERR_OPEN_FILES;
+        const size_t count = list_length(&m->replicas);
+        if (count >= m->config.kept_max && room_make(m))
+            return ERR_BUSY;
+        if (count >= REPLICAS_MAX) {
+            env_warn(m->config.env, "mount", "at most %d databases can be open at once",
+                     REPLICAS_MAX);
+            return ERR_OPEN_FILES;
+        }
         r = replica_create(m, name);
         if (!r)
             return ERR_NOMEM;

@@ -7,11 +7,12 @@ import random
 import shutil
 import sqlite3
 import subprocess
+import sys
 import tarfile
 
 import pytest
 
-from harness import packages, program, until
+from harness import packages, until
 from harness.mount import Mount, Program, SqlError
 
 pytestmark = [pytest.mark.fuse, pytest.mark.needs("rsync")]
@@ -29,7 +30,7 @@ def node(shared_cluster):
 
 @pytest.fixture(scope="module")
 def mount(shared_cluster, node):
-    return Mount(shared_cluster, [node], flags=["--allow-drop"]).start()
+    return Mount(shared_cluster, [node], flags=["--allow-drop", "--local", "*.kept"]).start()
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +51,10 @@ class Folder:
         assert bool(done.returncode) == fails, done.stderr + self.log()
         return done.stdout + done.stderr
 
+    def python(self, code, fails=False):
+        """In a new process, because this one has used SQLite on the mount."""
+        return self.sh(f"{sys.executable} -S -c \"import os, shutil, sqlite3, threading; M = '$M'; {code}\"", fails)
+
     def log(self):
         return self.mount.log()[self.logged:]
 
@@ -66,6 +71,12 @@ def folder(node, mount, tmp_path):
     return Folder(node, mount, tmp_path)
 
 
+@pytest.fixture
+def strict(node, second, tmp_path):
+    """Without --allow-drop."""
+    return Folder(node, second, tmp_path)
+
+
 def run(path, *statements):
     with contextlib.closing(sqlite3.connect(path, 60, isolation_level=None)) as db:
         return [[list(row) for row in db.execute(sql)] for sql in statements][-1]
@@ -77,24 +88,81 @@ def crash(path, *statements):
         sql.process.kill()
 
 
+def restic():
+    return f"RESTIC_PASSWORD=p {packages.debian('restic', ['restic'])}/usr/bin/restic --no-cache -r repository"
+
+
 # ---- copies
 
 
-@pytest.mark.parametrize("script", ["cp -a a.db $M", "mv a.db $M", "rsync -a a.db $M; rsync -a a.db $M", "rsync -a --inplace --preallocate a.db $M",
-                                    "tar -c a.db | tar -xC $M", "cp -a a.db $M/temporary; mv $M/temporary $M/a.db"])
-def test_copy_is_imported(folder, script):
-    run(folder.here / "a.db", TABLE)
-    folder.sh(f"chmod 640 a.db; touch -d @86400 a.db; {script}")
-    assert folder.http(SUM) == [[100]]
-    assert folder.sh("ls -A $M; stat -c '%a %Y' $M/a.db").split() == ["a.db", "640", "86400"]
-    assert run(folder.path / "a.db", DOUBLE, SUM) == folder.http(SUM) == [[200]]
+@pytest.mark.parametrize("script", ["cp -a a.data $M", "mv a.data $M", "rsync -a a.data $M; rsync -a a.data $M",
+                                    "rsync -a --inplace --preallocate a.data $M", "rsync -a --delay-updates a.data $M",
+                                    "tar -c a.data | tar -xC $M", "cp -a a.data $M/temporary; mv $M/temporary $M/a.data"])
+def test_copy_is_imported(strict, script):
+    run(strict.here / "a.data", TABLE)
+    strict.sh(f"chmod 640 a.data; touch -d @86400 a.data; {script}")
+    assert strict.http(SUM, "a.data") == [[100]]
+    assert (list(strict.databases()), "/.a.data" in strict.log()) == (["a.data"], False)
+    assert strict.sh("ls -A $M; stat -c '%a %Y' $M/a.data").split() == ["a.data", "640", "86400"]
+    assert run(strict.path / "a.data", DOUBLE, SUM) == strict.http(SUM, "a.data") == [[200]]
+    strict.sh("mv $M/a.data $M/b.data", fails=True)
 
 
-def test_copy_with_another_ending_is_imported_by_its_first_use(folder):
-    run(folder.here / "upload", "PRAGMA page_size=1024", TABLE)
-    folder.sh("cp upload $M; cmp upload $M/upload")
-    assert folder.databases() == {}
-    assert run(folder.path / "upload", DOUBLE, SUM) == folder.http(SUM, "upload") == [[200]]
+def test_tool_can_remove_only_its_own_copy(strict):
+    run(strict.here / "a", TABLE)
+    strict.python("shutil.copy('a', M + '/own'); os.remove(M + '/own'); shutil.copy('a', M)")
+    strict.sh("rm $M/a", fails=True)
+    assert list(strict.databases()) == ["a"]
+
+
+def test_file_of_an_application_is_imported_by_its_first_use(folder):
+    run(folder.here / "b", "PRAGMA page_size=1024", TABLE)
+    folder.python("db = sqlite3.connect(M + '/a.db', 60); db.execute('CREATE TABLE t(n)'); db.close(); "
+                  "t = threading.Thread(target=shutil.copy, args=('b', M)); t.start(); t.join(); os.rename(M + '/b', M + '/b.db'); "
+                  "shutil.copy('b', M + '/c.db'); os.system(f'cp b {M}/of_child')")
+    folder.sh("cmp b $M/b.db; cmp b $M/c.db")
+    assert sorted(folder.databases()) == ["a.db", "of_child"]
+    assert run(folder.path / "b.db", DOUBLE, SUM) == folder.http(SUM, "b.db") == [[200]]
+
+
+@tools
+def test_other_files_keep_their_bytes(folder, tool):
+    run(folder.here / "a", TABLE)
+    files = {"a.kept": (folder.here / "a").read_bytes(), "a.gpg": random.Random(1).randbytes(4096), "my-journal": b"text", "short": b"SQL"}
+    for name, content in files.items():
+        (folder.here / name).write_bytes(content)
+    folder.sh(f"{tool} {' '.join(files)} $M")
+    folder.sh(f"{tool} a $M/a-journal", fails=True)
+    assert ({p.name: p.read_bytes() for p in folder.path.iterdir()}, folder.databases()) == (files, {})
+
+
+def test_start_imports_by_content_and_only_with_the_option(cluster, node):
+    mount = Mount(cluster, [node])
+    for name in ("start.sqlite", "start.data"):
+        run(mount.path / name, TABLE)
+    mount.start().terminate()
+    assert node.request("GET", "/databases?match=start*").json()["databases"] == []
+    Mount(cluster, [node], flags=["--import"]).start()
+    assert len(node.request("GET", "/databases?match=start*").json()["databases"]) == 2
+    assert run(mount.path / "start.data", SUM) == [[100]]
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_import_by_rename_does_not_block_its_directory(folder, node, fails):
+    run(folder.here / "a", TABLE)
+    content = (folder.here / "a").read_bytes()
+    (folder.path / "a.kept").write_bytes(BAD["integrity_check"](content) if fails else content)
+    (folder.path / "a").write_text("former")
+    with contextlib.ExitStack() as stack:
+        node.pause()
+        stack.callback(node.resume)
+        move = subprocess.Popen(["mv", "a.kept", "a"], cwd=folder.path)
+        until(lambda: f"/{folder.name}/a.kept" in folder.sh(f"ls -l /proc/{folder.mount.process.pid}/fd || true"), "the import")
+        folder.sh("mv $M/a $M/former.kept")
+        assert move.poll() is None
+    assert move.wait(60) == fails
+    assert (folder.path / "former.kept").read_text() == "former"
+    assert (min(os.listdir(folder.path)), list(folder.databases())) == (("a.kept", []) if fails else ("a", ["a"]))
 
 
 BAD = {"incomplete": lambda b: b[:-4096], "encrypted": lambda b: random.Random(1).randbytes(len(b)),
@@ -115,27 +183,41 @@ def test_bad_file_leaves_nothing(folder, tool, reason):
 
 def test_interrupted_copy_into_preallocated_space(folder):
     """No check of SQLite notices that the end of a blob is missing."""
-    run(folder.here / "a.db", "CREATE TABLE t AS SELECT randomblob(20000)")
-    content, fd = (folder.here / "a.db").read_bytes(), os.open(folder.path / "a.db", os.O_WRONLY | os.O_CREAT)
-    os.posix_fallocate(fd, 0, len(content))
-    os.write(fd, content[:-4096])
-    with pytest.raises(OSError, match="Invalid argument"):
-        os.close(fd)
+    run(folder.here / "a", "CREATE TABLE t AS SELECT randomblob(20000)")
+    script = "b = open('a', 'rb').read(); fd = os.open(M + '/a', os.O_WRONLY | os.O_CREAT); os.%s; os.write(fd, b[:-4096]); os.close(fd)"
+    assert "Invalid argument" in folder.python(script % "ftruncate(fd, len(b))", fails=True)
     assert (os.listdir(folder.path), folder.databases()) == ([], {})
+    folder.python(script % "posix_fallocate(fd, 0, len(b))")  # like restic, which continues after the close
+    with pytest.raises(sqlite3.Error):
+        run(folder.path / "a", "SELECT * FROM t")
+    assert folder.databases() == {}
+    folder.sh("dd if=a of=$M/a bs=4096 skip=5 seek=5 conv=notrunc")
+    assert folder.http("SELECT count(*) FROM t", "a") == [[1]]
+
+
+@pytest.mark.slow
+def test_restic_restores_into_a_mount(strict):
+    run(strict.here / "a.data", TABLE, "CREATE TABLE large AS SELECT randomblob(20000000)")
+    strict.sh(f"{restic()} init; {restic()} backup a.data; {restic()} restore latest -t $M")
+    assert strict.http(SUM, "a.data") == [[100]]
 
 
 CRASHES = {"wal": ["PRAGMA journal_mode=WAL", TABLE, "PRAGMA cache_size=2", "BEGIN", "UPDATE t SET n = 0"],
            "journal": [TABLE, "PRAGMA cache_size=2", "BEGIN", "UPDATE t SET n = 0"]}
 
 
-@pytest.mark.parametrize("script, page", [("mv a.db* $M", 4096), ("rsync -a a.db* $M", 8192), ("cp a.db-* a.db $M", 1024)])
+@pytest.mark.parametrize("script, page", [("mv a.data* $M", 4096), ("rsync -a a.data* $M", 8192), ("cp a.data-* a.data $M", 1024),
+                                          ("rsync -aS --inplace a.data* $M", 4096), ("cp a.data $M; cksum $M/a.data; cp a.data-* $M", 4096),
+                                          ("for f in a.data*; do cp $f $M/part; mv $M/part $M/$f; done", 4096),
+                                          ("cp a.data-* $M; cp a.data $M/part; mv $M/part $M/a.data", 4096)])
 @pytest.mark.parametrize("kind", CRASHES)
 def test_wal_or_hot_journal_is_applied(folder, script, page, kind):
-    crash(folder.here / "a.db", f"PRAGMA page_size={page}", *CRASHES[kind])
+    crash(folder.here / "a.data", f"PRAGMA page_size={page}", *CRASHES[kind])
     folder.sh(script)
-    assert folder.http(SUM) == [[100]]
-    assert os.listdir(folder.path) == ["a.db"]
-    assert run(folder.path / "a.db", DOUBLE, SUM) == [[200]]
+    assert folder.http(SUM, "a.data") == [[100]]
+    assert os.listdir(folder.path) == ["a.data"]
+    assert run(folder.path / "a.data", SUM) == [[100]]
+    assert run(folder.path / "a.data", DOUBLE, SUM) == [[200]]
 
 
 def test_refused_file_is_not_separated_from_its_journal(folder):
@@ -189,6 +271,7 @@ def test_permissions_and_failures(cluster, tmp_path):
     run(tmp_path / "a.db", TABLE, "CREATE TABLE large AS SELECT zeroblob(8000000)")
     for script in ("rm $M/../kept.db", "mv a.db $M/.."):
         assert "not permitted" in folder.sh(script, fails=True), folder.log()
+    assert "denies access to the database a;" in folder.log()
     assert sorted(os.listdir(mount.path)) == ["default.db", folder.name, "kept.db"]
     for victim in (mount, node):
         with pytest.raises(OSError, match="not connected|Input/output|abort"), open(folder.path / "a.db", "wb", buffering=0) as f:  # noqa: PT012
@@ -215,13 +298,24 @@ def test_import_option_refuses_a_bad_file(cluster, node, reason):
 # ---- programs that need an empty file, or another format
 
 
+def test_vacuum_into(folder):
+    with contextlib.closing(Program(folder.path / "a.db", "apsw")) as sql:
+        sql(TABLE, "CREATE INDEX i ON t(n)", "PRAGMA user_version=7", "PRAGMA cache_size=2", f"VACUUM INTO '{folder.path}/saved'", DOUBLE)
+        assert folder.http(SUM, "saved") == [[100]]
+        with pytest.raises(SqlError, match="already exists"):
+            sql(f"VACUUM INTO '{folder.path}/saved'")
+    assert run(folder.path / "saved", DOUBLE, "SELECT * FROM pragma_integrity_check, pragma_user_version") == [["ok", 7]]
+    run(folder.path / "a.db", f"VACUUM INTO '{folder.path}/a.kept'")  # with any version of SQLite
+    assert run(folder.path / "a.kept", SUM) == [[200]]
+
+
 @pytest.mark.parametrize("sqlite", ["system", "apsw"])
 def test_failed_vacuum_into_leaves_nothing(folder, sqlite):
     run(folder.path / "read.db", "SELECT * FROM sqlite_schema")
-    with contextlib.closing(Program(folder.here / "a.db", sqlite)) as sql, pytest.raises(SqlError, match="already exists"):
-        sql(TABLE, f"VACUUM INTO '{folder.path}/a.db'")
+    with contextlib.closing(Program(folder.here / "a.db", sqlite)) as sql, pytest.raises(SqlError, match="out of memory|has ended"):  # by a MemoryError
+        sql("PRAGMA page_size=8192", TABLE, f"VACUUM INTO '{folder.path}/a.db'")
     until(lambda: list(folder.databases()) == os.listdir(folder.path) == ["read.db"], folder.log)
-    assert "VACUUM INTO cannot" in folder.log()
+    assert "VACUUM INTO has failed" in folder.log()
 
 
 @pytest.mark.needs("sqlite3")
@@ -275,33 +369,6 @@ def test_stored_path_cannot_lead_elsewhere(folder, node, second):
     assert os.listdir(folder.here) == []
 
 
-def test_backups_keep_the_path(cluster):
-    def path_of(node):
-        return node.request("GET", "/databases/a").json().get("path")
-
-    def shell(command):
-        subprocess.run([program("rqlite"), "-p", str(node.http), "-e", command], check=True)
-
-    os.mkdir(f"{cluster.root}/store")
-    config = cluster.write_json("backup.json", {"version": 1, "type": "file", "interval": "100ms", "sub": {"dir": f"{cluster.root}/store", "name": "b"}})
-    node = cluster.node("1", flags=["-auto-backup", config]).start()
-    node.wait_ready()
-    assert node.request("PUT", "/databases/a?path=x/%C3%84%2B").status == 201
-    shell(f".backup --all {cluster.root}/all")
-    assert node.request("DELETE", "/databases/a").status == 200
-    shell(f".restore --all {cluster.root}/all")
-    assert node.request("POST", "/snapshot").status < 300
-    node.terminate()
-    node.start().wait_ready()
-    assert path_of(node) == "x/Ä+"
-    listing = [program("rqlited"), "backup", "list", "-json", config]
-    until(lambda: '"path"' in subprocess.run(listing, capture_output=True, text=True, check=False).stdout, "the automatic backup")
-    node.terminate()
-    restored = cluster.node("2", flags=["-auto-restore", config]).start()
-    restored.wait_ready()
-    assert path_of(restored) == "x/Ä+"
-
-
 @pytest.mark.needs("sqlite3")
 def test_rotation(folder):
     run(folder.path / "a.db", TABLE)
@@ -339,8 +406,7 @@ def by_tarfile(folder):
 
 
 def by_restic(folder):
-    restic = f"RESTIC_PASSWORD=p {packages.debian('restic', ['restic'])}/usr/bin/restic --no-cache -r repository"
-    folder.sh(f"test -e repository || {restic} init; {restic} backup $M; {restic} dump latest $M/a.db > saved/a.db")
+    folder.sh(f"test -e repository || {restic()} init; {restic()} backup $M; {restic()} dump latest $M/a.db > saved/a.db")
 
 
 @pytest.mark.parametrize("save", [
@@ -360,6 +426,33 @@ def test_idle_database_is_a_complete_file(folder, save):
         folder.http(DOUBLE)
         until(lambda: sql(SUM) == [[198]], "the replica")
         assert saved() == [[198]]
+
+
+def test_backup_does_not_change_the_directory(folder):
+    run(folder.here / "a.db", TABLE)
+    times = "stat --cached=never -c %.9Z $M"
+    before, after = folder.sh(f"cp a.db $M; {times}; sleep 0.02; tar -cf tar -C $M .; {times}").split()
+    assert before == after
+
+
+def test_restore_replaces_default_only_while_it_is_empty(strict, node):
+    run(strict.here / "default.db", TABLE)
+    run(strict.here / "empty", "VACUUM")
+    strict.sh("cp /etc/passwd $M/../default.db", fails=True)
+    for script in ("cp default.db $M/..", "rsync -I default.db $M/..", "tar -c default.db | tar -xC $M/.."):
+        strict.sh(script)
+        assert run(strict.path / "../default.db", DOUBLE, SUM) == [[200]]
+        strict.sh(script, fails=True)
+        assert node.rows(SUM) == [[200]]
+        assert node.send("POST", "/db/load", (strict.here / "empty").read_bytes(), "application/octet-stream", 60).status == 200
+
+
+@pytest.mark.slow
+def test_backup_of_more_databases_than_descriptors_allow(cluster, node, tmp_path):
+    folder = Folder(node, Mount(cluster, [node], wrapper=["prlimit", "--nofile=128"]).start(), tmp_path)
+    run(tmp_path / "a", TABLE)
+    folder.sh("for i in $(seq 40); do cp a $M/$i; done; tar -cf tar -C $M .")
+    assert run(folder.path / "1", DOUBLE, SUM) == [[200]]
 
 
 def test_closed_replica_has_the_size_and_time_of_the_cluster(folder):

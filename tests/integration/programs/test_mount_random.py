@@ -3,7 +3,6 @@
 --rounds is the number of databases. Each gets 100 operations, chosen by its own seed, which counts from --seed.
 """
 import collections
-import concurrent.futures
 import contextlib
 import dataclasses
 import errno
@@ -15,6 +14,7 @@ import random
 import shutil
 import sqlite3
 import struct
+import subprocess
 
 import pytest
 
@@ -288,15 +288,11 @@ class Run:
         return {d["path"].partition("/")[2]: d["name"] for d in self.node.request("GET", "/databases?match=copies-*", timeout_s=60).json()["databases"]}
 
     def copy_to(self, path, content):
-        if self.random.random() < 0.5:
-            path.write_bytes(content)
-            return
-        temporary = self.folder / ".temporary"
-        temporary.write_bytes(content)
-        try:
-            temporary.rename(path)
-        finally:
-            temporary.unlink(missing_ok=True)
+        """By other processes, because this one takes the locks of SQLite, and so its files would stay local."""
+        script = self.random.choice(['dd of="$0" bs=1M', 'dd of=part bs=1M && mv part "$0" || { rm -f part; false; }'])
+        done = subprocess.run(["sh", "-c", script, path], input=content, cwd=self.folder, capture_output=True, check=False)
+        if done.returncode:
+            raise OSError(done.stderr.decode())
 
     def copy_with_wal(self, path):
         self.saved.write_bytes(self.whole_file)
@@ -308,7 +304,7 @@ class Run:
 
     def copy_operation(self, _):
         """On other databases, whose states are in `copies`."""
-        name, other = self.random.sample(["a.db", "A.b.sqlite"], 2)
+        name, other = self.random.sample(["a.db", "A.b.data"], 2)
         path = self.folder / name
         action = self.random.choice(["drop", "move", "read copy", "copy again"] if name in self.copies else ["import", "with wal", "partial"])
         self.note(action, name)
@@ -318,11 +314,10 @@ class Run:
         elif action == "with wal":
             self.copies[name] = self.copy_with_wal(path)
         elif action == "partial":
-            # Like a command of its own, because the next WAL from this thread would count as that of the refused file.
-            with pytest.raises(OSError, match="Invalid argument"), concurrent.futures.ThreadPoolExecutor() as pool:
-                pool.submit(self.copy_to, path, self.whole_file[:self.random.randrange(16, len(self.whole_file))]).result()
+            with pytest.raises(OSError, match="Invalid argument"):
+                self.copy_to(path, self.whole_file[:self.random.randrange(16, len(self.whole_file))])
         elif action == "copy again":
-            with pytest.raises(PermissionError):
+            with pytest.raises(OSError, match="not permitted"):
                 self.copy_to(path, self.whole_file)
         elif action == "drop":
             path.unlink()

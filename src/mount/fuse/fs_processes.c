@@ -1,0 +1,77 @@
+/* fs_processes.c — tells applications from tools that copy files (docs/decisions/0092). An application
+ * is a process that has taken a lock of SQLite on this mount. */
+#include "fs_int.h"
+
+enum { TEXT_BYTES = 1024, START_FIELD = 22, SWEEP_MIN = 64 };
+
+/* The text is empty if the file cannot be read. */
+static void proc_read(pid_t id, const char *file, char text[TEXT_BYTES])
+{
+    (void)snprintf(text, TEXT_BYTES, "/proc/%d/%s", (int)id, file);
+    const int fd = open(text, O_RDONLY | O_CLOEXEC);
+    const ssize_t got = fd < 0 ? 0 : read(fd, text, TEXT_BYTES - 1);
+
+    text[got > 0 ? got : 0] = '\0';
+    fs_close(fd);
+}
+
+/* The id is in the low half. Ids are reused, so the high half has the time of the start. */
+uint64_t fs_process_of(pid_t thread)
+{
+    char text[TEXT_BYTES], file[32];
+
+    proc_read(thread, "status", text);
+    const char *at = strstr(text, "\nTgid:");
+    if (!at)
+        return 0;
+    const pid_t id = (pid_t)strtol(at + strlen("\nTgid:"), NULL, 10);
+    (void)snprintf(file, sizeof(file), "task/%d/stat", (int)id);
+    proc_read(id, file, text);
+    at = strrchr(text, ')'); /* the end of field 2 (proc(5)) */
+    for (int field = 2; at && field < START_FIELD; field++)
+        at = strchr(at + 1, ' ');
+    return at ? (uint64_t)strtoull(at, NULL, 10) << 32 | (uint32_t)id : 0;
+}
+
+static bool is_listed(const struct fs_applications *all, uint64_t process)
+{
+    for (size_t i = 0; i < all->count; i++)
+        if (all->processes[i] == process)
+            return true;
+    return false;
+}
+
+/* Makes room, and leaves out the processes that have ended. */
+static void list_rebuild(struct fs_applications *all)
+{
+    uint64_t *kept = mem_must_alloc((2 * all->count + SWEEP_MIN) * sizeof(*kept));
+    size_t count = 0;
+
+    for (size_t i = 0; i < all->count; i++)
+        if (kill((pid_t)(uint32_t)all->processes[i], 0) == 0 || errno != ESRCH)
+            kept[count++] = all->processes[i];
+    mem_free(all->processes);
+    *all = (struct fs_applications){kept, count, 2 * count + SWEEP_MIN};
+}
+
+void fs_process_note_lock(struct fs *fs, pid_t thread)
+{
+    struct fs_applications *all = &fs->applications;
+    const uint64_t process = fs_process_of(thread);
+
+    pthread_mutex_lock(&fs->mutex);
+    if (process && !is_listed(all, process)) {
+        if (all->count == all->cap)
+            list_rebuild(all);
+        all->processes[all->count++] = process;
+    }
+    pthread_mutex_unlock(&fs->mutex);
+}
+
+bool fs_process_is_application(struct fs *fs, uint64_t process)
+{
+    pthread_mutex_lock(&fs->mutex);
+    const bool found = is_listed(&fs->applications, process);
+    pthread_mutex_unlock(&fs->mutex);
+    return found;
+}
