@@ -167,7 +167,8 @@ static int record_parse(const struct fs *fs, const struct json_value *v, struct 
 {
     const struct slice name = json_member_text(v, "name");
 
-    *out = (struct fs_record){.altered_index = json_member_u64(v, "altered_index"),
+    *out = (struct fs_record){.id = json_member_u64(v, "id"),
+                              .altered_index = json_member_u64(v, "altered_index"),
                               .changed_ns = time_parse(json_member_text(v, "last_write"))};
     if (!wire_database_name_is_valid(name))
         return ERR_UNREACHABLE;
@@ -404,7 +405,7 @@ int fs_cluster_drop(struct fs *fs, const char *name, struct err_text *why)
 }
 
 /* It holds the writer, so that no other client commits between the check and the drop. */
-bool fs_cluster_drop_empty(struct fs *fs, const char *name, uint64_t sum)
+bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum)
 {
     struct request r = {.method = "DELETE",
                         .name = name,
@@ -427,8 +428,8 @@ bool fs_cluster_drop_empty(struct fs *fs, const char *name, uint64_t sum)
     const struct wire_version *v = client_pages_version(pages);
     buf_init(&r.body, RESPONSE_BYTES);
     /* Only one attempt, because the writer does not outlast its leader. */
-    const bool dropped = rc == 0 && v->page_count == 1 && (sum == 0 || v->sum == sum) &&
-                         nodes_ask(fs, &r, &why) == 0;
+    const bool dropped =
+        rc == 0 && (sum ? v->sum == sum : v->page_count == 1) && nodes_ask(fs, &r, &why) == 0;
     buf_fini(&r.body);
     (void)!client_http_run(link, client_pages_end(pages, client_http_now_ns()), NULL);
     client_http_destroy(link);

@@ -18,6 +18,17 @@ enum fs_content fs_content_of(struct slice start)
     return FS_OTHER;
 }
 
+bool fs_content_has_magic(struct slice start, enum mount_kind kind)
+{
+    static const char *const magics[FS_KINDS] = {[MOUNT_MAIN] = "SQLite format 3",
+                                                 [MOUNT_WAL] = "\x37\x7F\x06",
+                                                 [MOUNT_SHM] = "\x18\xE2\x2D",
+                                                 [MOUNT_JOURNAL] = "\xD9\xD5\x05\xF9"};
+    const size_t len = strlen(magics[kind]);
+
+    return memcmp(start.data, magics[kind], start.len < len ? start.len : len) == 0;
+}
+
 enum fs_content fs_content_take(int fd)
 {
     uint8_t start[MARK_BYTES];

@@ -165,6 +165,58 @@ static int sibling_open(const struct import *i, const char *ending, int flags)
     return fd;
 }
 
+static bool companion_waits(const struct import *i, enum mount_kind kind)
+{
+    const int fd = sibling_open(i, fs_endings[kind], O_RDONLY);
+    struct stat st;
+    const bool waits =
+        fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && fs_replay_is_needed(fd);
+
+    fs_close(fd);
+    return waits;
+}
+
+/* After the refusal of a main file. The next copy may be newer than its WAL or journal, and would be
+ * damaged by it. But mv may have removed its source, so only the user can decide. */
+static void companion_set_aside(const struct import *i, enum mount_kind kind)
+{
+    char path[PATH_MAX + 16], name[NAME_MAX + 16];
+    struct fs_place from;
+
+    if (i->kind != MOUNT_MAIN || !companion_waits(i, kind))
+        return;
+    (void)snprintf(path, sizeof(path), "%s%s", i->path, fs_endings[kind]);
+    if (fs_place_reach(i->fs, path, false, &from) == 0) {
+        const struct fs_place to = {.parent = from.parent, .name = name, .fd = from.fd};
+        (void)snprintf(name, sizeof(name), "%s.refused", from.name);
+        if (fs_tree_rename(i->fs, &from, &to, 0) == 0)
+            env_warn(i->fs->env, "mount", "%s is kept as %s, because its main file was refused",
+                     path, name);
+    }
+    fs_place_leave(i->fs, &from);
+}
+
+static void companions_set_aside(const struct import *i)
+{
+    companion_set_aside(i, MOUNT_WAL);
+    companion_set_aside(i, MOUNT_JOURNAL);
+}
+
+static int set_aside_check(struct import *i, enum mount_kind kind)
+{
+    char ending[MARKER_BYTES];
+
+    (void)snprintf(ending, sizeof(ending), "%s.refused", fs_endings[kind]);
+    const int fd = sibling_open(i, ending, O_PATH);
+    if (fd < 0)
+        return 0;
+    (void)close(fd);
+    return err_set(&i->why, ERR_INVALID,
+                   "an earlier attempt has left its %s file; rename that back if the source has "
+                   "not been used since, and otherwise remove it",
+                   ending);
+}
+
 /* Returns a new file without a name, or -1 with errno. */
 static int scratch_open(const struct import *i)
 {
@@ -184,12 +236,12 @@ static int companion_apply(struct import *i, int file, enum mount_kind kind, int
     const int fd = kind == i->kind ? fcntl(i->fd, F_DUPFD_CLOEXEC, 0)
                                    : sibling_open(i, fs_endings[kind], O_RDONLY);
     const char *failure;
-    struct stat st;
+    struct stat st = {0};
     int rc = 0;
 
     if (fd < 0)
         return errno == ENOENT || errno == ENAMETOOLONG
-                   ? 0
+                   ? set_aside_check(i, kind)
                    : fs_system_error(&i->why, "its WAL or journal");
     const bool is_guard = fstat(fd, &st) == 0 && S_ISDIR(st.st_mode);
     if (!is_guard && fs_replay_is_needed(fd)) {
@@ -249,13 +301,11 @@ static int files_load(struct import *i, int file, uint64_t if_index)
     return rc;
 }
 
-static void original_keep(const struct import *i, struct fs_database *d, uint64_t index,
-                          uint64_t process)
+static void original_keep(const struct import *i, struct fs_database *d, struct fs_origin origin)
 {
     pthread_mutex_lock(&d->change_mutex);
     if (d->handle_count == 0 && !d->guarded && d->original.fd < 0) {
-        d->original.index = index;
-        d->original.process = process;
+        d->original.origin = origin;
         d->original.fd = fcntl(i->fd, F_DUPFD_CLOEXEC, 0);
     }
     pthread_mutex_unlock(&d->change_mutex);
@@ -289,9 +339,10 @@ static int main_import(struct import *i, struct fs_node *replaced)
     struct fs_database *d = fs_database_at(i->fs, i->path, true);
     if (!d) /* a later lookup creates the placeholder */
         return 0;
-    const bool is_found = fs_cluster_find(i->fs, d->name, &record, &i->why) == 0;
+    if (fs_cluster_find(i->fs, d->name, &record, &i->why))
+        record = (struct fs_record){0};
     fs_database_inherit(d, &i->facts);
-    original_keep(i, d, is_found ? record.altered_index : 0, i->node->copy.process);
+    original_keep(i, d, (struct fs_origin){record.id, record.altered_index, i->node->copy.process});
     return 0;
 }
 
@@ -329,6 +380,21 @@ static int early_companion_check(struct import *i)
     return rc == ERR_NO_DATABASE ? 0 : rc;
 }
 
+/* Loads the original again, now with its WAL or journal. The caller holds change_mutex. */
+static int original_load(struct import *i, const struct fs_database *d)
+{
+    const struct fs_origin *o = &d->original.origin;
+    struct fs_record record;
+    const int rc = fs_cluster_find(i->fs, d->name, &record, &i->why);
+
+    if (rc)
+        return rc;
+    if (o->index == 0 || record.id != o->id)
+        return err_set(&i->why, ERR_DENIED,
+                       "its database may have been replaced since it was imported");
+    return files_load(i, d->original.fd, o->index);
+}
+
 static int companion_import(struct import *i, struct fs_database *d)
 {
     struct wire_version version;
@@ -344,11 +410,7 @@ static int companion_import(struct import *i, struct fs_database *d)
     else if (fstat(original, &st) || (i->facts.st_uid != st.st_uid && i->facts.st_uid != 0))
         rc = err_set(&i->why, ERR_DENIED, "its database belongs to another user");
     else {
-        if (d->original.index == 0)
-            rc = err_set(&i->why, ERR_IO,
-                         "the cluster did not answer after the import of its database");
-        else
-            rc = files_load(i, original, d->original.index);
+        rc = original_load(i, d);
         if (rc)
             original_save(i, original);
         else if (fs_cluster_version(i->fs, d->name, &version) ==
@@ -370,17 +432,6 @@ static int import_open(struct import *i, const char *path, int flags)
                : 0;
 }
 
-/* Returns true if these bytes can be the start of a SQLite file, a WAL or a hot journal. */
-static bool has_magic(struct slice start, enum mount_kind kind)
-{
-    static const char *const magics[FS_KINDS] = {[MOUNT_MAIN] = "SQLite format 3",
-                                                 [MOUNT_WAL] = "\x37\x7F\x06",
-                                                 [MOUNT_JOURNAL] = "\xD9\xD5\x05\xF9"};
-    const size_t len = strlen(magics[kind]);
-
-    return memcmp(start.data, magics[kind], start.len < len ? start.len : len) == 0;
-}
-
 static bool import_is_wanted(const struct import *i)
 {
     const struct fs_options *o = &i->fs->options;
@@ -394,7 +445,8 @@ static bool import_is_wanted(const struct import *i)
     if (content == FS_SQLITE)
         return true;
     if (i->kind != MOUNT_MAIN)
-        return i->kind != MOUNT_SHM && has_magic(slice_of(start, sizeof(start)), i->kind);
+        return i->kind != MOUNT_SHM &&
+               fs_content_has_magic(slice_of(start, sizeof(start)), i->kind);
     for (size_t at = 0; at < o->mapping_count; at++) /* no other kind of file can have that path */
         if (slice_equal_str(o->mappings[at].path, i->path))
             return true;
@@ -463,8 +515,9 @@ static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
     (void)text_copy(base, sizeof(base), slice_str(path));
     const enum mount_kind kind = fs_ending_cut(base);
     const bool is_declared = fs_options_is_declared(&fs->options, path);
-    const bool matches = is_sqlite || (kind != MOUNT_SHM && has_magic(bytes, kind));
-    if (!is_sqlite && kind == MOUNT_MAIN && opens_like_sqlite)
+    const bool matches = is_sqlite || (kind != MOUNT_SHM && fs_content_has_magic(bytes, kind));
+    const bool is_new = h->found_empty || h->node->copy.is_paused;
+    if (!is_sqlite && kind == MOUNT_MAIN && (opens_like_sqlite || !is_new))
         return 0;
     /* The name of a temporary file follows with rename(2). */
     if (!is_declared && (!matches || (h->is_temporary && kind == MOUNT_MAIN)))
@@ -479,8 +532,9 @@ static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
     if (is_kept)
         return 0;
     /* Only what certainly is a file of SQLite may be removed after a crash. */
-    if (is_sqlite || (matches && kind != MOUNT_MAIN && bytes.len >= sizeof(uint32_t)))
+    if (is_new && (is_sqlite || (matches && kind != MOUNT_MAIN && bytes.len >= sizeof(uint32_t))))
         marker_create(fs, h, path);
+    h->node->copy.is_new = is_new;
     h->node->copy.process = process;
     h->node->copy.state = FS_COPY_WRITING;
     return 0;
@@ -541,6 +595,17 @@ static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
         copy_end(fs, n, false);
 }
 
+static void copy_abandon(struct fs *fs, struct fs_node *n)
+{
+    struct import i = {.fs = fs};
+
+    if (n->copy.is_new && fs_node_path(fs, n, NULL, i.path) == 0) {
+        i.kind = fs_ending_cut(i.path);
+        companions_set_aside(&i);
+    }
+    copy_end(fs, n, n->copy.is_new);
+}
+
 /* restic reserves the space of a file, and opens it again for each part. Returns true if parts are
  * missing. Only the node has their size, so it must outlast the kernel's references. */
 static bool copy_pause(struct fs *fs, const struct fs_handle *h)
@@ -578,7 +643,7 @@ int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last
     const int error = c->state == FS_COPY_NONE ? 0 : c->error;
     if (c->state == FS_COPY_REFUSED && (is_last || thread == h->opener) &&
         h->node->plain_writers <= 1)
-        copy_end(fs, h->node, true);
+        copy_abandon(fs, h->node);
     pthread_mutex_unlock(&c->mutex);
     return error;
 }
@@ -601,6 +666,8 @@ int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs
     pthread_mutex_lock(&n->copy.mutex);
     int rc = import_open(&i, path, O_RDONLY);
     rc = rc ? rc : import_run(&i, replaced);
+    if (rc && !replaced)
+        companions_set_aside(&i);
     pthread_mutex_unlock(&n->copy.mutex);
     return import_close(&i, path, rc);
 }
@@ -613,20 +680,13 @@ int fs_copy_drop(struct fs_database *d, pid_t thread)
     if (fs_default_vacate(d))
         return 0;
     pthread_mutex_lock(&d->change_mutex);
-    const bool is_own = d->original.fd >= 0 && process != 0 && d->original.process == process;
+    const bool is_own =
+        d->original.fd >= 0 && process != 0 && d->original.origin.process == process;
     pthread_mutex_unlock(&d->change_mutex);
-    return fs_database_remove(d, NULL, is_own);
-}
-
-static bool companion_waits(const struct import *i, enum mount_kind kind)
-{
-    const int fd = sibling_open(i, fs_endings[kind], O_RDONLY);
-    struct stat st;
-    const bool waits =
-        fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && fs_replay_is_needed(fd);
-
-    fs_close(fd);
-    return waits;
+    /* mv to another file system must not drop commits that its copy lacks. */
+    const uint64_t sum =
+        fs_process_is_application(d->fs, process) ? 0 : fs_current_take_copied(d, thread);
+    return fs_database_remove(d, NULL, is_own, sum);
 }
 
 /* The WAL or journal belongs to the final name, so the original moves with its database. */
@@ -637,21 +697,21 @@ int fs_copy_move(struct fs_database *d, const char *path, pid_t thread)
 
     (void)text_copy(i.path, sizeof(i.path), slice_str(path));
     pthread_mutex_lock(&d->change_mutex);
-    const uint64_t index = d->original.index;
+    const struct fs_origin origin = d->original.origin;
     if (d->original.fd >= 0)
         i.fd = fcntl(d->original.fd, F_DUPFD_CLOEXEC, 0);
     if (is_target(d->fs, path) &&
         (companion_waits(&i, MOUNT_WAL) || companion_waits(&i, MOUNT_JOURNAL)))
-        rc = i.fd >= 0 && index > 0
-                 ? files_load(&i, i.fd, index)
+        rc = i.fd >= 0 && fstat(i.fd, &i.facts) == 0
+                 ? original_load(&i, d)
                  : err_set(&i.why, ERR_DENIED, "that name has the WAL or journal of another file");
     pthread_mutex_unlock(&d->change_mutex);
     if (rc)
         return import_close(&i, path, rc);
-    const int error = fs_database_remove(d, path, i.fd >= 0);
+    const int error = fs_database_remove(d, path, i.fd >= 0, 0);
     struct fs_database *moved = error ? NULL : fs_database_at(d->fs, path, false);
     if (moved && i.fd >= 0)
-        original_keep(&i, moved, index, 0);
+        original_keep(&i, moved, origin);
     fs_close(i.fd);
     return error;
 }
@@ -679,9 +739,10 @@ static int file_adopt(struct import *i, const char *path)
     return 0;
 }
 
-int fs_copy_adopt(struct fs *fs, struct fs_node *n, pid_t thread)
+int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ctx *caller)
 {
-    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = thread};
+    struct fs_node *n = h->node;
+    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = caller->pid};
     char path[PATH_MAX], name[FS_NAME_BYTES];
     const int error = fs_node_path(fs, n, NULL, path);
 
@@ -690,6 +751,12 @@ int fs_copy_adopt(struct fs *fs, struct fs_node *n, pid_t thread)
     const bool has_name = fs_options_database(&fs->options, slice_str(path), name);
     if (!has_name && fs_options_is_local(&fs->options, path))
         return 0;
+    if ((h->flags & O_ACCMODE) == O_RDONLY && caller->uid != 0 &&
+        (fstat(h->fd, &i.facts) || i.facts.st_uid != caller->uid))
+        return fs_refuse(
+            fs, EPERM,
+            "%s: only its owner, or a program that can write it, can make this file a database",
+            path);
     pthread_mutex_lock(&n->copy.mutex);
     const int rc = n->database ? 0 : file_adopt(&i, path);
     pthread_mutex_unlock(&n->copy.mutex);
@@ -699,6 +766,10 @@ int fs_copy_adopt(struct fs *fs, struct fs_node *n, pid_t thread)
     const int refusal = rc == ERR_DENIED || rc == ERR_INVALID || rc == ERR_EXISTS ? EPERM : EIO;
     if (has_name && i.facts.st_size == 0)
         return fs_refuse(fs, refusal, "cannot create the database %s: %s", name, i.why.text);
+    if (rc == ERR_EXISTS)
+        return fs_refuse(fs, refusal,
+                         "%s is a local SQLite file, and hides the database %s; move it away", path,
+                         name);
     return fs_refuse(
         fs, refusal,
         "%s: SQLite may not use this file without --local, because it cannot be replicated: %s",

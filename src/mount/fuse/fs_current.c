@@ -50,7 +50,9 @@ int fs_database_stat(struct fs_node *n, struct stat *st)
     if (fs_node_is_stale(n))
         return ESTALE;
     const bool is_open = n->kind <= MOUNT_WAL && mount_state(fs->mount, d->name, &state);
-    if (is_open)
+    if (is_open && state.changed_ns == 0) /* the replica was current when it was opened */
+        stamp_update(d, &state.version, 0);
+    else if (is_open)
         stamp_update(d, &state.version,
                      env_wall_ns(fs->env) - (int64_t)(env_now_ns(fs->env) - state.changed_ns));
     const int rc = mount_size(fs->mount, d->name, n->kind, &bytes);
@@ -76,6 +78,8 @@ static bool closed_lookup(struct fs_database *d)
     /* In this order, because with -database-auto-create a request for pages would create it. */
     const int rc = fs_cluster_find(d->fs, d->name, &record, &why);
 
+    if (rc == 0 && strcmp(record.path, d->path) != 0)
+        return false;
     if (rc == 0 && fs_cluster_version(d->fs, d->name, &v) == 0)
         stamp_update(d, &v, record.changed_ns);
     return rc != ERR_NO_DATABASE;
@@ -101,9 +105,10 @@ static bool is_reader(const struct fs_handle *h)
            (h->flags & O_ACCMODE) == O_RDONLY;
 }
 
-void fs_current_open(const struct fs_handle *h)
+void fs_current_open(struct fs_handle *h)
 {
     struct fs_database *d = h->node->database;
+    struct mount_state state = {0};
     struct wire_version v;
 
     if (!is_reader(h))
@@ -112,6 +117,37 @@ void fs_current_open(const struct fs_handle *h)
     const bool synced = env_now_ns(d->fs->env) >= stamp_get(d).sqlite_until_ns &&
                         fs_cluster_version(d->fs, d->name, &v) == 0;
     mount_complete(d->fs->mount, d->name, synced ? &v : NULL);
+    (void)mount_state(d->fs->mount, d->name, &state);
+    h->read_sum = state.is_complete ? state.version.sum : ~state.version.sum;
+}
+
+/* With the mutex. Returns NULL if the thread is not among the latest readers. */
+static struct fs_reader *reader_find(struct fs_readers *all, pid_t thread)
+{
+    for (struct fs_reader *r = all->at; thread && r < all->at + FS_READERS_MAX; r++)
+        if (r->thread == thread)
+            return r;
+    return NULL;
+}
+
+static void reader_note(struct fs_readers *all, const struct fs_handle *h)
+{
+    struct fs_reader *r = reader_find(all, h->opener);
+
+    if (!r)
+        r = &all->at[all->count++ % FS_READERS_MAX];
+    *r = (struct fs_reader){h->opener, h->read_sum};
+}
+
+uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread)
+{
+    pthread_mutex_lock(&d->fs->mutex);
+    struct fs_reader *r = reader_find(&d->readers, thread);
+    const uint64_t sum = r ? r->sum : 0;
+    if (r)
+        r->thread = 0;
+    pthread_mutex_unlock(&d->fs->mutex);
+    return sum;
 }
 
 void fs_current_flush(const struct fs_handle *h)
@@ -123,10 +159,12 @@ void fs_current_flush(const struct fs_handle *h)
         return;
     const bool is_partial = !h->has_locked && !state.is_complete;
     pthread_mutex_lock(&d->fs->mutex);
-    if (h->has_locked)
+    if (h->has_locked) {
         d->stamp.sqlite_until_ns = env_now_ns(d->fs->env) + SQLITE_S * ENV_S_NS;
-    else
+    } else {
         d->stamp.was_copied = true;
+        reader_note(&d->readers, h);
+    }
     if (is_partial) /* the next backup must not skip the file */
         d->stamp.sum = ~state.version.sum;
     pthread_mutex_unlock(&d->fs->mutex);

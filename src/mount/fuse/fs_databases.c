@@ -5,6 +5,7 @@
  * unreachable, and makes SQLite fail if the mount is missing. */
 #include "fs_int.h"
 
+#include <fnmatch.h>
 #include <search.h>
 
 enum { CLOSE_MS = 1000, VACANT_S = 2, PLACEHOLDER_BYTES_MAX = 320 };
@@ -116,6 +117,7 @@ static int database_bind(struct fs *fs, const char *name, const char *path, stru
         if (strcmp(d->path, path) != 0)
             (void)text_copy(d->path, sizeof(d->path), slice_str(path));
         d->stamp = (struct fs_stamp){0};
+        d->readers = (struct fs_readers){0};
         d->facts = *st;
         d->main = n;
         n->database = d;
@@ -162,6 +164,20 @@ static struct fs_node *main_hold(struct fs *fs, const char *name, const char *pa
     return n;
 }
 
+/* A name that was derived from a path is also that of NAME.db. Another user could write a placeholder
+ * there, to reach a database in a private directory. */
+static bool may_be_forged(struct fs *fs, const char *name, const char *path, const struct stat *st)
+{
+    struct fs_record record;
+    struct err_text why;
+
+    if (!fs->options.allow_other || st->st_uid == geteuid() ||
+        fnmatch(FS_DERIVED_NAMES, name, 0) != 0 || !fs_options_is_configured(&fs->options, path))
+        return false;
+    const int rc = fs_cluster_find(fs, name, &record, &why);
+    return rc == 0 ? strcmp(record.path, path) != 0 : rc != ERR_NO_DATABASE;
+}
+
 /* Like fs_tree_find, but binds a placeholder to its database. asks_cluster: a missing placeholder
  * is created if the cluster has the database. */
 static int main_find(struct fs *fs, const struct fs_place *p, bool asks_cluster,
@@ -186,7 +202,8 @@ static int main_find(struct fs *fs, const struct fs_place *p, bool asks_cluster,
         error = rc || strcmp(record.path, p->path) != 0 ? ENOENT : fs_placeholder_create(fs, p);
         error = error ? error : fs_tree_find(fs, p, out, st);
     }
-    if (error || (*out)->database || !is_placeholder(fs, p->path, st))
+    if (error || (*out)->database || !is_placeholder(fs, p->path, st) ||
+        may_be_forged(fs, name, p->path, st))
         return error;
     pthread_mutex_lock(&fs->tree_mutex);
     error = database_bind(fs, name, p->path, *out, st);
@@ -262,6 +279,33 @@ int fs_placeholder_convert(struct fs *fs, struct fs_node *n, int fd, const char 
     return error ? error : fs_errno_if(fsync(fd));
 }
 
+static bool cluster_has(struct fs *fs, const char *path)
+{
+    char name[FS_NAME_BYTES];
+    struct fs_record record;
+    struct err_text why;
+
+    return fs_options_database(&fs->options, slice_str(path), name) &&
+           fs_cluster_find(fs, name, &record, &why) == 0 && strcmp(record.path, path) == 0;
+}
+
+void fs_placeholder_claim(struct fs *fs, const struct fs_place *p)
+{
+    struct fs_node *n = NULL;
+    struct stat st;
+
+    if (fs_tree_find(fs, p, &n, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0 &&
+        n->plain_writers == 0 && cluster_has(fs, p->path)) {
+        pthread_mutex_lock(&n->copy.mutex);
+        const int fd = n->database ? -1 : fs_node_open(fs, n, O_WRONLY);
+        if (fd >= 0)
+            (void)fs_placeholder_convert(fs, n, fd, p->path, 0);
+        pthread_mutex_unlock(&n->copy.mutex);
+        fs_close(fd);
+    }
+    fs_node_forget(fs, n, 1);
+}
+
 void fs_database_inherit(struct fs_database *d, const struct stat *st)
 {
     struct fs *fs = d->fs;
@@ -333,12 +377,12 @@ bool fs_database_await_closed(struct fs_database *d)
     return d->handle_count == 0;
 }
 
-int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy)
+int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy, uint64_t sum)
 {
     const char *action = new_path ? "renamed" : "removed";
     struct fs *fs = d->fs;
     struct err_text why;
-    int rc;
+    int rc = 0;
 
     fs_database_settle(d);
     if (!fs->options.allow_drop && !ends_copy)
@@ -354,8 +398,12 @@ int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_co
         rc = err_set(&why, ERR_BUSY, "a program on this host has it open");
     else if (new_path)
         rc = fs_cluster_rename(fs, d->name, new_path, &why);
-    else
+    else if (sum == 0)
         rc = fs_cluster_drop(fs, d->name, &why);
+    else if (!fs_cluster_drop_unchanged(fs, d->name, sum))
+        rc = err_set(&why, ERR_BUSY,
+                     "this program has copied it, and the cluster has a newer version, or has not "
+                     "confirmed the drop");
     if (rc == 0)
         (void)fs_database_dropped(d);
     pthread_mutex_unlock(&d->change_mutex);

@@ -8,6 +8,8 @@
  * pages to the real WAL. So the placeholder is locked while any file of its database is open. */
 #include "fs_int.h"
 
+#include <sys/syscall.h>
+
 enum { LOCK_TRIES = 100, LOCK_PAUSE_MS = 10 };
 
 /* Returns the covered directory that has the placeholder, or -1. It follows no symbolic link.
@@ -29,17 +31,35 @@ static int parent_open(const struct fs *fs, const char *path, char file[PATH_MAX
 
 /* ---- the directories ------------------------------------------------------------------------- */
 
-/* It replaces a file, because no WAL or journal belongs to a placeholder. */
-static bool guard_create(int parent, const char *guard)
-{
-    if (unlinkat(parent, guard, 0) && errno != ENOENT)
-        return errno == EISDIR;
-    return mkdirat(parent, guard, 0700) == 0 || errno == EEXIST;
-}
-
+/* No WAL or journal belongs to a placeholder. But any user of the cluster can choose the path of a
+ * database, so a file with other content stays. */
 static bool file_remove(int parent, const char *guard)
 {
-    return unlinkat(parent, guard, 0) == 0;
+    static const uint8_t zeros[8]; /* of a journal that is not hot */
+    uint8_t start[sizeof(zeros)] = {0};
+    char base[PATH_MAX];
+    const int fd = fs_content_open(parent, guard);
+    const bool was_read = fd >= 0 && pread(fd, start, sizeof(start), 0) >= 0;
+
+    fs_close(fd);
+    (void)text_copy(base, sizeof(base), slice_str(guard));
+    const bool is_of_sqlite =
+        memcmp(start, zeros, sizeof(zeros)) == 0 ||
+        fs_content_has_magic(slice_of(start, sizeof(start)), fs_ending_cut(base));
+    return was_read && is_of_sqlite && unlinkat(parent, guard, 0) == 0;
+}
+
+static bool guard_create(int parent, const char *guard)
+{
+    char aside[PATH_MAX + 32];
+    struct stat st;
+
+    (void)snprintf(aside, sizeof(aside), "%s.local", guard);
+    if (fstatat(parent, guard, &st, AT_SYMLINK_NOFOLLOW) == 0 && !S_ISDIR(st.st_mode) &&
+        !file_remove(parent, guard) &&
+        syscall(SYS_renameat2, parent, guard, parent, aside, FS_RENAME_NOREPLACE))
+        return false;
+    return mkdirat(parent, guard, 0700) == 0 || errno == EEXIST;
 }
 
 static bool guard_remove(int parent, const char *guard)

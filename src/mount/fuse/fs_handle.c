@@ -133,6 +133,7 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
     if (!error && !n->database && fi->flags & O_TRUNC)
         fs_copy_resized(n, 0, 0, FS_SPACE_GROWS);
     h->is_plain_writer = !h->of_cache && (fi->flags & O_ACCMODE) != O_RDONLY;
+    h->found_empty = h->is_plain_writer && h->fd >= 0 && lseek(h->fd, 0, SEEK_END) == 0;
     n->plain_writers += h->is_plain_writer;
     if (error)
         fs_handle_close(fs, h);

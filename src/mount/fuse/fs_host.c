@@ -137,7 +137,10 @@ static int cache_drop(void *ctx, const char *database)
 
 static void cache_close(void *ctx, const char *database)
 {
-    fs_cache_close(database_of(ctx, database));
+    struct fs_database *d = fs_database_known(((struct fs_host *)ctx)->fs, database);
+
+    if (d) /* mount_forget also closes the replicas of earlier mounts */
+        fs_cache_close(d);
 }
 
 /* A backup opens each database once. Their replicas must leave descriptors for the programs. */

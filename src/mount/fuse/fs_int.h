@@ -54,8 +54,9 @@ enum {
     FS_SQLITE_LOCKS_AT = 0x40000000, /* fileformat2.html §1.4 */
     FS_SQLITE_LOCKS_BYTES = 512,
     FS_KINDS = MOUNT_JOURNAL + 1,
-    FS_RENAME_EXCHANGE = 2, /* of renameat2(2); older C libraries lack it */
-    FS_CACHED_S = 10,       /* how long the kernel keeps names, and attributes of local files */
+    FS_RENAME_NOREPLACE = 1, /* of renameat2(2); older C libraries lack them */
+    FS_RENAME_EXCHANGE = 2,
+    FS_CACHED_S = 10, /* how long the kernel keeps names, and attributes of local files */
 };
 
 struct fs_options { /* texts are borrowed from argv or the environment; NULL: not given */
@@ -89,6 +90,7 @@ struct fs_copy { /* fs_copy.c: a local file that may become a database when it i
                             FS_SPACE_SIZED,    /* by ftruncate(2) */
                             FS_SPACE_RESERVED, /* by fallocate(2) */
     } space;
+    bool is_new;           /* the file had no content before, so a refusal may remove it */
     atomic_bool is_paused; /* it was closed with unwritten reserved space; that holds a reference */
     uint64_t process;      /* that has begun the copy */
     ino_t marker;          /* the number of its marker; 0: none */
@@ -120,10 +122,22 @@ struct
     uint64_t sqlite_until_ns; /* until then, a read-only open is probably one of SQLite */
 };
 
-struct fs_original {  /* an imported file, while its WAL or journal can still follow */
-    atomic_int fd;    /* -1: none */
-    uint64_t index;   /* of the log, when the import was complete */
-    uint64_t process; /* that has written it; 0: unknown */
+struct fs_original { /* an imported file, while its WAL or journal can still follow */
+    atomic_int fd;   /* -1: none */
+    struct fs_origin {
+        uint64_t id;      /* of its database */
+        uint64_t index;   /* of the log, when the import was complete; 0: unknown */
+        uint64_t process; /* that has written it; 0: unknown */
+    } origin;
+};
+
+enum { FS_READERS_MAX = 8 };
+struct fs_readers { /* fs_current.c, with fs->mutex: the latest ones other than SQLite, in a ring */
+    unsigned count;
+    struct fs_reader {
+        pid_t thread;
+        uint64_t sum;
+    } at[FS_READERS_MAX];
 };
 
 struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
@@ -149,6 +163,7 @@ struct fs_database { /* exists until the mount ends */
     atomic_uint handle_count;       /* of programs */
     atomic_int writing_thread;      /* the last one that has asked for a write lock; 0: unknown */
     struct fs_stamp stamp;
+    struct fs_readers readers;
     struct fs_unused unused;
     pthread_mutex_t change_mutex; /* keeps programs from opening it; also for `original` */
     struct fs_original original;
@@ -198,8 +213,10 @@ struct fs_handle { /* an open file or directory */
     atomic_bool is_plain_writer; /* a program can write with it, and has taken no lock of SQLite */
     atomic_bool has_locked;      /* it has asked for a lock of SQLite */
     int flags;                   /* of open(2) */
-    bool is_temporary;           /* it has created its file as mkstemp(3) does */
-    pid_t opener;                /* the thread */
+    bool found_empty;            /* it was opened for writing, and its local file was empty */
+    uint64_t read_sum; /* of the version that a read-only open has found in the main file */
+    bool is_temporary; /* it has created its file as mkstemp(3) does */
+    pid_t opener;      /* the thread */
     struct fs_watch watch;
 };
 
@@ -346,7 +363,7 @@ void fs_identity_store(struct fs *fs);
 struct fs_record { /* a database whose creation is complete */
     char name[FS_NAME_BYTES];
     char path[FS_PATH_BYTES]; /* from fs_options_path */
-    uint64_t altered_index;
+    uint64_t id, altered_index;
     int64_t changed_ns; /* wall clock; 0: unknown */
 };
 /* Returns ERR_NO_DATABASE only if the leader says so. */
@@ -368,8 +385,8 @@ int fs_cluster_load(struct fs *fs, const char *path, struct env_fetch_body file,
 int fs_cluster_rename(struct fs *fs, const char *name, const char *path,
                       struct err_text *why) MUST_USE;
 int fs_cluster_drop(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
-/* Returns true if it has dropped it: only with one page, and with this checksum unless that is 0. */
-bool fs_cluster_drop_empty(struct fs *fs, const char *name, uint64_t sum);
+/* Returns true if it has dropped it: only with this checksum, or if that is 0 with one page. */
+bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum);
 int fs_cluster_errno(int rc);
 
 /* ---- fs_tree.c ------------------------------------------------------------------------------- */
@@ -419,6 +436,8 @@ const char *fs_content_variant(int fd);                  /* as wire_variant_refu
 /* Returns NULL and the size of the database, or why the file cannot be imported. */
 const char *fs_content_check(int fd, uint64_t *bytes);
 uint32_t fs_content_page_bytes(int fd); /* of a SQLite file; 0: invalid */
+/* Returns true if these bytes can be the start of a SQLite file, a WAL, its index or a hot journal. */
+bool fs_content_has_magic(struct slice start, enum mount_kind kind);
 bool fs_content_copy(int from, int to); /* `to` is empty; false with errno */
 
 /* ---- fs_replay.c ----------------------------------------------------------------------------- */
@@ -434,6 +453,8 @@ const char *fs_replay(int file, int companion, enum mount_kind kind);
 int fs_placeholder_create(struct fs *fs, const struct fs_place *p);
 /* Turns the local file n into a placeholder. fd: of n, for writing. bytes: its expected size. */
 int fs_placeholder_convert(struct fs *fs, struct fs_node *n, int fd, const char *path, off_t bytes);
+/* Converts an empty local file, as from touch(1), if the cluster has a database with its path. */
+void fs_placeholder_claim(struct fs *fs, const struct fs_place *p);
 bool fs_placeholder_is_at(struct fs *fs, const char *path);
 int fs_placeholder_visit(struct fs *fs, const char *path,
                          void *ctx); /* the same for fs_tree_walk */
@@ -453,8 +474,8 @@ int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks_cluster
 /* Removes the placeholder, unless a program has the database open. Returns true if it was removed. */
 bool fs_database_dropped(struct fs_database *d);
 bool fs_database_await_closed(struct fs_database *d); /* false: a program still has it open */
-/* unlink(2), or with a path rename(2). ends_copy: so it needs no --allow-drop. */
-int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy);
+/* unlink(2), or with a path rename(2). ends_copy: so it needs no --allow-drop. sum: unless it is 0, only the version with that checksum is dropped. */
+int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy, uint64_t sum);
 bool fs_default_has_path(const struct fs *fs, const char *path);
 /* Returns an if_index if this is the path of `default`, and that is empty; otherwise 0. */
 uint64_t fs_default_empty_index(struct fs *fs, const char *path);
@@ -466,6 +487,8 @@ void fs_databases_fini(struct fs *fs);
 
 /* Before the mount: imports local SQLite files, or refuses those at configured paths. */
 int fs_databases_prepare(struct fs *fs, struct err_text *why) MUST_USE;
+/* Returns ERR_EXISTS if a local SQLite file has the path of this database. */
+int fs_prepare_check_path(struct fs *fs, const struct fs_record *r, struct err_text *why) MUST_USE;
 
 /* ---- fs_listing.c ---------------------------------------------------------------------------- */
 
@@ -484,8 +507,10 @@ bool fs_listing_update(struct fs *fs);
 int fs_database_stat(struct fs_node *n, struct stat *st);
 /* For these three, the kernel must not have locked the inode of the main file. */
 bool fs_current_lookup(struct fs_database *d); /* false: the cluster no longer has it */
-void fs_current_open(const struct fs_handle *h);
+void fs_current_open(struct fs_handle *h);
 void fs_current_flush(const struct fs_handle *h);
+/* Returns the checksum of the version that this thread has copied, only once; 0: none. */
+uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread);
 
 /* ---- fs_copy.c ------------------------------------------------------------------------------- */
 
@@ -505,7 +530,7 @@ int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs
 int fs_copy_drop(struct fs_database *d, pid_t thread);
 int fs_copy_move(struct fs_database *d, const char *path, pid_t thread);
 /* At a lock of SQLite on a local file: makes it a database, or allows or refuses the lock. */
-int fs_copy_adopt(struct fs *fs, struct fs_node *n, pid_t thread);
+int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ctx *caller);
 void fs_copy_expire(struct fs *fs); /* call it every few seconds */
 void fs_copy_clean(struct fs *fs);  /* before the mount: removes interrupted copies */
 
@@ -521,7 +546,7 @@ void fs_unused_end(struct fs_database *d); /* after each release of a handle */
 
 /* Creates the missing guards. Without an error, SQLite may open the WAL or journal. */
 int fs_guards_create(struct fs_database *d);
-void fs_guards_clear(const struct fs_database *d);            /* removes the files at their paths */
+void fs_guards_clear(const struct fs_database *d); /* removes SQLite's files at their paths */
 void fs_guards_remove(const struct fs *fs, const char *path); /* of an unused database */
 /* Returns true if the covered file is open. Only its owner, or CAP_LEASE, can find that out. */
 bool fs_guards_is_open(const struct fs *fs, const char *path);

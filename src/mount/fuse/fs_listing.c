@@ -5,6 +5,8 @@
  * lookup waits for it only briefly, and for a small share of the time. */
 #include "fs_int.h"
 
+#include <dirent.h>
+
 enum { RECORDS_BYTES = 64 << 20, PATIENCE_MS = 250, PAUSE_FACTOR = 10, PAUSE_MAX_MS = 5000 };
 
 /* The caller frees `records`, also after a failure. */
@@ -21,12 +23,13 @@ static int placeholders_create(struct fs *fs, bool all, struct buf *records)
         return rc;
     for (size_t at = 0; at < buf_len(records); at += sizeof(struct fs_record)) {
         struct fs_record *r = (void *)(records->data + at), again;
-        if (!r->path[0] || fstatat(fs->root.pinned, r->path, &st, AT_SYMLINK_NOFOLLOW) == 0)
+        if (!r->path[0] ||
+            (fstatat(fs->root.pinned, r->path, &st, AT_SYMLINK_NOFOLLOW) == 0 && st.st_size > 0))
             continue;
         if (removals != fs->listing.removals && fs_cluster_find(fs, r->name, &again, &why))
             continue;
-        if (fs_place_reach(fs, r->path, true, &p) == 0)
-            (void)fs_placeholder_create(fs, &p);
+        if (fs_place_reach(fs, r->path, true, &p) == 0 && fs_placeholder_create(fs, &p) == 0)
+            fs_placeholder_claim(fs, &p);
         fs_place_leave(fs, &p);
     }
     return 0;
@@ -84,12 +87,37 @@ static int unlisted_remove(struct fs *fs, const char *path, void *list)
     return rc == ERR_UNREACHABLE;
 }
 
+/* The placeholder of a dropped database can be in a directory that is never listed again. */
+static void unlisted_replicas_remove(struct fs *fs, const struct buf *records)
+{
+    DIR *state = opendir(fs_fd_path(fs->identity.state_fd).text);
+    const size_t count = buf_len(records) / sizeof(struct fs_record);
+    char name[FS_NAME_BYTES];
+    struct fs_record record;
+    struct err_text why;
+
+    if (!state)
+        return;
+    for (const struct dirent *e; (e = readdir(state));) {
+        struct slice ending = slice_str(e->d_name);
+        if (!text_copy(name, sizeof(name), text_cut(&ending, '.')) ||
+            !slice_equal_str(ending, "pages") ||
+            (count > 0 && bsearch(name, records->data, count, sizeof(record), name_compare)))
+            continue;
+        if (fs_cluster_find(fs, name, &record, &why) == ERR_NO_DATABASE)
+            mount_forget(fs->mount, name);
+    }
+    (void)closedir(state);
+}
+
 void fs_databases_refresh(struct fs *fs)
 {
     struct buf records;
 
-    if (placeholders_create(fs, true, &records) == 0)
+    if (placeholders_create(fs, true, &records) == 0) {
         (void)fs_tree_walk(fs, "", false, unlisted_remove, &records);
+        unlisted_replicas_remove(fs, &records);
+    }
     buf_fini(&records);
 }
 

@@ -158,8 +158,7 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
     const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= FS_SQLITE_LOCKS_AT &&
                            last_byte_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
     struct mount_file *f = NULL;
-    int error =
-        of_sqlite && !h->node->database ? fs_copy_adopt(fs, h->node, libfuse.req_ctx(req)->pid) : 0;
+    int error = of_sqlite && !h->node->database ? fs_copy_adopt(fs, h, libfuse.req_ctx(req)) : 0;
 
     error = error ? error : fs_handle_file(h, &f);
     if (!error && f && of_sqlite) { /* the open may not have done these */

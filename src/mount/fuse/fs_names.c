@@ -129,6 +129,8 @@ static int lookup_update(struct call *c)
             return 0;
         return fs_databases_find(c->fs, &c->place, false, &c->node, &c->st);
     }
+    if (!c->node->database && c->st.st_size == 0 && fs_options_is_declared(o, c->place.path))
+        fs_placeholder_claim(c->fs, &c->place);
     struct fs_database *d = c->node->database;
     if (!d || c->node->kind != MOUNT_MAIN)
         return 0;

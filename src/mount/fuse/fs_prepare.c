@@ -36,7 +36,7 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
         (const char *[]){"/proc/self/exe", "run", "--import", "--db", mapping, NULL});
     (void)unsetenv("RQLITE_CLUSTER"); /* all links of the mount need the same option */
     if (!imported && created)
-        (void)fs_cluster_drop_empty(fs, name, 0);
+        (void)fs_cluster_drop_unchanged(fs, name, 0);
     if (!imported)
         return err_set(why, ERR_IO, "%s was not imported", path);
     const int fd = openat(top, path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
@@ -91,6 +91,15 @@ static bool has_replica(const struct fs *fs)
     return found;
 }
 
+int fs_prepare_check_path(struct fs *fs, const struct fs_record *r, struct err_text *why)
+{
+    if (fs_content_take(fs_content_open(fs->root.pinned, r->path)) != FS_SQLITE)
+        return 0;
+    return err_set(why, ERR_EXISTS,
+                   "%s is a local SQLite file, and hides the database %s; move it away", r->path,
+                   r->name);
+}
+
 /* Waits until the cluster answers. known: the directory has databases, which may be readable
  * without the cluster, so one failed attempt only gives a warning. */
 static int cluster_check(struct fs *fs, bool known, struct err_text *why)
@@ -101,7 +110,9 @@ static int cluster_check(struct fs *fs, bool known, struct err_text *why)
         struct buf names;
         buf_init(&names, RECORDS_BYTES);
         fs->unreachable_ns = 0;
-        const int rc = fs_cluster_list(fs, true, &names, why);
+        int rc = fs_cluster_list(fs, true, &names, why);
+        for (size_t at = 0; rc == 0 && at < buf_len(&names); at += sizeof(struct fs_record))
+            rc = fs_prepare_check_path(fs, (const void *)(names.data + at), why);
         buf_fini(&names);
         if (rc != ERR_UNREACHABLE || (!known && env_now_ns(fs->env) >= end_ns))
             return rc;

@@ -21,6 +21,8 @@ static void round_run(struct fs *fs)
     for (size_t i = 0; i < count && i < KEPT_MAX && is_standby(fs); i++)
         if (records[i].path[0] && fs_database_at(fs, records[i].path, true))
             mount_keep(fs->mount, records[i].name);
+        else if (fs_prepare_check_path(fs, &records[i], &why))
+            (void)fs_refuse(fs, 0, "%s", why.text);
     buf_fini(&list);
 }
 

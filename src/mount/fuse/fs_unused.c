@@ -95,7 +95,7 @@ void fs_unused_end(struct fs_database *d)
                 "a .backup whose pages do not have 4096 bytes, needs --local",
                 d->path);
     if (has_failed && d->handle_count == 0 && d->original.fd < 0 && d->unused.sum != 0 &&
-        fs_cluster_drop_empty(d->fs, d->name, d->unused.sum))
+        fs_cluster_drop_unchanged(d->fs, d->name, d->unused.sum))
         (void)fs_database_dropped(d);
     pthread_mutex_unlock(&d->change_mutex);
 }

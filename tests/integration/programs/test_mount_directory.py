@@ -9,6 +9,7 @@ import sqlite3
 import subprocess
 import sys
 import tarfile
+import time
 
 import pytest
 
@@ -227,6 +228,97 @@ def test_refused_file_is_not_separated_from_its_journal(folder):
     assert run(folder.here / "a.db", SUM) == [[100]]
 
 
+def test_wal_of_a_refused_file_needs_a_decision(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("mv a.db-wal $M; head -c 16 a.db > part; cp part $M/a.db", fails=True)
+    folder.sh("mv a.db $M", fails=True)
+    folder.sh("mv $M/a.db-wal.refused $M/a.db-wal; mv a.db $M")
+    assert folder.http(SUM) == [[100]]
+
+
+def test_wal_does_not_hide_a_truncated_file(folder):
+    run(folder.here / "a.db", "PRAGMA journal_mode=WAL", TABLE, "CREATE TABLE b AS SELECT randomblob(20000)")
+    crash(folder.here / "a.db", "PRAGMA secure_delete=OFF", "BEGIN", DOUBLE, DOUBLE, "DELETE FROM t WHERE rowid > 150", "COMMIT")
+    folder.sh("head -c -4096 a.db > part; cp a.db-wal $M; cp part $M/a.db", fails=True)
+    assert "pages are missing" in folder.log()
+    folder.sh("cp a.db-wal a.db $M")
+    assert folder.http(SUM) == [[150]]
+
+
+def test_refusal_removes_no_earlier_file(folder):
+    run(folder.here / "a", TABLE)
+    folder.sh("seq 1000 > $M/a; dd if=a of=$M/a bs=100 count=1 conv=notrunc", fails=True)
+    assert (folder.path / "a").read_bytes().endswith(b"1000\n")
+
+
+def test_late_wal_replaces_no_other_database(folder, node):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    run(folder.path / "b.db", TABLE, DOUBLE)
+    folder.sh("cp a.db $M")
+    names = folder.databases()
+    assert node.request("DELETE", f"/databases/{names['a.db']}").status == 200
+    assert node.request("PATCH", f"/databases/{names['b.db']}?path={folder.name}/a.db", {"name": names["a.db"]}).status == 200
+    folder.sh("cp a.db-wal $M", fails=True)
+    assert folder.http(SUM) == [[200]]
+
+
+def test_move_out_drops_only_the_version_that_it_has_copied(folder):
+    path = folder.path / "a.db"
+    run(path, TABLE)
+    with contextlib.closing(Program(":memory:")) as tool:
+        tool(f"!open('{path}', 'rb').close()")
+        folder.http(DOUBLE)
+        tool(f"!try: os.remove('{path}')\nexcept OSError: pass")
+    folder.sh("mv $M/a.db .")
+    assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_other_user_gets_no_database(cluster, node, folder):
+    def as_nobody(code):
+        script = f"import fcntl, os; os.setuid(65534); {code}"
+        return subprocess.run([sys.executable, "-S", "-c", script], cwd=shared.path, capture_output=True, text=True, check=False)
+
+    run(folder.path / "a.db", TABLE)
+    shared = Mount(cluster, [node], flags=["--allow-other"]).start()
+    shared.path.chmod(0o1777)
+    text, forged = "This file is a placeholder." + " " * 100, f"{folder.databases()['a.db']}.db"
+    assert as_nobody(f"os.write(os.open('{forged}', os.O_RDWR | os.O_CREAT), b'{text}')").returncode == 0
+    os.listdir(shared.path)
+    assert (shared.path / forged).read_bytes() == text.encode()
+    (shared.path / "log").touch()
+    (shared.path / "log").chmod(0o644)
+    assert "not permitted" in as_nobody("fcntl.lockf(open('log'), fcntl.LOCK_SH, 1, 1 << 30)").stderr
+
+
+def test_local_files_at_the_paths_of_a_database(cluster, node, folder):
+    other = Mount(cluster, [node])
+    there = other.path / folder.name
+    there.mkdir()
+    for path in (folder.path, there):
+        run(path / "my", TABLE)
+    other.launch().exits_with(125, "hides the database")
+    (there / "my").unlink()
+    (there / "my-journal").write_text("text")
+    other.start()
+    assert run(there / "my", SUM) == [[100]]
+    assert (there / "my-journal.local").read_text() == "text"
+
+
+@pytest.mark.slow
+def test_standby_with_a_current_replica_has_a_recent_time(cluster):
+    node, flags = cluster.start(), ["--single", "app", "--", "sh", "-c", "echo running; exec sleep 600"]
+    active = Mount(cluster, [node], "active", flags).start()
+    until(lambda: "running\n" in active.log(), active.tail)
+    standby, began = Mount(cluster, [node], "standby", flags).start(), time.time()
+    node.execute(TABLE)
+    until(lambda: run(standby.path / "default.db", SUM), "the replica", ignore=[sqlite3.Error])
+    standby.terminate()
+    standby.start()
+    time.sleep(2)  # it opens the replica by itself
+    assert (standby.path / "default.db").stat().st_mtime >= began - 1
+
+
 def test_late_wal_replaces_no_write(folder):
     crash(folder.here / "a.db", *CRASHES["wal"])
     folder.sh("mv a.db $M")
@@ -357,6 +449,22 @@ def test_all_hosts_show_the_same_names(folder, second):
     folder.sh("rm -r $M")
     assert folder.databases() == {}
     until(lambda: not os.listdir(there / "000"), "the other host")
+
+
+def test_other_host_follows_a_creation_and_a_drop(cluster, node, folder):
+    other = Mount(cluster, [node], flags=["--state", folder.here / "state"]).start()
+    there = other.path / folder.name
+    folder.sh(f"mkdir {there}; touch {there}/a.db {there}/b")
+    for name in ("a.db", "b"):
+        run(folder.path / name, TABLE)
+    assert (there / "a.db").read_bytes().startswith(b"SQLite")
+    os.listdir(other.path)
+    assert (there / "b").read_bytes().startswith(b"SQLite")
+    other.terminate()
+    folder.sh("rm -r $M")
+    assert list(folder.here.glob("state/*.pages"))
+    os.listdir(other.start().path)
+    until(lambda: not list(folder.here.glob("state/*.pages")), other.tail)
 
 
 def test_stored_path_cannot_lead_elsewhere(folder, node, second):
