@@ -15,7 +15,8 @@ static void stamp_update(struct fs_database *d, const struct wire_version *v, in
     struct fs_stamp *s = &d->stamp;
 
     pthread_mutex_lock(&d->fs->mutex);
-    const struct timespec former = d->facts.st_mtim;
+    const struct timespec former =
+        s->time.tv_sec > d->facts.st_mtim.tv_sec ? s->time : d->facts.st_mtim;
     if (s->bytes == 0 || s->sum != v->sum) {
         int64_t ns = changed_ns ? changed_ns : now_ns;
         if (s->bytes > 0 && former.tv_sec >= 0 && former.tv_sec <= now_ns / second + AHEAD_MAX_S) {
@@ -25,6 +26,7 @@ static void stamp_update(struct fs_database *d, const struct wire_version *v, in
             ns = ns > least_ns ? ns : least_ns;
         }
         d->facts.st_mtim = d->facts.st_ctim = (struct timespec){ns / second, ns % second};
+        s->time = d->facts.st_mtim;
         s->sum = v->sum;
         s->was_copied = false;
     }

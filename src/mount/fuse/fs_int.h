@@ -118,6 +118,7 @@ struct fs_node {
 struct
     fs_stamp { /* fs_current.c, with fs->mutex: the version that the modification time stands for */
     uint64_t sum, bytes;      /* bytes 0: none yet */
+    struct timespec time;     /* that it has got; a program can set an earlier one */
     bool was_copied;          /* a program other than SQLite has read it */
     uint64_t sqlite_until_ns; /* until then, a read-only open is probably one of SQLite */
 };

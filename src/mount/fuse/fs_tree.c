@@ -193,6 +193,8 @@ static int node_resolve(struct fs *fs, const struct fs_node *n)
     if (errno)
         return -1;
     const int fd = openat(fs->root.pinned, path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0 && errno == ENOENT) /* the kernel may have cached a WAL that the mount has removed */
+        errno = ESTALE;
     if (fd < 0 || (fstat(fd, &st) == 0 && st.st_dev == n->device && st.st_ino == n->inode))
         return fd;
     (void)close(fd);

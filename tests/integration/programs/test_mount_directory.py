@@ -245,6 +245,12 @@ def test_wal_does_not_hide_a_truncated_file(folder):
     assert folder.http(SUM) == [[150]]
 
 
+def test_name_of_an_applied_wal_can_be_used_again(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp a.db-wal $M/part; stat $M/part; mv $M/part $M/a.db-wal; cp a.db $M; rm $M/a.db; cat a.db-wal > $M/a.db-wal; cp a.db $M")
+    assert folder.http(SUM) == [[100]]
+
+
 def test_refusal_removes_no_earlier_file(folder):
     run(folder.here / "a", TABLE)
     folder.sh("seq 1000 > $M/a; dd if=a of=$M/a bs=100 count=1 conv=notrunc", fails=True)
@@ -534,6 +540,17 @@ def test_idle_database_is_a_complete_file(folder, save):
         folder.http(DOUBLE)
         until(lambda: sql(SUM) == [[198]], "the replica")
         assert saved() == [[198]]
+
+
+def test_touch_does_not_make_a_time_repeat(folder):
+    path, times = folder.path / "a.db", set()
+    run(path, TABLE)
+    for _ in range(4):
+        path.read_bytes()
+        times.add(int(path.stat().st_mtime))
+        os.utime(path)
+        run(path, "UPDATE t SET n = n + 1")
+    assert len(times) == 4
 
 
 def test_backup_does_not_change_the_directory(folder):
