@@ -40,7 +40,7 @@ say("read", *db.execute("SELECT count(*) FROM t").fetchone())
 while True:
     number = signal.sigwait(signals)
     try:
-        db.execute("INSERT INTO t VALUES(1)")
+        db.execute("INSERT INTO t VALUES('a new row')")
         say("wrote", 1)
     except sqlite3.Error:
         say("wrote", 0)
@@ -161,7 +161,7 @@ def test_killed_program_in_a_write_keeps_no_lease(cluster, node):
     outer = Relay(cluster, inner)
     a, b = Host(cluster, [outer], "a", flags=["--single", "app", "--single-timeout", "2s", "--timeout", "100s"]), Host(cluster, [node], "b")
     a.launch().said("read")
-    inner.hold(b"POST /databases/default/")
+    inner.hold(b"a new row")  # a COMMIT cannot be interrupted
     a.process.send_signal(signal.SIGUSR1)
     outer.hold(b"/leases/")
     until(lambda: "the program is killed" in a.log(), a.tail)
