@@ -235,7 +235,7 @@ struct sim {
         struct sim_applications *applications; /* NULL: before the workload */
         struct sim_leases *leases;             /* NULL: none, like the next */
         struct sim_grants *grants;
-        struct sim_election *election;         /* NULL: no program writes alone (sim_election.h) */
+        struct sim_election *election; /* NULL: no program writes alone (sim_election.h) */
     } programs;
     struct sim_changes *changes;
     struct sim_copies *copies;

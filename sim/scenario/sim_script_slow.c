@@ -387,6 +387,26 @@ static const struct sim_scenario priority = {
     .play = play_priority,
 };
 
+static void plan_equal_priorities(struct sim_plan *p)
+{
+    plan_defaults(p);
+    for (uint32_t i = 0; i < p->node_count; i++)
+        p->nodes[i].priority = 1;
+}
+
+static void play_equal_priorities(struct sim_script *g, struct sim_server *leader)
+{
+    leader_is_replaced(g, leader, SIM_SLOW_DELAY);
+}
+
+static const struct sim_scenario equal_priorities = {
+    .name = "delay_between_preferred_nodes",
+    .text = "all nodes have one priority, so a condition reports the delayed links of the leader",
+    .nodes = 3,
+    .plan = plan_equal_priorities,
+    .play = play_equal_priorities,
+};
+
 /* The links are idle between the writes, so most round trips are fast. */
 static void play_narrow_links(struct sim_script *g, struct sim_server *first)
 {
@@ -476,8 +496,9 @@ static const struct sim_scenario unreliable = {
 };
 
 const struct sim_scenario *const sim_scripts_of_slowness[] = {
-    &slow_disk,    &hung_disk,         &slow_links,       &two_of_five,
-    &all_disks,    &all_links,         &slow_follower,    &hung_quorum,
-    &heavy_tenant, &election_of_three, &election_of_five, &priority,
-    &unreliable,   &slow_twice,        &narrow_links,     &full_links,
-    NULL};
+    &slow_disk,         &hung_disk,        &slow_links,
+    &two_of_five,       &all_disks,        &all_links,
+    &slow_follower,     &hung_quorum,      &heavy_tenant,
+    &election_of_three, &election_of_five, &priority,
+    &equal_priorities,  &unreliable,       &slow_twice,
+    &narrow_links,      &full_links,       NULL};

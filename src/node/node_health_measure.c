@@ -331,11 +331,20 @@ static void measure_machine(const struct node *n, const struct wire_conf *conf, 
                      own->cpu_permille / 10, own->late_ms);
 }
 
-/* Replicas, and members of a cluster with priorities, are often far away on purpose. */
-static bool link_is_slow(const struct node *n, const struct wire_member *m)
+static bool has_lower_priority_than_leader(const struct node *n, raft_id member)
 {
     const struct wire_speed *leader = node_speed(n, n->view.leader);
-    const bool may_be_distant = !m->voter || !n->view.am_voter || (leader && leader->priority > 0);
+    const struct wire_speed *report = node_speed(n, member);
+
+    return leader && leader->priority > (report ? report->priority : 0);
+}
+
+/* Replicas, and members with a lower priority, are often far away on purpose. */
+static bool link_is_slow(const struct node *n, const struct wire_member *m)
+{
+    const bool may_be_distant = !m->voter || !n->view.am_voter ||
+                                has_lower_priority_than_leader(n, n->id) ||
+                                has_lower_priority_than_leader(n, m->id);
 
     return node_speed_link_ms(n, m->id) >=
            (may_be_distant ? (uint32_t)DISTANT_LINK_MS : (uint32_t)NODE_SLOW_LINK_MS);
