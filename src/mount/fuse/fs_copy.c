@@ -13,7 +13,7 @@
 #include <rq/wire/settings.h>
 #include <rq/wire/sqlite_file.h>
 
-enum { FOLLOW_S = 600, MARKER_BYTES = 32 };
+enum { FOLLOW_S = 600, MARKER_BYTES = 40 };
 
 struct import {
     struct fs *fs;
@@ -24,14 +24,61 @@ struct import {
     char path[PATH_MAX];     /* of the main file */
     const char *loaded_path; /* of its database, if that does not have `path` yet */
     pid_t thread;            /* of the caller */
+    bool is_adopted;         /* SQLite has locked the file, and would apply any WAL or journal */
+    int64_t began_ns;        /* of the copy of the main file; 0: unknown */
+    struct import *next;     /* in imports.running */
     struct err_text why;
 };
 
+static int64_t ns_of(struct timespec t)
+{
+    return (int64_t)((uint64_t)t.tv_sec * ENV_S_NS +
+                     (uint64_t)t.tv_nsec); /* a program can set any time */
+}
+
+/* Returns the link to the running import of this path, or the end of the list. With fs->mutex. */
+static struct import **running_find(const struct import *i)
+{
+    struct import **at = &i->fs->imports.running;
+
+    while (*at && strcmp((*at)->path, i->path) != 0)
+        at = &(*at)->next;
+    return at;
+}
+
+/* Some tools copy several files at once. A WAL that arrives during the load of its main file would be
+ * too late for that load, and too early for a second one. Order: copy.mutex, this lock, change_mutex. */
+static void path_lock(struct import *i)
+{
+    enum { RETRY_MS = 5 };
+
+    pthread_mutex_lock(&i->fs->mutex);
+    while (*running_find(i)) {
+        pthread_mutex_unlock(&i->fs->mutex);
+        fs_sleep(RETRY_MS);
+        pthread_mutex_lock(&i->fs->mutex);
+    }
+    *running_find(i) = i;
+    pthread_mutex_unlock(&i->fs->mutex);
+}
+
+/* Does nothing if i does not have the lock. */
+static void path_unlock(struct import *i)
+{
+    pthread_mutex_lock(&i->fs->mutex);
+    struct import **at = running_find(i);
+    if (*at == i)
+        *at = i->next;
+    pthread_mutex_unlock(&i->fs->mutex);
+}
+
 /* ---- markers: links beside the replicas, which name the unfinished copies -------------------- */
 
-static const char *marker_name(ino_t inode, char name[MARKER_BYTES])
+/* may_pause: the tool can succeed although the copy is unfinished, and may then remove its source. */
+static const char *marker_name(ino_t inode, bool may_pause, char name[MARKER_BYTES])
 {
-    (void)snprintf(name, MARKER_BYTES, "%llu.copy", (unsigned long long)inode);
+    (void)snprintf(name, MARKER_BYTES, "%llu.copy%s", (unsigned long long)inode,
+                   may_pause ? "-reserved" : "");
     return name;
 }
 
@@ -41,7 +88,8 @@ static void marker_create(const struct fs *fs, const struct fs_handle *h, const 
     struct stat st;
 
     if (fstat(h->fd, &st) == 0 &&
-        symlinkat(path, fs->identity.state_fd, marker_name(st.st_ino, name)) == 0)
+        symlinkat(path, fs->identity.state_fd,
+                  marker_name(st.st_ino, h->node->copy.space == FS_SPACE_RESERVED, name)) == 0)
         h->node->copy.marker = st.st_ino;
 }
 
@@ -60,18 +108,36 @@ static void copy_end(struct fs *fs, struct fs_node *n, bool is_removed)
         fs_tree_discard(fs, n);
     n->copy.state = is_removed ? FS_COPY_ENDED : FS_COPY_NONE;
     if (n->copy.marker &&
-        unlinkat(fs->identity.state_fd, marker_name(n->copy.marker, name), 0) == 0)
+        (unlinkat(fs->identity.state_fd, marker_name(n->copy.marker, false, name), 0) == 0 ||
+         unlinkat(fs->identity.state_fd, marker_name(n->copy.marker, true, name), 0) == 0))
         (void)fsync(fs->identity.state_fd);
     n->copy.marker = 0;
     fs_copy_unpause(fs, n);
 }
 
+static void unfinished_clean(struct fs *fs, const struct fs_place *p, const char *marker)
+{
+    char name[MARKER_BYTES], aside[NAME_MAX + 16];
+    const struct fs_place to = {.parent = p->parent, .name = aside, .fd = p->fd};
+    struct stat st;
+
+    if (fstatat(p->fd, p->name, &st, AT_SYMLINK_NOFOLLOW))
+        return;
+    (void)snprintf(aside, sizeof(aside), "%s.incomplete", p->name);
+    const bool may_pause = strcmp(marker_name(st.st_ino, true, name), marker) == 0;
+    if (may_pause && fs_tree_rename(fs, p, &to, 0) == 0)
+        env_warn(fs->env, "mount", "%s is kept as %s: a part of its space was not written", p->path,
+                 aside);
+    else if (strcmp(marker_name(st.st_ino, may_pause, name), marker) == 0 &&
+             unlinkat(p->fd, p->name, 0) == 0)
+        env_warn(fs->env, "mount", "%s was removed: the mount has ended while it was copied",
+                 p->path);
+}
+
 void fs_copy_clean(struct fs *fs)
 {
     DIR *state = opendir(fs_fd_path(fs->identity.state_fd).text);
-    char name[MARKER_BYTES];
     struct fs_place p;
-    struct stat st;
 
     if (!state)
         return;
@@ -80,11 +146,8 @@ void fs_copy_clean(struct fs *fs)
         if (!strstr(e->d_name, ".copy") ||
             readlinkat(dirfd(state), e->d_name, path, sizeof(path) - 1) <= 0)
             continue;
-        if (fs_place_reach(fs, path, false, &p) == 0 &&
-            fstatat(p.fd, p.name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
-            strcmp(marker_name(st.st_ino, name), e->d_name) == 0 && unlinkat(p.fd, p.name, 0) == 0)
-            env_warn(fs->env, "mount", "%s was removed: the mount has ended while it was copied",
-                     path);
+        if (fs_place_reach(fs, path, false, &p) == 0)
+            unfinished_clean(fs, &p, e->d_name);
         fs_place_leave(fs, &p);
         (void)unlinkat(dirfd(state), e->d_name, 0);
     }
@@ -230,6 +293,28 @@ static int scratch_open(const struct import *i)
     return fd;
 }
 
+/* Nothing in a WAL or journal says to which version of a file it belongs, and an old one undoes commits.
+ * st: of one that has arrived first. */
+static int early_companion_verify(struct import *i, int file, const struct stat *st)
+{
+    const int64_t arrived_ns = ns_of(st->st_ctim);
+    const int64_t began_ns = i->began_ns ? i->began_ns : env_wall_ns(i->fs->env);
+    struct stat main_facts;
+
+    if (fstat(file, &main_facts) || (st->st_uid != main_facts.st_uid && st->st_uid != 0))
+        return err_set(&i->why, ERR_DENIED, "its WAL or journal belongs to another user");
+    /* A time before the copy is that of the source. */
+    const int64_t changed_ns = ns_of(main_facts.st_mtim);
+    if (changed_ns > arrived_ns && changed_ns < i->began_ns)
+        return err_set(&i->why, ERR_INVALID,
+                       "its source was changed after its WAL or journal had arrived");
+    if (began_ns - arrived_ns > (int64_t)(FOLLOW_S * ENV_S_NS))
+        return err_set(&i->why, ERR_INVALID,
+                       "its WAL or journal has arrived more than %d minutes earlier",
+                       FOLLOW_S / 60);
+    return 0;
+}
+
 /* Applies the WAL or journal, if there is one. *scratch: a copy of `file`; it is made if it is -1. */
 static int companion_apply(struct import *i, int file, enum mount_kind kind, int *scratch)
 {
@@ -244,7 +329,10 @@ static int companion_apply(struct import *i, int file, enum mount_kind kind, int
                    ? set_aside_check(i, kind)
                    : fs_system_error(&i->why, "its WAL or journal");
     const bool is_guard = fstat(fd, &st) == 0 && S_ISDIR(st.st_mode);
-    if (!is_guard && fs_replay_is_needed(fd)) {
+    const bool is_needed = !is_guard && fs_replay_is_needed(fd);
+    if (is_needed && kind != i->kind && !i->is_adopted)
+        rc = early_companion_verify(i, file, &st);
+    if (is_needed && rc == 0) {
         if (*scratch < 0 && ((*scratch = scratch_open(i)) < 0 || !fs_content_copy(file, *scratch)))
             rc = fs_system_error(&i->why, "a temporary copy");
         else if ((failure = fs_replay(*scratch, fd, kind)))
@@ -325,6 +413,7 @@ static void replaced_discard(const struct import *i, struct fs_node *replaced)
 /* replaced: another local file that has the path, or NULL. */
 static int main_import(struct import *i, struct fs_node *replaced)
 {
+    char name[FS_NAME_BYTES];
     struct fs_record record;
     const int rc = files_load(i, i->fd, fs_default_empty_index(i->fs, i->path));
 
@@ -334,15 +423,24 @@ static int main_import(struct import *i, struct fs_node *replaced)
         import_record(i, NULL);
         return rc;
     }
+    /* Before the placeholder exists: from then until original_keep, a WAL cannot be created. */
+    if (!fs_options_database(&i->fs->options, slice_str(i->path), name) ||
+        fs_cluster_find(i->fs, name, &record, &i->why))
+        record = (struct fs_record){0};
     copy_end(i->fs, i->node, true);
     replaced_discard(i, replaced);
     struct fs_database *d = fs_database_at(i->fs, i->path, true);
     if (!d) /* a later lookup creates the placeholder */
         return 0;
-    if (fs_cluster_find(i->fs, d->name, &record, &i->why))
-        record = (struct fs_record){0};
+    original_keep(
+        i, d,
+        (struct fs_origin){record.id, record.altered_index, i->node->copy.process, 0, i->began_ns});
     fs_database_inherit(d, &i->facts);
-    original_keep(i, d, (struct fs_origin){record.id, record.altered_index, i->node->copy.process});
+    pthread_mutex_lock(&d->change_mutex);
+    pthread_mutex_lock(&i->fs->mutex);
+    d->original.origin.sum = d->stamp.sum;
+    pthread_mutex_unlock(&i->fs->mutex);
+    pthread_mutex_unlock(&d->change_mutex);
     return 0;
 }
 
@@ -367,6 +465,8 @@ static int early_companion_check(struct import *i)
     char name[FS_NAME_BYTES];
     struct fs_record record;
 
+    if (i->fs->options.supervisor.single && !i->fs->standby.is_active)
+        return err_set(&i->why, ERR_DENIED, "this host is a standby");
     if (main_was_refused(i)) /* mv must not separate them */
         return err_set(
             &i->why, ERR_INVALID,
@@ -392,6 +492,7 @@ static int original_load(struct import *i, const struct fs_database *d)
     if (o->index == 0 || record.id != o->id)
         return err_set(&i->why, ERR_DENIED,
                        "its database may have been replaced since it was imported");
+    i->began_ns = o->began_ns;
     return files_load(i, d->original.fd, o->index);
 }
 
@@ -457,8 +558,11 @@ static bool import_is_wanted(const struct import *i)
            (content == FS_PLACEHOLDER || fs_content_variant(i->fd));
 }
 
+/* The path stays locked until import_close. */
 static int import_run(struct import *i, struct fs_node *replaced)
 {
+    path_lock(i);
+    i->began_ns = i->node->copy.began_ns;
     if (i->kind == MOUNT_MAIN)
         return main_import(i, replaced);
     if (fs_content_take(fcntl(i->fd, F_DUPFD_CLOEXEC, 0)) == FS_SQLITE)
@@ -470,6 +574,7 @@ static int import_run(struct import *i, struct fs_node *replaced)
 /* Returns the errno for the caller, which cannot tell the reason. So the log line has no limit. */
 static int import_close(struct import *i, const char *path, int rc)
 {
+    path_unlock(i);
     fs_close(i->fd);
     if (rc)
         env_warn(i->fs->env, "mount", "%s %s imported: %s", path,
@@ -543,13 +648,16 @@ static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
 int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset)
 {
     struct fs_copy *c = &h->node->copy;
+    struct stat st;
     int error = 0;
 
     ASSERT(h->fd >= 0);
     pthread_mutex_lock(&c->mutex);
+    if (c->written_bytes == 0 && fstat(h->fd, &st) == 0)
+        c->began_ns = ns_of(st.st_ctim);
     if (c->state == FS_COPY_ENDED || h->node->database)
         error = fs_refuse(fs, EPERM, "a file was written after it had been imported or refused");
-    else if (c->state != FS_COPY_NONE)
+    else if (c->state != FS_COPY_NONE || c->is_companion)
         c->state = FS_COPY_WRITING;
     else if (offset == 0)
         error = copy_begin(fs, h, *bytes);
@@ -569,7 +677,10 @@ void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes, enum fs
     pthread_mutex_lock(&n->copy.mutex);
     if (former_bytes == 0 || bytes == 0) {
         n->copy.written_bytes = 0;
+        n->copy.is_companion = false;
         n->copy.space = bytes > 0 ? how : FS_SPACE_GROWS;
+    } else if (how == FS_SPACE_SIZED && n->copy.space == FS_SPACE_RESERVED) {
+        n->copy.space = how; /* a tool that skips zeros will not write the rest later */
     }
     pthread_mutex_unlock(&n->copy.mutex);
 }
@@ -578,21 +689,26 @@ static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
 {
     struct import i = {.fs = fs, .node = n, .fd = -1, .thread = thread};
     char path[PATH_MAX];
+    bool is_wanted = false;
     int rc = 0;
 
     if (fs_node_path(fs, n, NULL, path) == 0 && is_target(fs, path) &&
         (rc = import_open(&i, path, O_RDONLY)) == 0) {
-        if (import_is_wanted(&i))
+        is_wanted = import_is_wanted(&i);
+        if (is_wanted)
             rc = import_run(&i, NULL);
         else if (i.kind == MOUNT_MAIN && i.facts.st_nlink > 0 &&
                  fs_options_is_declared(&fs->options, path))
             (void)fs_refuse(fs, 0, "%s stays local: it is not a SQLite file", path);
     }
     n->copy.error = import_close(&i, path, rc);
-    if (rc)
+    if (rc) {
         n->copy.state = FS_COPY_REFUSED;
-    else if (n->copy.state != FS_COPY_ENDED)
+    } else if (n->copy.state != FS_COPY_ENDED) {
+        n->copy.is_companion = is_wanted;
+        n->copy.is_new = false;
         copy_end(fs, n, false);
+    }
 }
 
 static void copy_abandon(struct fs *fs, struct fs_node *n)
@@ -658,21 +774,39 @@ bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path, pid_t
     return is_import && !is_kept_for(fs, fs_process_of(thread), path);
 }
 
-int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs_node *replaced,
-                   pid_t thread)
+/* A WAL or journal is still a local file after its import. */
+static int companion_rename(struct fs *fs, const struct fs_change *c)
 {
-    struct import i = {.fs = fs, .node = n, .thread = thread};
+    struct fs_place from, to;
+    const int from_error = fs_place_reach(fs, c->path, false, &from);
+    const int to_error = fs_place_reach(fs, c->new_path, false, &to);
+    int error = from_error ? from_error : to_error;
 
-    pthread_mutex_lock(&n->copy.mutex);
-    int rc = import_open(&i, path, O_RDONLY);
-    rc = rc ? rc : import_run(&i, replaced);
-    if (rc && !replaced)
-        companions_set_aside(&i);
-    pthread_mutex_unlock(&n->copy.mutex);
-    return import_close(&i, path, rc);
+    if (!error && fs_databases_companion(fs, &to)) /* a program has opened the database meanwhile */
+        error = fs_tree_remove(fs, &from, 0);
+    else if (!error)
+        error = fs_tree_rename(fs, &from, &to, c->replaced ? 0 : FS_RENAME_NOREPLACE);
+    fs_place_leave(fs, &from);
+    fs_place_leave(fs, &to);
+    return error;
 }
 
-/* A tool removes its temporary file if it cannot rename it. */
+int fs_copy_rename(struct fs *fs, const struct fs_change *c)
+{
+    struct import i = {.fs = fs, .node = c->node, .thread = c->thread};
+
+    pthread_mutex_lock(&c->node->copy.mutex);
+    int rc = import_open(&i, c->new_path, O_RDONLY);
+    rc = rc ? rc : import_run(&i, c->replaced);
+    if (rc && !c->replaced)
+        companions_set_aside(&i);
+    const int error = rc == 0 && i.kind != MOUNT_MAIN ? companion_rename(fs, c) : 0;
+    const int refusal = import_close(&i, c->new_path, rc);
+    pthread_mutex_unlock(&c->node->copy.mutex);
+    return refusal ? refusal : error;
+}
+
+/* A tool removes its temporary file if it cannot rename it. But another host may have used that. */
 int fs_copy_drop(struct fs_database *d, pid_t thread)
 {
     const uint64_t process = fs_process_of(thread);
@@ -682,11 +816,14 @@ int fs_copy_drop(struct fs_database *d, pid_t thread)
     pthread_mutex_lock(&d->change_mutex);
     const bool is_own =
         d->original.fd >= 0 && process != 0 && d->original.origin.process == process;
+    const uint64_t own_sum = is_own ? d->original.origin.sum : 0;
     pthread_mutex_unlock(&d->change_mutex);
+    if (!d->fs->options.allow_drop)
+        return fs_database_remove(d, NULL, own_sum != 0, own_sum);
     /* mv to another file system must not drop commits that its copy lacks. */
     const uint64_t sum =
-        fs_process_is_application(d->fs, process) ? 0 : fs_current_take_copied(d, thread);
-    return fs_database_remove(d, NULL, is_own, sum);
+        fs_current_take_copied(d, thread, fs_process_is_application(d->fs, process));
+    return fs_database_remove(d, NULL, false, sum);
 }
 
 /* The WAL or journal belongs to the final name, so the original moves with its database. */
@@ -696,6 +833,7 @@ int fs_copy_move(struct fs_database *d, const char *path, pid_t thread)
     int rc = 0;
 
     (void)text_copy(i.path, sizeof(i.path), slice_str(path));
+    path_lock(&i);
     pthread_mutex_lock(&d->change_mutex);
     const struct fs_origin origin = d->original.origin;
     if (d->original.fd >= 0)
@@ -712,6 +850,7 @@ int fs_copy_move(struct fs_database *d, const char *path, pid_t thread)
     struct fs_database *moved = error ? NULL : fs_database_at(d->fs, path, false);
     if (moved && i.fd >= 0)
         original_keep(&i, moved, origin);
+    path_unlock(&i);
     fs_close(i.fd);
     return error;
 }
@@ -726,6 +865,7 @@ static int file_adopt(struct import *i, const char *path)
     if (i->facts.st_nlink != 1 || i->kind != MOUNT_MAIN)
         return err_set(&i->why, ERR_INVALID,
                        "a database has one name, which is not that of a WAL or journal");
+    path_lock(i);
     rc = i->facts.st_size > 0 ? files_load(i, i->fd, 0)
                               : fs_cluster_create(i->fs, path, &created, &i->why);
     if (rc)
@@ -742,7 +882,7 @@ static int file_adopt(struct import *i, const char *path)
 int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ctx *caller)
 {
     struct fs_node *n = h->node;
-    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = caller->pid};
+    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = caller->pid, .is_adopted = true};
     char path[PATH_MAX], name[FS_NAME_BYTES];
     const int error = fs_node_path(fs, n, NULL, path);
 
@@ -759,6 +899,7 @@ int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ct
             path);
     pthread_mutex_lock(&n->copy.mutex);
     const int rc = n->database ? 0 : file_adopt(&i, path);
+    path_unlock(&i);
     pthread_mutex_unlock(&n->copy.mutex);
     fs_close(i.fd);
     if (rc == 0)

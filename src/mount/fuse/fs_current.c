@@ -138,14 +138,23 @@ static void reader_note(struct fs_readers *all, const struct fs_handle *h)
 
     if (!r)
         r = &all->at[all->count++ % FS_READERS_MAX];
-    *r = (struct fs_reader){h->opener, h->read_sum};
+    *r = (struct fs_reader){h->opener, h->read_sum, false};
 }
 
-uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread)
+static void readers_note_sqlite(struct fs_database *d)
+{
+    pthread_mutex_lock(&d->fs->mutex);
+    for (size_t i = 0; i < FS_READERS_MAX; i++)
+        d->readers.at[i].precedes_sqlite = true;
+    pthread_mutex_unlock(&d->fs->mutex);
+}
+
+/* An application may read the header of a file before it uses SQLite; that is no copy. */
+uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread, bool is_application)
 {
     pthread_mutex_lock(&d->fs->mutex);
     struct fs_reader *r = reader_find(&d->readers, thread);
-    const uint64_t sum = r ? r->sum : 0;
+    const uint64_t sum = r && !(is_application && r->precedes_sqlite) ? r->sum : 0;
     if (r)
         r->thread = 0;
     pthread_mutex_unlock(&d->fs->mutex);
@@ -157,6 +166,8 @@ void fs_current_flush(const struct fs_handle *h)
     struct fs_database *d = h->node->database;
     struct mount_state state;
 
+    if (d && h->has_locked)
+        readers_note_sqlite(d);
     if (!is_reader(h) || !mount_state(d->fs->mount, d->name, &state))
         return;
     const bool is_partial = !h->has_locked && !state.is_complete;

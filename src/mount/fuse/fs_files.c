@@ -266,6 +266,9 @@ static void on_fallocate(fuse_req_t req, fuse_ino_t number, int mode, off_t offs
     (void)number;
     if (!d && mode == 0)
         fs_copy_resized(h->node, lseek(h->fd, 0, SEEK_END), offset + len, FS_SPACE_RESERVED);
+    else if (!d && mode & FALLOC_FL_PUNCH_HOLE && h->node->copy.space == FS_SPACE_RESERVED)
+        h->node->copy.space =
+            FS_SPACE_SIZED; /* a tool that skips zeros will not write them later */
     /* SQLite accepts EINVAL. After EOPNOTSUPP the C library would write zeros instead. */
     libfuse.reply_err(
         req, d ? fs_refuse(d->fs, EINVAL, "%s: fallocate is not possible for a database", d->name)

@@ -92,8 +92,11 @@ struct fs_copy { /* fs_copy.c: a local file that may become a database when it i
     } space;
     bool is_new;           /* the file had no content before, so a refusal may remove it */
     atomic_bool is_paused; /* it was closed with unwritten reserved space; that holds a reference */
-    uint64_t process;      /* that has begun the copy */
-    ino_t marker;          /* the number of its marker; 0: none */
+    bool
+        is_companion; /* it was accepted as a WAL or journal, so a further write needs an import too */
+    int64_t began_ns; /* its ctime before the first write; 0: unknown */
+    uint64_t process; /* that has begun the copy */
+    ino_t marker;     /* the number of its marker; 0: none */
 };
 
 /* An inode of the kernel; its address is the number. */
@@ -129,6 +132,8 @@ struct fs_original { /* an imported file, while its WAL or journal can still fol
         uint64_t id;      /* of its database */
         uint64_t index;   /* of the log, when the import was complete; 0: unknown */
         uint64_t process; /* that has written it; 0: unknown */
+        uint64_t sum;     /* of the imported version; 0: unknown */
+        int64_t began_ns; /* as in struct fs_copy */
     } origin;
 };
 
@@ -138,6 +143,7 @@ struct fs_readers { /* fs_current.c, with fs->mutex: the latest ones other than 
     struct fs_reader {
         pid_t thread;
         uint64_t sum;
+        bool precedes_sqlite; /* SQLite has closed the database since */
     } at[FS_READERS_MAX];
 };
 
@@ -229,12 +235,14 @@ struct fs_identity {
     char option[24];          /* its text at the start */
 };
 
+enum { FS_HIDDEN_IDS = 64 };
 struct fs_listing { /* fs_listing.c */
     pthread_t thread;
     bool has_thread;
-    atomic_bool is_required;     /* a successor must find all files, so the next lookup waits */
-    atomic_uint removals;        /* of placeholders; an older list must not create them again */
-    pthread_cond_t changed;      /* this and the rest: with fs->mutex */
+    atomic_bool is_required; /* a successor must find all files, so the next lookup waits */
+    atomic_uint removals;    /* of placeholders; an older list must not create them again */
+    _Atomic uint64_t hidden_ids[FS_HIDDEN_IDS]; /* of databases that were reported as hidden */
+    pthread_cond_t changed;                     /* this and the rest: with fs->mutex */
     bool is_wanted;              /* the thread shall fetch the list, or is doing so */
     uint64_t wanted_ns, next_ns; /* since when; and not again before */
     struct buf records;          /* of the last list */
@@ -243,6 +251,7 @@ struct fs_listing { /* fs_listing.c */
 enum { FS_IMPORTS_MAX = 256 };
 struct fs_imports { /* fs_copy.c, with fs->mutex: the latest ones, in a ring */
     unsigned count;
+    struct import *running; /* those that have locked their path */
     struct fs_import {
         struct fs_database *database; /* NULL: it was refused */
         uint64_t path_hash, until_ns;
@@ -511,7 +520,7 @@ bool fs_current_lookup(struct fs_database *d); /* false: the cluster no longer h
 void fs_current_open(struct fs_handle *h);
 void fs_current_flush(const struct fs_handle *h);
 /* Returns the checksum of the version that this thread has copied, only once; 0: none. */
-uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread);
+uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread, bool is_application);
 
 /* ---- fs_copy.c ------------------------------------------------------------------------------- */
 
@@ -524,9 +533,8 @@ void fs_copy_unpause(struct fs *fs, struct fs_node *n); /* at its removal; n may
 int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last);
 /* Returns true if the local file n must not simply get this path. */
 bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path, pid_t thread);
-/* In that case, call this before rename(2), which is not needed if the copy has ended. replaced: the local file at the path, or NULL. */
-int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs_node *replaced,
-                   pid_t thread);
+struct fs_change;
+int fs_copy_rename(struct fs *fs, const struct fs_change *c); /* all of rename(2) in that case */
 /* unlink(2) and rename(2) of a database, which may have been imported under a temporary name. */
 int fs_copy_drop(struct fs_database *d, pid_t thread);
 int fs_copy_move(struct fs_database *d, const char *path, pid_t thread);

@@ -9,6 +9,15 @@
 
 enum { RECORDS_BYTES = 64 << 20, PATIENCE_MS = 250, PAUSE_FACTOR = 10, PAUSE_MAX_MS = 5000 };
 
+/* The cluster also accepts both `d` and `d/a.db` as paths. */
+static void hidden_report(struct fs *fs, const struct fs_record *r)
+{
+    if (atomic_exchange(&fs->listing.hidden_ids[r->id % FS_HIDDEN_IDS], r->id + 1) != r->id + 1)
+        (void)fs_refuse(
+            fs, 0, "the database %s cannot be shown as %s: that is a directory, or is below a file",
+            r->name, r->path);
+}
+
 /* The caller frees `records`, also after a failure. */
 static int placeholders_create(struct fs *fs, bool all, struct buf *records)
 {
@@ -23,8 +32,12 @@ static int placeholders_create(struct fs *fs, bool all, struct buf *records)
         return rc;
     for (size_t at = 0; at < buf_len(records); at += sizeof(struct fs_record)) {
         struct fs_record *r = (void *)(records->data + at), again;
-        if (!r->path[0] ||
-            (fstatat(fs->root.pinned, r->path, &st, AT_SYMLINK_NOFOLLOW) == 0 && st.st_size > 0))
+        if (!r->path[0])
+            continue;
+        const int error = fs_errno_if(fstatat(fs->root.pinned, r->path, &st, AT_SYMLINK_NOFOLLOW));
+        if (error == ENOTDIR || (!error && S_ISDIR(st.st_mode)))
+            hidden_report(fs, r);
+        if (!error && st.st_size > 0)
             continue;
         if (removals != fs->listing.removals && fs_cluster_find(fs, r->name, &again, &why))
             continue;

@@ -493,22 +493,6 @@ static int rename_check(const struct call *from, const struct call *to, unsigned
     return error;
 }
 
-static int copy_rename(struct fs *fs, const struct fs_change *c)
-{
-    return fs_copy_rename(fs, c->node, c->new_path, c->replaced, c->thread);
-}
-
-/* A WAL or journal is still a local file after its import. */
-static int import_finish(const struct call *from, const struct call *to, unsigned flags, int error)
-{
-    if (error || !from->node || from->node->copy.state == FS_COPY_ENDED)
-        return error;
-    if (fs_databases_companion(to->fs,
-                               &to->place)) /* a program has opened the database meanwhile */
-        return fs_tree_remove(from->fs, &from->place, 0);
-    return fs_tree_rename(to->fs, &from->place, &to->place, flags);
-}
-
 /* Frees the name of an empty `default` for a copy. */
 static void target_vacate(const struct call *from, struct call *to)
 {
@@ -528,7 +512,7 @@ static int name_change(const struct call *from, struct call *to, unsigned flags)
     int error;
 
     if (fs_retry_result(to->fs, thread, from->place.path, &error))
-        return import_finish(from, to, flags, error);
+        return error;
     if (flags == 0)
         target_vacate(from, to);
     if ((error = rename_check(from, to, flags)))
@@ -541,7 +525,7 @@ static int name_change(const struct call *from, struct call *to, unsigned flags)
         return fs_tree_rename(to->fs, &from->place, &to->place, flags);
     fs_copy_unpause(to->fs, to->node);
     if (S_ISREG(from->st.st_mode) && fs_copy_is_import(to->fs, n, to->place.path, thread))
-        return import_finish(from, to, flags, change_run(from, to, copy_rename));
+        return change_run(from, to, fs_copy_rename);
     return fs_tree_rename(to->fs, &from->place, &to->place, flags);
 }
 

@@ -161,6 +161,7 @@ struct replica {
     uint64_t used_ns;       /* when a program last closed a file */
     bool busy;              /* a thread is changing files, pages or frames */
     struct env_log_limit log_limit;
+    bool has_reported_mode; /* that journal_mode MEMORY and OFF are not kept */
 
     struct env_file *files[MOUNT_JOURNAL + 1]; /* none for SHM */
     struct replica_blocks blocks[MOUNT_JOURNAL + 1];

@@ -95,7 +95,8 @@ static int call(struct transfer *t, const struct wire_pages_request *q)
     rc = r->mount->config.host.link_run(t->link->link, rc, continues, t);
     mount_enter(r->mount);
     r->writer.is_contested |= queues;
-    if (rc && rc != ERR_BUSY)
+    /* The drop of a database that no program has open is no failure. */
+    if (rc && rc != ERR_BUSY && (rc != ERR_NO_DATABASE || r->users > 0))
         (void)replica_fail(r, rc, "%s: %s",
                            locks ? "programs cannot write" : "the replica is not updated",
                            client_pages_error(remote));

@@ -165,6 +165,9 @@ static int unchanged_page_write(struct replica *r, uint32_t number, const uint8_
             page_cache_outdate(r, 1);
             r->cache.is_torn = true;
             r->change_counter++;
+            if (r->has_reported_mode)
+                return 0;
+            r->has_reported_mode = true;
             return replica_fail(r, 0,
                                 "journal_mode MEMORY and OFF cannot be replicated, so the database "
                                 "stays in WAL mode. Further connections that set them get "

@@ -116,6 +116,15 @@ def test_tool_can_remove_only_its_own_copy(strict):
     assert list(strict.databases()) == ["a"]
 
 
+def test_tool_cannot_remove_its_copy_after_a_commit(strict):
+    run(strict.here / "a.db", TABLE)
+    with contextlib.closing(Program(":memory:")) as tool:
+        tool(f"!import shutil; shutil.copy('{strict.here}/a.db', '{strict.path}')")
+        strict.http(DOUBLE)
+        tool(f"!try: os.remove('{strict.path}/a.db')\nexcept OSError: pass")
+    assert strict.http(SUM) == [[200]]
+
+
 def test_file_of_an_application_is_imported_by_its_first_use(folder):
     run(folder.here / "b", "PRAGMA page_size=1024", TABLE)
     folder.python("db = sqlite3.connect(M + '/a.db', 60); db.execute('CREATE TABLE t(n)'); db.close(); "
@@ -196,6 +205,18 @@ def test_interrupted_copy_into_preallocated_space(folder):
     assert folder.http("SELECT count(*) FROM t", "a") == [[1]]
 
 
+def test_reserved_space_loses_no_copy(cluster, node, tmp_path):
+    folder = Folder(node, Mount(cluster, [node]).start(), tmp_path)
+    run(tmp_path / "a.db", TABLE, "CREATE TABLE z AS SELECT zeroblob(90000)")
+    folder.sh("rsync -aS --inplace --preallocate --remove-source-files a.db $M/sparse.db || true")
+    assert (tmp_path / "a.db").exists() or folder.databases()
+    run(tmp_path / "b.db", TABLE)
+    folder.sh("fallocate -l 1M $M/b.db; dd if=b.db of=$M/b.db bs=64k conv=notrunc")
+    folder.mount.terminate()
+    folder.mount.start()
+    assert (folder.path / "b.db.incomplete").read_bytes().startswith((tmp_path / "b.db").read_bytes())
+
+
 @pytest.mark.slow
 def test_restic_restores_into_a_mount(strict):
     run(strict.here / "a.data", TABLE, "CREATE TABLE large AS SELECT randomblob(20000000)")
@@ -236,6 +257,44 @@ def test_wal_of_a_refused_file_needs_a_decision(folder):
     assert folder.http(SUM) == [[100]]
 
 
+def test_early_wal_does_not_undo_later_commits(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp a.db-wal $M; sleep 0.03")  # the times of files are coarse
+    run(folder.here / "a.db", DOUBLE)
+    folder.sh("sleep 0.03; mv a.db $M", fails=True)
+    folder.sh("rm $M/a.db-wal.refused; mv a.db $M")
+    assert folder.http(SUM) == [[200]]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_early_wal_of_another_user_is_not_applied(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp a.db-wal $M; chown 65534 $M/a.db-wal; cp a.db $M", fails=True)
+    assert "another user" in folder.log()
+
+
+@pytest.mark.parametrize("renames", [False, True])
+def test_wal_that_arrives_during_the_import_is_applied(folder, node, renames):
+    crash(folder.here / "a", *CRASHES["wal"])
+    folder.sh("cp a-wal $M/wal.kept")
+    with contextlib.ExitStack() as stack:
+        node.pause()
+        stack.callback(node.resume)
+        main = subprocess.Popen(["cp", "a", folder.path], cwd=folder.here)
+        until(lambda: folder.sh(f"ls -l /proc/{folder.mount.process.pid}/fd || true").count(f"/{folder.name}/a\n") >= 3, "the import")
+        wal = subprocess.Popen(["mv" if renames else "cp", "wal.kept", "a-wal"], cwd=folder.path)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            wal.wait(0.4)
+    assert (main.wait(60), wal.wait(60)) == (0, 0), folder.log()
+    assert folder.http(SUM, "a") == [[100]]
+
+
+def test_wal_that_continues_after_a_close_is_not_ignored(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp a.db $M; (head -c 32 a.db-wal; tail -c +33 a.db-wal) > $M/a.db-wal", fails=True)
+    assert "a.db.imported" in folder.log()
+
+
 def test_wal_does_not_hide_a_truncated_file(folder):
     run(folder.here / "a.db", "PRAGMA journal_mode=WAL", TABLE, "CREATE TABLE b AS SELECT randomblob(20000)")
     crash(folder.here / "a.db", "PRAGMA secure_delete=OFF", "BEGIN", DOUBLE, DOUBLE, "DELETE FROM t WHERE rowid > 150", "COMMIT")
@@ -268,15 +327,26 @@ def test_late_wal_replaces_no_other_database(folder, node):
     assert folder.http(SUM) == [[200]]
 
 
-def test_move_out_drops_only_the_version_that_it_has_copied(folder):
+@pytest.mark.parametrize("uses_sqlite", [False, True])
+def test_move_out_drops_only_the_version_that_it_has_copied(folder, uses_sqlite):
     path = folder.path / "a.db"
     run(path, TABLE)
     with contextlib.closing(Program(":memory:")) as tool:
+        if uses_sqlite:
+            tool(f"ATTACH '{path}' AS a", "DETACH a")
         tool(f"!open('{path}', 'rb').close()")
         folder.http(DOUBLE)
         tool(f"!try: os.remove('{path}')\nexcept OSError: pass")
     folder.sh("mv $M/a.db .")
     assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
+
+
+def test_application_removes_a_database_whose_header_it_has_read(folder):
+    path = folder.path / "a.db"
+    run(path, TABLE)
+    path.read_bytes()
+    run(path, DOUBLE)
+    path.unlink()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -350,7 +420,8 @@ def test_standby_changes_nothing(cluster, node, folder):
     standby = Mount(cluster, [node], "standby", flags).start()
     run(folder.here / "a.db", TABLE)
     folder.sh(f"cp a.db {active.path}/fenced.db")
-    for script in (f"mv {folder.here}/a.db .", "rm fenced.db", "mv fenced.db a.db"):
+    crash(folder.here / "early.db", *CRASHES["wal"])
+    for script in (f"mv {folder.here}/a.db .", f"mv {folder.here}/early.db-wal .", "rm fenced.db", "mv fenced.db a.db"):
         assert "not permitted" in folder.sh(f"cd {standby.path}; {script}", fails=True)
     folder.sh(f"test -e a.db; rm {active.path}/fenced.db")
 
@@ -471,6 +542,26 @@ def test_other_host_follows_a_creation_and_a_drop(cluster, node, folder):
     assert list(folder.here.glob("state/*.pages"))
     os.listdir(other.start().path)
     until(lambda: not list(folder.here.glob("state/*.pages")), other.tail)
+
+
+def test_hidden_database_is_reported_once(cluster, node, folder):
+    other = Mount(cluster, [node]).start()
+    folder.sh(f"mkdir -p $M/file {other.path}/{folder.name}/directory; touch {other.path}/{folder.name}/file")
+    for name in ("file/a", "directory"):
+        run(folder.path / name, TABLE)
+    for _ in range(3):
+        os.listdir(other.path)
+    assert other.log().count("cannot be shown") == 2
+
+
+def test_drop_and_journal_mode_do_not_fill_the_log(strict):
+    run(strict.path / "a.db", TABLE)
+    for _ in range(3):
+        run(strict.path / "a.db", "PRAGMA journal_mode=OFF", SUM)
+    until(lambda: f"/{strict.name}/a.db" not in strict.sh(f"ls -l /proc/{strict.mount.process.pid}/fd || true"), "the release")
+    assert strict.node.request("DELETE", f"/databases/{strict.databases()['a.db']}").status == 200
+    until(lambda: not (strict.path / "a.db").exists(), strict.log)
+    assert (strict.log().count("MEMORY and OFF"), "creates it" in strict.log()) == (1, False)
 
 
 def test_stored_path_cannot_lead_elsewhere(folder, node, second):
