@@ -336,7 +336,7 @@ static bool has_lower_priority_than_leader(const struct node *n, raft_id member)
     const struct wire_speed *leader = node_speed(n, n->view.leader);
     const struct wire_speed *report = node_speed(n, member);
 
-    return leader && leader->priority > (report ? report->priority : 0);
+    return leader && leader->configured_priority > (report ? report->configured_priority : 0);
 }
 
 /* Replicas, and members with a lower priority, are often far away on purpose. */

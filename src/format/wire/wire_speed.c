@@ -14,6 +14,7 @@ int wire_speed_put(struct buf *out, const struct wire_speed_message *m)
     wire_give_u64(out, s->commit_index);
     wire_give_u64(out, s->leaderless_term);
     wire_give_u8(out, (uint8_t)s->candidacy);
+    wire_give_u32(out, s->configured_priority);
     wire_give_u32(out, s->priority);
     wire_give_u32(out, s->log.least_ms);
     wire_give_u32(out, s->log.most_ms);
@@ -50,6 +51,7 @@ int wire_speed_get(struct slice body, struct wire_speed_message *m)
     s->commit_index = wire_take_u64(&r);
     s->leaderless_term = wire_take_u64(&r);
     s->candidacy = (enum wire_candidacy)take_at_most(&r, WIRE_CAN_LEAD);
+    s->configured_priority = wire_take_u32(&r);
     s->priority = wire_take_u32(&r);
     s->log.least_ms = wire_take_u32(&r);
     s->log.most_ms = wire_take_u32(&r);

@@ -24,7 +24,8 @@ static void report_complete(struct node *n)
     own->commit_index = n->view.commit_index;
     own->candidacy = candidacy(n);
     const bool may_claim = own->candidacy == WIRE_CAN_LEAD && !leader_placement_rests(n);
-    own->priority = may_claim || n->view.role == RAFT_LEADER ? n->config.replication.priority : 0;
+    own->configured_priority = n->config.replication.priority;
+    own->priority = may_claim || n->view.role == RAFT_LEADER ? own->configured_priority : 0;
     /* If the leader's links are slow, all followers are behind, and one of them must replace it. */
     const bool can_keep_up = leader && leader->quorum_link_ms < NODE_SLOW_LINK_MS;
     n->speed.expected_index = can_keep_up ? leader->commit_index : n->view.commit_index;

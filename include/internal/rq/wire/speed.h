@@ -27,10 +27,11 @@ struct wire_speed {
     uint64_t term, commit_index;
     uint64_t leaderless_term; /* the leader of this term is known to have stepped down; 0: none */
     enum wire_candidacy candidacy;
-    uint32_t priority;          /* -raft-priority; 0 while the member should not claim leadership */
-    struct wire_duration log;   /* a write and sync of the log */
-    struct wire_duration files; /* a read or write of a database file */
-    uint32_t late_ms;           /* the longest recent delay of its event loop */
+    uint32_t configured_priority; /* -raft-priority */
+    uint32_t priority;            /* the same, but 0 while the member should not claim leadership */
+    struct wire_duration log;     /* a write and sync of the log */
+    struct wire_duration files;   /* a read or write of a database file */
+    uint32_t late_ms;             /* the longest recent delay of its event loop */
     bool is_often_late;
     uint32_t cpu_permille;   /* the share of one core that it can get; 0: not measured */
     uint32_t quorum_link_ms; /* the round trip to a quorum takes at least this long */
