@@ -83,12 +83,14 @@ bool speed_links_replies_late(const struct node *n, raft_id member)
 
 /* ---- the end of an interval ------------------------------------------------------------------ */
 
+/* After a loss of power, the requests still go to the former process of the member for a while.
+ * The bytes of its new process must not make that look like a slow link. */
 static void traffic_update(struct node *n, struct speed_member *m)
 {
     struct peer_traffic now = {0};
 
     for (uint32_t i = 0; i < n->replication.conn_count; i++)
-        if (n->replication.conns[i].id == m->id)
+        if (n->replication.conns[i].id == m->id && n->replication.conns[i].start_id == m->start_id)
             peer_traffic_add(n->peers, n->replication.conns[i].conn, &now);
     if (now.received_bytes > m->traffic.received_bytes)
         m->heard_ms = node_now_ms(n);
@@ -117,8 +119,8 @@ static void member_end_interval(struct node *n, struct speed_member *m)
     const uint64_t now_ns = env_now_ns(n->env), now_ms = now_ns / ENV_MS_NS;
     const peer_conn conn = peer_conn_of(n->peers, m->id);
 
-    traffic_update(n, m);
     restart_note(n, m);
+    traffic_update(n, m);
     /* On a congested link the connection of the requests times out, while bytes still arrive on the
      * other one. So the wait for a reply continues, and the next connection repeats the request. */
     if (conn != m->conn) {
