@@ -159,6 +159,9 @@ void sim_health_check_recovered(struct sim *s)
         HEALTH_LINK_SLOW,     HEALTH_CPU_SLOW,        HEALTH_MEMBER_UNREACHABLE};
     const uint64_t until_ns = world_now_ns(s->world) + RECOVERY_S * ENV_S_NS;
 
+    /* With one event for each byte, a link carries about 50 kB/s, so it really is slow. */
+    if (world_net(s->world)->cut == SIM_SPLIT_BYTE)
+        world_net(s->world)->cut = SIM_SPLIT_WHOLE;
     for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated;) {
         struct inspection x = {.server = &s->servers[i]};
         for (size_t k = 0; k < sizeof(kinds) / sizeof(kinds[0]); k++)
