@@ -621,6 +621,9 @@ static bool fault_draw(struct sim *s, struct sim_fault *f)
     else if (s->nemesis->planned == 0 && s->plan.family[SIM_FAMILY_MEMBER] &&
              s->plan.family[SIM_FAMILY_CUT_PROBE])
         f->family = SIM_FAMILY_CUT_PROBE; /* it rolls a configuration back */
+    else if (s->nemesis->planned == 0 && s->plan.family[SIM_FAMILY_MEMBER] &&
+             s->plan.profile == SIM_SWARM)
+        f->family = SIM_FAMILY_MEMBER; /* among so many families, it would be drawn too rarely */
     f->node = (uint32_t)prng_below(r, s->plan.node_count);
     f->stream = prng_u64(r) >> 32;
     return true;
