@@ -367,7 +367,8 @@ static void first_start(struct sim *s)
 
 void sim_mounts_check_election(struct sim *s)
 {
-    if (s->plan.mount_count > 0)
+    /* With a small limit for request bodies, commits also fail without an election. */
+    if (s->plan.mount_count > 0 && !s->plan.limits.http_body_bytes)
         sim_election_play(s, first_start, all_ended);
 }
 
