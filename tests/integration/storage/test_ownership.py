@@ -382,7 +382,8 @@ def refusal(node):
         counters = node.request("GET", "/debug/vars?key=uploader").json()["uploader"]
         return sum(counters[f"num_uploads_{name}"] for name in ("ok", "fail", "skipped", "skipped_id"))
     before = attempts()
-    eventually(lambda: attempts() >= before + 2, node.tail)
+    # The running attempt counts twice if its export succeeds and its archive fails.
+    eventually(lambda: attempts() >= before + 3, node.tail)
     return node.status("auto_backups").get("last_error", "")
 
 
