@@ -233,6 +233,15 @@ static bool rows_write(struct program *p, struct sim_client_op *op)
            execute(p, p->conn, "REPLACE INTO kv VALUES(%u,%lld)", op->key, (long long)op->value);
 }
 
+/* Otherwise a grant would hardly ever end between the last write and the COMMIT. */
+static void grant_end_await(struct program *p)
+{
+    const uint64_t until_ns = now_of(p) + 5 * ENV_S_NS;
+
+    while (!p->mount->grant->end_index && !p->sim->stop_clients && now_of(p) < until_ns)
+        pause_up_to(p, 20 * ENV_MS_NS);
+}
+
 /* The outcome is recorded as unknown at first, because the process may end at any time. */
 static bool commit(struct program *p, struct sim_client_op *op, size_t op_at)
 {
@@ -243,6 +252,8 @@ static bool commit(struct program *p, struct sim_client_op *op, size_t op_at)
                                                 .process = FIRST_PROCESS + (uint32_t)op->number,
                                                 .value = op->value});
 
+    if (p->mount->active_ns && chance(p, 25))
+        grant_end_await(p);
     sim_clients_ops(s)->at[op_at].end = SIM_END_INFO;
     if (s->disturbed && !s->faults_over && !p->process->kill_in && chance(p, 12))
         p->process->kill_in = prng_range(&p->mount->rng, 1, 40);
