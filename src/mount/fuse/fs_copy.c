@@ -26,6 +26,7 @@ struct import {
     pid_t thread;            /* of the caller */
     bool is_adopted;         /* SQLite has locked the file, and would apply any WAL or journal */
     int64_t began_ns;        /* of the copy of the main file; 0: unknown */
+    uint64_t process;        /* that has written or renamed the file; 0: unknown */
     struct import *next;     /* in imports.running */
     struct err_text why;
 };
@@ -293,9 +294,26 @@ static int scratch_open(const struct import *i)
     return fd;
 }
 
+static bool companion_has_same_process(const struct import *i, enum mount_kind kind)
+{
+    char path[PATH_MAX + 16];
+    struct fs_node *n = NULL;
+    struct fs_place p;
+    struct stat st;
+
+    (void)snprintf(path, sizeof(path), "%s%s", i->path, fs_endings[kind]);
+    const bool is_same = fs_place_reach(i->fs, path, false, &p) == 0 &&
+                         fs_tree_find(i->fs, &p, &n, &st) == 0 && i->process != 0 &&
+                         n->copy.delivered_by == i->process;
+    fs_node_forget(i->fs, n, 1);
+    fs_place_leave(i->fs, &p);
+    return is_same;
+}
+
 /* Nothing in a WAL or journal says to which version of a file it belongs, and an old one undoes commits.
  * st: of one that has arrived first. */
-static int early_companion_verify(struct import *i, int file, const struct stat *st)
+static int early_companion_verify(struct import *i, int file, enum mount_kind kind,
+                                  const struct stat *st)
 {
     const int64_t arrived_ns = ns_of(st->st_ctim);
     const int64_t began_ns = i->began_ns ? i->began_ns : env_wall_ns(i->fs->env);
@@ -308,6 +326,10 @@ static int early_companion_verify(struct import *i, int file, const struct stat 
     if (changed_ns > arrived_ns && changed_ns < i->began_ns)
         return err_set(&i->why, ERR_INVALID,
                        "its source was changed after its WAL or journal had arrived");
+    if (changed_ns > arrived_ns && !companion_has_same_process(i, kind))
+        return err_set(&i->why, ERR_INVALID,
+                       "another command has copied its WAL or journal, which may be outdated; "
+                       "copy both with one command, or use cp -p");
     if (began_ns - arrived_ns > (int64_t)(FOLLOW_S * ENV_S_NS))
         return err_set(&i->why, ERR_INVALID,
                        "its WAL or journal has arrived more than %d minutes earlier",
@@ -331,7 +353,7 @@ static int companion_apply(struct import *i, int file, enum mount_kind kind, int
     const bool is_guard = fstat(fd, &st) == 0 && S_ISDIR(st.st_mode);
     const bool is_needed = !is_guard && fs_replay_is_needed(fd);
     if (is_needed && kind != i->kind && !i->is_adopted)
-        rc = early_companion_verify(i, file, &st);
+        rc = early_companion_verify(i, file, kind, &st);
     if (is_needed && rc == 0) {
         if (*scratch < 0 && ((*scratch = scratch_open(i)) < 0 || !fs_content_copy(file, *scratch)))
             rc = fs_system_error(&i->why, "a temporary copy");
@@ -493,6 +515,7 @@ static int original_load(struct import *i, const struct fs_database *d)
         return err_set(&i->why, ERR_DENIED,
                        "its database may have been replaced since it was imported");
     i->began_ns = o->began_ns;
+    i->process = o->process;
     return files_load(i, d->original.fd, o->index);
 }
 
@@ -568,6 +591,7 @@ static int import_run(struct import *i, struct fs_node *replaced)
     if (fs_content_take(fcntl(i->fd, F_DUPFD_CLOEXEC, 0)) == FS_SQLITE)
         return err_set(&i->why, ERR_INVALID, "the name of a database cannot end with %s",
                        fs_endings[i->kind]);
+    i->node->copy.delivered_by = i->process;
     return companion_import(i, fs_database_at(i->fs, i->path, false));
 }
 
@@ -687,7 +711,7 @@ void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes, enum fs
 
 static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
 {
-    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = thread};
+    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = thread, .process = n->copy.process};
     char path[PATH_MAX];
     bool is_wanted = false;
     int rc = 0;
@@ -793,7 +817,8 @@ static int companion_rename(struct fs *fs, const struct fs_change *c)
 
 int fs_copy_rename(struct fs *fs, const struct fs_change *c)
 {
-    struct import i = {.fs = fs, .node = c->node, .thread = c->thread};
+    struct import i = {
+        .fs = fs, .node = c->node, .thread = c->thread, .process = fs_process_of(c->thread)};
 
     pthread_mutex_lock(&c->node->copy.mutex);
     int rc = import_open(&i, c->new_path, O_RDONLY);
@@ -821,9 +846,7 @@ int fs_copy_drop(struct fs_database *d, pid_t thread)
     if (!d->fs->options.allow_drop)
         return fs_database_remove(d, NULL, own_sum != 0, own_sum);
     /* mv to another file system must not drop commits that its copy lacks. */
-    const uint64_t sum =
-        fs_current_take_copied(d, thread, fs_process_is_application(d->fs, process));
-    return fs_database_remove(d, NULL, false, sum);
+    return fs_database_remove(d, NULL, false, fs_current_take_copied(d, process));
 }
 
 /* The WAL or journal belongs to the final name, so the original moves with its database. */

@@ -63,7 +63,7 @@ int fs_database_stat(struct fs_node *n, struct stat *st)
     if (n->kind == MOUNT_MAIN && !is_open && d->stamp.bytes > 0)
         bytes = d->stamp.bytes;
     pthread_mutex_unlock(&fs->mutex);
-    st->st_ino ^= (ino_t)n->kind << 60; /* each companion needs its own number */
+    st->st_ino = fs_inode_of(st->st_ino, n->kind);
     st->st_nlink = 1;
     st->st_mode |= S_IRUSR | S_IWUSR; /* for the cache process */
     st->st_size = rc ? 0 : (off_t)bytes;
@@ -121,44 +121,73 @@ void fs_current_open(struct fs_handle *h)
     mount_complete(d->fs->mount, d->name, synced ? &v : NULL);
     (void)mount_state(d->fs->mount, d->name, &state);
     h->read_sum = state.is_complete ? state.version.sum : ~state.version.sum;
+    h->reader = fs_process_of(h->opener);
 }
 
-/* With the mutex. Returns NULL if the thread is not among the latest readers. */
-static struct fs_reader *reader_find(struct fs_readers *all, pid_t thread)
+/* With the mutex. Returns the link to the reader of this process, or the end of the list. It also
+ * removes the readers that have ended. */
+static struct fs_reader **reader_find(struct fs_database *d, uint64_t process)
 {
-    for (struct fs_reader *r = all->at; thread && r < all->at + FS_READERS_MAX; r++)
-        if (r->thread == thread)
-            return r;
-    return NULL;
+    struct fs_reader **at = &d->readers;
+
+    for (struct fs_reader *r; (r = *at) && r->process != process;) {
+        if (fs_process_has_ended(r->process)) {
+            *at = r->next;
+            mem_free(r);
+        } else {
+            at = &r->next;
+        }
+    }
+    return at;
 }
 
-static void reader_note(struct fs_readers *all, const struct fs_handle *h)
+/* With the mutex. Processes that cannot be told apart keep the oldest version that one has read. */
+static void reader_note(struct fs_database *d, const struct fs_handle *h)
 {
-    struct fs_reader *r = reader_find(all, h->opener);
+    struct fs_reader **at = reader_find(d, h->reader);
 
-    if (!r)
-        r = &all->at[all->count++ % FS_READERS_MAX];
-    *r = (struct fs_reader){h->opener, h->read_sum, false};
+    if (h->read_sum == 0) /* it was opened as a local file */
+        return;
+    if (!*at) {
+        *at = mem_must_alloc(sizeof(**at));
+        **at = (struct fs_reader){.process = h->reader, .sum = h->read_sum};
+    } else if (h->reader != 0) {
+        (*at)->sum = h->read_sum;
+        (*at)->precedes_sqlite = false;
+    }
 }
 
 static void readers_note_sqlite(struct fs_database *d)
 {
     pthread_mutex_lock(&d->fs->mutex);
-    for (size_t i = 0; i < FS_READERS_MAX; i++)
-        d->readers.at[i].precedes_sqlite = true;
+    for (struct fs_reader *r = d->readers; r; r = r->next)
+        r->precedes_sqlite = true;
     pthread_mutex_unlock(&d->fs->mutex);
 }
 
 /* An application may read the header of a file before it uses SQLite; that is no copy. */
-uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread, bool is_application)
+uint64_t fs_current_take_copied(struct fs_database *d, uint64_t process)
 {
+    const bool is_application = fs_process_is_application(d->fs, process);
+
     pthread_mutex_lock(&d->fs->mutex);
-    struct fs_reader *r = reader_find(&d->readers, thread);
+    struct fs_reader **at = reader_find(d, process), *r = *at;
     const uint64_t sum = r && !(is_application && r->precedes_sqlite) ? r->sum : 0;
     if (r)
-        r->thread = 0;
+        *at = r->next;
     pthread_mutex_unlock(&d->fs->mutex);
+    mem_free(r);
     return sum;
+}
+
+void fs_current_forget_readers(struct fs_database *d)
+{
+    pthread_mutex_lock(&d->fs->mutex);
+    for (struct fs_reader *r; (r = d->readers);) {
+        d->readers = r->next;
+        mem_free(r);
+    }
+    pthread_mutex_unlock(&d->fs->mutex);
 }
 
 void fs_current_flush(const struct fs_handle *h)
@@ -176,7 +205,7 @@ void fs_current_flush(const struct fs_handle *h)
         d->stamp.sqlite_until_ns = env_now_ns(d->fs->env) + SQLITE_S * ENV_S_NS;
     } else {
         d->stamp.was_copied = true;
-        reader_note(&d->readers, h);
+        reader_note(d, h);
     }
     if (is_partial) /* the next backup must not skip the file */
         d->stamp.sum = ~state.version.sum;

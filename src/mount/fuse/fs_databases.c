@@ -117,7 +117,6 @@ static int database_bind(struct fs *fs, const char *name, const char *path, stru
         if (strcmp(d->path, path) != 0)
             (void)text_copy(d->path, sizeof(d->path), slice_str(path));
         d->stamp = (struct fs_stamp){0};
-        d->readers = (struct fs_readers){0};
         d->facts = *st;
         d->main = n;
         n->database = d;
@@ -140,6 +139,7 @@ static void database_free(void *database)
     fs_database_settle(d);
     if (d->main)
         fs_guards_remove(d->fs, d->path);
+    fs_current_forget_readers(d);
     mem_free(d);
 }
 
@@ -353,6 +353,7 @@ static bool placeholder_remove(struct fs_database *d, const char *reason)
     if (!n)
         return false;
     ASSERT(n->database == d);
+    fs_current_forget_readers(d);
     fs->listing.removals++;
     mount_forget(fs->mount, d->name);
     fs_guards_clear(d); /* no WAL may be left for the next file with this name */

@@ -33,6 +33,16 @@ static int program_admit(const struct fs_handle *h)
     return error;
 }
 
+/* Returns what the handle adds to unopened_wals. SQLite opens a WAL for writing if it can. */
+static int unopened_wals_of(const struct fs_handle *h)
+{
+    if (h->of_cache)
+        return 0;
+    if (h->node->kind == MOUNT_MAIN)
+        return 1;
+    return h->node->kind == MOUNT_WAL && (h->flags & O_ACCMODE) == O_RDWR ? -1 : 0;
+}
+
 /* Opens the file of the replica, and sets h->file. req: NULL if a signal shall not end the wait. */
 static int file_attach(struct fs_handle *h, fuse_req_t req)
 {
@@ -49,8 +59,10 @@ static int file_attach(struct fs_handle *h, fuse_req_t req)
     else
         rc = mount_open(d->fs->mount, d->name, h->node->kind, flags, open_continues, req, &f);
     if (rc == 0) {
-        if (atomic_compare_exchange_strong(&h->file, &none, f))
+        if (atomic_compare_exchange_strong(&h->file, &none, f)) {
+            d->unopened_wals += unopened_wals_of(h);
             return 0;
+        }
         mount_close(f); /* another thread was first */
     }
     if (!h->of_cache)
@@ -164,6 +176,7 @@ void fs_handle_close(struct fs *fs, struct fs_handle *h)
     pthread_mutex_unlock(&fs->mutex);
     if (h->file) {
         ASSERT(h->node->database);
+        h->node->database->unopened_wals -= unopened_wals_of(h);
         mount_close(h->file);
         if (!h->of_cache)
             fs_guards_release(h->node->database);

@@ -71,7 +71,7 @@ struct fs_options { /* texts are borrowed from argv or the environment; NULL: no
     const char *locals[FS_RULES_MAX];
     size_t mapping_count, local_count;
     int64_t staleness_ns, timeout_ns;
-    bool allow_drop, allow_other, imports, help;
+    bool allow_drop, allow_other, trusts_paths, imports, help;
     char **program; /* ends with NULL, and may be empty */
 };
 
@@ -94,9 +94,10 @@ struct fs_copy { /* fs_copy.c: a local file that may become a database when it i
     atomic_bool is_paused; /* it was closed with unwritten reserved space; that holds a reference */
     bool
         is_companion; /* it was accepted as a WAL or journal, so a further write needs an import too */
-    int64_t began_ns; /* its ctime before the first write; 0: unknown */
-    uint64_t process; /* that has begun the copy */
-    ino_t marker;     /* the number of its marker; 0: none */
+    int64_t began_ns;              /* its ctime before the first write; 0: unknown */
+    uint64_t process;              /* that has begun the copy */
+    _Atomic uint64_t delivered_by; /* of a WAL or journal: its process; 0: unknown */
+    ino_t marker;                  /* the number of its marker; 0: none */
 };
 
 /* An inode of the kernel; its address is the number. */
@@ -137,14 +138,11 @@ struct fs_original { /* an imported file, while its WAL or journal can still fol
     } origin;
 };
 
-enum { FS_READERS_MAX = 8 };
-struct fs_readers { /* fs_current.c, with fs->mutex: the latest ones other than SQLite, in a ring */
-    unsigned count;
-    struct fs_reader {
-        pid_t thread;
-        uint64_t sum;
-        bool precedes_sqlite; /* SQLite has closed the database since */
-    } at[FS_READERS_MAX];
+struct fs_reader { /* fs_current.c: a process that has read a main file without SQLite */
+    struct fs_reader *next;
+    uint64_t process;     /* 0: all those that /proc does not show */
+    uint64_t sum;         /* of the version that it has read */
+    bool precedes_sqlite; /* SQLite has closed the database since */
 };
 
 struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
@@ -168,9 +166,10 @@ struct fs_database { /* exists until the mount ends */
     struct fs_node nodes[FS_KINDS]; /* of the other files */
     struct stat facts;              /* of the placeholder */
     atomic_uint handle_count;       /* of programs */
+    atomic_int unopened_wals;       /* the handles of the main file, less those of the WAL */
     atomic_int writing_thread;      /* the last one that has asked for a write lock; 0: unknown */
     struct fs_stamp stamp;
-    struct fs_readers readers;
+    struct fs_reader *readers; /* with fs->mutex */
     struct fs_unused unused;
     pthread_mutex_t change_mutex; /* keeps programs from opening it; also for `original` */
     struct fs_original original;
@@ -180,6 +179,12 @@ struct fs_database { /* exists until the mount ends */
     pthread_mutex_t lock_mutex;
     int lock_fd; /* of the placeholder; -1: it is not locked */
 };
+
+/* Each companion needs its own number. */
+static inline ino_t fs_inode_of(ino_t placeholder, enum mount_kind kind)
+{
+    return placeholder ^ (ino_t)kind << 60;
+}
 
 /* n: a file of a database. Returns true if that database was dropped since n was looked up. */
 static inline bool fs_node_is_stale(const struct fs_node *n)
@@ -207,6 +212,7 @@ struct fs_watch { /* fs_paths.c: of the mounts of the process that has opened a 
         uint64_t count;
         struct fs_point {
             uint64_t mount_id, path_hash;
+            uint64_t is_reachable; /* 0 or 1; not a bool, because memcmp would compare padding */
         } at[FS_POINTS_MAX];
     } points;
 };
@@ -222,6 +228,7 @@ struct fs_handle { /* an open file or directory */
     int flags;                   /* of open(2) */
     bool found_empty;            /* it was opened for writing, and its local file was empty */
     uint64_t read_sum; /* of the version that a read-only open has found in the main file */
+    uint64_t reader;   /* the process of that open */
     bool is_temporary; /* it has created its file as mkstemp(3) does */
     pid_t opener;      /* the thread */
     struct fs_watch watch;
@@ -357,6 +364,7 @@ enum mount_kind fs_ending_cut(char *path);
  * of that process, so a flush must not call it. */
 uint64_t fs_process_of(pid_t thread);
 void fs_process_note_lock(struct fs *fs, pid_t thread); /* makes its process an application */
+bool fs_process_has_ended(uint64_t process);            /* false for 0 */
 bool fs_process_is_application(struct fs *fs, uint64_t process);
 
 /* ---- fs_identity.c --------------------------------------------------------------------------- */
@@ -519,8 +527,9 @@ int fs_database_stat(struct fs_node *n, struct stat *st);
 bool fs_current_lookup(struct fs_database *d); /* false: the cluster no longer has it */
 void fs_current_open(struct fs_handle *h);
 void fs_current_flush(const struct fs_handle *h);
-/* Returns the checksum of the version that this thread has copied, only once; 0: none. */
-uint64_t fs_current_take_copied(struct fs_database *d, pid_t thread, bool is_application);
+/* Returns the checksum of the version that this process has copied, only once; 0: none. */
+uint64_t fs_current_take_copied(struct fs_database *d, uint64_t process);
+void fs_current_forget_readers(struct fs_database *d);
 
 /* ---- fs_copy.c ------------------------------------------------------------------------------- */
 
@@ -566,7 +575,7 @@ int fs_guards_check_new(struct fs *fs, const struct fs_place *p); /* before a lo
 
 /* ---- fs_paths.c ------------------------------------------------------------------------------ */
 
-/* thread: the caller of a request. If /proc does not show it, nothing is refused. */
+/* thread: the caller of a request. If /proc does not show it, it needs --trust-paths. */
 void fs_paths_watch(struct fs_handle *h, pid_t thread); /* when it opens MAIN or SHM */
 /* Refuses a process that would open the WAL in another directory. Fast if no mount has changed. */
 int fs_paths_check_wal(struct fs_handle *h, pid_t thread);

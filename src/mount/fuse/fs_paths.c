@@ -148,18 +148,8 @@ static bool is_covered(const struct process *p, const struct entry *mount, const
 
 static struct fs_point point_of(const struct entry *e)
 {
-    return (struct fs_point){e->id, prng_hash(0, e->point, strlen(e->point))};
-}
-
-static struct fs_points points_of(const struct process *p)
-{
-    struct fs_points points = {0};
-    const struct entry *e;
-
-    for (size_t i = 0; (e = entry_at(p, i)) && points.count < FS_POINTS_MAX; i++)
-        if (e->is_ours)
-            points.at[points.count++] = point_of(e);
-    return points;
+    return (struct fs_point){.mount_id = e->id,
+                             .path_hash = prng_hash(0, e->point, strlen(e->point))};
 }
 
 static bool has_moved(const struct process *p, const struct entry *mount)
@@ -195,6 +185,30 @@ static bool is_reachable(const struct process *p, const struct entry *mount)
 static bool is_file_mount(const struct process *p, const struct entry *e)
 {
     return e && e->is_ours && strcmp(e->root, p->path) == 0;
+}
+
+static bool has_file_mount(const struct process *p)
+{
+    const struct entry *e;
+
+    for (size_t i = 0; (e = entry_at(p, i)); i++)
+        if (is_file_mount(p, e))
+            return true;
+    return false;
+}
+
+static struct fs_points points_of(const struct process *p)
+{
+    struct fs_points points = {0};
+    const struct entry *e;
+
+    for (size_t i = 0; (e = entry_at(p, i)) && points.count < FS_POINTS_MAX; i++) {
+        if (e->is_ours) {
+            points.at[points.count] = point_of(e);
+            points.at[points.count++].is_reachable = is_reachable(p, e);
+        }
+    }
+    return points;
 }
 
 /* ---- its descriptors ------------------------------------------------------------------------- */
@@ -234,7 +248,8 @@ static void descriptor_count(const struct process *p, const char *number, const 
     } else if (has_name && (inode == 0 || inode == p->inode)) {
         out->mains++;
         out->stray_mains += !is_reachable(p, mount);
-    } else if (strncmp(ending, "-wal", 4) == 0) {
+    } else if (strncmp(ending, "-wal", 4) == 0 &&
+               (inode == 0 || inode == fs_inode_of(p->inode, MOUNT_WAL))) {
         out->stray_wals += !is_reachable(p, mount);
     }
 }
@@ -269,7 +284,6 @@ static bool descriptors_count(struct fs_database *d, pid_t thread, const struct 
 
 void fs_paths_watch(struct fs_handle *h, pid_t thread)
 {
-    const struct entry *e;
     struct process p;
 
     ASSERT(h->watch.table_fd < 0);
@@ -278,8 +292,7 @@ void fs_paths_watch(struct fs_handle *h, pid_t thread)
     h->watch.awaits_lock = h->node->kind == MOUNT_MAIN;
     if (process_init(&p, h->node->database, thread)) {
         h->watch.points = points_of(&p);
-        for (size_t i = 0; h->node->kind == MOUNT_MAIN && (e = entry_at(&p, i)); i++)
-            h->watch.is_verified &= !is_file_mount(&p, e);
+        h->watch.is_verified = h->node->kind != MOUNT_MAIN || !has_file_mount(&p);
     }
     process_fini(&p);
 }
@@ -295,6 +308,33 @@ static bool points_have_changed(struct fs_handle *h, pid_t thread)
     return is_known && memcmp(&now, &h->watch.points, sizeof(now)) != 0;
 }
 
+/* Without its descriptors, as for another user, it is unknown which of its paths a process uses. */
+static bool all_paths_are_intact(struct fs_handle *h, pid_t thread)
+{
+    const struct fs_points *former = &h->watch.points;
+    struct process p;
+    bool are_intact = process_init(&p, h->node->database, thread) && !has_file_mount(&p);
+
+    p.former = former;
+    for (size_t i = 0; are_intact && i < former->count; i++) {
+        const struct entry *e = entry_find(&p, (unsigned long)former->at[i].mount_id);
+        are_intact = !former->at[i].is_reachable || (e && e->is_ours && is_reachable(&p, e));
+    }
+    process_fini(&p);
+    return are_intact;
+}
+
+static int hidden_process_check(const struct fs_database *d)
+{
+    if (d->fs->options.trusts_paths)
+        return 0;
+    return fs_refuse(d->fs, EPERM,
+                     "%s: a program is refused, because /proc does not show whether its commits "
+                     "would be replicated; run it in the PID namespace of the mount, or see "
+                     "--trust-paths in rqlite-mount(1)",
+                     d->name);
+}
+
 /* The connections of a process share their locks, so all of them must have opened their WAL. */
 int fs_paths_check_wal(struct fs_handle *h, pid_t thread)
 {
@@ -303,17 +343,27 @@ int fs_paths_check_wal(struct fs_handle *h, pid_t thread)
     struct descriptors found;
 
     pthread_mutex_lock(&w->mutex);
-    if (w->table_fd < 0 && !w->is_verified) /* it was opened as a local file */
-        w->table_fd = table_open(thread);
-    if (w->awaits_lock && points_have_changed(h, thread))
+    if (w->table_fd < 0) { /* it was opened as a local file, or /proc does not show the process */
+        fs_paths_watch(h, thread);
+        w->is_verified = false;
+    }
+    if (w->table_fd < 0) {
+        pthread_mutex_unlock(&w->mutex);
+        return hidden_process_check(d);
+    }
+    /* A further connection of the process takes no lock before that of the WAL index. */
+    const bool may_be_new = w->awaits_lock || (h->node->kind == MOUNT_SHM && d->unopened_wals > 0);
+    if (may_be_new && points_have_changed(h, thread))
         w->is_verified = false;
     w->awaits_lock = false;
     const bool table_has_changed =
         poll(&(struct pollfd){.fd = w->table_fd, .events = POLLPRI}, 1, 0) != 0;
     if (table_has_changed || !w->is_verified) {
         /* A connection that has opened its WAL already no longer depends on the path. */
-        const bool is_listed = descriptors_count(d, thread, &w->points, &found);
-        w->is_verified = !is_listed || found.stray_mains <= found.stray_wals;
+        if (descriptors_count(d, thread, &w->points, &found))
+            w->is_verified = found.stray_mains <= found.stray_wals;
+        else
+            w->is_verified = all_paths_are_intact(h, thread);
     }
     const bool is_verified = w->is_verified;
     pthread_mutex_unlock(&w->mutex);
@@ -330,8 +380,9 @@ int fs_paths_check_main(struct fs_database *d, pid_t thread)
 {
     struct descriptors found;
 
-    if (!descriptors_count(d, thread, NULL, &found) ||
-        (found.mains > 0 && found.deleted_placeholders == 0))
+    if (!descriptors_count(d, thread, NULL, &found))
+        return hidden_process_check(d);
+    if (found.mains > 0 && found.deleted_placeholders == 0)
         return 0;
     return fs_refuse(d->fs, EPERM,
                      "%s: process %d has opened a file that was deleted or moved before the mount "

@@ -41,6 +41,11 @@ static bool is_listed(const struct fs_applications *all, uint64_t process)
     return false;
 }
 
+bool fs_process_has_ended(uint64_t process)
+{
+    return process != 0 && kill((pid_t)(uint32_t)process, 0) != 0 && errno == ESRCH;
+}
+
 /* Makes room, and leaves out the processes that have ended. */
 static void list_rebuild(struct fs_applications *all)
 {
@@ -48,7 +53,7 @@ static void list_rebuild(struct fs_applications *all)
     size_t count = 0;
 
     for (size_t i = 0; i < all->count; i++)
-        if (kill((pid_t)(uint32_t)all->processes[i], 0) == 0 || errno != ESRCH)
+        if (!fs_process_has_ended(all->processes[i]))
             kept[count++] = all->processes[i];
     mem_free(all->processes);
     *all = (struct fs_applications){kept, count, 2 * count + SWEEP_MIN};

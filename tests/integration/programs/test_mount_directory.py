@@ -231,7 +231,7 @@ CRASHES = {"wal": ["PRAGMA journal_mode=WAL", TABLE, "PRAGMA cache_size=2", "BEG
 @pytest.mark.parametrize("script, page", [("mv a.data* $M", 4096), ("rsync -a a.data* $M", 8192), ("cp a.data-* a.data $M", 1024),
                                           ("rsync -aS --inplace a.data* $M", 4096), ("cp a.data $M; cksum $M/a.data; cp a.data-* $M", 4096),
                                           ("for f in a.data*; do cp $f $M/part; mv $M/part $M/$f; done", 4096),
-                                          ("cp a.data-* $M; cp a.data $M/part; mv $M/part $M/a.data", 4096)])
+                                          ("cp a.data-* $M; cp -p a.data $M/part; mv $M/part $M/a.data", 4096)])
 @pytest.mark.parametrize("kind", CRASHES)
 def test_wal_or_hot_journal_is_applied(folder, script, page, kind):
     crash(folder.here / "a.data", f"PRAGMA page_size={page}", *CRASHES[kind])
@@ -257,11 +257,19 @@ def test_wal_of_a_refused_file_needs_a_decision(folder):
     assert folder.http(SUM) == [[100]]
 
 
-def test_early_wal_does_not_undo_later_commits(folder):
+@pytest.mark.parametrize("ending", ["", ".part"])
+def test_early_wal_of_the_same_process_needs_no_times(folder, ending):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.python(f"import time; [(os.rename(shutil.copy(f, M + '/' + f + '{ending}'), M + '/' + f), time.sleep(0.03)) for f in ('a.db-wal', 'a.db')]")
+    assert folder.http(SUM) == [[100]]
+
+
+@pytest.mark.parametrize("tool", ["mv", "cp", "rsync"])
+def test_early_wal_does_not_undo_later_commits(folder, tool):
     crash(folder.here / "a.db", *CRASHES["wal"])
     folder.sh("cp a.db-wal $M; sleep 0.03")  # the times of files are coarse
     run(folder.here / "a.db", DOUBLE)
-    folder.sh("sleep 0.03; mv a.db $M", fails=True)
+    folder.sh(f"sleep 0.03; {tool} a.db $M", fails=True)
     folder.sh("rm $M/a.db-wal.refused; mv a.db $M")
     assert folder.http(SUM) == [[200]]
 
@@ -298,7 +306,7 @@ def test_wal_that_continues_after_a_close_is_not_ignored(folder):
 def test_wal_does_not_hide_a_truncated_file(folder):
     run(folder.here / "a.db", "PRAGMA journal_mode=WAL", TABLE, "CREATE TABLE b AS SELECT randomblob(20000)")
     crash(folder.here / "a.db", "PRAGMA secure_delete=OFF", "BEGIN", DOUBLE, DOUBLE, "DELETE FROM t WHERE rowid > 150", "COMMIT")
-    folder.sh("head -c -4096 a.db > part; cp a.db-wal $M; cp part $M/a.db", fails=True)
+    folder.sh("head -c -4096 a.db > part; cp a.db-wal $M; cp -p part $M/a.db", fails=True)
     assert "pages are missing" in folder.log()
     folder.sh("cp a.db-wal a.db $M")
     assert folder.http(SUM) == [[150]]
@@ -306,7 +314,7 @@ def test_wal_does_not_hide_a_truncated_file(folder):
 
 def test_name_of_an_applied_wal_can_be_used_again(folder):
     crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh("cp a.db-wal $M/part; stat $M/part; mv $M/part $M/a.db-wal; cp a.db $M; rm $M/a.db; cat a.db-wal > $M/a.db-wal; cp a.db $M")
+    folder.sh("cp a.db-wal $M/part; stat $M/part; mv $M/part $M/a.db-wal; cp -p a.db $M; rm $M/a.db; cat a.db-wal > $M/a.db-wal; cp -p a.db $M")
     assert folder.http(SUM) == [[100]]
 
 
@@ -338,6 +346,25 @@ def test_move_out_drops_only_the_version_that_it_has_copied(folder, uses_sqlite)
         folder.http(DOUBLE)
         tool(f"!try: os.remove('{path}')\nexcept OSError: pass")
     folder.sh("mv $M/a.db .")
+    assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
+
+
+@pytest.mark.parametrize("case", ["many readers", "two threads", pytest.param("sidecar", marks=[pytest.mark.root, pytest.mark.needs("unshare")])])
+def test_copied_version_is_known_until_the_removal(cluster, folder, case):
+    run(folder.path / "a.db", TABLE)
+    mount = folder.mount
+    if case == "sidecar":
+        mount = Mount(cluster, [folder.node], flags=["--allow-drop"], wrapper=["unshare", "--pid", "--kill-child"]).start()
+        cluster.callback(mount.kill)  # unshare does not pass SIGTERM on
+    path = mount.path / folder.name / "a.db"
+    until(path.exists, "the mount shows the database")
+    with contextlib.closing(Program(":memory:")) as tool:
+        tool(f"!import threading; reader = threading.Thread(target=lambda: open('{path}', 'rb').close())")
+        tool("!reader.start(); reader.join()" if case == "two threads" else "!reader.run()")
+        folder.http(DOUBLE)
+        folder.sh(f"for i in $(seq {10 if case == 'many readers' else 1}); do head -c 1 {path}; done")
+        tool(f"!try: os.remove('{path}')\nexcept OSError: pass")
+    folder.sh(f"mv {path} .")
     assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
 
 

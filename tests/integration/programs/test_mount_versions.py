@@ -282,21 +282,32 @@ def test_no_commit_goes_to_another_directory(db, change, is_second):
     assert db.http(ROWS) == [["first"], ["large"]]
 
 
+def connect_again(sql):
+    """The WAL is empty, so the second connection misses no page if it opens another one."""
+    sql(ROWS, "PRAGMA wal_checkpoint(TRUNCATE)", "!first, db = db, None", "PRAGMA busy_timeout=0")
+
+
 @pytest.mark.root
-def test_no_commit_goes_to_the_former_path_of_a_moved_directory(db):
+@pytest.mark.parametrize("is_second", [False, True])
+def test_no_commit_goes_to_the_former_path_of_a_moved_directory(db, is_second):
     db.create()
-    db.callback(db.sh, "umount -l former/data")
+    db.callback(db.sh, "umount -l former/data; rm -r former current")
     db.sh("mkdir -p current/data; mount --bind mount current/data")
     sql = db.connect(f"../current/data/{db.path.name}")
+    if is_second:
+        connect_again(sql)
     db.sh(f"mv current former; mkdir -p current/data; touch current/data/{db.path.name}")
     with pytest.raises(SqlError):
         sql("INSERT INTO t VALUES('local')")
 
 
 @pytest.mark.root
-def test_no_commit_goes_to_a_new_root(db):
+@pytest.mark.parametrize("is_second", [False, True])
+def test_no_commit_goes_to_a_new_root(db, is_second):
     db.create()
     sql = db.connect()
+    if is_second:
+        connect_again(sql)
     db.sh(f"mkdir -p jail{db.path.parent}; touch jail{db.path}")
     sql(f"!os.chroot('{db.mount.cluster.root}/jail')")
     with pytest.raises(SqlError):
@@ -311,6 +322,38 @@ def test_bind_mount_of_only_the_main_file_is_refused(db):
     with pytest.raises(SqlError, match="permission denied"):
         db.connect("../single")(LARGE)
     assert sql(LARGE, ROWS) == db.http(ROWS)
+
+
+@pytest.mark.root
+@pytest.mark.needs("setpriv")
+def test_paths_are_checked_without_access_to_descriptors(cluster, node):
+    mount = Mount(cluster, [node], wrapper=["setpriv", "--bounding-set=-sys_ptrace"]).start()
+    with Database(node, mount) as db:
+        working = db.create()
+        db.callback(db.sh, "umount -l bound single", check=False)
+        db.sh("mkdir bound; mount --bind mount bound")
+        sql = db.connect(f"../bound/{db.path.name}")
+        db.sh(f"umount -l bound; touch bound/{db.path.name}")
+        with pytest.raises(SqlError):
+            sql("INSERT INTO t VALUES('local')")
+        assert working(LARGE, ROWS) == db.connect()(ROWS) == db.http(ROWS)
+        db.sh(f"touch single; mount --bind {db.path} single")
+        with pytest.raises(SqlError, match="permission denied"):
+            db.connect("../single")(LARGE)
+
+
+@pytest.mark.root
+@pytest.mark.needs("unshare")
+def test_program_outside_of_the_pid_namespace_is_refused(cluster, node):
+    """The mount could not notice that only the main file is bind-mounted."""
+    mount = Mount(cluster, [node], wrapper=["unshare", "--pid", "--kill-child"]).start()
+    cluster.callback(mount.kill)  # unshare does not pass SIGTERM on
+    with Database(node, mount) as db:
+        db.callback(db.sh, "umount -l single", check=False)
+        db.sh("touch single; mount --bind mount/default.db single")
+        with pytest.raises(SqlError, match="permission denied"):
+            db.connect("../single")("CREATE TABLE local(v)")
+    assert "--trust-paths" in mount.log()
 
 
 def test_connection_to_a_deleted_placeholder_gets_no_wal(cluster, node):

@@ -60,7 +60,8 @@ def test_a_waiting_commit_does_not_block_its_directory(cluster, end, sidecar):
         return other(ROWS)
 
     node = cluster.start()
-    mount = Mount(cluster, [node], flags=["--timeout", "3s"] * (end == "timeout"), wrapper=["unshare", "--pid", "--kill-child"] * sidecar).start()
+    flags = ["--timeout", "3s"] * (end == "timeout") + ["--trust-paths"] * sidecar
+    mount = Mount(cluster, [node], flags=flags, wrapper=["unshare", "--pid", "--kill-child"] * sidecar).start()
     if sidecar:  # unshare does not pass SIGTERM on
         cluster.callback(mount.kill)
     sql, other = mount.connect(), mount.connect("other.db")
