@@ -389,14 +389,28 @@ static int path_parse(struct api_request *r, struct slice *path, struct err_text
     return 0;
 }
 
+/* The only condition is the if_index of a drop. */
+static int condition_parse(const struct api_request *r, struct wire_catalog_change *c,
+                           struct err_text *why)
+{
+    if (!api_write_options_refused(r))
+        return 0;
+    if (c->operation != WIRE_CATALOG_DROP || r->params.has_if || r->params.has_is ||
+        http_header_find(r->message, "Idempotency-Key"))
+        return err_set(why, ERR_INVALID,
+                       "this endpoint supports neither an Idempotency-Key nor a condition");
+    if (!text_number(r->params.if_index, UINT64_MAX, &c->if_index) || c->if_index == 0)
+        return err_set(why, ERR_INVALID, "if_index must be an integer above 0");
+    return 0;
+}
+
 static int plan_parse(struct api_request *r, struct api_database_plan *plan, struct err_text *why)
 {
     const enum wire_catalog_operation operation = plan->change.operation;
     const struct json_value *v;
 
-    if (api_write_options_refused(r))
-        return err_set(why, ERR_INVALID,
-                       "this endpoint supports neither an Idempotency-Key nor a condition");
+    if (condition_parse(r, &plan->change, why))
+        return ERR_INVALID;
     plan->file =
         operation == WIRE_CATALOG_CREATE &&
         (r->body_open || api_body_is_sqlite(r->message->body) || gzip_is_start(r->message->body));
@@ -430,7 +444,9 @@ void api_database_changed(struct api_request *r, const struct node_answer *a)
         api_reply_text(r, 502, why.text);
         return;
     }
-    if (a->rc)
+    if (a->rc == ERR_ABORTED && r->params.has_if_index)
+        api_reply_text(r, 412, text_or(a->text, "condition not met"));
+    else if (a->rc)
         api_database_failed(r, a->rc, a->text);
     else
         api_reply(r,

@@ -1,7 +1,8 @@
 /* wire_catalog.c — changes and records of the catalog.
  *
  *   change:    u8 operation and REFUSED, text name, u64 id, text new name, settings; for SOURCE
- *              three u64; for GRANT a grant; text user, unless that is empty
+ *              three u64; for GRANT a grant; with HAS_IF_INDEX a u64; text user, unless
+ *              that is empty
  *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
  *              index, last index, stored index, bytes, written, delivered index, bytes of changes
  *   lease:     text name, grant, u64 index, u64 granted
@@ -50,8 +51,9 @@ struct slice wire_take_database(struct wire_reader *r)
 }
 
 /* The byte before the settings has a bit for each setting that follows. In a record it also tells
- * whether the record ends with an image_index. */
+ * whether the record ends with an image_index, and in a DROP whether it has an if_index. */
 enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_PATH = 0x40, HAS_IMAGE = 0x80 };
+enum { HAS_IF_INDEX = HAS_IMAGE };
 _Static_assert((SETTING_FLAGS & (HAS_PATH | HAS_IMAGE)) == 0, "each flag has its own bit");
 
 static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings, struct slice path)
@@ -106,7 +108,7 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
     wire_give_text(b, c->name, WIRE_DATABASE_MAX);
     wire_give_u64(b, c->id);
     wire_give_text(b, c->new_name, WIRE_DATABASE_MAX);
-    settings_give(b, c->given, c->settings, c->path);
+    settings_give(b, (uint8_t)(c->given | (c->if_index ? HAS_IF_INDEX : 0)), c->settings, c->path);
     if (c->operation == WIRE_CATALOG_SOURCE) {
         wire_give_u64(b, c->source.cluster_id);
         wire_give_u64(b, c->source.backup_id);
@@ -114,6 +116,8 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
     }
     if (c->operation == WIRE_CATALOG_GRANT)
         grant_give(b, &c->grant);
+    if (c->if_index)
+        wire_give_u64(b, c->if_index);
     if (c->user.len > 0)
         wire_give_text(b, c->user, WIRE_USER_MAX);
 }
@@ -135,7 +139,8 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     c->name = wire_take_database(&r);
     c->id = wire_take_u64(&r);
     c->new_name = wire_take_database(&r);
-    c->given = settings_take(&r, SETTING_FLAGS, c->settings, &c->path);
+    const uint8_t flags = settings_take(&r, SETTING_FLAGS | HAS_IF_INDEX, c->settings, &c->path);
+    c->given = flags & SETTING_FLAGS;
     c->source = (struct wire_restore_source){.index = 0};
     if (operation == WIRE_CATALOG_SOURCE) {
         c->source.cluster_id = wire_take_u64(&r);
@@ -145,6 +150,11 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     c->grant = (struct wire_grant){.token = 0};
     if (operation == WIRE_CATALOG_GRANT)
         grant_take(&r, &c->grant);
+    c->if_index = 0;
+    if (flags & HAS_IF_INDEX) {
+        c->if_index = wire_take_u64(&r);
+        r.bad |= c->if_index == 0 || operation != WIRE_CATALOG_DROP;
+    }
     c->user = slice_str("");
     if (r.left > 0) {
         c->user = wire_take_text(&r, WIRE_USER_MAX);

@@ -404,12 +404,15 @@ int fs_cluster_drop(struct fs *fs, const char *name, struct err_text *why)
     return rc == ERR_NO_DATABASE ? 0 : rc;
 }
 
-/* It holds the writer, so that no other client commits between the check and the drop. */
+/* It takes the writer to get the newest version. It can lose the writer before the drop, so the drop
+ * has a condition too. */
 bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum)
 {
+    char query[QUERY_BYTES];
+    struct fs_record record;
     struct request r = {.method = "DELETE",
                         .name = name,
-                        .query = "",
+                        .query = query,
                         .timeout_ms = LOOKUP_MS,
                         .is_once = true,
                         .token = client_http_token()};
@@ -420,14 +423,16 @@ bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum)
 
     fs_options_urls(&fs->options, name, urls);
     o.url = urls;
-    if (client_http_create(&o, &link, &why))
+    /* The record is read first, so that the version has each commit before its altered_index. */
+    if (record_get(fs, name, leader_await, &record, &why) || client_http_create(&o, &link, &why))
         return false;
     struct client_pages *pages = client_http_pages(link);
     const int rc =
         client_http_run(link, client_pages_begin(pages, client_http_now_ns(), true), NULL);
     const struct wire_version *v = client_pages_version(pages);
     buf_init(&r.body, RESPONSE_BYTES);
-    /* Only one attempt, because the writer does not outlast its leader. */
+    const uint64_t index = v->index > record.altered_index ? v->index : record.altered_index;
+    (void)snprintf(query, sizeof(query), "?if_index=%llu", (unsigned long long)index);
     const bool dropped =
         rc == 0 && (sum ? v->sum == sum : v->page_count == 1) && nodes_ask(fs, &r, &why) == 0;
     buf_fini(&r.body);

@@ -178,6 +178,61 @@ bool request_database_bind(struct request_pending *req, bool writes)
 
 /* ---- changes of the catalog ------------------------------------------------------------------ */
 
+static bool change_decode(const struct log_entry *e, struct wire_catalog_change *change)
+{
+    struct wire_cmd cmd;
+
+    return wire_cmd_open(slice_of(e->payload, e->len), false, &cmd) == 0 &&
+           wire_catalog_change_get(cmd.body, change) == 0;
+}
+
+/* Returns true if an entry that is not routed yet may change the catalog or this database.
+ * record: may be NULL. */
+static bool change_is_pending(const struct node *n, const struct catalog_record *record)
+{
+    for (uint64_t index = n->routed_index + 1; index <= n->view.last_index; index++) {
+        const struct log_entry *e = entry_cache_get(&n->replication.cache, index);
+        if (!e)
+            return true;
+        if (e->kind != RAFT_ENTRY_NORMAL)
+            continue;
+        const struct slice payload = slice_of(e->payload, e->len);
+        if (wire_cmd_kind_of(payload) == WIRE_CMD_CATALOG ||
+            (record && wire_cmd_database(payload) == record->database.id))
+            return true;
+    }
+    return false;
+}
+
+/* The record also counts the entries of an abandoned load or series; an open database does not. */
+static uint64_t last_change_index(const struct node *n, const struct wire_database *record)
+{
+    const struct database *d = database_find_open(n, record->id);
+    const bool is_applied = d && d->applied_index >= record->last_index;
+
+    return max_u64(record->altered_index,
+                   is_applied ? d->apply.state.transaction_index : record->last_index);
+}
+
+/* Returns false if the if_index of a drop has failed or postponed the request. A write that is
+ * proposed after the drop is never acknowledged. */
+static bool condition_check(struct request_pending *req)
+{
+    const struct node *n = req->node;
+    struct wire_catalog_change change;
+
+    if (!change_decode(req->payload, &change) || change.if_index == 0)
+        return true;
+    const struct catalog_record *record = catalog_find(&n->catalog, change.name);
+    if (record && last_change_index(n, &record->database) > change.if_index)
+        request_pending_fail(req, ERR_ABORTED, "the database has changed after if_index");
+    else if (change_is_pending(n, record))
+        request_retry_until_timeout(req, ERR_BUSY, "earlier changes are not committed yet");
+    else
+        return true;
+    return false;
+}
+
 void request_database_change(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -186,7 +241,7 @@ void request_database_change(struct request_pending *req)
     const char *refusal = disk_reserve_refusal(n, req);
 
     ASSERT(n->view.role == RAFT_LEADER && !n->write.proposer && !n->write.change);
-    if (request_stall_refuse(req))
+    if (request_stall_refuse(req) || !condition_check(req))
         return;
     if (n->replication.log.full || refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
@@ -208,14 +263,10 @@ static bool will_be_refused(const struct node *n, const struct log_entry *e)
 {
     struct wire_catalog_change change;
     struct err_text why;
-    struct wire_cmd cmd;
 
     if (n->routed_index < max_u64(n->view.term_start_index, n->write.change_index))
         return false;
-    if (wire_cmd_open(slice_of(e->payload, e->len), false, &cmd) ||
-        wire_catalog_change_get(cmd.body, &change))
-        return false;
-    return catalog_change_check(&n->catalog, &change, &why) != 0;
+    return change_decode(e, &change) && catalog_change_check(&n->catalog, &change, &why) != 0;
 }
 
 void request_database_on_appended(struct node *n)

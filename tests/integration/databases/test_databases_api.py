@@ -34,6 +34,21 @@ def refused(response, status, text):
     assert text in response.text, response
 
 
+def test_drop_with_if_index_spares_later_changes(nodes):
+    def write():
+        return nodes[0].request("POST", "/databases/kept/db/execute?raft_index", ["INSERT INTO t VALUES(1)"]).json()["raft_index"]
+
+    create(nodes[0], "older", "kept")
+    outdated, current = write(), write()
+    for node in nodes:
+        refused(node.request("DELETE", f"/databases/kept?if_index={outdated}"), 412, "has changed")
+    refused(nodes[1].request("DELETE", "/databases/kept?if_index=0"), 400, "if_index")
+    assert nodes[1].request("DELETE", f"/databases/kept?if_index={current}").status == 200
+    assert nodes[1].request("PATCH", "/databases/older", {"name": "kept"}).status == 200
+    refused(nodes[1].request("DELETE", f"/databases/kept?if_index={current}"), 412, "has changed")
+    assert nodes[1].request("DELETE", "/databases/kept").status == 200
+
+
 def test_list(nodes):
     def listed(query):
         body = nodes[2].request("GET", "/databases?" + query).json()

@@ -4,11 +4,15 @@ import itertools
 import os
 import pathlib
 import random
+import select
 import shutil
+import socket
+import socketserver
 import sqlite3
 import subprocess
 import sys
 import tarfile
+import threading
 import time
 
 import pytest
@@ -366,6 +370,27 @@ def test_copied_version_is_known_until_the_removal(cluster, folder, case):
         tool(f"!try: os.remove('{path}')\nexcept OSError: pass")
     folder.sh(f"mv {path} .")
     assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
+
+
+def test_move_out_spares_a_commit_that_overtakes_its_drop(cluster, tmp_path):
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", node.http)) as server:
+                other = {server: self.request, self.request: server}
+                while data := (source := select.select(list(other), [], [])[0][0]).recv(65536):
+                    if data.startswith(b"DELETE /"):
+                        folder.http(DOUBLE)
+                    other[source].sendall(data)
+
+    node = cluster.start(flags=["-tx-lock-idle", "100ms"])
+    relay = cluster.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay))
+    threading.Thread(target=relay.serve_forever, args=(0.05,)).start()
+    cluster.callback(relay.shutdown)
+    folder = Folder(node, Mount(cluster, f"http://127.0.0.1:{relay.server_address[1]}", flags=["--allow-drop"]).start(), tmp_path)
+    run(folder.here / "a.db", TABLE)
+    folder.sh("mv a.db $M")
+    folder.sh("mv $M/a.db .", fails=True)
+    until(lambda: folder.http(SUM) == [[200]], "the commit")
 
 
 def test_application_removes_a_database_whose_header_it_has_read(folder):

@@ -38,6 +38,23 @@ static void test_names_lead_to_their_own_data(void **state)
     }
 }
 
+static void test_a_conditional_drop_spares_an_uncommitted_write(void **state)
+{
+    const struct wire_catalog_change body = {.operation = WIRE_CATALOG_DROP,
+                                             .name = slice_str("one"),
+                                             .if_index = t.a.node->view.last_index};
+    struct call write = {.database = "one"}, drop = {.change = &body};
+
+    (void)state;
+    submit(&write, &t.a, "INSERT INTO t VALUES(1)");
+    RUN_UNTIL(t.a.node->view.last_index > body.if_index);
+    assert_true(t.a.node->view.commit_index <= body.if_index);
+    submit(&drop, &t.a, NULL);
+    assert_int_equal(await(&write), 0);
+    assert_int_equal(await(&drop), ERR_ABORTED);
+    expect_rows("one", 2);
+}
+
 static void test_a_long_write_delays_no_other_database(void **state)
 {
     struct call endless = {.database = "one"};
@@ -622,6 +639,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         T(test_names_lead_to_their_own_data),
+        T(test_a_conditional_drop_spares_an_uncommitted_write),
         T(test_a_long_write_delays_no_other_database),
         T(test_one_database_cannot_have_all_pending_requests),
         T(test_a_small_write_waits_for_one_entry_of_a_large_one),

@@ -70,6 +70,9 @@ struct wire_catalog_change {
     uint64_t settings[WIRE_DATABASE_SETTINGS];
     struct wire_restore_source source; /* SOURCE */
     struct wire_grant grant;           /* GRANT */
+    /* DROP: the leader proposes it only if no later entry has changed the database or its record, and
+     * otherwise replies ERR_ABORTED; 0: no condition. It has no effect when the entry is applied. */
+    uint64_t if_index;
     /* Only for the history and for log lines. */
     struct slice user; /* of the request; empty: none */
     bool refused;      /* the leader knew at the proposal that the catalog would refuse it */
