@@ -380,9 +380,13 @@ def test_move_out_spares_a_commit_that_overtakes_its_drop(cluster, tmp_path):
                 while data := (source := select.select(list(other), [], [])[0][0]).recv(65536):
                     if data.startswith(b"DELETE /"):
                         folder.http(DOUBLE)
+                        server.sendall(data)
+                        responses.append(server.recv(65536))
+                        source, data = server, responses[-1]
                     other[source].sendall(data)
 
-    node = cluster.start(flags=["-tx-lock-idle", "100ms"])
+    responses = []
+    node = cluster.start(flags=["-tx-lock-idle", "100ms", "-tx-lock-timeout", "1s"])
     relay = cluster.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay))
     threading.Thread(target=relay.serve_forever, args=(0.05,)).start()
     cluster.callback(relay.shutdown)
@@ -390,7 +394,8 @@ def test_move_out_spares_a_commit_that_overtakes_its_drop(cluster, tmp_path):
     run(folder.here / "a.db", TABLE)
     folder.sh("mv a.db $M")
     folder.sh("mv $M/a.db .", fails=True)
-    until(lambda: folder.http(SUM) == [[200]], "the commit")
+    assert until(lambda: responses, "the response to the drop")[0].startswith(b"HTTP/1.1 412")
+    assert folder.http(SUM) == [[200]]
 
 
 def test_application_removes_a_database_whose_header_it_has_read(folder):
