@@ -9,9 +9,11 @@
 #include "fs_int.h"
 
 #include <dirent.h>
+#include <linux/stat.h>
 #include <rq/util/prng.h>
 #include <rq/wire/settings.h>
 #include <rq/wire/sqlite_file.h>
+#include <sys/syscall.h>
 
 enum { FOLLOW_S = 600, MARKER_BYTES = 40 };
 
@@ -294,43 +296,67 @@ static int scratch_open(const struct import *i)
     return fd;
 }
 
-static bool companion_has_same_process(const struct import *i, enum mount_kind kind)
+/* Returns when the file was created; 0: unknown. Older C libraries lack statx(2). */
+static int64_t birth_ns_of(int fd)
 {
+    struct statx st = {0};
+
+    if (syscall(SYS_statx, fd, "", AT_EMPTY_PATH, STATX_BTIME, &st) || !(st.stx_mask & STATX_BTIME))
+        return 0;
+    return ns_of((struct timespec){st.stx_btime.tv_sec, st.stx_btime.tv_nsec});
+}
+
+struct arrival {           /* of a WAL or journal */
+    int64_t ns;            /* when its copy began; 0: unknown */
+    bool has_same_process; /* as the main file */
+};
+
+static struct arrival arrival_of(const struct import *i, enum mount_kind kind, int fd)
+{
+    struct arrival a = {0};
     char path[PATH_MAX + 16];
     struct fs_node *n = NULL;
     struct fs_place p;
     struct stat st;
 
     (void)snprintf(path, sizeof(path), "%s%s", i->path, fs_endings[kind]);
-    const bool is_same = fs_place_reach(i->fs, path, false, &p) == 0 &&
-                         fs_tree_find(i->fs, &p, &n, &st) == 0 && i->process != 0 &&
-                         n->copy.delivered_by == i->process;
+    if (fs_place_reach(i->fs, path, false, &p) == 0 && fs_tree_find(i->fs, &p, &n, &st) == 0) {
+        a.ns = n->copy.began_ns;
+        a.has_same_process = i->process != 0 && n->copy.delivered_by == i->process;
+    }
     fs_node_forget(i->fs, n, 1);
     fs_place_leave(i->fs, &p);
-    return is_same;
+    if (a.ns == 0) /* the kernel has forgotten the node, or the mount has restarted */
+        a.ns = birth_ns_of(fd);
+    return a;
 }
 
 /* Nothing in a WAL or journal says to which version of a file it belongs, and an old one undoes commits.
- * st: of one that has arrived first. */
-static int early_companion_verify(struct import *i, int file, enum mount_kind kind,
+ * a, st: of one that has arrived first. */
+static int early_companion_verify(struct import *i, int file, struct arrival a,
                                   const struct stat *st)
 {
-    const int64_t arrived_ns = ns_of(st->st_ctim);
+    const int64_t touched_ns = ns_of(st->st_ctim); /* also by chmod(2) and rename(2) */
+    const int64_t arrived_ns = a.ns ? a.ns : touched_ns;
     const int64_t began_ns = i->began_ns ? i->began_ns : env_wall_ns(i->fs->env);
     struct stat main_facts;
 
-    if (fstat(file, &main_facts) || (st->st_uid != main_facts.st_uid && st->st_uid != 0))
+    if (fstat(file, &main_facts))
+        return fs_system_error(&i->why, "its local file");
+    /* Some tools of root set the owner of each file only after they have closed it. */
+    const bool awaits_owner = main_facts.st_uid == 0 && a.has_same_process;
+    if (st->st_uid != main_facts.st_uid && st->st_uid != 0 && !awaits_owner)
         return err_set(&i->why, ERR_DENIED, "its WAL or journal belongs to another user");
     /* A time before the copy is that of the source. */
     const int64_t changed_ns = ns_of(main_facts.st_mtim);
     if (changed_ns > arrived_ns && changed_ns < i->began_ns)
         return err_set(&i->why, ERR_INVALID,
                        "its source was changed after its WAL or journal had arrived");
-    if (changed_ns > arrived_ns && !companion_has_same_process(i, kind))
+    if (changed_ns > arrived_ns && !a.has_same_process)
         return err_set(&i->why, ERR_INVALID,
                        "another command has copied its WAL or journal, which may be outdated; "
                        "copy both with one command, or use cp -p");
-    if (began_ns - arrived_ns > (int64_t)(FOLLOW_S * ENV_S_NS))
+    if (began_ns - touched_ns > (int64_t)(FOLLOW_S * ENV_S_NS))
         return err_set(&i->why, ERR_INVALID,
                        "its WAL or journal has arrived more than %d minutes earlier",
                        FOLLOW_S / 60);
@@ -353,7 +379,7 @@ static int companion_apply(struct import *i, int file, enum mount_kind kind, int
     const bool is_guard = fstat(fd, &st) == 0 && S_ISDIR(st.st_mode);
     const bool is_needed = !is_guard && fs_replay_is_needed(fd);
     if (is_needed && kind != i->kind && !i->is_adopted)
-        rc = early_companion_verify(i, file, kind, &st);
+        rc = early_companion_verify(i, file, arrival_of(i, kind, fd), &st);
     if (is_needed && rc == 0) {
         if (*scratch < 0 && ((*scratch = scratch_open(i)) < 0 || !fs_content_copy(file, *scratch)))
             rc = fs_system_error(&i->why, "a temporary copy");

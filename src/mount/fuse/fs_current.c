@@ -157,11 +157,12 @@ static void reader_note(struct fs_database *d, const struct fs_handle *h)
     }
 }
 
-static void readers_note_sqlite(struct fs_database *d)
+static void reader_note_sqlite(struct fs_database *d, uint64_t process)
 {
     pthread_mutex_lock(&d->fs->mutex);
     for (struct fs_reader *r = d->readers; r; r = r->next)
-        r->precedes_sqlite = true;
+        if (r->process == process)
+            r->precedes_sqlite = true;
     pthread_mutex_unlock(&d->fs->mutex);
 }
 
@@ -196,7 +197,7 @@ void fs_current_flush(const struct fs_handle *h)
     struct mount_state state;
 
     if (d && h->has_locked)
-        readers_note_sqlite(d);
+        reader_note_sqlite(d, h->application);
     if (!is_reader(h) || !mount_state(d->fs->mount, d->name, &state))
         return;
     const bool is_partial = !h->has_locked && !state.is_complete;

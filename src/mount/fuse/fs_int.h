@@ -94,7 +94,7 @@ struct fs_copy { /* fs_copy.c: a local file that may become a database when it i
     atomic_bool is_paused; /* it was closed with unwritten reserved space; that holds a reference */
     bool
         is_companion; /* it was accepted as a WAL or journal, so a further write needs an import too */
-    int64_t began_ns;              /* its ctime before the first write; 0: unknown */
+    _Atomic int64_t began_ns;      /* its ctime before the first write; 0: unknown */
     uint64_t process;              /* that has begun the copy */
     _Atomic uint64_t delivered_by; /* of a WAL or journal: its process; 0: unknown */
     ino_t marker;                  /* the number of its marker; 0: none */
@@ -142,7 +142,7 @@ struct fs_reader { /* fs_current.c: a process that has read a main file without 
     struct fs_reader *next;
     uint64_t process;     /* 0: all those that /proc does not show */
     uint64_t sum;         /* of the version that it has read */
-    bool precedes_sqlite; /* SQLite has closed the database since */
+    bool precedes_sqlite; /* SQLite in that process has closed the database since */
 };
 
 struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
@@ -228,9 +228,10 @@ struct fs_handle { /* an open file or directory */
     int flags;                   /* of open(2) */
     bool found_empty;            /* it was opened for writing, and its local file was empty */
     uint64_t read_sum; /* of the version that a read-only open has found in the main file */
-    uint64_t reader;   /* the process of that open */
-    bool is_temporary; /* it has created its file as mkstemp(3) does */
-    pid_t opener;      /* the thread */
+    _Atomic uint64_t application; /* the process of its first lock of SQLite; 0: unknown */
+    uint64_t reader;              /* the process of a read-only open */
+    bool is_temporary;            /* it has created its file as mkstemp(3) does */
+    pid_t opener;                 /* the thread */
     struct fs_watch watch;
 };
 
@@ -363,8 +364,8 @@ enum mount_kind fs_ending_cut(char *path);
 /* Returns a number for the process of a thread; 0: /proc does not show it. It waits for an execve(2)
  * of that process, so a flush must not call it. */
 uint64_t fs_process_of(pid_t thread);
-void fs_process_note_lock(struct fs *fs, pid_t thread); /* makes its process an application */
-bool fs_process_has_ended(uint64_t process);            /* false for 0 */
+void fs_process_note_lock(struct fs *fs, uint64_t process); /* makes it an application */
+bool fs_process_has_ended(uint64_t process);                /* false for 0 */
 bool fs_process_is_application(struct fs *fs, uint64_t process);
 
 /* ---- fs_identity.c --------------------------------------------------------------------------- */
@@ -577,6 +578,8 @@ int fs_guards_check_new(struct fs *fs, const struct fs_place *p); /* before a lo
 
 /* thread: the caller of a request. If /proc does not show it, it needs --trust-paths. */
 void fs_paths_watch(struct fs_handle *h, pid_t thread); /* when it opens MAIN or SHM */
+/* When a local file is opened: records the mounts of the opener, if SQLite may commit with h. */
+void fs_paths_note_local(struct fs *fs, struct fs_handle *h);
 /* Refuses a process that would open the WAL in another directory. Fast if no mount has changed. */
 int fs_paths_check_wal(struct fs_handle *h, pid_t thread);
 /* Refuses a process whose main file is not that of the mount. It lists all its descriptors. */

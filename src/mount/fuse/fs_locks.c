@@ -55,12 +55,11 @@ static int locker_use(struct fs *fs, const struct fuse_file_info *fi, int comman
     return error;
 }
 
-/* Like locker_find, but it takes the mutex, and removes the result from the list. */
-static struct locker *locker_take(struct fs *fs, struct fs_node *n, const struct fs_handle *h,
-                                  uint64_t owner)
+/* Removes one locker of this handle from the list. Returns NULL if there is none. */
+static struct locker *locker_take(struct fs *fs, const struct fs_handle *h)
 {
     pthread_mutex_lock(&fs->mutex);
-    struct locker *k = locker_find(n, h, owner);
+    struct locker *k = locker_find(h->node, h, 0);
     if (k)
         list_remove(&k->link);
     pthread_mutex_unlock(&fs->mutex);
@@ -84,7 +83,7 @@ static void file_flush(struct fs *fs, struct mount_file *f, uint64_t owner)
 
 void fs_locks_release(struct fs *fs, struct fs_handle *h)
 {
-    for (struct locker *k; (k = locker_take(fs, h->node, h, 0));) {
+    for (struct locker *k; (k = locker_take(fs, h));) {
         if (h->file)
             file_flush(fs, h->file, k->owner);
         locker_free(k);
@@ -169,8 +168,10 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
         error = connection_check(req, fi, range);
     if (!error)
         error = locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
-    if (!error && of_sqlite && !atomic_exchange(&h->has_locked, true))
-        fs_process_note_lock(fs, libfuse.req_ctx(req)->pid);
+    if (!error && of_sqlite && !atomic_exchange(&h->has_locked, true)) {
+        h->application = fs_process_of(libfuse.req_ctx(req)->pid);
+        fs_process_note_lock(fs, h->application);
+    }
     if (error || !f)
         return error;
     if (of_sqlite)
@@ -235,25 +236,41 @@ static void on_getlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
         libfuse.reply_lock(req, range);
 }
 
-/* A process has closed a descriptor, which ends its locks of that file. */
+/* Returns true if the owner was a locker. *ended: that locker if it was removed, or NULL. */
+static bool locker_flush(struct fs *fs, const struct fs_handle *h, uint64_t owner,
+                         struct locker **ended)
+{
+    pthread_mutex_lock(&fs->mutex);
+    struct locker *k = locker_find(h->node, NULL, owner);
+    const bool found = k != NULL;
+    *ended = found && (k->fd >= 0 || k->handle == h) ? k : NULL;
+    if (*ended)
+        list_remove(&k->link);
+    pthread_mutex_unlock(&fs->mutex);
+    return found;
+}
+
+/* A process has closed a descriptor, which ends its locks of that file. For index_follows_main, it
+ * stays a locker of a database until it closes the descriptor of its first lock. */
 static void on_flush(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
 {
     struct fs_handle *h = fs_handle_of(fi);
-    struct locker *k = locker_take(libfuse.req_userdata(req), h->node, NULL, fi->lock_owner);
+    struct fs *fs = libfuse.req_userdata(req);
+    struct locker *k;
+    const bool is_locker = locker_flush(fs, h, fi->lock_owner, &k);
     struct mount_file *f = h->file;
 
     (void)number;
     if (h->node->kind == MOUNT_JOURNAL)
-        fs_retry_forget(libfuse.req_userdata(req), libfuse.req_ctx(req)->pid);
-    if (k) /* the owner may have locked through another handle, after this one was opened */
+        fs_retry_forget(fs, libfuse.req_ctx(req)->pid);
+    if (is_locker) /* the owner may have locked through another handle, after this one was opened */
         (void)fs_handle_file(h, &f);
     if (f)
-        file_flush(libfuse.req_userdata(req), f, fi->lock_owner);
+        file_flush(fs, f, fi->lock_owner);
     if (k)
         locker_free(k);
     fs_current_flush(h);
-    libfuse.reply_err(
-        req, fs_copy_close(libfuse.req_userdata(req), h, libfuse.req_ctx(req)->pid, false));
+    libfuse.reply_err(req, fs_copy_close(fs, h, libfuse.req_ctx(req)->pid, false));
 }
 
 void fs_locks_register(struct fuse_lowlevel_ops *ops)

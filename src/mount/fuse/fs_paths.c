@@ -82,17 +82,14 @@ static bool table_parse(struct process *p, unsigned device)
 
 /* Reads the table of mounts of a process. Returns false if that fails; call process_fini in any
  * case. */
-static bool process_init(struct process *p, struct fs_database *d, pid_t thread)
+static bool process_init_at(struct process *p, const struct fs *fs, const char *path, pid_t thread)
 {
     const int fd = table_open(thread);
     char bytes[READ_BYTES];
     ssize_t got;
 
     *p = (struct process){.thread = thread, .path = "/"};
-    (void)text_copy(p->path + 1, PATH_MAX, slice_str(d->path));
-    pthread_mutex_lock(&d->fs->mutex);
-    p->inode = d->facts.st_ino;
-    pthread_mutex_unlock(&d->fs->mutex);
+    (void)text_copy(p->path + 1, PATH_MAX, slice_str(path));
     buf_init(&p->text, TABLE_BYTES_MAX);
     buf_init(&p->entries, TABLE_BYTES_MAX);
     if (fd < 0)
@@ -101,8 +98,18 @@ static bool process_init(struct process *p, struct fs_database *d, pid_t thread)
            buf_append(&p->text, bytes, (size_t)got) == 0)
         continue;
     (void)close(fd);
-    const unsigned device = d->fs->device;
+    const unsigned device = fs->device;
     return got == 0 && device && buf_append_byte(&p->text, 0) == 0 && table_parse(p, device);
+}
+
+static bool process_init(struct process *p, struct fs_database *d, pid_t thread)
+{
+    const bool is_known = process_init_at(p, d->fs, d->path, thread);
+
+    pthread_mutex_lock(&d->fs->mutex);
+    p->inode = d->facts.st_ino;
+    pthread_mutex_unlock(&d->fs->mutex);
+    return is_known;
 }
 
 static void process_fini(struct process *p)
@@ -282,6 +289,22 @@ static bool descriptors_count(struct fs_database *d, pid_t thread, const struct 
 
 /* ---- the checks ------------------------------------------------------------------------------ */
 
+/* A mount can be gone by the first lock. Flags and size exclude most ordinary files cheaply. */
+void fs_paths_note_local(struct fs *fs, struct fs_handle *h)
+{
+    enum { PAGE_BYTES_MIN = 512 };
+    char path[PATH_MAX];
+    struct process p;
+    struct stat st;
+
+    if ((h->flags & (O_ACCMODE | O_TRUNC | O_EXCL | O_APPEND)) != O_RDWR || fstat(h->fd, &st) ||
+        st.st_size % PAGE_BYTES_MIN != 0 || fs_node_path(fs, h->node, NULL, path))
+        return;
+    if (process_init_at(&p, fs, path, h->opener))
+        h->watch.points = points_of(&p);
+    process_fini(&p);
+}
+
 void fs_paths_watch(struct fs_handle *h, pid_t thread)
 {
     struct process p;
@@ -291,7 +314,8 @@ void fs_paths_watch(struct fs_handle *h, pid_t thread)
     h->watch.is_verified = true; /* the process has just used its path */
     h->watch.awaits_lock = h->node->kind == MOUNT_MAIN;
     if (process_init(&p, h->node->database, thread)) {
-        h->watch.points = points_of(&p);
+        if (h->watch.points.count == 0) /* else they are from fs_paths_note_local */
+            h->watch.points = points_of(&p);
         h->watch.is_verified = h->node->kind != MOUNT_MAIN || !has_file_mount(&p);
     }
     process_fini(&p);
@@ -324,15 +348,14 @@ static bool all_paths_are_intact(struct fs_handle *h, pid_t thread)
     return are_intact;
 }
 
-static int hidden_process_check(const struct fs_database *d)
+static int hidden_process_check(const struct fs_database *d, const char *remedy)
 {
     if (d->fs->options.trusts_paths)
         return 0;
     return fs_refuse(d->fs, EPERM,
                      "%s: a program is refused, because /proc does not show whether its commits "
-                     "would be replicated; run it in the PID namespace of the mount, or see "
-                     "--trust-paths in rqlite-mount(1)",
-                     d->name);
+                     "would be replicated; %s, or see --trust-paths in rqlite-mount(1)",
+                     d->name, remedy);
 }
 
 /* The connections of a process share their locks, so all of them must have opened their WAL. */
@@ -349,7 +372,7 @@ int fs_paths_check_wal(struct fs_handle *h, pid_t thread)
     }
     if (w->table_fd < 0) {
         pthread_mutex_unlock(&w->mutex);
-        return hidden_process_check(d);
+        return hidden_process_check(d, "run it in the PID namespace of the mount");
     }
     /* A further connection of the process takes no lock before that of the WAL index. */
     const bool may_be_new = w->awaits_lock || (h->node->kind == MOUNT_SHM && d->unopened_wals > 0);
@@ -381,7 +404,7 @@ int fs_paths_check_main(struct fs_database *d, pid_t thread)
     struct descriptors found;
 
     if (!descriptors_count(d, thread, NULL, &found))
-        return hidden_process_check(d);
+        return hidden_process_check(d, "give the mount CAP_SYS_PTRACE and the same PID namespace");
     if (found.mains > 0 && found.deleted_placeholders == 0)
         return 0;
     return fs_refuse(d->fs, EPERM,

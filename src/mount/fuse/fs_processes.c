@@ -59,10 +59,9 @@ static void list_rebuild(struct fs_applications *all)
     *all = (struct fs_applications){kept, count, 2 * count + SWEEP_MIN};
 }
 
-void fs_process_note_lock(struct fs *fs, pid_t thread)
+void fs_process_note_lock(struct fs *fs, uint64_t process)
 {
     struct fs_applications *all = &fs->applications;
-    const uint64_t process = fs_process_of(thread);
 
     pthread_mutex_lock(&fs->mutex);
     if (process && !is_listed(all, process)) {

@@ -278,6 +278,28 @@ def test_early_wal_does_not_undo_later_commits(folder, tool):
     assert folder.http(SUM) == [[200]]
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_chmod_does_not_make_an_early_wal_current(cluster, node, tmp_path, restarts):
+    folder = Folder(node, Mount(cluster, [node]).start(), tmp_path)
+    if restarts and folder.sh(f"stat -c %W {cluster.root}").strip() == "0":
+        pytest.skip("the file system has no creation times")
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp -p a.db-wal $M; sleep 0.03")
+    run(folder.here / "a.db", DOUBLE)
+    if restarts:
+        folder.mount.terminate()
+        folder.mount.start()
+    folder.sh("sleep 0.03; chmod 600 $M/a.db-wal; mv a.db $M", fails=True)
+    assert "its source was changed" in folder.log()
+
+
+@pytest.mark.root
+def test_early_wal_may_get_its_owner_before_the_main_file(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("install -o 65534 a.db-wal a.db $M")
+    assert folder.http(SUM) == [[100]]
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_early_wal_of_another_user_is_not_applied(folder):
     crash(folder.here / "a.db", *CRASHES["wal"])
@@ -395,6 +417,17 @@ def test_move_out_spares_a_commit_that_overtakes_its_drop(cluster, tmp_path):
     folder.sh("mv a.db $M")
     folder.sh("mv $M/a.db .", fails=True)
     assert until(lambda: responses, "the response to the drop")[0].startswith(b"HTTP/1.1 412")
+    assert folder.http(SUM) == [[200]]
+
+
+def test_application_does_not_drop_the_commit_of_another_process(folder):
+    path = folder.path / "a.db"
+    run(path, TABLE)
+    path.read_bytes()
+    with contextlib.closing(Program(path)) as other:
+        other(DOUBLE)
+    with pytest.raises(OSError):
+        path.unlink()
     assert folder.http(SUM) == [[200]]
 
 

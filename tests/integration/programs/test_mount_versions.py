@@ -1,6 +1,7 @@
 """A commit on a mount rests on the pages that its transaction has read. docs/internals/mount.md lists these cases."""
 import contextlib
 import ctypes
+import fcntl
 import itertools
 import mmap
 import os
@@ -340,6 +341,39 @@ def test_paths_are_checked_without_access_to_descriptors(cluster, node):
         db.sh(f"touch single; mount --bind {db.path} single")
         with pytest.raises(SqlError, match="permission denied"):
             db.connect("../single")(LARGE)
+
+
+@pytest.mark.root
+@pytest.mark.needs("setpriv")
+def test_path_of_a_new_database_is_checked_without_access_to_descriptors(cluster, node):
+    mount = Mount(cluster, [node], wrapper=["setpriv", "--bounding-set=-sys_ptrace"]).start()
+    with Database(node, mount) as db:
+        db.callback(db.sh, "umount -l bound", check=False)
+        db.sh("mkdir bound; mount --bind mount bound")
+        sql = db.connect(f"../bound/{db.path.name}")
+        db.sh(f"umount -l bound; touch bound/{db.path.name}")
+        with pytest.raises(SqlError, match="permission denied"):
+            sql("CREATE TABLE local(v)")
+
+
+@pytest.mark.root
+@pytest.mark.needs("setpriv")
+def test_closing_another_descriptor_does_not_refuse_a_connection(cluster, node):
+    mount = Mount(cluster, [node], wrapper=["setpriv", "--bounding-set=-sys_ptrace"]).start()
+    with Database(node, mount) as db:
+        def lock(ending, at):
+            file = db.enter_context(open(f"{db.path}{ending}", "r+b"))
+            fcntl.lockf(file, fcntl.LOCK_SH, 1 if ending else 510, at)
+            return file
+
+        db.create()
+        main = lock("", (1 << 30) + 2)  # the two locks with which SQLite connects
+        os.close(os.open(db.path, os.O_RDONLY))
+        lock("-shm", 128).close()
+        main.close()
+        with pytest.raises(PermissionError):
+            lock("-shm", 128)
+    assert "CAP_SYS_PTRACE" in mount.log()
 
 
 @pytest.mark.root
