@@ -287,9 +287,9 @@ class Run:
     def listed_copies(self):
         return {d["path"].partition("/")[2]: d["name"] for d in self.node.request("GET", "/databases?match=copies-*", timeout_s=60).json()["databases"]}
 
-    def copy_to(self, path, content):
+    def copy_to(self, path, content, tool="dd bs=1M of="):
         """By other processes, because this one takes the locks of SQLite, and so its files would stay local."""
-        script = self.random.choice(['dd of="$0" bs=1M', 'dd of=part bs=1M && mv part "$0" || { rm -f part; false; }'])
+        script = self.random.choice([tool + '"$0"', tool + 'part && mv part "$0" || { rm -f part; false; }'])
         done = subprocess.run(["sh", "-c", script, path], input=content, cwd=self.folder, capture_output=True, check=False)
         if done.returncode:
             raise OSError(done.stderr.decode())
@@ -299,7 +299,10 @@ class Run:
         with contextlib.closing(sqlite3.connect(self.saved)) as db:
             db.executescript("PRAGMA journal_mode=WAL; UPDATE total SET n = n + 1")
             for ending in self.random.sample(["", "-wal", "-shm"], 3):
-                self.copy_to(pathlib.Path(f"{path}{ending}"), pathlib.Path(f"{self.saved}{ending}").read_bytes())
+                if not ending and os.path.exists(f"{path}-wal"):  # only its time shows that the earlier WAL is current
+                    self.copy_to(path, b"", f"cp -p '{self.saved}' ")
+                else:
+                    self.copy_to(pathlib.Path(f"{path}{ending}"), pathlib.Path(f"{self.saved}{ending}").read_bytes())
             return dict(db.execute(STATE))
 
     def copy_operation(self, _):
