@@ -5,8 +5,8 @@ usage: tools/citations.py
 
 Comments, tests and documents cite the specifications as `http-api.md §5.6`, and other documents by title or
 link. Checked are, in every text file:
-  - `NAME.md §n`, with lists and ranges: the document in docs/spec has this section. A § without a document
-    belongs to the specification that was named last in the same file; in docs/spec, to the file itself.
+  - `NAME.md §n`, with lists and ranges: the document in docs/reference has this section. A § without a document
+    belongs to the specification that was named last in the same file; in docs/reference, to the file itself.
     After an RFC, a web page or the Raft thesis it refers to that text, and in the files about Raft always to the thesis;
   - facts (D1.2, O7.1, S4.75), flags and additions (P-1, Q-2): tests/compat/facts.md or a specification defines them;
   - numbers of exchanges ([6.5-f], [20.13-a]): http-api.md has this section, or this row of §20;
@@ -20,7 +20,7 @@ import sys
 import tempfile
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-SPEC = "docs/spec"
+SPEC = "docs/reference"
 FACTS = "tests/compat/facts.md"
 NOT_TEXT = {".git", "build", "findings", "node_modules", "__pycache__"}
 SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml", ".yaml", "")
@@ -178,7 +178,7 @@ class Tree:
 SAMPLE = {
     SPEC + "/http-api.md": "# API\n\n## 1. One\n\n### 1.1 First\n\n- **D1.1** A fact.\n\n| 7 | row |\n\nSee §1.1 and [one](#1-one).\n",
     "src/good.c": "/* good (http-api.md\n * §1, §1.1), D1.1; RFC 9112 §6. */\n/* then §1.1; docs/guide.md, \"Use\" */\n",
-    "docs/guide.md": "# Guide\n\n## Use\n\n[API](spec/http-api.md#11-first)\n",
+    "docs/guide.md": "# Guide\n\n## Use\n\n[API](reference/http-api.md#11-first)\n",
     "tests/exchanges/a.txt": "[20.7-a] row\n[1.1-a] section\n",
 }
 BAD = {  # file: (text, expected message)

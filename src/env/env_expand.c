@@ -1,5 +1,5 @@
 /* env_expand.c — replaces environment variables in the text of a configuration. The rules are those
- * of Go's os.ExpandEnv, which rqlite applies to the same files (docs/spec/operations.md §1.1). */
+ * of Go's os.ExpandEnv, which rqlite applies to the same files (docs/reference/operations.md §1.1). */
 #include <rq/env.h>
 #include <rq/util/text.h>
 

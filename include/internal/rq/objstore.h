@@ -2,7 +2,7 @@
  * Storage, or a directory.
  *
  * Automatic backups are written to it, and automatic restores are read from it
- * (docs/spec/operations.md §1, §2). Functions marked run() block. Call them in a job of lane READ,
+ * (docs/reference/operations.md §1, §2). Functions marked run() block. Call them in a job of lane READ,
  * one at a time for each struct objstore. Each request has time limits, is repeated after network
  * and server errors, and ends soon after *cancel is set. Memory use does not depend on the size of
  * the object. */

@@ -3,7 +3,7 @@
  *   compare ─► get a part of the copy ⇄ write it ─► compress ─► upload ─► store its checksums
  *
  * The comparison reads the state of the stored object and decides if it may be replaced
- * (docs/spec/operations.md §1.6). The upload succeeds only if the object still has that state.
+ * (docs/reference/operations.md §1.6). The upload succeeds only if the object still has that state.
  *
  * The copy is a file in the data directory, so that neither compression nor a slow server delays
  * the restart of the database's WAL. Its identifier is the index of the last entry that changed the

@@ -1,4 +1,4 @@
-"""Incremental snapshots, their schedule, and POST /auto-backup (docs/spec/operations.md §1.8, §12.5)."""
+"""Incremental snapshots, their schedule, and POST /auto-backup (docs/reference/operations.md §1.8, §12.5)."""
 import os
 import pathlib
 import subprocess

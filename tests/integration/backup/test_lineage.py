@@ -1,4 +1,4 @@
-"""Which cluster a backup belongs to, and what a restore takes (docs/spec/operations.md §2, §12.7)."""
+"""Which cluster a backup belongs to, and what a restore takes (docs/reference/operations.md §2, §12.7)."""
 import contextlib
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""OTLP (docs/spec/operations.md §5). The receiver is gRPC's own server with OpenTelemetry's message classes, installed with pip."""
+"""OTLP (docs/reference/operations.md §5). The receiver is gRPC's own server with OpenTelemetry's message classes, installed with pip."""
 import concurrent.futures
 import os
 import pathlib

@@ -1,4 +1,4 @@
-/* Tests automatic restore and backup in the simulated world (docs/spec/operations.md §1, §2). A
+/* Tests automatic restore and backup in the simulated world (docs/reference/operations.md §1, §2). A
  * node restores the file /store/db and backs its database up to the same file, while its process
  * and its machine crash at random times.
  *

@@ -1,4 +1,4 @@
-/* Tests the captured rows (docs/spec/operations.md §3.2) against the content of the database. */
+/* Tests the captured rows (docs/reference/operations.md §3.2) against the content of the database. */
 #include "db_fixture.h"
 #include <rq/util/prng.h>
 

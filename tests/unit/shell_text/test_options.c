@@ -1,4 +1,4 @@
-/* test_options.c — the option grammar of docs/spec/shell-and-tools.md §1.3, and addresses
+/* test_options.c — the option grammar of docs/reference/shell-and-tools.md §1.3, and addresses
  * (§1.4). */
 #include <setjmp.h>
 #include <stdarg.h>

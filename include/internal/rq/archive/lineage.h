@@ -1,5 +1,5 @@
 /* lineage.h — which objects of an archive belong to a cluster, and which cluster a restore takes
- * (docs/spec/operations.md §12.7, docs/decisions/0082). It needs only the names of the objects.
+ * (docs/reference/operations.md §12.7, docs/decisions/0082). It needs only the names of the objects.
  *
  * The objects with one `cluster_id` are a branch. The first branch of a cluster has the id of the
  * cluster. If that has entries which the log of the cluster lacks, the uploads go to the next id.

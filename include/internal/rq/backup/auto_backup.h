@@ -1,4 +1,4 @@
-/* auto_backup.h — automatic backups (-auto-backup; docs/spec/operations.md §1). LOOP thread.
+/* auto_backup.h — automatic backups (-auto-backup; docs/reference/operations.md §1). LOOP thread.
  *
  * The daemon starts the service on every node once a restore is no longer pending, but only the
  * leader uploads. It updates the archive (rq/archive.h), and then the export of `default`. The export

@@ -1,4 +1,4 @@
-/* auto_restore.h — restores a backup into a new cluster (-auto-restore; docs/spec/operations.md
+/* auto_restore.h — restores a backup into a new cluster (-auto-restore; docs/reference/operations.md
  * §2). LOOP thread.
  *
  * The daemon starts the service before it opens the node, even without the flag, because the log

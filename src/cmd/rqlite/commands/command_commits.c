@@ -1,5 +1,5 @@
 /* command_commits.c — `.commits`: lists committed commands from GET /db/history, newest first
- * (docs/spec/shell-and-tools.md §1.12). */
+ * (docs/reference/shell-and-tools.md §1.12). */
 #include "command.h"
 
 #include <rq/http.h>

@@ -1,5 +1,5 @@
 /* input.h — reads lines from a terminal or a pipe, with the prompt where rqlite prints one
- * (docs/spec/shell-and-tools.md §1.8). */
+ * (docs/reference/shell-and-tools.md §1.8). */
 #ifndef RQ_SHELL_INPUT_H
 #define RQ_SHELL_INPUT_H
 

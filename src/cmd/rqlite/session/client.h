@@ -1,5 +1,5 @@
 /* client.h — sends HTTP requests to one of several nodes. One request at a time, on
- * one thread. If a node cannot be reached, the next one is tried (docs/spec/shell-and-tools.md
+ * one thread. If a node cannot be reached, the next one is tried (docs/reference/shell-and-tools.md
  * §1.5, §1.6). */
 #ifndef RQ_SHELL_CLIENT_H
 #define RQ_SHELL_CLIENT_H

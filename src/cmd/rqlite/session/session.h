@@ -17,7 +17,7 @@
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/variables.h>
 
-/* Exit status of a script (docs/spec/shell-and-tools.md §1.18). */
+/* Exit status of a script (docs/reference/shell-and-tools.md §1.18). */
 enum session_outcome {
     SESSION_GOOD = 0,
     SESSION_FAILED = 1, /* a statement or command */

@@ -1,4 +1,4 @@
-/* options.c — parses the command line with a table of options (docs/spec/shell-and-tools.md
+/* options.c — parses the command line with a table of options (docs/reference/shell-and-tools.md
  * §1.3). */
 #include <rq/http.h>
 #include <rq/shell_text/options.h>

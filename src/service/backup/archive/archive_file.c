@@ -1,4 +1,4 @@
-/* archive_file.c — writes and reads the records of an archived object (docs/spec/operations.md
+/* archive_file.c — writes and reads the records of an archived object (docs/reference/operations.md
  * §12.2).
  *
  *   | crc u32 | length u32 | version u8 | kind u8 | packed u8 | bytes |

@@ -1,4 +1,4 @@
-/* archive_name.c — the names of objects (docs/spec/operations.md §12.2). Pure.
+/* archive_name.c — the names of objects (docs/reference/operations.md §12.2). Pure.
  *
  *   cluster-database-last-base-time-term-detail-extra-extra-extra-stretch-keys-checksum.kind[.age] */
 #include "archive_int.h"

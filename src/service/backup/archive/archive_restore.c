@@ -1,4 +1,4 @@
-/* archive_restore.c — rebuilds one database or all of them as SQLite files (docs/spec/operations.md
+/* archive_restore.c — rebuilds one database or all of them as SQLite files (docs/reference/operations.md
  * §12.3).
  *
  *   list ─► plan ─► manifest ─► segments ─► for each database: its chain of images, its entries

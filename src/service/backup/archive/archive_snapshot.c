@@ -1,4 +1,4 @@
-/* archive_snapshot.c — stores a snapshot of all databases (docs/spec/operations.md §12.5):
+/* archive_snapshot.c — stores a snapshot of all databases (docs/reference/operations.md §12.5):
  *
  *   list ─► an image of each changed database ─► markers of dropped databases ─► the manifest
  *

@@ -1,5 +1,5 @@
 /* archive_writer.c — the uploader: decides what the leader stores and removes, in rounds
- * (docs/spec/operations.md §12.1).
+ * (docs/reference/operations.md §12.1).
  *
  *   list ─► a quorum confirms the leader ─► segment ─► end marker ─► retention ─► begin a snapshot
  *
