@@ -53,7 +53,7 @@ spec:
       securityContext: {runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
       containers:
         - name: rqlite
-          image: rqlited:1.1.0 # built by tools/package
+          image: rqlited:1.2.0 # built by tools/package
           resources:
             requests: {cpu: 500m, memory: 512Mi}
             limits: {memory: 512Mi} # no limit of CPU time: throttling would delay heartbeats
