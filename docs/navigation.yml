@@ -1,0 +1,88 @@
+# The navigation of the documentation site, in the form of MkDocs. Every page must be listed here.
+# A page without a title is listed under its first heading.
+nav:
+  - Home: README.md
+
+  - Tutorial:
+      - use/start.md
+
+  - Guides for developers:
+      - use/choose.md
+
+      - HTTP and SQL:
+          - use/api.md
+          - use/sql.md
+          - use/transactions.md
+          - use/repeating-transactions.md
+          - use/changes.md
+          - use/databases.md
+
+      - Existing applications:
+          - use/libsql.md
+          - use/programs.md
+          - use/mount.md
+          - use/single.md
+          - use/leases.md
+          - use/library.md
+          - use/from-rqlite.md
+
+      - Tools:
+          - use/shell.md
+          - use/console.md
+          - use/rqbench.md
+
+  - Guides for operators:
+      - Install:
+
+          - use/deploy/README.md
+
+      - Set up:
+          - use/clustering.md
+          - use/security.md
+          - use/extensions.md
+
+      - Back up and recover:
+          - use/backups.md
+          - use/backup-tools.md
+          - use/disaster.md
+          - use/data-directory.md
+
+      - Maintain:
+          - use/operations.md
+
+          - use/health.md
+          - use/monitoring.md
+          - use/troubleshooting.md
+
+  - Reference:
+      - glossary.md
+
+      - performance.md
+
+      - For developers:
+          - reference/http-api.md
+
+          - reference/shell-and-tools.md
+
+      - For operators:
+          - reference/daemon.md
+          - reference/operations.md
+
+  - Internals:
+      - architecture.md
+
+      - Design:
+          - internals/replication.md
+          - internals/storage.md
+
+          - internals/databases.md
+          - internals/mount.md
+          - internals/library.md
+          - internals/clocks.md
+          - internals/sqlite-assumptions.md
+
+      - Tests:
+          - internals/testing.md
+          - internals/simulator.md
+          - reference/simulation.md
+          - internals/bugs.md
