@@ -21,6 +21,7 @@ nav:
           - use/libsql.md
           - use/programs.md
           - use/mount.md
+          - use/mount-service.md
           - use/single.md
           - use/leases.md
           - use/library.md
@@ -62,6 +63,7 @@ nav:
       - For developers:
           - reference/http-api.md
 
+          - reference/mount.md
           - reference/shell-and-tools.md
 
       - For operators:
