@@ -57,6 +57,7 @@ nav:
 
   - Reference:
       - glossary.md
+      - reference/known-limits.md
 
       - performance.md
 
