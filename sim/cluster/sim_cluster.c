@@ -188,11 +188,12 @@ static void boot(struct env *e, void *ctx)
 {
     struct sim_server *v = ctx;
     struct sim_process *p = v->process;
-    const struct daemon_config config = {.flags = &p->flags,
-                                         .version = "v10.3.0",
-                                         .working_dir = "",
-                                         .facts = {.args = p->argv, .cpu_count = CPU_COUNT},
-                                         .observer = &p->observer};
+    const struct daemon_config config = {
+        .flags = &p->flags,
+        .version = "v10.3.0",
+        .working_dir = "",
+        .facts = {.release = "1.2.0", .args = p->argv, .cpu_count = CPU_COUNT},
+        .observer = &p->observer};
     struct err_text why = {""};
 
     p->observer = (struct daemon_observer){fill_api_config, fill_config, on_changed, v, on_started};

@@ -520,7 +520,6 @@ static struct node_config node_config_of(struct daemon *d, const struct raft_tim
     c.awaits_restore = !auto_restore_is_finished(d->restore);
     c.report.health = services_measure;
     c.report.health_ctx = d;
-    c.report.release = d->config.facts.release;
     c.db.tag = d->found.tag;
     return c;
 }
@@ -665,7 +664,7 @@ static struct monitor *monitor_open(struct daemon *d, struct api_monitor *out)
                  .ca_path = f->otlp_ca_cert,
                  .cert_path = f->otlp_cert,
                  .key_path = f->otlp_key,
-                 .version = d->config.version,
+                 .version = d->config.facts.release,
                  .node_id = f->node_id},
     };
 

@@ -109,7 +109,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .raft_addr = f->raft_adv_addr,
         .peers = {.accepted_max = c->peer_max,
                   .connect_timeout_ms = flags_ms(f->cluster_connect_timeout)},
-        .version = c->version,
+        .version = c->facts.release,
         .codec = api_codec(),
         .non_voter = f->raft_non_voter,
         .bootstrap_expect = f->bootstrap_expect > 0 ? (uint32_t)f->bootstrap_expect : 0,

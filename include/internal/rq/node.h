@@ -68,7 +68,7 @@ struct node_config {
         const char *join_user, *join_password;
     } peers;
     const char *api_url;            /* advertised URL "http://host:port" */
-    const char *version;            /* "v10.…" */
+    const char *version;            /* the release of this program: "1.2.0" */
     const struct node_codec *codec; /* borrowed until node_destroy */
     /* Checks credentials of forwarded requests; NULL: everything is allowed. Borrowed until
      * node_destroy. */
@@ -77,7 +77,6 @@ struct node_config {
         /* Raises the conditions of higher modules at each check. May be NULL. LOOP. */
         void (*health)(void *ctx, struct health *h);
         void *health_ctx;
-        const char *release; /* of this program; may be NULL. Borrowed until node_destroy. */
         /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
         void (*memory)(uint64_t *resident, uint64_t *mapped);
     } report;

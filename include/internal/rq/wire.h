@@ -247,7 +247,6 @@ struct wire_meta {
     struct wire_usage usage;
     uint64_t
         spare_bytes; /* free disk space beyond the reserve, at least 1; 0: not measured lately */
-    struct slice release; /* of the program, whereas `version` is that of rqlite; may be empty */
     /* Only from a leader. */
     uint32_t behind_count;
     struct wire_behind behind[RAFT_NODES_MAX];

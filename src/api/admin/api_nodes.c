@@ -17,7 +17,6 @@ struct nodes_entry {
     uint64_t commit_index, applied_index;
     struct wire_usage usage;
     char api_url[WIRE_ADDR_MAX + 1], version[WIRE_TEXT_MAX + 1], error[WIRE_TEXT_MAX + 1];
-    char release[64];
     uint64_t elapsed_ns;
 };
 
@@ -85,8 +84,6 @@ static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool
             json_put_u64(w, "applied_index", e->applied_index);
             usage_write(w, &e->usage);
         }
-        if (progress && e->release[0] != '\0')
-            json_put_text(w, "release", e->release);
     } else {
         json_put_text(w, "error", e->error);
     }
@@ -147,7 +144,6 @@ static void entry_done(void *ctx, int rc, const struct wire_meta *meta, const ch
         e->commit_index = meta->commit_index;
         e->applied_index = meta->applied_index;
         e->usage = meta->usage;
-        text_copy(e->release, sizeof(e->release), meta->release);
         /* A former leader may not know yet that it has a successor. */
         if (meta->leader && meta->term > e->op->leader_term) {
             for (uint32_t i = 0; i < e->op->count; i++)

@@ -215,8 +215,6 @@ int supervisor_main(const struct supervisor_config *config)
 }
 #endif
 
-static const char release[] = "release " RQ_RELEASE ", compatible with rqlite " RQ_VERSION;
-
 int main(int argc, char **argv)
 {
     static struct connect_storage storage;
@@ -238,8 +236,8 @@ int main(int argc, char **argv)
     if (o.help)
         return show_usage(&o);
     if (o.version) {
-        (void)printf("Version %s, commit %s, built on %s\n", RQ_VERSION, RQ_COMMIT, RQ_BUILD_TIME);
-        (void)puts(release);
+        (void)printf("Version %s, commit %s, built on %s\n", RQ_RELEASE, RQ_COMMIT, RQ_BUILD_TIME);
+        (void)puts("compatible with rqlite " RQ_VERSION);
         return 0;
     }
     if (o.ignored)
@@ -248,7 +246,7 @@ int main(int argc, char **argv)
     if (connect_address(&o, &storage, &why) != 0)
         return usage_failure(&o, "", why.text);
     session_init(&s);
-    s.version = release;
+    s.version = RQ_RELEASE;
     int status = 1;
     if (connect_client(&s.client, &o, &storage, &why) != 0) {
         session_error(&s, "%s", why.text);

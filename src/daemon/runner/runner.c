@@ -41,9 +41,9 @@ void runner_version_text(char *out, size_t cap)
 {
     (void)snprintf(out, cap,
                    "rqlited %s %s %s %s sqlite%s (commit %s, compiler %s)\n"
-                   "release %s, compatible with rqlite %s\n",
-                   RQ_VERSION, platform_name(), ARCH, COMPILER, db_library_version(), RQ_COMMIT,
-                   COMPILER, RQ_RELEASE, RQ_VERSION);
+                   "compatible with rqlite %s\n",
+                   RQ_RELEASE, platform_name(), ARCH, COMPILER, db_library_version(), RQ_COMMIT,
+                   COMPILER, RQ_VERSION);
 }
 
 int runner_log_options(const struct flags *f, struct env_uv_log *out, struct err_text *why)
@@ -65,8 +65,8 @@ static void log_start(struct env *e, const struct flags *f, const char *const *a
     env_log(e, "rqlited",
             "rqlited starting, version %s, SQLite %s, commit %s, compiler (toolchain) %s, compiler "
             "(command) %s",
-            RQ_VERSION, db_library_version(), RQ_COMMIT, COMPILER, COMPILER);
-    env_log(e, "rqlited", "this is release %s of rqlited; times in the log are %s", RQ_RELEASE,
+            RQ_RELEASE, db_library_version(), RQ_COMMIT, COMPILER, COMPILER);
+    env_log(e, "rqlited", "times in the log are %s",
             f->log_timezone[0] != '\0' ? f->log_timezone : "UTC");
     env_log(e, "rqlited", "launch command: %s", line);
 }

@@ -36,14 +36,7 @@
 #include <rq/wire.h>
 
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
-enum {
-    FLAG_LEADER = 1,
-    FLAG_READY = 2,
-    FLAG_USAGE = 4,
-    FLAG_RELEASE = 8,
-    FLAG_SPARE = 16,
-    FLAG_READING = 32
-};
+enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_SPARE = 16, FLAG_READING = 32 };
 enum {
     FLAG_FURTHER = 1,
     FLAG_IN_PARTS = 2,
@@ -235,8 +228,8 @@ int wire_meta_put(struct buf *out, const struct wire_meta *m)
     wire_give_u64(out, m->term);
     wire_give_u8(out,
                  (uint8_t)((m->leader ? FLAG_LEADER : 0) | (m->ready ? FLAG_READY : 0) |
-                           (m->usage.known ? FLAG_USAGE : 0) | (m->release.len ? FLAG_RELEASE : 0) |
-                           (m->spare_bytes ? FLAG_SPARE : 0) | (m->reading ? FLAG_READING : 0)));
+                           (m->usage.known ? FLAG_USAGE : 0) | (m->spare_bytes ? FLAG_SPARE : 0) |
+                           (m->reading ? FLAG_READING : 0)));
     wire_give_text(out, m->api_url, WIRE_ADDR_MAX);
     wire_give_text(out, m->version, WIRE_TEXT_MAX);
     if (m->usage.known) {
@@ -246,8 +239,6 @@ int wire_meta_put(struct buf *out, const struct wire_meta *m)
     }
     if (m->spare_bytes)
         wire_give_u64(out, m->spare_bytes);
-    if (m->release.len)
-        wire_give_text(out, m->release, WIRE_TEXT_MAX);
     ASSERT(m->behind_count <= RAFT_NODES_MAX);
     if (m->behind_count)
         wire_give_u8(out, (uint8_t)m->behind_count);
@@ -282,8 +273,8 @@ int wire_meta_get(struct slice body, struct wire_meta *m)
     m->commit_index = wire_take_u64(&r);
     m->applied_index = wire_take_u64(&r);
     m->term = wire_take_u64(&r);
-    uint8_t flags = wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE | FLAG_RELEASE |
-                                            FLAG_SPARE | FLAG_READING);
+    uint8_t flags =
+        wire_take_flags(&r, FLAG_LEADER | FLAG_READY | FLAG_USAGE | FLAG_SPARE | FLAG_READING);
     m->reading = (flags & FLAG_READING) != 0;
     m->leader = (flags & FLAG_LEADER) != 0;
     m->ready = (flags & FLAG_READY) != 0;
@@ -297,8 +288,6 @@ int wire_meta_get(struct slice body, struct wire_meta *m)
     }
     m->spare_bytes = flags & FLAG_SPARE ? wire_take_u64(&r) : 0;
     r.bad = r.bad || ((flags & FLAG_SPARE) && m->spare_bytes == 0);
-    m->release = flags & FLAG_RELEASE ? wire_take_text(&r, WIRE_TEXT_MAX) : slice_of(NULL, 0);
-    r.bad = r.bad || ((flags & FLAG_RELEASE) && m->release.len == 0);
     m->behind_count = 0;
     if (!r.bad && r.left)
         behind_get(&r, m);

@@ -316,8 +316,6 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
             n->view.leader_contact_ms ? node_now_ms(n) - n->view.leader_contact_ms : UINT64_MAX;
     m->usage = u;
 
-    if (n->config.report.release)
-        m->release = slice_str(n->config.report.release);
     m->behind_count = member_lag_get(n, m->behind);
 }
 

@@ -196,10 +196,11 @@ def test_monitoring_of_one(cluster):
     connection.request("GET", "/readyz")
     answer = connection.getresponse()
     assert answer.getheader("Access-Control-Allow-Origin") == "https://example.com", "D11.14"
-    versions = {cluster.run("-version")[2].split()[1], answer.getheader("X-RQLITE-VERSION"), node.status("build.version"),
-                node.members()["1"]["version"]}
+    printed = cluster.run("-version")[2]
     connection.close()
-    assert len(versions) == 1, f"D11.13: {versions}"
+    assert printed.split()[1] == node.status("build.release") == node.members()["1"]["version"], "D11.13"
+    assert answer.getheader("X-RQLITE-VERSION") == node.status("build.version"), "D11.13"
+    assert f"compatible with rqlite {node.status('build.version')}\n" in printed, "D11.13"
 
 
 @pytest.mark.quick

@@ -73,7 +73,7 @@ def test_exports(cluster, collector):
     until(lambda: collector.executions(node) == 1, node.tail)
     attributes, metrics = collector.last["plain"]
     assert attributes["service.name"] == "rqlite", attributes
-    assert attributes["service.version"].startswith("v10"), attributes
+    assert attributes["service.version"] == node.status("build.release"), attributes
     names = {f"rqlite.{name}.{key}" for name, keys in node.request("GET", "/debug/vars").json().items()
              if name not in ("cmdline", "memstats") for key in keys}
     assert names == set(metrics), f"{names ^ set(metrics)}"

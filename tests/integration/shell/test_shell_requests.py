@@ -73,7 +73,7 @@ def after_banner(played):
 def test_options():
     for flags in (["-v"], ["--version"]):
         done = play(None, flags=flags)  # S4.1
-        assert re.fullmatch(rb"Version \S+, commit \S+, built on .+\nrelease [\d.]+, compatible with rqlite \S+\n", done.out), done.out
+        assert re.fullmatch(rb"Version [\d.]+, commit \S+, built on .+\ncompatible with rqlite \S+\n", done.out), done.out
         assert done.status == 0, done.out
     usage = play(None, flags=["-p=x", "-h"])  # S1.3.9
     first = usage.out.decode().split("\n\nWithout a prompt")[0]

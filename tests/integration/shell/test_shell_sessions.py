@@ -18,7 +18,7 @@ GOLDEN = os.path.join(ROOT, "tests", "golden", "shell")
 PROMPT = re.compile(r"^(127\.0\.0\.1:4001\*?> | +\.\.\.> )(.*)", re.S)
 LIMIT_S = 30
 TIMES = [(re.compile(r"(sequence number) \d+"), r"\1 <N>"), (re.compile(r"(, commit) \S+,"), r"\1 <C>,"),
-         (re.compile(r"release [\d.]+,"), "release <R>,"),
+         (re.compile(r"([Vv]ersion:?|shell|node) \d+\.\d+\.\d+"), r"\1 <R>"),
          (re.compile(r"(rows imported in) .*"), r"\1 <T>"), (re.compile(r"\d+\.\d{6}( sec| seconds)\b"), r"<T>\1"),
          (re.compile(r"(time(?:_s)?): [0-9].*"), r"\1: <T>")]
 

@@ -79,7 +79,7 @@ export class ClusterView {
       ? h('a', { href: `${each.api_addr}/console/${location.search}#cluster`, title: 'Open the console of this node' }, address(each.api_addr)) : address(each.api_addr) || each.addr);
     const columns = [ // title, content, class
       ['Role', role], ['State', state], ['Last contact', contact, 'wide'], ['Disk', (each) => size(each.dir_size), 'wide'],
-      ['Memory', (each) => size(each.memory), 'wide'], ['Release', (each) => each.release || '–', 'wide'], ['Address', link, 'wide'],
+      ['Memory', (each) => size(each.memory), 'wide'], ['Release', (each) => each.version || '–', 'wide'], ['Address', link, 'wide'],
     ];
     const titles = [['Node'], ...columns, [h('span', { class: 'offscreen' }, 'Actions')]].map(([title, , kind]) => h('th', { scope: 'col', class: kind }, title));
     update(this.members, h('table', { class: 'plain' }, h('thead', {}, h('tr', {}, titles)),

@@ -3,8 +3,6 @@
 
 #include <time.h>
 
-static const struct client_request readiness = {.method = "GET", .path = "readyz"};
-
 static void write_line(struct session *s, const char *lead, struct slice text)
 {
     (void)buf_append_str(&s->text, lead);
@@ -15,12 +13,13 @@ static void write_line(struct session *s, const char *lead, struct slice text)
 
 void command_version(struct session *s, const struct statement_words *w)
 {
+    const struct client_request status = {.method = "GET", .path = "status"};
     (void)w;
 
     write_line(s, "shell ", slice_str(s->version));
-    const struct client_reply *reply = session_send(s, &readiness);
+    const struct client_reply *reply = session_send(s, &status);
     if (reply)
-        write_line(s, "node ", slice_str(reply->version[0] ? reply->version : "unknown"));
+        write_line(s, "node ", client_reply_version(reply));
 }
 
 static double clock_seconds(void)
@@ -32,6 +31,7 @@ static double clock_seconds(void)
 
 void command_ping(struct session *s, const struct statement_words *w)
 {
+    const struct client_request readiness = {.method = "GET", .path = "readyz"};
     double begun = clock_seconds();
     (void)w;
 

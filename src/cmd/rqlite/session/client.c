@@ -518,3 +518,13 @@ const struct client_reply *client_reply(const struct client *c)
 {
     return &c->reply;
 }
+
+struct slice client_reply_version(const struct client_reply *reply)
+{
+    const struct json_value *build = json_member(reply->json, "build");
+    const struct slice release = json_member_text(build, "release");
+
+    if (release.len > 0)
+        return release;
+    return slice_str(text_or(reply->version, "unknown"));
+}

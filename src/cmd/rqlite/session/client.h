@@ -90,4 +90,9 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
 /* The response to the last request. Its content is valid until the next request. */
 const struct client_reply *client_reply(const struct client *c);
 
+/* Returns the version of the server for display, from its response to GET /status: the release of
+ * rqlited, or X-Rqlite-Version if the response names no release. The text is valid as long as the
+ * reply, and is not escaped. */
+struct slice client_reply_version(const struct client_reply *reply);
+
 #endif

@@ -105,10 +105,17 @@ static void server_features_store(struct session *s, const struct client *c)
         s->load_tail = "\nPRAGMA foreign_keys=OFF;";
 }
 
+static void greeting_print(struct session *s, struct client *c, const char *banner)
+{
+    (void)buf_printf(&s->text, "%sConnected to %s running version ", banner, client_address(c));
+    print_escaped(&s->text, client_reply_version(client_reply(c)));
+    (void)buf_append_byte(&s->text, '\n');
+    session_say(s);
+}
+
 bool connect_greet(struct session *s, struct client *c, const char *banner)
 {
     const struct client_request r = {.method = "GET", .path = "status"};
-    const struct client_reply *reply = client_reply(c);
     struct err_text why;
 
     int rc = client_send(c, &r, &why);
@@ -119,8 +126,7 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
     else if (rc != 0)
         session_error(s, "%s", why.text);
     else if (!s->batch && banner)
-        (void)printf("%sConnected to %s running version %s\n", banner, client_address(c),
-                     reply->version[0] ? reply->version : "unknown");
+        greeting_print(s, c, banner);
     if (rc == 0)
         server_features_store(s, c);
     return rc == 0;

@@ -53,8 +53,6 @@ static void status_store(struct members_node *n, const struct json_value *root, 
     n->has_status = root != NULL;
     text_copy(n->state, sizeof(n->state),
               root ? json_member_text(raft, "state") : slice_str(failure));
-    text_copy(n->version, sizeof(n->version),
-              json_member_text(json_member(root, "build"), "version"));
     text_copy(n->checksum, sizeof(n->checksum), json_member_text(checksum, "value"));
     n->checksum_index = json_member_u64(checksum, "index");
     n->applied_index = json_member_u64(raft, "applied_index");
@@ -83,10 +81,12 @@ bool members_fetch_status(struct session *s, struct members *m)
             session_interrupted(s, false);
             return false;
         }
-        if (rc == 0 && reply->status == 200)
+        if (rc == 0 && reply->status == 200) {
             status_store(n, reply->json, "invalid status");
-        else
+            text_copy(n->version, sizeof(n->version), client_reply_version(reply));
+        } else {
             status_store(n, NULL, rc == 0 ? reply->status_text : "unreachable");
+        }
     }
     return true;
 }
