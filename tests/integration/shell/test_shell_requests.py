@@ -424,6 +424,7 @@ def test_tls():
         node.server.socket = context.wrap_socket(node.server.socket, server_side=True)
         https = ["-s", "https"]
         assert b"| one |" in play(node, "SELECT 1", flags=[*https, "-c", "c"], folder=folder).out  # S1.5.1
+        assert b"| one |" in play(node, "SELECT 1", flags=https, env={"RQLITE_CA_CERT": "c"}, folder=folder).out
         refused = play(node, flags=https, folder=folder)
         assert b"ERR! Unable to connect to rqlited at https://" in refused.out
         assert b"certificate" in refused.err

@@ -12,10 +12,18 @@
 
 /* ---- documents ------------------------------------------------------------------------------- */
 
+/* only: NULL, or the member to show. It can be a path such as "store.raft". */
 static void show_document(struct session *s, const char *path, const char *only)
 {
     const struct json_value *root = session_get(s, path);
 
+    while (only && strchr(only, '.') && !json_member(root, only)) {
+        const size_t length = strcspn(only, ".");
+        char parent[128];
+        text_copy(parent, sizeof(parent), slice_of(only, length));
+        root = json_member(root, parent);
+        only += length + 1;
+    }
     if (root)
         print_nested(&s->text, root, only);
     session_say(s);

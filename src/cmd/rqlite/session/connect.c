@@ -58,6 +58,7 @@ int connect_client(struct client **out, const struct options *o, struct connect_
                    struct err_text *why)
 {
     const char *variable = getenv("RQLITE_USER");
+    const char *ca_cert = text_or(o->ca_cert, text_or(getenv("RQLITE_CA_CERT"), ""));
     bool bare_v6 = strchr(o->host, ':') && o->host[0] != '[';
     int rc = credentials_store(o->user[0] || !variable ? o->user : variable, storage, why);
 
@@ -73,7 +74,7 @@ int connect_client(struct client **out, const struct options *o, struct connect_
                                              .database = o->database,
                                              .user = storage->user,
                                              .password = storage->password,
-                                             .ca_cert = o->ca_cert,
+                                             .ca_cert = ca_cert,
                                              .client_cert = o->client_cert,
                                              .client_key = o->client_key,
                                              .insecure = o->insecure,
