@@ -596,11 +596,26 @@ static void restore_begin(struct daemon *d)
 
 /* ---- check for existing state ---------------------------------------------------------------- */
 
+/* Backups begin only after the node has joined. A node that failed then would leave the cluster with
+ * a voter that is down. */
+static int backup_config_check(struct daemon *d)
+{
+    struct err_text why = {""};
+
+    if (d->flags->auto_backup[0] == '\0')
+        return 0;
+    const int rc = auto_backup_check_config(d->env, d->flags->auto_backup, &why);
+    if (rc != 0)
+        err_set(&d->state_error, rc, "failed to start auto-backups: %.400s",
+                text_or(why.text, err_text_of(rc)));
+    return rc;
+}
+
 static void state_run(struct env_job *job)
 {
     struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
     d->claim_rc = data_dir_claim(d->env, d->dir, d->flags, &d->found, &d->state_error);
-    if (d->claim_rc != 0)
+    if (d->claim_rc != 0 || backup_config_check(d) != 0)
         return;
     auto_restore_remove_leftovers(d->env, d->dir, d->flags->auto_restore[0] != '\0');
     if (d->found.owns_extensions)

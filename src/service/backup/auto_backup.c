@@ -435,6 +435,16 @@ static void opened(void *ctx)
     env_task_run(&b->task, ENV_LANE_READ, conditions_run, check);
 }
 
+int auto_backup_check_config(struct env *e, const char *path, struct err_text *why)
+{
+    struct objstore_config settings;
+    struct objstore *store = NULL;
+
+    const int rc = objstore_open(e, path, OBJSTORE_BACKUP, &settings, &store, why);
+    objstore_free(store);
+    return rc;
+}
+
 int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_config *config,
                       struct auto_backup **out)
 {

@@ -125,6 +125,7 @@ def test_files_refusals(cluster):
     for i, (path, message) in enumerate(backups):
         started(cluster, f"b{i}", "-auto-backup", path).exits_with(1, message)
         assert "failed to start auto-backups: " in cluster.nodes[-1].log(), cluster.nodes[-1].tail()
+        assert "node state detected" not in cluster.nodes[-1].log(), "it must fail before it can join a cluster"
     for i, (path, message) in enumerate(restores):
         started(cluster, f"r{i}", "-auto-restore", path).exits_with(1, "failed to download auto-restore file: " + message)
 

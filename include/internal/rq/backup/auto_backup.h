@@ -22,6 +22,10 @@ struct auto_backup_config {
     void *ctx;
 };
 
+/* Checks that the configuration file at path is usable, without a request to its store. It blocks,
+ * so call it in a job. Returns 0, or an error of objstore_open with a text. The directory of a store of the type `file` is created. */
+int auto_backup_check_config(struct env *e, const char *path, struct err_text *why) MUST_USE;
+
 /* Reads the configuration, then uploads backups of n until auto_backup_stop. n is borrowed until
  * then. Jobs run in the READ lane. Returns 0, or ERR_NOMEM if nothing was
  * started. */
