@@ -101,6 +101,8 @@ static void join_failed(struct join *j, int rc, const char *why)
         return;
     }
     why = text_or(why, err_text_of(rc));
+    /* A wrong node secret is ERR_DENIED too, but has its own text. */
+    const bool lacks_user = j->config.anonymous && strcmp(why, err_text_of(ERR_DENIED)) == 0;
     if (j->config.creating && !is_refusal(rc))
         join_log_waiting(j, rc, addr, why);
     else if (j->config.purpose == JOIN_MEMBER && rc == ERR_TIMEOUT && is_receiving(j))
@@ -108,8 +110,7 @@ static void join_failed(struct join *j, int rc, const char *why)
                 "still joining via node at %s: the database is being received", addr);
     else if (j->config.purpose == JOIN_MEMBER)
         env_warn(j->env, "cluster-join", "failed to join via node at %s: %s%s", addr, why,
-                 j->config.anonymous && rc == ERR_DENIED ? " (did you forget to set -join-as?)"
-                                                         : "");
+                 lacks_user ? " (did you forget to set -join-as?)" : "");
     else
         env_warn(j->env, "cluster-bootstrap", "failed to notify all targets: %s: %s", addr, why);
     if (!j->first_rc)

@@ -138,7 +138,7 @@ def test_secret(cluster):
     assert not writers.failed()
     join = ["-join", f"localhost:{nodes[0].raft}", "-join-attempts=1"]
     cluster.node("old", flags=join + secret_flags(cluster, "old.txt", OLD)).start().exits_with(1, "different secrets")
-    cluster.node("none", flags=join).start().exits_with(1, "lacks -node-secret-file")
+    cluster.node("none", flags=join).start().exits_with(1, "lacks -node-secret-file\n")
     nodes.append(cluster.start("new", flags=join + secret_flags(cluster, "new.txt", NEW)))
     wait_members(nodes, 4)
     assert "[WARN] refusing a connection from 127.0.0.1:" in nodes[0].log()

@@ -236,8 +236,9 @@ static int refused(const struct call *c)
     const char *code = objstore_xml(buf_slice(&x->answer), "Code", &a);
     const char *message = objstore_xml(buf_slice(&x->answer), "Message", &a);
     const int rc = error_of_refusal(c, code);
-    (void)err_set(c->why, rc, "%s %.200s: status %ld%s%.64s%s%.160s", x->method, c->key, x->status,
-                  code[0] ? ", " : "", code, message[0] ? ": " : "", message);
+    (void)err_set(c->why, rc, "%s %.200s: status %ld%s%.64s%s%.160s", x->method,
+                  text_or(c->key, "the bucket"), x->status, code[0] ? ", " : "", code,
+                  message[0] ? ": " : "", message);
     arena_fini(&a);
     return rc;
 }
