@@ -70,7 +70,8 @@ uint64_t catalog_last_change(const struct catalog *c, uint64_t least_id);
 
 /* Apply a committed entry of kind WIRE_CMD_CATALOG. index: above c->index, which becomes equal to it.
  *   returns  0; otherwise nothing else has changed, and why has a text for the client: ERR_EXISTS,
- *            ERR_NO_DATABASE, ERR_INVALID (it concerns `default`), ERR_TOO_BIG (LIMIT_DATABASES) */
+ *            ERR_NO_DATABASE, ERR_INVALID (it concerns `default`), ERR_TOO_BIG (LIMIT_DATABASES),
+ *            ERR_NOT_READY (a database with the new name is still being created) */
 int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
                   struct err_text *why);
 /* Returns what catalog_apply would return for this change. */

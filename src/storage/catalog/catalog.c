@@ -162,7 +162,14 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
     if (change->operation == WIRE_CATALOG_DROP && change->settings[WIRE_DATABASE_INCOMPLETE] &&
         !r->database.settings[WIRE_DATABASE_INCOMPLETE])
         return err_set(why, ERR_EXISTS, "the database \"%s\" is complete", r->database.name);
-    if (catalog_find(c, new_name) || slice_equal_str(new_name, WIRE_DEFAULT_DATABASE))
+    /* ERR_EXISTS would tell a client that an interrupted attempt has succeeded, although the leader
+     * is going to drop that database. */
+    const struct catalog_record *namesake = catalog_find(c, new_name);
+    if (namesake && namesake->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_BEING_CREATED)
+        return err_set(why, ERR_NOT_READY,
+                       "the database \"%s\" is still being created: wait, or drop it",
+                       namesake->database.name);
+    if (namesake || slice_equal_str(new_name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_EXISTS, "the database \"%.*s\" exists already", (int)new_name.len,
                        (const char *)new_name.data);
     if (creates && created_count(c) == LIMIT_DATABASES)

@@ -114,6 +114,9 @@ def test_an_interrupted_creation_frees_its_name(cluster, tmp_path):
         for path, content in ("query", ["SELECT 1"]), ("load", b"CREATE TABLE t(x);"), ("load", body), ("restore", None):
             assert "still being created" in node.request("POST", f"/databases/a/db/{path}", content).text
         assert "being created" in shell(node, ".databases")
+        for content in None, {"from": "default"}:  # 409 would tell a client that its earlier attempt has succeeded
+            response = node.request("PUT", "/databases/a", content)
+            assert (response.status, "still being created" in response.text) == (503, True), response
     until(lambda: node.request("GET", "/databases/a").status == 404, "its removal")
 
 
