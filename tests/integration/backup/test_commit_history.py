@@ -116,6 +116,20 @@ def test_a_verification_does_not_create_a_missing_backup_directory(cluster):
     assert not os.path.exists(store)
 
 
+def test_a_backup_directory_that_returns_has_no_gap(cluster):
+    node = cluster.start(flags=["-auto-backup", config := archive_config(cluster)])
+    node.execute("CREATE TABLE t(number)")
+    wait_archived(node)
+    os.rename(store := os.path.join(cluster.root, "store"), store + ".away")
+    with Writers([node], rate=50):
+        eventually(lambda: node.log().count("failed to update the archive") >= 2, "two rounds fail")
+        os.rename(store + ".away", store)
+    wait_archived(node)
+    assert node.log().count("archived a snapshot") == 1, "the missing directory was taken for an empty one"
+    status, out, _ = cluster.run("backup", "verify", config)
+    assert status == 0, out
+
+
 def test_it_continues_in_the_archive(cluster):
     node = cluster.start(flags=[*SMALL_LOG, "-auto-backup", archive_config(cluster)])
     wait_archived(node)

@@ -449,6 +449,10 @@ static int dir_list(struct objstore *s, const char *folder, struct buf *token,
         rc = names_sync(s, path);
     if (rc == 0)
         rc = env_dir_list(l->env, path, name_listed, &v);
+    /* A directory that has vanished, such as one on a volume that is not mounted, can return. If it
+     * counted as empty, the archive would begin anew and leave a gap. */
+    if (rc == ERR_NOT_FOUND && !s->dir.needs_creation && names_sync(s, s->dir.dir) == ERR_NOT_FOUND)
+        return err_set(why, ERR_IO, "the directory %s is missing: mount or create it", s->dir.dir);
     return rc && rc != ERR_NOT_FOUND ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }
 
