@@ -8,7 +8,11 @@ set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 set(CMAKE_C_FLAGS_RELEASE "-O2 -g") # ASSERT stays on in every build
+if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES) # CMake's own default does not optimize
+  set_property(CACHE CMAKE_BUILD_TYPE PROPERTY VALUE RelWithDebInfo)
+endif()
 
+option(BUILD_TESTING "build the tests and the simulator; they assume all optional features" OFF)
 option(RQ_WERROR "warnings are errors" OFF)
 option(RQ_FUZZ "build fuzz targets (clang)" OFF)
 option(RQ_COVERAGE "counters for coverage" OFF)
@@ -22,34 +26,13 @@ set(RQ_VERSION "v10.3.0" CACHE STRING "version of rqlite that is reported to cli
 
 include(CTest)
 include(tools/cmake/modules.cmake)
+include(tools/cmake/dependencies.cmake)
 
-# Libraries of the system. tools/packages.txt names their Debian packages.
-find_package(PkgConfig REQUIRED)
-find_package(Threads REQUIRED)
-pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
-if(CMAKE_SYSTEM_NAME STREQUAL "Linux" AND NOT RQ_PORTABLE)
-  pkg_check_modules(URING REQUIRED IMPORTED_TARGET liburing>=2.2)
-  pkg_check_modules(FUSE REQUIRED fuse3>=3.7) # only its headers: the library is loaded when it is needed
-endif()
-pkg_check_modules(CJSON REQUIRED IMPORTED_TARGET libcjson)
-pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
-if(BUILD_TESTING)
-  pkg_check_modules(CMOCKA IMPORTED_TARGET cmocka)
-  if(NOT CMOCKA_FOUND)
-    message(STATUS "cmocka is missing: no tests are built")
-    set(BUILD_TESTING OFF)
-  endif()
-endif()
-pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
-pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3.0)
-pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
-pkg_check_modules(EDIT REQUIRED IMPORTED_TARGET libedit)
-pkg_check_modules(CARES REQUIRED IMPORTED_TARGET libcares)
-pkg_check_modules(PCRE2 REQUIRED IMPORTED_TARGET libpcre2-8)
-pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat)
-pkg_check_modules(LIBARCHIVE REQUIRED IMPORTED_TARGET libarchive)
-find_library(WSLAY_LIBRARY wslay REQUIRED) # it has no file for pkg-config
-pkg_check_modules(CRYPT QUIET libcrypt) # its version only: for /licenses
+# Installed files refer to each other by relative paths, so that the installed tree can be moved.
+include(GNUInstallDirs)
+cmake_path(RELATIVE_PATH CMAKE_INSTALL_FULL_LIBDIR BASE_DIRECTORY ${CMAKE_INSTALL_FULL_BINDIR} OUTPUT_VARIABLE bindir_to_libdir)
+cmake_path(RELATIVE_PATH CMAKE_INSTALL_FULL_INCLUDEDIR BASE_DIRECTORY ${CMAKE_INSTALL_FULL_LIBDIR} OUTPUT_VARIABLE libdir_to_includedir)
+option(CMAKE_INSTALL_RPATH_USE_LINK_PATH "installed files keep the paths of libraries that are outside the system's folders" ON)
 
 # rq_append_supported(<list> <options…>): appends those options that the compiler accepts for its processor without a warning.
 include(CheckCCompilerFlag)
@@ -106,6 +89,8 @@ set(speed_options -fno-plt)
 rq_append_supported(speed_options -mstringop-strategy=libcall)
 
 include(tools/cmake/sqlite.cmake)
+rq_report_dependencies()
+
 if(RQ_LTO) # only for the targets below: with link-time optimization, SQLite would be compiled again for each program
   include(CheckIPOSupported)
   check_ipo_supported(RESULT CMAKE_INTERPROCEDURAL_OPTIMIZATION)
@@ -122,8 +107,10 @@ rq_module(sql DIR src/format/sql DEPS rq_util)
 rq_module(http DIR src/format/http DEPS rq_util)
 rq_module(wire DIR src/format/wire DEPS rq_util PkgConfig::OPENSSL)
 rq_module(websocket DIR src/format/websocket DEPS rq_util PkgConfig::OPENSSL ${WSLAY_LIBRARY})
+target_include_directories(rq_websocket SYSTEM PRIVATE ${WSLAY_INCLUDE_DIR})
 rq_module(hrana DIR src/format/hrana DEPS rq_json rq_sql rq_wire rq_util)
-rq_module(auth DEPS rq_util PkgConfig::CJSON PkgConfig::OPENSSL crypt)
+rq_module(auth DEPS rq_util PkgConfig::CJSON PkgConfig::OPENSSL ${CRYPT_LIBRARY})
+target_include_directories(rq_auth SYSTEM PRIVATE ${CRYPT_INCLUDE_DIR})
 rq_module(auth_queue DIR src/auth/queue DEPS rq_env rq_auth rq_util)
 
 # Storage, and the node.
@@ -139,7 +126,6 @@ rq_module(node SUBDIRS replication membership slot request forward read write ap
 # The HTTP API.
 rq_module(console DIR src/api/console DEPS rq_util)
 # The files of the web console, as C arrays.
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
 file(GLOB console_web CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/api/console/web/*)
 add_custom_command(OUTPUT console_files.c DEPENDS ${console_web} tools/console
   COMMAND Python3::Interpreter ${CMAKE_SOURCE_DIR}/tools/console ${CMAKE_SOURCE_DIR}/src/api/console/web console_files.c)
@@ -161,9 +147,9 @@ rq_module(env_uv DIR src/env/uv DEPS rq_fetch rq_platform rq_env rq_util PkgConf
 # The services around a node, and the daemon that starts them.
 rq_module(disco DIR src/service/cluster/disco DEPS rq_env rq_http rq_json rq_util)
 rq_module(age DIR src/service/backup/age DEPS rq_env PkgConfig::OPENSSL)
-rq_module(objstore DIR src/service/backup/objstore DEPS rq_age rq_env rq_http rq_json rq_util PkgConfig::OPENSSL PkgConfig::EXPAT)
+rq_module(objstore DIR src/service/backup/objstore DEPS rq_age rq_env rq_http rq_json rq_util PkgConfig::OPENSSL $<TARGET_NAME_IF_EXISTS:PkgConfig::EXPAT>)
 rq_module(otlp DIR src/service/monitor/otlp DEPS rq_env rq_http rq_json rq_util)
-rq_module(unpack DIR src/service/extensions/unpack DEPS rq_util PkgConfig::LIBARCHIVE)
+rq_module(unpack DIR src/service/extensions/unpack DEPS rq_util $<TARGET_NAME_IF_EXISTS:PkgConfig::LIBARCHIVE>)
 rq_module(cli DIR src/format/cli DEPS rq_http rq_util)
 rq_module(archive DIR src/service/backup/archive DEPS rq_node rq_objstore)
 rq_module(backup DIR src/service/backup DEPS rq_api rq_archive rq_objstore)
@@ -189,15 +175,18 @@ rq_module(client_vfs DIR src/client/vfs DEPS rq_client_pages rq_sqlite Threads::
 rq_module(lib_rqlite DIR src/lib/rqlite DEPS rq_client_vfs rq_client_http)
 rq_module(node_vfs DIR src/lib/rqlite-node/node_vfs DEPS rq_client_vfs rq_embed rq_local rq_http)
 rq_module(shell_text DIR src/cmd/rqlite/text DEPS rq_http rq_json rq_sql rq_util rq_sqlite)
-if(FUSE_FOUND)
+if(RQ_HAS_SUPERVISOR)
   rq_module(supervisor DIR src/client/supervisor DEPS rq_client_http rq_env_uv rq_platform)
+else()
+  add_library(rq_supervisor INTERFACE)
+endif()
+if(RQ_HAS_MOUNT)
   rq_module(mount_fuse DIR src/mount/fuse DEPS rq_mount_replica rq_supervisor rq_client_http rq_env_uv rq_cli rq_json)
   target_include_directories(rq_mount_fuse SYSTEM PRIVATE ${FUSE_INCLUDE_DIRS})
-  target_compile_definitions(rq_mount_fuse INTERFACE RQ_HAS_MOUNT)
 else()
   add_library(rq_mount_fuse INTERFACE)
 endif()
-rq_module(shell DIR src/cmd/rqlite SUBDIRS terminal session commands input run DEPS rq_mount_fuse rq_shell_text rq_fetch rq_client_http rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
+rq_module(shell DIR src/cmd/rqlite SUBDIRS terminal session commands input run DEPS rq_mount_fuse rq_supervisor rq_shell_text rq_fetch rq_client_http rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
 rq_module(bench DIR src/cmd/rqbench DEPS rq_env_uv rq_tls rq_http_client rq_json rq_cli rq_util m)
 
 # The simulator.
@@ -214,6 +203,14 @@ list(APPEND exchanges ${CMAKE_SOURCE_DIR}/tests/compat/deviations.txt)
 add_custom_command(OUTPUT sim_exchange_files.c DEPENDS ${exchanges} sim/exchange/embed.cmake VERBATIM
   COMMAND ${CMAKE_COMMAND} "-DFILES=${exchanges}" -DOUTPUT=sim_exchange_files.c -P ${CMAKE_SOURCE_DIR}/sim/exchange/embed.cmake)
 target_sources(rq_sim PRIVATE ${CMAKE_BINARY_DIR}/sim_exchange_files.c)
+
+# Only these files depend on the optional features and on the layout of the installation.
+list(JOIN rq_features " " features)
+set_property(SOURCE src/api/admin/api_licenses.c src/cmd/rqlite/main.c src/daemon/runner/runner.c
+  src/service/backup/objstore/objstore.c src/service/backup/objstore/objstore_xml.c src/service/extensions/unpack/unpack.c
+  APPEND PROPERTY COMPILE_DEFINITIONS "RQ_FEATURES=\"${features}\"" RQ_HAS_MOUNT=${RQ_HAS_MOUNT} RQ_HAS_SUPERVISOR=${RQ_HAS_SUPERVISOR}
+  RQ_HAS_OBJECT_STORES=${RQ_HAS_OBJECT_STORES} RQ_HAS_EXTENSION_ARCHIVES=${RQ_HAS_EXTENSION_ARCHIVES})
+set_property(SOURCE src/cmd/rqlite/run/launch.c APPEND PROPERTY COMPILE_DEFINITIONS "RQ_BINDIR_TO_LIBDIR=\"${bindir_to_libdir}\"")
 
 if(RQ_SMALL)
   foreach(module console disco age objstore otlp unpack cli backup history cluster monitor extensions offline daemon process fetch)
@@ -257,11 +254,16 @@ include(CMakePackageConfigHelpers)
 configure_file(tools/cmake/rqlite-config.cmake.in rqlite-config.cmake @ONLY)
 write_basic_package_version_file(rqlite-config-version.cmake COMPATIBILITY SameMajorVersion)
 install(FILES ${CMAKE_BINARY_DIR}/rqlite-config.cmake ${CMAKE_BINARY_DIR}/rqlite-config-version.cmake
-  DESTINATION lib/cmake/rqlite COMPONENT libraries)
+  DESTINATION ${CMAKE_INSTALL_LIBDIR}/cmake/rqlite COMPONENT libraries)
 
-include(GNUInstallDirs)
-install(TARGETS rqlited rqlite rqbench rqsim RUNTIME)
+install(TARGETS rqlited rqlite rqbench RUNTIME)
 file(GLOB manual_pages CONFIGURE_DEPENDS docs/man/*.1)
+if(BUILD_TESTING)
+  install(TARGETS rqsim RUNTIME)
+else()
+  set_target_properties(rqsim rq_sim rq_env_sim PROPERTIES EXCLUDE_FROM_ALL ON)
+  list(FILTER manual_pages EXCLUDE REGEX "/rqsim\\.1$")
+endif()
 install(FILES ${manual_pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
 install(FILES docs/man/rqlite_node.3 DESTINATION ${CMAKE_INSTALL_MANDIR}/man3 COMPONENT libraries)
 install(FILES tools/completion/rqlite DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
@@ -286,6 +288,7 @@ if(BUILD_TESTING)
   rq_tests(catalog LINK rq_env_sim)
   rq_tests(cdc LINK rq_env_sim)
   rq_tests(db LINK rq_env_sim)
+  target_link_options(db_test_self_test PRIVATE LINKER:--wrap=sqlite3_libversion_number)
   rq_tests(peer LINK rq_env_sim)
   rq_tests(node LINK rq_env_sim)
   rq_tests(api LINK rq_env_sim)

@@ -1,6 +1,4 @@
 # Tests that look at the structure itself. They read the static libraries of this build directory.
-find_package(Python3 COMPONENTS Interpreter REQUIRED)
-
 add_test(NAME structure/layers
   COMMAND Python3::Interpreter ${CMAKE_SOURCE_DIR}/tools/layers.py --build ${CMAKE_BINARY_DIR})
 add_test(NAME structure/symbols

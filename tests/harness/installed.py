@@ -18,10 +18,15 @@ def functions(header):
     return set(re.findall(r"\b(rqlite_\w+)\(", code))
 
 
+def libdir(prefix):
+    """It depends on the system: lib, lib64, or a folder below lib."""
+    return next(prefix.rglob("librqlite-node.so")).parent
+
+
 def check_symbols(prefix):
-    declared, shared = functions(prefix / "include/rqlite_node.h"), prefix / "lib/librqlite-node.so"
+    declared, shared = functions(prefix / "include/rqlite_node.h"), libdir(prefix) / "librqlite-node.so"
     assert "rqlite_node_open" in declared
-    for library in (["--dynamic", shared], ["--extern-only", prefix / "lib/librqlite-node.a"]):
+    for library in (["--dynamic", shared], ["--extern-only", libdir(prefix) / "librqlite-node.a"]):
         defined, undefined = (set(output("nm", "--just-symbols", kind, *library).split()) for kind in ("--defined-only", "--undefined-only"))
         assert defined == declared, (library, defined ^ declared)
         assert not [name for name in undefined if name.startswith("sqlite3")], library
@@ -41,12 +46,14 @@ def check_run(command, directory):
 def check_programs(prefix, folder, flags):
     """Builds app.c in four ways, and runs it."""
     def pkg_config(*options):
-        return output("pkg-config", *options, "--cflags", "--libs", "rqlite-node", env={**os.environ, "PKG_CONFIG_PATH": f"{prefix}/lib/pkgconfig"}).split()
+        return output("pkg-config", *options, "--cflags", "--libs", "rqlite-node",
+                      env={**os.environ, "PKG_CONFIG_PATH": f"{libdir(prefix)}/pkgconfig"}).split()
 
-    output("cmake", "-G", "Ninja", "-S", PROJECT, "-B", folder, f"-DCMAKE_PREFIX_PATH={prefix}", f"-DCMAKE_C_FLAGS={' '.join(flags)}")
+    output("cmake", "-G", "Ninja", "-S", PROJECT, "-B", folder, f"-DCMAKE_PREFIX_PATH={prefix};{libdir(prefix)}/cmake",  # Debian does not search lib64
+           f"-DCMAKE_C_FLAGS={' '.join(flags)}")
     subprocess.run(["cmake", "--build", folder], check=True)
     cc = ["cc", *flags, PROJECT / "app.c"]
-    output(*cc, "-o", folder / "pc-shared", *pkg_config(), "-lsqlite3", f"-Wl,-rpath,{prefix}/lib")
+    output(*cc, "-o", folder / "pc-shared", *pkg_config(), "-lsqlite3", f"-Wl,-rpath,{libdir(prefix)}")
     output(*cc, "-o", folder / "pc-static", "-l:librqlite-node.a", "-Wl,--as-needed", "-lsqlite3", *pkg_config("--static"))
     for name in ("cmake-shared", "cmake-static", "pc-shared", "pc-static"):
         assert ("librqlite-node" in output("readelf", "--dynamic", folder / name)) == name.endswith("shared"), name

@@ -8,8 +8,11 @@ target_link_libraries(limit_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite)
 add_executable(delay_relay delay_relay.c)
 target_link_libraries(delay_relay PRIVATE rq_flags Threads::Threads)
 
-add_executable(read_probe read_probe.c)
-target_link_libraries(read_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite http_parser)
+find_library(HTTP_PARSER_LIBRARY http_parser)
+if(HTTP_PARSER_LIBRARY)
+  add_executable(read_probe read_probe.c)
+  target_link_libraries(read_probe PRIVATE rq_flags PkgConfig::UV rq_sqlite ${HTTP_PARSER_LIBRARY})
+endif()
 
 add_executable(point_load point_load.c)
 target_link_libraries(point_load PRIVATE rq_flags)

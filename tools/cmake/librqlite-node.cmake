@@ -6,7 +6,7 @@ set(RQ_NODE_LINKER "" CACHE FILEPATH "for tools/package: a program that links th
 
 get_target_property(sqlite_type rq_sqlite TYPE)
 if(sqlite_type STREQUAL "INTERFACE_LIBRARY")
-  set(obstacle "with RQ_SQLITE=system, a node would change the settings of the application's SQLite")
+  set(obstacle "with the system's SQLite, a node would change the settings of the application's SQLite")
 elseif(NOT CMAKE_EXECUTABLE_FORMAT STREQUAL "ELF" OR NOT CMAKE_OBJCOPY)
   set(obstacle "it needs a system with ELF files, and objcopy")
 endif()
@@ -17,6 +17,7 @@ endif()
 
 set(node_archives "")
 set(node_libraries "")
+set(node_library_folders "")
 rq_dependencies(dependencies rq_node_vfs rq_embed)
 foreach(dependency ${dependencies})
   if(dependency MATCHES "^rq_")
@@ -25,7 +26,10 @@ foreach(dependency ${dependencies})
       list(APPEND node_archives $<TARGET_FILE:${dependency}>)
     endif()
   elseif(dependency MATCHES "PkgConfig::([A-Z0-9]+)")
-    list(APPEND node_libraries ${${CMAKE_MATCH_1}_LDFLAGS})
+    if(TARGET ${CMAKE_MATCH_0}) # not the library of a feature that is left out
+      list(APPEND node_libraries ${${CMAKE_MATCH_1}_LDFLAGS})
+      list(APPEND node_library_folders ${${CMAKE_MATCH_1}_LIBRARY_DIRS})
+    endif()
   elseif(IS_ABSOLUTE ${dependency})
     list(APPEND node_libraries ${dependency})
   elseif(NOT TARGET ${dependency})
@@ -36,6 +40,7 @@ endforeach()
 if(RQ_NODE_LINKER)
   set(linker ${RQ_NODE_LINKER})
   set(node_libraries "")
+  set(node_library_folders "")
 else()
   separate_arguments(flags NATIVE_COMMAND "${CMAKE_C_FLAGS}")
   set(linker ${CMAKE_C_COMPILER} ${flags} -r -nostdlib -fPIC)
@@ -72,6 +77,7 @@ foreach(target rqlite_node_static rqlite_node_shared)
   target_link_libraries(${target} PRIVATE rq_flags ${node_libraries})
 endforeach()
 set_target_properties(rqlite_node_shared PROPERTIES SOVERSION 1)
+target_link_directories(rqlite_node_shared PRIVATE ${node_library_folders}) # CMake derives the run path from them
 # SQLite keeps pointers to the VFS, so the library is never unloaded.
 target_link_options(rqlite_node_shared PRIVATE
   -Wl,--version-script=${CMAKE_BINARY_DIR}/rqlite-node.map -Wl,-z,nodelete,-z,relro,-z,now,-z,noexecstack)
@@ -81,15 +87,16 @@ endif()
 
 list(JOIN node_libraries " " private_libraries)
 file(CONFIGURE OUTPUT rqlite-node.pc @ONLY CONTENT [[
-prefix=${pcfiledir}/../..
+libdir=${pcfiledir}/..
+includedir=${libdir}/@libdir_to_includedir@
 
 Name: rqlite-node
 Description: A node of an rqlited cluster inside an application
 Version: @PROJECT_VERSION@
-Cflags: -I${prefix}/include
-Libs: -L${prefix}/lib -lrqlite-node
+Cflags: -I${includedir}
+Libs: -L${libdir} -lrqlite-node
 Libs.private: @private_libraries@
 ]])
-install(TARGETS rqlite_node_shared rqlite_node_static DESTINATION lib COMPONENT libraries)
-install(FILES include/rqlite_node.h DESTINATION include COMPONENT libraries)
-install(FILES ${CMAKE_BINARY_DIR}/rqlite-node.pc DESTINATION lib/pkgconfig COMPONENT libraries)
+install(TARGETS rqlite_node_shared rqlite_node_static DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT libraries)
+install(FILES include/rqlite_node.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT libraries)
+install(FILES ${CMAKE_BINARY_DIR}/rqlite-node.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT libraries)

@@ -28,14 +28,15 @@ set_target_properties(rqlite_preload PROPERTIES OUTPUT_NAME rqlite-preload)
 add_dependencies(rqlite rqlite_shared rqlite_preload)
 
 file(CONFIGURE OUTPUT rqlite.pc @ONLY CONTENT [[
-prefix=${pcfiledir}/../..
+libdir=${pcfiledir}/..
+includedir=${libdir}/@libdir_to_includedir@
 
 Name: rqlite
 Description: SQLite VFS for a database on a cluster of rqlited
 Version: @PROJECT_VERSION@
-Cflags: -I${prefix}/include
-Libs: -L${prefix}/lib -lrqlite
+Cflags: -I${includedir}
+Libs: -L${libdir} -lrqlite
 ]])
-install(TARGETS rqlite_shared rqlite_preload LIBRARY DESTINATION lib COMPONENT libraries)
-install(FILES include/rqlite.h DESTINATION include COMPONENT libraries)
-install(FILES ${CMAKE_BINARY_DIR}/rqlite.pc DESTINATION lib/pkgconfig COMPONENT libraries)
+install(TARGETS rqlite_shared rqlite_preload LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT libraries)
+install(FILES include/rqlite.h DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONENT libraries)
+install(FILES ${CMAKE_BINARY_DIR}/rqlite.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT libraries)

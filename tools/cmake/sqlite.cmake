@@ -1,15 +1,18 @@
 # sqlite.cmake — the library rq_sqlite: which SQLite is linked, and with which options it is compiled.
 #
-#   RQ_SQLITE=pinned                 (default) the version that tools/sqlite names, compiled in
+#   RQ_SQLITE=auto                   (default) pinned if its source is on this machine, otherwise system; it never downloads
+#   RQ_SQLITE=pinned                 (in all presets) the version that tools/sqlite names, compiled in; downloaded if necessary
 #   RQ_SQLITE=system                 the shared library of the operating system
 #   RQ_SQLITE_AMALGAMATION=<folder>  the sqlite3.c, sqlite3.h and sqlite3ext.h in that folder, compiled in
+#   RQ_SQLITE_ALLOW_KNOWN_BUGS=ON    accept a version that can corrupt a database, here and when a node starts
 #   RQ_SQLITE_REUSE=ON               (in all presets) compile the pinned version once, and keep it in the cache beside its source
 #   RQ_SQLITE_QUICK=ON               (in the preset quick) unless the cache has that build, compile with less optimization
 #
 # Why: docs/decisions/0009-pinned-sqlite.md.
-set(RQ_SQLITE "pinned" CACHE STRING "SQLite to link: pinned or system")
-set_property(CACHE RQ_SQLITE PROPERTY STRINGS pinned system)
+set(RQ_SQLITE "auto" CACHE STRING "SQLite to link: auto, pinned or system")
+set_property(CACHE RQ_SQLITE PROPERTY STRINGS auto pinned system)
 set(RQ_SQLITE_AMALGAMATION "" CACHE PATH "folder with sqlite3.c and sqlite3.h to compile in instead of the pinned version")
+option(RQ_SQLITE_ALLOW_KNOWN_BUGS "accept a SQLite with a known bug that can corrupt a database" OFF)
 option(RQ_SQLITE_REUSE "share the compiled SQLite with other build directories of this user" OFF)
 option(RQ_SQLITE_QUICK "if SQLite must be compiled, use -O1, and do not share the result" OFF)
 
@@ -36,8 +39,58 @@ if(CMAKE_SYSTEM_NAME STREQUAL "Linux")
   list(APPEND sqlite_build HAVE_STRCHRNUL=1)
 endif()
 
-if(RQ_SQLITE STREQUAL "system" AND NOT RQ_SQLITE_AMALGAMATION)
-  pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.40)
+# The first version without a known bug that corrupts databases. A shared library can be replaced, so a node checks it again.
+set(sqlite_safe_version 3.54.0)
+string(REGEX REPLACE "(.+)\\.(.+)\\.(.+)" "\\1 * 1000000 + \\2 * 1000 + \\3" sqlite_safe_number ${sqlite_safe_version})
+math(EXPR sqlite_safe_number ${sqlite_safe_number})
+set_property(SOURCE src/storage/db/db_self_test.c tests/unit/db/test_self_test.c APPEND PROPERTY COMPILE_DEFINITIONS
+  RQ_SQLITE_SAFE_VERSION="${sqlite_safe_version}" RQ_SQLITE_SAFE_NUMBER=${sqlite_safe_number}
+  RQ_SQLITE_ALLOW_KNOWN_BUGS=$<BOOL:${RQ_SQLITE_ALLOW_KNOWN_BUGS}>)
+
+set(sqlite_advice "-DRQ_SQLITE=pinned downloads the tested version and compiles it in.")
+function(sqlite_check_version version origin)
+  message(STATUS "SQLite: ${version} (${origin})")
+  set(problem "SQLite ${version} (${origin}) has a known bug that can corrupt a database.")
+  if(version VERSION_LESS sqlite_safe_version AND RQ_SQLITE_ALLOW_KNOWN_BUGS)
+    message(WARNING "${problem}")
+  elseif(version VERSION_LESS sqlite_safe_version)
+    rq_missing("SQLite ${sqlite_safe_version} or later.
+    ${problem}
+    ${sqlite_advice}
+    -DRQ_SQLITE_ALLOW_KNOWN_BUGS=ON accepts the risk instead.")
+  endif()
+endfunction()
+
+# sqlite_folder has the source to compile in. If it stays empty, the system's library is linked.
+set(sqlite_folder "")
+set(sqlite_tool ${Python3_EXECUTABLE} ${CMAKE_SOURCE_DIR}/tools/sqlite)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/sqlite)
+if(RQ_SQLITE_AMALGAMATION)
+  set(sqlite_folder ${RQ_SQLITE_AMALGAMATION})
+  if(NOT EXISTS ${sqlite_folder}/sqlite3.c OR NOT EXISTS ${sqlite_folder}/sqlite3.h)
+    rq_missing("sqlite3.c and sqlite3.h in ${sqlite_folder} (RQ_SQLITE_AMALGAMATION)")
+    return()
+  endif()
+elseif(RQ_SQLITE STREQUAL "pinned")
+  execute_process(COMMAND ${sqlite_tool} OUTPUT_VARIABLE sqlite_folder OUTPUT_STRIP_TRAILING_WHITESPACE)
+  if(NOT sqlite_folder)
+    rq_missing("the source of the pinned SQLite; the errors of tools/sqlite are above")
+    return()
+  endif()
+elseif(RQ_SQLITE STREQUAL "auto")
+  execute_process(COMMAND ${sqlite_tool} --offline OUTPUT_VARIABLE sqlite_folder OUTPUT_STRIP_TRAILING_WHITESPACE)
+elseif(NOT RQ_SQLITE STREQUAL "system")
+  message(FATAL_ERROR "RQ_SQLITE=${RQ_SQLITE}: expected auto, pinned or system")
+endif()
+
+if(NOT sqlite_folder)
+  unset(SQLITE_FOUND CACHE) # otherwise CMake keeps the version that it has seen before an upgrade of the library
+  pkg_check_modules(SQLITE QUIET IMPORTED_TARGET sqlite3>=3.40)
+  if(NOT SQLITE_FOUND)
+    rq_missing("SQLite ${sqlite_safe_version} or later.\n    ${sqlite_advice}")
+    return()
+  endif()
+  sqlite_check_version(${SQLITE_VERSION} "the system's library")
   add_library(rq_sqlite INTERFACE)
   target_link_libraries(rq_sqlite INTERFACE PkgConfig::SQLITE)
   # Not every system's library has the hook. Without it, change capture is refused.
@@ -52,21 +105,11 @@ if(RQ_SQLITE STREQUAL "system" AND NOT RQ_SQLITE_AMALGAMATION)
   endif()
   target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_ROWID_HOOK=0)
   return()
-elseif(NOT RQ_SQLITE MATCHES "^(pinned|system)$")
-  message(FATAL_ERROR "RQ_SQLITE=${RQ_SQLITE}: expected pinned or system")
 endif()
 
-set(sqlite_folder "${RQ_SQLITE_AMALGAMATION}")
-if(NOT sqlite_folder)
-  execute_process(COMMAND ${CMAKE_SOURCE_DIR}/tools/sqlite OUTPUT_VARIABLE sqlite_folder ERROR_VARIABLE sqlite_error
-                  OUTPUT_STRIP_TRAILING_WHITESPACE RESULT_VARIABLE sqlite_result)
-  if(sqlite_result)
-    message(FATAL_ERROR "${sqlite_error}")
-  endif()
-  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/tools/sqlite)
-elseif(NOT EXISTS ${sqlite_folder}/sqlite3.c OR NOT EXISTS ${sqlite_folder}/sqlite3.h)
-  message(FATAL_ERROR "RQ_SQLITE_AMALGAMATION: ${sqlite_folder} lacks sqlite3.c or sqlite3.h")
-endif()
+file(STRINGS ${sqlite_folder}/sqlite3.h sqlite_version REGEX "^#define SQLITE_VERSION " LIMIT_COUNT 1)
+string(REGEX MATCH "[0-9.]+" sqlite_version "${sqlite_version}")
+sqlite_check_version("${sqlite_version}" "compiled in")
 
 # SQLite is optimized also in debug builds, and has no sanitizers and warnings: its authors test it, and the simulator and the
 # tests spend much of their time in it. On arm64, a fused multiply-add would round some time stamps to another day than on amd64.
@@ -125,3 +168,7 @@ endif()
 target_include_directories(rq_sqlite SYSTEM INTERFACE ${sqlite_folder})
 target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_PREUPDATE=1 RQ_SQLITE_HAS_ROWID_HOOK=$<NOT:$<BOOL:${RQ_SQLITE_AMALGAMATION}>>)
 target_link_libraries(rq_sqlite INTERFACE Threads::Threads m dl)
+
+# Compiles SQLite unless the cache has it. rq_sqlite cannot be named instead, because it is an imported target in that case.
+add_custom_target(compile_sqlite)
+add_dependencies(compile_sqlite rq_sqlite)

@@ -133,6 +133,7 @@ def build(release, root, folder_name="build", settings=None, targets=(*PROGRAMS,
         "CMAKE_C_STANDARD_LIBRARIES": " ".join(f"-l{name}" for name in indirect.split()),
         "CMAKE_SHARED_LINKER_FLAGS": common, "CMAKE_MODULE_LINKER_FLAGS": common, "RQ_SMALL": "ON",
         "RQ_NODE_LINKER": release.source / "tools/release/link-node",
+        "RQ_ALL_FEATURES": "ON", "CMAKE_INSTALL_LIBDIR": "lib",
         **(settings or {}),
     }, targets)
     return folder

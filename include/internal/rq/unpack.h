@@ -19,7 +19,8 @@ struct unpack {
 };
 
 /* Both return 0; ERR_INVALID, ERR_TOO_BIG, ERR_NOMEM with `why`; or the error of file(). Before an
- * error, file() may have been called for some files. archive: borrowed; below 4 GB. */
+ * error, file() may have been called for some files. archive: borrowed; below 4 GB.
+ * In a build without libarchive, they always return ERR_NOT_SUPPORTED with `why`. */
 int unpack_zip(struct slice archive, const struct unpack *u, struct err_text *why) MUST_USE;
 int unpack_tar_gz(struct slice archive, const struct unpack *u, struct err_text *why) MUST_USE;
 

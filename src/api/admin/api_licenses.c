@@ -74,14 +74,18 @@ static const struct notice notices[] = {
     {"wslay", "1.1", "MIT", "https://github.com/tatsuhiro-t/wslay",
      "Copyright (c) 2011, 2012, 2015 Tatsuhiro Tsujikawa\n"
      "\n" MIT_TERMS},
+#if RQ_HAS_OBJECT_STORES
     {"Expat", RQ_EXPAT_VERSION, "MIT", "https://libexpat.github.io",
      "Copyright (c) 1998-2000 Thai Open Source Software Center Ltd and Clark Cooper\n"
      "Copyright (c) 2001-2022 Expat maintainers\n"
      "\n" MIT_TERMS},
+#endif
+#if RQ_HAS_EXTENSION_ARCHIVES
     {"libarchive", RQ_LIBARCHIVE_VERSION, "BSD-2-Clause", "https://libarchive.org",
      "Copyright (c) 2003-2018 Tim Kientzle and others.\n"
      "Linked unchanged, under the BSD licence:\n"
      "https://github.com/libarchive/libarchive/blob/master/COPYING\n"},
+#endif
     {"zlib", RQ_ZLIB_VERSION, "Zlib", "https://zlib.net",
      "Copyright (C) 1995-2022 Jean-loup Gailly and Mark Adler\n"
      "Linked unchanged. This software is provided 'as-is', without any express or\n"

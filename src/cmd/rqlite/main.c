@@ -199,15 +199,17 @@ static int shell_run(struct session *s, struct options *o)
     return !s->interactive || o->run_count > 0 ? (int)s->outcome : 0;
 }
 
-#ifndef RQ_HAS_MOUNT
+#if !RQ_HAS_MOUNT
 int mount_fs_main(int argc, char **argv)
 {
     (void)argc;
     (void)argv;
-    (void)fputs("rqlite mount: this command is only supported on Linux\n", stderr);
+    (void)fputs("rqlite mount: this command is not supported in this build: it needs Linux, " "and a build with -DRQ_WITH_MOUNT=ON\n", stderr);
     return SUPERVISOR_FAILED;
 }
+#endif
 
+#if !RQ_HAS_SUPERVISOR
 int supervisor_main(const struct supervisor_config *config)
 {
     (void)fprintf(stderr, "rqlite %s: --single is only supported on Linux\n", config->command);

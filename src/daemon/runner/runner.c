@@ -41,7 +41,8 @@ void runner_version_text(char *out, size_t cap)
 {
     (void)snprintf(out, cap,
                    "rqlited %s %s %s %s sqlite%s (commit %s, compiler %s)\n"
-                   "compatible with rqlite %s\n",
+                   "compatible with rqlite %s\n"
+                   "features: " RQ_FEATURES "\n",
                    RQ_RELEASE, platform_name(), ARCH, COMPILER, db_library_version(), RQ_COMMIT,
                    COMPILER, RQ_VERSION);
 }

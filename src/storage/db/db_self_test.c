@@ -147,12 +147,33 @@ static int step_run(struct self_test *t, const struct step *step, struct err_tex
     return rc;
 }
 
+/* The self-test cannot provoke every known bug, so the version decides (docs/decisions/0009).
+ * tools/cmake/sqlite.cmake defines the macros. */
+static int version_check(struct env *e, struct err_text *why)
+{
+    if (sqlite3_libversion_number() >= RQ_SQLITE_SAFE_NUMBER)
+        return 0;
+    if (!RQ_SQLITE_ALLOW_KNOWN_BUGS)
+        return err_set(why, ERR_NOT_SUPPORTED,
+                       "SQLite %s has a known bug that can corrupt a database. No data was read or "
+                       "changed. Use SQLite %s or later, or accept the risk by building with "
+                       "-DRQ_SQLITE_ALLOW_KNOWN_BUGS=ON",
+                       sqlite3_libversion(), RQ_SQLITE_SAFE_VERSION);
+    env_warn(e, "rqlited",
+             "SQLite %s has a known bug that can corrupt a database: use SQLite %s or later",
+             sqlite3_libversion(), RQ_SQLITE_SAFE_VERSION);
+    return 0;
+}
+
 int db_self_test(struct env *e, struct err_text *why)
 {
     struct self_test t = {.index = 0};
     const char *step_name = "opening a database";
 
-    int rc = test_node_open(&t.leader, e);
+    int rc = version_check(e, why);
+    if (rc)
+        return rc;
+    rc = test_node_open(&t.leader, e);
     if (rc == 0)
         rc = test_node_open(&t.follower, e);
     if (rc == 0)

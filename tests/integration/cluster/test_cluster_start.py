@@ -41,7 +41,7 @@ def test_command_line(cluster):
     status, out, err = cluster.run("-version")
     assert status == 0, f"-version: {status} {err!r}"
     assert out == "", f"-version: {status} {err!r}"
-    version = r"rqlited \d+\.\d+\.\d+ \S+ \S+ \S+ sqlite3\.\d+\.\d+ \(commit \S+, compiler \S+\)\ncompatible with rqlite v10\.\S+\n"
+    version = r"rqlited \d+\.\d+\.\d+ \S+ \S+ \S+ sqlite3\.\d+\.\d+ \(commit \S+, compiler \S+\)\ncompatible with rqlite v10\.\S+\nfeatures: .+\n"
     assert re.fullmatch(version, err), f"-version: {status} {err!r}"
     for arguments, want_status, want_text in [
             (["-nope", "d"], 2, "flag provided but not defined: -nope\n"),

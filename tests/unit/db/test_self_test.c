@@ -134,12 +134,34 @@ static void test_a_wrong_result_without_an_error_is_refused(void **state)
     assert_non_null(strstr(why.text, "(pages that one transaction writes twice)"));
 }
 
+/* The linker puts this function in the place of SQLite's. */
+static int version_number = RQ_SQLITE_SAFE_NUMBER;
+__attribute__((used)) int __wrap_sqlite3_libversion_number(void);
+int __wrap_sqlite3_libversion_number(void)
+{
+    return version_number;
+}
+
+static void test_a_version_with_a_known_bug_needs_the_override(void **state)
+{
+    struct err_text why;
+
+    (void)state;
+    version_number = 3053004;
+    const int rc = self_test(HEADER_FIRST, &why);
+    version_number = RQ_SQLITE_SAFE_NUMBER;
+    assert_int_equal(rc, RQ_SQLITE_ALLOW_KNOWN_BUGS ? 0 : ERR_NOT_SUPPORTED);
+    if (rc)
+        assert_non_null(strstr(why.text, "-DRQ_SQLITE_ALLOW_KNOWN_BUGS=ON"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_both_orders_of_header_and_page_work),
         cmocka_unit_test(test_unknown_writes_are_refused),
         cmocka_unit_test(test_a_wrong_result_without_an_error_is_refused),
+        cmocka_unit_test(test_a_version_with_a_known_bug_needs_the_override),
     };
 
     if (db_library_init(true) != 0)

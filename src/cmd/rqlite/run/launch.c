@@ -226,7 +226,7 @@ static int program_check(struct launch *l, const char *name)
 /* Finds librqlite-preload.so near this program, and appends it to LD_PRELOAD. */
 static int library_preload(struct launch *l)
 {
-    static const char *const places[] = {"", "/../lib", "/../lib64"};
+    static const char *const places[] = {"", "/" RQ_BINDIR_TO_LIBDIR};
     const int folder_len = (int)(strrchr(l->self, '/') - l->self);
     const char *others = getenv("LD_PRELOAD");
     char path[PATH_MAX + 64], list[TEXT_MAX];
@@ -243,7 +243,7 @@ static int library_preload(struct launch *l)
         return setenv("LD_PRELOAD", list, 1) ? system_error(l, "setenv") : 0;
     }
     return err_set(&l->why, ERR_NOT_FOUND,
-                   "librqlite-preload.so is neither beside %s nor in ../lib", l->self);
+                   "librqlite-preload.so is neither beside %s nor in %s", l->self, RQ_BINDIR_TO_LIBDIR);
 }
 
 /* ---- a database ------------------------------------------------------------------------------ */

@@ -247,6 +247,11 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
             s->kind = kinds[i];
     if (!s->kind)
         return f.rc ? f.rc : err_set(why, ERR_INVALID, "unsupported storage type");
+    if (!RQ_HAS_OBJECT_STORES && s->kind != &objstore_dir)
+        return err_set(why, ERR_INVALID,
+                       "the storage type \"%s\" is not supported in this build: use the type "
+                       "\"%s\", or build with -DRQ_WITH_OBJECT_STORES=ON",
+                       type, objstore_dir.type);
     int rc = config_read(&f, root, use, config);
     if (rc == 0)
         rc = encryption_read(s->env, &f, root, use, config);

@@ -1,6 +1,8 @@
 /* objstore_xml.c — reads the texts of elements from the responses of S3 and STS, with Expat. */
 #include "objstore_int.h"
 
+#if RQ_HAS_OBJECT_STORES
+
 #include <expat.h>
 #include <limits.h>
 
@@ -73,6 +75,18 @@ bool objstore_xml_each(struct slice xml, const char *name,
     buf_fini(&s.text);
     return valid;
 }
+
+#else
+
+/* objstore_parse refuses the stores that answer in XML. */
+bool objstore_xml_each(struct slice xml, const char *name,
+                       void (*visit)(void *ctx, struct slice text), void *ctx)
+{
+    (void)xml, (void)name, (void)visit, (void)ctx;
+    UNREACHABLE();
+}
+
+#endif
 
 struct first {
     struct arena *arena;

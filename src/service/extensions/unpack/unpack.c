@@ -1,6 +1,8 @@
 /* unpack.c — reads flat archives with libarchive. Directories, links and encryption are refused. */
 #include <rq/unpack.h>
 
+#if RQ_HAS_EXTENSION_ARCHIVES
+
 #include <archive.h>
 #include <archive_entry.h>
 #include <rq/util/gzip.h>
@@ -145,3 +147,20 @@ int unpack_tar_gz(struct slice archive, const struct unpack *u, struct err_text 
     buf_fini(&tar);
     return rc;
 }
+
+#else
+
+int unpack_zip(struct slice archive, const struct unpack *u, struct err_text *why)
+{
+    (void)archive, (void)u;
+    return err_set(why, ERR_NOT_SUPPORTED,
+                   "archives are not supported in this build: unpack the archive and name its "
+                   "directory, or build with -DRQ_WITH_EXTENSION_ARCHIVES=ON");
+}
+
+int unpack_tar_gz(struct slice archive, const struct unpack *u, struct err_text *why)
+{
+    return unpack_zip(archive, u, why);
+}
+
+#endif
