@@ -34,6 +34,8 @@ nav:
 
   - Guides for operators:
       - Install:
+          - use/install.md
+          - use/build.md
 
           - use/deploy/README.md
 
