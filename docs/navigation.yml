@@ -52,6 +52,7 @@ nav:
 
       - Maintain:
           - use/operations.md
+          - use/upgrade.md
 
           - use/health.md
           - use/monitoring.md
@@ -72,6 +73,7 @@ nav:
       - For operators:
           - reference/daemon.md
           - reference/operations.md
+          - reference/versions.md
 
   - Internals:
       - architecture.md

@@ -232,6 +232,7 @@ FUZZ_BODY(index)
 FUZZ_BODY(forward)
 FUZZ_BODY(forward_answer)
 FUZZ_BODY(member_request)
+FUZZ_BODY(upgrade)
 FUZZ_BODY(handover)
 FUZZ_BODY(lease_request)
 FUZZ_BODY(lease_reply)
@@ -283,7 +284,7 @@ static void (*const targets[])(struct slice, struct buf *) = {
     fuzz_hello,          fuzz_join,          fuzz_meta,           fuzz_forward,
     fuzz_forward_answer, fuzz_answer,        fuzz_member_request, fuzz_index,
     fuzz_catalog_change, fuzz_catalog,       fuzz_handover,       fuzz_record,
-    fuzz_speed,          fuzz_lease_request, fuzz_lease_reply,
+    fuzz_speed,          fuzz_lease_request, fuzz_lease_reply,    fuzz_upgrade,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -138,7 +138,11 @@ struct rqlite_node_member {
 int rqlite_node_members(rqlite_node node, struct rqlite_node_member *members, size_t member_size,
                         size_t capacity, size_t *count);
 
-/* The next three work on any member, with the credentials of -join-as. They try again until the
+/* Gets the cluster version as this node knows it, and the highest one that all members are known to
+ * support, which is never lower. Neither pointer may be NULL. Errors: like rqlite_node_status. */
+int rqlite_node_cluster_version(rqlite_node node, int *version, int *available);
+
+/* The next four work on any member, with the credentials of -join-as. They try again until the
  * timeout, as while there is no leader. Errors: TIMEOUT; INTERRUPTED; CLUSTER, as for missing
  * permissions. */
 
@@ -150,6 +154,10 @@ int rqlite_node_remove(rqlite_node node, const char *id, int timeout_ms);
 /* Removes this node from its cluster. It then receives no more changes, and should be closed; its
  * directory stays. CLUSTER: it is the last voter. */
 int rqlite_node_leave(rqlite_node node, int timeout_ms);
+/* Raises the cluster version, unless the cluster has it already. From then on no member can return to
+ * a release that lacks this version. CLUSTER: nothing has changed, because a member lacks it or is
+ * unreachable, or the cluster has a higher one. After other errors the version may still rise. */
+int rqlite_node_upgrade(rqlite_node node, int version, int timeout_ms);
 
 /* Starts to read credentials, secrets and certificates again, as SIGHUP does for rqlited. The results
  * go to the log; a file with an error changes nothing. Errors: like rqlite_node_status. */

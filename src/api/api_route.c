@@ -118,6 +118,8 @@ static const struct api_route route_table[] = {
     {"/status", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},
     {"/nodes", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NONE, api_nodes},
     {"/leader", CLUSTER, false, true, GET | POST, AUTH_LEADER_OPS, API_COUNT_NONE, api_leader},
+    {"/cluster-version", CLUSTER, false, true, GET | POST, AUTH_STATUS, API_COUNT_NONE,
+     api_cluster_version},
     {"/readyz", CLUSTER, true, false, GET, AUTH_READY, API_COUNT_NUM_READYZ, api_ready},
     {"/licenses", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_licenses},
     {"/metrics", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},

@@ -56,6 +56,9 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     DEFAULT_TO(c->replication.append_bytes_max, DEFAULT_APPEND_BYTES);
     DEFAULT_TO(c->replication.window_msgs, DEFAULT_WINDOW_MSGS);
     DEFAULT_TO(c->replication.window_bytes, DEFAULT_WINDOW_BYTES);
+    if (c->replication.versions.max == 0)
+        c->replication.versions = version_range_of_build();
+    ASSERT(c->replication.versions.max < CLUSTER_VERSION_SLOTS);
     DEFAULT_TO(c->segment_bytes, DEFAULT_SEGMENT_BYTES);
     DEFAULT_TO(c->entry_cache_bytes, LIMIT_ENTRY_CACHE_BYTES);
     DEFAULT_TO(c->lease_timeout_ms, DEFAULT_LEASE_MS);
@@ -91,7 +94,10 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
 
 static int create_peers(struct node *n)
 {
+    const struct version_range versions = n->config.replication.versions;
     struct peer_config config = {
+        .protocol_min = (uint16_t)(WIRE_PROTOCOL_OFFSET + versions.min),
+        .protocol_max = (uint16_t)(WIRE_PROTOCOL_OFFSET + versions.max),
         .net = n->config.peers.net,
         .dial_timeout_ms = node_member_dial_ms(n),
         .backoff_min_ms = 20,
@@ -142,6 +148,7 @@ static void init_state(struct node *n)
     sqlite_build_init(n);
     cluster_conflict_init(n);
     member_change_init(n);
+    n->membership.bootstrap.set.version = n->config.replication.versions.max;
     n->id = wire_member_id(slice_str(n->name));
     do
         n->store_id = env_random_u64(n->env);

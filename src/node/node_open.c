@@ -11,6 +11,33 @@
  * crash: the log is then deleted, as it would have been without the crash. */
 #include "node_int.h"
 
+static int entry_refuse_newer(struct node *n, uint64_t index)
+{
+    return err_set(
+        &n->start.why, ERR_VERSION,
+        "%.300s/raft: log entry %llu was written by a newer release: start the node with "
+        "that release",
+        n->dir, (unsigned long long)index);
+}
+
+static int visit_conf(struct node *n, uint64_t index, struct slice payload)
+{
+    struct wire_conf conf;
+
+    int rc = wire_conf_get(payload, &conf);
+    if (rc == ERR_VERSION)
+        return entry_refuse_newer(n, index);
+    if (rc)
+        return err_set(&n->start.why, ERR_CORRUPT, "log entry %llu: configuration is malformed",
+                       (unsigned long long)index);
+    rc = cluster_version_check_stored(n, conf.version, &n->start.why);
+    if (rc)
+        return rc;
+    cluster_version_note(n, index, conf.version);
+    conf_list_push(&n->replication.confs, index, &conf);
+    return 0;
+}
+
 static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
 {
     struct node *n = ctx;
@@ -38,14 +65,9 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
         n->start.runs[n->start.run_count].term = e->term;
         n->start.run_count++;
     }
-    if (e->kind == RAFT_ENTRY_CONF) {
-        struct wire_conf conf;
-        if (wire_conf_get(e->payload, &conf))
-            return err_set(&n->start.why, ERR_CORRUPT, "log entry %llu: configuration is malformed",
-                           (unsigned long long)index);
-        conf_list_push(&n->replication.confs, index, &conf);
-    }
-    return 0;
+    if (e->kind == RAFT_ENTRY_NORMAL && wire_cmd_is_newer(e->payload))
+        return entry_refuse_newer(n, index);
+    return e->kind == RAFT_ENTRY_CONF ? visit_conf(n, index, e->payload) : 0;
 }
 
 /* Returns the configuration of a new cluster: this node alone, or all nodes that granted a
@@ -57,6 +79,7 @@ static void first_conf(const struct node *n, struct wire_conf *conf)
     if (n->initial_members.count) {
         *conf = n->initial_members;
     } else {
+        conf->version = n->config.replication.versions.max;
         conf->count = 1;
         m->id = n->id;
         m->store_id = n->store_id;
@@ -165,7 +188,9 @@ static int open_catalog(struct node *n)
 
     s->files = (struct catalog_files){.env = n->env, .data_dir = n->dir};
     s->has_dropped = true;
-    const int rc = catalog_files_load(&s->files, &n->catalog, &n->saved, &n->start.why);
+    int rc = catalog_files_load(&s->files, &n->catalog, &n->saved, &n->start.why);
+    if (rc == 0 && n->saved.conf.version != 0)
+        rc = cluster_version_check_stored(n, n->saved.conf.version, &n->start.why);
     if (rc)
         return rc;
     if (n->catalog.first_index == 0)
@@ -227,6 +252,7 @@ static int fit_log(struct node *n)
         recovered->last_index = index;
         n->start.run_count = 0;
         conf_list_truncate(&n->replication.confs, index + 1);
+        cluster_version_truncate(n, index + 1);
     }
     recovered->compacted_index = index;
     recovered->compacted_term = term;
@@ -327,8 +353,10 @@ static int open_log(struct node *n)
         rc = open_snapshot(n);
     if (rc)
         return rc;
-    if (n->saved.index > 0)
+    if (n->saved.index > 0) {
         conf_list_push(&n->replication.confs, n->saved.conf_index, &n->saved.conf);
+        cluster_version_note(n, n->saved.index, n->saved.conf.version);
+    }
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);
     config.segment_bytes = segment_bytes(n);
     config.spare_count = spare_count(n);

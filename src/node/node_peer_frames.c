@@ -48,6 +48,9 @@ static int handshake_check(struct node *n, const struct wire_hello *h)
         return ERR_IDENTITY;
     if (n->cluster_id && h->cluster_id && n->cluster_id != h->cluster_id)
         return ERR_IDENTITY;
+    /* A higher minimum is no reason: this node may not have received the last confirmation yet. */
+    if (wire_hello_versions(h).max < n->replication.version.committed)
+        return ERR_VERSION;
     return 0;
 }
 
@@ -81,11 +84,13 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     k->cluster_id = h->cluster_id;
     k->start_id = h->start_id;
     k->dialled = dialled;
+    k->versions = wire_hello_versions(h);
     size_t url = h->api_url.len < WIRE_ADDR_MAX ? h->api_url.len : WIRE_ADDR_MAX;
     memcpy(k->api_url, h->api_url.data, url);
     memcpy(k->raft_addr, h->raft_addr.data, h->raft_addr.len);
     member_copy_check(n);
     sqlite_build_on_handshake(n, h);
+    bootstrap_on_handshake(n, k->versions);
     peer_rpc_on_connect(n, c);
     EACH_DATABASE (n, d)
         snapshot_receive_on_connect(d, c);
@@ -186,6 +191,8 @@ static int incoming_conf(struct node *n, const struct wire_entry *e, struct raft
     int rc = wire_conf_get(e->payload, &conf);
     if (rc)
         return rc;
+    if (conf.version > n->config.replication.versions.max)
+        return ERR_VERSION;
     /* A configuration of a former cluster has no effect. */
     if (conf.cluster_id != n->cluster_id) {
         meta->kind = RAFT_ENTRY_NOOP;
@@ -281,7 +288,12 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
         rc = raft_driver_step(n, &in);
         read_freshness_on_contact(n, &m);
     }
-    if (rc)
+    if (rc == ERR_VERSION)
+        env_log_limited(
+            n->env, &n->replication.version.log_limit, ENV_LOG_ERROR, "cluster",
+            "refusing log entries from %s, which need a newer release: upgrade this node",
+            from->raft_addr);
+    else if (rc)
         raft_logging_line(n, NODE_RAFT_LOG_ERROR, "ignoring a malformed message: error=\"%s\"",
                           err_text_of(rc));
 
@@ -374,6 +386,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_NOTIFY_REQ:
     case WIRE_REMOVE_REQ:
     case WIRE_STEPDOWN_REQ:
+    case WIRE_UPGRADE_REQ:
         forwarded_request_run(n, c, f);
         return;
     case WIRE_FORWARD_RES:
@@ -400,6 +413,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_NOTIFY_RES:
     case WIRE_REMOVE_RES:
     case WIRE_STEPDOWN_RES:
+    case WIRE_UPGRADE_RES:
     case WIRE_META_RES:
         member_copy_on_reply(n, from, f->stream);
         peer_rpc_on_reply(n, c, f);

@@ -1,5 +1,6 @@
 /* node_status.c — copies the state of all modules for /status, /nodes, /readyz and /metrics. */
 #include "node_int.h"
+#include <rq/node/version.h>
 
 static void status_members(const struct node *n, struct node_status *out)
 {
@@ -19,6 +20,7 @@ static void status_members(const struct node *n, struct node_status *out)
         v->leader = m->id == n->view.leader;
         v->self = m->id == n->id && n->view.am_member; /* not its predecessor */
         v->connected = !v->self && peer_conn_of(n->peers, m->id) != 0;
+        v->versions = cluster_version_of_member(n, m->id);
         const char *other = v->self ? NULL : sqlite_build_other(n, m->id);
         v->build_differs = other != NULL;
         (void)snprintf(v->sqlite, sizeof(v->sqlite), "%s", other ? other : "");
@@ -27,6 +29,21 @@ static void status_members(const struct node *n, struct node_status *out)
             other && strcmp(plus ? plus + 1 : "", db_extensions(n->env)->digest) != 0;
         member_lag_progress(n, m->id, v);
     }
+}
+
+static struct node_versions status_versions(const struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+    struct node_versions v = {.current = node_cluster_version(n),
+                              .supported = n->config.replication.versions};
+    uint64_t common = conf ? v.supported.max : 0;
+
+    if (cluster_version_latest(n) > v.current)
+        v.pending = cluster_version_latest(n);
+    for (uint32_t i = 0; conf && i < conf->count; i++)
+        common = min_u64(common, cluster_version_of_member(n, conf->members[i].id).max);
+    v.available = (uint32_t)max_u64(common, v.current);
+    return v;
 }
 
 static void status_behind(const struct node *n, struct node_status *out)
@@ -217,6 +234,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->last_log_index = v->last_index;
     out->last_log_term = v->last_term;
     out->conf_index = v->conf_index;
+    out->versions = status_versions(n);
     out->leader_contact_ns = status_contact_ns(n);
     out->conflict = n->membership.conflict.kind;
     out->conflict_text = n->membership.conflict.kind ? n->membership.conflict.text.text : NULL;

@@ -110,6 +110,7 @@ struct node_config {
         /* raft_config.commit_delay_ms; also scales the waits for larger batches. 0: no delays. */
         uint32_t delay_ms;
         uint32_t priority; /* -raft-priority: the healthy voter with the highest one leads */
+        struct version_range versions; /* supported cluster versions; zeros: those of this build */
     } replication;
     /* Read connections. Idle ones (at least one) keep large results for clients. */
     uint32_t reader_count;
@@ -508,6 +509,7 @@ struct node_member_request {
     struct slice name;
     struct slice user, password; /* user.len 0: no credentials */
     uint64_t timeout_ms;
+    uint32_t version; /* for node_upgrade, which uses no name */
 };
 /* Remove a member by name, through the leader. If it is unknown, done gets ERR_NOT_FOUND and a
  * text that lists the members. o: borrowed for the call. */
@@ -545,7 +547,8 @@ enum { NODE_SQLITE_MAX = 31 };
 struct node_member_view {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     bool voter, leader, self;
-    bool connected; /* this node has an open connection to it */
+    bool connected;                /* this node has an open connection to it */
+    struct version_range versions; /* the cluster versions that it supports; zeros: not connected */
     /* Committed entries that it has not had for a while; only known on the leader, else 0. */
     uint64_t behind;
     const char *behind_why; /* NULL: it is not behind */
@@ -580,6 +583,13 @@ struct node_status {
     uint32_t member_count;
     struct node_member_view members[RAFT_NODES_MAX]; /* ordered by name */
     uint64_t cluster_id, store_id;
+    struct node_versions {
+        uint32_t current; /* node_cluster_version */
+        uint32_t pending; /* a higher one in the log, not known to be committed; 0: none */
+        uint32_t
+            available; /* the highest that all members are known to support; at least current */
+        struct version_range supported; /* by this node */
+    } versions;
     enum cluster_conflict_kind conflict;
     /* Reason and next step for the operator; NULL: none. Borrowed for this turn. */
     const char *conflict_text;

@@ -16,13 +16,17 @@
 #include <rq/util/buf.h>
 #include <rq/util/slice.h>
 #include <rq/wire/settings.h>
+#include <rq/wire/version.h>
 
 enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 10, WIRE_PROTOCOL_MAX = 10 };
+enum {
+    WIRE_PROTOCOL_MIN = WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_MIN,
+    WIRE_PROTOCOL_MAX = WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_MAX,
+};
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -66,6 +70,8 @@ enum wire_kind {
     WIRE_SPEED,       /* what a member has measured about itself (rq/wire/speed.h) */
     WIRE_HEALTH,      /* the conditions that the sender has found (rq/health.h) */
     WIRE_WRITER_LOST, /* the leader has taken the writer from a client (rq/wire/replay.h) */
+    WIRE_UPGRADE_REQ, /* raise the cluster version (struct wire_upgrade) */
+    WIRE_UPGRADE_RES,
     WIRE_KIND_MAX_
 };
 
@@ -135,6 +141,8 @@ size_t wire_hello_bytes(const struct wire_hello *h); /* that wire_hello_put appe
 int wire_hello_get(struct slice body, struct wire_hello *h) MUST_USE;
 /* Returns the highest version that is in min..max and that the sender of h supports; 0: none. */
 uint16_t wire_protocol_common(uint16_t min, uint16_t max, const struct wire_hello *h);
+/* Returns the cluster versions that the sender of h supports; zeros for a release before 1.2. */
+struct version_range wire_hello_versions(const struct wire_hello *h);
 
 /* One log entry, in messages and on disk. */
 struct wire_entry {
@@ -173,13 +181,17 @@ struct wire_former {
 };
 struct wire_conf {
     uint64_t cluster_id;
+    /* The cluster version, at most 65536. It may be one that this build does not support. If it is
+     * not set, CLUSTER_VERSION_FIRST is encoded. */
+    uint32_t version;
     struct wire_former former[WIRE_FORMER_MAX]; /* the latest first */
     uint32_t count;
     struct wire_member members[RAFT_NODES_MAX]; /* ascending by id */
 };
 raft_id wire_member_id(struct slice name); /* never 0 */
 int wire_conf_put(struct buf *out, const struct wire_conf *c);
-int wire_conf_get(struct slice payload, struct wire_conf *c) MUST_USE; /* 0, ERR_PROTOCOL */
+/* Returns 0; ERR_VERSION: it has the layout of a newer release; ERR_PROTOCOL. */
+int wire_conf_get(struct slice payload, struct wire_conf *c) MUST_USE;
 /* Converts to the configuration of the raft module, for the node with this id and store id. */
 void wire_conf_to_raft(const struct wire_conf *c, raft_id self, uint64_t store_id,
                        struct raft_conf *out);
@@ -207,8 +219,16 @@ int wire_member_request_put(struct buf *out, const struct wire_member_request *o
 /* Returns 0, ERR_PROTOCOL. */
 int wire_member_request_get(struct slice body, struct wire_member_request *o) MUST_USE;
 
-/* Reply to JOIN, NOTIFY, REMOVE, STEPDOWN: rc; the leader's address if rc is ERR_NOT_LEADER; an
- * error text otherwise. */
+/* The confirmation of an upgrade for the leader, with the credentials of the client. */
+struct wire_upgrade {
+    uint32_t version;            /* the new cluster version */
+    struct slice user, password; /* user.len 0: no credentials */
+};
+int wire_upgrade_put(struct buf *out, const struct wire_upgrade *u);
+int wire_upgrade_get(struct slice body, struct wire_upgrade *u) MUST_USE; /* 0, ERR_PROTOCOL */
+
+/* Reply to JOIN, NOTIFY, REMOVE, STEPDOWN, UPGRADE: rc; the leader's address if rc is
+ * ERR_NOT_LEADER; an error text otherwise. */
 struct wire_answer {
     int32_t rc; /* 0 or ERR_*; encoded with wire_rc_put */
     uint64_t cluster_id;
@@ -565,6 +585,9 @@ uint64_t wire_cmd_database(struct slice payload); /* that wire_cmd_open has acce
 
 /* Reads only the head. Returns 0 if there is none. */
 enum wire_cmd_kind wire_cmd_kind_of(struct slice payload);
+/* Returns true if the head has a layout or a kind that only a newer release knows. The caller must
+ * have verified a checksum over it. */
+bool wire_cmd_is_newer(struct slice payload);
 /* For a sealed payload that wire_cmd_open has accepted. */
 int64_t wire_cmd_wall_ns(struct slice payload);
 

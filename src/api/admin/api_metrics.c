@@ -219,6 +219,10 @@ static void metrics_raft(const struct metrics *m)
     value_of(m, "raft_role", "role", "leader", s->role == RAFT_LEADER);
     GAUGE("raft_voter", "1 if this node votes.", s->voter);
     GAUGE("raft_leader_known", "1 while this node knows a leader.", s->has_leader);
+    GAUGE("cluster_version", "Version of the formats that the cluster writes.",
+          s->versions.current);
+    GAUGE("cluster_version_available",
+          "Highest cluster version that all members are known to support.", s->versions.available);
     GAUGE("raft_term", "Current term.", s->term);
     GAUGE("raft_commit_index", "Highest index known to be committed.", s->commit_index);
     GAUGE("raft_applied_index", "Highest index applied to the database.", s->applied_index);

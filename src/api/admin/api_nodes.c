@@ -61,6 +61,14 @@ static void usage_write(struct json_writer *w, const struct wire_usage *u)
     json_put_u64(w, "last_contact_ms", u->contact_ms);
 }
 
+static void versions_write(struct json_writer *w, struct version_range supported)
+{
+    if (supported.max == 0)
+        return;
+    json_put_u64(w, "cluster_version_min", supported.min);
+    json_put_u64(w, "cluster_version_max", supported.max);
+}
+
 /* progress: also write the indexes and the usage of the member (http-api.md §14.1). */
 static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool progress)
 {
@@ -83,6 +91,7 @@ static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool
             json_put_u64(w, "commit_index", e->commit_index);
             json_put_u64(w, "applied_index", e->applied_index);
             usage_write(w, &e->usage);
+            versions_write(w, e->member.versions);
         }
     } else {
         json_put_text(w, "error", e->error);

@@ -8,6 +8,15 @@
 
 /* ---- raft ------------------------------------------------------------------------------------ */
 
+static void status_cluster_version(cJSON *store, const struct node_versions *v)
+{
+    cJSON *version = api_json_tree_object(store, "cluster_version");
+    api_json_tree_u64(version, "available", v->available);
+    api_json_tree_u64(version, "max", v->supported.max);
+    api_json_tree_u64(version, "min", v->supported.min);
+    api_json_tree_u64(version, "version", v->current);
+}
+
 static void raft_config(cJSON *raft, const struct api *a, const struct node_status *s)
 {
     const struct api_facts *f = &a->facts;
@@ -99,9 +108,11 @@ static void status_raft(cJSON *store, const struct api *a, const struct node_sta
     api_json_tree_u64(raft, "log_syncs", s->log.sync_count);
     api_json_tree_u64(raft, "num_peers", other_voters(s));
     /* Version of the protocol between nodes. */
-    api_json_tree_u64(raft, "protocol_version", WIRE_PROTOCOL_MAX);
-    api_json_tree_u64(raft, "protocol_version_max", WIRE_PROTOCOL_MAX);
-    api_json_tree_u64(raft, "protocol_version_min", WIRE_PROTOCOL_MIN);
+    api_json_tree_u64(raft, "protocol_version", WIRE_PROTOCOL_OFFSET + s->versions.current);
+    api_json_tree_u64(raft, "protocol_version_max",
+                      WIRE_PROTOCOL_OFFSET + s->versions.supported.max);
+    api_json_tree_u64(raft, "protocol_version_min",
+                      WIRE_PROTOCOL_OFFSET + s->versions.supported.min);
     api_imitation_snapshot_versions(raft);
     api_json_tree_text(raft, "state", s->shutdown ? "Shutdown" : raft_role_name(s->role));
     api_json_tree_u64(raft, "term", s->term);
@@ -299,6 +310,7 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     api_json_tree_u64(checksum, "index", s->checksum_index);
     api_json_tree_hex(checksum, "value", s->db.checksum);
     api_json_tree_hex(store, "cluster_id", s->cluster_id);
+    status_cluster_version(store, &s->versions);
     api_json_tree_duration(store, "commit_timeout", f->commit_timeout_ns);
     if (s->conflict_text)
         api_json_tree_text(store, "conflict", s->conflict_text);

@@ -13,6 +13,7 @@
 
 enum {
     CMD_VERSION = 2,
+    CMD_KIND_LAST = WIRE_CMD_CATALOG,
     CMD_CRC = 4,
     CMD_CONDITION = WIRE_CMD_IF_INDEX | WIRE_CMD_IF | WIRE_CMD_IS | WIRE_CMD_RECORD,
     CMD_FLAGS_GIVEN =
@@ -465,7 +466,7 @@ static int head_check(const uint8_t *head, bool sealed)
 {
     uint16_t flags = get_u16(head + AT_FLAGS);
 
-    if (head[AT_KIND] < WIRE_CMD_EXECUTE || head[AT_KIND] > WIRE_CMD_CATALOG ||
+    if (head[AT_KIND] < WIRE_CMD_EXECUTE ||
         (sealed ? head[AT_KIND] < WIRE_CMD_QUERY : head[AT_KIND] == WIRE_CMD_DELTA))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
@@ -526,6 +527,12 @@ static int load_open(struct wire_cmd *c)
     return wire_reader_end(&r);
 }
 
+bool wire_cmd_is_newer(struct slice payload)
+{
+    return payload.len > AT_KIND &&
+           (payload.data[AT_VERSION] > CMD_VERSION || payload.data[AT_KIND] > CMD_KIND_LAST);
+}
+
 FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
 {
     const uint8_t *head = payload.data;
@@ -537,6 +544,8 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
     size_t body_len = payload.len - CMD_CRC;
     if (sealed && get_u32(head + body_len) != crc32c(0, head, body_len))
         return ERR_CORRUPT;
+    if (wire_cmd_is_newer(payload))
+        return ERR_VERSION;
     int rc = head_check(head, sealed);
     if (rc)
         return rc;

@@ -3,9 +3,9 @@
  * It is the payload of CONF entries and part of the snapshot record. It is stored, hence the
  * version.
  *
- *   0     1              2       4       8         16
- *   | ver | former count | 0     | count | cluster | members … | former clusters … |
- *     u8    u8             u8[2]   u32     u64
+ *   0     1              2                     4       8         16
+ *   | ver | former count | cluster version - 1 | count | cluster | members … | former clusters … |
+ *     u8    u8             u16                   u32     u64
  *
  *   former:  u64 cluster (not 0), u64 last index
  *   member:  u64 id, u64 store, u8 flags (1 voter, 2 replica), T name, T address
@@ -34,7 +34,9 @@ int wire_conf_put(struct buf *out, const struct wire_conf *c)
     uint32_t former_count = 0;
     while (former_count < WIRE_FORMER_MAX && c->former[former_count].cluster_id != 0)
         former_count++;
-    wire_give_u32(out, CONF_VERSION | former_count << 8);
+    wire_give_u8(out, CONF_VERSION);
+    wire_give_u8(out, (uint8_t)former_count);
+    wire_give_u16(out, (uint16_t)(c->version ? c->version - CLUSTER_VERSION_FIRST : 0));
     wire_give_u32(out, c->count);
     wire_give_u64(out, c->cluster_id);
     for (uint32_t i = 0; i < c->count; i++) {
@@ -81,10 +83,11 @@ int wire_conf_get(struct slice payload, struct wire_conf *c)
     struct wire_reader r = wire_reader_of(payload);
 
     memset(c, 0, sizeof(*c));
-    if (wire_take_u8(&r) != CONF_VERSION)
-        return ERR_PROTOCOL;
+    const uint8_t layout = wire_take_u8(&r);
+    if (layout != CONF_VERSION)
+        return layout > CONF_VERSION ? ERR_VERSION : ERR_PROTOCOL;
     uint32_t former_count = wire_take_u8(&r);
-    wire_take_zeros(&r, 2);
+    c->version = (uint32_t)wire_take_u16(&r) + CLUSTER_VERSION_FIRST;
     c->count = wire_take_u32(&r);
     c->cluster_id = wire_take_u64(&r);
     if (r.bad || c->count > RAFT_NODES_MAX || former_count > WIRE_FORMER_MAX)

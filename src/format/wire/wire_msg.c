@@ -15,6 +15,7 @@
  *   meta     u64 commit, u64 applied, u64 term, u8 flags (1 leader, 2 ready), T api url, T version;
  *            if members are behind: u8 count, and for each u64 id, u64 entries, u8 why
  *   member   T name, T user, T password
+ *   upgrade  u32 cluster version, T user, T password
  *   index    u16 rc, u64 term, u64 index
  *   session  u8 flags (1 own, 2 has settings); if own: u32 settings, i64 rowid, i64 changes, i64
  *            total changes
@@ -141,6 +142,19 @@ uint16_t wire_protocol_common(uint16_t min, uint16_t max, const struct wire_hell
     return low <= high ? high : 0;
 }
 
+struct version_range wire_hello_versions(const struct wire_hello *h)
+{
+    struct version_range range = {0};
+
+    if (h->protocol_max <= WIRE_PROTOCOL_OFFSET)
+        return range;
+    range.max = (uint32_t)h->protocol_max - WIRE_PROTOCOL_OFFSET;
+    range.min = CLUSTER_VERSION_FIRST;
+    if (h->protocol_min > WIRE_PROTOCOL_OFFSET)
+        range.min = (uint32_t)h->protocol_min - WIRE_PROTOCOL_OFFSET;
+    return range;
+}
+
 int wire_join_put(struct buf *out, const struct wire_join *j)
 {
     ASSERT(j->store_id != 0);
@@ -187,6 +201,24 @@ int wire_member_request_get(struct slice body, struct wire_member_request *o)
     o->name = wire_take_text(&r, WIRE_NAME_MAX);
     o->user = wire_take_text(&r, WIRE_USER_MAX);
     o->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
+    return wire_reader_end(&r);
+}
+
+int wire_upgrade_put(struct buf *out, const struct wire_upgrade *u)
+{
+    wire_give_u32(out, u->version);
+    wire_give_text(out, u->user, WIRE_USER_MAX);
+    wire_give_text(out, u->password, WIRE_PASSWORD_MAX);
+    return out->failed;
+}
+
+int wire_upgrade_get(struct slice body, struct wire_upgrade *u)
+{
+    struct wire_reader r = wire_reader_of(body);
+
+    u->version = wire_take_u32(&r);
+    u->user = wire_take_text(&r, WIRE_USER_MAX);
+    u->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
     return wire_reader_end(&r);
 }
 

@@ -42,7 +42,8 @@ static void member_reply_send(const struct incoming_request *s, const struct nod
     static const enum wire_kind kinds[] = {[WIRE_JOIN_REQ] = WIRE_JOIN_RES,
                                            [WIRE_NOTIFY_REQ] = WIRE_NOTIFY_RES,
                                            [WIRE_REMOVE_REQ] = WIRE_REMOVE_RES,
-                                           [WIRE_STEPDOWN_REQ] = WIRE_STEPDOWN_RES};
+                                           [WIRE_STEPDOWN_REQ] = WIRE_STEPDOWN_RES,
+                                           [WIRE_UPGRADE_REQ] = WIRE_UPGRADE_RES};
     struct wire_answer answer = {
         .rc = a->rc,
         .cluster_id = s->node->cluster_id,
@@ -156,6 +157,17 @@ static void run_member_request(struct incoming_request *s, struct slice body)
         member_request_done(s, rc, member_request_text(s, rc, o.name));
 }
 
+static void run_upgrade(struct incoming_request *s, struct slice body)
+{
+    struct wire_upgrade u;
+
+    int rc = wire_upgrade_get(body, &u);
+    if (rc == 0)
+        rc = member_change_upgrade(s->node, u.version, 0, member_request_done, s);
+    if (rc)
+        incoming_fail(s, rc);
+}
+
 /* member_change.c sends the reply when the change is complete. */
 static void run_join(struct incoming_request *s, struct slice body)
 {
@@ -186,6 +198,8 @@ static void incoming_run(struct incoming_request *s, struct slice body)
         run_join(s, body);
     else if (s->kind == WIRE_NOTIFY_REQ)
         run_notify(s, body);
+    else if (s->kind == WIRE_UPGRADE_REQ)
+        run_upgrade(s, body);
     else
         run_member_request(s, body);
 }
@@ -292,6 +306,7 @@ static int incoming_credentials(const struct incoming_request *s, struct slice b
     struct wire_forward f;
     struct wire_member_request o;
     struct wire_join j;
+    struct wire_upgrade u;
     int rc;
 
     if (s->kind == WIRE_JOIN_REQ || s->kind == WIRE_NOTIFY_REQ) {
@@ -303,6 +318,11 @@ static int incoming_credentials(const struct incoming_request *s, struct slice b
         rc = wire_forward_get(body, &f);
         if (rc == 0)
             rc = forward_question(&f, q);
+    } else if (s->kind == WIRE_UPGRADE_REQ) {
+        rc = wire_upgrade_get(body, &u);
+        if (rc == 0)
+            *q =
+                (struct auth_request){.user = u.user, .password = u.password, .perms = AUTH_REMOVE};
     } else {
         rc = wire_member_request_get(body, &o);
         if (rc == 0)

@@ -95,6 +95,16 @@ static bool may_bootstrap(const struct node *n)
     return n->config.bootstrap_expect > 0 && n->cluster_id == 0 && n->view.leader == 0;
 }
 
+/* The creator of a cluster has had a handshake with each member, for its reservation. A node that does
+ * not become a member can make the version lower than necessary; the operator can raise it later. */
+void bootstrap_on_handshake(struct node *n, struct version_range supported)
+{
+    struct wire_conf *set = &n->membership.bootstrap.set;
+
+    if (supported.max < set->version)
+        set->version = supported.max;
+}
+
 /* ---- requests of other nodes ----------------------------------------------------------------- */
 
 /* Grants or renews this node's reservation for the node with store_id. Returns 0 or ERR_BUSY. */

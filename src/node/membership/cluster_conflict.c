@@ -260,6 +260,9 @@ int cluster_conflict_refusing(void *ctx, int rc, const struct wire_hello *h, str
     }
     if (rc == ERR_IDENTITY)
         rc = identity_text(n, h, why);
+    else if (rc == ERR_VERSION)
+        (void)cluster_version_refusal(h->name, wire_hello_versions(h),
+                                      n->replication.version.committed, why);
     else
         (void)err_set(why, rc, "%s", err_text_of(rc));
     (void)err_set(&text, rc, "refusing node %.*s at %.*s: %s", (int)h->name.len,

@@ -1,8 +1,9 @@
-/* member_change.c — executes joins and removals on the leader, one at a time.
+/* member_change.c — executes joins, removals and upgrades on the leader, one at a time.
  *
  *   START ─► (old record of that name or address?) REMOVING ─► START
  *         ─► ADDING as learner ─► CATCHING_UP ─► PROMOTING ─► reply
  *         ─► removal, when enough of the other voters have replied: REMOVING ─► reply
+ *         ─► new cluster version, when all members support it and have replied: UPGRADING ─► reply
  *
  * Each step is one CONF entry of Raft (thesis §4.1); a step ends when its entry is committed. A new
  * member starts as a learner, so that a slow or crashed node never weakens the quorum (thesis
@@ -47,10 +48,13 @@ static void change_answer(struct node *n, struct member_change *c, int rc, const
 int member_change_propose(struct node *n, const struct wire_conf *conf)
 {
     struct raft_conf numbers;
+    struct wire_conf proposed = *conf;
     struct buf b;
 
+    /* A configuration from peers.json does not have the version of the log. */
+    proposed.version = (uint32_t)max_u64(conf->version, cluster_version_latest(n));
     buf_init(&b, LIMIT_ENTRY_BYTES);
-    int rc = wire_conf_put(&b, conf);
+    int rc = wire_conf_put(&b, &proposed);
     ASSERT(rc == 0 || rc == ERR_NOMEM);
     n->replication.conf_entry = rc ? NULL : entry_cache_new_entry(buf_len(&b));
     if (!n->replication.conf_entry) {
@@ -149,7 +153,7 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
     struct wire_conf conf = *node_conf(n);
 
     ASSERT(c->step == CHANGE_START);
-    ASSERT(!may_update || !c->is_remove);
+    ASSERT(!may_update || c->kind == CHANGE_JOIN);
     if (!m->voter || quorum_remains(n, c, m->id)) {
         size_t at = (size_t)(m - node_conf(n)->members);
         ASSERT(at < conf.count);
@@ -261,9 +265,79 @@ static void remove_unknown(struct node *n, struct member_change *c)
     change_answer(n, c, ERR_NOT_FOUND, text.text);
 }
 
+/* The handshake is not enough: the version may have risen while the join waited in the queue. */
+static bool join_is_refused_for_version(struct node *n, struct member_change *c)
+{
+    const uint32_t version = cluster_version_latest(n);
+    struct err_text why;
+
+    if (version == 0 || version_range_has(c->supported, version))
+        return false;
+    const int rc = cluster_version_refusal(slice_str(c->name), c->supported, version, &why);
+    change_answer(n, c, rc, why.text);
+    return true;
+}
+
+/* Returns 0 if all members support the version; else ERR_VERSION, or ERR_BUSY if one has yet to show
+ * that, both with `why`. A connection can outlive its process, so each member must also reply. */
+static int upgrade_check(const struct node *n, const struct member_change *c, struct err_text *why)
+{
+    const struct wire_conf *conf = node_conf(n);
+    int rc = 0;
+
+    if (c->version < n->replication.version.committed)
+        return err_set(why, ERR_VERSION, "the cluster version is %u, and cannot be lowered",
+                       n->replication.version.committed);
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
+        const struct version_range supported = cluster_version_of_member(n, m->id);
+        const struct raft_peer_view *p = peer_of(n, m->id);
+        const bool is_connected = supported.max != 0;
+        if (is_connected && !version_range_has(supported, c->version))
+            return err_set(
+                why, ERR_VERSION,
+                "nothing was changed: node %s supports cluster versions %u to %u; upgrade "
+                "it first",
+                m->name, supported.min, supported.max);
+        if (m->id != n->id && !(is_connected && p && can_commit(n, c, p)))
+            rc = err_set(why, ERR_BUSY,
+                         "nothing was changed: node %s is unreachable or behind; start it with the "
+                         "new release and wait until it is ready, or remove it",
+                         m->name);
+    }
+    return rc;
+}
+
+/* Raft allows one uncommitted configuration, so no node joins between the check and the commit. */
+static void start_upgrade(struct node *n, struct member_change *c)
+{
+    struct err_text why;
+
+    /* Until then, the outcome of an earlier confirmation may be open. */
+    if (!n->view.committed_in_term || !n->view.conf_committed)
+        return;
+    if (c->version == n->replication.version.committed) {
+        change_answer(n, c, 0, NULL);
+        return;
+    }
+    const int rc = upgrade_check(n, c, &why);
+    if (rc == 0) {
+        struct wire_conf conf = *node_conf(n);
+        conf.version = c->version;
+        change_move(n, c, &conf, CHANGE_UPGRADING);
+    } else if (rc == ERR_VERSION || has_waited(n, c->started_ms)) {
+        change_answer(n, c, ERR_VERSION, why.text);
+    }
+}
+
 static void start_change(struct node *n, struct member_change *c)
 {
-    if (!c->is_remove) {
+    if (c->kind == CHANGE_UPGRADE) {
+        start_upgrade(n, c);
+        return;
+    }
+    if (c->kind == CHANGE_JOIN) {
+        if (join_is_refused_for_version(n, c))
+            return;
         if (!member_copy_is_suspected(n, wire_member_id(slice_str(c->name)), c->store_id,
                                       c->start_id))
             start_join(n, c);
@@ -322,7 +396,7 @@ static void joined(struct node *n, struct member_change *c)
 static bool removal_waits(const struct node *n)
 {
     for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
-        if (LIST_ENTRY(l, struct member_change, link)->is_remove)
+        if (LIST_ENTRY(l, struct member_change, link)->kind == CHANGE_REMOVAL)
             return true;
     return false;
 }
@@ -374,7 +448,7 @@ static void catch_up_check(struct node *n, struct member_change *c)
 
 static void change_progress(struct node *n, struct member_change *c)
 {
-    ASSERT(!c->is_remove || c->step <= CHANGE_REMOVING);
+    ASSERT(c->kind != CHANGE_REMOVAL || c->step <= CHANGE_REMOVING);
     if (c->started_ms == 0) {
         c->started_ms = node_now_ms(n);
         c->catch_up_index = n->view.commit_index;
@@ -386,7 +460,7 @@ static void change_progress(struct node *n, struct member_change *c)
     case CHANGE_REMOVING:
         if (!change_committed(n, c))
             return;
-        if (c->is_remove) {
+        if (c->kind == CHANGE_REMOVAL) {
             removed(n, c);
         } else {
             n->counters.removed_before_joins++;
@@ -408,6 +482,10 @@ static void change_progress(struct node *n, struct member_change *c)
     case CHANGE_PROMOTING:
         if (change_committed(n, c))
             joined(n, c);
+        return;
+    case CHANGE_UPGRADING:
+        if (change_committed(n, c))
+            change_answer(n, c, 0, NULL);
         return;
     }
 }
@@ -463,7 +541,7 @@ void member_change_on_step_down(struct node *n)
     if (!list_empty(&n->membership.changes)) {
         struct member_change *c =
             LIST_ENTRY(n->membership.changes.next, struct member_change, link);
-        if (c->is_remove && c->step == CHANGE_REMOVING && change_committed(n, c))
+        if (c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING && change_committed(n, c))
             removed(n, c);
     }
     while (!list_empty(&n->membership.changes))
@@ -473,20 +551,22 @@ void member_change_on_step_down(struct node *n)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static struct member_change *change_new(struct node *n, bool is_remove, struct slice name)
+static struct member_change *change_new(struct node *n, enum member_change_kind kind,
+                                        struct slice name)
 {
     uint32_t waiting = 0;
 
     for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
         waiting++;
-    if (name.len == 0 || name.len > WIRE_NAME_MAX || waiting >= CHANGES_MAX)
+    if ((name.len == 0 && kind != CHANGE_UPGRADE) || name.len > WIRE_NAME_MAX ||
+        waiting >= CHANGES_MAX)
         return NULL;
     struct member_change *c = mem_zalloc(sizeof(*c));
     if (!c)
         return NULL;
     list_init(&c->link);
     c->node = n;
-    c->is_remove = is_remove;
+    c->kind = kind;
     memcpy(c->name, name.data, name.len);
     c->deadline_ns = env_now_ns(n->env) + CHANGE_LIMIT_MS * ENV_MS_NS;
     return c;
@@ -522,12 +602,13 @@ void member_change_on_request(struct node *n, peer_conn conn, const struct wire_
     if (!from || wire_join_get(f->body, &j) || j.addr.len == 0 || j.addr.len > WIRE_ADDR_MAX)
         return;
     n->counters.served.joins++;
-    struct member_change *c = change_new(n, false, j.name);
+    struct member_change *c = change_new(n, CHANGE_JOIN, j.name);
     if (!c)
         return; /* the requester has its own timeout */
     memcpy(c->addr, j.addr.data, j.addr.len);
     c->store_id = j.store_id;
     c->start_id = from->start_id;
+    c->supported = from->versions;
     c->voter = j.voter;
     c->conn = conn;
     c->stream = f->stream;
@@ -540,17 +621,36 @@ void member_change_on_request(struct node *n, peer_conn conn, const struct wire_
         change_answer(n, c, rc, NULL);
 }
 
-int member_change_remove(struct node *n, struct slice name, uint64_t timeout_ms, node_done_fn *done,
-                         void *ctx)
+static void change_submit(struct member_change *c, uint64_t timeout_ms, node_done_fn *done,
+                          void *ctx)
 {
-    struct member_change *c = change_new(n, true, name);
-    if (!c)
-        return ERR_FULL;
+    struct node *n = c->node;
+
     if (timeout_ms != 0 && timeout_ms < CHANGE_LIMIT_MS)
         c->deadline_ns = env_now_ns(n->env) + max_u64(timeout_ms, CHANGE_LEAST_MS) * ENV_MS_NS;
     c->done = done;
     c->ctx = ctx;
     change_queue(n, c);
+}
+
+int member_change_remove(struct node *n, struct slice name, uint64_t timeout_ms, node_done_fn *done,
+                         void *ctx)
+{
+    struct member_change *c = change_new(n, CHANGE_REMOVAL, name);
+    if (!c)
+        return ERR_FULL;
+    change_submit(c, timeout_ms, done, ctx);
+    return 0;
+}
+
+int member_change_upgrade(struct node *n, uint32_t version, uint64_t timeout_ms, node_done_fn *done,
+                          void *ctx)
+{
+    struct member_change *c = change_new(n, CHANGE_UPGRADE, slice_str(""));
+    if (!c)
+        return ERR_FULL;
+    c->version = version;
+    change_submit(c, timeout_ms, done, ctx);
     return 0;
 }
 
@@ -573,7 +673,7 @@ void member_change_resume(struct node *n)
         if (m->voter || m->replica || !member_has_recent_contact(n, m->id) ||
             !caught_up(n, m->id, n->view.conf_index))
             continue;
-        struct member_change *c = change_new(n, false, slice_str(m->name));
+        struct member_change *c = change_new(n, CHANGE_JOIN, slice_str(m->name));
         if (!c)
             return;
         memcpy(c->addr, m->addr, sizeof(c->addr));

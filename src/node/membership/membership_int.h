@@ -28,14 +28,19 @@ enum member_change_step {
     CHANGE_REMOVING,
     CHANGE_ADDING,
     CHANGE_CATCHING_UP,
-    CHANGE_PROMOTING
+    CHANGE_PROMOTING,
+    CHANGE_UPGRADING
 };
+enum member_change_kind { CHANGE_JOIN, CHANGE_REMOVAL, CHANGE_UPGRADE };
 
-/* One join or removal, on the leader. */
+/* One join, removal or rise of the cluster version, on the leader. */
 struct member_change {
     struct list link;
     struct node *node;
-    bool is_remove, voter;
+    enum member_change_kind kind;
+    bool voter;
+    struct version_range supported; /* by the joining node */
+    uint32_t version;               /* of CHANGE_UPGRADE */
     enum member_change_step step;
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     char removed_name[WIRE_NAME_MAX + 1]; /* in CHANGE_REMOVING */
@@ -55,13 +60,17 @@ void member_change_init(struct node *n);
 /* timeout_ms: of the client; 0: only the limit of all changes applies. */
 int member_change_remove(struct node *n, struct slice name, uint64_t timeout_ms, node_done_fn *done,
                          void *ctx);
+/* Like node_upgrade, but it is not forwarded. Returns 0 or ERR_FULL. */
+int member_change_upgrade(struct node *n, uint32_t version, uint64_t timeout_ms, node_done_fn *done,
+                          void *ctx);
 void member_change_progress(struct node *n);
 /* On the leader: returns true if the member has replied within the heartbeat timeout. */
 bool member_has_recent_contact(const struct node *n, raft_id id);
 /* Returns true if a removal of `name` would start at once, and that member is not joining. */
 bool member_change_allows_reaping(const struct node *n, const char *name);
 void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
-/* Returns 0, or an error if the leader cannot append a configuration now. */
+/* Returns 0, or an error if the leader cannot append a configuration now. The cluster version stays
+ * as it is, unless conf has a higher one. */
 int member_change_propose(struct node *n, const struct wire_conf *conf);
 void member_change_on_step_down(struct node *n);
 enum {
@@ -98,6 +107,7 @@ enum peer_rpc_kind {
     RPC_RESERVE,
     RPC_REMOVE,
     RPC_STEPDOWN,
+    RPC_UPGRADE,
     RPC_META,
     RPC_PROBE
 };
@@ -239,6 +249,8 @@ struct bootstrap_state {
     uint32_t pushes;
 };
 
+/* Limits the version of a new cluster to one that the other node supports. */
+void bootstrap_on_handshake(struct node *n, struct version_range supported);
 /* Handles a NOTIFY of another node. done() runs once, possibly within this call. */
 void bootstrap_on_notice(struct node *n, const struct wire_join *j, node_done_fn *done, void *ctx);
 /* This node has just created a cluster with other members. */

@@ -1,6 +1,7 @@
-/* peer_rpc.c — sends requests to other nodes: join, notify, remove a member, step down, member
- * information. Each request has a timer and a connection, and done() is called exactly once. */
+/* peer_rpc.c — sends requests to other nodes: join, notify, remove a member, step down, upgrade,
+ * member information. Each request has a timer and a connection, and done() is called exactly once. */
 #include "node_int.h"
+#include <rq/node/version.h>
 #include <rq/util/endian.h>
 
 enum { RPC_HOPS_MAX = 10 };
@@ -69,7 +70,7 @@ static const enum wire_kind rpc_kinds[] = {
     [RPC_JOIN] = WIRE_JOIN_REQ,         [RPC_NOTIFY] = WIRE_NOTIFY_REQ,
     [RPC_RESERVE] = WIRE_NOTIFY_REQ,    [RPC_REMOVE] = WIRE_REMOVE_REQ,
     [RPC_STEPDOWN] = WIRE_STEPDOWN_REQ, [RPC_META] = WIRE_META_REQ,
-    [RPC_PROBE] = WIRE_META_REQ,
+    [RPC_PROBE] = WIRE_META_REQ,        [RPC_UPGRADE] = WIRE_UPGRADE_REQ,
 };
 
 /* Returns a serial number that increases, also over restarts unless the wall clock went back. In
@@ -85,14 +86,15 @@ static uint64_t serial_next(struct node *n)
     return n->membership.serial;
 }
 
-/* request: content of REMOVE and STEPDOWN, otherwise NULL. */
+/* request: content of REMOVE, STEPDOWN and UPGRADE, otherwise NULL. */
 static int rpc_send(struct peer_rpc *rpc, const struct node_member_request *request)
 {
     struct node *n = rpc->node;
 
     ASSERT(rpc->stream == 0); /* a request is sent once on a connection */
     ASSERT(rpc->conn != 0);
-    ASSERT((request != NULL) == (rpc->kind == RPC_REMOVE || rpc->kind == RPC_STEPDOWN));
+    ASSERT((request != NULL) ==
+           (rpc->kind == RPC_REMOVE || rpc->kind == RPC_STEPDOWN || rpc->kind == RPC_UPGRADE));
     rpc->stream = peer_next_stream(n->peers);
     struct buf *out = peer_frame_begin(n->peers, rpc->conn, rpc_kinds[rpc->kind], rpc->stream);
     if (!out)
@@ -109,6 +111,9 @@ static int rpc_send(struct peer_rpc *rpc, const struct node_member_request *requ
             j.password = slice_str(n->config.peers.join_password);
         }
         (void)wire_join_put(out, &j);
+    } else if (rpc->kind == RPC_UPGRADE) {
+        struct wire_upgrade u = {request->version, request->user, request->password};
+        (void)wire_upgrade_put(out, &u);
     } else if (request) {
         struct wire_member_request o = {request->name, request->user, request->password};
         (void)wire_member_request_put(out, &o);
@@ -293,6 +298,15 @@ int node_stepdown(struct node *n, const struct node_member_request *o, node_done
     if (n->view.role == RAFT_LEADER)
         return node_transfer(n, o->name, done, ctx);
     return rpc_to_leader(n, RPC_STEPDOWN, o, done, ctx);
+}
+
+int node_upgrade(struct node *n, const struct node_member_request *o, node_done_fn *done, void *ctx)
+{
+    if (n->phase != NODE_OPEN)
+        return ERR_NOT_READY;
+    if (n->view.role == RAFT_LEADER)
+        return member_change_upgrade(n, o->version, o->timeout_ms, done, ctx);
+    return rpc_to_leader(n, RPC_UPGRADE, o, done, ctx);
 }
 
 void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)

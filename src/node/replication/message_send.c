@@ -29,14 +29,16 @@ static peer_conn conn_for(struct node *n, const struct raft_msg *m)
 static void send_encoded(struct node *n, const struct raft_msg *m, const struct wire_entry *entries)
 {
     peer_conn c = conn_for(n, m);
+    const struct peer_conns_entry *to = peer_conns_find(n, c);
 
     ASSERT(m->from == n->id);
     ASSERT(m->to != n->id);
+    if (to && !cluster_version_may_send(n, to, m->kind))
+        return;
     struct buf *out = peer_frame_begin(n->peers, c, WIRE_RAFT, 0);
     struct raft_msg sent = *m;
     if (!out)
         return;
-    const struct peer_conns_entry *to = peer_conns_find(n, c);
     /* A node with a new data directory has not acknowledged the entries; the old directory had. */
     if (m->kind == RAFT_MSG_APPEND_REQ && (!to || peer_conns_is_another(n, to)))
         sent.hint_index = sent.hint_term = 0;

@@ -31,6 +31,7 @@ static void note_conf(struct node *n, uint64_t index, const struct log_entry *e)
     struct wire_conf conf;
     int rc = wire_conf_get(slice_of(e->payload, e->len), &conf);
     ASSERT(rc == 0); /* validated when it arrived */
+    cluster_version_note(n, index, conf.version);
     if (conf.cluster_id == n->cluster_id)
         conf_list_push(&n->replication.confs, index, &conf);
 }
@@ -45,6 +46,7 @@ static void process_append(struct node *n, const struct raft_out *out)
         n->replication.start_index = first - 1;
     entry_cache_truncate(&n->replication.cache, first);
     conf_list_truncate(&n->replication.confs, first);
+    cluster_version_truncate(n, first);
     ASSERT(n->replication.cache.first + n->replication.cache.count == first);
     if (!out->append_from_msg && out->append_kind == RAFT_ENTRY_NORMAL) {
         n->events->appended(n, first, out->append.count);
@@ -81,6 +83,7 @@ static void process_outputs(struct node *n, const struct raft_out *out)
     for (uint32_t i = 0; i < out->send_stored.count; i++)
         message_send_after_sync(n, &out->send_stored.msgs[i], n->replication.log.seq_pending);
     message_send_release_deferred(n);
+    cluster_version_update(n);
     if (out->apply.count) /* field 5 */
         n->events->committed(n, out->apply.first, out->apply.first + out->apply.count - 1);
     raft_logging_step(n, &was);

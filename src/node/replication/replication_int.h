@@ -216,7 +216,8 @@ struct peer_conns_entry {
     peer_conn conn;
     raft_id id;
     uint64_t store_id, cluster_id, start_id;
-    bool dialled; /* by this node */
+    bool dialled;                  /* by this node */
+    struct version_range versions; /* the cluster versions that the other node supports */
     /* Not 0: the other node may be a copy of the member on that connection (member_copy.c). */
     peer_conn original;
     uint32_t probe; /* stream of the request to that member; 0: not sent yet */
@@ -231,6 +232,37 @@ peer_conn peer_conns_other(struct node *n, raft_id to);
 bool peer_conns_is_another(const struct node *n, const struct peer_conns_entry *from);
 /* Updates the identity that this node sends in handshakes. */
 void peer_conns_publish_self(struct node *n);
+
+/* ---- cluster_version.c ----------------------------------------------------------------------- */
+
+enum { CLUSTER_VERSION_SLOTS = 32 };
+struct cluster_version {
+    /* For each version, the first known index that has it; 0: neither the log nor the catalog has. */
+    uint64_t first_index[CLUSTER_VERSION_SLOTS];
+    _Atomic uint32_t committed; /* 0: none is known yet */
+    struct env_log_limit log_limit;
+};
+
+/* Returns 0, or ERR_VERSION with `why` if this node cannot use stored data of that version. */
+int cluster_version_check_stored(const struct node *n, uint32_t version, struct err_text *why);
+/* The configuration at this index has a version, which is at most the highest supported one. These
+ * first three functions also run in LOG, at the start. */
+void cluster_version_note(struct node *n, uint64_t index, uint32_t version);
+/* The entries from this index on were removed. */
+void cluster_version_truncate(struct node *n, uint64_t index);
+/* These two return the version at an index, and at the end of the log; 0: there is none. */
+uint32_t cluster_version_at(const struct node *n, uint64_t index);
+uint32_t cluster_version_latest(const struct node *n);
+/* After each step of Raft, before its entries are applied. */
+void cluster_version_update(struct node *n);
+/* Returns the versions that a member supports; zeros if this node has no connection to it. */
+struct version_range cluster_version_of_member(const struct node *n, raft_id id);
+/* Returns ERR_VERSION, and explains that a node lacks support for the version of the cluster. */
+int cluster_version_refusal(struct slice name, struct version_range supported, uint32_t version,
+                            struct err_text *why);
+/* Returns false if the message must be dropped, because its receiver cannot read this node's log. */
+bool cluster_version_may_send(struct node *n, const struct peer_conns_entry *to,
+                              enum raft_msg_kind kind);
 
 /* ---- message_send.c -------------------------------------------------------------------------- */
 
@@ -323,6 +355,7 @@ struct replication_module {
     struct log_writer log;
     struct entry_cache cache;
     struct conf_list confs;
+    struct cluster_version version;
 
     uint64_t start_id; /* of this node, for its handshakes */
     struct peer_conns_entry *conns;

@@ -181,6 +181,8 @@ static int catalog_receive(struct node *n, struct slice body)
 
     if (reply_decode(body, &reply) != 0 || reply.target.conf.cluster_id != n->cluster_id)
         return ERR_PROTOCOL;
+    if (reply.target.conf.version > n->config.replication.versions.max)
+        return ERR_VERSION;
     /* This node could still be elected in a term before the target was committed. */
     if (reply.sender_term > n->view.hard.term)
         return 0;
@@ -212,8 +214,10 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
             catalog_send(n, from, get_u64(body.data), get_u64(body.data + sizeof(uint64_t)));
     } else if ((f->step == FETCH_CATALOG || f->step == FETCH_DATABASES) && from->id == f->from) {
         n->counters.snapshot_receive.bytes += body.len;
-        if (catalog_receive(n, body) != 0)
-            env_warn(n->env, "snapshot", "the received catalog of databases is malformed");
+        const int rc = catalog_receive(n, body);
+        if (rc)
+            env_warn(n->env, "snapshot", "the received catalog of databases %s",
+                     rc == ERR_VERSION ? "needs a newer release" : "is malformed");
         n->events->databases_changed(n);
     }
 }
@@ -346,6 +350,8 @@ void catalog_fetch_on_log_reset(struct node *n)
     entry_cache_reset(&n->replication.cache, target->index + 1);
     n->replication.confs.count = 0;
     conf_list_push(&n->replication.confs, target->conf_index, &target->conf);
+    cluster_version_truncate(n, 1);
+    cluster_version_note(n, target->index, target->conf.version);
     raft_notify(n);
 }
 

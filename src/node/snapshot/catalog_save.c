@@ -24,6 +24,7 @@ void catalog_save_position(const struct node *n, uint64_t index, struct catalog_
         out->conf_index = confs->at[i].index;
         out->conf = confs->at[i].conf;
     }
+    out->conf.version = cluster_version_at(n, index);
 }
 
 void catalog_save_demand(struct node *n, uint64_t index)

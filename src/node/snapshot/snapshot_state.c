@@ -33,6 +33,8 @@ static int body_decode(struct slice bytes, size_t head_bytes, size_t conf_bytes,
 
     if (conf_bytes > body.len || wire_conf_get(slice_of(body.data, conf_bytes), &out->conf))
         return ERR_CORRUPT;
+    if (out->conf.version != CLUSTER_VERSION_FIRST) /* these layouts are older than any other */
+        return ERR_CORRUPT;
     out->db_state = slice_of(body.data + conf_bytes, body.len - conf_bytes);
     return 0;
 }

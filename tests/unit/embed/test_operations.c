@@ -44,6 +44,12 @@ static void test_leadership_moves_and_members_leave(void **state)
     }
 
     EXPECT(rqlite_node_transfer(c, "n9", WAIT_MS), CLUSTER, "no member \"n9\"");
+    int version = 0, available = 0;
+    SUCCEEDS(rqlite_node_cluster_version(c, &version, &available));
+    assert_int_equal(available, version);
+    SUCCEEDS(rqlite_node_upgrade(c, version, WAIT_MS));
+    EXPECT(rqlite_node_upgrade(c, version + 1, WAIT_MS), CLUSTER, "upgrade it first");
+    EXPECT(rqlite_node_upgrade(c, 0, WAIT_MS), MISUSE, "at least 1");
     EXPECT(rqlite_node_remove(c, "n9", WAIT_MS), CLUSTER, "no member \"n9\"");
     EXPECT(rqlite_node_transfer(c, "n4", WAIT_MS), CLUSTER, "not a voter");
     SUCCEEDS(rqlite_node_transfer(c, "n2", WAIT_MS));
@@ -131,6 +137,7 @@ static void test_requests_have_the_credentials_of_join_as(void **state)
     const rqlite_node c =
         ready_node(3, OPTIONS(REPLICA, joining(1), "-auth=users", "-join-as=guest"), NULL);
     EXPECT(rqlite_node_transfer(c, NULL, WAIT_MS), CLUSTER, "unauthorized");
+    EXPECT(rqlite_node_upgrade(c, 1, WAIT_MS), CLUSTER, "unauthorized");
     EXPECT(rqlite_node_remove(c, "n2", WAIT_MS), CLUSTER, "unauthorized");
     assert_int_equal(writer_try(c), ERR_DENIED);
     assert_int_equal(writer_try(b), 0);

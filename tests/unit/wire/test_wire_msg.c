@@ -194,6 +194,7 @@ static void conf_make(void)
     struct wire_member *m = conf_made.members;
 
     memset(&conf_made, 0, sizeof(conf_made));
+    conf_made.version = CLUSTER_VERSION_FIRST;
     conf_made.cluster_id = 99;
     conf_made.count = 2;
     member_set(&m[0], "a", true);
@@ -250,8 +251,8 @@ static void test_conf_refuses_wrong_order_names_and_counts(void **state)
     buf_init(&b, 1 << 20);
     buf_init(&twice, 1 << 20);
     assert_int_equal(wire_conf_put(&b, &conf_made), 0);
-    assert_int_equal(get_changed(&b, 0, 2, conf_get), ERR_PROTOCOL); /* version */
-    assert_int_equal(get_changed(&b, 2, 1, conf_get), ERR_PROTOCOL); /* reserved */
+    assert_int_equal(get_changed(&b, 0, 2, conf_get), ERR_VERSION); /* a newer layout */
+    assert_int_equal(get_changed(&b, 0, 0, conf_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 1, WIRE_FORMER_MAX + 1, conf_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 4, RAFT_NODES_MAX + 1, conf_get), ERR_PROTOCOL); /* count */
     assert_int_equal(get_changed(&b, 16, buf_slice(&b).data[16] ^ 1, conf_get),
@@ -276,6 +277,7 @@ static void test_conf_holds_the_greatest_cluster_with_the_longest_names(void **s
     struct buf b;
 
     memset(&conf_made, 0, sizeof(conf_made));
+    conf_made.version = UINT16_MAX + 1;
     conf_made.count = RAFT_NODES_MAX;
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
         struct wire_member m = {.voter = true};

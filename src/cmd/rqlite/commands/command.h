@@ -44,6 +44,8 @@ void command_archive_restore(struct session *s,
                              const char *name); /* .database restore; name: valid */
 /* command_commits.c */
 command_fn command_commits;
+/* command_upgrade.c */
+command_fn command_upgrade;
 /* command_writers.c */
 command_fn command_writers;
 /* command_statements.c */

@@ -193,6 +193,8 @@ static const struct command commands[] = {
     {".triggers [TABLE]", "Show the names of all triggers",
      .query = {"SELECT name, tbl_name AS \"on\" FROM sqlite_master WHERE type='trigger'",
                " AND tbl_name LIKE ", " ORDER BY name"}},
+    {".upgrade [VERSION]", "Show the cluster version; with VERSION: raise it, which ends rollbacks",
+     .run = command_upgrade},
     {".use [database|node] DATABASE|leader|NODEID",
      "Continue with another database or node of this cluster", .run = command_use,
      .needs = "a database, 'leader' or a node ID", .traits = NO_TRANSACTION},

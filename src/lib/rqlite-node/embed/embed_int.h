@@ -98,10 +98,12 @@ enum request_kind {
     REQUEST_COMMIT_INDEX,
     REQUEST_TRANSFER,
     REQUEST_REMOVE,
+    REQUEST_UPGRADE,
 };
 struct embed_request {
     enum request_kind kind;
     char member[WIRE_NAME_MAX + 1];
+    uint32_t version; /* of UPGRADE */
     /* Results. TRANSFER is refused unless status still has the present term. */
     struct node_status status; /* before the request; without its pointers */
     bool clustered;

@@ -73,26 +73,34 @@ static int attempts_run(struct operation *o, int (*attempt)(struct operation *))
     }
 }
 
+/* o: zeros, except for the arguments in its request. */
+static int operation_run(rqlite_node node, struct operation *o, int (*attempt)(struct operation *),
+                         int timeout_ms)
+{
+    if (timeout_ms < 0)
+        return handles_error(RQLITE_NODE_MISUSE, "the timeout is negative");
+    o->until_ns = uv_hrtime() + (uint64_t)timeout_ms * ENV_MS_NS;
+    int code = handles_call_begin(node, &o->node);
+    if (code != RQLITE_NODE_OK)
+        return code;
+    sigset_t former_mask;
+    signals_defer(o, &former_mask);
+    code = attempts_run(o, attempt);
+    handles_call_end(o->node);
+    (void)pthread_sigmask(SIG_SETMASK, &former_mask, NULL);
+    return code;
+}
+
 /* member: NULL if the operation names none. */
 static int run(rqlite_node node, int (*attempt)(struct operation *), const char *member,
                int timeout_ms)
 {
-    struct operation o = {.until_ns = uv_hrtime() + (uint64_t)timeout_ms * ENV_MS_NS};
+    struct operation o = {0};
 
-    if (timeout_ms < 0)
-        return handles_error(RQLITE_NODE_MISUSE, "the timeout is negative");
     if (member && (member[0] == '\0' ||
                    !text_copy(o.request.member, sizeof(o.request.member), slice_str(member))))
         return handles_error(RQLITE_NODE_MISUSE, "the ID must have 1 to %d bytes", WIRE_NAME_MAX);
-    int code = handles_call_begin(node, &o.node);
-    if (code != RQLITE_NODE_OK)
-        return code;
-    sigset_t former_mask;
-    signals_defer(&o, &former_mask);
-    code = attempts_run(&o, attempt);
-    handles_call_end(o.node);
-    (void)pthread_sigmask(SIG_SETMASK, &former_mask, NULL);
-    return code;
+    return operation_run(node, &o, attempt, timeout_ms);
 }
 
 /* ---- this node ------------------------------------------------------------------------------- */
@@ -285,4 +293,42 @@ int rqlite_node_remove(rqlite_node node, const char *id, int timeout_ms)
 int rqlite_node_leave(rqlite_node node, int timeout_ms)
 {
     return run(node, remove_attempt, NULL, timeout_ms);
+}
+
+/* ---- the cluster version --------------------------------------------------------------------- */
+
+int rqlite_node_cluster_version(rqlite_node node, int *version, int *available)
+{
+    struct operation o = {.until_ns = uv_hrtime() + LOOP_MS * ENV_MS_NS};
+
+    if (!version || !available)
+        return handles_error(RQLITE_NODE_MISUSE, "version or available is NULL");
+    int code = handles_call_begin(node, &o.node);
+    if (code != RQLITE_NODE_OK)
+        return code;
+    code = ask(&o, REQUEST_STATUS);
+    handles_call_end(o.node);
+    if (code != RQLITE_NODE_OK)
+        return code;
+    *version = (int)o.request.status.versions.current;
+    *available = (int)o.request.status.versions.available;
+    return RQLITE_NODE_OK;
+}
+
+static int upgrade_attempt(struct operation *o)
+{
+    const int code = leader_ask(o, REQUEST_UPGRADE, "the leader has refused the version");
+
+    if (code == AGAIN && o->request.rc == ERR_VERSION)
+        return handles_error(RQLITE_NODE_CLUSTER, "%s", o->request.why.text);
+    return code;
+}
+
+int rqlite_node_upgrade(rqlite_node node, int version, int timeout_ms)
+{
+    struct operation o = {.request.version = (uint32_t)version};
+
+    if (version < CLUSTER_VERSION_FIRST)
+        return handles_error(RQLITE_NODE_MISUSE, "the cluster version must be at least 1");
+    return operation_run(node, &o, upgrade_attempt, timeout_ms);
 }

@@ -4,7 +4,10 @@
  * stops waiting; the node limits the number of those. */
 #include "embed_int.h"
 
-enum { REPLY_MS = 2000 };
+#include <rq/node/version.h>
+
+/* Before the leader refuses an upgrade, it waits for the members for two heartbeat timeouts. */
+enum { REPLY_MS = 2000, UPGRADE_REPLY_MS = 30 * 1000 };
 
 struct pending {
     struct list link;
@@ -80,7 +83,8 @@ static int leader_ask(const struct daemon_parts *parts, struct pending *p, uint6
         .name = slice_str(r->member),
         .user = slice_str(parts->join_user ? parts->join_user : ""),
         .password = slice_str(parts->join_user ? parts->join_password : ""),
-        .timeout_ms = REPLY_MS,
+        .timeout_ms = r->kind == REQUEST_UPGRADE ? UPGRADE_REPLY_MS : REPLY_MS,
+        .version = r->version,
     };
 
     if (!parts->node || !r->status.has_leader)
@@ -89,6 +93,8 @@ static int leader_ask(const struct daemon_parts *parts, struct pending *p, uint6
         return node_meta(parts->node, slice_str(r->status.leader_name), REPLY_MS, meta_done, p);
     if (r->kind == REQUEST_REMOVE)
         return node_remove(parts->node, &member, done, p);
+    if (r->kind == REQUEST_UPGRADE)
+        return node_upgrade(parts->node, &member, done, p);
     /* In a later term, an earlier attempt may have succeeded. */
     return r->status.term == term_before ? node_stepdown(parts->node, &member, done, p)
                                          : ERR_NOT_LEADER;

@@ -1,0 +1,25 @@
+/* version.h — the cluster version, which says what may be written (docs/reference/versions.md).
+ * LOOP, unless stated otherwise. */
+#ifndef RQ_NODE_VERSION_H
+#define RQ_NODE_VERSION_H
+
+#include <rq/node.h>
+
+/* Returns the highest cluster version that this node knows to be committed; the lowest supported one
+ * if it knows none. Formats up to this version may be stored, and sent on any connection. The value
+ * never falls while the node runs. After a start it is that of the stored catalog, until a leader
+ * reports its commit index. Any lane. */
+uint32_t node_cluster_version(const struct node *n);
+
+/* Raise the cluster version to o->version, through the leader. o: borrowed for the call.
+ *   returns  0: done() is called exactly once; otherwise nothing was started: ERR_NOT_READY,
+ *            ERR_NO_LEADER, ERR_REFUSED, ERR_RESET, ERR_FULL, ERR_NOMEM
+ *   done     0: the cluster has that version, possibly from an earlier call
+ *            ERR_VERSION: nothing has changed, because a member does not support the version or has
+ *            not replied, or the cluster has a higher one; `why` has the details
+ *            ERR_DENIED: nothing has changed
+ *            another error: the version may still rise; the call can be repeated */
+int node_upgrade(struct node *n, const struct node_member_request *o,
+                 void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
+
+#endif
