@@ -28,20 +28,31 @@ import sys
 import threading
 import time
 import types
+import typing
 
 import storage_lib as lib
 from harness import NETWORK_ERRORS, Cluster, Writers, stores, until, wait_equal_bytes, wait_leader
 from harness.mount import Mount, SqlError
 from storage_lib import MB
 
-# For each measure: the growth that counts as noise in addition to 5 %, and which sample stands for a cycle. The peak of descriptors
-# depends on how many databases a catch-up fetches at the moment of the sample.
-MEASURES = {"memory MB": (8, max), "descriptors": (3, min), "disk MB": (16, max)}
+# For each measure: the growth that counts as noise in addition to 5 %, and which sample stands for a cycle. The extremes of
+# descriptors depend on how close a sample is to a restart, or to a catch-up that fetches many databases.
+MEASURES = {"memory MB": (8, max), "descriptors": (3, statistics.median), "disk MB": (16, max)}
 RECOVERY_S = 5  # requests may still fail for so long after a fault
 PATIENCE_S = 120  # for a write with all its repetitions
 SUCCESS = types.SimpleNamespace(status=200, body=b"")  # for Writers, which would keep every real response
 SCHEMA = ["CREATE TABLE IF NOT EXISTS fill(id INTEGER PRIMARY KEY, v BLOB, n)", "INSERT OR IGNORE INTO fill VALUES(1, randomblob(4000), 0)"]
 COUNTS = "SELECT id, n FROM fill WHERE n>0"
+
+
+class Span(typing.NamedTuple):
+    """An outage of a part, or a failed attempt to use it. The part is "leader" or the name of a mount."""
+    began: float
+    ended: float
+    part: str
+
+    def explains(self, attempt):
+        return self.part in (attempt.part, "leader") and attempt.began <= self.ended and self.began <= attempt.ended
 
 
 class Model:
@@ -62,11 +73,12 @@ class Model:
     def repeat(self, attempt, error_types, part="leader"):
         deadline = time.monotonic() + PATIENCE_S
         while True:
+            began = time.monotonic()
             try:
                 attempt()
                 return SUCCESS
             except error_types as error:
-                self.failures.append((time.monotonic(), part, repr(error)))
+                self.failures.append((Span(began, time.monotonic(), part), repr(error)))
                 if time.monotonic() > deadline:
                     raise RuntimeError(f"a write has failed for {PATIENCE_S} s") from error
                 time.sleep(0.2)
@@ -89,11 +101,10 @@ class Model:
     def outage(self, part):
         began = time.monotonic()
         yield
-        self.outages.append((began, time.monotonic() + RECOVERY_S, part))
+        self.outages.append(Span(began, time.monotonic() + RECOVERY_S, part))
 
     def unexcused_failures(self):
-        return [text for at, part, text in self.failures
-                if not any(began <= at <= ended and failed in (part, "leader") for began, ended, failed in self.outages)]
+        return [text for attempt, text in self.failures if not any(outage.explains(attempt) for outage in self.outages)]
 
 
 class LargeTable:
@@ -186,8 +197,7 @@ class Soak:
     def sample(self, values, end):
         while True:
             for name, owner, value in self.measure():
-                choose = MEASURES[name][1]
-                values[name, owner] = choose(values.get((name, owner), value), value)
+                values[name, owner].append(value)
             if time.monotonic() > end:
                 return
             time.sleep(3)
@@ -217,7 +227,7 @@ class Soak:
     def cycle(self, seconds):
         """Returns a value for each measure and owner."""
         first, second, third = self.nodes
-        values, began = {}, time.monotonic()
+        values, began = collections.defaultdict(list), time.monotonic()
 
         self.elect(first)
         second.pause()
@@ -249,7 +259,7 @@ class Soak:
             self.mounts[1].kill()
             self.mounts[1].start()
         self.sample(values, began + seconds)
-        return values
+        return {(name, owner): MEASURES[name][1](samples) for (name, owner), samples in values.items()}
 
     # ---- checks at the end
 
@@ -326,7 +336,8 @@ def run(soak, args):
             cycles.append(values)
             columns = (measure + "".join(f" {value:.0f}" for (name, _), value in values.items() if name == measure) for measure in MEASURES)
             print(f"cycle {number + 1}:", "; ".join(columns), flush=True)
-    model.failures += [(write.ended, "leader", f"{name}: {write.response}") for name, each in clients.items() for write in each.failed()]
+    model.failures += [(Span(write.began, write.ended, "leader"), f"{name}: {write.response}")
+                       for name, each in clients.items() for write in each.failed()]
     print(", ".join(f"{len(each.writes)} {name}" for name, each in clients.items()))
     print(f"{len(model.failures)} failed attempts, {lib.installed(soak.nodes[1])} snapshots installed")
     problems = [f"{times} times without a fault: {text}" for text, times in collections.Counter(model.unexcused_failures()).most_common(10)]
