@@ -78,6 +78,8 @@ bool objstore_xml_each(struct slice xml, const char *name,
 
 #else
 
+#include <rq/util/assert.h>
+
 /* objstore_parse refuses the stores that answer in XML. */
 bool objstore_xml_each(struct slice xml, const char *name,
                        void (*visit)(void *ctx, struct slice text), void *ctx)
