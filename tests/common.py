@@ -43,7 +43,8 @@ def former_program():
     """An rqlited with the operating system's SQLite. Skips the test if there is none."""
     path = os.environ.get("RQ_FORMER", os.path.join(ROOT, "build", "system", "rqlited"))
     if not os.access(path, os.X_OK):
-        pytest.skip("it needs $RQ_FORMER, or: cmake -B build/system -G Ninja -DRQ_SQLITE=system -DRQ_SQLITE_ALLOW_KNOWN_BUGS=ON && ninja -C build/system rqlited")
+        pytest.skip("it needs $RQ_FORMER, or: cmake -B build/system -G Ninja -DRQ_SQLITE=system -DRQ_SQLITE_ALLOW_KNOWN_BUGS=ON "
+                    "&& ninja -C build/system rqlited")
     return path
 
 
