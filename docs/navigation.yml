@@ -9,13 +9,22 @@ nav:
   - Guides for developers:
       - use/choose.md
 
+      - Build an application:
+          - use/app-cluster.md
+          - use/drizzle.md
+          - use/prisma.md
+          - use/sqlalchemy.md
+          - use/django.md
+
       - HTTP and SQL:
           - use/api.md
           - use/sql.md
           - use/transactions.md
+          - use/concurrent-transactions.md
           - use/repeating-transactions.md
           - use/changes.md
           - use/databases.md
+          - use/migrations.md
 
       - Existing applications:
           - use/libsql.md
@@ -23,12 +32,12 @@ nav:
           - use/mount.md
           - use/mount-service.md
           - use/single.md
-          - use/leases.md
           - use/library.md
           - use/from-rqlite.md
 
       - Tools:
           - use/shell.md
+          - use/import.md
           - use/console.md
           - use/rqbench.md
 
@@ -67,7 +76,18 @@ nav:
       - For developers:
           - reference/http-api.md
 
+          - reference/sql.md
+          - reference/transactions.md
+          - reference/databases.md
+          - reference/changes.md
+          - reference/libsql.md
+          - reference/programs.md
           - reference/mount.md
+          - reference/leases.md
+          - reference/library.md
+          - reference/clients.md
+          - reference/from-rqlite.md
+          - reference/console.md
           - reference/shell-and-tools.md
 
       - For operators:

@@ -124,9 +124,9 @@ class Host(Mount):
 
 def haproxy(cluster, hosts):
     """With the settings of the guide. Returns its port."""
-    backend = re.search(r"```haproxy\n(.*?)```", pathlib.Path(ROOT, "docs/use/single.md").read_text(), re.S)[1]
+    backend = re.search(r"\n(backend application\n.*?)END", pathlib.Path(ROOT, "docs/use/single.md").read_text(), re.S)[1]
     for host in hosts:
-        backend = backend.replace(f"host{host.number}:8080", f"{host.host}:{host.application.port}")
+        backend = backend.replace(f"127.0.1.{host.number}:8080", f"{host.host}:{host.application.port}")
     path, [port] = pathlib.Path(cluster.root, "haproxy.cfg"), free_ports(1)
     path.write_text("global\nmaxconn 100\ndefaults\nmode http\ntimeout connect 1s\ntimeout client 1m\ntimeout server 1m\n"
                     f"frontend users\nbind 127.0.0.1:{port}\ndefault_backend application\n{backend}")

@@ -14,7 +14,7 @@ from harness.websocket import WebSocket
 from integration.api.test_auth import HASH_OF_SECRET
 from integration.api.test_libsql_server import key_and_flags
 
-GUIDE = pathlib.Path(ROOT, "docs/use/databases.md").read_text(encoding="utf-8")
+GUIDE = pathlib.Path(ROOT, "docs/reference/databases.md").read_text(encoding="utf-8")
 USERS = [*json.loads(re.search(r"## Permissions.*?```json(.*?)```", GUIDE, re.S)[1]),
          {"username": "root", "password": "secret", "perms": ["all"]},
          {"username": "plain", "password": "secret", "perms": ["query", "execute", "backup", "load", "pages", "status"]},

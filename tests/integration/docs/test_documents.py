@@ -7,7 +7,7 @@ import re
 import pytest
 
 from harness import ROOT
-from harness.documents import Shell, examples_in, examples_of
+from harness.documents import Shell, examples_of
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 
@@ -101,25 +101,3 @@ def test_certificates_and_passwords(shell):
     shell.start(start)
     shell.wait_for(ask.splitlines()[0], lambda seen: seen.count('"reachable": true') == 3 and seen.count('"voter": true') == 3)
     assert "| 1 |" in shell.run(ask), "the shell's answer"
-
-
-@pytest.mark.needs("sqlite3")
-def test_a_database_for_each_tenant(shell):
-    """All commands of the guide, in their order, on one node."""
-    with open(os.path.join(ROOT, "docs/use/databases.md"), encoding="utf-8") as f:
-        examples = examples_in(f.read())
-    shell.start("rqlited -node-id 1 -http-addr localhost:4001 -raft-addr localhost:4002 data &")
-    shell.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
-    shell.run("sqlite3 template.db 'CREATE TABLE orders(item)'")
-    printed = "".join(shell.run('curl() { command curl -sS --fail-with-body "$@"; }\n' + commands) for commands in examples)
-    assert '"error"' not in printed, printed
-    assert "002-price.sql: 2 applied, 0 had it already, 0 failed" in printed, printed
-    assert "lamp|NULL" in shell.run("rqlite -m list -D shop-bob -e 'SELECT item, price FROM orders'")
-
-
-@pytest.mark.fuse
-@pytest.mark.needs("sqlite3")
-def test_mounting_a_directory(shell):
-    shell.start("rqlited -node-id 1 -http-addr localhost:4001 -raft-addr localhost:4002 data &")
-    shell.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
-    assert "| rex " in shell.run(*examples_of("Mounting a directory"))

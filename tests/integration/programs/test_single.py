@@ -328,7 +328,7 @@ def test_health_metrics_and_list(cluster, node):
     assert [metric(a, f"rqlite_mount_{name}_total") for name in ("commits", "commit_failures")] == [1, 0]
     text = a.request("GET", "/metrics").text
     subprocess.run(["promtool", "check", "metrics"], input=text, text=True, check=True)
-    assert re.findall(r"TYPE (\w+)", text) == re.findall(r"\| `(rqlite_\w+)`", pathlib.Path(ROOT, "docs/use/single.md").read_text())
+    assert re.findall(r"TYPE (\w+)", text) == re.findall(r"\| `(rqlite_\w+)`", pathlib.Path(ROOT, "docs/reference/leases.md").read_text())
     a.connect("cache.db")("CREATE TABLE c(n)")
     (a.path / "media").mkdir()
     (a.path / "media/a\nb").write_text("x")

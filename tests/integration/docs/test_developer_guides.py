@@ -1,0 +1,88 @@
+"""Follows the guides for developers in docs/use, and compares the output that they show."""
+import os
+import sys
+
+import pytest
+
+from harness import ROOT, librqlite, packages, program
+from harness.documents import Terminal
+from harness.node import sanitized
+
+pytestmark = [pytest.mark.needs("curl", "jq", "sqlite3", "openssl"), pytest.mark.xdist_group("port_4001")]
+
+# The guides have no network here, so these packages replace their commands `npm install` and `pip install`.
+NPM = {"libsql": ["@libsql/client@0.18.0"],
+       "drizzle": ["drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "@libsql/client@0.18.0"],
+       "prisma": ["prisma@7.10.0", "@prisma/client@7.10.0", "@prisma/adapter-libsql@7.10.0"]}
+PIP = {"sqlalchemy": ["sqlalchemy==2.1.10", "alembic==1.20.1"], "django": ["django==5.2.20"]}
+
+
+@pytest.fixture
+def setup_commands(guide):
+    """Installs what the guide needs. Returns the commands that make it available."""
+    if guide in NPM:
+        # With install scripts, because one of them fetches Prisma's engine for migrations.
+        folder = packages.install(f"guide_{guide}", NPM[guide], lambda to: ["npm", "install", "--no-audit", "--prefix", to, *NPM[guide]])
+        return f"mkdir project && cd project && ln -s {folder}/node_modules && npm init -y"
+    if guide in PIP:
+        folder = packages.pip(f"guide_{guide}", PIP[guide], dependencies=True)
+        return f"mkdir project && cd project && export PYTHONPATH={folder} PATH=$PATH:{folder}/bin"
+    if guide == "single":
+        return f"export PATH=$PATH:{packages.conda('gitea', ['gitea=1.25.5'])} GITEA_I_AM_BEING_UNSAFE_RUNNING_AS_ROOT=true"
+    return f"export LD_LIBRARY_PATH={os.path.dirname(librqlite.library())}"
+
+
+@pytest.fixture
+def terminal(own_network, tmp_path):
+    with Terminal(tmp_path) as created:
+        for name, target in {"python": sys.executable, "python3": sys.executable, "rqbench": program("rqbench")}.items():
+            (tmp_path / "bin" / name).symlink_to(target)
+        yield created
+
+
+def start_node(terminal):
+    terminal.type("rqlited data > node.log 2>&1 &")
+    terminal.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
+
+
+@pytest.mark.parametrize("guide", [
+    "api", "sql", "transactions", "concurrent-transactions", "shell", "import", "programs",
+    pytest.param("mount", marks=pytest.mark.fuse),
+    pytest.param("rqbench", marks=pytest.mark.slow),
+    pytest.param("libsql", marks=[pytest.mark.slow, pytest.mark.needs("npm")])])
+def test_guide_with_one_node(guide, setup_commands, terminal):
+    start_node(terminal)
+    assert terminal.type(setup_commands)[0] == 0
+    terminal.follow(f"docs/use/{guide}.md")
+
+
+def test_row_changes(terminal):
+    terminal.follow("docs/use/changes.md")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("cc", "pkg-config")
+def test_an_embedded_node(terminal):
+    build = os.path.dirname(program("rqlited"))
+    if sanitized(program("librqlite-node.so")):
+        pytest.skip("the guide compiles its program without sanitizers")
+    terminal.run(f"cmake --install {build} --component libraries --prefix usr; cp {ROOT}/docs/use/examples/library/counter.c .")
+    terminal.type("export PKG_CONFIG_PATH=$PWD/usr/lib/pkgconfig LD_LIBRARY_PATH=$PWD/usr/lib")
+    terminal.follow("docs/use/library.md")
+
+
+def test_a_database_for_each_tenant(terminal):
+    start_node(terminal)
+    terminal.type('set -o pipefail; curl() { command curl --fail-with-body "$@"; }')
+    assert '"error"' not in terminal.follow("docs/use/databases.md")
+    terminal.follow("docs/use/migrations.md")
+    assert "lamp|NULL" in terminal.run("rqlite -m list -D shop-bob -e 'SELECT item, price FROM orders'")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("haproxy", "npm", "git")
+@pytest.mark.parametrize("guide", ["drizzle", "prisma", "sqlalchemy", "django", pytest.param("single", marks=pytest.mark.fuse)])
+def test_application_survives_a_failure(guide, setup_commands, terminal):
+    terminal.follow("docs/use/app-cluster.md")
+    assert terminal.type(setup_commands)[0] == 0
+    terminal.follow(f"docs/use/{guide}.md")
