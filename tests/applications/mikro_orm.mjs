@@ -1,4 +1,4 @@
-// MikroORM: creates and updates a schema with a relation, including the failures that docs/use/libsql.md describes.
+// MikroORM: creates and updates a schema with a relation, including the failures that docs/reference/clients.md describes.
 import assert from 'node:assert/strict'
 import { EntitySchema, MikroORM } from '@mikro-orm/libsql'
 import { killLeader, url } from './common.mjs'

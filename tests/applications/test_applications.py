@@ -1,5 +1,5 @@
 """Applications for libSQL run unchanged: on three nodes behind a round-robin proxy, with concurrent users and one kill of the
-leader (docs/use/libsql.md). With --other-server=PORT they use that server instead, whose database must be empty."""
+leader (docs/reference/clients.md). With --other-server=PORT they use that server instead, whose database must be empty."""
 import os
 import pathlib
 import shutil

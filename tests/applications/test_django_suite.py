@@ -1,4 +1,4 @@
-"""Django's own test suite, with its two databases in local files and on two clusters (docs/use/programs.md)."""
+"""Django's own test suite, with its two databases in local files and on two clusters (docs/reference/clients.md)."""
 import os
 import pathlib
 import re

@@ -1,4 +1,4 @@
-"""Finished applications on `rqlite mount`, with three nodes (docs/use/choose.md)."""
+"""Finished applications on `rqlite mount`, with three nodes (docs/reference/clients.md)."""
 import concurrent.futures
 import itertools
 import threading

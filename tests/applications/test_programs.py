@@ -1,4 +1,4 @@
-"""Unchanged SQLite programs on three nodes, with librqlite (docs/use/programs.md). Each test kills the leader while the program
+"""Unchanged SQLite programs on three nodes, with librqlite (docs/reference/programs.md). Each test kills the leader while the program
 works, and a program within a transaction."""
 import json
 import os

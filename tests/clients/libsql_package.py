@@ -99,7 +99,7 @@ def migrations(db):
 
 
 def table_rebuild(db):
-    """As docs/use/libsql.md recommends. The package asks for the description of each single statement."""
+    """As docs/reference/clients.md recommends. The package asks for the description of each single statement."""
     db.executescript("CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE);"
                      "INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)")
     db.cursor().executescript("PRAGMA foreign_keys=OFF; BEGIN; CREATE TABLE q(id INTEGER PRIMARY KEY, x); INSERT INTO q(id) SELECT id FROM p;"

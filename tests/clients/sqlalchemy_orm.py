@@ -21,7 +21,7 @@ def sqlite_version(_dialect, connection):
     return tuple(int(n) for n in connection.exec_driver_sql("SELECT sqlite_version()").scalar().split("."))
 
 
-# sqlalchemy-rqlite 2.0 lacks this method, and SQLAlchemy needs it to reflect columns, from any server (docs/use/api.md).
+# sqlalchemy-rqlite 2.0 lacks this method, and SQLAlchemy needs it to reflect columns, from any server (docs/reference/clients.md).
 SQLiteDialect_rqlite._get_server_version_info = sqlite_version
 
 

@@ -164,7 +164,7 @@ def test_sqlalchemy_libsql_with_processes(cluster, flags):
 
 @slow
 def test_sqlalchemy_libsql_fails_with_threads(cluster):
-    """If this test or the next one fails with a new version, correct the warning in docs/use/choose.md."""
+    """If this test or the next one fails with a new version, correct the warning in docs/reference/clients.md."""
     node = node_start(cluster)
     client = cluster.enter_context(subprocess.Popen([*sqlalchemy_command(cluster, node, "sqlite+libsql"), "12"], stderr=subprocess.PIPE, text=True))
     cluster.callback(client.kill)

@@ -1,4 +1,4 @@
-"""Finished applications that keep their data in SQLite, unchanged from their packages (docs/use/choose.md).
+"""Finished applications that keep their data in SQLite, unchanged from their packages (docs/reference/clients.md).
 
 An instance stands for one host: it has its own port and home directory, and its databases are in the directory `data`. Each class has:
 

@@ -1,4 +1,4 @@
-// goose and golang-migrate through libsql-client-go, including the failures that docs/use/libsql.md describes.
+// goose and golang-migrate through libsql-client-go, including the failures that docs/reference/clients.md describes.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Clients share SQLite connections, but cannot affect or predict each other through them (docs/use/sql.md)."""
+"""Clients share SQLite connections, but cannot affect or predict each other through them (docs/reference/sql.md)."""
 import struct
 
 import pytest

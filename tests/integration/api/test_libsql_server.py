@@ -1,4 +1,4 @@
-"""The endpoints of libSQL's server (docs/use/libsql.md). Expected codes and texts are those of sqld 0.24.33."""
+"""The endpoints of libSQL's server (docs/reference/libsql.md). Expected codes and texts are those of sqld 0.24.33."""
 import base64
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""The ways to choose the mode of a transaction: the flag, the setting of a database, and SQL (docs/use/transactions.md)."""
+"""The ways to choose the mode of a transaction: the flag, the setting of a database, and SQL (docs/reference/transactions.md)."""
 import re
 
 from harness import program, wait_leader

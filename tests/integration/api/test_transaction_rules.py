@@ -1,4 +1,4 @@
-"""Tests the rules of docs/use/transactions.md at a follower: owners, repeated commits, the queue for the writer, and unusual SQL."""
+"""Tests the rules of docs/reference/transactions.md at a follower: owners, repeated commits, the queue for the writer, and unusual SQL."""
 import concurrent.futures
 import http.client
 import json

@@ -1,4 +1,4 @@
-"""Every kind of backup keeps the path at which mounts show a database (docs/use/databases.md)."""
+"""Every kind of backup keeps the path at which mounts show a database (docs/reference/databases.md)."""
 import pytest
 
 from integration.databases.test_databases_backup import ARCHIVE, call, configure, write

@@ -1,4 +1,4 @@
-"""No database delays the backups, forks and restores of the others (docs/use/databases.md)."""
+"""No database delays the backups, forks and restores of the others (docs/reference/databases.md)."""
 import concurrent.futures
 import contextlib
 import socket

@@ -1,4 +1,4 @@
-"""The settings of a database, and what the node leaves alone in the database of a program (docs/use/databases.md#settings)."""
+"""The settings of a database, and what the node leaves alone in the database of a program (docs/reference/databases.md#settings)."""
 import contextlib
 import datetime
 import gzip

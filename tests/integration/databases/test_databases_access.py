@@ -1,4 +1,4 @@
-"""Tests what separates the tenants of a cluster: permissions, tokens, limits and shares (docs/use/databases.md)."""
+"""Tests what separates the tenants of a cluster: permissions, tokens, limits and shares (docs/reference/databases.md)."""
 import concurrent.futures
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""Managing and choosing databases, and the endpoints that keep state between requests (docs/use/databases.md)."""
+"""Managing and choosing databases, and the endpoints that keep state between requests (docs/reference/databases.md)."""
 import contextlib
 import re
 import struct

@@ -1,4 +1,4 @@
-"""The change stream and the webhook of databases other than `default` (docs/use/databases.md)."""
+"""The change stream and the webhook of databases other than `default` (docs/reference/databases.md)."""
 import json
 
 from harness import until, wait_leader

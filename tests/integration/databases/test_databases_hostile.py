@@ -1,4 +1,4 @@
-"""A tenant that forges what it sends, or takes all that it can get, must not affect others (docs/use/databases.md)."""
+"""A tenant that forges what it sends, or takes all that it can get, must not affect others (docs/reference/databases.md)."""
 import contextlib
 
 import pytest

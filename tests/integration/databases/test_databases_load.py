@@ -1,4 +1,4 @@
-"""Loads and forks of databases other than `default` (docs/use/databases.md)."""
+"""Loads and forks of databases other than `default` (docs/reference/databases.md)."""
 import base64
 import concurrent.futures
 import gzip

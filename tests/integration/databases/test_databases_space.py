@@ -1,4 +1,4 @@
-"""The disk space that a tenant causes besides its file (docs/use/databases.md, "Limits")."""
+"""The disk space that a tenant causes besides its file (docs/reference/databases.md, "Limits")."""
 import contextlib
 import os
 import pathlib

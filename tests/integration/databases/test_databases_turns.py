@@ -1,4 +1,4 @@
-"""Tenants that keep their databases open (docs/use/databases.md, "Open and closed databases")."""
+"""Tenants that keep their databases open (docs/reference/databases.md, "Open and closed databases")."""
 import concurrent.futures
 import threading
 

@@ -1,4 +1,4 @@
-"""A fork has the rows of its source, and none of its deleted content (docs/use/databases.md)."""
+"""A fork has the rows of its source, and none of its deleted content (docs/reference/databases.md)."""
 import contextlib
 import random
 import sqlite3

@@ -1,4 +1,4 @@
-"""librqlite and `rqlite run` (docs/use/programs.md). tests/applications/test_programs.py has real programs."""
+"""librqlite and `rqlite run` (docs/reference/programs.md). tests/applications/test_programs.py has real programs."""
 import concurrent.futures
 import contextlib
 import os

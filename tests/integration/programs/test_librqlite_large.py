@@ -1,4 +1,4 @@
-"""Long and large transactions of librqlite (docs/use/programs.md)."""
+"""Long and large transactions of librqlite (docs/reference/programs.md)."""
 import concurrent.futures
 import contextlib
 import sqlite3

@@ -1,4 +1,4 @@
-"""The SQL that libSQL adds to SQLite (docs/use/sql.md): ALTER COLUMN, REGEXP and vectors."""
+"""The SQL that libSQL adds to SQLite (docs/reference/sql.md): ALTER COLUMN, REGEXP and vectors."""
 import collections
 import contextlib
 import importlib
