@@ -49,22 +49,39 @@ nav:
           - use/deploy/README.md
 
       - Set up:
+          - use/production.md
           - use/clustering.md
           - use/security.md
+          - use/discovery.md
+          - use/balancer.md
+          - use/monitoring.md
+          - use/disk-encryption.md
           - use/extensions.md
 
       - Back up and recover:
           - use/backups.md
           - use/backup-tools.md
+          - use/manual-backup.md
           - use/disaster.md
+          - use/dropped-table.md
+          - use/dropped-table-node.md
+          - use/dropped-database.md
+          - use/lost-quorum.md
+          - use/restore-cluster.md
           - use/data-directory.md
 
       - Maintain:
           - use/operations.md
           - use/upgrade.md
+          - use/members.md
+          - use/replace-node.md
+          - use/leader.md
+          - use/rotation.md
 
+      - Solve problems:
           - use/health.md
-          - use/monitoring.md
+          - use/slow-requests.md
+          - use/full-disk.md
           - use/troubleshooting.md
 
   - Reference:
@@ -93,6 +110,9 @@ nav:
       - For operators:
           - reference/daemon.md
           - reference/operations.md
+          - reference/offline-tools.md
+          - reference/monitoring.md
+          - reference/resources.md
           - reference/versions.md
 
   - Internals:

@@ -2,7 +2,7 @@
 
     with Terminal(tmp_path) as terminal:
         terminal.follow("docs/use/security.md")                 # the whole page
-        terminal.follow("docs/use/backups.md", "Back up now")   # or some of its sections
+        terminal.follow("docs/use/backups.md", "Create a key")  # or some of its sections
 
 Terminal types all commands into one bash, so variables, functions, jobs and the directory last. It reads two kinds of blocks:
 
@@ -15,7 +15,7 @@ of white space may differ. A comment on the line before a block changes the rule
 
     skip      the block is not run
     retry     each command is repeated until it has the shown output
-    numbers   all numbers may differ
+    numbers   all numbers, and ranges such as "2 to 7", may differ
     fails     the exit status need not be 0
 
 With RQ_RECORD=1 in the environment, output that differs is written into the document."""
@@ -161,7 +161,7 @@ def shows(step, printed):
     def normalized(text):
         text = VARYING.sub("0", text)
         if "numbers" in step.options:
-            text = re.sub(r"\d+", "0", text)
+            text = re.sub(r"\d+( to \d+)?", "0", text)
         return " ".join(text.split())
 
     if step.output is None or step.command.rstrip().endswith("&"):
@@ -222,6 +222,6 @@ class Terminal(Shell):
             with contextlib.suppress(BrokenPipeError), self.group.stdin as keyboard:
                 keyboard.write(b"trap '' TERM; wait\n")
             super().stop()
-            for path in [*self.home.glob("*.log"), *self.files.glob("*.log")]:
+            for path in [*self.home.glob("*.log"), *self.home.glob("*/*.log")]:
                 text = path.read_text(errors="replace")
                 assert not any(report in text for report in REPORTS), text

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (rule_files). The nodes decide what is wrong: docs/use/health.md lists their conditions.
+# Alert rules for Prometheus (rule_files). The nodes decide what is wrong: docs/reference/monitoring.md lists their conditions.
 # To route or silence one of them, match the label `name`. The label `id` is the node at fault.
 groups:
   - name: rqlited

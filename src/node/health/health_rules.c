@@ -1,4 +1,4 @@
-/* health_rules.c — the table of conditions. A test compares it with docs/use/health.md. */
+/* health_rules.c — the table of conditions. A test compares it with docs/reference/monitoring.md. */
 #include <rq/health.h>
 
 #include <rq/util/assert.h>
@@ -8,7 +8,7 @@ static const struct health_rule rules[HEALTH_KINDS] = {
         {"no_leader", .is_critical = true, .effect = HEALTH_STOPS_WRITES, .delay_s = 3,
          .remedy = "Start any missing voters; if none is missing, check the disks and the network. "
                    "If voters are lost permanently, "
-                   "see \"Recovery by raft/peers.json\" in docs/use/operations.md."},
+                   "see \"Recovery by raft/peers.json\" in docs/use/lost-quorum.md."},
     [HEALTH_COMMITS_STALLED] = {"commits_stalled", .is_critical = true,
                                 .effect = HEALTH_STOPS_WRITES,
                                 .remedy =

@@ -225,7 +225,7 @@ static int force(struct peers_recovery *r, struct log_store *log, struct wire_co
     env_warn(r->env, "store",
              "the log of this node ends at index %llu. Later writes are lost, unless another "
              "recovered node has them. A log archive or a backup may have more: see \"Recovery by "
-             "raft/peers.json\" in docs/use/operations.md",
+             "raft/peers.json\" in docs/use/lost-quorum.md",
              (unsigned long long)r->last_index);
     return 0;
 }

@@ -1,5 +1,5 @@
 /* write_admission.c — decides whether the leader may do the next piece of work for the writes of a
- * database, and if not, why (docs/use/monitoring.md, "Delayed writes"). writer.c asks before each piece.
+ * database, and if not, why (docs/reference/monitoring.md, "Delayed writes"). writer.c asks before each piece.
  *
  * The measurements come from wal_pace.c, catch_up.c, load_pace.c and disk_reserve.c. A delay ends with
  * a call of request_write_resume: by the event that removes its cause, or by a timer that the check

@@ -1,4 +1,4 @@
-"""GET /db/history and `.commits` (http-api.md §22.10), and the procedure "Bring back a dropped table" of docs/use/operations.md."""
+"""GET /db/history and `.commits` (http-api.md §22.10), and the procedure of docs/use/dropped-table-node.md."""
 import os
 import pathlib
 import re

@@ -1,4 +1,4 @@
-"""A dropped database is restored by its name (docs/use/disaster.md)."""
+"""A dropped database is restored by its name (docs/use/dropped-database.md)."""
 import os
 
 from integration.databases.test_databases_backup import ARCHIVE, archived, call, configure, objects, populate, state, write

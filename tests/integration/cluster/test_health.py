@@ -149,7 +149,8 @@ def test_doctor_says_at_once_why_a_node_is_not_ready(cluster):
 def test_guide_lists_the_conditions_and_a_new_node_has_none(cluster):
     node = cluster.start()
     exported = re.findall(r'rqlited_condition{name="(\w+)",severity="(\w+)"', node.request("GET", "/metrics").body.decode())
-    assert exported == re.findall(r"^\| `(\w+)` \| (\w+) ", (DOCS / "health.md").read_text(), re.M)
+    table = (DOCS / "../reference/monitoring.md").read_text().split("\n## Conditions\n")[1].split("\n## ")[0]
+    assert exported == re.findall(r"^\| `(\w+)` \| (\w+) ", table, re.M)
     status, text = doctor(node, "--json")
     report = json.loads(text)
     assert {each["name"] for each in report["conditions"]} <= OF_LOAD

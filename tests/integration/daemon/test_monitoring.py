@@ -1,4 +1,4 @@
-"""The values that docs/use/monitoring.md describes, and the alert rules and the dashboard that use them.
+"""The values that docs/reference/monitoring.md describes, and the alert rules and the dashboard that use them.
 
 It needs promtool, which also checks the rules, the queries of the dashboard and the response of /metrics."""
 import json
@@ -79,7 +79,7 @@ def check_documents(cluster, node):
     queries = [t["expr"] for p in json.loads((DOCS / "deploy/grafana.json").read_text())["panels"] for t in p["targets"]]
     config = cluster.write_json("archive.json", {"type": "file", "interval": "1h", "archive": True, "sub": {"dir": cluster.root + "/archive", "name": "db"}})
     have = {*metrics(node), *metrics(cluster.start("archiver", flags=["-auto-backup", config]))}
-    for text in (*queries, (DOCS / "deploy/alerts.yaml").read_text(), (DOCS / "monitoring.md").read_text()):
+    for text in (*queries, *((DOCS / name).read_text() for name in ("deploy/alerts.yaml", "monitoring.md", "../reference/monitoring.md"))):
         used = re.findall(r"rqlited_(\w+)(?:{(.*?)})?", text)
         assert used, f"no metric in {text}"
         for name, labels in used:

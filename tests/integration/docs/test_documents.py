@@ -7,7 +7,7 @@ import re
 import pytest
 
 from harness import ROOT
-from harness.documents import Shell, examples_of
+from harness.documents import Shell
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 
@@ -72,32 +72,3 @@ def test_readme_survives_the_loss_of_a_node(shell):
     printed = shell.run("".join(line[2:] for line in lines if line.startswith("$ ")).replace("%1", "$(cat first.pid)"))
     shown = "".join(line for line in lines if not line.startswith("$ "))
     assert re.sub(r"\(.* sec\)", "", printed) == re.sub(r"\(.* sec\)", "", shown)
-
-
-@pytest.mark.needs("sqlite3", "openssl")
-def test_backup_and_load(shell):
-    count = "curl -sG localhost:4001/db/query --data-urlencode 'q=SELECT count(*) FROM foo'"
-    binary_copy, load, text_copy, other = examples_of("Backup and load")
-    shell.start("rqlited -node-id 1 -http-addr localhost:4001 -raft-addr localhost:4002 data &")
-    shell.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
-    shell.run("""curl -sf localhost:4001/db/execute -d '["CREATE TABLE foo(x)","INSERT INTO foo VALUES(1),(2)"]'""")
-    assert "ok" in shell.run(binary_copy), "the integrity check"
-    shell.run("""curl -sf localhost:4001/db/execute -d '["DELETE FROM foo"]'""")
-    shell.run(load)
-    assert '"values":[[2]]' in shell.run(count), "the rows are back"
-    shell.run(text_copy)
-    assert '"values":[[2]]' in shell.run(count), "the rows are back from SQL text"
-    shell.run("sqlite3 app.db 'PRAGMA journal_mode=WAL; CREATE TABLE foo(x); INSERT INTO foo VALUES(7),(8),(9)'")
-    shell.run(other)
-    assert '"values":[[3]]' in shell.run(count), "the rows of the other program"
-    assert "ok\nsaved: 1 database restored" in shell.run(*examples_of("All databases at once"))
-
-
-@pytest.mark.needs("sqlite3", "openssl")
-def test_certificates_and_passwords(shell):
-    authority, users, start, ask = examples_of("A cluster with certificates and passwords")
-    shell.run(authority)
-    shell.run(users)
-    shell.start(start)
-    shell.wait_for(ask.splitlines()[0], lambda seen: seen.count('"reachable": true') == 3 and seen.count('"voter": true') == 3)
-    assert "| 1 |" in shell.run(ask), "the shell's answer"

@@ -9,12 +9,19 @@ import time
 import pytest
 
 from harness import Writers, eventually, start_all, until, wait_leader
-from harness.documents import Shell, examples_of
+from harness.documents import Shell, commands_of
 from integration.databases.test_databases_backup import call, state, write
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 
 LIMIT_S = 600  # for catching up, at any size
+RECOVER = "Recovery by `raft/peers.json`"
+
+
+def commands(guide, *headings):
+    """The nodes log to the shell instead of files, because it looks for reports of the sanitizers there."""
+    script = "".join(commands_of(f"docs/use/{guide}.md", heading) for heading in headings)
+    return re.sub(r">+ \S+\.log 2>&1", "", script)
 
 
 class Site:
@@ -57,7 +64,7 @@ class Site:
             assert other.request("POST", "/snapshot?trailing_logs=1", timeout_s=LIMIT_S).status in (200, 204)
 
     def wait_ready(self):
-        self.shell.run(examples_of("Upgrading")[0], limit_s=LIMIT_S)
+        self.shell.run(commands("operations", "Wait until all nodes are ready"), limit_s=LIMIT_S)
 
     def check_complete(self, *nodes):
         """At its first 200, a node must have the data, and vote."""
@@ -109,7 +116,7 @@ def test_rolling_upgrade(site, flags):
 def test_lost_disk(site):
     one, *_ = site.start()
     site.leave_behind(one)
-    site.shell.start(examples_of("A node lost its disk")[0])
+    site.shell.start(commands("replace-node", "Start it with an empty directory"))
     site.check_complete(one)
 
 
@@ -127,7 +134,7 @@ def test_older_copy(site):
 
 @pytest.mark.slow
 def test_secret_changes_while_a_node_is_down(site):
-    """The steps of docs/use/security.md. The files of a stopped node change too."""
+    """The steps of docs/use/rotation.md. The files of a stopped node change too."""
     old, new = "a" * 32, "b" * 32
     site.shell.run(f"echo {old} > secret")
     *running, three = site.start("-node-secret-file", str(site.shell.home / "secret"))
@@ -144,9 +151,9 @@ def test_secret_changes_while_a_node_is_down(site):
 def test_removed_node_returns(site):
     one, _, three = site.start()
     site.leave_behind(three)
-    site.shell.wait_for(examples_of("Which node is behind")[0].splitlines()[0].removeprefix("$ "), lambda seen: '"id":"3"' in seen)
+    site.shell.wait_for(commands("health", "Which node is behind"), lambda seen: '"id":"3"' in seen)
     assert one.request("DELETE", "/remove", {"id": "3"}).status == 200
-    site.shell.start(examples_of("A removed node returns")[0])
+    site.shell.start(commands("members", "Add a removed node again"))
     site.check_complete(three)
 
 
@@ -155,14 +162,15 @@ def test_recovery_with_the_usual_flags(site):
     site.leave_behind(three)
     one.kill()
     two.kill()
-    site.shell.start(examples_of("Recovery by `raft/peers.json`")[-1])
+    site.shell.start(commands("lost-quorum", RECOVER, "Add new nodes").replace("-auto-backup backup.json", ""))
     until(two.ready, "the recovered node is ready", 60)
     site.check_complete(two, one)
     one.execute("INSERT INTO t(number) VALUES(1)")
 
 
 def test_archive_is_newer_than_the_survivor(site):
-    end_of_log, list_archive, restore, recover = examples_of("Recovery by `raft/peers.json`")
+    end_of_log, list_archive = commands("lost-quorum", "Find the newest data").splitlines()
+    impossible = "rqlited -http-addr localhost:5001 -raft-addr localhost:5002 -auto-restore backup.json -restore-index 1 list 2>&1"
     one, two, three = site.start_with_archive()
     site.leave_behind(two)
     site.wait_archived()
@@ -170,14 +178,15 @@ def test_archive_is_newer_than_the_survivor(site):
     three.kill()
     two.start()
     eventually(lambda: two.status("store.open") is True, two.tail)
-    cluster_id, archived = re.findall(r"cluster (\w+): index \d+ to (\d+)", site.shell.run(f"exec 2>&1; {list_archive}", check=False))[-1]
+    cluster_id, archived = re.findall(r"cluster (\w+): index \d+ to (\d+)", site.shell.run(impossible, check=False))[-1]
+    assert re.search(rf"index \d+ to {archived}\b", site.shell.run(list_archive))
     assert int(archived) >= int(site.shell.run(end_of_log)) + site.megabytes
     two.terminate()
-    site.shell.start(restore)
-    site.check_complete(two)
+    site.shell.start(commands("restore-cluster", "Start the first node"))
+    site.check_complete(one)
     site.shell.stop()
 
-    site.shell.run(recover.splitlines()[0])  # an operator who has not compared them is told
+    site.shell.run(commands("lost-quorum", RECOVER).splitlines()[0])  # an operator who has not compared them is told
     two.start().wait_ready()
     eventually(lambda: f"the archive has entries up to index {archived}," in two.log(), two.tail)
     assert f"-restore-to latest -restore-cluster {cluster_id}" in two.log()
@@ -185,7 +194,7 @@ def test_archive_is_newer_than_the_survivor(site):
 
 @pytest.mark.slow
 def test_backup_and_load_at_a_node_that_is_behind(site):
-    backup, load, *_ = examples_of("Backup and load")
+    backup, load = commands("manual-backup", "Save a database"), commands("manual-backup", "Load a database")
     one, two, three = site.start()
     site.leave_behind(one)
     one.start()
@@ -198,14 +207,15 @@ def test_backup_and_load_at_a_node_that_is_behind(site):
 
 @pytest.mark.slow
 def test_dropped_table(site):
-    find, restore, copy, row_by_row, cascade = examples_of("Bring back a dropped table")
+    copy = commands("dropped-table-node", "Copy the table back")
+    cascade = commands("dropped-table", "If the drop has deleted rows of other tables").replace("-D past", "-p 5001")
     one, _, three = site.start_with_archive()
     site.leave_behind(three)
     one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE TABLE items(id INTEGER PRIMARY KEY, name); INSERT INTO items VALUES(1, 'ink')")
     one.execute("DROP TABLE orders")
     one.execute("DELETE FROM items")
     site.wait_archived()
-    site.shell.start(restore.replace("4710", str(int(site.shell.run(find).split()[1]) - 1)))
+    site.shell.start(commands("dropped-table", "Find the statement") + commands("dropped-table-node", "Start the temporary node"))
     site.shell.wait_for("curl -sf localhost:5001/readyz", bool)
     three.start()
     assert "error" not in site.shell.run(copy + cascade)
@@ -213,11 +223,11 @@ def test_dropped_table(site):
     assert three.rows("SELECT orders.id, name FROM orders, items") == [[7, "ink"]]
     one.execute("DROP TABLE orders")
     with Writers([one], count=2):
-        site.shell.run(row_by_row)
+        site.shell.run(commands("dropped-table", "If the dump is large"))
     assert one.rows("SELECT id FROM orders", "strong") == [[7]]
 
 
-# ---- docs/use/disaster.md ----
+# ---- the procedures that docs/use/disaster.md lists ----
 
 def before_the_disaster(site):
     """Returns the state of the databases, whose last writes are only in the log."""
@@ -225,7 +235,7 @@ def before_the_disaster(site):
     call(one, "PUT", "/shop", {"limits": {"requests": 99}}, 201)
     one.execute("DROP TABLE t")
     write(one, "shop", "first")
-    site.shell.run(*examples_of("Before a disaster"))
+    site.shell.run(commands("disaster", "Before a disaster"))
     for name in ("default", "shop"):
         write(one, name, "last")
     return state(one)
@@ -233,15 +243,16 @@ def before_the_disaster(site):
 
 def test_disaster_of_a_drop(site):
     expected, one = before_the_disaster(site), site.nodes[0]
-    find, restore = examples_of("A dropped table")
     one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE INDEX by_id ON orders(id)")
     one.execute("DROP TABLE orders")
     one.execute("INSERT INTO large VALUES('later')")
     site.wait_ready()
-    site.shell.run(restore.replace("4710", str(int(site.shell.run(find).split()[1]) - 1)))
+    site.shell.run(commands("dropped-table", "Find the statement", "Restore that moment into a second database", "Copy the table back",
+                            "Remove the second database"))
     assert one.rows("SELECT id, v FROM orders INDEXED BY by_id, large", "strong") == [[7, "later"]]
 
-    by_name, by_file = examples_of("A dropped database")
+    by_name = commands("dropped-database", "Find the drop", "Restore it by its name")
+    by_file = commands("dropped-database", "If the nodes lack the private key").replace("-identity backup.key", "")
     call(one, "DELETE", "/shop")
     call(one, "GET", "/shop", status=404)  # this node has applied the drop
     assert "-- drop database shop" in site.shell.run(by_name)
@@ -252,19 +263,20 @@ def test_disaster_of_a_drop(site):
     assert state(one) == expected
 
 
-@pytest.mark.parametrize(("heading", "lost"), [("A lost quorum", "node1 node3"), ("A lost site", "node1 node2 node3")], ids=["quorum", "site"])
-def test_disaster_of_lost_nodes(site, heading, lost):
+@pytest.mark.parametrize(("guide", "check", "recover", "lost"), [
+    ("lost-quorum", "Save what the survivor has", [RECOVER, "Add new nodes"], "node1 node3"),
+    ("restore-cluster", "Check the backup", ["Start the first node", "Add the other nodes"], "node1 node2 node3")], ids=["quorum", "site"])
+def test_disaster_of_lost_nodes(site, guide, check, recover, lost):
     expected, (one, two, _) = before_the_disaster(site), site.nodes
-    check, recover = examples_of(heading)
     site.wait_archived()
     two.rows("SELECT 1", "linearizable")
     two.terminate()
     for node in site.nodes[::2]:
         node.kill()
-    print(site.shell.run(f"rm -r {lost}\n{check}"))
-    site.shell.start(recover)
+    print(site.shell.run(f"rm -r {lost}\n{commands(guide, check)}"))
+    site.shell.start(commands(guide, *recover))
     until(lambda: all(node.ready() for node in site.nodes), "the new nodes are ready", 120)
     assert state(one) == expected
     write(one, "shop", "again")
-    (check_backup,) = examples_of("Before a disaster")
+    check_backup = commands("disaster", "Before a disaster")
     site.shell.run(f"{check_backup.strip()} -restore-cluster {one.status('store.cluster_id')}")

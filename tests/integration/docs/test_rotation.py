@@ -1,4 +1,4 @@
-"""The procedures of docs/use/security.md on three nodes: a password, a CA and the secret of the nodes change while no request fails."""
+"""The procedures of docs/use/rotation.md on three nodes: a password, a CA and the secret of the nodes change while no request fails."""
 import os
 import pathlib
 import shutil

@@ -1,4 +1,4 @@
-"""Nodes on small disks (docs/use/operations.md, "Limits of a node")."""
+"""Nodes on small disks (docs/reference/resources.md, "Disk")."""
 import concurrent.futures
 import os
 import shutil

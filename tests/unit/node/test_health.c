@@ -1,4 +1,4 @@
-/* test_health.c — which conditions a cluster of three reports, and when (docs/use/health.md). */
+/* test_health.c — which conditions a cluster of three reports, and when (docs/reference/monitoring.md). */
 #include "node_client.h"
 
 #include <rq/node/health.h>

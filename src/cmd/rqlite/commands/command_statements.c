@@ -1,5 +1,5 @@
 /* command_statements.c — `.statements`: lists the costliest statements of the cluster from
- * GET /db/statements, each with its plan (docs/use/monitoring.md). */
+ * GET /db/statements, each with its plan (docs/use/slow-requests.md). */
 #include "command.h"
 
 #include <rq/http.h>
