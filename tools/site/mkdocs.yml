@@ -56,9 +56,11 @@ theme:
     - navigation.tabs
     - search.highlight
   palette:
+    - media: "(prefers-color-scheme)"
+      toggle: {icon: material/brightness-auto, name: Switch to light colours}
     - media: "(prefers-color-scheme: light)"
       scheme: default
-      toggle: {icon: material/weather-night, name: Switch to dark colours}
+      toggle: {icon: material/weather-sunny, name: Switch to dark colours}
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
-      toggle: {icon: material/weather-sunny, name: Switch to light colours}
+      toggle: {icon: material/weather-night, name: Use the colours of the system}
