@@ -202,6 +202,7 @@ def image_files(release, root, files):
         "rqlite": Entry(mode=0o755, owner=USER_ID),
         "rqlite/file": Entry(mode=0o755, owner=USER_ID),
         "tmp": Entry(mode=0o1777),
+        "var/tmp": Entry(mode=0o1777),  # for `rqlited backup verify`
     }
 
 
