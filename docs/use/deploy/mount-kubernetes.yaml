@@ -35,6 +35,10 @@ spec:
                     "--single", "app", "--health-addr", "0.0.0.0:4010", "/data", "--",
                     "setpriv", "--reuid=1000", "--regid=1000", "--clear-groups", "--no-new-privs"]
           args: ["sleep", "infinity"] # your program
+          env:
+            - name: RQLITE_USER
+              valueFrom:
+                secretKeyRef: {name: rqlite-app, key: user} # kubernetes.md creates it
           readinessProbe:
             httpGet: {path: /health, port: 4010}
             periodSeconds: 1
