@@ -4,7 +4,10 @@ nav:
   - Home: README.md
 
   - Tutorial:
-      - use/start.md
+      - tutorial/README.md
+      - tutorial/cluster.md
+      - tutorial/application.md
+      - tutorial/backup.md
 
   - Guides for developers:
       - use/choose.md
@@ -47,6 +50,10 @@ nav:
           - use/build.md
 
           - use/deploy/README.md
+          - use/deploy/systemd.md
+          - use/deploy/container.md
+          - use/deploy/kubernetes.md
+          - use/deploy/helm.md
 
       - Set up:
           - use/production.md

@@ -3,9 +3,11 @@ network namespace. Otherwise the ports 4001 to 4006 must be free."""
 import json
 import os
 import re
+import shutil
 
 import pytest
 
+from common import output_of
 from harness import ROOT
 from harness.documents import Shell
 
@@ -21,13 +23,6 @@ def blocks_of(path):
     with open(path, encoding="utf-8") as f:
         parts = re.split(r"^(nodes|terminals|requests):\n", f.read(), flags=re.M)
     return dict(zip(parts[1::2], parts[2::2]))
-
-
-def readme_block():
-    with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as f:
-        found = [b for b in re.findall(r"^```\w*\n(.*?)^```", f.read(), re.M | re.S) if "-join http://localhost:4001" in b]
-    assert len(found) == 1, f"{len(found)} blocks of the README start nodes that join"
-    return {"nodes": found[0]}
 
 
 def shell_of(blocks):
@@ -47,9 +42,9 @@ def three_voters(text):
     return len(members) == 3 and all(m["voter"] and m["reachable"] for m in members.values())
 
 
-@pytest.mark.parametrize("name", [*sorted(os.listdir(QUICK_START)), pytest.param("README.md", marks=pytest.mark.quick)])
+@pytest.mark.parametrize("name", sorted(os.listdir(QUICK_START)))
 def test_quick_start(shell, name):
-    blocks = readme_block() if name == "README.md" else blocks_of(os.path.join(QUICK_START, name))
+    blocks = blocks_of(os.path.join(QUICK_START, name))
     shell.start(shell_of(blocks))
     shell.wait_for("curl -s -m 5 localhost:4001/nodes", three_voters)
     assert (shell.home / "node1").is_dir()
@@ -61,14 +56,30 @@ def test_quick_start(shell, name):
         assert "INSERT" not in blocks["requests"] or blocks["requests"].count("SELECT * FROM foo") == printed.count('"values":[[1,"bar"]]')
 
 
-@pytest.mark.needs("sqlite3")
-def test_readme_survives_the_loss_of_a_node(shell):
+@pytest.mark.quick
+@pytest.mark.parametrize("signal", ["INT", "KILL"])
+def test_readme_survives_the_loss_of_a_node(shell, signal):
+    """The first node is started as by tools/run, but without a build."""
+    def check(session):
+        for command, shown in re.findall(r"^\$ (.*)\n([^$]*)", session, re.M):
+            assert shell.run(command).strip() == shown.strip(), command
+
+    def wait_until_ready():
+        for port in (4003, 4005):
+            shell.wait_for(f"curl -sf -o /dev/null localhost:{port}/readyz && echo ready", lambda seen: "ready" in seen)
+
     with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as f:
-        lines = re.search(r"^\$ rqlite -e .*?(?=^```)", f.read(), re.M | re.S)[0].splitlines(keepends=True)
-    shell.start(readme_block()["nodes"] + "jobs -p %1 >first.pid\n")
-    shell.wait_for("test -s first.pid && curl -s -m 5 localhost:4001/nodes", three_voters)
-    for port in (4003, 4005):
-        shell.wait_for(f"curl -sf -o /dev/null localhost:{port}/readyz && echo ready", lambda seen: "ready" in seen)
-    printed = shell.run("".join(line[2:] for line in lines if line.startswith("$ ")).replace("%1", "$(cat first.pid)"))
-    shown = "".join(line for line in lines if not line.startswith("$ "))
-    assert re.sub(r"\(.* sec\)", "", printed) == re.sub(r"\(.* sec\)", "", shown)
+        first, others, before, after, with_sqlite = re.findall(r"^```\w+\n(.*?)^```", f.read(), re.M | re.S)
+    shell.start(first.strip().replace("tools/run", "rqlited -node-id node1") + " & echo $! >first.pid\n" + others)
+    wait_until_ready()
+    check(before)
+    shell.run(f"kill -{signal} $(cat first.pid); tail --pid=$(cat first.pid) -s 0.1 -f /dev/null")
+    wait_until_ready()
+    check(after)
+    if shutil.which("sqlite3"):  # the quick tests do not install it
+        check(with_sqlite)
+
+
+@pytest.mark.quick
+def test_chart_of_the_readme_shows_the_measured_speed():
+    output_of(os.path.join(ROOT, "tools/site/speed_chart.py"), "--check")
