@@ -197,7 +197,7 @@ static void model_execute(struct sim_schema_client *c, const char *sql)
     (void)sqlite3_exec(c->model, sql, NULL, NULL, NULL);
 }
 
-/* http-api.md §6 and §7, and docs/use/transactions.md. Returns false if a statement has failed. */
+/* http-api.md §6 and §7, and docs/reference/transactions.md. Returns false if a statement has failed. */
 static bool steps_expect(struct sim_schema_client *c, struct sim_text *out)
 {
     bool held = c->handle[0] != '\0', failed = false;

@@ -407,7 +407,7 @@ static void transaction_end(struct sim_transaction_client *c, enum sim_op_end en
     struct transaction *t = &c->t;
     struct sim *s = c->sim;
 
-    /* With -tx-concurrent, deferred transactions may read on the writer (docs/use/transactions.md). Only
+    /* With -tx-concurrent, deferred transactions may read on the writer (docs/reference/transactions.md). Only
      * their COMMIT confirms such a read. */
     const bool may_skip_snapshot = t->mode == SIM_MODE_DEFERRED && t->is_concurrent;
     if (!t->writes)

@@ -1,4 +1,4 @@
-/* sim_program_model.c — the rules of docs/use/programs.md, one after the other. Like
+/* sim_program_model.c — the rules of docs/reference/programs.md, one after the other. Like
  * sim_page_client.c, a program runs the logic of rq/client_pages.h, and executes SQL on a copy of its
  * pages. A backup is the model for those pages. */
 #include "sim_api_model.h"

@@ -1,4 +1,4 @@
-/* auth_jwt.c — verifies the tokens of libSQL's clients (docs/use/libsql.md). A cache holds the
+/* auth_jwt.c — verifies the tokens of libSQL's clients (docs/reference/libsql.md). A cache holds the
  * tokens whose signature was correct. Their claims are read for each request, because they depend
  * on time. */
 #include "auth_int.h"

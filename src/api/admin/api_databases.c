@@ -1,5 +1,5 @@
 /* api_databases.c — /databases and /databases/NAME: list, show, create, change and drop databases
- * (docs/use/databases.md). Called by api_route.c. LOOP.
+ * (docs/reference/databases.md). Called by api_route.c. LOOP.
  *
  * A body is validated completely before anything is proposed. Names and limits are read
  * linearizably, unless the level is none; sizes and times are those of this node. */

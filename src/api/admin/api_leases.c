@@ -1,4 +1,4 @@
-/* api_leases.c — /leases and /leases/NAME (docs/use/leases.md). The leader answers all requests. This
+/* api_leases.c — /leases and /leases/NAME (docs/reference/leases.md). The leader answers all requests. This
  * node also tells it when a client closes its connection. Called by api_route.c, which has put the name
  * into r->database. LOOP. */
 #include "api_choice.h"

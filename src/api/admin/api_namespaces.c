@@ -1,5 +1,5 @@
 /* api_namespaces.c — the admin routes of libSQL's server under /v1/namespaces/NAME
- * (docs/use/libsql.md). A namespace is a database. A setting that would have no effect here is
+ * (docs/reference/libsql.md). A namespace is a database. A setting that would have no effect here is
  * refused. Called by api_route.c. LOOP. */
 #include "api_databases.h"
 

@@ -1,5 +1,5 @@
 /* api_hrana.c — executes the requests of a libSQL client on a stream, one after the other
- * (docs/use/libsql.md). Each statement is one request to src/node:
+ * (docs/reference/libsql.md). Each statement is one request to src/node:
  *
  *   body ─► next request ─► plan its next step ─► node_submit ─► encoded records ─► response
  *              ▲                 ▲───────────────────────────────────┤

@@ -1,4 +1,4 @@
-/* api_hrana_http.c — the HTTP endpoints of libSQL's server (docs/use/libsql.md). LOOP.
+/* api_hrana_http.c — the HTTP endpoints of libSQL's server (docs/reference/libsql.md). LOOP.
  *
  * A stream with a transaction or stored texts stays on its node (api_stream.c). Any other stream
  * has only its session, so the node keeps nothing, and the baton contains the session:

@@ -1,4 +1,4 @@
-/* api_choice.c — decides which database a request concerns (docs/use/databases.md). LOOP.
+/* api_choice.c — decides which database a request concerns (docs/reference/databases.md). LOOP.
  *
  * The path, the headers and the host can each name one. A name that is invalid, or that differs from
  * another, is refused and never ignored. The catalog is consulted only after the credentials were

@@ -1,5 +1,5 @@
 /* api_db_transaction.c — /db/transaction: a transaction over several requests, for any HTTP client
- * (docs/use/transactions.md).
+ * (docs/reference/transactions.md).
  *
  *   POST   /db/transaction[?mode=…]      starts a transaction: {"transaction":"ID"}
  *   POST   /db/transaction/ID            executes statements in it; body and response as for

@@ -1,4 +1,4 @@
-/* supervisor_report.c — the state of this host for /health, /metrics and the log (docs/use/single.md). */
+/* supervisor_report.c — the state of this host for /health, /metrics and the log (docs/reference/leases.md). */
 #include "supervisor_int.h"
 
 #include <rq/platform.h>

@@ -1,4 +1,4 @@
-/* fs_cluster.c — finds, lists and changes databases (docs/use/databases.md). The kernel locks a
+/* fs_cluster.c — finds, lists and changes databases (docs/reference/databases.md). The kernel locks a
  * directory during a lookup, so those requests have short time limits, and pause after a failure. */
 #include "fs_int.h"
 

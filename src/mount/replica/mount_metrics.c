@@ -1,4 +1,4 @@
-/* mount_metrics.c — the metrics of the replicas (docs/use/single.md). Names of databases need no
+/* mount_metrics.c — the metrics of the replicas (docs/reference/leases.md). Names of databases need no
  * escaping in a label. */
 #include "mount_int.h"
 

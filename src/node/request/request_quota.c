@@ -1,4 +1,4 @@
-/* request_quota.c — applies the limits of a database to its requests (docs/use/databases.md). LOOP.
+/* request_quota.c — applies the limits of a database to its requests (docs/reference/databases.md). LOOP.
  *
  * A refused request has changed nothing. A limit never refuses what frees something: the end of a
  * transaction without pages, or a change of the catalog. Without other databases than `default`, nothing is counted

@@ -1,4 +1,4 @@
-/* db_regexp.c — the function behind `text REGEXP pattern`, with PCRE2 (docs/use/sql.md).
+/* db_regexp.c — the function behind `text REGEXP pattern`, with PCRE2 (docs/reference/sql.md).
  *
  * SQLite cannot interrupt a function, so each match has a limit of work. PCRE2's own limit restarts
  * at each position of the text, and does not count what a repetition scans. So a callout before

@@ -1,4 +1,4 @@
-/* db_vector.c — libSQL's functions for vectors (docs/use/sql.md). The texts of errors are libSQL's,
+/* db_vector.c — libSQL's functions for vectors (docs/reference/sql.md). The texts of errors are libSQL's,
  * because clients search them. */
 #include "db_vector.h"
 
