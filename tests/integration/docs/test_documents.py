@@ -1,4 +1,4 @@
-"""Runs the commands of quick_start/*.txt, the README and the guides in docs/use unchanged in a shell. As root the tests use a separate
+"""Runs the commands of quick_start/*.txt and the README unchanged in a shell. As root the tests use a separate
 network namespace. Otherwise the ports 4001 to 4006 must be free."""
 import json
 import os
