@@ -392,8 +392,10 @@ static bool inject_rot(struct sim *s)
     uint64_t last = c.path[0] ? last_batch_offset(c.disk, c.path) : 0;
     if (last <= SIM_SECTOR_BYTES)
         return false;
-    if (sim_disk_flip(c.disk, c.path, prng_range(&n->rng, SIM_SECTOR_BYTES, last - 1),
-                      (unsigned)prng_below(&n->rng, 8)))
+    /* Once the log is open, a hint covers its last batch too. */
+    const bool hits_last = v->open && prng_chance_ppm(&n->rng, 300000);
+    const uint64_t offset = hits_last ? last : prng_range(&n->rng, SIM_SECTOR_BYTES, last - 1);
+    if (sim_disk_flip(c.disk, c.path, offset, (unsigned)prng_below(&n->rng, 8)))
         return false;
     n->damaged_one = true;
     v->damaged = true;

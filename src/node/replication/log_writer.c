@@ -29,7 +29,7 @@ static void log_run(struct env_job *job)
             log_store_append(n->replication.log_store, l->run_first, l->run_entries, l->run_count);
     if (!l->rc && l->run_reset)
         l->rc = log_store_reset(n->replication.log_store, l->run_reset_index, l->run_reset_term);
-    if (!l->rc && l->run_hint)
+    if (!l->rc) /* after each batch, so that damage to it is not taken for a torn write */
         l->rc = log_store_hint(n->replication.log_store, l->run_hint);
     if (!l->rc && l->run_compact)
         l->rc =

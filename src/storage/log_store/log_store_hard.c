@@ -107,9 +107,11 @@ int log_store_hint_put(struct log_store *l)
     ASSERT(l->hint.store_id == l->hard.store_id);
     log_store_hint_rec_put(sector, &l->hint);
     l->hint_turn ^= 1U;
-    if (env_file_write(l->hard_file[l->hint_turn], sector, sizeof(sector), LOG_STORE_HINT_OFFSET))
-        return log_store_poison(l, ERR_IO);
-    return 0;
+    const int rc =
+        env_file_write(l->hard_file[l->hint_turn], sector, sizeof(sector), LOG_STORE_HINT_OFFSET);
+    if (rc == 0 || rc == ERR_NOSPC) /* a full disk must not stop the node */
+        return 0;
+    return log_store_poison(l, ERR_IO);
 }
 
 /* ---- creation and repair --------------------------------------------------------------------- */
@@ -165,5 +167,10 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
         rc = copy_write(l, COPY_A);
     else if (!found->good[COPY_B]) /* only an equal B shows that A was synced */
         rc = log_store_file_sync(l, l->hard_file[COPY_A]);
+    /* The node may acknowledge the recovered batches. If an earlier process was killed just after a
+     * failed sync, the last one is only in the page cache. A durable hint reveals its loss. */
+    l->hint.batch = l->batch;
+    l->hint_turn = COPY_A; /* so this hint goes to B, and is synced with it */
+    rc = rc ? rc : log_store_hint_put(l);
     return rc ? rc : copy_write(l, COPY_B);
 }

@@ -66,7 +66,7 @@ struct log_store {
     struct env_file *hard_file[2]; /* hard.a, hard.b */
     struct log_store_hard_rec hard;
     struct log_store_hint_rec hint;
-    unsigned hint_turn; /* index of the copy that gets the next hint */
+    unsigned hint_turn; /* index of the copy that has got the last hint */
 
     uint8_t *out; /* encoding buffer of LOG_STORE_CHUNK_BYTES; allocated at the first write */
     struct window window;
@@ -150,7 +150,8 @@ int log_store_hard_inspect(struct log_store *l, struct log_store_hard_found *fou
                            struct err_text *why) MUST_USE;
 /* Create both files with record number 1, durably. */
 int log_store_hard_create(struct log_store *l, uint64_t store_id) MUST_USE;
-/* Open both files permanently and make them equal and durable. *repaired: one copy was invalid. */
+/* Open both files permanently and make them equal and durable, with a hint that covers all batches.
+ * So the batches must have been synced. *repaired: one copy was invalid. */
 int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_found *found,
                             bool *repaired) MUST_USE;
 /* Write l->hard with the next record number to both copies. */

@@ -3,7 +3,7 @@
  *
  *   list names ─► hard state ─► segments, oldest first: every batch ─► last one: torn or damaged?
  *        (only reads so far; after ERR_CORRUPT the disk is unchanged)
- *   ─► repair: hard state copies, void batch over a torn tail, syncs, leftover files
+ *   ─► repair: void batch over a torn tail, syncs, hard state copies and hint, leftover files
  *
  * Torn or damaged: a segment with a successor ends at the offset in the successor's head. All
  * batches before that offset were synced, so an invalid one is damage. In the last segment, an
@@ -546,9 +546,9 @@ static int directory_repair(struct recovery *r, struct log_store_recovered *foun
     int rc = log_store_dir_sync(l);
 
     if (rc == 0)
-        rc = log_store_hard_finalize(l, &r->hard, &found->hard_repaired);
-    if (rc == 0)
         rc = tail_repair(r);
+    if (rc == 0)
+        rc = log_store_hard_finalize(l, &r->hard, &found->hard_repaired);
     if (rc == 0)
         rc = leftovers_repair(r);
     PROBE(LOG_TORN_TAIL, r->torn);

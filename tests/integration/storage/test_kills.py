@@ -5,6 +5,7 @@ restart, every node must pass PRAGMA integrity_check and have the same content: 
 unknown outcome at most once, no row that was not sent, both rows of a transaction or neither, and the acknowledged rows of a
 writer in order."""
 import contextlib
+import pathlib
 import random
 import threading
 import time
@@ -108,3 +109,13 @@ def test_kills(cluster, options, flags, size):
         wait_equal_bytes(nodes)
         old = nodes[0].rows(SUMS)
     wait_equal(nodes)
+
+
+def test_damage_to_the_last_write_is_not_taken_for_a_torn_write(cluster):
+    node = cluster.start()
+    node.request("POST", "/db/execute", ["CREATE TABLE acknowledged(v)"])
+    node.kill()
+    segment = next(pathlib.Path(node.folder).glob("raft/*.seg"))
+    segment.write_bytes(segment.read_bytes().replace(b"acknowledged", b"Acknowledged"))
+    assert node.start().process.wait(30) == 1
+    assert "known to be synced" in node.log()

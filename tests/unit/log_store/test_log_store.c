@@ -39,8 +39,8 @@ static void fixture_reopen(struct fixture *r)
     assert_int_equal(fixture_open(r), 0);
 }
 
-/* What is pending is lost, what was acknowledged must come back. */
-static void fixture_power_loss(struct fixture *r)
+/* Closes the log, and loses all that is pending. */
+static void fixture_power_cut(struct fixture *r)
 {
     fixture_close(r);
     enum sim_disk_outcome *fate = calloc(sim_disk_pending_count(r->disk) + 1, sizeof(*fate));
@@ -48,6 +48,12 @@ static void fixture_power_loss(struct fixture *r)
         fate[i] = SIM_DROP;
     sim_disk_power_cut_choose(r->disk, fate);
     free(fate);
+}
+
+/* What was acknowledged must come back. */
+static void fixture_power_loss(struct fixture *r)
+{
+    fixture_power_cut(r);
     assert_int_equal(fixture_open(r), 0);
 }
 
@@ -605,6 +611,54 @@ static void test_a_batch_is_durable_after_a_failed_sync_at_the_start(void **stat
     }
 }
 
+static int write_fail(struct env_file *f, const void *src, size_t len, uint64_t offset)
+{
+    (void)f;
+    (void)src;
+    (void)len;
+    (void)offset;
+    return ERR_IO;
+}
+
+static struct env_ops killed_ops;
+
+/* No write follows this sync, as if the process had been killed. */
+static int sync_and_die(struct env_file *f)
+{
+    killed_ops.file_write = write_fail;
+    return real_ops->file_sync(f);
+}
+
+/* The second process finds the batch in the page cache, and may acknowledge it. */
+static void test_a_batch_does_not_vanish_after_a_failed_sync_and_a_kill(void **state)
+{
+    (void)state;
+    struct fixture *r = fixture_make(0);
+    killed_ops = *(real_ops = r->env->ops);
+    killed_ops.file_sync = sync_and_die;
+    r->env->ops = &killed_ops;
+    sim_disk_config(r->disk)->faults.sync_eio_mode = SIM_SYNC_EIO_CLEAN;
+    sim_disk_fail_once(r->disk, SIM_ONCE_SYNC_EIO, 0);
+    assert_int_equal(append(r, 1, 1, 1, 100), ERR_IO);
+    r->env->ops = real_ops;
+    fixture_reopen(r);
+    assert_int_equal(r->seen.found.last_index, 1);
+    fixture_power_cut(r);
+    assert_int_equal(fixture_open(r), ERR_CORRUPT);
+    fixture_end(r);
+}
+
+static void test_a_hint_that_finds_no_space_does_not_stop_the_log(void **state)
+{
+    (void)state;
+    struct fixture *r = fixture_make(0);
+    assert_int_equal(append(r, 1, 1, 1, 100), 0);
+    sim_disk_fail_once(r->disk, SIM_ONCE_NOSPC, 0);
+    assert_int_equal(log_store_hint(r->log, 1), 0);
+    assert_int_equal(append(r, 2, 1, 1, 100), 0);
+    fixture_end(r);
+}
+
 static void test_every_failing_operation_keeps_acknowledged_data(void **state)
 {
     (void)state;
@@ -656,6 +710,8 @@ int main(void)
         cmocka_unit_test(test_two_bad_copies_fail_the_open),
         cmocka_unit_test(test_lost_segments_are_not_a_fresh_directory),
         cmocka_unit_test(test_bad_hint_never_matters),
+        cmocka_unit_test(test_a_batch_does_not_vanish_after_a_failed_sync_and_a_kill),
+        cmocka_unit_test(test_a_hint_that_finds_no_space_does_not_stop_the_log),
         cmocka_unit_test(test_damage_before_a_later_batch_is_refused),
         cmocka_unit_test(test_damage_of_a_marked_batch_is_refused),
         cmocka_unit_test(test_damage_before_a_later_segment_is_refused),
