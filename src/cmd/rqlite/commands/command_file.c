@@ -311,12 +311,27 @@ bool command_file_send_database(struct session *s, const char *file, const char 
     return s->failures == failures;
 }
 
+static void restore_if_unchanged(struct session *s, const struct statement_words *w)
+{
+    char path[64];
+    uint64_t index;
+
+    if (w->count != 3 || !text_number(slice_str(w->words[1]), UINT64_MAX, &index)) {
+        session_error(s, "usage: .restore --if-index INDEX FILE");
+        return;
+    }
+    (void)snprintf(path, sizeof(path), "db/load?if_index=%llu", (unsigned long long)index);
+    (void)file_load(s, w->words[2], path);
+}
+
 void command_restore(struct session *s, const struct statement_words *w)
 {
     if (strcmp(w->all, "--list") == 0)
         command_archive_list(s);
     else if (strcmp(w->words[0], "--all") == 0)
         command_folder_restore(s, w);
+    else if (strcmp(w->words[0], "--if-index") == 0)
+        restore_if_unchanged(s, w);
     else if (strcmp(w->words[0], "--no-integrity-check") != 0)
         (void)command_file_load(s, w->all);
     else if (w->count == 2)

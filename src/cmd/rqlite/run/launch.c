@@ -25,7 +25,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { VALUES_MAX = 16, TARGET_MAX = 128, TEXT_MAX = 64 * 1024, COMMAND_MAX = 5 * PATH_MAX + 16 };
+enum { VALUES_MAX = 16, TARGET_MAX = 128, TEXT_MAX = 64 * 1024, COMMAND_MAX = 5 * PATH_MAX + 64 };
 
 static const char usage[] =
     "Usage: rqlite run [OPTIONS] --db FILE=URL[,URL...] [--] PROGRAM [ARGUMENTS]\n"
@@ -328,9 +328,10 @@ static int file_checkpoint(struct launch *l, const char *path)
 }
 
 /* Writes the command of the shell that loads a file. Its words are quoted as those of sh. */
-static void command_format(char command[COMMAND_MAX], const char *path)
+static void command_format(char command[COMMAND_MAX], const char *path, uint64_t if_index)
 {
-    char *at = stpcpy(command, ".restore '");
+    char *at = command + snprintf(command, COMMAND_MAX, ".restore --if-index %llu '",
+                                  (unsigned long long)if_index);
 
     for (; *path; path++) {
         if (*path == '\'')
@@ -341,28 +342,19 @@ static void command_format(char command[COMMAND_MAX], const char *path)
     (void)stpcpy(at, "'");
 }
 
-/* Loads the file into the cluster, and renames it to FILE.imported. A child process runs the shell
- * for that, so the user sees its progress and its messages. Automatic maintenance is switched off,
- * because it could precede the first write of the program. url: ends at a comma. */
-static int file_import(struct launch *l, const char *path, const char *url)
+/* Runs one step of the import of a file. A child process runs the shell, so that the user sees its
+ * progress and its messages. */
+static int shell_run(struct launch *l, const char *path, const char *url, const char *command)
 {
     const char *ca_cert = getenv("RQLITE_CA_CERT");
-    char command[COMMAND_MAX], renamed[PATH_MAX + 16], host[TEXT_MAX];
-    int status = 0, rc = file_checkpoint(l, path);
-
-    command_format(command, path);
-    (void)snprintf(renamed, sizeof(renamed), "%s.imported", path);
-    (void)snprintf(host, sizeof(host), "%.*s", (int)strcspn(url, ","), url);
-    if (rc)
-        return rc;
-    if (access(renamed, F_OK) == 0)
-        return err_set(&l->why, ERR_EXISTS, "%s exists: move it away", renamed);
     const pid_t child = fork();
+    int status = 0;
+
     if (child == 0) {
         (void)dup2(STDERR_FILENO, STDOUT_FILENO);
-        (void)setenv("RQLITE_HOST", host, 1);
-        execl(l->self, "rqlite", "-e", "PRAGMA " WIRE_SETTINGS_PRAGMA "='maintenance=off'", "-e",
-              command, ca_cert ? "--ca-cert" : NULL, ca_cert, (char *)NULL);
+        (void)setenv("RQLITE_HOST", url, 1);
+        execl(l->self, "rqlite", "-e", command, ca_cert ? "--ca-cert" : NULL, ca_cert,
+              (char *)NULL);
         _exit(SUPERVISOR_NOT_STARTED);
     }
     if (child < 0 || waitpid(child, &status, 0) < 0)
@@ -372,7 +364,52 @@ static int file_import(struct launch *l, const char *path, const char *url)
                        "%s was not imported; to load it with other options, use .restore of the "
                        "shell, and move the file away",
                        path);
-    return rename(path, renamed) ? system_error(l, renamed) : 0;
+    return 0;
+}
+
+/* Gets an index of the log at which the database is empty. Fails if it has a table by now. */
+static int empty_index_get(struct launch *l, const char *path, const char *url, uint64_t *index)
+{
+    struct client_http *link = NULL;
+    bool empty = false;
+    int rc = client_http_create(&(struct client_http_options){.url = url}, &link, &l->why);
+
+    rc = rc ? rc : cluster_check(l, link, false, &empty);
+    if (rc == 0 && !empty)
+        rc = err_set(&l->why, ERR_EXISTS,
+                     "%s was not imported, because another client has just created a table in its "
+                     "database; move the file away, or replace the cluster's data with .restore",
+                     path);
+    if (rc == 0)
+        *index = client_pages_version(client_http_pages(link))->index;
+    client_http_destroy(link);
+    return rc;
+}
+
+/* Loads the file into the cluster, and renames it to FILE.imported. Automatic maintenance is switched
+ * off, because it could precede the first write of the program. The load has a condition, because
+ * another host may start to write at any time. urls: only the first one is used. */
+static int file_import(struct launch *l, const char *path, const char *urls)
+{
+    char command[COMMAND_MAX], renamed[PATH_MAX + 16], url[TEXT_MAX];
+    uint64_t index = 0;
+    int rc = file_checkpoint(l, path);
+
+    (void)snprintf(renamed, sizeof(renamed), "%s.imported", path);
+    (void)snprintf(url, sizeof(url), "%.*s", (int)strcspn(urls, ","), urls);
+    if (rc)
+        return rc;
+    if (access(renamed, F_OK) == 0)
+        return err_set(&l->why, ERR_EXISTS, "%s exists: move it away", renamed);
+    rc = shell_run(l, path, url, "PRAGMA " WIRE_SETTINGS_PRAGMA "='maintenance=off'");
+    rc = rc ? rc : empty_index_get(l, path, url, &index);
+    if (rc)
+        return rc;
+    command_format(command, path, index ? index : 1); /* a load refuses the index 0 */
+    rc = shell_run(l, path, url, command);
+    if (rc == 0 && rename(path, renamed) != 0)
+        return system_error(l, renamed);
+    return rc;
 }
 
 /* Leaves a placeholder at the path, after the import of its file. text: the path for messages. */
