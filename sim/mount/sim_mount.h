@@ -94,7 +94,6 @@ int sim_kernel_remove(enum mount_kind kind);
 int sim_kernel_read(struct sim_descriptor *d, void *dst, size_t len, uint64_t offset, size_t *got);
 int sim_kernel_write(struct sim_descriptor *d, struct slice bytes, uint64_t offset);
 int sim_kernel_truncate(struct sim_descriptor *d, uint64_t bytes);
-void sim_kernel_sync(struct sim_descriptor *d);
 int sim_kernel_lock(struct sim_descriptor *d, enum env_file_lock lock, uint64_t first,
                     uint64_t count); /* count 0: to the end */
 enum env_file_lock sim_kernel_lock_test(struct sim_descriptor *d, uint64_t offset);

@@ -328,16 +328,6 @@ int sim_kernel_size(enum mount_kind kind, uint64_t *bytes)
     return call_end("stat", kind, *bytes, 0, rc);
 }
 
-/* Every other program is outside of the mount's PID namespace. */
-void sim_kernel_sync(struct sim_descriptor *d)
-{
-    if (self->owner % 2 == 0)
-        return;
-    (void)sim_pool_switch(host_pool(self->mount->host));
-    mount_sync(d->file);
-    (void)sim_pool_switch(self->pool);
-}
-
 int sim_kernel_remove(enum mount_kind kind)
 {
     return call_end("unlink", kind, 0, 0,

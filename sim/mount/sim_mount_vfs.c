@@ -83,8 +83,8 @@ static int file_truncate(sqlite3_file *f, sqlite3_int64 bytes)
 
 static int file_sync(sqlite3_file *f, int flags)
 {
+    (void)f;
     (void)flags;
-    sim_kernel_sync(file_of(f)->descriptor);
     return SQLITE_OK;
 }
 

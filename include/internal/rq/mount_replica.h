@@ -151,9 +151,6 @@ int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, siz
 int mount_write(struct mount_file *f, uint64_t process, struct slice bytes,
                 uint64_t offset) MUST_USE;
 int mount_truncate(struct mount_file *f, uint64_t bytes) MUST_USE; /* returns as mount_write */
-/* Optional, for fsync(2). After that of MAIN, a transaction with a journal is complete. It then commits
- * in the mount_flush of the journal, and mount_remove returns the result without waiting. */
-void mount_sync(struct mount_file *f);
 /* The cache was changed in a way that SQLite never uses: SHM without a mapping, or MAIN with one.
  * That is undone, and an open write transaction fails. */
 void mount_distrust(struct mount_file *f);

@@ -337,7 +337,6 @@ static int early_companion_verify(struct import *i, int file, struct arrival a,
                                   const struct stat *st)
 {
     const int64_t touched_ns = ns_of(st->st_ctim); /* also by chmod(2) and rename(2) */
-    const int64_t arrived_ns = a.ns ? a.ns : touched_ns;
     const int64_t began_ns = i->began_ns ? i->began_ns : env_wall_ns(i->fs->env);
     struct stat main_facts;
 
@@ -347,12 +346,16 @@ static int early_companion_verify(struct import *i, int file, struct arrival a,
     const bool awaits_owner = main_facts.st_uid == 0 && a.has_same_process;
     if (st->st_uid != main_facts.st_uid && st->st_uid != 0 && !awaits_owner)
         return err_set(&i->why, ERR_DENIED, "its WAL or journal belongs to another user");
+    if (a.ns == 0)
+        return err_set(&i->why, ERR_INVALID,
+                       "it is unknown when its WAL or journal has arrived, so that may be "
+                       "outdated; copy both with one command");
     /* A time before the copy is that of the source. */
     const int64_t changed_ns = ns_of(main_facts.st_mtim);
-    if (changed_ns > arrived_ns && changed_ns < i->began_ns)
+    if (changed_ns > a.ns && changed_ns < i->began_ns)
         return err_set(&i->why, ERR_INVALID,
                        "its source was changed after its WAL or journal had arrived");
-    if (changed_ns > arrived_ns && !a.has_same_process)
+    if (changed_ns > a.ns && !a.has_same_process)
         return err_set(&i->why, ERR_INVALID,
                        "another command has copied its WAL or journal, which may be outdated; "
                        "copy both with one command, or use cp -p");
@@ -480,9 +483,8 @@ static int main_import(struct import *i, struct fs_node *replaced)
     struct fs_database *d = fs_database_at(i->fs, i->path, true);
     if (!d) /* a later lookup creates the placeholder */
         return 0;
-    original_keep(
-        i, d,
-        (struct fs_origin){record.id, record.altered_index, i->node->copy.process, 0, i->began_ns});
+    original_keep(i, d,
+                  (struct fs_origin){record.id, record.altered_index, i->process, 0, i->began_ns});
     fs_database_inherit(d, &i->facts);
     pthread_mutex_lock(&d->change_mutex);
     pthread_mutex_lock(&i->fs->mutex);
@@ -492,19 +494,20 @@ static int main_import(struct import *i, struct fs_node *replaced)
     return 0;
 }
 
-/* After the refusal of its WAL or journal, which fits only the original. */
-static void original_save(const struct import *i, int original)
+/* Keeps an imported file as FILE.imported. Returns false if that exists, or cannot be written. */
+static bool original_save(const struct import *i, int original, const char *reason)
 {
     const int fd = sibling_open(i, ".imported", O_WRONLY | O_CREAT | O_EXCL);
 
     if (fd < 0)
-        return;
+        return false;
     (void)!fchown(fd, i->facts.st_uid, i->facts.st_gid);
-    if (fs_content_copy(original, fd) && fsync(fd) == 0)
-        env_warn(i->fs->env, "mount",
-                 "%s lacks its WAL or journal; the original is kept as %s.imported", i->path,
+    const bool is_saved = fs_content_copy(original, fd) && fsync(fd) == 0;
+    if (is_saved)
+        env_warn(i->fs->env, "mount", "%s %s; the original is kept as %s.imported", i->path, reason,
                  i->path);
     (void)close(fd);
+    return is_saved;
 }
 
 /* Without a database, a WAL or journal stays local until its main file arrives. */
@@ -545,6 +548,15 @@ static int original_load(struct import *i, const struct fs_database *d)
     return files_load(i, d->original.fd, o->index);
 }
 
+/* The WAL of another command may be older than the main file, and would then undo commits. mv has
+ * removed the source by now, so the original is the only file that has them. */
+static bool original_protect(const struct import *i, const struct fs_original *o)
+{
+    if (i->process != 0 && i->process == o->origin.process)
+        return true;
+    return original_save(i, o->fd, "gets its WAL or journal from another command");
+}
+
 static int companion_import(struct import *i, struct fs_database *d)
 {
     struct wire_version version;
@@ -559,10 +571,15 @@ static int companion_import(struct import *i, struct fs_database *d)
         rc = err_set(&i->why, ERR_DENIED, "its database has been used since it was imported");
     else if (fstat(original, &st) || (i->facts.st_uid != st.st_uid && i->facts.st_uid != 0))
         rc = err_set(&i->why, ERR_DENIED, "its database belongs to another user");
+    else if (!original_protect(i, &d->original))
+        rc = err_set(
+            &i->why, ERR_DENIED,
+            "the original cannot be kept as %s.imported; move that file away, or free some space",
+            i->path);
     else {
         rc = original_load(i, d);
-        if (rc)
-            original_save(i, original);
+        if (rc) /* the refused file fits only the original */
+            (void)original_save(i, original, "lacks its WAL or journal");
         else if (fs_cluster_version(i->fs, d->name, &version) ==
                  0) /* a reader may have opened the replica */
             mount_complete(i->fs->mount, d->name, &version);
@@ -872,7 +889,17 @@ int fs_copy_drop(struct fs_database *d, pid_t thread)
     if (!d->fs->options.allow_drop)
         return fs_database_remove(d, NULL, own_sum != 0, own_sum);
     /* mv to another file system must not drop commits that its copy lacks. */
-    return fs_database_remove(d, NULL, false, fs_current_take_copied(d, process));
+    const uint64_t copied_sum = fs_current_take_copied(d, process);
+    if (copied_sum != 0 || !fs_process_replaces_files(thread))
+        return fs_database_remove(d, NULL, false, copied_sum);
+    if (own_sum != 0)
+        return fs_database_remove(d, NULL, true, own_sum);
+    fs_database_settle(d); /* the WAL of the other file may follow */
+    return fs_refuse(d->fs, EPERM,
+                     "%s: this program may be replacing the database, which would be lost if the "
+                     "new file were refused; use .restore in the shell, or first remove it with rm "
+                     "in the PID namespace of the mount",
+                     d->path);
 }
 
 /* The WAL or journal belongs to the final name, so the original moves with its database. */

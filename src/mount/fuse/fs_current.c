@@ -153,27 +153,15 @@ static void reader_note(struct fs_database *d, const struct fs_handle *h)
         **at = (struct fs_reader){.process = h->reader, .sum = h->read_sum};
     } else if (h->reader != 0) {
         (*at)->sum = h->read_sum;
-        (*at)->precedes_sqlite = false;
     }
 }
 
-static void reader_note_sqlite(struct fs_database *d, uint64_t process)
-{
-    pthread_mutex_lock(&d->fs->mutex);
-    for (struct fs_reader *r = d->readers; r; r = r->next)
-        if (r->process == process)
-            r->precedes_sqlite = true;
-    pthread_mutex_unlock(&d->fs->mutex);
-}
-
-/* An application may read the header of a file before it uses SQLite; that is no copy. */
+/* The kernel does not report reads from its cache, so a look at the header counts as a copy too. */
 uint64_t fs_current_take_copied(struct fs_database *d, uint64_t process)
 {
-    const bool is_application = fs_process_is_application(d->fs, process);
-
     pthread_mutex_lock(&d->fs->mutex);
     struct fs_reader **at = reader_find(d, process), *r = *at;
-    const uint64_t sum = r && !(is_application && r->precedes_sqlite) ? r->sum : 0;
+    const uint64_t sum = r ? r->sum : 0;
     if (r)
         *at = r->next;
     pthread_mutex_unlock(&d->fs->mutex);
@@ -196,8 +184,6 @@ void fs_current_flush(const struct fs_handle *h)
     struct fs_database *d = h->node->database;
     struct mount_state state;
 
-    if (d && h->has_locked)
-        reader_note_sqlite(d, h->application);
     if (!is_reader(h) || !mount_state(d->fs->mount, d->name, &state))
         return;
     const bool is_partial = !h->has_locked && !state.is_complete;

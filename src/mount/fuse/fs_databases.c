@@ -404,7 +404,7 @@ int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_co
     else if (!fs_cluster_drop_unchanged(fs, d->name, sum))
         rc = err_set(&why, ERR_BUSY,
                      "this program has copied it, and the cluster has a newer version, or has not "
-                     "confirmed the drop");
+                     "confirmed the drop; copy it again, or repeat the removal to drop it anyway");
     if (rc == 0)
         (void)fs_database_dropped(d);
     pthread_mutex_unlock(&d->change_mutex);

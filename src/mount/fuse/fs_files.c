@@ -247,8 +247,6 @@ static void on_fsync(fuse_req_t req, fuse_ino_t number, int only_data, struct fu
     const struct fs_handle *h = fs_handle_of(fi);
 
     (void)number;
-    if (h->file && libfuse.req_ctx(req)->pid == 0) /* see fs_retry.c */
-        mount_sync(h->file);
     if (h->node->database) /* a commit is durable when its last write returns */
         libfuse.reply_err(req, 0);
     else if (only_data)

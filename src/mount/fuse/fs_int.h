@@ -71,7 +71,7 @@ struct fs_options { /* texts are borrowed from argv or the environment; NULL: no
     const char *locals[FS_RULES_MAX];
     size_t mapping_count, local_count;
     int64_t staleness_ns, timeout_ns;
-    bool allow_drop, allow_other, trusts_paths, imports, help;
+    bool allow_drop, allow_other, imports, help;
     char **program; /* ends with NULL, and may be empty */
 };
 
@@ -140,9 +140,8 @@ struct fs_original { /* an imported file, while its WAL or journal can still fol
 
 struct fs_reader { /* fs_current.c: a process that has read a main file without SQLite */
     struct fs_reader *next;
-    uint64_t process;     /* 0: all those that /proc does not show */
-    uint64_t sum;         /* of the version that it has read */
-    bool precedes_sqlite; /* SQLite in that process has closed the database since */
+    uint64_t process; /* 0: all those that /proc does not show */
+    uint64_t sum;     /* of the version that it has read */
 };
 
 struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
@@ -228,10 +227,9 @@ struct fs_handle { /* an open file or directory */
     int flags;                   /* of open(2) */
     bool found_empty;            /* it was opened for writing, and its local file was empty */
     uint64_t read_sum; /* of the version that a read-only open has found in the main file */
-    _Atomic uint64_t application; /* the process of its first lock of SQLite; 0: unknown */
-    uint64_t reader;              /* the process of a read-only open */
-    bool is_temporary;            /* it has created its file as mkstemp(3) does */
-    pid_t opener;                 /* the thread */
+    uint64_t reader;   /* the process of a read-only open */
+    bool is_temporary; /* it has created its file as mkstemp(3) does */
+    pid_t opener;      /* the thread */
     struct fs_watch watch;
 };
 
@@ -367,6 +365,8 @@ uint64_t fs_process_of(pid_t thread);
 void fs_process_note_lock(struct fs *fs, uint64_t process); /* makes it an application */
 bool fs_process_has_ended(uint64_t process);                /* false for 0 */
 bool fs_process_is_application(struct fs *fs, uint64_t process);
+/* Returns true if the thread may belong to a tool that removes a file before it writes the new one. */
+bool fs_process_replaces_files(pid_t thread);
 
 /* ---- fs_identity.c --------------------------------------------------------------------------- */
 
@@ -576,7 +576,7 @@ int fs_guards_check_new(struct fs *fs, const struct fs_place *p); /* before a lo
 
 /* ---- fs_paths.c ------------------------------------------------------------------------------ */
 
-/* thread: the caller of a request. If /proc does not show it, it needs --trust-paths. */
+/* thread: the caller of a request. If /proc does not show it, it gets no lock. */
 void fs_paths_watch(struct fs_handle *h, pid_t thread); /* when it opens MAIN or SHM */
 /* When a local file is opened: records the mounts of the opener, if SQLite may commit with h. */
 void fs_paths_note_local(struct fs *fs, struct fs_handle *h);

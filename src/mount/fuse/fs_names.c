@@ -272,20 +272,14 @@ static mode_t mode_of(mode_t wanted)
     return wanted & ~(mode_t)(S_ISUID | S_ISGID);
 }
 
-/* The further groups of a process in another PID namespace cannot be read. But it has that of the
- * directory, if nothing else lets it create a file there. */
 static bool creator_has_group(const struct call *c, gid_t group)
 {
     enum { GROUPS_MAX = 1024 };
     const struct fuse_ctx *caller = libfuse.req_ctx(c->req);
     gid_t groups[GROUPS_MAX];
-    struct stat parent;
 
     if (caller->gid == group)
         return true;
-    if (caller->pid == 0)
-        return fstat(c->place.fd, &parent) == 0 && parent.st_gid == group &&
-               parent.st_uid != caller->uid && !(parent.st_mode & S_IWOTH);
     const int count = libfuse.req_getgroups(c->req, GROUPS_MAX, groups);
     for (int i = 0; i < count && i < GROUPS_MAX; i++)
         if (groups[i] == group)
@@ -505,6 +499,12 @@ static void target_vacate(const struct call *from, struct call *to)
     to->node = NULL;
 }
 
+/* For rename(2), EINVAL means that a directory would become a subdirectory of itself, and mv says so. */
+static int rename_errno(int error)
+{
+    return error == EINVAL ? EPERM : error;
+}
+
 static int name_change(const struct call *from, struct call *to, unsigned flags)
 {
     const pid_t thread = libfuse.req_ctx(to->req)->pid;
@@ -512,7 +512,7 @@ static int name_change(const struct call *from, struct call *to, unsigned flags)
     int error;
 
     if (fs_retry_result(to->fs, thread, from->place.path, &error))
-        return error;
+        return rename_errno(error);
     if (flags == 0)
         target_vacate(from, to);
     if ((error = rename_check(from, to, flags)))
@@ -520,12 +520,12 @@ static int name_change(const struct call *from, struct call *to, unsigned flags)
     if (n->database && to->node)
         return database_refuse(from, "moved onto a local file");
     if (n->database)
-        return fs_copy_move(n->database, to->place.path, thread);
+        return rename_errno(fs_copy_move(n->database, to->place.path, thread));
     if (flags & FS_RENAME_EXCHANGE)
         return fs_tree_rename(to->fs, &from->place, &to->place, flags);
     fs_copy_unpause(to->fs, to->node);
     if (S_ISREG(from->st.st_mode) && fs_copy_is_import(to->fs, n, to->place.path, thread))
-        return change_run(from, to, fs_copy_rename);
+        return rename_errno(change_run(from, to, fs_copy_rename));
     return fs_tree_rename(to->fs, &from->place, &to->place, flags);
 }
 

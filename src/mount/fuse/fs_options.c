@@ -34,9 +34,7 @@ const char fs_usage[] =
     "  --timeout DURATION       how long a request is repeated during a failover (default 30s)\n"
     "  --state DIRECTORY        for the replicas (default: DIR/" FS_HIDDEN
     ", hidden by the mount)\n"
-    "  --allow-other            other users have access, as the modes of the files allow\n"
-    "  --trust-paths            accept programs that /proc does not show; their commits can\n"
-    "                           stay local if their path to DIR changes\n\n"
+    "  --allow-other            other users have access, as the modes of the files allow\n\n"
     "The exit status is that of PROGRAM; 125 if this command fails; 127 if PROGRAM cannot start.\n";
 
 struct parsed {
@@ -62,7 +60,6 @@ static const struct cli_flag table[] = {
     FLAG("max-staleness", CLI_TIME, o.staleness_ns),
     FLAG("state", CLI_TEXT, o.state),
     FLAG("allow-other", CLI_BOOL, o.allow_other),
-    FLAG("trust-paths", CLI_BOOL, o.trusts_paths),
 };
 
 /* Removes the directory from the start of an absolute path. */

@@ -348,13 +348,11 @@ static bool all_paths_are_intact(struct fs_handle *h, pid_t thread)
     return are_intact;
 }
 
-static int hidden_process_check(const struct fs_database *d, const char *remedy)
+static int hidden_process_refuse(const struct fs_database *d, const char *remedy)
 {
-    if (d->fs->options.trusts_paths)
-        return 0;
     return fs_refuse(d->fs, EPERM,
                      "%s: a program is refused, because /proc does not show whether its commits "
-                     "would be replicated; %s, or see --trust-paths in rqlite-mount(1)",
+                     "would be replicated; %s",
                      d->name, remedy);
 }
 
@@ -372,7 +370,7 @@ int fs_paths_check_wal(struct fs_handle *h, pid_t thread)
     }
     if (w->table_fd < 0) {
         pthread_mutex_unlock(&w->mutex);
-        return hidden_process_check(d, "run it in the PID namespace of the mount");
+        return hidden_process_refuse(d, "run it in the PID namespace of the mount");
     }
     /* A further connection of the process takes no lock before that of the WAL index. */
     const bool may_be_new = w->awaits_lock || (h->node->kind == MOUNT_SHM && d->unopened_wals > 0);
@@ -404,7 +402,7 @@ int fs_paths_check_main(struct fs_database *d, pid_t thread)
     struct descriptors found;
 
     if (!descriptors_count(d, thread, NULL, &found))
-        return hidden_process_check(d, "give the mount CAP_SYS_PTRACE and the same PID namespace");
+        return hidden_process_refuse(d, "give the mount CAP_SYS_PTRACE and the same PID namespace");
     if (found.mains > 0 && found.deleted_placeholders == 0)
         return 0;
     return fs_refuse(d->fs, EPERM,

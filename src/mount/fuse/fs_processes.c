@@ -79,3 +79,18 @@ bool fs_process_is_application(struct fs *fs, uint64_t process)
     pthread_mutex_unlock(&fs->mutex);
     return found;
 }
+
+/* Their unlink(2) is the same as that of rm, so only the name of the program tells them apart. */
+bool fs_process_replaces_files(pid_t thread)
+{
+    static const char *const tools[] = {"bsdtar", "cp", "cpio", "install",
+                                        "ln",     "mv", "tar",  "unzip"};
+    char name[TEXT_BYTES];
+
+    proc_read(thread, "comm", name);
+    name[strcspn(name, "\n")] = '\0';
+    for (size_t i = 0; i < sizeof(tools) / sizeof(tools[0]); i++)
+        if (strcmp(name, tools[i]) == 0)
+            return true;
+    return name[0] == '\0'; /* /proc does not show it */
+}

@@ -10,8 +10,8 @@
  * No step reports success before the cluster has. Without the GETATTR, the second UNLINK waits. Without
  * the second UNLINK, the program gets an error, and the outcome is unknown.
  *
- * The requests of threads outside of the mount's PID namespace cannot be told apart. Their COMMIT waits
- * in the close(2) before the unlink(2) instead, if they have synced the main file (mount_sync). */
+ * The requests of threads outside of the mount's PID namespace cannot be told apart. Their rename(2)
+ * blocks the directory until the cluster has answered. */
 #include "fs_int.h"
 
 enum {

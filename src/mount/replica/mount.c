@@ -293,8 +293,7 @@ static bool file_exists(const struct replica *r, enum mount_kind kind)
         return false;
     if (kind == MOUNT_WAL)
         return !r->uses_journal && !r->transaction.wal_is_removed;
-    return r->journal_users > 0 || r->transaction.journal_bytes > 0 ||
-           r->transaction.awaits_removal;
+    return r->journal_users > 0 || r->transaction.journal_bytes > 0;
 }
 
 int mount_size(struct mount *m, const char *database, enum mount_kind kind, uint64_t *bytes)

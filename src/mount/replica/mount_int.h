@@ -112,13 +112,10 @@ struct replica_transaction {
     uint32_t journal_page;  /* the page number that was just written to the journal; 0: none */
     uint32_t last_page;     /* the highest page that was staged with a journal; 0: none */
     bool journal_is_closed; /* SQLite closes the journal before it removes it */
-    bool main_is_synced;    /* by mount_sync, and nothing was written since */
-    bool awaits_removal;    /* closing the journal has committed, with the result removal_rc */
-    int removal_rc;
-    bool wal_is_removed;   /* the program has unlinked the WAL, so it appears to be missing */
-    bool may_restart;      /* it has locked out all readers of the WAL, and may empty the WAL */
-    bool may_have_misread; /* a cache had foreign bytes, so it must not commit */
-    bool may_lack_commit;  /* SQLite may have rolled back what the cluster has committed */
+    bool wal_is_removed;    /* the program has unlinked the WAL, so it appears to be missing */
+    bool may_restart;       /* it has locked out all readers of the WAL, and may empty the WAL */
+    bool may_have_misread;  /* a cache had foreign bytes, so it must not commit */
+    bool may_lack_commit;   /* SQLite may have rolled back what the cluster has committed */
 };
 
 struct replica_link {
@@ -392,7 +389,6 @@ int writer_commit(struct replica *r, uint32_t page_count);
 /* mount_write.c */
 /* Forgets the staged frames and the journal of the program that writes. */
 void transaction_discard(struct replica *r);
-void journal_close(struct replica *r); /* by the program that writes; see mount_sync */
 int replica_remove(struct replica *r, enum mount_kind kind); /* as mount_remove */
 
 #endif

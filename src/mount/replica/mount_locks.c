@@ -525,8 +525,6 @@ void mount_flush(struct mount_file *f, uint64_t owner)
     struct replica *r = f->replica;
 
     mount_enter(r->mount);
-    if (f == r->transaction.file_of[MOUNT_JOURNAL] && owner_find(r, owner))
-        journal_close(r);
     const struct lock_owner *o = f->kind <= MOUNT_SHM ? owner_find(r, owner) : NULL;
     const bool keeps = o && o->held & LOCK_FILE && o->file_of[f->kind] && o->file_of[f->kind] != f;
     mount_leave(r->mount);

@@ -51,7 +51,7 @@ void transaction_discard(struct replica *r)
     mount_frames_rewind(&t->frames, r->wal.committed);
     t->file_of[MOUNT_WAL] = t->file_of[MOUNT_JOURNAL] = NULL;
     t->journal_bytes = t->last_page = 0;
-    t->journal_is_closed = t->main_is_synced = false;
+    t->journal_is_closed = false;
 }
 
 /* ---- WAL mode -------------------------------------------------------------------------------- */
@@ -349,7 +349,6 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
 {
     struct replica *r = f->replica;
 
-    r->transaction.main_is_synced = false;
     if (r->transaction.may_lack_commit)
         return refuse_after_error(r);
     if (r->transaction.may_have_misread)
@@ -357,7 +356,6 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
     if (!write_begin(f))
         return refuse_other_program(r);
     r->transaction.file_of[f->kind] = f;
-    r->transaction.awaits_removal = false;
     int rc;
     if (f->kind == MOUNT_WAL)
         rc = wal_write(r, bytes, offset);
@@ -446,29 +444,6 @@ int mount_truncate(struct mount_file *f, uint64_t bytes)
     return rc;
 }
 
-void mount_sync(struct mount_file *f)
-{
-    struct replica_transaction *t = &f->replica->transaction;
-
-    mount_enter(f->replica->mount);
-    /* SQLite writes the first page only at the end. Before that, the call is not one of SQLite. */
-    if (f == t->file_of[MOUNT_MAIN] && t->last_page && f->replica->pages[1].staged_frame)
-        t->main_is_synced = true;
-    mount_leave(f->replica->mount);
-}
-
-/* A killed program closes its journal too, but SQLite syncs the main file only when it is consistent. */
-void journal_close(struct replica *r)
-{
-    struct replica_transaction *t = &r->transaction;
-
-    if (!t->main_is_synced || !replica_busy_try(r))
-        return;
-    t->removal_rc = journal_end(r, true);
-    t->awaits_removal = true;
-    replica_busy_end(r);
-}
-
 int replica_remove(struct replica *r, enum mount_kind kind)
 {
     if (kind == MOUNT_SHM && r->exclusive & LOCK_FILE)
@@ -477,10 +452,6 @@ int replica_remove(struct replica *r, enum mount_kind kind)
         r->transaction.wal_is_removed = true;
         r->transaction.file_of[MOUNT_WAL] = NULL;
         return 0;
-    }
-    if (kind == MOUNT_JOURNAL && r->transaction.awaits_removal) {
-        r->transaction.awaits_removal = false;
-        return r->transaction.removal_rc;
     }
     if (kind == MOUNT_JOURNAL && r->transaction.journal_bytes == 0)
         return ERR_NOT_FOUND; /* it must not look like a commit */

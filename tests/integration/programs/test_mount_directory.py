@@ -190,7 +190,8 @@ def test_bad_file_leaves_nothing(folder, tool, reason):
     source = folder.here / "a.db"
     run(source, TABLE)
     source.write_bytes(BAD[reason](source.read_bytes()))
-    assert "Invalid argument" in folder.sh(f"{tool} a.db $M", fails=True)
+    error = "Operation not permitted" if tool == "rsync -a" else "Invalid argument"  # rsync imports by a rename
+    assert error in folder.sh(f"{tool} a.db $M", fails=True)
     assert reason in folder.log()
     assert (source.exists(), os.listdir(folder.path), folder.databases()) == (True, [], {})
 
@@ -241,7 +242,8 @@ def test_wal_or_hot_journal_is_applied(folder, script, page, kind):
     crash(folder.here / "a.data", f"PRAGMA page_size={page}", *CRASHES[kind])
     folder.sh(script)
     assert folder.http(SUM, "a.data") == [[100]]
-    assert os.listdir(folder.path) == ["a.data"]
+    follows_in_another_command = script.startswith(("cp a.data $M;", "for "))
+    assert sorted(os.listdir(folder.path)) == ["a.data"] + ["a.data.imported"] * follows_in_another_command
     assert run(folder.path / "a.data", SUM) == [[100]]
     assert run(folder.path / "a.data", DOUBLE, SUM) == [[200]]
 
@@ -291,6 +293,34 @@ def test_chmod_does_not_make_an_early_wal_current(cluster, node, tmp_path, resta
         folder.mount.start()
     folder.sh("sleep 0.03; chmod 600 $M/a.db-wal; mv a.db $M", fails=True)
     assert "its source was changed" in folder.log()
+
+
+@pytest.mark.root
+def test_early_wal_of_unknown_age_is_refused(cluster, node, tmp_path):
+    """ramfs has no creation times."""
+    parent = pathlib.Path(cluster.root, "ramfs")
+    parent.mkdir()
+    subprocess.run(["mount", "-t", "ramfs", "none", parent], check=True)
+    cluster.callback(subprocess.run, ["umount", "-l", parent], check=True)
+    folder = Folder(node, Mount(cluster, [node], "ramfs/mount").start(), tmp_path)
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp -p a.db-wal $M")
+    run(folder.here / "a.db", DOUBLE)
+    folder.mount.terminate()
+    folder.mount.start()
+    folder.sh("chmod 600 $M/a.db-wal; mv a.db $M", fails=True)
+    folder.sh("rm $M/a.db-wal.refused; mv a.db $M")
+    assert folder.http(SUM) == [[200]]
+
+
+def test_late_wal_of_another_command_keeps_the_original(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp a.db-wal outdated")
+    run(folder.here / "a.db", DOUBLE)
+    folder.sh("mv a.db $M; touch $M/a.db.imported; cp outdated $M/a.db-wal", fails=True)
+    assert folder.http(SUM) == [[200]]
+    folder.sh("rm $M/a.db.imported; cp outdated $M/a.db-wal; cp $M/a.db.imported a.db")
+    assert run(folder.here / "a.db", SUM) == [[200]]
 
 
 @pytest.mark.root
@@ -394,25 +424,44 @@ def test_copied_version_is_known_until_the_removal(cluster, folder, case):
     assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
 
 
-def test_move_out_spares_a_commit_that_overtakes_its_drop(cluster, tmp_path):
+def relay_start(cluster, node, marker, overtake):
+    """Starts a proxy that calls overtake() before it passes on a request with the marker.
+    Returns its URL, and a list that collects the responses to DELETE."""
     class Relay(socketserver.BaseRequestHandler):
         def handle(self):
             with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", node.http)) as server:
                 other = {server: self.request, self.request: server}
                 while data := (source := select.select(list(other), [], [])[0][0]).recv(65536):
-                    if data.startswith(b"DELETE /"):
-                        folder.http(DOUBLE)
+                    if source is not server and marker in data:
+                        overtake()
+                    if data.startswith(b"DELETE /"):  # its client may have given up by now
                         server.sendall(data)
                         responses.append(server.recv(65536))
                         source, data = server, responses[-1]
                     other[source].sendall(data)
 
     responses = []
-    node = cluster.start(flags=["-tx-lock-idle", "100ms", "-tx-lock-timeout", "1s"])
     relay = cluster.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay))
     threading.Thread(target=relay.serve_forever, args=(0.05,)).start()
     cluster.callback(relay.shutdown)
-    folder = Folder(node, Mount(cluster, f"http://127.0.0.1:{relay.server_address[1]}", flags=["--allow-drop"]).start(), tmp_path)
+    return f"http://127.0.0.1:{relay.server_address[1]}", responses
+
+
+@pytest.mark.parametrize("marker", [b"maintenance=off", b"/db/load"])
+def test_import_option_spares_a_commit_that_overtakes_it(cluster, marker):
+    node = cluster.start()
+    url, _ = relay_start(cluster, node, marker, lambda: node.request("POST", "/db/execute", [TABLE, DOUBLE]))
+    mount = Mount(cluster, url, flags=["--import", "--", "true"])
+    run(mount.path / "default.db", TABLE)
+    status = mount.launch().process.wait(60)
+    assert (node.rows(SUM), status) == ([[200]], 125), mount.log()
+    assert run(mount.path / "default.db", SUM) == [[100]]
+
+
+def test_move_out_spares_a_commit_that_overtakes_its_drop(cluster, tmp_path):
+    node = cluster.start(flags=["-tx-lock-idle", "100ms", "-tx-lock-timeout", "1s"])
+    url, responses = relay_start(cluster, node, b"DELETE /", lambda: folder.http(DOUBLE))
+    folder = Folder(node, Mount(cluster, url, flags=["--allow-drop"]).start(), tmp_path)
     run(folder.here / "a.db", TABLE)
     folder.sh("mv a.db $M")
     folder.sh("mv $M/a.db .", fails=True)
@@ -431,12 +480,24 @@ def test_application_does_not_drop_the_commit_of_another_process(folder):
     assert folder.http(SUM) == [[200]]
 
 
-def test_application_removes_a_database_whose_header_it_has_read(folder):
+def test_use_of_sqlite_does_not_make_a_copy_current(folder):
     path = folder.path / "a.db"
     run(path, TABLE)
-    path.read_bytes()
-    run(path, DOUBLE)
+    shutil.copy(path, folder.here)
+    folder.http(DOUBLE)
+    run(path, SUM)
+    with pytest.raises(OSError, match="busy"):
+        path.unlink()
+    assert folder.http(SUM) == [[200]]
     path.unlink()
+
+
+@pytest.mark.parametrize("script", ["mv a.db $M", "tar -c a.db | tar -xC $M", "cp -f a.db $M", "cp --remove-destination a.db $M", "install a.db $M"])
+def test_tool_does_not_drop_a_database_to_replace_it(folder, script):
+    run(folder.path / "a.db", TABLE, DOUBLE)
+    run(folder.here / "a.db", TABLE)
+    folder.sh(f"truncate -s -4096 a.db; {script}", fails=True)
+    assert folder.http(SUM) == [[200]]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

@@ -387,7 +387,7 @@ def test_program_outside_of_the_pid_namespace_is_refused(cluster, node):
         db.sh("touch single; mount --bind mount/default.db single")
         with pytest.raises(SqlError, match="permission denied"):
             db.connect("../single")("CREATE TABLE local(v)")
-    assert "--trust-paths" in mount.log()
+    assert "run it in the PID namespace of the mount" in mount.log()
 
 
 def test_connection_to_a_deleted_placeholder_gets_no_wal(cluster, node):

@@ -51,22 +51,18 @@ def test_a_killed_program_stops_waiting_for_its_lock(cluster):
     assert mount.connect()(RAISE, ROWS) == [[2]]
 
 
-@pytest.mark.parametrize("sidecar", [False, pytest.param(True, marks=[pytest.mark.root, pytest.mark.needs("unshare")])])
 @pytest.mark.parametrize("end", ["commit", "timeout"])
-def test_a_waiting_commit_does_not_block_its_directory(cluster, end, sidecar):
+def test_a_waiting_commit_does_not_block_its_directory(cluster, end):
     def use_directory():
         (mount.path / "file").write_text("text")
         (mount.path / "file").unlink()
         return other(ROWS)
 
     node = cluster.start()
-    flags = ["--timeout", "3s"] * (end == "timeout") + ["--trust-paths"] * sidecar
-    mount = Mount(cluster, [node], flags=flags, wrapper=["unshare", "--pid", "--kill-child"] * sidecar).start()
-    if sidecar:  # unshare does not pass SIGTERM on
-        cluster.callback(mount.kill)
+    mount = Mount(cluster, [node], flags=["--timeout", "3s"] * (end == "timeout")).start()
     sql, other = mount.connect(), mount.connect("other.db")
     other("PRAGMA journal_mode=DELETE", TABLE)
-    sql("PRAGMA journal_mode=DELETE", f"PRAGMA synchronous={int(sidecar)}", TABLE, "BEGIN", RAISE)
+    sql("PRAGMA journal_mode=DELETE", "PRAGMA synchronous=OFF", TABLE, "BEGIN", RAISE)
     with concurrent.futures.ThreadPoolExecutor() as pool, frozen(node):
         commit = pool.submit(sql, "COMMIT")
         time.sleep(0.3)
