@@ -577,6 +577,16 @@ def test_standby_changes_nothing(cluster, node, folder):
     folder.sh(f"test -e a.db; rm {active.path}/fenced.db")
 
 
+def test_import_option_needs_no_permission_for_the_status(cluster):
+    users = [{"username": "*", "perms": ["ready"]}, {"username": "tenant", "password": "p", "databases": {"a": ["all", "databases"]}}]
+    node = cluster.node("1", flags=cluster.credentials("users.json", *users)).start()
+    node.wait_ready()
+    mount = Mount(cluster, [node], flags=["--import", "--user", "tenant:p"])
+    run(mount.path / "a.db", TABLE)
+    assert run(mount.start().path / "a.db", SUM) == [[100]]
+    assert "refused user" not in node.log()
+
+
 def test_permissions_and_failures(cluster, tmp_path):
     users = cluster.credentials("users.json", {"username": "*", "perms": ["all"]})
     limited = {"username": "*", "perms": ["ready", "status"], "databases": {"*": ["all"], "f*": ["databases"]}}
