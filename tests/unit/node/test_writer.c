@@ -321,6 +321,39 @@ static void test_a_deposed_leader_takes_its_writes_back(void **state)
     }
 }
 
+/* Gives the queued write the token of a grant that has ended, as if that had happened under another
+ * leader, and reports the election of this node. */
+static void elect_after_lease_end(struct env *e, void *ctx)
+{
+    struct node *n = t.a.node;
+
+    (void)e;
+    (void)ctx;
+    for (uint32_t i = 0; i < n->request.table.cap; i++) {
+        struct request_pending *req = n->request.table.slots[i];
+        if (req && req->state == REQUEST_WRITE_QUEUED)
+            req->args.f.lease_token = 7;
+    }
+    lease_request_on_elected(n);
+}
+
+static void test_a_new_leader_checks_the_lease_of_a_queued_write_again(void **state)
+{
+    struct call slow = {0}, queued = {0};
+
+    (void)state;
+    cluster_begin(3, false, NULL);
+    submit(&slow, &t.a, ENDLESS "INSERT INTO t(x) SELECT max(i) FROM (SELECT i FROM c LIMIT 500)");
+    RUN_UNTIL(is_running());
+    submit(&queued, &t.a, "INSERT INTO t(x) VALUES(1)");
+    run_ms(10);
+    assert_true(host_call(t.a.host, elect_after_lease_end, NULL));
+    assert_int_equal(await(&queued), ERR_FENCED);
+    assert_int_equal(await(&slow), 0);
+    expect_everywhere(SUM, 500);
+    world_destroy(t.world);
+}
+
 static void tick_disarm(struct env *e, void *ctx)
 {
     (void)e;
@@ -528,6 +561,7 @@ int main(void)
         cmocka_unit_test(test_a_vacuum_and_a_snapshot_do_not_wait_for_each_other),
         cmocka_unit_test(test_a_write_waits_for_space_in_the_log),
         cmocka_unit_test(test_a_deposed_leader_takes_its_writes_back),
+        cmocka_unit_test(test_a_new_leader_checks_the_lease_of_a_queued_write_again),
         cmocka_unit_test(test_leadership_ends_in_the_step_that_proposes),
         cmocka_unit_test(test_a_write_that_runs_during_a_transfer_is_executed_once),
         cmocka_unit_test(test_a_large_write_is_published_at_once_and_has_few_bytes_in_flight),
