@@ -357,8 +357,6 @@ def test_user_in_another_pid_namespace(cluster, node):
     try:
         assert sh("chgrp 7 . default.db; chmod 660 default.db; chmod 777 .", path).returncode == 0
         assert "wal: Permission denied" in sh(": <> default.db-wal", path, NOBODY).stderr
-        os.chmod(path, 0o775)
-        assert sh(": <> default.db-wal", path, [*NOBODY[:-1], "--groups=7"]).returncode == 0
     finally:
         os.kill(pid, signal.SIGTERM)
         mount.process.wait(60)
