@@ -37,6 +37,7 @@ struct client_lease {
     /* Private. */
     char path[sizeof("/leases/") + WIRE_DATABASE_MAX], host[WIRE_LEASE_HOST_MAX + 1];
     uint64_t claim, serial, mark, sent_ns, observed_ns;
+    uint8_t format;
 };
 
 /* name: copied; it follows the rules for databases. host: copied and truncated; for operators and

@@ -6,6 +6,8 @@
 
 #include <rq/node/leader.h>
 #include <rq/node/leases.h>
+#include <rq/node/version.h>
+#include <rq/wire/negotiation.h>
 
 enum { RELAY_MS = 3000, LEADER_MS = WIRE_LEASE_ATTEMPT_MS - WIRE_LEASE_ROUND_MS };
 
@@ -100,8 +102,17 @@ void api_lease(struct api_request *r)
 
     request.f.client = api_auth_client(r);
     if (r->message->method == HTTP_METHOD_POST) {
+        const struct node *node = r->conn->api->node;
+        const struct version_range formats =
+            wire_lease_formats(node ? node_cluster_version(node) : CLUSTER_VERSION_FIRST);
+        struct err_text refusal;
+
+        if (wire_format_is_refused(r->message->body, formats, &refusal)) {
+            api_reply_text(r, 400, refusal.text);
+            return;
+        }
         if (wire_lease_request_get(r->message->body, &q) || q.operation > WIRE_LEASE_RELEASE) {
-            api_reply_text(r, 400, "this is no request of --single, or one of another version");
+            api_reply_text(r, 400, "this is no request of --single");
             return;
         }
         request.f.timeout_ms = LEADER_MS;

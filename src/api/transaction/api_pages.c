@@ -14,6 +14,8 @@
 #include "api_transaction.h"
 
 #include <rq/node/identity.h>
+#include <rq/node/version.h>
+#include <rq/wire/negotiation.h>
 #include <rq/wire/pages.h>
 
 struct pages {
@@ -71,6 +73,7 @@ static void failure_respond(struct api_request *r, enum wire_pages_result result
 static void respond(struct api_request *r, struct pages *p, const struct node_answer *a)
 {
     const enum wire_pages_operation operation = p->request.operation;
+    const uint8_t format = p->request.format;
     struct buf *text = &r->conn->text;
 
     if (a->rc)
@@ -87,7 +90,7 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
         /* The client expects a reply of the page protocol, which the step ROLLBACK does not
          * make. */
         buf_reset(text, 4096);
-        wire_pages_reply_put(text, &(struct wire_pages_reply){0});
+        wire_pages_reply_put(text, &(struct wire_pages_reply){.format = format});
         api_reply_buf(r, "application/octet-stream", text);
     }
 }
@@ -238,15 +241,23 @@ static bool changes_other_cluster(const struct node *node, const struct wire_pag
  * operation of the other endpoint is refused. */
 static void handle(struct api_request *r, bool writes)
 {
+    const struct node *node = r->conn->api->node;
+    const struct version_range formats =
+        wire_pages_formats(node ? node_cluster_version(node) : CLUSTER_VERSION_FIRST);
+    struct err_text refusal;
     struct wire_pages_request q;
 
+    if (wire_format_is_refused(r->message->body, formats, &refusal)) {
+        api_reply_text(r, 400, refusal.text);
+        return;
+    }
     if (wire_pages_request_get(r->message->body, &q) || wire_pages_writes(q.operation) != writes ||
         q.operation == WIRE_PAGES_RESERVE) {
         /* Plain text, which a client of any version can show. */
-        api_reply_text(r, 400, "this is no request of librqlite, or one of another version");
+        api_reply_text(r, 400, "this is no request of librqlite");
         return;
     }
-    if (changes_other_cluster(r->conn->api->node, &q)) {
+    if (changes_other_cluster(node, &q)) {
         api_reply_text(r, 421, "the transaction has read its pages from another cluster");
         return;
     }

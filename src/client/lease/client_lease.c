@@ -4,6 +4,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/clamp.h>
 #include <rq/util/text.h>
+#include <rq/wire/negotiation.h>
 #include <stdio.h>
 
 enum {
@@ -18,7 +19,8 @@ static const char path_start[] = "/leases/";
 
 int client_lease_init(struct client_lease *l, const char *name, const char *host, uint64_t claim)
 {
-    *l = (struct client_lease){.state = CLIENT_LEASE_WAITING, .claim = claim};
+    *l = (struct client_lease){
+        .state = CLIENT_LEASE_WAITING, .claim = claim, .format = WIRE_LEASE_FORMAT_MAX};
     if (!wire_database_name_is_valid(slice_str(name)))
         return err_set(&l->error, ERR_INVALID,
                        "the name of a lease has 1 to %d lower case letters, digits, '-' and '_'",
@@ -52,7 +54,8 @@ int client_lease_request(struct client_lease *l, uint64_t now_ns, uint16_t port,
     ASSERT(!client_lease_has_ended(l));
     l->serial++;
     l->sent_ns = now_ns;
-    const struct wire_lease_request q = {.operation = operations[l->state],
+    const struct wire_lease_request q = {.format = l->format,
+                                         .operation = operations[l->state],
                                          .claim = l->claim,
                                          .serial = l->serial,
                                          .token = l->token,
@@ -111,6 +114,8 @@ void client_lease_replied(struct client_lease *l, uint64_t now_ns, int status, s
     struct wire_lease_reply r;
 
     ASSERT(!client_lease_has_ended(l));
+    if (wire_format_lower(&l->format, WIRE_LEASE_FORMAT_MIN, status, body))
+        return;
     if (status != 200 || wire_lease_reply_get(body, &r) || !is_expected(l, &r)) {
         failed(l, status, body);
         return;

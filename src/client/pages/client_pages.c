@@ -24,6 +24,7 @@ struct client_pages *client_pages_create(const struct client_pages_config *confi
     if (!r)
         return NULL;
     r->config = *config;
+    r->format = WIRE_PAGES_FORMAT_MAX;
     r->config.part_bytes = config->part_bytes ? config->part_bytes : PART_BYTES;
     prng_init(&r->random, seed);
     r->lease_id = (uint32_t)prng_mix(seed, 1) | 1;
@@ -110,7 +111,8 @@ void client_pages_body_begin(struct client_pages *r, enum wire_pages_operation o
     r->operation = operation;
     r->is_call = false;
     buf_reset(&r->body, BODY_KEEP_BYTES);
-    const struct wire_pages_request q = {.operation = operation,
+    const struct wire_pages_request q = {.format = r->format,
+                                         .operation = operation,
                                          .version = r->version,
                                          .transaction = r->transaction,
                                          .earlier_transaction = r->earlier_transaction,
@@ -156,6 +158,21 @@ int client_pages_attempt_prepare(struct client_pages *r)
         r->request.work_ns = (uint64_t)r->commit.changes.count * PAGE_WORK_NS;
     r->node_has_failed = false;
     return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : CLIENT_PAGES_PENDING;
+}
+
+int client_pages_attempt_convert(struct client_pages *r)
+{
+    struct buf refused = r->body;
+    struct wire_pages_request q;
+
+    if (wire_pages_request_get(buf_slice(&refused), &q) != 0)
+        return err_set(&r->error, ERR_INVALID, "the request is not valid in any format");
+    q.format = r->format;
+    buf_init(&r->body, LIMIT_ENTRY_BYTES);
+    wire_pages_request_put(&r->body, &q);
+    (void)buf_append_slice(&r->body, q.list);
+    buf_fini(&refused);
+    return client_pages_attempt_prepare(r);
 }
 
 int client_pages_operation_begin(struct client_pages *r, uint64_t now_ns)
@@ -254,11 +271,14 @@ int client_pages_reply_add(struct client_pages *r, const struct wire_pages_reply
 
 int client_pages_call(struct client_pages *r, uint64_t now_ns, const struct wire_pages_request *q)
 {
+    struct wire_pages_request sent = *q;
+
     ASSERT(!wire_pages_writes(q->operation));
+    sent.format = r->format;
     r->operation = q->operation;
     r->is_call = true;
     buf_reset(&r->body, BODY_KEEP_BYTES);
-    wire_pages_request_put(&r->body, q);
+    wire_pages_request_put(&r->body, &sent);
     (void)buf_append_slice(&r->body, q->list);
     client_pages_reply_reset(r);
     return client_pages_operation_begin(r, now_ns);

@@ -22,6 +22,7 @@ enum {
 struct client_pages {
     struct client_pages_config config;
     struct prng random;
+    uint8_t format; /* of its requests; a node can lower it */
     struct wire_version version;
     uint32_t lease_id; /* a node keeps the last snapshot for this number */
     uint32_t generation, replacements;
@@ -89,6 +90,8 @@ static inline bool is_committing(const struct client_pages *r)
 void client_pages_body_begin(struct client_pages *r, enum wire_pages_operation operation);
 /* Makes r->body the request that the caller sends next. Returns CLIENT_PAGES_PENDING or ERR_NOMEM. */
 int client_pages_attempt_prepare(struct client_pages *r);
+/* Encodes the request in r->body again, in r->format. Then like client_pages_attempt_prepare. */
+int client_pages_attempt_convert(struct client_pages *r);
 /* Begins the first attempt of the request in r->body. Returns CLIENT_PAGES_PENDING or ERR_NOMEM. */
 int client_pages_operation_begin(struct client_pages *r, uint64_t now_ns);
 /* Prepares the HOLD for a transaction that has got the writer. The body is the same for all

@@ -4,6 +4,7 @@
 #include "http_failure.h"
 
 #include <rq/util/assert.h>
+#include <rq/wire/negotiation.h>
 
 enum {
     PAUSE_DOUBLINGS_MAX = 4,
@@ -216,6 +217,10 @@ int client_pages_replied(struct client_pages *r, uint64_t now_ns, int status, st
             return client_pages_attempt_succeeded(r, now_ns, &reply);
         r->in_doubt = true; /* a node may have executed the request */
     }
+    /* The leader recognizes a repeated COMMIT by its bytes, so one that is in doubt keeps its format. */
+    const bool may_have_committed = r->operation == WIRE_PAGES_COMMIT && r->in_doubt;
+    if (!may_have_committed && wire_format_lower(&r->format, WIRE_PAGES_FORMAT_MIN, status, body))
+        return client_pages_attempt_convert(r);
     const enum wire_pages_result result = http_failure_classify(status, body, &why);
     return client_pages_attempt_failed(r, now_ns, result, why.text);
 }

@@ -1,12 +1,31 @@
 /* wire_lease.c — the messages of rq/wire/lease.h. */
 #include "wire_int.h"
+#include <rq/util/clamp.h>
 #include <rq/wire/lease.h>
 
-enum { FORMAT = 1 };
+/* The newest format that each cluster version allows. */
+static const uint8_t newest_formats[] = {[1] = 1};
+
+struct version_range wire_lease_formats(unsigned cluster_version)
+{
+    const size_t row = clamp_u64(cluster_version, 1, sizeof(newest_formats) - 1);
+
+    return (struct version_range){.min = WIRE_LEASE_FORMAT_MIN, .max = newest_formats[row]};
+}
+
+static bool format_is_known(uint8_t format)
+{
+    return format >= WIRE_LEASE_FORMAT_MIN && format <= WIRE_LEASE_FORMAT_MAX;
+}
+
+static void format_give(struct buf *out, uint8_t format)
+{
+    wire_give_u8(out, format ? format : WIRE_LEASE_FORMAT_MIN);
+}
 
 int wire_lease_request_put(struct buf *out, const struct wire_lease_request *q)
 {
-    wire_give_u8(out, FORMAT);
+    format_give(out, q->format);
     wire_give_u8(out, (uint8_t)q->operation);
     wire_give_u64(out, q->claim);
     wire_give_u64(out, q->serial);
@@ -24,6 +43,7 @@ int wire_lease_request_get(struct slice bytes, struct wire_lease_request *q)
     const uint8_t format = wire_take_u8(&r);
     const uint8_t operation = wire_take_u8(&r);
 
+    q->format = format;
     q->operation = (enum wire_lease_operation)operation;
     q->claim = wire_take_u64(&r);
     q->serial = wire_take_u64(&r);
@@ -32,13 +52,14 @@ int wire_lease_request_get(struct slice bytes, struct wire_lease_request *q)
     q->observed_ms = wire_take_u32(&r);
     q->port = wire_take_u16(&r);
     q->host = wire_take_host(&r);
-    r.bad |= format != FORMAT || operation < WIRE_LEASE_ACQUIRE || operation > WIRE_LEASE_REMOVE;
+    r.bad |=
+        !format_is_known(format) || operation < WIRE_LEASE_ACQUIRE || operation > WIRE_LEASE_REMOVE;
     return wire_reader_end(&r);
 }
 
 int wire_lease_reply_put(struct buf *out, const struct wire_lease_reply *r)
 {
-    wire_give_u8(out, FORMAT);
+    format_give(out, r->format);
     wire_give_u8(out, (uint8_t)r->result);
     wire_give_u64(out, r->token);
     wire_give_u64(out, r->index);
@@ -53,12 +74,13 @@ int wire_lease_reply_get(struct slice bytes, struct wire_lease_reply *r)
     const uint8_t format = wire_take_u8(&in);
     const uint8_t result = wire_take_u8(&in);
 
+    r->format = format;
     r->result = (enum wire_lease_result)result;
     r->token = wire_take_u64(&in);
     r->index = wire_take_u64(&in);
     r->mark = wire_take_u64(&in);
     r->host = wire_take_host(&in);
-    in.bad |= format != FORMAT || result < WIRE_LEASE_GRANTED || result > WIRE_LEASE_ENDED;
+    in.bad |= !format_is_known(format) || result < WIRE_LEASE_GRANTED || result > WIRE_LEASE_ENDED;
     in.bad |= result == WIRE_LEASE_GRANTED && r->token <= WIRE_LEASE_NEVER_GRANTED;
     return wire_reader_end(&in);
 }

@@ -3,11 +3,30 @@
 #include "wire_int.h"
 
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/prng.h>
 #include <rq/wire/pages.h>
 #include <rq/wire/sqlite_file.h>
 
-enum { FORMAT = 3 };
+/* The newest format that each cluster version allows. */
+static const uint8_t newest_formats[] = {[1] = 3};
+
+struct version_range wire_pages_formats(unsigned cluster_version)
+{
+    const size_t row = clamp_u64(cluster_version, 1, sizeof(newest_formats) - 1);
+
+    return (struct version_range){.min = WIRE_PAGES_FORMAT_MIN, .max = newest_formats[row]};
+}
+
+static bool format_is_known(uint8_t format)
+{
+    return format >= WIRE_PAGES_FORMAT_MIN && format <= WIRE_PAGES_FORMAT_MAX;
+}
+
+static void format_give(struct buf *out, uint8_t format)
+{
+    wire_give_u8(out, format ? format : WIRE_PAGES_FORMAT_MIN);
+}
 
 static void version_give(struct buf *out, const struct wire_version *v)
 {
@@ -61,7 +80,7 @@ static bool commit_is_valid(const struct wire_pages_request *q)
 
 void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q)
 {
-    wire_give_u8(out, FORMAT);
+    format_give(out, q->format);
     wire_give_u8(out, (uint8_t)q->operation);
     version_give(out, &q->version);
     switch (q->operation) {
@@ -147,9 +166,10 @@ NOINLINE int wire_pages_request_get(struct slice bytes, struct wire_pages_reques
 {
     struct wire_reader r = wire_reader_of(bytes);
 
-    if (wire_take_u8(&r) != FORMAT)
+    *q = (struct wire_pages_request){.format = wire_take_u8(&r)};
+    if (!format_is_known(q->format))
         return ERR_VERSION;
-    *q = (struct wire_pages_request){.operation = (enum wire_pages_operation)wire_take_u8(&r)};
+    q->operation = (enum wire_pages_operation)wire_take_u8(&r);
     version_take(&r, &q->version);
     if (!request_fields_take(&r, q))
         return ERR_PROTOCOL;
@@ -159,7 +179,7 @@ NOINLINE int wire_pages_request_get(struct slice bytes, struct wire_pages_reques
 
 void wire_pages_reply_put(struct buf *out, const struct wire_pages_reply *r)
 {
-    wire_give_u8(out, FORMAT);
+    format_give(out, r->format);
     wire_give_u8(out, WIRE_PAGES_OK);
     wire_give_u8(out, r->flags);
     version_give(out, &r->version);
@@ -199,7 +219,8 @@ int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation
 {
     struct wire_reader r = wire_reader_of(bytes);
 
-    if (wire_take_u8(&r) != FORMAT)
+    reply->format = wire_take_u8(&r);
+    if (!format_is_known(reply->format))
         return ERR_VERSION;
     if (wire_take_u8(&r) != WIRE_PAGES_OK)
         return ERR_PROTOCOL;
@@ -289,7 +310,7 @@ void wire_pages_failure_head(uint8_t head[WIRE_PAGES_FAILURE_HEAD_BYTES],
                              enum wire_pages_result result)
 {
     ASSERT(is_failure_of_node(result));
-    head[0] = FORMAT;
+    head[0] = WIRE_PAGES_FORMAT_MIN;
     head[1] = (uint8_t)result;
 }
 
@@ -299,7 +320,7 @@ bool wire_pages_failure_get(struct slice bytes, enum wire_pages_result *result, 
     const uint8_t format = wire_take_u8(&r);
     const uint8_t number = wire_take_u8(&r);
 
-    if (r.bad || format != FORMAT || !is_failure_of_node(number))
+    if (r.bad || format != WIRE_PAGES_FORMAT_MIN || !is_failure_of_node(number))
         return false;
     *result = (enum wire_pages_result)number;
     *text = wire_take_slice(&r, r.left);

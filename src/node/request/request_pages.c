@@ -85,7 +85,8 @@ void request_pages_read(struct request_pending *req)
 void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,
                           uint64_t sum)
 {
-    struct wire_pages_reply reply = {.version = {.index = index, .sum = sum}};
+    struct wire_pages_reply reply = {.format = req->args.f.payload.data[0],
+                                     .version = {.index = index, .sum = sum}};
 
     ASSERT(done->of_program && buf_len(&req->out) == 0);
     if (done->replayed_index)

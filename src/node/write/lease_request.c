@@ -41,7 +41,7 @@ static uint64_t mark_of(const struct lease_call *c)
 
 static void reply(const struct lease_call *c, enum wire_lease_result result)
 {
-    struct wire_lease_reply r = {.result = result};
+    struct wire_lease_reply r = {.format = c->q.format, .result = result};
 
     if (c->lease) {
         r.token = result == WIRE_LEASE_GRANTED ? c->lease->stored.grant.token : 0;

@@ -6,11 +6,16 @@
  *   reply:    u8 format, u8 result, u64 token, u64 index, u64 mark, text host
  *   text:     u16 length, bytes
  *
- * All integers are little-endian. A failure has a status other than 200, and a text as its body. */
+ * All integers are little-endian. A failure has a status other than 200, and a text as its body.
+ * rq/wire/negotiation.h describes the choice of the format. */
 #ifndef RQ_WIRE_LEASE_H
 #define RQ_WIRE_LEASE_H
 
 #include <rq/wire/catalog.h>
+
+enum { WIRE_LEASE_FORMAT_MIN = 1, WIRE_LEASE_FORMAT_MAX = 1 }; /* of this program */
+/* Returns the formats that a node accepts from clients, like wire_pages_formats. */
+struct version_range wire_lease_formats(unsigned cluster_version);
 
 /* Has the fencing token of a write, in hexadecimal. */
 #define WIRE_LEASE_HEADER "X-Rqlite-Lease"
@@ -36,6 +41,7 @@ enum wire_lease_operation {
 };
 
 struct wire_lease_request {
+    uint8_t format; /* 0 is encoded as the oldest one */
     enum wire_lease_operation operation;
     uint64_t claim;  /* a random number that identifies the client until it loses the lease */
     uint64_t serial; /* counts the requests with this claim */
@@ -54,6 +60,7 @@ enum wire_lease_result {
 };
 
 struct wire_lease_reply {
+    uint8_t format; /* that of the request; 0 is encoded as the oldest one */
     enum wire_lease_result result;
     uint64_t token;    /* GRANTED */
     uint64_t index;    /* of the present grant in the log; 0: there is none */

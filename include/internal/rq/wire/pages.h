@@ -6,7 +6,8 @@
  *   failure:  u8 format, u8 result (not 0), a text for people
  *   version:  u64 cluster id, u64 database id, u64 index, u64 checksum, u32 page count
  *
- * All integers are little-endian.
+ * All integers are little-endian. rq/wire/negotiation.h describes the choice of the format. A failure
+ * always has the oldest format, which all clients read.
  *
  *   operation     fields of the request                            list of the request
  *   SYNC          u32 lease id
@@ -30,6 +31,11 @@
 #define RQ_WIRE_PAGES_H
 
 #include <rq/wire/delta.h>
+
+enum { WIRE_PAGES_FORMAT_MIN = 3, WIRE_PAGES_FORMAT_MAX = 3 }; /* of this program */
+/* Returns the formats that a node accepts from clients. It forwards their requests as they are, so a
+ * format needs a cluster version with which every member can read it. */
+struct version_range wire_pages_formats(unsigned cluster_version);
 
 enum {
     WIRE_PAGES_COUNT_MAX = 1 << 30, /* pages of a database */
@@ -96,6 +102,7 @@ static inline bool wire_pages_reads_version(enum wire_pages_operation operation)
 
 /* Fields that the operation does not have are not sent, and are 0 after decoding. */
 struct wire_pages_request {
+    uint8_t format; /* 0 is encoded as the oldest one */
     enum wire_pages_operation operation;
     struct wire_version version;
     uint64_t transaction; /* of a write: a random number, not 0. It is also the key of COMMIT. */
@@ -133,6 +140,7 @@ enum {                             /* flags of a reply to SYNC or LOCK */
        WIRE_PAGES_SHORT_DIGITS = 4, /* the setting real_digits is FILE_DIGITS_SHORT */
 };
 struct wire_pages_reply {
+    uint8_t format; /* that of the request; 0 is encoded as the oldest one */
     uint8_t flags;
     /* SYNC, LOCK: the current one. COMMIT: only index and checksum of the new one; the checksum is
      * unknown if an earlier attempt has committed. READ, COMPARE: that of the request. */

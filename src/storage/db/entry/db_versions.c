@@ -265,7 +265,7 @@ int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct
 {
     const struct wire_version *known = &q->version;
     struct db_versions *v = &d->versions;
-    struct wire_pages_reply reply = {.version = *now};
+    struct wire_pages_reply reply = {.format = q->format, .version = *now};
     struct buf list;
 
     if (may_wait)
@@ -371,7 +371,8 @@ static int pages_put(const struct version_read *r, struct buf *out)
     enum { ELEMENT_BYTES = 4 + DB_PAGE_BYTES };
     const struct wire_pages_request *q = r->request;
 
-    wire_pages_reply_put(out, &(struct wire_pages_reply){.version = q->version});
+    wire_pages_reply_put(out,
+                         &(struct wire_pages_reply){.format = q->format, .version = q->version});
     if (!r->known || out->failed)
         return 0;
     size_t count = q->list.len / 4, room = (out->max_bytes - buf_len(out)) / ELEMENT_BYTES;
@@ -397,7 +398,7 @@ static int digests_put(const struct version_read *r, struct buf *out)
     const struct wire_pages_request *q = r->request;
     const uint64_t after = r->known && q->since_index <= q->version.index ? q->since_index : 0;
     const size_t room = (out->max_bytes - HEAD_BYTES) / ELEMENT_BYTES;
-    struct wire_pages_reply reply = {.version = q->version};
+    struct wire_pages_reply reply = {.format = q->format, .version = q->version};
     uint32_t numbers[WIRE_PAGES_COMPARE_MAX], count = 0;
     uint32_t next = q->first_page ? q->first_page : 1, end = q->version.page_count + 1;
 
