@@ -614,7 +614,9 @@ static int backup_config_check(struct daemon *d)
 static void state_run(struct env_job *job)
 {
     struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
-    d->claim_rc = data_dir_claim(d->env, d->dir, d->flags, &d->found, &d->state_error);
+    const uint32_t version_max =
+        d->config.cluster_version_max ? d->config.cluster_version_max : CLUSTER_VERSION_MAX;
+    d->claim_rc = data_dir_claim(d->env, d->dir, d->flags, version_max, &d->found, &d->state_error);
     if (d->claim_rc != 0 || backup_config_check(d) != 0)
         return;
     auto_restore_remove_leftovers(d->env, d->dir, d->flags->auto_restore[0] != '\0');

@@ -15,6 +15,7 @@
 #include "data_dir.h"
 
 #include <rq/db.h>
+#include <rq/format_marker.h>
 #include <rq/snapshot_store.h>
 #include <rq/util/text.h>
 
@@ -303,14 +304,17 @@ static int claim_store(struct claim *c, bool changed)
     return rc;
 }
 
-int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct data_dir *out,
-                   struct err_text *why)
+int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32_t version_max,
+                   struct data_dir *out, struct err_text *why)
 {
     struct claim c = {.env = e, .dir = dir, .why = why};
-    struct err_text ignored;
+    struct err_text reason, ignored;
     char path[PATH_BYTES];
 
-    int rc = env_dir_list(e, path_of(&c, "raft", path), raft_visit, &c);
+    int rc = format_marker_check(e, dir, version_max, &reason);
+    if (rc)
+        return err_set(why, rc, "failed to open store: %s", reason.text);
+    rc = env_dir_list(e, path_of(&c, "raft", path), raft_visit, &c);
     if (rc == ERR_PERMISSION || rc == ERR_IO) /* it may be missing, but must not look empty */
         return err_set(why, rc, "failed to open store: %s: %s", path, err_text_of(rc));
     buf_init(&c.owned, OWNED_BYTES_MAX);

@@ -20,8 +20,9 @@ struct data_dir {
  * as the node's own. Creates the directory if it is missing, and removes the file that the last
  * start created at -on-disk-path. In run().
  *   returns  0 and *out; otherwise why contains the complete log line
- *            ERR_EXISTS: files of another program were found, and nothing was changed */
-int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct data_dir *out,
-                   struct err_text *why) MUST_USE;
+ *            ERR_EXISTS: files of another program were found, and nothing was changed
+ *            ERR_VERSION: the same for data of a cluster version above version_max */
+int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32_t version_max,
+                   struct data_dir *out, struct err_text *why) MUST_USE;
 
 #endif

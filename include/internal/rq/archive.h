@@ -77,6 +77,7 @@ struct archive_object {
     uint64_t stretch_id; /* of the entry `last` (rq/catalog/lineage.h); 0: unknown */
     uint32_t keys;       /* age_keys_tag of that leader */
     uint32_t crc;        /* CRC-32C of the stored bytes */
+    uint16_t version;    /* the cluster version of that leader; 0 is written like the first one */
     uint8_t kind;        /* enum archive_kind */
     bool encrypted;
     /* Not in the name: a listing sets them for an IMAGE. */
@@ -111,7 +112,8 @@ struct archive_listing {
 #define ARCHIVE_OLD_FORMAT_TEXT                                                                    \
     "the folder .archive has objects of rqlited 1.1, which this program does not read: restore "   \
     "them with rqlited 1.1, then start this program on that data directory"
-/* Replace the content by the list of the store. After an error it is empty. run() */
+/* Replace the content by the list of the store. After an error it is empty. ERR_VERSION: it has an
+ * object of a newer release. That object may depend on any other, so none may be used or removed. run() */
 int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
                          struct err_text *why) MUST_USE;
 
@@ -223,7 +225,8 @@ void archive_destroy(struct archive *a); /* after stopped(); a may be NULL */
 
 /* Bring the counters and any segments up to date. With `snapshot`, also store a snapshot unless the
  * newest one has all changes. One call at a time. done() is called in a later turn, but not after
- * archive_stop. rc: 0; ERR_NOT_LEADER; ERR_IO, and archive_error has the text. */
+ * archive_stop. rc: 0; ERR_NOT_LEADER; ERR_IO, or ERR_VERSION as for archive_listing_read, and
+ * archive_error has the text. */
 void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, int rc), void *ctx);
 /* On the leader: make the newest moment independent of a damaged or missing object (copied), soon. A
  * new snapshot is stored. For an IMAGE, it has a full image of database_id. The entries of a SEGMENT

@@ -335,7 +335,7 @@ static int newest_restore(struct tool *t, struct archive_report *r, struct err_t
                   reason.text);
     if (rc == ERR_NOSPC)
         return err_set(why, rc, "%s: set TMPDIR, or give -no-restore", f.text.text);
-    if (rc != ERR_CORRUPT && rc != ERR_NOT_RESTORED && rc != ERR_VERSION)
+    if (rc != ERR_CORRUPT && rc != ERR_NOT_RESTORED)
         return err_set(why, rc, "%s", f.text.text); /* the backup need not be the cause */
     r->lacks_newest = true;
     r->range_count -= r->range_count > 0; /* it is not known which of its moments are intact */

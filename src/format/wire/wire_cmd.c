@@ -539,12 +539,10 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
 
     if (payload.len < WIRE_CMD_HEAD + CMD_CRC || payload.len > LIMIT_ENTRY_BYTES)
         return ERR_PROTOCOL;
-    if (head[AT_VERSION] != CMD_VERSION)
-        return ERR_VERSION;
     size_t body_len = payload.len - CMD_CRC;
     if (sealed && get_u32(head + body_len) != crc32c(0, head, body_len))
         return ERR_CORRUPT;
-    if (wire_cmd_is_newer(payload))
+    if (head[AT_VERSION] != CMD_VERSION || wire_cmd_is_newer(payload))
         return ERR_VERSION;
     int rc = head_check(head, sealed);
     if (rc)

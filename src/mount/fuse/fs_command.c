@@ -6,7 +6,9 @@
 
 #include <dirent.h>
 #include <rq/env_uv.h>
+#include <rq/format_marker.h>
 #include <rq/mount_fuse.h>
+#include <rq/util/newer.h>
 #include <sys/file.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -88,6 +90,21 @@ static int hidden_state_open(const struct fs *fs, int *state_fd, struct err_text
                        "%s/%s belongs to another user; delete it, or use --state", fs->path,
                        FS_HIDDEN);
     return 0;
+}
+
+/* The replicas are only a cache, so the user may also do without them. */
+static int state_format_check(const struct fs *fs, int state_fd, struct err_text *why)
+{
+    enum { STATE_FORMAT = 1 };
+    const char *given = fs->options.state;
+    const int rc = format_marker_check(fs->env, fs_fd_path(state_fd).text, STATE_FORMAT, why);
+
+    if (rc != ERR_VERSION)
+        return rc;
+    return err_set(why, rc,
+                   "%.200s%s " NEWER_TEXT
+                   ", or give an empty directory with --state; nothing was changed",
+                   text_or(given, fs->path), given ? "" : "/" FS_HIDDEN);
 }
 
 /* Opens the covered directory, and locks that of the replicas until the process ends. */
@@ -222,6 +239,7 @@ static int start(struct fs *fs, struct err_text *why)
     rc = rc ? rc : mount_point_find(fs, why);
     rc = rc ? rc : processes_start(fs, why);
     rc = rc ? rc : directories_open(fs, &state_fd, why);
+    rc = rc ? rc : state_format_check(fs, state_fd, why);
     rc = rc ? rc : fs_identity_load(fs, state_fd, why);
     rc = rc ? rc : fs_databases_prepare(fs, why);
     rc = rc ? rc : paths_detach(fs, state_fd, why);

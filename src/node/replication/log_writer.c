@@ -9,8 +9,22 @@
  * A job holds references to its entries, so the LOOP thread may truncate the cache at the same
  * time. */
 #include "node_int.h"
+#include <rq/format_marker.h>
+#include <rq/node/version.h>
 
 enum { LOG_RETRY_MS = 250, LOG_HINT_STEP = 64 };
+
+/* A full disk must not keep the job from freeing space, so the next job then tries again. Until
+ * then, an older release refuses the directory because of the stored configuration. */
+static int directory_mark(struct node *n)
+{
+    struct log_writer *l = &n->replication.log;
+    const int rc = format_marker_write(n->env, n->dir, l->run_version);
+
+    if (rc == 0)
+        l->marked_version = l->run_version;
+    return rc == ERR_IO ? rc : 0;
+}
 
 static void log_run(struct env_job *job)
 {
@@ -20,8 +34,8 @@ static void log_run(struct env_job *job)
 
     ASSERT(n->replication.log_store);
     ASSERT(l->run_range || l->run_count == 0);
-    l->rc = 0;
-    if (l->run_hard)
+    l->rc = l->run_version > l->marked_version ? directory_mark(n) : 0;
+    if (!l->rc && l->run_hard)
         l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
     log_store_keep_free(n->replication.log_store, l->run_reset ? 0 : l->run_keep_free_bytes);
     if (!l->rc && l->run_range && !l->run_reset) /* a reset would remove the entries anyway */
@@ -151,6 +165,7 @@ void log_writer_init(struct node *n)
     env_timer_init(&n->replication.log.retry, n->env, log_retry, n);
     n->replication.log.job.run = log_run;
     n->replication.log.job.done = log_done;
+    n->replication.log.run_version = CLUSTER_VERSION_FIRST;
 }
 
 void log_writer_fini(struct node *n)
@@ -242,11 +257,13 @@ void log_writer_start_next(struct node *n)
     if (l->hard_pending) /* it needs no space */
         env_timer_disarm(&l->retry);
     bool has_work = l->hard_pending || l->range_pending || l->reset_pending || l->compact_pending;
+    has_work |= node_cluster_version(n) > l->run_version;
     if (n->phase != NODE_OPEN || l->busy || !has_work || env_timer_armed(&l->retry) ||
         n->view.defers)
         return;
 
     /* Copies the pending work, except entries, into the job. */
+    l->run_version = node_cluster_version(n);
     l->run_hard = l->hard_pending;
     l->run_hard_value = l->hard;
     l->run_reset = l->reset_pending;

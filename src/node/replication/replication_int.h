@@ -128,6 +128,8 @@ struct log_writer {
     bool busy;
     bool full;                                     /* the last job ended with ERR_NOSPC */
     uint64_t keep_free_bytes, run_keep_free_bytes; /* see log_store_keep_free */
+    uint32_t run_version;                          /* the cluster version when the last job began */
+    uint32_t marked_version;    /* whose marker a job has written (rq/format_marker.h) */
     uint64_t slow_ns;           /* when the last job ended that outlasted the heartbeat timeout */
     struct env_timer retry;     /* repeats a job that has found the disk full */
     uint64_t started_ns;        /* of the running job */

@@ -3,6 +3,7 @@
 #include "node_int.h"
 #include <rq/db/pause.h>
 #include <rq/db/space.h>
+#include <rq/util/newer.h>
 
 enum { LONG_WRITE_MS = 500, PAUSE_POLL_MS = 5 };
 
@@ -186,8 +187,7 @@ int snapshot_tasks_decode_state(struct database *d, struct snapshot_state *out,
     const int rc = snapshot_state_decode(snapshot_store_now(d->snapshot.stored.store)->state, out);
 
     if (rc == ERR_VERSION)
-        return err_set(why, rc, "%.400s/snapshot was written by a newer version: start that one",
-                       d->dir);
+        return err_set(why, rc, "%.400s/snapshot " NEWER_TEXT, d->dir);
     if (rc)
         return err_set(why, rc, "%s/snapshot: the state beside the pages is malformed", d->dir);
     if (out->database_id != d->id)

@@ -227,7 +227,7 @@ static void exported(void *ctx, const struct backup_export_result *r)
         attempt_end(b, why[0] ? ERR_IO : 0, why);
 }
 
-/* A failure of the archive does not prevent the export. */
+/* A failure of the archive does not prevent the export, unless that may be of a newer release. */
 static void archived(void *ctx, int rc)
 {
     struct auto_backup *b = ctx;
@@ -238,6 +238,10 @@ static void archived(void *ctx, int rc)
         b->stored_index = c.newest_index;
     else
         (void)err_set(&t->error, rc, "%s", archive_error(b->archive));
+    if (rc == ERR_VERSION) {
+        attempt_end(b, ERR_IO, t->error.text);
+        return;
+    }
     if (b->export && rc != ERR_NOT_LEADER) {
         if (t->request_count > 0)
             backup_export_distrust(b->export);

@@ -118,7 +118,7 @@ static bool can_do_without_listing(const struct objstore_found *export, int rc)
 {
     const bool is_refused = rc == ERR_DENIED || rc == ERR_PROTOCOL || rc == ERR_NOT_FOUND;
 
-    return export && (is_refused || export->mark.cluster[0] == '\0');
+    return export && rc != ERR_VERSION && (is_refused || export->mark.cluster[0] == '\0');
 }
 
 int restore_source_choose(const struct archive_access *a, const struct auto_restore_config *config,

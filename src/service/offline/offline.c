@@ -7,7 +7,9 @@
 #include "offline_int.h"
 
 #include <rq/catalog/read_only.h>
+#include <rq/format_marker.h>
 #include <rq/util/hex.h>
+#include <rq/util/newer.h>
 #include <rq/wire/delta.h>
 
 #include <stdlib.h>
@@ -36,6 +38,9 @@ static int directory_check(const struct offline *o, struct err_text *why)
 
     if (strlen(dir) > DB_PATH_MAX - sizeof("/databases/0123456789abcdef"))
         return err_set(why, ERR_NAME_TOO_LONG, "the path of the data directory is too long");
+    const int rc = format_marker_check(o->config.env, dir, CLUSTER_VERSION_MAX, why);
+    if (rc)
+        return rc;
     if (exists(o, "image/record.a") || exists(o, "snapshot/cut"))
         return err_set(
             why, ERR_VERSION,
@@ -61,7 +66,9 @@ static int catalog_read(struct opening *s)
         s->saved = (struct catalog_position){0};
         return 0;
     }
-    if (has_bad_copy)
+    if (rc == 0 && s->saved.conf.version > CLUSTER_VERSION_MAX)
+        return err_set(s->why, ERR_VERSION, "%.300s/databases " NEWER_TEXT, o->config.dir);
+    if (rc == 0 && has_bad_copy)
         offline_report(o, OFFLINE_NOTE, NULL,
                        "%s/databases: one of the two copies of the catalog is invalid",
                        o->config.dir);
@@ -281,7 +288,7 @@ int offline_open(const struct offline_config *config, struct offline **out, stru
     rc = rc ? rc : catalog_read(&s);
     rc = rc ? rc : snapshots_compare(&s);
     o->node.conf = s.saved.conf;
-    rc = rc ? rc : offline_log_scan(o, max_u64(s.saved.index, s.saved.conf_index));
+    rc = rc ? rc : offline_log_scan(o, max_u64(s.saved.index, s.saved.conf_index), &reason);
     if (rc == 0) {
         catalog_advance(&s);
         rc = databases_list(&s);

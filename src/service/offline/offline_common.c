@@ -1,6 +1,7 @@
 /* offline_common.c — findings, progress, and access to the databases of an open directory. */
 #include "offline_int.h"
 
+#include <rq/util/newer.h>
 #include <rq/util/search.h>
 #include <rq/wire/delta.h>
 
@@ -70,7 +71,7 @@ static int state_decode(const struct snapshot_metadata *m, uint64_t id, const ch
     int rc = snapshot_state_decode(m->state, state);
 
     if (rc == ERR_VERSION)
-        return err_set(why, rc, "%s was written by another version of rqlited: use that one", dir);
+        return err_set(why, rc, "%s " NEWER_TEXT, dir);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
         if (m->set[i].page_count > 0 && m->set[i].page_bytes != WIRE_PAGE_BYTES)
             rc = ERR_CORRUPT;

@@ -77,7 +77,7 @@ int offline_log_open(struct offline *o, struct err_text *why) MUST_USE;
 /* Another file proves that the entry at index is committed, and has this term; 0: unknown. */
 void offline_log_compare(struct offline *o, uint64_t index, uint64_t term);
 /* Reads all entries. conf_index: that of node.conf. Returns 0, ERR_CANCELED or ERR_NOMEM. */
-int offline_log_scan(struct offline *o, uint64_t conf_index) MUST_USE;
+int offline_log_scan(struct offline *o, uint64_t conf_index, struct err_text *why) MUST_USE;
 void offline_log_link(struct offline *o);
 /* Returns the first index after this one whose entry cannot be read from the log. */
 uint64_t offline_log_next_absent(const struct offline *o, uint64_t index);

@@ -7,6 +7,7 @@
 #include "offline_int.h"
 
 #include <rq/log_store/read_only.h>
+#include <rq/util/newer.h>
 
 int offline_log_open(struct offline *o, struct err_text *why)
 {
@@ -102,14 +103,18 @@ static int entry_classify(void *ctx, uint64_t index, const struct wire_entry *e)
     s->offline->node.last_term = e->term;
     *link = LINK_NO_EFFECT;
     if (e->kind == RAFT_ENTRY_CONF && index > s->conf_index) {
-        if (wire_conf_get(e->payload, &conf) != 0)
-            return ERR_CORRUPT;
+        const int rc = wire_conf_get(e->payload, &conf);
+        if (rc != 0)
+            return rc;
+        if (conf.version > CLUSTER_VERSION_MAX)
+            return ERR_VERSION;
         s->offline->node.conf = conf;
     }
     if (e->kind != RAFT_ENTRY_NORMAL)
         return 0;
-    if (wire_cmd_open(e->payload, true, &cmd) != 0)
-        return ERR_CORRUPT;
+    const int rc = wire_cmd_open(e->payload, true, &cmd);
+    if (rc != 0)
+        return rc;
     if (cmd.kind == WIRE_CMD_CATALOG)
         *link = LINK_CATALOG;
     else if (cmd.kind != WIRE_CMD_QUERY)
@@ -144,7 +149,7 @@ static bool is_only_voter(const struct offline_node *n)
     return votes && n->conf.cluster_id == n->identity.cluster_id;
 }
 
-int offline_log_scan(struct offline *o, uint64_t conf_index)
+int offline_log_scan(struct offline *o, uint64_t conf_index, struct err_text *why)
 {
     struct offline_node *n = &o->node;
     const uint64_t count = n->last_index + 1 - n->first_index;
@@ -155,7 +160,11 @@ int offline_log_scan(struct offline *o, uint64_t conf_index)
     for (uint64_t index = n->first_index; index <= n->last_index; index++) {
         if (offline_progress(o, "reading the log", index - n->first_index, count) != 0)
             return ERR_CANCELED;
-        if (offline_entry(o, index, entry_classify, &(struct scan){o, conf_index}) != 0) {
+        const int rc = offline_entry(o, index, entry_classify, &(struct scan){o, conf_index});
+        if (rc == ERR_VERSION)
+            return err_set(why, rc, "%.300s/raft: entry %" PRIu64 " " NEWER_TEXT, o->config.dir,
+                           index);
+        if (rc != 0) {
             *offline_link(o, index) = LINK_LOST;
             o->absent_index = max_u64(o->absent_index, index);
         }

@@ -7,7 +7,8 @@
  *            u32      u32      u64      u64           u64      2 × u64
  *
  * The checksum covers what follows it. Two previous formats are only read: 'RQC2' has no position, and
- * 'RQC1' has no origin either.
+ * 'RQC1' has no origin either. Later formats keep the places of the checksum and the length, and seed the
+ * checksum with their magic too, so that this program can tell them from damage.
  *
  * The copies follow rq/util/two_copies.h. A load writes nothing, and a store can be repeated after a
  * failure. So either copy can be the one that is not durable, and a store begins with that one. The
@@ -18,6 +19,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/hex.h>
 #include <rq/util/mem.h>
+#include <rq/util/newer.h>
 #include <rq/util/search.h>
 #include <rq/util/two_copies.h>
 #include <stdio.h>
@@ -81,7 +83,7 @@ static size_t head_bytes(const uint8_t *head)
 static uint32_t copy_crc(const uint8_t *head, struct slice encoded)
 {
     /* The magics differ in single bits, so a flipped bit must not turn one format into another. */
-    const uint32_t seed = get_u32(head) == MAGIC ? MAGIC : 0;
+    const uint32_t seed = get_u32(head) >= MAGIC ? get_u32(head) : 0;
 
     return crc32c(crc32c(seed, head + AT_NUMBER, head_bytes(head) - AT_NUMBER), encoded.data,
                   encoded.len);
@@ -94,8 +96,7 @@ static void content_read(struct env_file *file, struct copy *c)
 
     if (env_file_read(file, c->head, HEAD_BYTES, 0, &got) != 0 || got != HEAD_BYTES)
         return;
-    const uint32_t magic = get_u32(c->head);
-    if (magic != MAGIC && magic != MAGIC_1 && magic != MAGIC_2)
+    if (memcmp(c->head, "RQC", 3) != 0 || get_u32(c->head) < MAGIC_1)
         return;
     if (get_u64(c->head + AT_LENGTH) > CATALOG_BYTES_MAX + POSITION_BYTES_MAX)
         return;
@@ -137,6 +138,9 @@ static int copies_decode(struct catalog_files *f, const struct copy copies[2], s
     /* Without B, the very first store has not finished, and even its sync of A may have failed. */
     const bool has_b = copies[COPY_B].exists;
 
+    for (unsigned i = 0; i < 2; i++)
+        if (found.valid[i] && get_u32(copies[i].head) > MAGIC)
+            return ERR_VERSION;
     f->weak_copy = COPY_A;
     if (!found.valid[COPY_A] && !found.valid[COPY_B])
         return has_b ? ERR_CORRUPT : 0;
@@ -154,6 +158,13 @@ static int copies_decode(struct catalog_files *f, const struct copy copies[2], s
     if (get_u32(copy->head) == MAGIC && catalog_position_take(&rest, saved) != 0)
         return ERR_CORRUPT;
     return catalog_merge(c, rest, true) == 0 ? 0 : ERR_CORRUPT;
+}
+
+static int read_failed(const struct path *dir, int rc, struct err_text *why)
+{
+    if (rc == ERR_VERSION)
+        return err_set(why, rc, "%.300s: the catalog " NEWER_TEXT, dir->text);
+    return err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir->text, err_text_of(rc));
 }
 
 int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalog_position *saved,
@@ -174,7 +185,7 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalo
         rc = env_dir_sync(f->env, dir.text);
     mem_free(copies[COPY_A].bytes);
     mem_free(copies[COPY_B].bytes);
-    return rc ? err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir.text, err_text_of(rc)) : 0;
+    return rc ? read_failed(&dir, rc, why) : 0;
 }
 
 int catalog_files_read(struct catalog_files *f, struct catalog *c, struct catalog_position *saved,
@@ -201,7 +212,7 @@ int catalog_files_read(struct catalog_files *f, struct catalog *c, struct catalo
         rc = copies_decode(f, copies, c, saved);
     mem_free(copies[COPY_A].bytes);
     mem_free(copies[COPY_B].bytes);
-    return rc ? err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir.text, err_text_of(rc)) : 0;
+    return rc ? read_failed(&dir, rc, why) : 0;
 }
 
 static int weak_copy_write(const struct catalog_files *f, struct slice head, struct slice encoded)

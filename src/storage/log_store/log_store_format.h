@@ -56,6 +56,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#define LOG_STORE_VERSION_TEXT                                                                     \
+    "was written by a newer release, or by a very old one: use that release"
+
 enum {
     LOG_STORE_VERSION = 2,
     LOG_STORE_SECTOR = 512,

@@ -36,7 +36,7 @@ static int copy_inspect(struct log_store *l, unsigned i, struct log_store_hard_f
         return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);
     int rc = log_store_hard_rec_get(sector, &found->rec[i]);
     if (rc == ERR_VERSION)
-        return err_set(why, rc, "%s/%s: written by another version", l->dir, copy_name[i]);
+        return err_set(why, rc, "%s/%s " LOG_STORE_VERSION_TEXT, l->dir, copy_name[i]);
     found->good[i] = rc == 0 && found->rec[i].copy == "ab"[i];
     if (sector_read(f, LOG_STORE_HINT_OFFSET, sector))
         return err_set(why, ERR_IO, "%s/%s: cannot be read", l->dir, copy_name[i]);

@@ -320,7 +320,7 @@ static int segment_open(struct recovery *r, uint64_t number)
     if (rc == ERR_IO && s->file)
         rc = err_set(r->why, rc, "%s/%s: cannot be read", l->dir, name);
     else if (rc == ERR_VERSION)
-        rc = err_set(r->why, rc, "%s/%s: written by another version", l->dir, name);
+        rc = err_set(r->why, rc, "%s/%s " LOG_STORE_VERSION_TEXT, l->dir, name);
     else if (rc == ERR_CORRUPT)
         rc = corrupt(r, number, 0, "bad segment head");
     else if (rc == 0 && s->head.file_bytes != size)

@@ -1,6 +1,8 @@
 /* snapshot_files.c — files of a generation, the two records, and buffered access to the journal.
  * snapshot_update.c and snapshot_sink.c determine the order of the writes. */
 #include "snapshot_store_int.h"
+
+#include <rq/util/newer.h>
 #include <stdio.h>
 
 static const char *const record_name[2] = {"record.a", "record.b"};
@@ -258,7 +260,7 @@ static int record_inspect(struct snapshot_store *store, unsigned copy,
     found->empty[copy] = memcmp(sector, zeros, got) == 0;
     rc = got == sizeof(sector) ? snapshot_head_get(sector, SNAPSHOT_HEAD_RECORD, h) : ERR_CORRUPT;
     if (rc == ERR_VERSION)
-        return err_set(why, rc, "%s/%s: written by a newer program", store->dir, record_name[copy]);
+        return err_set(why, rc, "%s/%s " NEWER_TEXT, store->dir, record_name[copy]);
     if (rc)
         return 0;
     size_t len = h->metadata.state.len;

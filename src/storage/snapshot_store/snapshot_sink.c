@@ -8,6 +8,7 @@
  * A plain sink has no store. It writes the main set to a file of the caller. */
 #include "snapshot_store_int.h"
 #include <rq/util/endian.h>
+#include <rq/util/newer.h>
 
 enum { PAGES_MAX = UINT32_MAX / 2 };
 
@@ -422,9 +423,12 @@ static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame
     const uint8_t *state = payload + SNAPSHOT_SECTOR;
 
     ASSERT(!sink->state);
-    if (f->length < SNAPSHOT_SECTOR ||
-        snapshot_head_get(payload, SNAPSHOT_HEAD_RECORD, &sink->head) ||
-        sink->head.metadata.state.len != f->length - SNAPSHOT_SECTOR ||
+    const int head_rc = f->length < SNAPSHOT_SECTOR
+                            ? ERR_CORRUPT
+                            : snapshot_head_get(payload, SNAPSHOT_HEAD_RECORD, &sink->head);
+    if (head_rc == ERR_VERSION)
+        return err_set(why, head_rc, "the snapshot " NEWER_TEXT);
+    if (head_rc || sink->head.metadata.state.len != f->length - SNAPSHOT_SECTOR ||
         crc32c(0, state, sink->head.metadata.state.len) != sink->head.state_crc)
         return err_set(why, ERR_PROTOCOL, "the end of the stored snapshot is malformed");
     const uint64_t parent = sink->head.parent_index;

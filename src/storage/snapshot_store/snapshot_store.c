@@ -6,6 +6,7 @@
 #include "snapshot_store_int.h"
 
 #include <rq/util/hex.h>
+#include <rq/util/newer.h>
 
 /* ---- open ------------------------------------------------------------------------------------ */
 
@@ -87,6 +88,13 @@ static struct two_copies copies_of(const struct snapshot_records *found)
                                .number = {found->head[COPY_A].number, found->head[COPY_B].number}};
 }
 
+static int journal_find(struct snapshot_store *store, struct err_text *why)
+{
+    const int rc = snapshot_update_find(store);
+
+    return rc == ERR_VERSION ? err_set(why, rc, "%s/journal " NEWER_TEXT, store->dir) : rc;
+}
+
 /* Select the newer valid copy. If none is valid and b was never written, the first record was
  * incomplete, and nothing depends on it: its update is applied again from the journal. Without any
  * file that a record could describe, a power failure has left garbage in the new record files. */
@@ -97,7 +105,7 @@ int snapshot_record_choose(struct snapshot_store *store, struct snapshot_records
 
     ASSERT(store->now.number == 0);
     if (!found->good[0] && !found->good[1]) {
-        int rc = snapshot_update_find(store);
+        int rc = journal_find(store, why);
         if (rc || store->update.phase == SNAPSHOT_SEALED || found->empty[1] ||
             !has_generation(store))
             return rc;
@@ -112,7 +120,7 @@ int snapshot_record_choose(struct snapshot_store *store, struct snapshot_records
     const unsigned newer = two_copies_newest(copies_of(found));
     snapshot_store_now_set(store, &found->head[newer], found->state[newer]);
     found->state[newer] = NULL;
-    return snapshot_update_find(store);
+    return journal_find(store, why);
 }
 
 /* Makes both records equal and durable. */

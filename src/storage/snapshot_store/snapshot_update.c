@@ -518,8 +518,11 @@ static int head_find(struct snapshot_store *store, bool *there)
     ASSERT(!update->state);
     int rc = snapshot_window_get(store, 0, SNAPSHOT_SECTOR, &p);
     *there = false;
-    if (rc || !p || snapshot_head_get(p, SNAPSHOT_HEAD_JOURNAL, &update->head))
+    if (rc || !p)
         return rc;
+    rc = snapshot_head_get(p, SNAPSHOT_HEAD_JOURNAL, &update->head);
+    if (rc) /* an invalid head was never sealed, but a newer one may have been */
+        return rc == ERR_VERSION ? rc : 0;
     if (update->head.number != store->now.number + 1)
         return 0; /* already applied, or replaced by a received snapshot */
     if (update->head.generation != (store->now.number ? store->now.generation : 1))

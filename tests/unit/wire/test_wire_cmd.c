@@ -156,7 +156,7 @@ static void test_cmd_with_any_flipped_bit_is_refused_when_sealed(void **state)
     for (size_t bit = 0; bit < buf_len(&b) * 8; bit++) {
         b.data[b.start + bit / 8] ^= (uint8_t)(1U << (bit % 8));
         int rc = open_sealed(buf_slice(&b));
-        assert_int_equal(rc, bit < 8 ? ERR_VERSION : ERR_CORRUPT);
+        assert_int_equal(rc, ERR_CORRUPT);
         b.data[b.start + bit / 8] ^= (uint8_t)(1U << (bit % 8));
     }
     buf_fini(&b);

@@ -112,7 +112,8 @@ async function restoreOne({ name, size, limits, settings = {}, path: mounted }, 
 export async function restoreAll(tar, progress) {
   const files = await tarFiles(tar);
   if (!files.has(LIST)) throw new Error(`This is not a complete backup of all databases: it has no ${LIST}.`);
-  const { databases } = JSON.parse(await files.get(LIST).text());
+  const { databases, format = 1 } = JSON.parse(await files.get(LIST).text());
+  if (format > 1) throw new Error('Nothing was restored: this backup was written by a newer release. Use that release or a later one.');
   for (const { name, size } of databases) {
     const blob = /^[a-z0-9_-]+$/.test(name) && files.get(`${name}.sqlite`);
     if (!blob || blob.size !== size || !await isWholeDatabase(blob)) throw new Error(`Nothing was restored: ${name}.sqlite is missing or incomplete.`);

@@ -4,6 +4,8 @@
  *   NAME.sqlite      one for each database
  *   databases.json   {"databases":[{"name","size","limits","settings"} or {"name","missing":true}]}
  *
+ * A list without the key "format" has format 1.
+ *
  * The list is written last, so a folder without it is incomplete. Both commands continue after the
  * failure of one database, and fail at the end. */
 #include "command.h"
@@ -13,6 +15,7 @@
 #include "target.h"
 
 #include <rq/http.h>
+#include <rq/util/newer.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>
 #include <rq/wire/delta.h>
@@ -389,8 +392,12 @@ static const struct json_value *list_read(struct folder *f, struct buf *text, st
     while (!feof(file) && !ferror(file) && !text->failed)
         (void)buf_append(text, part, fread(part, 1, sizeof(part), file));
     (void)fclose(file);
-    const struct json_value *list =
-        json_member(json_value_parse(buf_slice(text), arena), "databases");
+    const struct json_value *root = json_value_parse(buf_slice(text), arena);
+    if (json_member_u64(root, "format") > 1) {
+        session_error(f->session, "%s " NEWER_TEXT "; nothing was restored", f->list_path);
+        return NULL;
+    }
+    const struct json_value *list = json_member(root, "databases");
     const struct json_value *d = json_first(list);
     while (d && wire_database_name_is_valid(json_member_text(d, "name")))
         d = d->next;

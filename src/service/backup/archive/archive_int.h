@@ -35,6 +35,8 @@ uint64_t archive_ms(int64_t wall_ns); /* rounded up */
 /* The name in its last record. It does not depend on the encryption, so that the program age can
  * convert objects. */
 const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
+/* Returns the cluster version in a name, whatever the form of its other parts. */
+uint16_t archive_name_version(struct slice name);
 bool archive_name_is_old(struct slice name); /* of release 1.1 */
 /* Returns the first index that a manifest can restore. Without segments, several databases are only
  * known to have their changes up to its base. */

@@ -3,6 +3,7 @@
  * may have several images of one index: committed data is equal on all nodes of a cluster. */
 #include "archive_int.h"
 
+#include <rq/util/newer.h>
 #include <rq/util/search.h>
 #include <rq/util/text.h>
 #include <stdlib.h>
@@ -302,7 +303,9 @@ static void listed(void *ctx, struct slice name)
     struct archive_listing *c = ctx;
     struct archive_object o;
 
-    if (c->failed == 0 && archive_object_parse(name, &o)) {
+    if (archive_name_version(name) > CLUSTER_VERSION_MAX) {
+        c->failed = ERR_VERSION;
+    } else if (c->failed == 0 && archive_object_parse(name, &o)) {
         c->failed = append(c, &o);
     } else if (archive_name_is_old(name)) {
         c->old_count++;
@@ -318,6 +321,11 @@ int archive_listing_read(struct archive_listing *c, struct objstore *s, const at
     int rc = objstore_archive_list(s, (struct objstore_visitor){listed, c}, cancel, why);
     if (rc == 0 && c->failed == ERR_TOO_BIG)
         (void)err_set(why, 0, "the archive has too many objects: remove those of former clusters");
+    if (rc == 0 && c->failed == ERR_VERSION)
+        (void)err_set(why, 0,
+                      "a backup in %.200s " NEWER_TEXT
+                      ", or use another place for backups; nothing was changed",
+                      objstore_destination(s));
     if (rc == 0)
         rc = c->failed;
     if (rc != 0)

@@ -1,8 +1,13 @@
 /* archive_name.c — the names of objects (docs/reference/operations.md §12.2). Pure.
  *
- *   cluster-database-last-base-time-term-detail-extra-extra-extra-stretch-keys-checksum.kind[.age] */
+ *   cluster-database-last-base-time-term-detail-extra-extra-extra-stretch-keys-checksum.kind[.age][.vN]
+ *
+ * N is the cluster version, unless that is the first one. All releases keep the cluster at the start
+ * and the version at the end. */
 #include "archive_int.h"
 
+#include <rq/util/hex.h>
+#include <rq/util/text.h>
 #include <stdlib.h>
 
 static const char extensions[ARCHIVE_KINDS][12] = {
@@ -18,14 +23,18 @@ static uint64_t detail_of(const struct archive_object *o)
 
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
+    char version[sizeof(".v65535")] = "";
+
     ASSERT(o->kind < ARCHIVE_KINDS);
+    if (o->version > CLUSTER_VERSION_FIRST)
+        (void)snprintf(version, sizeof(version), ".v%u", (unsigned)o->version);
     (void)snprintf(out, ARCHIVE_NAME_MAX,
                    "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
                    "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIx64 "-%" PRIx32
-                   "-%08" PRIx32 ".%.11s%s",
+                   "-%08" PRIx32 ".%.11s%s%s",
                    o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, detail_of(o),
                    o->extra[0], o->extra[1], o->extra[2], o->stretch_id, o->keys, o->crc,
-                   extensions[o->kind], o->encrypted ? ".age" : "");
+                   extensions[o->kind], o->encrypted ? ".age" : "", version);
     return out;
 }
 
@@ -42,6 +51,20 @@ const char *archive_object_pattern(const struct archive_object *o, char out[ARCH
     (void)snprintf(out, ARCHIVE_NAME_MAX, "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-*.%.11s",
                    o->cluster_id, o->database_id, o->last, extensions[o->kind]);
     return out;
+}
+
+uint16_t archive_name_version(struct slice name)
+{
+    const struct slice cluster = text_cut(&name, '-');
+    struct slice ending = name;
+    uint64_t id, version;
+
+    while (name.len > 0)
+        ending = text_cut(&name, '.');
+    const bool is_object = cluster.len == 2 * sizeof(id) && hex_parse(cluster, &id);
+    if (is_object && text_take(&ending, "v") && text_number(ending, UINT16_MAX, &version))
+        return (uint16_t)version;
+    return CLUSTER_VERSION_FIRST;
 }
 
 static bool is_plausible(const struct archive_object *o)
@@ -85,6 +108,7 @@ bool archive_object_parse(struct slice name, struct archive_object *out)
         out->image_sum = out->flags / FLAG_VALUES;
         out->flags %= FLAG_VALUES;
     }
+    out->version = archive_name_version(name);
     out->encrypted = strstr(at, ".age") != NULL;
     return is_plausible(out) && slice_equal_str(name, archive_object_name(out, text));
 }

@@ -3,6 +3,7 @@
 #include "archive_int.h"
 
 #include <rq/util/crc.h>
+#include <rq/util/newer.h>
 #include <rq/util/text.h>
 #include <rq/wire/sqlite_file.h>
 
@@ -45,16 +46,22 @@ static int download_run(struct download *d)
     return rc;
 }
 
+static const char *reason_of(int rc)
+{
+    if (rc == ERR_VERSION)
+        return "it " NEWER_TEXT;
+    return rc == ERR_CORRUPT ? "it is damaged or truncated" : err_text_of(rc);
+}
+
 static int download_end(struct download *d, int rc, struct err_text *why)
 {
     const bool stays = d->is_incomplete && d->access->keeps_download;
     const bool exists = d->file.file != NULL;
-    const char *usual = rc == ERR_CORRUPT ? "it is damaged or truncated" : err_text_of(rc);
 
     archive_file_close(&d->file);
     if (exists && !stays)
         (void)!env_file_remove(d->access->env, d->path);
-    return rc ? err_set(why, rc, "%s: %s", d->name, text_or(d->why.text, usual)) : 0;
+    return rc ? err_set(why, rc, "%s: %s", d->name, text_or(d->why.text, reason_of(rc))) : 0;
 }
 
 static int progress_report(const struct download *d, uint64_t bytes)
@@ -208,7 +215,7 @@ static int image_receive(struct archive_access *a, const struct archive_object *
         rc = db_snapshot_check(&m, sums);
     if (rc == ERR_CORRUPT)
         return content_refuse(o, rc, "its pages do not have the checksum of the log", why);
-    return rc ? content_refuse(o, rc, err_text_of(rc), why) : 0;
+    return rc ? content_refuse(o, rc, reason_of(rc), why) : 0;
 }
 
 int archive_chain_receive(struct archive_access *a, const struct archive_object *image,

@@ -558,14 +558,14 @@ static int file_create(struct restore *r, const struct catalog_record *record, c
     return rc;
 }
 
-/* Returns false for a failure of this machine or of the store. No database is omitted for it,
+/* Returns false for a failure of this machine, this release or the store. No database is omitted for it,
  * because another attempt can restore them all. */
 static bool concerns_one_database(const struct restore *r, int rc)
 {
     if (r->access.store_failed)
         return false;
     return rc == ERR_NOT_FOUND || rc == ERR_NO_DATABASE || rc == ERR_CORRUPT || rc == ERR_DENIED ||
-           rc == ERR_VERSION || rc == ERR_NOT_RESTORED;
+           rc == ERR_NOT_RESTORED;
 }
 
 /* Opens the database as of an earlier manifest. *tried is the record whose image has failed last, and

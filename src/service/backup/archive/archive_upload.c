@@ -7,6 +7,7 @@
 #include "archive_int.h"
 
 #include <rq/node.h>
+#include <rq/node/version.h>
 #include <rq/util/text.h>
 
 enum { PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024, PIECES_OF_ONE_SIZE = 32 };
@@ -108,6 +109,9 @@ static void send_begin(struct archive_upload *u)
 {
     ASSERT(u->step == ARCHIVE_UPLOAD_READING);
     u->step = ARCHIVE_UPLOAD_SENDING;
+    /* rqsim gives nodes versions that this program does not have, and whose formats are the same. */
+    u->object.version =
+        (uint16_t)min_u64(node_cluster_version(u->config.node), CLUSTER_VERSION_MAX);
     u->object.stretch_id =
         catalog_lineage_at(&node_catalog(u->config.node)->lineage, u->object.last);
     env_task_run(&u->task, ENV_LANE_READ, send_run, end_after_job);

@@ -143,8 +143,7 @@ static void result_record(struct round *r, const struct archive_object *o, int r
 
     if (lacks_key)
         rc = archive_object_check(a, o, &f.text);
-    const bool is_about_object =
-        rc == ERR_NOT_FOUND || rc == ERR_CORRUPT || rc == ERR_DENIED || rc == ERR_VERSION;
+    const bool is_about_object = rc == ERR_NOT_FOUND || rc == ERR_CORRUPT || rc == ERR_DENIED;
     r->v->objects_done += is_unread(r, o);
     if (rc == 0) {
         *state = lacks_key ? UNDECRYPTED : INTACT;

@@ -263,7 +263,7 @@ static bool is_behind(const struct archive *a)
     return a->settings.archive && a->summary.reach < a->position.index;
 }
 
-/* rc: 0, ERR_NOT_LEADER, or ERR_IO with a->error. */
+/* rc: 0, ERR_NOT_LEADER, or ERR_IO or ERR_VERSION with a->error. */
 static void round_end(struct archive *a, int rc)
 {
     const struct snapshots *s = &a->snapshot;
@@ -294,7 +294,7 @@ static void fail(struct archive *a, const char *why)
     failure_report(a, &a->error, why);
     a->failures_in_row++;
     a->rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
-    round_end(a, ERR_IO);
+    round_end(a, a->listing.failed == ERR_VERSION ? ERR_VERSION : ERR_IO);
 }
 
 static void end_as_follower(struct archive *a)

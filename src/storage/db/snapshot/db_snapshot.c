@@ -15,6 +15,7 @@
 #include <rq/db/salvage.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
+#include <rq/util/newer.h>
 
 enum {
     STATE_MAGIC = 0x37444252 /* "RBD7" */,
@@ -72,6 +73,10 @@ static void tail_get(struct db *d, const uint8_t *tail)
 static int replicated_of(const struct db_snapshot_metadata *m, struct db_replicated *r,
                          struct err_text *why)
 {
+    /* The record around the state has a checksum, so a higher digit is no damage. */
+    if (m->state.len >= 4 && slice_begins_with(m->state, "RBD") &&
+        get_u32(m->state.data) > STATE_MAGIC)
+        return err_set(why, ERR_VERSION, "the snapshot of the database " NEWER_TEXT);
     if (m->state.len < 4 + TAIL_BYTES || get_u32(m->state.data) != STATE_MAGIC)
         return ERR_CORRUPT;
     const struct slice bytes = slice_of(m->state.data + 4, m->state.len - 4 - TAIL_BYTES);
