@@ -128,6 +128,7 @@ nav:
       - Design:
           - internals/replication.md
           - internals/storage.md
+          - internals/formats.md
 
           - internals/databases.md
           - internals/mount.md

@@ -71,9 +71,9 @@ class Cluster(contextlib.ExitStack):
         """Writes a credentials file and returns the flag for it."""
         return ["-auth", self.write_json(name, users)]
 
-    def run(self, *arguments):
+    def run(self, *arguments, timeout_s=10):
         """Runs the program until it exits. Returns status, stdout and stderr."""
-        done = subprocess.run([self.binary, *arguments], capture_output=True, text=True, timeout=10, check=False)
+        done = subprocess.run([self.binary, *arguments], capture_output=True, text=True, timeout=timeout_s, check=False)
         return done.returncode, done.stdout, done.stderr
 
 
