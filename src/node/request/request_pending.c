@@ -509,6 +509,9 @@ NOINLINE static bool is_fault_of_cluster(const struct request_pending *req, int 
 
     if (req->args.forwarded || req->args.health || req->client != CLIENT_WAITING)
         return false;
+    /* Such a request needs one particular member, and member_unreachable reports its absence. */
+    if (req->args.f.kind == WIRE_HTTP && rc == ERR_UNREACHABLE)
+        return false;
     if (req->args.f.kind == WIRE_LEASE) /* its client repeats it throughout each election */
         return false;
     switch (rc) {

@@ -243,6 +243,15 @@ def prometheus(cluster):
     return query
 
 
+def test_asking_a_stopped_member_is_no_failed_request(cluster):
+    leader, _, stopped = cluster.three()
+    stopped.kill()
+    for _ in range(28):  # longer than the delay of the condition
+        assert leader.request("GET", "/db/statements").status == 200
+        time.sleep(0.25)
+    assert "requests_failing" not in leader.log()
+
+
 @pytest.mark.slow
 @pytest.mark.needs("prometheus")
 def test_alerts_fire_and_end_in_prometheus(cluster):
