@@ -242,8 +242,8 @@ static int library_preload(struct launch *l)
         (void)snprintf(list, sizeof(list), "%s%s%s", others ? others : "", others ? ":" : "", path);
         return setenv("LD_PRELOAD", list, 1) ? system_error(l, "setenv") : 0;
     }
-    return err_set(&l->why, ERR_NOT_FOUND,
-                   "librqlite-preload.so is neither beside %s nor in %s", l->self, RQ_BINDIR_TO_LIBDIR);
+    return err_set(&l->why, ERR_NOT_FOUND, "librqlite-preload.so is neither beside %s nor in %s",
+                   l->self, RQ_BINDIR_TO_LIBDIR);
 }
 
 /* ---- a database ------------------------------------------------------------------------------ */
@@ -346,15 +346,13 @@ static void command_format(char command[COMMAND_MAX], const char *path, uint64_t
  * progress and its messages. */
 static int shell_run(struct launch *l, const char *path, const char *url, const char *command)
 {
-    const char *ca_cert = getenv("RQLITE_CA_CERT");
     const pid_t child = fork();
     int status = 0;
 
     if (child == 0) {
         (void)dup2(STDERR_FILENO, STDOUT_FILENO);
         (void)setenv("RQLITE_HOST", url, 1);
-        execl(l->self, "rqlite", "-e", command, ca_cert ? "--ca-cert" : NULL, ca_cert,
-              (char *)NULL);
+        execl(l->self, "rqlite", "-e", command, (char *)NULL);
         _exit(SUPERVISOR_NOT_STARTED);
     }
     if (child < 0 || waitpid(child, &status, 0) < 0)
