@@ -57,9 +57,9 @@ def test_quick_start(shell, name):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("signal", ["INT", "KILL"])
+@pytest.mark.parametrize("signal", ["TERM", "KILL"])
 def test_readme_survives_the_loss_of_a_node(shell, signal):
-    """The first node is started as by tools/run, but without a build."""
+    """The first node is started as by tools/run, but without a build. That script turns Ctrl-C into SIGTERM."""
     def check(session):
         for command, shown in re.findall(r"^\$ (.*)\n([^$]*)", session, re.M):
             assert shell.run(command).strip() == shown.strip(), command

@@ -3,7 +3,6 @@ import concurrent.futures
 import contextlib
 import os
 import pathlib
-import re
 import shlex
 import shutil
 import time
@@ -12,7 +11,7 @@ import pytest
 from control_plane import CORE, HOST, ControlPlane, Kubelet
 
 from common import output_of
-from harness import ROOT, Client, eventually, packages, until
+from harness import ROOT, Client, documents, eventually, packages, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.needs("ip", "nsenter", "openssl", "promtool")]
 
@@ -39,8 +38,7 @@ def plane(request, tmp_path, monkeypatch):
 
 
 def commands_of(heading):
-    section = (DEPLOY / "kubernetes.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return "".join(re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)).replace("https://s3.example.com", f"http://{HOST}:9000")
+    return documents.commands_of(DEPLOY / "kubernetes.md", heading).replace("https://s3.example.com", f"http://{HOST}:9000")
 
 
 def sh(commands):
