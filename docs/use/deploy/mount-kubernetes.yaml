@@ -38,7 +38,7 @@ spec:
           env:
             - name: RQLITE_USER
               valueFrom:
-                secretKeyRef: {name: rqlite-app, key: user} # kubernetes.md creates it
+                secretKeyRef: {name: rqlite-app, key: user} # from kubernetes.md; give that user the permissions of ../single.md
           readinessProbe:
             httpGet: {path: /health, port: 4010}
             periodSeconds: 1
