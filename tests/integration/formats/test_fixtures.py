@@ -5,6 +5,7 @@ import json
 import pathlib
 import re
 import sqlite3
+import time
 
 import pytest
 
@@ -31,7 +32,10 @@ def check_folder(folder, databases):
 def check_directory(cluster, content):
     tool(cluster, "data", "export", f"{cluster.root}/node", f"{cluster.root}/exported")
     check_folder(f"{cluster.root}/exported", content["databases"])
-    node = cluster.start("node", flags=fixtures.NODE_FLAGS)
+    # An idempotency key expires after a day, so the node runs a minute after the recording.
+    ahead_s = content["changes"][-1]["commit_timestamp"] // 1000 + 60 - int(time.time())
+    node = cluster.node("node", flags=fixtures.NODE_FLAGS).preload("wrong_clock", AHEAD_S=str(ahead_s))
+    node.start().wait_ready()
     assert fixtures.databases(node) == content["databases"]
     assert fixtures.changes(node) == content["changes"] != []
     assert fixtures.leases(node) == content["leases"] != []
