@@ -27,6 +27,8 @@ jobs:
       - name: Install git
         run: apt-get update -q && apt-get install -qy --no-install-recommends bzip2 ca-certificates curl git
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # for tools/previous-release
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v5
         with:
