@@ -5,6 +5,7 @@
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
 #include <rq/node/leases.h>
+#include <rq/node/version.h>
 #include <rq/node/webhook.h>
 #include <rq/node/writers.h>
 
@@ -482,6 +483,19 @@ int node_snapshot(struct node *n, uint64_t trailing,
     (void)ctx;
     return ERR_EXISTS;
 }
+uint32_t node_cluster_version(const struct node *n)
+{
+    (void)n;
+    return CLUSTER_VERSION_FIRST;
+}
+
+int node_upgrade(struct node *n, const struct node_member_request *o,
+                 void (*done)(void *ctx, int rc, const char *why), void *ctx)
+{
+    (void)n, (void)o, (void)done, (void)ctx;
+    return ERR_NOT_LEADER;
+}
+
 int node_stepdown(struct node *n, const struct node_member_request *o,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx)
 {
