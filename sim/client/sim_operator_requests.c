@@ -112,7 +112,7 @@ static const struct sim_operator_request others[] = {
     POST("/db/sql", "[[\"SELECT ?\",1]]", 200, "\"rewritten\":\"SELECT ?\""),
     GET("/db/backup?vacuum&fmt=sql", 500, "invalid backup format"),
     {"GET", "/db/backup?fmt=sql&tables=nowhere", NULL, NULL,
-     .expected = {{500, "no such table: nowhere"}}, .needs_quiet = true},
+     .expected = {{404, "no such table: nowhere"}}, .needs_quiet = true},
     {"GET", "/db/backup?redirect&fmt=sql&tables=kv", NULL, NULL,
      .expected = {{200, "CREATE TABLE kv"}, {301, ""}}, .needs_quiet = true},
     {"DELETE", "/remove", NULL, "{\"id\":1}", .expected = {{400, ""}}},

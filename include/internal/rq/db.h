@@ -665,7 +665,7 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
                     struct err_text *why) MUST_USE;
 /* Append data until out contains `bytes`, or up to a page more. run() of READ, one call at a time.
  * Returns DB_MORE: call again; 0: complete; ERR_IO, ERR_CORRUPT, ERR_NOMEM, ERR_TOO_BIG (out);
- * ERR_SQL, ERR_NOSPC, ERR_CANCELED with `why`. */
+ * ERR_SQL, ERR_NOSPC, ERR_CANCELED, ERR_NOT_FOUND (a name in `tables`) with `why`. */
 int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes,
                    struct err_text *why) MUST_USE;
 void db_backup_end(struct db_backup *b); /* run() of READ; call it before db_close */

@@ -40,8 +40,8 @@ static void backup_refused(struct api_request *r, int rc, const char *text)
         return;
     if (rc == ERR_NOT_LEADER)
         api_reply_text(r, 500, "not leader");
-    else if (rc == ERR_NO_DATABASE)
-        api_reply_text(r, 404, text);
+    else if (rc == ERR_NO_DATABASE || rc == ERR_NOT_FOUND) /* the latter: a name in `tables` */
+        api_reply_text(r, 404, text_or(text, err_text_of(rc)));
     else if (rc == ERR_NOT_OPEN)
         api_reply_text(r, 503, "store not open");
     else

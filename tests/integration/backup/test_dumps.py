@@ -116,7 +116,7 @@ def test_dump_of_selected_tables_restores(cluster):
     assert target.rows("SELECT * FROM sqlite_sequence") == [["Abc", 9]], "counters"
     assert target.rows("SELECT tbl FROM sqlite_stat1") == [["Abc"]], "statistics"
     answer = source.request("GET", "/db/backup?fmt=sql&tables=abc,typo")
-    assert (answer.status, answer.body) == (500, b"no such table: typo\n"), "an unknown name"
+    assert (answer.status, answer.body) == (404, b"no such table: typo\n"), "an unknown name"
 
 
 def test_empty_database_and_incomplete_fts_index_restore(cluster):

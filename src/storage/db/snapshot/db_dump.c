@@ -213,7 +213,7 @@ static int tables_resolve(struct db_dump *d, struct err_text *why)
         if (rc == 0)
             rc = next_row(d, s, why);
         if (rc == ERR_EOF)
-            rc = err_set(why, ERR_SQL, "no such table: %s", name_at(d, at));
+            rc = err_set(why, ERR_NOT_FOUND, "no such table: %s", name_at(d, at));
         if (rc == 0 && sqlite3_column_int(s, 2))
             rc = shadows_select(d, text_of(s, 0), text_of(s, 1), why);
         rc = finish(s, rc);
