@@ -124,10 +124,11 @@ rq_module(node SUBDIRS replication membership slot request forward read write ap
 
 # The HTTP API.
 rq_module(console DIR src/api/console DEPS rq_util)
-# The files of the web console, as C arrays.
+# The files of the web console and the OpenAPI description, as C arrays.
 file(GLOB console_web CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/src/api/console/web/*)
-add_custom_command(OUTPUT console_files.c DEPENDS ${console_web} tools/console
-  COMMAND Python3::Interpreter ${CMAKE_SOURCE_DIR}/tools/console ${CMAKE_SOURCE_DIR}/src/api/console/web console_files.c)
+add_custom_command(OUTPUT console_files.c DEPENDS ${console_web} docs/reference/openapi.yaml tools/console
+  COMMAND Python3::Interpreter ${CMAKE_SOURCE_DIR}/tools/console ${CMAKE_SOURCE_DIR}/src/api/console/web
+    ${CMAKE_SOURCE_DIR}/docs/reference/openapi.yaml console_files.c)
 target_sources(rq_console PRIVATE ${CMAKE_BINARY_DIR}/console_files.c)
 rq_module(api SUBDIRS server codec queue db transaction hrana admin DEPS rq_console rq_websocket rq_hrana rq_node rq_auth_queue rq_auth rq_http rq_json rq_sql rq_wire rq_env rq_util PkgConfig::CJSON)
 # Versions for /licenses, of libraries that the api module cannot query.

@@ -90,7 +90,7 @@ class Tree:
     def sections(self, path, text):
         if "§" not in text:
             return
-        own = os.path.basename(path) if os.path.dirname(path) == SPEC and self.documents[path].sections else None
+        own = os.path.basename(path) if os.path.dirname(path) == SPEC and path in self.documents and self.documents[path].sections else None
         named, at = None, 0
         for m in CITATION.finditer(text):
             for name in NAMED.findall(text, at, m.end()):

@@ -825,6 +825,7 @@ void api_cluster_version(struct api_request *r);
 void api_ready(struct api_request *r);
 #define API_CONSOLE_STATIC "/console/static/"
 void api_console(struct api_request *r); /* api_console.c */
+void api_openapi(struct api_request *r);
 /* Both redirect to /console/. */
 void api_console_slash(struct api_request *r);
 void api_root(struct api_request *r);

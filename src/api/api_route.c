@@ -1,5 +1,7 @@
 /* api_route — the order of checks for every request, and the table of endpoints (http-api.md §1.2,
- * §1.5). Called through struct api's dispatch pointer. */
+ * §1.5). Called through struct api's dispatch pointer.
+ *
+ * tests/integration/api/test_openapi.py compares the routes with docs/reference/openapi.yaml. */
 #include "api_databases.h"
 #include "api_health.h"
 #include "api_statements.h"
@@ -7,6 +9,8 @@
 #include <rq/node/leases.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
+
+#include <stdio.h>
 
 enum {
     GET = 1U << HTTP_METHOD_GET,
@@ -58,8 +62,8 @@ static const struct api_route route_table[] = {
     {"/db/query", CREATES, true, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
     {"/db/request", CREATES, true, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_request},
-    {"/db/transaction", DATABASE, true, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE,
-     API_COUNT_REQUESTS, api_db_transaction},
+    {"/db/transaction", DATABASE, false, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+     api_db_transaction},
     {"/db/pages/read", CREATES, false, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE,
      api_pages_read},
     {"/db/pages/write", CREATES, false, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE,
@@ -122,28 +126,80 @@ static const struct api_route route_table[] = {
      api_cluster_version},
     {"/readyz", CLUSTER, true, false, GET, AUTH_READY, API_COUNT_NUM_READYZ, api_ready},
     {"/licenses", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_licenses},
+    {"/openapi.yaml", CLUSTER, false, false, GET | HEAD, 0, API_COUNT_NONE, api_openapi},
     {"/metrics", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},
     {"/debug/vars", CLUSTER, false, true, ANY, AUTH_STATUS, API_COUNT_NONE, api_vars},
     {"/debug/pprof", CLUSTER, true, false, ANY, AUTH_STATUS, API_COUNT_NONE, api_pprof},
 };
 
+/* The paths that follow /db/transaction/ID. */
+static const struct api_route transaction_routes[] = {
+    {"", DATABASE, false, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+     api_db_transaction},
+    {"/commit", DATABASE, false, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+     api_db_transaction},
+    {"/rollback", DATABASE, false, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+     api_db_transaction},
+};
+
+/* The paths that follow /v1/namespaces/NAME. */
+static const struct api_route namespace_routes[] = {
+    {"", CLUSTER, false, true, DELETE, AUTH_DATABASES, API_COUNT_NONE, api_namespace_drop},
+    {"/create", CLUSTER, false, true, POST, AUTH_DATABASES, API_COUNT_NONE, api_namespace_create},
+    {"/config", CLUSTER, false, true, GET | POST, AUTH_DATABASES, API_COUNT_NONE,
+     api_namespace_config},
+    {"/stats", CLUSTER, false, true, GET, AUTH_DATABASES, API_COUNT_NONE, api_namespace_stats},
+    {"/fork/", CLUSTER, true, true, POST, AUTH_DATABASES, API_COUNT_NONE, api_namespace_fork},
+};
+
+static inline bool route_matches(const struct api_route *route, struct slice path)
+{
+    return (route->prefix || path.len == strlen(route->path)) &&
+           slice_begins_with(path, route->path);
+}
+
+/* rest: the path from the ID on. */
+static const struct api_route *transaction_route_find(struct slice rest)
+{
+    struct slice segments = rest;
+    const size_t id_len = text_cut(&segments, '/').len;
+    const struct slice action = slice_of(rest.data + id_len, rest.len - id_len);
+
+    for (size_t i = 0; i < sizeof(transaction_routes) / sizeof(transaction_routes[0]); i++)
+        if (route_matches(&transaction_routes[i], action))
+            return &transaction_routes[i];
+    return NULL;
+}
+
+static const struct api_route *namespace_route_find(struct slice action)
+{
+    for (size_t i = 0; i < sizeof(namespace_routes) / sizeof(namespace_routes[0]); i++)
+        if (route_matches(&namespace_routes[i], action))
+            return &namespace_routes[i];
+    return NULL;
+}
+
 static const struct api_route *route_find(struct slice path)
 {
     UNROLL
-    for (size_t i = 0; i < sizeof(route_table) / sizeof(route_table[0]); i++) {
-        const struct api_route *route = &route_table[i];
-        if ((route->prefix || path.len == strlen(route->path)) &&
-            slice_begins_with(path, route->path))
-            return route;
-    }
-    return NULL;
+    for (size_t i = 0; i < sizeof(route_table) / sizeof(route_table[0]); i++)
+        if (route_matches(&route_table[i], path))
+            return &route_table[i];
+    return text_take(&path, "/db/transaction/") ? transaction_route_find(path) : NULL;
+}
+
+static void path_refuse(struct api_request *r)
+{
+    if (slice_begins_with(r->path, "/db/transaction"))
+        api_reply_text(r, 404,
+                       "expected /db/transaction/ID, followed by nothing, /commit or /rollback");
+    else
+        api_reply_empty(r, 404);
 }
 
 static const struct api_route database_route = {
     "/databases/NAME",          CLUSTER,        false,          true,
     GET | PUT | PATCH | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
-static const struct api_route namespace_route = {
-    "/v1/namespaces/NAME", CLUSTER, true, true, ANY, AUTH_DATABASES, API_COUNT_NONE, api_namespace};
 static const struct api_route lease_route = {
     "/leases/NAME", CLUSTER, false, false, POST, NODE_LEASE_PERMS, API_COUNT_NONE, api_lease};
 static const struct api_route lease_removal_route = {
@@ -197,8 +253,19 @@ static bool route_choose_after_prefix(struct api_request *r)
             "the name of the database is missing: end the URL with a slash, as in "
             "/databases/NAME/");
     else
-        api_reply_empty(r, 404);
+        path_refuse(r);
     return false;
+}
+
+/* Sets the route for the rest of a path that began with /v1/namespaces/NAME. Returns false after sending the response. */
+static bool route_choose_in_namespace(struct api_request *r)
+{
+    r->route = namespace_route_find(r->path);
+    if (!r->route)
+        api_reply_libsql_error(r, 404, "NOT_SUPPORTED",
+                               "not supported: a namespace has DELETE, POST create, POST "
+                               "fork/NAME, GET and POST config, and GET stats");
+    return r->route != NULL;
 }
 
 /* Sets route and database. Returns false after sending the response. */
@@ -213,13 +280,12 @@ static bool route_choose(struct api_request *r)
         r->route = r->message->method == HTTP_METHOD_DELETE ? &lease_removal_route : &lease_route;
         return api_choose_name(r, rest);
     } else if (text_take(&rest, "/v1/namespaces/")) {
-        r->route = &namespace_route;
-        if (!prefix_take(r, rest))
+        if (!prefix_take(r, rest) || !route_choose_in_namespace(r))
             return false;
     } else {
         r->route = route_find(r->path);
         if (!r->route) {
-            api_reply_empty(r, 404);
+            path_refuse(r);
             return false;
         }
     }
@@ -304,6 +370,23 @@ static bool route_lacks_data(struct api_request *r)
     return true;
 }
 
+/* A response with status 405 must list the allowed methods (RFC 9110 §15.5.6). */
+static void method_refuse(struct api_request *r)
+{
+    int methods = r->route->methods;
+    char allow[64];
+
+    if (r->route == &lease_route)
+        methods |= lease_removal_route.methods;
+    (void)snprintf(allow, sizeof(allow), "Allow: %s%s%s%s%s%sOPTIONS\r\n",
+                   methods & GET ? "GET, " : "", methods & HEAD ? "HEAD, " : "",
+                   methods & POST ? "POST, " : "", methods & PUT ? "PUT, " : "",
+                   methods & PATCH ? "PATCH, " : "", methods & DELETE ? "DELETE, " : "");
+    api_reply(r, &(struct api_reply){.status = 405,
+                                     .content_type = r->route->json ? API_TYPE_JSON : NULL,
+                                     .headers = slice_str(allow)});
+}
+
 static void route_handle(struct api_request *r)
 {
     if (!token_read(r) || route_refuses(r) || route_lacks_data(r))
@@ -313,10 +396,8 @@ static void route_handle(struct api_request *r)
         api_choice_prepare(r, false, route_prepared);
     else if (method_is_allowed)
         r->route->handle(r);
-    else if (r->route->json)
-        api_reply_empty_json(r, 405);
     else
-        api_reply_empty(r, 405);
+        method_refuse(r);
 }
 
 static void route_authorized(struct api_request *r, enum auth_queue_result answer)

@@ -1,6 +1,6 @@
-/* console.h — files of the web console, compiled into the program.
+/* console.h — files of the web console and the OpenAPI description, compiled into the program.
  *
- * They are in src/api/console/web/; tools/console converts them to C arrays during the build. Pure:
+ * The console is in src/api/console/web/; tools/console converts the files to C arrays during the build. Pure:
  * no state, any thread. The api module sends them (src/api/admin/api_console.c).
  *
  * The name of each file except the page starts with "static/" and a hash of all contents, e.g.
@@ -9,17 +9,25 @@
 #ifndef RQ_CONSOLE_H
 #define RQ_CONSOLE_H
 
-#include <rq/util/slice.h>
+#include <rq/util/buf.h>
 
 struct console_file {
-    const char *name;         /* below /console/; "" is the page */
-    const char *type;         /* value of Content-Type */
-    const char *etag;         /* value of ETag, with its quotes; changes with the content */
-    struct slice plain, gzip; /* the same content; static */
+    const char *name;   /* below /console/; "" is the page */
+    const char *type;   /* value of Content-Type */
+    const char *etag;   /* value of ETag, with its quotes; changes with the content */
+    struct slice gzip;  /* the compressed content; static */
+    size_t plain_bytes; /* size of the content after decompression */
 };
+
+/* docs/reference/openapi.yaml. It is not served below /console/, so console_find omits it. */
+extern const struct console_file console_openapi;
 
 /* Returns the file with that name, or NULL. name: borrowed; the part of the URL path after
  * /console/. */
 const struct console_file *console_find(struct slice name);
+
+/* Decompresses a file. out: initialized here; the caller frees it with buf_fini, also after a
+ * failure. Returns 0 or ERR_NOMEM. */
+int console_decompress(const struct console_file *file, struct buf *out) MUST_USE;
 
 #endif

@@ -1,4 +1,4 @@
-/* api_console.c — sends the web console: / and /console/ (http-api.md §15.6).
+/* api_console.c — sends the web console: / and /console/ (http-api.md §15.6), and /openapi.yaml.
  *
  * The page requires the permission "ui", as in rqlite. The password dialog of the browser is not
  * used, because a browser would then add the password to requests that other web sites cause.
@@ -27,20 +27,32 @@ static void file_reply(struct api_request *r, const struct console_file *file, i
     bool gzip = text_contains(http_header_value(r->message, "Accept-Encoding"), "gzip");
     bool known =
         status == 200 && text_contains(http_header_value(r->message, "If-None-Match"), file->etag);
+    const bool name_has_hash = slice_begins_with(r->path, API_CONSOLE_STATIC);
+    struct buf plain = {0};
     char headers[1024];
     int len =
         snprintf(headers, sizeof(headers), HEADERS_OF_ALL "ETag: %s\r\nCache-Control: %s\r\n%s",
-                 file->etag, file->name[0] != '\0' ? "max-age=31536000, immutable" : "no-cache",
+                 file->etag, name_has_hash ? "max-age=31536000, immutable" : "no-cache",
                  gzip ? "Content-Encoding: gzip\r\n" : "");
     ASSERT(len > 0);
     ASSERT((size_t)len < sizeof(headers));
+    const int rc = gzip ? 0 : console_decompress(file, &plain);
     const struct api_reply reply = {.status = known ? 304 : status,
                                     .content_type = file->type,
                                     .no_sniff = true,
                                     .no_challenge = status == 401,
                                     .headers = slice_of(headers, (size_t)len),
-                                    .parts = {gzip ? file->gzip : file->plain}};
-    api_reply(r, &reply);
+                                    .parts = {gzip ? file->gzip : buf_slice(&plain)}};
+    if (rc)
+        api_reply_text(r, 503, err_text_of(rc));
+    else
+        api_reply(r, &reply);
+    buf_fini(&plain);
+}
+
+void api_openapi(struct api_request *r)
+{
+    file_reply(r, &console_openapi, 200);
 }
 
 void api_root(struct api_request *r)

@@ -34,6 +34,12 @@ void api_database_create_from(struct api_request *r, const struct api_database_p
 
 void api_databases(struct api_request *r); /* GET /databases */
 void api_database(struct api_request *r);  /* /databases/NAME */
-void api_namespace(struct api_request *r); /* /v1/namespaces/NAME (api_namespaces.c) */
+
+/* The routes below /v1/namespaces/NAME (api_namespaces.c). */
+void api_namespace_create(struct api_request *r);
+void api_namespace_config(struct api_request *r);
+void api_namespace_stats(struct api_request *r);
+void api_namespace_fork(struct api_request *r);
+void api_namespace_drop(struct api_request *r);
 
 #endif

@@ -13,7 +13,7 @@ static void changed(struct api_request *r, const struct node_answer *a)
     else if (a->rc == ERR_EXISTS) /* programs look for this status and these words */
         api_reply_libsql_error(r, 400, "EXISTS", "the namespace already exists");
     else
-        api_database_failed(r, a->rc, a->text);
+        api_database_changed(r, a);
 }
 
 /* Returns 0 if the unit is unknown. */
@@ -114,7 +114,7 @@ static void change(struct api_request *r, enum wire_catalog_operation operation)
     if (!plan_parse(r, &plan))
         return;
     if (wire_catalog_alters_limits(&plan.change) &&
-        !api_auth_also(r, AUTH_LIMITS, plan.change.name, api_namespace))
+        !api_auth_also(r, AUTH_LIMITS, plan.change.name, api_namespace_config))
         return;
     api_database_change(r, &plan.change, changed);
 }
@@ -174,29 +174,33 @@ static void fork_source_found(struct api_request *r, const struct node_answer *f
     api_database_create_from(r, &plan);
 }
 
-static void fork_begin(struct api_request *r)
+void api_namespace_fork(struct api_request *r)
 {
     if (!wire_database_name_is_valid(fork_name(r)))
         api_reply_text(r, 400, API_DATABASE_NAME_RULE);
-    else if (api_auth_also(r, AUTH_DATABASES, fork_name(r), fork_begin))
+    else if (api_auth_also(r, AUTH_DATABASES, fork_name(r), api_namespace_fork))
         api_database_find(r, fork_source_found);
 }
 
-void api_namespace(struct api_request *r)
+void api_namespace_create(struct api_request *r)
 {
-    const enum http_method method = r->message->method;
-    const bool posts = method == HTTP_METHOD_POST, config = slice_equal_str(r->path, "/config");
+    change(r, WIRE_CATALOG_CREATE);
+}
 
-    if (method == HTTP_METHOD_DELETE && r->path.len == 0)
-        change(r, WIRE_CATALOG_DROP);
-    else if (posts && (config || slice_equal_str(r->path, "/create")))
-        change(r, config ? WIRE_CATALOG_ALTER : WIRE_CATALOG_CREATE);
-    else if (posts && slice_begins_with(r->path, "/fork/"))
-        fork_begin(r);
-    else if (method == HTTP_METHOD_GET && (config || slice_equal_str(r->path, "/stats")))
-        api_database_find(r, show);
+void api_namespace_drop(struct api_request *r)
+{
+    change(r, WIRE_CATALOG_DROP);
+}
+
+void api_namespace_config(struct api_request *r)
+{
+    if (r->message->method == HTTP_METHOD_POST)
+        change(r, WIRE_CATALOG_ALTER);
     else
-        api_reply_libsql_error(r, 404, "NOT_SUPPORTED",
-                               "not supported: a namespace has DELETE, POST create, POST "
-                               "fork/NAME, GET and POST config, and GET stats");
+        api_database_find(r, show);
+}
+
+void api_namespace_stats(struct api_request *r)
+{
+    api_database_find(r, show);
 }

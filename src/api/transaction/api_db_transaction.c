@@ -14,7 +14,7 @@
 
 #include <stdio.h>
 
-enum action { ACTION_INVALID, ACTION_EXECUTE, ACTION_COMMIT, ACTION_ROLLBACK, ACTION_TERMINATE };
+enum action { ACTION_EXECUTE, ACTION_COMMIT, ACTION_ROLLBACK, ACTION_TERMINATE };
 
 struct target {
     struct slice id;
@@ -48,7 +48,7 @@ static int target_parse(const struct api_request *r, struct target *t, struct er
         t->action = removes ? ACTION_TERMINATE : ACTION_EXECUTE;
     else if (slice_equal_str(action, "/rollback"))
         t->action = ACTION_ROLLBACK;
-    else if (slice_equal_str(action, "/commit") && !removes)
+    else /* the router accepts no other path */
         t->action = ACTION_COMMIT;
     if (r->params.has_if_index || r->params.has_if || r->params.has_is)
         return err_set(why, ERR_INVALID,
@@ -384,17 +384,12 @@ void api_db_transaction(struct api_request *r)
     struct err_text why;
     struct target t;
 
-    if (slice_equal_str(r->path, path_start) && r->message->method == HTTP_METHOD_POST) {
+    if (slice_equal_str(r->path, path_start)) {
         api_choice_prepare(r, true, begin);
         return;
     }
     if (target_parse(r, &t, &why)) {
         api_reply_text(r, 400, why.text);
-        return;
-    }
-    if (t.action == ACTION_INVALID) {
-        api_reply_text(r, 404,
-                       "expected /db/transaction/ID, followed by nothing, /commit or /rollback");
         return;
     }
     struct api_stream *s =

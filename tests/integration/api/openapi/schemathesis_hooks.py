@@ -1,0 +1,142 @@
+"""The hooks of schemathesis for test_openapi.py: changes to its requests, and the findings that we accept, each with its reason."""
+
+import re
+
+import schemathesis
+
+# (path, status, pattern of the response). tests/compat/exchanges has the cases of rqlite.
+SERVER_ERRORS = [
+    # rqlite has these statuses for these mistakes of the client.
+    ("/db/backup", 500, "invalid backup format"),
+    ("/boot", 503, r"^EOF|^line \d+: "),
+    ("/leader", 500, "stepdown: (cannot find peer|node not found in cluster|cannot step down to the current Leader)"),
+    ("/remove", 500, "need at least one voter"),
+    # sqld has this status for a statement that fails in version 1 of its protocol.
+    ("/v1/execute", 500, "SQLite error: "),
+    # The request is valid, but the automatic backup is taking a snapshot.
+    ("/snapshot", 500, "snapshot already in progress"),
+]
+
+# Patterns of responses to requests that match the schema, but break a rule that the schema does not express.
+REFUSALS = [
+    # Rules about several parameters or fields.
+    "freshness_strict requires freshness", "is requires if", "a queued write cannot have", "^no statements", "^no value for",
+    "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
+    '"at" requires "from"', 'send "settings" in a PATCH without', 'the body must have "name"',
+    # In Hrana, the type of an object decides which fields it needs.
+    "one of sql and sql_id is required", "stmt is missing", "a batch needs steps", "store_sql needs sql_id", "a value is malformed",
+    "the step of a condition must be", "a condition has an unknown type", "conds must be an array",
+    # Strings and bytes that have a syntax or a range of their own.
+    "^(if|is): ", "SQL_[A-Z_]+|ARGS_INVALID", "this is no request of|the request has format",
+    "invalid SQLite data", "contains NUL bytes|has no body|no SQL statement",
+    '"at" must be an index', "must be a size like", "must be a duration of at least", "path must be a relative path", "^until must be",
+    "a parameter is too long",  # the node counts bytes, and the schema counts characters
+    # The state of the cluster.
+    "the namespace already exists", "a restore needs a moment", "archive", "STREAM_EXPIRED", "condition not met",
+    "does not hold the lease", "available_after", "has changed after if_index",
+]
+
+# As in rqlite, these paths ignore the method.
+ANY_METHOD = {"/", "/debug/vars", "/debug/pprof/cmdline"}
+# As in rqlite, an unknown value of these parameters selects the default.
+ANY_VALUE = {"level", "fmt", "ver"}
+# The types of Hrana's requests, conditions and values that use each field.
+HRANA_FIELDS = {"stmt": ["execute"], "batch": ["batch"], "sql": ["sequence", "describe", "store_sql"],
+                "sql_id": ["sequence", "describe", "store_sql", "close_sql"], "step": ["ok", "error"], "cond": ["not"],
+                "conds": ["and", "or"], "value": ["integer", "float", "text"], "base64": ["blob"]}
+
+# schemathesis fills parameters with "" or 0 while it varies another one. With these, the request would be refused before it does anything.
+RESTRICTING = {"X-Namespace", "Idempotency-Key", "Repr-Digest", "Upload-Offset", "if", "is", "if_index", "path", "cluster"}
+
+
+def varied_parameters(case):
+    data = case.meta.phase.data
+    return {data.parameter, *(mutation.parameter for mutation in getattr(data, "mutations", ()))} - {None}
+
+
+def prefer_sql_text(value):
+    """Hrana refuses a statement that has both `sql` and `sql_id`."""
+    if isinstance(value, list):
+        return [prefer_sql_text(element) for element in value]
+    if isinstance(value, dict):
+        return {name: prefer_sql_text(member) for name, member in value.items() if (name, repr(member)) != ("sql_id", "0") or "sql" not in value}
+    return value
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    for values in (case.query, case.headers):
+        for name in RESTRICTING - varied_parameters(case):
+            if name in values and str(values[name]) in ("", "0"):
+                del values[name]
+    if "sql_id" in repr(case.body):
+        case.body = prefer_sql_text(case.body)
+    # These requests would wait for writes that never come.
+    if case.path == "/db/changes":
+        case.query.setdefault("nofollow", "true")
+    if str(case.query.get("wait_index")).isdigit() and "wait_index" not in varied_parameters(case):
+        case.query["wait_index"] = 1
+    elif "wait_index" in case.query:
+        case.query["timeout"] = case.query["linearizable_timeout"] = "10ms"
+    # Whether a request meets a very short timeout depends on the speed of the machine.
+    if "wait_index" not in case.query and re.fullmatch(r"[-+]?([\d.]+(ns|us|µs|ms|s|m|h))+", str(case.query.get("timeout"))):
+        case.query["timeout"] = "1m"
+
+
+def has_unused_field(value):
+    if isinstance(value, list):
+        return any(map(has_unused_field, value))
+    if not isinstance(value, dict):
+        return False
+    is_unused = "type" in value and any(name in value and value["type"] not in types for name, types in HRANA_FIELDS.items())
+    return is_unused or has_unused_field(list(value.values()))
+
+
+def is_lenient_by_design(case):
+    """Whether the node is right to accept this request, although it does not match the schema."""
+    flags = {p.name for p in case.operation.query if "/Flag" in str(p.definition) or "'boolean'" in str(p.definition)}
+    known = {p.name for p in case.operation.query}
+    for name, value in case.query.items():
+        if name in flags and value not in (True, "true"):  # any value turns a flag on
+            return True
+        if name not in known or isinstance(value, (list, dict)):  # unknown names and repeated values are ignored
+            return True
+    if ANY_VALUE & varied_parameters(case):
+        return True
+    if case.query.get("until") == "" or case.query.get("mode") == "":  # an empty value counts as absent
+        return True
+    # A log index is unsigned, but OpenAPI has only a signed format of 64 bits.
+    indexes = [case.headers.get("Last-Event-ID"), *map(case.query.get, ("after", "before", "if_index"))]
+    if any(str(index).isdecimal() and 2**63 <= int(index) < 2**64 for index in indexes):
+        return True
+    if "x-schemathesis-unknown-property" in case.headers:  # HTTP allows unknown headers
+        return True
+    # Hrana reads only those fields of an object that its type needs.
+    if has_unused_field(case.body):
+        return True
+    # libSQL's clients send null, and to the administration routes also false, for a field that they do not use.
+    unused = "None|False" if case.path.startswith("/v1/namespaces") else "None"
+    return case.path.startswith("/v") and re.search(f": ({unused})", repr(case.body)) is not None
+
+
+def is_accepted(kind, case, status, text):
+    if kind == "ServerError":
+        return any((case.path, status) == (path, known) and re.search(pattern, text) for path, known, pattern in SERVER_ERRORS)
+    if kind == "RejectedPositiveData":
+        if case.media_type == "application/octet-stream" and "must be a JSON object" in text:  # the bytes are no database file
+            return True
+        if duration := re.match(r"(\w+) is not a valid duration", text):  # the pattern allows more than 64 bits of nanoseconds
+            return re.search(r"\d{7}", case.query[duration[1]]) is not None
+        if re.search(r"': -?(\d+\.0|[\d.]+e\+\d+)\b", repr(case.body)):  # JSON Schema counts 1.0 as an integer, and the node does not
+            return True
+        return any(re.search(pattern, text) for pattern in REFUSALS)
+    if kind == "AcceptedNegativeData":
+        return is_lenient_by_design(case)
+    if kind == "UnsupportedMethodResponse":
+        return case.path in ANY_METHOD
+    return False
+
+
+@schemathesis.hook
+def filter_failure(context, failure, case, response):
+    return not is_accepted(type(failure).__name__, case, response.status_code, response.content.decode(errors="replace"))
