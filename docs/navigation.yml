@@ -98,6 +98,7 @@ nav:
       - performance.md
 
       - For developers:
+          - reference/endpoints.md # generated from reference/openapi.yaml
           - reference/http-api.md
 
           - reference/sql.md

@@ -8,12 +8,14 @@ import pathlib
 import re
 import subprocess
 
+import openapi_page
 from mkdocs.structure.files import File
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 MANUALS = sorted((DOCS / "man").iterdir())
 DECISIONS = DOCS / "decisions"
+OPENAPI = DOCS / "reference/openapi.yaml"
 PROJECT = (DECISIONS, ROOT / "CONTRIBUTING.md", ROOT / "CHANGELOG.md", ROOT / "SECURITY.md")
 IMAGES = (".png", ".svg")
 LANGUAGES = {".h": "c", ".mjs": "js", ".service": "ini", ".env": "sh", ".yml": "yaml"}  # otherwise the suffix is the language
@@ -25,6 +27,8 @@ def page_of(path):
     """The place in the site that shows this file or folder of the repository."""
     if path == DECISIONS:
         return "decisions/README.md"
+    if path == OPENAPI:
+        return "reference/endpoints.md"
     if path in MANUALS:
         return f"man/{path.name}.md"
     if (path / "README.md").is_file():
@@ -69,6 +73,8 @@ class Site:
     def content_of(self, path):
         if path == DECISIONS:
             return decision_index()
+        if path == OPENAPI:
+            return openapi_page.render(path)
         if path in MANUALS:
             return manual_page(path)
         if (path / "README.md").is_file():
@@ -120,7 +126,7 @@ def on_files(files, config):
     site = Site(files, config)
     for page in files.documentation_pages():
         page.content_string = site.redirect_links(page.content_string, DOCS / page.src_uri)
-    for path in (*MANUALS, *PROJECT):
+    for path in (OPENAPI, *MANUALS, *PROJECT):
         site.add(path)
 
 
