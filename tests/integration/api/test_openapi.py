@@ -226,8 +226,8 @@ def test_the_description_is_valid(tmp_path):
 
 
 def test_schemathesis_short(cluster):
-    """Tries the limits of each parameter and field. Random values, and the nested messages of libSQL, take minutes."""
-    run_schemathesis(cluster, "", "--phases=coverage", "--exclude-tag=libSQL", "--generation-deterministic")
+    """Tries the limits of each parameter and field of the most used endpoints. The long run has all of them, and random values."""
+    run_schemathesis(cluster, "", "--phases=coverage", "--include-tag-regex=^(SQL|Cluster|Node)$", "--generation-deterministic")
 
 
 @pytest.mark.slow

@@ -33,7 +33,8 @@ REFUSALS = [
     "a parameter is too long",  # the node counts bytes, and the schema counts characters
     # The state of the cluster.
     "the namespace already exists", "a restore needs a moment", "archive", "STREAM_EXPIRED", "condition not met",
-    "does not hold the lease", "available_after", "has changed after if_index",
+    "does not hold the lease", "available_after", "has changed after if_index", '"default" cannot be dropped',
+    "began in a database with another name",
 ]
 
 # As in rqlite, these paths ignore the method.
@@ -105,6 +106,8 @@ def is_lenient_by_design(case):
         return True
     if case.query.get("until") == "" or case.query.get("mode") == "":  # an empty value counts as absent
         return True
+    if {"queue", "wait"} <= case.query.keys() and "Missing request body" in str(case.meta.phase.data.description):
+        return True  # it waits for the earlier queued writes (http-api.md §12.1)
     # A log index is unsigned, but OpenAPI has only a signed format of 64 bits.
     indexes = [case.headers.get("Last-Event-ID"), *map(case.query.get, ("after", "before", "if_index"))]
     if any(str(index).isdecimal() and 2**63 <= int(index) < 2**64 for index in indexes):
@@ -127,7 +130,7 @@ def is_accepted(kind, case, status, text):
             return True
         if duration := re.match(r"(\w+) is not a valid duration", text):  # the pattern allows more than 64 bits of nanoseconds
             return re.search(r"\d{7}", case.query[duration[1]]) is not None
-        if re.search(r"': -?(\d+\.0|[\d.]+e\+\d+)\b", repr(case.body)):  # JSON Schema counts 1.0 as an integer, and the node does not
+        if re.search(r"[ \[]-?(\d+\.0|[\d.]+e\+\d+)\b", repr(case.body)):  # JSON Schema counts 1.0 as an integer, and the node does not
             return True
         return any(re.search(pattern, text) for pattern in REFUSALS)
     if kind == "AcceptedNegativeData":
