@@ -287,6 +287,10 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
         return LEAST_R1;
     case SIM_L6:
         return LEAST_R1 / 2;
+    case SIM_V1:
+    case SIM_V2:
+    case SIM_V3:
+        return 0; /* few seeds have two releases; each scenario about them must meet its situation */
     case SIM_L10:
     case SIM_H1: /* only some profiles have slowness */
     case SIM_L3:

@@ -98,6 +98,7 @@ static void phase_form(struct sim *s)
 {
     if (script_is_alone(s))
         s->plan.scenario->prepare(s);
+    sim_release_prepare(s);
     s->forming = true;
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         sim_server_start(&s->servers[i]);

@@ -84,6 +84,15 @@ static void on_applied(void *ctx, uint64_t id, uint64_t index, const struct db_e
     sim_raft_applied(v->sim, v, id, index, entries, count, state);
 }
 
+static struct version_range versions_of(const struct sim_server *v)
+{
+    struct version_range range = version_range_of_build();
+
+    if (v->release.runs_newer)
+        range.max = SIM_NEWER_VERSION;
+    return range;
+}
+
 /* Limits that have no flag. */
 static void fill_config(void *ctx, struct node_config *c)
 {
@@ -97,6 +106,7 @@ static void fill_config(void *ctx, struct node_config *c)
     c->limits = v->sim->plan.limits;
     c->unpublished_bytes = p->unpublished_bytes;
     c->db.build = v->build;
+    c->replication.versions = versions_of(v);
     c->segment_bytes = p->segment_bytes;
     c->replication.append_count_max = p->append_count_max;
     c->replication.window_msgs = p->window_msgs;
@@ -219,6 +229,10 @@ void sim_server_start(struct sim_server *v)
     v->restart_at_ns = 0;
     if (host_up(v->host) || v->stays_down)
         return;
+    if (v->role != SIM_ROLE_MEMBER) /* it may need to read a backup of the newer version */
+        v->release.installs_newer = v->sim->upgrade.was_requested;
+    v->release.runs_newer = v->release.installs_newer;
+    v->release.ran_newer |= v->release.runs_newer;
     sim_operator_configure(v);
     for (int i = 1; i < p->argc && world_tracing(v->sim->world); i++)
         world_trace(v->sim->world, "%s starts with %s", v->name, p->argv[i]);
@@ -350,7 +364,7 @@ static void exit_check(struct sim *s, struct sim_server *v)
     if (!v->failure[0])
         return;
     sim_evaluated(s, SIM_N4);
-    if (!failure_is_expected(v))
+    if (!sim_version_on_failure(v) && !failure_is_expected(v))
         sim_violate(s, SIM_N4, "%s ended with: %s", v->name, v->failure);
     if (strstr(v->failure, "node is the only node"))
         v->rejoins = v->moving = false;

@@ -12,6 +12,7 @@
  *      sim_nemesis.c                 injects faults within the fault budget
  *      sim_corrupt_snapshot.c           damages or changes a snapshot while its node is down
  *      sim_slow.c sim_health.c       lasting slowness; conditions and oracle H2 (sim_slow.h)
+ *      sim_release.c                 upgrades, rollbacks and confirmations
  *      sim_flip.c                    changes a bit in the database of a running node
  *      sim_other_reader.c            another process reads an -on-disk database; oracle D1
  *      sim_probe_fault.c             faults at a chosen time: when a node reaches a probe
@@ -46,6 +47,7 @@
  *      peer/                         the services that it calls (sim_peers.h)
  *      sim_changes.c sim_copy.c      what consumers of changes and of backups have received
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
+ *      sim_version.c                 oracles V1–V3
  *      sim_databases.c               oracle P6
  *      sim_bounds.c                  oracle N2; sim_idle_check.c has N3
  *      sim_power_loss.c              what recovery would find after a power failure
@@ -117,6 +119,22 @@ enum sim_role {
 
 enum { SIM_POSTPONED_MAX = 256 };
 
+/* The simulated newer release is this build with one more cluster version. */
+enum { SIM_NEWER_VERSION = CLUSTER_VERSION_MAX + 1 };
+struct sim_release {
+    bool installs_newer; /* at its next start */
+    bool runs_newer;     /* in its current or last incarnation */
+    bool ran_newer;      /* in any incarnation */
+    uint32_t refusals;   /* how often the older release has refused its data directory */
+};
+struct sim_upgrade {
+    struct prng rng;
+    uint32_t steps_left; /* of the operator (sim_release.c) */
+    bool was_requested;  /* a confirmation was sent, with any result */
+    uint64_t
+        raised_index; /* the lowest commit index that was seen with the newer version; 0: none */
+};
+
 /* One server: a host and the objects of its current incarnation. */
 struct sim_server {
     struct sim *sim;
@@ -155,6 +173,7 @@ struct sim_server {
     uint64_t io_errors_before;   /* sim_server_io_errors() at its last start */
     uint64_t restart_at_ns;      /* 0: no restart is planned */
     struct sim_process *process; /* sim_operator.h */
+    struct sim_release release;
     struct sim_failed_snapshots {
         uint64_t incarnation, count;
         uint64_t index; /* none of them had a later entry */
@@ -255,6 +274,7 @@ struct sim {
     struct sim_members *members;
     struct sim_leave_state *node_leave;
     struct sim_conf_watch *confs;
+    struct sim_upgrade upgrade;
     struct clients_shared *shared;
     struct sim_load_client *loader;              /* NULL: none */
     struct sim_page_client *page_client;         /* NULL: none */
@@ -536,6 +556,11 @@ bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r);
 /* f: SIM_FAMILY_CRASH_PROBE or SIM_FAMILY_CUT_PROBE. */
 void sim_probe_fault(struct sim *s, enum sim_family f, struct prng *r);
 
+/* sim_release.c */
+void sim_release_prepare(struct sim *s); /* chooses the first release of each node */
+void sim_release_begin(struct sim *s, struct prng *r);
+void sim_release_heal(struct sim *s);
+
 /* sim_flip.c */
 uint8_t *sim_marker_find(uint8_t *bytes, size_t len); /* the first SIM_MARKER; NULL: none */
 /* v is running, and continues; false: nothing was changed. */
@@ -684,6 +709,12 @@ uint32_t sim_conf_voters(const struct sim *s);
 const struct raft_conf *sim_conf_uncommitted(const struct sim *s);
 bool sim_conf_votes(const struct sim *s, const struct sim_server *v);
 bool sim_conf_has(const struct sim *s, const struct sim_server *v);
+
+/* sim_version.c */
+void sim_version_inspect(struct sim *s, struct sim_server *v, const struct raft_view *view);
+/* v has exited with a failure. Returns true if that is the older release's refusal of newer data or of
+ * a newer cluster; v then gets the newer release. */
+bool sim_version_on_failure(struct sim_server *v);
 
 /* sim_durability.c */
 void sim_durability_create(struct sim *s);

@@ -34,6 +34,9 @@
     X(B3, "a moment that is reported as verified restores, and a loss is reported and repaired")   \
     X(A1, "no request exceeds its permissions, also when it is forwarded")                         \
     X(M1, "exactly one cluster forms")                                                             \
+    X(V1, "the cluster version rises only if it is confirmed and all members support it")          \
+    X(V2, "the cluster version never falls, and no older release gets past its entry")             \
+    X(V3, "a rollback is possible until a confirmation, and refused after it")                     \
     X(C1, "per-key histories are linearizable")                                                    \
     X(C2, "acknowledged writes exist exactly once")                                                \
     X(C3, "a read returns a prefix of the history; on one node it never gets shorter")             \

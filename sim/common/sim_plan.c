@@ -12,7 +12,7 @@ static const char *const family_names[SIM_FAMILY_COUNT] = {
     "rot",      "wall_jump",  "stop",       "transfer",    "member",    "duel",
     "overtake", "depose",     "heir",       "wipe",        "replace",   "move",
     "reap",     "leave",      "flip",       "crash_probe", "cut_probe", "other_reader",
-    "read_eio", "no_memory",  "peer",       "late_upload", "slow"};
+    "read_eio", "no_memory",  "peer",       "late_upload", "slow",      "release"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -358,6 +358,14 @@ static void draw_speeds(struct sim_plan *p)
             p->nodes[i].priority = (uint32_t)prng_below(&r, 3);
 }
 
+static void draw_releases(struct sim_plan *p)
+{
+    struct prng r;
+
+    prng_init(&r, prng_mix(p->world.seed, 0x72656c65U));
+    p->family[SIM_FAMILY_RELEASE] = p->profile != SIM_QUIET && prng_chance_ppm(&r, 150000);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -424,6 +432,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_mounts(p);
     draw_applications(p);
     draw_speeds(p);
+    draw_releases(p);
     sim_services_draw(p);
     /* The server notices only after seconds that the client of a change stream has left. */
     if (p->captures && p->services.streams)

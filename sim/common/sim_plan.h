@@ -71,6 +71,8 @@ enum sim_family {
     SIM_FAMILY_LATE_UPLOAD, /* the upload of a backup arrives after that of the next leader */
     /* Only in profiles net_only, disk_only and swarm. */
     SIM_FAMILY_SLOW, /* one resource of one node or of all is slow for seconds (sim_slow.h) */
+    /* In all profiles except quiet. */
+    SIM_FAMILY_RELEASE, /* nodes are upgraded and rolled back, and upgrades are confirmed */
     SIM_FAMILY_COUNT
 };
 const char *sim_family_name(enum sim_family f);

@@ -550,6 +550,9 @@ static bool inject(struct sim *s, enum sim_family f)
         return inject_disk_once(s, SIM_ONCE_STALL);
     case SIM_FAMILY_SLOW:
         return inject_slowness(s);
+    case SIM_FAMILY_RELEASE:
+        sim_release_begin(s, &s->nemesis->rng);
+        return true;
     case SIM_FAMILY_ROT:
         return inject_rot(s);
     case SIM_FAMILY_FLIP:
@@ -626,6 +629,8 @@ static bool fault_draw(struct sim *s, struct sim_fault *f)
     else if (s->nemesis->planned == 0 && s->plan.family[SIM_FAMILY_MEMBER] &&
              s->plan.profile == SIM_SWARM)
         f->family = SIM_FAMILY_MEMBER; /* among so many families, it would be drawn too rarely */
+    else if (s->nemesis->planned == 0 && s->plan.family[SIM_FAMILY_RELEASE])
+        f->family = SIM_FAMILY_RELEASE; /* its steps take seconds */
     f->node = (uint32_t)prng_below(r, s->plan.node_count);
     f->stream = prng_u64(r) >> 32;
     return true;
@@ -704,6 +709,7 @@ void sim_nemesis_heal(struct sim *s)
     sim_node_leave_heal(s);
     sim_peers_heal(s);
     sim_slow_heal(s);
+    sim_release_heal(s);
     world_links_heal(s->world);
     world_net(s->world)->loss_ppm = 0;
     for (uint32_t i = 0; i < s->plan.node_count; i++) {

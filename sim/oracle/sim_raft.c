@@ -598,6 +598,7 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     check_replaced(s, v, &view);
     check_commit(s, v, r, &view);
     sim_conf_inspect(s, v, r, &view);
+    sim_version_inspect(s, v, &view);
     bool leads =
         view.role == RAFT_LEADER && (m->role != RAFT_LEADER || m->role_term != view.hard.term);
     if (leads)
