@@ -332,6 +332,22 @@ static uint32_t spare_count(struct node *n)
     return env_disk_size(n->env, n->dir, &size) == 0 && size >= UINT64_C(8) << 30 ? 4 : 2;
 }
 
+/* If visit_entry() has refused an entry, its reason is more precise than that of the log store. */
+static int replay_log(struct node *n, const struct log_store_config *config)
+{
+    const struct err_text earlier = n->start.why;
+    struct err_text why = {""};
+
+    n->start.why.text[0] = '\0';
+    const int rc = log_store_open(n->env, config, n->store_id, visit_entry, n, &n->start.recovered,
+                                  &n->replication.log_store, &why);
+    if (rc == 0)
+        n->start.why = earlier; /* it may describe a damaged snapshot */
+    else if (n->start.why.text[0] == '\0')
+        n->start.why = why;
+    return rc;
+}
+
 static int open_log(struct node *n)
 {
     char path[DB_PATH_MAX + 32];
@@ -360,8 +376,7 @@ static int open_log(struct node *n)
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);
     config.segment_bytes = segment_bytes(n);
     config.spare_count = spare_count(n);
-    rc = log_store_open(n->env, &config, n->store_id, visit_entry, n, &n->start.recovered,
-                        &n->replication.log_store, &n->start.why);
+    rc = replay_log(n, &config);
     if (rc == 0)
         rc = fit_log(n);
     if (rc == 0)
