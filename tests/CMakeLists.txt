@@ -24,6 +24,8 @@ add_test(NAME process/ownership
           ${CMAKE_SOURCE_DIR}/tests/integration/storage/test_ownership.py::test_late_upload_does_not_replace_a_newer_backup)
 set_tests_properties(process/extensions process/ownership PROPERTIES LABELS process)
 
+add_subdirectory(next)
+
 add_executable(plain_sqlite integration/sql/plain_sqlite.c) # for test_differential.py
 target_link_libraries(plain_sqlite PRIVATE rq_flags rq_sqlite)
 

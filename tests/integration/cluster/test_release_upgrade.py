@@ -1,0 +1,271 @@
+"""Clusters of two releases (docs/reference/versions.md): this build, and rqlited_next, which has a new frame, a new kind of entry
+and a new snapshot field (tests/next/next_release.patch). With RQ_PREVIOUS, the folder of an earlier release's programs, the
+upgrade under load also runs from that release to this build."""
+import concurrent.futures
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import threading
+import time
+
+import pytest
+
+from harness import Client, eventually, packages, program, proxy, start_all, until, wait_equal_bytes, wait_leader
+from harness.documents import Terminal
+from harness.mount import Mount
+
+SQLALCHEMY = ["sqlalchemy==2.0.59", "typing-extensions==4.16.0", "sqlalchemy-libsql==0.2.0", "libsql-experimental==0.0.55"]
+GUIDE = "docs/use/upgrade.md"
+
+
+def stop(node):
+    node.terminate(60)
+    assert node.process.returncode == 0, node.tail()
+
+
+def install(node, binary):
+    if node.running():
+        stop(node)
+    node.binary = binary
+    node.start().wait_ready(60)
+
+
+def state_of(node):
+    return node.request("GET", "/cluster-version").json()
+
+
+def confirm(node, version, **options):
+    return node.request("POST", "/cluster-version", {"version": version}, timeout_s=60, **options)
+
+
+def wait_confirmed(nodes, version):
+    """A member that has just started may not be connected yet."""
+    eventually(lambda: confirm(nodes[-1], version).status == 200, lambda: confirm(nodes[-1], version))
+    eventually(lambda: all(state_of(n)["version"] == version for n in nodes), "the version on all nodes")
+
+
+def wait_refused(node, version, text):
+    eventually(lambda: (r := confirm(node, version)).status == 409 and text in r.text, lambda: confirm(node, version))
+
+
+def files_of(node):
+    return {path: path.read_bytes() for path in pathlib.Path(node.folder).rglob("*") if path.is_file()}
+
+
+def take_snapshots(nodes):
+    """rqlited_next then uses each new format that it may use."""
+    nodes[0].execute("INSERT INTO t(client) VALUES('test')")
+    for node in nodes:
+        node.rows("SELECT 1", "linearizable")
+        eventually(lambda: node.request("POST", "/snapshot", timeout_s=60).status in (200, 204), node.tail)
+
+
+def new_formats_of(nodes):
+    logs = "".join(node.log() for node in nodes)
+    found = {"frame": "received a note" in logs, "entry": "applied a note" in logs,
+             "snapshot": any(b"RQS4" in path.read_bytes() for node in nodes for path in pathlib.Path(node.folder, "snapshot").iterdir())}
+    return {name for name in found if found[name]}
+
+
+def check_new_formats(nodes, expected):
+    eventually(lambda: new_formats_of(nodes) == expected, lambda: f"{expected}, not {new_formats_of(nodes)}")
+
+
+def check_refused_untouched(node):
+    before, node.binary = files_of(node), program("rqlited")
+    node.start().exits_with(1, "release")
+    assert "cluster version 2" in node.log_since_start() or "newer release" in node.log_since_start()
+    after = files_of(node)
+    assert [path for path in {*before, *after} if before.get(path) != after.get(path)] == []
+
+
+def test_upgrade_rollback_and_confirmation(cluster):
+    old, new = cluster.binary, program("rqlited_next")
+    one, two, three = nodes = cluster.three()
+    one.execute("CREATE TABLE t(client)")
+    install(one, new)
+    install(two, new)
+    take_snapshots(nodes)
+    wait_refused(three, 2, "node 3 supports cluster versions 1 to 1")
+    install(three, new)
+    take_snapshots(nodes)
+    check_new_formats(nodes, {"frame"})
+    install(one, old)
+    install(one, new)
+
+    wait_confirmed(nodes, 2)
+    wait_refused(one, 1, "cannot be lowered")
+    take_snapshots(nodes)
+    check_new_formats(nodes, {"frame", "entry", "snapshot"})
+    eventually(lambda: [m.get("cluster_version_max") for m in one.members("?progress").values()] == [2, 2, 2], "the versions in /nodes")
+    assert one.status("store.cluster_version") == {"available": 2, "max": 2, "min": 1, "version": 2}
+    assert "\nrqlited_cluster_version 2\n" in one.request("GET", "/metrics").text
+
+    late = cluster.node("4", flags=["-join", f"localhost:{one.raft}", "-join-attempts", "1"])
+    late.start().exits_with(1, "the cluster version is 2, but node 4 supports versions 1 to 1")
+    assert len(one.members()) == 3
+    stop(two)
+    check_refused_untouched(two)
+    install(two, new)
+    wait_equal_bytes(nodes)
+
+
+def test_version_survives_a_crash_a_boot_and_a_recovery(cluster):
+    node = cluster.start(flags=["-on-disk"])
+    node.execute("CREATE TABLE t(client)")
+    backup = node.request("GET", "/db/backup").body
+    install(node, program("rqlited_next"))
+    wait_confirmed([node], 2)
+    node.kill()  # no snapshot has the version yet
+    check_refused_untouched(node)
+
+    pathlib.Path(node.folder, "raft/peers.json").write_text(json.dumps([{"id": node.name, "address": f"localhost:{node.raft}"}]))
+    install(node, program("rqlited_next"))
+    assert node.send("POST", "/boot", backup, "application/octet-stream", 60).status == 200
+    take_snapshots([node])
+    install(node, program("rqlited_next"))
+    assert state_of(node)["version"] == 2
+
+
+@pytest.mark.parametrize("second, version", [("rqlited", 1), pytest.param("rqlited_next", 2, marks=pytest.mark.slow)])
+def test_new_cluster_has_the_highest_common_version(cluster, second, version):
+    nodes = cluster.expecting(3)
+    for node, name in zip(nodes, ["rqlited_next", second, "rqlited_next"], strict=True):
+        node.binary = program(name)
+    assert [state_of(node)["version"] for node in start_all(nodes)] == [version] * 3
+
+
+def test_permissions_and_invalid_requests(cluster):
+    node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status"]},
+                                                   {"username": "operator", "password": "p", "perms": ["status", "remove"]}))
+    assert state_of(node) == {"version": 1, "available": 1, "nodes": [{"id": "1", "connected": True, "min": 1, "max": 1}]}
+    assert confirm(node, 1).status == 401
+    for version, status in ((1, 200), (2, 409), (0, 400), (2**32 + 1, 400), ("1", 400), (None, 400)):
+        assert confirm(node, version, user="operator:p").status == status
+    assert node.request("POST", "/cluster-version", {"version": 1, "dry_run": True}, user="operator:p").status == 400
+
+
+@pytest.mark.slow
+@pytest.mark.xdist_group("port_4001")
+def test_guide(cluster, tmp_path):
+    with Terminal(tmp_path) as terminal:
+        nodes = [cluster.start(str(i + 1), (4001 + 2 * i, 4002 + 2 * i), ["-join", "localhost:4002"] if i else []) for i in range(3)]
+        try:
+            for node, sections in zip(nodes, [[], ["See the progress"], ["Confirm the upgrade"]], strict=True):
+                install(node, program("rqlited_next"))
+                terminal.follow(GUIDE, "Replace the program on each node", *sections)
+        finally:
+            for node in nodes:
+                node.kill()
+
+
+# ---- under load ------------------------------------------------------------------------------------------------------
+
+
+@contextlib.contextmanager
+def repeated(write, seconds):
+    """Calls write() in a thread until the end of the block, and appends each duration. An error of any call fails the test."""
+    done = threading.Event()
+
+    def run():
+        while not done.wait(0.02):
+            began = time.monotonic()
+            write()
+            seconds.append(time.monotonic() - began)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        running = pool.submit(run)
+        try:
+            yield
+        finally:
+            done.set()
+        running.result()
+
+
+@contextlib.contextmanager
+def http_client(port, seconds):
+    def write():
+        rowid = client.request("POST", "/db/execute", ["INSERT INTO t(client) VALUES('http')"]).result()["last_insert_id"]
+        assert client.request("POST", "/db/query?level=linearizable", [f"SELECT client FROM t WHERE rowid = {rowid}"]).rows() == [["http"]]
+
+    with contextlib.closing(Client(port, 30)) as client, repeated(write, seconds):
+        yield
+
+
+@contextlib.contextmanager
+def orm_client(port, seconds):
+    command = [sys.executable, pathlib.Path(__file__).with_name("orm_orders.py"), f"sqlite+libsql://127.0.0.1:{port}"]
+    env = {**os.environ, "PYTHONPATH": packages.pip("sqlalchemy_libsql", SQLALCHEMY)}
+    with subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout.readline() == "ready\n"
+            yield
+            output = process.communicate(timeout=60)[0]
+        finally:
+            process.kill()
+    assert process.returncode == 0, "a transaction has failed"
+    seconds += json.loads(output)
+
+
+def wait_balanced(node):
+    """Until the balancer uses the node, and the node knows the interval of its checks."""
+    checks = node.counter("http.num_readyz")
+    until(lambda: node.counter("http.num_readyz") >= checks + 7, "health checks of the balancer")
+
+
+@pytest.mark.slow
+@pytest.mark.timed
+@pytest.mark.fuse
+@pytest.mark.needs("haproxy")
+@pytest.mark.parametrize("target", ["rqlited_next", *(["rqlited"] if os.environ.get("RQ_PREVIOUS") else [])])
+def test_no_request_fails_under_load(cluster, options, target):
+    """Neither the clients nor the balancer repeat a request. The mount keeps the old release throughout."""
+    adds_formats = target == "rqlited_next"
+    old_folder = os.path.dirname(cluster.binary) if adds_formats else os.path.abspath(os.environ["RQ_PREVIOUS"])
+    old, new = f"{old_folder}/rqlited", program(target)
+    cluster.binary = old
+    nodes = cluster.three(["-on-disk"])
+    nodes[0].execute("CREATE TABLE t(client); CREATE TABLE purchase(id INTEGER PRIMARY KEY, serial UNIQUE);"
+                     "CREATE TABLE product(id INTEGER PRIMARY KEY, sold); INSERT INTO product VALUES(1, 0)")
+    port = proxy.with_health_checks(cluster, nodes, "300ms")
+    mount = Mount(cluster, nodes)
+    mount.binary = f"{old_folder}/rqlite"
+    sql = mount.start().connect()
+    seconds, stopped_leaders = {"http": [], "orm": [], "mount": []}, []
+
+    def install_on_all(binary):
+        for node in nodes:
+            stopped_leaders.append(wait_leader(nodes) is node)
+            install(node, binary)
+            wait_balanced(node)
+            take_snapshots(nodes)
+
+    with contextlib.ExitStack() as clients:
+        for _ in range(4):
+            clients.enter_context(http_client(port, seconds["http"]))
+        for _ in range(2):
+            clients.enter_context(orm_client(port, seconds["orm"]))
+        clients.enter_context(repeated(lambda: sql("INSERT INTO t(client) VALUES('mount')"), seconds["mount"]))
+        wait_balanced(nodes[0])
+        for binary in [new, old] * (options.rounds or 1) + [new]:
+            install_on_all(binary)
+        if adds_formats:
+            check_new_formats(nodes, {"frame"})
+        response = confirm(nodes[0], nodes[0].status("store.cluster_version.max"))
+        assert response.status == 200, response
+        take_snapshots(nodes)
+        install_on_all(new)  # each node starts from the new formats
+        if adds_formats:
+            check_new_formats(nodes, {"frame", "entry", "snapshot"})
+
+    print(f"{len(stopped_leaders)} restarts, {sum(stopped_leaders)} of the leader")
+    for name, each in seconds.items():
+        print(f"{name}: {len(each)} writes, none failed; the longest took {max(each):.3f} s")
+    for name in ("http", "mount"):
+        assert nodes[0].rows(f"SELECT count(*) FROM t WHERE client = '{name}'", "strong") == [[len(seconds[name])]]
+    assert nodes[0].rows("SELECT count(*), max(serial), sold FROM purchase, product", "strong") == [[len(seconds["orm"])] * 3]
+    wait_equal_bytes(nodes)
+    assert max(max(each) for each in seconds.values()) < 2
