@@ -62,7 +62,7 @@ void sim_saver_create(struct sim *s)
         return;
     struct sim_backup_client *v = calloc(1, sizeof(*v));
     ASSERT(v);
-    s->saver = v;
+    s->files.saver = v;
     v->actor = (struct sim_actor){
         .next = next, .answered = answered, .timeout_ns = TIMEOUT_MS * ENV_MS_NS};
     sim_actor_start(&v->actor, s, "saver", 2 * THINK_MS * ENV_MS_NS);
@@ -70,7 +70,7 @@ void sim_saver_create(struct sim *s)
 
 void sim_saver_destroy(struct sim *s)
 {
-    if (s->saver)
-        sim_actor_fini(&s->saver->actor);
-    free(s->saver);
+    if (s->files.saver)
+        sim_actor_fini(&s->files.saver->actor);
+    free(s->files.saver);
 }

@@ -338,7 +338,7 @@ void sim_loader_create(struct sim *s)
         return;
     struct sim_load_client *l = calloc(1, sizeof(*l));
     ASSERT(l);
-    s->loader = l;
+    s->files.loader = l;
     l->process = FIRST_PROCESS;
     l->actor = (struct sim_actor){
         .next = next, .answered = answered, .timeout_ns = TIMEOUT_MS * ENV_MS_NS};
@@ -347,17 +347,17 @@ void sim_loader_create(struct sim *s)
 
 void sim_loader_destroy(struct sim *s)
 {
-    if (!s->loader)
+    if (!s->files.loader)
         return;
-    sim_actor_fini(&s->loader->actor);
-    sim_text_free(&s->loader->body);
-    sim_text_free(&s->loader->digest);
-    free(s->loader);
+    sim_actor_fini(&s->files.loader->actor);
+    sim_text_free(&s->files.loader->body);
+    sim_text_free(&s->files.loader->digest);
+    free(s->files.loader);
 }
 
 bool sim_loader_is_busy(const struct sim *s)
 {
     /* A stopped client does not continue its load. */
-    return s->loader && s->loader->busy &&
-           (!s->stop_clients || env_timer_armed(&s->loader->actor.timeout));
+    return s->files.loader && s->files.loader->busy &&
+           (!s->stop_clients || env_timer_armed(&s->files.loader->actor.timeout));
 }

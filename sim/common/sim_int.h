@@ -276,9 +276,11 @@ struct sim {
     struct sim_conf_watch *confs;
     struct sim_upgrade upgrade;
     struct clients_shared *shared;
-    struct sim_load_client *loader;              /* NULL: none */
+    struct sim_file_clients {
+        struct sim_load_client *loader;  /* NULL: none */
+        struct sim_backup_client *saver; /* NULL: none */
+    } files;
     struct sim_page_client *page_client;         /* NULL: none */
-    struct sim_backup_client *saver;             /* NULL: none */
     struct sim_schema_client *schema_client;     /* NULL: none */
     struct sim_operator_client *operator_client; /* NULL: none */
     struct sim_tenant_model *tenants;            /* NULL: none */

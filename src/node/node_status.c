@@ -219,7 +219,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     if (!n->replication.raft)
         return; /* the job that opens the node is writing the other fields */
     memcpy(out->name, n->name, sizeof(out->name));
-    out->append_count_max = n->config.replication.append_count_max;
+    out->log.append_count_max = n->config.replication.append_count_max;
     out->strong_read_term = n->write.strong_read_term;
     out->cluster_id = n->cluster_id;
     out->store_id = n->store_id;

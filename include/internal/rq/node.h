@@ -565,7 +565,6 @@ struct node_member_view {
 struct node_status {
     bool open;                    /* the store is open */
     char name[WIRE_NAME_MAX + 1]; /* this node's */
-    uint32_t append_count_max;    /* maximum entries of one message to another node */
     /* Term of the last strong read that was answered on this node; 0: none. */
     uint64_t strong_read_term;
     /* Open, leader known, a voter or read replica, the log from before the start is applied, and no
@@ -599,9 +598,10 @@ struct node_status {
     struct db_settings db_settings;
     struct {
         uint64_t first_index, last_index, disk_bytes, sync_count, oldest_segment_entries;
-        uint64_t durable_index; /* the last entry that is synced, or in a snapshot */
-        uint64_t cache_bytes;   /* recent entries in memory */
-        bool recovered;         /* by raft/peers.json, at this start or an earlier one */
+        uint64_t durable_index;    /* the last entry that is synced, or in a snapshot */
+        uint64_t cache_bytes;      /* recent entries in memory */
+        uint32_t append_count_max; /* entries in one message to another node */
+        bool recovered;            /* by raft/peers.json, at this start or an earlier one */
     } log;
     /* All requests in progress, including reads; the reads among them that wait to start. */
     uint32_t pending_writes, pending_reads;

@@ -27,7 +27,7 @@ static void raft_config(cJSON *raft, const struct api *a, const struct node_stat
     api_json_tree_i64(config, "LeaderLeaseTimeout", f->lease_timeout_ns);
     api_json_tree_text(config, "LocalID", s->name);
     api_json_tree_text(config, "LogLevel", f->log_level);
-    api_json_tree_u64(config, "MaxAppendEntries", s->append_count_max);
+    api_json_tree_u64(config, "MaxAppendEntries", s->log.append_count_max);
     api_json_tree_bool(config, "NoSnapshotRestoreOnStart", false);
     api_json_tree_bool(config, "ShutdownOnRemove", f->remove_shutdown);
     api_json_tree_i64(config, "SnapshotInterval", f->snapshot_interval_ns);
