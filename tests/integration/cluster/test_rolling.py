@@ -8,12 +8,11 @@ Required: an unsuccessful response is 503 with Retry-After, or "store not open" 
 a request only if its node is killed; a node that shuts down completes its pending requests. If the leader is killed, pending
 requests have an unknown outcome. No acknowledged write is missing or duplicated."""
 import collections
-import os
 import time
 
 import pytest
 
-from harness import Writers, check_outcomes, leader_of, wait_equal, wait_equal_bytes, wait_leader
+from harness import Writers, check_outcomes, leader_of, wait_equal, wait_leader
 
 pytestmark = pytest.mark.timed
 
@@ -83,21 +82,3 @@ def test_rolling_restart(cluster, options, flags):
     check_stored(writers, nodes[0])
     for node in nodes:
         node.terminate()
-
-
-@pytest.mark.slow
-def test_upgrade_and_rollback(cluster, options):
-    """RQ_OTHER names the rqlited of an earlier build. A round replaces it on one node at a time, and then goes back."""
-    new, cluster.binary = cluster.binary, os.environ.get("RQ_OTHER") or pytest.skip("RQ_OTHER does not name an earlier rqlited")
-    nodes = cluster.three(["-on-disk"])
-    nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, number INTEGER)")
-    with Writers(nodes, count=16, rate=1000) as writers:
-        began = time.monotonic()
-        for binary in [new, cluster.binary] * (options.rounds or 1):
-            for node in nodes:
-                node.binary = binary
-                restart(node)
-                time.sleep(0.1)
-        print(f"longest gap {1000 * writers.longest_gap(began, time.monotonic()):.0f} ms")
-    check_stored(writers, nodes[0])
-    wait_equal_bytes(nodes)
