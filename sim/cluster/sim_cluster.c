@@ -202,6 +202,7 @@ static void boot(struct env *e, void *ctx)
         .flags = &p->flags,
         .version = "v10.3.0",
         .working_dir = "",
+        .cluster_version_max = versions_of(v).max,
         .facts = {.release = "1.2.0", .args = p->argv, .cpu_count = CPU_COUNT},
         .observer = &p->observer};
     struct err_text why = {""};
