@@ -1,4 +1,4 @@
-# rqlited_next: this tree with next_release.patch, as the newer side of the upgrade tests.
+# rqlited_next: this tree with next_release.patch, as the newer side of the upgrade tests. rqlite_next has its mount.
 #
 # Only the sources that the patch changes, or that use a constant which it changes, are compiled again. The linker prefers
 # their objects to those in the libraries. So the patch must not move a field of a struct that other sources use.
@@ -30,6 +30,8 @@ foreach(module ${modules})
     endif()
   endforeach()
 endforeach()
+set(client_sources src/client/lease/client_lease.c src/client/pages/client_pages.c)
+list(APPEND sources ${client_sources})
 list(REMOVE_DUPLICATES sources)
 list(TRANSFORM sources PREPEND ${CMAKE_SOURCE_DIR}/ OUTPUT_VARIABLE originals)
 list(TRANSFORM sources PREPEND ${tree}/ OUTPUT_VARIABLE copies)
@@ -44,6 +46,14 @@ add_custom_command(OUTPUT ${copies} DEPENDS ${patch} ${originals} ${headers} VER
   COMMAND ${CMAKE_COMMAND} -E env GIT_CEILING_DIRECTORIES=${CMAKE_CURRENT_BINARY_DIR} ${GIT_EXECUTABLE} -C ${tree} apply -C1 ${patch}
   COMMAND ${CMAKE_COMMAND} -E touch ${copies})
 
-add_executable(rqlited_next ${CMAKE_SOURCE_DIR}/src/cmd/rqlited/main.c ${copies})
+set(node_copies ${copies})
+list(FILTER node_copies EXCLUDE REGEX "/tree/src/client/")
+add_executable(rqlited_next ${CMAKE_SOURCE_DIR}/src/cmd/rqlited/main.c ${node_copies})
 target_link_libraries(rqlited_next PRIVATE rq_process)
 set_source_files_properties(${copies} PROPERTIES INCLUDE_DIRECTORIES "${tree}/include/internal;${include_folders}")
+
+set(client_copies ${copies})
+list(FILTER client_copies INCLUDE REGEX "/tree/src/(client/|format/wire/wire_(lease|pages))")
+add_executable(rqlite_next $<TARGET_OBJECTS:rqlite> ${client_copies})
+target_link_libraries(rqlite_next PRIVATE rq_shell rq_commit rq_client_pages)
+add_dependencies(rqlited_next rqlite_next) # otherwise make could apply the patch for both at the same time
