@@ -42,18 +42,19 @@ def stored(cluster):
     node = cluster.start("node", flags=[*fixtures.NODE_FLAGS, "-auto-backup", config])
     moments = {}
 
-    def back_up(index):
+    def back_up(value):
+        write(node, "default", value)
         eventually(lambda: node.request("POST", "/auto-backup", None, 60).status == 200, node.tail, 60)
-        moments[index] = fixtures.databases(node)
+        moments[call(node, "POST", "/auto-backup").json()["index"]] = fixtures.databases(node)
 
     for name in "idle", "busy", "before", "dropped":
         call(node, "PUT", f"/databases/{name}", {"limits": {"size": 1000000 + len(name)}})
         write(node, name, f"{name} 1")
     node.execute("CREATE TABLE unchanged AS SELECT zeroblob(200000)")  # so that an increment is worthwhile
-    back_up(write(node, "default", "default 1"))
+    back_up("default 1")
     grant = node.send("POST", "/leases/app", lease_request(ACQUIRE, 1), BINARY)
     fixtures.keyed_write(node).result()
-    back_up(write(node, "default", "in an increment"))
+    back_up("in an increment")
     call(node, "POST", "/snapshot")
 
     call(node, "PATCH", "/databases/before", {"name": "renamed"})
