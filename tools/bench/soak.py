@@ -94,7 +94,8 @@ class Model:
             if attempts > 1 and method == "PUT" and b"still being created" in response.body:
                 client.request("DELETE", path)  # what an interrupted fork has left
             if attempts == 1 or response.status != already_done:
-                assert response.status < 300 and b'"error"' not in response.body, f"{method} {path}: {response}"
+                assert response.status < 300, f"{method} {path}: {response}"
+                assert b'"error"' not in response.body, f"{method} {path}: {response}"
         return self.repeat(attempt, (AssertionError, *NETWORK_ERRORS))
 
     @contextlib.contextmanager
