@@ -205,6 +205,19 @@ static int token_set(struct auth *a, struct auth_user *u, const cJSON *token, in
     return 0;
 }
 
+/* Recognizes what mkpasswd, htpasswd and `openssl passwd` print unless bcrypt is chosen. As plain
+ * text, such a hash would itself be the password. */
+static bool is_unsupported_hash(struct slice password)
+{
+    enum { DIGEST_TEXT_MIN = 22 }; /* of MD5 */
+    static const char *const prefixes[] = {"$1$", "$5$", "$6$", "$y$", "$apr1$", "$argon2"};
+
+    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++)
+        if (text_take(&password, prefixes[i]))
+            return password.len > DIGEST_TEXT_MIN && memchr(password.data, '$', password.len);
+    return false;
+}
+
 static int user_add(struct auth *a, const struct entry *e, int number, struct err_text *why)
 {
     const struct slice name = slice_str(e->username->valuestring);
@@ -224,6 +237,8 @@ static int user_add(struct auth *a, const struct entry *e, int number, struct er
     }
     if (name.len > AUTH_USER_MAX || password.len > AUTH_PASSWORD_MAX)
         REFUSE(why, "entry %d: username or password is too long", number);
+    if (is_unsupported_hash(password))
+        REFUSE(why, "entry %d: password is a hash, but not bcrypt: use mkpasswd -m bcrypt", number);
     bool hashed = auth_is_hash(password);
     const char *fault = hashed ? auth_hash_fault(password) : NULL;
     if (fault)

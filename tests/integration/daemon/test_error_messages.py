@@ -143,3 +143,11 @@ def test_no_signal_stops_the_node_without_a_log_line(cluster):
     node.process.send_signal(signal.SIGSYS)
     assert node.process.wait(30) == -signal.SIGSYS, "exit status after SIGSYS"
     assert "ended by signal SIGSYS" in node.log().splitlines()[-1], "log"
+
+
+@pytest.mark.needs("mkpasswd")
+@pytest.mark.parametrize("method", ["yescrypt", "sha512crypt", "md5crypt"])
+def test_hash_that_is_not_bcrypt(cluster, method):
+    hashed = subprocess.check_output(["mkpasswd", "-m", method, "secret"], text=True, timeout=30).strip()
+    users = cluster.write_json("users", [{"username": "a", "password": "$6$plain"}, {"username": "b", "password": hashed}])
+    cluster.node("1", flags=["-auth", users]).start().exits_with(1, "entry 2: password is a hash, but not bcrypt")
