@@ -98,6 +98,9 @@ static int obstacle_of(const struct node *n, bool needs_leader, struct err_text 
                        "entries of the log from before the start are being applied: %llu of %llu",
                        (unsigned long long)applied,
                        (unsigned long long)n->start.recovered.last_index);
+    if (applied < NODE_AWAIT_INDEX && n->view.last_index == 0)
+        return err_set(why, ERR_NOT_READY,
+                       "this node has not joined or formed a cluster yet; its log output says why");
     if (applied < NODE_AWAIT_INDEX)
         return err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
     if (!self || !(self->voter || self->replica))

@@ -54,7 +54,8 @@ struct peer_events {
      * borrowed. */
     int (*refusing)(void *ctx, int rc, const struct wire_hello *hello, struct err_text *why);
     /* The other end refused the handshake of a dialled connection. member: the expected one; 0: the
-     * connection is from peer_dial, and lost() follows. answer: borrowed. */
+     * connection is from peer_dial, and lost() follows. For such a connection, it also reports with
+     * ERR_RESET that this node has refused the other end's certificate. answer: borrowed. */
     void (*rejected)(void *ctx, raft_id member, peer_conn c, const struct wire_answer *answer);
     /* Once after peer_drained_want, in a later turn: all output of the connection was sent. */
     void (*drained)(void *ctx, peer_conn c);

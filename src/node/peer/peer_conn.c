@@ -432,6 +432,17 @@ static void conn_data(void *ctx, struct slice bytes)
 
 /* ---- other stream events --------------------------------------------------------------------- */
 
+/* The code is that of a lost connection, so that the caller of peer_dial tries again: the other
+ * node can load a new certificate while it runs. */
+static void certificate_refusal_report(struct peer_conn_state *conn)
+{
+    const struct wire_answer answer = {
+        .rc = ERR_RESET,
+        .text = slice_str("this node does not accept the certificate shown there")};
+
+    conn->set->events->rejected(conn->set->ctx, 0, conn->number, &answer);
+}
+
 static void conn_opened(void *ctx, int rc)
 {
     struct peer_conn_state *conn = ctx;
@@ -439,6 +450,8 @@ static void conn_opened(void *ctx, int rc)
     if (conn->state == PEER_CLOSING)
         return;
     ASSERT(conn->dialled);
+    if (rc == ERR_IDENTITY && !conn->target)
+        certificate_refusal_report(conn);
     if (!rc)
         rc = conn->set->config.secrets ? peer_secret_challenge(conn) : peer_handshake_put(conn);
     if (rc) {

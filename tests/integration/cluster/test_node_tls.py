@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import Writers, leader_of, wait_equal, wait_leader
+from harness import Writers, eventually, leader_of, wait_equal, wait_leader
 from harness.certificates import Certificates
 
 REFUSED_AFTER_S = 3.0
@@ -195,3 +195,12 @@ def test_self_signed(cluster, certs):
     both = check_cluster(cluster, certs, "trusting", lambda i: flags_of(self_signed[i % 2], "-node-no-verify"))
     for n in both:
         n.terminate()
+
+
+@pytest.mark.slow
+def test_cluster_that_cannot_form_names_the_certificate(cluster, certs):
+    flags = flags_of(certs.make("other", certs.ca, names="DNS:other"), "-node-ca-cert", certs.ca[0])
+    one, two = (node.start() for node in cluster.expecting(2, more=flags))
+    eventually(lambda: f"waiting for the node at localhost:{two.raft}: this node does not accept the certificate" in one.log(), one.tail)
+    eventually(lambda: "has not joined or formed a cluster" in str(one.conditions()), one.tail)
+    assert "hostname mismatch" in one.log()
