@@ -8,6 +8,7 @@ import os
 import pty
 import re
 import select
+import socket
 import ssl
 import subprocess
 import tempfile
@@ -237,6 +238,30 @@ def test_replies():
 # ---- commands --------------------------------------------------------------------------------------------------------
 
 
+def test_refused_request_is_not_reported_as_not_ready():
+    with FakeNode({"GET /readyz": Reply(400, b"use HTTPS")}) as node:
+        done = play(node, flags=["-e", ".ready"])
+    assert (done.status, done.out) == (1, b"")
+    assert b"use HTTPS" in done.err
+
+
+def test_doctor_explains_refusals():
+    with FakeNode({"GET /health": Reply(body={})}) as node:
+        assert b"password is wrong" in play(node, flags=["-e", ".doctor"]).err
+    with FakeNode({"GET /health": Reply(body={"node": "1", "conditions": []}), "GET /db/writers": Reply(401, b"")}) as node:
+        assert b"needs the permissions status and query" in play(node, flags=["-e", ".doctor"]).out
+
+
+@pytest.mark.slow
+def test_machine_that_is_down_gets_only_its_share_of_the_timeout():
+    """A listener whose queue is full does not answer either."""
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as down, socket.create_connection(down.getsockname()), FakeNode() as node:
+        others = ",".join([f"127.0.0.1:{node.port}", *(f"127.0.0.1:{port}" for port in free_ports(4))])
+        done = play(None, flags=["-p", str(down.getsockname()[1]), "-a", others, "-t", "12s", "-e", ".print connected"])
+    assert done.out == b"connected\n"
+    assert int(re.search(rb"after (\d+) m", done.err)[1]) < 11_000
+
+
 def test_orders():
     quiet = Reply(204, b"")
     replies = {"POST /snapshot": quiet, "POST /leader": Reply(200, b""), "DELETE /remove": Reply(200, b""),
@@ -428,6 +453,7 @@ def test_tls():
         refused = play(node, flags=https, folder=folder)
         assert b"ERR! Unable to connect to rqlited at https://" in refused.out
         assert b"certificate" in refused.err
+        assert b"a certificate was not accepted" in refused.out
         assert b"Connected to https://" in play(node, flags=[*https, "-i"], folder=folder).out
         context.load_verify_locations(os.path.join(folder, "uc"))
         context.verify_mode = ssl.CERT_REQUIRED

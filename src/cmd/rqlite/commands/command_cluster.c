@@ -109,6 +109,8 @@ void command_ready(struct session *s, const struct statement_words *w)
     const struct client_reply *reply = session_send(s, &r);
     if (reply && reply->status == 401)
         session_refused(s, "", "");
+    else if (reply && reply->status / 100 == 4) /* it says nothing about the node's state */
+        session_refused(s, "server responded with ", ": ");
     else if (reply)
         (void)puts(reply->status == 200 ? "ready" : "not ready");
 }

@@ -109,7 +109,8 @@ static const struct json_value *part_fetch(struct session *s, const struct part 
             client_send(s->client, &(struct client_request){.method = "GET", .path = p->path}, why);
     if (rc != 0)
         return NULL;
-    (void)err_set(why, 0, "%s", reply->status_text);
+    (void)err_set(why, 0, "%s%s", reply->status_text,
+                  reply->status == 401 ? " (this needs the permissions status and query)" : "");
     return json_member(reply->json, p->key);
 }
 
@@ -180,8 +181,8 @@ void command_doctor(struct session *s, const struct statement_words *w)
     if (!conditions) {
         session_fail(s, SESSION_UNAUTHORIZED);
         session_error(s,
-                      "the node shows no conditions: they need the permission \"status\" for the "
-                      "cluster, and older releases have none");
+                      "the node shows no conditions: the name or password is wrong, the user lacks "
+                      "the permission \"status\" for the cluster, or the release is too old");
         struct err_text why;
         for (size_t i = 0; !as_json && i < sizeof(parts) / sizeof(parts[0]); i++)
             if (part_fetch(s, &parts[i], &why)) /* a tenant still gets the notes of its database */

@@ -354,7 +354,8 @@ static int exchange(struct client *c, const struct client_request *r, struct err
         /* Transfers of files have no time limit, but a download must make progress. */
         .timeout_ms = r->file || r->download ? 0 : (uint64_t)s->timeout_ms,
         .stall_ms = r->download ? (uint64_t)s->timeout_ms : 0,
-        .connect_ms = (uint64_t)s->timeout_ms,
+        /* A machine that is down refuses no connection, so the nodes share the time. */
+        .connect_ms = ((uint64_t)s->timeout_ms + c->host_count - 1) / c->host_count,
         .http1 = true,
         /* If the server has closed a kept connection, libcurl repeats the request itself. A caller
          * that names the node must know about each repetition. */
@@ -371,6 +372,7 @@ static int exchange(struct client *c, const struct client_request *r, struct err
     progress_begin(&x.progress, r->label, stream.body_bytes);
     int rc = fetch_http(c->fetch, &x.fetch, &stream, interrupt_flag(), why);
     progress_end(&x.progress);
+    c->reply.is_untrusted = rc == ERR_IDENTITY;
     if (rc != 0)
         return error_convert(&x, rc, stream.sent, why);
     c->reply.status = x.fetch.status;

@@ -122,7 +122,12 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
     struct err_text why;
 
     int rc = client_send(c, &r, &why);
-    if (rc == ERR_UNREACHABLE)
+    if (rc == ERR_UNREACHABLE && client_reply(c)->is_untrusted)
+        session_error(s,
+                      "Unable to connect to rqlited at %s - a certificate was not accepted: "
+                      "check its names, its dates, and the CA of -c or RQLITE_CA_CERT",
+                      client_address(c));
+    else if (rc == ERR_UNREACHABLE)
         session_error(s, "Unable to connect to rqlited at %s - is it running?", client_address(c));
     else if (rc == ERR_CANCELED && c != s->client) /* during .connect or .use */
         session_interrupted(s, false);
