@@ -33,20 +33,31 @@ static struct slice variable_name(struct slice text, size_t *skip)
     return slice_of(text.data, len);
 }
 
-static void variable_put(struct env *e, struct slice name, struct buf *out)
+static void variable_put(struct env *e, struct slice name, size_t line, struct buf *out)
 {
     char text[NAME_BYTES_MAX + 1];
-    if (name.len > 0 && text_copy(text, sizeof(text), name))
-        (void)buf_append_str(out, env_variable_text(e, text));
+    if (name.len == 0 || !text_copy(text, sizeof(text), name))
+        return;
+    const char *value = env_variable(e, text);
+    if (value)
+        (void)buf_append_str(out, value);
+    else /* The name is not logged, because it may be the rest of a password that contains a '$'. */
+        env_warn(
+            e, "rqlited",
+            "the $variable in line %zu of the JSON configuration is not set, and counts as empty",
+            line);
 }
 
 int env_expand(struct env *e, struct slice text, struct buf *out)
 {
+    size_t line = 1;
+
     for (size_t i = 0; i < text.len; i++) {
         const struct slice rest = slice_of(text.data + i + 1, text.len - i - 1);
         size_t skip = 0;
+        line += text.data[i] == '\n';
         if (text.data[i] == '$')
-            variable_put(e, variable_name(rest, &skip), out);
+            variable_put(e, variable_name(rest, &skip), line, out);
         if (skip == 0)
             (void)buf_append_byte(out, text.data[i]);
         i += skip;

@@ -19,9 +19,10 @@
 enum objstore_use {
     OBJSTORE_BACKUP,
     OBJSTORE_RESTORE,
-    OBJSTORE_READ_BACKUP, /* the file is that of a backup, and its identities are read */
-    OBJSTORE_VERIFY,      /* as READ_BACKUP, but identities that cannot be read are left out */
-    OBJSTORE_INSPECT,     /* as RESTORE, but the file need not name an identity */
+    OBJSTORE_READ_BACKUP,      /* the file is that of a backup, and its identities are read */
+    OBJSTORE_VERIFY,           /* as READ_BACKUP, but identities that cannot be read are left out */
+    OBJSTORE_INSPECT,          /* as RESTORE, but the file need not name an identity */
+    OBJSTORE_INSPECT_OWN_KEYS, /* as INSPECT, but no key file is read: the caller has the keys */
 };
 
 enum { OBJSTORE_RETENTION_S = 7 * 24 * 3600 }; /* the default with archive */

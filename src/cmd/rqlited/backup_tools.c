@@ -98,8 +98,9 @@ static int tool_open(struct tool *t, struct subcommand_call *call, struct err_te
     int rc = archive_target_parse(text_or(o->time, ""), text_or(o->index, ""),
                                   text_or(o->cluster, ""), &t->target, why);
     if (rc == 0)
-        rc = objstore_open(a->env, call->operands[0], OBJSTORE_INSPECT, &t->settings, &a->store,
-                           why);
+        rc = objstore_open(a->env, call->operands[0],
+                           o->identity ? OBJSTORE_INSPECT_OWN_KEYS : OBJSTORE_INSPECT, &t->settings,
+                           &a->store, why);
     if (rc == 0 && o->identity)
         rc = identities_load(t, why);
     if (rc == 0 && folder)
@@ -628,7 +629,7 @@ static int restore_run(struct subcommand_call *call, struct err_text *why)
     {{name, CLI_TEXT, offsetof(struct options, field)}, value, meaning}
 #define STORE_OPTIONS                                                                              \
     OPTION("identity", identity, "PATH",                                                           \
-           "the private keys of age, if FILE has no age_identity_file"),                           \
+           "the private keys of age, instead of FILE's age_identity_file"),                        \
         OPTION("restore-cluster", cluster, "ID", "the cluster, if the store has several")
 #define FILE_DETAILS "FILE is the configuration of -auto-backup or -auto-restore.\n"
 

@@ -248,3 +248,16 @@ def test_verify_names_the_database_of_a_damaged_image_and_the_repair(cluster):
         assert ".backup --now" in output
     backup.snapshot()
     assert "All databases were restored" in backup.run("verify").stdout
+
+
+def test_configuration_of_the_nodes_on_another_machine(cluster):
+    b = Backup(cluster, encrypted=True)
+    subprocess.run([program("rqlite"), "-p", str(b.node.http), "-e", ".backup --now"], check=True, timeout=60)
+    settings = json.loads(pathlib.Path(b.config).read_text())
+    b.config = b.root / "copy.json"
+    b.config.write_text(json.dumps({"age_identity_file": "/absent/$NOT_SET", **settings}, indent=1))
+    refused = b.run("verify")
+    assert refused.returncode == 1
+    assert "variable in line 2 of the JSON configuration is not set" in refused.stderr
+    assert "NOT_SET" not in refused.stderr, "it could be part of a password"
+    assert b.restore()[0]["ok"]

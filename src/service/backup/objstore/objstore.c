@@ -143,6 +143,11 @@ static int verify_read(const struct json_value *root, struct objstore_config *c,
     return rc;
 }
 
+static bool has_restore_settings(enum objstore_use use)
+{
+    return use == OBJSTORE_RESTORE || use == OBJSTORE_INSPECT || use == OBJSTORE_INSPECT_OWN_KEYS;
+}
+
 static int config_read(struct json_fields *f, const struct json_value *root, enum objstore_use use,
                        struct objstore_config *c)
 {
@@ -161,7 +166,7 @@ static int config_read(struct json_fields *f, const struct json_value *root, enu
         rc = verify_read(root, c, f->why);
     if (rc != 0)
         return rc;
-    if (use == OBJSTORE_RESTORE || use == OBJSTORE_INSPECT)
+    if (has_restore_settings(use))
         return c->timeout_ns > 0 ? 0 : err_set(f->why, ERR_INVALID, "invalid timeout");
     if (c->interval_ns <= 0)
         return err_set(f->why, ERR_INVALID, "invalid interval");
@@ -253,7 +258,7 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
                        "\"%s\", or build with -DRQ_WITH_OBJECT_STORES=ON",
                        type, objstore_dir.type);
     int rc = config_read(&f, root, use, config);
-    if (rc == 0)
+    if (rc == 0 && use != OBJSTORE_INSPECT_OWN_KEYS)
         rc = encryption_read(s->env, &f, root, use, config);
     if (rc != 0)
         return rc;
@@ -269,7 +274,7 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
         config->archive ? "archive_interval archive_snapshot_interval archive_backlog_size" : "",
         s->kind->keys);
     (void)json_keys_unused(text, known, false, &config->unused);
-    if (use == OBJSTORE_RESTORE || use == OBJSTORE_INSPECT)
+    if (has_restore_settings(use))
         s->list_timeout_ns = (uint64_t)config->timeout_ns;
     rc = part_size_read(s, sub, why);
     return rc ? rc : s->kind->open(s, sub, use, why);
