@@ -116,7 +116,7 @@ def test_rolling_upgrade(site, flags):
 def test_lost_disk(site):
     one, *_ = site.start()
     site.leave_behind(one)
-    site.shell.start(commands("replace-node", "Start it with an empty directory"))
+    site.shell.start(commands("replace-node", "Start the new node with an empty directory"))
     site.check_complete(one)
 
 
@@ -208,12 +208,13 @@ def test_backup_and_load_at_a_node_that_is_behind(site):
 @pytest.mark.slow
 def test_dropped_table(site):
     copy = commands("dropped-table-node", "Copy the table back")
-    cascade = commands("dropped-table", "If the drop has deleted rows of other tables").replace("-D past", "-p 5001")
+    cascade = commands("dropped-table", "If the drop has changed other tables").replace("-D past", "-p 5001")
     one, _, three = site.start_with_archive()
     site.leave_behind(three)
     one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE TABLE items(id INTEGER PRIMARY KEY, name); INSERT INTO items VALUES(1, 'ink')")
+    one.execute("CREATE TABLE tickets AS SELECT 1 AS id, 7 AS order_id")
     one.execute("DROP TABLE orders")
-    one.execute("DELETE FROM items")
+    one.execute("DELETE FROM items; UPDATE tickets SET order_id = NULL")
     site.wait_archived()
     site.shell.start(commands("dropped-table", "Find the statement") + commands("dropped-table-node", "Start the temporary node"))
     site.shell.wait_for("curl -sf localhost:5001/readyz", bool)
@@ -221,10 +222,24 @@ def test_dropped_table(site):
     assert "error" not in site.shell.run(copy + cascade)
     site.check_complete(three)
     assert three.rows("SELECT orders.id, name FROM orders, items") == [[7, "ink"]]
+    assert three.rows("SELECT order_id FROM tickets") == [[7]]
     one.execute("DROP TABLE orders")
     with Writers([one], count=2):
         site.shell.run(commands("dropped-table", "If the dump is large"))
     assert one.rows("SELECT id FROM orders", "strong") == [[7]]
+
+
+@pytest.mark.slow
+def test_large_dump_is_divided_only_between_rows(site):
+    one, *_ = site.start()
+    text = "x" * 900_000 + '\n\nINSERT INTO "orders" VALUES(\'it is text\');\n'
+    one.execute("CREATE TABLE orders(note /* the customer's */)")
+    for _ in range(12):
+        one.execute("INSERT INTO orders VALUES(?)", text)
+    site.shell.run("rqlite -e '.dump orders.sql orders' -e 'DROP TABLE orders'", limit_s=LIMIT_S)
+    site.shell.run(commands("dropped-table", "If the dump is large").replace("| rqlite", "| tee parts.sql | rqlite"), limit_s=LIMIT_S)
+    assert (site.shell.home / "parts.sql").read_text().count("COMMIT;") == 2
+    assert one.rows("SELECT count(*), length(note) FROM orders GROUP BY 2", "strong") == [[12, len(text)]]
 
 
 # ---- the procedures that docs/use/disaster.md lists ----

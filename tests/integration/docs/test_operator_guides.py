@@ -80,7 +80,8 @@ def test_encrypted_backup_and_recoveries(minio, reader):
     reader.read("dropped-table", "To practise, drop a table", "Find the statement", "Restore that moment into a second database",
                 "Copy the table back", "Check the result")
     reader.do("""rqlite -D past -e "CREATE TABLE items AS SELECT 1 AS id, 'ink' AS name" && rqlite -e 'CREATE TABLE items(id, name)'""")
-    reader.read("dropped-table", "If the table exists again", "If the drop has deleted rows of other tables", "Remove the second database")
+    reader.do("rqlite -e 'CREATE TABLE tickets(id, order_id)' -e '.use past' -e 'CREATE TABLE tickets AS SELECT 1 AS id, 2 AS order_id'")
+    reader.read("dropped-table", "If the table exists again", "If the drop has changed other tables", "Remove the second database")
     reader.expect("SELECT * FROM items", "1|ink")
     reader.expect("SELECT count(*) FROM old_orders", "2")
     reader.do("rqlite -e 'DROP TABLE orders'")
