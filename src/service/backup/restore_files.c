@@ -366,7 +366,7 @@ int restore_files_fetch(struct restore_files *r, struct err_text *why)
                                                                   : RESTORE_CANNOT_DOWNLOAD;
         rc = source_find(r, store, &reason);
     }
-    if (rc == ERR_EXISTS)
+    if (rc == ERR_EXISTS || rc == ERR_VERSION) /* there is a backup, so do not start without it */
         r->outcome = RESTORE_CANNOT_START;
     const bool rebuilds = rc == 0 && is_rebuilt(r);
     if (rebuilds) {

@@ -125,6 +125,12 @@ def test_a_newer_backup_is_neither_restored_nor_pruned_nor_replaced(cluster, roo
     assert state(folder) == before
 
 
+def test_a_newer_backup_is_no_reason_to_start_without_data(cluster, root):
+    (root / f"store/db.archive/0123456789abcdef-any-fields.any-kind.v{NEXT}").write_text("unknown")
+    config = fixtures.backup_config(cluster, continue_on_failure=True)
+    cluster.node("new", flags=["-auto-restore", config]).start().exits_with(1, NEWER)
+
+
 def test_a_newer_record_in_a_backup_is_no_damage(cluster, root):
     def seal(data):
         struct.pack_into("<I", data, 0, crc32c(data[4:11 + struct.unpack_from("<I", data, 4)[0]]))
