@@ -223,8 +223,7 @@ static int sibling_open(const struct import *i, const char *ending, int flags)
 
     (void)snprintf(path, sizeof(path), "%s%s", i->path, ending);
     int error = fs_place_reach(i->fs, path, false, &p);
-    const int fd =
-        error ? -1 : openat(p.fd, p.name, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
+    const int fd = error ? -1 : openat(p.fd, p.name, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     error = error ? error : errno;
     fs_place_leave(i->fs, &p);
     errno = error;
@@ -494,19 +493,36 @@ static int main_import(struct import *i, struct fs_node *replaced)
     return 0;
 }
 
-/* Keeps an imported file as FILE.imported. Returns false if that exists, or cannot be written. */
-static bool original_save(const struct import *i, int original, const char *reason)
+/* Creates the file durably, or leaves none: a truncated one would be taken for the original. */
+static bool original_write(const struct import *i, int original, const struct fs_place *p)
 {
-    const int fd = sibling_open(i, ".imported", O_WRONLY | O_CREAT | O_EXCL);
+    const int fd = openat(p->fd, p->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
     if (fd < 0)
         return false;
     (void)!fchown(fd, i->facts.st_uid, i->facts.st_gid);
-    const bool is_saved = fs_content_copy(original, fd) && fsync(fd) == 0;
+    const int directory = openat(p->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const bool is_durable =
+        directory >= 0 && fs_content_copy(original, fd) && fsync(fd) == 0 && fsync(directory) == 0;
+    if (!is_durable)
+        (void)unlinkat(p->fd, p->name, 0);
+    fs_close(directory);
+    fs_close(fd);
+    return is_durable;
+}
+
+/* Keeps an imported file as FILE.imported. Returns false if that exists, or cannot be written. */
+static bool original_save(const struct import *i, int original, const char *reason)
+{
+    char path[PATH_MAX + 16];
+    struct fs_place p;
+
+    (void)snprintf(path, sizeof(path), "%s.imported", i->path);
+    const bool is_saved =
+        fs_place_reach(i->fs, path, false, &p) == 0 && original_write(i, original, &p);
+    fs_place_leave(i->fs, &p);
     if (is_saved)
-        env_warn(i->fs->env, "mount", "%s %s; the original is kept as %s.imported", i->path, reason,
-                 i->path);
-    (void)close(fd);
+        env_warn(i->fs->env, "mount", "%s %s; the original is kept as %s", i->path, reason, path);
     return is_saved;
 }
 
@@ -890,7 +906,8 @@ int fs_copy_drop(struct fs_database *d, pid_t thread)
         return fs_database_remove(d, NULL, own_sum != 0, own_sum);
     /* mv to another file system must not drop commits that its copy lacks. */
     const uint64_t copied_sum = fs_current_take_copied(d, process);
-    if (copied_sum != 0 || !fs_process_replaces_files(thread))
+    const enum fs_tool tool = fs_process_tool(thread);
+    if (tool == FS_TOOL_NONE || (tool == FS_TOOL_MOVES && copied_sum != 0))
         return fs_database_remove(d, NULL, false, copied_sum);
     if (own_sum != 0)
         return fs_database_remove(d, NULL, true, own_sum);

@@ -365,8 +365,13 @@ uint64_t fs_process_of(pid_t thread);
 void fs_process_note_lock(struct fs *fs, uint64_t process); /* makes it an application */
 bool fs_process_has_ended(uint64_t process);                /* false for 0 */
 bool fs_process_is_application(struct fs *fs, uint64_t process);
-/* Returns true if the thread may belong to a tool that removes a file before it writes the new one. */
-bool fs_process_replaces_files(pid_t thread);
+/* The tools that remove their target before they write the new file. */
+enum fs_tool {
+    FS_TOOL_NONE,
+    FS_TOOL_COPIES, /* it removes only its target, which it may have read for a comparison */
+    FS_TOOL_MOVES,  /* it can also remove its source, after it has read that */
+};
+enum fs_tool fs_process_tool(pid_t thread);
 
 /* ---- fs_identity.c --------------------------------------------------------------------------- */
 

@@ -81,16 +81,22 @@ bool fs_process_is_application(struct fs *fs, uint64_t process)
 }
 
 /* Their unlink(2) is the same as that of rm, so only the name of the program tells them apart. */
-bool fs_process_replaces_files(pid_t thread)
+enum fs_tool fs_process_tool(pid_t thread)
 {
-    static const char *const tools[] = {"bsdtar", "cp", "cpio", "install",
-                                        "ln",     "mv", "tar",  "unzip"};
+    static const char *const copying[] = {"bsdtar", "cp", "cpio", "install", "ln", "unzip"};
+    static const char *const moving[] = {"bunzip2", "bzip2", "gunzip", "gzip", "mv",
+                                         "tar",     "unxz",  "unzstd", "xz",   "zstd"};
     char name[TEXT_BYTES];
 
     proc_read(thread, "comm", name);
     name[strcspn(name, "\n")] = '\0';
-    for (size_t i = 0; i < sizeof(tools) / sizeof(tools[0]); i++)
-        if (strcmp(name, tools[i]) == 0)
-            return true;
-    return name[0] == '\0'; /* /proc does not show it */
+    if (name[0] == '\0') /* /proc does not show it */
+        return FS_TOOL_MOVES;
+    for (size_t i = 0; i < sizeof(copying) / sizeof(copying[0]); i++)
+        if (strcmp(name, copying[i]) == 0)
+            return FS_TOOL_COPIES;
+    for (size_t i = 0; i < sizeof(moving) / sizeof(moving[0]); i++)
+        if (strcmp(name, moving[i]) == 0)
+            return FS_TOOL_MOVES;
+    return FS_TOOL_NONE;
 }

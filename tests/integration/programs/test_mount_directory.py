@@ -324,6 +324,23 @@ def test_late_wal_of_another_command_keeps_the_original(folder):
 
 
 @pytest.mark.root
+def test_full_disk_leaves_no_truncated_original(cluster, node, tmp_path):
+    parent = pathlib.Path(cluster.root, "small")
+    parent.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "none", parent], check=True)
+    cluster.callback(subprocess.run, ["umount", "-l", parent], check=True)
+    folder = Folder(node, Mount(cluster, [node], "small/mount", ["--state", tmp_path / "state"]).start(), tmp_path)
+    run(folder.here / "a.db", "CREATE TABLE large AS SELECT randomblob(2500000)")
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("cp a.db $M")
+    folder.sh("cp a.db-wal $M", fails=True)
+    assert "the original cannot be kept" in folder.log()
+    assert os.listdir(folder.path) == ["a.db"]
+    folder.sh(f"mount -o remount,size=16m {parent}; cp a.db-wal $M")
+    assert folder.http(SUM) == [[100]]
+
+
+@pytest.mark.root
 def test_early_wal_may_get_its_owner_before_the_main_file(folder):
     crash(folder.here / "a.db", *CRASHES["wal"])
     folder.sh("install -o 65534 a.db-wal a.db $M")
@@ -492,12 +509,29 @@ def test_use_of_sqlite_does_not_make_a_copy_current(folder):
     path.unlink()
 
 
-@pytest.mark.parametrize("script", ["mv a.db $M", "tar -c a.db | tar -xC $M", "cp -f a.db $M", "cp --remove-destination a.db $M", "install a.db $M"])
+@pytest.mark.parametrize("script", ["mv a.db $M", "tar -c a.db | tar -xC $M", "cp -f a.db $M", "cp --remove-destination a.db $M", "install a.db $M",
+                                    "gzip <a.db >$M/a.db.gz; gunzip -f $M/a.db.gz"])
 def test_tool_does_not_drop_a_database_to_replace_it(folder, script):
     run(folder.path / "a.db", TABLE, DOUBLE)
     run(folder.here / "a.db", TABLE)
     folder.sh(f"truncate -s -4096 a.db; {script}", fails=True)
     assert folder.http(SUM) == [[200]]
+
+
+def test_comparison_is_no_copy(folder):
+    """install -C reads its target if that has the same size and mode."""
+    run(folder.path / "a.db", TABLE)
+    folder.sh("chmod 644 $M/a.db; cp $M/a.db .; dd if=/dev/zero of=a.db bs=4096 seek=1 count=1 conv=notrunc")
+    folder.sh("install -C -m 644 a.db $M", fails=True)
+    assert folder.http(SUM) == [[100]]
+
+
+def test_compressor_drops_the_database_that_it_has_read(folder):
+    run(folder.path / "a.db", TABLE)
+    folder.sh("gzip $M/a.db")
+    assert folder.databases() == {}
+    folder.sh("gunzip $M/a.db.gz")
+    assert folder.http(SUM) == [[100]]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
