@@ -228,7 +228,8 @@ struct node {
     struct snapshot_module snapshot;
     struct cdc_common capture;
 
-    struct env_lock *lock; /* of the data directory */
+    struct env_lock *lock;      /* of the data directory */
+    struct env_lock *path_lock; /* of config.db.path; NULL before that file is first opened */
     struct node_start start;
     struct node_stop stop;
     struct node_loads loads;

@@ -34,6 +34,8 @@ static void close_log_run(struct env_job *job)
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);
     n->replication.log_store = NULL;
+    env_lock_release(n->path_lock);
+    n->path_lock = NULL;
     env_lock_release(n->lock);
     n->lock = NULL;
 }

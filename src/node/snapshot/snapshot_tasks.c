@@ -375,13 +375,33 @@ static int directory_create(struct database *d)
     return env_dir_create(d->env, directory);
 }
 
+/* Reserves -on-disk-path until the node stops. The lock of the data directory does not cover that
+ * path, and the database file cannot carry a lock itself, because a load replaces it. */
+static int path_claim(struct database *d, struct err_text *why)
+{
+    char lock_path[DB_PATH_MAX + 64];
+
+    int rc = directory_create(d);
+    if (rc)
+        return err_set(why, rc, "cannot create the folder of %s: %s", d->db_path, err_text_of(rc));
+    if (d->node->path_lock)
+        return 0;
+    (void)snprintf(lock_path, sizeof(lock_path), "%s-lock", d->db_path);
+    rc = env_lock_take(d->env, lock_path, &d->node->path_lock);
+    if (rc == ERR_BUSY)
+        return err_set(why, rc,
+                       "%s is in use by another node: give each node its own -on-disk-path",
+                       d->db_path);
+    return rc ? err_set(why, rc, "cannot lock %s: %s", lock_path, err_text_of(rc)) : 0;
+}
+
 int snapshot_tasks_open_database(struct database *d, struct err_text *why)
 {
     ASSERT(!d->db);
     ASSERT(d->snapshot.stored.store);
-    int rc = d->id == WIRE_DEFAULT_ID && d->node->config.db.path ? directory_create(d) : 0;
+    int rc = d->id == WIRE_DEFAULT_ID && d->node->config.db.path ? path_claim(d, why) : 0;
     if (rc)
-        return err_set(why, rc, "cannot create the folder of %s: %s", d->db_path, err_text_of(rc));
+        return rc;
     d->snapshot.stored.why.text[0] = '\0';
     rc = open_from(d, why);
     if (rc && d->snapshot.stored.why.text[0] != '\0')

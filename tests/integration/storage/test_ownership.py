@@ -101,6 +101,18 @@ def test_files_of_the_user_in_the_data_directory_stay(cluster):
         "changed files"
 
 
+def test_two_nodes_cannot_share_an_on_disk_path(cluster):
+    path = f"{cluster.root}/shared.db"
+    first, second = (cluster.node(name, flags=["-on-disk", "-on-disk-path", path]) for name in "12")
+    running(first)
+    for file in [path, *glob.glob(f"{path}-wal")]:  # a node that starts at the same moment finds no database yet
+        os.rename(file, f"{file}.moved")
+    assert contains(outcome(second), "status 1", "is in use by another node")
+    assert not os.path.exists(path)
+    first.kill()
+    running(second)
+
+
 def replace_file(path, data):
     """Overwrites a file in place, as cp does."""
     with contextlib.suppress(FileNotFoundError):
