@@ -27,7 +27,8 @@ struct cdc_config {
     const char *service_id; /* NULL: none */
     const char *sink_name;  /* for /status */
     bool row_ids_only;
-    bool (*wanted)(void *ctx, const char *table); /* APPLY. NULL: all tables */
+    /* As db_capture_sink.wanted, in APPLY. NULL: all tables. */
+    int (*wanted)(void *ctx, const char *table, bool *out);
     /* Delivers one envelope. READ; may block until *cancel is set. Returns 0, or ERR_* and why.
      * NULL: groups are only stored. */
     int (*post)(void *ctx, struct slice body, const atomic_bool *cancel, struct err_text *why);

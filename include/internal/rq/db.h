@@ -30,7 +30,8 @@ enum { DB_PATH_MAX = 1024 };
  * what the leader puts into its entries. Called in APPLY. */
 struct db_capture_sink {
     bool row_ids_only;
-    bool (*wanted)(void *ctx, const char *table);
+    /* Sets *out to true if the table is captured. Returns 0, or ERR_NOMEM: the entry gets a GAP. */
+    int (*wanted)(void *ctx, const char *table, bool *out);
     /* Entries after+1 .. through are applied. lines: borrowed; for each entry with changes
      * {"index":N,…,"events":[{"op":"…","table":"…",…},…]} and a line end, without white space. */
     void (*append)(void *ctx, uint64_t after, uint64_t through, struct slice lines);

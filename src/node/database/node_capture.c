@@ -6,12 +6,13 @@
 enum { AT_WATERMARK = 1, AT_UNTIL = 9, AT_DATABASE = 17, MESSAGE_BYTES = 25 };
 _Static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
 
-static bool sink_wanted(void *ctx, const char *table)
+static int sink_wanted(void *ctx, const char *table, bool *out)
 {
     const struct database *d = ctx;
     const struct cdc_config *config = d->node->capture.config;
 
-    return !config->wanted || config->wanted(config->ctx, table);
+    *out = true;
+    return config->wanted ? config->wanted(config->ctx, table, out) : 0;
 }
 
 static void sink_append(void *ctx, uint64_t after, uint64_t through, struct slice lines)

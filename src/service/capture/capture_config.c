@@ -39,9 +39,9 @@ static void filter_free(void *p, void *ctx)
     mem_free(p);
 }
 
-/* Clients choose the names, so the work is limited. If a match fails with an error, the table is
+/* Clients choose the names, so the work is limited. If a match reaches the limit, the table is
  * captured: an unwanted event does less harm than a missing one. */
-static bool table_wanted(void *ctx, const char *table)
+static int table_wanted(void *ctx, const char *table, bool *out)
 {
     enum { STEPS_MAX = 100 * 1000 };
     const struct capture *c = ctx;
@@ -53,7 +53,10 @@ static bool table_wanted(void *ctx, const char *table)
         rc = pcre2_match(c->filter, (PCRE2_SPTR)table, PCRE2_ZERO_TERMINATED, 0, 0, match, limits);
     pcre2_match_context_free(limits);
     pcre2_match_data_free(match);
-    return rc != PCRE2_ERROR_NOMATCH;
+    if (rc == PCRE2_ERROR_NOMEMORY)
+        return ERR_NOMEM;
+    *out = rc != PCRE2_ERROR_NOMATCH;
+    return 0;
 }
 
 /* The options give the syntax of RE2, which rqlite uses, the same meaning. */

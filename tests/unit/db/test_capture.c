@@ -4,10 +4,11 @@
 
 static struct buf captured;
 
-static bool wanted(void *ctx, const char *table)
+static int wanted(void *ctx, const char *table, bool *out)
 {
     (void)ctx;
-    return strcmp(table, "hidden") != 0;
+    *out = strcmp(table, "hidden") != 0;
+    return strcmp(table, "filter_fails") == 0 ? ERR_NOMEM : 0;
 }
 
 static void append(void *ctx, uint64_t after, uint64_t through, struct slice lines)
@@ -219,6 +220,19 @@ static void test_a_follower_gets_the_events_of_its_leader_or_a_gap(void **state)
     }
 }
 
+static void test_a_failure_of_the_filter_gives_a_gap(void **state)
+{
+    struct node_db n;
+
+    (void)state;
+    begin(&n, true);
+    const char *events =
+        events_of(&n, "CREATE TABLE filter_fails(x); INSERT INTO filter_fails VALUES('secret')");
+    assert_non_null(strstr(events, "'GAP'"));
+    assert_null(strstr(events, "secret"));
+    node_db_fini(&n);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -226,6 +240,7 @@ int main(void)
         cmocka_unit_test(test_events_are_exactly_the_committed_changes),
         cmocka_unit_test(test_a_write_has_events_only_after_its_commit),
         cmocka_unit_test(test_a_follower_gets_the_events_of_its_leader_or_a_gap),
+        cmocka_unit_test(test_a_failure_of_the_filter_gives_a_gap),
     };
     buf_init(&captured, 64 << 20);
     return db_library_reports_rows() ? cmocka_run_group_tests(tests, NULL, NULL) : 0;

@@ -141,10 +141,11 @@ static void needs_hook(void)
         skip();
 }
 
-static bool is_captured(void *ctx, const char *table)
+static int is_captured(void *ctx, const char *table, bool *out)
 {
     (void)ctx;
-    return strcmp(table, "t") == 0;
+    *out = strcmp(table, "t") == 0;
+    return 0;
 }
 
 static void on_events(void *ctx, uint64_t after, uint64_t through, struct slice lines)

@@ -95,8 +95,13 @@ static bool columns_read(struct db *d, struct db_capture_table *t)
 static bool table_describe(struct db *d, struct db_capture_table *t)
 {
     const struct db_capture_sink *sink = d->config.capture;
+    bool passes_filter = false;
 
-    if (sqlite3_strnicmp(t->name, "sqlite_", 7) == 0 || !sink->wanted(sink->ctx, t->name))
+    if (sqlite3_strnicmp(t->name, "sqlite_", 7) == 0)
+        return true;
+    if (sink->wanted(sink->ctx, t->name, &passes_filter) != 0)
+        return false;
+    if (!passes_filter)
         return true;
     /* Virtual tables, and the tables in which they store their data, are not captured. */
     const char *suffix = strrchr(t->name, '_');
