@@ -151,6 +151,17 @@ def test_generated_column_may_fail_for_an_old_row(cluster):
     assert "table t cannot be restored from SQL text: malformed JSON" in backup(source).decode(), "the SQL backup fails"
 
 
+def test_sql_backup_fails_for_null_in_a_not_null_column(cluster):
+    node = cluster.start()
+    for key, clause in (("", ""), ("INTEGER PRIMARY KEY", "ON CONFLICT IGNORE")):
+        assert load(node, database_file(cluster, f"""
+            CREATE TABLE t(id {key}, g AS (1), optional, required); INSERT INTO t VALUES(1, NULL, 1), (2, 2, NULL);
+            PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = replace(sql, 'required', 'required NOT NULL {clause}')""")) is None
+        assert b"table t cannot be restored from SQL text: a NOT NULL column contains NULL" in backup(node)
+        node.execute("UPDATE t SET required = 2 WHERE id = 2")
+        assert load(node, backup(node), "/boot") is None, "after the correction"
+
+
 def test_backup_over_http_1_0_has_a_content_length(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t AS SELECT zeroblob(1000000) x")

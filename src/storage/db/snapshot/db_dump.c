@@ -40,12 +40,13 @@ struct db_dump {
     bool analyzed;  /* the text contains sqlite_stat1 */
     /* Section ROWS: */
     sqlite3_stmt *rows;
-    char *insert;       /* text before the values of a row */
-    char *insert_rowid; /* the same with the rowid, which is column 0 of rows; NULL: not there */
-    int64_t last_rowid; /* SQLite would give the next row this value plus one */
-    bool by_table;      /* column 0 is the name of a table */
-    int column_count;   /* of those that are written */
-    int column;         /* the next one to write; -1: between two rows */
+    char *insert;        /* text before the values of a row */
+    char *insert_rowid;  /* the same with the rowid, which is column 0 of rows; NULL: not there */
+    int64_t last_rowid;  /* SQLite would give the next row this value plus one */
+    bool by_table;       /* column 0 is the name of a table */
+    int column_count;    /* of those that are written */
+    int column;          /* the next one to write; -1: between two rows */
+    struct buf not_null; /* a byte for each written column except the rowid; 1: it is NOT NULL */
     struct db_dump_value value;
 };
 
@@ -59,6 +60,7 @@ struct db_dump *db_dump_new(sqlite3 *conn, const struct db *db, const struct sli
         return NULL;
     *d = (struct db_dump){.conn = conn, .db = db, .is_partial = table_count > 0};
     buf_init(&d->tables, LIMIT_ENTRY_BYTES);
+    buf_init(&d->not_null, LIMIT_ENTRY_BYTES);
     for (uint32_t i = 0; i < table_count; i++) {
         (void)buf_append_slice(&d->tables, tables[i]);
         (void)buf_append_byte(&d->tables, 0);
@@ -86,6 +88,7 @@ void db_dump_free(struct db_dump *d)
     rows_end(d);
     (void)sqlite3_finalize(d->objects);
     buf_fini(&d->tables);
+    buf_fini(&d->not_null);
     mem_free(d);
 }
 
@@ -101,12 +104,12 @@ static int sqlite_failure(const struct db_dump *d, int rc, struct err_text *why)
                    machine ? db_context_error_text(machine) : sqlite3_errmsg(d->conn));
 }
 
-static int unrestorable(const char *table, sqlite3 *conn, struct err_text *why)
+static int unrestorable(const char *table, const char *reason, struct err_text *why)
 {
     return err_set(why, ERR_SQL,
                    "table %s cannot be restored from SQL text: %s; make a binary backup, or select "
                    "other tables",
-                   table, sqlite3_errmsg(conn));
+                   table, reason);
 }
 
 /* format: as for sqlite3_mprintf. */
@@ -253,7 +256,7 @@ static int definitions_check(const struct db_dump *d, struct err_text *why)
         sqlite3_stmt *create = NULL;
         if (rc == 0 && (sqlite3_prepare_v2(trial, text_of(s, 2), -1, &create, NULL) ||
                         sqlite3_step(create) != SQLITE_DONE))
-            rc = unrestorable(text_of(s, 0), trial, why);
+            rc = unrestorable(text_of(s, 0), sqlite3_errmsg(trial), why);
         (void)sqlite3_finalize(create);
     }
     (void)sqlite3_close(trial);
@@ -272,12 +275,13 @@ enum { ROWID_NAME_COUNT = sizeof(rowid_names) / sizeof(rowid_names[0]) };
 static int columns_read(struct db_dump *d, const char *table, sqlite3_str *list,
                         sqlite3_str *computed, const char **rowid, struct err_text *why)
 {
-    enum { AT_COLUMN = 1, AT_HIDDEN = 6, HIDDEN_VIRTUAL = 2 };
+    enum { AT_COLUMN = 1, AT_NOT_NULL = 3, AT_HIDDEN = 6, HIDDEN_VIRTUAL = 2 };
     bool taken[ROWID_NAME_COUNT] = {false};
     sqlite3_stmt *s = NULL;
     int count = 0;
 
     d->column_count = 0;
+    buf_truncate(&d->not_null, 0);
     int rc = prepare(d, &s, why, "PRAGMA table_xinfo(%Q)", table);
     while (rc == 0) {
         rc = next_row(d, s, why);
@@ -285,9 +289,11 @@ static int columns_read(struct db_dump *d, const char *table, sqlite3_str *list,
             break;
         for (size_t i = 0; i < ROWID_NAME_COUNT; i++)
             taken[i] |= sqlite3_stricmp(text_of(s, AT_COLUMN), rowid_names[i]) == 0;
-        if (sqlite3_column_int(s, AT_HIDDEN) == 0)
+        if (sqlite3_column_int(s, AT_HIDDEN) == 0) {
             sqlite3_str_appendf(list, "%s\"%w\"", d->column_count++ ? "," : "",
                                 text_of(s, AT_COLUMN));
+            (void)buf_append_byte(&d->not_null, sqlite3_column_int(s, AT_NOT_NULL) != 0);
+        }
         if (sqlite3_column_int(s, AT_HIDDEN) == HIDDEN_VIRTUAL)
             sqlite3_str_appendf(computed, ",\"%w\"", text_of(s, AT_COLUMN));
         count++;
@@ -330,7 +336,7 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
         d->column_count++;
     }
     d->insert = sqlite3_mprintf("INSERT INTO \"%w\" VALUES(", table);
-    if (rc == 0 && (!d->insert || !columns))
+    if (rc == 0 && (!d->insert || !columns || d->not_null.failed))
         rc = sqlite_failure(d, SQLITE_NOMEM, why);
     if (rc == 0) /* with an index the rows would be in the order of the index */
         rc = prepare(d, &d->rows, why, "SELECT %s%s%s%s FROM \"%w\" NOT INDEXED",
@@ -343,6 +349,19 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
     d->last_rowid = 0;
     d->column = -1;
     return rc;
+}
+
+/* A loaded file can have such a row. Its INSERT would fail, or an ON CONFLICT clause would omit or
+ * change the row. No PRAGMA switches NOT NULL off. */
+static bool row_violates_not_null(const struct db_dump *d)
+{
+    const struct slice not_null = buf_slice(&d->not_null);
+    const int first = d->insert_rowid ? 1 : 0;
+
+    for (size_t i = 0; i < not_null.len; i++)
+        if (not_null.data[i] && sqlite3_column_type(d->rows, first + (int)i) == SQLITE_NULL)
+            return true;
+    return false;
 }
 
 /* The rowid is written only if SQLite would not choose the same one. */
@@ -376,7 +395,12 @@ static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
         if (rc == ERR_EOF)
             rows_end(d);
         else if (rc)
-            return rc == ERR_SQL ? unrestorable(text_of(d->objects, AT_NAME), d->conn, why) : rc;
+            return rc == ERR_SQL
+                       ? unrestorable(text_of(d->objects, AT_NAME), sqlite3_errmsg(d->conn), why)
+                       : rc;
+        else if (row_violates_not_null(d))
+            return unrestorable(text_of(d->objects, AT_NAME), "a NOT NULL column contains NULL",
+                                why);
         else if (!d->by_table || !d->is_partial || wanted(d, text_of(d->rows, 0)))
             row_begin(d, out);
     }
