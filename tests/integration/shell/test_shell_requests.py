@@ -555,6 +555,15 @@ def test_redirects():
         assert b"ERR! no host available to perform the request" in done.out
 
 
+@pytest.mark.parametrize("listed", [False, True])
+def test_credentials_follow_a_redirect_only_to_a_listed_host(listed):
+    with FakeNode({"POST /db/request": ONE}) as target, FakeNode() as node:
+        node.replies["POST /db/request"] = Reply(301, b"", {"Location": f"http://127.0.0.1:{target.port}/db/request"})
+        done = play(node, "SELECT 1", flags=["-u", "me:secret", *(["-a", f"127.0.0.1:{target.port}"] if listed else [])])
+        assert ["Authorization" in r.headers for r in target.requests] == [listed]
+        assert (b"without credentials" in done.err) != listed
+
+
 def test_a_redirect_never_leads_from_https_to_http(tmp_path):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*Certificates(tmp_path).ca)

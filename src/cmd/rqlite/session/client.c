@@ -312,10 +312,11 @@ static int error_convert(const struct exchange *x, int rc, bool sent, struct err
 }
 
 /* Sends the request to c->url. Returns like client_send; ERR_UNREACHABLE: nothing was sent. */
-static int exchange(struct client *c, const struct client_request *r, struct err_text *why)
+static int exchange(struct client *c, const struct client_request *r, bool with_credentials,
+                    struct err_text *why)
 {
     const struct client_settings *s = &c->settings;
-    const bool has_certificate = s->client_cert[0] && s->client_key[0];
+    const bool has_certificate = with_credentials && s->client_cert[0] && s->client_key[0];
     struct stat file = {.st_size = 0};
 
     if (r->file && fstat(fileno(r->file), &file) != 0)
@@ -344,8 +345,8 @@ static int exchange(struct client *c, const struct client_request *r, struct err
         .url = text_terminate(&c->url),
         .headers = headers,
         .header_count = sizeof(headers) / sizeof(headers[0]),
-        .user = text_or(s->user, NULL),
-        .password = s->password,
+        .user = with_credentials ? text_or(s->user, NULL) : NULL,
+        .password = with_credentials ? s->password : NULL,
         .body.head = r->body,
         .tls = {.ca_file = s->ca_cert,
                 .cert_file = has_certificate ? s->client_cert : NULL,
@@ -394,6 +395,18 @@ static void log_line(const char *before, const char *text, const char *after)
     (void)fprintf(stderr, "[client] %s %s%s%s\n", stamp, before, text, after);
 }
 
+/* Returns true if the URL leads to a host and port of the shell's list of nodes. */
+static bool is_listed(const struct client *c, struct slice url)
+{
+    if (!text_take(&url, "http://") && !text_take(&url, "https://"))
+        return false;
+    const struct slice authority = text_cut(&url, '/');
+    for (size_t i = 0; i < c->host_count; i++)
+        if (slice_equal_str(authority, c->hosts[i]))
+            return true;
+    return false;
+}
+
 /* Sends a request to one node and follows its redirects. Returns the result of exchange;
  * ERR_UNREACHABLE: try the next node. */
 static int ask_node(struct client *c, const struct client_request *r, const char *address,
@@ -406,7 +419,11 @@ static int ask_node(struct client *c, const struct client_request *r, const char
         (void)buf_printf(&c->url, "databases/%s/", c->database);
     (void)buf_append_str(&c->url, r->path);
     for (int redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-        int rc = exchange(c, r, why);
+        const bool with_credentials = redirects == 0 || is_listed(c, buf_slice(&c->url));
+        if (!with_credentials && (c->settings.user[0] || c->settings.client_cert[0]))
+            log_line("following a redirect from '", address,
+                     "' without credentials: its target is not in the list of hosts");
+        int rc = exchange(c, r, with_credentials, why);
         if (rc != 0 || c->reply.status != 301 || buf_len(&c->location) == 0)
             return rc;
         struct slice from = buf_slice(&c->url), to = buf_slice(&c->location);
