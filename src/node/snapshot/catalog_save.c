@@ -11,7 +11,9 @@ enum { RETRY_MS = 1000, PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
 enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
 
 /* There may be no configuration of this cluster at that index, if the log starts with those of a former
- * one (peers_recovery.c). The position then has no members, like a node that is joining. */
+ * one (peers_recovery.c). The position then has no members, like a node that is joining. The same
+ * holds if NODE_CONFS_MAX later configurations have displaced it. In both cases the log after the
+ * position has the current members. */
 void catalog_save_position(const struct node *n, uint64_t index, struct catalog_position *out)
 {
     const struct conf_list *confs = &n->replication.confs;

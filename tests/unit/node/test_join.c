@@ -159,6 +159,48 @@ static void test_recovered_member_gets_a_snapshot_before_any_commit(void **state
     world_destroy(t.world);
 }
 
+static void conf_repeat_now(struct env *e, void *ctx)
+{
+    (void)e;
+    (void)ctx;
+    assert_int_equal(member_change_propose(t.a.node, node_conf(t.a.node)), 0);
+}
+
+/* The leader no longer has the configuration at the index of its snapshot. */
+static void test_members_come_from_the_log_if_a_snapshot_has_none(void **state)
+{
+    (void)state;
+    memset(&t, 0, sizeof(t));
+    t.segment_bytes = 4096; /* so that compaction deletes files */
+    three_begin();
+    host_crash(t.b.host, HOST_CRASH_PROCESS);
+    execute("CREATE TABLE t(x)");
+    for (int i = 0; i < 30; i++)
+        execute("INSERT INTO t VALUES(1)");
+    host_post(t.a.host, 0, snapshot_now, NULL);
+    run_ms(2000);
+    for (int i = 0; i < NODE_CONFS_MAX; i++) {
+        host_post(t.a.host, 0, conf_repeat_now, NULL);
+        run_ms(200);
+    }
+    host_start(t.b.host, boot, &t.b);
+    run_ms(1);
+    while (t.b.node->snapshot.fetch.step != FETCH_RESET_LOG)
+        assert_true(world_step(t.world) && world_now_ns(t.world) < 300 * ENV_S_NS);
+    assert_int_equal(t.b.node->saved.conf.count, 0);
+
+    /* b restarts with only that snapshot, and c cannot be elected without its vote. */
+    host_crash(t.a.host, HOST_CRASH_PROCESS);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    host_start(t.b.host, boot, &t.b);
+    run_ms(20000);
+    assert_int_equal(t.c.node->view.role, RAFT_LEADER);
+    assert_true(t.b.node->view.am_voter);
+    assert_int_equal(node_conf(t.b.node)->count, 3);
+    assert_int_equal(t.b.node->view.commit_index, t.c.node->view.last_index);
+    world_destroy(t.world);
+}
+
 static void test_a_learner_can_become_a_read_replica(void **state)
 {
     (void)state;
@@ -220,6 +262,7 @@ int main(void)
         cmocka_unit_test(test_joining_node_applies_entries_from_before_a_recovery),
         cmocka_unit_test(test_leader_with_a_new_address_transfers_leadership),
         cmocka_unit_test(test_recovered_member_gets_a_snapshot_before_any_commit),
+        cmocka_unit_test(test_members_come_from_the_log_if_a_snapshot_has_none),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
