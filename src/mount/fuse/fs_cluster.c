@@ -79,6 +79,10 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
                           .answer = &r->body};
     buf_reset(&r->body, 0);
     const int rc = env_fetch(fs->env, &f, &fs->stopping, why);
+    if (rc == ERR_IDENTITY) {
+        const struct err_text cause = *why;
+        (void)err_set(why, rc, "%s; check --ca-cert and the host names in --url", cause.text);
+    }
     if (rc && f.status < 400) /* a node can refuse a file before it has received all of it */
         return r->is_once && rc != ERR_REFUSED ? ERR_TIMEOUT : ERR_UNREACHABLE;
     if (f.status / 100 == 2) {
@@ -279,10 +283,12 @@ static int leader_await(struct fs *fs, struct request *r, struct err_text *why)
     const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
 
     r->timeout_ms += CREATE_MS;
-    for (;; fs_sleep(PAUSE_MS)) {
+    for (bool first = true;; first = false, fs_sleep(PAUSE_MS)) {
         const int rc = nodes_ask(fs, r, why);
         if (rc != ERR_UNREACHABLE || fs->stopping || env_now_ns(fs->env) >= end_ns)
             return rc;
+        if (first)
+            env_warn(fs->env, "mount", "waiting for the cluster: %s", why->text);
     }
 }
 

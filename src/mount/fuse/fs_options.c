@@ -25,7 +25,7 @@ const char fs_usage[] =
     "  --cluster ID             move to this cluster, as after a restore (default: the cluster of\n"
     "                           the last start, or else the first that answers)\n"
     "  --suffix TEXT            of the files of databases (default .db)\n"
-    "  --db FILE=NAME           another path below DIR for a database; can be repeated\n"
+    "  --db FILE=NAME           the file DIR/FILE is the database NAME; can be repeated\n"
     "  --local GLOB             SQLite files that stay local; can be repeated\n"
     "  --import                 first load each existing FILE into a new or empty database, and\n"
     "                           rename it to FILE.imported\n"
@@ -86,9 +86,10 @@ static int mapping_check(struct fs_options *o, struct fs_mapping *m, struct err_
         valid &= part.len > 0 && !text_is_one_of(part, ". .. " FS_HIDDEN);
     }
     if (!valid)
-        return err_set(why, ERR_INVALID,
-                       "--db needs FILE=NAME: a path below DIR, and 1 to 63 lower case letters, "
-                       "digits, '-' and '_'");
+        return err_set(
+            why, ERR_INVALID,
+            "--db needs FILE=NAME: a path relative to DIR, and 1 to 63 lower case letters, "
+            "digits, '-' and '_'");
     for (const struct fs_mapping *other = o->mappings; other < m; other++)
         if (slice_equal(other->path, m->path) || strcmp(other->name, m->name) == 0)
             return err_set(why, ERR_INVALID, "--db has the same file or database twice");

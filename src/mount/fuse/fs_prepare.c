@@ -16,7 +16,7 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
     if (!fs->options.imports)
         return err_set(why, ERR_EXISTS,
                        "%s is a local SQLite file: add --import to load it into the cluster, or "
-                       "--local to keep it, or move it away",
+                       "--local to keep it; if another host has imported it, move it away",
                        path);
     const int rc = fstatat(top, path, &st, 0) ? fs_system_error(why, path)
                                               : fs_cluster_create(fs, path, &created, why);
@@ -139,6 +139,18 @@ static void old_guards_remove(struct fs *fs, DIR *top)
             fs_guards_remove(fs, path);
 }
 
+/* Warns of `--db data/app.db=NAME data`. It is no error, because the program may create data/data. */
+static void repeated_directory_warn(struct fs *fs, const struct fs_mapping *m)
+{
+    const char *directory = fs->options.directory;
+    struct slice rest = m->path;
+
+    if (text_take(&rest, directory) && (rest.data[-1] == '/' || text_take(&rest, "/")) &&
+        faccessat(fs->root.pinned, directory, F_OK, 0) != 0)
+        env_warn(fs->env, "mount", "the path of --db is relative to %s: did you mean --db %.*s=%s?",
+                 directory, (int)rest.len, (const char *)rest.data, m->name);
+}
+
 int fs_databases_prepare(struct fs *fs, struct err_text *why)
 {
     DIR *top = opendir(fs_fd_path(fs->root.pinned).text);
@@ -149,6 +161,8 @@ int fs_databases_prepare(struct fs *fs, struct err_text *why)
     old_guards_remove(fs, top);
     (void)closedir(top);
     fs_copy_clean(fs);
+    for (size_t i = 0; i < fs->options.mapping_count; i++)
+        repeated_directory_warn(fs, &fs->options.mappings[i]);
     int rc = fs_tree_walk(fs, "", fs->options.imports, file_prepare, why);
     for (size_t i = 0; rc == 0 && i < fs->options.mapping_count; i++) {
         (void)text_copy(path, sizeof(path), fs->options.mappings[i].path);
