@@ -185,6 +185,7 @@ def test_the_shell_warns_about_foreign_keys_that_are_not_enforced(cluster, tmp_p
     assert "not enforced in the database default" in shell(node, f".apply {tmp_path}/1.sql *").stderr
     done = shell(node, ".database settings default foreign_keys=on maintenance=off", delete, ".database settings default")
     assert done.stderr == ""
+    assert done.stdout.count("affected") == 1  # of the DELETE
     assert re.search(r"1\|1[57]\|0", done.stdout)
 
 

@@ -102,6 +102,8 @@ def test_a_tenant_needs_no_permission_for_the_cluster(cluster):
     assert "\na|" in printed
     assert "default" not in printed
     assert "unauthorized" in shell(node, ".use b", flags=["-uu:p"], status=4)
+    assert "the user u lacks a permission. To choose a database" in shell(node, ".tables", flags=["-uu:p"], status=4)
+    assert "Give a user and password" in shell(node, ".tables", status=4)
 
 
 def test_all_pages_of_the_list_are_read():

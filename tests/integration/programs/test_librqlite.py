@@ -619,6 +619,12 @@ def test_the_options_survive_a_cleared_environment(cluster):
     assert "secret" not in pathlib.Path(cluster.root, "db.sqlite3").read_text()
 
 
+def test_a_tenant_is_told_to_name_its_database(cluster):
+    users = [{"username": "*", "perms": ["ready", "status"], "databases": {"a": ["all"]}}]
+    node = cluster.start(flags=cluster.credentials("users.json", *users))
+    assert "end each URL with /databases/NAME" in run(cluster, urls([node]), "true").stderr
+
+
 def test_import(cluster):
     node, path = cluster.start(), pathlib.Path(cluster.root, "db.sqlite3")
     script = "import os, sqlite3; db = sqlite3.connect('db.sqlite3'); db.executescript('PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 7'); os._exit(0)"

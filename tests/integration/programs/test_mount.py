@@ -132,6 +132,15 @@ def test_import(cluster, node):
         assert (mount.path / "app.db").stat().st_mode & 0o777 == 0o640
         mount.terminate()
     assert mount.log().count("importing app.db (0 MB) into the database app") == 1
+    assert "affected" not in mount.log()
+
+
+def test_a_path_that_repeats_the_directory(cluster, node):
+    mount = Mount(cluster, [node], "data")
+    for path, warns in (("data/a.db", True), ("database.db", False)):
+        done = subprocess.run([mount.binary, "mount", "--url", mount.urls, "--db", f"{path}=b", "data", "--", "true"],
+                              cwd=mount.path.parent, capture_output=True, text=True, timeout=60, check=True)
+        assert ("did you mean --db" in done.stderr) == warns
 
 
 def test_load_and_drop(cluster, node, mount):
@@ -172,6 +181,11 @@ def test_credentials_and_tls(cluster):
     with pytest.raises(SqlError, match="permission denied"):
         mount.connect("other.db")(TABLE)
     assert "cannot create the database other: the cluster denies access" in mount.log()
+    without_authority = Mount(cluster, mount.urls, "second", ["--import"])
+    sqlite_file(without_authority.path / "app.db")
+    without_authority.launch()
+    until(lambda: re.search("waiting for the cluster: .*check --ca-cert", without_authority.log()), "the reason")
+    without_authority.kill()
 
 
 def test_bad_options(cluster, node, mount):

@@ -142,6 +142,23 @@ static void test_addresses(void **state)
     assert_string_equal(o.level, "strong");
 }
 
+static void test_lists_of_urls(void **state)
+{
+    static char storage[OPTIONS_URL_MAX];
+    static const char *const wrong[] = {"http://a,https://b",      "http://a/x,http://b/y",
+                                        "http://a,http://b/y",     "http://a/x,http://b",
+                                        "http://a/x/y,http://b/y", "http://u:p@a,http://u:p@b",
+                                        "http://a,http://b,c",     "a,http://b"};
+    (void)state;
+    address("https://a:1,https://b:2,https://[::1]:3", "https", "a", 1);
+    assert_string_equal(o.alternatives, "b:2,[::1]:3");
+    address("http://u:p@a:1/databases/x,http://b:2/databases/x", "http", "a", 1);
+    assert_string_equal(o.alternatives, "b:2");
+    assert_string_equal(o.prefix, "databases/x");
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++)
+        assert_int_equal(options_url_parse(&o, wrong[i], storage, &why), ERR_INVALID);
+}
+
 static void test_wrong_addresses(void **state)
 {
     static char storage[OPTIONS_URL_MAX];
@@ -203,6 +220,7 @@ int main(void)
         cmocka_unit_test(test_errors_name_the_option),
         cmocka_unit_test(test_durations),
         cmocka_unit_test(test_addresses),
+        cmocka_unit_test(test_lists_of_urls),
         cmocka_unit_test(test_wrong_addresses),
         cmocka_unit_test(test_usage_lists_the_options_of_rqlite_first),
     };

@@ -116,7 +116,7 @@ static void settings_run(struct session *s, const struct statement_words *w)
         if (sql.failed)
             session_error(s, "out of memory");
         else
-            query_run(s, buf_slice(&sql));
+            query_change(s, buf_slice(&sql));
     } else {
         query_show(s, "PRAGMA " WIRE_SETTINGS_PRAGMA);
     }

@@ -289,6 +289,10 @@ static int cluster_check(struct launch *l, struct client_http *link, bool create
     }
     if (rc == 0 && l->imports)
         rc = client_http_run(link, client_pages_fetch(r, client_http_now_ns(), 1), NULL);
+    if (rc == ERR_DENIED && !strstr(client_http_url(link), "/databases/"))
+        return err_set(&l->why, rc,
+                       "%s: %s; to choose a database, end each URL with /databases/NAME",
+                       client_http_url(link), client_pages_error(r));
     if (rc)
         return err_set(&l->why, rc, "%s: %s", client_http_url(link), client_pages_error(r));
     const uint8_t *first = client_pages_read(r, 1);
@@ -352,7 +356,8 @@ static int shell_run(struct launch *l, const char *path, const char *url, const 
     if (child == 0) {
         (void)dup2(STDERR_FILENO, STDOUT_FILENO);
         (void)setenv("RQLITE_HOST", url, 1);
-        execl(l->self, "rqlite", "-e", command, (char *)NULL);
+        /* .output discards results such as "0 row affected", but not errors or messages. */
+        execl(l->self, "rqlite", "-e", ".output /dev/null", "-e", command, (char *)NULL);
         _exit(SUPERVISOR_NOT_STARTED);
     }
     if (child < 0 || waitpid(child, &status, 0) < 0)

@@ -100,7 +100,7 @@ enum request_kind {
     REQUEST_ROWS,        /* a statement of the user that changes rows */
     REQUEST_ONE,         /* any other statement of the user */
     REQUEST_OWN,         /* an internal statement of the shell: its error is printed as "ERR!" */
-    REQUEST_SAVEPOINT,   /* SAVEPOINT, RELEASE, ROLLBACK TO: only an error is printed */
+    REQUEST_QUIET,       /* only an error is printed, as for SAVEPOINT */
     REQUEST_TRANSACTION, /* the statements of the batch; all or none are applied */
 };
 
@@ -139,7 +139,7 @@ static void put_results(struct session *s, const struct json_value *results, enu
         session_error(s, "unexpected results length: %u", results->count);
     else if (kind == REQUEST_OWN && error)
         session_error(s, "%.*s", (int)error->text.len, (const char *)error->text.data);
-    else if (kind != REQUEST_SAVEPOINT || error)
+    else if (kind != REQUEST_QUIET || error)
         put_result(s, results->child, kind == REQUEST_ROWS);
 }
 
@@ -430,7 +430,7 @@ static void run_in_transaction(struct session *s, struct slice sql, enum stateme
         if (!batch_add(s, sql))
             t->state = SESSION_TRANSACTION_FAILED;
     } else if (sql_begins_with(sql, "SAVEPOINT RELEASE ROLLBACK")) {
-        send_one(s, sql, REQUEST_SAVEPOINT);
+        send_one(s, sql, REQUEST_QUIET);
     } else {
         run_now(s, sql, kind);
     }
@@ -581,6 +581,11 @@ void query_show(struct session *s, const char *sql)
     const struct client_request r = {.method = "GET", .path = text_terminate(&path)};
     (void)run_request(s, &r, REQUEST_OWN);
     buf_fini(&path);
+}
+
+void query_change(struct session *s, struct slice sql)
+{
+    send_one(s, sql, REQUEST_QUIET);
 }
 
 void query_abandon(struct session *s)

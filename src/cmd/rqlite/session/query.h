@@ -14,6 +14,8 @@ void query_skip(struct session *s, struct slice sql);
 /* Executes an internal read of the shell, for example for .tables. sql is constant text. Errors are
  * printed as "ERR! …". */
 void query_show(struct session *s, const char *sql);
+/* Executes an internal write of the shell, outside of a transaction. Only an error is printed. */
+void query_change(struct session *s, struct slice sql);
 
 /* Sends statements that write, with a key if the server supports keys. Returns true for status 200;
  * otherwise prints a message. client_reply has the response. */

@@ -204,6 +204,21 @@ const struct client_reply *session_send(struct session *s, const struct client_r
     return rc ? NULL : client_reply(s->client);
 }
 
+/* The error has rqlite's text, which scripts search for. So the advice goes to standard error. */
+static void unauthorized_report(struct session *s)
+{
+    const char *user = client_settings_of(s->client)->user;
+
+    session_error(s, "unauthorized");
+    (void)fflush(s->errors);
+    if (!user[0]) {
+        (void)fputs("Give a user and password with -u or RQLITE_USER.\n", stderr);
+        return;
+    }
+    (void)fprintf(stderr, "The password is wrong, or the user %s lacks a permission.%s\n", user,
+                  client_database(s->client)[0] ? "" : " To choose a database, use -D or .use.");
+}
+
 void session_refused(struct session *s, const char *lead, const char *joint)
 {
     const struct client_reply *reply = client_reply(s->client);
@@ -216,7 +231,7 @@ void session_refused(struct session *s, const char *lead, const char *joint)
             session_error(s, "unauthorized at %s %s%s: %s", client_address(s->client),
                           user[0] ? "as user " : "without credentials", user, s->permission_hint);
         else
-            session_error(s, "unauthorized");
+            unauthorized_report(s);
         s->outcome = before == SESSION_GOOD ? SESSION_UNAUTHORIZED : before;
         return;
     }

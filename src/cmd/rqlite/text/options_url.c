@@ -86,12 +86,41 @@ static int rest_take(struct options *o, char mark, char *text, const char *url,
     return 0;
 }
 
+/* Rewrites "http://a/path,http://b/path", which is the form of `rqlite run` and `rqlite mount`, to
+ * "http://a,b/path". Returns false if the URLs differ in more than host and port. */
+static bool list_merge(char *text)
+{
+    const char *scheme_end = strstr(text, "://"), *last = strrchr(text, ',');
+    const char *last_scheme_end = last ? strstr(last, "://") : NULL;
+    char separator[2 * OPTIONS_URL_MAX];
+
+    if (!scheme_end || !last_scheme_end)
+        return !scheme_end || !strstr(scheme_end + 1, "://");
+    const char *path = text_or(strchr(last_scheme_end + 3, '/'), "");
+    (void)snprintf(separator, sizeof(separator), "%s,%.*s://", path, (int)(scheme_end - text),
+                   text);
+    const size_t path_len = strlen(path);
+    for (char *at; (at = strstr(scheme_end + 3, separator));) {
+        const char *host = at + strlen(separator);
+        *at = ',';
+        memmove(at + 1, host, strlen(host) + 1);
+    }
+    const char *hosts = scheme_end + 3;
+    const size_t hosts_len = strcspn(hosts, "/"), first_len = strcspn(hosts, ",/");
+    return strlen(hosts + hosts_len) == path_len &&
+           !memchr(hosts + first_len, '@', hosts_len - first_len);
+}
+
 int options_url_parse(struct options *o, const char *url, char *storage, struct err_text *why)
 {
     if (strlen(url) >= OPTIONS_URL_MAX)
         return err_set(why, ERR_INVALID, "the address is longer than %d bytes",
                        OPTIONS_URL_MAX - 1);
     memcpy(storage, url, strlen(url) + 1);
+    if (!list_merge(storage))
+        return err_set(
+            why, ERR_INVALID,
+            "the URLs must have the same scheme and path, and only the first can have a user");
 
     char *authority = storage, *slashes = strstr(storage, "//");
     if (slashes) {
