@@ -204,7 +204,9 @@ int mount_fs_main(int argc, char **argv)
 {
     (void)argc;
     (void)argv;
-    (void)fputs("rqlite mount: this command is not supported in this build: it needs Linux, " "and a build with -DRQ_WITH_MOUNT=ON\n", stderr);
+    (void)fputs("rqlite mount: this command is not supported in this build: it needs Linux, "
+                "and a build with -DRQ_WITH_MOUNT=ON\n",
+                stderr);
     return SUPERVISOR_FAILED;
 }
 #endif
