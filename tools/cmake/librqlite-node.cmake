@@ -15,6 +15,7 @@ if(obstacle)
   return()
 endif()
 
+set(node_targets "")
 set(node_archives "")
 set(node_libraries "")
 set(node_library_folders "")
@@ -23,6 +24,7 @@ foreach(dependency ${dependencies})
   if(dependency MATCHES "^rq_")
     get_target_property(type ${dependency} TYPE)
     if(type STREQUAL "STATIC_LIBRARY")
+      list(APPEND node_targets ${dependency})
       list(APPEND node_archives $<TARGET_FILE:${dependency}>)
     endif()
   elseif(dependency MATCHES "PkgConfig::([A-Z0-9]+)")
@@ -70,6 +72,7 @@ add_custom_command(OUTPUT rqlite-node.o DEPENDS ${node_archives} ${CMAKE_BINARY_
   COMMAND ${CMAKE_OBJCOPY} --wildcard --keep-global-symbol=rqlite_node_* --remove-section=.group rqlite-node.o)
 add_library(rqlite_node_static STATIC ${CMAKE_BINARY_DIR}/rqlite-node.o)
 add_library(rqlite_node_shared SHARED ${CMAKE_BINARY_DIR}/rqlite-node.o)
+add_dependencies(rqlite_node_static ${node_targets}) # unlike Ninja, make does not derive this from the files
 add_dependencies(rqlite_node_shared rqlite_node_static) # make would otherwise link the object twice at the same time
 foreach(target rqlite_node_static rqlite_node_shared)
   set_target_properties(${target} PROPERTIES OUTPUT_NAME rqlite-node LINKER_LANGUAGE C INTERPROCEDURAL_OPTIMIZATION OFF)
