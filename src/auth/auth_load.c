@@ -206,16 +206,21 @@ static int token_set(struct auth *a, struct auth_user *u, const cJSON *token, in
 }
 
 /* Recognizes what mkpasswd, htpasswd and `openssl passwd` print unless bcrypt is chosen. As plain
- * text, such a hash would itself be the password. */
+ * text, such a hash would itself be the password. A generated password can have the same prefix,
+ * so the text must also end with a digest. */
 static bool is_unsupported_hash(struct slice password)
 {
     enum { DIGEST_TEXT_MIN = 22 }; /* of MD5 */
-    static const char *const prefixes[] = {"$1$", "$5$", "$6$", "$y$", "$apr1$", "$argon2"};
+    static const char alphabet[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789./+";
 
-    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++)
-        if (text_take(&password, prefixes[i]))
-            return password.len > DIGEST_TEXT_MIN && memchr(password.data, '$', password.len);
-    return false;
+    if (!text_take(&password, "$") ||
+        !text_is_one_of(text_cut(&password, '$'), "1 5 6 7 y gy apr1 argon2d argon2i argon2id"))
+        return false;
+    size_t start = password.len;
+    while (start > 0 && strchr(alphabet, password.data[start - 1]))
+        start--;
+    return start > 0 && password.data[start - 1] == '$' && password.len - start >= DIGEST_TEXT_MIN;
 }
 
 static int user_add(struct auth *a, const struct entry *e, int number, struct err_text *why)

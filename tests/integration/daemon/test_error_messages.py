@@ -146,8 +146,9 @@ def test_no_signal_stops_the_node_without_a_log_line(cluster):
 
 
 @pytest.mark.needs("mkpasswd")
-@pytest.mark.parametrize("method", ["yescrypt", "sha512crypt", "md5crypt"])
+@pytest.mark.parametrize("method", ["yescrypt", "gost-yescrypt", "scrypt", "sha512crypt", "sha256crypt", "md5crypt"])
 def test_hash_that_is_not_bcrypt(cluster, method):
     hashed = subprocess.check_output(["mkpasswd", "-m", method, "secret"], text=True, timeout=30).strip()
-    users = cluster.write_json("users", [{"username": "a", "password": "$6$plain"}, {"username": "b", "password": hashed}])
+    plain = "$5$kQ7!vR2#mZ9$wX4&nB8*tL1^pD6@hF3%"  # as a password manager generates it
+    users = cluster.write_json("users", [{"username": "a", "password": plain}, {"username": "b", "password": hashed}])
     cluster.node("1", flags=["-auth", users]).start().exits_with(1, "entry 2: password is a hash, but not bcrypt")
