@@ -208,7 +208,7 @@ def test_backup_and_load_at_a_node_that_is_behind(site):
 @pytest.mark.slow
 def test_dropped_table(site):
     copy = commands("dropped-table-node", "Copy the table back")
-    cascade = commands("dropped-table", "If the drop has changed other tables").replace("-D past", "-p 5001")
+    cascade = commands("dropped-table", "If the drop has changed other tables").replace("-D past", "-s http -p 5001")
     one, _, three = site.start_with_archive()
     site.leave_behind(three)
     one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE TABLE items(id INTEGER PRIMARY KEY, name); INSERT INTO items VALUES(1, 'ink')")

@@ -574,6 +574,34 @@ def test_a_redirect_never_leads_from_https_to_http(tmp_path):
         assert not target.requests
 
 
+def test_a_redirect_to_a_listed_host_may_spell_it_differently():
+    moved = Reply(301, b"", {"Location": "http://db.example/moved"})
+    with FakeNode({f"GET {origin}/status": moved for origin in ("", "http://DB.example", "http://DB.example:80")}) as proxy:
+        play(None, flags=["-H", "DB.example", "-p", "80", "-u", "me:secret"], env={"http_proxy": f"http://127.0.0.1:{proxy.port}"})
+        assert ["Authorization" in r.headers for r in proxy.requests if r.path.endswith("/moved")] == [True]
+
+
+@pytest.mark.parametrize("scheme", ["https", "rqlites"])
+def test_another_address_keeps_the_https_of_the_variable(tmp_path, scheme):  # S4.6
+    env = {"RQLITE_HOST": f"{scheme}://elsewhere:1/prefix", "RQLITE_USER": "me:secret"}
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*Certificates(tmp_path).ca)
+    with FakeNode() as plain, FakeNode() as secured:
+        secured.server.socket = context.wrap_socket(secured.server.socket, server_side=True)
+        for flags in (["-H", "127.0.0.1", f"-p{secured.port}"], [f"//127.0.0.1:{secured.port}"]):
+            assert b"Connected to https://" in play(None, flags=["--insecure", *flags], env=env).out
+            assert secured.requests[-1].path == "/status"
+        for flags in (["-s", "http", f"-p{plain.port}"], [f"http://127.0.0.1:{plain.port}"]):
+            assert b"Connected to http://" in play(None, flags=flags, env=env).out
+
+
+@pytest.mark.parametrize("rest", ["host:port", "host?timeout=5", ":4001"])
+def test_the_error_of_an_address_omits_its_password(rest):
+    done = play(None, env={"RQLITE_HOST": f"https://me:secret@{rest}"})
+    assert rest.encode() in done.err
+    assert b"secret" not in done.err
+
+
 def transaction_node(step=DONE, commits=()):
     replies = iter(commits)
     return FakeNode({"POST /db/transaction": Reply(body={"transaction": "ab"}), "POST /db/transaction/ab": step,

@@ -34,6 +34,7 @@ struct options {
     const char *url;     /* first positional argument with "//"; NULL if there is none */
     const char *ignored; /* first other positional argument; NULL if there is none */
     bool target_given;   /* host, port or scheme is on the command line */
+    bool scheme_given;   /* -s is on the command line */
 };
 
 /* Fill *o with the defaults, then with argv[1] and following.

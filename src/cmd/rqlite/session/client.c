@@ -395,14 +395,26 @@ static void log_line(const char *before, const char *text, const char *after)
     (void)fprintf(stderr, "[client] %s %s%s%s\n", stamp, before, text, after);
 }
 
+static struct slice without_ending(struct slice text, const char *ending)
+{
+    const size_t len = strlen(ending);
+
+    if (text.len > len && memcmp(text.data + text.len - len, ending, len) == 0)
+        text.len -= len;
+    return text;
+}
+
 /* Returns true if the URL leads to a host and port of the shell's list of nodes. */
 static bool is_listed(const struct client *c, struct slice url)
 {
-    if (!text_take(&url, "http://") && !text_take(&url, "https://"))
+    const bool is_https = text_take(&url, "https://");
+    const char *default_port = is_https ? ":443" : ":80";
+
+    if (!is_https && !text_take(&url, "http://"))
         return false;
-    const struct slice authority = text_cut(&url, '/');
+    const struct slice authority = without_ending(text_cut(&url, '/'), default_port);
     for (size_t i = 0; i < c->host_count; i++)
-        if (slice_equal_str(authority, c->hosts[i]))
+        if (slice_equal_nocase(authority, without_ending(slice_str(c->hosts[i]), default_port)))
             return true;
     return false;
 }

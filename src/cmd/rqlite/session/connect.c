@@ -7,10 +7,18 @@
 #include <termios.h>
 #include <unistd.h>
 
+static bool uses_https(struct slice url)
+{
+    return slice_begins_with(url, "https://") || slice_begins_with(url, "rqlites://");
+}
+
 int connect_address(struct options *o, struct connect_storage *storage, struct err_text *why)
 {
     const char *variable = getenv("RQLITE_HOST");
 
+    /* RQLITE_USER also applies to another host, which must not get the password unencrypted. */
+    if (variable && !o->scheme_given && uses_https(slice_str(variable)))
+        o->scheme = "https";
     if (o->url)
         return options_url_parse(o, o->url, storage->url, why);
     if (!variable || o->target_given)

@@ -13,6 +13,7 @@ struct connect_storage { /* memory that the client borrows; zeroed by the caller
 };
 
 /* Reads the address from o->url or RQLITE_HOST, unless host, port or scheme were given as options.
+ * The scheme of RQLITE_HOST applies unless another one is given.
  * Returns 0, or ERR_INVALID with a text. */
 int connect_address(struct options *o, struct connect_storage *storage,
                     struct err_text *why) MUST_USE;

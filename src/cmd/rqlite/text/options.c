@@ -152,6 +152,7 @@ static int value_store(struct options *o, const struct option *option, const cha
     void *field = (char *)o + option->offset;
     int64_t number = 0;
 
+    o->scheme_given = o->scheme_given || option == option_of_letter('s');
     o->target_given = o->target_given || option == option_of_letter('H') ||
                       option == option_of_letter('p') || option == option_of_letter('s');
     switch (option->kind) {

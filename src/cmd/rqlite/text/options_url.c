@@ -5,9 +5,17 @@
 
 #include <stdio.h>
 
+/* For errors, which scripts write to their logs. */
+static const char *without_credentials(const char *url)
+{
+    const char *at = strrchr(url, '@');
+    return at ? at + 1 : url;
+}
+
 static int malformed(struct err_text *why, const char *url)
 {
-    return err_set(why, ERR_INVALID, "'%s' is not an address: use http://host:port", url);
+    return err_set(why, ERR_INVALID, "'%s' is not an address: use http://host:port",
+                   without_credentials(url));
 }
 
 /* Replaces %XX in place; %00 and a malformed escape are kept. */
@@ -46,7 +54,8 @@ static int host_take(struct options *o, char *text, const char *url, struct err_
         *port = '\0';
     }
     if (text[0] == '\0')
-        return err_set(why, ERR_INVALID, "'%s' does not contain a hostname", url);
+        return err_set(why, ERR_INVALID, "'%s' does not contain a hostname",
+                       without_credentials(url));
     o->host = text;
     return 0;
 }
@@ -81,7 +90,8 @@ static int rest_take(struct options *o, char mark, char *text, const char *url,
         return 0;
     query[strcspn(query, "#")] = '\0';
     if (strncmp(query, "level=", 6) != 0 || strchr(query, '&'))
-        return err_set(why, ERR_INVALID, "'%s': only ?level= is known there", url);
+        return err_set(why, ERR_INVALID, "'%s': only ?level= is known there",
+                       without_credentials(url));
     o->level = query + 6;
     return 0;
 }
