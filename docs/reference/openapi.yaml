@@ -764,7 +764,7 @@ paths:
               schema: {type: string}
         "500":
           description: >-
-            The file is damaged, `if_index` is not met, or the leader is not available. The text says so if the file may
+            The file is damaged, or the leader is not available. The text says so if the file may
             have been loaded.
           content:
             text/plain:

@@ -59,6 +59,14 @@ static void reply_message(struct api_request *r, int status, const char *before,
     api_reply_text(r, status, text.text);
 }
 
+/* The leader reports a refused installation only as text (db_load_entry.c). Its advice is meant
+ * for large SQL text, which the node itself loads with an if_index. */
+static bool condition_is_unmet(const struct api_request *r, const char *error_text)
+{
+    return r->params.has_if_index &&
+           slice_begins_with(slice_str(error_text), "another client changed the database");
+}
+
 static void load_refused(struct api_request *r, int rc, const char *error_text,
                          const char *served_by)
 {
@@ -86,7 +94,9 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
         api_reply_text(r, 503, error_text);
         return;
     default:
-        if (served_by)
+        if (rc == ERR_INVALID && condition_is_unmet(r, error_text))
+            api_reply_text(r, 412, "the database has changed after if_index; nothing was loaded");
+        else if (served_by)
             reply_message(r, 500, "remote node failed to load: ", error_text, "");
         else if (rc == ERR_INVALID)
             reply_message(r, 500, "error swapping databases: ", error_text, "");

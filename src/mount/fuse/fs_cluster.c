@@ -96,6 +96,8 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
         (void)fs_refuse(fs, EIO, "a node of --url is skipped: %.*s", (int)strcspn(text, "\n"),
                         text);
     }
+    if (f.status == 412 && text_contains(buf_slice(&r->body), "if_index"))
+        return err_set(why, ERR_DENIED, "another client has changed the database");
     if (f.status == 412)
         return err_set(why, ERR_DENIED, "%s", err_text_of(ERR_FENCED));
     if ((f.status == 401 || f.status == 403) && r->name[0])

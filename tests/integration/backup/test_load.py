@@ -249,3 +249,14 @@ def test_loads(cluster, options, flags):
     print("restarts:", restarts(cluster.root, nodes))
     for node in nodes:
         node.terminate()
+
+
+def test_load_with_an_outdated_if_index_gets_412(cluster):
+    nodes = cluster.three()
+    path = make_file(os.path.join(cluster.root, "new.db"), 1)
+    nodes[0].execute("CREATE TABLE kept AS SELECT 7")
+    for node in nodes:
+        status, body = post_file(node, path, "/db/load?if_index=1")
+        assert (status, body.strip()) == (412, "the database has changed after if_index; nothing was loaded")
+        assert node.rows("SELECT * FROM kept") == [[7]]
+    load(nodes[0], path, "/db/load?if_index=1000000")

@@ -586,6 +586,7 @@ def test_late_wal_replaces_no_write(folder):
     folder.http("CREATE TABLE later AS SELECT 7")
     folder.sh("mv a.db-wal $M", fails=True)
     assert folder.http("SELECT * FROM later") == [[7]]
+    until(lambda: "another client has changed the database" in folder.mount.log(), folder.mount.tail)
     folder.sh("mv $M/a.db.imported a.db")
     assert run(folder.here / "a.db", SUM) == [[100]]
 
