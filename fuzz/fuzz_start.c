@@ -68,9 +68,16 @@ static int file_load(struct env *e, const char *path, struct buf *out, struct er
     return err_set(why, ERR_NOT_FOUND, "open %s: no such file or directory", path);
 }
 
+static void log_discard(struct env *e, enum env_log_level level, const char *component,
+                        const char *format, va_list args)
+{
+    (void)e, (void)level, (void)component, (void)format, (void)args;
+}
+
 static void fuzz_settings(enum disco_kind kind, struct slice in)
 {
-    static const struct env_ops ops = {.variable = variable, .file_load = file_load};
+    static const struct env_ops ops = {
+        .variable = variable, .file_load = file_load, .log = log_discard};
     static struct disco_settings s;
     struct env e = {.ops = &ops};
     struct err_text why = {""};
