@@ -256,6 +256,24 @@ static int database_clear(const struct claim *c)
     return 0;
 }
 
+/* A copy of a data directory has the same tag, so only the lock that a running node holds
+ * (snapshot_tasks.c) shows that the file is in use. The node reports other errors of that lock. */
+static int database_clear_unless_used(const struct claim *c)
+{
+    char path[PATH_BYTES];
+    struct env_lock *lock = NULL;
+
+    (void)snprintf(path, sizeof(path), "%s-lock", text_or(c->database, ""));
+    if (c->tag && c->fate != FILE_STAYS && env_lock_take(c->env, path, &lock) == ERR_BUSY)
+        return err_set(c->why, ERR_BUSY,
+                       "failed to open store: %.200s is in use by another node: give each node "
+                       "its own -on-disk-path",
+                       c->database);
+    const int rc = database_clear(c);
+    env_lock_release(lock);
+    return rc;
+}
+
 static int owned_write(const struct claim *c)
 {
     char path[PATH_BYTES], part[PATH_BYTES];
@@ -290,7 +308,7 @@ static int claim_store(struct claim *c, bool changed)
         return err_set(c->why, rc, "failed to open store: %s is in use by another process", c->dir);
     if (rc != 0)
         return 0;
-    rc = database_clear(c);
+    rc = database_clear_unless_used(c);
     int write_rc = 0;
     if (rc == 0 && (changed || c->tag))
         write_rc = owned_write(c);
