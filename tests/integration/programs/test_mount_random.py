@@ -298,11 +298,16 @@ class Run:
         self.saved.write_bytes(self.whole_file)
         with contextlib.closing(sqlite3.connect(self.saved)) as db:
             db.executescript("PRAGMA journal_mode=WAL; UPDATE total SET n = n + 1")
-            for ending in self.random.sample(["", "-wal", "-shm"], 3):
+            endings = self.random.sample(["", "-wal", "-shm"], 3)
+            for ending in endings:
                 if not ending and os.path.exists(f"{path}-wal"):  # only its time shows that the earlier WAL is current
                     self.copy_to(path, b"", f"cp -p '{self.saved}' ")
                 else:
                     self.copy_to(pathlib.Path(f"{path}{ending}"), pathlib.Path(f"{self.saved}{ending}").read_bytes())
+            if endings.index("") < endings.index("-wal"):  # the mount keeps the original, because that WAL could be outdated
+                original = pathlib.Path(f"{path}.imported")
+                assert original.read_bytes() == self.saved.read_bytes()
+                original.unlink()
             return dict(db.execute(STATE))
 
     def copy_operation(self, _):
