@@ -354,10 +354,11 @@ def test_many_large_bodies(node):
             s.sendall(head)
             for _ in range(40):
                 s.sendall(piece)
+        check_unharmed(node)
+    for s in sockets:  # only now, because the bytes that exceed the limit can wait in the socket's buffers for a while
         s.settimeout(0.1)
         with contextlib.suppress(socket.timeout):  # still taken in
             refused += read_answer(s)[0] in (503, CLOSED)
-        check_unharmed(node)
     assert 5 <= refused < 20, "some large bodies of many are refused"
     for s in sockets:
         s.close()
