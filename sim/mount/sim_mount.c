@@ -120,7 +120,7 @@ static void lease_follow(struct sim_mount *m)
     if (m->grant == grant_due(m))
         return;
     if (m->active_ns) /* a former holder does not know that at once */
-        sim_mutex_wait(NULL, m, PICK(&m->rng, 0, 200, 1000) * ENV_MS_NS);
+        sim_mutex_wait(NULL, m, PICK(&m->rng, 0, 200, 1000, 1000) * ENV_MS_NS);
     programs_end(m);
     if (m->state != SIM_MOUNT_RUNNING)
         return;

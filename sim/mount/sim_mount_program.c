@@ -252,7 +252,7 @@ static bool commit(struct program *p, struct sim_client_op *op, size_t op_at)
                                                 .process = FIRST_PROCESS + (uint32_t)op->number,
                                                 .value = op->value});
 
-    if (p->mount->active_ns && chance(p, 25))
+    if (p->mount->active_ns && chance(p, 60))
         grant_end_await(p);
     sim_clients_ops(s)->at[op_at].end = SIM_END_INFO;
     if (s->disturbed && !s->faults_over && !p->process->kill_in && chance(p, 12))
@@ -331,7 +331,7 @@ static void step(struct program *p)
 
     if (in_transaction(p->reader) && chance(p, 25))
         read_long_end(p);
-    else if (dice < 45)
+    else if (dice < 45 || (p->mount->active_ns && chance(p, 60))) /* most grants are short */
         (void)write_transaction(p);
     else if (dice < 53)
         journal_change(p);
