@@ -215,6 +215,10 @@ def test_ephemeral(_leader, _followers):
         c.execute("CREATE TABLE foo (id INTEGER PRIMARY KEY)")
         c.execute("INSERT INTO foo VALUES(7)")
         equal(rows(c, "SELECT id FROM foo"), [(7,)])
+    # pyrqlite 2.2.3 removes the directory before it stops the server, and fails if the server creates a file meanwhile.
+    server = connection._ephemeral._proc
+    server.terminate()
+    equal(server.wait(FAILOVER_LIMIT_S), 0)
     connection.close()
 
 
