@@ -437,6 +437,4 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     /* The server notices only after seconds that the client of a change stream has left. */
     if (p->captures && p->services.streams)
         p->connection_max = 0;
-    /* If the filter cannot allocate memory, it lets the table pass (capture_config.c). */
-    p->services.all_tables = p->services.all_tables || p->family[SIM_FAMILY_NO_MEMORY];
 }
