@@ -106,6 +106,18 @@ static void latency_check(const struct sim_slow_case *c, uint32_t servers)
                     min_u64(ns / ENV_MS_NS, PATIENCE_MS), c->normal_ns / ENV_MS_NS);
 }
 
+/* A leader with a higher priority stays until a round trip takes 400 ms (docs/decisions/0085). The
+ * usual delay is below that. */
+static uint32_t strength_percent(const struct sim_slow_case *c, uint32_t server)
+{
+    const struct sim_plan *p = &c->through->sim->plan;
+    bool is_preferred = false;
+
+    for (uint32_t i = 0; i < p->voter_count; i++)
+        is_preferred |= p->nodes[server].priority > p->nodes[i].priority;
+    return c->resource == SIM_SLOW_DELAY && is_preferred ? 150 : 100;
+}
+
 void sim_slow_case_play(const struct sim_slow_case *c, uint32_t servers)
 {
     struct sim *s = c->through->sim;
@@ -116,7 +128,7 @@ void sim_slow_case_play(const struct sim_slow_case *c, uint32_t servers)
 
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (servers >> i & 1)
-            sim_slow_set(&s->servers[i], c->resource, 100);
+            sim_slow_set(&s->servers[i], c->resource, strength_percent(c, i));
     while (world_now_ns(s->world) - began_ns < RECOVERY_MS * ENV_MS_NS && !s->result->violated) {
         if (round_run(c) <= c->normal_ns)
             normal_at_ns = world_now_ns(s->world);
