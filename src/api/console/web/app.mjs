@@ -115,7 +115,8 @@ function leaveDatabase(error) {
 
 // An application may rely on them: libSQL's clients and many programs switch them on for their own connections.
 function foreignKeysWarning() {
-  const warning = h('p', { class: 'unenforced', role: 'note', hidden: true }, 'Foreign keys are not enforced in this database, so ON DELETE actions do not run. To enforce them: ',
+  const warning = h('aside', { class: 'unenforced', 'aria-label': 'Foreign keys', hidden: true },
+    'Foreign keys are not enforced in this database, so ON DELETE actions do not run. To enforce them: ',
     h('code', {}, "PRAGMA rqlite_settings='foreign_keys=on'"));
   onSchema(() => { warning.hidden = !schema.ignoresLinks; });
   return warning;
