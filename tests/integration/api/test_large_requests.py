@@ -59,7 +59,7 @@ SQL_SHAPES = {
     "execute": lambda n: ("/db/execute", [tokens(n)]),
     "query": lambda n: ("/db/query", [tokens(n)]),
     "named argument": lambda n: ("/db/request", [[tokens(n), {"a": 1}]]),
-    "queue": lambda n: ("/db/execute?queue&wait", [tokens(n)]),
+    "queue": lambda n: ("/db/execute?queue&wait&timeout=5m", [tokens(n)]),
     "transaction": lambda n: ("transaction", [tokens(n)]),
     "load": lambda n: ("/db/load", tokens(n)),
     "pipeline": lambda n: pipeline(execute(tokens(n))),
