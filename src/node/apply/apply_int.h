@@ -35,6 +35,22 @@ void log_route_on_installed(struct node *n, uint64_t index, uint64_t term);
 /* Advances an open database to node.routed_index, after its queued entries. */
 void log_route_skip(struct database *d);
 
+/* ---- apply_memory.c -------------------------------------------------------------------------- */
+
+/* The most memory that the pages of a backlog take. A backlog ends with a batch that has all queued
+ * entries. Both fields stay 0 unless the database is pooled and in memory. */
+struct apply_growth {
+    uint64_t bytes;         /* including the batch that runs or waits */
+    uint64_t earlier_bytes; /* of the batches before the next one */
+};
+
+/* Returns true if the next batch of d must wait for other databases. */
+bool apply_memory_must_wait(const struct database *d);
+/* Counts the batch that was just filled. Returns false if it must wait. */
+bool apply_memory_admits_batch(struct database *d);
+/* Schedules the waiting databases if the backlog of d has ended. */
+void apply_memory_on_batch_end(struct database *d);
+
 /* ---- log_apply.c ----------------------------------------------------------------------------- */
 
 struct log_apply {
@@ -49,6 +65,7 @@ struct log_apply {
     int64_t wall_ns;          /* end of the last batch; 0: none */
     struct db_state state;    /* after the last batch */
     struct log_reader load;   /* entries that are no longer in the cache */
+    struct apply_growth growth;
 
     /* Passes captured rows to their store, after entries were applied without a job. */
     struct env_job capture_job;

@@ -166,6 +166,7 @@ void log_apply_finished(struct database *d)
         a->obstacle.text[0] = '\0';
     bool left = a->count > 0; /* else the next batch may begin below */
     a->busy = false;
+    apply_memory_on_batch_end(d);
     captured(d, applied);
     if (done > 0)
         applied_notify(d);
@@ -297,7 +298,7 @@ static bool may_start(const struct database *d)
         return false;
     return d->phase == NODE_OPEN && !database_slot_is_empty(d->slot) && !a->busy && !a->load.busy &&
            a->count == 0 && !is_paused(d) && !env_timer_armed(&a->retry) &&
-           database_access_allows(d, USE_WRITER);
+           database_access_allows(d, USE_WRITER) && !apply_memory_must_wait(d);
 }
 
 /* Returns false if the first entry of the batch needs a job. */
@@ -310,6 +311,7 @@ static bool batch_publish(struct database *d)
     uint32_t done = db_publish(d->db, a->entries, a->count, &a->state, &busy);
     if (done == 0 && !busy)
         return false;
+    a->growth = (struct apply_growth){0}; /* the writer has taken the memory of its entries */
     a->run_ended_ns = env_now_ns(d->env);
     if (busy)
         env_timer_arm(&a->retry, ENV_MS_NS / 4);
@@ -340,8 +342,14 @@ static void batch_start(struct database *d)
     a->busy = true;
     a->started_ns = env_now_ns(d->env);
     /* A leader's own entries are already in its WAL, and need no job. */
-    if (d->node->view.role != RAFT_LEADER || !batch_publish(d))
+    if (d->node->view.role == RAFT_LEADER && batch_publish(d))
+        return;
+    if (apply_memory_admits_batch(d)) {
         database_job_submit(d, ENV_LANE_APPLY, &a->job);
+    } else {
+        batch_drop(a, a->count);
+        a->busy = false;
+    }
 }
 
 void log_apply_end_of_turn(struct database *d)

@@ -681,3 +681,18 @@ def test_databases_that_exceed_the_memory_catch_up_and_are_read(cluster, flags, 
     with neighbour_of(node), concurrent.futures.ThreadPoolExecutor(count) as pool:
         assert list(pool.map(read, names)) == [[[10240]]] * count
         assert list(map(read, names)) == [[[10240]]] * count
+
+
+@pytest.mark.slow
+@pytest.mark.real_disk
+def test_databases_with_interleaved_entries_catch_up_within_the_memory(cluster):
+    skip_with_sanitizers(cluster)
+    names = [f"d{i}" for i in range(16)]
+    leader = cluster.start("1")
+    create(leader, "neighbour", *names)
+    for name in names * 20:
+        sql(leader, name, f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
+    node = small_node(cluster, "2", replica_of(leader))
+    with neighbour_of(node):
+        wait_applied([leader, node])
+    assert "installed the snapshot" not in node.log()
