@@ -439,8 +439,14 @@ def test_export_after_a_kill_during_a_catch_up(cluster):
         execute(leader, name, "INSERT INTO t VALUES(1, randomblob(2000000))")
     snapshot(leader)
     files = list(pathlib.Path(node.folder).glob("databases/*/db.sqlite"))
+
+    def is_installed(file):
+        with contextlib.suppress(FileNotFoundError):  # the node is replacing it
+            return file.stat().st_size > 10**6
+        return False
+
     node.start()
-    while not any(f.exists() and os.path.getsize(f) > 10**6 for f in files):
+    while not any(map(is_installed, files)):
         assert node.running()
         time.sleep(0.001)
     node.kill()
