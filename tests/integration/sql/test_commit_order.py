@@ -112,6 +112,16 @@ class Comparison:
         copy.execute("PRAGMA foreign_keys=ON")
         return contextlib.closing(copy)
 
+    def audited(self, mode, seen):
+        """The rows that the trigger `paid` would insert now. It has a query, so they count as results of a concurrent transaction."""
+        if mode != "concurrent":
+            return []
+        with self.copy() as plain:
+            [[count]] = result_on(plain, "SELECT count(*) FROM audit")
+            for sql, _ in seen:
+                result_on(plain, sql)
+            return result_on(plain, "SELECT * FROM audit")[count:]
+
     def check_conflict(self, seen):
         """A result must really differ now. After an INSERT that could be the rowid, which plain SQLite does not choose."""
         if not any(sql.startswith("INSERT") for sql, _ in seen):
@@ -131,10 +141,12 @@ class Comparison:
         if mode == "read":
             t.commit()
             return
+        audited = []
         try:
             for i in range(rng.randint(1, 5)):
                 templates = WRITES if mode == "deferred" and i == 0 else READS + WRITES + SAVEPOINTS
                 seen += self.send(t, rng.choices(templates, k=rng.randint(1, 2)))
+                audited = self.audited(mode, seen)
                 yield
             if rng.random() < 0.05:
                 t.rollback()
@@ -149,7 +161,8 @@ class Comparison:
             # The other modes reserve no rowids, so theirs also change with the reservations of open transactions.
             has_unreserved_rowid = mode in ("write", "deferred") and "(INSERT" in str(error)
             assert self.commits > commits_before or has_unreserved_rowid, f"a conflict without another commit: {error}: {seen}"
-            self.check_conflict(seen)
+            if self.audited(mode, seen) == audited:
+                self.check_conflict(seen)
             t.post(suffix="/rollback")
             return
         self.compare([*seen, ("COMMIT", [])])
