@@ -37,19 +37,25 @@ void log_route_skip(struct database *d);
 
 /* ---- apply_memory.c -------------------------------------------------------------------------- */
 
-/* The most memory that the pages of a backlog take. A backlog ends with a batch that has all queued
- * entries. Both fields stay 0 unless the database is pooled and in memory. */
+/* The memory for the pages of a backlog. A backlog ends with a batch that has all queued entries.
+ * The fields stay 0 unless the database is pooled and in memory. */
 struct apply_growth {
-    uint64_t bytes;         /* including the batch that runs or waits */
-    uint64_t earlier_bytes; /* of the batches before the next one */
+    uint64_t earlier_bytes; /* that its applied batches have added */
+    /* Of the batch that runs or waits: */
+    uint64_t batch_bytes;  /* the most that it can add */
+    uint64_t pages_before; /* of the database */
+    bool continues;        /* further entries were queued */
 };
 
 /* Returns true if the next batch of d must wait for other databases. */
 bool apply_memory_must_wait(const struct database *d);
+/* Returns true if d waits between two transactions, so that it can continue from a snapshot. */
+bool apply_memory_allows_close(const struct database *d);
 /* Counts the batch that was just filled. Returns false if it must wait. */
 bool apply_memory_admits_batch(struct database *d);
-/* Schedules the waiting databases if the backlog of d has ended. */
-void apply_memory_on_batch_end(struct database *d);
+/* Schedules the waiting databases if d has stopped growing. Returns the one with the oldest entry,
+ * which should start before d continues; or NULL. */
+struct database *apply_memory_on_batch_end(struct database *d);
 
 /* ---- log_apply.c ----------------------------------------------------------------------------- */
 

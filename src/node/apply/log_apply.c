@@ -166,7 +166,9 @@ void log_apply_finished(struct database *d)
         a->obstacle.text[0] = '\0';
     bool left = a->count > 0; /* else the next batch may begin below */
     a->busy = false;
-    apply_memory_on_batch_end(d);
+    struct database *waiting = apply_memory_on_batch_end(d);
+    if (waiting)
+        log_apply_start_next(waiting);
     captured(d, applied);
     if (done > 0)
         applied_notify(d);
@@ -327,6 +329,17 @@ static bool batch_publish(struct database *d)
     return true;
 }
 
+/* Each database reads the log for itself, with the entries of all others. */
+static size_t read_bytes_max(const struct node *n)
+{
+    enum { MIN_BYTES = 64 * 1024 };
+    size_t behind = 0;
+
+    EACH_DATABASE (n, d)
+        behind += !database_slot_is_empty(d->slot);
+    return max_u64(LOG_READER_BYTES_MAX / max_u64(behind, 1), MIN_BYTES);
+}
+
 static void batch_start(struct database *d)
 {
     struct log_apply *a = &d->apply;
@@ -336,7 +349,7 @@ static void batch_start(struct database *d)
     batch_fill(d);
     if (a->count == 0) {
         log_reader_start_evicted(&a->load, d->node, s->entries[s->first].index,
-                                 s->entries[s->end - 1].index);
+                                 s->entries[s->end - 1].index, read_bytes_max(d->node));
         return;
     }
     a->busy = true;
@@ -348,6 +361,7 @@ static void batch_start(struct database *d)
         database_job_submit(d, ENV_LANE_APPLY, &a->job);
     } else {
         batch_drop(a, a->count);
+        log_reader_free(&a->load);
         a->busy = false;
     }
 }

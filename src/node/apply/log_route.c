@@ -161,7 +161,7 @@ static struct log_entry *entry_next(struct node *n)
         e = log_reader_get(&r->reader, index);
     if (e || node_resets_log(n))
         return e;
-    log_reader_start_evicted(&r->reader, n, index, r->target);
+    log_reader_start_evicted(&r->reader, n, index, r->target, LOG_READER_BYTES_MAX);
     return NULL;
 }
 
@@ -217,6 +217,11 @@ void log_route_check(struct node *n)
         for (struct list *l = r->slots.next; l != &r->slots; l = l->next)
             database_slot_release_payloads(LIST_ENTRY(l, struct database_slot, link));
     }
+    /* Databases that wait for memory must not pause the routing, because the one that grows should
+     * get all its entries before it is closed. */
+    EACH_DATABASE (n, d)
+        if (r->paused_ns && apply_memory_must_wait(d))
+            database_slot_release_payloads(d->slot);
     log_route_start_next(n);
 }
 

@@ -77,7 +77,8 @@ void database_pool_close_if_stopped(struct database *d)
     database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
 }
 
-/* Returns true if closing d would interrupt a request, a transfer or work of the node itself. */
+/* Returns true if closing d would interrupt a request, a transfer or work of the node itself.
+ * Queued entries do not count. */
 static bool is_in_use(const struct database *d)
 {
     const struct writer *writer = &d->write.writer;
@@ -88,13 +89,12 @@ static bool is_in_use(const struct database *d)
         (list_empty(&d->node->route.wanted) ||
          d->node->databases.count < d->node->config.limits.open_databases))
         return true;
-    /* The queued entries cannot be applied before the repair, so they do not keep the place. */
     if (repair_may_pause(d))
         return d->users > 0 || s->receiver.active || s->sender_count > 0;
     if (d->write.maintenance.busy || d->write.maintenance.in_lane || scrub_keeps_open(d))
         return true;
-    return d->users > 0 || !database_slot_is_empty(d->slot) || d->write.holder.transaction ||
-           writer->state != WRITER_IDLE || writer->needs_entry || writer->unpublished_count > 0 ||
+    return d->users > 0 || d->write.holder.transaction || writer->state != WRITER_IDLE ||
+           writer->needs_entry || writer->unpublished_count > 0 ||
            writer->barrier_index > d->applied_index || d->access != ACCESS_SERVING ||
            s->repair.active || s->receiver.active || s->sender_count > 0 || node_export_uses(d);
 }
@@ -104,10 +104,28 @@ static bool is_in_use(const struct database *d)
 static bool close_begin(struct database *d)
 {
     ASSERT(d->phase == NODE_OPEN);
+    /* Entries that cannot be applied before a repair do not keep the place. */
+    if (!database_slot_is_empty(d->slot) && !repair_may_pause(d))
+        return false;
     if (is_in_use(d) || auto_maintenance_before_close(d))
         return false;
     if (d->slot->unsaved_index || d->snapshot.take.step != SNAPSHOT_IDLE)
         return catalog_save_snapshot(d);
+    database_stop(d);
+    database_pool_close_if_stopped(d);
+    return true;
+}
+
+/* Like close_begin, but also for a database whose entries wait for memory. They stay in its queue, and
+ * make it open again. */
+static bool close_for_memory(struct database *d)
+{
+    if (d->slot->unsaved_index == 0 || d->snapshot.repair.active || !apply_memory_allows_close(d))
+        return close_begin(d);
+    if (is_in_use(d))
+        return false;
+    if (d->slot->unsaved_index <= d->applied_index || d->snapshot.take.step != SNAPSHOT_IDLE)
+        return catalog_save_snapshot(d) || d->snapshot.take.step != SNAPSHOT_IDLE;
     database_stop(d);
     database_pool_close_if_stopped(d);
     return true;
@@ -464,7 +482,7 @@ static void progress(struct env_timer *timer)
     node_load_check_catalog(n);
     idle_close(n);
     idle_close_for_memory(n);
-    database_memory_reclaim(n, close_begin);
+    database_memory_reclaim(n, close_for_memory);
     n->events->job_ended(n);
 }
 

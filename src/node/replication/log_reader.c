@@ -70,15 +70,16 @@ void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint
 
 /* The read ends before the first cached entry: from there on, the disk may still have entries that
  * a new leader has replaced. */
-void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last)
+void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last,
+                              size_t bytes_max)
 {
-    enum { COUNT_MAX = 1024, BYTES_MAX = 16 * 1024 * 1024 };
+    enum { COUNT_MAX = 1024 };
     const uint64_t cached = n->replication.cache.first;
     const uint64_t count = (last < cached ? last + 1 : cached) - first;
 
     ASSERT(first <= last && first < cached);
     log_reader_free(l);
-    log_reader_start(l, n, first, count < COUNT_MAX ? (uint32_t)count : COUNT_MAX, BYTES_MAX);
+    log_reader_start(l, n, first, count < COUNT_MAX ? (uint32_t)count : COUNT_MAX, bytes_max);
 }
 
 void log_reader_free(struct log_reader *l)

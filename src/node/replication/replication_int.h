@@ -172,6 +172,8 @@ void log_writer_start_next(struct node *n);
 
 /* ---- log_reader.c ---------------------------------------------------------------------------- */
 
+enum { LOG_READER_BYTES_MAX = 16 * 1024 * 1024 }; /* of one read of committed entries */
+
 struct log_reader {
     struct env_job job;
     struct node *node;
@@ -192,8 +194,9 @@ struct log_reader {
 void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint32_t count_max,
                       size_t bytes_max);
 /* Frees the entries of the last read, and reads from `first` on, which must have left the cache. It
- * may end before `last`. */
-void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last);
+ * may end before `last`, but reads one entry even if that exceeds bytes_max. */
+void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last,
+                              size_t bytes_max);
 void log_reader_free(struct log_reader *l);
 /* Returns a borrowed entry of the last read, which has ended; or NULL. */
 static inline struct log_entry *log_reader_get(const struct log_reader *l, uint64_t index)

@@ -685,14 +685,35 @@ def test_databases_that_exceed_the_memory_catch_up_and_are_read(cluster, flags, 
 
 @pytest.mark.slow
 @pytest.mark.real_disk
-def test_databases_with_interleaved_entries_catch_up_within_the_memory(cluster):
+@both_modes
+@pytest.mark.parametrize("value", ["zeroblob(2000)", "randomblob(400) || zeroblob(1600)"], ids=["cached log", "log on disk"])
+def test_databases_with_interleaved_entries_catch_up_within_the_memory(cluster, flags, value):
     skip_with_sanitizers(cluster)
     names = [f"d{i}" for i in range(16)]
     leader = cluster.start("1")
     create(leader, "neighbour", *names)
     for name in names * 20:
-        sql(leader, name, f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
+        sql(leader, name, f"INSERT INTO t SELECT {value} FROM {series(512)}").result()  # 1 MB
+    node = small_node(cluster, "2", flags + replica_of(leader))
+    with neighbour_of(node):
+        wait_applied([leader, node])
+    assert "installed the snapshot" not in node.log() and "[repair]" not in node.log()
+    for name in names:
+        assert sql(node, name, "SELECT count(v) FROM t", "query?level=none").rows() == [[20 * 512]]
+
+
+@pytest.mark.slow
+@pytest.mark.real_disk
+def test_databases_that_have_caught_up_make_room_for_a_large_one(cluster):
+    """Their last entries add no pages, so they give up their turn just before they have finished."""
+    skip_with_sanitizers(cluster)
+    names = [f"d{i}" for i in range(6)]
+    insert = f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}"  # 1 MB
+    leader = cluster.start("1")
+    create(leader, "neighbour", "large", *names)
+    for targets, statement in ((names * 24, insert), (names * 2, "UPDATE t SET v = randomblob(2000) WHERE rowid <= 300"), (["large"] * 120, insert)):
+        for name in targets:
+            sql(leader, name, statement).result()
     node = small_node(cluster, "2", replica_of(leader))
     with neighbour_of(node):
         wait_applied([leader, node])
-    assert "installed the snapshot" not in node.log()
