@@ -463,6 +463,34 @@ static const struct sim_scenario full_links = {
     .play = play_full_links,
 };
 
+/* The reports of the former leader wait behind its entries, while the idle links look fast. */
+static void play_former_leader(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *slow = &s->servers[(leader->at + 1) % s->plan.node_count];
+    struct sim_server *next = &s->servers[(leader->at + 2) % s->plan.node_count];
+    const struct sim_slow_case c = case_begin(g, next, SIM_SLOW_BANDWIDTH);
+    char body[64];
+
+    sim_slow_set(slow, SIM_SLOW_BANDWIDTH, 100);
+    sim_slow_case_continue(&c, 5);
+    (void)snprintf(body, sizeof(body), "{\"id\":\"%s\"}", next->name);
+    sim_require_post(g, leader, "/leader?wait", body, "", "a transfer of leadership");
+    for (int second = 0; second < 8; second++) {
+        sim_slow_case_continue(&c, 1);
+        sim_health_require_only(slow, HEALTH_LINK_SLOW, 1U << slow->at);
+    }
+    sim_script_met(g);
+}
+
+static const struct sim_scenario former_leader = {
+    .name = "new_leader_for_a_slow_follower",
+    .text = "a follower with narrow links does not blame the former leader for them",
+    .nodes = 5,
+    .plan = plan_defaults,
+    .play = play_former_leader,
+};
+
 /* Rests of 15, 30 and 60 s leave time for three losses of leadership. */
 static void play_unreliable(struct sim_script *g, struct sim_server *first)
 {
@@ -496,9 +524,7 @@ static const struct sim_scenario unreliable = {
 };
 
 const struct sim_scenario *const sim_scripts_of_slowness[] = {
-    &slow_disk,         &hung_disk,        &slow_links,
-    &two_of_five,       &all_disks,        &all_links,
-    &slow_follower,     &hung_quorum,      &heavy_tenant,
-    &election_of_three, &election_of_five, &priority,
-    &equal_priorities,  &unreliable,       &slow_twice,
-    &narrow_links,      &full_links,       NULL};
+    &slow_disk,        &hung_disk,     &slow_links,       &two_of_five,  &all_disks,
+    &all_links,        &slow_follower, &hung_quorum,      &heavy_tenant, &election_of_three,
+    &election_of_five, &priority,      &equal_priorities, &unreliable,   &slow_twice,
+    &narrow_links,     &full_links,    &former_leader,    NULL};

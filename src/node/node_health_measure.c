@@ -358,12 +358,15 @@ static bool has_only_slow_links(const struct node *n, const struct wire_conf *co
 
     if (report)
         return report->quorum_link_ms >= NODE_SLOW_LINK_MS;
-    for (uint32_t i = 0; member == n->view.leader && i < conf->count; i++) {
+    /* It may be a former leader whose entries are still on their way to this follower. */
+    if (member != n->view.leader)
+        return n->view.role == RAFT_LEADER;
+    for (uint32_t i = 0; i < conf->count; i++) {
         const struct wire_speed *s = node_speed(n, conf->members[i].id);
         if (s && s->leader_link_ms < NODE_SLOW_LINK_MS)
             return false;
     }
-    return n->view.leader != 0; /* otherwise it may be a leader that this node has given up */
+    return true;
 }
 
 /* The end of a slow link that has no fast links is at fault. */
