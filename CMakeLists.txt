@@ -213,10 +213,12 @@ set_property(SOURCE src/api/admin/api_licenses.c src/cmd/rqlite/main.c src/daemo
 set_property(SOURCE src/cmd/rqlite/run/launch.c APPEND PROPERTY COMPILE_DEFINITIONS "RQ_BINDIR_TO_LIBDIR=\"${bindir_to_libdir}\"")
 
 if(RQ_SMALL)
-  foreach(module console disco age objstore otlp unpack cli backup history cluster monitor extensions offline daemon process fetch)
+  foreach(module console disco age objstore otlp unpack cli archive backup history http_client cluster monitor health extensions offline daemon
+          runner process fetch)
     target_compile_options(rq_${module} PRIVATE -Os)
   endforeach()
-  file(GLOB rarely_used src/api/admin/*.c src/node/membership/*.c src/node/snapshot/*.c)
+  file(GLOB rarely_used src/api/admin/*.c src/node/membership/*.c src/node/snapshot/*.c src/node/load/*.c src/node/speed/*.c
+       src/node/node_health*.c)
   set_source_files_properties(${rarely_used} PROPERTIES COMPILE_OPTIONS -Os)
 endif()
 
