@@ -358,15 +358,21 @@ static bool has_only_slow_links(const struct node *n, const struct wire_conf *co
 
     if (report)
         return report->quorum_link_ms >= NODE_SLOW_LINK_MS;
-    /* It may be a former leader whose entries are still on their way to this follower. */
-    if (member != n->view.leader)
-        return n->view.role == RAFT_LEADER;
-    for (uint32_t i = 0; i < conf->count; i++) {
+    for (uint32_t i = 0; member == n->view.leader && i < conf->count; i++) {
         const struct wire_speed *s = node_speed(n, conf->members[i].id);
         if (s && s->leader_link_ms < NODE_SLOW_LINK_MS)
             return false;
     }
-    return true;
+    return n->view.leader != 0; /* otherwise it may be a leader that this node has given up */
+}
+
+/* Another follower may be a former leader whose reports still wait behind its entries for this node.
+ * Without a report, only the leader can tell whether that member is at fault. */
+static bool is_left_to_leader(const struct node *n, raft_id member)
+{
+    const raft_id leader = n->view.leader;
+
+    return leader != 0 && leader != n->id && leader != member && !node_speed(n, member);
 }
 
 /* The end of a slow link that has no fast links is at fault. */
@@ -378,7 +384,7 @@ static void measure_links(const struct node *n, const struct wire_conf *conf, st
     for (const struct wire_member *m = conf->members; m < end; m++)
         has_fast_link |= m->id != n->id && node_speed(n, m->id) && !link_is_slow(n, m);
     for (const struct wire_member *m = conf->members; m < end; m++) {
-        if (!link_is_slow(n, m))
+        if (!link_is_slow(n, m) || (has_fast_link && is_left_to_leader(n, m->id)))
             continue;
         const char *at_fault = "";
         if (!has_fast_link)
