@@ -697,7 +697,8 @@ def test_databases_with_interleaved_entries_catch_up_within_the_memory(cluster, 
     node = small_node(cluster, "2", flags + replica_of(leader))
     with neighbour_of(node):
         wait_applied([leader, node])
-    assert "installed the snapshot" not in node.log() and "[repair]" not in node.log()
+    assert "installed the snapshot" not in node.log()
+    assert "[repair]" not in node.log()
     for name in names:
         assert sql(node, name, "SELECT count(v) FROM t", "query?level=none").rows() == [[20 * 512]]
 

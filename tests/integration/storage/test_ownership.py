@@ -602,7 +602,8 @@ def copy_and_continue(node, store):
     shutil.copytree(node.folder, node.folder + ".copy")
     stores.fill(running(node), 2, 3)
     # An export can have rows beyond its index. Only the next one then has the index of the last row.
-    assert refusal(node) == "" and stores.rows_of(store.get()) == [1, 2, 3], "backup"
+    assert refusal(node) == ""
+    assert stores.rows_of(store.get()) == [1, 2, 3], "backup"
     return node.folder + ".copy"
 
 
