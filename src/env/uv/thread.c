@@ -57,6 +57,12 @@ static void *thread_main(void *ctx)
     return NULL;
 }
 
+#ifdef __linux__
+enum { STACK_FLAGS = MAP_STACK | MAP_GROWSDOWN };
+#else
+enum { STACK_FLAGS = 0 };
+#endif
+
 static bool data_is_limited(void)
 {
     struct rlimit data;
@@ -73,7 +79,7 @@ static bool stack_set(struct uv_env_thread *thread, pthread_attr_t *attributes)
     if (!data_is_limited())
         return pthread_attr_setstacksize(attributes, LIMIT_THREAD_STACK_BYTES) == 0;
     void *stack = mmap(NULL, LIMIT_THREAD_STACK_BYTES, PROT_READ | PROT_WRITE,
-                       MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK | MAP_GROWSDOWN, -1, 0);
+                       MAP_PRIVATE | MAP_ANONYMOUS | STACK_FLAGS, -1, 0);
     if (stack == MAP_FAILED)
         return false;
     thread->stack = stack;
