@@ -270,6 +270,12 @@ struct fs_applications { /* fs_processes.c */
     size_t count, cap;
 };
 
+enum { FS_REASONS_MAX = 64 };
+struct fs_reason {      /* fs_util.c */
+    const char *format; /* of fs_refuse; NULL: unused */
+    struct env_log_limit limit;
+};
+
 struct fs {
     struct fs_options options;
     char path[PATH_MAX]; /* of the mount point */
@@ -295,7 +301,7 @@ struct fs {
     struct fs_retry *retries;
     struct fs_applications applications;
     unsigned worker_count;
-    struct env_log_limit refusals;
+    struct fs_reason reasons[FS_REASONS_MAX];
     struct fs_listing listing;
     struct fs_imports imports;
     _Atomic uint64_t vacant_ns;   /* `default` gets no placeholder before this time */
@@ -337,7 +343,7 @@ void fs_options_urls(const struct fs_options *o, const char *name, char urls[FS_
 
 /* ---- fs_util.c ------------------------------------------------------------------------------- */
 
-/* Logs the reason, and returns error. */
+/* Logs the reason, and returns error. fmt must be a string literal. */
 int fs_refuse(struct fs *fs, int error, const char *fmt, ...) PRINTF_LIKE(3, 4);
 int fs_system_error(struct err_text *why, const char *what); /* from errno */
 int fs_errno_of(int rc);                                     /* of a result of rq/mount_replica.h */

@@ -5,6 +5,19 @@
 #include <spawn.h>
 #include <sys/wait.h>
 
+/* A program gets only an errno, so the log is the only place that has the reason. Each reason has its
+ * own limit, so that a program that repeats a refused call does not hide the other reasons. If the
+ * table is full, further reasons share its last entry. */
+static struct env_log_limit *limit_of_reason(struct fs *fs, const char *format)
+{
+    size_t i = 0;
+
+    while (i < FS_REASONS_MAX - 1 && fs->reasons[i].format && fs->reasons[i].format != format)
+        i++;
+    fs->reasons[i].format = format;
+    return &fs->reasons[i].limit;
+}
+
 int fs_refuse(struct fs *fs, int error, const char *fmt, ...)
 {
     char text[1000];
@@ -14,7 +27,7 @@ int fs_refuse(struct fs *fs, int error, const char *fmt, ...)
     (void)vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
     pthread_mutex_lock(&fs->mutex);
-    env_log_limited(fs->env, &fs->refusals, ENV_LOG_WARN, "mount", "%s", text);
+    env_log_limited(fs->env, limit_of_reason(fs, fmt), ENV_LOG_WARN, "mount", "%s", text);
     pthread_mutex_unlock(&fs->mutex);
     return error;
 }

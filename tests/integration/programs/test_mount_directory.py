@@ -750,6 +750,17 @@ def test_hidden_database_is_reported_once(cluster, node, folder):
     assert other.log().count("cannot be shown") == 2
 
 
+def test_repeated_refusal_does_not_hide_another_reason(cluster, node, tmp_path):
+    folder = Folder(node, Mount(cluster, [node]).start(), tmp_path)
+    run(folder.path / "a.db", TABLE)
+    for _ in range(100):
+        with pytest.raises(PermissionError):
+            os.truncate(folder.path / "a.db", 0)
+    folder.sh("rm $M/a.db", fails=True)
+    assert "only with --allow-drop" in folder.log()
+    assert 10 <= folder.log().count("cannot be truncated") < 100
+
+
 def test_drop_and_journal_mode_do_not_fill_the_log(strict):
     run(strict.path / "a.db", TABLE)
     for _ in range(3):
