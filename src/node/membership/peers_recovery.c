@@ -247,10 +247,32 @@ int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct e
     return rc;
 }
 
+/* It works in place, because the list has 270 KB, most of which a node never touches. */
+static void confs_keep_cluster(struct conf_list *confs, uint64_t cluster_id)
+{
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < confs->count; i++)
+        if (confs->at[i].conf.cluster_id == cluster_id)
+            memmove(&confs->at[kept++], &confs->at[i], sizeof(confs->at[0]));
+    confs->count = kept;
+}
+
+/* In a full list, conf replaces the oldest configuration. */
+static void confs_prepend(struct conf_list *confs, uint64_t index, const struct wire_conf *conf)
+{
+    ASSERT(confs->count == 0 || index < confs->at[0].index);
+    if (confs->count < NODE_CONFS_MAX) {
+        memmove(&confs->at[1], &confs->at[0], confs->count * sizeof(confs->at[0]));
+        confs->count++;
+    }
+    confs->at[0].index = index;
+    confs->at[0].conf = *conf;
+}
+
 int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs,
                          uint64_t stored_index, bool *base)
 {
-    struct conf_list kept = {.count = 0};
     bool held = false, foreign = false;
 
     ASSERT(!r->forced || r->conf.cluster_id == r->cluster_id);
@@ -263,12 +285,9 @@ int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs
     *base = !held && r->forced;
     if (foreign && !held && !r->forced)
         return ERR_CORRUPT;
+    confs_keep_cluster(confs, r->cluster_id);
     if (*base)
-        conf_list_push(&kept, stored_index, &r->conf);
-    for (uint32_t i = *base && confs->count == NODE_CONFS_MAX ? 1 : 0; i < confs->count; i++)
-        if (confs->at[i].conf.cluster_id == r->cluster_id)
-            conf_list_push(&kept, confs->at[i].index, &confs->at[i].conf);
-    *confs = kept;
+        confs_prepend(confs, stored_index, &r->conf);
     return 0;
 }
 

@@ -494,6 +494,30 @@ static void test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_dam
     assert_true(c.count == 1);
 }
 
+static void test_later_configurations_follow_the_forced_one(void **state)
+{
+    (void)state;
+    enum { OWN = 9, SAVED = 10 };
+    static const struct peers_recovery r = {
+        .cluster_id = OWN, .forced = true, .conf.cluster_id = OWN};
+    static const struct wire_conf former = {.cluster_id = FORMER};
+    static struct conf_list c;
+    bool base;
+
+    for (uint32_t later = 1; later <= NODE_CONFS_MAX; later++) {
+        c.count = 0;
+        conf_list_push(&c, 5, &former);
+        for (uint32_t i = 1; i <= later; i++)
+            conf_list_push(&c, SAVED + i, &r.conf);
+        assert_int_equal(peers_recovery_confs(&r, &c, SAVED, &base), 0);
+        const uint32_t dropped = later == NODE_CONFS_MAX ? 1 : 0;
+        assert_int_equal(c.count, 1 + later - dropped);
+        assert_int_equal(c.at[0].index, SAVED);
+        for (uint32_t i = 1; i < c.count; i++)
+            assert_int_equal(c.at[i].index, SAVED + dropped + i);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -501,6 +525,7 @@ int main(void)
         cmocka_unit_test(test_invalid_files_are_refused_with_exact_texts),
         cmocka_unit_test(test_more_members_than_a_cluster_has_are_refused),
         cmocka_unit_test(test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_damage),
+        cmocka_unit_test(test_later_configurations_follow_the_forced_one),
         cmocka_unit_test(test_a_node_without_a_cluster_is_not_recovered),
         cmocka_unit_test(test_every_crash_leaves_the_recovery_to_the_next_start_or_done),
         cmocka_unit_test(test_every_sync_is_needed),
