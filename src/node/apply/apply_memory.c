@@ -51,6 +51,15 @@ bool apply_memory_allows_close(const struct database *d)
            d->apply.state.complete_index == d->applied_index;
 }
 
+bool apply_memory_delays_open(const struct node *n)
+{
+    EACH_DATABASE (n, d)
+        if (is_growing(d) &&
+            !mem_budget_is_small(n->config.db.budget, d->apply.growth.earlier_bytes))
+            return true;
+    return false;
+}
+
 /* The length of an entry says little, because a few bytes can stand for a whole page. */
 static uint64_t page_count_of(const struct db_entry *e)
 {
@@ -115,6 +124,9 @@ struct database *apply_memory_on_batch_end(struct database *d)
             database_slot_is_empty(other->slot))
             continue;
         database_schedule(other);
+        /* The entries of a damaged database stay the oldest ones until its repair. */
+        if (other->phase != NODE_OPEN || !database_access_allows(other, USE_WRITER))
+            continue;
         if (!oldest || next_index(other) < next_index(oldest))
             oldest = other;
     }

@@ -104,8 +104,10 @@ bool database_memory_admits(struct node *n, const struct database_slot *s, bool 
     if (m->wanted_ns < m->freeing_ns + STALLED_MS * ENV_MS_NS || n->databases.opening > 0)
         return false;
     /* Entries and transfers cannot be refused; db_open waits for their memory. */
-    if (!database_slot_is_empty(s) || s->for_transfer)
+    if (s->for_transfer)
         return true;
+    if (!database_slot_is_empty(s))
+        return mem_budget_is_small(b, bytes) || !apply_memory_delays_open(n);
     if (first && all <= mem_budget_pages_max(b, LEVEL_FULL))
         return true;
     /* The only large database may take the whole budget, or it could never be made smaller. */
@@ -153,6 +155,9 @@ void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *
     if (freed > 0) {
         n->databases.freed_ns = m->freeing_ns = now_ns;
         b->may_exceed = false;
+        /* The readers must not return before the snapshot has ended. */
+        if (database_memory_is_exceeded(n))
+            m->exceeded_until_ns = now_ns + 2 * EXCEED_MS * ENV_MS_NS;
     } else if (is_older(n, m->freeing_ns, EXCEED_MS)) {
         env_log_limited(
             n->env, &m->log, ENV_LOG_WARN, "store",

@@ -178,8 +178,10 @@ static void readers_evict(struct node *n)
             return;
     for (struct list *l = by_use->next; l != by_use; l = l->next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
-        if (!may_end(d) || !database_memory_is_large(d) || !database_slot_is_empty(d->slot) ||
-            d->write.writer.state != WRITER_IDLE || d->access != ACCESS_SERVING)
+        if (!may_end(d) || !database_memory_is_large(d) || d->write.writer.state != WRITER_IDLE ||
+            d->access != ACCESS_SERVING)
+            continue;
+        if (!database_slot_is_empty(d->slot) && !apply_memory_allows_close(d))
             continue;
         env_warn(n->env, "store",
                  "%sending its requests, because another database needs its memory", d->label);

@@ -705,6 +705,38 @@ def test_databases_with_interleaved_entries_catch_up_within_the_memory(cluster, 
 
 @pytest.mark.slow
 @pytest.mark.real_disk
+def test_reads_that_wait_for_an_entry_do_not_keep_the_memory(cluster):
+    """The entries wait for the database `large`, which needs the memory of the databases that are read."""
+    skip_with_sanitizers(cluster)
+    names = [f"d{i}" for i in range(4)]
+    insert = f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}"  # 1 MB
+    leader = cluster.start("1")
+    create(leader, "large", *names)
+    node = small_node(cluster, "2", replica_of(leader))
+    for name in names * 28:
+        sql(leader, name, insert).result()
+    wait_applied([leader, node])
+    for name in names:
+        sql(node, name, "SELECT 1", "query?level=none").result()
+    node.pause()
+    for _ in range(130):
+        sql(leader, "large", insert).result()
+    index = leader.status()["store"]["raft"]["commit_index"]
+    node.resume()
+
+    def write_and_read(name):
+        sql(leader, name, "REPLACE INTO t(rowid, v) VALUES(1, random())").result()
+        assert sql(node, name, "SELECT max(rowid) FROM t", "query?level=linearizable").status in (200, 503)
+        return node.status()["store"]["raft"]["applied_index"] >= index
+
+    with concurrent.futures.ThreadPoolExecutor(len(names)) as pool:
+        list(pool.map(lambda name: until(lambda: write_and_read(name), node.tail), names))
+    assert sql(node, "large", "SELECT count(v) FROM t", "query?level=none").rows() == [[130 * 512]]
+    print(f"peak: {node.memory_kb('VmHWM') // 1024} MB")
+
+
+@pytest.mark.slow
+@pytest.mark.real_disk
 def test_databases_that_have_caught_up_make_room_for_a_large_one(cluster):
     """Their last entries add no pages, so they give up their turn just before they have finished."""
     skip_with_sanitizers(cluster)
