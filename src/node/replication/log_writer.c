@@ -101,16 +101,29 @@ uint64_t log_writer_replicated_index(const struct node *n)
     return index;
 }
 
-/* Evicts durable entries. A follower also evicts committed entries that are not routed yet, but
+/* Raft also counts entries as durable that an installed snapshot contains. They may still have to be
+ * written, because the log has no gaps. */
+static uint64_t written_index(const struct node *n)
+{
+    const struct log_writer *l = &n->replication.log;
+    uint64_t index = n->view.durable_index;
+
+    if (l->range_pending)
+        index = min_u64(index, l->range_first - 1);
+    if (l->busy && l->run_range) /* with a full disk, the next job needs them again */
+        index = min_u64(index, l->run_first - 1);
+    return index;
+}
+
+/* Evicts written entries. A follower also evicts committed entries that are not routed yet, but
  * only from a full cache. A leader keeps such entries, because it needs them to publish its
  * writes. */
 static void cache_evict(struct node *n)
 {
     const uint64_t last = n->view.role == RAFT_LEADER ? n->routed_index : n->view.commit_index;
-    const uint64_t durable = n->view.durable_index, replicated = log_writer_replicated_index(n);
 
-    entry_cache_evict(&n->replication.cache, durable < last ? durable : last,
-                      replicated < n->routed_index ? replicated : n->routed_index);
+    entry_cache_evict(&n->replication.cache, min_u64(written_index(n), last),
+                      min_u64(log_writer_replicated_index(n), n->routed_index));
 }
 
 static void log_done(struct env_job *job)

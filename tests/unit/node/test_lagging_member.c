@@ -50,6 +50,45 @@ static void test_a_leader_with_a_full_disk_sends_all_its_entries(void **state)
     world_destroy(t.world);
 }
 
+/* Tells Raft what the end of a transfer does, for a snapshot that ends at the last entry of c. */
+static void report_installed_snapshot(struct env *e, void *ctx)
+{
+    struct node *n = t.c.node;
+    struct raft_conf conf;
+    struct raft_in in = {.kind = RAFT_IN_SNAPSHOT,
+                         .u.snapshot = {.index = n->view.last_index,
+                                        .term = n->view.hard.term,
+                                        .conf = &conf,
+                                        .installed = true}};
+
+    (void)e;
+    (void)ctx;
+    wire_conf_to_raft(node_conf(n), n->id, n->store_id, &conf);
+    assert_int_equal(raft_driver_step(n, &in), 0);
+}
+
+/* A new leader can send the entries while the snapshot of the former one is being stored. */
+static void test_entries_that_a_snapshot_overtakes_still_reach_the_log(void **state)
+{
+    struct call calls[2] = {0};
+
+    (void)state;
+    cluster_begin(3, false, no_entry_cache);
+    struct node *n = t.c.node;
+    host_crash(t.b.host, HOST_CRASH_POWER); /* so that nothing commits without c */
+    sim_disk_config(host_disk(t.c.host))->sync_ns = 300 * ENV_MS_NS;
+    submit(&calls[0], &t.a, "INSERT INTO t(x) VALUES(1)");
+    RUN_UNTIL(n->replication.log.busy);
+    submit(&calls[1], &t.a, "INSERT INTO t(x) VALUES(2)");
+    RUN_UNTIL(n->replication.log.range_pending);
+    assert_true(host_call(t.c.host, report_installed_snapshot, NULL));
+    assert_true(n->view.durable_index >= n->replication.log.range_first);
+    RUN_UNTIL(n->replication.log.stat.last_index == n->view.last_index - 1);
+    assert_non_null(entry_cache_get(&n->replication.cache, n->view.last_index));
+    RUN_UNTIL(n->replication.log.stat.last_index == n->view.last_index);
+    world_destroy(t.world);
+}
+
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
 static void expect_a_postponed_snapshot(const char *sql)
@@ -325,6 +364,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_leader_with_a_full_disk_sends_all_its_entries),
+        cmocka_unit_test(test_entries_that_a_snapshot_overtakes_still_reach_the_log),
         cmocka_unit_test(test_changed_pages_end_the_postponement_of_a_snapshot),
         cmocka_unit_test(test_a_growing_log_ends_the_postponement_of_a_snapshot),
         cmocka_unit_test(test_a_postponed_snapshot_does_not_fill_the_disk),
