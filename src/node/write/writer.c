@@ -577,6 +577,9 @@ void writer_on_step_down(struct database *d)
     writer->needs_entry = writer->last_batch.continues = false;
     writer->barrier_index = writer->unpublished_bytes = writer->unpublished_count = 0;
     writer_holder_end(d);
+    /* Without their timer, blocked steps would wait for the end of the running job. */
+    if (d->phase == NODE_OPEN && !list_empty(&d->write.holder.blocked))
+        database_schedule(d);
     if (writer->state == WRITER_RUNNING)
         return;
     writer->state = WRITER_IDLE;
