@@ -1,6 +1,7 @@
 /* sim_plan.c — draws the configuration of a seed. Most fault families are off, and the remaining
  * ones are frequent. Half of the seeds use extreme values for the settings (simulation.md §16). */
 #include "sim_plan.h"
+#include <rq/util/clamp.h>
 #include <rq/wire/delta.h>
 #include <string.h>
 
@@ -341,6 +342,9 @@ static void draw_applications(struct sim_plan *p)
     /* A part of a commit can exceed its usual size by one page. */
     if (p->application_count > 0 && p->limits.pending_bytes)
         p->limits.pending_bytes += WIRE_PAGE_BYTES;
+    /* A mount cannot send less than one page with its headers. */
+    if (p->mount_count > 0 && p->limits.pending_bytes)
+        p->limits.pending_bytes = max_u64(p->limits.pending_bytes, WIRE_PAGE_BYTES + 500);
 }
 
 static void draw_speeds(struct sim_plan *p)
