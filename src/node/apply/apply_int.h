@@ -51,9 +51,8 @@ struct apply_growth {
 bool apply_memory_must_wait(const struct database *d);
 /* Returns true if d waits between two transactions, so that it can continue from a snapshot. */
 bool apply_memory_allows_close(const struct database *d);
-/* Returns true while a database is catching up and has already grown much. Another large one that opened for
- * its entries now would take the memory that was freed for it, and then only wait. */
-bool apply_memory_delays_open(const struct node *n);
+/* Returns true while a database runs a batch for which others would have to wait. */
+bool apply_memory_any_grows(const struct node *n);
 /* Counts the batch that was just filled. Returns false if it must wait. */
 bool apply_memory_admits_batch(struct database *d);
 /* Schedules the waiting databases if d has stopped growing. Returns the one with the oldest entry,

@@ -51,11 +51,10 @@ bool apply_memory_allows_close(const struct database *d)
            d->apply.state.complete_index == d->applied_index;
 }
 
-bool apply_memory_delays_open(const struct node *n)
+bool apply_memory_any_grows(const struct node *n)
 {
     EACH_DATABASE (n, d)
-        if (is_growing(d) &&
-            !mem_budget_is_small(n->config.db.budget, d->apply.growth.earlier_bytes))
+        if (is_growing(d))
             return true;
     return false;
 }

@@ -106,9 +106,11 @@ bool database_memory_admits(struct node *n, const struct database_slot *s, bool 
     /* Entries and transfers cannot be refused; db_open waits for their memory. */
     if (s->for_transfer)
         return true;
+    const bool fits = all <= mem_budget_pages_max(b, LEVEL_FULL);
+    /* But a large database must not take back the memory that it has freed for a growing one. */
     if (!database_slot_is_empty(s))
-        return mem_budget_is_small(b, bytes) || !apply_memory_delays_open(n);
-    if (first && all <= mem_budget_pages_max(b, LEVEL_FULL))
+        return fits || mem_budget_is_small(b, bytes) || !apply_memory_any_grows(n);
+    if (first && fits)
         return true;
     /* The only large database may take the whole budget, or it could never be made smaller. */
     if (first && alone && all <= b->limit)

@@ -737,6 +737,26 @@ def test_reads_that_wait_for_an_entry_do_not_keep_the_memory(cluster):
 
 @pytest.mark.slow
 @pytest.mark.real_disk
+def test_a_backlog_of_small_changes_to_many_pages_fits(cluster):
+    """Each entry has a few kilobytes, and adds 2 MB to the WAL."""
+    skip_with_sanitizers(cluster)
+    leader = cluster.start("1")
+    create(leader, "tenant")
+    node = small_node(cluster, "2", replica_of(leader))
+    for _ in range(130):
+        sql(leader, "tenant", f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
+    wait_applied([leader, node])
+    node.pause()
+    for i in range(600):
+        sql(leader, "tenant", f"UPDATE t SET v = CAST('{i % 10}' || zeroblob(1999) AS BLOB) WHERE rowid < 1000 AND rowid % 2").result()
+    node.resume()
+    patient = "query?level=linearizable&linearizable_timeout=1m&timeout=1m"
+    assert sql(node, "tenant", "SELECT hex(substr(v, 1, 1)) FROM t LIMIT 1", patient).rows() == [["39"]]
+    print(f"peak: {node.memory_kb('VmHWM') // 1024} MB")
+
+
+@pytest.mark.slow
+@pytest.mark.real_disk
 def test_databases_that_have_caught_up_make_room_for_a_large_one(cluster):
     """Their last entries add no pages, so they give up their turn just before they have finished."""
     skip_with_sanitizers(cluster)
