@@ -429,7 +429,7 @@ void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
 
 struct listing {
     struct cdc_store *store;
-    struct buf foreign; /* names, each with its NUL */
+    struct buf obsolete; /* names of files to remove, each with its NUL */
 };
 
 static void listed(void *ctx, const char *name)
@@ -438,6 +438,10 @@ static void listed(void *ctx, const char *name)
     uint64_t numbers[2] = {0};
     const char *at = name;
 
+    if (strcmp(name, "mark.new") == 0) { /* a crash has interrupted watermark_write */
+        (void)buf_append(&l->obsolete, name, strlen(name) + 1);
+        return;
+    }
     for (int i = 0; i < 2; i++) {
         if (strlen(at) <= HEX_DIGITS || !hex_parse(slice_of(at, HEX_DIGITS), &numbers[i]) ||
             at[HEX_DIGITS] != "-."[i])
@@ -449,22 +453,22 @@ static void listed(void *ctx, const char *name)
     if (numbers[0] == l->store->id)
         segment_insert(l->store, numbers[1]);
     else /* its indexes are those of another log */
-        (void)buf_append(&l->foreign, name, strlen(name) + 1);
+        (void)buf_append(&l->obsolete, name, strlen(name) + 1);
 }
 
 static int segments_list(struct cdc_store *s)
 {
     struct listing l = {.store = s};
 
-    buf_init(&l.foreign, CDC_BYTES_MAX);
+    buf_init(&l.obsolete, CDC_BYTES_MAX);
     int rc = env_dir_list(s->env, s->dir, listed, &l);
-    while (rc == 0 && buf_len(&l.foreign) > 0) {
-        const char *name = (const char *)buf_slice(&l.foreign).data;
+    while (rc == 0 && buf_len(&l.obsolete) > 0) {
+        const char *name = (const char *)buf_slice(&l.obsolete).data;
         const struct path path = path_of(s, name);
         rc = env_file_remove(s->env, path.text);
-        buf_consume(&l.foreign, strlen(name) + 1);
+        buf_consume(&l.obsolete, strlen(name) + 1);
     }
-    buf_fini(&l.foreign);
+    buf_fini(&l.obsolete);
     for (uint32_t i = 0; rc == 0 && i < s->count; i++) {
         const struct path path = segment_path(s, s->segments[i].after);
         struct env_file_facts facts = {0};

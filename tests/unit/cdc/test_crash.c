@@ -45,7 +45,8 @@ static uint64_t groups_read(struct cdc_store *s)
     return index;
 }
 
-/* Each letter of a script is an operation: 'a' applies the next entry, 's' takes a snapshot. */
+/* Each letter of a script is an operation: 'a' applies the next entry, 's' takes a snapshot, 'w' stores
+ * the watermark. */
 static void process_run(struct crash_run *l)
 {
     static const struct cdc_config config = {.retention_bytes = 8000};
@@ -58,6 +59,8 @@ static void process_run(struct crash_run *l)
     const int rc = cdc_store_open(&s, STORE_ID);
     crash_halt_if_failed(l, rc);
     assert_int_equal(rc, 0);
+    if (env_file_stat(l->env, "n1/cdc/mark.new", &(struct env_file_facts){0}) == 0)
+        crash_violation(l, "a temporary file is left");
     const uint64_t complete = l->ops ? s.last : groups_read(&s);
     if (complete < expected->synced || complete < s.last)
         crash_violation(l, "group %u is missing", (unsigned)complete + 1);
@@ -65,6 +68,8 @@ static void process_run(struct crash_run *l)
         if (*op == 'a') {
             applied++;
             assert_int_equal(cdc_store_append(&s, applied - 1, applied, line_of(applied, text)), 0);
+        } else if (*op == 'w') {
+            cdc_store_prune(&s, applied);
         } else {
             assert_int_equal(cdc_store_sync(&s), 0);
             expected->synced = applied;
@@ -77,7 +82,7 @@ static void search(bool fails_sync)
 {
     struct crash_search s = {.live = process_run, .expectation_bytes = sizeof(struct expectation)};
     const struct crash_plan plan = {.name = "three segments",
-                                    .ops = "asaasaaasaaaaaasasaaaaaaaasas",
+                                    .ops = "aswaasaaasaaaaaasasaaaaaaaasas",
                                     .cut = {81, 256},
                                     .seconds = {{"two snapshots", "aasaas"}},
                                     .second_cut = {27, 32},
