@@ -1,6 +1,7 @@
 /* sim_script_request.c — scenarios about single requests: those whose client disconnects or stalls,
  * those that compute for a long time, and the state that they share. */
 #include "sim_script_ask.h"
+#include "sim_slow.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -247,5 +248,41 @@ static const struct sim_scenario many = {
     .play = play_many,
 };
 
+/* ---- a transaction waits at a former leader -------------------------------------------------- */
+
+static void plan_former_leader(struct sim_plan *p)
+{
+    sim_plan_slow(p);
+    p->heartbeat_timeout_ms = 200;
+    p->writer_wait_ms = 1500;
+    for (uint32_t i = 0; i < p->node_count; i++)
+        p->nodes[i].on_disk = true;
+}
+
+/* The hung disk keeps the writer busy, so that the transaction stays queued after the step-down. */
+static void play_former_leader(struct sim_script *g, struct sim_server *leader)
+{
+    static const char body[] = "{\"requests\":[{\"type\":\"sequence\",\"sql\":\"BEGIN IMMEDIATE;"
+                               "REPLACE INTO child VALUES(5,NULL,1);COMMIT\"}]}";
+
+    sim_slow_set(leader, SIM_HUNG_DISK, 100);
+    sim_ask_long(g->sim, leader, "/db/execute", "[\"REPLACE INTO child VALUES(6,NULL,1)\"]");
+    sim_script_pass_ms(g, 30);
+    sim_ask_long(g->sim, leader, "/v2/pipeline", body);
+    sim_script_pass_ms(g, 1700);
+    sim_slow_heal(g->sim);
+    sim_require_long(g, PROMPT_MS, "", "the write");
+    sim_require_long(g, PROMPT_MS, "\"type\":\"ok\"", "the only transaction");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario former_leader = {
+    .name = "transaction_waits_at_former_leader",
+    .text = "-tx-busy-timeout passes after the step-down: the next leader executes the transaction",
+    .nodes = 3,
+    .plan = plan_former_leader,
+    .play = play_former_leader,
+};
+
 const struct sim_scenario *const sim_scripts_of_requests[] = {
-    &disconnects, &long_reads, &long_forwarded, &stalls, &session, &many, NULL};
+    &disconnects, &long_reads, &long_forwarded, &stalls, &session, &many, &former_leader, NULL};

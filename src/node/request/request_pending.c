@@ -111,7 +111,8 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     const bool holder_is_old = holder->transaction != 0 && now_ns - holder->began_ns >= limit_ns;
     const bool locked = req->args.f.step != WIRE_STEP_NONE ? transactions : holder_is_old;
 
-    if (locked && now_ns - req->submitted_ns >= limit_ns)
+    /* After a step-down, the waiting transactions are only about to go to the next leader. */
+    if (locked && d->node->view.role == RAFT_LEADER && now_ns - req->submitted_ns >= limit_ns)
         return err_set(t, ERR_BUSY,
                        "database is locked: other transactions have used the writer for "
                        "too long (-tx-busy-timeout)");
