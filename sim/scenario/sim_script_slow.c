@@ -122,6 +122,46 @@ static const struct sim_scenario slow_twice = {
     .play = play_slow_twice,
 };
 
+static void plan_changes(struct sim_plan *p)
+{
+    plan_defaults(p);
+    p->captures = true;
+    p->services.sink = SIM_SINK_STREAM_ONLY;
+    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++)
+        n->on_disk = false;
+}
+
+/* Each snapshot adds a record to the captured changes. A new consumer reads all of them. */
+static void play_slow_changes(struct sim_script *g, struct sim_server *leader)
+{
+    enum { RECORDS = 30 };
+    int status = 0;
+
+    for (int i = 0; i < RECORDS; i++) {
+        sim_require_post(g, leader, "/db/execute",
+                         "[\"REPLACE INTO child VALUES(2,NULL,random())\"]", "\"results\"",
+                         "a write");
+        sim_require_post(g, leader, "/snapshot", "", "", "a snapshot");
+    }
+    const struct sim_slow_case c = {.through = sim_script_other(g, leader, 0)};
+    sim_slow_set(leader, SIM_SLOW_READS, 100);
+    sim_ask_long(g->sim, leader, "GET /db/changes?after=1 HTTP/1.1\r\nHost: sim\r\n\r\n", "");
+    sim_slow_case_continue(&c, 8);
+    condition_require(c.through, HEALTH_DISK_SLOW, sim_script_bit(leader));
+    free(sim_ask_long_end(g->sim, &status));
+    if (sim_leader(g->sim) != leader)
+        sim_script_met(g);
+}
+
+static const struct sim_scenario slow_changes = {
+    .name = "leader_with_slow_reads_of_changes",
+    .text =
+        "its database is in memory, but writes wait for the reads of a consumer: it is replaced",
+    .nodes = 3,
+    .plan = plan_changes,
+    .play = play_slow_changes,
+};
+
 static void play_hung_disk(struct sim_script *g, struct sim_server *leader)
 {
     leader_is_replaced(g, leader, BY_SEED(g, hung_disks));
@@ -527,4 +567,4 @@ const struct sim_scenario *const sim_scripts_of_slowness[] = {
     &slow_disk,        &hung_disk,     &slow_links,       &two_of_five,  &all_disks,
     &all_links,        &slow_follower, &hung_quorum,      &heavy_tenant, &election_of_three,
     &election_of_five, &priority,      &equal_priorities, &unreliable,   &slow_twice,
-    &narrow_links,     &full_links,    &former_leader,    NULL};
+    &narrow_links,     &full_links,    &former_leader,    &slow_changes, NULL};

@@ -13,6 +13,7 @@
  * applied again, which produces the lost records. Padding precedes each sync, because a power failure
  * during the next write can destroy the whole sector in which that write begins. */
 #include "cdc_int.h"
+#include <rq/env_meter.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/hex.h>
@@ -69,14 +70,15 @@ static int record_write(const struct cdc_store *s, struct env_file *f, uint64_t 
                                 : env_file_write(f, lines.data, lines.len, offset + HEAD_BYTES);
 }
 
-/* Appends the lines of the record at *p, and advances *p. ERR_EOF: there is no valid record. */
+/* Appends the lines of the record at *p, and advances *p. ERR_EOF: there is no valid record.
+ * Writes wait for these reads, so their time counts for the speed of the disk. */
 static int record_read(const struct cdc_store *s, struct env_file *f, struct cdc_position *p,
                        struct buf *text)
 {
     uint8_t head[HEAD_BYTES] = {0};
     size_t got = 0;
 
-    int rc = env_file_read(f, head, sizeof(head), p->offset, &got);
+    int rc = env_meter_read(f, head, sizeof(head), p->offset, &got);
     size_t len = get_u32(head + AT_LEN);
     const uint64_t through = get_u64(head + AT_THROUGH);
     const bool is_padding = through == 0;
@@ -85,7 +87,7 @@ static int record_read(const struct cdc_store *s, struct env_file *f, struct cdc
     uint8_t *lines = buf_reserve(text, len + 1);
     if (!lines)
         return ERR_NOMEM;
-    rc = len ? env_file_read(f, lines, len, p->offset + HEAD_BYTES, &got) : 0;
+    rc = len ? env_meter_read(f, lines, len, p->offset + HEAD_BYTES, &got) : 0;
     if (rc || got < len || get_u32(head) != checksum(s, head, slice_of(lines, len)))
         return rc ? rc : ERR_EOF;
     p->offset += HEAD_BYTES + len;
