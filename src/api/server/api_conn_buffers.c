@@ -225,8 +225,11 @@ void api_conn_buffers_give(struct api_conn *c)
     const bool has_enough =
         a->spare.store_count >= STORES_MAX ||
         (a->spare.store_count >= STORES_MIN && mem_budget_is_short(node_memory_budget(a->node)));
+    /* These bytes would count for the next request, however small it is. */
+    const bool is_large =
+        s->in.cap + http_parser_held(s->parser) > a->limits.http_input_small_bytes;
     /* After a refusal the parser cannot be used again. */
-    if (has_enough || !http_parser_idle(s->parser)) {
+    if (has_enough || is_large || !http_parser_idle(s->parser)) {
         store_free(s);
         return;
     }

@@ -156,6 +156,22 @@ static void test_refusal_for_too_much_input_cancels_the_load(void **state)
     assert_true(fake.upload_canceled);
 }
 
+static void test_an_earlier_body_does_not_count_as_input(void **state)
+{
+    enum { BODY_BYTES = 20000 };
+    static char body[BODY_BYTES + 1];
+
+    (void)state;
+    api->limits.http_input_small_bytes = BODY_BYTES / 2;
+    begin("/nothing", BODY_BYTES);
+    fake_send(&conn, memset(body, ' ', BODY_BYTES));
+    assert_non_null(strstr(fake_written(&conn), "HTTP/1.1 404 "));
+    api->limits.http_input_bytes = 0;
+    begin("/nothing", 1);
+    fake_send(&conn, " ");
+    assert_non_null(strstr(fake_written(&conn), "HTTP/1.1 404 "));
+}
+
 static void test_a_disconnect_cancels_the_load(void **state)
 {
     (void)state;
@@ -321,6 +337,7 @@ int main(void)
         T(test_client_that_sends_faster_waits),
         T(test_early_answer_closes),
         T(test_refusal_for_too_much_input_cancels_the_load),
+        T(test_an_earlier_body_does_not_count_as_input),
         T(test_a_disconnect_cancels_the_load),
         T(test_a_disconnect_after_the_body_cancels_the_load),
         T(test_client_that_pauses_too_long_is_closed),
