@@ -303,10 +303,22 @@ static void measure_failures(const struct node *n, struct health *h)
 
 /* ---- resources ------------------------------------------------------------------------------- */
 
+/* The report also counts one running job that has outlasted the heartbeat timeout. If that timeout is
+ * short, the job may only have waited for a processor a few times. */
+static uint32_t disk_least_ms(struct wire_duration reported, const struct speed_samples *samples)
+{
+    enum { ONE_JOB_MS = 1000 };
+
+    return reported.least_ms > ONE_JOB_MS ? reported.least_ms
+                                          : speed_samples_range(samples).least_ms;
+}
+
 static void measure_machine(const struct node *n, const struct wire_conf *conf, struct health *h)
 {
     const struct wire_speed *own = node_speed(n, n->id);
     const uint64_t wait_ms = env_disk_wait_ns(n->env) / ENV_MS_NS;
+    const uint32_t log_ms = disk_least_ms(own->log, &n->speed.machine.log);
+    const uint32_t files_ms = disk_least_ms(own->files, &n->speed.machine.files);
     uint64_t slow_sync_ms = SLOW_DISK_MS;
 
     for (uint32_t i = 0; conf && i < conf->count; i++) {
@@ -319,12 +331,12 @@ static void measure_machine(const struct node *n, const struct wire_conf *conf, 
                      "an operation on its disk has not ended for %" PRIu64 " s", wait_ms / 1000);
     const uint64_t unused_ms = node_now_ms(n) - n->speed.machine.log.newest_first[0].at_ms;
     const bool log_is_used = n->replication.log.busy || unused_ms <= SPEED_SAMPLE_LIFE_MS;
-    if (log_is_used && own->log.least_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
+    if (log_is_used && log_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
         health_raise(h, HEALTH_DISK_SLOW, NULL, "its disk needs at least %u ms to sync the log",
-                     own->log.least_ms);
-    if (own->files.least_ms >= NODE_SLOW_DISK_MS)
+                     log_ms);
+    if (files_ms >= NODE_SLOW_DISK_MS)
         health_raise(h, HEALTH_DISK_SLOW, NULL,
-                     "its disk needs at least %u ms to read or write a page", own->files.least_ms);
+                     "its disk needs at least %u ms to read or write a page", files_ms);
     if (node_speed_lacks_cpu(own))
         health_raise(h, HEALTH_CPU_SLOW, NULL,
                      "it gets %u%% of a processor, and reacts up to %u ms late",
@@ -350,11 +362,19 @@ static bool link_is_slow(const struct node *n, const struct wire_member *m)
            (may_be_distant ? (uint32_t)DISTANT_LINK_MS : (uint32_t)NODE_SLOW_LINK_MS);
 }
 
+/* Returns NULL for a report of an earlier term: it may have waited for seconds on a slow link. */
+static const struct wire_speed *current_report(const struct node *n, raft_id member)
+{
+    const struct wire_speed *report = node_speed(n, member);
+
+    return report && report->term >= n->view.hard.term ? report : NULL;
+}
+
 /* The reports of the leader may be missing only because they wait behind its entries for this node.
  * Then the other followers tell whether their links to it are slow too. */
 static bool has_only_slow_links(const struct node *n, const struct wire_conf *conf, raft_id member)
 {
-    const struct wire_speed *report = node_speed(n, member);
+    const struct wire_speed *report = current_report(n, member);
 
     if (report)
         return report->quorum_link_ms >= NODE_SLOW_LINK_MS;
@@ -372,7 +392,7 @@ static bool is_left_to_leader(const struct node *n, raft_id member)
 {
     const raft_id leader = n->view.leader;
 
-    return leader != 0 && leader != n->id && leader != member && !node_speed(n, member);
+    return leader != 0 && leader != n->id && leader != member && !current_report(n, member);
 }
 
 /* The end of a slow link that has no fast links is at fault. */

@@ -48,13 +48,15 @@ static void disk_end_interval(struct node *n, const struct env_meter_totals *now
     struct speed_machine *m = &n->speed.machine;
     const uint64_t now_ms = node_now_ms(n), sync_ns = latency_take_fastest_sync(n);
     const uint64_t count = now->operation_count - m->totals.operation_count;
+    /* A disk that serves one request at a time lets a page wait behind a few syncs of this node. */
+    const uint64_t queued_ns = min_u64(SPEED_FACTOR * sync_ns, NODE_SLOW_DISK_MS * ENV_MS_NS);
 
     own_work_update(m, now);
     if (sync_ns > 0)
         speed_samples_add(&m->log, now_ms, sync_ns, explained_ns(n, OWN_WORK_INTERVALS));
     if (count > 0)
         speed_samples_add(&m->files, now_ms, (now->operation_ns - m->totals.operation_ns) / count,
-                          explained_ns(n, OWN_WORK_INTERVALS));
+                          explained_ns(n, OWN_WORK_INTERVALS) + queued_ns);
     /* The samples of the log stay until the next writes, which reach every member. */
     speed_samples_expire(&m->files, now_ms);
 }
