@@ -9,12 +9,21 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* The disk has no model of what the page cache holds, so the cost of a read decides. */
+static bool reads_from_device(const struct host *h)
+{
+    return max_u64(h->disk->config.read_ns, h->slowness.read_ns) >= ENV_MS_NS;
+}
+
 /* The device processes one request at a time, so lanes slow each other down. */
 static void on_result(struct sim_env *e, int rc, uint32_t crc)
 {
     struct host *h = (struct host *)(void *)e;
     uint64_t cost_ns = disk_take_cost(h->disk), at_ns = h->world->now_ns + h->job_ns;
 
+    if (reads_from_device(h))
+        h->device_read_bytes += h->disk->stat.bytes_read - h->examined_read_bytes;
+    h->examined_read_bytes = h->disk->stat.bytes_read;
     if (cost_ns) {
         uint64_t start_ns = at_ns > h->disk_free_ns ? at_ns : h->disk_free_ns;
         h->disk_free_ns = start_ns + cost_ns;
@@ -52,12 +61,6 @@ static void slowness_wait(struct host *h, const char *kind)
     }
 }
 
-/* The disk has no model of what the page cache holds, so the cost of a read decides. */
-static bool reads_from_device(const struct host *h)
-{
-    return max_u64(h->disk->config.read_ns, h->slowness.read_ns) >= ENV_MS_NS;
-}
-
 static void on_call(struct sim_env *e, const struct sim_call *c, bool on_disk)
 {
     struct host *h = (struct host *)(void *)e;
@@ -66,8 +69,6 @@ static void on_call(struct sim_env *e, const struct sim_call *c, bool on_disk)
     if (!on_disk)
         return;
     host_job_switch_point(h);
-    if (reads_from_device(h) && strcmp(c->kind, "read") == 0)
-        h->device_read_bytes += c->b;
     slowness_wait(h, c->kind);
 }
 

@@ -470,6 +470,7 @@ int disk_read(struct sim_disk *d, struct sim_inode *n, void *dst, size_t len, ui
         return ERR_IO;
     }
     *got = content_read(&n->cache, dst, len, offset);
+    d->stat.bytes_read += *got;
     return 0;
 }
 

@@ -77,9 +77,10 @@ struct host {
     struct host_process process;
     struct host_slowness slowness;
     uint64_t cpu_ns, device_read_bytes; /* for env_meter_totals */
-    uint64_t disk_free_ns;              /* the device processes one request at a time */
-    uint64_t calls;                     /* env calls in this incarnation */
-    uint64_t crash_at;                  /* countdown; 0: off */
+    uint64_t examined_read_bytes; /* sim_disk_stat.bytes_read at the last update of that sum */
+    uint64_t disk_free_ns;        /* the device processes one request at a time */
+    uint64_t calls;               /* env calls in this incarnation */
+    uint64_t crash_at;            /* countdown; 0: off */
     enum host_crash crash_kind;
     /* Takes effect at the next env call, or when the code returns. */
     enum end_why { END_NONE, END_CRASH, END_POWER, END_HALT, END_EXIT } ending;
