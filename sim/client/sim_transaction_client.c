@@ -381,9 +381,10 @@ static bool may_be_replayed(const struct sim_transaction_client *c)
 static bool results_may_change(const struct sim_transaction_client *c)
 {
     const struct transaction *t = &c->t;
-    /* A load can bring rows with the reserved ids. */
-    const bool keeps_ids = !c->sim->plan.loads && t->sign_up.is_drawn && t->is_concurrent &&
-                           !may_be_forgotten(c) && !sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
+    /* Only the pinned SQLite reserves ids. A load can bring rows with the reserved ids. */
+    const bool keeps_ids = RQ_SQLITE_HAS_ROWID_HOOK && !c->sim->plan.loads && t->sign_up.is_drawn &&
+                           t->is_concurrent && !may_be_forgotten(c) &&
+                           !sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
 
     return t->has_read || t->sign_up.count > 0 || (t->has_written && !keeps_ids);
 }

@@ -49,8 +49,7 @@ static int frame_write(sqlite3_file *file, const uint8_t *frame, sqlite3_int64 o
 
 static int filter_write(sqlite3_file *file, const void *bytes, int len, sqlite3_int64 offset)
 {
-    const int first_len =
-        sqlite3_libversion_number() >= 3055000 ? DB_PAGE_BYTES : WAL_FRAME_HEADER_BYTES;
+    const int first_len = SQLITE_VERSION_NUMBER >= 3055000 ? DB_PAGE_BYTES : WAL_FRAME_HEADER_BYTES;
     const bool renews_checksum = has_read_frame;
 
     has_read_frame = false;
