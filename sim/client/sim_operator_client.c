@@ -3,6 +3,7 @@
  * documents about a node with that node. It also ends running requests and open transactions of
  * other clients, whose own checks then hold the server to its promise. */
 #include "sim_actor.h"
+#include "sim_cause.h"
 #include "sim_operator_requests.h"
 #include "sim_refusal.h"
 #include <cjson/cJSON.h>
@@ -307,7 +308,8 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     if (expected)
         content_check(c, a);
     else if (a && !sim_refusal_find(a->status, a->body) && !may_be_incomplete(c, a) &&
-             !(r->needs_quiet && a->status >= 500 && actor->sim->disturbed))
+             !(r->needs_quiet && a->status >= 500 &&
+               (actor->sim->disturbed || sim_cause_excuses(&actor->http, SIM_BY_LEADER))))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,
                     r->body ? r->body : "", a->status, a->body);
     if (!r->method) /* the server ends the connection */

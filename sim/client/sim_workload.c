@@ -18,6 +18,7 @@ enum {
     ATTEMPTS_MAX = 6,
     BURST_MAX = 3,
     WAIT_SLACK_MS = 700, /* for network, disks, snapshots and loads */
+    WAIT_SYNCS = 30,     /* their time is added, because snapshots can keep a slow disk busy */
     WAIT_VACUUM_MS = 700,
     PROCESS_STRIDE = SIM_CLIENTS_MAX + SIM_SCRIPTED_CLIENTS + 1
 };
@@ -164,6 +165,7 @@ void sim_clients_check_wait(struct sim *s, uint64_t sent_ns)
     uint64_t holders = s->plan.transaction_client_count + s->plan.generates_sql +
                        s->plan.mount_count + s->plan.application_count;
     uint64_t limit_ms = 2 * holders * s->plan.holder_ms + WAIT_SLACK_MS +
+                        WAIT_SYNCS * s->plan.disk.sync_ns / ENV_MS_NS +
                         (s->vacuumed_ns > sent_ns ? WAIT_VACUUM_MS : 0);
 
     if (s->disturbed)

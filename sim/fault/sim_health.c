@@ -97,13 +97,15 @@ static bool was_slowed(const struct sim_server *v, enum health_kind kind)
     return false;
 }
 
-/* Either end of a bad link may be blamed. Scripts also change the latency of links. */
+/* Either end of a bad link may be blamed. Scripts also change the latency of links. With one event
+ * for each byte, a link carries only about 50 kB/s. */
 static bool links_may_be_slow(const struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (was_slowed(&s->servers[i], HEALTH_LINK_SLOW))
             return true;
-    return s->plan.scenario || world_fault_count(s->world, WORLD_FAULT_LOSS) ||
+    return s->plan.scenario || s->plan.world.net.cut == SIM_SPLIT_BYTE ||
+           world_fault_count(s->world, WORLD_FAULT_LOSS) ||
            world_fault_count(s->world, WORLD_FAULT_PARTITION) ||
            world_fault_count(s->world, WORLD_FAULT_BLACK_HOLE) ||
            world_fault_count(s->world, WORLD_FAULT_HALF_OPEN);

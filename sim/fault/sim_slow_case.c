@@ -71,15 +71,16 @@ static uint64_t median_ns(const struct sim_slow_case *c)
 
 bool sim_slow_case_begin(struct sim_slow_case *c)
 {
-    /* The next leader may have longer links, and other settings. */
-    enum { HOPS = 8, SETTINGS_MS = 25 };
+    /* The next leader may have longer links, and other settings, such as more snapshots. */
+    enum { HOPS = 8, SYNCS = 4, SETTINGS_MS = 25 };
     const uint64_t hop_ns = c->through->sim->plan.world.net.latency_max_ns;
+    const uint64_t sync_ns = c->through->sim->plan.disk.sync_ns;
 
     c->normal_ns = 0;
     const uint64_t ns = median_ns(c);
     if (ns == UINT64_MAX)
         return false;
-    c->normal_ns = 2 * ns + HOPS * hop_ns + SETTINGS_MS * ENV_MS_NS;
+    c->normal_ns = 2 * ns + HOPS * hop_ns + SYNCS * sync_ns + SETTINGS_MS * ENV_MS_NS;
     return true;
 }
 
@@ -92,13 +93,24 @@ static bool has_healthy_quorum(const struct sim *s, uint32_t slow)
     return healthy > s->plan.voter_count / 2;
 }
 
+/* A VACUUM holds the writer while it asks each member for its readers and its disk space. Some seeds
+ * run one twice a second. A slow leader must be replaced nevertheless. */
+static bool vacuum_may_wait(struct sim *s, uint32_t slow, uint64_t since_ns)
+{
+    const struct sim_server *leader = sim_leader(s);
+
+    return leader && !(slow >> leader->at & 1) && s->vacuumed_ns >= since_ns;
+}
+
 static void latency_check(const struct sim_slow_case *c, uint32_t servers)
 {
     struct sim *s = c->through->sim;
+    const uint64_t began_ns = world_now_ns(s->world);
     const uint64_t ns = median_ns(c);
 
     sim_evaluated(s, SIM_L10);
-    if (ns > c->normal_ns)
+    if (ns > c->normal_ns &&
+        !sim_skipped(s, SIM_SKIP_SURVEY, vacuum_may_wait(s, servers, began_ns)))
         sim_violate(s, SIM_L10,
                     "after %d ms with %s on the servers 0x%x, most requests fail or take %" PRIu64
                     " ms; %" PRIu64 " ms are normal",
@@ -107,7 +119,7 @@ static void latency_check(const struct sim_slow_case *c, uint32_t servers)
 }
 
 /* A leader with a higher priority stays until a round trip takes 400 ms (docs/decisions/0085). The
- * usual delay is below that. */
+ * usual delay is below that, and so is the time of a small entry with the usual bandwidth. */
 static uint32_t strength_percent(const struct sim_slow_case *c, uint32_t server)
 {
     const struct sim_plan *p = &c->through->sim->plan;
@@ -115,6 +127,8 @@ static uint32_t strength_percent(const struct sim_slow_case *c, uint32_t server)
 
     for (uint32_t i = 0; i < p->voter_count; i++)
         is_preferred |= p->nodes[server].priority > p->nodes[i].priority;
+    if (c->resource == SIM_SLOW_BANDWIDTH && is_preferred)
+        return 300;
     return c->resource == SIM_SLOW_DELAY && is_preferred ? 150 : 100;
 }
 

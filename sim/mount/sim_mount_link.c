@@ -185,6 +185,8 @@ static struct mount_link *link_create(void *ctx, const char *database, struct cl
     config.part_bytes = (uint32_t)PICK(&m->rng, 0, 0, 300, 2000);
     if (m->sim->programs.election)
         config.timeout_ns = m->config.timeout_ns;
+    if (m->sim->programs.election && m->sim->plan.limits.pending_bytes)
+        config.part_bytes = 300; /* no commit may fail, and larger parts can exceed that limit */
     l->mount = m;
     l->http = (struct sim_http_client){
         .sim = m->sim, .ctx = l, .answered = on_answered, .broken = on_broken};
