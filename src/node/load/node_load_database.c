@@ -276,7 +276,7 @@ void node_load_end_turn(const struct database *d)
     if (u && !u->over && u->state == LOAD_EXECUTING)
         fail(u, ERR_FULL,
              "the load has kept its database open for too long while other databases waited "
-             "(-db-max-open), try again");
+             "for memory or for a place (-db-max-open), try again");
 }
 
 /* ---- at intervals ---------------------------------------------------------------------------- */

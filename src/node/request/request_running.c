@@ -181,7 +181,7 @@ bool request_running_end_turn(struct database *d, bool only_unread)
 {
     static const char text[] =
         "the request has kept its database open for too long while other databases waited "
-        "(-db-max-open), try again";
+        "for memory or for a place (-db-max-open), try again";
     const struct request_table *t = &d->node->request.table;
     bool found = false;
 
