@@ -276,8 +276,8 @@ static bool move_at_another_leader(struct sim_script *g, struct sim_server *lead
     return leadership_pass(g->sim, leader);
 }
 
-/* A hung read keeps one write running and another one queued. A node forwards its queue at the first
- * entry of another leader, so only the running one can outlast the grant. */
+/* A hung read keeps one write running and another one queued. A node forwards its queue as soon as
+ * it knows another leader, so only the running one can outlast the grant. */
 static void later_play(struct sim_script *g, struct sim_server *leader)
 {
     struct sim *s = g->sim;

@@ -259,26 +259,32 @@ static void plan_former_leader(struct sim_plan *p)
         p->nodes[i].on_disk = true;
 }
 
-/* The hung disk keeps the writer busy, so that the transaction stays queued after the step-down. */
+/* The hung disk keeps the writer busy, and no entry of the next leader is applied. In half of the
+ * seeds, the node learns of that leader only after -tx-busy-timeout. */
 static void play_former_leader(struct sim_script *g, struct sim_server *leader)
 {
     static const char body[] = "{\"requests\":[{\"type\":\"sequence\",\"sql\":\"BEGIN IMMEDIATE;"
                                "REPLACE INTO child VALUES(5,NULL,1);COMMIT\"}]}";
+    int status = 0;
 
     sim_slow_set(leader, SIM_HUNG_DISK, 100);
     sim_ask_long(g->sim, leader, "/db/execute", "[\"REPLACE INTO child VALUES(6,NULL,1)\"]");
     sim_script_pass_ms(g, 30);
     sim_ask_long(g->sim, leader, "/v2/pipeline", body);
-    sim_script_pass_ms(g, 1700);
-    sim_slow_heal(g->sim);
-    sim_require_long(g, PROMPT_MS, "", "the write");
+    sim_script_pass_ms(g, 30);
+    if (g->sim->plan.seed % 2)
+        sim_script_isolate(g, leader);
+    sim_script_pass_ms(g, 1600);
+    world_links_heal(g->sim->world);
+    free(sim_ask_long_end(g->sim, &status));
     sim_require_long(g, PROMPT_MS, "\"type\":\"ok\"", "the only transaction");
+    sim_slow_heal(g->sim);
     sim_script_met(g);
 }
 
 static const struct sim_scenario former_leader = {
     .name = "transaction_waits_at_former_leader",
-    .text = "-tx-busy-timeout passes after the step-down: the next leader executes the transaction",
+    .text = "the disk of that node hangs: the next leader executes the transaction",
     .nodes = 3,
     .plan = plan_former_leader,
     .play = play_former_leader,

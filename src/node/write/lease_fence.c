@@ -112,7 +112,7 @@ bool lease_fence_close(struct node *n, struct catalog_lease *l)
     return !executes;
 }
 
-/* Writes stay queued behind a running job, even while other nodes lead. */
+/* Writes stay queued behind a running job, also while there is no leader. */
 void lease_fence_on_elected(struct node *n)
 {
     for (uint32_t i = 0; i < n->request.table.cap; i++) {

@@ -161,10 +161,14 @@ void request_write_resume(struct database *d)
         w->holder.ending || (w->holder.transaction && !env_timer_armed(&w->holder.timer));
     const bool writer_has_work = has_requests || holder_needs_check ||
                                  w->writer.state != WRITER_IDLE || request_write_is_due(d);
+    /* The running job may wait for a disk that hangs, so requests for another leader go ahead. */
+    const raft_id leader = d->node->view.leader;
+    const bool forwards = has_requests && leader != 0 && leader != d->node->id;
 
     if (d->phase != NODE_OPEN)
         return;
-    if (first_of(&w->entry_queue) || (writer_has_work && w->writer.state != WRITER_RUNNING))
+    if (first_of(&w->entry_queue) || forwards ||
+        (writer_has_work && w->writer.state != WRITER_RUNNING))
         database_schedule(d);
 }
 
