@@ -53,6 +53,8 @@ bool apply_memory_must_wait(const struct database *d);
 bool apply_memory_allows_close(const struct database *d);
 /* Returns true while a database runs a batch for which others would have to wait. */
 bool apply_memory_any_grows(const struct node *n);
+/* Returns the bytes of memory that one WAL should not exceed; UINT64_MAX: no limit. */
+uint64_t apply_memory_wal_max(const struct node *n);
 /* Counts the batch that was just filled. Returns false if it must wait. */
 bool apply_memory_admits_batch(struct database *d);
 /* Schedules the waiting databases if d has stopped growing. Returns the one with the oldest entry,

@@ -59,6 +59,14 @@ bool apply_memory_any_grows(const struct node *n)
     return false;
 }
 
+uint64_t apply_memory_wal_max(const struct node *n)
+{
+    enum { MEMORY_SHARE = 8 };
+    const struct db_config *c = &n->config.db;
+
+    return c->budget && !c->on_disk ? c->budget->limit / MEMORY_SHARE : UINT64_MAX;
+}
+
 /* The length of an entry says little, because a few bytes can stand for a whole page. */
 static uint64_t page_count_of(const struct db_entry *e)
 {

@@ -219,13 +219,11 @@ static struct log_entry *entry_find(struct database *d, const struct queued_entr
  * whole page. It restarts only between series, so a batch that ends one must not begin the next. */
 static uint64_t delta_bytes_max(const struct database *d)
 {
-    enum { WAL_SHARE = 1024, MEMORY_SHARE = 8 };
-    const struct db_config *c = &d->node->config.db;
-    uint64_t wal_bytes = d->node->config.limits.wal_bytes;
+    enum { WAL_SHARE = 1024 };
+    const uint64_t wal_bytes =
+        min_u64(d->node->config.limits.wal_bytes, apply_memory_wal_max(d->node));
     const bool in_series = d->apply.state.complete_index != d->applied_index;
 
-    if (c->budget && !c->on_disk)
-        wal_bytes = min_u64(wal_bytes, c->budget->limit / MEMORY_SHARE);
     return in_series ? 0 : wal_bytes / WAL_SHARE;
 }
 

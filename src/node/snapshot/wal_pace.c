@@ -21,7 +21,8 @@ static uint64_t node_limit(const struct node *n)
 
 uint64_t wal_pace_limit(const struct database *d)
 {
-    const uint64_t own = atomic_load(&d->space.working_bytes), of_node = node_limit(d->node);
+    const uint64_t own = atomic_load(&d->space.working_bytes);
+    const uint64_t of_node = min_u64(node_limit(d->node), apply_memory_wal_max(d->node));
 
     return own && own < of_node ? own : of_node;
 }

@@ -13,6 +13,7 @@ import pytest
 
 from common import begin_transaction, errors, failure_text, kill_and_start, series, wait_applied, with_memory
 from harness import eventually, sanitized, until
+from harness.slowness import Disk
 from harness.websocket import WebSocket, frame
 from integration.databases.test_databases_backup import ARCHIVE, archived, backed_up, configure
 from integration.programs.test_pages_parts import commit_file, forge_free_pages
@@ -752,6 +753,31 @@ def test_a_backlog_of_small_changes_to_many_pages_fits(cluster):
     node.resume()
     patient = "query?level=linearizable&linearizable_timeout=1m&timeout=1m"
     assert sql(node, "tenant", "SELECT hex(substr(v, 1, 1)) FROM t LIMIT 1", patient).rows() == [["39"]]
+    print(f"peak: {node.memory_kb('VmHWM') // 1024} MB")
+
+
+@pytest.mark.slow
+@pytest.mark.real_disk
+def test_the_wal_fits_during_a_slow_snapshot(cluster):
+    """The WAL cannot restart while a snapshot reads it."""
+    skip_with_sanitizers(cluster)
+    leader = cluster.start("1")
+    create(leader, "tenant")
+    limit = with_memory(cluster, "2", MEMORY_MB)
+    node = cluster.node("2", flags=replica_of(leader))
+    disk = Disk(cluster, node, "sync")
+    node.wrapper += limit  # the helper of the disk outlives the node, so it stays outside of the control group
+    start_small(node)
+    for _ in range(130):
+        sql(leader, "tenant", f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
+    wait_applied([leader, node])
+    disk.delay(sync=0.5)
+    for i in range(660):
+        rows = f"rowid BETWEEN {i % 66 * 1000} AND {i % 66 * 1000 + 999} AND rowid % 2"
+        sql(leader, "tenant", f"UPDATE t SET v = CAST('{i // 66}' || zeroblob(1999) AS BLOB) WHERE {rows}").result()
+        time.sleep(0.05)
+    disk.delay(sync=0)
+    wait_applied([leader, node])
     print(f"peak: {node.memory_kb('VmHWM') // 1024} MB")
 
 
