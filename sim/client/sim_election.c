@@ -33,7 +33,8 @@ static void freeze(void *ctx)
     struct sim *s = ctx;
     struct sim_election *e = s->programs.election;
 
-    if (!e || !sim_leader(s))
+    /* The client that has started this timer may have finished, and the next one may have begun. */
+    if (!e || e->transactions <= TRANSACTIONS_BEFORE || !sim_leader(s))
         return;
     sim_evaluated(s, SIM_L13);
     e->frozen = sim_leader(s)->host;
