@@ -65,8 +65,8 @@ static unsigned causes_of_run(const struct sim *s)
                       bit_if(SIM_BY_REPLACEMENT, has_loads || has_installs || s->vacuumed_ns != 0);
 
     for (const struct sim_server *v = s->servers; v < s->servers + p->node_count; v++)
-        causes |=
-            bit_if(SIM_BY_DAMAGE, sim_may_have_damage(v)) | bit_if(SIM_BY_LEADER, v->lacked_leader);
+        causes |= bit_if(SIM_BY_DAMAGE, sim_may_have_damage(v)) |
+                  bit_if(SIM_BY_LEADER, v->lacked_leader_ns != 0);
     return causes;
 }
 

@@ -3,7 +3,6 @@
  * documents about a node with that node. It also ends running requests and open transactions of
  * other clients, whose own checks then hold the server to its promise. */
 #include "sim_actor.h"
-#include "sim_cause.h"
 #include "sim_operator_requests.h"
 #include "sim_refusal.h"
 #include <cjson/cJSON.h>
@@ -287,6 +286,17 @@ static bool may_be_incomplete(const struct sim_operator_client *c, const struct 
            (a->status == 200 && strstr(a->body, "\"values\"") && !strstr(a->body, "]}]}"));
 }
 
+/* A priority moves the leadership without any fault. */
+static bool was_quiet(const struct sim_actor *actor)
+{
+    const struct sim *s = actor->sim;
+
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (s->servers[i].lacked_leader_ns >= actor->http.asked.at_ns)
+            return false;
+    return !s->disturbed;
+}
+
 static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
 {
     struct sim_operator_client *c = (struct sim_operator_client *)actor;
@@ -308,8 +318,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     if (expected)
         content_check(c, a);
     else if (a && !sim_refusal_find(a->status, a->body) && !may_be_incomplete(c, a) &&
-             !(r->needs_quiet && a->status >= 500 &&
-               (actor->sim->disturbed || sim_cause_excuses(&actor->http, SIM_BY_LEADER))))
+             !(r->needs_quiet && a->status >= 500 && !was_quiet(actor)))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,
                     r->body ? r->body : "", a->status, a->body);
     if (!r->method) /* the server ends the connection */

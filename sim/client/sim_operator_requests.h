@@ -30,7 +30,7 @@ struct sim_operator_request {
         const char *text;
     } expected[5];
     enum sim_operator_check check;
-    bool needs_quiet; /* after a fault or a change of leader, any status from 500 on is possible */
+    bool needs_quiet; /* after a fault or without a leader, any status from 500 on is possible */
 };
 
 /* The result is static. */

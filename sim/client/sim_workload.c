@@ -18,7 +18,7 @@ enum {
     ATTEMPTS_MAX = 6,
     BURST_MAX = 3,
     WAIT_SLACK_MS = 700, /* for network, disks, snapshots and loads */
-    WAIT_SYNCS = 30,     /* their time is added, because snapshots can keep a slow disk busy */
+    WAIT_SYNCS = 10,     /* their time is added, because snapshots can keep a slow disk busy */
     WAIT_VACUUM_MS = 700,
     PROCESS_STRIDE = SIM_CLIENTS_MAX + SIM_SCRIPTED_CLIENTS + 1
 };

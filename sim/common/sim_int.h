@@ -188,8 +188,9 @@ struct sim_server {
     struct api *api;
     struct daemon *daemon;
     bool open, clustered, stopping; /* as in struct daemon_parts */
-    bool lacked_leader; /* at some time after the cluster had formed, in any incarnation */
-    uint64_t led_ns;    /* last time when it was leader, in any incarnation */
+    /* When it was last seen without a leader, after the cluster had formed; 0: in no incarnation. */
+    uint64_t lacked_leader_ns;
+    uint64_t led_ns; /* last time when it was leader, in any incarnation */
     uint64_t last_contact_ns, last_contact_ms; /* last contact with its leader: virtual time, and
                                                 * the value that raft reports */
 };

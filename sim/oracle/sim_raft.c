@@ -578,7 +578,7 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     m->leads_commit = false;
     raft_view_get(r, &view);
     if (!s->forming && (view.leader == 0 || view.transferring))
-        v->lacked_leader = true;
+        v->lacked_leader_ns = world_now_ns(s->world);
     if (m->inspections % 8 == 0)
         sim_bounds_inspect(s, v);
     if (m->inspections++ % 64 == 0) {
