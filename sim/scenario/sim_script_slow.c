@@ -162,6 +162,46 @@ static const struct sim_scenario slow_changes = {
     .play = play_slow_changes,
 };
 
+static void plan_log_reads(struct sim_plan *p)
+{
+    plan_defaults(p);
+    p->captures = false;
+    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        n->on_disk = false;
+        n->entry_cache_bytes = 1;
+        n->segment_bytes = 16384;
+        n->append_count_max = 1;
+    }
+}
+
+/* New entries wait while the leader reads old ones for a follower. */
+static void play_slow_log_reads(struct sim_script *g, struct sim_server *leader)
+{
+    enum { ENTRIES = 60 };
+    const struct sim_slow_case c = {.through = sim_script_other(g, leader, 0)};
+    struct sim_server *behind = sim_script_other(g, leader, 1);
+
+    sim_script_kill(g, behind);
+    for (int i = 0; i < ENTRIES; i++)
+        sim_require_post(g, leader, "/db/execute",
+                         "[\"REPLACE INTO child VALUES(2,NULL,randomblob(9000))\"]", "\"results\"",
+                         "a write");
+    sim_slow_set(leader, SIM_SLOW_READS, 100);
+    sim_script_restart(g, behind);
+    sim_slow_case_continue(&c, 8);
+    condition_require(c.through, HEALTH_DISK_SLOW, sim_script_bit(leader));
+    if (sim_leader(g->sim) != leader)
+        sim_script_met(g);
+}
+
+static const struct sim_scenario slow_log_reads = {
+    .name = "leader_with_slow_reads_of_its_log",
+    .text = "its database is in memory, but a follower needs old entries: it is replaced",
+    .nodes = 3,
+    .plan = plan_log_reads,
+    .play = play_slow_log_reads,
+};
+
 static void play_hung_disk(struct sim_script *g, struct sim_server *leader)
 {
     leader_is_replaced(g, leader, BY_SEED(g, hung_disks));
@@ -564,7 +604,10 @@ static const struct sim_scenario unreliable = {
 };
 
 const struct sim_scenario *const sim_scripts_of_slowness[] = {
-    &slow_disk,        &hung_disk,     &slow_links,       &two_of_five,  &all_disks,
-    &all_links,        &slow_follower, &hung_quorum,      &heavy_tenant, &election_of_three,
-    &election_of_five, &priority,      &equal_priorities, &unreliable,   &slow_twice,
-    &narrow_links,     &full_links,    &former_leader,    &slow_changes, NULL};
+    &slow_disk,         &hung_disk,        &slow_links,
+    &two_of_five,       &all_disks,        &all_links,
+    &slow_follower,     &hung_quorum,      &heavy_tenant,
+    &election_of_three, &election_of_five, &priority,
+    &equal_priorities,  &unreliable,       &slow_twice,
+    &narrow_links,      &full_links,       &former_leader,
+    &slow_changes,      &slow_log_reads,   NULL};

@@ -11,6 +11,7 @@
  * before anything depends on it: the old name of a spare must be removed durably before its head
  * is overwritten. Segments are removed oldest first, so a gap between numbers is always damage. */
 #include "log_store_int.h"
+#include <rq/env_meter.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <stdio.h>
@@ -373,7 +374,8 @@ int log_store_window_get(struct log_store *l, const struct segment *s, uint64_t 
         w->cap = want;
     }
     w->of = NULL;
-    if (env_file_read(s->file, w->buf, want, offset, &w->len))
+    /* Appends wait for this read, so its time counts for the speed of the disk. */
+    if (env_meter_read(s->file, w->buf, want, offset, &w->len))
         return ERR_IO;
     if (w->len < len)
         return ERR_CORRUPT;
