@@ -286,6 +286,13 @@ static bool may_be_incomplete(const struct sim_operator_client *c, const struct 
            (a->status == 200 && strstr(a->body, "\"values\"") && !strstr(a->body, "]}]}"));
 }
 
+/* With syncs of 10 ms, opening a few databases keeps the disk busy for longer than the timeout. */
+static bool may_sync_late(const struct sim *s, const char *body)
+{
+    return s->plan.disk.sync_ns >= 10 * ENV_MS_NS && s->plan.tenant_count > 0 &&
+           strstr(body, "[+]sync timeout waiting for commit index");
+}
+
 /* A priority moves the leadership without any fault. */
 static bool was_quiet(const struct sim_actor *actor)
 {
@@ -318,6 +325,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     if (expected)
         content_check(c, a);
     else if (a && !sim_refusal_find(a->status, a->body) && !may_be_incomplete(c, a) &&
+             !may_sync_late(actor->sim, a->body) &&
              !(r->needs_quiet && a->status >= 500 && !was_quiet(actor)))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,
                     r->body ? r->body : "", a->status, a->body);

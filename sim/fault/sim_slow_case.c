@@ -95,22 +95,16 @@ static bool has_healthy_quorum(const struct sim *s, uint32_t slow)
 
 /* A VACUUM holds the writer while it asks each member for its readers and its disk space. Some seeds
  * run one twice a second. A slow leader must be replaced nevertheless. */
-static bool vacuum_may_wait(struct sim *s, uint32_t slow, uint64_t since_ns)
-{
-    const struct sim_server *leader = sim_leader(s);
-
-    return leader && !(slow >> leader->at & 1) && s->vacuumed_ns >= since_ns;
-}
-
 static void latency_check(const struct sim_slow_case *c, uint32_t servers)
 {
     struct sim *s = c->through->sim;
     const uint64_t began_ns = world_now_ns(s->world);
+    const bool had_fast_leader = sim_leader(s) && !(servers >> sim_leader(s)->at & 1);
     const uint64_t ns = median_ns(c);
 
     sim_evaluated(s, SIM_L10);
     if (ns > c->normal_ns &&
-        !sim_skipped(s, SIM_SKIP_SURVEY, vacuum_may_wait(s, servers, began_ns)))
+        !sim_skipped(s, SIM_SKIP_SURVEY, had_fast_leader && s->vacuumed_ns >= began_ns))
         sim_violate(s, SIM_L10,
                     "after %d ms with %s on the servers 0x%x, most requests fail or take %" PRIu64
                     " ms; %" PRIu64 " ms are normal",
