@@ -176,6 +176,7 @@ static uint64_t store_id_of(const struct api *a)
 
 static void batch_begin(struct api_queued *d)
 {
+    enum { LARGE_BYTES = 16 * 1024 * 1024, LARGE_PAUSE_MS = 10 };
     struct api_queue *q = &d->queue;
     uint64_t store_id = store_id_of(d->api);
     if (store_id == 0 || api_queue_batch_begin(q, store_id) != 0) {
@@ -184,11 +185,14 @@ static void batch_begin(struct api_queued *d)
     }
     d->api->counters[API_COUNT_QUEUE_OBJECTS_TX] += q->batch.statement_count;
     d->api->counters[API_COUNT_QUEUED_STMTS_TX] += q->batch.statement_count;
-    if (q->batch.statement_count > 0)
-        flush_attempt(d);
     /* Only markers: all batches before them are complete. */
-    else
+    if (q->batch.statement_count == 0)
         batch_end(d, 0);
+    /* It has just been copied twice. Heartbeats must not also wait for the copies of forwarding. */
+    else if (buf_len(&q->batch.payload) > LARGE_BYTES)
+        env_timer_arm(&d->timer, LARGE_PAUSE_MS * ENV_MS_NS);
+    else
+        flush_attempt(d);
     d->room(d);
 }
 
