@@ -495,11 +495,6 @@ static inline bool db_state_is_not_restored(const struct db_state *s)
 {
     return s->origin == DB_ORIGIN_DAMAGED && db_state_is_only_restored(s);
 }
-/* For tests and the simulator: computes a hash of the schema and all rows in order, independent of
- * the page layout. APPLY. */
-int db_content_hash(struct db *d, uint64_t *out) MUST_USE;
-/* Returns 0; ERR_CORRUPT with SQLite's text. APPLY. */
-int db_integrity_check(struct db *d, struct err_text *why) MUST_USE;
 
 /* ---- loads: replacement of the database by a file -------------------------------------------- */
 

@@ -124,7 +124,7 @@ int db_random_of_vfs(sqlite3_vfs *vfs, int len, char *out); /* xRandomness */
 /* Register random() and randomblob(). Returns a SQLite code. */
 int db_functions_install(sqlite3 *conn);
 
-/* ---- connections (db_conn.c, db_extensions.c, db_hash.c) ------------------------------------ */
+/* ---- connections (db_conn.c, db_extensions.c, db_check.c) ----------------------------------- */
 
 enum db_conn_kind {
     DB_CONN_READER,
@@ -160,7 +160,7 @@ struct sql_token db_module_take(struct sql_tokens *t, const char *create);
  * has recorded; otherwise ERR_NOMEM, ERR_CANCELED or ERR_SQL, which fail only the request. */
 int db_machine_code(int sqlite_rc);
 enum db_check_kind { DB_CHECK_ALL, DB_CHECK_WITHOUT_ORDER /* of indexes and primary keys */ };
-/* Run SQLite's integrity check, like db_integrity_check. */
+/* Run SQLite's integrity check; damage gives ERR_CORRUPT. */
 int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why);
 
 /* Returns the effective settings of the published view; none for a file that is no open database. */

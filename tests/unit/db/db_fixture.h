@@ -11,6 +11,7 @@
 
 #include <cmocka.h>
 
+#include "db_content.h"
 #include "env/env_sim.h"
 #include <rq/db.h>
 #include <rq/limits.h>

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "crash_search.h"
+#include "db_content.h"
 #include "env/env_sim.h"
 
 #include <cmocka.h>
