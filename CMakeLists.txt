@@ -196,7 +196,7 @@ if(RQ_SANITIZE)
   target_compile_definitions(rq_env_sim PRIVATE RQ_SANITIZED)
 endif()
 target_compile_options(rq_env_sim PRIVATE ${speed_options})
-rq_module(sim DIR sim SUBDIRS common oracle peer cluster history client mount application fault exchange scenario explain DEPS rq_env_sim rq_daemon rq_local rq_mount_replica rq_client_lease rq_client_pages PkgConfig::CJSON PkgConfig::PCRE2 PkgConfig::ZLIB m)
+rq_module(sim DIR sim SUBDIRS common oracle peer cluster history client mount application fault exchange scenario explain DEPS rq_env_sim rq_daemon rq_offline rq_local rq_mount_replica rq_client_lease rq_client_pages PkgConfig::CJSON PkgConfig::PCRE2 PkgConfig::ZLIB m)
 # The HTTP exchanges that the simulator replays are compiled in, so that rqsim runs without the source tree.
 file(GLOB exchanges CONFIGURE_DEPENDS sim/exchange/files/*.txt tests/compat/exchanges/*.txt)
 list(APPEND exchanges ${CMAKE_SOURCE_DIR}/tests/compat/deviations.txt)

@@ -41,6 +41,7 @@ extern const struct sim_scenario *const sim_scripts_of_stops[];
 extern const struct sim_scenario *const sim_scripts_of_slowness[];
 extern const struct sim_scenario *const sim_scripts_of_leases[];
 extern const struct sim_scenario *const sim_scripts_of_releases[];
+extern const struct sim_scenario *const sim_scripts_of_exports[];
 
 /* ---- sim_script_hostile.c, also for fuzz/fuzz_schema.c --------------------------------------- */
 

@@ -1,5 +1,6 @@
 /* sim_script_sql.c — scenarios with a statement that takes long or never ends, at the same time as
  * other writes. */
+#include "env/env_sim.h"
 #include "sim_scenario.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -133,5 +134,49 @@ static const struct sim_scenario leader_crash = {
     .play = play_leader_crash,
 };
 
+/* ---- the test of SQLite at the start --------------------------------------------------------- */
+
+struct self_test {
+    struct env *env;
+    int rc;
+    struct err_text why;
+};
+
+static void self_test_run(void *ctx)
+{
+    struct self_test *t = ctx;
+
+    t->rc = db_self_test(t->env, &t->why);
+}
+
+static void play_self_test(struct sim_script *g, struct sim_server *leader)
+{
+    enum { ROUNDS = 12, ALLOCATIONS = 3000 };
+    struct sim_disk *disk = sim_disk_clone(host_disk(leader->host), 0);
+
+    for (int i = 0; i < ROUNDS; i++) {
+        struct self_test t = {.env = env_sim_create(disk, prng_u64(&g->rng))};
+        const bool lacks_memory = i > 0;
+        if (lacks_memory)
+            env_sim_alloc_fail_at(t.env, prng_range(&g->rng, 1, ALLOCATIONS));
+        const bool has_returned = env_sim_run(t.env, self_test_run, &t);
+        if (lacks_memory && (!has_returned || t.rc == ERR_NOMEM))
+            sim_script_met(g);
+        else if (!has_returned || t.rc != 0)
+            sim_violate(g->sim, SIM_L1, "a node would not start: %s", t.why.text);
+        if (env_sim_live_blocks(t.env) > 0)
+            sim_violate(g->sim, SIM_N1, "the test of SQLite has not freed its memory");
+        env_sim_destroy(t.env);
+    }
+    sim_disk_destroy(disk);
+}
+
+static const struct sim_scenario self_test = {
+    .name = "self_test_without_memory",
+    .text = "the test at the start of a node does not blame SQLite for a failed allocation",
+    .nodes = 1,
+    .play = play_self_test,
+};
+
 const struct sim_scenario *const sim_scripts_of_sql[] = {&long_write, &endless, &leader_crash,
-                                                         NULL};
+                                                         &self_test, NULL};
