@@ -374,8 +374,12 @@ int log_store_window_get(struct log_store *l, const struct segment *s, uint64_t 
         w->cap = want;
     }
     w->of = NULL;
-    /* Appends wait for this read, so its time counts for the speed of the disk. */
-    if (env_meter_read(s->file, w->buf, want, offset, &w->len))
+    /* Appends wait for this read, so its time counts for the speed of the disk. But a large entry
+     * takes long even on a fast one. */
+    const int rc = want <= LOG_STORE_WINDOW_BYTES
+                       ? env_meter_read(s->file, w->buf, want, offset, &w->len)
+                       : env_file_read(s->file, w->buf, want, offset, &w->len);
+    if (rc)
         return ERR_IO;
     if (w->len < len)
         return ERR_CORRUPT;
