@@ -61,7 +61,7 @@ function(rq_test_support)
   add_library(rq_test_support STATIC ${sources})
   target_include_directories(rq_test_support PRIVATE ${CMAKE_SOURCE_DIR}/include ${CMAKE_SOURCE_DIR}/include/internal ${CMAKE_SOURCE_DIR}/sim)
   target_include_directories(rq_test_support PRIVATE $<TARGET_PROPERTY:rq_db,RQ_FOLDERS>) # for db_content.c
-  target_include_directories(rq_test_support SYSTEM PRIVATE $<TARGET_PROPERTY:rq_sqlite,INTERFACE_INCLUDE_DIRECTORIES>)
+  target_include_directories(rq_test_support SYSTEM PRIVATE ${OPENSSL_INCLUDE_DIRS} $<TARGET_PROPERTY:rq_sqlite,INTERFACE_INCLUDE_DIRECTORIES>)
   target_link_libraries(rq_test_support PUBLIC rq_flags PkgConfig::CMOCKA)
 endfunction()
 
