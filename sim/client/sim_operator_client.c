@@ -287,10 +287,14 @@ static bool may_be_incomplete(const struct sim_operator_client *c, const struct 
 }
 
 /* With syncs of 10 ms, opening a few databases keeps the disk busy for longer than the timeout. */
-static bool may_sync_late(const struct sim *s, const char *body)
+static bool may_sync_late(struct sim *s, const struct sim_answer *a)
 {
-    return s->plan.disk.sync_ns >= 10 * ENV_MS_NS && s->plan.tenant_count > 0 &&
-           strstr(body, "[+]sync timeout waiting for commit index");
+    const bool is_late =
+        a->status == 503 && strstr(a->body, "[+]sync timeout waiting for commit index");
+
+    return sim_skipped(s, SIM_SKIP_LATE_SYNC,
+                       is_late && s->plan.disk.sync_ns >= 10 * ENV_MS_NS &&
+                           s->plan.tenant_count > 0);
 }
 
 /* A priority moves the leadership without any fault. */
@@ -325,8 +329,8 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     if (expected)
         content_check(c, a);
     else if (a && !sim_refusal_find(a->status, a->body) && !may_be_incomplete(c, a) &&
-             !may_sync_late(actor->sim, a->body) &&
-             !(r->needs_quiet && a->status >= 500 && !was_quiet(actor)))
+             !(r->needs_quiet && a->status >= 500 && !was_quiet(actor)) &&
+             !may_sync_late(actor->sim, a))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,
                     r->body ? r->body : "", a->status, a->body);
     if (!r->method) /* the server ends the connection */

@@ -32,7 +32,7 @@
     X(B1, "a backup is a committed state, and replaces neither a newer nor a foreign one")         \
     X(B2, "a restored node has the backup, or the state at the chosen index of the archive")       \
     X(B3, "a moment that is reported as verified restores, and a loss is reported and repaired")   \
-    X(B4, "the export of a stopped node has all its writes, or reports a problem")                 \
+    X(B4, "the export of a stopped node has all its writes, or reports a finding")                 \
     X(A1, "no request exceeds its permissions, also when it is forwarded")                         \
     X(M1, "exactly one cluster forms")                                                             \
     X(V1, "the cluster version rises only if it is confirmed and all members support it")          \

@@ -15,6 +15,7 @@ struct attempt {
     struct env *env;
     int rc;
     struct err_text why, problem; /* problem: the last one that was reported; "": none */
+    bool has_note;                /* such as that of an interrupted write */
     enum offline_state state;     /* of `default` */
 };
 
@@ -24,6 +25,8 @@ static void on_found(void *ctx, enum offline_finding kind, const char *text)
 
     if (kind == OFFLINE_PROBLEM)
         (void)err_set(&x->problem, 0, "%s", text);
+    else
+        x->has_note = true;
 }
 
 static void on_progress(void *ctx, const char *step, uint64_t done, uint64_t total)
@@ -96,7 +99,7 @@ static bool is_truthful(const struct attempt *x, int found, int acknowledged, bo
         return x->state == OFFLINE_COMPLETE && found == acknowledged && !has_problem;
     /* Damage to the last batch can look like an interrupted write. */
     if (x->state == OFFLINE_COMPLETE)
-        return found == acknowledged || found == acknowledged - 1;
+        return found == acknowledged || (found == acknowledged - 1 && x->has_note);
     return has_problem && (x->state != OFFLINE_OUTDATED || found >= 0);
 }
 

@@ -160,7 +160,7 @@ static void play_self_test(struct sim_script *g, struct sim_server *leader)
         if (lacks_memory)
             env_sim_alloc_fail_at(t.env, prng_range(&g->rng, 1, ALLOCATIONS));
         const bool has_returned = env_sim_run(t.env, self_test_run, &t);
-        if (lacks_memory && (!has_returned || t.rc == ERR_NOMEM))
+        if (lacks_memory && t.rc == ERR_NOMEM)
             sim_script_met(g);
         else if (!has_returned || t.rc != 0)
             sim_violate(g->sim, SIM_L1, "a node would not start: %s", t.why.text);
