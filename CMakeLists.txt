@@ -290,7 +290,7 @@ if(BUILD_TESTING)
   rq_tests(catalog LINK rq_env_sim)
   rq_tests(cdc LINK rq_env_sim)
   rq_tests(db LINK rq_env_sim)
-  target_link_options(db_test_self_test PRIVATE LINKER:--wrap=sqlite3_libversion_number)
+  target_link_options(db_test_self_test PRIVATE LINKER:-wrap,sqlite3_libversion_number) # the spelling that zig accepts too
   rq_tests(peer LINK rq_env_sim)
   rq_tests(node LINK rq_env_sim)
   rq_tests(api LINK rq_env_sim)
