@@ -57,7 +57,9 @@ def test_member_starts_from_an_older_copy(cluster):
     """D3.27"""
     one, two, three = three_members(cluster)
     copy = three.folder + ".copy"
+    three.pause()  # so that all files are of one moment
     shutil.copytree(three.folder, copy)
+    three.resume()
     for _ in range(10):
         one.request("POST", "/db/execute", [["INSERT INTO t VALUES(?)", i] for i in range(1000)])
     three.terminate()

@@ -117,7 +117,7 @@ def test_copy_of_a_directory_leaves_the_on_disk_path_of_the_running_node(cluster
     path = f"{cluster.root}/shared.db"
     original, copy = (cluster.node(name, flags=["-on-disk", "-on-disk-path", path, "-node-id", "1"]) for name in "12")
     running(original).execute("CREATE TABLE t(v)")
-    original.process.send_signal(signal.SIGSTOP)
+    original.pause()
     shutil.copytree(original.folder, copy.folder, dirs_exist_ok=True)
     original.process.send_signal(signal.SIGCONT)
     assert contains(outcome(copy), "status 1", "is in use by another node")
