@@ -1,11 +1,15 @@
 /* cdc_feed.c — reads the store for waiting readers, with one job at a time in the APPLY lane.
  *
- * A chunk goes to all readers whose position is within it. Readers at the end of the store wait for
+ * A chunk goes to the readers whose position is within it. Readers at the end of the store wait for
  * GATHER_MS, so that they share one read, and many groups share one write to each socket.
  * Each reader adds a millisecond, which limits the number of such writes per second. */
 #include "cdc_int.h"
 
 enum { GATHER_MS = 20, GATHER_MS_MAX = 200, RETRY_MS = 1000 };
+
+/* Each reader filters and copies its chunk on the event loop. After so many bytes, the remaining
+ * readers wait for the next job. They are then first in the list. */
+enum { DISTRIBUTED_BYTES = 8 * 1024 * 1024 };
 
 static void job_run(struct env_job *job)
 {
@@ -57,15 +61,19 @@ static void job_start(struct cdc *c, uint64_t before)
 static void distribute(struct cdc_feed *f)
 {
     struct list served; /* a callback may add and remove readers */
+    size_t bytes = 0;
 
     ASSERT(f->chunk.through > f->after);
     list_init(&served);
     for (struct list *l = f->readers.next, *next; l != &f->readers; l = next) {
+        if (bytes >= DISTRIBUTED_BYTES)
+            break;
         uint64_t after = LIST_ENTRY(l, struct cdc_reader, link)->after;
         next = l->next;
         if (after >= f->after && after < f->chunk.through) {
             list_remove(l);
             list_push_back(&served, l);
+            bytes += f->chunk.lines.len;
         }
     }
     for (struct list *l; (l = list_pop_front(&served)) != NULL;) {

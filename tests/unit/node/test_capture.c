@@ -324,6 +324,51 @@ static void test_a_lost_voter_delays_the_delivery_for_a_limited_time(void **stat
     end();
 }
 
+enum { MANY_READERS = 64 };
+static struct {
+    struct cdc_reader readers[MANY_READERS];
+    uint32_t served;
+    size_t bytes;
+} many;
+
+static void many_served(struct cdc_reader *r, const struct cdc_chunk *chunk)
+{
+    (void)r;
+    assert_true(chunk->lines.len > 0);
+    many.served++;
+    many.bytes += chunk->lines.len;
+}
+
+static void many_wait(struct env *e, void *ctx)
+{
+    struct cdc *c = t.a.node->default_db->capture.cdc;
+
+    (void)e;
+    (void)ctx;
+    for (struct cdc_reader *r = many.readers; r < many.readers + MANY_READERS; r++) {
+        *r = (struct cdc_reader){.after = cdc_applied_index(c), .done = many_served};
+        list_init(&r->link);
+        cdc_read(c, r);
+    }
+}
+
+/* Each reader filters and copies the chunk on the event loop, which must also send heartbeats. */
+static void test_many_readers_of_a_large_group_take_turns(void **state)
+{
+    static char large[] = "INSERT INTO t VALUES(hex(zeroblob(250000)))";
+
+    (void)state;
+    begin(1);
+    k.configs[0].retention_bytes = k.configs[0].queue_bytes;
+    run_ms(1000);
+    assert_true(host_call(t.a.host, many_wait, NULL));
+    assert_true(host_call(t.a.host, write_submit, large));
+    RUN_UNTIL(many.served > 0);
+    assert_in_range(many.bytes, 1, 10 * 1024 * 1024);
+    RUN_UNTIL(many.served == MANY_READERS);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -332,6 +377,7 @@ int main(void)
         cmocka_unit_test(test_another_voter_delivers_what_a_snapshot_skipped),
         cmocka_unit_test(test_changes_that_no_voter_has_are_reported),
         cmocka_unit_test(test_a_lost_voter_delays_the_delivery_for_a_limited_time),
+        cmocka_unit_test(test_many_readers_of_a_large_group_take_turns),
     };
     return db_library_reports_rows() ? cmocka_run_group_tests(tests, NULL, NULL) : 0;
 }
