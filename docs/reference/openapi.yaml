@@ -886,7 +886,7 @@ paths:
           schema: {type: string}
         - name: tables
           in: query
-          description: Send only the changes of these tables, separated by commas.
+          description: Send only the changes of these tables. Separate up to 1000 names by commas.
           schema: {type: string}
         - name: nofollow
           in: query

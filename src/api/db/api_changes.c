@@ -5,9 +5,11 @@
 #include "api_int.h"
 #include <rq/util/text.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 enum {
     PARAMS_MAX = 256,
+    TABLES_MAX = 1000,
     INDEX_DIGITS_MAX = 19,
     POSITION_MS = 10 * 1000, /* a stream without output gets its position after this time */
     PART_BYTES_MAX = 128 * 1024 * 1024,
@@ -27,7 +29,11 @@ struct stream {
     size_t unsent;      /* output of the connection when the timer was armed */
     char cluster[17];   /* its ID, as in /status */
     bool other_cluster; /* the index of the client is not one of this cluster */
-    struct buf tables;  /* JSON strings, each with a line end; empty: all */
+
+    /* The selected tables, sorted because each event is looked up; none: all. */
+    struct slice *tables; /* they point into `names` */
+    size_t table_count;
+    struct buf names; /* JSON strings, each with a line end */
 };
 
 static void stream_free(struct api_op *op)
@@ -36,7 +42,8 @@ static void stream_free(struct api_op *op)
 
     list_remove(&s->reader.link);
     env_timer_disarm(&s->timer);
-    buf_fini(&s->tables);
+    mem_free(s->tables);
+    buf_fini(&s->names);
     mem_free(s);
 }
 
@@ -82,15 +89,19 @@ void api_changes_set(struct api *a, struct cdc *c)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
+static int table_compare(const void *a, const void *b)
+{
+    return slice_compare_nocase(*(const struct slice *)a, *(const struct slice *)b);
+}
+
 static bool is_selected(void *ctx, struct slice op, struct slice table)
 {
     const struct stream *s = ctx;
 
     (void)op;
-    for (struct slice names = buf_slice(&s->tables); names.len > 0;)
-        if (slice_equal_nocase(text_cut(&names, '\n'), table))
-            return true;
-    return table.len == 0 || buf_len(&s->tables) == 0;
+    if (table.len == 0 || s->table_count == 0)
+        return true;
+    return bsearch(&table, s->tables, s->table_count, sizeof(table), table_compare) != NULL;
 }
 
 /* Ends the JSON object at the end of `out`, after inserting the name of its database. */
@@ -225,7 +236,7 @@ static void read_done(struct cdc_reader *reader, const struct cdc_chunk *chunk)
         return;
     }
     buf_init(&out, PART_BYTES_MAX);
-    if (s->is_sse || reader->database_id || buf_len(&s->tables) > 0) {
+    if (s->is_sse || reader->database_id || s->table_count > 0) {
         lines_put(s, text, &out);
         text = buf_slice(&out);
     }
@@ -271,15 +282,28 @@ static bool index_parse(struct slice text, uint64_t *out)
     return text.len <= INDEX_DIGITS_MAX && text_number(text, UINT64_MAX, out);
 }
 
-static void tables_parse(struct slice list, struct buf *out)
+/* Returns 0, ERR_NOMEM, or ERR_TOO_BIG. */
+static int tables_parse(struct stream *s, struct slice list)
 {
     struct json_writer w;
+    size_t count = 0;
 
     while (list.len > 0) {
-        json_writer_init(&w, out, false, 0);
+        if (++count > TABLES_MAX)
+            return ERR_TOO_BIG;
+        json_writer_init(&w, &s->names, false, 0);
         json_string(&w, text_cut(&list, ','));
-        (void)buf_append_byte(out, '\n');
+        (void)buf_append_byte(&s->names, '\n');
     }
+    if (s->names.failed || count == 0)
+        return s->names.failed;
+    s->tables = mem_alloc(count * sizeof(*s->tables));
+    if (!s->tables)
+        return ERR_NOMEM;
+    for (struct slice names = buf_slice(&s->names); s->table_count < count;)
+        s->tables[s->table_count++] = text_cut(&names, '\n');
+    qsort(s->tables, count, sizeof(*s->tables), table_compare);
+    return 0;
 }
 
 /* Returns 0, ERR_INVALID or ERR_NOMEM. */
@@ -291,10 +315,14 @@ static int request_parse(struct api_request *r, struct stream *s, uint64_t appli
     struct http_param list[PARAMS_MAX];
     uint32_t count = 0;
 
-    tables_parse(r->params.tables, &s->tables);
-    int rc = http_query_parse(r->query_raw, &r->conn->arena, list, PARAMS_MAX, &count, NULL);
+    int rc = tables_parse(s, r->params.tables);
+    if (rc && rc != ERR_NOMEM)
+        return err_set(
+            why, ERR_INVALID,
+            "tables has more than %d names, or is too long: omit it, or use several streams",
+            TABLES_MAX);
     if (rc == 0)
-        rc = s->tables.failed;
+        rc = http_query_parse(r->query_raw, &r->conn->arena, list, PARAMS_MAX, &count, NULL);
     if (rc == ERR_NOMEM)
         return err_set(why, rc, "%s", err_text_of(rc));
     if (rc)
@@ -344,7 +372,7 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
     s->reader.done = read_done;
     list_init(&s->reader.link);
     env_timer_init(&s->timer, a->env, timer_fired, s);
-    buf_init(&s->tables, LIMIT_HTTP_HEADER_BYTES);
+    buf_init(&s->names, LIMIT_HTTP_HEADER_BYTES);
     struct node_status status;
     node_status_get(a->node, &status);
     (void)snprintf(s->cluster, sizeof(s->cluster), "%016llx",

@@ -240,6 +240,20 @@ def test_nofollow_has_acknowledged_writes(cluster):
     stop(node)
 
 
+def test_long_list_of_tables(cluster):
+    """Each event was compared with each name on the event loop, so one request could stop the node for minutes."""
+    node = start(cluster, "tables", {"endpoint": "stream"})
+    insert(node)
+    node.execute("INSERT INTO b VALUES(1)")
+    names = [f"{letter}{number}" for number in range(333) for letter in "aBc"]
+    groups = changes(node, "after=0&tables=" + ",".join([*names[:500], "B", *names[500:]]))
+    assert {event["table"] for group in groups for event in group["events"] if "table" in event} == {"b"}
+    refused = node.request("GET", "/db/changes?nofollow&tables=" + ",".join([*names, "a", "b"]))
+    assert refused.status == 400, refused
+    assert b"more than 1000 names" in refused.body, refused
+    stop(node)
+
+
 def test_stream(cluster):
     node = start(cluster, "stream", {"endpoint": "stream", "retention_bytes": 65536})
     url = f"http://127.0.0.1:{node.http}/db/changes"

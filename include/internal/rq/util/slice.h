@@ -52,7 +52,7 @@ static inline bool slice_begins_with(struct slice s, const char *prefix)
     return s.len >= strlen(prefix) && slice_equal_str(slice_of(s.data, strlen(prefix)), prefix);
 }
 
-/* These three change or ignore only the case of ASCII letters, whatever the locale. */
+/* These four change or ignore only the case of ASCII letters, whatever the locale. */
 static inline uint8_t slice_byte_lower(uint8_t byte)
 {
     return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte | 0x20) : byte;
@@ -71,6 +71,15 @@ static inline bool slice_equal_nocase(struct slice a, struct slice b)
 static inline bool slice_equal_str_nocase(struct slice a, const char *b)
 {
     return slice_equal_nocase(a, slice_str(b));
+}
+
+/* Orders like slice_compare. */
+static inline int slice_compare_nocase(struct slice a, struct slice b)
+{
+    for (size_t i = 0; i < a.len && i < b.len; i++)
+        if (slice_byte_lower(a.data[i]) != slice_byte_lower(b.data[i]))
+            return slice_byte_lower(a.data[i]) - slice_byte_lower(b.data[i]);
+    return (a.len > b.len) - (a.len < b.len);
 }
 
 static inline bool slice_byte_is_space(uint8_t byte)
