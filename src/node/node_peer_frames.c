@@ -90,7 +90,7 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     memcpy(k->raft_addr, h->raft_addr.data, h->raft_addr.len);
     member_copy_check(n);
     sqlite_build_on_handshake(n, h);
-    bootstrap_on_handshake(n, k->versions);
+    bootstrap_on_handshake(n, dialled, h);
     peer_rpc_on_connect(n, c);
     EACH_DATABASE (n, d)
         snapshot_receive_on_connect(d, c);

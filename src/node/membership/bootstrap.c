@@ -16,6 +16,9 @@
  *
  * A member that cannot be reached is removed from the set until it sends a notice again.
  *
+ * A node that has just reached a member of a cluster takes no part in this. That cluster may lack a
+ * leader only for a moment, and new nodes with the same list must join it instead.
+ *
  * Not covered, if more nodes have the same list than are expected: a node grants a reservation,
  * restarts before it has joined the new cluster, and grants another one; or the new leader does not
  * reach a node for RESERVATION_MS, but another node does. Also, if the new leader is lost before
@@ -30,6 +33,10 @@
  * holder counts from its first request: COLLECT_MS for all reservations, then NODE_FOUND_BY_MS
  * (node.h) until it starts to create the cluster. */
 enum { PUSH_MS = 50, PUSH_COUNT = 100, RESERVATION_MS = 60 * 1000, COLLECT_MS = 20 * 1000 };
+
+/* Long enough for a restart of the member. The wait must end, because the creator of a cluster can be
+ * lost before any other node has joined it. */
+enum { MEMBER_WAIT_MS = 60 * 1000 };
 
 /* ---- the set of nodes ------------------------------------------------------------------------ */
 
@@ -92,15 +99,30 @@ static void set_note(struct node *n, const struct wire_member *m)
 
 static bool may_bootstrap(const struct node *n)
 {
-    return n->config.bootstrap_expect > 0 && n->cluster_id == 0 && n->view.leader == 0;
+    return n->config.bootstrap_expect > 0 && n->cluster_id == 0 && n->view.leader == 0 &&
+           env_now_ns(n->env) >= n->membership.bootstrap.waits_until_ns;
 }
 
-/* The creator of a cluster has had a handshake with each member, for its reservation. A node that does
- * not become a member can make the version lower than necessary; the operator can raise it later. */
-void bootstrap_on_handshake(struct node *n, struct version_range supported)
+static void member_reached(struct node *n, const struct wire_hello *h)
+{
+    if (may_bootstrap(n))
+        env_log(n->env, "cluster-bootstrap",
+                "the node at %.*s is a member of a cluster: joining that cluster instead of "
+                "creating one",
+                (int)h->raft_addr.len, (const char *)h->raft_addr.data);
+    n->membership.bootstrap.waits_until_ns = env_now_ns(n->env) + MEMBER_WAIT_MS * ENV_MS_NS;
+}
+
+void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h)
 {
     struct wire_conf *set = &n->membership.bootstrap.set;
+    const struct version_range supported = wire_hello_versions(h);
 
+    if (dialled && h->cluster_id != 0 && n->cluster_id == 0)
+        member_reached(n, h);
+    /* The creator of a cluster has had a handshake with each member, for its reservation. A node that
+     * does not become a member can make the version lower than necessary; the operator can raise it
+     * later. */
     if (supported.max < set->version)
         set->version = supported.max;
 }

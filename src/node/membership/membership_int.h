@@ -227,7 +227,8 @@ void member_advice_on_flags(const struct node *n); /* once, when the node has fo
 /* ---- bootstrap.c ----------------------------------------------------------------------------- */
 
 struct bootstrap_state {
-    struct wire_conf set; /* nodes that have notified this one, by id */
+    struct wire_conf set;    /* nodes that have notified this one, by id */
+    uint64_t waits_until_ns; /* it has reached a member of a cluster, and creates none until then */
 
     /* The reservation that this node has granted. */
     uint64_t reserved_for;    /* store id; 0: none */
@@ -249,8 +250,9 @@ struct bootstrap_state {
     uint32_t pushes;
 };
 
-/* Limits the version of a new cluster to one that the other node supports. */
-void bootstrap_on_handshake(struct node *n, struct version_range supported);
+/* Notes if the other node is a member of a cluster, and limits the version of a new cluster to one
+ * that the other node supports. */
+void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h);
 /* Handles a NOTIFY of another node. done() runs once, possibly within this call. */
 void bootstrap_on_notice(struct node *n, const struct wire_join *j, node_done_fn *done, void *ctx);
 /* This node has just created a cluster with other members. */

@@ -457,6 +457,19 @@ def test_expect_gives_up(cluster):
     assert 2.5 < seconds < 6, f"{seconds:.1f} s"
 
 
+def test_refused_nodes_create_no_second_cluster(cluster):
+    """The new nodes lack the secret, so they do not learn that the first address is a member of a cluster."""
+    member = cluster.start(flags=["-node-secret-file", cluster.write_json("secret", "a" * 32)])
+    added = [cluster.node(name) for name in ("added1", "added2")]
+    addresses = ",".join(f"localhost:{node.raft}" for node in [member, *added])
+    for node in added:
+        node.flags = ["-bootstrap-expect=2", "-bootstrap-expect-timeout=4s", "-join", addresses]
+        node.start()
+    for node in added:
+        node.exits_with(1, "clustering failure: boot timeout", 20)
+        assert "lacks -node-secret-file" in node.log(), node.tail()
+
+
 def test_signal_ends_a_bootstrap(cluster):
     nodes = cluster.expecting(3)
     nodes[0].start()

@@ -18,7 +18,7 @@
 
 #include <cmocka.h>
 
-enum { NODES_MAX = 5, SEEDS = 72 / SAMPLE_STEP };
+enum { NODES_MAX = 6, SEEDS = 72 / SAMPLE_STEP };
 
 struct host_info {
     struct host *host;
@@ -26,6 +26,7 @@ struct host_info {
     struct node *node;
     struct bootstrap_loop *boot;
     struct wire_conf initial_members; /* count 0: no bootstrap */
+    bool stays_down;
     bool done;
     struct node_status status; /* from the last check */
 };
@@ -127,7 +128,7 @@ static void boot_host(struct env *e, void *ctx)
 static void start_later(void *ctx)
 {
     struct host_info *m = ctx;
-    if (!host_up(m->host))
+    if (!host_up(m->host) && !m->stays_down)
         host_start(m->host, boot_host, m);
 }
 
@@ -314,6 +315,37 @@ static void test_a_reservation_for_a_crashed_node_expires(void **state)
     assert_true(stuck <= 5);
 }
 
+static void start_range(uint32_t first, uint32_t end)
+{
+    for (uint32_t i = first; i < end; i++) {
+        t.machines[i].stays_down = false;
+        start_later(&t.machines[i]);
+    }
+}
+
+/* A cluster of three grows to six while two of its members are down. The third has no leader, so no
+ * join succeeds, and the new nodes alone are as many as expected. */
+static void test_new_nodes_wait_for_a_cluster_without_a_leader(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS / 3; seed++) {
+        set_up_world(seed, 6, 6, 3);
+        for (uint32_t i = 3; i < 6; i++)
+            t.machines[i].stays_down = true;
+        while (!t.machines[0].done || !t.machines[1].done || !t.machines[2].done)
+            run_judged(1000);
+        for (uint32_t i = 0; i < 2; i++) {
+            host_crash(t.machines[i].host, HOST_CRASH_PROCESS);
+            t.machines[i].node = NULL;
+        }
+        start_range(3, 6);
+        run_judged(90 * 1000);
+        start_range(0, 2);
+        run_judged(1000);
+        expect_one_cluster_of_all();
+    }
+}
+
 static int group_set_up(void **state)
 {
     (void)state;
@@ -328,6 +360,7 @@ int main(void)
         cmocka_unit_test(test_an_unlisted_node_joins),
         cmocka_unit_test(test_crashes_during_bootstrap),
         cmocka_unit_test(test_a_reservation_for_a_crashed_node_expires),
+        cmocka_unit_test(test_new_nodes_wait_for_a_cluster_without_a_leader),
     };
     return cmocka_run_group_tests(tests, group_set_up, NULL);
 }
