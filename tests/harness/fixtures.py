@@ -63,7 +63,7 @@ def layout(root):
         elif path.stem == "catalog":
             found.add((name, data[:4]))
         elif path.suffix == ".changes" and data:
-            found.add((name, data.find(b"{") == 16 or b"{" not in data[16:]))
+            found.add((name, data.find(b'{"index"') in (16, -1)))  # a checksum can contain a brace
         elif path.suffix in (".image", ".manifest", ".log") and not path.name.startswith("."):
             found.add((name, data[8:10]))
         elif path.stem == "format" or path.suffix == ".sums":
