@@ -239,9 +239,10 @@ static int identity_text(const struct node *n, const struct wire_hello *h, struc
     if (h->expect_id && h->expect_id != n->id)
         return err_set(why, ERR_IDENTITY, "the node at %s has the ID %s", n->raft_addr, n->name);
     if (h->expect_store_id && h->expect_store_id != n->store_id)
-        return err_set(why, ERR_IDENTITY,
-                       "node %s has a new data directory: start it with -join to add it again",
-                       n->name);
+        return err_set(
+            why, ERR_IDENTITY,
+            "node %s has a new data directory, and cannot take part until its join is complete",
+            n->name);
     if (h->id == n->id)
         return err_set(why, ERR_IDENTITY,
                        "the node at %s has the same ID (%s): give each node its own with -node-id",
