@@ -82,6 +82,7 @@ struct db_config {
     uint64_t tag;
     /* With live: other processes may read the file with SQLite. */
     bool shared;
+    bool serves_programs; /* they may ask for former versions of pages, so db_apply keeps some */
     /* -fk, and the last index of the log when this process started
      * (src/storage/db/sql/db_session.c). */
     bool foreign_keys;

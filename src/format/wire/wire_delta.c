@@ -208,17 +208,19 @@ void wire_delta_command(struct buf *commands, struct slice user, struct slice sq
 
 static int delta_take(struct slice body, struct wire_delta *d)
 {
+    enum {
+        KNOWN_FLAGS = WIRE_DELTA_FIRST | WIRE_DELTA_LAST | WIRE_DELTA_CAPTURED | WIRE_DELTA_FILE |
+                      WIRE_DELTA_OF_PROGRAM
+    };
     struct wire_reader r = wire_reader_of(body);
 
-    *d = (struct wire_delta){.flags =
-                                 wire_take_flags(&r, WIRE_DELTA_FIRST | WIRE_DELTA_LAST |
-                                                         WIRE_DELTA_CAPTURED | WIRE_DELTA_FILE)};
+    *d = (struct wire_delta){.flags = wire_take_flags(&r, KNOWN_FLAGS)};
     d->pages = wire_take_slice(&r, wire_take_u32(&r));
     if (d->flags & WIRE_DELTA_LAST) {
         d->state = wire_take_slice(&r, wire_take_u32(&r));
         d->events = wire_take_slice(&r, wire_take_u32(&r));
         d->commands = wire_take_slice(&r, r.left);
-    } else if (d->flags & WIRE_DELTA_CAPTURED) {
+    } else if (d->flags & (WIRE_DELTA_CAPTURED | WIRE_DELTA_OF_PROGRAM)) {
         r.bad = true;
     }
     if ((d->flags & WIRE_DELTA_FILE) &&

@@ -336,6 +336,7 @@ static int open_from(struct database *d, struct err_text *why)
     config.temp_dir = d->dir;
     config.space = &d->space;
     config.live = d->live;
+    config.serves_programs = true;
     config.label = d->label;
     config.id = d->id;
     config.stops_waiting = d->is_pooled ? &d->snapshot.stored.stopping : NULL;

@@ -188,7 +188,7 @@ struct db_versions {
     uint64_t noted;       /* the commit number of the last noted change */
     uint64_t *changed_at; /* by page: the commit number of its last change, and a parity bit */
     uint32_t page_cap;    /* elements of changed_at */
-    bool keeps_pages;     /* a client has asked for pages */
+    bool keeps_pages;     /* a program has asked for pages, or has committed some */
     struct db_former_page {
         uint8_t *bytes;
         uint64_t index; /* commit number of the transaction that replaced this content */
@@ -200,6 +200,8 @@ struct db_versions {
 };
 /* APPLY. Forget all changes, and free the memory. No reader is open. */
 void db_versions_reset(struct db *d);
+/* Keep replaced pages from now on: the programs of other nodes come here if their node fails. */
+void db_versions_keep(struct db *d);
 /* The transaction after the state `before` changes a page. old: NULL if the page is new. */
 void db_versions_note(struct db *d, const struct db_replicated *before, uint32_t number,
                       const uint8_t *old);

@@ -153,6 +153,19 @@ def test_a_write_leaves_a_node_that_has_stopped(cluster):
     nodes[1].kill()
 
 
+def test_a_read_continues_at_a_node_that_no_program_has_used(cluster):
+    """That is the state of each restarted node in a rolling upgrade. It learns of the programs from their commits."""
+    nodes = cluster.three()
+    writer, reader = connect(cluster, nodes[:1]), connect(cluster, nodes[1:])
+    writer.executescript(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(2000, 2000)}; CREATE TABLE u(n)")
+    reader.execute("BEGIN")
+    assert value(reader, "SELECT count(*) FROM u") == 0
+    nodes[0].execute("UPDATE t SET n = 0 WHERE rowid = 1500")
+    wait_equal_bytes(nodes)
+    nodes[1].kill()
+    assert value(reader, "SELECT n FROM t WHERE rowid = 1500") == 1500
+
+
 def test_a_process_waits_only_once_for_a_silent_node(cluster):
     node, silent = cluster.start(), cluster.enter_context(socket.create_server(("127.0.0.1", 0)))
     name = f"file:app?vfs=rqlite&url=http://127.0.0.1:{silent.getsockname()[1]},{urls([node])}"

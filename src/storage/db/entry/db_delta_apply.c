@@ -148,6 +148,8 @@ int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_del
 
     ASSERT(d->writer.term == 0);
     ASSERT(e->index > d->view.index);
+    if ((delta->flags & WIRE_DELTA_OF_PROGRAM) && d->config.serves_programs)
+        db_versions_keep(d);
     if (delta->flags & WIRE_DELTA_FIRST)
         series_begin(d);
     const struct db_series before = d->series;

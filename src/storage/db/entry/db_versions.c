@@ -82,6 +82,13 @@ void db_versions_reset(struct db *d)
     atomic_store(&v->published, d->view.state.last_index);
 }
 
+void db_versions_keep(struct db *d)
+{
+    sqlite3_mutex_enter(d->versions.mutex);
+    d->versions.keeps_pages = true;
+    sqlite3_mutex_leave(d->versions.mutex);
+}
+
 static void changed_at_set(struct db_versions *v, uint32_t number, uint64_t index)
 {
     if (number >= v->page_cap) {

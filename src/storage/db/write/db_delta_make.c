@@ -184,6 +184,8 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
         rc = file_begin(d, DB_SET_KEYS);
     if (rc == 0)
         rc = pages_put(d, DB_SET_KEYS, SIZE_MAX, out);
+    if (writer->of_program)
+        delta.flags |= WIRE_DELTA_OF_PROGRAM;
     if (rows_are_unknown) {
         delta.flags |= WIRE_DELTA_CAPTURED;
         delta.events = slice_str("{\"op\":\"GAP\",\"error\":\"the changed rows are not known: a "
