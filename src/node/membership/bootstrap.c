@@ -17,7 +17,8 @@
  * A member that cannot be reached is removed from the set until it sends a notice again.
  *
  * A node that has just reached a member of a cluster takes no part in this. That cluster may lack a
- * leader only for a moment, and new nodes with the same list must join it instead.
+ * leader only for a moment, and new nodes with the same list must join it instead. The same holds if a
+ * handshake was refused, because the other node may be such a member.
  *
  * Not covered, if more nodes have the same list than are expected: a node grants a reservation,
  * restarts before it has joined the new cluster, and grants another one; or the new leader does not
@@ -36,7 +37,7 @@ enum { PUSH_MS = 50, PUSH_COUNT = 100, RESERVATION_MS = 60 * 1000, COLLECT_MS = 
 
 /* Long enough for a restart of the member. The wait must end, because the creator of a cluster can be
  * lost before any other node has joined it. */
-enum { MEMBER_WAIT_MS = 60 * 1000 };
+enum { POSTPONE_MS = 60 * 1000 };
 
 /* ---- the set of nodes ------------------------------------------------------------------------ */
 
@@ -103,14 +104,12 @@ static bool may_bootstrap(const struct node *n)
            env_now_ns(n->env) >= n->membership.bootstrap.waits_until_ns;
 }
 
-static void member_reached(struct node *n, const struct wire_hello *h)
+void bootstrap_postpone(struct node *n, const char *reason)
 {
     if (may_bootstrap(n))
-        env_log(n->env, "cluster-bootstrap",
-                "the node at %.*s is a member of a cluster: joining that cluster instead of "
-                "creating one",
-                (int)h->raft_addr.len, (const char *)h->raft_addr.data);
-    n->membership.bootstrap.waits_until_ns = env_now_ns(n->env) + MEMBER_WAIT_MS * ENV_MS_NS;
+        env_log(n->env, "cluster-bootstrap", "creating no cluster for the next %d s: %s",
+                POSTPONE_MS / 1000, reason);
+    n->membership.bootstrap.waits_until_ns = env_now_ns(n->env) + POSTPONE_MS * ENV_MS_NS;
 }
 
 void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h)
@@ -119,7 +118,7 @@ void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hell
     const struct version_range supported = wire_hello_versions(h);
 
     if (dialled && h->cluster_id != 0 && n->cluster_id == 0)
-        member_reached(n, h);
+        bootstrap_postpone(n, "a node of the join list is a member of a cluster already");
     /* The creator of a cluster has had a handshake with each member, for its reservation. A node that
      * does not become a member can make the version lower than necessary; the operator can raise it
      * later. */

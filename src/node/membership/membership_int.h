@@ -228,7 +228,7 @@ void member_advice_on_flags(const struct node *n); /* once, when the node has fo
 
 struct bootstrap_state {
     struct wire_conf set;    /* nodes that have notified this one, by id */
-    uint64_t waits_until_ns; /* it has reached a member of a cluster, and creates none until then */
+    uint64_t waits_until_ns; /* see bootstrap_postpone */
 
     /* The reservation that this node has granted. */
     uint64_t reserved_for;    /* store id; 0: none */
@@ -250,6 +250,8 @@ struct bootstrap_state {
     uint32_t pushes;
 };
 
+/* A cluster may exist already, so this node takes no part in creating one for a minute. */
+void bootstrap_postpone(struct node *n, const char *reason);
 /* Notes if the other node is a member of a cluster, and limits the version of a new cluster to one
  * that the other node supports. */
 void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h);

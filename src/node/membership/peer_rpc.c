@@ -194,6 +194,9 @@ void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *an
         if (rpc->conn != c || !rpc->own_conn)
             continue;
         rpc->conn = 0;
+        /* That node may be a member of a cluster, with another secret, release or certificate. */
+        if (rpc->kind == RPC_JOIN && answer->rc != ERR_NOMEM)
+            bootstrap_postpone(n, "the handshake with a node of the join list was refused");
         const bool found = rpc->cluster_id && rpc->cluster_id == answer->cluster_id;
         rpc_end(rpc, found ? 0 : answer->rc, NULL, text[0] ? text : NULL);
         return;

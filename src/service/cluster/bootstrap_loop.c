@@ -141,11 +141,8 @@ static void boot_joined(void *ctx, int rc, const char *addr)
         boot_end(b, 0, "");
         return;
     }
-    /* A node that refuses this one may be a member of a cluster, with another secret or a higher
-     * cluster version. Without its notices, this node is in no set that could create a second one. */
-    const bool may_create = b->config.voter && rc != ERR_DENIED;
     b->step = BOOT_NOTIFYING;
-    if (!may_create || boot_visit(b, JOIN_NOTIFY, boot_notified) != 0)
+    if (!b->config.voter || boot_visit(b, JOIN_NOTIFY, boot_notified) != 0)
         boot_wait(b);
 }
 

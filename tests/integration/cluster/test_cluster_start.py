@@ -10,6 +10,7 @@ import time
 import pytest
 
 from harness import eventually, free_ports, start_all, wait_equal, wait_members
+from harness.certificates import Certificates
 
 LIMIT_S = 30
 PROBE_S = 2  # does the address answer HTTP? (§3.2)
@@ -457,17 +458,32 @@ def test_expect_gives_up(cluster):
     assert 2.5 < seconds < 6, f"{seconds:.1f} s"
 
 
-def test_refused_nodes_create_no_second_cluster(cluster):
-    """The new nodes lack the secret, so they do not learn that the first address is a member of a cluster."""
-    member = cluster.start(flags=["-node-secret-file", cluster.write_json("secret", "a" * 32)])
+def tls_flags(certificates, name):
+    """Each name gets its own CA."""
+    authority = certificates.make(f"{name}-ca")
+    certificate, key = certificates.make(name, authority)
+    return ["-node-cert", certificate, "-node-key", key, "-node-ca-cert", authority[0]]
+
+
+@pytest.mark.parametrize("mismatch", ["secret", "certificate"])
+def test_refused_nodes_create_no_second_cluster(cluster, mismatch):
+    """The new nodes do not learn that the first address is a member of a cluster. They also wait while it restarts."""
+    if mismatch == "secret":
+        of_member, of_added = ["-node-secret-file", cluster.write_json("secret", "a" * 32)], []
+    else:
+        certificates = Certificates(cluster.root)
+        of_member, of_added = tls_flags(certificates, "member"), tls_flags(certificates, "added")
+    member = cluster.start(flags=of_member)
     added = [cluster.node(name) for name in ("added1", "added2")]
     addresses = ",".join(f"localhost:{node.raft}" for node in [member, *added])
     for node in added:
-        node.flags = ["-bootstrap-expect=2", "-bootstrap-expect-timeout=4s", "-join", addresses]
+        node.flags = [*of_added, "-bootstrap-expect=2", "-bootstrap-expect-timeout=5s", "-join", addresses]
         node.start()
     for node in added:
+        eventually(lambda node=node: "creating no cluster" in node.log(), node.tail)
+    member.kill()
+    for node in added:
         node.exits_with(1, "clustering failure: boot timeout", 20)
-        assert "lacks -node-secret-file" in node.log(), node.tail()
 
 
 def test_signal_ends_a_bootstrap(cluster):
