@@ -220,7 +220,7 @@ static int delta_take(struct slice body, struct wire_delta *d)
         d->state = wire_take_slice(&r, wire_take_u32(&r));
         d->events = wire_take_slice(&r, wire_take_u32(&r));
         d->commands = wire_take_slice(&r, r.left);
-    } else if (d->flags & (WIRE_DELTA_CAPTURED | WIRE_DELTA_OF_PROGRAM)) {
+    } else if (d->flags & WIRE_DELTA_CAPTURED) {
         r.bad = true;
     }
     if ((d->flags & WIRE_DELTA_FILE) &&

@@ -153,17 +153,19 @@ def test_a_write_leaves_a_node_that_has_stopped(cluster):
     nodes[1].kill()
 
 
-def test_a_read_continues_at_a_node_that_no_program_has_used(cluster):
-    """That is the state of each restarted node in a rolling upgrade. It learns of the programs from their commits."""
+@pytest.mark.parametrize("other", [0, 2], ids=["leader", "follower"])
+def test_a_read_continues_at_a_node_that_no_program_has_used(cluster, other):
+    """That is the state of each restarted node in a rolling upgrade. It learns of programs from a commit of several entries."""
     nodes = cluster.three()
-    writer, reader = connect(cluster, nodes[:1]), connect(cluster, nodes[1:])
-    writer.executescript(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(2000, 2000)}; CREATE TABLE u(n)")
+    nodes[0].execute(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(2000, 2000)}; CREATE TABLE u(n)")
+    wait_equal_bytes(nodes)
+    writer, reader = connect(cluster, [nodes[1]]), connect(cluster, [nodes[1], nodes[other]])
     reader.execute("BEGIN")
     assert value(reader, "SELECT count(*) FROM u") == 0
-    nodes[0].execute("UPDATE t SET n = 0 WHERE rowid = 1500")
+    writer.execute("UPDATE t SET n = 0, b = randomblob(2000)")
     wait_equal_bytes(nodes)
     nodes[1].kill()
-    assert value(reader, "SELECT n FROM t WHERE rowid = 1500") == 1500
+    assert value(reader, "SELECT count(*) FROM t WHERE n > 0") == 2000
 
 
 def test_a_process_waits_only_once_for_a_silent_node(cluster):

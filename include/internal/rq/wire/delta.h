@@ -30,7 +30,7 @@ enum { /* flags */
        WIRE_DELTA_CAPTURED = 4, /* with LAST: the leader captures row changes */
        /* With FIRST and LAST, without pages: the preceding chunks of a load are the new main file. */
        WIRE_DELTA_FILE = 8,
-       WIRE_DELTA_OF_PROGRAM = 16, /* with LAST: a program has committed these pages */
+       WIRE_DELTA_OF_PROGRAM = 16, /* a program has committed these pages */
 };
 
 struct wire_page {

@@ -184,8 +184,6 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
         rc = file_begin(d, DB_SET_KEYS);
     if (rc == 0)
         rc = pages_put(d, DB_SET_KEYS, SIZE_MAX, out);
-    if (writer->of_program)
-        delta.flags |= WIRE_DELTA_OF_PROGRAM;
     if (rows_are_unknown) {
         delta.flags |= WIRE_DELTA_CAPTURED;
         delta.events = slice_str("{\"op\":\"GAP\",\"error\":\"the changed rows are not known: a "
@@ -227,13 +225,16 @@ static void entry_note(struct db *d, bool last)
 /* Makes the next entry of a series. Returns DB_MORE unless it is the last one. */
 static int delta_put(struct db *d, struct buf *out)
 {
-    uint8_t flags = d->writer.next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
+    const bool is_first = d->writer.next_entry == DB_ENTRY_FIRST;
+    uint8_t flags = is_first ? WIRE_DELTA_FIRST : 0;
 
+    if (d->writer.of_program)
+        flags |= WIRE_DELTA_OF_PROGRAM;
     wire_delta_begin(out);
     int rc = 0;
-    if (flags && d->writer.file.pages > 0) /* file_put has called file_begin already */
+    if (is_first && d->writer.file.pages > 0) /* file_put has called file_begin already */
         rc = frames_list(&d->files, d->writer.base.at[DB_SET_MAIN], &d->writer.changed);
-    else if (flags)
+    else if (is_first)
         rc = file_begin(d, DB_SET_MAIN);
     if (rc == 0)
         rc = pages_put(d, DB_SET_MAIN, d->config.delta_bytes, out);

@@ -297,6 +297,7 @@ int db_page_commit(struct db *d, struct db_write *req, struct err_text *why)
     }
     rc = pages_commit(d, req, &q, why);
     d->writer.of_program = true;
+    db_versions_keep(d);
     d->counters.requests.transactions += rc == 0;
     found.print = print;
     return rc ? rc : db_idempotency_keep(d, slice_of(key, sizeof(key)), &found, slice_str(""));
