@@ -126,6 +126,16 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
     peer_rpc_on_disconnect(n, c);
 }
 
+static void on_rejected(void *ctx, raft_id member, peer_conn c, const struct wire_answer *answer)
+{
+    struct node *n = ctx;
+
+    /* That node may be a member of a cluster, with another secret, release or certificate. */
+    if (peer_rpc_is_join(n, c) && answer->rc != ERR_NOMEM)
+        bootstrap_postpone(n, "the handshake with a node of the join list was refused");
+    cluster_conflict_rejected(n, member, c, answer);
+}
+
 static void on_refused(void *ctx, raft_id member)
 {
     struct node *n = ctx;
@@ -447,5 +457,5 @@ const struct peer_events node_peer_events = {
     .refused = on_refused,
     .drained = on_drained,
     .refusing = cluster_conflict_refusing,
-    .rejected = cluster_conflict_rejected,
+    .rejected = on_rejected,
 };

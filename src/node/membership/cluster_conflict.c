@@ -289,9 +289,9 @@ static struct node_rejection *rejection_of(struct node *n, raft_id member)
     return oldest;
 }
 
-void cluster_conflict_rejected(void *ctx, raft_id member, peer_conn c, const struct wire_answer *a)
+void cluster_conflict_rejected(struct node *n, raft_id member, peer_conn c,
+                               const struct wire_answer *a)
 {
-    struct node *n = ctx;
     const struct wire_member *m = node_member(n, member);
     struct err_text text;
 

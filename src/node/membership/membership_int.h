@@ -150,6 +150,7 @@ int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint6
 void peer_rpc_on_own_address(struct node *n, peer_conn c);
 void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void peer_rpc_on_connect(struct node *n, peer_conn c);
+bool peer_rpc_is_join(const struct node *n, peer_conn c); /* the connection is for a join request */
 /* The other node has refused the handshake: ends the request of that connection. */
 void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *a);
 void peer_rpc_on_disconnect(struct node *n, peer_conn c);
@@ -290,9 +291,10 @@ struct cluster_conflict {
 
 void cluster_conflict_init(struct node *n);
 void cluster_conflict_stop(struct node *n);
-/* For struct peer_events: this node refuses a handshake; another node has refused one. */
+/* Events of the peers: this node refuses a handshake; another node has refused one. */
 int cluster_conflict_refusing(void *ctx, int rc, const struct wire_hello *h, struct err_text *why);
-void cluster_conflict_rejected(void *ctx, raft_id member, peer_conn c, const struct wire_answer *a);
+void cluster_conflict_rejected(struct node *n, raft_id member, peer_conn c,
+                               const struct wire_answer *a);
 /* Returns why the member refused the last handshake; NULL: it did not, or is connected. */
 const char *cluster_conflict_of(const struct node *n, raft_id member);
 /* Tells a node that it is no member, if a leader is known and the configuration is committed. The

@@ -181,6 +181,16 @@ void peer_rpc_on_connect(struct node *n, peer_conn c)
     }
 }
 
+bool peer_rpc_is_join(const struct node *n, peer_conn c)
+{
+    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+        const struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
+        if (rpc->conn == c && rpc->kind == RPC_JOIN)
+            return true;
+    }
+    return false;
+}
+
 /* The other node refused the handshake; the answer contains the reason. The connection closes
  * itself. */
 void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *answer)
@@ -194,9 +204,6 @@ void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *an
         if (rpc->conn != c || !rpc->own_conn)
             continue;
         rpc->conn = 0;
-        /* That node may be a member of a cluster, with another secret, release or certificate. */
-        if (rpc->kind == RPC_JOIN && answer->rc != ERR_NOMEM)
-            bootstrap_postpone(n, "the handshake with a node of the join list was refused");
         const bool found = rpc->cluster_id && rpc->cluster_id == answer->cluster_id;
         rpc_end(rpc, found ? 0 : answer->rc, NULL, text[0] ? text : NULL);
         return;
