@@ -28,8 +28,10 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
-    # A shell starts a background job with SIGINT ignored, and the nodes would inherit that.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+    # A shell starts a background job with SIGINT ignored, and the nodes would inherit that. The workers of pytest-xdist
+    # start later and inherit the correction. They could not make it, because they do not always run on their main thread.
+    if not hasattr(config, "workerinput"):
+        signal.signal(signal.SIGINT, signal.default_int_handler)
     if config.option.build:
         os.environ["RQ_BUILD"] = os.path.abspath(config.option.build)
 
