@@ -128,6 +128,8 @@ def is_accepted(kind, case, status, text):
     if kind == "RejectedPositiveData":
         if case.media_type == "application/octet-stream" and "must be a JSON object" in text:  # the bytes are no database file
             return True
+        if case.media_type == "text/plain" and "queue" in case.query and "invalid JSON" in text:  # a text cannot be queued
+            return True
         if duration := re.match(r"(\w+) is not a valid duration", text):  # the pattern allows more than 64 bits of nanoseconds
             return re.search(r"\d{7}", case.query[duration[1]]) is not None
         if re.search(r"[ \[]-?(\d+\.0|[\d.]+e\+\d+)\b", repr(case.body)):  # JSON Schema counts 1.0 as an integer, and the node does not
