@@ -2,7 +2,9 @@
 signatures. MinIO (conda-forge) checks signatures and hashes. gcp-storage-emulator (PyPI) has the JSON API of Google.
 rclone and Garage (conda-forge) ignore the conditions of writes, and rclone loses metadata at a restart."""
 import base64
+import contextlib
 import gzip
+import http.client
 import http.server
 import json
 import os
@@ -61,12 +63,22 @@ def moto(cluster):
                   {"PYTHONPATH": packages.pip("moto", PIP["moto"].split())})
 
 
+class MinioServer(Server):
+    def answers(self):
+        """MinIO first listens for a moment, only to see whether the port is free."""
+        super().answers()
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=5)) as connection:
+            connection.request("GET", "/minio/health/cluster")
+            return connection.getresponse().status == 200
+
+
 def minio(cluster, port=0):
     port, console = port or free_ports(1)[0], free_ports(1)[0]
-    return Server(cluster, [os.path.join(packages.conda("minio", [MINIO]), "minio"), "server", os.path.join(cluster.root, "minio"),
-                          "--address", f"127.0.0.1:{port}", "--console-address", f"127.0.0.1:{console}"], port,
-                  {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_DOMAIN": "localhost", "MINIO_REGION": "lab",
-                   "HOME": cluster.root})
+    command = [os.path.join(packages.conda("minio", [MINIO]), "minio"), "server", os.path.join(cluster.root, "minio"),
+               "--address", f"127.0.0.1:{port}", "--console-address", f"127.0.0.1:{console}"]
+    variables = {"MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_DOMAIN": "localhost", "MINIO_REGION": "lab",
+                 "HOME": cluster.root}
+    return MinioServer(cluster, command, port, variables)
 
 
 def rclone(cluster):
