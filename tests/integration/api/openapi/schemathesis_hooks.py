@@ -34,7 +34,7 @@ REFUSALS = [
     # The state of the cluster.
     "the namespace already exists", "a restore needs a moment", "archive", "STREAM_EXPIRED", "condition not met",
     "does not hold the lease", "available_after", "has changed after if_index", '"default" cannot be dropped',
-    "began in a database with another name",
+    "began in a database with another name", "it began in another database",
 ]
 
 # As in rqlite, these paths ignore the method.
