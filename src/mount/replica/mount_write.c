@@ -233,15 +233,15 @@ static int journal_commit(struct replica *r)
     return 0;
 }
 
-/* The program finalizes its journal, which commits. removes: by unlink(2). Otherwise the program
- * may use exclusive locking, and read on without a new lock; so after a failure the cache is
- * repaired at once. */
-static int journal_end(struct replica *r, bool removes)
+/* The program finalizes its journal, which commits. With exclusive locking it reads on without a
+ * new lock, so after a failure the cache is repaired at once. Such a program can even unlink its
+ * journal, if a change to WAL mode has failed. */
+static int journal_end(struct replica *r)
 {
     int rc = r->transaction.last_page ? journal_commit(r) : 0;
 
     transaction_discard(r);
-    if (rc && !removes)
+    if (rc)
         (void)cache_refresh(r);
     return rc;
 }
@@ -266,7 +266,7 @@ static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
     struct replica_transaction *t = &r->transaction;
 
     if (offset == 0 && slice_equal(bytes, slice_of(zeros, sizeof(zeros))))
-        return journal_end(r, false);
+        return journal_end(r);
     /* The magic number alone follows the name of a super-journal. With a super-journal, SQLite
  * would ignore an error of the commit. */
     if (slice_equal(bytes, slice_of(magic, sizeof(magic))))
@@ -431,7 +431,7 @@ static int file_truncate(struct mount_file *f, uint64_t bytes)
     if (f->kind == MOUNT_WAL && bytes < wal_frame_offset(r->wal.tail + 1))
         rc = wal_empty(r);
     else if (f->kind == MOUNT_JOURNAL && bytes == 0)
-        rc = journal_end(r, false);
+        rc = journal_end(r);
     replica_busy_end(r);
     return rc;
 }
@@ -457,7 +457,7 @@ int replica_remove(struct replica *r, enum mount_kind kind)
         return ERR_NOT_FOUND; /* it must not look like a commit */
     if (kind != MOUNT_JOURNAL || !r->transaction.journal_is_closed || !replica_busy_try(r))
         return refuse_other_program(r);
-    int rc = journal_end(r, true);
+    int rc = journal_end(r);
     replica_busy_end(r);
     return rc;
 }
