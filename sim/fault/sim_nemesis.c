@@ -401,6 +401,10 @@ static bool inject_rot(struct sim *s)
     v->damaged = true;
     v->halt_expected = true;
     host_crash(v->host, HOST_CRASH_PROCESS);
+    /* If a power failure removed the hint before the next start, no program could tell this damage
+     * from a torn write (docs/decisions/0100). So the kernel writes its cache first. */
+    if (hits_last)
+        sim_disk_make_durable(c.disk);
     return true;
 }
 

@@ -114,6 +114,13 @@ int log_store_hint_put(struct log_store *l)
     return log_store_poison(l, ERR_IO);
 }
 
+void log_store_hint_sync(struct log_store *l)
+{
+    for (unsigned i = 0; i < 2; i++)
+        if (l->hard_file[i])
+            (void)!env_file_sync(l->hard_file[i]);
+}
+
 /* ---- creation and repair --------------------------------------------------------------------- */
 
 /* Write the complete file under a temporary name, sync, then rename. So an existing copy was

@@ -157,6 +157,8 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
 /* Write l->hard with the next record number to both copies. */
 int log_store_hard_put(struct log_store *l) MUST_USE;
 int log_store_hint_put(struct log_store *l) MUST_USE;
+/* Makes the hints durable before a damaged log is refused. Errors are ignored: the open fails anyway. */
+void log_store_hint_sync(struct log_store *l);
 struct two_copies log_store_hard_copies(const struct log_store_hard_found *found);
 void log_store_hard_close(struct log_store *l);
 

@@ -2,7 +2,7 @@
  * durable.
  *
  *   list names ─► hard state ─► segments, oldest first: every batch ─► last one: torn or damaged?
- *        (only reads so far; after ERR_CORRUPT the disk is unchanged)
+ *        (only reads so far; after ERR_CORRUPT the files are unchanged)
  *   ─► repair: void batch over a torn tail, syncs, hard state copies and hint, leftover files
  *
  * Torn or damaged: a segment with a successor ends at the offset in the successor's head. All
@@ -582,6 +582,9 @@ int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
         rc = rc ? rc : tail_check(&r);
         if (rc == 0)
             rc = directory_repair(&r, found);
+        /* If a power failure removed the hint, the next start would take the damage for a torn tail. */
+        if (rc == ERR_CORRUPT)
+            log_store_hint_sync(l);
     }
     mem_free(r.numbers);
     mem_free(r.offsets);

@@ -466,6 +466,25 @@ static void test_damage_of_a_marked_batch_is_refused(void **state)
     fixture_end(r);
 }
 
+static void test_refused_damage_is_still_refused_after_a_power_failure(void **state)
+{
+    (void)state;
+    for (uint64_t batches = 1; batches <= 2;
+         batches++) { /* the hint alternates between two files */
+        struct fixture *r = fixture_make(0);
+        for (uint64_t i = 1; i <= batches; i++) {
+            assert_int_equal(append(r, i, 1, 1, 96), 0);
+            assert_int_equal(log_store_hint(r->log, 0), 0);
+        }
+        fixture_close(r);
+        assert_int_equal(sim_disk_flip(r->disk, DIR "/0000000001.seg", 512 * batches + 100, 1), 0);
+        assert_int_equal(fixture_open(r), ERR_CORRUPT);
+        fixture_power_cut(r);
+        assert_int_equal(fixture_open(r), ERR_CORRUPT);
+        fixture_end(r);
+    }
+}
+
 static void test_damage_before_a_later_segment_is_refused(void **state)
 {
     (void)state;
@@ -714,6 +733,7 @@ int main(void)
         cmocka_unit_test(test_a_hint_that_finds_no_space_does_not_stop_the_log),
         cmocka_unit_test(test_damage_before_a_later_batch_is_refused),
         cmocka_unit_test(test_damage_of_a_marked_batch_is_refused),
+        cmocka_unit_test(test_refused_damage_is_still_refused_after_a_power_failure),
         cmocka_unit_test(test_damage_before_a_later_segment_is_refused),
         cmocka_unit_test(test_bad_last_batch_is_truncated_and_never_reappears),
         cmocka_unit_test(test_stray_files_are_left_alone),
