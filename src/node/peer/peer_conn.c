@@ -80,7 +80,8 @@ static void conn_closed(void *ctx)
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
-/* The dialling end sends WIRE_PING. Both ends close a connection without input. */
+/* Both ends close a connection without input. So the dialling end sends WIRE_PING if either
+ * direction is idle. */
 static void idle_check(struct peer_conn_state *conn)
 {
     uint64_t now = env_now_ns(conn->set->env);
@@ -99,10 +100,13 @@ static void idle_check(struct peer_conn_state *conn)
         peer_conn_end(conn, ERR_TIMEOUT);
         return;
     }
-    if (conn->dialled && now - conn->last_contact_ns >= idle_ns / 2) {
+    const bool input_is_idle = now - conn->last_contact_ns >= idle_ns / 2;
+    const bool output_is_idle = conn->traffic.sent_bytes == conn->sent_seen;
+    if (conn->dialled && (input_is_idle || output_is_idle)) {
         (void)peer_output_frame(conn, WIRE_PING, 0, slice_of(NULL, 0));
         conn->ping_ns = now;
     }
+    conn->sent_seen = conn->traffic.sent_bytes;
     env_timer_arm(&conn->timer, idle_ns / 2);
 }
 

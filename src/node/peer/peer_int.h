@@ -66,6 +66,7 @@ struct peer_conn_state {
     uint64_t frame_began_ns; /* when the first bytes of the frame in `in` arrived */
     uint64_t ping_ns;        /* time of the last WIRE_PING; 0: none */
     size_t pending_seen;     /* unsent bytes at the last check for idleness */
+    uint64_t sent_seen;      /* traffic.sent_bytes at that check */
     /* The member for which it was dialled; NULL: accepted, or peer_dial. */
     struct peer_target *target;
     /* Called after the connection is closed, before lost(). It updates the creator's state. */

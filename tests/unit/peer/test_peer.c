@@ -428,6 +428,26 @@ static void test_idle_connections_stay_open(void **state)
     world_destroy(t.world);
 }
 
+/* While a join request waits, the leader sends its health reports on that connection. */
+static void test_a_connection_stays_open_if_only_the_accepting_end_sends(void **state)
+{
+    (void)state;
+    struct cluster t;
+
+    cluster_make(&t, 2, 14);
+    app_add_member(&t.apps[0], &t.apps[1]);
+    app_start(&t.apps[1]);
+    app_start(&t.apps[0]);
+    cluster_run(&t, MS(500));
+    for (uint32_t i = 0; i < 60; i++) {
+        app_send_all(&t.apps[1], t.apps[1].last_greeted, i, 1, 100);
+        cluster_run(&t, MS(300));
+        assert_int_equal(t.apps[1].lost, 0);
+    }
+    assert_int_equal(t.apps[0].frames, 60);
+    world_destroy(t.world);
+}
+
 /* On a busy machine, timers are late by more than one round trip. */
 static void test_idle_connections_stay_open_on_a_busy_machine(void **state)
 {
@@ -726,6 +746,7 @@ int main(void)
         cmocka_unit_test(test_two_that_leave_together_do_not_wait_for_each_other),
         cmocka_unit_test(test_member_that_vanished_without_bye_is_detected),
         cmocka_unit_test(test_idle_connections_stay_open),
+        cmocka_unit_test(test_a_connection_stays_open_if_only_the_accepting_end_sends),
         cmocka_unit_test(test_idle_connections_stay_open_on_a_busy_machine),
         cmocka_unit_test(test_damaged_frames_close_the_connection_and_are_not_delivered),
         cmocka_unit_test(test_connection_may_be_closed_in_its_frame_callback),
