@@ -50,6 +50,27 @@ static void test_a_call_leaves_snapshot_and_writer(void **state)
     client_pages_destroy(r);
 }
 
+/* A LOCK names only the last attempt, so a node that was frozen may give the writer to the first. */
+static void test_an_own_earlier_lock_is_not_taken_for_another_client(void **state)
+{
+    struct client_pages *r = client_pages_create(&config, 1);
+    const enum wire_pages_result results[] = {WIRE_PAGES_NO_RESPONSE, WIRE_PAGES_UNAVAILABLE,
+                                              WIRE_PAGES_WRITER_BUSY};
+
+    (void)state;
+    assert_int_equal(client_pages_begin(r, 0, true), CLIENT_PAGES_PENDING);
+    for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++) {
+        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], ""), CLIENT_PAGES_PENDING);
+        assert_false(client_pages_request(r)->waits);
+    }
+    assert_true(client_pages_request(r)->delay_ns > 0);
+    assert_false(client_pages_request(r)->other_node);
+    assert_int_equal(client_pages_attempt_failed(r, 0, WIRE_PAGES_WRITER_BUSY, ""),
+                     CLIENT_PAGES_PENDING);
+    assert_true(client_pages_request(r)->waits);
+    client_pages_destroy(r);
+}
+
 static void test_the_changes_of_a_repeated_sync_add_up(void **state)
 {
     struct client_pages *r = client_pages_create(&config, 1);
@@ -184,6 +205,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_call_leaves_snapshot_and_writer),
+        cmocka_unit_test(test_an_own_earlier_lock_is_not_taken_for_another_client),
         cmocka_unit_test(test_the_changes_of_a_repeated_sync_add_up),
         cmocka_unit_test(test_the_next_operation_leaves_a_node_that_has_failed),
         cmocka_unit_test(test_all_nodes_are_asked_for_a_database_that_is_not_restored),
