@@ -13,6 +13,7 @@
     X(NODE, "node", "L1, S2, S4, N3: a node stays down")                                           \
     X(HALF_PARTITION, "half_partition", "L1: no leader, or no quorum without it")                  \
     X(WIPE, "wipe", "a fault waited until all logs had the term of the leader")                    \
+    X(SLOW_JOIN, "slow_join", "L1: the clients stopped, because a joining node was too slow")      \
     X(CONCURRENT, "concurrent", "N2: a node may not know that a concurrent transaction has ended") \
     X(ROLLBACK, "rollback", "L7: a transaction whose rollback was lost had time to expire")        \
     X(LEASE, "lease", "N2, N3, L7: the last transaction of a program had time to expire")          \

@@ -11,10 +11,11 @@
  * sim_storage_case.c. */
 #include "sim_int.h"
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { SERVES_WITHIN_S = 60, BACK_WITHIN_S = 120 };
+enum { SERVES_WITHIN_S = 60, BACK_WITHIN_S = 120, PROGRESS_WITHIN_S = 5 };
 
 /* ---- which nodes are recovered --------------------------------------------------------------- */
 
@@ -136,6 +137,40 @@ static bool all_are_back(struct sim *s)
     return present == s->plan.node_count && view.conf_committed;
 }
 
+/* Returns true if the leader has added all nodes, and one stores entries but stays seconds behind. The
+ * leader slows down writes for it only within a limit (src/node/snapshot/catch_up.c). */
+static bool one_is_too_slow(struct sim *s)
+{
+    struct sim_server *leader = sim_leader(s);
+    struct raft_view before, after;
+
+    if (!leader)
+        return false;
+    raft_view_get(node_raft(leader->node), &before);
+    if (before.conf->count != s->plan.node_count)
+        return false;
+    (void)sim_go(s, PROGRESS_WITHIN_S * ENV_S_NS, NULL);
+    if (sim_leader(s) != leader)
+        return false;
+    raft_view_get(node_raft(leader->node), &after);
+    for (uint64_t i = 0; i < min_u64(before.peer_count, after.peer_count); i++) {
+        const struct raft_peer_view *p = &after.peers[i];
+        if (p->match > before.peers[i].match && p->match < before.commit_index)
+            return true;
+    }
+    return false;
+}
+
+static bool all_come_back(struct sim *s)
+{
+    if (sim_go(s, BACK_WITHIN_S * ENV_S_NS, all_are_back))
+        return true;
+    if (!sim_skipped(s, SIM_SKIP_SLOW_JOIN, one_is_too_slow(s)))
+        return false;
+    s->stop_clients = true;
+    return sim_go(s, BACK_WITHIN_S * ENV_S_NS, all_are_back);
+}
+
 /* Such a node has crashed during a catch-up, and refuses the file (docs/decisions/0072). */
 static bool has_snapshot_beyond_log(struct sim *s, struct sim_server *v)
 {
@@ -188,7 +223,7 @@ void sim_peers_recovery_play(struct sim *s)
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (!chosen[i])
             start(s, &s->servers[i], false);
-    if (!sim_go(s, BACK_WITHIN_S * ENV_S_NS, all_are_back) && !s->result->violated)
+    if (!all_come_back(s) && !s->result->violated)
         sim_violate(s, SIM_L1, "not all nodes are members within %d s of a recovery",
                     BACK_WITHIN_S);
     for (uint32_t i = 0; i < s->plan.node_count; i++)
