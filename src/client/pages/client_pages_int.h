@@ -34,6 +34,7 @@ struct client_pages {
     bool locked;          /* … it has got it, with this version */
 
     uint64_t contested_until_ns; /* until then, a LOCK queues without asking for a free writer */
+    bool has_asked_again;        /* this transaction has asked for a free writer after a refusal */
 
     struct {
         uint64_t last;     /* the last number of a transaction */

@@ -96,10 +96,12 @@ static int refusal_of(enum wire_pages_result result)
  * closed connection, so the LOCK first asks for a free writer once more. */
 static int lock_queue(struct client_pages *r, uint64_t now_ns)
 {
-    const bool may_be_own_attempt = r->failures > 1;
+    const bool may_be_own_attempt = r->failures > 1 && !r->has_asked_again;
 
     r->has_replied = true;
-    if (!may_be_own_attempt)
+    if (may_be_own_attempt)
+        r->has_asked_again = true;
+    else
         r->contested_until_ns = now_ns + (uint64_t)CONTESTED_MS * MS_NS;
     client_pages_lock_prepare(r, now_ns, 0);
     const int rc = client_pages_operation_begin(r, now_ns);

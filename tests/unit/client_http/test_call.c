@@ -65,8 +65,9 @@ static void test_an_own_earlier_lock_is_not_taken_for_another_client(void **stat
     }
     assert_true(client_pages_request(r)->delay_ns > 0);
     assert_false(client_pages_request(r)->other_node);
-    assert_int_equal(client_pages_attempt_failed(r, 0, WIRE_PAGES_WRITER_BUSY, ""),
-                     CLIENT_PAGES_PENDING);
+    /* It asks only once more. Otherwise slow responses would keep it from ever waiting. */
+    for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++)
+        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], ""), CLIENT_PAGES_PENDING);
     assert_true(client_pages_request(r)->waits);
     client_pages_destroy(r);
 }
