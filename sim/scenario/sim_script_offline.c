@@ -6,6 +6,7 @@
 #include <rq/util/assert.h>
 #include <sqlite3.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define EXPORT_PATH "out/export.db"
 
@@ -15,7 +16,7 @@ struct attempt {
     struct env *env;
     int rc;
     struct err_text why, problem; /* problem: the last one that was reported; "": none */
-    bool has_note;                /* such as that of an interrupted write */
+    bool ignores_write;           /* a note has said that the last write is incomplete */
     enum offline_state state;     /* of `default` */
 };
 
@@ -25,8 +26,8 @@ static void on_found(void *ctx, enum offline_finding kind, const char *text)
 
     if (kind == OFFLINE_PROBLEM)
         (void)err_set(&x->problem, 0, "%s", text);
-    else
-        x->has_note = true;
+    else if (strstr(text, "an incomplete write"))
+        x->ignores_write = true;
 }
 
 static void on_progress(void *ctx, const char *step, uint64_t done, uint64_t total)
@@ -99,7 +100,7 @@ static bool is_truthful(const struct attempt *x, int found, int acknowledged, bo
         return x->state == OFFLINE_COMPLETE && found == acknowledged && !has_problem;
     /* Damage to the last batch can look like an interrupted write. */
     if (x->state == OFFLINE_COMPLETE)
-        return found == acknowledged || (found == acknowledged - 1 && x->has_note);
+        return found == acknowledged || (found == acknowledged - 1 && x->ignores_write);
     return has_problem && (x->state != OFFLINE_OUTDATED || found >= 0);
 }
 
