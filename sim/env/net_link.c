@@ -128,6 +128,17 @@ struct link_slowness *world_link_slowness(struct world *w, struct host *from, st
     return &link_of(w, from, to)->slowness;
 }
 
+uint64_t world_links_free_at_ns(const struct world *w)
+{
+    uint64_t ns = 0;
+
+    for (size_t i = 0; i < w->host_count; i++)
+        for (size_t k = 0; k < w->host_count; k++)
+            if (w->net->links[i][k].free_at_ns > ns)
+                ns = w->net->links[i][k].free_at_ns;
+    return ns;
+}
+
 void world_links_heal(struct world *w)
 {
     for (size_t i = 0; i < w->host_count; i++)

@@ -68,6 +68,8 @@ struct link_slowness {
     uint64_t latency_ns, ns_per_kib;
 };
 struct link_slowness *world_link_slowness(struct world *w, struct host *from, struct host *to);
+/* Returns when all links will have sent the segments that wait for their bandwidth now. */
+uint64_t world_links_free_at_ns(const struct world *w);
 void world_links_heal(struct world *w); /* allows all links */
 /* Generators; each changes only pairs among the given hosts. */
 void world_partition_isolate(struct world *w, struct host *const *hosts, size_t count,

@@ -153,14 +153,26 @@ void sim_health_watch(struct sim *s)
 
 /* ---- after the faults ------------------------------------------------------------------------ */
 
+/* Segments that were sent on a narrow link keep their times of arrival, so the link is still slow
+ * after the faults. A follower may report that only when the last frame has arrived. */
+static void backlog_await(struct sim *s)
+{
+    enum { REPORTED_WITHIN_S = 4 };
+    const uint64_t now_ns = world_now_ns(s->world), free_at_ns = world_links_free_at_ns(s->world);
+
+    if (free_at_ns > now_ns + 100 * ENV_MS_NS)
+        (void)sim_go(s, free_at_ns - now_ns + REPORTED_WITHIN_S * ENV_S_NS, NULL);
+}
+
 void sim_health_check_recovered(struct sim *s)
 {
     static const enum health_kind kinds[] = {
         HEALTH_NO_LEADER,     HEALTH_COMMITS_STALLED, HEALTH_APPLY_STALLED,
         HEALTH_READS_STALLED, HEALTH_DISK_SLOW,       HEALTH_DISK_FULL,
         HEALTH_LINK_SLOW,     HEALTH_CPU_SLOW,        HEALTH_MEMBER_UNREACHABLE};
-    const uint64_t until_ns = world_now_ns(s->world) + RECOVERY_S * ENV_S_NS;
 
+    backlog_await(s);
+    const uint64_t until_ns = world_now_ns(s->world) + RECOVERY_S * ENV_S_NS;
     /* With one event for each byte, a link carries about 50 kB/s, so it really is slow. */
     if (world_net(s->world)->cut == SIM_SPLIT_BYTE)
         world_net(s->world)->cut = SIM_SPLIT_WHOLE;
