@@ -358,8 +358,8 @@ int replica_update(struct replica *r, const struct replica_link *l,
         return ERR_BUSY; /* the other thread may have a later reply */
     /* The reply lists the pages of a commit of this mount too. Fetching them would lock out its
      * programs, as the pages of another client do. The next request lists only the rest. */
-    if (operation == WIRE_PAGES_WAIT && !version_equal(&r->version, &before) &&
-        !replica_has(r, &before, &v))
+    const bool only_follows = l != &r->writer.link;
+    if (only_follows && !version_equal(&r->version, &before) && !replica_has(r, &before, &v))
         return ERR_BUSY;
     if (repairs || !replica_has(r, &before, &v)) {
         ASSERT(!r->busy);
