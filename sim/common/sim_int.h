@@ -588,6 +588,11 @@ void sim_members_destroy(struct sim *s);
 void sim_membership_change(struct sim *s);
 void sim_membership_remove(struct sim *s, struct sim_server *by, struct sim_server *member);
 void sim_members_heal(struct sim *s); /* waits until all are members again; else violation of L1 */
+/* As sim_go. It also notes how much the leader slows down writes for a joining voter. */
+bool sim_members_await(struct sim *s, uint32_t seconds, bool (*are_back)(struct sim *s));
+/* Returns true if such a voter stays behind the clients despite the leader's longest pause. It must
+ * then get its vote when the clients have stopped. Time passes. */
+bool sim_members_learner_is_too_slow(struct sim *s);
 
 /* All nodes are members as planned and no removal is pending. Only then may a node lose its
  * disk. */

@@ -5,6 +5,7 @@
  * removal. */
 #include "sim_int.h"
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -16,7 +17,8 @@ struct removal {
 };
 
 struct sim_members {
-    bool healed; /* sim_members_heal has brought all nodes back */
+    bool healed;            /* sim_members_heal has brought all nodes back */
+    bool had_longest_pause; /* of a leader's writer, during sim_members_await */
     struct prng rng;
     struct removal removals[SIM_NODES_MAX]; /* the last removal requested through each node */
     bool away[SIM_NODES_MAX];               /* removal requested, rejoin not requested yet */
@@ -104,6 +106,72 @@ void sim_membership_change(struct sim *s)
         (void)remove_one(s, draw(s, false));
 }
 
+/* ---- a joining voter that is slower than the clients ----------------------------------------- */
+
+static bool is_joining(struct sim *s, const struct raft_conf *conf, raft_id id)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (wire_member_id(slice_str(s->servers[i].name)) == id && s->servers[i].plan->replica)
+            return false;
+    for (uint32_t i = 0; i < conf->count; i++)
+        if (conf->members[i].id == id)
+            return !conf->members[i].voter;
+    return false;
+}
+
+/* Returns true if a joining voter stores entries, but stays seconds behind the leader. */
+static bool learner_stays_behind(struct sim *s)
+{
+    enum { PROGRESS_WITHIN_S = 5 };
+    struct sim_server *leader = sim_leader(s);
+    struct raft_view before, after;
+
+    if (!leader)
+        return false;
+    raft_view_get(node_raft(leader->node), &before);
+    (void)sim_go(s, PROGRESS_WITHIN_S * ENV_S_NS, NULL);
+    if (sim_leader(s) != leader)
+        return false;
+    raft_view_get(node_raft(leader->node), &after);
+    for (uint64_t i = 0; i < min_u64(before.peer_count, after.peer_count); i++) {
+        const struct raft_peer_view *p = &after.peers[i];
+        if (is_joining(s, after.conf, p->id) && p->match > before.peers[i].match &&
+            p->match < before.commit_index)
+            return true;
+    }
+    return false;
+}
+
+static void pause_inspect(struct env *e, void *ctx)
+{
+    enum { LONGEST_PAUSE_MS = 128 }; /* src/node/snapshot/catch_up.c */
+    struct sim_server *leader = ctx;
+    struct node_status status;
+
+    (void)e;
+    node_status_get(leader->node, &status);
+    leader->sim->members->had_longest_pause |= status.transfers.write_pause_ms >= LONGEST_PAUSE_MS;
+}
+
+bool sim_members_await(struct sim *s, uint32_t seconds, bool (*are_back)(struct sim *s))
+{
+    for (uint32_t second = 0; second < seconds; second++) {
+        if (sim_go(s, ENV_S_NS, are_back))
+            return true;
+        struct sim_server *leader = sim_leader(s);
+        if (leader)
+            (void)host_call(leader->host, pause_inspect, leader);
+    }
+    return false;
+}
+
+bool sim_members_learner_is_too_slow(struct sim *s)
+{
+    return sim_skipped(s, SIM_SKIP_SLOW_JOIN,
+                       !s->stop_clients && s->members->had_longest_pause &&
+                           learner_stays_behind(s));
+}
+
 /* ---- end of the faults ----------------------------------------------------------------------- */
 
 /* True if the log of the leader has v with its planned role. */
@@ -189,7 +257,7 @@ void sim_members_heal(struct sim *s)
      * member. */
     for (uint32_t attempt = 0; attempt < 4 && !s->result->violated; attempt++) {
         sim_members_rejoin_missing(s);
-        if (!sim_go(s, 30 * ENV_S_NS, all_back))
+        if (!sim_members_await(s, 30, all_back))
             continue;
         /* A leader may still reap a node that was unreachable for too long before the links were
          * restored. */
@@ -198,7 +266,8 @@ void sim_members_heal(struct sim *s)
         if (s->members->healed)
             return;
     }
-    if (!s->result->violated)
+    /* This function is called again when the clients have stopped. */
+    if (!s->result->violated && !sim_members_learner_is_too_slow(s))
         sim_violate(s, SIM_L1, "not all nodes are members again within 120 s");
 }
 

@@ -11,11 +11,10 @@
  * sim_storage_case.c. */
 #include "sim_int.h"
 #include <rq/util/assert.h>
-#include <rq/util/clamp.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { SERVES_WITHIN_S = 60, BACK_WITHIN_S = 120, PROGRESS_WITHIN_S = 5, LONGEST_PAUSE_MS = 128 };
+enum { SERVES_WITHIN_S = 60, BACK_WITHIN_S = 120 };
 
 /* ---- which nodes are recovered --------------------------------------------------------------- */
 
@@ -137,70 +136,11 @@ static bool all_are_back(struct sim *s)
     return present == s->plan.node_count && view.conf_committed;
 }
 
-static bool is_joining(struct sim *s, const struct raft_conf *conf, raft_id id)
-{
-    for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (wire_member_id(slice_str(s->servers[i].name)) == id && s->servers[i].plan->replica)
-            return false;
-    for (uint32_t i = 0; i < conf->count; i++)
-        if (conf->members[i].id == id)
-            return !conf->members[i].voter;
-    return false;
-}
-
-/* Returns true if a joining voter stores entries, but stays seconds behind the leader. */
-static bool learner_stays_behind(struct sim *s)
-{
-    struct sim_server *leader = sim_leader(s);
-    struct raft_view before, after;
-
-    if (!leader)
-        return false;
-    raft_view_get(node_raft(leader->node), &before);
-    (void)sim_go(s, PROGRESS_WITHIN_S * ENV_S_NS, NULL);
-    if (sim_leader(s) != leader)
-        return false;
-    raft_view_get(node_raft(leader->node), &after);
-    for (uint64_t i = 0; i < min_u64(before.peer_count, after.peer_count); i++) {
-        const struct raft_peer_view *p = &after.peers[i];
-        if (is_joining(s, after.conf, p->id) && p->match > before.peers[i].match &&
-            p->match < before.commit_index)
-            return true;
-    }
-    return false;
-}
-
-struct pause_query {
-    struct node *leader;
-    bool was_longest;
-};
-
-static void pause_inspect(struct env *e, void *ctx)
-{
-    struct pause_query *q = ctx;
-    struct node_status status;
-
-    (void)e;
-    node_status_get(q->leader, &status);
-    q->was_longest |= status.transfers.write_pause_ms >= LONGEST_PAUSE_MS;
-}
-
-/* A leader slows down writes for a joining voter only within a limit (src/node/snapshot/catch_up.c).
- * A node that is even slower must get its vote when the clients have stopped. */
 static bool all_come_back(struct sim *s)
 {
-    struct pause_query q = {0};
-
-    for (uint32_t second = 0; second < BACK_WITHIN_S; second++) {
-        if (sim_go(s, ENV_S_NS, all_are_back))
-            return true;
-        struct sim_server *leader = sim_leader(s);
-        if (leader) {
-            q.leader = leader->node;
-            (void)host_call(leader->host, pause_inspect, &q);
-        }
-    }
-    if (!sim_skipped(s, SIM_SKIP_SLOW_JOIN, q.was_longest && learner_stays_behind(s)))
+    if (sim_members_await(s, BACK_WITHIN_S, all_are_back))
+        return true;
+    if (!sim_members_learner_is_too_slow(s))
         return false;
     s->stop_clients = true;
     return sim_go(s, BACK_WITHIN_S * ENV_S_NS, all_are_back);
