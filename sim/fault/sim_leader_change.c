@@ -53,7 +53,10 @@ static void case_end(void *ctx)
     if (s->faults_over)
         return;
     world_links_heal(s->world);
-    if (!a->struck && prng_chance_ppm(&a->rng, 750000)) /* other faults often prevent it */
+    /* Other faults often prevent the situation. That of DEPOSE is possible in the fewest runs, so
+     * these repeat it. */
+    const bool may_repeat = !a->struck || a->kind == SIM_FAMILY_STALE_LEADER;
+    if (may_repeat && prng_chance_ppm(&a->rng, 750000))
         sim_leader_change_begin(s, a->kind);
 }
 
