@@ -39,7 +39,11 @@ static bool backup_upload(struct objstore *s, int *rc)
 
     env_file_close(file_create(s->env));
     *rc = objstore_put(s, &upload, &cancel, &why);
-    return objstore_stat(s, 0, 0, &found, &cancel, &why) == 0 && found.exists;
+    if (objstore_stat(s, 0, 0, &found, &cancel, &why) != 0 || !found.exists)
+        return false;
+    /* Without its mark, no cluster could tell that the backup is its own, and replace it. */
+    assert_string_equal(found.mark.id, mark.id);
+    return true;
 }
 
 static bool segment_upload(struct objstore *s, int *rc)
