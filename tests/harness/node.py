@@ -78,9 +78,13 @@ class Node:
         env = {"TSAN_OPTIONS": f"suppressions={ROOT}/tests/support/tsan.supp", **os.environ, **self.env}
         if self.wrapper:
             env["ASAN_OPTIONS"] = "detect_leaks=0"  # LeakSanitizer needs ptrace, which strace or missing capabilities prevent
+        command = self.command()
+        # When a supervised program exits, its process group can become orphaned. In the group of pytest, the kernel would then send
+        # SIGHUP and SIGCONT to the nodes that other tests have paused.
+        supervises = "--single" in command or "--" in command
         with open(self.log_path, "ab") as log:
             self.log_offset = log.tell()
-            self.process = subprocess.Popen(self.command(), stdout=log, stderr=log, env=env)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=env, start_new_session=supervises)
         return self
 
     def running(self):

@@ -127,7 +127,7 @@ def test_a_closed_connection_moves_the_lease_before_it_expires(cluster):
     command = librqlite.run_command(f"{cluster.root}/app.db", librqlite.urls([node]), "--single", "app", "--", "sleep", 100)
     hosts = []
     for _ in range(2):
-        hosts.append(cluster.enter_context(subprocess.Popen(command)))
+        hosts.append(cluster.enter_context(subprocess.Popen(command, start_new_session=True)))
         cluster.callback(tree_kill, hosts[-1].pid)
         index = until(lambda: leases(node), "a grant")["app"]["index"]
     time.sleep(1)

@@ -301,7 +301,6 @@ def test_tls_and_permissions(cluster, kind, monkeypatch):
 
 def test_tree_ends_without_single(cluster, node):
     a = Host(cluster, [node], "a", flags=[])
-    a.wrapper = ["setsid"]
     for victim, status in (("mount", -9), ("process group", -9), ("keeper", 125), ("program", 137)):
         a.launch().said("read")
         pids = {"mount": a.process.pid, "process group": -a.process.pid, "keeper": a.children()[0], "program": a.said("pid")[0]}
