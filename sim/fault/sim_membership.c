@@ -108,14 +108,11 @@ void sim_membership_change(struct sim *s)
 
 /* ---- a joining voter that is slower than the clients ----------------------------------------- */
 
-static bool is_joining(struct sim *s, const struct raft_conf *conf, raft_id id)
+static bool is_joining(const struct sim *s, raft_id id)
 {
-    for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (wire_member_id(slice_str(s->servers[i].name)) == id && s->servers[i].plan->replica)
-            return false;
-    for (uint32_t i = 0; i < conf->count; i++)
-        if (conf->members[i].id == id)
-            return !conf->members[i].voter;
+    for (const struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+        if (sim_server_is(v, id))
+            return !v->plan->replica && !sim_conf_votes(s, v);
     return false;
 }
 
@@ -135,7 +132,7 @@ static bool learner_stays_behind(struct sim *s)
     raft_view_get(node_raft(leader->node), &after);
     for (uint64_t i = 0; i < min_u64(before.peer_count, after.peer_count); i++) {
         const struct raft_peer_view *p = &after.peers[i];
-        if (is_joining(s, after.conf, p->id) && p->match > before.peers[i].match &&
+        if (is_joining(s, p->id) && p->match > before.peers[i].match &&
             p->match < before.commit_index)
             return true;
     }
