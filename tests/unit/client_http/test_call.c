@@ -69,6 +69,17 @@ static void test_an_own_earlier_lock_is_not_taken_for_another_client(void **stat
     for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++)
         assert_int_equal(client_pages_attempt_failed(r, 0, results[i], ""), CLIENT_PAGES_PENDING);
     assert_true(client_pages_request(r)->waits);
+
+    /* A later transaction asks again too. */
+    const uint64_t later_ns = UINT64_C(3600) * 1000 * 1000 * 1000;
+    assert_int_equal(client_pages_end(r, 0), CLIENT_PAGES_PENDING);
+    while (client_pages_attempt_failed(r, 0, WIRE_PAGES_NO_RESPONSE, "") == CLIENT_PAGES_PENDING)
+        continue;
+    assert_int_equal(client_pages_begin(r, later_ns, true), CLIENT_PAGES_PENDING);
+    for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++)
+        assert_int_equal(client_pages_attempt_failed(r, later_ns, results[i], ""),
+                         CLIENT_PAGES_PENDING);
+    assert_false(client_pages_request(r)->waits);
     client_pages_destroy(r);
 }
 
