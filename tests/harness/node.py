@@ -81,7 +81,7 @@ class Node:
         command = self.command()
         # When a supervised program exits, its process group can become orphaned. In the group of pytest, the kernel would then send
         # SIGHUP and SIGCONT to the nodes that other tests have paused.
-        supervises = "--single" in command or "--" in command
+        supervises = "--" in command
         with open(self.log_path, "ab") as log:
             self.log_offset = log.tell()
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env=env, start_new_session=supervises)

@@ -469,8 +469,8 @@ static void test_damage_of_a_marked_batch_is_refused(void **state)
 static void test_refused_damage_is_still_refused_after_a_power_failure(void **state)
 {
     (void)state;
-    for (uint64_t batches = 1; batches <= 2;
-         batches++) { /* the hint alternates between two files */
+    /* The hint alternates between two files. */
+    for (uint64_t batches = 1; batches <= 2; batches++) {
         struct fixture *r = fixture_make(0);
         for (uint64_t i = 1; i <= batches; i++) {
             assert_int_equal(append(r, i, 1, 1, 96), 0);
