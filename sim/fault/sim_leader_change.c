@@ -53,10 +53,7 @@ static void case_end(void *ctx)
     if (s->faults_over)
         return;
     world_links_heal(s->world);
-    /* Other faults often prevent the situation. That of DEPOSE is the rarest, so it is also
-     * repeated after a success. */
-    const bool may_repeat = !a->struck || a->kind == SIM_FAMILY_STALE_LEADER;
-    if (may_repeat && prng_chance_ppm(&a->rng, 750000))
+    if (!a->struck && prng_chance_ppm(&a->rng, 750000)) /* other faults often prevent it */
         sim_leader_change_begin(s, a->kind);
 }
 

@@ -635,6 +635,9 @@ static bool fault_draw(struct sim *s, struct sim_fault *f)
         f->family = SIM_FAMILY_MEMBER; /* among so many families, it would be drawn too rarely */
     else if (s->nemesis->planned == 0 && s->plan.family[SIM_FAMILY_RELEASE])
         f->family = SIM_FAMILY_RELEASE; /* its steps take seconds */
+    else if (s->nemesis->planned == 0 && s->plan.family[SIM_FAMILY_STALE_LEADER] &&
+             s->plan.profile == SIM_SWARM)
+        f->family = SIM_FAMILY_STALE_LEADER; /* other faults would mostly prevent its situation */
     f->node = (uint32_t)prng_below(r, s->plan.node_count);
     f->stream = prng_u64(r) >> 32;
     return true;
