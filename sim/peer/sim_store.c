@@ -278,6 +278,25 @@ static bool has_image_with_new_keys(const struct sim_store *store,
     return false;
 }
 
+/* Returns true if the manifest can begin with another image that is at least as new as o. An image
+ * with other keys does not replace one that has the keys of the manifest. */
+static bool has_newer_image(const struct sim_store *store, const struct archive_object *manifest,
+                            const struct sim_object *o)
+{
+    const struct archive_object *image = &o->fields;
+
+    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++) {
+        const struct archive_object *f = &p->fields;
+        if (p == o || !is_kind(p, image->cluster_id, ARCHIVE_IMAGE) || archive_is_piece(f) ||
+            f->database_id != image->database_id)
+            continue;
+        const bool has_suitable_keys = f->keys == manifest->keys || image->keys != manifest->keys;
+        if (has_suitable_keys && f->last >= image->last && f->last <= manifest->last)
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if p, a child or a manifest, cannot be restored without the image o. */
 static bool needs_image(const struct sim_store *store, const struct sim_object *p,
                         const struct sim_object *o)
@@ -289,7 +308,7 @@ static bool needs_image(const struct sim_store *store, const struct sim_object *
                !has_other(store, o, ARCHIVE_IMAGE, image->last, image->last);
     if (!is_kind(p, image->cluster_id, ARCHIVE_MANIFEST) || p->fields.last < image->last)
         return false;
-    return !has_other(store, o, ARCHIVE_IMAGE, image->last, p->fields.last) &&
+    return !has_newer_image(store, &p->fields, o) &&
            !has_image_with_new_keys(store, &p->fields, image) &&
            !has_other(store, o, ARCHIVE_DROPPED, 0, p->fields.base);
 }
