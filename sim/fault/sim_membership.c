@@ -153,8 +153,10 @@ static void pause_inspect(struct env *e, void *ctx)
 bool sim_members_await(struct sim *s, uint32_t seconds, bool (*are_back)(struct sim *s))
 {
     for (uint32_t second = 0; second < seconds; second++) {
-        if (sim_go(s, ENV_S_NS, are_back))
+        if (sim_go(s, ENV_S_NS, are_back)) {
+            s->members->had_longest_pause = false; /* it must not excuse a later join */
             return true;
+        }
         struct sim_server *leader = sim_leader(s);
         if (leader)
             (void)host_call(leader->host, pause_inspect, leader);
