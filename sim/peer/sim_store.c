@@ -257,9 +257,9 @@ static bool has_other(const struct sim_store *store, const struct sim_object *o,
     return false;
 }
 
-/* Returns true if the manifest has other keys than the image, and a later leader has stored that
- * database again with them, or has found an older image with them. That image can have a lower index,
- * if the database has not changed. */
+/* Returns true if the manifest has other keys than the image, and another leader has stored that
+ * database with them, or has found an older image with them. That image can have a lower index, if
+ * the database has not changed, or if the manifest is from an earlier term. */
 static bool has_image_with_new_keys(const struct sim_store *store,
                                     const struct archive_object *manifest,
                                     const struct archive_object *image)
@@ -271,8 +271,8 @@ static bool has_image_with_new_keys(const struct sim_store *store,
         if (!is_kind(p, image->cluster_id, ARCHIVE_IMAGE) || archive_is_piece(f) ||
             f->database_id != image->database_id)
             continue;
-        const bool has_later_leader = f->term > image->term || manifest->term > image->term;
-        if (f->keys == manifest->keys && has_later_leader && f->last <= manifest->last)
+        const bool has_other_leader = f->term > image->term || manifest->term != image->term;
+        if (f->keys == manifest->keys && has_other_leader && f->last <= manifest->last)
             return true;
     }
     return false;
