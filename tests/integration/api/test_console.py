@@ -375,6 +375,24 @@ def test_chart(stage):
     stage.sql("SELECT status, count(*) FROM orders GROUP BY status")
     page.click("=Chart")
     assert page.run("return document.querySelectorAll('svg.chart rect').length") == 4, "a bar for each status"
+    for first, second in (("1", "2"), ("'a'", "'b'")):  # a line, and bars
+        stage.sql(f"SELECT {first}, 9e999 UNION ALL SELECT {second}, 5")
+        page.click("=Chart")
+        page.wait("svg.chart")
+        stage.quiet()  # the browser reports coordinates that are not numbers
+
+
+def test_graphs_after_simultaneous_responses(stage):
+    """Two requests for the metrics can end in the same millisecond of the browser's clock."""
+    page = stage.browser
+    stage.open("cluster", ready=".members td")
+    page.run("const now = Date.now(); Date.now = () => now;")
+
+    def has_three_points():
+        return page.run("document.dispatchEvent(new Event('visibilitychange'));"  # asks again
+                        "return document.querySelector('svg.chart path')?.getAttribute('d').split('L').length >= 3")
+    page.until(has_three_points, "a graph", 30)
+    stage.quiet()
 
 
 def test_statements(stage):

@@ -28,10 +28,10 @@ function frame(label, width, height, low, high, format) {
   return [picture, y];
 }
 
-// series: [{name, points: [[x, y], ...]}] with ascending x; y null: a gap
+// series: [{name, points: [[x, y], ...]}] with ascending x; a y that is null or infinite is a gap
 export function lines(label, series, { width = 640, height = 160, format = short, formatX, minimum = 1 } = {}) {
   const all = series.flatMap((each) => each.points);
-  const values = all.map((point) => point[1]).filter((value) => value !== null);
+  const values = all.map((point) => point[1]).filter(Number.isFinite);
   const xs = all.map((point) => point[0]);
   const span = (list, f, start) => list.reduce((best, value) => f(best, value), start);
   const [low, high] = [Math.min(0, span(values, Math.min, Infinity)), span(values, Math.max, minimum)];
@@ -43,7 +43,7 @@ export function lines(label, series, { width = 640, height = 160, format = short
     let path = '';
     let pen = 'M';
     for (let i = 0; i < points.length; i += step) {
-      if (points[i][1] === null) pen = 'M';
+      if (!Number.isFinite(points[i][1])) pen = 'M';
       else {
         path += `${pen}${x(points[i][0]).toFixed(1)} ${y(points[i][1]).toFixed(1)}${pen === 'M' ? 'h0' : ''}`; // h0: a single point is visible
         pen = 'L';
@@ -64,12 +64,13 @@ export function lines(label, series, { width = 640, height = 160, format = short
 // rows: [[name, value], ...]
 export function bars(label, rows, whole) {
   const shown = rows.slice(0, 40);
-  const values = shown.map((row) => Number(row[1]));
+  const values = shown.map((row) => row[1]).filter(Number.isFinite);
   const [picture, y] = frame(label, whole, RESULT_HEIGHT, Math.min(0, ...values), Math.max(0, ...values), short);
   const width = (whole - LEFT) / shown.length;
   const every = Math.ceil(56 / width);
   shown.forEach(([name, value], i) => {
-    const [top, bottom] = [y(Math.max(0, value)), y(Math.min(0, value))];
+    const drawn = Number.isFinite(value) ? value : 0;
+    const [top, bottom] = [y(Math.max(0, drawn)), y(Math.min(0, drawn))];
     const title = svg('title');
     title.textContent = `${name}: ${value}`;
     picture.append(svg('rect', { x: LEFT + i * width + width * 0.12, y: top, width: width * 0.76, height: Math.max(1, bottom - top), rx: 2 }, title));
@@ -94,7 +95,7 @@ export function ofResult({ columns, rows }) {
   const label = `${shown.map((c) => columns[c]).join(', ')} by ${columns[0]}, ${count(rows.length)} rows`;
   if (!numeric[0] && !time) return h('figure', {}, bars(label, rows.map((row) => [row[0], Number(row[shown[0]] ?? 0)]), width), rows.length > 40 && h('figcaption', {}, 'The first 40 rows'));
   const at = (row) => (time ? Date.parse(row[0]) : Number(row[0]));
-  const points = rows.filter((row) => row[0] !== null).sort((a, b) => at(a) - at(b));
+  const points = rows.filter((row) => row[0] !== null && Number.isFinite(at(row))).sort((a, b) => at(a) - at(b));
   const series = shown.map((c) => ({ name: columns[c], points: points.map((row) => [at(row), row[c] === null ? null : Number(row[c])]) }));
   const formatX = time ? (value) => new Date(value).toISOString().slice(0, 10) : short;
   return h('figure', {}, legend, lines(label, series, { width, height: RESULT_HEIGHT, formatX, minimum: -Infinity }));

@@ -6,6 +6,7 @@ import { metrics, quantile } from './metrics.mjs';
 const CALM_MS = 5000;
 const CLOSE_MS = 2000; // while the cluster is looked at
 const SAMPLES = 300;
+const SAMPLE_MIN_S = 1; // requests can overlap, and a rate over a few milliseconds would be a spike
 
 export const monitor = {
   nodes: [], status: null, running: null, writers: null, health: null, error: null, samples: [], // {at, commits, reads, p50, p99, log}
@@ -13,26 +14,28 @@ export const monitor = {
 };
 const listeners = new Set();
 let timer;
-let previous;
+let previous; // the metrics at the end of the last sample
 
 export function onMonitor(listener) {
   listeners.add(listener);
   return () => listeners.delete(listener);
 }
 
+// Rates use the clock of the node: responses can arrive together, and the browser's clock can be set.
 function sample(now, at) {
-  if (previous && now.get('uptime_seconds') > previous.now.get('uptime_seconds')) {
-    const elapsed = (at - previous.at) / 1000;
-    const rate = (name) => (now.get(name) - previous.now.get(name)) / elapsed;
-    const of = (name, share) => quantile(name, now, previous.now, share);
+  const elapsed = previous ? now.get('uptime_seconds') - previous.get('uptime_seconds') : -Infinity;
+  monitor.metrics = now;
+  if (Math.abs(elapsed) < SAMPLE_MIN_S) return;
+  if (elapsed > 0) { // else it is the first response, or the node has restarted
+    const rate = (name) => (now.get(name) - previous.get(name)) / elapsed;
+    const of = (name, share) => quantile(name, now, previous, share);
     monitor.samples.push({
       at, log: now.get('log_bytes'), commits: rate('raft_commit_index'), reads: rate('read_total_seconds_count'),
       write50: of('write_total_seconds', 0.5), write99: of('write_total_seconds', 0.99), read50: of('read_total_seconds', 0.5), read99: of('read_total_seconds', 0.99),
     });
     if (monitor.samples.length > SAMPLES) monitor.samples.shift();
   }
-  previous = { now, at };
-  monitor.metrics = now;
+  previous = now;
 }
 
 async function ask() {
