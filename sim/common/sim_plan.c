@@ -400,8 +400,10 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     p->disk.profile = (enum sim_disk_profile)prng_below(&r, SIM_DISK_PROFILE_COUNT);
     p->disk.unsafe_overwrite =
         p->disk.profile == SIM_DISK_WEIRD && prng_mix(p->world.seed, 1) % 2 == 0;
-    /* Not LATE: no single copy survives a disk that reports a successful sync and did not write. */
-    p->disk.sync_eio_mode = prng_chance_ppm(&r, 500000) ? SIM_SYNC_EIO_CLEAN : SIM_SYNC_EIO_REVERT;
+    /* Not LATE: no single copy survives a disk that reports a successful sync and did not write. Not
+     * CLEAN, which has unit tests: there a kill just after the failure hides it from the next process. */
+    p->disk.sync_eio_mode =
+        prng_chance_ppm(&r, 500000) ? SIM_SYNC_EIO_RELOADABLE : SIM_SYNC_EIO_REVERT;
     draw_families(p, &r);
     bool extreme = prng_chance_ppm(&r, 500000);
     for (uint32_t i = 0; i < SIM_NODES_MAX; i++)

@@ -78,6 +78,7 @@ static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
     struct sim_inode *copy = disk_inode_new(d);
     copy->id = n->id;
     copy->late_error = n->late_error;
+    copy->may_reload = n->may_reload;
     copy->changed = n->changed;
     copy->protected = n->protected;
     if (map->with_cache)

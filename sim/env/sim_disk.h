@@ -47,6 +47,8 @@ enum sim_disk_sync_eio {
     SIM_SYNC_EIO_REVERT, /* the cache has the old content again */
     SIM_SYNC_EIO_LATE,   /* this sync returns 0 without effect; the next one fails, and the data is
                           * marked clean */
+    SIM_SYNC_EIO_RELOADABLE, /* like CLEAN, but ENV_FILE_RELOAD brings the old content back, as with
+                              * ext4, XFS and Btrfs */
 };
 
 /* Rates in parts per million of operations. All zero: no faults. May be changed at any time. */

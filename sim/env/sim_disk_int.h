@@ -51,6 +51,7 @@ struct sim_inode {
     uint32_t handles;
     uint32_t pending_count;
     bool late_error; /* SIM_SYNC_EIO_LATE: the next sync reports the error */
+    bool may_reload; /* SIM_SYNC_EIO_RELOADABLE: clean pages may differ from the disk */
     bool locked;     /* by env_lock */
     bool protected;  /* by env_file_protect; durable at once. The process is not root */
     struct sim_mapping *mappings;
@@ -133,6 +134,7 @@ void pending_name(struct sim_disk *d, enum sim_disk_pending_kind kind, struct si
 void pending_sync(struct sim_disk *d, struct sim_inode *n); /* moves everything to the disk */
 void pending_sync_names(struct sim_disk *d, const char *dir);
 void pending_discard(struct sim_disk *d, struct sim_inode *n); /* drops pending sectors and sizes */
+void pending_reload(struct sim_inode *n); /* pages without pending sectors are read from the disk */
 void pending_free(struct sim_disk *d, struct sim_item *it);
 void pending_apply(struct sim_disk *d, struct sim_item *it); /* KEEP; does not free */
 struct sim_item *pending_copy(struct sim_disk *d, const struct sim_item *it, struct sim_inode *n);

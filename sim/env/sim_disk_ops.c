@@ -161,6 +161,8 @@ int disk_open(struct sim_disk *d, const char *path, unsigned flags, struct sim_i
     int rc = open_path(d, p, flags, out);
     if (rc)
         return rc;
+    if ((flags & ENV_FILE_RELOAD) && (*out)->may_reload)
+        pending_reload(*out);
     (*out)->refs++;
     (*out)->handles++;
     d->handles++;
@@ -544,6 +546,9 @@ static int sync_failed(struct sim_disk *d, struct sim_inode *n)
         content_fini(&n->cache);
         content_share(&n->cache, &n->durable_copy);
         content_resize(&n->cache, n->durable_copy.size);
+        break;
+    case SIM_SYNC_EIO_RELOADABLE:
+        n->may_reload = true;
         break;
     case SIM_SYNC_EIO_CLEAN:
         break;

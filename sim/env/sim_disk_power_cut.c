@@ -100,6 +100,7 @@ static void cache_from_durable(struct sim_inode *n)
     content_fini(&n->cache);
     content_share(&n->cache, &n->durable_copy);
     n->late_error = false;
+    n->may_reload = false;
 }
 
 void sim_disk_power_cut_choose(struct sim_disk *d, const enum sim_disk_outcome *outcome)

@@ -180,3 +180,21 @@ void pending_discard(struct sim_disk *d, struct sim_inode *n)
     while (!list_empty(&n->pending))
         pending_free(d, LIST_ENTRY(n->pending.next, struct sim_item, in_inode));
 }
+
+void pending_reload(struct sim_inode *n)
+{
+    struct sim_content reloaded = {.size = 0};
+
+    content_share(&reloaded, &n->durable_copy);
+    for (const struct list *l = n->pending.next; l != &n->pending; l = l->next) {
+        const struct sim_item *it = LIST_ENTRY(l, struct sim_item, in_inode);
+        if (it->kind == SIM_PENDING_SECTOR)
+            content_page_share(&reloaded, &n->cache, (size_t)(it->value / SIM_PAGE_BYTES));
+        else if (it->value < reloaded.size)
+            content_resize(&reloaded, it->value); /* a truncation is not undone */
+    }
+    content_resize(&reloaded, n->cache.size);
+    content_fini(&n->cache);
+    n->cache = reloaded;
+    n->may_reload = false;
+}

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "env/env_sim.h"
+#include <rq/env_impl.h>
 #include <rq/util/prng.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -32,6 +33,28 @@ void crash_halt_if_failed(struct crash_run *l, int rc)
 {
     if (l->fails_sync && rc == ERR_IO)
         env_halt(l->env, "a sync has failed");
+}
+
+static const struct env_ops *real_ops;
+
+static int sync_or_die(struct env_file *f)
+{
+    const int rc = real_ops->file_sync(f);
+
+    if (rc != 0)
+        env_halt(f->env, "the process is killed");
+    return rc;
+}
+
+static void kill_after_failed_sync(struct env *e, struct sim_disk *d)
+{
+    static struct env_ops ops;
+
+    real_ops = e->ops;
+    ops = *real_ops;
+    ops.file_sync = sync_or_die;
+    e->ops = &ops;
+    sim_disk_config(d)->faults.sync_eio_mode = SIM_SYNC_EIO_RELOADABLE;
 }
 
 static void process_main(void *ctx)
@@ -66,6 +89,8 @@ static bool process_run(struct crash_search *s, struct sim_disk *d, const void *
 
     if (s->syncs)
         crash_syncs_attach(s->syncs, env);
+    if (s->fails_sync && s->is_killed)
+        kill_after_failed_sync(env, d);
     if (s->fails_sync)
         sim_disk_fail_once(d, SIM_ONCE_SYNC_EIO, k - 1);
     else if (k)
@@ -283,6 +308,7 @@ void crash_script_search(struct crash_search *s, const struct crash_plan *plan)
         snprintf(steps, sizeof(steps), "\"%s\" %s %llu", plan->name,
                  plan->fails_sync ? "failed at sync" : "crashed at", (ull)k);
         s->fails_sync = plan->fails_sync;
+        s->is_killed = plan->is_killed;
         ended = process_run(s, d, plan->ops, k, b, steps);
         s->fails_sync = false;
         s->crash_points++;

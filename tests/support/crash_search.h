@@ -65,7 +65,7 @@ struct crash_search {
     size_t expectation_bytes;
     const void *expectation_first; /* of an empty disk; NULL: zeros */
     struct crash_syncs *syncs;     /* NULL: syncs are not tracked */
-    bool fails_sync;               /* internal: in the present run */
+    bool fails_sync, is_killed;    /* internal: in the present run */
     /* results */
     uint64_t crash_points, cuts, recoveries, exhaustive;
     bool found;
@@ -90,6 +90,7 @@ struct crash_plan {
     /* Instead of the first crash, sync number k fails, and its data stays only in the cache. live()
      * must then call crash_halt_if_failed. */
     bool fails_sync;
+    bool is_killed; /* with fails_sync: before it can react, and with SIM_SYNC_EIO_RELOADABLE */
 };
 
 /* Stops at the first violation (s->found). */

@@ -141,6 +141,10 @@ enum {
     /* With READONLY: the file may be opened once more. Nobody may lock it meanwhile, because closing
      * any descriptor releases the locks of the process. */
     ENV_FILE_SHARED = 16,
+    /* Ask the operating system to drop the clean pages of the file from its cache. After a failed sync,
+     * such pages can have bytes that are not on the disk, and that no later sync writes (Rebello et al.,
+     * USENIX ATC 2020). Unsynced writes stay. Some systems ignore the request. */
+    ENV_FILE_RELOAD = 32,
 };
 /* Open a file. Returns 0 and *out, which env_file_close frees; ERR_NOT_FOUND, ERR_EXISTS,
  * ERR_NOSPC, ERR_IO, ERR_NOMEM: nothing is open. New files have mode 0600. */

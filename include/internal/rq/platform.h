@@ -86,6 +86,8 @@ int platform_file_sync(int fd);
 /* Waits for the data that the previous call has sent to the disk, and sends what was written since.
  * It promises no durability. A later sync does not report its failure again. */
 int platform_file_write_back(int fd);
+/* Removes the clean pages of the file from the cache, if the system can do that. */
+void platform_file_drop_cache(int fd);
 /* Like pwrite, without the cache. Returns 0 if the system or the alignment does not allow that. */
 long platform_file_write_direct(int fd, const void *src, size_t len, uint64_t offset);
 /* Reads all len bytes without waiting for the disk. EAGAIN: not now. EOPNOTSUPP or ENOSYS: not supported. */

@@ -273,6 +273,11 @@ int platform_file_write_back(int fd)
     return rc != 0 && (errno == ENOSYS || errno == EPERM) ? platform_file_sync(fd) : rc;
 }
 
+void platform_file_drop_cache(int fd)
+{
+    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 long platform_file_write_direct(int fd, const void *src, size_t len, uint64_t offset)
 {
     const int flags = fcntl(fd, F_GETFL);
@@ -519,6 +524,11 @@ int platform_file_sync(int fd)
 int platform_file_write_back(int fd)
 {
     return (int)PLATFORM_RETRY(fsync(fd));
+}
+
+void platform_file_drop_cache(int fd)
+{
+    (void)fd;
 }
 
 long platform_file_write_direct(int fd, const void *src, size_t len, uint64_t offset)

@@ -163,6 +163,8 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
         mem_free(f);
         return rc;
     }
+    if (flags & ENV_FILE_RELOAD)
+        platform_file_drop_cache(f->fd);
     uv_env_held_add(uv_env_of(e), &f->held, UV_HELD_FILE, f->fd);
     *out = &f->base;
     return 0;

@@ -492,7 +492,7 @@ static int tail_recover(struct cdc_store *s)
     ASSERT(!s->file);
     ASSERT(buf_len(&s->pending) == 0);
     s->last_group = g->after;
-    int rc = env_file_open(s->env, path.text, ENV_FILE_CREATE, &s->file);
+    int rc = env_file_open(s->env, path.text, ENV_FILE_CREATE | ENV_FILE_RELOAD, &s->file);
     while (rc == 0) {
         rc = record_read(s, s->file, &p, &s->pending);
         if (buf_len(&s->pending) > 0)

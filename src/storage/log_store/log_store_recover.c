@@ -306,7 +306,9 @@ static int segment_open(struct recovery *r, uint64_t number)
 
     r->last_offset = 0;
     log_store_segment_name(name, number);
-    int rc = log_store_file_open(l, name, 0, &s->file);
+    /* The previous process may have been killed just after a failed sync of its last batch. */
+    const bool is_last = number == r->numbers[r->number_count - 1];
+    int rc = log_store_file_open(l, name, is_last ? ENV_FILE_RELOAD : 0, &s->file);
     if (rc)
         rc = err_set(r->why, rc, "%s/%s: cannot be opened: %s", l->dir, name, err_text_of(rc));
     if (rc == 0 && env_file_size(s->file, &size))

@@ -237,7 +237,8 @@ int snapshot_records_open(struct snapshot_store *store)
     for (unsigned i = 0; rc == 0 && i < 2; i++)
         rc = snapshot_file_open(store, record_name[i], ENV_FILE_CREATE, &store->record[i]);
     if (rc == 0)
-        rc = snapshot_file_open(store, "journal", ENV_FILE_CREATE, &store->journal);
+        rc = snapshot_file_open(store, "journal", ENV_FILE_CREATE | ENV_FILE_RELOAD,
+                                &store->journal);
     for (unsigned i = 0; rc == 0 && i < 2; i++)
         rc = record_prepare(store, i);
     return rc;

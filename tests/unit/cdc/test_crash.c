@@ -78,7 +78,7 @@ static void process_run(struct crash_run *l)
     cdc_store_close(&s);
 }
 
-static void search(bool fails_sync)
+static void search(bool fails_sync, bool is_killed)
 {
     struct crash_search s = {.live = process_run, .expectation_bytes = sizeof(struct expectation)};
     const struct crash_plan plan = {.name = "three segments",
@@ -86,7 +86,8 @@ static void search(bool fails_sync)
                                     .cut = {81, 256},
                                     .seconds = {{"two snapshots", "aasaas"}},
                                     .second_cut = {27, 32},
-                                    .fails_sync = fails_sync};
+                                    .fails_sync = fails_sync,
+                                    .is_killed = is_killed};
 
     crash_script_search(&s, &plan);
     crash_search_check(&s, 100, 500, 100);
@@ -95,13 +96,19 @@ static void search(bool fails_sync)
 static void test_every_crash_keeps_the_synced_groups(void **state)
 {
     (void)state;
-    search(false);
+    search(false, false);
 }
 
 static void test_a_power_failure_may_follow_a_failed_sync(void **state)
 {
     (void)state;
-    search(true);
+    search(true, false);
+}
+
+static void test_a_kill_may_follow_a_failed_sync(void **state)
+{
+    (void)state;
+    search(true, true);
 }
 
 int main(void)
@@ -109,6 +116,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_crash_keeps_the_synced_groups),
         cmocka_unit_test(test_a_power_failure_may_follow_a_failed_sync),
+        cmocka_unit_test(test_a_kill_may_follow_a_failed_sync),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

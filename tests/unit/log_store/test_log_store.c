@@ -648,20 +648,39 @@ static int sync_and_die(struct env_file *f)
     return real_ops->file_sync(f);
 }
 
-/* The second process finds the batch in the page cache, and may acknowledge it. */
-static void test_a_batch_does_not_vanish_after_a_failed_sync_and_a_kill(void **state)
+/* Entry 1 is synced. The sync of entry 2 fails, and the next process opens the log. */
+static struct fixture *failed_sync_and_kill(enum sim_disk_sync_eio mode)
 {
-    (void)state;
     struct fixture *r = fixture_make(0);
+    assert_int_equal(append(r, 1, 1, 1, 100), 0);
     killed_ops = *(real_ops = r->env->ops);
     killed_ops.file_sync = sync_and_die;
     r->env->ops = &killed_ops;
-    sim_disk_config(r->disk)->faults.sync_eio_mode = SIM_SYNC_EIO_CLEAN;
+    sim_disk_config(r->disk)->faults.sync_eio_mode = mode;
     sim_disk_fail_once(r->disk, SIM_ONCE_SYNC_EIO, 0);
-    assert_int_equal(append(r, 1, 1, 1, 100), ERR_IO);
+    assert_int_equal(append(r, 2, 1, 1, 100), ERR_IO);
     r->env->ops = real_ops;
     fixture_reopen(r);
+    return r;
+}
+
+static void test_the_log_is_read_from_the_disk_after_a_failed_sync_and_a_kill(void **state)
+{
+    (void)state;
+    struct fixture *r = failed_sync_and_kill(SIM_SYNC_EIO_RELOADABLE);
     assert_int_equal(r->seen.found.last_index, 1);
+    assert_int_equal(append(r, 2, 1, 1, 100), 0);
+    fixture_power_loss(r);
+    assert_int_equal(r->seen.found.last_index, 2);
+    fixture_end(r);
+}
+
+/* If the cache cannot be dropped, the second process finds the batch, and may acknowledge it. */
+static void test_a_batch_does_not_vanish_after_a_failed_sync_and_a_kill(void **state)
+{
+    (void)state;
+    struct fixture *r = failed_sync_and_kill(SIM_SYNC_EIO_CLEAN);
+    assert_int_equal(r->seen.found.last_index, 2);
     fixture_power_cut(r);
     assert_int_equal(fixture_open(r), ERR_CORRUPT);
     fixture_end(r);
@@ -729,6 +748,7 @@ int main(void)
         cmocka_unit_test(test_two_bad_copies_fail_the_open),
         cmocka_unit_test(test_lost_segments_are_not_a_fresh_directory),
         cmocka_unit_test(test_bad_hint_never_matters),
+        cmocka_unit_test(test_the_log_is_read_from_the_disk_after_a_failed_sync_and_a_kill),
         cmocka_unit_test(test_a_batch_does_not_vanish_after_a_failed_sync_and_a_kill),
         cmocka_unit_test(test_a_hint_that_finds_no_space_does_not_stop_the_log),
         cmocka_unit_test(test_damage_before_a_later_batch_is_refused),

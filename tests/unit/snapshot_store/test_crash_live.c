@@ -377,12 +377,14 @@ static void test_a_power_failure_may_follow_a_failed_sync(void **state)
 
     (void)state;
     for (size_t i = 0; i < 2 * SCRIPT_COUNT && !s.found; i++) {
-        const struct crash_plan plan = {.name = scripts[i / 2].name,
-                                        .ops = scripts[i / 2].ops,
-                                        .seconds = {seconds[0]},
-                                        .second_cut = {2, 4},
-                                        .fails_sync = true};
+        struct crash_plan plan = {.name = scripts[i / 2].name,
+                                  .ops = scripts[i / 2].ops,
+                                  .seconds = {seconds[0]},
+                                  .second_cut = {2, 4},
+                                  .fails_sync = true};
         lazy = i % 2;
+        crash_script_search(&s, &plan);
+        plan.is_killed = true;
         crash_script_search(&s, &plan);
     }
     lazy = false;
