@@ -104,6 +104,8 @@ struct objstore_found {
 
 /* Text for log lines, e.g. "s3://bucket/path". Borrowed until objstore_free. Any thread. */
 const char *objstore_destination(const struct objstore *s);
+/* Returns true for the type "file", whose objects can be on the disk of the node. Any thread. */
+bool objstore_is_directory(const struct objstore *s);
 
 /* ---- transfers ------------------------------------------------------------------------------- */
 

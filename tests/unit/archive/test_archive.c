@@ -9,6 +9,8 @@
 
 #include <env/world.h>
 #include <rq/api.h>
+#include <rq/archive/verify.h>
+#include <rq/env_impl.h>
 #include <rq/wire/delta.h>
 #include <sqlite3.h>
 
@@ -39,6 +41,7 @@ static bool has_segments = true;
 static int64_t grace_s;
 static uint64_t piece_bytes = UINT64_MAX, backlog_bytes = UINT32_MAX;
 static bool listings_wait; /* those of a leader */
+static bool store_is_directory;
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
 
@@ -119,6 +122,11 @@ void objstore_free(struct objstore *s)
 const char *objstore_destination(const struct objstore *s)
 {
     return "store";
+}
+
+bool objstore_is_directory(const struct objstore *s)
+{
+    return store_is_directory;
 }
 
 void objstore_count_stalls(struct objstore *s, atomic_uint *count)
@@ -875,6 +883,7 @@ static void test_targets(void **state)
 #include "archive_increments.inc"
 
 #include "archive_lineage.inc"
+#include "archive_verification.inc"
 
 static int group_set_up(void **state)
 {
@@ -917,6 +926,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_damaged_default_does_not_stop_the_backup_of_others),
         cmocka_unit_test(test_chains_are_bounded_and_continue_with_another_leader),
         cmocka_unit_test(test_each_bad_object_is_named_and_can_be_replaced),
+        cmocka_unit_test(test_a_late_manifest_of_a_former_leader_is_no_problem),
+        cmocka_unit_test(test_the_snapshot_before_a_drop_is_verified_in_a_later_term),
+        cmocka_unit_test(test_a_full_disk_of_the_leader_is_not_taken_for_a_full_store),
         cmocka_unit_test(test_a_time_near_a_wrong_clock_is_refused),
         cmocka_unit_test(test_nodes_that_start_with_a_wrong_clock_remove_nothing),
         cmocka_unit_test(test_entries_of_another_sqlite_are_restored),

@@ -67,10 +67,15 @@ static int send_run(void *ctx)
                         slice_str(archive_object_plain_name(u->object, name)));
     u->object.crc = u->file.written_crc;
     u->bytes = u->file.offset;
-    if (rc != 0)
-        return rc;
-    return objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
-                                u->file.offset, &u->task.cancel, &u->task.why);
+    if (rc != 0) {
+        /* A directory may be on the same disk as the temporary file. */
+        u->is_store_full = rc == ERR_NOSPC && objstore_is_directory(u->store);
+        return err_set(&u->task.why, rc, "%s: %s", u->path, err_text_of(rc));
+    }
+    rc = objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
+                              u->file.offset, &u->task.cancel, &u->task.why);
+    u->is_store_full = rc == ERR_NOSPC;
+    return rc;
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
@@ -101,7 +106,6 @@ static void end_after_job(void *ctx)
     if (u->task.rc != 0)
         (void)err_set(&u->why, u->task.rc, "%s",
                       text_or(u->task.why.text, err_text_of(u->task.rc)));
-    u->is_store_full = u->task.rc == ERR_NOSPC && u->step == ARCHIVE_UPLOAD_SENDING;
     end(u, u->task.rc ? ARCHIVE_FAILED : ARCHIVE_STORED);
 }
 

@@ -261,6 +261,34 @@ static void images_read(struct round *r, bool is_repeated)
     }
 }
 
+/* ---- late manifests -------------------------------------------------------------------------- */
+
+/* The retention keeps these, however old they are. */
+static bool is_kept_alone(const struct round *r, const struct archive_object *m)
+{
+    const struct archive_span drops = span_of(r, ARCHIVE_DROPPED);
+
+    for (const struct archive_object *o = drops.begin; o < drops.end; o++)
+        if (o->base == m->base)
+            return true;
+    return m == archive_listing_complete(&r->v->listing, m->cluster_id);
+}
+
+/* The store can execute the request of a former leader after the next leader has let all snapshots
+ * before its own expire. Then the objects of that manifest are gone, and the manifest follows as soon
+ * as the leader lists it. */
+static bool is_late(const struct round *r, const struct archive_object *m)
+{
+    const struct archive_object *next = m + 1;
+
+    if (next == r->manifests.end || next->term <= m->term || next->previous_base == m->base)
+        return false;
+    const uint64_t kept_base = archive_listing_end(&r->v->listing, m->cluster_id).kept_base;
+    const bool all_before_next_have_expired =
+        next->previous_base == 0 || next->previous_base < kept_base;
+    return all_before_next_have_expired && !is_kept_alone(r, m);
+}
+
 /* ---- missing objects ------------------------------------------------------------------------- */
 
 static void gap_add(struct round *r, uint64_t base, uint64_t last)
@@ -282,7 +310,7 @@ static void gaps_find(struct round *r)
     const struct archive_object *m = r->manifests.begin, *newest = r->manifests.end - 1;
     const bool has_segments = r->segments.begin < r->segments.end;
 
-    while (m < newest && (r->v->has_timestamps || (m->flags & ARCHIVE_STANDALONE)))
+    while (m < newest && (r->v->has_timestamps || (m->flags & ARCHIVE_STANDALONE) || is_late(r, m)))
         m++;
     uint64_t index = m->base;
     if (has_segments && r->v->has_timestamps)
@@ -337,7 +365,8 @@ static void references_check(struct round *r)
     if (end.newest_base > r->manifests.end[-1].base)
         manifest_require(r, &end, end.newest_base);
     for (const struct archive_object *m = r->manifests.begin; m < r->manifests.end; m++)
-        manifest_require(r, &end, m->previous_base);
+        if (!is_late(r, m))
+            manifest_require(r, &end, m->previous_base);
     for (const struct archive_object *o = r->images.begin; o < r->images.end; o++)
         if (o->last > r->manifests.end[-1].last)
             warning_add(r, o, "no manifest uses it: a snapshot is unfinished");
@@ -485,6 +514,10 @@ static void moments_find(struct round *r)
     for (const struct archive_object *m = r->manifests.begin; r->rc == 0 && m <= newest; m++) {
         if (is_replaced(m, r->manifests))
             continue;
+        if (is_late(r, m)) {
+            warning_add(r, m, "a former leader has stored it after it had expired");
+            continue;
+        }
         const struct archive_range g = range_of(r, m);
         bool is_usable = manifest_check(r, m);
         /* Earlier segments make up for an image that is out of date. */

@@ -346,6 +346,11 @@ const char *objstore_destination(const struct objstore *s)
     return s->destination;
 }
 
+bool objstore_is_directory(const struct objstore *s)
+{
+    return s->kind == &objstore_dir;
+}
+
 /* ---- transfers ------------------------------------------------------------------------------- */
 
 /* Returns the name of the object with a time, in the new buffer b. Check b->failed. */
