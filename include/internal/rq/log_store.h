@@ -102,8 +102,12 @@ int log_store_inspect(struct log_store *l, uint64_t first, uint32_t count, size_
                       log_store_visit_fn *visit, void *ctx) MUST_USE;
 
 /* A durable snapshot covers the entries up to index: remove the segments that contain only such
- * entries. index <= last_index. Returns 0 or ERR_IO. */
-int log_store_compact(struct log_store *l, uint64_t index, uint64_t term) MUST_USE;
+ * entries, oldest first and at most segments_max of them. Each one costs a sync of the directory.
+ * index <= last_index. Returns 0, or ERR_IO: poisoned. */
+int log_store_compact(struct log_store *l, uint64_t index, uint64_t term,
+                      uint32_t segments_max) MUST_USE;
+/* Returns true if log_store_compact would remove a segment. It does not use the disk. */
+bool log_store_can_compact(const struct log_store *l, uint64_t index);
 /* A snapshot at index replaces the complete log. Returns 0, ERR_IO, ERR_NOSPC. */
 int log_store_reset(struct log_store *l, uint64_t index, uint64_t term) MUST_USE;
 

@@ -14,6 +14,10 @@
 
 enum { LOG_RETRY_MS = 250, LOG_HINT_STEP = 64 };
 
+/* Entries and votes wait for a job, so a long log is removed in several jobs. A job adds at most one
+ * segment, so the removal keeps up. */
+enum { COMPACT_SEGMENTS_MAX = 4 };
+
 /* A full disk must not keep the job from freeing space, so the next job then tries again. Until
  * then, an older release refuses the directory because of the stored configuration. */
 static int directory_mark(struct node *n)
@@ -46,16 +50,18 @@ static void log_run(struct env_job *job)
     if (!l->rc) /* after each batch, so that damage to it is not taken for a torn write */
         l->rc = log_store_hint(n->replication.log_store, l->run_hint);
     if (!l->rc && l->run_compact)
-        l->rc =
-            log_store_compact(n->replication.log_store, l->run_compact_index, l->run_compact_term);
+        l->rc = log_store_compact(n->replication.log_store, l->run_compact_index,
+                                  l->run_compact_term, COMPACT_SEGMENTS_MAX);
     /* The compaction may free the space that the new entries need. It ends before the last stored
      * entry, so it needs no term. */
     if (l->rc == ERR_NOSPC && l->run_compact && !l->run_reset && l->run_first > 2) {
         uint64_t index =
             l->run_compact_index < l->run_first - 2 ? l->run_compact_index : l->run_first - 2;
-        if (log_store_compact(n->replication.log_store, index, 0))
+        if (log_store_compact(n->replication.log_store, index, 0, UINT32_MAX))
             l->rc = ERR_IO;
     }
+    l->compact_continues = !l->rc && l->run_compact &&
+                           log_store_can_compact(n->replication.log_store, l->run_compact_index);
     log_store_stat(n->replication.log_store, &l->run_stat);
     l->run_ns = env_now_ns(n->env) - began_ns;
 }
@@ -152,6 +158,7 @@ static void log_done(struct env_job *job)
         env_halt(n->env, "the Raft log cannot be written: a write or sync failed, and what was "
                          "written since the last good sync cannot be trusted");
     l->full = false;
+    l->compact_pending |= l->compact_continues;
     uint64_t seq = l->run_seq; /* the calls below may start the next job */
     if (l->run_reset)
         n->events->log_reset(n);

@@ -147,6 +147,7 @@ struct log_writer {
     /* Work and results of the running job. */
     bool run_hard, run_range, run_reset, run_compact;
     uint64_t run_reset_index, run_reset_term, run_compact_index, run_compact_term;
+    bool compact_continues; /* result: the job has left segments for the next one to remove */
     struct raft_hard run_hard_value;
     uint64_t run_first, run_seq, run_hint;
     uint32_t run_count, run_cap;

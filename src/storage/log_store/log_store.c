@@ -203,7 +203,15 @@ int log_store_append(struct log_store *l, uint64_t first, const struct wire_entr
     return rc ? log_store_poison(l, rc) : log_store_batch_write(l, &b);
 }
 
-int log_store_compact(struct log_store *l, uint64_t index, uint64_t term)
+bool log_store_can_compact(const struct log_store *l, uint64_t index)
+{
+    const struct segment *oldest = l->segments[0];
+
+    return l->segment_count > 1 &&
+           (oldest->count == 0 || oldest->base_index + oldest->count <= index);
+}
+
+int log_store_compact(struct log_store *l, uint64_t index, uint64_t term, uint32_t segments_max)
 {
     int rc = 0;
 
@@ -211,12 +219,8 @@ int log_store_compact(struct log_store *l, uint64_t index, uint64_t term)
         return ERR_IO;
     ASSERT(index <= l->last_index);
     ASSERT(index < l->last_index || term == l->last_term);
-    while (rc == 0 && l->segment_count > 1) {
-        const struct segment *s = l->segments[0];
-        if (s->count != 0 && s->base_index + s->count > index)
-            break;
+    for (uint32_t i = 0; rc == 0 && i < segments_max && log_store_can_compact(l, index); i++)
         rc = log_store_segment_drop(l);
-    }
     return rc;
 }
 
@@ -229,7 +233,7 @@ int log_store_reset(struct log_store *l, uint64_t index, uint64_t term)
         return ERR_IO;
     int rc = log_store_batch_write(l, &b);
     ASSERT(rc || log_store_tail(l)->count == 0);
-    return rc ? rc : log_store_compact(l, index, term);
+    return rc ? rc : log_store_compact(l, index, term, UINT32_MAX);
 }
 
 /* ---- hard state and hint --------------------------------------------------------------------- */

@@ -637,6 +637,25 @@ static void test_followers_keep_entries_while_the_store_fails(void **state)
     end();
 }
 
+/* When the store works again, the nodes remove all the segments of the log that they have kept for it. */
+static void test_writes_do_not_wait_for_the_removal_of_a_long_log(void **state)
+{
+    begin(1, 3600, 10);
+    t.failure_percent = 100;
+    run_ms(20000);
+    const uint64_t kept_bytes = leader()->node->replication.log.stat.disk_bytes;
+    for (const struct member *m = t.members; m < t.members + NODES; m++)
+        sim_disk_config(host_disk(m->host))->sync_ns = 10 * ENV_MS_NS;
+    t.failure_percent = 0;
+    run_ms(10000);
+    t.writes = false;
+    run_ms(5000);
+    for (const struct member *m = t.members; m < t.members + NODES; m++)
+        assert_int_equal(m->node->replication.log.slow_ns, 0);
+    assert_true(leader()->node->replication.log.stat.disk_bytes < kept_bytes / 4);
+    end();
+}
+
 static void test_a_round_ends_with_its_term(void **state)
 {
     struct archive_listing c = {.count = 0};
@@ -903,6 +922,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_restores_equal_the_model_after_faults),
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),
+        cmocka_unit_test(test_writes_do_not_wait_for_the_removal_of_a_long_log),
         cmocka_unit_test(test_a_round_ends_with_its_term),
         cmocka_unit_test(test_segments_do_not_wait_for_a_snapshot),
         cmocka_unit_test(test_segments_do_not_hide_the_error_of_a_snapshot),

@@ -191,7 +191,7 @@ static void test_compact_recycles_segments_and_keeps_the_rest(void **state)
         assert_int_equal(append(r, i, i, 1, 3000), 0);
     log_store_stat(r->log, &before);
     r->model.compacted = 7;
-    assert_int_equal(log_store_compact(r->log, 7, 7), 0);
+    assert_int_equal(log_store_compact(r->log, 7, 7, UINT32_MAX), 0);
     log_store_check(r->log);
     log_store_stat(r->log, &after);
     assert_int_equal(after.first_index, 8);
@@ -217,7 +217,7 @@ static void test_surplus_spares_are_removed_at_the_start(void **state)
     (void)state;
     for (uint64_t i = 1; i <= 4; i++)
         assert_int_equal(append(r, i, i, 1, 3000), 0);
-    assert_int_equal(log_store_compact(r->log, 3, 3), 0);
+    assert_int_equal(log_store_compact(r->log, 3, 3, UINT32_MAX), 0);
     assert_int_equal(env_file_stat(r->env, DIR "/spare.1", &facts), 0);
     r->spares = 0;
     fixture_reopen(r);
@@ -714,7 +714,7 @@ static void test_every_failing_operation_keeps_acknowledged_data(void **state)
                 rc = append(r, i, 1, 1, 3000);
             if (rc == 0) {
                 r->model.compacted = 2;
-                rc = log_store_compact(r->log, 2, 1);
+                rc = log_store_compact(r->log, 2, 1, UINT32_MAX);
             }
             if (rc == 0)
                 rc = append(r, 4, 1, 1, 3000);

@@ -384,7 +384,9 @@ static int take_snapshot(struct node *n, uint64_t trailing)
         return 0;
     int rc = update_snapshot(n);
     uint64_t upto = n->last > trailing ? n->last - trailing : 0;
-    return rc || upto <= n->compacted ? rc : log_store_compact(n->log, n->compacted = upto, 1);
+    return rc || upto <= n->compacted
+               ? rc
+               : log_store_compact(n->log, n->compacted = upto, 1, UINT32_MAX);
 }
 
 static int receive(struct node *n, const struct sent *from)
