@@ -11,10 +11,10 @@ static struct operation operation_begin(struct env *e)
     return (struct operation){env_disk_begin(&e->meter.disk), env_now_ns(e)};
 }
 
-static void operation_end(struct env *e, struct operation o)
+static void operation_end(struct env *e, struct operation o, struct env_meter_counters *ended)
 {
-    atomic_fetch_add_explicit(&e->meter.ended_ns, env_now_ns(e) - o.began_ns, memory_order_relaxed);
-    atomic_fetch_add_explicit(&e->meter.ended_count, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&ended->ns, env_now_ns(e) - o.began_ns, memory_order_relaxed);
+    atomic_fetch_add_explicit(&ended->count, 1, memory_order_relaxed);
     (void)env_disk_end(o.running, 0);
 }
 
@@ -23,7 +23,7 @@ int env_meter_read(struct env_file *f, void *dst, size_t len, uint64_t offset, s
     const struct operation o = operation_begin(f->env);
     const int rc = env_file_read(f, dst, len, offset, got);
 
-    operation_end(f->env, o);
+    operation_end(f->env, o, &f->env->meter.reads);
     return rc;
 }
 
@@ -32,7 +32,7 @@ int env_meter_write(struct env_file *f, const void *src, size_t len, uint64_t of
     const struct operation o = operation_begin(f->env);
     const int rc = env_file_write(f, src, len, offset);
 
-    operation_end(f->env, o);
+    operation_end(f->env, o, &f->env->meter.writes);
     return rc;
 }
 
@@ -41,7 +41,7 @@ int env_meter_truncate(struct env_file *f, uint64_t size)
     const struct operation o = operation_begin(f->env);
     const int rc = env_file_truncate(f, size);
 
-    operation_end(f->env, o);
+    operation_end(f->env, o, &f->env->meter.writes);
     return rc;
 }
 
@@ -52,8 +52,9 @@ uint64_t env_meter_running_ns(struct env *e)
 
 struct env_meter_totals env_meter_totals(struct env *e)
 {
-    struct env_meter_totals t = {.operation_count = atomic_load(&e->meter.ended_count),
-                                 .operation_ns = atomic_load(&e->meter.ended_ns)};
+    struct env_meter_totals t = {
+        .reads = {atomic_load(&e->meter.reads.count), atomic_load(&e->meter.reads.ns)},
+        .writes = {atomic_load(&e->meter.writes.count), atomic_load(&e->meter.writes.ns)}};
 
     if (e->ops->process_totals)
         e->ops->process_totals(e, &t);

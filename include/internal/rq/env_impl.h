@@ -56,7 +56,9 @@ struct env {
     atomic_uint tick;  /* see env_job_tick; the driver increments it */
     struct {           /* of env_meter.c; zeros at first */
         struct env_disk disk;
-        _Atomic uint64_t ended_count, ended_ns;
+        struct env_meter_counters {
+            _Atomic uint64_t count, ns;
+        } reads, writes; /* that have ended */
     } meter;
     struct env_disks disks; /* zeros at first */
 };

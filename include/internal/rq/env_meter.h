@@ -14,9 +14,12 @@ int env_meter_truncate(struct env_file *f, uint64_t size) MUST_USE;
  * bound is as exact as the calls of this function are frequent. LOOP. */
 uint64_t env_meter_running_ns(struct env *e);
 
+struct env_meter_operations { /* those above that have ended */
+    uint64_t count, ns;
+};
 /* Sums that never decrease. The last three are those of the whole process; 0: unknown. */
 struct env_meter_totals {
-    uint64_t operation_count, operation_ns; /* of the operations above that have ended */
+    struct env_meter_operations reads, writes; /* a truncation counts as a write */
     uint64_t cpu_ns;
     uint64_t read_bytes, written_bytes; /* of block devices; reads from the cache do not count */
 };

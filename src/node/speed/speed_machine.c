@@ -43,19 +43,29 @@ static uint64_t explained_ns(const struct node *n, unsigned shares)
     return allowance_ns(&n->speed.machine) / shares + n->speed.report.late_ms * ENV_MS_NS;
 }
 
+/* Returns 0 if there was no operation between the two totals. */
+static uint64_t average_ns(struct env_meter_operations before, struct env_meter_operations now)
+{
+    return now.count > before.count ? (now.ns - before.ns) / (now.count - before.count) : 0;
+}
+
 static void disk_end_interval(struct node *n, const struct env_meter_totals *now)
 {
     struct speed_machine *m = &n->speed.machine;
     const uint64_t now_ms = node_now_ms(n), sync_ns = latency_take_fastest_sync(n);
-    const uint64_t count = now->operation_count - m->totals.operation_count;
+    const bool was_used =
+        now->reads.count > m->totals.reads.count || now->writes.count > m->totals.writes.count;
+    /* In one average, the many reads from the cache would hide slow writes. */
+    const uint64_t operation_ns =
+        max_u64(average_ns(m->totals.reads, now->reads), average_ns(m->totals.writes, now->writes));
     /* A disk that serves one request at a time lets a page wait behind a few syncs of this node. */
     const uint64_t queued_ns = min_u64(SPEED_FACTOR * sync_ns, NODE_SLOW_DISK_MS * ENV_MS_NS);
 
     own_work_update(m, now);
     if (sync_ns > 0)
         speed_samples_add(&m->log, now_ms, sync_ns, explained_ns(n, OWN_WORK_INTERVALS));
-    if (count > 0)
-        speed_samples_add(&m->files, now_ms, (now->operation_ns - m->totals.operation_ns) / count,
+    if (was_used)
+        speed_samples_add(&m->files, now_ms, operation_ns,
                           explained_ns(n, OWN_WORK_INTERVALS) + queued_ns);
     /* The samples of the log stay until the next writes, which reach every member. */
     speed_samples_expire(&m->files, now_ms);
