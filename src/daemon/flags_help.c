@@ -109,7 +109,7 @@ static const struct help help_table[] = {
     {"raft-remove-shutdown",
      "when this node is removed from the cluster, its Raft part shuts down"},
     {"raft-cluster-remove-shutdown", "on graceful shutdown leave the cluster first"},
-    {"shutdown-timeout", "how long a stop waits for health checks, and then for transactions"},
+    {"shutdown-timeout", "how long a stop waits for health checks, for transactions, and for requests"},
     {"raft-shutdown-stepdown", "on graceful shutdown a leader hands leadership over first"},
     {"raft-reap-node-timeout",
      "the leader removes voters that were out of reach for so long; unset: never"},

@@ -114,6 +114,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .non_voter = f->raft_non_voter,
         .bootstrap_expect = f->bootstrap_expect > 0 ? (uint32_t)f->bootstrap_expect : 0,
         .no_shutdown_transfer = !f->raft_shutdown_stepdown,
+        .shutdown_timeout_ms = flags_ms(f->shutdown_timeout),
         .remove_shutdown = f->raft_remove_shutdown,
         .reap_voter_ms = flags_ms(f->raft_reap_node_timeout),
         .reap_replica_ms = flags_ms(f->raft_reap_read_only_node_timeout),

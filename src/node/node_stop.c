@@ -8,7 +8,7 @@
 
 #include <rq/node/leader.h>
 
-enum { STOP_SNAPSHOT_MS = 20 * 1000, FORWARDED_MS = 5000, POLL_MS = 5 };
+enum { STOP_SNAPSHOT_MS = 20 * 1000, SUCCESSOR_MS = 5000, POLL_MS = 5 };
 
 static bool lanes_idle(const struct node *n)
 {
@@ -171,10 +171,14 @@ static bool others_need_node(struct node *n)
         n->stop.follows_ns = now_ns;
         return leader_transfer_is_active(n);
     }
-    if (n->stop.skips_waits || now_ns - n->stop.follows_ns >= FORWARDED_MS * ENV_MS_NS)
+    if (n->stop.skips_waits)
         return false;
-    return now_ns < n->stop.quiet_ns || !list_empty(&n->dispatch.forwarded_replies) ||
-           !list_empty(&n->dispatch.authorizing);
+    const uint64_t waited_ms = (now_ns - n->stop.follows_ns) / ENV_MS_NS;
+    const bool has_requests =
+        !list_empty(&n->dispatch.forwarded_replies) || !list_empty(&n->dispatch.authorizing);
+    if (has_requests)
+        return waited_ms < max_u64(SUCCESSOR_MS, n->config.shutdown_timeout_ms);
+    return now_ns < n->stop.quiet_ns && waited_ms < SUCCESSOR_MS;
 }
 
 static void stop_when_unused(struct env_timer *t)

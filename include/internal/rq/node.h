@@ -88,6 +88,8 @@ struct node_config {
     uint32_t bootstrap_expect; /* -bootstrap-expect; 0: no bootstrap with other nodes */
     /* -raft-shutdown-stepdown=false: a leader stops without a leadership transfer. */
     bool no_shutdown_transfer;
+    /* -shutdown-timeout: a stop waits so long for forwarded requests, but at least 5 s. */
+    uint64_t shutdown_timeout_ms;
     /* Until node_restored only the restore of a backup is accepted. A cluster that this node
      * creates records that in its log: then no member accepts other requests until there is data.
      */

@@ -84,6 +84,18 @@ def test_a_leader_transfers_during_a_long_drain(cluster):
     leader.exits_with(0, "server stopped")
 
 
+def test_a_forwarded_request_gets_the_shutdown_timeout(cluster):
+    leader, follower, _ = leader_first(cluster, PATIENT)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        answer = pool.submit(follower.request, "POST", "/db/query?level=weak&db_timeout=8s&timeout=1m", [f"SELECT max(i) FROM {series(10**11)}"])
+        until(lambda: "SELECT max" in leader.request("GET", "/db/running").text, "the leader executes the query")
+        began = time.monotonic()
+        leader.process.terminate()
+        assert "query timeout" in answer.result().text
+    leader.exits_with(0, "server stopped")
+    assert time.monotonic() - began > 6
+
+
 def test_a_slow_monitor_delays_no_stop(cluster):
     node = cluster.start(flags=["-shutdown-timeout=200ms"])
     for _ in range(3):
