@@ -257,6 +257,13 @@ static bool has_other(const struct sim_store *store, const struct sim_object *o,
     return false;
 }
 
+static bool is_whole_image_of_same_database(const struct sim_object *p,
+                                            const struct archive_object *image)
+{
+    return is_kind(p, image->cluster_id, ARCHIVE_IMAGE) && !archive_is_piece(&p->fields) &&
+           p->fields.database_id == image->database_id;
+}
+
 /* Returns true if the manifest has other keys than the image, and another leader has stored that
  * database with them, or has found an older image with them. That image can have a lower index, if
  * the database has not changed, or if the manifest is from an earlier term. */
@@ -268,8 +275,7 @@ static bool has_image_with_new_keys(const struct sim_store *store,
         return false;
     for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++) {
         const struct archive_object *f = &p->fields;
-        if (!is_kind(p, image->cluster_id, ARCHIVE_IMAGE) || archive_is_piece(f) ||
-            f->database_id != image->database_id)
+        if (!is_whole_image_of_same_database(p, image))
             continue;
         const bool has_other_leader = f->term > image->term || manifest->term != image->term;
         if (f->keys == manifest->keys && has_other_leader && f->last <= manifest->last)
@@ -287,8 +293,7 @@ static bool has_newer_image(const struct sim_store *store, const struct archive_
 
     for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++) {
         const struct archive_object *f = &p->fields;
-        if (p == o || !is_kind(p, image->cluster_id, ARCHIVE_IMAGE) || archive_is_piece(f) ||
-            f->database_id != image->database_id)
+        if (p == o || !is_whole_image_of_same_database(p, image))
             continue;
         const bool has_suitable_keys = f->keys == manifest->keys || image->keys != manifest->keys;
         if (has_suitable_keys && f->last >= image->last && f->last <= manifest->last)
