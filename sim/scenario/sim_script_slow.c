@@ -202,6 +202,33 @@ static const struct sim_scenario slow_log_reads = {
     .play = play_slow_log_reads,
 };
 
+/* One statement reads the whole table for each page that it writes, and the log is idle meanwhile. */
+static void play_slow_writes_among_reads(struct sim_script *g, struct sim_server *leader)
+{
+    int status = 0;
+
+    wide_table_create(g, leader);
+    sim_slow_set(leader, SIM_SLOW_WRITES, 100);
+    sim_ask_long(
+        g->sim, leader, "/db/execute",
+        "[\"CREATE TABLE larger AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 "
+        "FROM c LIMIT 80) SELECT zeroblob(3000) b, (SELECT count(*) FROM wide WHERE b > i) "
+        "n FROM c\"]");
+    sim_script_pass_ms(g, 6000);
+    condition_require(sim_script_other(g, leader, 0), HEALTH_DISK_SLOW, sim_script_bit(leader));
+    sim_slow_heal(g->sim);
+    free(sim_ask_long_end(g->sim, &status));
+    sim_script_met(g);
+}
+
+static const struct sim_scenario slow_writes = {
+    .name = "leader_with_slow_writes_among_reads",
+    .text = "a long statement reads many pages quickly, and writes few slowly: the disk is named",
+    .nodes = 3,
+    .plan = plan_on_disk,
+    .play = play_slow_writes_among_reads,
+};
+
 static void play_hung_disk(struct sim_script *g, struct sim_server *leader)
 {
     leader_is_replaced(g, leader, BY_SEED(g, hung_disks));
@@ -603,11 +630,14 @@ static const struct sim_scenario unreliable = {
     .play = play_unreliable,
 };
 
-const struct sim_scenario *const sim_scripts_of_slowness[] = {
-    &slow_disk,         &hung_disk,        &slow_links,
-    &two_of_five,       &all_disks,        &all_links,
-    &slow_follower,     &hung_quorum,      &heavy_tenant,
-    &election_of_three, &election_of_five, &priority,
-    &equal_priorities,  &unreliable,       &slow_twice,
-    &narrow_links,      &full_links,       &former_leader,
-    &slow_changes,      &slow_log_reads,   NULL};
+const struct sim_scenario *const sim_scripts_of_slowness[] = {&slow_disk,        &hung_disk,
+                                                              &slow_links,       &two_of_five,
+                                                              &all_disks,        &all_links,
+                                                              &slow_follower,    &hung_quorum,
+                                                              &heavy_tenant,     &election_of_three,
+                                                              &election_of_five, &priority,
+                                                              &equal_priorities, &unreliable,
+                                                              &slow_twice,       &narrow_links,
+                                                              &full_links,       &former_leader,
+                                                              &slow_changes,     &slow_log_reads,
+                                                              &slow_writes,      NULL};
