@@ -1,6 +1,7 @@
 // Tests of the console's modules that need no browser: node tests/unit/console/modules.mjs
 import assert from 'node:assert/strict';
 import { Digits, parse, ResultReader, stringify } from '../../../src/api/console/web/json.mjs';
+import { ticks } from '../../../src/api/console/web/chart.mjs';
 import { delimiter, line, parse as parseCsv } from '../../../src/api/console/web/csv.mjs';
 import { columnType, plan } from '../../../src/api/console/web/import.mjs';
 import { deleteSql, insertSql, typedLiteral, updateSql } from '../../../src/api/console/web/edit.mjs';
@@ -133,6 +134,12 @@ const tests = {
     const text = (counts) => metrics(counts.map((n, i) => `rqlited_t_bucket{le="${['0.001', '0.002', '+Inf'][i]}"} ${n}`).join('\n') + `\nrqlited_t_count ${counts[2]}\n`);
     assert.equal(quantile('t', text([10, 30, 30]), text([10, 10, 10]), 0.5), 0.0015);
     assert.equal(quantile('t', text([1, 1, 1]), text([1, 1, 1]), 0.5), null);
+  },
+
+  anAxisHasFewTicks() {
+    assert.deepEqual(ticks(0, 10), [0, 5, 10]);
+    assert.equal(ticks(0, Number.MAX_VALUE).length, 4);
+    assert.ok(ticks(-Number.MAX_VALUE, Number.MAX_VALUE).length <= 5);
   },
 
   rowsAsStatements() {

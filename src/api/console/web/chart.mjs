@@ -6,12 +6,12 @@ const POINTS_MAX = 800;
 const RESULT_HEIGHT = 300;
 
 // Round steps that divide 0..max into at most four parts.
-function ticks(low, high) {
+export function ticks(low, high) {
   const raw = (high - low) / 4 || 1;
   const unit = 10 ** Math.floor(Math.log10(raw));
   const step = [1, 2, 5, 10].find((factor) => factor * unit >= raw) * unit;
   const found = [];
-  for (let value = Math.ceil(low / step) * step; value <= high + step / 1e6; value += step) found.push(value);
+  for (let value = Math.ceil(low / step) * step; value - step / 1e6 <= high; value += step) found.push(value);
   return found;
 }
 
