@@ -41,6 +41,14 @@ static int record_put(struct archive_upload *u, enum archive_record kind, struct
     return rc ? rc : archive_file_put(&u->file, kind, bytes);
 }
 
+/* Records an error of the temporary file, and returns it. A directory may be on the same disk, where
+ * only the retention can make room. */
+static int file_failed(struct archive_upload *u, int rc)
+{
+    u->is_store_full = rc == ERR_NOSPC && objstore_is_directory(u->store);
+    return err_set(&u->task.why, rc, "%s: %s", u->path, err_text_of(rc));
+}
+
 static int append_run(void *ctx)
 {
     struct archive_upload *u = ctx;
@@ -49,7 +57,7 @@ static int append_run(void *ctx)
     if (archive_spare_bytes(u->config.env, u->config.dir) >= 2 * buf_len(&u->part))
         rc = record_put(u, ARCHIVE_RECORD_PART, buf_slice(&u->part));
     buf_reset(&u->part, 0);
-    return rc ? err_set(&u->task.why, rc, "%s: %s", u->path, err_text_of(rc)) : 0;
+    return rc ? file_failed(u, rc) : 0;
 }
 
 static int send_run(void *ctx)
@@ -67,11 +75,8 @@ static int send_run(void *ctx)
                         slice_str(archive_object_plain_name(u->object, name)));
     u->object.crc = u->file.written_crc;
     u->bytes = u->file.offset;
-    if (rc != 0) {
-        /* A directory may be on the same disk as the temporary file. */
-        u->is_store_full = rc == ERR_NOSPC && objstore_is_directory(u->store);
-        return err_set(&u->task.why, rc, "%s: %s", u->path, err_text_of(rc));
-    }
+    if (rc != 0)
+        return file_failed(u, rc);
     rc = objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
                               u->file.offset, &u->task.cancel, &u->task.why);
     u->is_store_full = rc == ERR_NOSPC;

@@ -274,6 +274,15 @@ static bool is_kept_alone(const struct round *r, const struct archive_object *m)
     return m == archive_listing_complete(&r->v->listing, m->cluster_id);
 }
 
+/* Without a retention period, the end marker does not say which manifests have expired. */
+static bool keeps_only_newest(const struct round *r)
+{
+    for (const struct archive_object *m = r->manifests.begin; m < r->manifests.end; m++)
+        if (m->retention_s != 0 || m->previous_base != 0)
+            return false;
+    return r->segments.begin == r->segments.end && !r->v->has_timestamps;
+}
+
 /* The store can execute the request of a former leader after the next leader has let all snapshots
  * before its own expire. Then the objects of that manifest are gone, and the manifest follows as soon
  * as the leader lists it. */
@@ -284,9 +293,8 @@ static bool is_late(const struct round *r, const struct archive_object *m)
     if (next == r->manifests.end || next->term <= m->term || next->previous_base == m->base)
         return false;
     const uint64_t kept_base = archive_listing_end(&r->v->listing, m->cluster_id).kept_base;
-    const bool all_before_next_have_expired =
-        next->previous_base == 0 || next->previous_base < kept_base;
-    return all_before_next_have_expired && !is_kept_alone(r, m);
+    const bool has_expired = m->base < kept_base || keeps_only_newest(r);
+    return has_expired && !is_kept_alone(r, m);
 }
 
 /* ---- missing objects ------------------------------------------------------------------------- */
