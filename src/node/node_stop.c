@@ -68,7 +68,10 @@ static void close_db_done(struct env_job *job)
 
 void node_stop_progress(struct node *n)
 {
-    if (n->stop.saving && !catalog_save_is_pending(n)) {
+    /* The next start would not continue a compaction before its first snapshot. */
+    const bool is_compacting = n->phase == NODE_OPEN && log_writer_is_compacting(n);
+
+    if (n->stop.saving && !catalog_save_is_pending(n) && !is_compacting) {
         n->stop.saving = false;
         env_timer_arm(&n->stop.timer, 0);
     }

@@ -49,6 +49,7 @@ static void log_run(struct env_job *job)
         l->rc = log_store_reset(n->replication.log_store, l->run_reset_index, l->run_reset_term);
     if (!l->rc) /* after each batch, so that damage to it is not taken for a torn write */
         l->rc = log_store_hint(n->replication.log_store, l->run_hint);
+    l->write_ns = env_now_ns(n->env) - began_ns;
     if (!l->rc && l->run_compact)
         l->rc = log_store_compact(n->replication.log_store, l->run_compact_index,
                                   l->run_compact_term, COMPACT_SEGMENTS_MAX);
@@ -144,7 +145,7 @@ static void log_done(struct env_job *job)
     if (l->run_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS)
         l->slow_ns = env_now_ns(n->env);
     if (l->rc == 0 && l->run_range)
-        latency_on_sync(n, l->run_first, l->run_count, l->run_ns);
+        latency_on_sync(n, l->run_first, l->run_count, l->write_ns);
     for (uint32_t i = 0; i < l->run_count; i++)
         entry_cache_unref(l->run_refs[i]);
     l->run_count = 0;
@@ -235,6 +236,13 @@ void log_writer_compact(struct node *n, uint64_t index, uint64_t term)
     n->replication.log.compact_index = index;
     n->replication.log.compact_term = term;
     log_writer_start_next(n);
+}
+
+bool log_writer_is_compacting(const struct node *n)
+{
+    const struct log_writer *l = &n->replication.log;
+
+    return (l->compact_pending && !l->full) || (l->busy && l->run_compact);
 }
 
 static void log_reserve(struct log_writer *l, uint32_t count)

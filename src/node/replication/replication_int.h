@@ -155,6 +155,7 @@ struct log_writer {
     struct log_entry **run_refs;
     int rc;
     uint64_t run_ns;
+    uint64_t write_ns; /* the part before the compaction, which can be compared between members */
     struct log_store_stat run_stat;
 };
 
@@ -169,6 +170,8 @@ void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq);
 /* After all earlier work: empties the log, which then starts after index. Event: log_reset. */
 void log_writer_reset(struct node *n, uint64_t index, uint64_t term);
 void log_writer_compact(struct node *n, uint64_t index, uint64_t term);
+/* Returns true while segments are being removed, or can be. */
+bool log_writer_is_compacting(const struct node *n);
 void log_writer_start_next(struct node *n);
 
 /* ---- log_reader.c ---------------------------------------------------------------------------- */

@@ -188,15 +188,13 @@ static bool sole_reclaim(struct database *d)
 void snapshot_policy_reclaim(struct node *n)
 {
     struct disk_reserve *s = &n->space;
-    const struct log_writer *log = &n->replication.log;
 
     if (s->reclaim != RECLAIM_RUNNING && (s->reclaim != RECLAIM_IDLE || !disk_reserve_is_near(n)))
         return;
     struct database *sole = node_sole_database(n);
     if (sole && sole_reclaim(sole))
         return;
-    const bool compacts = (log->compact_pending && !log->full) || (log->busy && log->run_compact);
-    if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) && !compacts) {
+    if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) && !log_writer_is_compacting(n)) {
         s->reclaim = RECLAIM_ENDED;
         n->snapshot.catalog.reclaim_index = 0;
     }

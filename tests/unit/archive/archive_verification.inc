@@ -104,6 +104,26 @@ static void test_a_late_manifest_of_a_former_leader_is_no_problem(void **state)
     }
 }
 
+/* The next leader does not refer to the earlier manifest, but it keeps it. */
+static void test_a_manifest_is_verified_after_the_retention_was_omitted(void **state)
+{
+    has_segments = false;
+    begin(4, 3600, ENTRIES_MAX);
+    backup_run();
+    struct object *image = newest_of(".image");
+    t.retention_s = 0;
+    t.omits_retention = true;
+    (void)build_change(NULL);
+    backup_run();
+    cluster_stop();
+    assert_int_equal(objects_count(".manifest", true), 2);
+    assert_int_equal(problems_count(), 0);
+    assert_int_equal(verification.warnings, 0);
+    image->visible = false;
+    assert_true(problems_count() > 0);
+    tenants_end();
+}
+
 /* This snapshot also precedes all that the end marker refers to, but it has not expired. */
 static void test_the_snapshot_before_a_drop_is_verified_in_a_later_term(void **state)
 {
@@ -131,11 +151,12 @@ static int open_without_space(struct env *e, const char *path, unsigned flags, s
     return strstr(path, "backup-temp") ? ERR_NOSPC : real_ops->file_open(e, path, flags, out);
 }
 
-/* The leader cannot prepare the end marker that announces a removal. A directory may be on the same disk,
+/* The leader cannot prepare a segment, or the end marker that announces a removal. A directory may be on the same disk,
  * so there the removal must not wait. */
 static void test_a_full_disk_of_the_leader_is_not_taken_for_a_full_store(void **state)
 {
-    for (int is_directory = 0; is_directory < 2; is_directory++) {
+    for (int i = 0; i < 4; i++) {
+        const bool is_directory = i % 2 == 1, has_unarchived_entries = i >= 2;
         store_is_directory = is_directory;
         begin(4, 10, ENTRIES_MAX);
         run_ms(6000);
@@ -146,6 +167,7 @@ static void test_a_full_disk_of_the_leader_is_not_taken_for_a_full_store(void **
         struct env_ops ops = *(real_ops = e->ops);
         ops.file_open = open_without_space;
         e->ops = &ops;
+        t.writes = has_unarchived_entries;
         run_ms(30000);
         e->ops = real_ops;
         if (is_directory)

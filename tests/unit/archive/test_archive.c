@@ -73,6 +73,7 @@ static struct {
     uint64_t ns_per_byte; /* of uploads */
     unsigned loads;       /* that have succeeded */
     int64_t retention_s, snapshot_s;
+    bool omits_retention;
 
     uint64_t last; /* of the model */
     int64_t value[ENTRIES_MAX];
@@ -104,6 +105,7 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out, struct err_text *why)
 {
     *config = (struct objstore_config){.archive = has_segments,
+                                       .omits_retention = t.omits_retention,
                                        .archive_backlog_bytes = backlog_bytes,
                                        .archive_piece_bytes = piece_bytes,
                                        .archive_grace_ns = grace_s * (int64_t)ENV_S_NS,
@@ -637,22 +639,57 @@ static void test_followers_keep_entries_while_the_store_fails(void **state)
     end();
 }
 
-/* When the store works again, the nodes remove all the segments of the log that they have kept for it. */
-static void test_writes_do_not_wait_for_the_removal_of_a_long_log(void **state)
+/* When the store works again, the nodes remove all the segments of the log that they have kept for it.
+ * Returns the size of the leader's log before that. */
+static uint64_t long_log_release(void)
 {
     begin(1, 3600, 10);
     t.failure_percent = 100;
     run_ms(20000);
-    const uint64_t kept_bytes = leader()->node->replication.log.stat.disk_bytes;
     for (const struct member *m = t.members; m < t.members + NODES; m++)
-        sim_disk_config(host_disk(m->host))->sync_ns = 10 * ENV_MS_NS;
+        sim_disk_config(host_disk(m->host))->sync_ns = 30 * ENV_MS_NS;
     t.failure_percent = 0;
-    run_ms(10000);
-    t.writes = false;
-    run_ms(5000);
-    for (const struct member *m = t.members; m < t.members + NODES; m++)
-        assert_int_equal(m->node->replication.log.slow_ns, 0);
+    return leader()->node->replication.log.stat.disk_bytes;
+}
+
+static void test_a_leader_stays_while_it_removes_a_long_log(void **state)
+{
+    const uint64_t kept_bytes = long_log_release();
+    const uint64_t term = leader()->node->view.hard.term;
+    for (int i = 0; i < 100; i++, run_ms(200)) /* the removals must not count as a slow sync */
+        assert_in_range(leader()->node->speed.report.log.least_ms, 0, 99);
+    assert_int_equal(leader()->node->view.hard.term, term);
     assert_true(leader()->node->replication.log.stat.disk_bytes < kept_bytes / 4);
+    end();
+}
+
+static unsigned stopped_count;
+
+static void part_stopped(void *ctx)
+{
+    stopped_count++;
+}
+
+static void stop_begin(struct env *e, void *ctx)
+{
+    struct member *m = ctx;
+    env_timer_disarm(&m->timer);
+    archive_stop(m->archive, part_stopped, NULL);
+    node_stop(m->node, part_stopped, NULL);
+}
+
+/* After the next start, an idle node would keep the segments until its next snapshot. */
+static void test_a_stop_completes_the_removal_of_a_long_log(void **state)
+{
+    const uint64_t kept_bytes = long_log_release();
+    struct member *m = leader();
+    const struct log_store_stat *log = &m->node->replication.log.stat;
+    for (int i = 0; log->disk_bytes > kept_bytes - 8 * 4096; i++, run_ms(20))
+        assert_true(i < 1000);
+    assert_true(host_call(m->host, stop_begin, m));
+    run_ms(20000);
+    assert_int_equal(stopped_count, 2);
+    assert_true(log->disk_bytes < kept_bytes / 4);
     end();
 }
 
@@ -922,7 +959,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_restores_equal_the_model_after_faults),
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),
-        cmocka_unit_test(test_writes_do_not_wait_for_the_removal_of_a_long_log),
+        cmocka_unit_test(test_a_leader_stays_while_it_removes_a_long_log),
+        cmocka_unit_test(test_a_stop_completes_the_removal_of_a_long_log),
         cmocka_unit_test(test_a_round_ends_with_its_term),
         cmocka_unit_test(test_segments_do_not_wait_for_a_snapshot),
         cmocka_unit_test(test_segments_do_not_hide_the_error_of_a_snapshot),
@@ -947,6 +985,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_chains_are_bounded_and_continue_with_another_leader),
         cmocka_unit_test(test_each_bad_object_is_named_and_can_be_replaced),
         cmocka_unit_test(test_a_late_manifest_of_a_former_leader_is_no_problem),
+        cmocka_unit_test(test_a_manifest_is_verified_after_the_retention_was_omitted),
         cmocka_unit_test(test_the_snapshot_before_a_drop_is_verified_in_a_later_term),
         cmocka_unit_test(test_a_full_disk_of_the_leader_is_not_taken_for_a_full_store),
         cmocka_unit_test(test_a_time_near_a_wrong_clock_is_refused),
