@@ -66,12 +66,18 @@ static void close_db_done(struct env_job *job)
     env_job_submit(n->env, ENV_LANE_LOG, &n->stop.job);
 }
 
+/* The next start would not continue a compaction before its first snapshot. But a leader no longer
+ * accepts writes now, and would keep the other voters from electing a successor. */
+static bool awaits_compaction(const struct node *n)
+{
+    if (n->phase != NODE_OPEN || n->stop.skips_waits || !log_writer_is_compacting(n))
+        return false;
+    return n->view.role != RAFT_LEADER || conf_quorum(node_conf(n)) == 1;
+}
+
 void node_stop_progress(struct node *n)
 {
-    /* The next start would not continue a compaction before its first snapshot. */
-    const bool is_compacting = n->phase == NODE_OPEN && log_writer_is_compacting(n);
-
-    if (n->stop.saving && !catalog_save_is_pending(n) && !is_compacting) {
+    if (n->stop.saving && !catalog_save_is_pending(n) && !awaits_compaction(n)) {
         n->stop.saving = false;
         env_timer_arm(&n->stop.timer, 0);
     }

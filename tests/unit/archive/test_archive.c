@@ -678,18 +678,35 @@ static void stop_begin(struct env *e, void *ctx)
     node_stop(m->node, part_stopped, NULL);
 }
 
+/* Stops the leader when it has begun to remove its long log. */
+static const struct node *stop_during_removal(uint64_t kept_bytes, bool transfers)
+{
+    struct member *m = leader();
+    for (int i = 0; m->node->replication.log.stat.disk_bytes > kept_bytes - 8 * 4096;
+         i++, run_ms(20))
+        assert_true(i < 1000);
+    stopped_count = 0;
+    m->node->config.no_shutdown_transfer = !transfers;
+    assert_true(host_call(m->host, stop_begin, m));
+    return m->node;
+}
+
 /* After the next start, an idle node would keep the segments until its next snapshot. */
 static void test_a_stop_completes_the_removal_of_a_long_log(void **state)
 {
     const uint64_t kept_bytes = long_log_release();
-    struct member *m = leader();
-    const struct log_store_stat *log = &m->node->replication.log.stat;
-    for (int i = 0; log->disk_bytes > kept_bytes - 8 * 4096; i++, run_ms(20))
-        assert_true(i < 1000);
-    assert_true(host_call(m->host, stop_begin, m));
+    const struct node *n = stop_during_removal(kept_bytes, true);
     run_ms(20000);
     assert_int_equal(stopped_count, 2);
-    assert_true(log->disk_bytes < kept_bytes / 4);
+    assert_true(n->replication.log.stat.disk_bytes < kept_bytes / 4);
+    end();
+}
+
+static void test_a_long_log_does_not_keep_a_stopping_leader_in_office(void **state)
+{
+    (void)stop_during_removal(long_log_release(), false);
+    run_ms(2000);
+    assert_int_equal(stopped_count, 2);
     end();
 }
 
@@ -961,6 +978,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_archive_continues_after_a_gap),
         cmocka_unit_test(test_a_leader_stays_while_it_removes_a_long_log),
         cmocka_unit_test(test_a_stop_completes_the_removal_of_a_long_log),
+        cmocka_unit_test(test_a_long_log_does_not_keep_a_stopping_leader_in_office),
         cmocka_unit_test(test_a_round_ends_with_its_term),
         cmocka_unit_test(test_segments_do_not_wait_for_a_snapshot),
         cmocka_unit_test(test_segments_do_not_hide_the_error_of_a_snapshot),
