@@ -3,6 +3,7 @@
  * although a read is always active, because the writer waits up to 20 ms for readers. The bound
  * requires shorter reads, which a busy machine may prevent. */
 #include "db_fixture.h"
+#include "db_int.h"
 #include <pthread.h>
 #include <rq/env_impl.h>
 #include <stdatomic.h>
@@ -80,7 +81,6 @@ static void test_readers_run_concurrently_with_the_writer(void **state)
     uint64_t wal_most = 0;
 
     (void)state;
-    assert_int_equal(db_library_init(false), 0);
     c.wal_limit_bytes = WAL_LIMIT;
     c.cache_pages = 10;
     node_db_init(&node, 1, &c);
@@ -114,9 +114,47 @@ static void test_readers_run_concurrently_with_the_writer(void **state)
     node_db_fini(&node);
 }
 
+/* The first call begins a write of the header that readers use, and the second one ends it. */
+static void header_write_toggle(void)
+{
+    node.db->files.wal.readers[16] ^= 1;
+    atomic_fetch_add(&node.db->files.wal.header_writes, 1);
+}
+
+static bool sleep_until_published(struct env *e, uint64_t ns, const atomic_bool *cancel)
+{
+    (void)e;
+    (void)ns;
+    (void)cancel;
+    header_write_toggle();
+    return true;
+}
+
+/* The test above meets this moment only once in hundreds of runs. */
+static void test_a_reader_opens_while_a_commit_is_published(void **state)
+{
+    const struct db_config c = config_default();
+    struct db_reader *r;
+    struct err_text why;
+
+    (void)state;
+    node_db_init(&node, 1, &c);
+    struct env_ops ops = *node.env->ops;
+    ops.job_sleep = sleep_until_published;
+    node.env->ops = &ops;
+    apply(&node, 'e', "CREATE TABLE t(x)");
+    header_write_toggle();
+    assert_int_equal(db_reader_open(node.db, &r, &why), 0);
+    db_reader_close(r);
+    node_db_fini(&node);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_reader_opens_while_a_commit_is_published),
         cmocka_unit_test(test_readers_run_concurrently_with_the_writer)};
+    if (db_library_init(false) != 0)
+        return 1;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -116,8 +116,11 @@ static int tokenizer_replace(sqlite3 *conn)
 static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, bool writer,
                   struct err_text *why)
 {
+    enum { BUSY_TIMEOUT_MS = 5000 };
     char sql[256];
 
+    /* First, because a PRAGMA or an extension reads the schema, possibly while a commit is published. */
+    (void)sqlite3_busy_timeout(conn, BUSY_TIMEOUT_MS);
     /* Each execution of a statement allocates its cursors and values. */
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_LOOKASIDE, NULL, 1200, 24);
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
@@ -136,7 +139,7 @@ static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, 
      * compare (http-api.md §19). The first read of the schema fixes the text encoding. */
     (void)snprintf(sql, sizeof(sql),
                    "PRAGMA synchronous=OFF;PRAGMA temp_store=FILE;PRAGMA recursive_triggers=OFF;"
-                   "PRAGMA cache_size=%u;PRAGMA foreign_keys=OFF;PRAGMA busy_timeout=5000;%s",
+                   "PRAGMA cache_size=%u;PRAGMA foreign_keys=OFF;%s",
                    config->cache_pages,
                    writer ? "PRAGMA wal_autocheckpoint=0;SELECT 1 FROM sqlite_schema"
                           : "PRAGMA cache_spill=OFF;PRAGMA query_only=ON");
