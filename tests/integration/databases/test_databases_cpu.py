@@ -74,9 +74,16 @@ def test_the_time_limit_interrupts_the_counting_of_a_table(cluster):
     """SQLite counts in one instruction. This one reads and verifies 32 MB."""
     node = limited(cluster)
     sql(node, "a", f"INSERT INTO t SELECT zeroblob(2100) FROM json_each('{[0] * 8000}')").result()
+
+    def has_begun():
+        """If the node loses its processor, the limit can pass before the statement begins."""
+        answer = sql(node, "a", "INSERT INTO t SELECT count(*) FROM t", "execute?db_timeout=500us").text
+        assert "timeout" in answer or "context deadline exceeded" in answer
+        return "timeout" in answer
+
     for _ in range(5):
         assert "error" in sql(node, "a", "SELECT count(*) FROM t", "query?db_timeout=500us").text
-        assert "timeout" in sql(node, "a", "INSERT INTO t SELECT count(*) FROM t", "execute?db_timeout=500us").text
+        until(has_begun, "a write was interrupted")
     sql(node, "a", "INSERT INTO t VALUES(1)").result()
     assert sql(node, "a", "SELECT count(*) FROM t", "query").rows() == [[8001]]
 
