@@ -1,0 +1,72 @@
+/* Part of test_archive.c: the removal of a log that has grown while the store failed. */
+
+/* When the store works again, the nodes remove all the segments of the log that they have kept for it.
+ * Returns the size of the leader's log before that. */
+static uint64_t long_log_release(void)
+{
+    begin(1, 3600, 10);
+    t.failure_percent = 100;
+    run_ms(20000);
+    for (const struct member *m = t.members; m < t.members + NODES; m++)
+        sim_disk_config(host_disk(m->host))->sync_ns = 30 * ENV_MS_NS;
+    t.failure_percent = 0;
+    return leader()->node->replication.log.stat.disk_bytes;
+}
+
+static void test_a_leader_stays_while_it_removes_a_long_log(void **state)
+{
+    const uint64_t kept_bytes = long_log_release();
+    const uint64_t term = leader()->node->view.hard.term;
+    for (int i = 0; i < 100; i++, run_ms(200)) /* the removals must not count as a slow sync */
+        assert_in_range(leader()->node->speed.report.log.least_ms, 0, 99);
+    assert_int_equal(leader()->node->view.hard.term, term);
+    assert_true(leader()->node->replication.log.stat.disk_bytes < kept_bytes / 4);
+    end();
+}
+
+static unsigned stopped_count;
+
+static void part_stopped(void *ctx)
+{
+    stopped_count++;
+}
+
+static void stop_begin(struct env *e, void *ctx)
+{
+    struct member *m = ctx;
+    env_timer_disarm(&m->timer);
+    archive_stop(m->archive, part_stopped, NULL);
+    node_stop(m->node, part_stopped, NULL);
+}
+
+/* Stops the leader when it has begun to remove its long log. */
+static const struct node *stop_during_removal(uint64_t kept_bytes, bool transfers)
+{
+    struct member *m = leader();
+    for (int i = 0; m->node->replication.log.stat.disk_bytes > kept_bytes - 8 * 4096;
+         i++, run_ms(20))
+        assert_true(i < 1000);
+    stopped_count = 0;
+    m->node->config.no_shutdown_transfer = !transfers;
+    assert_true(host_call(m->host, stop_begin, m));
+    return m->node;
+}
+
+/* After the next start, an idle node would keep the segments until its next snapshot. */
+static void test_a_stop_completes_the_removal_of_a_long_log(void **state)
+{
+    const uint64_t kept_bytes = long_log_release();
+    const struct node *n = stop_during_removal(kept_bytes, true);
+    run_ms(20000);
+    assert_int_equal(stopped_count, 2);
+    assert_true(n->replication.log.stat.disk_bytes < kept_bytes / 4);
+    end();
+}
+
+static void test_a_long_log_does_not_keep_a_stopping_leader_in_office(void **state)
+{
+    (void)stop_during_removal(long_log_release(), false);
+    run_ms(2000);
+    assert_int_equal(stopped_count, 2);
+    end();
+}
