@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -296,8 +297,52 @@ static void test_files_have_their_modes(struct contract *c)
     contract_job(c, ENV_LANE_APPLY, job_modes);
 }
 
+#if !RQ_PORTABLE
+static bool first_page_is_cached(int fd)
+{
+    unsigned char state;
+    void *page = mmap(NULL, 1, PROT_READ, MAP_SHARED, fd, 0);
+
+    CHECK(page != MAP_FAILED);
+    CHECK(mincore(page, 1, &state) == 0);
+    CHECK(munmap(page, 1) == 0);
+    return state & 1;
+}
+
+static void job_reload(struct contract *c)
+{
+    char path[128];
+    struct env_file *file;
+
+    (void)snprintf(path, sizeof(path), "%s-reload", folder_text);
+    CHECK(env_file_open(c->env, path, ENV_FILE_CREATE, &file) == 0);
+    CHECK(env_file_write(file, "synced", 6, 0) == 0);
+    CHECK(env_file_sync(file) == 0);
+    env_file_close(file);
+    CHECK(env_file_open(c->env, path, ENV_FILE_RELOAD, &file) == 0);
+    env_file_close(file);
+
+    int fd = open(path, O_RDONLY);
+    CHECK(fd >= 0);
+    if (first_page_is_cached(
+            fd)) { /* correct only on a file system like tmpfs, which cannot drop it */
+        CHECK(posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED) == 0);
+        CHECK(first_page_is_cached(fd));
+    }
+    CHECK(close(fd) == 0);
+}
+
+static void test_a_reload_drops_the_cached_pages(struct contract *c)
+{
+    contract_job(c, ENV_LANE_APPLY, job_reload);
+}
+#endif
+
 static const struct contract_case uv_cases[] = {
     {"files_have_their_modes", test_files_have_their_modes},
+#if !RQ_PORTABLE
+    {"a_reload_drops_the_cached_pages", test_a_reload_drops_the_cached_pages},
+#endif
     {"signal_is_delivered_on_the_loop", test_signal_is_delivered_on_the_loop},
     {"log_line_has_its_shape_and_stays_one_line", test_log_line_has_its_shape_and_stays_one_line},
     {"halt_prints_the_reason_and_exits_with_1", test_halt_prints_the_reason_and_exits_with_1},
