@@ -70,3 +70,23 @@ static void test_a_long_log_does_not_keep_a_stopping_leader_in_office(void **sta
     assert_int_equal(stopped_count, 2);
     end();
 }
+
+static void waits_skip(struct env *e, void *ctx)
+{
+    const struct member *m = ctx;
+    node_stop_skip_waits(m->node);
+}
+
+static void test_a_second_signal_ends_the_wait_for_the_removal(void **state)
+{
+    const uint64_t kept_bytes = long_log_release();
+    struct member *m = leader();
+    const struct node *n = stop_during_removal(kept_bytes, true);
+    run_ms(2000);
+    assert_true(stopped_count < 2);
+    assert_true(host_call(m->host, waits_skip, m));
+    run_ms(1000);
+    assert_int_equal(stopped_count, 2);
+    assert_true(n->replication.log.stat.disk_bytes > kept_bytes / 4);
+    end();
+}

@@ -11,6 +11,7 @@
 #include <rq/api.h>
 #include <rq/archive/verify.h>
 #include <rq/env_impl.h>
+#include <rq/node/leader.h>
 #include <rq/wire/delta.h>
 #include <sqlite3.h>
 
@@ -909,6 +910,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_leader_stays_while_it_removes_a_long_log),
         cmocka_unit_test(test_a_stop_completes_the_removal_of_a_long_log),
         cmocka_unit_test(test_a_long_log_does_not_keep_a_stopping_leader_in_office),
+        cmocka_unit_test(test_a_second_signal_ends_the_wait_for_the_removal),
         cmocka_unit_test(test_a_round_ends_with_its_term),
         cmocka_unit_test(test_segments_do_not_wait_for_a_snapshot),
         cmocka_unit_test(test_segments_do_not_hide_the_error_of_a_snapshot),
