@@ -1,5 +1,5 @@
-// Drizzle, Kysely and Prisma with their default settings: 3 processes with 16 concurrent sign-ups each, directly (a node for each
-// process) and behind HAProxy with round robin. A sign-up is an interactive transaction; none may fail.
+// Drizzle, Kysely and Prisma: 3 processes with 16 concurrent sign-ups each, directly (a node for each process) and behind HAProxy
+// with round robin. A sign-up is an interactive transaction; none may fail. Only Prisma's maxWait differs from the defaults.
 // Started by test_libraries.py, which sets the addresses in RQ_TOLD; starts itself with the arguments LIBRARY URL PREFIX.
 import assert from 'node:assert/strict'
 import { execFile, execFileSync } from 'node:child_process'
@@ -41,7 +41,9 @@ const libraries = {
   Prisma (url) {
     const { PrismaClient } = require(`${prismaFolder}/generated`)
     const { PrismaLibSql } = require('@prisma/adapter-libsql')
-    const db = new PrismaClient({ adapter: new PrismaLibSql({ url }) })
+    // A transaction waits for the 15 others of its PrismaClient. On a slow machine, Prisma's own work for them
+    // exceeds the default of 2 s. This is the value of docs/use/prisma.md.
+    const db = new PrismaClient({ adapter: new PrismaLibSql({ url }), transactionOptions: { maxWait: 30000 } })
     return (mail) => db.$transaction(async (tx) => {
       assert.ok(!await tx.person.findUnique({ where: { mail } }))
       const { id } = await tx.person.create({ data: { mail } })
