@@ -116,7 +116,15 @@ static bool is_joining(const struct sim *s, raft_id id)
     return false;
 }
 
-/* Returns true if a joining voter stores entries, but stays seconds behind the leader. */
+static uint64_t chunks_sent(const struct sim_server *v)
+{
+    struct node_counters counters;
+
+    node_counters_get(v->node, &counters);
+    return counters.snapshot_send.chunks;
+}
+
+/* Returns true if a joining voter gets entries or a snapshot, but stays seconds behind the leader. */
 static bool learner_stays_behind(struct sim *s)
 {
     enum { PROGRESS_WITHIN_S = 5 };
@@ -126,13 +134,16 @@ static bool learner_stays_behind(struct sim *s)
     if (!leader)
         return false;
     raft_view_get(node_raft(leader->node), &before);
+    const uint64_t chunks_before = chunks_sent(leader);
     (void)sim_go(s, PROGRESS_WITHIN_S * ENV_S_NS, NULL);
     if (sim_leader(s) != leader)
         return false;
     raft_view_get(node_raft(leader->node), &after);
     for (uint64_t i = 0; i < min_u64(before.peer_count, after.peer_count); i++) {
         const struct raft_peer_view *p = &after.peers[i];
-        if (is_joining(s, p->id) && p->match > before.peers[i].match &&
+        const bool gets_entries = p->match > before.peers[i].match;
+        const bool gets_snapshot = p->snapshotting && chunks_sent(leader) > chunks_before;
+        if (is_joining(s, p->id) && (gets_entries || gets_snapshot) &&
             p->match < before.commit_index)
             return true;
     }
