@@ -324,8 +324,8 @@ static void job_reload(struct contract *c)
 
     int fd = open(path, O_RDONLY);
     CHECK(fd >= 0);
-    if (first_page_is_cached(
-            fd)) { /* correct only on a file system like tmpfs, which cannot drop it */
+    /* The page may stay only on a file system that cannot drop it, such as tmpfs. */
+    if (first_page_is_cached(fd)) {
         CHECK(posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED) == 0);
         CHECK(first_page_is_cached(fd));
     }
