@@ -265,6 +265,27 @@ static bool owner_has(const struct lock_owner *o, enum env_file_lock lock, unsig
     return (locks & sufficient) == locks;
 }
 
+/* Before a transaction writes its first frame, SQLite exchanges read lock 0 for another read lock
+ * (walRestartLog in wal.c). That can happen in the middle of a statement. After a refusal, SQLite
+ * would keep the half-finished statement, and the program could commit it. */
+static bool exchanges_read_lock(const struct lock_owner *o, unsigned locks)
+{
+    const bool is_only_read_lock = (locks & LOCK_READ_WAL) == locks;
+    const bool restarts_wal = locks == LOCK_READ_WAL;
+
+    return o->exclusive & LOCK_WRITE && is_only_read_lock && !restarts_wal;
+}
+
+/* The snapshot stays the same, so its age does not matter, and neither does a stop of the mount. If
+ * the lock must be refused, the transaction must not commit. */
+static int exchange_admit(struct replica *r)
+{
+    if (cache_is_trusted(r) && !r->wal.index_is_old)
+        return 0;
+    r->transaction.may_have_misread = true;
+    return ERR_BUSY;
+}
+
 /* Prepares the replica for a lock, and returns 0 if the owner `id` may take it. It may release the
  * mutex, so the caller checks for conflicts again. */
 static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, unsigned locks)
@@ -284,6 +305,8 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
     }
     if (o && owner_has(o, lock, locks))
         return 0;
+    if (o && exchanges_read_lock(o, locks))
+        return exchange_admit(r);
     if (r->mount->stopping || !cache_is_trusted(r) || conflict_of(r, id, lock, locks))
         return ERR_BUSY;
     if (lock == ENV_LOCKED_EXCLUSIVE)

@@ -96,6 +96,18 @@ static bool frame_is_valid(const struct replica *r, enum mount_frames_result res
     UNREACHABLE();
 }
 
+/* Without exclusive locking, SQLite holds a read lock of the WAL whenever it writes a frame. It lacks
+ * that lock only after a statement has failed to get it, and has left its changes half finished. */
+static bool writer_has_read_lock(const struct replica *r)
+{
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
+        const struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
+        if (o->exclusive & LOCK_WRITE)
+            return o->held & LOCK_READ_WAL;
+    }
+    return false;
+}
+
 /* Stores a part of a frame. The write that completes a commit frame commits in the cluster. */
 static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
 {
@@ -107,6 +119,8 @@ static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
         return refuse(r, "the WAL was written in an order that no known version of SQLite uses");
     if (result != FRAMES_NOTHING && !has_current_salt(r))
         return refuse(r, "its transaction has read an earlier version");
+    if (!(r->exclusive & LOCK_FILE) && !writer_has_read_lock(r))
+        return refuse(r, "its transaction has lost its read lock; repeat the whole transaction");
     int rc = replica_write(r, MOUNT_WAL, bytes, offset);
     if (rc == 0 && result == FRAMES_COMPLETE)
         rc = frame_note(r, f.frame, f.page);
