@@ -116,6 +116,8 @@ struct replica_transaction {
     bool may_restart;       /* it has locked out all readers of the WAL, and may empty the WAL */
     bool may_have_misread;  /* a cache had foreign bytes, so it must not commit */
     bool may_lack_commit;   /* SQLite may have rolled back what the cluster has committed */
+    bool may_be_partial;    /* a statement may have failed halfway, so it must not commit */
+    uint64_t conflict_ns;   /* since then it has been waiting for its new read lock; 0: it is not */
 };
 
 struct replica_link {

@@ -9,6 +9,7 @@
 enum { SHM_LOCKS_AT = 120, SHM_LOCKS = 9, MAIN_LOCKS_AT = 0x40000000, MAIN_LOCK_BYTES = 512 };
 enum { OWNERS_MAX = 4096, READERS_MS = 100, LONE_ATTEMPTS_MAX = 2 };
 enum { TURN_AFTER_MS = 500, TURN_MS = 150 }; /* SQLite's busy handler sleeps for at most 100 ms */
+enum { EXCHANGE_MS = 5000 };                 /* SQLite retries a read lock for about 10 s */
 
 /* Returns the LOCK_* bits that the bytes first to last of this file overlap. */
 static unsigned locks_of(enum mount_kind kind, uint64_t first, uint64_t last)
@@ -276,13 +277,28 @@ static bool exchanges_read_lock(const struct lock_owner *o, unsigned locks)
     return o->exclusive & LOCK_WRITE && is_only_read_lock && !restarts_wal;
 }
 
-/* The snapshot stays the same, so its age does not matter, and neither does a stop of the mount. If
- * the lock must be refused, the transaction must not commit. */
-static int exchange_admit(struct replica *r)
+/* The snapshot stays the same, so its age does not matter, and neither does a stop of the mount.
+ * Short conflicts are normal. After any refusal that can make SQLite give up, the transaction must
+ * not commit, even if another connection of the process gets the lock later. */
+static int exchange_admit(struct replica *r, const struct lock_owner *o, enum env_file_lock lock,
+                          unsigned locks)
 {
-    if (cache_is_trusted(r) && !r->wal.index_is_old)
+    struct replica_transaction *t = &r->transaction;
+    const uint64_t now_ns = mount_now_ns(r->mount);
+
+    if (!cache_is_trusted(r) || r->wal.index_is_old) {
+        t->may_be_partial = true;
+        return ERR_BUSY;
+    }
+    if (!conflict_of(r, o->id, lock, locks)) {
+        if (lock == ENV_LOCKED_SHARED)
+            t->conflict_ns = 0;
         return 0;
-    r->transaction.may_have_misread = true;
+    }
+    if (t->conflict_ns == 0 && !(o->held & LOCK_READ_WAL))
+        t->conflict_ns = now_ns;
+    if (t->conflict_ns != 0 && now_ns - t->conflict_ns > EXCHANGE_MS * ENV_MS_NS)
+        t->may_be_partial = true;
     return ERR_BUSY;
 }
 
@@ -306,7 +322,7 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
     if (o && owner_has(o, lock, locks))
         return 0;
     if (o && exchanges_read_lock(o, locks))
-        return exchange_admit(r);
+        return exchange_admit(r, o, lock, locks);
     if (r->mount->stopping || !cache_is_trusted(r) || conflict_of(r, id, lock, locks))
         return ERR_BUSY;
     if (lock == ENV_LOCKED_EXCLUSIVE)

@@ -40,7 +40,8 @@ def test_statement_continues_on_a_stale_replica(cluster, node):
     assert node.rows(VALUES) == [[1, ROW_COUNT]]
 
 
-def test_half_finished_statement_is_not_committed(cluster, node):
+@pytest.mark.parametrize("later_reader", [False, True])
+def test_half_finished_statement_is_not_committed(cluster, node, later_reader):
     mount = Mount(cluster, [node]).start()
     sql = begin(mount)
     with open(mount.path / "default.db-shm", "r+b") as index:
@@ -48,6 +49,8 @@ def test_half_finished_statement_is_not_committed(cluster, node):
             fcntl.lockf(index, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, offset)
         with pytest.raises(SqlError, match="locking protocol"):
             sql(INCREMENT)
+    if later_reader:  # as another connection of the same process would
+        sql(f"!index = open('{index.name}'); fcntl.lockf(index, fcntl.LOCK_SH, 1, {WAL_READ_LOCKS[-1]})")
     with pytest.raises(SqlError, match="disk I/O error"):
         sql("COMMIT")
     assert node.rows(VALUES) == [[0, ROW_COUNT]]
