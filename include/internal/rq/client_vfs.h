@@ -43,6 +43,11 @@ void vfs_temp_close(struct vfs_temp *t); /* it can be used again */
 /* Returns it as a file for changed pages. Each has the offset of its number, so it is sparse. */
 struct client_pages_spill vfs_temp_spill(struct vfs_temp *t);
 
+/* Like base->xOpen without a name, but each failure is SQLITE_IOERR_WRITE. SQLite opens temporary
+ * files in the middle of a statement. It rolls back after an I/O error, but after SQLITE_CANTOPEN
+ * (seen in 3.40.1 and 3.55.0) the program could commit a half-finished change of a b-tree. */
+int vfs_unnamed_open(sqlite3_vfs *base, sqlite3_file *file, int flags, int *out_flags);
+
 /* ---- databases ------------------------------------------------------------------------------- */
 
 struct vfs_database;

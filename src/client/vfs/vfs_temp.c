@@ -7,6 +7,13 @@
 
 #include <unistd.h>
 
+int vfs_unnamed_open(sqlite3_vfs *base, sqlite3_file *file, int flags, int *out_flags)
+{
+    const int rc = base->xOpen(base, NULL, file, flags, out_flags);
+
+    return rc == SQLITE_OK ? SQLITE_OK : SQLITE_IOERR_WRITE;
+}
+
 static int create(struct vfs_temp *t)
 {
     int flags = SQLITE_OPEN_TEMP_JOURNAL | SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE |
@@ -17,10 +24,10 @@ static int create(struct vfs_temp *t)
         return SQLITE_IOERR_NOMEM;
     memset(t->file, 0, (size_t)t->vfs->szOsFile);
     t->process = getpid();
-    if (t->vfs->xOpen(t->vfs, NULL, t->file, flags, &flags) == SQLITE_OK)
-        return SQLITE_OK;
-    vfs_temp_close(t);
-    return SQLITE_IOERR_WRITE;
+    const int rc = vfs_unnamed_open(t->vfs, t->file, flags, &flags);
+    if (rc)
+        vfs_temp_close(t);
+    return rc;
 }
 
 int vfs_temp_write(struct vfs_temp *t, const void *src, int len, sqlite3_int64 offset)

@@ -90,10 +90,12 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
     struct client_http_options options;
     char urls[CLIENT_PATH_URLS_BYTES];
 
+    if (!name)
+        return vfs_unnamed_open(base, file, flags, out_flags);
     /* With locking_mode=EXCLUSIVE, SQLite could use a WAL, and commit to that local file. */
     if ((flags & SQLITE_OPEN_WAL) && vfs_link_owns(name))
         return SQLITE_CANTOPEN;
-    const bool database = name && (flags & SQLITE_OPEN_MAIN_DB);
+    const bool database = flags & SQLITE_OPEN_MAIN_DB;
     const enum client_path kind = database ? kind_of(name, urls, &options) : CLIENT_PATH_LOCAL;
     const bool may_have_lost_url = database && self == &vfs; /* see vfs_local_open */
     if (!journal && kind == CLIENT_PATH_LOCAL && !may_have_lost_url)

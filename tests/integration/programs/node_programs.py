@@ -5,6 +5,7 @@ import contextlib
 import ctypes
 import json
 import os
+import resource
 import sqlite3
 import sys
 import threading
@@ -302,6 +303,24 @@ def check_librqlite(_node):
     stale.executescript("ATTACH 'file' AS f; SELECT * FROM t")
     for each in db, stale:  # beside a local file, a write needs no busy handler to get a current snapshot
         each.execute("UPDATE t SET n = n + 1")
+
+
+def check_no_descriptor(_node):
+    """With both libraries, the transaction ends if SQLite cannot open the temporary file for its savepoint."""
+    db = connect()
+    db.execute("""CREATE TABLE t AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i < 1000)
+                  SELECT 0 AS n, zeroblob(500) AS filler FROM c""")
+    db.enable_load_extension(True)
+    db.load_extension("librqlite.so")
+    remote = sqlite3.connect(f"file:default?vfs=rqlite&url=http://{sys.argv[-1]}", uri=True, timeout=30, isolation_level=None)
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for each in db, remote:
+        each.executescript("BEGIN IMMEDIATE; UPDATE t SET n = 1; SAVEPOINT s")
+        resource.setrlimit(resource.RLIMIT_NOFILE, (3, hard_limit))
+        result = outcome(each.execute, "UPDATE t SET n = 2")
+        resource.setrlimit(resource.RLIMIT_NOFILE, (soft_limit, hard_limit))
+        assert (result, each.in_transaction) == ("IOERR_WRITE", False), result
+        assert value(each) == 0
 
 
 if __name__ == "__main__":

@@ -74,7 +74,7 @@ def test_example(cluster, language):
 
 
 @pytest.mark.parametrize("name", ["names", "locks", "attach", "lost_writer", "attached_reads", "size_limit", "refused_group",
-                                  "few_places", "backup", "fork", "callback", "librqlite", "ended", "reasons"])
+                                  "few_places", "backup", "fork", "callback", "librqlite", "ended", "reasons", "no_descriptor"])
 def test_vfs(cluster, tmp_path, name):
     need_plain_library()
     os.environ["SPARE_ADDRESS"] = f"localhost:{free_ports(1)[0]}"

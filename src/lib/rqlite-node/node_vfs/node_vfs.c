@@ -137,9 +137,11 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
                                              .xWrite = super_write,
                                              .xSync = super_sync,
                                              .xDeviceCharacteristics = super_characteristics};
-    const bool database = name && (flags & SQLITE_OPEN_MAIN_DB);
+    const bool database = flags & SQLITE_OPEN_MAIN_DB;
 
     (void)self;
+    if (!name)
+        return vfs_unnamed_open(base, file, flags, out_flags);
     if (!database && !is_own(name))
         return base->xOpen(base, name, file, flags, out_flags);
     file->pMethods = NULL;
