@@ -56,3 +56,14 @@ def test_half_finished_statement_is_not_committed(cluster, node, later_reader):
     assert node.rows(VALUES) == [[0, ROW_COUNT]]
     sql(INCREMENT)
     assert node.rows(VALUES) == [[1, ROW_COUNT]]
+
+
+def test_frames_need_a_read_lock(cluster, node):
+    """This check covers refusals of the lock that the replica does not see, such as errors of the kernel."""
+    mount = Mount(cluster, [node]).start()
+    sql = begin(mount)
+    sql(INCREMENT)
+    sql(f"!index = open('{mount.path}/default.db-shm'); fcntl.lockf(index, fcntl.LOCK_UN, {len(WAL_READ_LOCKS)}, {WAL_READ_LOCKS[0]})")
+    with pytest.raises(SqlError, match="disk I/O error"):
+        sql("COMMIT")
+    assert node.rows(VALUES) == [[0, ROW_COUNT]]
