@@ -66,8 +66,9 @@ def ratios(values, base):
 
 
 class Bench:
-    def __init__(self, args, cluster, nodes):
+    def __init__(self, args, cluster, nodes, is_rqlite):
         self.args, self.root, self.nodes, self.cluster = args, cluster.root, nodes, cluster
+        self.is_rqlite = is_rqlite
         self.size, self.rows, self.limit_s = os.path.getsize(args.file), args.size * MB // PAGE, 60 + args.size // 5
 
     def roles(self):
@@ -192,7 +193,8 @@ def cold(b):
     with b.restarted(node, node.flags, {"LD_PRELOAD": f"{b.args.tools}/slow_reads", "SLOW_READS_MAP": f.name}):
         rate, alone, beside = cold_rate(), cached_p99(lambda: None), cached_p99(cold_rate)
         busy = cached_p99(lambda: b.result(cached_reads("-c", 32, "-r", round(rate))))  # what sharing the processors costs
-        pooled = cold_rate("&db_timeout=99ms")  # takes the path of larger queries and of reads in transactions
+        # A short timeout selects our path for larger queries and for reads in transactions. rqlite has only one path.
+        pooled = rate if b.is_rqlite else cold_rate("&db_timeout=99ms")
     return (f"{rate:.0f} reads/s, {pooled:.0f} with a connection each; p99 of cached reads {beside:.2f} ms, alone {alone:.2f} ms: "
             f"{beside / alone:.1f} ×; beside as many cached reads {busy:.2f} ms"), rate
 
@@ -285,7 +287,7 @@ def measure(args, name, binary, figures):
     """Prints the rows of one program. Returns true if all could be measured."""
     complete, is_rqlite = True, name == "rqlite"
     with Cluster(binary) as cluster:
-        b = Bench(args, cluster, [cluster.start()] if is_rqlite else cluster.three(["-on-disk", *args.flags.split()]))
+        b = Bench(args, cluster, [cluster.start()] if is_rqlite else cluster.three(["-on-disk", *args.flags.split()]), is_rqlite)
         for row in ["cold"] if is_rqlite else [row for row in ROWS if row == "load" or row in args.only]:
             try:
                 if is_rqlite:
