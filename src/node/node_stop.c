@@ -152,8 +152,8 @@ static void stop_timer_fired(struct env_timer *t)
     stop_now(t->ctx);
 }
 
-/* Takes snapshots, so that the next start has no entries to apply again. A full or slow disk does
- * not delay the shutdown. */
+/* Takes snapshots, so that the next start has no entries to apply again. A slow disk delays the
+ * shutdown by at most STOP_SNAPSHOT_MS. */
 static void stop_snapshot(struct node *n)
 {
     env_timer_init(&n->stop.timer, n->env, stop_timer_fired, n);
