@@ -173,12 +173,7 @@ static void boot_pass(struct bootstrap_loop *b)
 /* Returns true if the node has reached its goal: it has a leader and its configured role. */
 static bool boot_over(const struct bootstrap_loop *b)
 {
-    struct node_status status;
-    if (b->step == BOOT_CREATING)
-        return false;
-    node_status_get(b->node, &status);
-    const struct node_member_view *self = node_status_self(&status);
-    return status.has_leader && self && (self->voter || !b->config.voter);
+    return b->step != BOOT_CREATING && join_is_complete(b->node, b->config.voter);
 }
 
 static void boot_watch(struct env_timer *t)

@@ -207,10 +207,20 @@ static void go_seed(struct cluster *c)
                  .connect_timeout_ms = ms_of(o->cluster_connect_timeout),
                  .anonymous = c->config.anonymous},
     };
-    env_log(c->env, "disco", "no preexisting nodes, registering with discovery service");
     int rc = discovery_record_start(c->env, c->node, &config, &events, c, &c->seed);
     if (rc != 0)
         cluster_failed(c, err_text_of(rc));
+}
+
+/* An emptied member can receive entries and snapshots before its join is committed. Their
+ * configuration still lists the former data directory under the name of this node. A removed
+ * node is not listed at all, and must not join again by itself. */
+static bool lists_former_directory(const struct node_status *status)
+{
+    for (uint32_t i = 0; i < status->member_count; i++)
+        if (strcmp(status->members[i].name, status->name) == 0)
+            return !status->members[i].self;
+    return false;
 }
 
 static void go_discover(struct cluster *c, const struct node_status *status)
@@ -228,6 +238,11 @@ static void go_discover(struct cluster *c, const struct node_status *status)
     if (disco_is_dns(c->disco)) {
         go_boot(c);
     } else if (status->member_count == 0) {
+        env_log(c->env, "disco", "no preexisting nodes, registering with discovery service");
+        go_seed(c);
+    } else if (lists_former_directory(status)) {
+        env_log(c->env, "disco",
+                "this node has entries, but its join is not complete: joining again");
         go_seed(c);
     } else {
         env_log(c->env, "disco",

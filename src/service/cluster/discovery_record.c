@@ -8,7 +8,10 @@
  *
  * If the record contains this node, but the node has no state, the node has lost its data. If other
  * nodes of that cluster are running, their leader writes the record again within the report
- * interval. After two such intervals the record is overwritten. */
+ * interval. After two such intervals the record is overwritten.
+ *
+ * A node that has received a configuration belongs to that cluster, even before it has joined. It
+ * never writes the record, because a second cluster must not be created on that state. */
 #include "discovery_record.h"
 
 #include <rq/util/assert.h>
@@ -94,6 +97,13 @@ static void seed_claimed(void *ctx, int rc, const char *why)
     s->events->create_cluster(s->ctx);
 }
 
+static bool may_create_cluster(const struct discovery_record *s)
+{
+    struct node_status status;
+    node_status_get(s->node, &status);
+    return s->config.voter && status.member_count == 0;
+}
+
 static void seed_claim(struct discovery_record *s)
 {
     if (disco_write(s->config.disco, s->config.self, !s->overwrite, seed_claimed, s) != 0)
@@ -123,7 +133,7 @@ static void seed_own_record(struct discovery_record *s)
         env_log(s->env, "disco",
                 "the record names this node, which has no data: waiting for another leader");
     }
-    s->overwrite = now - s->own_since_ns >= OWN_RECORD_MS * ENV_MS_NS && s->config.voter;
+    s->overwrite = now - s->own_since_ns >= OWN_RECORD_MS * ENV_MS_NS && may_create_cluster(s);
     if (s->overwrite)
         seed_claim(s);
     else
@@ -144,7 +154,7 @@ static void seed_read_done(void *ctx, int rc, const struct disco_record *record,
         return;
     }
     s->overwrite = false;
-    if (rc == ERR_NOT_FOUND && s->config.voter) {
+    if (rc == ERR_NOT_FOUND && may_create_cluster(s)) {
         seed_claim(s);
         return;
     }
@@ -153,12 +163,12 @@ static void seed_read_done(void *ctx, int rc, const struct disco_record *record,
     seed_pause_long(s);
 }
 
+/* A join can succeed although its reply is lost. If this node is then elected, no other node writes
+ * the record again, so waiting for a reply of the node in the record would never end. */
 static void seed_timer(struct env_timer *t)
 {
     struct discovery_record *s = t->ctx;
-    struct node_status status;
-    node_status_get(s->node, &status);
-    if (s->creates && status.has_leader)
+    if (join_is_complete(s->node, s->config.voter))
         seed_done(s);
     else if (s->creates)
         seed_pause(s, WATCH_MS);

@@ -271,6 +271,15 @@ bool join_must_go_on(const struct node *n)
     return s.has_leader || (node_status_self(&s) && s.conflict != NODE_CONFLICT_REMOVED);
 }
 
+bool join_is_complete(const struct node *n, bool as_voter)
+{
+    struct node_status s;
+
+    node_status_get(n, &s);
+    const struct node_member_view *self = node_status_self(&s);
+    return s.has_leader && self && (self->voter || !as_voter);
+}
+
 void join_cancel(struct join *j)
 {
     if (!j)

@@ -3,6 +3,7 @@ import base64
 import contextlib
 import json
 import os
+import shutil
 import signal
 import time
 
@@ -10,6 +11,7 @@ import pytest
 
 from harness import eventually, free_ports, start_all, wait_equal, wait_leader, wait_members
 from harness.discovery import Consul, Etcd, Resolver
+from harness.slowness import Disk
 
 FLAGS = ["-raft-heartbeat-timeout=500ms", "-raft-election-timeout=500ms"]
 
@@ -239,6 +241,53 @@ def test_stale_record_of_this_node(cluster):
     node.wait_ready(60)
     assert store.record("rqlite")["api_addr"] == f"http://localhost:{node.http}", f"{store.record('rqlite')}"
     store.close()
+
+
+def three_with_an_interrupted_join(cluster, store):
+    """Returns three nodes. The last one has lost its directory, and was stopped when it had received only the first entries. The
+    leader has given up its join."""
+    leader, follower, emptied = (cluster.start(name, flags=seeded(store)) for name in "123")
+    configured = leader.status("store.raft.latest_configuration_index")
+    leader.execute("CREATE TABLE t (n)")
+    for _ in range(30):
+        leader.execute("INSERT INTO t VALUES (randomblob(1000000))")
+    emptied.kill()
+    shutil.rmtree(emptied.folder)
+    disk = Disk(cluster, emptied, "sync")
+    disk.delay(sync=0.3)  # receiving the rows takes several seconds
+    emptied.start()
+    eventually(lambda: emptied.status("store.raft")["applied_index"] >= configured, "it has the configuration with its former directory")
+    emptied.kill()
+    disk.delay()
+    assert leader.request("DELETE", "/remove", {"id": emptied.name}).status == 200
+    return leader, follower, emptied
+
+
+def test_emptied_member_repeats_its_join(cluster):
+    """Its configuration lists only its former directory, so it has no vote until it has joined"""
+    with contextlib.closing(Consul()) as store:
+        first, second, emptied = three_with_an_interrupted_join(cluster, store)
+        emptied.start().wait_ready()
+        first.kill()
+        wait_leader([second, emptied])
+        emptied.execute("INSERT INTO t VALUES (1)")
+
+
+def test_emptied_member_with_entries_creates_no_cluster(cluster):
+    """It does not claim a missing record, but waits for the report of a leader"""
+    with contextlib.closing(Consul()) as store:
+        nodes = three_with_an_interrupted_join(cluster, store)
+        *others, emptied = nodes
+        for n in others:
+            n.kill()
+        store.store.clear()
+        emptied.start()
+        eventually(lambda: "its join is not complete" in emptied.log_since_start(), "it reads the record")
+        time.sleep(1)
+        assert store.record("rqlite") is None
+        start_all(others)
+        emptied.wait_ready()
+        wait_members(nodes, 3)
 
 
 @pytest.fixture
