@@ -96,10 +96,6 @@ static bool is_receiving(const struct join *j)
 static void join_failed(struct join *j, int rc, const char *why)
 {
     const char *addr = j->config.addrs[j->at];
-    if (j->canceled) {
-        join_end(j, rc, addr);
-        return;
-    }
     why = text_or(why, err_text_of(rc));
     /* A wrong node secret is ERR_DENIED too, but has its own text. */
     const bool lacks_user = j->config.anonymous && strcmp(why, err_text_of(ERR_DENIED)) == 0;
@@ -130,7 +126,7 @@ static void join_probed(void *ctx, const char *rqlite_addr)
  * that looks for this cause. */
 static bool join_probe(struct join *j, int rc, const char *why)
 {
-    if (rc != ERR_RESET || j->canceled || j->config.purpose != JOIN_MEMBER)
+    if (rc != ERR_RESET || j->config.purpose != JOIN_MEMBER)
         return false;
     (void)err_set(&j->failure, rc, "%s", why ? why : "");
     return probe_start(j->env, PROBE_RQLITE, &j->config.addrs[j->at], 1, join_probed, j,
@@ -141,12 +137,16 @@ static void join_joined(void *ctx, int rc, const char *why)
 {
     struct join *j = ctx;
     j->asking = false;
+    if (j->canceled) {
+        join_end(j, ERR_CANCELED, ""); /* the caller may have freed the addresses */
+        return;
+    }
     j->refused |= is_refusal(rc) || rc == ERR_NOT_FOUND; /* the latter: it is another cluster */
     if (join_probe(j, rc, why))
         return;
     if (rc != 0)
         join_failed(j, rc, why);
-    else if (j->config.purpose == JOIN_NOTIFY && !j->canceled)
+    else if (j->config.purpose == JOIN_NOTIFY)
         join_next(j, j->config.addrs[j->at]);
     else
         join_end(j, 0, j->config.addrs[j->at]);
@@ -154,10 +154,6 @@ static void join_joined(void *ctx, int rc, const char *why)
 
 static void join_ask(struct join *j, const char *raft_addr)
 {
-    if (j->canceled) {
-        join_end(j, ERR_CANCELED, raft_addr);
-        return;
-    }
     j->asking = true;
     int rc;
     if (j->config.purpose == JOIN_NOTIFY)

@@ -14,7 +14,7 @@ enum join_purpose {
 };
 struct join_config {
     enum join_purpose purpose;
-    /* Borrowed until done(): Raft addresses "host:port", or URLs of HTTP APIs
+    /* Borrowed until done() or join_cancel: Raft addresses "host:port", or URLs of HTTP APIs
      * "http://host:port". */
     const char *const *addrs;
     uint32_t count;
