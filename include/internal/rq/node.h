@@ -549,6 +549,7 @@ enum { NODE_SQLITE_MAX = 31 };
 struct node_member_view {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     bool voter, leader, self;
+    bool has_this_directory;       /* also if this node was started with another ID */
     bool connected;                /* this node has an open connection to it */
     struct version_range versions; /* the cluster versions that it supports; zeros: not connected */
     /* Committed entries that it has not had for a while; only known on the leader, else 0. */

@@ -213,14 +213,21 @@ static void go_seed(struct cluster *c)
 }
 
 /* An emptied member can receive entries and snapshots before its join is committed. Their
- * configuration still lists the former data directory under the name of this node. A removed
- * node is not listed at all, and must not join again by itself. */
+ * configuration still lists the former data directory under the name of this node. Two other nodes
+ * must not join by themselves: a removed node, which is not listed at all, and a node that has the
+ * directory of another member by mistake. */
 static bool lists_former_directory(const struct node_status *status)
 {
-    for (uint32_t i = 0; i < status->member_count; i++)
-        if (strcmp(status->members[i].name, status->name) == 0)
-            return !status->members[i].self;
-    return false;
+    bool is_listed = false;
+
+    for (uint32_t i = 0; i < status->member_count; i++) {
+        const struct node_member_view *m = &status->members[i];
+        if (m->self || m->has_this_directory)
+            return false;
+        if (strcmp(m->name, status->name) == 0)
+            is_listed = true;
+    }
+    return is_listed;
 }
 
 static void go_discover(struct cluster *c, const struct node_status *status)

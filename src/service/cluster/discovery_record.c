@@ -19,7 +19,8 @@
 
 #include <string.h>
 
-enum { PAUSE_MS = 3000, JOIN_PAUSE_MS = 1000, WATCH_MS = 50, OWN_RECORD_MS = 20 * 1000 };
+enum { PAUSE_MS = 3000, JOIN_PAUSE_MS = 1000, OWN_RECORD_MS = 20 * 1000 };
+enum { WATCH_MS = 50, JOIN_WATCH_MS = 1000 }; /* a join normally ends with its reply */
 
 struct discovery_record {
     struct env *env;
@@ -76,6 +77,8 @@ static void seed_join(struct discovery_record *s)
     env_log(s->env, "disco", "discovery service returned %s as join address", s->addr);
     if (join_start(s->env, s->node, &config, seed_joined, s, &s->join) != 0)
         seed_pause_long(s);
+    else
+        seed_pause(s, JOIN_WATCH_MS);
 }
 
 /* ---- write ----------------------------------------------------------------------------------- */
@@ -163,15 +166,25 @@ static void seed_read_done(void *ctx, int rc, const struct disco_record *record,
     seed_pause_long(s);
 }
 
-/* A join can succeed although its reply is lost. If this node is then elected, no other node writes
- * the record again, so waiting for a reply of the node in the record would never end. */
+/* A new leader can still replace a configuration that is not committed. */
+static bool is_committed_member(const struct discovery_record *s)
+{
+    struct node_status status;
+    node_status_get(s->node, &status);
+    return join_is_complete(s->node, s->config.voter) && status.conf_index <= status.commit_index;
+}
+
+/* Another leader can complete the join while the node in the record does not reply. The requests
+ * must end then: they could undo a later removal, and this node writes the record only afterwards. */
 static void seed_timer(struct env_timer *t)
 {
     struct discovery_record *s = t->ctx;
-    if (join_is_complete(s->node, s->config.voter))
+    if (is_committed_member(s))
         seed_done(s);
     else if (s->creates)
         seed_pause(s, WATCH_MS);
+    else if (s->join)
+        seed_pause(s, JOIN_WATCH_MS);
     else if (disco_read(s->config.disco, seed_read_done, s) != 0)
         seed_pause_long(s);
 }

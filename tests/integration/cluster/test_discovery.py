@@ -243,22 +243,26 @@ def test_stale_record_of_this_node(cluster):
     store.close()
 
 
-def three_with_an_interrupted_join(cluster, store):
-    """Returns three nodes. The last one has lost its directory, and was stopped when it had received only the first entries. The
-    leader has given up its join."""
-    leader, follower, emptied = (cluster.start(name, flags=seeded(store)) for name in "123")
+def interrupt_join(cluster, leader, member):
+    """Empties the directory of the member, and kills it when it has received only the first entries."""
     configured = leader.status("store.raft.latest_configuration_index")
     leader.execute("CREATE TABLE t (n)")
     for _ in range(30):
         leader.execute("INSERT INTO t VALUES (randomblob(1000000))")
-    emptied.kill()
-    shutil.rmtree(emptied.folder)
-    disk = Disk(cluster, emptied, "sync")
+    member.kill()
+    shutil.rmtree(member.folder)
+    disk = Disk(cluster, member, "sync")
     disk.delay(sync=0.3)  # receiving the rows takes several seconds
-    emptied.start()
-    eventually(lambda: emptied.status("store.raft")["applied_index"] >= configured, "it has the configuration with its former directory")
-    emptied.kill()
+    member.start()
+    eventually(lambda: member.status("store.raft")["applied_index"] >= configured, "it has the configuration with its former directory")
+    member.kill()
     disk.delay()
+
+
+def three_with_an_abandoned_join(cluster, store):
+    """Returns three nodes. The last one is stopped, and the leader has given up its join."""
+    leader, follower, emptied = (cluster.start(name, flags=seeded(store)) for name in "123")
+    interrupt_join(cluster, leader, emptied)
     assert leader.request("DELETE", "/remove", {"id": emptied.name}).status == 200
     return leader, follower, emptied
 
@@ -266,7 +270,7 @@ def three_with_an_interrupted_join(cluster, store):
 def test_emptied_member_repeats_its_join(cluster):
     """Its configuration lists only its former directory, so it has no vote until it has joined"""
     with contextlib.closing(Consul()) as store:
-        first, second, emptied = three_with_an_interrupted_join(cluster, store)
+        first, second, emptied = three_with_an_abandoned_join(cluster, store)
         emptied.start().wait_ready()
         first.kill()
         wait_leader([second, emptied])
@@ -276,7 +280,7 @@ def test_emptied_member_repeats_its_join(cluster):
 def test_emptied_member_with_entries_creates_no_cluster(cluster):
     """It does not claim a missing record, but waits for the report of a leader"""
     with contextlib.closing(Consul()) as store:
-        nodes = three_with_an_interrupted_join(cluster, store)
+        nodes = three_with_an_abandoned_join(cluster, store)
         *others, emptied = nodes
         for n in others:
             n.kill()
@@ -288,6 +292,35 @@ def test_emptied_member_with_entries_creates_no_cluster(cluster):
         start_all(others)
         emptied.wait_ready()
         wait_members(nodes, 3)
+
+
+def test_repeated_join_ends_with_the_promotion(cluster):
+    """The record names a leader that hangs, and its successor completes the join. A request that continued could undo a removal"""
+    with contextlib.closing(Consul()) as store:
+        leader, *_, emptied = (cluster.start(name, flags=seeded(store)) for name in "1234")
+        interrupt_join(cluster, leader, emptied)
+        leader.pause()
+        emptied.start().wait_ready()
+        emptied.terminate()  # the canceled request is still waiting for its reply
+        assert emptied.process.returncode == 0
+
+
+def test_directory_of_another_member_replaces_no_member(cluster):
+    """With swapped volumes, the configuration also lists the ID of the node with another directory"""
+    with contextlib.closing(Consul()) as store:
+        first, second, third = (cluster.start(name, flags=seeded(store)) for name in "123")
+        replica = cluster.start("r", flags=seeded(store, more=["-raft-non-voter"]))
+        third.terminate()
+        replica.terminate()
+        own, third.folder = third.folder, replica.folder
+        third.start()
+        eventually(lambda: "this data directory needs -node-id r" in third.log_since_start(), "it reports the mistake")
+        third.terminate()
+        third.folder = own
+        third.start().wait_ready()
+        second.kill()
+        wait_leader([first, third])
+        third.execute("CREATE TABLE t (n)")
 
 
 @pytest.fixture
