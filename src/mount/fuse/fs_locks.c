@@ -13,6 +13,7 @@ enum {
     READ_LOCKS_AT = 123,
     INDEX_IN_USE_AT = 128
 }; /* in SHM (walformat.html §2.3) */
+enum { PENDING_LOCK_AT = FS_SQLITE_LOCKS_AT, SHARED_LOCKS_AT = FS_SQLITE_LOCKS_AT + 2 };
 
 struct locker {
     struct list link;
@@ -202,6 +203,15 @@ static int lock_await(fuse_req_t req, const struct fuse_file_info *fi, struct fl
     return error;
 }
 
+/* With a rollback journal, SQLite asks for its EXCLUSIVE lock in the middle of a statement that
+ * outgrows the cache. It rolls back after an I/O error, but after EPERM the program could commit the
+ * half-finished statement. */
+static bool is_for_exclusive_lock(const struct flock *range)
+{
+    return range->l_type == F_WRLCK &&
+           (range->l_start == PENDING_LOCK_AT || range->l_start == SHARED_LOCKS_AT);
+}
+
 static void on_setlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi,
                      struct flock *range, int waits)
 {
@@ -210,6 +220,8 @@ static void on_setlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
     (void)number;
     if (error == EAGAIN && waits)
         error = lock_await(req, fi, range);
+    if (error == EPERM && is_for_exclusive_lock(range))
+        error = EIO;
     libfuse.reply_err(req, error);
 }
 
