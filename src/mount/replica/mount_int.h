@@ -117,7 +117,7 @@ struct replica_transaction {
     bool may_have_misread;  /* a cache had foreign bytes, so it must not commit */
     bool may_lack_commit;   /* SQLite may have rolled back what the cluster has committed */
     bool may_be_partial;    /* a statement may have failed halfway, so it must not commit */
-    uint64_t conflict_ns;   /* since then it has been waiting for its new read lock; 0: it is not */
+    uint32_t lock_failures; /* attempts of its process to get a read lock that had a conflict */
 };
 
 struct replica_link {
@@ -331,7 +331,8 @@ void cache_drop_await(struct replica *r); /* for at most LOCK_PATIENCE_MS */
 /* For the other two, the caller has set `busy`. This one records whether the image that the
  * journal has of a page is the committed page; a difference fails only the commit. */
 int journal_image_verify(struct replica *r, uint32_t number, const uint8_t *image);
-/* numbers: the staged pages. ERR_PERMISSION: the transaction has not read r->version. */
+/* numbers: the staged pages. ERR_PERMISSION: the transaction has not read r->version. ERR_IO: one
+ * of its statements may have failed halfway. */
 int transaction_verify(struct replica *r, const struct buf *numbers);
 
 /* mount_publish.c. The caller has set `busy`. */

@@ -9,7 +9,8 @@
 enum { SHM_LOCKS_AT = 120, SHM_LOCKS = 9, MAIN_LOCKS_AT = 0x40000000, MAIN_LOCK_BYTES = 512 };
 enum { OWNERS_MAX = 4096, READERS_MS = 100, LONE_ATTEMPTS_MAX = 2 };
 enum { TURN_AFTER_MS = 500, TURN_MS = 150 }; /* SQLite's busy handler sleeps for at most 100 ms */
-enum { EXCHANGE_MS = 5000 };                 /* SQLite retries a read lock for about 10 s */
+enum { EXCHANGE_ATTEMPTS_MAX = 80 };         /* SQLite gives up after 100, which take about 10 s */
+enum { LOCK_LAST_READ = LOCK_READ_MAIN << (WAL_READ_MARKS - 1) };
 
 /* Returns the LOCK_* bits that the bytes first to last of this file overlap. */
 static unsigned locks_of(enum mount_kind kind, uint64_t first, uint64_t last)
@@ -279,25 +280,23 @@ static bool exchanges_read_lock(const struct lock_owner *o, unsigned locks)
 
 /* The snapshot stays the same, so its age does not matter, and neither does a stop of the mount.
  * Short conflicts are normal. After any refusal that can make SQLite give up, the transaction must
- * not commit, even if another connection of the process gets the lock later. */
+ * not commit. A lock that is granted proves nothing: it can be for another connection of the process. */
 static int exchange_admit(struct replica *r, const struct lock_owner *o, enum env_file_lock lock,
                           unsigned locks)
 {
     struct replica_transaction *t = &r->transaction;
-    const uint64_t now_ns = mount_now_ns(r->mount);
 
     if (!cache_is_trusted(r) || r->wal.index_is_old) {
         t->may_be_partial = true;
         return ERR_BUSY;
     }
-    if (!conflict_of(r, o->id, lock, locks)) {
-        if (lock == ENV_LOCKED_SHARED)
-            t->conflict_ns = 0;
+    if (!conflict_of(r, o->id, lock, locks))
         return 0;
-    }
-    if (t->conflict_ns == 0 && !(o->held & LOCK_READ_WAL))
-        t->conflict_ns = now_ns;
-    if (t->conflict_ns != 0 && now_ns - t->conflict_ns > EXCHANGE_MS * ENV_MS_NS)
+    /* An attempt ends with a shared lock. If no read mark fits, it ends when the last one could not
+     * be locked for an update; the mark of a lock that the process holds always fits. */
+    const bool has_no_mark = locks == LOCK_LAST_READ && !(o->held & LOCK_READ_WAL);
+    const bool ends_attempt = lock == ENV_LOCKED_SHARED || has_no_mark;
+    if (ends_attempt && ++t->lock_failures >= EXCHANGE_ATTEMPTS_MAX)
         t->may_be_partial = true;
     return ERR_BUSY;
 }
