@@ -175,12 +175,12 @@ static void on_read(fuse_req_t req, fuse_ino_t number, size_t len, off_t offset,
 {
     struct fs_handle *h = fs_handle_of(fi);
     struct mount_file *f = NULL;
-    char *bytes = mem_alloc(len);
+    char *bytes = mem_must_alloc(len); /* a read must not fail without mount_read knowing it */
     size_t got = 0;
-    int error = bytes ? 0 : ENOMEM;
+    int error = 0;
 
     ASSERT(h->node == fs_node_of(libfuse.req_userdata(req), number));
-    if (!error && !h->node->database) {
+    if (!h->node->database) {
         const ssize_t result = pread(h->fd, bytes, len, offset);
         if (result < 0)
             error = errno;

@@ -119,8 +119,7 @@ static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
         return refuse(r, "the WAL was written in an order that no known version of SQLite uses");
     if (result != FRAMES_NOTHING && !has_current_salt(r))
         return refuse(r, "its transaction has read an earlier version");
-    const bool lacks_read_lock = !(r->exclusive & LOCK_FILE) && !writer_has_read_lock(r);
-    if (lacks_read_lock || r->transaction.may_be_partial)
+    if (!(r->exclusive & LOCK_FILE) && !writer_has_read_lock(r))
         return refuse(r, "its transaction has lost its read lock; repeat the whole transaction");
     int rc = replica_write(r, MOUNT_WAL, bytes, offset);
     if (rc == 0 && result == FRAMES_COMPLETE)
