@@ -142,7 +142,7 @@ void mount_flush(struct mount_file *f, uint64_t owner);
 void mount_close(struct mount_file *f); /* after the last descriptor and mapping; frees f */
 
 /* *got < len only at the end of the file. Returns 0; ERR_IO; ERR_CORRUPT: the replica is damaged
- * there, and will be repaired. After an error, a running write transaction cannot commit. */
+ * there, and will be repaired. */
 int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, size_t *got) MUST_USE;
 /* The last write of a transaction returns when a quorum has synced it, so fsync(2) has nothing to
  * do. Returns 0; ERR_TIMEOUT: the outcome of the transaction is unknown. After any other error it

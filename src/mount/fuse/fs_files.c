@@ -175,12 +175,12 @@ static void on_read(fuse_req_t req, fuse_ino_t number, size_t len, off_t offset,
 {
     struct fs_handle *h = fs_handle_of(fi);
     struct mount_file *f = NULL;
-    char *bytes = mem_must_alloc(len); /* a read must not fail without mount_read knowing it */
+    char *bytes = mem_alloc(len);
     size_t got = 0;
-    int error = 0;
+    int error = bytes ? 0 : ENOMEM;
 
     ASSERT(h->node == fs_node_of(libfuse.req_userdata(req), number));
-    if (!h->node->database) {
+    if (!error && !h->node->database) {
         const ssize_t result = pread(h->fd, bytes, len, offset);
         if (result < 0)
             error = errno;
@@ -192,6 +192,10 @@ static void on_read(fuse_req_t req, fuse_ino_t number, size_t len, off_t offset,
     if (f)
         error = fs_errno_of(mount_read(f, bytes, len, (uint64_t)offset, &got));
     ASSERT(error || got <= len);
+    /* SQLite reports EIO of a read as SQLITE_CORRUPT, and keeps what the statement has changed. After
+     * EBADMSG, which ext4 and XFS return for a wrong checksum, it rolls the transaction back. */
+    if (error == EIO)
+        error = EBADMSG;
     if (error)
         libfuse.reply_err(req, error);
     else

@@ -393,10 +393,6 @@ int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, siz
     else if (*got > 0)
         rc = f->kind == MOUNT_MAIN ? main_read(r, dst, *got, offset)
                                    : replica_read(r, f->kind, dst, *got, offset);
-    /* SQLite reports EIO of a read as SQLITE_CORRUPT, and keeps what the statement has changed. The
-     * kernel does not tell for which program it reads. */
-    if (rc && program_may_write(r))
-        r->transaction.may_be_partial = true;
     mount_leave(r->mount);
     return rc;
 }

@@ -284,7 +284,7 @@ static const struct mount_store *read_mark_prepare(const struct replica *r, stru
 
 int transaction_verify(struct replica *r, const struct buf *numbers)
 {
-    struct replica_transaction *t = &r->transaction;
+    const struct replica_transaction *t = &r->transaction;
     struct loads l = {0};
     struct mount_store mark;
 
@@ -292,14 +292,10 @@ int transaction_verify(struct replica *r, const struct buf *numbers)
     /* To fill a sector, SQLite repeats its commit frame before it updates the index. */
     if (r->wal.published < r->wal.committed && !(r->exclusive & LOCK_FILE))
         return 0;
-    if (t->may_be_partial) {
-        /* SQLite rolls back now. With exclusive locking, no lock shows the next transaction. */
-        t->may_be_partial = false;
-        return replica_fail(
-            r, ERR_IO,
-            "COMMIT was refused, because a statement may have failed halfway, after "
-            "a failed read or a refused lock; repeat the transaction");
-    }
+    if (t->may_be_partial)
+        return replica_fail(r, ERR_IO,
+                            "COMMIT was refused, because a statement may have failed halfway for "
+                            "lack of a read lock; repeat the transaction");
     int rc = t->last_page ? journal_verify(r) : wal_verify(r, &l, numbers);
     /* Even without parts, this reveals a store to a mapping of any page. */
     rc = rc ? rc : loads_verify(r, &l, read_mark_prepare(r, &mark));

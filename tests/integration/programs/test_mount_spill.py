@@ -94,7 +94,7 @@ def test_earlier_reader_does_not_hide_a_refused_lock(cluster, node):
 
 @pytest.mark.parametrize("setting", ["journal_mode=WAL", "journal_mode=DELETE", "locking_mode=EXCLUSIVE"])
 def test_statement_with_a_failed_read_is_not_committed(cluster, node, setting):
-    """SQLite reports the I/O error as a malformed database, and does not roll back. Since 3.37 it refuses a COMMIT afterwards, but not
+    """SQLite would report EIO as a malformed database, and would not roll back. Since 3.37 it refuses a COMMIT afterwards, but not
     the automatic commit at the end of another statement."""
     node.execute("CREATE TABLE log(x)")
     state = pathlib.Path(cluster.root, "state")
@@ -105,9 +105,9 @@ def test_statement_with_a_failed_read_is_not_committed(cluster, node, setting):
         file.seek(200 * 4096 + 3000)
         file.write(b"damage")
     sql("!unfinished = db.execute('INSERT INTO log VALUES (1), (2) RETURNING x')")
-    with pytest.raises(SqlError, match="malformed"):
+    with pytest.raises(SqlError, match="disk I/O error"):
         sql(INCREMENT)
-    sql("!try: unfinished.fetchall()\nexcept sqlite.OperationalError: pass")
+    sql("!try: unfinished.fetchall()\nexcept sqlite.Error: pass")
     assert node.rows(VALUES) == [[0, ROW_COUNT]]
     assert node.rows("SELECT * FROM log") == []
 
