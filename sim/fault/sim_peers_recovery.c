@@ -2,7 +2,7 @@
  * of them with raft/peers.json.
  *
  *   all nodes lose power ─► the node with the most advanced log gets a peers.json and starts,
- *   either alone, with all others, or with some that have an equal log ─► it accepts requests ─►
+ *   either alone, with all others, or with some of them ─► it accepts requests ─►
  *   the other nodes get empty disks and join ─► all are members again
  *
  * The most advanced log of a voter contains every acknowledged write, so no write may be missing
@@ -44,11 +44,15 @@ static bool has_log_of(struct sim *s, struct sim_server *v, struct sim_server *f
            end.index >= best.index;
 }
 
-/* True if v may be recovered together with `first`: a node that the recovered voters can elect must
- * have every entry. */
-static bool has_all_entries(struct sim *s, struct sim_server *v, struct sim_server *first)
+/* A read replica can have entries that no voter has synced. It then prevents the election, and the
+ * operator leaves it out. */
+static bool is_replica_ahead_of(struct sim *s, struct sim_server *v, struct sim_server *first)
 {
-    return v->plan->replica || has_log_of(s, v, first);
+    struct end_of_log end, best;
+
+    if (!v->plan->replica || !end_of(s, v, &end) || !end_of(s, first, &best))
+        return false;
+    return end.term > best.term || (end.term == best.term && end.index > best.index);
 }
 
 /* NULL: one of the disks cannot be read. */
@@ -162,10 +166,10 @@ static void chosen_draw(struct sim *s, struct sim_server *first, bool *chosen)
     uint64_t more = prng_below(&r, 3); /* 0: alone, 1: random others, 2: all */
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         chosen[i] =
-            &s->servers[i] == first || more == 2 ||
-            (more == 1 && prng_chance_ppm(&r, 400000) && has_all_entries(s, &s->servers[i], first));
+            &s->servers[i] == first || more == 2 || (more == 1 && prng_chance_ppm(&r, 400000));
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        chosen[i] = chosen[i] && !has_snapshot_beyond_log(s, &s->servers[i]);
+        chosen[i] = chosen[i] && !has_snapshot_beyond_log(s, &s->servers[i]) &&
+                    !is_replica_ahead_of(s, &s->servers[i], first);
     /* A node that is behind may have a catalog that is ahead of its log, and then refuses the file. */
     const bool changes_catalog = s->plan.tenant_count > 0 || s->plan.services.leases;
     for (uint32_t i = 0; changes_catalog && i < s->plan.node_count; i++)

@@ -471,10 +471,12 @@ static int create_raft(struct node *n)
         struct raft_conf_at *at = &confs[restore.conf_count];
         at->index = n->replication.confs.at[i].index;
         wire_conf_to_raft(&n->replication.confs.at[i].conf, n->id, n->store_id, &at->conf);
-        if (at->index <= n->saved.index)
+        if (at->index <= n->saved.index) {
             restore.snapshot_conf = at->conf;
-        else
+            peers_recovery_require_votes(&n->replication.confs.at[i].conf, &restore.snapshot_conf);
+        } else {
             restore.conf_count++;
+        }
     }
     return raft_create(&config, &restore, node_now_ms(n), &n->replication.raft, &n->start.why);
 }

@@ -3,13 +3,26 @@
  * only if it is a voter, and for entries only with its durable index (§10.2.1). */
 #include "raft_int.h"
 
+bool commit_has_vote(const struct raft *r, raft_id id)
+{
+    for (uint32_t i = 0; i < r->vote_count; i++)
+        if (r->votes[i] == id)
+            return true;
+    return id == r->config.id;
+}
+
 bool commit_quorum_of_votes(const struct raft *r)
 {
     const struct raft_conf *c = conf_active(r);
-    uint32_t yes = conf_has_voter(c, r->config.id);
+    uint32_t yes = 0;
 
-    for (uint32_t i = 0; i < r->vote_count; i++)
-        yes += conf_has_voter(c, r->votes[i]);
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct raft_member *m = &c->members[i];
+        if (commit_has_vote(r, m->id))
+            yes += m->voter;
+        else if (m->must_vote)
+            return false;
+    }
     return yes > conf_voter_count(c) / 2;
 }
 

@@ -80,12 +80,17 @@ static bool may_campaign(const struct raft *r)
     return voter && !r->hard.missing_index && raft_terms_has_room(&r->terms, r->hard.term + 1);
 }
 
+static bool vote_matters(const struct raft_member *m)
+{
+    return m->voter || m->must_vote;
+}
+
 static void ask_voters(struct raft *r, enum raft_msg_kind kind, bool transfer)
 {
     const struct raft_conf *c = conf_active(r);
 
     for (uint32_t i = 0; i < c->count; i++) {
-        if (!c->members[i].voter || c->members[i].id == r->config.id)
+        if (!vote_matters(&c->members[i]) || c->members[i].id == r->config.id)
             continue;
         struct raft_msg m = msg_to(r, c->members[i].id, kind);
         m.log_index = r->terms.last_index;
@@ -223,10 +228,9 @@ void election_prevote_req(struct raft *r, const struct raft_msg *m)
 
 static bool vote_add(struct raft *r, raft_id id)
 {
-    for (uint32_t i = 0; i < r->vote_count; i++)
-        if (r->votes[i] == id)
-            return false;
-    if (!conf_has_voter(conf_active(r), id))
+    const struct raft_member *m = conf_find(conf_active(r), id);
+
+    if (!m || !vote_matters(m) || commit_has_vote(r, id))
         return false;
     ASSERT(r->vote_count < RAFT_NODES_MAX);
     r->votes[r->vote_count++] = id;

@@ -286,9 +286,10 @@ void conf_commit(struct raft *r);                  /* call after commit_index ha
 void conf_reset(struct raft *r, uint64_t index, const struct raft_conf *c);
 
 /* raft_commit.c */
-bool commit_quorum_of_votes(const struct raft *r); /* votes[] and the vote of this node */
-bool commit_advance(struct raft *r);               /* LEADER; true: commit_index increased */
-uint64_t commit_contact_ms(const struct raft *r);  /* LEADER: since then a quorum has replied */
+bool commit_has_vote(const struct raft *r, raft_id id); /* a candidate has its own */
+bool commit_quorum_of_votes(const struct raft *r);      /* votes[] and the vote of this node */
+bool commit_advance(struct raft *r);                    /* LEADER; true: commit_index increased */
+uint64_t commit_contact_ms(const struct raft *r); /* LEADER: since then a quorum has replied */
 /* LEADER: newest round that a quorum acknowledged. */
 uint64_t commit_round(const struct raft *r);
 bool commit_in_term(const struct raft *r);

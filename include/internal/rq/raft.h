@@ -37,6 +37,9 @@ struct raft_member {
     /* The member has the id of this node, but was an earlier node with another data directory. This
      * node reads such configurations in the log while it catches up; they do not include it. */
     bool predecessor;
+    /* No candidate wins without the vote of this member, even if it is not a voter. A configuration
+     * that was forced needs that: its quorums need not overlap those that have committed the log. */
+    bool must_vote;
 };
 /* Members are ordered by id and unique. count 0: no configuration yet. Such a node waits until a
  * leader adds it, and never campaigns. */

@@ -218,7 +218,8 @@ void member_clock_on_reply(struct node *n, const struct peer_conns_entry *from, 
 /* ---- member_advice.c ------------------------------------------------------------------------- */
 
 struct member_advice {
-    uint64_t due_ms; /* of the warning about two voters; 0: this node does not lead two */
+    uint64_t due_ms;          /* of the warning about two voters; 0: this node does not lead two */
+    uint64_t recovery_due_ms; /* of the next warning about a recovery; 0: none waits for a leader */
 };
 
 /* Both only log warnings: about a lasting risk, and about flags that have no effect. */
@@ -367,6 +368,11 @@ int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct e
  * is of a former cluster, and raft/forced is missing. */
 int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs,
                          uint64_t stored_index, bool *base);
+/* Returns true if conf was forced, and its member m may have entries of the former cluster. No leader
+ * is elected without the vote of m until the first leader has replaced conf. */
+bool peers_recovery_awaits_vote(const struct wire_conf *conf, const struct wire_member *m);
+/* Sets must_vote for those members. out: the result of wire_conf_to_raft for conf. */
+void peers_recovery_require_votes(const struct wire_conf *conf, struct raft_conf *out);
 /* Removes raft/forced, when the stored catalog contains its configuration. */
 void peers_recovery_remove_file(const struct peers_recovery *r);
 

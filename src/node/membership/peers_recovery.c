@@ -5,11 +5,12 @@
  *            └── from here on the recovery takes place, also after a crash: each start repeats
  *                the steps until the last one is done
  *
- * The log does not change: the node with the most entries is elected and sends them to the others,
- * as usual. Only the valid configuration changes. A recovery creates a new cluster. Its id is
- * computed from the former id and the given members, so all nodes that are recovered with the same
- * file have the same id. A node that was left out is refused in the handshake. So it cannot vote,
- * and cannot send entries that the others have given up.
+ * The log does not change, only the valid configuration. The node with the most entries is elected,
+ * because a candidate needs the votes of all survivors (docs/decisions/0102).
+ *
+ * A recovery creates a new cluster. Its id is computed from the former id and the given members, so
+ * all nodes that are recovered with the same file have the same id. A node that was left out is
+ * refused in the handshake. So it cannot vote, and cannot send entries that the others have given up.
  *
  * A configuration contains the id of its cluster. Configurations of a former cluster are ignored,
  * both in the log and in a snapshot. Until a snapshot contains one of the new cluster, raft/forced
@@ -289,6 +290,20 @@ int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs
     if (*base)
         confs_prepend(confs, stored_index, &r->conf);
     return 0;
+}
+
+bool peers_recovery_awaits_vote(const struct wire_conf *conf, const struct wire_member *m)
+{
+    const bool is_survivor = m->store_id != 0;
+
+    return conf->former[0].last_index == WIRE_FORMER_PENDING && is_survivor;
+}
+
+void peers_recovery_require_votes(const struct wire_conf *conf, struct raft_conf *out)
+{
+    ASSERT(out->count == conf->count);
+    for (uint32_t i = 0; i < conf->count; i++)
+        out->members[i].must_vote = peers_recovery_awaits_vote(conf, &conf->members[i]);
 }
 
 void peers_recovery_remove_file(const struct peers_recovery *r)

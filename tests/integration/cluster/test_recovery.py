@@ -6,7 +6,7 @@ import time
 import pytest
 
 from common import BOTH_MODES
-from harness import eventually, free_ports, start_all, stores, wait_equal, wait_leader
+from harness import eventually, free_ports, leader_of, start_all, stores, wait_equal, wait_leader
 
 FLAGS = ["-raft-snap", "30", "-raft-snap-int", "50ms"]
 
@@ -140,6 +140,50 @@ def test_two_of_three(cluster, flags):
     wait_equal(two)
     for node in two:
         node.terminate()
+
+
+def with_one_ahead(cluster, count, behind_count):
+    """Returns stopped nodes: the only survivor that has an acknowledged row, and the survivors that lack it."""
+    nodes = start_all(cluster.expecting(count))
+    ahead = wait_leader(nodes)
+    ahead.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    wait_equal(nodes)
+    behind = [n for n in nodes if n is not ahead][:behind_count]
+    for node in behind:
+        node.kill()
+    ahead.execute("INSERT INTO t(v) VALUES('acknowledged')")
+    for node in nodes:
+        node.kill()
+        node.flags = []
+    return ahead, behind
+
+
+def test_survivors_that_are_behind_wait_for_the_others(cluster):
+    """They are a majority of the listed voters, and their leader would remove the row from the log of the third."""
+    ahead, behind = with_one_ahead(cluster, 5, 2)
+    for node in (ahead, *behind):
+        force(node, [member(n.name, n.raft) for n in (ahead, *behind)])
+    for node in behind:
+        node.start()
+    eventually(lambda: leader_of(behind) or f"the recovery waits for node {ahead.name}" in behind[0].log(), "a leader, or the reason for none")
+    ahead.start().wait_ready()
+    assert ahead.rows("SELECT v FROM t", "strong") == [["acknowledged"]]
+    ahead.execute("INSERT INTO t(v) VALUES('after')")
+    wait_equal([ahead, *behind])
+    ahead.kill()
+    wait_leader(behind).execute("INSERT INTO t(v) VALUES('a majority is enough again')")
+
+
+def test_read_replica_that_is_ahead_prevents_an_election(cluster):
+    ahead, (behind,) = with_one_ahead(cluster, 3, 1)
+    for node in (ahead, behind):
+        force(node, [member(behind.name, behind.raft), member(ahead.name, ahead.raft, non_voter=True)])
+        node.start()
+    eventually(lambda: leader_of([behind]) or "list it as a voter" in behind.log(), "a leader, or the reason for none")
+    for node in (ahead, behind):
+        node.terminate()
+        force(node, [member(n.name, n.raft) for n in (ahead, behind)])
+    recovered([ahead, behind], 1)
 
 
 @BOTH_MODES
