@@ -48,11 +48,11 @@ static void recovery_obstacle_log(const struct node *n)
         if (!peers_recovery_awaits_vote(conf, m))
             continue;
         if (m->id != n->id && !peer_conn_of(n->peers, m->id)) {
-            env_warn(
-                n->env, "cluster",
-                "the recovery waits for node %s at %s, which may have the newest writes. Start "
-                "it with its data and the same raft/peers.json, or repeat the recovery without it",
-                m->name, m->addr);
+            env_warn(n->env, "cluster",
+                     "the recovery waits for node %s at %s, which may have the newest writes. "
+                     "Start it with its data and the same raft/peers.json. If that does not help, "
+                     "see \"If no leader is elected\" in docs/use/lost-quorum.md",
+                     m->name, m->addr);
             return;
         }
         has_replica |= !m->voter;

@@ -335,6 +335,8 @@ static void raft_notify(struct node *n)
     if (n->replication.stopped) /* the next start finds the catalog */
         return;
     wire_conf_to_raft(&target->conf, n->id, n->store_id, &conf);
+    peers_recovery_require_votes(&target->conf,
+                                 &conf); /* this node still lacks the later entries */
     log_route_on_installed(n, target->index, target->term);
     if (raft_driver_step(n, &in) != 0)
         env_halt(n->env, "the snapshot that was received contradicts the log");

@@ -7,6 +7,7 @@ import pytest
 
 from common import BOTH_MODES
 from harness import eventually, free_ports, leader_of, start_all, stores, wait_equal, wait_leader
+from harness.slowness import Disk
 
 FLAGS = ["-raft-snap", "30", "-raft-snap-int", "50ms"]
 
@@ -142,8 +143,9 @@ def test_two_of_three(cluster, flags):
         node.terminate()
 
 
-def with_one_ahead(cluster, count, behind_count):
-    """Returns stopped nodes: the only survivor that has an acknowledged row, and the survivors that lack it."""
+def with_one_ahead(cluster, count, behind_count, then=None):
+    """Returns stopped nodes: the only survivor that has an acknowledged row, and the survivors that lack it.
+    then: is called with the leader after that write."""
     nodes = start_all(cluster.expecting(count))
     ahead = wait_leader(nodes)
     ahead.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
@@ -152,6 +154,8 @@ def with_one_ahead(cluster, count, behind_count):
     for node in behind:
         node.kill()
     ahead.execute("INSERT INTO t(v) VALUES('acknowledged')")
+    if then:
+        then(ahead)
     for node in nodes:
         node.kill()
         node.flags = []
@@ -172,6 +176,31 @@ def test_survivors_that_are_behind_wait_for_the_others(cluster):
     wait_equal([ahead, *behind])
     ahead.kill()
     wait_leader(behind).execute("INSERT INTO t(v) VALUES('a majority is enough again')")
+
+
+def test_snapshot_of_the_first_leader_does_not_end_the_wait(cluster):
+    """It is killed when the others have received its snapshot, but not yet the entries after it."""
+    def snapshot_and_rows(leader):
+        for _ in range(5):
+            leader.execute("INSERT INTO t(v) VALUES('before')")
+        assert leader.request("POST", "/snapshot?trailing_logs=1").status == 200
+        for _ in range(20):
+            leader.execute("INSERT INTO t(v) VALUES(randomblob(1000000))")
+
+    ahead, behind = with_one_ahead(cluster, 5, 2, snapshot_and_rows)
+    disks = [Disk(cluster, node, "sync") for node in behind]
+    for node in (ahead, *behind):
+        force(node, [member(n.name, n.raft) for n in (ahead, *behind)])
+        node.start()
+    for disk in disks:
+        disk.delay(sync=0.2)
+    eventually(lambda: all("installed the snapshot" in n.log_since_start() for n in behind), "the snapshot is installed", 60)
+    ahead.kill()
+    for disk in disks:
+        disk.delay()
+    eventually(lambda: leader_of(behind) or "the recovery waits for node" in behind[0].log(), "a leader, or the reason for none")
+    ahead.start().wait_ready()
+    assert ahead.rows("SELECT count(*) FROM t", "strong") == [[26]]
 
 
 def test_read_replica_that_is_ahead_prevents_an_election(cluster):
