@@ -78,7 +78,8 @@ static void report_check(struct env_timer *t)
     uint64_t now = env_now_ns(r->env);
     env_timer_arm(t, REPORT_CHECK_MS * ENV_MS_NS);
     node_status_get(r->node, &status);
-    if (status.role != RAFT_LEADER) {
+    /* New nodes must not be led to a cluster that was created by mistake. */
+    if (status.role != RAFT_LEADER || status.conflict == NODE_CONFLICT_CLUSTER) {
         r->reported_ns = 0;
         return;
     }

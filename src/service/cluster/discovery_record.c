@@ -157,6 +157,7 @@ static void seed_read_done(void *ctx, int rc, const struct disco_record *record,
         return;
     }
     s->overwrite = false;
+    s->own_since_ns = 0; /* during an outage, a leader cannot write the record either */
     if (rc == ERR_NOT_FOUND && may_create_cluster(s)) {
         seed_claim(s);
         return;

@@ -243,6 +243,39 @@ def test_stale_record_of_this_node(cluster):
     store.close()
 
 
+@pytest.mark.slow
+def test_wait_for_another_leader_begins_again_after_an_outage(cluster):
+    """A running leader could not write the record meanwhile either"""
+    with contextlib.closing(Consul()) as store:
+        node = cluster.node("1", flags=seeded(store))
+        own = {"id": "1", "api_addr": "http://localhost:1", "addr": f"localhost:{node.raft}"}
+        store.put("rqlite", own)
+        node.start()
+        eventually(lambda: "the record names this node" in node.log(), "it waits")
+        store.store["rqlite/leader"] = b"this makes its reads fail"
+        time.sleep(20)
+        assert "failed to read from discovery service" in node.log()
+        store.put("rqlite", own)
+        time.sleep(10)  # the interval in which a leader writes the record
+        assert store.writes == []
+
+
+@pytest.mark.slow
+def test_cluster_that_was_created_by_mistake_stops_reporting(cluster):
+    """New nodes would join it. Its record has another key here, so that the leader does not interfere"""
+    with contextlib.closing(Consul()) as store:
+        *_, emptied = (cluster.start(name, flags=seeded(store)) for name in "123")
+        emptied.kill()
+        shutil.rmtree(emptied.folder)
+        emptied.flags = seeded(store, "other")
+        emptied.start()
+        eventually(lambda: "it serves no data" in emptied.log_since_start(), "it learns of its cluster")
+        time.sleep(1)
+        del store.store["other/leader"]
+        time.sleep(12)
+        assert store.record("other") is None
+
+
 def interrupt_join(cluster, leader, member):
     """Empties the directory of the member, and kills it when it has received only the first entries."""
     configured = leader.status("store.raft.latest_configuration_index")
