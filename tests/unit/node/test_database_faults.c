@@ -552,7 +552,7 @@ static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
     assert_false(t.c.open);
     assert_non_null(strstr(t.c.why, "it was catching up"));
 
-    /* It cannot know what the others have, and they can elect a leader without its vote. */
+    /* It cannot know what the others have. They wait for its vote until their file leaves it out. */
     static const char peers[] = "[{\"id\": \"a\", \"address\": \"a:4002\"},"
                                 " {\"id\": \"b\", \"address\": \"b:4002\"},"
                                 " {\"id\": \"c\", \"address\": \"c:4002\"}]";
@@ -562,6 +562,13 @@ static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
     links_set(&t.c, true);
     all_restart();
     assert_false(t.c.open);
+    assert_int_equal(write_to(&t.a, "one", INSERT), ERR_NO_LEADER);
+
+    static const char others[] = "[{\"id\": \"a\", \"address\": \"a:4002\"},"
+                                 " {\"id\": \"b\", \"address\": \"b:4002\"}]";
+    sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", others, sizeof(others) - 1);
+    sim_disk_file_put(host_disk(t.b.host), "data/raft/peers.json", others, sizeof(others) - 1);
+    all_restart();
     assert_int_equal(write_to(&t.a, "one", INSERT), 0);
 
     host_crash(t.c.host, HOST_CRASH_POWER);
