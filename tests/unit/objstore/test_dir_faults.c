@@ -1,7 +1,8 @@
-/* The directory store on a simulated disk that is full, or whose syncs fail. */
+/* The directory store on a simulated disk that is full, whose syncs fail, or that has two readers. */
 #include "objstore_int.h"
 
 #include "env/env_sim.h"
+#include <rq/env_impl.h>
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -123,12 +124,60 @@ static void test_a_full_disk_only_delays_the_first_backup(void **state)
     sim_disk_destroy(disk);
 }
 
+static const struct env_ops *real_ops;
+static struct objstore *verifier;
+static struct objstore_found found_by_verifier;
+
+/* Lets the verifier look at the backup in the middle of the first read, as another thread could. */
+static int read_beside_verifier(struct env_file *f, void *dst, size_t len, uint64_t offset,
+                                size_t *got)
+{
+    struct err_text why;
+
+    f->env->ops = real_ops;
+    assert_int_equal(objstore_stat(verifier, 0, 0, &found_by_verifier, &cancel, &why), 0);
+    return real_ops->file_read(f, dst, len, offset, got);
+}
+
+static void test_two_stores_can_read_the_version_at_once(void **state)
+{
+    struct sim_disk_config disk_config;
+    struct objstore_config config;
+    struct objstore_found found;
+    struct objstore *uploader;
+    struct err_text why;
+
+    (void)state;
+    sim_disk_config_default(&disk_config, 1);
+    struct sim_disk *disk = sim_disk_create(&disk_config);
+    struct env *env = env_sim_create(disk, 1);
+    assert_int_equal(
+        objstore_parse(env, slice_str(json), OBJSTORE_BACKUP, &config, &uploader, &why), 0);
+    assert_int_equal(
+        objstore_parse(env, slice_str(json), OBJSTORE_BACKUP, &config, &verifier, &why), 0);
+    env_file_close(file_create(env));
+    assert_int_equal(env_file_rename(env, "/from", "/backups/db"), 0);
+
+    real_ops = env->ops;
+    struct env_ops ops = *real_ops;
+    ops.file_read = read_beside_verifier;
+    env->ops = &ops;
+    assert_int_equal(objstore_stat(uploader, 0, 0, &found, &cancel, &why), 0);
+    assert_true(found_by_verifier.exists);
+    assert_string_equal(found.version, found_by_verifier.version);
+    objstore_free(verifier);
+    objstore_free(uploader);
+    env_sim_destroy(env);
+    sim_disk_destroy(disk);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_backup_that_is_found_is_durable),
         cmocka_unit_test(test_a_segment_that_is_listed_is_durable),
         cmocka_unit_test(test_a_full_disk_only_delays_the_first_backup),
+        cmocka_unit_test(test_two_stores_can_read_the_version_at_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -236,7 +236,7 @@ static int version_read(struct objstore *s, const char *name, struct objstore_fo
         return rc == ERR_NOT_FOUND ? 0 : rc;
     if (facts.size != s->dir.summed.size || facts.inode != s->dir.summed.inode ||
         facts.changed_ns != s->dir.summed.changed_ns) {
-        rc = env_file_open(s->env, path, ENV_FILE_READONLY, &f);
+        rc = env_file_open(s->env, path, ENV_FILE_READONLY | ENV_FILE_SHARED, &f);
         if (rc == 0)
             rc = env_file_size(f, &bytes);
         if (rc == 0)
