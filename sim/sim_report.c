@@ -409,7 +409,8 @@ static bool skips_print(FILE *out, const struct sim_sums *all)
         const uint64_t count = all->total.skipped[i];
         const bool gave_up = i == SIM_SKIP_LEDGER || i == SIM_SKIP_SEARCH;
         const bool must_be_very_rare = i == SIM_SKIP_ROLLBACK || i == SIM_SKIP_SURVEY ||
-                                       i == SIM_SKIP_LATE_SYNC || i == SIM_SKIP_SLOW_JOIN;
+                                       i == SIM_SKIP_LATE_SYNC || i == SIM_SKIP_SLOW_JOIN ||
+                                       i == SIM_SKIP_KEY_EXPIRED;
         const bool many = (gave_up && count > 1 + all->seeds / 100) ||
                           (must_be_very_rare && count > 1 + all->seeds / 1000);
         (void)fprintf(out, "  %12llu  %-15s %s%s\n", (unsigned long long)count, skips[i][0],

@@ -303,6 +303,19 @@ static bool was_done(const struct sim_tenant *t, const struct sim_answer *a)
     return a->replayed || strstr(a->body, "UNIQUE constraint failed");
 }
 
+/* Other keys can displace a key. It can also expire early if a majority of the clocks jump, because a
+ * node cannot detect a jump from before its start (docs/internals/clocks.md). */
+static bool key_may_be_gone(struct sim *s)
+{
+    uint32_t jumped = 0;
+
+    if (s->plan.limits.keys_count)
+        return true;
+    for (uint32_t i = 0; i < s->plan.voter_count; i++)
+        jumped += s->servers[i].clock_jumped_far;
+    return sim_skipped(s, SIM_SKIP_KEY_EXPIRED, jumped > s->plan.voter_count / 2);
+}
+
 static enum sim_op_end change_outcome(struct sim_tenant *t, const struct sim_answer *a)
 {
     struct sim *s = t->actor.sim;
@@ -311,7 +324,7 @@ static enum sim_op_end change_outcome(struct sim_tenant *t, const struct sim_ans
     if (a->status == 422 || (a->replayed && !t->in_doubt))
         unexpected(t, SIM_T2, a); /* it has met the key of another database */
     if (was_done(t, a)) {
-        if (!t->in_doubt || (t->operation == KEYED && !a->replayed && !s->plan.limits.keys_count))
+        if (!t->in_doubt || (t->operation == KEYED && !a->replayed && !key_may_be_gone(s)))
             unexpected(t, SIM_T1, a);
         return SIM_END_OK;
     }
