@@ -125,6 +125,7 @@ static void tick(struct node *n)
     concurrent_tick(n);
     member_change_progress(n);
     member_change_resume(n);
+    member_store_ids_check(n);
     member_reap_check(n);
     address_change_check(n);
     cluster_conflict_check(n);

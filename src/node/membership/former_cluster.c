@@ -59,6 +59,7 @@ void former_cluster_record(struct node *n, uint64_t last_index)
         memset(conf.former, 0, sizeof(conf.former));
     else
         conf.former[0].last_index = last_index;
+    (void)member_store_ids_fill(n, &conf);
     if (member_change_propose(n, &conf) == 0 && is_separate)
         env_warn(n->env, "cluster",
                  "the former cluster %016llx is still running, so this is a separate cluster: it "

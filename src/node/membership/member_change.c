@@ -509,6 +509,32 @@ static void own_address_correct(struct node *n)
         env_log(n->env, "store", "the address of this node is now %s", n->raft_addr);
 }
 
+bool member_store_ids_fill(struct node *n, struct wire_conf *conf)
+{
+    bool changed = false;
+
+    for (struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
+        if (m->store_id != 0)
+            continue;
+        const struct peer_conns_entry *conn = peer_conns_find(n, peer_conns_to(n, m->id));
+        if (m->id == n->id)
+            m->store_id = n->store_id;
+        else if (conn && member_has_recent_contact(n, m->id))
+            m->store_id = conn->store_id;
+        changed |= m->store_id != 0;
+    }
+    return changed;
+}
+
+void member_store_ids_check(struct node *n)
+{
+    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || node_former_is_pending(n))
+        return;
+    struct wire_conf conf = *node_conf(n);
+    if (member_store_ids_fill(n, &conf))
+        (void)member_change_propose(n, &conf); /* after an error, the next tick tries again */
+}
+
 static struct member_change *expired_find(struct node *n)
 {
     for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)

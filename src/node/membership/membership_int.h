@@ -72,6 +72,12 @@ void member_change_resume(struct node *n); /* at intervals: promotes a learner w
 /* Returns 0, or an error if the leader cannot append a configuration now. The cluster version stays
  * as it is, unless conf has a higher one. */
 int member_change_propose(struct node *n, const struct wire_conf *conf);
+/* A member whose ID is new in peers.json has no store id, so any data directory could vote in its name,
+ * even an empty one. On the leader: adds the store ids of those members that reply. Returns true if
+ * conf has changed. */
+bool member_store_ids_fill(struct node *n, struct wire_conf *conf);
+/* Proposes the store ids of the members that have started after the first election of a recovery. */
+void member_store_ids_check(struct node *n);
 void member_change_on_step_down(struct node *n);
 enum {
     MEMBER_CATCH_UP_SLACK = 64

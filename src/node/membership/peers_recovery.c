@@ -121,7 +121,7 @@ static uint64_t next_cluster(uint64_t former, const struct wire_conf *conf)
 }
 
 /* Adds the ids of data directories, which are known by node name. For a new name the id is
- * unknown. */
+ * unknown until a leader adds it (member_store_ids_fill). */
 static void conf_complete(const struct peers_recovery *r, struct wire_conf *conf)
 {
     const struct wire_conf *former = conf_list_latest(r->confs);

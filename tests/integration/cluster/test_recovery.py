@@ -1,6 +1,7 @@
 """Tests recovery with raft/peers.json after real nodes were killed."""
 import json
 import os
+import shutil
 import time
 
 import pytest
@@ -87,6 +88,41 @@ def test_new_voters_start_one_at_a_time(cluster):
     new.start()
     eventually(lambda: "successfully joined" in new.log(), "the new node has joined")
     one.execute("INSERT INTO t(v) VALUES('after')")
+
+
+def recovered_with_new_ids(cluster):
+    """Returns the leader, a follower that has elected it, and a follower that started later."""
+    *first, late = nodes = filled(cluster, [], 3)
+    for node in nodes:
+        node.name = f"new-{node.name}"
+    for node in nodes:
+        force(node, [member(n.name, n.raft) for n in nodes])
+    leader = recovered(first, 3)
+    late.start().wait_ready()
+    time.sleep(1)
+    leader.execute("INSERT INTO t(v) VALUES('all are running')")
+    wait_equal(nodes)
+    return leader, next(n for n in first if n is not leader), late
+
+
+def test_members_with_new_ids_serve_linearizable_reads(cluster):
+    for node in recovered_with_new_ids(cluster):
+        assert node.rows("SELECT count(*) FROM t", "linearizable") == [[5]]
+
+
+def test_member_with_a_new_id_does_not_vote_after_it_has_lost_its_disk(cluster):
+    leader, behind, emptied = recovered_with_new_ids(cluster)
+    behind.kill()
+    leader.execute("INSERT INTO t(v) VALUES('acknowledged')")
+    leader.kill()
+    emptied.kill()
+    shutil.rmtree(emptied.folder)
+    emptied.flags = ["-bootstrap-expect", "3", "-join", ",".join(f"localhost:{n.raft}" for n in (leader, behind, emptied))]
+    emptied.start()
+    behind.start()
+    eventually(lambda: leader_of([behind]) or "has a new data directory" in emptied.log_since_start(), "a leader, or the reason for none")
+    leader.start().wait_ready()
+    assert leader.rows("SELECT count(*) FROM t WHERE v = 'acknowledged'", "strong") == [[1]]
 
 
 @BOTH_MODES
