@@ -585,6 +585,7 @@ struct node_status {
     uint32_t member_count;
     struct node_member_view members[RAFT_NODES_MAX]; /* ordered by name */
     uint64_t cluster_id, store_id;
+    bool bootstrap_postponed; /* a recent handshake has shown that a cluster may exist already */
     struct node_versions {
         uint32_t current; /* node_cluster_version */
         uint32_t pending; /* a higher one in the log, not known to be committed; 0: none */

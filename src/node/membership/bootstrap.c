@@ -18,7 +18,8 @@
  *
  * A node that has just reached a member of a cluster takes no part in this. That cluster may lack a
  * leader only for a moment, and new nodes with the same list must join it instead. The same holds if a
- * handshake was refused, because the other node may be such a member.
+ * handshake was refused, because the other node may be such a member, and if a member asks for the former
+ * data directory of this node.
  *
  * Not covered, if more nodes have the same list than are expected: a node grants a reservation,
  * restarts before it has joined the new cluster, and grants another one; or the new leader does not
@@ -98,10 +99,15 @@ static void set_note(struct node *n, const struct wire_member *m)
                 (unsigned)n->config.bootstrap_expect);
 }
 
+bool bootstrap_is_postponed(const struct node *n)
+{
+    return env_now_ns(n->env) < n->membership.bootstrap.waits_until_ns;
+}
+
 static bool may_bootstrap(const struct node *n)
 {
     return n->config.bootstrap_expect > 0 && n->cluster_id == 0 && n->view.leader == 0 &&
-           env_now_ns(n->env) >= n->membership.bootstrap.waits_until_ns;
+           !bootstrap_is_postponed(n);
 }
 
 void bootstrap_postpone(struct node *n, const char *reason)

@@ -259,6 +259,9 @@ int cluster_conflict_refusing(void *ctx, int rc, const struct wire_hello *h, str
         claimed(n, h, why);
         return rc;
     }
+    if (n->cluster_id == 0 && h->cluster_id != 0 && h->expect_id == n->id)
+        bootstrap_postpone(n, "a running node has this node as a member of its cluster. To create "
+                              "a new cluster instead, stop that node");
     if (rc == ERR_IDENTITY)
         rc = identity_text(n, h, why);
     else if (rc == ERR_VERSION)

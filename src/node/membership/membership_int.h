@@ -260,6 +260,7 @@ struct bootstrap_state {
 
 /* A cluster may exist already, so this node takes no part in creating one for a minute. */
 void bootstrap_postpone(struct node *n, const char *reason);
+bool bootstrap_is_postponed(const struct node *n);
 /* Notes if the other node is a member of a cluster, and limits the version of a new cluster to one
  * that the other node supports. */
 void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h);

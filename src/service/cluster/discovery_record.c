@@ -8,7 +8,8 @@
  *
  * If the record contains this node, but the node has no state, the node has lost its data. If other
  * nodes of that cluster are running, their leader writes the record again within the report
- * interval. After two such intervals the record is overwritten.
+ * interval. After two such intervals the record is overwritten, unless a member of that cluster
+ * keeps connecting: the cluster may only lack a quorum for the moment.
  *
  * A node that has received a configuration belongs to that cluster, even before it has joined. It
  * never writes the record, because a second cluster must not be created on that state. */
@@ -35,6 +36,7 @@ struct discovery_record {
     struct env_timer timer;
     uint64_t own_since_ns; /* since when the record contains this node; 0: it does not */
     bool overwrite;
+    struct env_log_limit postponed_limit;
 };
 
 static void seed_pause(struct discovery_record *s, uint64_t ms)
@@ -109,6 +111,16 @@ static bool may_create_cluster(const struct discovery_record *s)
 
 static void seed_claim(struct discovery_record *s)
 {
+    struct node_status status;
+    node_status_get(s->node, &status);
+    if (status.bootstrap_postponed) {
+        env_log_limited(
+            s->env, &s->postponed_limit, ENV_LOG_WARN, "disco",
+            "creating no cluster: a member of an existing one seems to be running. Start its other "
+            "members, so that they elect a leader; or stop all of them, and wait for a minute");
+        seed_pause_long(s);
+        return;
+    }
     if (disco_write(s->config.disco, s->config.self, !s->overwrite, seed_claimed, s) != 0)
         seed_pause_long(s);
 }

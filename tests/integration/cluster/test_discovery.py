@@ -261,6 +261,24 @@ def test_wait_for_another_leader_begins_again_after_an_outage(cluster):
 
 
 @pytest.mark.slow
+def test_emptied_leader_creates_no_cluster_while_a_member_connects(cluster):
+    """The cluster has no quorum meanwhile, so the record keeps the name of the emptied node"""
+    with contextlib.closing(Consul()) as store:
+        emptied, _, absent = (cluster.start(name, flags=seeded(store)) for name in "123")
+        emptied.execute("CREATE TABLE t(v)")
+        absent.kill()
+        emptied.kill()
+        shutil.rmtree(emptied.folder)
+        emptied.start()
+        time.sleep(30)
+        assert "node registered as leader" not in emptied.log_since_start()
+        assert "creating no cluster" in emptied.log_since_start()
+        absent.start()
+        emptied.wait_ready()
+        assert emptied.rows("SELECT count(*) FROM t", "strong") == [[0]]
+
+
+@pytest.mark.slow
 def test_cluster_that_was_created_by_mistake_stops_reporting(cluster):
     """New nodes would join it. Its record has another key here, so that the leader does not interfere"""
     with contextlib.closing(Consul()) as store:
