@@ -62,8 +62,10 @@ static const char *quorum_text(const struct node *n, struct err_text *out)
         connected +=
             m->voter && (m->id == n->id || (peer_conn_of(n->peers, m->id) && !is_silent(n, m->id)));
     }
-    (void)err_set(out, 0, "a quorum needs %u of %u voters, and %u are connected", conf_quorum(conf),
-                  voters, connected);
+    const bool recovers = n->view.leader == 0 && node_former_is_pending(n);
+    (void)err_set(out, 0, "a quorum needs %u of %u voters, and %u are connected%s",
+                  conf_quorum(conf), voters, connected,
+                  recovers ? "; the recovery needs the votes of all survivors" : "");
     return out->text;
 }
 

@@ -206,6 +206,7 @@ def test_survivors_that_are_behind_wait_for_the_others(cluster):
     for node in behind:
         node.start()
     eventually(lambda: leader_of(behind) or f"the recovery waits for node {ahead.name}" in behind[0].log(), "a leader, or the reason for none")
+    eventually(lambda: "votes of all survivors" in str(behind[0].request("GET", "/health").json()), "/health has the reason too")
     ahead.start().wait_ready()
     assert ahead.rows("SELECT v FROM t", "strong") == [["acknowledged"]]
     ahead.execute("INSERT INTO t(v) VALUES('after')")
