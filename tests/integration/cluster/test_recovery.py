@@ -391,21 +391,46 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
     backed_up(wait_leader([successor]), [1, 2])
 
 
-def test_a_recovery_that_loses_nothing_reports_no_lost_writes(cluster):
+def start_with_archive(cluster):
     path = stores.config(cluster, "b", type="file", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
                          archive_snapshot_interval="1h", sub={"dir": cluster.root, "name": "backup"})
     node = cluster.start(flags=["-auto-backup", path])
-
-    def wait_archived():
-        index = int(node.status()["store"]["raft"]["last_log_index"])
-        eventually(lambda: node.status()["auto_backups"].get("archive", {}).get("last_index", 0) >= index, node.tail)
-
     stores.fill(node, 1)
-    for recovers in (False, True):  # the first restart adds an entry that is no write
-        wait_archived()
+    return node
+
+
+def wait_archived(node):
+    index = int(node.status()["store"]["raft"]["last_log_index"])
+    eventually(lambda: node.status()["auto_backups"].get("archive", {}).get("last_index", 0) >= index, node.tail)
+
+
+def test_a_recovery_that_loses_nothing_reports_no_lost_writes(cluster):
+    node = start_with_archive(cluster)
+    for recovers in (False, True, True):  # the first restart adds an entry that is no write
+        wait_archived(node)
         node.terminate()
         if recovers:
             force(node, [member(node.name, node.raft)])
         node.start().wait_ready()
-    wait_archived()
+        if recovers:
+            node.execute("CREATE TABLE IF NOT EXISTS later(v); INSERT INTO later VALUES(1)")
+    wait_archived(node)
     assert "-restore-cluster" not in node.log()
+
+
+def test_a_repeated_recovery_reports_lost_writes(cluster):
+    leader = start_with_archive(cluster)
+    behind = cluster.start("behind", flags=[*leader.flags, "-raft-non-voter", "-join", f"localhost:{leader.raft}"])
+    wait_equal([leader, behind])
+    behind.kill()
+    leader.execute("CREATE TABLE lost(v)")
+    wait_archived(leader)
+    leader.kill()
+    behind.flags = leader.flags
+    force(behind, [member(n.name, n.raft) for n in (leader, behind)])
+    behind.start()
+    eventually(lambda: "node recovered successfully" in behind.log(), behind.tail)
+    behind.kill()
+    force(behind, [member(behind.name, behind.raft)])
+    behind.start()
+    eventually(lambda: "the archive has entries up to index" in behind.log(), behind.tail)

@@ -161,7 +161,8 @@ static int refresh_run(void *ctx)
         a->retention.stamp_ms = (uint64_t)objstore_oldest_stamp(a->store, &a->task.cancel) * 1000;
     if (!elected)
         return 0;
-    archive_summary_warn_of_recovery(a->env, &a->listing, &a->position.former[0]);
+    for (size_t i = 0; i < WIRE_FORMER_MAX; i++)
+        archive_summary_warn_of_recovery(a->env, &a->listing, &a->position.former[i]);
     a->checked_term = a->position.term;
     return 0;
 }
