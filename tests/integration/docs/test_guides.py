@@ -169,7 +169,7 @@ def test_recovery_with_the_usual_flags(site):
 
 
 def test_archive_is_newer_than_the_survivor(site):
-    end_of_log, list_archive = commands("lost-quorum", "Find the newest data").splitlines()
+    end_of_log, _, list_archive = commands("lost-quorum", "Find the newest data").splitlines()
     impossible = "rqlited -http-addr localhost:5001 -raft-addr localhost:5002 -auto-restore backup.json -restore-index 1 list 2>&1"
     one, two, three = site.start_with_archive()
     site.leave_behind(two)
