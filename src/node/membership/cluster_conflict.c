@@ -259,9 +259,14 @@ int cluster_conflict_refusing(void *ctx, int rc, const struct wire_hello *h, str
         claimed(n, h, why);
         return rc;
     }
-    if (n->cluster_id == 0 && h->cluster_id != 0 && h->expect_id == n->id)
-        bootstrap_postpone(n, "a running node has this node as a member of its cluster. To create "
-                              "a new cluster instead, stop that node");
+    if (n->cluster_id == 0 && h->cluster_id != 0 && h->expect_id == n->id) {
+        (void)err_set(&text, 0,
+                      "node %.*s at %.*s has this node as a member of its cluster. Each of its "
+                      "connections renews the wait; to create a new cluster, stop that node",
+                      (int)h->name.len, (const char *)h->name.data, (int)h->raft_addr.len,
+                      (const char *)h->raft_addr.data);
+        bootstrap_postpone(n, text.text);
+    }
     if (rc == ERR_IDENTITY)
         rc = identity_text(n, h, why);
     else if (rc == ERR_VERSION)
