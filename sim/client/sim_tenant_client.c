@@ -312,7 +312,7 @@ static bool key_may_be_gone(struct sim *s)
     if (s->plan.limits.keys_count)
         return true;
     for (uint32_t i = 0; i < s->plan.voter_count; i++)
-        jumped += s->servers[i].clock_jumped_far;
+        jumped += host_largest_wall_jump_ns(s->servers[i].host) > DB_KEY_AGE_NS;
     return sim_skipped(s, SIM_SKIP_KEY_EXPIRED, jumped > s->plan.voter_count / 2);
 }
 

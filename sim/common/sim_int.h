@@ -169,7 +169,6 @@ struct sim_server {
     bool corrupted; /* the nemesis changed its stored snapshot or its pages: it may find damage */
     unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
     unsigned slowed;             /* a bit for each enum sim_resource that has ever been slow */
-    bool clock_jumped_far;       /* by more than the lifetime of an idempotency key */
     bool halt_expected;          /* its disk was made to fail: a halt is correct */
     uint64_t io_errors_before;   /* sim_server_io_errors() at its last start */
     uint64_t restart_at_ns;      /* 0: no restart is planned */

@@ -186,9 +186,16 @@ void host_resume(struct host *h)
     }
 }
 
+int64_t host_largest_wall_jump_ns(const struct host *h)
+{
+    return h->largest_wall_jump_ns;
+}
+
 void host_wall_jump(struct host *h, int64_t by_ns)
 {
     h->wall_offset_ns += by_ns;
+    if (llabs(by_ns) > h->largest_wall_jump_ns)
+        h->largest_wall_jump_ns = llabs(by_ns);
     world_fault(h->world, WORLD_FAULT_WALL_JUMP);
     world_note(h->world, "walljump", h->index, (uint64_t)by_ns);
 }

@@ -194,6 +194,7 @@ uint64_t host_env_calls(const struct host *h); /* in this incarnation */
 uint64_t host_now_ns(const struct host *h);    /* the value that env_now_ns would return */
 int64_t host_wall_ns(const struct host *h);
 void host_wall_jump(struct host *h, int64_t by_ns);
+int64_t host_largest_wall_jump_ns(const struct host *h); /* in either direction; 0: none */
 void host_cpu_set(struct host *h, uint32_t cpu_percent);
 
 /* Lasting slowness of a machine; zeros: none. It stays across incarnations. */

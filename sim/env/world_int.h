@@ -64,6 +64,7 @@ struct host {
     bool up, paused, machine_on;
     uint64_t boot_ns, mono_base_ns; /* monotonic = base + drifted (now - boot) */
     int64_t wall_offset_ns;
+    int64_t largest_wall_jump_ns;
     uint64_t busy_until_ns;
     struct list waiting; /* EV_LOOP and EV_THREAD events that are due */
     bool wake_posted;

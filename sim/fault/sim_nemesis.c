@@ -482,7 +482,6 @@ static bool inject_wall_jump(struct sim *s)
         if (!all && v != n->target)
             continue;
         host_wall_jump(v->host, jump_ns);
-        v->clock_jumped_far |= llabs(jump_ns) > DB_KEY_AGE_NS;
         if (lasts)
             continue;
         after(s, v, draw_ms(s, 10, 5000), wall_jump_undo);
