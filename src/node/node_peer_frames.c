@@ -126,6 +126,14 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
     peer_rpc_on_disconnect(n, c);
 }
 
+static int on_refusing(void *ctx, int rc, const struct wire_hello *h, struct err_text *why)
+{
+    struct node *n = ctx;
+
+    bootstrap_on_refusing(n, h);
+    return cluster_conflict_refusing(n, rc, h, why);
+}
+
 static void on_rejected(void *ctx, raft_id member, peer_conn c, const struct wire_answer *answer)
 {
     struct node *n = ctx;
@@ -456,6 +464,6 @@ const struct peer_events node_peer_events = {
     .lost = on_lost,
     .refused = on_refused,
     .drained = on_drained,
-    .refusing = cluster_conflict_refusing,
+    .refusing = on_refusing,
     .rejected = on_rejected,
 };

@@ -227,7 +227,6 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->strong_read_term = n->write.strong_read_term;
     out->cluster_id = n->cluster_id;
     out->store_id = n->store_id;
-    out->bootstrap_postponed = bootstrap_is_postponed(n);
     const struct raft_view *v = &n->view;
     out->role = v->role;
     out->shutdown = n->replication.stopped;

@@ -495,6 +495,9 @@ int node_notify(struct node *n, const char *raft_addr, uint64_t timeout_ms,
 /* Returns true if the expected number of nodes has notified this node and no cluster is known: *out
  * contains them. */
 bool node_bootstrap_members(const struct node *n, struct wire_conf *out);
+/* Returns true if a handshake in the last minute has shown that a cluster may exist already. The caller
+ * must not create one then. */
+bool node_bootstrap_is_postponed(const struct node *n);
 enum { NODE_FOUND_BY_MS = 20 * 1000 };
 /* Request a reservation from all of them: they will bootstrap only with this node. done() is called
  * exactly once. rc 0: granted; the result of node_bootstrap_members is valid for NODE_FOUND_BY_MS,
@@ -585,7 +588,6 @@ struct node_status {
     uint32_t member_count;
     struct node_member_view members[RAFT_NODES_MAX]; /* ordered by name */
     uint64_t cluster_id, store_id;
-    bool bootstrap_postponed; /* a recent handshake has shown that a cluster may exist already */
     struct node_versions {
         uint32_t current; /* node_cluster_version */
         uint32_t pending; /* a higher one in the log, not known to be committed; 0: none */

@@ -99,7 +99,7 @@ static void set_note(struct node *n, const struct wire_member *m)
                 (unsigned)n->config.bootstrap_expect);
 }
 
-bool bootstrap_is_postponed(const struct node *n)
+bool node_bootstrap_is_postponed(const struct node *n)
 {
     return env_now_ns(n->env) < n->membership.bootstrap.waits_until_ns;
 }
@@ -107,7 +107,7 @@ bool bootstrap_is_postponed(const struct node *n)
 static bool may_bootstrap(const struct node *n)
 {
     return n->config.bootstrap_expect > 0 && n->cluster_id == 0 && n->view.leader == 0 &&
-           !bootstrap_is_postponed(n);
+           !node_bootstrap_is_postponed(n);
 }
 
 void bootstrap_postpone(struct node *n, const char *reason)
@@ -116,6 +116,20 @@ void bootstrap_postpone(struct node *n, const char *reason)
         env_log(n->env, "cluster-bootstrap", "creating no cluster for the next %d s: %s",
                 POSTPONE_MS / 1000, reason);
     n->membership.bootstrap.waits_until_ns = env_now_ns(n->env) + POSTPONE_MS * ENV_MS_NS;
+}
+
+void bootstrap_on_refusing(struct node *n, const struct wire_hello *h)
+{
+    struct err_text reason;
+
+    if (n->cluster_id != 0 || h->cluster_id == 0 || h->expect_id != n->id)
+        return;
+    (void)err_set(&reason, 0,
+                  "node %.*s at %.*s has this node as a member of its cluster. Each of its "
+                  "connections renews the wait; to create a new cluster, stop that node",
+                  (int)h->name.len, (const char *)h->name.data, (int)h->raft_addr.len,
+                  (const char *)h->raft_addr.data);
+    bootstrap_postpone(n, reason.text);
 }
 
 void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h)

@@ -250,22 +250,14 @@ static int identity_text(const struct node *n, const struct wire_hello *h, struc
     return err_set(why, ERR_IDENTITY, "%s", err_text_of(ERR_IDENTITY));
 }
 
-int cluster_conflict_refusing(void *ctx, int rc, const struct wire_hello *h, struct err_text *why)
+int cluster_conflict_refusing(struct node *n, int rc, const struct wire_hello *h,
+                              struct err_text *why)
 {
-    struct node *n = ctx;
     struct err_text text;
 
     if (rc == ERR_IDENTITY && is_of_other_cluster(n, h) && h->expect_id == n->id) {
         claimed(n, h, why);
         return rc;
-    }
-    if (n->cluster_id == 0 && h->cluster_id != 0 && h->expect_id == n->id) {
-        (void)err_set(&text, 0,
-                      "node %.*s at %.*s has this node as a member of its cluster. Each of its "
-                      "connections renews the wait; to create a new cluster, stop that node",
-                      (int)h->name.len, (const char *)h->name.data, (int)h->raft_addr.len,
-                      (const char *)h->raft_addr.data);
-        bootstrap_postpone(n, text.text);
     }
     if (rc == ERR_IDENTITY)
         rc = identity_text(n, h, why);

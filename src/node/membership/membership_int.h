@@ -260,7 +260,8 @@ struct bootstrap_state {
 
 /* A cluster may exist already, so this node takes no part in creating one for a minute. */
 void bootstrap_postpone(struct node *n, const char *reason);
-bool bootstrap_is_postponed(const struct node *n);
+/* This node refuses the handshake. Postpones the bootstrap if it shows that this node was a member. */
+void bootstrap_on_refusing(struct node *n, const struct wire_hello *h);
 /* Notes if the other node is a member of a cluster, and limits the version of a new cluster to one
  * that the other node supports. */
 void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h);
@@ -300,7 +301,8 @@ struct cluster_conflict {
 void cluster_conflict_init(struct node *n);
 void cluster_conflict_stop(struct node *n);
 /* Events of the peers: this node refuses a handshake; another node has refused one. */
-int cluster_conflict_refusing(void *ctx, int rc, const struct wire_hello *h, struct err_text *why);
+int cluster_conflict_refusing(struct node *n, int rc, const struct wire_hello *h,
+                              struct err_text *why);
 void cluster_conflict_rejected(struct node *n, raft_id member, peer_conn c,
                                const struct wire_answer *a);
 /* Returns why the member refused the last handshake; NULL: it did not, or is connected. */

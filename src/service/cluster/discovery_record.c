@@ -111,9 +111,7 @@ static bool may_create_cluster(const struct discovery_record *s)
 
 static void seed_claim(struct discovery_record *s)
 {
-    struct node_status status;
-    node_status_get(s->node, &status);
-    if (status.bootstrap_postponed) {
+    if (node_bootstrap_is_postponed(s->node)) {
         env_log_limited(
             s->env, &s->postponed_limit, ENV_LOG_WARN, "disco",
             "creating no cluster: a member of an existing one seems to be running. Start its other "
