@@ -317,15 +317,55 @@ static void backup_begin(struct env *e, void *archive)
     archive_update(archive, true, backup_done, NULL);
 }
 
+/* A load or a VACUUM cancels a running backup (docs/decisions/0054), and the workload has both. */
 static void backup_run(void)
 {
-    for (int attempt = 0; attempt == 0 || backup_rc != 0; attempt++) {
-        assert_true(attempt < (t.failure_percent ? 100 : 1));
+    for (int attempt = 0; attempt < 100; attempt++) {
+        const unsigned installed_before = t.installed_files;
         backup_rc = -1;
         assert_true(host_call(leader()->host, backup_begin, leader()->archive));
         for (int i = 0; backup_rc < 0; i++, run_ms(20))
             assert_true(i < 1000);
+        if (backup_rc == 0)
+            return;
+        const char *why = archive_error(leader()->archive);
+        const bool is_canceled = t.installed_files > installed_before && strstr(why, "canceled");
+        if (!is_canceled && t.failure_percent == 0)
+            fail_msg("the backup failed: %s", why);
     }
+    fail_msg("no backup succeeded");
+}
+
+static void load_timer_expired(struct env_timer *timer)
+{
+    load_begin(NULL, timer->ctx);
+}
+
+static void load_begin_in_a_second(struct env *e, void *member)
+{
+    static struct env_timer timer;
+
+    env_timer_init(&timer, e, load_timer_expired, member);
+    env_timer_arm(&timer, ENV_S_NS);
+}
+
+static void test_the_backup_after_one_that_a_load_has_canceled_is_complete(void **state)
+{
+    has_segments = false;
+    piece_bytes = 100000;
+    begin(1, 0, ENTRIES_MAX);
+    t.writes = false;
+    run_ms(2000);
+    tenant_run((struct tenant_call){.database = "default", .sql = "CREATE TABLE noise AS SELECT randomblob(500000)"});
+    t.ns_per_byte = 10000; /* 5 s for the image */
+    assert_true(host_call(leader()->host, load_begin_in_a_second, leader()));
+    backup_run();
+    assert_int_equal(archive_counters(leader()->archive).failures, 1);
+    for (int i = 0; i < NODES; i++)
+        host_crash(t.members[i].host, HOST_CRASH_POWER);
+    assert_int_equal(restore(at_index(t.last)), 0);
+    assert_int_equal(value_of("data/out"), LOADED);
+    tenants_end();
 }
 
 static void test_a_database_is_dropped_during_a_restore(void **state)

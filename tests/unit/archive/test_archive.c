@@ -80,6 +80,7 @@ static struct {
     int64_t value[ENTRIES_MAX];
     uint64_t ms[ENTRIES_MAX];
     bool key_used[ENTRIES_MAX];
+    unsigned installed_files; /* by loads and by VACUUM */
 
     struct host *restorer;
     struct env_job job;
@@ -243,11 +244,15 @@ static void model_apply(const struct db_entry *e)
         return;
     assert_int_equal(wire_cmd_open(e->payload, true, &cmd), 0);
     t.ms[t.last] = archive_ms(cmd.wall_ns);
-    if (cmd.kind == WIRE_CMD_LOAD_INSTALL)
+    if (cmd.kind == WIRE_CMD_LOAD_INSTALL) {
         *v = LOADED;
+        t.installed_files++;
+    }
     if (cmd.kind != WIRE_CMD_DELTA)
         return;
     wire_delta_open(&cmd, &delta);
+    if (delta.flags & WIRE_DELTA_FILE)
+        t.installed_files++;
     while (wire_delta_next_command(&delta.commands, &user, &sql)) {
         if (sql.len < strlen(UPDATE_HEAD) || memcmp(sql.data, UPDATE_HEAD, strlen(UPDATE_HEAD)))
             continue;
@@ -921,6 +926,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_only_changed_databases_are_copied),
         cmocka_unit_test(test_entries_stay_while_images_fail),
         cmocka_unit_test(test_an_unreadable_database_is_restored_from_older_objects),
+        cmocka_unit_test(test_the_backup_after_one_that_a_load_has_canceled_is_complete),
         cmocka_unit_test(test_a_database_is_dropped_during_a_restore),
         cmocka_unit_test(test_an_unreadable_database_delays_the_retention_by_the_grace_period),
         cmocka_unit_test(test_the_snapshot_before_a_drop_stays_for_the_grace_period),
