@@ -9,6 +9,7 @@ import sqlite3
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -257,8 +258,7 @@ def insert_dump(count, padding=""):
     return f"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCREATE TABLE t(id INTEGER PRIMARY KEY, name, x);\n{rows}COMMIT;\n".encode()
 
 
-def load_seconds(cluster, count):
-    node = cluster.start(str(count))
+def load_seconds(node, count):
     before = node.cpu_seconds()
     assert load(node, insert_dump(count)) is None, f"load of {count} rows"
     seconds = node.cpu_seconds() - before
@@ -268,7 +268,7 @@ def load_seconds(cluster, count):
 
 
 def test_load_takes_linear_time(cluster):
-    small, large = load_seconds(cluster, 10_000), load_seconds(cluster, 80_000)
+    small, large = load_seconds(cluster.start("small"), 10_000), load_seconds(cluster.start("large"), 80_000)
     assert large < 24 * max(small, 0.05), f"{large:.2f} s against {small:.2f} s"
 
 
@@ -277,7 +277,17 @@ def test_load_takes_at_most_three_times_as_long_as_in_sqlite3(cluster):
     before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
     subprocess.run(["sqlite3", os.path.join(cluster.root, "plain.db")], input=insert_dump(1_000_000), check=True)
     plain = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
-    half, whole = load_seconds(cluster, 500_000), load_seconds(cluster, 1_000_000)
+
+    # The speed of a virtual core can halve within seconds, so the loads that are compared share one core and run at the same time.
+    cores = os.sched_getaffinity(0)
+    cluster.callback(os.sched_setaffinity, 0, cores)
+    os.sched_setaffinity(0, {min(cores)})
+    large, *small = (cluster.start(name) for name in ("whole", "first", "second"))
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(load_seconds, large, 1_000_000)
+        half = sum(load_seconds(node, 500_000) for node in small) / 2
+    whole = running.result()
+    print(f"sqlite3 {plain:.2f} s, all rows {whole:.2f} s, half of them {half:.2f} s")
     assert whole <= 3 * plain, f"{whole:.2f} s against {plain:.2f} s of sqlite3: {whole / plain:.2f} times"
     assert whole <= 2.6 * half, f"{whole:.2f} s against {half:.2f} s for half of them"
 
