@@ -178,3 +178,35 @@ static void test_a_full_disk_of_the_leader_is_not_taken_for_a_full_store(void **
         end();
     }
 }
+
+static void load_timer_expired(struct env_timer *timer)
+{
+    load_begin(NULL, timer->ctx);
+}
+
+static void load_begin_in_a_second(struct env *e, void *member)
+{
+    static struct env_timer timer;
+
+    env_timer_init(&timer, e, load_timer_expired, member);
+    env_timer_arm(&timer, ENV_S_NS);
+}
+
+static void test_the_backup_after_one_that_a_load_has_canceled_is_complete(void **state)
+{
+    has_segments = false;
+    piece_bytes = 100000;
+    begin(1, 0, ENTRIES_MAX);
+    t.writes = false;
+    run_ms(2000);
+    tenant_run((struct tenant_call){.database = "default", .sql = "CREATE TABLE noise AS SELECT randomblob(500000); UPDATE t SET v = -1"});
+    t.ns_per_byte = 10000; /* 5 s for the image */
+    assert_true(host_call(leader()->host, load_begin_in_a_second, leader()));
+    backup_run();
+    assert_int_equal(archive_counters(leader()->archive).failures, 1);
+    cluster_stop();
+    assert_int_equal(problems_count(), 0);
+    assert_int_equal(restore(at_index(t.last)), 0);
+    assert_int_equal(value_of("data/out"), LOADED);
+    tenants_end();
+}
