@@ -1567,6 +1567,7 @@ paths:
           content:
             application/yaml: {}
         "304": {$ref: "#/components/responses/NotModified"}
+        "503": {$ref: "#/components/responses/Unavailable"}
 
   /console/:
     get:
@@ -1583,6 +1584,7 @@ paths:
             text/html: {}
         "304": {$ref: "#/components/responses/NotModified"}
         "401": {$ref: "#/components/responses/Unauthorized"}
+        "503": {$ref: "#/components/responses/Unavailable"}
 
   /db/pages/read:
     post:

@@ -9,14 +9,14 @@
 #ifndef RQ_CONSOLE_H
 #define RQ_CONSOLE_H
 
-#include <rq/util/buf.h>
+#include <rq/util/slice.h>
 
 struct console_file {
     const char *name;   /* below /console/; "" is the page */
     const char *type;   /* value of Content-Type */
     const char *etag;   /* value of ETag, with its quotes; changes with the content */
     struct slice gzip;  /* the compressed content; static */
-    size_t plain_bytes; /* size of the content after decompression */
+    struct slice plain; /* the content; static */
 };
 
 /* docs/reference/openapi.yaml. It is not served below /console/, so console_find omits it. */
@@ -25,9 +25,5 @@ extern const struct console_file console_openapi;
 /* Returns the file with that name, or NULL. name: borrowed; the part of the URL path after
  * /console/. */
 const struct console_file *console_find(struct slice name);
-
-/* Decompresses a file. out: initialized here; the caller frees it with buf_fini, also after a
- * failure. Returns 0 or ERR_NOMEM. */
-int console_decompress(const struct console_file *file, struct buf *out) MUST_USE;
 
 #endif

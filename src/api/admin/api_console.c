@@ -28,7 +28,7 @@ static void file_reply(struct api_request *r, const struct console_file *file, i
     bool known =
         status == 200 && text_contains(http_header_value(r->message, "If-None-Match"), file->etag);
     const bool name_has_hash = slice_begins_with(r->path, API_CONSOLE_STATIC);
-    struct buf plain = {0};
+    const struct slice body = gzip ? file->gzip : file->plain;
     char headers[1024];
     int len =
         snprintf(headers, sizeof(headers), HEADERS_OF_ALL "ETag: %s\r\nCache-Control: %s\r\n%s",
@@ -36,18 +36,17 @@ static void file_reply(struct api_request *r, const struct console_file *file, i
                  gzip ? "Content-Encoding: gzip\r\n" : "");
     ASSERT(len > 0);
     ASSERT((size_t)len < sizeof(headers));
-    const int rc = gzip ? 0 : console_decompress(file, &plain);
     const struct api_reply reply = {.status = known ? 304 : status,
                                     .content_type = file->type,
                                     .no_sniff = true,
                                     .no_challenge = status == 401,
                                     .headers = slice_of(headers, (size_t)len),
-                                    .parts = {gzip ? file->gzip : buf_slice(&plain)}};
-    if (rc)
-        api_reply_text(r, 503, err_text_of(rc));
-    else
+                                    .parts = {body}};
+    /* The connection keeps a copy until the client reads it, and anyone may request these files. */
+    if (known || mem_account_admits(api_conn_account(r->conn, NODE_MEMORY_EXECUTION), body.len))
         api_reply(r, &reply);
-    buf_fini(&plain);
+    else
+        api_reply_text(r, 503, "too many responses are waiting for their clients; try again later");
 }
 
 void api_openapi(struct api_request *r)

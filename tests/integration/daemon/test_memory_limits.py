@@ -359,6 +359,25 @@ def test_many_small_requests_leave_memory(cluster, connect):
 
 
 @pytest.mark.real_disk
+def test_unread_static_files_leave_memory(cluster):
+    """They need no permission. Small segments keep the kernel from buffering the responses."""
+    node = small_node(cluster, "1", ["-on-disk"])
+    create(node, "neighbour")
+    with neighbour_of(node), contextlib.ExitStack() as clients:
+        for _ in range(900):
+            s = clients.enter_context(socket.socket())
+            s.settimeout(60)
+            s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
+            s.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 256)
+            s.connect(("127.0.0.1", node.http))
+            s.sendall(b"GET /openapi.yaml HTTP/1.1\r\nHost: x\r\n\r\n" * 10)
+            s.recv(1)
+        assert metric(node, "memory_work_bytes") < 130 * MB
+        assert metric(node, "memory_refusals_total") > 0
+    eventually(lambda: node.request("GET", "/openapi.yaml").status == 200, "the memory is free again")
+
+
+@pytest.mark.real_disk
 def test_unread_change_streams_leave_memory(cluster):
     node = small_node(cluster, "1", ["-on-disk", "-cdc-config", "stream"])
     create(node, "hostile", "neighbour")

@@ -20,15 +20,12 @@ static int setup_guarded(void **state)
 static const char *style_path(void)
 {
     static char path[128];
-    struct buf text;
-    assert_int_equal(console_decompress(console_find(slice_str("")), &text), 0);
-    const struct slice page = buf_slice(&text);
+    const struct slice page = console_find(slice_str(""))->plain;
     for (size_t i = 0; i + 20 < page.len; i++) {
         const char *at = (const char *)page.data + i;
         if (memcmp(at, "static/", 7) == 0 && sscanf(at, "%100[^\"]", path + 9) == 1 &&
             strstr(path + 9, "console.css")) {
             memcpy(path, "/console/", 9);
-            buf_fini(&text);
             return path;
         }
     }
