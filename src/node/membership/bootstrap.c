@@ -18,8 +18,8 @@
  *
  * A node that has just reached a member of a cluster takes no part in this. That cluster may lack a
  * leader only for a moment, and new nodes with the same list must join it instead. The same holds if a
- * handshake was refused, because the other node may be such a member, and if a member asks for the former
- * data directory of this node.
+ * handshake was refused, because the other node may be such a member, and if a member expects another
+ * data directory or another ID at the address of this node.
  *
  * Not covered, if more nodes have the same list than are expected: a node grants a reservation,
  * restarts before it has joined the new cluster, and grants another one; or the new leader does not
@@ -122,10 +122,10 @@ void bootstrap_on_refusing(struct node *n, const struct wire_hello *h)
 {
     struct err_text reason;
 
-    if (n->cluster_id != 0 || h->cluster_id == 0 || h->expect_id != n->id)
+    if (n->cluster_id != 0 || h->cluster_id == 0 || h->expect_id == 0)
         return;
     (void)err_set(&reason, 0,
-                  "node %.*s at %.*s has this node as a member of its cluster. Each of its "
+                  "node %.*s at %.*s expects a member of its cluster at this address. Each of its "
                   "connections renews the wait; to create a new cluster, stop that node",
                   (int)h->name.len, (const char *)h->name.data, (int)h->raft_addr.len,
                   (const char *)h->raft_addr.data);

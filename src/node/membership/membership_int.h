@@ -260,7 +260,7 @@ struct bootstrap_state {
 
 /* A cluster may exist already, so this node takes no part in creating one for a minute. */
 void bootstrap_postpone(struct node *n, const char *reason);
-/* This node refuses the handshake. Postpones the bootstrap if it shows that this node was a member. */
+/* This node refuses the handshake. Postpones the bootstrap if a member was expected here. */
 void bootstrap_on_refusing(struct node *n, const struct wire_hello *h);
 /* Notes if the other node is a member of a cluster, and limits the version of a new cluster to one
  * that the other node supports. */

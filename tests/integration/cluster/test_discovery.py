@@ -261,14 +261,16 @@ def test_wait_for_another_leader_begins_again_after_an_outage(cluster):
 
 
 @pytest.mark.slow
-def test_emptied_leader_creates_no_cluster_while_a_member_connects(cluster):
-    """The cluster has no quorum meanwhile, so the record keeps the name of the emptied node"""
+@pytest.mark.parametrize("new_id", ["1", "4"])
+def test_emptied_leader_creates_no_cluster_while_a_member_connects(cluster, new_id):
+    """The cluster has no quorum meanwhile, so the record keeps the address of the emptied node"""
     with contextlib.closing(Consul()) as store:
         emptied, _, absent = (cluster.start(name, flags=seeded(store)) for name in "123")
         emptied.execute("CREATE TABLE t(v)")
         absent.kill()
         emptied.kill()
         shutil.rmtree(emptied.folder)
+        emptied.name = new_id
         emptied.start()
         time.sleep(30)
         assert "node registered as leader" not in emptied.log_since_start()

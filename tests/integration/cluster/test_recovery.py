@@ -125,15 +125,17 @@ def test_member_with_a_new_id_does_not_vote_after_it_has_lost_its_disk(cluster):
     assert leader.rows("SELECT count(*) FROM t WHERE v = 'acknowledged'", "strong") == [[1]]
 
 
-def test_surviving_read_replica_prevents_a_bootstrap(cluster):
+@pytest.mark.parametrize("new_id", ["voter", "replacement"])
+def test_surviving_read_replica_prevents_a_bootstrap(cluster, new_id):
     """It may have the last copy of the data."""
     voter, other = cluster.start("voter"), cluster.node("other")
     replica = cluster.start("replica", flags=["-raft-non-voter", "-join", f"localhost:{voter.raft}"])
     voter.kill()
     shutil.rmtree(voter.folder)
+    voter.name = new_id
     voter.flags = other.flags = ["-bootstrap-expect", "2", "-join", f"localhost:{voter.raft},localhost:{other.raft}"]
     voter.start()
-    eventually(lambda: f"node replica at localhost:{replica.raft} has this node as a member" in voter.log(), voter.tail)
+    eventually(lambda: f"node replica at localhost:{replica.raft}" in voter.log(), voter.tail)
     other.start()
     time.sleep(3)
     assert not leader_of([voter, other])
