@@ -120,19 +120,29 @@ static uint64_t next_cluster(uint64_t former, const struct wire_conf *conf)
     return id ? id : 1;
 }
 
+/* Returns 0 for a node that is not known as a member. The latest configuration may not be committed,
+ * so a member that it removes can have acknowledged later writes. A leader appends a configuration
+ * only after the one before is committed (thesis §4.1). */
+static uint64_t former_store_id(const struct conf_list *confs, raft_id id)
+{
+    const struct wire_conf *latest = conf_list_latest(confs);
+    const struct wire_member *m = conf_member_by_id(latest, id);
+
+    if (!m && confs->count >= 2) {
+        const struct wire_conf *previous = &confs->at[confs->count - 2].conf;
+        if (previous->cluster_id == latest->cluster_id)
+            m = conf_member_by_id(previous, id);
+    }
+    return m ? m->store_id : 0;
+}
+
 /* Adds the ids of data directories, which are known by node name. For a new name the id is
  * unknown until a leader adds it (member_store_ids_fill). */
 static void conf_complete(const struct peers_recovery *r, struct wire_conf *conf)
 {
-    const struct wire_conf *former = conf_list_latest(r->confs);
-
     for (uint32_t i = 0; i < conf->count; i++) {
         struct wire_member *m = &conf->members[i];
-        const struct wire_member *before = conf_member_by_id(former, m->id);
-        if (m->id == r->self)
-            m->store_id = r->store_id;
-        else
-            m->store_id = before ? before->store_id : 0;
+        m->store_id = m->id == r->self ? r->store_id : former_store_id(r->confs, m->id);
     }
     conf->cluster_id = next_cluster(r->cluster_id, conf);
 }

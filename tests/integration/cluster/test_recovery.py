@@ -7,7 +7,7 @@ import time
 import pytest
 
 from common import BOTH_MODES
-from harness import eventually, free_ports, leader_of, start_all, stores, wait_equal, wait_leader
+from harness import eventually, free_ports, leader_of, start_all, stores, wait_equal, wait_leader, wait_members
 from harness.slowness import Disk
 
 FLAGS = ["-raft-snap", "30", "-raft-snap-int", "50ms"]
@@ -229,6 +229,38 @@ def test_survivors_that_are_behind_wait_for_the_others(cluster):
     wait_equal([ahead, *behind])
     ahead.kill()
     wait_leader(behind).execute("INSERT INTO t(v) VALUES('a majority is enough again')")
+
+
+def test_survivor_whose_removal_was_not_committed_is_waited_for(cluster):
+    """Three of five nodes get their earlier directories back, as if the removal had never reached them."""
+    nodes = start_all(cluster.expecting(5))
+    leader = wait_leader(nodes)
+    leader.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+    wait_equal(nodes)
+    follower, *majority = (n for n in nodes if n is not leader)
+    ahead, behind = majority[0], [leader, follower]
+    for node in majority:
+        node.pause()
+        shutil.copytree(node.folder, f"{node.folder}.earlier")
+        node.resume()
+    assert leader.request("DELETE", "/remove", {"id": ahead.name}).status == 200
+    wait_members(behind, 4)
+    for node in nodes:
+        node.kill()
+        node.flags = []
+    for node in majority:
+        node.folder += ".earlier"
+    wait_leader(start_all(majority)).execute("INSERT INTO t(v) VALUES('acknowledged')")
+    for node in majority:
+        node.kill()
+
+    for node in (ahead, *behind):
+        force(node, [member(n.name, n.raft) for n in (ahead, *behind)])
+    for node in behind:
+        node.start()
+    eventually(lambda: leader_of(behind) or f"the recovery waits for node {ahead.name}" in leader.log(), "a leader, or the reason for none")
+    ahead.start().wait_ready()
+    assert ahead.rows("SELECT v FROM t", "strong") == [["acknowledged"]]
 
 
 def test_snapshot_of_the_first_leader_does_not_end_the_wait(cluster):
