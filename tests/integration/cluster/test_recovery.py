@@ -439,6 +439,25 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
     backed_up(wait_leader([successor]), [1, 2])
 
 
+def test_drill_that_is_restarted_while_it_looks_for_the_original_stays_separate(cluster):
+    _, copied, silent = cluster.three()
+    copied.execute("CREATE TABLE t(v)")
+    copied.terminate()
+    drill = cluster.node("drill")
+    shutil.copytree(copied.folder, drill.folder, dirs_exist_ok=True)
+    copied.start().wait_ready()
+    silent.pause()  # the copy waits for its reply
+    force(drill, [member(drill.name, drill.raft)])
+    drill.start()
+    eventually(lambda: "is now Leader" in drill.log(), drill.tail)
+    time.sleep(0.3)
+    drill.terminate()
+    silent.resume()
+    drill.start().wait_ready()
+    drill.execute("INSERT INTO t VALUES(1)")
+    assert "this is a separate cluster" in drill.log()
+
+
 def start_with_archive(cluster):
     path = stores.config(cluster, "b", type="file", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
                          archive_snapshot_interval="1h", sub={"dir": cluster.root, "name": "backup"})
