@@ -126,7 +126,8 @@ void bootstrap_on_refusing(struct node *n, const struct wire_hello *h)
         return;
     (void)err_set(&reason, 0,
                   "node %.*s at %.*s expects a member of its cluster at this address. Each of its "
-                  "connections renews the wait; to create a new cluster, stop that node",
+                  "connections renews the wait; to create a new cluster, use another address, or "
+                  "remove that member (DELETE /remove)",
                   (int)h->name.len, (const char *)h->name.data, (int)h->raft_addr.len,
                   (const char *)h->raft_addr.data);
     bootstrap_postpone(n, reason.text);

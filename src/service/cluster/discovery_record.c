@@ -115,7 +115,8 @@ static void seed_claim(struct discovery_record *s)
         env_log_limited(
             s->env, &s->postponed_limit, ENV_LOG_WARN, "disco",
             "creating no cluster: a member of an existing one seems to be running. Start its other "
-            "members, so that they elect a leader; or stop all of them, and wait for a minute");
+            "members, so that they elect a leader. For a new cluster, use another Raft address; or "
+            "stop the existing one if it is no longer needed, and wait for a minute");
         seed_pause_long(s);
         return;
     }
