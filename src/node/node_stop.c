@@ -162,8 +162,7 @@ static void stop_snapshot(struct node *n)
         writer_stop(d); /* a snapshot would wait behind a running write */
         d->snapshot.take.final = true;
     }
-    /* A snapshot would replace the configuration in which former_cluster.c finds the voters. */
-    if (n->phase == NODE_OPEN && !node_former_is_pending(n))
+    if (n->phase == NODE_OPEN)
         catalog_save_demand(n, n->routed_index);
     n->stop.saving = true;
     node_stop_progress(n);

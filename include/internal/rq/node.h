@@ -531,7 +531,8 @@ int node_transfer(struct node *n, struct slice name,
 
 /* Take a snapshot of each database with new entries, store the catalog, and compact the log except
  * for `trailing` entries (POST /snapshot). Returns 0: done() is called exactly once. ERR_EXISTS:
- * all snapshots are current; ERR_BUSY: another request is running; ERR_NOT_READY. */
+ * all snapshots are current; ERR_BUSY: another request is running; ERR_NOT_READY, also until a
+ * recovery with raft/peers.json has ended. */
 int node_snapshot(struct node *n, uint64_t trailing,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 

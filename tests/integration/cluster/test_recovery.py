@@ -439,11 +439,13 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
     backed_up(wait_leader([successor]), [1, 2])
 
 
-def test_drill_that_is_restarted_while_it_looks_for_the_original_stays_separate(cluster):
-    _, copied, silent = cluster.three()
+@pytest.mark.parametrize("snapshot", ["at the stop", "automatic", "requested"])
+def test_drill_that_is_restarted_while_it_looks_for_the_original_stays_separate(cluster, snapshot):
+    _, copied, silent = nodes = cluster.three()
     copied.execute("CREATE TABLE t(v)")
-    copied.terminate()
-    drill = cluster.node("drill")
+    wait_equal(nodes)
+    copied.kill()
+    drill = cluster.node("drill", flags=["-raft-snap", "1", "-raft-snap-int", "50ms"] if snapshot == "automatic" else [])
     shutil.copytree(copied.folder, drill.folder, dirs_exist_ok=True)
     copied.start().wait_ready()
     silent.pause()  # the copy waits for its reply
@@ -451,11 +453,14 @@ def test_drill_that_is_restarted_while_it_looks_for_the_original_stays_separate(
     drill.start()
     eventually(lambda: "is now Leader" in drill.log(), drill.tail)
     time.sleep(0.3)
+    if snapshot == "requested":
+        drill.request("POST", "/snapshot")
     drill.terminate()
     silent.resume()
     drill.start().wait_ready()
     drill.execute("INSERT INTO t VALUES(1)")
-    assert "this is a separate cluster" in drill.log()
+    eventually(lambda: "this is a separate cluster" in drill.log(), drill.tail)
+    assert drill.request("POST", "/snapshot").status in (200, 204)
 
 
 def start_with_archive(cluster):
