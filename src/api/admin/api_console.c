@@ -42,8 +42,9 @@ static void file_reply(struct api_request *r, const struct console_file *file, i
                                     .no_challenge = status == 401,
                                     .headers = slice_of(headers, (size_t)len),
                                     .parts = {body}};
+    const bool has_body = !known && r->message->method != HTTP_METHOD_HEAD;
     /* The connection keeps a copy until the client reads it, and anyone may request these files. */
-    if (known || mem_account_admits(api_conn_account(r->conn, NODE_MEMORY_EXECUTION), body.len))
+    if (!has_body || mem_account_admits(api_conn_account(r->conn, NODE_MEMORY_EXECUTION), body.len))
         api_reply(r, &reply);
     else
         api_reply_text(r, 503, "too many responses are waiting for their clients; try again later");

@@ -36,6 +36,7 @@
 
 enum {
     OUT_GATHER_BYTES = 32 * 1024, /* responses up to this size are copied and sent together */
+    OUT_GATHER_MIN_BYTES = 1024,  /* collected before a write while memory is short */
     KEEP_BYTES = 64 * 1024,       /* an idle connection keeps no buffers above this size */
     FAST_BODY_BYTES = 32 * 1024,  /* of one piece of a body that is passed on */
     FINISH_MS = 5 * 1000,         /* limit for the client to read some of the last response */
@@ -326,13 +327,20 @@ static void conn_reading_set(struct api_conn *c)
         env_stream_read_stop(c->stream);
 }
 
+static bool memory_is_short(const struct api_conn *c)
+{
+    return mem_budget_is_short(node_memory_budget(c->api->node));
+}
+
 /* Small responses are never refused, so they must not pile up while memory is short. */
 static size_t conn_output_max(const struct api_conn *c)
 {
-    const bool is_short =
-        env_stream_pending(c->stream) > 0 && mem_budget_is_short(node_memory_budget(c->api->node));
+    return memory_is_short(c) ? 0 : c->api->limits.http_output_bytes;
+}
 
-    return is_short ? 0 : c->api->limits.http_output_bytes;
+static size_t conn_gather_max(const struct api_conn *c)
+{
+    return memory_is_short(c) ? OUT_GATHER_MIN_BYTES : OUT_GATHER_BYTES;
 }
 
 /* Sends the collected responses, then parts. */
@@ -355,9 +363,12 @@ static void conn_write(struct api_conn *c, const struct slice *parts, uint32_t c
     buf_reset(&c->out, KEEP_BYTES);
     if (rc == ERR_RESET) /* conn_ended will not run */
         api_conn_watch_end(c, true);
-    if (rc != 0)
+    if (rc != 0) {
         api_conn_close(c);
-    else if (env_stream_pending(c->stream) > conn_output_max(c))
+        return;
+    }
+    const size_t unsent = env_stream_pending(c->stream);
+    if (unsent > 0 && unsent > conn_output_max(c))
         c->output_blocked = true;
 }
 
@@ -532,7 +543,7 @@ static size_t conn_feed(struct api_conn *c, struct slice bytes)
                 conn_dispatch(c, message, true);
             conn_body_give(c);
             /* Send now: the client may have sent thousands of requests without reading. */
-            if (!c->busy && buf_len(&c->out) > OUT_GATHER_BYTES)
+            if (!c->busy && buf_len(&c->out) > conn_gather_max(c))
                 conn_write(c, NULL, 0);
             break;
         case HTTP_BAD:
@@ -585,6 +596,8 @@ static void conn_pump(struct api_conn *c, struct slice fresh)
     }
     if (c->store && !c->busy && buf_len(&c->in) == 0 && http_parser_idle(c->parser))
         api_conn_buffers_give(c);
+    else if (!c->busy) /* it waits for its client, and no account pays for this buffer */
+        buf_reset(&c->out, 0);
     if (c->busy && c->request.body_open && c->saw_eof && conn_wants_input(c)) {
         /* The client closed the connection within the body. */
         api_conn_close(c);

@@ -358,23 +358,46 @@ def test_many_small_requests_leave_memory(cluster, connect):
     assert node.request("POST", f"{path}/commit").status == 200
 
 
+@contextlib.contextmanager
+def unread_requests(node, path, count):
+    """A connection with pipelined requests. Small segments keep the kernel from buffering the responses."""
+    with socket.socket() as s:
+        s.settimeout(60)
+        s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
+        s.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 256)
+        s.connect(("127.0.0.1", node.http))
+        with contextlib.suppress(ConnectionError):
+            s.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode() * count)
+            s.recv(1)
+        yield
+
+
 @pytest.mark.real_disk
 def test_unread_static_files_leave_memory(cluster):
-    """They need no permission. Small segments keep the kernel from buffering the responses."""
+    """They need no permission."""
     node = small_node(cluster, "1", ["-on-disk"])
     create(node, "neighbour")
     with neighbour_of(node), contextlib.ExitStack() as clients:
         for _ in range(900):
-            s = clients.enter_context(socket.socket())
-            s.settimeout(60)
-            s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1024)
-            s.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 256)
-            s.connect(("127.0.0.1", node.http))
-            s.sendall(b"GET /openapi.yaml HTTP/1.1\r\nHost: x\r\n\r\n" * 10)
-            s.recv(1)
+            clients.enter_context(unread_requests(node, "/openapi.yaml", 10))
         assert metric(node, "memory_work_bytes") < 130 * MB
         assert metric(node, "memory_refusals_total") > 0
+        assert node.request("HEAD", "/openapi.yaml").status == 200
     eventually(lambda: node.request("GET", "/openapi.yaml").status == 200, "the memory is free again")
+
+
+@pytest.mark.real_disk
+def test_unread_small_responses_leave_memory(cluster):
+    count, (_, descriptors) = 3000, resource.getrlimit(resource.RLIMIT_NOFILE)
+    if descriptors < 2 * count:
+        pytest.skip("the limit of open files is too low")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
+    node = small_node(cluster, "1", ["-on-disk"])
+    create(node, "neighbour")
+    with neighbour_of(node), contextlib.ExitStack() as clients:
+        for _ in range(count):
+            clients.enter_context(unread_requests(node, "/version", 600))
+        assert node.memory_kb() * 1024 < 150 * MB
 
 
 @pytest.mark.real_disk
