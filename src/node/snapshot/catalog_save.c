@@ -60,14 +60,6 @@ static bool store_is_postponed(const struct node *n)
     return recovery_needs_position(n);
 }
 
-bool catalog_save_is_pending(const struct node *n)
-{
-    const struct catalog_save *s = &n->snapshot.catalog;
-
-    return s->demanded_index > s->durable_index && !s->is_blocked && !s->has_failed &&
-           !store_is_postponed(n);
-}
-
 const char *catalog_save_obstacle(const struct database_slot *s)
 {
     const struct database *d = s->database;
@@ -102,6 +94,18 @@ static uint64_t saved_index_max(const struct node *n)
     if (n->snapshot.fetch.step == FETCH_STORE)
         index = max_u64(index, n->snapshot.fetch.target.index);
     return max_u64(index, n->saved.index);
+}
+
+bool catalog_save_is_pending(const struct node *n)
+{
+    const struct catalog_save *s = &n->snapshot.catalog;
+
+    if (s->demanded_index <= s->durable_index || s->is_blocked || s->has_failed)
+        return false;
+    if (!store_is_postponed(n))
+        return true;
+    /* A recovery postpones only the catalog. After a stop, each db.sqlite must be complete. */
+    return n->snapshot.fetch.step == FETCH_IDLE && saved_index_max(n) < s->demanded_index;
 }
 
 /* ---- a snapshot of all databases ------------------------------------------------------------- */

@@ -1,7 +1,9 @@
 """Tests recovery with raft/peers.json after real nodes were killed."""
+import contextlib
 import json
 import os
 import shutil
+import sqlite3
 import time
 
 import pytest
@@ -461,6 +463,22 @@ def test_drill_that_is_restarted_while_it_looks_for_the_original_stays_separate(
     drill.execute("INSERT INTO t VALUES(1)")
     eventually(lambda: "this is a separate cluster" in drill.log(), drill.tail)
     assert drill.request("POST", "/snapshot").status in (200, 204)
+
+
+def test_stop_before_the_end_of_a_recovery_leaves_a_complete_file(cluster):
+    survivor, lost, silent = nodes = cluster.three(["-on-disk"])
+    survivor.execute("CREATE TABLE t AS SELECT 1 AS v")
+    wait_equal(nodes)
+    silent.pause()  # the recovery waits for its reply
+    survivor.kill()
+    lost.kill()
+    force(survivor, [member(survivor.name, survivor.raft)])
+    survivor.start().wait_ready()
+    assert survivor.rows("SELECT v FROM t") == [[1]]
+    survivor.terminate()
+    silent.kill()
+    with contextlib.closing(sqlite3.connect(f"file:{survivor.folder}/db.sqlite?immutable=1", uri=True)) as db:
+        assert db.execute("SELECT v FROM t").fetchall() == [(1,)]
 
 
 def start_with_archive(cluster):
