@@ -37,6 +37,7 @@
 enum {
     OUT_GATHER_BYTES = 32 * 1024, /* responses up to this size are copied and sent together */
     OUT_GATHER_MIN_BYTES = 1024,  /* collected before a write while memory is short */
+    OUT_KEEP_BYTES = 4096,        /* of the buffer for that, while a connection waits */
     KEEP_BYTES = 64 * 1024,       /* an idle connection keeps no buffers above this size */
     FAST_BODY_BYTES = 32 * 1024,  /* of one piece of a body that is passed on */
     FINISH_MS = 5 * 1000,         /* limit for the client to read some of the last response */
@@ -596,8 +597,8 @@ static void conn_pump(struct api_conn *c, struct slice fresh)
     }
     if (c->store && !c->busy && buf_len(&c->in) == 0 && http_parser_idle(c->parser))
         api_conn_buffers_give(c);
-    else if (!c->busy) /* it waits for its client, and no account pays for this buffer */
-        buf_reset(&c->out, 0);
+    else /* a client can make it wait for long, and no account pays for this buffer */
+        buf_reset(&c->out, OUT_KEEP_BYTES);
     if (c->busy && c->request.body_open && c->saw_eof && conn_wants_input(c)) {
         /* The client closed the connection within the body. */
         api_conn_close(c);

@@ -359,7 +359,7 @@ def test_many_small_requests_leave_memory(cluster, connect):
 
 
 @contextlib.contextmanager
-def unread_requests(node, path, count):
+def unread_requests(node, paths):
     """A connection with pipelined requests. Small segments keep the kernel from buffering the responses."""
     with socket.socket() as s:
         s.settimeout(60)
@@ -367,7 +367,7 @@ def unread_requests(node, path, count):
         s.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 256)
         s.connect(("127.0.0.1", node.http))
         with contextlib.suppress(ConnectionError):
-            s.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode() * count)
+            s.sendall("".join(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n" for path in paths).encode())
             s.recv(1)
         yield
 
@@ -379,7 +379,7 @@ def test_unread_static_files_leave_memory(cluster):
     create(node, "neighbour")
     with neighbour_of(node), contextlib.ExitStack() as clients:
         for _ in range(900):
-            clients.enter_context(unread_requests(node, "/openapi.yaml", 10))
+            clients.enter_context(unread_requests(node, ["/openapi.yaml"] * 10))
         assert metric(node, "memory_work_bytes") < 130 * MB
         assert metric(node, "memory_refusals_total") > 0
         assert node.request("HEAD", "/openapi.yaml").status == 200
@@ -387,7 +387,10 @@ def test_unread_static_files_leave_memory(cluster):
 
 
 @pytest.mark.real_disk
-def test_unread_small_responses_leave_memory(cluster):
+@pytest.mark.parametrize("paths", [
+    pytest.param(["/version"] * 600, id="only small ones"),
+    pytest.param(["/version"] * 90 + ["/db/query?q=SELECT+1&level=none&wait_index=999999999&timeout=5m"], id="then one that waits")])
+def test_unread_small_responses_leave_memory(cluster, paths):
     count, (_, descriptors) = 3000, resource.getrlimit(resource.RLIMIT_NOFILE)
     if descriptors < 2 * count:
         pytest.skip("the limit of open files is too low")
@@ -396,7 +399,8 @@ def test_unread_small_responses_leave_memory(cluster):
     create(node, "neighbour")
     with neighbour_of(node), contextlib.ExitStack() as clients:
         for _ in range(count):
-            clients.enter_context(unread_requests(node, "/version", 600))
+            clients.enter_context(unread_requests(node, paths))
+        print(f"resident: {node.memory_kb() // 1024} MB")
         assert node.memory_kb() * 1024 < 150 * MB
 
 
