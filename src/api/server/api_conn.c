@@ -36,8 +36,8 @@
 
 enum {
     OUT_GATHER_BYTES = 32 * 1024, /* responses up to this size are copied and sent together */
-    OUT_GATHER_MIN_BYTES = 1024,  /* collected before a write while memory is short */
-    OUT_KEEP_BYTES = 4096,        /* of the buffer for that, while a connection waits */
+    OUT_GATHER_MIN_BYTES = 1024,  /* collected before a write if memory must be saved */
+    OUT_KEEP_BYTES = 4096,        /* a waiting connection keeps no larger output buffer */
     KEEP_BYTES = 64 * 1024,       /* an idle connection keeps no buffers above this size */
     FAST_BODY_BYTES = 32 * 1024,  /* of one piece of a body that is passed on */
     FINISH_MS = 5 * 1000,         /* limit for the client to read some of the last response */
@@ -328,20 +328,23 @@ static void conn_reading_set(struct api_conn *c)
         env_stream_read_stop(c->stream);
 }
 
-static bool memory_is_short(const struct api_conn *c)
+/* Small responses are never refused, so they must not pile up while memory is short. Nor may they
+ * fill the budget on connections without a database, which need no credentials. */
+static bool conn_must_save_memory(const struct api_conn *c)
 {
-    return mem_budget_is_short(node_memory_budget(c->api->node));
+    const struct mem_budget *budget = node_memory_budget(c->api->node);
+
+    return budget && (!c->has_owner || mem_budget_is_short(budget));
 }
 
-/* Small responses are never refused, so they must not pile up while memory is short. */
 static size_t conn_output_max(const struct api_conn *c)
 {
-    return memory_is_short(c) ? 0 : c->api->limits.http_output_bytes;
+    return conn_must_save_memory(c) ? 0 : c->api->limits.http_output_bytes;
 }
 
 static size_t conn_gather_max(const struct api_conn *c)
 {
-    return memory_is_short(c) ? OUT_GATHER_MIN_BYTES : OUT_GATHER_BYTES;
+    return conn_must_save_memory(c) ? OUT_GATHER_MIN_BYTES : OUT_GATHER_BYTES;
 }
 
 /* Sends the collected responses, then parts. */

@@ -386,10 +386,15 @@ def test_unread_static_files_leave_memory(cluster):
     eventually(lambda: node.request("GET", "/openapi.yaml").status == 200, "the memory is free again")
 
 
+QUERY = "/db/query?q=SELECT+1&level=none"
+WAITING_QUERY = f"{QUERY}&wait_index=999999999&timeout=5m"
+
+
 @pytest.mark.real_disk
 @pytest.mark.parametrize("paths", [
     pytest.param(["/version"] * 600, id="only small ones"),
-    pytest.param(["/version"] * 90 + ["/db/query?q=SELECT+1&level=none&wait_index=999999999&timeout=5m"], id="then one that waits")])
+    pytest.param(["/version"] * 90 + [WAITING_QUERY], id="then one that waits"),
+    pytest.param([QUERY] + ["/version"] * 90 + [WAITING_QUERY], id="on a connection of a database")])
 def test_unread_small_responses_leave_memory(cluster, paths):
     count, (_, descriptors) = 3000, resource.getrlimit(resource.RLIMIT_NOFILE)
     if descriptors < 2 * count:
