@@ -29,7 +29,7 @@ def check_write_through(kind, rqlite, cluster, node):
         mount.launch().exits_with(0, "is mounted", 120)
     else:
         path = f"{cluster.root}/app.db"
-        subprocess.run([rqlite, "run", "--db", f"{path}={librqlite.urls([node])}", *single, path], check=True, timeout=120)
+        subprocess.run([rqlite, "run", "--db", f"{path}={librqlite.urls([node])}", *single, path], check=True, timeout=120, start_new_session=True)
     assert node.rows("SELECT v FROM t", "linearizable")[count:] == [[count]]
 
 

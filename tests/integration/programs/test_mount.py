@@ -47,7 +47,8 @@ def names(node):
 
 
 def sh(script, folder, wrapper=()):
-    return subprocess.run([*wrapper, "sh", "-ec", script], cwd=folder, capture_output=True, text=True, check=False)
+    """The script may supervise a program, so it needs its own session. Node.start() explains why."""
+    return subprocess.run([*wrapper, "sh", "-ec", script], cwd=folder, capture_output=True, text=True, check=False, start_new_session=True)
 
 
 def sqlite_file(path, value=7):
@@ -139,7 +140,7 @@ def test_a_path_that_repeats_the_directory(cluster, node):
     mount = Mount(cluster, [node], "data")
     for path, warns in (("data/a.db", True), ("database.db", False)):
         done = subprocess.run([mount.binary, "mount", "--url", mount.urls, "--db", f"{path}=b", "data", "--", "true"],
-                              cwd=mount.path.parent, capture_output=True, text=True, timeout=60, check=True)
+                              cwd=mount.path.parent, capture_output=True, text=True, timeout=60, check=True, start_new_session=True)
         assert ("did you mean --db" in done.stderr) == warns
 
 
@@ -427,7 +428,7 @@ def test_commands_of_the_container_examples(cluster, node):
     os.chmod(mount.path, 0o2775)
     compose, application = commands("mount-compose.yaml")
     for words in (*commands("mount-kubernetes.yaml"), compose):
-        subprocess.run([mount.binary, *words[1:], *application], check=True)
+        subprocess.run([mount.binary, *words[1:], *application], check=True, start_new_session=True)
         assert "app" in names(node)
 
 
