@@ -37,7 +37,7 @@ from collections.abc import Callable
 from harness import NETWORK_ERRORS, Cluster, Node, eventually, free_ports, leader_of, start_all, wait_leader, wait_members
 from harness.slowness import HANG, Cpu, Disk, Network
 
-INTERVAL_S, TIMEOUT_S, HEALTHY_S, LATE_S, CONDITION_MAX_S = 0.05, 5, 3, 10, 10
+INTERVAL_S, TIMEOUT_S, LATE_S, CONDITION_MAX_S = 0.05, 5, 10, 10
 RESOLUTION_S = 3 * INTERVAL_S  # each node gets one request in this time, so shorter outages count as equal
 FAILURES = (*NETWORK_ERRORS, AssertionError, ValueError)
 Request = collections.namedtuple("Request", "node sent answered")  # answered: infinite after a failure
@@ -267,10 +267,10 @@ class Trial:
     def latency(self, nodes, start, end):
         return statistics.median([r.answered - r.sent for r in self.requests if r.node in nodes and start <= r.sent < end] or [math.inf])
 
-    def run(self):
+    def run(self, healthy_s):
         fault, result = self.fault, {}
         threading.Thread(target=self.send_requests, daemon=True).start()
-        time.sleep(HEALTHY_S + random.random())  # the fault must not depend on the phase of a timer
+        time.sleep(healthy_s + random.random())  # the fault must not depend on the phase of a timer
         leader = eventually(lambda: self.system.leader(self.nodes), "a leader")
         followers = [n for n in self.nodes if n is not leader]
         victims = {"leader": [leader], "follower": followers[:1], "followers": followers, "all": self.nodes}[fault.victims]
@@ -300,7 +300,7 @@ def run_trial(args, system, name):
         cluster.keep = args.keep
         trial = Trial(cluster, system, FAULTS[name])
         cluster.callback(trial.ended.set)
-        result = trial.run()
+        result = trial.run(args.healthy_seconds)
         if args.keep:
             print(name, cluster.root, {key: round(value, 4) for key, value in result.items()})
         return result
@@ -397,6 +397,7 @@ def main():
     mode.set_defaults(run=matrix)
     mode.add_argument("--only", default="", help="a regular expression for the names of faults")
     mode.add_argument("--rounds", type=int, default=5)
+    mode.add_argument("--healthy-seconds", type=float, default=3, help="from the start of a cluster to its fault")
     mode.add_argument("--parallel", type=int, default=9, help="clusters at the same time")
     mode.add_argument("--etcd-results", type=pathlib.Path, help="a file that keeps the figures of etcd for later runs")
     mode.add_argument("--keep", action="store_true", help="print each trial, and keep its logs and data")
