@@ -109,6 +109,11 @@ struct tls_stream {
     bool under_finishing, under_closing; /* called on the transport stream */
     bool behind;                         /* output has been pending since the last drained() */
     bool sniffed;
+    struct { /* handshake messages that arrive while the stream is open */
+        uint64_t since_ns;
+        uint32_t count;
+        const char *refusal; /* not NULL: the stream must end for this reason */
+    } post_handshake;
     struct buf plain; /* data of the owner that is not encrypted yet */
     struct env_turn turn;
     struct env_timer timer; /* for the handshake; then for sending the last bytes */

@@ -13,7 +13,7 @@
 #include <rq/util/text.h>
 #include <stdio.h>
 
-enum { BROKEN_MS = 2 * 1000, PLAIN_MAX = 1 << 30 };
+enum { BROKEN_MS = 2 * 1000, PLAIN_MAX = 1 << 30, POST_HANDSHAKE_PER_S = 32 };
 
 static const char http_answer[] = "HTTP/1.0 400 Bad Request\r\n\r\n"
                                   "Client sent an HTTP request to an HTTPS server.\n";
@@ -142,6 +142,48 @@ static void output_go_on(struct tls_stream *s)
 
 /* ---- input ----------------------------------------------------------------------------------- */
 
+/* Counts a handshake message on an open connection. Returns why it is refused, or NULL. In TLS 1.3,
+ * these are session tickets and key updates (RFC 8446 §4.6). */
+static const char *post_handshake_count(struct tls_stream *s)
+{
+    const uint64_t now_ns = env_now_ns(s->t->env);
+
+    if (SSL_version(s->ssl) < TLS1_3_VERSION)
+        return "renegotiation is not supported";
+    if (now_ns - s->post_handshake.since_ns >= ENV_S_NS) {
+        s->post_handshake.since_ns = now_ns;
+        s->post_handshake.count = 0;
+    }
+    if (++s->post_handshake.count > POST_HANDSHAKE_PER_S)
+        return "too many key updates or session tickets";
+    return NULL;
+}
+
+/* SSL_read processes handshake messages itself, so no limit of the owner applies to them. */
+static void message_seen(int is_sent, int version, int content_type, const void *bytes, size_t len,
+                         SSL *ssl, void *arg)
+{
+    struct tls_stream *s = SSL_get_app_data(ssl);
+
+    (void)version;
+    (void)bytes;
+    (void)len;
+    (void)arg;
+    if (is_sent || content_type != SSL3_RT_HANDSHAKE || s->post_handshake.refusal)
+        return;
+    s->post_handshake.refusal = post_handshake_count(s);
+    /* This callback cannot return an error. With the flag, SSL_read ignores the remaining input. */
+    if (s->post_handshake.refusal)
+        SSL_set_shutdown(ssl, SSL_RECEIVED_SHUTDOWN);
+}
+
+static void input_fail(struct tls_stream *s, const char *reason)
+{
+    failure_log(s, reason);
+    (void)tls_output_flush(s);
+    stream_break(s, ERR_RESET);
+}
+
 /* Handle the reason why SSL_read returned no data. */
 static void input_pause(struct tls_stream *s, int result)
 {
@@ -155,9 +197,7 @@ static void input_pause(struct tls_stream *s, int result)
         return;
     }
     /* Also if the server refused the certificate of a TLS 1.3 client. */
-    failure_log(s, tls_reason());
-    (void)tls_output_flush(s);
-    stream_break(s, ERR_RESET);
+    input_fail(s, tls_reason());
 }
 
 static void input_deliver(struct tls_stream *s)
@@ -166,6 +206,11 @@ static void input_deliver(struct tls_stream *s)
         size_t got = 0;
         ERR_clear_error();
         int result = SSL_read_ex(s->ssl, s->t->bytes, sizeof(s->t->bytes), &got);
+        if (s->post_handshake.refusal) {
+            ERR_clear_error();
+            input_fail(s, s->post_handshake.refusal);
+            break;
+        }
         if (result != 1) {
             input_pause(s, result);
             break;
@@ -179,6 +224,7 @@ static void input_deliver(struct tls_stream *s)
 static void handshake_over(struct tls_stream *s)
 {
     s->state = TLS_OPEN;
+    SSL_set_msg_callback(s->ssl, message_seen);
     env_timer_disarm(&s->timer);
     if (s->client) {
         s->opened_reported = true;

@@ -193,6 +193,42 @@ static void test_tls_1_2_works_without_renegotiation(void **state)
     expect_got(&dialer, "two");
     struct tls_stream *stream = (struct tls_stream *)(void *)dialer.stream;
     assert_int_equal(SSL_renegotiate(stream->ssl), 0);
+
+    /* This client does not read the refusal, so only the server can end the connection. */
+    env_stream_read_stop(dialer.stream);
+    SSL_clear_options(stream->ssl, SSL_OP_NO_RENEGOTIATION);
+    assert_int_equal(SSL_renegotiate(stream->ssl), 1);
+    assert_int_equal(SSL_do_handshake(stream->ssl), -1);
+    assert_int_equal(tls_output_flush(stream), 0);
+    world_run();
+    assert_int_equal(acceptor.ended, 1);
+    assert_int_equal(acceptor.ended_rc, ERR_RESET);
+}
+
+static void keys_update(int times)
+{
+    struct tls_stream *stream = (struct tls_stream *)(void *)dialer.stream;
+
+    for (int i = 0; i < times; i++) {
+        assert_int_equal(SSL_key_update(stream->ssl, SSL_KEY_UPDATE_REQUESTED), 1);
+        assert_int_equal(SSL_do_handshake(stream->ssl), 1);
+    }
+    send_text(&dialer, "x");
+    world_run();
+}
+
+static void test_the_rate_of_key_updates_is_limited(void **state)
+{
+    (void)state;
+    start_open();
+    keys_update(20);
+    world_pass(1000);
+    keys_update(20);
+    assert_int_equal(acceptor.ended, 0);
+    keys_update(20);
+    assert_int_equal(acceptor.ended, 1);
+    assert_int_equal(acceptor.ended_rc, ERR_RESET);
+    expect_got(&acceptor, "xx");
 }
 
 static void test_only_http_1_1_is_agreed_on(void **state)
@@ -378,6 +414,7 @@ int main(void)
         CASE(test_a_handshake_has_a_timeout),
         CASE(test_an_old_version_is_refused),
         CASE(test_tls_1_2_works_without_renegotiation),
+        CASE(test_the_rate_of_key_updates_is_limited),
         CASE(test_only_http_1_1_is_agreed_on),
         CASE(test_a_new_certificate_is_used_for_the_next_connection),
         CASE(test_a_broken_pair_keeps_the_old_one_and_is_logged_once),
