@@ -443,21 +443,40 @@ static void parse_failed(struct api_request *r, int rc, const char *why_invalid)
         api_reply_text(r, 503, err_text_of(rc));
 }
 
-/* Returns 0, or an error after sending the response. */
-static int route_parse(struct api_request *r)
+static int target_decode(struct api_request *r, struct err_text *why)
 {
     struct arena *arena = &r->conn->arena;
     struct slice bad = {0};
-    struct err_text why;
+
     http_target_split(r->message->target, &r->path_raw, &r->query_raw);
-    int rc = api_params_parse(r->query_raw, arena, &r->params, &why);
+    int rc = api_params_parse(r->query_raw, arena, &r->params, why);
+    if (rc != 0)
+        return rc;
+    rc = http_percent_decode(r->path_raw, false, arena, &r->path, &bad);
+    return rc ? err_set(why, rc, "invalid URL escape") : 0;
+}
+
+/* The decoded copy lives as long as the request, which may be a WebSocket without credentials. The
+ * limit of connections bounds the copies of short targets. */
+static int target_decode_within_budget(struct api_request *r, struct err_text *why)
+{
+    enum { SHORT_BYTES = 4096 };
+
+    if (r->message->target.len <= SHORT_BYTES)
+        return target_decode(r, why);
+    const struct mem_scope outer = api_conn_input_enter(r->conn);
+    const int rc = target_decode(r, why);
+    (void)mem_leave(outer);
+    return rc;
+}
+
+/* Returns 0, or an error after sending the response. */
+static int route_parse(struct api_request *r)
+{
+    struct err_text why;
+    int rc = target_decode_within_budget(r, &why);
     if (rc != 0) {
         parse_failed(r, rc, why.text);
-        return rc;
-    }
-    rc = http_percent_decode(r->path_raw, false, arena, &r->path, &bad);
-    if (rc != 0) {
-        parse_failed(r, rc, "invalid URL escape");
         return rc;
     }
     rc = api_auth_read(r);

@@ -18,13 +18,17 @@ def frame(payload, opcode=TEXT, last=True):
     return bytes([0x80 * last | opcode]) + size + bytes(4) + payload
 
 
+def handshake(path, protocol="hrana3", headers=""):
+    return (f"GET {path} HTTP/1.1\r\nHost: localhost\r\nUpgrade: WebSocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
+            f"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n{headers}\r\n").encode()
+
+
 class WebSocket:
     def __init__(self, node, protocol="hrana3", headers="", context=None, path="/"):
         self.socket = socket.create_connection(("localhost", node.http), 30)
         if context:
             self.socket = context.wrap_socket(self.socket, server_hostname="localhost")
-        self.socket.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\nUpgrade: WebSocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
-                            f"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n{headers}\r\n".encode())
+        self.socket.sendall(handshake(path, protocol, headers))
         self.input, self.last_id, self.responses = self.socket.makefile("rb"), 0, {}
         self.head = b"".join(iter(self.input.readline, b"\r\n")).decode()
 

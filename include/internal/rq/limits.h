@@ -26,6 +26,8 @@ enum {
     LIMIT_HTTP_SPARED_MS = 1000,
     /* The size of that reserve. For a further connection, one in it is closed without a response. */
     LIMIT_HTTP_REFUSALS = 64,
+    /* The process needs so many bytes of memory for each connection that it allows. */
+    LIMIT_HTTP_MEMORY_PER_CONNECTION = 256 * 1024,
     /* Temporary files of SQLite are in memory up to this size, then in the data directory. Beyond
      * that number of files, a further one fails its statement. */
     LIMIT_TEMP_MEMORY_BYTES = 1024 * 1024,

@@ -3,6 +3,7 @@
 
 #include "host_info.h"
 #include <rq/db.h>
+#include <rq/limits.h>
 #include <rq/platform.h>
 
 #include <rq_commit.h>
@@ -134,6 +135,15 @@ static void finished(void *ctx, int status)
     env_uv_stop(r->env);
 }
 
+/* Small blocks of a connection are never refused, and those of OpenSSL and wslay are not counted. So
+ * only the number of connections bounds that memory. memory_bytes 0: unknown. */
+static uint32_t http_connections(uint32_t by_descriptors, uint64_t memory_bytes)
+{
+    const uint64_t by_memory = memory_bytes / LIMIT_HTTP_MEMORY_PER_CONNECTION;
+
+    return by_memory > 0 && by_memory < by_descriptors ? (uint32_t)by_memory : by_descriptors;
+}
+
 int runner_start(struct runner *r, const struct descriptors *descriptors,
                  const struct daemon_observer *observer, struct err_text *why)
 {
@@ -147,7 +157,7 @@ int runner_start(struct runner *r, const struct descriptors *descriptors,
         return rc;
     r->config.budget = mem_budget_create(r->config.memory_bytes);
     r->config.observer = observer;
-    r->config.http_max = descriptors->http_max;
+    r->config.http_max = http_connections(descriptors->http_max, r->config.memory_bytes);
     r->config.peer_max = descriptors->peer_max;
     r->config.database_max = descriptors->database_max;
     return daemon_start(r->env, &r->config, finished, r, &r->daemon, why);

@@ -14,7 +14,7 @@ import pytest
 from common import begin_transaction, errors, failure_text, kill_and_start, series, wait_applied, with_memory
 from harness import eventually, sanitized, until
 from harness.slowness import Disk
-from harness.websocket import WebSocket, frame
+from harness.websocket import WebSocket, frame, handshake
 from integration.databases.test_databases_backup import ARCHIVE, archived, backed_up, configure
 from integration.programs.test_pages_parts import commit_file, forge_free_pages
 
@@ -386,6 +386,28 @@ def test_unread_static_files_leave_memory(cluster):
     eventually(lambda: node.request("GET", "/openapi.yaml").status == 200, "the memory is free again")
 
 
+def allow_connections(count):
+    _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if descriptors < 2 * count:
+        pytest.skip("the limit of open files is too low")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
+
+
+@pytest.mark.real_disk
+def test_websockets_with_long_urls_leave_memory(cluster):
+    """A handshake needs no credentials, and its socket keeps both the URL and a decoded copy."""
+    lengths = [520000] * 220 + [7900] * 3500
+    allow_connections(len(lengths))
+    node = small_node(cluster, "1", ["-on-disk"])
+    create(node, "neighbour")
+    with neighbour_of(node), contextlib.ExitStack() as clients:
+        for length in lengths:
+            s = clients.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
+            with contextlib.suppress(ConnectionError):
+                s.sendall(handshake("/?q=%41" + "a" * length))
+                s.recv(1)
+
+
 QUERY = "/db/query?q=SELECT+1&level=none"
 WAITING_QUERY = f"{QUERY}&wait_index=999999999&timeout=5m"
 
@@ -396,17 +418,15 @@ WAITING_QUERY = f"{QUERY}&wait_index=999999999&timeout=5m"
     pytest.param(["/version"] * 90 + [WAITING_QUERY], id="then one that waits"),
     pytest.param([QUERY] + ["/version"] * 90 + [WAITING_QUERY], id="on a connection of a database")])
 def test_unread_small_responses_leave_memory(cluster, paths):
-    count, (_, descriptors) = 3000, resource.getrlimit(resource.RLIMIT_NOFILE)
-    if descriptors < 2 * count:
-        pytest.skip("the limit of open files is too low")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
+    count = 3000
+    allow_connections(count)
     node = small_node(cluster, "1", ["-on-disk"])
     create(node, "neighbour")
     with neighbour_of(node), contextlib.ExitStack() as clients:
         for _ in range(count):
             clients.enter_context(unread_requests(node, paths))
         print(f"resident: {node.memory_kb() // 1024} MB")
-        assert node.memory_kb() * 1024 < 150 * MB
+        assert node.memory_kb() * 1024 < 70 * MB
 
 
 @pytest.mark.real_disk
