@@ -40,7 +40,7 @@ enum {
     OUT_KEEP_BYTES = 4096,        /* a waiting connection keeps no larger output buffer */
     KEEP_BYTES = 64 * 1024,       /* an idle connection keeps no buffers above this size */
     FAST_BODY_BYTES = 32 * 1024,  /* of one piece of a body that is passed on */
-    FINISH_MS = 5 * 1000,         /* limit for the client to read some of the last response */
+    FINISH_MS = 5 * 1000,         /* limit for the client's FIN; at a stop, for its reading too */
     /* When the server stops: limit for the client's FIN after the response was sent. */
     SHUTDOWN_FIN_MS = 500,
     RESERVE_MS = 5 * 1000, /* limit for the first byte of a connection in the reserve */
@@ -76,6 +76,22 @@ static void conn_deadline_output(struct api_conn *c, uint64_t after_ms)
 {
     c->unsent_then = env_stream_pending(c->stream);
     conn_deadline_set(c, after_ms);
+}
+
+static bool server_stops(const struct api *a)
+{
+    return a->stopping || a->drain.phase != API_DRAIN_NONE;
+}
+
+/* Returns the limit for conn_deadline_output. The last response needs as much time as any other: the
+ * kernel may take more bytes only after the client has read a megabyte. */
+static uint64_t conn_output_ms(const struct api_conn *c)
+{
+    if (c->state != API_CONN_FINISHING)
+        return LIMIT_HTTP_IDLE_MS;
+    if (server_stops(c->api) || env_stream_pending(c->stream) == 0)
+        return FINISH_MS;
+    return LIMIT_HTTP_IDLE_MS;
 }
 
 /* Sets the limit for a body that is passed on: it applies while this node waits for the client, not
@@ -183,13 +199,12 @@ static void conn_finish(struct api_conn *c)
     env_stream_finish(c->stream);
     /* Clients with a connection pool notice the end of the connection only when they send the next
      * request. A stop cannot wait for that. */
-    const bool stops = c->api->stopping || c->api->drain.phase != API_DRAIN_NONE;
-    bool parting = stops && env_stream_pending(c->stream) == 0;
+    bool parting = server_stops(c->api) && env_stream_pending(c->stream) == 0;
     c->unsent_then = 0;
     if (parting)
         conn_deadline_set(c, SHUTDOWN_FIN_MS);
     else
-        conn_deadline_output(c, FINISH_MS);
+        conn_deadline_output(c, conn_output_ms(c));
 }
 
 static bool conn_is_upgraded(const struct api_conn *c)
@@ -234,7 +249,7 @@ static void conn_deadline_check(struct api_conn *c)
     else if (env_stream_pending(c->stream) < c->unsent_then && !c->api->stopping)
         /* The client reads slowly. A stop waits only once, because the buffer of the kernel may
          * have accepted the bytes. */
-        conn_deadline_output(c, c->state == API_CONN_FINISHING ? FINISH_MS : LIMIT_HTTP_IDLE_MS);
+        conn_deadline_output(c, conn_output_ms(c));
     else if (c->retiring && c->state == API_CONN_OPEN && !c->busy)
         conn_finish(c);
     else
@@ -263,6 +278,9 @@ void api_conn_check_within(struct api_conn *c, uint64_t ms)
  * connection stays open for a short time, and the next response announces its end. */
 void api_conn_retire(struct api_conn *c)
 {
+    if (c->state == API_CONN_FINISHING &&
+        c->deadline_ns > env_now_ns(c->api->env) + FINISH_MS * ENV_MS_NS)
+        conn_deadline_output(c, FINISH_MS);
     if (c->state != API_CONN_OPEN || c->pumping)
         return;
     if (!c->busy && env_stream_pending(c->stream) == 0) {
@@ -769,7 +787,7 @@ static bool conns_have_room(const struct api *a)
 static bool conn_is_unused(const struct api_conn *c, uint64_t now_ns)
 {
     if (c->state == API_CONN_FINISHING)
-        return c->over_share; /* its client could keep it for FINISH_MS */
+        return c->over_share; /* its client could keep it until its deadline */
     return c->state == API_CONN_OPEN && !c->busy && !c->store &&
            now_ns - c->unused_ns >= LIMIT_HTTP_SPARED_MS * ENV_MS_NS &&
            env_stream_pending(c->stream) == 0;
@@ -786,7 +804,8 @@ static void conns_full_log(struct api *a)
         "the limit of %u open connections is reached: unused ones are closed, new ones refused if "
         "there are none%s",
         a->conn_max,
-        a->conn_max < LIMIT_HTTP_CONNECTIONS ? "; a higher `ulimit -n` allows more" : "");
+        a->conn_max < LIMIT_HTTP_CONNECTIONS ? "; the limit depends on `ulimit -n` and the memory"
+                                             : "");
 }
 
 /* Closes the connection that has had no request for the longest time. Returns false if there is

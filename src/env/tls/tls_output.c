@@ -67,7 +67,8 @@ int tls_output_pump(struct tls_stream *s)
     }
     if (rc == 0 && buf_len(&s->plain) == 0 && s->state == TLS_OPEN) {
         buf_reset(&s->plain, 0);
-        if (s->finishing && !s->under_finishing)
+        /* LAST_BYTES_MS is only for the alert. The owner decides how long its data may take. */
+        if (s->finishing && !s->under_finishing && env_stream_pending(s->under) == 0)
             send_last_bytes(s);
     }
     return rc;

@@ -226,6 +226,38 @@ static void test_a_request_in_flight_has_no_connection_deadline(void **state)
     assert_true(conn.closed);
 }
 
+static void last_response_leave_unread(void)
+{
+    conn.stuck = true;
+    fake_send(&conn, "GET /nope HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n");
+    assert_true(conn.finished);
+}
+
+static void test_the_last_response_may_be_read_slowly(void **state)
+{
+    (void)state;
+    last_response_leave_unread();
+    fake_pass(LIMIT_HTTP_IDLE_MS - 1);
+    conn.pending--;
+    fake_pass(1);
+    fake_pass(LIMIT_HTTP_IDLE_MS - 1);
+    assert_false(conn.closed);
+    fake_pass(1);
+    assert_true(conn.closed);
+}
+
+static void test_stop_waits_briefly_for_an_unread_last_response(void **state)
+{
+    int stop_calls = 0;
+    (void)state;
+    last_response_leave_unread();
+    api_stop(api, 60 * 1000, fixture_stopped, &stop_calls);
+    fake_pass(5000);
+    assert_true(conn.closed);
+    fake_turn();
+    assert_int_equal(stop_calls, 1);
+}
+
 static void test_bad_http_is_refused_and_closed(void **state)
 {
     (void)state;
@@ -570,6 +602,8 @@ int main(void)
         CASE(test_a_body_may_take_long_but_not_pause),
         CASE(test_a_request_in_flight_has_no_connection_deadline),
         CASE(test_slow_handlers_take_turns_and_let_timers_run),
+        CASE(test_the_last_response_may_be_read_slowly),
+        CASE(test_stop_waits_briefly_for_an_unread_last_response),
         CASE(test_bad_http_is_refused_and_closed),
         CASE(test_stop_lets_running_requests_finish),
         CASE(test_stop_answers_a_request_that_was_in_transit),

@@ -172,6 +172,24 @@ static void test_finish_sends_what_waits_then_the_closing_alert(void **state)
     assert_int_equal(acceptor.closed, 1);
 }
 
+static void test_finish_waits_for_a_slow_reader(void **state)
+{
+    static char text[200 * 1024];
+    (void)state;
+    start_open();
+    memset(text, 'y', sizeof(text) - 1);
+    env_stream_read_stop(dialer.stream);
+    send_text(&acceptor, text);
+    env_stream_finish(acceptor.stream);
+    world_pass(60 * 1000);
+    assert_int_equal(acceptor.closed, 0);
+    env_stream_read_start(dialer.stream);
+    world_run();
+    expect_got(&dialer, text);
+    assert_int_equal(dialer.ended_rc, ERR_EOF);
+    assert_int_equal(acceptor.closed, 1);
+}
+
 static void test_what_is_written_before_the_handshake_leaves_after_it(void **state)
 {
     const struct tls_config s = server_config(), c = client_config();
@@ -265,6 +283,7 @@ int main(void)
         CASE(test_buffered_records_arrive_when_reading_resumes),
         CASE(test_out_of_memory_ends_one_connection_only),
         CASE(test_finish_sends_what_waits_then_the_closing_alert),
+        CASE(test_finish_waits_for_a_slow_reader),
         CASE(test_what_is_written_before_the_handshake_leaves_after_it),
         CASE(test_an_end_without_alert_is_a_reset),
         CASE(test_damaged_records_end_the_connection),
