@@ -221,10 +221,10 @@ static void test_a_slow_client_may_take_the_last_part_slowly(void **state)
     assert_true(conn.finished);
     for (size_t left = 900; left > 0; left -= 100) {
         conn.pending = left;
-        fake_pass(5000);
+        fake_pass(LIMIT_HTTP_IDLE_MS);
         assert_false(conn.closed);
     }
-    fake_pass(5000);
+    fake_pass(LIMIT_HTTP_IDLE_MS);
     assert_true(conn.closed);
 }
 
