@@ -217,7 +217,7 @@ def test_statement_timeout(cluster):
         for text in (ENDLESS, f"INSERT INTO t {ENDLESS}"):
             assert "statement_timeout" in sql(node, "a", text, "request" + parameter).text
     limit(node, statement_timeout="1h")
-    assert "query timeout" in sql(node, "a", ENDLESS, "query?db_timeout=10ms").text
+    assert "query timeout" in sql(node, "a", ENDLESS, "query?db_timeout=1s").text
 
 
 def test_pending_requests_and_their_list(cluster):
