@@ -178,6 +178,7 @@ static void finish(struct sim *s)
 {
     struct sim_result *r = s->result;
 
+    r->violated |= r->violation_is_deferred;
     r->virtual_ns = world_now_ns(s->world);
     r->events = world_events(s->world);
     r->hash = world_hash(s->world);

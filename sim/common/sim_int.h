@@ -75,7 +75,8 @@
 
 struct sim_result {
     bool violated;
-    enum sim_oracle oracle; /* of the first violation */
+    bool violation_is_deferred; /* `violated` is set when the run ends */
+    enum sim_oracle oracle;     /* see sim_violate() */
     char text[400];
     uint64_t virtual_ns, events;
     uint64_t ok, fail, info; /* requests by result: success, no effect, unknown */
@@ -304,7 +305,9 @@ struct sim {
 };
 
 /* sim_violation.c */
-/* Report a violation. Only the first one counts; the run stops after the current event. */
+/* Report a violation. Only the first one counts; the run stops after the current event.
+ * After L10, H1 or H2 the run continues instead, so that its final checks still examine the data. Such
+ * a violation is the result only if no other oracle is violated. */
 void sim_violate(struct sim *s, enum sim_oracle o, const char *fmt, ...) PRINTF_LIKE(3, 4);
 static inline void sim_evaluated(struct sim *s, enum sim_oracle o)
 {

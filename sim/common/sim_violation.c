@@ -1,4 +1,4 @@
-/* sim_violation.c — names and texts of the oracles; records the first violation. */
+/* sim_violation.c — names and texts of the oracles; records a violation. */
 #include "sim_int.h"
 #include <stdarg.h>
 #include <stdio.h>
@@ -24,13 +24,22 @@ const char *sim_oracle_text(enum sim_oracle o)
     return oracle_texts[o];
 }
 
+/* High latency or a wrong health condition leaves the other oracles valid. */
+static bool lets_run_continue(enum sim_oracle o)
+{
+    return o == SIM_L10 || o == SIM_H1 || o == SIM_H2;
+}
+
 void sim_violate(struct sim *s, enum sim_oracle o, const char *fmt, ...)
 {
     va_list args;
 
-    if (s->result->violated)
+    if (s->result->violated || (lets_run_continue(o) && s->result->violation_is_deferred))
         return;
-    s->result->violated = true;
+    if (lets_run_continue(o))
+        s->result->violation_is_deferred = true;
+    else
+        s->result->violated = true;
     s->result->oracle = o;
     va_start(args, fmt);
     (void)vsnprintf(s->result->text, sizeof(s->result->text), fmt, args);
