@@ -29,7 +29,9 @@ static bool log_is_better(const struct leader_field *f, const struct wire_speed 
 
 static uint32_t slow_link_ms(const struct wire_speed *of, const struct wire_speed *other)
 {
-    return of->priority > other->priority ? PREFERRED_LINK_MS : NODE_SLOW_LINK_MS;
+    const bool is_higher = of->configured_priority > other->configured_priority;
+
+    return is_higher ? PREFERRED_LINK_MS : NODE_SLOW_LINK_MS;
 }
 
 static bool links_are_better(const struct leader_field *f, const struct wire_speed *c)

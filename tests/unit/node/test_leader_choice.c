@@ -88,16 +88,27 @@ static void test_an_equal_cpu_quota_moves_nothing(void **state)
 static void test_a_priority_outweighs_distance_but_not_a_slow_disk(void **state)
 {
     (void)state;
-    first->priority = 1;
-    second->priority = 2;
+    first->priority = first->configured_priority = 1;
+    second->priority = second->configured_priority = 2;
     second->quorum_link_ms = 150;
     assert_int_equal(successor(), 2);
     second->log = slow;
     assert_int_equal(successor(), 1);
-    f.leader.priority = 3;
+    f.leader.priority = f.leader.configured_priority = 3;
     first->leader_link_ms = second->leader_link_ms = 150;
     first->trial_ms = 1;
     assert_int_equal(successor(), 0);
+}
+
+/* A member that has lost leadership claims no priority for up to 16 minutes. */
+static void test_a_leader_is_not_preferred_because_others_claim_no_priority(void **state)
+{
+    (void)state;
+    f.leader.priority = f.leader.configured_priority = 1;
+    first->configured_priority = second->configured_priority = 1;
+    first->leader_link_ms = second->leader_link_ms = 150;
+    first->trial_ms = 1;
+    assert_int_equal(successor(), 1);
 }
 
 int main(void)
@@ -108,6 +119,8 @@ int main(void)
         cmocka_unit_test_setup(test_links_are_compared_under_the_same_traffic, all_healthy),
         cmocka_unit_test_setup(test_an_equal_cpu_quota_moves_nothing, all_healthy),
         cmocka_unit_test_setup(test_a_priority_outweighs_distance_but_not_a_slow_disk, all_healthy),
+        cmocka_unit_test_setup(test_a_leader_is_not_preferred_because_others_claim_no_priority,
+                               all_healthy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
