@@ -125,6 +125,20 @@ uint32_t node_leader_http_address(const struct node *n)
     return node_http_address_of(n->view.leader);
 }
 
+/* The heartbeats of a leader must not wait behind a large request, so it takes the connection that the
+ * member has dialled. But the member must not close that connection before it has replied. */
+static peer_conn http_conn_for(const struct request_pending *req, raft_id to)
+{
+    struct node *n = req->node;
+
+    if (n->view.role == RAFT_LEADER && req->payload->len > n->config.part_bytes) {
+        const struct peer_conns_entry *other = peer_conns_find(n, peer_conns_other(n, to));
+        if (other && other->is_permanent)
+            return other->conn;
+    }
+    return peer_conn_of(n->peers, to);
+}
+
 void request_forward_http(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -135,14 +149,11 @@ void request_forward_http(struct request_pending *req)
     for (uint32_t i = 0; conf && i < conf->count; i++)
         if (node_http_address_of(conf->members[i].id) == req->args.address)
             to = conf->members[i].id;
-    /* The heartbeats of a leader must not wait behind a large request. */
-    bool delays_raft = n->view.role == RAFT_LEADER && req->payload->len > n->config.part_bytes;
     if (to == 0) {
         request_pending_fail(req, ERR_NOT_FOUND, NULL);
         return;
     }
-    const peer_conn conn = delays_raft ? peer_conns_other(n, to) : peer_conn_of(n->peers, to);
-    if (!forward_send(req, conn))
+    if (!forward_send(req, http_conn_for(req, to)))
         request_pending_fail(req, ERR_UNREACHABLE, NULL);
 }
 

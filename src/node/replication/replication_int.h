@@ -227,6 +227,9 @@ struct peer_conns_entry {
     uint64_t store_id, cluster_id, start_id;
     bool dialled;                  /* by this node */
     struct version_range versions; /* the cluster versions that the other node supports */
+    /* The other node has dialled it, and is known to keep it open. It closes others when their
+     * snapshot transfer or their single request has ended. */
+    bool is_permanent;
     /* Not 0: the other node may be a copy of the member on that connection (member_copy.c). */
     peer_conn original;
     uint32_t probe; /* stream of the request to that member; 0: not sent yet */

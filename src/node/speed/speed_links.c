@@ -308,9 +308,11 @@ void speed_links_on_frame(struct node *n, const struct peer_conns_entry *from, s
     if (wire_speed_get(body, &got) != 0)
         return;
     /* A new member replies before it knows the others. */
-    if (!got.is_reply)
+    if (!got.is_reply) {
+        peer_conns_find(n, from->conn)->is_permanent = true;
         (void)report_send(n, from->conn,
                           (struct wire_speed_message){.is_reply = true, .asked_ns = got.asked_ns});
+    }
     if (!node_member(n, from->id) || peer_conns_is_another(n, from) || from->original)
         return;
     struct speed_member *m = member_of(n, from->id);

@@ -131,6 +131,57 @@ static void test_the_busy_timeout_applies_only_to_transactions(void **state)
     world_destroy(t.world);
 }
 
+static void dial_leader(struct env *e, void *ctx)
+{
+    (void)e;
+    assert_int_equal(peer_dial(t.b.node->peers, t.a.addr, 1000, ctx), 0);
+}
+
+static void large_http_submit(struct env *e, void *ctx)
+{
+    static const uint8_t bytes[2000];
+    struct call *c = ctx;
+    const struct node_request r = {
+        .f = {.kind = WIRE_HTTP, .timeout_ms = 30000, .payload = slice_of(bytes, sizeof(bytes))},
+        .address = node_http_address(t.b.node)};
+
+    (void)e;
+    t.a.node->config.part_bytes = sizeof(bytes) / 2;
+    assert_int_equal(node_submit(t.a.node, &r, call_replied, c, &c->ticket), 0);
+}
+
+/* Returns the connection on which the leader sends a large HTTP request to the follower. */
+static peer_conn large_http_conn(void)
+{
+    struct call c = {0};
+
+    assert_true(host_call(t.a.host, large_http_submit, &c));
+    const struct request_pending *req = request_pending_find(t.a.node, c.ticket);
+    RUN_UNTIL(req->state == REQUEST_FORWARD);
+    const peer_conn conn = req->forward.conn;
+    (void)await(&c);
+    return conn;
+}
+
+/* A member opens such a connection for a snapshot, and closes it when the transfer has ended. */
+static void test_a_large_http_request_avoids_a_temporary_connection(void **state)
+{
+    peer_conn dialled;
+
+    (void)state;
+    run_ms(1000);
+    const peer_conn permanent = peer_conns_other(t.a.node, t.b.node->id);
+    assert_int_not_equal(permanent, peer_conn_of(t.a.node->peers, t.b.node->id));
+    assert_int_equal(large_http_conn(), permanent);
+
+    assert_true(host_call(t.b.host, dial_leader, &dialled));
+    run_ms(1000);
+    const peer_conn temporary = peer_conns_other(t.a.node, t.b.node->id);
+    assert_int_not_equal(temporary, permanent);
+    assert_int_not_equal(large_http_conn(), temporary);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -140,6 +191,7 @@ int main(void)
         cmocka_unit_test_setup(test_a_ready_node_is_not_refused_by_a_leader_that_ends_its_restore,
                                set_up),
         cmocka_unit_test_setup(test_the_busy_timeout_applies_only_to_transactions, set_up),
+        cmocka_unit_test_setup(test_a_large_http_request_avoids_a_temporary_connection, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
