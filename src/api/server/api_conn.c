@@ -237,6 +237,14 @@ static void conn_half_closed_check(struct api_conn *c)
         conn_deadline_set(c, HALF_CLOSED_MS);
 }
 
+/* Returns true if the client gets more time, because it has read some of the output. At a stop, that
+ * applies only to a complete response, which may be the result of a write. */
+static bool conn_reads_slowly(const struct api_conn *c)
+{
+    return env_stream_pending(c->stream) < c->unsent_then &&
+           (!c->api->stopping || c->state == API_CONN_FINISHING);
+}
+
 static void conn_deadline_check(struct api_conn *c)
 {
     uint64_t now = env_now_ns(c->api->env);
@@ -246,9 +254,7 @@ static void conn_deadline_check(struct api_conn *c)
         env_timer_arm(&c->timer, c->deadline_ns - now);
     else if (conn_may_be_disconnected(c))
         conn_half_closed_check(c);
-    else if (env_stream_pending(c->stream) < c->unsent_then && !c->api->stopping)
-        /* The client reads slowly. A stop waits only once, because the buffer of the kernel may
-         * have accepted the bytes. */
+    else if (conn_reads_slowly(c))
         conn_deadline_output(c, conn_output_ms(c));
     else if (c->retiring && c->state == API_CONN_OPEN && !c->busy)
         conn_finish(c);

@@ -258,6 +258,23 @@ static void test_stop_waits_briefly_for_an_unread_last_response(void **state)
     assert_int_equal(stop_calls, 1);
 }
 
+static void test_stop_waits_while_the_last_response_is_being_read(void **state)
+{
+    int stop_calls = 0;
+    (void)state;
+    last_response_leave_unread();
+    api_stop(api, 60 * 1000, fixture_stopped, &stop_calls);
+    for (int i = 0; i < 3; i++) {
+        conn.pending--;
+        fake_pass(5000);
+        assert_false(conn.closed);
+    }
+    fake_pass(5000);
+    assert_true(conn.closed);
+    fake_turn();
+    assert_int_equal(stop_calls, 1);
+}
+
 static void test_bad_http_is_refused_and_closed(void **state)
 {
     (void)state;
@@ -604,6 +621,7 @@ int main(void)
         CASE(test_slow_handlers_take_turns_and_let_timers_run),
         CASE(test_the_last_response_may_be_read_slowly),
         CASE(test_stop_waits_briefly_for_an_unread_last_response),
+        CASE(test_stop_waits_while_the_last_response_is_being_read),
         CASE(test_bad_http_is_refused_and_closed),
         CASE(test_stop_lets_running_requests_finish),
         CASE(test_stop_answers_a_request_that_was_in_transit),
