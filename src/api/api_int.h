@@ -733,6 +733,12 @@ static inline struct mem_scope api_conn_input_enter(const struct api_conn *c)
     return mem_enter(api_conn_account(c, NODE_MEMORY_INPUT),
                      c->has_owner || !c->stream ? MEM_STRICT : MEM_LIMITED);
 }
+/* The same for the head of a request, whose database can differ from that of the previous request. */
+static inline struct mem_scope api_head_input_enter(const struct api *a)
+{
+    return mem_enter(node_memory_account(a->node, NODE_UNKNOWN_DATABASE, NODE_MEMORY_INPUT),
+                     MEM_LIMITED);
+}
 /* Like http_parser_feed for c->parser, within the memory budget. It may need more before it has used all bytes. */
 enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes, size_t *used,
                                          const struct http_message **message,

@@ -457,14 +457,15 @@ static int target_decode(struct api_request *r, struct err_text *why)
 }
 
 /* The decoded copy lives as long as the request, which may be a WebSocket without credentials. The
- * limit of connections bounds the copies of short targets. */
+ * limit of connections bounds the copies of short targets. The database of the request is not known
+ * yet, so the copy counts like the head that it comes from. */
 static int target_decode_within_budget(struct api_request *r, struct err_text *why)
 {
     enum { SHORT_BYTES = 4096 };
 
     if (r->message->target.len <= SHORT_BYTES)
         return target_decode(r, why);
-    const struct mem_scope outer = api_conn_input_enter(r->conn);
+    const struct mem_scope outer = api_head_input_enter(r->conn->api);
     const int rc = target_decode(r, why);
     (void)mem_leave(outer);
     return rc;

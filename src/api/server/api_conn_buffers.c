@@ -143,8 +143,7 @@ static struct mem_scope parser_account_enter(struct api_conn *c, const struct ht
     const uint64_t announced = head ? api_body_announced_bytes(head) : 0;
 
     if (!head || (announced > 0 && announced <= SMALL_BYTES))
-        return mem_enter(node_memory_account(n, NODE_UNKNOWN_DATABASE, NODE_MEMORY_INPUT),
-                         MEM_LIMITED);
+        return api_head_input_enter(c->api);
     if (!s->has_body_owner)
         s->body_owner = api_head_body_owner(c->api, head);
     s->has_body_owner = true;

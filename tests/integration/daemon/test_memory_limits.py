@@ -448,6 +448,21 @@ def test_unread_change_streams_leave_memory(cluster):
 
 
 @pytest.mark.real_disk
+def test_a_long_url_does_not_count_for_the_database_of_the_previous_request(cluster):
+    """A proxy uses one connection for the requests of all tenants."""
+    node = small_node(cluster, "1", [])
+    create(node, "hostile", "neighbour")
+    kept = cluster.enter_context(contextlib.closing(node.client()))
+    assert kept.request("GET", "/databases/hostile/db/query?q=SELECT+1").rows() == [[1]]
+    for size in [8 * MB] * 14 + [MB] * 16 + [100000] * 30 + [9000] * 30:
+        s = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
+        with contextlib.suppress(ConnectionError):
+            s.sendall(f"POST /databases/hostile/db/query HTTP/1.1\r\nHost: x\r\nContent-Length: {size + 1}\r\n\r\n".encode() + bytes(size))
+    eventually(lambda: metric(node, "memory_refusals_total") > 0, "a body is refused")
+    assert kept.request("GET", f"/databases/neighbour/db/query?q=SELECT+length('{'x' * 200000}')").rows() == [[200000]]
+
+
+@pytest.mark.real_disk
 @pytest.mark.parametrize(("path", "user"), [("/databases/neighbour", "neighbour:wrong"), ("/databases/neighbour", "hostile:p"), ("", "hostile:p")])
 def test_a_body_counts_only_for_a_database_of_its_credentials(cluster, path, user):
     users = [{"username": name, "password": "p", "default_database": name, "databases": {name: ["all"]}} for name in ("hostile", "neighbour")]
