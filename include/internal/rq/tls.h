@@ -10,7 +10,8 @@
  *   ended    ERR_EOF: the other end sent a closing alert. Without it, the connection was
  *            interrupted: ERR_RESET. An accepted stream with a failed handshake ends without data.
  *   finish   sends the closing alert
- * Handshakes run on the loop and take about 1 ms each (docs/decisions/0004). LOOP only. */
+ * Handshakes run on the loop and take about 1 ms each. Those of accepted streams share 5 ms of each
+ * turn (docs/decisions/0004). LOOP only. */
 #ifndef RQ_TLS_H
 #define RQ_TLS_H
 

@@ -126,6 +126,8 @@ int tls_create(struct env *e, const struct tls_config *config, struct tls **out,
     t->idle = stop_check;
     arena_init(&t->arena, STRINGS_MAX);
     env_turn_init(&t->stop_turn, e, stop_run, t);
+    list_init(&t->postponed);
+    env_turn_init(&t->postponed_turn, e, tls_streams_continue, t);
     int rc = config_copy(t, config);
     if (rc != 0)
         err_set(why, rc, "out of memory");
@@ -176,6 +178,7 @@ void tls_destroy(struct tls *t)
     ASSERT(t->listener_count == 0);
     ASSERT(!t->reload.busy);
     env_turn_cancel(&t->stop_turn);
+    env_turn_cancel(&t->postponed_turn);
     tls_contexts_free(&t->contexts);
     arena_fini(&t->arena);
     mem_free(t);

@@ -74,6 +74,8 @@ struct tls {
     struct tls_reload reload;
     uint32_t stream_count, listener_count;
     struct env_log_limit failures;
+    struct list postponed; /* streams whose input waits for postponed_turn, in order of arrival */
+    struct env_turn postponed_turn;
     /* Called when a job has ended or a stream was freed: completes tls_stop. */
     void (*idle)(struct tls *t);
     struct env_turn stop_turn;
@@ -118,6 +120,7 @@ struct tls_stream {
     struct env_turn turn;
     struct env_timer timer; /* for the handshake; then for sending the last bytes */
     struct tls_waiter waiter;
+    struct list postponed_link;
     char host[256]; /* client: host of the server */
 };
 
@@ -133,6 +136,7 @@ void tls_stream_close(struct env_stream *base);
 /* Process an accepted transport stream; accepted() transfers the TLS stream to the owner. */
 void tls_stream_accept(struct tls *t, struct env_stream *under,
                        void (*accepted)(void *ctx, struct env_stream *s), void *ctx);
+void tls_streams_continue(struct env_turn *postponed_turn);
 
 /* tls_output.c */
 int tls_stream_write(struct env_stream *base, const struct slice *parts, size_t count,

@@ -6,7 +6,10 @@
  *   BROKEN ─► alert, FIN, ended or opened(rc) ─► closed
  *
  * Received records are in `in`. They are decrypted only while the owner reads, and the transport
- * stream reads only then. So at most one chunk of input and one record are buffered. */
+ * stream reads only then. So at most one chunk of input and one record are buffered.
+ *
+ * The handshakes of a thousand clients take seconds, in which the loop must still send heartbeats.
+ * So expensive input is postponed: it waits in one queue, which gets a limited time in each turn. */
 #include "tls_int.h"
 
 #include <openssl/err.h>
@@ -14,6 +17,10 @@
 #include <stdio.h>
 
 enum { BROKEN_MS = 2 * 1000, PLAIN_MAX = 1 << 30, POST_HANDSHAKE_PER_S = 32 };
+enum {
+    POSTPONED_NS_PER_TURN = 5 * ENV_MS_NS,
+    RECORDS_AT_ONCE = 64, /* a chunk of input can have thousands of small records */
+};
 
 static const char http_answer[] = "HTTP/1.0 400 Bad Request\r\n\r\n"
                                   "Client sent an HTTP request to an HTTPS server.\n";
@@ -26,7 +33,8 @@ static struct tls_stream *stream_of(const struct env_stream *base)
 static void reading_set(struct tls_stream *s)
 {
     bool open = s->state == TLS_OPEN && s->want_read && !s->ended && !s->finishing;
-    bool want = (open || s->state == TLS_HANDSHAKE) && !s->closing;
+    bool want =
+        (open || s->state == TLS_HANDSHAKE) && !s->closing && list_empty(&s->postponed_link);
     if (want == s->reading)
         return;
     s->reading = want;
@@ -200,9 +208,23 @@ static void input_pause(struct tls_stream *s, int result)
     input_fail(s, tls_reason());
 }
 
+static void input_postpone(struct tls_stream *s)
+{
+    if (list_empty(&s->postponed_link))
+        list_push_back(&s->t->postponed, &s->postponed_link);
+    reading_set(s);
+    env_turn_schedule(&s->t->postponed_turn);
+}
+
 static void input_deliver(struct tls_stream *s)
 {
+    uint32_t records = 0;
+
     while (s->state == TLS_OPEN && s->want_read && !s->ended && !s->finishing && !s->closing) {
+        if (++records > RECORDS_AT_ONCE) {
+            input_postpone(s);
+            break;
+        }
         size_t got = 0;
         ERR_clear_error();
         int result = SSL_read_ex(s->ssl, s->t->bytes, sizeof(s->t->bytes), &got);
@@ -259,6 +281,25 @@ static void stream_go_on(struct tls_stream *s)
         input_deliver(s);
 }
 
+void tls_streams_continue(struct env_turn *postponed_turn)
+{
+    struct tls *t = postponed_turn->ctx;
+    const uint64_t end_ns = env_now_ns(t->env) + POSTPONED_NS_PER_TURN;
+
+    while (!list_empty(&t->postponed)) {
+        struct tls_stream *s =
+            LIST_ENTRY(list_pop_front(&t->postponed), struct tls_stream, postponed_link);
+        if (s->closing)
+            continue;
+        reading_set(s);
+        stream_go_on(s);
+        if (env_now_ns(t->env) >= end_ns) {
+            env_turn_schedule(postponed_turn);
+            return;
+        }
+    }
+}
+
 /* A TLS connection begins with a record of type 22, an HTTP request with a letter. */
 static bool is_plain_http(struct tls_stream *s, struct slice bytes)
 {
@@ -284,7 +325,10 @@ static void under_data(void *ctx, struct slice bytes)
         stream_break(s, ERR_NOMEM);
         return;
     }
-    stream_go_on(s);
+    if (s->state == TLS_HANDSHAKE && !s->client)
+        input_postpone(s);
+    else
+        stream_go_on(s);
 }
 
 /* An end without a closing alert may be a truncation attack: report an error. */
@@ -311,6 +355,7 @@ static void stream_free(struct tls_stream *s)
     env_turn_cancel(&s->turn);
     env_timer_disarm(&s->timer);
     list_remove(&s->waiter.link);
+    list_remove(&s->postponed_link);
     SSL_free(s->ssl); /* also frees its BIOs */
     buf_fini(&s->plain);
     s->t->stream_count--;
@@ -446,6 +491,7 @@ static struct tls_stream *stream_new(struct tls *t, bool client)
     env_turn_init(&s->turn, t->env, turn_run, s);
     env_timer_init(&s->timer, t->env, stream_late, s);
     list_init(&s->waiter.link);
+    list_init(&s->postponed_link);
     s->waiter.ready = waiter_ready;
     t->stream_count++;
     return s;

@@ -4,12 +4,15 @@ import contextlib
 import http.client
 import json
 import os
+import select
 import shutil
 import socket
 import ssl
 import subprocess
 import threading
 import time
+
+import pytest
 
 from harness import NETWORK_ERRORS, Writers, start_all, until
 from harness.certificates import Certificates
@@ -285,3 +288,34 @@ def test_https(cluster):
     for s in idle:
         s.close()
     print(f"{written} writes while certificates changed; a connection with its handshake takes {milliseconds:.1f} ms")
+
+
+def test_handshakes_do_not_delay_open_connections(cluster):
+    """Heartbeats would wait too, so the clients that connect after a failover could cause the next one."""
+    certificates = Certificates(cluster.root)
+    cert, key = certificates.make("server", certificates.ca)
+    context = certificates.client()
+    node = start(cluster, "1", context, ["-http-cert", cert, "-http-key", key])
+    new = [cluster.enter_context(socket.create_connection(("localhost", node.http), 30)) for _ in range(400)]
+    kept = cluster.enter_context(contextlib.closing(connect(node, context)))
+    kept.request("GET", "/version")  # the node has accepted the other connections before this one
+    kept.getresponse().read()
+    arrivals = cluster.enter_context(select.epoll())  # reports sockets in the order in which they became readable
+    for s in [*new, kept.sock]:
+        arrivals.register(s, select.EPOLLIN | select.EPOLLONESHOT)
+
+    node.pause()
+    for s in new:
+        hello = ssl.MemoryBIO()
+        with pytest.raises(ssl.SSLWantReadError):
+            context.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
+        s.sendall(hello.read())
+    kept.request("GET", "/version")
+    node.resume()
+
+    order = []
+    while len(order) <= len(new):
+        events = arrivals.poll(30)
+        assert events, f"only {len(order)} connections got a response"
+        order += [fd for fd, _ in events]
+    assert order.index(kept.sock.fileno()) < len(new) / 2

@@ -117,6 +117,45 @@ static void test_buffered_records_arrive_when_reading_resumes(void **state)
     expect_got(&acceptor, "one two three");
 }
 
+enum { SMALL_RECORDS = 500 };
+
+/* They arrive in one chunk. No end-of-turn hook runs yet. */
+static void small_records_deliver(char text[SMALL_RECORDS + 1])
+{
+    start_open();
+    for (int i = 0; i < SMALL_RECORDS; i++) {
+        text[i] = (char)('a' + i % 26);
+        text[i + 1] = '\0';
+        send_text(&dialer, &text[i]);
+    }
+    env_stream_finish(dialer.stream);
+    for (int i = 0; i < ENDS_MAX; i++)
+        (void)end_step(&world.ends[i]);
+    assert_in_range(buf_len(&acceptor.got), 1, SMALL_RECORDS / 2);
+}
+
+static void test_many_small_records_let_other_callbacks_run(void **state)
+{
+    char text[SMALL_RECORDS + 1];
+    (void)state;
+    small_records_deliver(text);
+    world_run();
+    expect_got(&acceptor, text);
+    assert_int_equal(acceptor.ended_rc, ERR_EOF);
+}
+
+static void test_a_stream_is_closed_while_its_records_wait(void **state)
+{
+    char text[SMALL_RECORDS + 1];
+    (void)state;
+    small_records_deliver(text);
+    const size_t len = buf_len(&acceptor.got);
+    env_stream_close(acceptor.stream);
+    world_run();
+    assert_int_equal(buf_len(&acceptor.got), len);
+    assert_int_equal(acceptor.closed, 1);
+}
+
 /* For each failed allocation, the connection works or both ends get an error. */
 static void test_out_of_memory_ends_one_connection_only(void **state)
 {
@@ -281,6 +320,8 @@ int main(void)
         CASE(test_a_large_write_waits_as_plain_bytes_and_is_drained),
         CASE(test_no_data_is_delivered_while_reading_is_stopped),
         CASE(test_buffered_records_arrive_when_reading_resumes),
+        CASE(test_many_small_records_let_other_callbacks_run),
+        CASE(test_a_stream_is_closed_while_its_records_wait),
         CASE(test_out_of_memory_ends_one_connection_only),
         CASE(test_finish_sends_what_waits_then_the_closing_alert),
         CASE(test_finish_waits_for_a_slow_reader),
