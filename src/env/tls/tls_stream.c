@@ -397,6 +397,17 @@ static int client_names(struct tls_stream *s)
     return ERR_NOMEM;
 }
 
+/* A key exchange in one of these groups (RFC 7919) takes up to 200 ms, and cannot be interrupted. An
+ * explicit list of the other groups would override the policy of the system. */
+static int security_check(const SSL *ssl, const SSL_CTX *ctx, int op, int bits, int nid,
+                          void *other, void *data)
+{
+    if (nid == NID_ffdhe4096 || nid == NID_ffdhe6144 || nid == NID_ffdhe8192)
+        return 0;
+    return SSL_CTX_get_security_callback(SSL_get_SSL_CTX(ssl))(ssl, ctx, op, bits, nid, other,
+                                                               data);
+}
+
 static int ssl_make(struct tls_stream *s)
 {
     SSL_CTX *ctx = s->client ? s->t->contexts.client : s->t->contexts.server;
@@ -414,6 +425,7 @@ static int ssl_make(struct tls_stream *s)
     SSL_set_bio(s->ssl, in, out);
     SSL_set_app_data(s->ssl, s);
     if (!s->client) {
+        SSL_set_security_callback(s->ssl, security_check);
         SSL_set_accept_state(s->ssl);
         return 0;
     }

@@ -205,6 +205,22 @@ static void test_tls_1_2_works_without_renegotiation(void **state)
     assert_int_equal(acceptor.ended_rc, ERR_RESET);
 }
 
+/* The list of the server is set too, because the configuration of a system can change its default. */
+static void test_a_large_finite_field_group_is_not_used(void **state)
+{
+    const struct tls_config s = server_config(), c = client_config();
+    (void)state;
+    start(&s, &c);
+    assert_int_equal(SSL_CTX_set1_groups_list(server->contexts.server, "ffdhe4096:P-256"), 1);
+    assert_int_equal(SSL_CTX_set1_groups_list(client->contexts.client, "ffdhe4096:P-256"), 1);
+    dial("server.example:1");
+    world_run();
+    assert_int_equal(dialer.opened, 1);
+    assert_int_equal(dialer.opened_rc, 0);
+    struct tls_stream *stream = (struct tls_stream *)(void *)dialer.stream;
+    assert_int_equal(SSL_get_negotiated_group(stream->ssl), NID_X9_62_prime256v1);
+}
+
 static void keys_update(int times)
 {
     struct tls_stream *stream = (struct tls_stream *)(void *)dialer.stream;
@@ -414,6 +430,7 @@ int main(void)
         CASE(test_a_handshake_has_a_timeout),
         CASE(test_an_old_version_is_refused),
         CASE(test_tls_1_2_works_without_renegotiation),
+        CASE(test_a_large_finite_field_group_is_not_used),
         CASE(test_the_rate_of_key_updates_is_limited),
         CASE(test_only_http_1_1_is_agreed_on),
         CASE(test_a_new_certificate_is_used_for_the_next_connection),
