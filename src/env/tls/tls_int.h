@@ -74,7 +74,7 @@ struct tls {
     struct tls_reload reload;
     uint32_t stream_count, listener_count;
     struct env_log_limit failures;
-    struct list postponed; /* streams whose input waits for postponed_turn, in order of arrival */
+    struct list postponed; /* streams whose input waits for postponed_turn */
     struct env_turn postponed_turn;
     /* Called when a job has ended or a stream was freed: completes tls_stop. */
     void (*idle)(struct tls *t);

@@ -208,9 +208,14 @@ static void input_pause(struct tls_stream *s, int result)
     input_fail(s, tls_reason());
 }
 
+/* A handshake that has begun goes first. Behind the new ones it could time out, which would waste
+ * its key exchange. */
 static void input_postpone(struct tls_stream *s)
 {
-    if (list_empty(&s->postponed_link))
+    list_remove(&s->postponed_link);
+    if (s->state == TLS_HANDSHAKE && !SSL_in_before(s->ssl))
+        list_push_front(&s->t->postponed, &s->postponed_link);
+    else
         list_push_back(&s->t->postponed, &s->postponed_link);
     reading_set(s);
     env_turn_schedule(&s->t->postponed_turn);

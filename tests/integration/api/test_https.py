@@ -290,32 +290,46 @@ def test_https(cluster):
     print(f"{written} writes while certificates changed; a connection with its handshake takes {milliseconds:.1f} ms")
 
 
-def test_handshakes_do_not_delay_open_connections(cluster):
+def test_new_handshakes_delay_neither_requests_nor_begun_handshakes(cluster):
     """Heartbeats would wait too, so the clients that connect after a failover could cause the next one."""
+    def client_hello():
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        tls = context.wrap_bio(incoming, outgoing, server_hostname="localhost")
+        with pytest.raises(ssl.SSLWantReadError):
+            tls.do_handshake()
+        return tls, incoming, outgoing
+
     certificates = Certificates(cluster.root)
     cert, key = certificates.make("server", certificates.ca)
     context = certificates.client()
     node = start(cluster, "1", context, ["-http-cert", cert, "-http-key", key])
-    new = [cluster.enter_context(socket.create_connection(("localhost", node.http), 30)) for _ in range(400)]
+    begun, *new = [cluster.enter_context(socket.create_connection(("localhost", node.http), 30)) for _ in range(400)]
+    tls, incoming, outgoing = client_hello()
+    begun.sendall(outgoing.read())
+    while not outgoing.pending:  # until the client has its last flight
+        incoming.write(begun.recv(65536))
+        with contextlib.suppress(ssl.SSLWantReadError):
+            tls.do_handshake()
     kept = cluster.enter_context(contextlib.closing(connect(node, context)))
     kept.request("GET", "/version")  # the node has accepted the other connections before this one
     kept.getresponse().read()
     arrivals = cluster.enter_context(select.epoll())  # reports sockets in the order in which they became readable
-    for s in [*new, kept.sock]:
+    for s in [*new, begun, kept.sock]:
         arrivals.register(s, select.EPOLLIN | select.EPOLLONESHOT)
+    hellos = [client_hello()[2].read() for _ in new]
 
     node.pause()
-    for s in new:
-        hello = ssl.MemoryBIO()
-        with pytest.raises(ssl.SSLWantReadError):
-            context.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
-        s.sendall(hello.read())
+    for s, hello in zip(new, hellos):
+        s.sendall(hello)
+    tls.write(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+    begun.sendall(outgoing.read())
     kept.request("GET", "/version")
     node.resume()
 
     order = []
-    while len(order) <= len(new):
+    while len(order) < len(new) + 2:
         events = arrivals.poll(30)
         assert events, f"only {len(order)} connections got a response"
         order += [fd for fd, _ in events]
     assert order.index(kept.sock.fileno()) < len(new) / 2
+    assert order.index(begun.fileno()) < len(new) / 2
