@@ -116,6 +116,7 @@ static const struct refusal refusals[] = {
     REFUSED("timeout waiting for fsm", SIM_BY_WAIT),
     REFUSED("timed out waiting for a database connection", SIM_BY_WAIT),
     REFUSED("other long queries are running", SIM_BY_WAIT),
+    REFUSED("the leader has not finished this read", SIM_BY_WAIT),
     REFUSED("query timeout", SIM_BY_WAIT | SIM_BY_TENANT),
     REFUSED("context deadline exceeded", SIM_BY_WAIT),
     REFUSED("the database was replaced during the query", REPLACED),

@@ -140,6 +140,17 @@ void request_pending_wait_for_writer(struct request_pending *req)
     request_pending_set_timeout(req, at_ns);
 }
 
+static const char *read_timeout_text(const struct request_pending *req)
+{
+    if (req->reader && req->args.forwarded)
+        return "timed out: the leader has not finished this read; wait longer with the parameter "
+               "timeout";
+    if (!req->reader && req->read.place == PLACE_LONG)
+        return "timed out: other long queries are running; try again later, or wait longer with "
+               "the parameter timeout";
+    return "timed out waiting for a database connection";
+}
+
 static void timed_out(struct env_timer *timer)
 {
     struct request_pending *req = timer->ctx;
@@ -192,11 +203,7 @@ static void timed_out(struct env_timer *timer)
     case REQUEST_CLASSIFY:
     case REQUEST_READ:
     case REQUEST_PAUSED:
-        (void)err_set(&t, rc, "%s",
-                      req->read.place == PLACE_LONG && !req->reader
-                          ? "timed out: other long queries are running; try again later, or wait "
-                            "longer with the parameter timeout"
-                          : "timed out waiting for a database connection");
+        (void)err_set(&t, rc, "%s", read_timeout_text(req));
         break;
     case REQUEST_EXECUTE:
     case REQUEST_HTTP:

@@ -131,6 +131,19 @@ static void test_the_busy_timeout_applies_only_to_transactions(void **state)
     world_destroy(t.world);
 }
 
+/* The follower cannot know that this request only reads, so it leaves the limit to the leader. */
+static void test_the_timeout_of_a_running_read_names_its_cause(void **state)
+{
+    struct call c = {
+        .is_request = true, .on_leader = true, .waits_while_connected = true, .timeout_ms = 100};
+
+    (void)state;
+    submit(&c, &t.b, ENDLESS "SELECT count(*) FROM c");
+    assert_int_equal(await(&c), ERR_TIMEOUT);
+    assert_non_null(strstr(c.reply.text, "the leader has not finished this read"));
+    world_destroy(t.world);
+}
+
 static void dial_leader(struct env *e, void *ctx)
 {
     (void)e;
@@ -191,6 +204,7 @@ int main(void)
         cmocka_unit_test_setup(test_a_ready_node_is_not_refused_by_a_leader_that_ends_its_restore,
                                set_up),
         cmocka_unit_test_setup(test_the_busy_timeout_applies_only_to_transactions, set_up),
+        cmocka_unit_test_setup(test_the_timeout_of_a_running_read_names_its_cause, set_up),
         cmocka_unit_test_setup(test_a_large_http_request_avoids_a_temporary_connection, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
