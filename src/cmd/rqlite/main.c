@@ -24,6 +24,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+enum { NODE_TIMEOUT_MS = 30 * 1000 }; /* the default of the parameter `timeout` */
+
 #ifndef RQ_BUILD_TIME
 #define RQ_BUILD_TIME "unknown"
 #endif
@@ -182,6 +184,8 @@ static int shell_run(struct session *s, struct options *o)
         return o->run_count > 0 ? SESSION_NO_CONNECTION : 1;
     option_apply(s, ".mode", o->mode);
     option_apply(s, ".consistency", o->level);
+    if (o->timeout_ms > NODE_TIMEOUT_MS) /* otherwise a node would give up before the shell */
+        s->requests.timeout_ms = o->timeout_ms;
     option_apply(s, ".output", o->output);
     if (s->outcome != SESSION_GOOD)
         return o->run_count > 0 ? SESSION_USAGE : 1;

@@ -262,6 +262,26 @@ def test_machine_that_is_down_gets_only_its_share_of_the_timeout():
     assert int(re.search(rb"after (\d+) m", done.err)[1]) < 11_000
 
 
+def test_a_slow_statement_is_repeated_only_if_its_node_is_unresponsive():
+    """Each attempt of a long write would block the other writers for the whole time limit."""
+    def run(replies):
+        with FakeNode({"POST /db/request": Reply(hang=True), **replies}) as first, FakeNode({"POST /db/request": ONE}) as second:
+            done = play(first, flags=["-a", f"127.0.0.1:{second.port}", "-t", "3s", "-e", "SELECT 1"])
+            return done, len(second.asked("/db/request"))
+
+    done, repetitions = run({})
+    assert (done.status, repetitions) == (1, 0)
+    assert b"raise it with -t or .timeout" in done.err
+    done, repetitions = run({"GET /readyz": Reply(hang=True)})
+    assert (done.status, repetitions) == (0, 1)
+
+
+def test_a_long_time_limit_is_sent_to_the_node():
+    with FakeNode({"POST /db/request": ONE}) as node:
+        play(node, flags=["-t", "10m", "-e", "SELECT 1"])
+        assert "&timeout=600000ms" in node.asked("/db/request")[0].path
+
+
 def test_orders():
     quiet = Reply(204, b"")
     replies = {"POST /snapshot": quiet, "POST /leader": Reply(200, b""), "DELETE /remove": Reply(200, b""),

@@ -374,6 +374,7 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
     int rc = fetch_http(c->fetch, &x.fetch, &stream, interrupt_flag(), why);
     progress_end(&x.progress);
     c->reply.is_untrusted = rc == ERR_IDENTITY;
+    c->reply.timed_out = rc == ERR_TIMEOUT;
     if (rc != 0)
         return error_convert(&x, rc, stream.sent, why);
     c->reply.status = x.fetch.status;
@@ -450,6 +451,20 @@ static int ask_node(struct client *c, const struct client_request *r, const char
     return err_set(why, ERR_UNREACHABLE, "too many redirects from %s", address);
 }
 
+/* Returns true if the current node sends any response within a short time. */
+static bool node_responds(struct client *c)
+{
+    enum { PROBE_MS = 2000 };
+    const struct client_request probe = {.method = "GET", .path = "readyz?noleader"};
+    const int64_t timeout_ms = c->settings.timeout_ms;
+    struct err_text why;
+
+    c->settings.timeout_ms = PROBE_MS;
+    const int rc = ask_node(c, &probe, client_address(c), &why);
+    c->settings.timeout_ms = timeout_ms;
+    return rc == 0;
+}
+
 /* Tries the nodes in turn, from the current one, until one responds. Returns like client_send. */
 static int ask_nodes(struct client *c, const struct client_request *r, struct err_text *why)
 {
@@ -466,6 +481,10 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
         int rc = ask_node(c, r, client_address(c), why);
         if (rc == ERR_RESET)
             lost = *why;
+        /* The request itself is slow. Each repetition of a write would block the other writers. */
+        if (rc == ERR_RESET && c->reply.timed_out && node_responds(c))
+            return err_set(why, rc, "%s; the time limit has ended: raise it with -t or .timeout",
+                           lost.text);
         const bool tries_next = rc == ERR_UNREACHABLE || (rc == ERR_RESET && repeatable);
         if (!tries_next)
             return rc;

@@ -78,6 +78,7 @@ struct client_reply {
     const struct json_value *json;   /* of the body; NULL: it is not JSON */
     struct client_download download; /* only for a request with `download` */
     bool is_untrusted; /* there is no response, because the node's certificate was not accepted */
+    bool timed_out;    /* there is no response, because the time limit has ended */
 };
 /* Sends a request and waits for the response.
  *    returns  0                any response; see client_reply
