@@ -539,11 +539,11 @@ def test_lost_response():
     def keyed(node):
         node.replies["GET /status"] = Reply(body={**STATUS, "http": {"idempotency_keys": True}})
     for lost in (Reply(disconnect=True), Reply(hang=True)):
-        with FakeNode({"POST /db/request": lost}) as first, FakeNode({"POST /db/request": DONE}) as second:
+        with FakeNode({"POST /db/request": lost, "GET /readyz": lost}) as first, FakeNode({"POST /db/request": DONE}) as second:
             flags = ["-t", "1", "-a", f"127.0.0.1:{second.port}"]
             done = play(first, "INSERT INTO t VALUES(1)", ".timer", flags=flags)  # S4.74 S1.5.7
             assert f"> ERR! no response from 127.0.0.1:{first.port}, the statement may or may not have been applied".encode() in done.out
-            assert len(first.asked()) == 1
+            assert len(first.asked("request")) == 1
             assert len(second.requests) == 0
             keyed(first)
             assert b"2 rows affected" in play(first, "INSERT INTO t VALUES(1)", flags=flags).out
