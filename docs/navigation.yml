@@ -100,6 +100,7 @@ nav:
       - For developers:
           - reference/endpoints.md # generated from reference/openapi.yaml
           - reference/http-api.md
+          - reference/errors.md
 
           - reference/sql.md
           - reference/transactions.md

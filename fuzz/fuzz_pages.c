@@ -73,6 +73,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (rc == CLIENT_PAGES_PENDING) {
             ASSERT(wire_pages_request_get(client_pages_request(r)->body, &q) == 0);
             rc = client_pages_replied(r, now_ns, statuses[data[at + 1] % 10],
+                                      (enum wire_outcome)(data[at + 1] / 10 % 4),
                                       slice_of(data + at + 4, len));
         }
         if (client_pages_hold_request(r))

@@ -161,10 +161,10 @@ def failure_text(node, path, body):
 
 def executed_despite_election(node, sql):
     """One attempt of a write that is safe to repeat. Returns False for status 503 and for the errors of a change of leader
-    (http-api.md §11.6). Any other error fails the test."""
-    leader_errors = ("not leader", "store not open", "leadership lost", "dial tcp", "read tcp", "timed out enqueuing", "outcome unknown: ")
+    (docs/reference/errors.md). Any other error fails the test."""
+    leader_errors = ("NOT_LEADER", "NOT_READY", "LEADERSHIP_LOST", "REFUSED", "RESET", "TIMEOUT", "CANCELED")
     response = node.request("POST", "/db/execute", [sql], 30)
-    if response.status == 503 or any(text in response.text for text in leader_errors):
+    if response.status == 503 or response.headers.get("X-Rqlite-Error") in leader_errors:
         print(f"repeating {sql}: {response}")
         return False
     response.result()

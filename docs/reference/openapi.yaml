@@ -8,7 +8,11 @@ info:
     node forwards it. References such as http-api.md §1 lead to the rules in the folder `docs/reference`.
 
     **An error in SQL is not an HTTP error.** The status is 200, and the error is in the JSON document. Check `error`
-    at the top level and in each result. After some errors, a write may have been applied (http-api.md §11.6).
+    at the top level and in each result.
+
+    **Errors.** If a request fails as a whole, with any status, the header `X-Rqlite-Error` has a code (the schema
+    `ErrorCode`), and `X-Rqlite-Outcome` says whether a write has taken effect (the schema `Outcome`). errors.md
+    explains both, and when to repeat a request.
 
     **Flags.** A flag is a query parameter that is on whenever it is present, even as `pretty=false`. Omit a flag to
     turn it off. Unknown parameters are ignored.
@@ -2330,6 +2334,8 @@ components:
         application/json:
           schema: {$ref: "#/components/schemas/Results"}
       headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
         X-Rqlite-Served-By:
           description: The HTTP address of this node, or the Raft address of the leader if the request was forwarded.
           schema: {type: string}
@@ -2360,13 +2366,22 @@ components:
       content:
         text/plain:
           schema: {type: string}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     Unauthorized:
       description: The credentials are wrong, or the user lacks a permission. The body is usually empty.
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     NoDatabase:
       description: The database does not exist.
       content:
         text/plain:
           schema: {type: string}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     NoTransaction:
       description: >-
         The transaction has ended, was begun with other credentials, or is in use by another request. A transaction also
@@ -2374,39 +2389,60 @@ components:
       content:
         text/plain:
           schema: {type: string}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     RolledBack:
       description: The transaction was rolled back, and nothing was changed. You can repeat it from the beginning.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Results"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     ConditionNotMet:
       description: A condition is not met, or the lease has ended. This request has changed nothing.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Results"}
         text/plain: {}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     KeyReused:
       description: The idempotency key was used for a different request. Nothing was changed.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Results"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     Failed:
       description: >-
-        The operation has failed, or the request has `redirect` and no leader is known. A write may have been applied
-        (http-api.md §11.6).
+        The operation has failed, or the request has `redirect` and no leader is known. The header `X-Rqlite-Outcome` says
+        whether a write may have been applied.
       content:
         text/plain:
           schema: {type: string}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     OutcomeUnknown:
       description: The connection to another node or the leadership was lost. The request may have been executed.
       content:
         text/plain:
           schema: {type: string}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     Unavailable:
       description: There is no leader, or the node is starting, stopping or overloaded. Try again.
       content:
         text/plain:
           schema: {type: string}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     PagesFailure:
       description: >-
         The request has failed. The status is 400 for an invalid message, 404 for an unknown database, 409 for a
@@ -2415,35 +2451,75 @@ components:
       content:
         application/octet-stream: {}
         text/plain: {}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     HranaBadRequest:
       description: The request is invalid, or its stream has expired.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/HranaError"}
         text/plain: {}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     HranaUnauthorized:
       description: The credentials are wrong, or the user lacks a permission.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/HranaError"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     HranaNoDatabase:
       description: The database does not exist.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/HranaError"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     HranaOutcomeUnknown:
       description: The connection to the node that has the stream was lost. The request may have been executed.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/HranaError"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     HranaUnavailable:
       description: There is no leader, or the node is overloaded. Try again.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/HranaError"}
         text/plain: {}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+
+  headers:
+    Error:
+      description: Why the request has failed as a whole.
+      schema: {$ref: "#/components/schemas/ErrorCode"}
+    Outcome:
+      description: What has become of the request that has failed.
+      schema: {$ref: "#/components/schemas/Outcome"}
 
   schemas:
+    ErrorCode:
+      description: The value of the header `X-Rqlite-Error`. errors.md explains each code. Later releases may add codes.
+      type: string
+      enum: [
+        NO_LEADER, NOT_LEADER, LEADERSHIP_LOST, NOT_READY, UNREACHABLE, REFUSED, RESET, CANCELED, BUSY, FULL,
+        TOO_MANY_CONNECTIONS, WRONG_CLUSTER, TIMEOUT, STALE, NOMEM, NOSPC, IO, CORRUPT, NOT_RESTORED, INVALID,
+        PROTOCOL, VERSION, NOT_SUPPORTED, DENIED, READ_ONLY, NOT_FOUND, NO_DATABASE, NO_TRANSACTION, EXISTS, SQL,
+        TOO_BIG, CONDITION, ABORTED, FENCED, KEY_REUSED, KEY_LOST]
+    Outcome:
+      description: >-
+        The value of the header `X-Rqlite-Outcome`. After `not-executed` and `rolled-back`, this attempt has changed
+        nothing. After `executed`, only its results are missing.
+      type: string
+      enum: [not-executed, rolled-back, unknown, executed]
     Flag:
       description: A query parameter that is on whenever it is present, whatever its value.
       type: boolean

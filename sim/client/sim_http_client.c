@@ -156,6 +156,21 @@ static void on_opened(void *ctx, int rc)
         conn_send(k->http);
 }
 
+static struct wire_failure failure_read(struct sim *s, const struct http_message *m,
+                                        const char *body)
+{
+    const struct slice code = http_header_value(m, WIRE_CODE_HEADER);
+    /* Version 1 of libSQL's protocol gives an error status to a failed statement. */
+    const bool is_of_statement =
+        strstr(body, "{\"message\":") == body && !strstr(body, "\"error\":");
+
+    if (code.len > 0)
+        return wire_failure_of_response(m->status, code, http_header_value(m, WIRE_OUTCOME_HEADER));
+    if (m->status >= 400 && !is_of_statement)
+        sim_violate(s, SIM_C15, "an error without a code, with status %d: %.300s", m->status, body);
+    return (struct wire_failure){0};
+}
+
 static void on_message(struct sim_http_conn *k, const struct http_message *m)
 {
     struct sim_http_client *t = k->http;
@@ -172,6 +187,7 @@ static void on_message(struct sim_http_conn *k, const struct http_message *m)
     struct sim_answer a = {.status = m->status,
                            .body = body,
                            .len = m->body.len,
+                           .failure = failure_read(t->sim, m, body),
                            .replayed = http_header_find(m, "Idempotency-Replayed") != NULL,
                            .message = m,
                            .client = t,

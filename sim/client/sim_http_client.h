@@ -6,6 +6,7 @@
 #include "sim_int.h"
 #include "sim_text.h"
 #include <rq/http.h>
+#include <rq/wire/failure.h>
 
 struct sim_http_conn;
 
@@ -19,7 +20,8 @@ struct sim_answer { /* borrowed during the callback */
     int status;
     const char *body; /* NUL-terminated */
     size_t len;
-    bool replayed; /* header Idempotency-Replayed */
+    struct wire_failure failure; /* of the headers; rc 0: they are absent */
+    bool replayed;               /* header Idempotency-Replayed */
     const struct http_message *message;
     const struct sim_http_client *client;
     uint64_t incarnation; /* of the server process that accepted the connection */

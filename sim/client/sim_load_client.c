@@ -15,7 +15,7 @@
  * the database, so the other checks notice if the installation of that copy loses a write. */
 #include "sim_actor.h"
 #include "sim_epoch.h"
-#include "sim_refusal.h"
+#include "sim_failure.h"
 #include <openssl/sha.h>
 #include <rq/util/assert.h>
 #include <rq/util/base64.h>
@@ -220,8 +220,7 @@ static void load_end(struct sim_load_client *l, enum sim_op_end end)
         l->process++; /* the result stays unknown: this process never ends its operation */
 }
 
-/* A load that has not reached its last step has changed nothing, whatever its error is; only after
- * that step the text says that the outcome is unknown (http-api.md §13.3). */
+/* Many files are damaged on purpose, so a load can fail without any other cause. */
 static enum sim_op_end outcome_of(const struct sim_load_client *l, const struct sim_answer *a)
 {
     if (a->status == 200 && !strstr(a->body, "\"error\"")) {
@@ -229,13 +228,12 @@ static enum sim_op_end outcome_of(const struct sim_load_client *l, const struct 
             sim_violate(l->actor.sim, SIM_C8, "a load got an invalid response: %.200s", a->body);
         return SIM_END_OK;
     }
-    if (strstr(a->body, "may have been loaded") || strstr(a->body, "is committed") ||
-        strstr(a->body, "does not respond; the request may have been executed"))
-        return SIM_END_INFO;
+    if (l->adds && a->failure.rc == 0) /* a statement has failed */
+        return SIM_END_FAIL;
     if (l->adds || (a->status == 409 && l->step == STEP_CONTINUES) || a->status == 500 ||
         a->status == 503)
-        return SIM_END_FAIL;
-    return sim_refusal_end(a);
+        return wire_changed_nothing(a->failure.outcome) ? SIM_END_FAIL : SIM_END_INFO;
+    return sim_failure_end(a);
 }
 
 /* Returns true if another request of this load follows. */

@@ -3,8 +3,8 @@
  * documents about a node with that node. It also ends running requests and open transactions of
  * other clients, whose own checks then hold the server to its promise. */
 #include "sim_actor.h"
+#include "sim_failure.h"
 #include "sim_operator_requests.h"
-#include "sim_refusal.h"
 #include <cjson/cJSON.h>
 #include <rq/node/access.h>
 #include <stdio.h>
@@ -147,6 +147,8 @@ static void running_end(struct sim_operator_client *c, const cJSON *root)
     c->follow_up = (struct sim_operator_request){"DELETE", c->target, .expected = {{200, "{"}}};
     c->follow_up.expected[1] = of_requests ? (struct sim_expected){404, "no such request"}
                                            : (struct sim_expected){400, "COMMIT was sent"};
+    if (of_requests) /* it cannot be ended, or not here */
+        c->follow_up.expected[2] = (struct sim_expected){409, " end"};
 }
 
 static void holder_end(struct sim_operator_client *c, const cJSON *root)
@@ -297,6 +299,12 @@ static bool may_sync_late(struct sim *s, const struct sim_answer *a)
                            s->plan.tenant_count > 0);
 }
 
+/* A report that the node is not ready has the code of a refusal, but is the result of its request. */
+static bool is_refusal(const struct sim_operator_request *r, const struct sim_answer *a)
+{
+    return sim_failure_is_possible(a) && !(r->needs_quiet && a->failure.rc == ERR_NOT_READY);
+}
+
 /* A priority moves the leadership without any fault. */
 static bool was_quiet(const struct sim_actor *actor)
 {
@@ -328,7 +336,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
         sim_evaluated(actor->sim, SIM_C17);
     if (expected)
         content_check(c, a);
-    else if (a && !sim_refusal_find(a->status, a->body) && !may_be_incomplete(c, a) &&
+    else if (a && !is_refusal(r, a) && !may_be_incomplete(c, a) &&
              !(r->needs_quiet && a->status >= 500 && !was_quiet(actor)) &&
              !may_sync_late(actor->sim, a))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,

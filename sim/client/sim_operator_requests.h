@@ -23,7 +23,7 @@ struct sim_operator_request {
     const char *method; /* NULL: target is the complete request */
     const char *target;
     const char *header, *body; /* NULL: none */
-    /* One of them, or an error of sim_refusal.h. text: a pattern for sim_json_matches if it is an
+    /* One of them, or an error of sim_failure.h. text: a pattern for sim_json_matches if it is an
      * object; otherwise a part of the body; "": the body is empty. */
     struct sim_expected {
         int status;

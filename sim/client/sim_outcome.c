@@ -1,5 +1,5 @@
 /* sim_outcome.c — parses a response and decides how the operation ended. It has failed if the
- * response promises that it had no effect (sim_refusal.h). */
+ * response promises that it had no effect (sim_failure.h). */
 #include "sim_workload_int.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 static bool unmet(const struct sim_client_op *d, const struct sim_answer *a)
 {
     return (d->kind == SIM_CLIENT_OP_CONDITION || d->kind == SIM_CLIENT_OP_UNCHANGED) &&
-           a->status == 412 && strstr(a->body, "\"error\":\"condition not met\"");
+           a->failure.rc == ERR_CONDITION;
 }
 
 /* Returns true for the errors that belong to the operation. Each write is one transaction. */
@@ -25,11 +25,16 @@ static bool fails_by_itself(const struct sim_client_op *d, const struct sim_answ
            (d->level <= SIM_WEAK && strstr(a->body, "no such table: "));
 }
 
-static enum sim_op_end outcome_of(const struct sim_client_op *d, const struct sim_answer *a)
+static enum sim_op_end outcome_of(struct sim_client_op *d, const struct sim_answer *a)
 {
     if (a->status == 200 && !strstr(a->body, "\"error\""))
         return SIM_END_OK;
-    return fails_by_itself(d, a) ? SIM_END_FAIL : sim_refusal_end(a);
+    if (fails_by_itself(d, a))
+        return SIM_END_FAIL;
+    const enum wire_outcome outcome = sim_failure_check(a);
+    /* The ledger starts again after a load, and only a result tells on which side a write was. */
+    d->was_executed |= outcome == WIRE_OUTCOME_EXECUTED && !a->client->sim->plan.loads;
+    return wire_changed_nothing(outcome) ? SIM_END_FAIL : SIM_END_INFO;
 }
 
 static uint64_t number_after(const char *body, const char *name)
@@ -158,7 +163,7 @@ static bool ledger_fits(struct sim_client_op *d, const char *body)
 enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t large_rows,
                             const struct sim_answer *a)
 {
-    s->result->refused_for_space += a->status == 503 && strstr(a->body, "no space left");
+    s->result->refused_for_space += a->failure.rc == ERR_NOSPC;
     bool large = d->kind == SIM_CLIENT_OP_LARGE;
 
     const struct http_header *by = http_header_find(a->message, "X-Rqlite-Served-By");
@@ -166,7 +171,7 @@ enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t lar
     d->incarnation = a->incarnation;
     if (unmet(d, a))
         return SIM_END_OK;
-    if (d->kind == SIM_CLIENT_OP_KEYED && a->status == 422)
+    if (d->kind == SIM_CLIENT_OP_KEYED && a->failure.rc == ERR_KEY_REUSED)
         sim_violate(s, SIM_C7,
                     "keyed write %llu was repeated and treated as a different request: %.200s",
                     (ULL)d->number, a->body);

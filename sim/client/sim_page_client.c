@@ -159,6 +159,7 @@ static uint64_t answered(struct sim_actor *a, const struct sim_answer *answer)
         status = CLIENT_PAGES_NO_RESPONSE;
 
     advance(c, client_pages_replied(c->remote, now_of(c), status,
+                                    answer ? answer->failure.outcome : WIRE_OUTCOME_UNKNOWN,
                                     answer ? slice_of(answer->body, answer->len)
                                            : slice_str("broken")));
     if (status == 200)

@@ -77,7 +77,8 @@ struct sim_permission_client {
 static void answer_check(struct sim_permission_client *c, const struct sim_answer *a)
 {
     /* Too many connections or passwords, too much input, or a failed allocation. */
-    bool busy = a->status == 503 && (strstr(a->body, "too m") || strstr(a->body, "out of memory"));
+    bool busy = a->failure.rc == ERR_FULL || a->failure.rc == ERR_TOO_MANY_CONNECTIONS ||
+                a->failure.rc == ERR_NOMEM;
     bool executed = a->status == 200 && !strstr(a->body, "\"error\"");
     bool has_led = c->actor.server->led_ns >= c->invoke_ns;
     const char *wrong = NULL;

@@ -9,7 +9,7 @@
  * It takes keys from the responses, and commits a transaction only if that has changed rows. */
 #include "sim_schema_client.h"
 #include "env/sim_mem.h"
-#include "sim_refusal.h"
+#include "sim_failure.h"
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -479,6 +479,15 @@ static uint32_t late_view_generation(const struct sim_schema_client *c, const ch
     return g < c->generation ? g : 0;
 }
 
+/* The model predicts the errors of SQL, including those of a whole request. libSQL has the codes of
+ * SQLite for them; there the code SQL stands for a limit, which C15 checks. */
+static bool has_results(const struct sim_answer *a)
+{
+    if (a->failure.rc == ERR_SQL)
+        return !strstr(a->body, "ended by an operator");
+    return !sim_failure_is_possible(a);
+}
+
 static void response_take(struct sim_schema_client *c, const struct sim_answer *a)
 {
     struct sim *s = c->actor.sim;
@@ -491,14 +500,14 @@ static void response_take(struct sim_schema_client *c, const struct sim_answer *
         generation_begin(c);
         c->in_doubt = false;
         c->abandons = true;
-    } else if (is_backup || (a->status == 200 && !sim_refusal_find(a->status, a->body))) {
+    } else if (is_backup || (a->status == 200 && has_results(a))) {
         c->in_doubt = false;
         succeeded(c, a);
     } else {
         if (strstr(a->body, "conflict:"))
             sim_violate(s, SIM_C13, "a transaction has a conflict, but no client shares its data");
-        failed(c, sim_refusal_check(a->client, a->status, a->body) == SIM_MAY_BE_DONE ||
-                      (a->status == 200 && !c->is_atomic));
+        failed(c,
+               !wire_changed_nothing(sim_failure_check(a)) || (a->status == 200 && !c->is_atomic));
     }
 }
 

@@ -2,7 +2,7 @@
  * (sim_tenant_model.h). While one of them changes a database, the others read it and write to its
  * padding, so requests race with each change. All databases use the same idempotency keys. */
 #include "sim_actor.h"
-#include "sim_refusal.h"
+#include "sim_failure.h"
 #include "sim_tenant_model.h"
 #include <rq/util/assert.h>
 #include <sqlite3.h>
@@ -268,8 +268,7 @@ static bool has_succeeded(const struct sim_answer *a)
 
 static bool lacks_database(const struct sim_answer *a)
 {
-    return strstr(a->body, "does not exist") || strstr(a->body, "was dropped") ||
-           strstr(a->body, "is still being created");
+    return sim_failure_of(a).rc == ERR_NO_DATABASE || strstr(a->body, "is still being created");
 }
 
 static void unexpected(struct sim_tenant *t, enum sim_oracle o, const struct sim_answer *a)
@@ -289,7 +288,7 @@ static void visit_answered(struct sim_tenant *t, const struct sim_answer *a)
             unexpected(t, SIM_T1, a);
     } else if (!has_succeeded(a) && !strstr(a->body, "no such table: ")) {
         if (op != BACKUP)
-            (void)sim_refusal_check(a->client, a->status, a->body);
+            (void)sim_failure_check(a);
     } else if (op == READ || op == BACKUP) {
         sim_visit_check_rows(t->actor.sim, &t->visit, a->body);
     }
@@ -299,7 +298,7 @@ static void visit_answered(struct sim_tenant *t, const struct sim_answer *a)
 static bool was_done(const struct sim_tenant *t, const struct sim_answer *a)
 {
     if (t->operation <= DROP)
-        return strstr(a->body, "exists already") || (t->operation >= RENAME && a->status == 404);
+        return a->failure.rc == ERR_EXISTS || (t->operation >= RENAME && a->status == 404);
     return a->replayed || strstr(a->body, "UNIQUE constraint failed");
 }
 
@@ -321,7 +320,7 @@ static enum sim_op_end change_outcome(struct sim_tenant *t, const struct sim_ans
     struct sim *s = t->actor.sim;
 
     sim_evaluated(s, SIM_T1);
-    if (a->status == 422 || (a->replayed && !t->in_doubt))
+    if (a->failure.rc == ERR_KEY_REUSED || (a->replayed && !t->in_doubt))
         unexpected(t, SIM_T2, a); /* it has met the key of another database */
     if (was_done(t, a)) {
         if (!t->in_doubt || (t->operation == KEYED && !a->replayed && !key_may_be_gone(s)))
@@ -333,9 +332,8 @@ static enum sim_op_end change_outcome(struct sim_tenant *t, const struct sim_ans
     if (lacks_database(a))
         unexpected(t, SIM_T1, a);
     if (t->operation == LOAD || t->operation == FORK) /* as in sim_load_client.c */
-        return strstr(a->body, "nevertheless") || strstr(a->body, "is committed") ? SIM_END_INFO
-                                                                                  : SIM_END_FAIL;
-    return sim_refusal_end(a);
+        return wire_changed_nothing(a->failure.outcome) ? SIM_END_FAIL : SIM_END_INFO;
+    return sim_failure_end(a);
 }
 
 static void change_done(struct sim_tenant *t, const char *body)

@@ -477,21 +477,21 @@ static void commit_end(struct sim_transaction_client *c, enum sim_op_end end, bo
         transaction_end(c, t->in_doubt ? SIM_END_INFO : SIM_END_FAIL);
 }
 
-static void commit_answered(struct sim_transaction_client *c, int status,
+static void commit_answered(struct sim_transaction_client *c, const struct sim_answer *a,
                             const struct sim_results *r)
 {
-    enum sim_promise promise =
-        r->failed ? sim_refusal_check(&c->http, status, r->error) : SIM_NO_REFUSAL;
+    const enum wire_outcome outcome = r->failed ? sim_failure_check(a) : WIRE_OUTCOME_EXECUTED;
+    const bool is_key_lost = a->failure.rc == ERR_KEY_LOST;
 
     (void)conflict_check(c, r->error);
     c->t.op.raft_index = r->raft_index;
-    sim_probe(c->sim, SIM_PROBE_KEY_DISPLACED, status == 410);
-    if (status == 410)
+    sim_probe(c->sim, SIM_PROBE_KEY_DISPLACED, is_key_lost);
+    if (is_key_lost)
         c->t.keyed = false; /* a repetition cannot find out more */
-    if (promise == SIM_NO_REFUSAL || promise == SIM_ROLLED_BACK)
+    if (!r->failed || outcome == WIRE_OUTCOME_ROLLED_BACK)
         commit_end(c, r->failed ? SIM_END_FAIL : SIM_END_OK, true);
     else
-        commit_end(c, SIM_END_INFO, promise == SIM_MAY_BE_DONE);
+        commit_end(c, SIM_END_INFO, outcome != WIRE_OUTCOME_NOT_EXECUTED);
 }
 
 /* A request before COMMIT has failed. */
@@ -574,7 +574,8 @@ static void step_done(struct sim_transaction_client *c, const int64_t *row)
     t->at++;
 }
 
-static void step_failed(struct sim_transaction_client *c, int status, const struct sim_results *r)
+static void step_failed(struct sim_transaction_client *c, const struct sim_answer *a,
+                        const struct sim_results *r)
 {
     struct transaction *t = &c->t;
     const bool conflict = conflict_check(c, r->error);
@@ -593,7 +594,7 @@ static void step_failed(struct sim_transaction_client *c, int status, const stru
             steps_abandon(c, false);
         return;
     }
-    bool ended = sim_refusal_check(&c->http, status, r->error) == SIM_ROLLED_BACK;
+    bool ended = sim_failure_check(a) == WIRE_OUTCOME_ROLLED_BACK;
     sim_probe(c->sim, SIM_PROBE_HOLDER_ENDED, ended && !conflict && t->has_writer);
     steps_abandon(c, ended);
 }
@@ -639,7 +640,7 @@ static void on_answered(void *ctx, const struct sim_answer *a)
     if (c->sim->plan.only_sign_ups)
         require(c, SIM_C13, !r.failed, r.error);
     if (step == STEP_COMMIT) {
-        commit_answered(c, a->status, &r);
+        commit_answered(c, a, &r);
     } else if (step == STEP_ROLLBACK) {
         t->at++;
     } else {
@@ -649,7 +650,7 @@ static void on_answered(void *ctx, const struct sim_answer *a)
         for (uint32_t i = 0; i < done && i < t->sent; i++)
             step_done(c, r.rows[i]);
         if (r.failed)
-            step_failed(c, a->status, &r);
+            step_failed(c, a, &r);
     }
     pause_begin(c);
 }

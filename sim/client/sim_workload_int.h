@@ -4,14 +4,14 @@
  *      sim_transaction_client.c  the same for transactions, with sim_transaction_protocol.c
  *      sim_workload.c       think ─► choose ─► send ─► check the response ─► record ─► think
  *      sim_outcome.c        parses a response and decides how the operation ended
- *      sim_refusal.c        what an error response promises
+ *      sim_failure.c        the code and the outcome of an error response
  *      sim_http_request.c   encodes an operation as an HTTP request
  *      sim_http_client.c    connections */
 #ifndef SIM_CLIENT_INT_H
 #define SIM_CLIENT_INT_H
 
+#include "sim_failure.h"
 #include "sim_http_client.h"
-#include "sim_refusal.h"
 
 enum { LARGE_ROWS_MAX = 1500 };
 

@@ -52,7 +52,7 @@
     X(C12, "a read with a freshness limit comes from a node with leader contact within it")        \
     X(C13, "a transaction reads one state and its own writes, and commits on that state")          \
     X(C14, "settings, last_insert_rowid() and temporary tables belong to their client")            \
-    X(C15, "each error response is a known one, whose promise the other oracles check")            \
+    X(C15, "each error has a cause, and an outcome that its code can have")                        \
     X(C16, "generated SQL has the results and the effects that it has in a plain SQLite")          \
     X(C17, "invalid requests and those of operators get the specified responses")                  \
     X(C18, "each feature of the API gives the responses that its documents or a model predict")    \

@@ -37,9 +37,9 @@ static void finish(struct program *g, int rc, int expected, const char *what)
         }
         char *body = sim_single_request_bytes(s, sim_player_server(g->player, "self"), "POST",
                                               q->path, q->body, SIM_RESPONSE_LIMIT_NS, &status);
-        rc = client_pages_replied(g->remote, now(g), body ? status : CLIENT_PAGES_NO_RESPONSE,
-                                  body ? slice_of(body, sim_single_request_len(s))
-                                       : slice_str("broken"));
+        rc = client_pages_replied(
+            g->remote, now(g), body ? status : CLIENT_PAGES_NO_RESPONSE, WIRE_OUTCOME_UNKNOWN,
+            body ? slice_of(body, sim_single_request_len(s)) : slice_str("broken"));
         free(body);
     }
     sim_evaluated(s, SIM_C18);
@@ -211,7 +211,8 @@ static void late_commit_check(struct program *g)
     sim_text_put(&late, client_pages_request(g->remote)->body);
     sim_player_run(g->player, "wait 11s");
     EXPECT(g, ERR_TIMEOUT,
-           client_pages_replied(g->remote, now(g), CLIENT_PAGES_NO_RESPONSE, slice_str("")));
+           client_pages_replied(g->remote, now(g), CLIENT_PAGES_NO_RESPONSE, WIRE_OUTCOME_UNKNOWN,
+                                slice_str("")));
     begin(g, true);
     EXPECT(g, 0, client_pages_end(g->remote, now(g)));
     free(sim_single_request_bytes(g->player->sim, sim_player_server(g->player, "self"), "POST",

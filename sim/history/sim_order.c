@@ -185,6 +185,9 @@ static bool check_write(struct sight *s, const struct sim_client_op *d)
     if (must && times == 0)
         return REFUSE(s, of, "%s %llu was acknowledged and is not in the ledger",
                       sim_client_op_name(d->kind), (ULL)d->number);
+    if (d->was_executed && !has_condition(d) && d->kind != SIM_CLIENT_OP_ABORTED && times == 0)
+        return REFUSE(s, of, "%s %llu was reported as executed, and is not in the ledger",
+                      sim_client_op_name(d->kind), (ULL)d->number);
     if (!may && times)
         return REFUSE(s, of, "%s %llu %s, and is in the ledger", sim_client_op_name(d->kind),
                       (ULL)d->number, ok ? "found its condition not met" : "certainly failed");

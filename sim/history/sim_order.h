@@ -68,6 +68,7 @@ struct sim_client_op {
     bool forwarded;          /* another node has executed it */
     bool as_pages;           /* a program has executed it, so no row changes are captured */
     bool is_blind;           /* a write that does not ask for its position */
+    bool was_executed;       /* a write without a result: an error has had the outcome `executed` */
     bool swapped;            /* SWAP, CONDITION, UNCHANGED that are OK: it took effect */
     /* From the response; 0: not reported. */
     uint64_t position, raft_index, sequence;

@@ -13,7 +13,8 @@ struct mount_link {
     uint32_t node;
     const struct sim_grant *grant; /* of the mount when the operation began */
     struct buf request, response, hold_request;
-    int status;                            /* as for client_pages_replied, or NO_STATUS */
+    int status; /* as for client_pages_replied, or NO_STATUS */
+    enum wire_outcome outcome;
     void (*on_loop)(struct mount_link *l); /* NULL: it has run */
 };
 
@@ -31,6 +32,9 @@ static void result_set(struct mount_link *l, int status, struct slice body)
 
 static void on_answered(void *ctx, const struct sim_answer *a)
 {
+    struct mount_link *l = ctx;
+
+    l->outcome = a->failure.outcome;
     result_set(ctx, a->status, slice_of(a->body, a->len));
 }
 
@@ -76,6 +80,7 @@ static void post(struct mount_link *l, struct sim_http_client *http, struct buf 
 static void request_send(struct mount_link *l)
 {
     l->status = NO_STATUS;
+    l->outcome = WIRE_OUTCOME_UNKNOWN;
     post(l, &l->http, &l->request, client_pages_request(l->remote));
 }
 
@@ -163,7 +168,7 @@ static int link_run(struct mount_link *l, int rc, bool (*continues)(void *), voi
         if ((!first && continues && !continues(argument)) || !attempt(l, continues, argument))
             return ERR_BUSY;
         rc = client_pages_replied(l->remote, env_now_ns(l->mount->config.env), l->status,
-                                  buf_slice(&l->response));
+                                  l->outcome, buf_slice(&l->response));
         if (client_pages_hold_request(l->remote))
             loop_call(l, hold_send);
         else if (l->status != 200 && l->hold.due)

@@ -237,7 +237,7 @@ static int operation_finish(struct round *r, struct client_pages *remote, int rc
         (void)sim_go(r->sim, q->delay_ns, NULL);
         sim_text_put(&r->body, q->body);
         int status = ask(r, "POST", q->path);
-        rc = client_pages_replied(remote, world_now_ns(r->sim->world), status,
+        rc = client_pages_replied(remote, world_now_ns(r->sim->world), status, WIRE_OUTCOME_UNKNOWN,
                                   sim_text_slice(&r->answer));
     }
     return rc;

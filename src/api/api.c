@@ -64,8 +64,9 @@ static int api_common_headers(const struct api *a, bool cors, struct buf *b)
                   "X-Namespace, X-Namespace-Bin, X-Libsql-Client-Version, X-Turso-Encryption-Key";
         http_put_header(b, "Access-Control-Expose-Headers",
                         slice_str("Idempotency-Replayed, Location, Retry-After, WWW-Authenticate, "
-                                  "X-RQLITE-RAFT-ADDR, X-Rqlite-Cluster, X-Rqlite-Served-By, "
-                                  "X-Rqlite-Version"));
+                                  "X-RQLITE-RAFT-ADDR, X-Rqlite-Cluster, " WIRE_CODE_HEADER
+                                  ", " WIRE_OUTCOME_HEADER
+                                  ", X-Rqlite-Served-By, X-Rqlite-Version"));
     }
     http_put_header(b, "Access-Control-Allow-Methods", slice_str(methods));
     http_put_header(b, "Access-Control-Allow-Headers", slice_str(headers));

@@ -292,6 +292,8 @@ struct api_request { /* part of its connection; valid until the response */
         bool has_database;                    /* the default database of its user was considered */
     } auth;
     bool read_only; /* the client has the permission `query`, but not `execute` */
+    /* If its SQL fails as a whole. UNKNOWN unless it is one transaction: earlier statements are kept. */
+    enum wire_outcome sql_failure_outcome;
     uint64_t started_ns;
     uint64_t ticket; /* 0: no pending request in src/node */
     bool in_parts;   /* the head and a part of the body were sent */
@@ -559,7 +561,8 @@ const char *api_form_not_database(const struct http_message *m);   /* for a load
 enum { API_REPLY_PARTS_MAX = 3 };
 struct api_reply {
     int status;
-    const char *content_type; /* NULL: none */
+    struct wire_failure failure; /* for the headers; each status from 400 on needs one */
+    const char *content_type;    /* NULL: none */
     bool no_sniff, retry_after, replayed, preflight;
     const char *served_by; /* NULL: header absent */
     struct slice location; /* len 0: header absent */
@@ -579,11 +582,25 @@ void api_reply_part(struct api_request *r, struct slice bytes);
 void api_reply_end(struct api_request *r, struct slice bytes, struct slice tail);
 /* Abort the response: close the connection without ending the body. why is logged. */
 void api_reply_abort(struct api_request *r, const char *why);
-void api_reply_text(struct api_request *r, int status, const char *text); /* §1.4; newline added */
+/* Responds with an error as one line of text (§1.4). text: NULL or "": that of f.rc. */
+void api_reply_error(struct api_request *r, int status, struct wire_failure f, const char *text);
+/* The same for a request that was not executed, with the usual status of rc. */
+void api_refuse(struct api_request *r, int rc, const char *text);
+/* The same without a body. is_json: with the type JSON nevertheless (§1.4). */
+void api_refuse_empty(struct api_request *r, int rc, bool is_json);
 /* Responds with an error in the form that clients of libSQL show. */
-void api_reply_libsql_error(struct api_request *r, int status, const char *code, const char *text);
-void api_reply_empty(struct api_request *r, int status);
-void api_reply_empty_json(struct api_request *r, int status); /* empty, with type JSON (§1.4) */
+void api_reply_libsql_error(struct api_request *r, int status, struct wire_failure f,
+                            const char *code, const char *text);
+static inline struct wire_failure api_failure_of(const struct node_answer *a)
+{
+    return (struct wire_failure){a->rc, a->outcome};
+}
+/* Returns the answer to a request that src/node has not accepted. */
+static inline struct node_answer api_refusal(int rc)
+{
+    return (struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+}
+void api_reply_empty(struct api_request *r, int status); /* status: below 400 */
 void api_reply_json(struct api_request *r, struct slice body);
 void api_reply_location(struct api_request *r, int status, struct slice location);
 /* Writes the value of "results" for a request that failed as a whole.
@@ -598,6 +615,13 @@ static inline void api_status_put(struct api *a, struct buf *head, int status)
     http_put_status(head, status);
 }
 
+/* Appends the code and the outcome of an error to a head. */
+static inline void api_failure_put(struct buf *head, struct wire_failure f)
+{
+    http_put_header(head, WIRE_CODE_HEADER, slice_str(wire_failure_code(f.rc)));
+    http_put_header(head, WIRE_OUTCOME_HEADER, slice_str(wire_outcome_name(f.outcome)));
+}
+
 /* Send body, or a 503 if the buffer ran out of memory. */
 void api_reply_buf(struct api_request *r, const char *content_type, const struct buf *body);
 
@@ -605,12 +629,12 @@ void api_reply_buf(struct api_request *r, const char *content_type, const struct
 /* Respond with a 301 to the API of the leader, or with a 500 (§11.2, §11.3). */
 void api_redirect_leader(struct api_request *r);
 void api_leader_not_found(struct api_request *r, int status);
-/* Respond if rc means: there is no leader; another node is leader and the client requested a
+/* Respond if f means: there is no leader; another node is leader and the client requested a
  * redirect; or another node denied access. Otherwise returns false and sends nothing. */
-bool api_leader_refused(struct api_request *r, int rc);
+bool api_leader_refused(struct api_request *r, struct wire_failure f);
 /* Respond with 503 and the text for ERR_NOT_RESTORED and ERR_NOT_READY. Otherwise returns
  * false and sends nothing. text: borrowed, or NULL. */
-bool api_not_ready_explained(struct api_request *r, int rc, const char *text);
+bool api_not_ready_explained(struct api_request *r, struct wire_failure f, const char *text);
 /* Allocate a zeroed operation, which the caller frees, and bind it to the request. size >=
  * sizeof(struct api_op). If out of memory, sends the response and returns NULL. */
 void *api_op_begin(struct api_request *r, size_t size);
@@ -649,6 +673,7 @@ void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *fai
 void api_relay_within(struct api_request *r, uint32_t address, uint64_t timeout_ms,
                       api_relay_failed_fn *failed);
 const char *api_relay_text(int rc); /* for the client; static */
+struct wire_failure api_relay_failure(int rc);
 
 /* ---- queued writes (api_queue_request.c; §12) ------------------------------------------------ */
 
@@ -850,10 +875,10 @@ void api_db_load_text(struct api_request *r, struct slice sql,
 void api_db_reply_nothing(struct api_request *r, const char *served_by);
 /* Respond with the results or the error. Not for responses in parts. */
 void api_db_reply(struct api_request *r, const struct node_answer *answer);
-void api_db_reply_error(struct api_request *r, int status, const char *text);
+void api_db_reply_error(struct api_request *r, int status, struct wire_failure f, const char *text);
 /* The same with status 200 and "results":[], as in rqlite. For the three refusals that the request
  * itself causes: a disallowed pragma, a stale read, and a db_timeout before the first statement. */
-void api_db_reply_own_fault(struct api_request *r, const char *text);
+void api_db_reply_own_fault(struct api_request *r, struct wire_failure f, const char *text);
 uint32_t api_db_encode_options(const struct api_request *r); /* of a REQUEST */
 uint16_t api_db_cmd_flags(const struct api_request *r);
 void api_db_transaction(struct api_request *r); /* api_db_transaction.c */

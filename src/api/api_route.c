@@ -191,10 +191,10 @@ static const struct api_route *route_find(struct slice path)
 static void path_refuse(struct api_request *r)
 {
     if (slice_begins_with(r->path, "/db/transaction"))
-        api_reply_text(r, 404,
-                       "expected /db/transaction/ID, followed by nothing, /commit or /rollback");
+        api_refuse(r, ERR_NOT_FOUND,
+                   "expected /db/transaction/ID, followed by nothing, /commit or /rollback");
     else
-        api_reply_empty(r, 404);
+        api_refuse_empty(r, ERR_NOT_FOUND, false);
 }
 
 static const struct api_route database_route = {
@@ -245,11 +245,12 @@ static bool route_choose_after_prefix(struct api_request *r)
     if (manages || (r->route && r->route->scope != CLUSTER))
         return true;
     if (r->route)
-        api_reply_text(r, 404, "this endpoint concerns the whole cluster: omit /databases/NAME");
+        api_refuse(r, ERR_NOT_FOUND,
+                   "this endpoint concerns the whole cluster: omit /databases/NAME");
     else if (text_is_one_of(r->database, "v1 v2 v3 v3-protobuf") &&
              text_is_one_of(r->path, "/pipeline /cursor /execute /batch"))
         api_reply_libsql_error(
-            r, 404, "URL_INVALID",
+            r, 404, wire_refusal(ERR_NOT_FOUND), "URL_INVALID",
             "the name of the database is missing: end the URL with a slash, as in "
             "/databases/NAME/");
     else
@@ -262,7 +263,7 @@ static bool route_choose_in_namespace(struct api_request *r)
 {
     r->route = namespace_route_find(r->path);
     if (!r->route)
-        api_reply_libsql_error(r, 404, "NOT_SUPPORTED",
+        api_reply_libsql_error(r, 404, wire_refusal(ERR_NOT_SUPPORTED), "NOT_SUPPORTED",
                                "not supported: a namespace has DELETE, POST create, POST "
                                "fork/NAME, GET and POST config, and GET stats");
     return r->route != NULL;
@@ -310,9 +311,11 @@ static bool token_read(struct api_request *r)
     const struct http_header *h = http_header_find(r->message, WIRE_LEASE_HEADER);
 
     if (h && !hex_parse(h->value, &r->lease_token))
-        api_reply_text(r, 400, WIRE_LEASE_HEADER " must be the token of a lease, in hexadecimal");
+        api_refuse(r, ERR_INVALID,
+                   WIRE_LEASE_HEADER " must be the token of a lease, in hexadecimal");
     else if (r->lease_token && route_ignores_token(r))
-        api_reply_text(r, 400, "queues, transactions and libSQL do not support " WIRE_LEASE_HEADER);
+        api_refuse(r, ERR_INVALID,
+                   "queues, transactions and libSQL do not support " WIRE_LEASE_HEADER);
     else
         return true;
     return false;
@@ -332,13 +335,14 @@ static bool route_refuses(struct api_request *r)
 
     if ((route_is_of_libsql(r) || route->perms == AUTH_LOAD) && api_write_options_refused(r) &&
         !is_conditional_load(r)) {
-        api_reply_text(r, 400,
-                       "this endpoint supports neither an Idempotency-Key nor a condition: use "
-                       "/db/execute or /db/request");
+        api_refuse(r, ERR_INVALID,
+                   "this endpoint supports neither an Idempotency-Key nor a condition: use "
+                   "/db/execute or /db/request");
         return true;
     }
     if (r->database.len > 0 && route->scope == ONLY_DEFAULT) {
-        api_reply_text(r, 501, "not supported: this works only for the database \"default\"");
+        api_refuse(r, ERR_NOT_SUPPORTED,
+                   "not supported: this works only for the database \"default\"");
         return true;
     }
     return false;
@@ -347,7 +351,7 @@ static bool route_refuses(struct api_request *r)
 static void route_prepared(struct api_request *r, const struct node_answer *a)
 {
     if (a->rc)
-        api_database_failed(r, a->rc, a->text);
+        api_database_failed(r, api_failure_of(a), a->text);
     else
         r->route->handle(r);
 }
@@ -366,7 +370,7 @@ static bool route_lacks_data(struct api_request *r)
     const bool uses_catalog = route->perms == AUTH_LIST || route->perms == AUTH_DATABASES;
     if (!route_is_of_database(route) && !uses_catalog)
         return false;
-    api_reply_text(r, 503, refusal);
+    api_refuse(r, ERR_NOT_READY, refusal);
     return true;
 }
 
@@ -383,6 +387,7 @@ static void method_refuse(struct api_request *r)
                    methods & POST ? "POST, " : "", methods & PUT ? "PUT, " : "",
                    methods & PATCH ? "PATCH, " : "", methods & DELETE ? "DELETE, " : "");
     api_reply(r, &(struct api_reply){.status = 405,
+                                     .failure = wire_refusal(ERR_NOT_SUPPORTED),
                                      .content_type = r->route->json ? API_TYPE_JSON : NULL,
                                      .headers = slice_str(allow)});
 }
@@ -409,19 +414,17 @@ static void route_authorized(struct api_request *r, enum auth_queue_result answe
         answer == AUTH_QUEUE_YES && needs_admission ? api_conn_admit(r->conn) : NULL;
 
     if (refusal)
-        api_reply_text(r, 503, refusal);
+        api_refuse(r, ERR_TOO_MANY_CONNECTIONS, refusal);
     else if (answer == AUTH_QUEUE_YES)
         route_handle(r);
     else if (answer == AUTH_QUEUE_FULL)
-        api_reply_text(r, 503, "too many passwords are being checked, try again");
+        api_refuse(r, ERR_FULL, "too many passwords are being checked, try again");
     else if (r->route->perms == PERMS_OF_LIBSQL)
         api_hrana_unauthorized(r);
     else if (api_console_sign_in(r))
         return;
-    else if (r->route->json)
-        api_reply_empty_json(r, 401);
     else
-        api_reply_empty(r, 401);
+        api_refuse_empty(r, ERR_DENIED, r->route->json);
 }
 
 static void route_authorize(struct api_request *r)
@@ -438,9 +441,9 @@ static void route_authorize(struct api_request *r)
 static void parse_failed(struct api_request *r, int rc, const char *why_invalid)
 {
     if (rc == ERR_INVALID)
-        api_reply_text(r, 400, why_invalid);
+        api_refuse(r, ERR_INVALID, why_invalid);
     else
-        api_reply_text(r, 503, err_text_of(rc));
+        api_reply_error(r, 503, wire_refusal(rc), NULL);
 }
 
 static int target_decode(struct api_request *r, struct err_text *why)
@@ -482,7 +485,7 @@ static int route_parse(struct api_request *r)
     }
     rc = api_auth_read(r);
     if (rc != 0)
-        api_reply_text(r, 503, err_text_of(rc));
+        api_reply_error(r, 503, wire_refusal(rc), NULL);
     return rc;
 }
 
@@ -499,7 +502,7 @@ static bool route_is_misdirected(struct api_request *r)
     if (!r->asks_cluster)
         return false;
     if (!hex_parse(value, &known)) {
-        api_reply_text(r, 400, "X-Rqlite-Cluster must be store.cluster_id of /status, or 0");
+        api_refuse(r, ERR_INVALID, "X-Rqlite-Cluster must be store.cluster_id of /status, or 0");
         return true;
     }
     if (known == 0 || (node && node_is_of_cluster(node, known)))
@@ -509,7 +512,7 @@ static bool route_is_misdirected(struct api_request *r)
                   "this node belongs to cluster %016llx, not to %016llx. If the data has moved "
                   "there, as by a restore, restart the mount or program with --cluster %016llx",
                   own, (unsigned long long)known, own);
-    api_reply_text(r, 421, own ? why.text : "this node is starting, joining or stopping");
+    api_refuse(r, ERR_WRONG_CLUSTER, own ? why.text : "this node is starting, joining or stopping");
     return true;
 }
 

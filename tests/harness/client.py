@@ -6,6 +6,10 @@ import json
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 
 
+class Canceled(AssertionError):
+    """The node has canceled a request, for example because a load has replaced its database."""
+
+
 class Response:
     """A complete response: status, headers, and the body as bytes."""
 
@@ -21,6 +25,8 @@ class Response:
 
     def result(self):
         """The result of the first statement, which must have succeeded."""
+        if self.headers["X-Rqlite-Error"] == "CANCELED":
+            raise Canceled(self)
         assert self.status == 200, self
         decoded = self.json()
         assert "error" not in decoded, self

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import time
 
-from .client import NETWORK_ERRORS
+from .client import NETWORK_ERRORS, Canceled
 from .node import REPORTS, Node, free_ports
 from .wait import eventually, until
 
@@ -121,7 +121,7 @@ def wait_equal(nodes, limit_s=60):
     def equal():
         held = [content(n) for n in nodes]
         return held[0] if all(h == held[0] for h in held) else time.sleep(0.08)  # reading all rows is expensive
-    return until(equal, lambda: f"equal rows: {[(n.name, t, len(r)) for n in nodes for t, r in content(n)[1].items()]}", limit_s)
+    return until(equal, lambda: f"equal rows: {[(n.name, t, len(r)) for n in nodes for t, r in content(n)[1].items()]}", limit_s, [Canceled])
 
 
 def wait_equal_bytes(nodes, limit_s=30):

@@ -86,7 +86,7 @@ NUMBERS = {
     "src/node/membership/peers_recovery.c": "MAGIC",
     "src/service/backup/archive/archive_file.c": "VERSION",
 }
-NOT_ENCODED = r"_$|KINDS$|_COUNT$|(?<!VERSION)(?<!FORMAT)_MAX$|^SEGMENTS_RETAINED$|^WIRE_PAGES_(NOT_SENT|NO_RESPONSE|WRONG_SERVER)$"
+NOT_ENCODED = r"_$|KINDS$|_COUNT$|(?<!VERSION)(?<!FORMAT)_MAX$|^SEGMENTS_RETAINED$|^WIRE_REPETITION_|^WIRE_PAGES_(NOT_SENT|NO_RESPONSE|WRONG_SERVER)$"
 
 
 def numbers():

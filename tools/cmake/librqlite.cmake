@@ -5,7 +5,7 @@ foreach(module util http wire client_pages client_lease client_http client_vfs l
   get_target_property(sources rq_${module} SOURCES)
   list(APPEND library_sources ${sources})
 endforeach()
-list(FILTER library_sources INCLUDE REGEX "/src/(client|lib|format/http)/|/(assert|base64|buf|crc|date|err|hex|mem|mem_budget|prng|text|wire_catalog|wire_cmd|wire_delta|wire_negotiation|wire_page_edits|wire_pages|wire_settings)\\.c$")
+list(FILTER library_sources INCLUDE REGEX "/src/(client|lib|format/http)/|/(assert|base64|buf|crc|date|err|hex|mem|mem_budget|prng|text|wire_catalog|wire_cmd|wire_delta|wire_failure|wire_negotiation|wire_page_edits|wire_pages|wire_settings)\\.c$")
 
 add_library(rqlite_objects OBJECT ${library_sources})
 add_library(rqlite_shared SHARED)

@@ -64,7 +64,8 @@ def body_text(kind, media):
 
 def response_row(status, response):
     bodies = " or ".join(body_text(kind, media) for kind, media in response.get("content", {}).items())
-    headers = [f"Header `{name}`: {header['description']}" for name, header in response.get("headers", {}).items()]
+    # The headers of errors are references. They are the same everywhere, so only the introduction describes them.
+    headers = [f"Header `{name}`: {header['description']}" for name, header in response.get("headers", {}).items() if "$ref" not in header]
     return status, bodies, "<br>".join([response["description"], *headers])
 
 

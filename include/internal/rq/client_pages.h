@@ -13,6 +13,7 @@
 #ifndef RQ_CLIENT_PAGES_H
 #define RQ_CLIENT_PAGES_H
 
+#include <rq/wire/failure.h>
 #include <rq/wire/pages.h>
 
 enum { CLIENT_PAGES_PENDING = 1, CLIENT_PAGES_CACHE_PAGES_MIN = 8 };
@@ -156,14 +157,16 @@ const struct client_pages_request *client_pages_request(const struct client_page
 const struct client_pages_request *client_pages_hold_request(const struct client_pages *r);
 
 enum { CLIENT_PAGES_NOT_SENT = 0, CLIENT_PAGES_NO_RESPONSE = 1 };
-/* status: of HTTP, or one of the two above with the reason in body. body: borrowed for the call. */
+/* status: of HTTP, or one of the two above with the reason in body. outcome: of the header
+ * WIRE_OUTCOME_HEADER; UNKNOWN without it. body: borrowed for the call. */
 int client_pages_replied(struct client_pages *r, uint64_t now_ns, int status,
-                         struct slice body) MUST_USE;
+                         enum wire_outcome outcome, struct slice body) MUST_USE;
 /* A transport without HTTP calls one of these two in place of client_pages_replied. reply: valid for the
  * request. The arguments are borrowed for the call. */
 int client_pages_attempt_succeeded(struct client_pages *r, uint64_t now_ns,
                                    const struct wire_pages_reply *reply) MUST_USE;
 int client_pages_attempt_failed(struct client_pages *r, uint64_t now_ns,
-                                enum wire_pages_result result, const char *text) MUST_USE;
+                                enum wire_pages_result result, enum wire_outcome outcome,
+                                const char *text) MUST_USE;
 
 #endif

@@ -15,6 +15,7 @@
 #include <rq/raft.h>
 #include <rq/util/buf.h>
 #include <rq/util/slice.h>
+#include <rq/wire/failure.h>
 #include <rq/wire/settings.h>
 #include <rq/wire/version.h>
 
@@ -394,17 +395,6 @@ struct wire_phases {
     uint64_t wait_ns;   /* submitted → execution began */
     uint64_t run_ns;
 };
-/* What a request that has failed has done to the database. It says nothing of earlier attempts. */
-enum wire_outcome {
-    WIRE_OUTCOME_UNKNOWN,      /* it may be committed, now or later */
-    WIRE_OUTCOME_NOT_EXECUTED, /* it has not reached the writer, or it only reads */
-    WIRE_OUTCOME_ROLLED_BACK,  /* it was ended, and whatever it had changed was taken back */
-    WIRE_OUTCOME_COMMITTED,    /* only its results are missing */
-};
-static inline bool wire_changed_nothing(enum wire_outcome outcome)
-{
-    return outcome == WIRE_OUTCOME_NOT_EXECUTED || outcome == WIRE_OUTCOME_ROLLED_BACK;
-}
 struct wire_forward_answer {
     int32_t rc;
     enum wire_outcome outcome; /* if rc != 0 */

@@ -8,10 +8,10 @@
 
 static void relay_failed(struct api_request *r, int rc)
 {
-    api_reply_text(r, 503,
-                   rc == ERR_RESET
-                       ? "the leader has not responded, and may still make the backup: try again"
-                       : "the leader cannot be reached: try again");
+    api_reply_error(r, 503, api_relay_failure(rc),
+                    rc == ERR_RESET
+                        ? "the leader has not responded, and may still make the backup: try again"
+                        : "the leader cannot be reached: try again");
 }
 
 /* A relayed request cannot circle: a former leader passes it on only to the leader of a later term. */
@@ -27,9 +27,9 @@ static void not_leader_reply(struct api_request *r)
     else if (status.role != RAFT_LEADER)
         api_relay(r, node_leader_http_address(r->conn->api->node), relay_failed);
     else
-        api_reply_text(r, 503,
-                       "this leader makes no backups yet: it was just elected, or the cluster was "
-                       "restored and has not been written to");
+        api_refuse(r, ERR_NOT_READY,
+                   "this leader makes no backups yet: it was just elected, or the cluster was "
+                   "restored and has not been written to");
 }
 
 static void backup_done(void *ctx, int rc, uint64_t index, const char *why)
@@ -46,7 +46,8 @@ static void backup_done(void *ctx, int rc, uint64_t index, const char *why)
     else if (rc == ERR_NOT_LEADER)
         not_leader_reply(r);
     else
-        api_reply_text(r, rc == ERR_IO ? 500 : 503, why);
+        api_reply_error(r, rc == ERR_IO ? 500 : 503,
+                        (struct wire_failure){rc, WIRE_OUTCOME_UNKNOWN}, why);
 }
 
 static bool follows_leader(struct node *n)
@@ -70,8 +71,8 @@ void api_auto_backup(struct api_request *r)
         return;
     }
     if (!history->back_up) {
-        api_reply_text(r, 400,
-                       "there are no automatic backups: start the voters with -auto-backup");
+        api_refuse(r, ERR_INVALID,
+                   "there are no automatic backups: start the voters with -auto-backup");
         return;
     }
     struct api_op *op = api_op_begin(r, sizeof(*op));

@@ -75,13 +75,13 @@ static void confirmed(void *ctx, int rc, const char *why)
     if (rc == 0) {
         api_reply_empty(r, 200);
     } else if (rc == ERR_VERSION) {
-        api_reply_text(r, 409, why);
+        api_reply_error(r, 409, wire_refusal(rc), why);
     } else if (rc == ERR_DENIED) {
-        (void)api_leader_refused(r, rc);
+        api_auth_denied_remote(r);
     } else {
         (void)err_set(&text, rc, "%s: repeat the request to learn whether the version has risen",
                       text_or(why, err_text_of(rc)));
-        api_reply_text(r, 503, text.text);
+        api_reply_error(r, 503, (struct wire_failure){rc, WIRE_OUTCOME_UNKNOWN}, text.text);
     }
 }
 
@@ -94,10 +94,9 @@ static void version_confirm(struct api_request *r)
 
     int rc = version_parse(r, &request.version);
     if (rc) {
-        api_reply_text(r, err_http_status(rc),
-                       rc == ERR_INVALID
-                           ? "the body must be {\"version\": N}, with N from 1 to 65535"
-                           : err_text_of(rc));
+        api_refuse(r, rc,
+                   rc == ERR_INVALID ? "the body must be {\"version\": N}, with N from 1 to 65535"
+                                     : err_text_of(rc));
         return;
     }
     struct api_op *op = api_op_begin(r, sizeof(*op));
@@ -117,7 +116,7 @@ void api_cluster_version(struct api_request *r)
     if (confirms && !api_auth_also(r, AUTH_REMOVE, r->database, api_cluster_version))
         return;
     if (!api_node_status(r->conn->api, &status) || status.member_count == 0)
-        api_reply_text(r, 503, "this node is starting, or is not in a cluster yet");
+        api_refuse(r, ERR_NOT_READY, "this node is starting, or is not in a cluster yet");
     else if (confirms)
         version_confirm(r);
     else

@@ -37,6 +37,7 @@ static void file_reply(struct api_request *r, const struct console_file *file, i
     ASSERT(len > 0);
     ASSERT((size_t)len < sizeof(headers));
     const struct api_reply reply = {.status = known ? 304 : status,
+                                    .failure = wire_refusal(status == 401 ? ERR_DENIED : 0),
                                     .content_type = file->type,
                                     .no_sniff = true,
                                     .no_challenge = status == 401,
@@ -47,7 +48,8 @@ static void file_reply(struct api_request *r, const struct console_file *file, i
     if (!has_body || mem_account_admits(api_conn_account(r->conn, NODE_MEMORY_EXECUTION), body.len))
         api_reply(r, &reply);
     else
-        api_reply_text(r, 503, "too many responses are waiting for their clients; try again later");
+        api_refuse(r, ERR_FULL,
+                   "too many responses are waiting for their clients; try again later");
 }
 
 void api_openapi(struct api_request *r)
@@ -76,7 +78,7 @@ void api_console(struct api_request *r)
     if (file)
         file_reply(r, file, 200);
     else
-        api_reply_text(r, 404, "404 page not found");
+        api_refuse(r, ERR_NOT_FOUND, "404 page not found");
 }
 
 bool api_console_sign_in(struct api_request *r)

@@ -40,7 +40,7 @@ bool api_database_record(struct api_request *r, const struct node_answer *found,
         found->rc ? NULL : catalog_find_id(node_catalog(a->node), found->database_id);
 
     if (!record) {
-        api_database_failed(r, found->rc ? found->rc : ERR_NO_DATABASE, found->text);
+        api_database_failed(r, wire_refusal(found->rc ? found->rc : ERR_NO_DATABASE), found->text);
         return false;
     }
     *out = record_view(a, record);
@@ -252,12 +252,12 @@ static void list(struct api_request *r, const struct node_answer *found)
     struct buf text;
 
     if (found->rc) {
-        api_database_failed(r, found->rc, found->text);
+        api_database_failed(r, api_failure_of(found), found->text);
         return;
     }
     const int rc = listing_parse(r, &l, &why);
     if (rc) {
-        api_database_failed(r, rc, why.text);
+        api_database_failed(r, wire_refusal(rc), why.text);
         return;
     }
     document_begin(r, &w, &text);
@@ -441,13 +441,13 @@ void api_database_changed(struct api_request *r, const struct node_answer *a)
         struct err_text why;
         (void)err_set(&why, 0, "%.300s; the request may have been executed",
                       text_or(a->text, err_text_of(a->rc)));
-        api_reply_text(r, 502, why.text);
+        api_reply_error(r, 502, api_failure_of(a), why.text);
         return;
     }
     if (a->rc == ERR_ABORTED && r->params.has_if_index)
-        api_reply_text(r, 412, text_or(a->text, "condition not met"));
+        api_refuse(r, ERR_CONDITION, a->text);
     else if (a->rc)
-        api_database_failed(r, a->rc, a->text);
+        api_database_failed(r, api_failure_of(a), a->text);
     else
         api_reply(r,
                   &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
@@ -463,10 +463,9 @@ static bool change_is_permitted(struct api_request *r, const struct wire_catalog
     return c->new_name.len == 0 || api_auth_also(r, AUTH_DATABASES, c->new_name, api_database);
 }
 
-/* Each step of a request reads the plan from its body again. Returns false after a response. */
-static bool plan_get(struct api_request *r, struct api_database_plan *plan)
+/* Each step of a request reads the plan from its body again. */
+static int plan_read(struct api_request *r, struct api_database_plan *plan, struct err_text *why)
 {
-    struct err_text why;
 
     *plan = (struct api_database_plan){
         .change = {.operation = WIRE_CATALOG_ALTER, .name = api_database_name(r)}};
@@ -474,9 +473,17 @@ static bool plan_get(struct api_request *r, struct api_database_plan *plan)
         plan->change.operation = WIRE_CATALOG_CREATE;
     else if (r->message->method == HTTP_METHOD_DELETE)
         plan->change.operation = WIRE_CATALOG_DROP;
-    const int rc = plan_parse(r, plan, &why);
+    return plan_parse(r, plan, why);
+}
+
+/* For the steps before the first change. Returns false after a response. */
+static bool plan_get(struct api_request *r, struct api_database_plan *plan)
+{
+    struct err_text why;
+    const int rc = plan_read(r, plan, &why);
+
     if (rc)
-        api_database_failed(r, rc == ERR_NOMEM ? rc : ERR_INVALID, why.text);
+        api_database_failed(r, wire_refusal(rc == ERR_NOMEM ? rc : ERR_INVALID), why.text);
     return rc == 0;
 }
 
@@ -499,16 +506,25 @@ static void settings_changed(struct api_request *r, const struct node_answer *a)
     (void)err_set(&why, 0, "the database %.*s%s: %.*s", (int)name.len, (const char *)name.data,
                   created ? " was created, but its settings need a PATCH" : "", (int)error.len,
                   (const char *)error.data);
-    api_reply_text(r, result ? 400 : 502, why.text);
+    struct wire_failure f = {a->rc ? a->rc : ERR_NOMEM, WIRE_OUTCOME_UNKNOWN};
+    if (result) /* a creation without its settings has taken effect in part */
+        f = created ? (struct wire_failure){ERR_INVALID, WIRE_OUTCOME_UNKNOWN}
+                    : wire_refusal(ERR_INVALID);
+    api_reply_error(r, result ? 400 : 502, f, why.text);
 }
 
 static void settings_change(struct api_request *r, const struct node_answer *created)
 {
     struct api_database_plan plan;
 
-    if (created->rc)
+    if (created->rc) {
         api_database_changed(r, created);
-    else if (plan_get(r, &plan))
+        return;
+    }
+    const int rc = plan_read(r, &plan, NULL);
+    if (rc)
+        settings_changed(r, &(struct node_answer){.rc = rc, .text = err_text_of(rc)});
+    else
         api_database_settings(r, &plan.settings, settings_changed);
 }
 
@@ -518,7 +534,7 @@ static void fork_begin(struct api_request *r, const struct node_answer *found)
     struct api_database_plan plan;
 
     if (found->rc && found->rc != ERR_NO_DATABASE) {
-        api_database_failed(r, found->rc, found->text);
+        api_database_failed(r, api_failure_of(found), found->text);
         return;
     }
     if (!plan_get(r, &plan))

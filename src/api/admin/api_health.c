@@ -95,9 +95,10 @@ void api_health_reply(struct api_request *r, int status, struct slice checks)
     json_put_slice(&w, "checks", checks);
     json_object_end(&w);
     if (body.failed)
-        api_reply_text(r, 503, err_text_of(body.failed));
+        api_reply_error(r, 503, wire_refusal(body.failed), NULL);
     else
         api_reply(r, &(struct api_reply){.status = status,
+                                         .failure = wire_refusal(status == 200 ? 0 : ERR_NOT_READY),
                                          .content_type = API_TYPE_JSON,
                                          .parts = {buf_slice(&body)}});
     buf_fini(&body);

@@ -24,7 +24,9 @@ static void found(void *ctx, int rc, struct slice text)
     } else if (r) {
         (void)err_set(&why, rc, "cannot read the history: %.*s", (int)text.len,
                       (const char *)text.data);
-        api_reply_text(r, 503, why.text);
+        /* The errors of a store, such as DENIED, would seem to be about this request. */
+        const bool is_of_node = rc == ERR_NOMEM || rc == ERR_CANCELED;
+        api_reply_error(r, 503, wire_refusal(is_of_node ? rc : ERR_IO), why.text);
     }
     mem_free(ctx);
 }
@@ -76,7 +78,8 @@ static bool search_begin(struct api_turn *t, bool may_wait)
     if (rc == ERR_BUSY && may_wait)
         return false;
     if (rc != 0) {
-        api_reply_text(api_op_end(&op->op), rc == ERR_INVALID ? 400 : 503, why.text);
+        api_reply_error(api_op_end(&op->op), rc == ERR_INVALID ? 400 : 503, wire_refusal(rc),
+                        why.text);
         mem_free(op);
     }
     return true;
@@ -94,13 +97,13 @@ static void search(struct api_request *r, uint64_t database_id, bool with_catalo
     uint32_t count = 0;
 
     if (http_query_parse(r->query_raw, &r->conn->arena, params, PARAMS_MAX, &count, &why) != 0) {
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM)); /* the router has checked the syntax */
+        api_refuse(r, ERR_NOMEM, NULL); /* the router has checked the syntax */
         return;
     }
     for (uint32_t i = 0; i < count; i++) {
         const char *error = param_take(&params[i], &q);
         if (error) {
-            api_reply_text(r, 400, error);
+            api_refuse(r, ERR_INVALID, error);
             return;
         }
     }
@@ -120,7 +123,7 @@ static void search(struct api_request *r, uint64_t database_id, bool with_catalo
 static void search_named(struct api_request *r, const struct node_answer *a)
 {
     if (a->rc)
-        api_database_failed(r, a->rc, a->text);
+        api_database_failed(r, api_failure_of(a), a->text);
     else
         search(r, a->database_id, false);
 }
@@ -128,7 +131,7 @@ static void search_named(struct api_request *r, const struct node_answer *a)
 static void search_default(struct api_request *r, enum auth_queue_result manages_all)
 {
     if (manages_all == AUTH_QUEUE_FULL)
-        api_reply_text(r, 503, "too many passwords are being checked, try again");
+        api_refuse(r, ERR_FULL, "too many passwords are being checked, try again");
     else
         search(r, WIRE_DEFAULT_ID, manages_all == AUTH_QUEUE_YES);
 }
@@ -156,18 +159,18 @@ static void restore_begin(struct api_request *r, const struct node_answer *a)
 
     const int rc = api_database_body(r, &v, &why);
     if (rc == ERR_NOMEM)
-        api_reply_text(r, 503, why.text);
+        api_refuse(r, ERR_NOMEM, why.text);
     else if (rc || (v && (v->next || !slice_equal_str(v->key, "at") || v->text.len == 0)))
-        api_reply_text(r, 400, "the body must be {\"at\": TIME} or {\"at\": INDEX}");
+        api_refuse(r, ERR_INVALID, "the body must be {\"at\": TIME} or {\"at\": INDEX}");
     else if (a->rc != 0 && a->rc != ERR_NO_DATABASE)
-        api_database_failed(r, a->rc, a->text);
+        api_database_failed(r, api_failure_of(a), a->text);
     else if (!v && is_being_created(r))
-        api_reply_text(r, 503,
-                       "the database is still being created by an unfinished restore, fork or "
-                       "load: wait, or drop it");
+        api_refuse(r, ERR_NOT_READY,
+                   "the database is still being created by an unfinished restore, fork or "
+                   "load: wait, or drop it");
     else if (!v && a->rc == 0)
-        api_reply_text(
-            r, 400,
+        api_refuse(
+            r, ERR_INVALID,
             "the database exists, so a restore needs a moment: {\"at\": TIME} or {\"at\": INDEX}");
     else
         api_load_past(r, v ? v->text : slice_str(""), a);
@@ -176,7 +179,8 @@ static void restore_begin(struct api_request *r, const struct node_answer *a)
 void api_restore(struct api_request *r)
 {
     if (api_write_options_refused(r))
-        api_reply_text(r, 400, "this endpoint supports neither an Idempotency-Key nor a condition");
+        api_refuse(r, ERR_INVALID,
+                   "this endpoint supports neither an Idempotency-Key nor a condition");
     else /* a stale catalog could lack the last drop of this name */
         api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, restore_begin);
 }

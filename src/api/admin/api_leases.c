@@ -85,7 +85,7 @@ static void replied(void *ctx, const struct node_answer *a)
     r->ticket = 0;
     if (a->rc) {
         api_conn_watch_end(r->conn, false); /* the client continues at another node */
-        api_database_failed(r, a->rc, a->text);
+        api_database_failed(r, api_failure_of(a), a->text);
     } else if (r->message->method == HTTP_METHOD_DELETE) {
         api_reply_json(r, slice_str("{}"));
     } else {
@@ -108,11 +108,11 @@ void api_lease(struct api_request *r)
         struct err_text refusal;
 
         if (wire_format_is_refused(r->message->body, formats, &refusal)) {
-            api_reply_text(r, 400, refusal.text);
+            api_reply_error(r, 400, wire_refusal(ERR_VERSION), refusal.text);
             return;
         }
         if (wire_lease_request_get(r->message->body, &q) || q.operation > WIRE_LEASE_RELEASE) {
-            api_reply_text(r, 400, "this is no request of --single");
+            api_refuse(r, ERR_INVALID, "this is no request of --single");
             return;
         }
         request.f.timeout_ms = LEADER_MS;
@@ -121,7 +121,7 @@ void api_lease(struct api_request *r)
     }
     const int rc = submit(r->conn->api, request, &q, replied, r);
     if (rc)
-        replied(r, &(struct node_answer){.rc = rc});
+        replied(r, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED});
 }
 
 /* ---- GET ------------------------------------------------------------------------------------- */
@@ -158,7 +158,7 @@ static void list_reply(struct api_request *r)
 static void relay_failed(struct api_request *r, int rc)
 {
     (void)rc;
-    api_reply_text(r, 503, "no leader has responded: list the leases again");
+    api_refuse(r, ERR_NO_LEADER, "no leader has responded: list the leases again");
 }
 
 static void catalog_is_current(struct api_request *r, const struct node_answer *found)
@@ -166,7 +166,7 @@ static void catalog_is_current(struct api_request *r, const struct node_answer *
     struct node_status status;
 
     if (found->rc)
-        api_database_failed(r, found->rc, found->text);
+        api_database_failed(r, api_failure_of(found), found->text);
     else if (api_node_status(r->conn->api, &status) && status.role == RAFT_LEADER)
         list_reply(r);
     else

@@ -34,14 +34,24 @@ static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32
     return root->kind == JSON_VALUE_OBJECT ? 0 : ERR_PROTOCOL;
 }
 
+/* The leader refuses a change before it proposes it. Only these errors can come afterwards. */
+static enum wire_outcome outcome_of(int rc)
+{
+    const bool is_interruption = rc == ERR_LEADERSHIP_LOST || rc == ERR_TIMEOUT ||
+                                 rc == ERR_RESET || rc == ERR_CANCELED || rc == ERR_PROTOCOL;
+
+    return is_interruption ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED;
+}
+
 static void reply_failed(struct api_request *r, bool stepdown, int rc, const char *why)
 {
+    const struct wire_failure f = {rc, outcome_of(rc)};
     struct err_text text;
-    if (api_leader_refused(r, rc))
+    if (api_leader_refused(r, f))
         return;
     const bool is_temporary = rc == ERR_NOT_OPEN || rc == ERR_NOT_READY || rc == ERR_FULL;
     (void)err_set(&text, rc, "%s%s", stepdown ? "stepdown: " : "", text_or(why, err_text_of(rc)));
-    api_reply_text(r, is_temporary ? 503 : 500, text.text);
+    api_reply_error(r, is_temporary ? 503 : 500, f, text.text);
 }
 
 static void member_done(void *ctx, int rc, const char *why)
@@ -93,11 +103,11 @@ void api_remove(struct api_request *r)
     uint32_t members = 0;
     const int parsed = id_parse(r->message->body, &r->conn->arena, &id, &members);
     if (parsed == ERR_NOMEM) {
-        api_reply_text(r, 503, err_text_of(parsed));
+        api_reply_error(r, 503, wire_refusal(parsed), NULL);
         return;
     }
     if (parsed != 0 || members != 1 || id.data == NULL) {
-        api_reply_empty_json(r, 400);
+        api_refuse_empty(r, ERR_INVALID, true);
         return;
     }
     if (!a->node) {
@@ -193,12 +203,12 @@ static void leader_post(struct api_request *r)
         slice_equal_str(http_header_value(r->message, "Content-Type"), "application/json")) {
         int rc = id_parse(r->message->body, &r->conn->arena, &id, &members);
         if (rc != 0) {
-            api_reply_text(r, err_http_status(rc), id_error_text(rc));
+            api_refuse(r, rc == ERR_PROTOCOL ? ERR_INVALID : rc, id_error_text(rc));
             return;
         }
     }
     if (!api_node_status(a, &status)) {
-        api_reply_text(r, 503, "stepdown: store not open");
+        api_refuse(r, ERR_NOT_OPEN, "stepdown: store not open");
         return;
     }
     bool leads = status.role == RAFT_LEADER;

@@ -543,7 +543,7 @@ void api_metrics(struct api_request *r)
     struct buf text;
     struct metrics *m = mem_zalloc(sizeof(*m));
     if (!m) {
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM));
+        api_refuse(r, ERR_NOMEM, NULL);
         return;
     }
     buf_init(&text, METRICS_BYTES_MAX);

@@ -9,7 +9,7 @@ void api_pprof(struct api_request *r)
     const struct api *a = r->conn->api;
     struct buf text;
     if (!slice_equal_str(r->path, "/debug/pprof/cmdline")) {
-        api_reply_text(r, 404, "Unknown profile");
+        api_refuse(r, ERR_NOT_FOUND, "Unknown profile");
         return;
     }
     buf_init(&text, 1024 * 1024);
@@ -76,8 +76,7 @@ static void analyzed(struct api_request *r, void *state)
     struct analysis *a = state;
     const int rc = a->rc ? a->rc : r->conn->text.failed;
     if (rc != 0) {
-        api_reply_text(r, rc == ERR_INVALID ? 400 : err_http_status(rc),
-                       rc == ERR_INVALID ? a->why.text : err_text_of(rc));
+        api_refuse(r, rc, rc == ERR_INVALID ? a->why.text : NULL);
         return;
     }
     if (api_params_has(&r->params, API_FLAG_TIMINGS))
@@ -92,7 +91,7 @@ void api_db_sql(struct api_request *r)
 {
     struct analysis a = {0};
     if (r->message->method == HTTP_METHOD_GET && !r->params.has_q)
-        api_reply_text(r, 400, "query not specified");
+        api_refuse(r, ERR_INVALID, "query not specified");
     else
         api_job_run(r, api_request_bytes(r), analyze, analyzed, &a, sizeof(a));
 }

@@ -11,7 +11,7 @@ static void changed(struct api_request *r, const struct node_answer *a)
     if (a->rc == 0)
         api_reply_empty(r, 200);
     else if (a->rc == ERR_EXISTS) /* programs look for this status and these words */
-        api_reply_libsql_error(r, 400, "EXISTS", "the namespace already exists");
+        api_reply_libsql_error(r, 400, api_failure_of(a), "EXISTS", "the namespace already exists");
     else
         api_database_changed(r, a);
 }
@@ -101,9 +101,9 @@ static bool plan_parse(struct api_request *r, struct api_database_plan *plan)
     for (; v && rc == 0; v = v->next)
         rc = field_parse(v, plan, &why);
     if (rc == ERR_NOMEM)
-        api_reply_libsql_error(r, 503, "NOMEM", why.text);
+        api_reply_libsql_error(r, 503, wire_refusal(rc), "NOMEM", why.text);
     else if (rc)
-        api_reply_libsql_error(r, 400, "INVALID", why.text);
+        api_reply_libsql_error(r, 400, wire_refusal(ERR_INVALID), "INVALID", why.text);
     return rc == 0;
 }
 
@@ -165,7 +165,7 @@ static void fork_source_found(struct api_request *r, const struct node_answer *f
     if (plan.at.len > 0 && plan.at.data[plan.at.len - 1] != 'Z') {
         char *at = arena_dup(&r->conn->arena, plan.at.data, plan.at.len);
         if (!at) {
-            api_database_failed(r, ERR_NOMEM, NULL);
+            api_database_failed(r, wire_refusal(ERR_NOMEM), NULL);
             return;
         }
         at[plan.at.len] = 'Z'; /* in place of the NUL */
@@ -177,7 +177,7 @@ static void fork_source_found(struct api_request *r, const struct node_answer *f
 void api_namespace_fork(struct api_request *r)
 {
     if (!wire_database_name_is_valid(fork_name(r)))
-        api_reply_text(r, 400, API_DATABASE_NAME_RULE);
+        api_refuse(r, ERR_INVALID, API_DATABASE_NAME_RULE);
     else if (api_auth_also(r, AUTH_DATABASES, fork_name(r), api_namespace_fork))
         api_database_find(r, fork_source_found);
 }

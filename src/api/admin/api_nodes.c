@@ -212,7 +212,7 @@ void api_nodes(struct api_request *r)
     bool all = api_params_has(&r->params, API_FLAG_NONVOTERS);
     struct node_status status;
     if (!api_node_status(r->conn->api, &status)) {
-        api_reply_text(r, 503, "store nodes: store not open");
+        api_refuse(r, ERR_NOT_OPEN, "store nodes: store not open");
         return;
     }
     enum nodes_shape shape = slice_equal_str(r->params.ver, "2") ? NODES_LIST : NODES_BY_ID;

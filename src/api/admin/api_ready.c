@@ -40,8 +40,10 @@ static void ready_line(struct buf *text, const char *line)
 
 static void text_reply(struct api_request *r, int status, struct slice text)
 {
-    api_reply(
-        r, &(struct api_reply){.status = status, .content_type = API_TYPE_TEXT, .parts = {text}});
+    api_reply(r, &(struct api_reply){.status = status,
+                                     .failure = wire_refusal(status == 200 ? 0 : ERR_NOT_READY),
+                                     .content_type = API_TYPE_TEXT,
+                                     .parts = {text}});
 }
 
 static void ready_free(struct ready_op *op)
@@ -58,7 +60,7 @@ static void ready_end(struct ready_op *op, int status, const char *line)
     if (line)
         ready_line(&op->text, line);
     if (r && op->text.failed)
-        api_reply_text(r, 503, err_text_of(op->text.failed));
+        api_reply_error(r, 503, wire_refusal(op->text.failed), NULL);
     else if (r)
         op->reply(r, status, buf_slice(&op->text));
     ready_free(op);

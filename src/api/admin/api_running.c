@@ -38,7 +38,7 @@ void api_running(struct api_request *r)
     cJSON *list = cJSON_AddArrayToObject(root, "requests");
     if (!list) {
         cJSON_Delete(root);
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM));
+        api_refuse(r, ERR_NOMEM, NULL);
         return;
     }
     uint32_t count = a->node ? node_running_list(a->node, r->database, found, LISTED_MAX) : 0;
@@ -62,16 +62,16 @@ void api_running_end(struct api_request *r)
     uint64_t id;
 
     if (!id_parse(r->path, &id)) {
-        api_reply_text(r, 400, "expected /db/running/ID, with an id from GET /db/running");
+        api_refuse(r, ERR_INVALID, "expected /db/running/ID, with an id from GET /db/running");
         return;
     }
     if (!n) {
-        api_reply_text(r, 503, err_text_of(ERR_NOT_READY));
+        api_refuse(r, ERR_NOT_READY, NULL);
         return;
     }
     int rc = node_running_end(n, r->database, id, &why);
     if (rc == 0)
         api_reply_json(r, slice_str("{}"));
     else
-        api_reply_text(r, rc == ERR_NOT_FOUND ? 404 : 409, why.text);
+        api_reply_error(r, rc == ERR_NOT_FOUND ? 404 : 409, wire_refusal(rc), why.text);
 }

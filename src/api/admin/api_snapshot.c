@@ -1,8 +1,6 @@
 /* api_snapshot.c — /snapshot and /reap (http-api.md §13.5). */
 #include "api_int.h"
 
-#include <rq/util/text.h>
-
 static void snapshot_done(void *ctx, int rc, const char *why)
 {
     struct api_op *op = ctx;
@@ -10,7 +8,8 @@ static void snapshot_done(void *ctx, int rc, const char *why)
     if (r && rc == ERR_EXISTS)
         api_reply_empty(r, 204);
     else if (r && rc != 0)
-        api_reply_text(r, rc == ERR_NOT_READY ? 503 : 500, text_or(why, err_text_of(rc)));
+        api_reply_error(r, rc == ERR_NOT_READY ? 503 : 500, wire_refusal(rc),
+                        why); /* no data changes */
     else if (r)
         api_reply_empty(r, 200);
     mem_free(op);

@@ -56,13 +56,13 @@ static bool query_parse(struct api_request *r, struct query *q)
                         .limit = ROWS_DEFAULT,
                         .order = slice_str("total_time")};
     if (http_query_parse(r->query_raw, &r->conn->arena, params, PARAMS_MAX, &count, &why) != 0) {
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM)); /* the router has checked the syntax */
+        api_refuse(r, ERR_NOMEM, NULL); /* the router has checked the syntax */
         return false;
     }
     for (uint32_t i = 0; i < count; i++) {
         const char *error = param_take(&params[i], q);
         if (error) {
-            api_reply_text(r, 400, error);
+            api_refuse(r, ERR_INVALID, error);
             return false;
         }
     }
@@ -151,13 +151,13 @@ void api_statements(struct api_request *r)
     if (perms && !api_auth_also(r, perms, r->database, api_statements))
         return;
     if (!api_node_status(r->conn->api, &status)) {
-        api_reply_text(r, 503, err_text_of(ERR_NOT_OPEN));
+        api_refuse(r, ERR_NOT_OPEN, NULL);
         return;
     }
     const struct catalog_record *record =
         catalog_find(node_catalog(r->conn->api->node), api_database_name(r));
     if (!record || (q.raw && record->database.id != q.database_id)) {
-        api_database_failed(r, ERR_NO_DATABASE, NULL);
+        api_database_failed(r, wire_refusal(ERR_NO_DATABASE), NULL);
         return;
     }
     q.database_id = record->database.id;

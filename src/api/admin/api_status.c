@@ -235,7 +235,7 @@ void api_status(struct api_request *r)
 {
     cJSON *root = json_tree_object();
     if (!root) {
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM));
+        api_refuse(r, ERR_NOMEM, NULL);
         return;
     }
     status_tree(root, r->conn->api);

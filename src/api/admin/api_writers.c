@@ -91,7 +91,7 @@ static void end_reply(struct api_request *r, const struct node_status *status)
     uint64_t id;
 
     if (!text_take(&digits, "/db/writers/") || digits.len != ID_DIGITS || !hex_parse(digits, &id)) {
-        api_reply_text(r, 400, "expected /db/writers/ID, with an id from GET /db/writers");
+        api_refuse(r, ERR_INVALID, "expected /db/writers/ID, with an id from GET /db/writers");
         return;
     }
     const int rc = node_writers_end(r->conn->api->node, &scope, id, &why);
@@ -100,9 +100,9 @@ static void end_reply(struct api_request *r, const struct node_status *status)
                                          .content_type = API_TYPE_JSON,
                                          .parts = {slice_str("{}")}});
     else if (rc == ERR_NOT_FOUND && status->role != RAFT_LEADER)
-        api_reply_text(r, 503, no_leader_text);
+        api_refuse(r, ERR_NO_LEADER, no_leader_text);
     else
-        api_reply_text(r, rc == ERR_NOT_FOUND ? 404 : 409, why.text);
+        api_reply_error(r, rc == ERR_NOT_FOUND ? 404 : 409, wire_refusal(rc), why.text);
 }
 
 /* ---- the node that responds ------------------------------------------------------------------ */
@@ -114,7 +114,7 @@ static void password_checked(struct api_request *r, enum auth_queue_result answe
 
     (void)answer;
     if (!api_node_status(r->conn->api, &status))
-        api_reply_text(r, 503, err_text_of(ERR_NOT_READY));
+        api_refuse(r, ERR_NOT_READY, NULL);
     else if (is_delete(r))
         end_reply(r, &status);
     else
@@ -123,9 +123,8 @@ static void password_checked(struct api_request *r, enum auth_queue_result answe
 
 static void relay_failed(struct api_request *r, int rc)
 {
-    (void)rc;
     if (is_delete(r)) /* a request must not be ended within the reply to another one */
-        api_reply_text(r, 503, no_leader_text);
+        api_reply_error(r, 503, api_relay_failure(rc), no_leader_text);
     else
         api_auth_optional(r, AUTH_LIST, password_checked);
 }

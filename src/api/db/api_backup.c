@@ -36,17 +36,18 @@ static uint32_t tables_split(struct slice list, struct buf *out)
 
 static void backup_refused(struct api_request *r, int rc, const char *text)
 {
-    if (api_leader_refused(r, rc) || api_not_ready_explained(r, rc, text))
+    const struct wire_failure f = wire_refusal(rc); /* a backup only reads */
+
+    if (api_leader_refused(r, f) || api_not_ready_explained(r, f, text))
         return;
     if (rc == ERR_NOT_LEADER)
-        api_reply_text(r, 500, "not leader");
+        api_reply_error(r, 500, f, NULL);
     else if (rc == ERR_NO_DATABASE || rc == ERR_NOT_FOUND) /* the latter: a name in `tables` */
-        api_reply_text(r, 404, text_or(text, err_text_of(rc)));
+        api_refuse(r, rc, text);
     else if (rc == ERR_NOT_OPEN)
-        api_reply_text(r, 503, "store not open");
+        api_refuse(r, rc, "store not open");
     else
-        api_reply_text(r, rc == ERR_FULL || rc == ERR_NOMEM ? 503 : 500,
-                       text_or(text, err_text_of(rc)));
+        api_reply_error(r, rc == ERR_FULL || rc == ERR_NOMEM ? 503 : 500, f, text);
 }
 
 static void backup_over(struct api_request *r)
@@ -145,7 +146,7 @@ void api_backup(struct api_request *r)
     struct api_conn *c = r->conn;
     const struct api_params *p = &r->params;
     if (api_params_has(p, API_FLAG_VACUUM) && format_of(p) != WIRE_BACKUP_VACUUM) {
-        api_reply_text(r, 500, "invalid backup format");
+        api_reply_error(r, 500, wire_refusal(ERR_INVALID), "invalid backup format");
         return;
     }
     int rc = payload_build(r);

@@ -172,7 +172,7 @@ static void stream_send(struct stream *s, struct slice text)
 }
 
 /* Frees s. members: of a JSON object. */
-static void stream_fail(struct stream *s, int status, const char *members)
+static void stream_fail(struct stream *s, int status, int rc, const char *members)
 {
     const struct api_request *r = &s->op.conn->request;
     bool event = s->is_sse && r->in_parts;
@@ -180,8 +180,10 @@ static void stream_fail(struct stream *s, int status, const char *members)
 
     (void)snprintf(text, sizeof(text), "%s{%s}\n%s", event ? "event: gone\ndata: " : "", members,
                    event ? "\n" : "");
-    const struct api_reply reply = {
-        .status = status, .content_type = API_TYPE_JSON, .parts = {slice_str(text)}};
+    const struct api_reply reply = {.status = status,
+                                    .failure = wire_refusal(rc),
+                                    .content_type = API_TYPE_JSON,
+                                    .parts = {slice_str(text)}};
     if (r->in_parts)
         api_reply_end(stream_end(s), reply.parts[0], slice_of(NULL, 0));
     else
@@ -196,7 +198,7 @@ static void stream_missing(struct stream *s, unsigned long long through)
                    "\"error\":\"this node does not have the changes of entries %llu to %llu: "
                    "ask another node, or copy the tables again\",\"available_after\":%llu",
                    (unsigned long long)s->reader.after + 1, through, through);
-    stream_fail(s, 410, text);
+    stream_fail(s, 410, ERR_NOT_FOUND, text);
 }
 
 /* Ends the stream if its database was dropped, or renamed, because permissions are given for names.
@@ -208,7 +210,7 @@ static bool stream_lost_database(struct stream *s)
 
     if ((record ? record->database.id : 0) == s->reader.database_id)
         return false;
-    stream_fail(s, 404, "\"error\":\"the database was dropped or renamed\"");
+    stream_fail(s, 404, ERR_NO_DATABASE, "\"error\":\"the database was dropped or renamed\"");
     return true;
 }
 
@@ -245,7 +247,7 @@ static void read_done(struct cdc_reader *reader, const struct cdc_chunk *chunk)
     reader->after = chunk->through;
     const bool fits = !out.failed && unsent <= UNSENT_BYTES_MAX && budget_admits(r, text.len);
     if (!fits && !r->in_parts)
-        stream_fail(s, 503,
+        stream_fail(s, 503, ERR_NOMEM,
                     "\"error\":\"not enough memory for the change streams of this database: try "
                     "again later\"");
     else if (!fits)
@@ -358,7 +360,8 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
 
     if (applied == 0 || streams_count(a, 0, &unsent) >= STREAMS_MAX ||
         (id && streams_count(a, id, &unsent) >= DATABASE_STREAMS_MAX)) {
-        api_reply_text(r, 503, applied ? "too many change streams" : "store not open");
+        api_refuse(r, applied ? ERR_FULL : ERR_NOT_OPEN,
+                   applied ? "too many change streams" : "store not open");
         return;
     }
     struct stream *s = api_op_begin(r, sizeof(*s));
@@ -389,14 +392,14 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
     if (record) /* the database may have to wait for a place among the open databases */
         env_timer_arm(&s->timer, POSITION_MS * ENV_MS_NS);
     if (rc != 0)
-        api_reply_text(stream_end(s), err_http_status(rc), why.text);
+        api_refuse(stream_end(s), rc, why.text);
     else if (s->other_cluster)
-        api_reply_text(stream_end(s), 409,
-                       "the index is of another cluster, for example from before a restore: copy "
-                       "the tables again");
+        api_reply_error(stream_end(s), 409, wire_refusal(ERR_INVALID),
+                        "the index is of another cluster, for example from before a restore: copy "
+                        "the tables again");
     else if (s->reader.after > 0 && s->reader.after < id) /* the id is the index of its creation */
-        api_reply_text(
-            stream_end(s), 409,
+        api_reply_error(
+            stream_end(s), 409, wire_refusal(ERR_INVALID),
             "the index is from before the creation of this database: copy the tables again");
     else if (s->reader.after >= applied)
         stream_send(s, slice_of(NULL, 0));
@@ -413,8 +416,9 @@ static void database_found(void *ctx, const struct node_answer *found)
     if (found->rc == 0 && n)
         stream_begin(r, catalog_find_id(node_catalog(n), found->database_id));
     else
-        api_reply_text(r, found->rc == ERR_NO_DATABASE ? 404 : 503,
-                       found->rc ? found->text : "store not open");
+        api_reply_error(r, found->rc == ERR_NO_DATABASE ? 404 : 503,
+                        wire_refusal(found->rc ? found->rc : ERR_NOT_OPEN),
+                        found->rc ? found->text : "store not open");
 }
 
 void api_changes(struct api_request *r)
@@ -426,11 +430,12 @@ void api_changes(struct api_request *r)
     find.finds = true;
     find.f.level = WIRE_LEVEL_NONE;
     if (!a->facts.captures)
-        api_reply_text(r, 404, "changes are not captured: start the node with -cdc-config stream");
+        api_reply_error(r, 404, wire_refusal(ERR_NOT_SUPPORTED),
+                        "changes are not captured: start the node with -cdc-config stream");
     else if (r->database.len == 0)
         stream_begin(r, NULL);
     else
         rc = api_submit(a, &find, database_found, r, &r->ticket);
     if (rc)
-        api_reply_text(r, 503, err_text_of(rc));
+        api_reply_error(r, 503, wire_refusal(rc), NULL);
 }

@@ -19,7 +19,8 @@ struct envelope {
     const char *served_by;
     int status;                       /* 0: 200 */
     bool replayed;                    /* outcome of an earlier request with the same key */
-    bool unknown;                     /* despite the error, the request may have been applied */
+    struct wire_failure failure;      /* with `error` */
+    bool marks_unknown;               /* the text itself does not say that the outcome is unknown */
     bool own_fault;                   /* see api_db_reply_own_fault */
     bool more;                        /* the results are not complete */
     const struct node_answer *phases; /* NULL: not known */
@@ -72,7 +73,7 @@ static struct slice envelope_text(struct api_request *r, const struct envelope *
     json_object_begin(&w);
     json_key_str(&w, "results");
     if (has_error_results(r, v))
-        api_error_results_put(&w, v->error, v->unknown);
+        api_error_results_put(&w, v->error, v->marks_unknown);
     else
         json_raw(&w, no_text);
     *split = buf_len(text);
@@ -96,6 +97,7 @@ static void envelope_reply(struct api_request *r, const struct envelope *v)
     const struct slice tail = slice_of(all.data + split, v->more ? 0 : all.len - split);
     const struct api_reply reply = {
         .status = v->status ? v->status : 200,
+        .failure = v->failure,
         .content_type = API_TYPE_JSON,
         .replayed = v->replayed,
         .served_by = v->error.len > 0 ? NULL : v->served_by,
@@ -130,11 +132,12 @@ void api_db_reply_nothing(struct api_request *r, const char *served_by)
 
 /* ---- the reply of src/node ------------------------------------------------------------------- */
 
-/* Status 500 with the header that names the node (§1.3, §5.6.2). */
+/* The results could not be encoded: status 500 with the header that names the node (§1.3, §5.6.2). */
 static void fail_reply(struct api_request *r, struct slice text, const char *served_by)
 {
     const struct api_reply reply = {
         .status = 500,
+        .failure = {ERR_TOO_BIG, WIRE_OUTCOME_EXECUTED},
         .content_type = API_TYPE_TEXT,
         .no_sniff = true,
         .served_by = served_by,
@@ -154,6 +157,14 @@ static struct slice body_replayed(struct slice body, struct envelope *v)
     return slice_of(body.data + HEAD, body.len - HEAD);
 }
 
+/* For an error of the whole request that the codec has written. A stored error does not say what its
+ * request has done. */
+static struct wire_failure sql_failure(const struct api_request *r, bool is_replayed)
+{
+    return (struct wire_failure){ERR_SQL,
+                                 is_replayed ? WIRE_OUTCOME_UNKNOWN : r->sql_failure_outcome};
+}
+
 static void results_reply(struct api_request *r, const struct node_answer *answer)
 {
     struct envelope v = {
@@ -170,18 +181,22 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
         break;
     case API_BODY_ERROR:
         v.status = 200;
+        v.failure = sql_failure(r, v.replayed);
         v.error = rest;
         break;
     case API_BODY_EXPIRED:
         v.own_fault = true;
+        v.failure = wire_refusal(ERR_TIMEOUT);
         v.error = rest;
         break;
     case API_BODY_UNMET:
         v.status = 412;
+        v.failure = wire_refusal(ERR_CONDITION);
         v.error = rest;
         break;
     case API_BODY_KEY_REUSED:
         v.status = 422;
+        v.failure = wire_refusal(ERR_KEY_REUSED);
         v.error = rest;
         break;
     default:
@@ -193,47 +208,50 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
 
 /* The whole request failed (§11.3 to §11.5). If something may have been written, the response is
  * status 200 with a top-level error, so that clients do not repeat the request automatically. */
-static void refusal_reply(struct api_request *r, int rc, const char *text, bool unknown)
+static void failure_reply(struct api_request *r, struct wire_failure f, const char *text)
 {
+    const int rc = f.rc;
     const char *error_text = text && text[0] != '\0' ? text : err_text_of(rc);
     struct err_text why;
     if (rc == ERR_NOMEM && !text && node_memory_budget(r->conn->api->node))
         error_text = node_memory_refusal(r->conn->api->node, r->database, &why);
-    if (api_leader_refused(r, rc) || api_not_ready_explained(r, rc, text))
+    if (api_leader_refused(r, f) || api_not_ready_explained(r, f, text))
         return;
     switch (rc) {
     case ERR_NOT_LEADER:
-        api_db_reply_error(r, 200, "not leader");
+        api_db_reply_error(r, 200, f, "not leader");
         return;
     case ERR_NOT_OPEN:
-        api_db_reply_error(r, 200, "store not open");
+        api_db_reply_error(r, 200, f, "store not open");
         return;
     case ERR_STALE:
-        api_db_reply_own_fault(r, "stale read");
+        api_db_reply_own_fault(r, f, "stale read");
         return;
     case ERR_NO_DATABASE:
     case ERR_FENCED:
-        api_reply_text(r, err_http_status(rc), error_text);
+        api_reply_error(r, err_http_status(rc), f, error_text);
         return;
     case ERR_ABORTED:
-        api_db_reply_error(r, 409, error_text);
+        api_db_reply_error(r, 409, f, error_text);
         return;
     case ERR_BUSY:
     case ERR_FULL:
     case ERR_NOMEM:
     case ERR_NOSPC:
-        api_reply_text(r, 503, error_text);
+        api_reply_error(r, 503, f, error_text);
         return;
     case ERR_TOO_BIG:
-        api_reply_text(r, 413, error_text);
+        api_reply_error(r, 413, f, error_text);
         return;
     case ERR_INVALID:
     case ERR_PROTOCOL:
-        api_reply_text(r, 400, error_text);
+        api_reply_error(r, 400, f, error_text);
         return;
     default:
-        envelope_reply(r, &(struct envelope){
-                              .error = slice_str(error_text), .status = 200, .unknown = unknown});
+        envelope_reply(r, &(struct envelope){.error = slice_str(error_text),
+                                             .status = 200,
+                                             .failure = f,
+                                             .marks_unknown = f.outcome == WIRE_OUTCOME_UNKNOWN});
         return;
     }
 }
@@ -260,18 +278,18 @@ void api_db_reply(struct api_request *r, const struct node_answer *answer)
     if (answer->rc == 0)
         results_reply(r, answer);
     else
-        refusal_reply(r, answer->rc, answer->text, answer->outcome == WIRE_OUTCOME_UNKNOWN);
+        failure_reply(r, api_failure_of(answer), answer->text);
 }
 
-void api_db_reply_error(struct api_request *r, int status, const char *text)
+void api_db_reply_error(struct api_request *r, int status, struct wire_failure f, const char *text)
 {
-    const struct envelope v = {.error = slice_str(text), .status = status};
+    const struct envelope v = {.error = slice_str(text), .status = status, .failure = f};
     envelope_reply(r, &v);
 }
 
-void api_db_reply_own_fault(struct api_request *r, const char *text)
+void api_db_reply_own_fault(struct api_request *r, struct wire_failure f, const char *text)
 {
-    const struct envelope v = {.error = slice_str(text), .own_fault = true};
+    const struct envelope v = {.error = slice_str(text), .own_fault = true, .failure = f};
     envelope_reply(r, &v);
 }
 
@@ -358,14 +376,18 @@ static void db_submit(struct api_request *r, const struct endpoint *endpoint)
     bool logged = endpoint->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
     if (logged && request.f.db_timeout_ns > 0 &&
         env_now_ns(c->api->env) - r->started_ns >= request.f.db_timeout_ns) {
-        api_db_reply_own_fault(r, "context deadline exceeded");
+        api_db_reply_own_fault(r, wire_refusal(ERR_TIMEOUT), "context deadline exceeded");
         return;
     }
+    if (endpoint->kind == WIRE_QUERY)
+        r->sql_failure_outcome = WIRE_OUTCOME_NOT_EXECUTED;
+    else if (endpoint->kind != WIRE_LOAD && api_params_has(p, API_FLAG_TRANSACTION))
+        r->sql_failure_outcome = WIRE_OUTCOME_ROLLED_BACK;
     api_conn_cancelable(c);
     int rc = api_submit(c->api, &request, db_replied, c, &r->ticket);
     api_conn_buffer_return(&c->payload, &c->api->spare.payload); /* it was copied */
     if (rc != 0)
-        refusal_reply(r, rc, NULL, false);
+        failure_reply(r, wire_refusal(rc), NULL);
 }
 
 uint16_t api_db_cmd_flags(const struct api_request *r)
@@ -446,9 +468,9 @@ static void decoded(struct api_request *r, void *state)
 
     r->conn->api->counters[d->endpoint->statements] += d->count;
     if (d->rc != 0)
-        refusal_reply(r, d->rc, d->text, false);
+        failure_reply(r, wire_refusal(d->rc), d->text);
     else if (d->has_disallowed_pragma)
-        api_db_reply_own_fault(r, "disallowed pragma");
+        api_db_reply_own_fault(r, wire_refusal(ERR_SQL), "disallowed pragma");
     else
         db_submit(r, d->endpoint);
 }
@@ -485,7 +507,7 @@ void api_db_execute(struct api_request *r)
     bool queued = api_params_has(&r->params, API_FLAG_QUEUE);
     const char *refused = queued ? api_write_options_refused(r) : NULL;
     if (refused)
-        api_reply_text(r, 400, refused);
+        api_refuse(r, ERR_INVALID, refused);
     else if (queued)
         api_queue_execute(r);
     else

@@ -51,12 +51,12 @@ static void load_body(struct api_request *r, struct slice bytes, bool last)
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-static void reply_message(struct api_request *r, int status, const char *before,
-                          const char *error_text, const char *after)
+static void reply_message(struct api_request *r, int status, struct wire_failure f,
+                          const char *before, const char *error_text, const char *after)
 {
     struct err_text text;
     err_set(&text, 0, "%s%s%s", before, error_text, after);
-    api_reply_text(r, status, text.text);
+    api_reply_error(r, status, f, text.text);
 }
 
 /* The leader reports a refused installation only as text (db_load_entry.c). Its advice is meant
@@ -67,41 +67,44 @@ static bool condition_is_unmet(const struct api_request *r, const char *error_te
            slice_begins_with(slice_str(error_text), "another client changed the database");
 }
 
-static void load_refused(struct api_request *r, int rc, const char *error_text,
+static void load_refused(struct api_request *r, struct wire_failure f, const char *error_text,
                          const char *served_by)
 {
-    if (api_not_ready_explained(r, rc, error_text))
+    const int rc = f.rc;
+
+    if (api_not_ready_explained(r, f, error_text))
         return;
     switch (rc) {
     case ERR_NO_LEADER:
     case ERR_NOT_OPEN:
-        api_reply_text(r, 500, "store not ready");
+        api_reply_error(r, 500, f, "store not ready");
         return;
     case ERR_DENIED:
         api_auth_denied_remote(r);
         return;
     case ERR_NO_DATABASE:
     case ERR_FENCED:
-        api_reply_text(r, err_http_status(rc), error_text);
+        api_reply_error(r, err_http_status(rc), f, error_text);
         return;
     case ERR_SQL:
-        api_db_reply_error(r, 200, error_text);
+        api_db_reply_error(r, 200, f, error_text);
         return;
     case ERR_BUSY:
     case ERR_FULL:
     case ERR_NOMEM:
     case ERR_NOSPC:
-        api_reply_text(r, 503, error_text);
+        api_reply_error(r, 503, f, error_text);
         return;
     default:
         if (rc == ERR_INVALID && condition_is_unmet(r, error_text))
-            api_reply_text(r, 412, "the database has changed after if_index; nothing was loaded");
+            api_refuse(r, ERR_CONDITION,
+                       "the database has changed after if_index; nothing was loaded");
         else if (served_by)
-            reply_message(r, 500, "remote node failed to load: ", error_text, "");
+            reply_message(r, 500, f, "remote node failed to load: ", error_text, "");
         else if (rc == ERR_INVALID)
-            reply_message(r, 500, "error swapping databases: ", error_text, "");
+            reply_message(r, 500, f, "error swapping databases: ", error_text, "");
         else
-            reply_message(r, 500, "", error_text, "");
+            reply_message(r, 500, f, "", error_text, "");
         return;
     }
 }
@@ -120,11 +123,12 @@ static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *
 {
     struct load_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
+    const struct wire_failure f = {rc, outcome};
     bool boot = op->boot, text = op->text;
     ASSERT(r != NULL); /* otherwise the request was canceled */
     mem_free(op);
     if (rc == ERR_TOO_BIG)
-        api_reply_text(r, 413, "the database is larger than the limit");
+        api_reply_error(r, 413, f, "the database is larger than the limit");
     else if (rc == 0 && boot)
         api_reply_empty(r, 200);
     else if (rc == 0 && text)
@@ -132,14 +136,15 @@ static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *
     else if (rc == 0)
         api_db_reply_nothing(r, served_by ? served_by : r->conn->api->adv_addr);
     else if (!wire_changed_nothing(outcome))
-        reply_message(r, boot ? 503 : 500, "", why,
-                      outcome == WIRE_OUTCOME_COMMITTED
+        reply_message(r, boot ? 503 : 500, f, "", why,
+                      outcome == WIRE_OUTCOME_EXECUTED
                           ? ""
                           : ": the database may have been loaded nevertheless");
     else if (boot) /* every error has status 503 (§13.4) */
-        reply_message(r, 503, rc == ERR_INVALID ? "error swapping database file: " : "", why, "");
+        reply_message(r, 503, f, rc == ERR_INVALID ? "error swapping database file: " : "", why,
+                      "");
     else
-        load_refused(r, rc, why, served_by);
+        load_refused(r, f, why, served_by);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -180,7 +185,7 @@ static void text_received(void *ctx, struct slice sql)
     if (copy)
         api_db_load_text(r, slice_of(copy, sql.len), text_refused);
     else
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM));
+        api_refuse(r, ERR_NOMEM, NULL);
 }
 
 static bool is_text(struct slice start)
@@ -257,8 +262,9 @@ static void load_begin(struct api_request *r, struct node_load_args args)
     op->text = args.offset == 0 && is_text(r->message->body);
     int rc = node_load_begin(r->conn->api->node, &args, &op->load);
     if (rc == ERR_NOT_FOUND) {
-        api_reply_text(api_op_end(&op->op), 409,
-                       "this node has no interrupted load with this user, digest, offset and size");
+        api_reply_error(
+            api_op_end(&op->op), 409, wire_refusal(rc),
+            "this node has no interrupted load with this user, digest, offset and size");
         mem_free(op);
         return;
     }
@@ -293,20 +299,21 @@ void api_load(struct api_request *r)
     const bool begins = args.offset == 0;
     const char *form = begins ? api_form_not_database(r->message) : NULL;
     if (!valid)
-        api_reply_text(r, 400,
-                       "expected Repr-Digest: sha-256=:BASE64:, and a number in Upload-Offset");
+        api_refuse(r, ERR_INVALID,
+                   "expected Repr-Digest: sha-256=:BASE64:, and a number in Upload-Offset");
     else if (!condition_read(r, &args))
-        api_reply_text(r, 400,
-                       "this endpoint supports neither an Idempotency-Key nor a condition, except "
-                       "an if_index above 0 with a database file");
+        api_refuse(r, ERR_INVALID,
+                   "this endpoint supports neither an Idempotency-Key nor a condition, except "
+                   "an if_index above 0 with a database file");
     else if (form)
-        api_reply_text(r, 400, form);
+        api_refuse(r, ERR_INVALID, form);
     else if (!args.resumable && is_text(r->message->body) && !r->body_open)
         api_db_load_text(r, r->message->body, text_refused);
     else if (open && begins && args.empty)
         offset_reply(r, &args);
     else if (!open || (begins && !status.has_leader))
-        api_reply_text(r, 500, "store not ready");
+        api_reply_error(r, 500, wire_refusal(open ? ERR_NO_LEADER : ERR_NOT_OPEN),
+                        "store not ready");
     else if (begins && status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
         api_redirect_leader(r);
     else
@@ -320,17 +327,17 @@ void api_boot(struct api_request *r)
     bool open = api_node_status(r->conn->api, &status);
     const char *form = api_form_not_database(r->message);
     if (form)
-        api_reply_text(r, 400, form);
+        api_refuse(r, ERR_INVALID, form);
     else if (!r->body_open && r->message->body.len < HEADER_BYTES)
-        api_reply_text(r, 503, "EOF");
+        api_reply_error(r, 503, wire_refusal(ERR_INVALID), "EOF");
     else if (is_text(r->message->body) && !is_dump(r->message->body))
-        api_reply_text(r, 400, "invalid SQLite data");
+        api_refuse(r, ERR_INVALID, "invalid SQLite data");
     else if (!open)
-        api_reply_text(r, 503, "store not open");
+        api_refuse(r, ERR_NOT_OPEN, "store not open");
     else if (status.role != RAFT_LEADER)
-        api_reply_text(r, 503, "not leader");
+        api_refuse(r, ERR_NOT_LEADER, NULL);
     else if (status.member_count != 1)
-        api_reply_text(r, 503, "not single-node");
+        api_reply_error(r, 503, wire_refusal(ERR_NOT_SUPPORTED), "not single-node");
     else
         load_begin(r, load_args_of(r, true));
 }
@@ -342,12 +349,13 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
 {
     struct load_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
+    const struct wire_failure f = {rc, outcome};
     api_catalog_fn *created = op->plan.created;
 
     (void)served_by;
     mem_free(op);
     if (rc && !wire_changed_nothing(outcome))
-        reply_message(r, 500, "", why, ": the request may have succeeded nevertheless");
+        reply_message(r, 500, f, "", why, ": the request may have succeeded nevertheless");
     else if (rc == 0 && created)
         created(r, &(struct node_answer){.rc = 0});
     else if (rc == 0)
@@ -355,8 +363,8 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
                   &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
                                       .content_type = API_TYPE_JSON,
                                       .parts = {slice_str("{}")}});
-    else if (!api_leader_refused(r, rc))
-        api_reply_text(r, rc == ERR_SQL ? 400 : err_http_status(rc), why);
+    else
+        api_database_failed(r, f, why);
 }
 
 /* The `begin` of struct api_turn for a load from a past moment. */
@@ -435,11 +443,11 @@ static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answe
         return true;
     struct api_request *r = api_op_end(&op->op);
     if (answer == AUTH_QUEUE_FULL)
-        api_reply_text(r, 503, "too many passwords are being checked, try again");
+        api_refuse(r, ERR_FULL, "too many passwords are being checked, try again");
     else
-        api_reply_text(r, 401,
-                       "this needs the permission load for the new database, and a fork "
-                       "also backup for its source; from a past moment, databases too");
+        api_refuse(r, ERR_DENIED,
+                   "this needs the permission load for the new database, and a fork "
+                   "also backup for its source; from a past moment, databases too");
     mem_free(op);
     return false;
 }

@@ -86,7 +86,8 @@ static void hrana_disconnected(struct api_op *op)
 }
 
 /* Responds with an error instead of the results. */
-static void give_up(struct hrana *h, int status, const struct api_hrana_error *e)
+static void give_up(struct hrana *h, int status, struct wire_failure f,
+                    const struct api_hrana_error *e)
 {
     struct api_request *r = api_op_end(&h->op);
     struct err_text text; /* e->text may belong to the transaction of the stream */
@@ -94,7 +95,7 @@ static void give_up(struct hrana *h, int status, const struct api_hrana_error *e
     (void)err_set(&text, 0, "%.*s", (int)e->text.len, (const char *)e->text.data);
     const struct api_hrana_error copy = api_hrana_error_of(e->code, text.text);
     api_stream_close(h->stream);
-    h->done(r, &(struct api_hrana_result){.error = &copy, .status = status});
+    h->done(r, &(struct api_hrana_result){.error = &copy, .failure = f, .status = status});
     hrana_free(h);
 }
 
@@ -106,7 +107,7 @@ static void finish(struct hrana *h)
             "RESPONSE_TOO_LARGE", "the response is larger than 64 MB, or too many large responses "
                                   "are in progress for the memory of the node; the statements were "
                                   "executed, and an open transaction was rolled back");
-        give_up(h, 500, &e);
+        give_up(h, 500, (struct wire_failure){ERR_TOO_BIG, WIRE_OUTCOME_UNKNOWN}, &e);
         return;
     }
     struct api_request *r = api_op_end(&h->op);
@@ -274,20 +275,19 @@ static bool records_take(struct hrana *h, struct slice body)
 
 /* ---- replies of src/node --------------------------------------------------------------------- */
 
-/* Clients repeat a transaction after SQLITE_BUSY, so that code requires that nothing was changed.
- */
-static const char *code_of_error(int rc)
+/* A response can have the errors of several statements, so the code of each has to tell its outcome. */
+static const char *code_of_error(const struct node_answer *a)
 {
-    switch (rc) {
-    case ERR_SQL:
-        return "SQLITE_UNKNOWN";
-    case ERR_ABORTED:
+    if (!wire_changed_nothing(a->outcome))
+        return API_HRANA_OUTCOME_UNKNOWN;
+    switch (a->rc) {
+    case ERR_ABORTED: /* clients repeat a transaction after this code */
     case ERR_BUSY:
         return "SQLITE_BUSY";
     case ERR_READ_ONLY:
         return "SQLITE_READONLY";
     default:
-        return api_hrana_code_of(rc);
+        return wire_failure_code(a->rc);
     }
 }
 
@@ -295,7 +295,7 @@ static struct api_hrana_error error_of_answer(const struct hrana *h, const struc
 {
     if (a->rc == ERR_READ_ONLY && is_read_only(h))
         return blocked();
-    return api_hrana_error_of(code_of_error(a->rc), a->text ? a->text : err_text_of(a->rc));
+    return api_hrana_error_of(code_of_error(a), a->text ? a->text : err_text_of(a->rc));
 }
 
 /* Ends a request to src/node after its records. e: an error that has no record; NULL: none. */
@@ -337,7 +337,10 @@ static void canceled(struct hrana *h, const struct node_answer *a)
             (void)err_set(&text, 0, "%s: %.*s", partly, (int)e.text.len, (const char *)e.text.data);
         e.text = slice_str(text.text);
     }
-    give_up(h, unchanged && !h->executed ? 503 : 500, &e);
+    const struct wire_failure f = {a->rc, h->executed ? WIRE_OUTCOME_UNKNOWN : a->outcome};
+    if (!wire_changed_nothing(f.outcome))
+        e.code = API_HRANA_OUTCOME_UNKNOWN;
+    give_up(h, unchanged && !h->executed ? 503 : 500, f, &e);
 }
 
 /* A large response fails while all responses together exceed their limit. */
@@ -404,7 +407,7 @@ static bool payload_check(struct hrana *h)
     const int rc = h->plan.payload_rc;
 
     if (rc)
-        answered_now(h, &(struct node_answer){.rc = rc});
+        answered_now(h, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED});
     return rc == 0;
 }
 
@@ -428,7 +431,7 @@ static void submit(struct hrana *h, uint32_t options)
     int rc = api_submit(c->api, &request, replied, c, &r->ticket);
     h->waits = rc == 0;
     if (rc)
-        answered_now(h, &(struct node_answer){.rc = rc});
+        answered_now(h, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED});
 }
 
 /* Executes the payload in the open transaction, or commits it. */
@@ -442,7 +445,7 @@ static void transaction_step(struct hrana *h, bool commits, uint32_t options)
     if (is_read_only(h) && t->mode != SQL_TRANSACTION_READ) /* a WebSocket has another token now */
         (void)api_transaction_abort(t, "the credentials do not permit writes any more");
     if (t->state == API_TRANSACTION_UNKNOWN) {
-        const struct api_hrana_error e = api_hrana_error_of("OUTCOME_UNKNOWN", t->why.text);
+        const struct api_hrana_error e = api_hrana_error_of(API_HRANA_OUTCOME_UNKNOWN, t->why.text);
         node_request_end(h, &e);
         return;
     }
@@ -751,7 +754,8 @@ void api_hrana_start(struct api_request *r, const struct api_hrana_task *task)
     if (!h) {
         const struct api_hrana_error e = api_hrana_error_of("NOMEM", err_text_of(ERR_NOMEM));
         api_stream_close(task->stream);
-        task->done(r, &(struct api_hrana_result){.error = &e, .status = 503});
+        task->done(r, &(struct api_hrana_result){
+                          .error = &e, .failure = wire_refusal(ERR_NOMEM), .status = 503});
         return;
     }
     h->op = (struct api_op){.conn = r->conn, .disconnected = hrana_disconnected};

@@ -16,6 +16,8 @@
 
 #include <rq/hrana.h>
 
+#define API_HRANA_OUTCOME_UNKNOWN "OUTCOME_UNKNOWN"
+
 struct api_hrana_error {
     const char *code; /* static */
     struct slice text;
@@ -71,8 +73,6 @@ void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, boo
 /* Returns the error as libSQL's server reports it. code: the first u32 of an error record, with
  * result code and position (api_hrana_record.h). text: borrowed by the result. */
 struct api_hrana_error api_hrana_error_of_sqlite(uint32_t code, struct slice text);
-/* Returns the code that clients get for an ERR_*; static. */
-const char *api_hrana_code_of(int rc);
 static inline struct api_hrana_error api_hrana_error_of(const char *code, const char *text)
 {
     return (struct api_hrana_error){.code = code, .text = slice_str(text)};
@@ -123,6 +123,7 @@ struct api_hrana_result { /* borrowed during the callback */
     struct api_stream *stream;
     struct api_hrana_answer *answer;
     const struct api_hrana_error *error; /* NULL: none. Otherwise it replaces the answer. */
+    struct wire_failure failure;         /* with `error`: for the headers */
     int status;                          /* of HTTP */
 };
 struct api_hrana_task {

@@ -73,11 +73,6 @@ struct api_hrana_error api_hrana_error_of_sqlite(uint32_t code, struct slice tex
                                     .extended = constraint_name(rc)};
 }
 
-const char *api_hrana_code_of(int rc)
-{
-    return err_name_of(rc == ERR_NOT_OPEN ? ERR_NOT_READY : rc) + strlen("ERR_");
-}
-
 struct api_hrana_error api_hrana_error_of_credentials(const struct api_request *r)
 {
     const enum auth_jwt_fault fault = r->auth_queue_request.fault;

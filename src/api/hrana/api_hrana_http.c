@@ -24,13 +24,15 @@ enum {
 /* Clients read the body only if the content type is exactly this one. */
 static const char json_type[] = "application/json";
 
-static void refuse(struct api_request *r, int status, const struct api_hrana_error *e)
+static void refuse(struct api_request *r, int status, struct wire_failure f,
+                   const struct api_hrana_error *e)
 {
     struct buf text;
 
     buf_init(&text, LIMIT_HTTP_BODY_BYTES);
     api_hrana_error_write(&text, e, true);
     const struct api_reply reply = {.status = status,
+                                    .failure = f,
                                     .content_type = json_type,
                                     .retry_after = status == 503,
                                     .parts = {buf_slice(&text)}};
@@ -92,11 +94,12 @@ static void baton_write(struct api_stream *s, char *out, size_t cap)
     }
 }
 
-static void refuse_with(struct api_request *r, int status, const char *code, const char *text)
+static void refuse_with(struct api_request *r, int status, int rc, const char *code,
+                        const char *text)
 {
     const struct api_hrana_error e = api_hrana_error_of(code, text);
 
-    refuse(r, status, &e);
+    refuse(r, status, wire_refusal(rc), &e);
 }
 
 static void relay_failed(struct api_request *r, int rc)
@@ -105,16 +108,16 @@ static void relay_failed(struct api_request *r, int rc)
 
     switch (rc) {
     case ERR_RESET:
-        refuse_with(r, 502, "OUTCOME_UNKNOWN", text);
+        api_reply_libsql_error(r, 502, api_relay_failure(rc), API_HRANA_OUTCOME_UNKNOWN, text);
         break;
     case ERR_NOT_FOUND:
-        refuse_with(r, 400, "STREAM_EXPIRED", text);
+        refuse_with(r, 400, ERR_NO_TRANSACTION, "STREAM_EXPIRED", text);
         break;
     case ERR_TOO_BIG:
-        refuse_with(r, 413, "SQLITE_TOOBIG", text);
+        refuse_with(r, 413, rc, "SQLITE_TOOBIG", text);
         break;
     default:
-        refuse_with(r, 503, "NODE_UNREACHABLE", text);
+        refuse_with(r, 503, rc, "NODE_UNREACHABLE", text);
         break;
     }
 }
@@ -129,7 +132,8 @@ static struct api_stream *stream_of(struct api_request *r, struct slice baton)
     uint32_t address;
 
     if (elsewhere) {
-        api_reply_libsql_error(r, 400, "BATON_INVALID", API_STREAM_ELSEWHERE_TEXT);
+        api_reply_libsql_error(r, 400, wire_refusal(ERR_INVALID), "BATON_INVALID",
+                               API_STREAM_ELSEWHERE_TEXT);
         return NULL;
     }
     struct api_stream *s = NULL;
@@ -146,14 +150,15 @@ static struct api_stream *stream_of(struct api_request *r, struct slice baton)
     if (origin == API_BATON_OTHER_NODE)
         api_relay(r, address, relay_failed);
     else if (rc == ERR_NOMEM)
-        refuse_with(r, 503, "NOMEM", err_text_of(rc));
+        refuse_with(r, 503, rc, "NOMEM", err_text_of(rc));
     else if (rc == ERR_FULL)
-        refuse_with(r, 503, "TOO_MANY_STREAMS", "too many streams are in use, try again");
+        refuse_with(r, 503, rc, "TOO_MANY_STREAMS", "too many streams are in use, try again");
     else if (origin == API_BATON_EARLIER_START)
-        refuse_with(r, 400, "STREAM_EXPIRED",
+        refuse_with(r, 400, ERR_NO_TRANSACTION, "STREAM_EXPIRED",
                     "The stream has expired because its node has restarted");
     else
-        refuse_with(r, 400, "STREAM_EXPIRED", "The stream has expired due to inactivity");
+        refuse_with(r, 400, ERR_NO_TRANSACTION, "STREAM_EXPIRED",
+                    "The stream has expired due to inactivity");
     return NULL;
 }
 
@@ -165,7 +170,7 @@ static void executed(struct api_request *r, const struct api_hrana_result *resul
     char baton[SESSION_BATON_LEN + 3], head[sizeof(baton) + 64];
 
     if (result->error) {
-        refuse(r, result->status, result->error);
+        refuse(r, result->status, result->failure, result->error);
         return;
     }
     const bool cursor = result->answer->form == HRANA_FORM_CURSOR;
@@ -235,7 +240,8 @@ static void bound(struct api_request *r, const struct node_answer *a)
 
     (void)api_op_end(&b->op);
     if (a->rc)
-        api_reply_libsql_error(r, err_http_status(a->rc), api_hrana_code_of(a->rc), a->text);
+        api_reply_libsql_error(r, err_http_status(a->rc), wire_refusal(a->rc),
+                               wire_failure_code(a->rc), a->text);
     else
         task_start(r, &b->task);
     mem_free(b);
@@ -276,7 +282,7 @@ static void parsed(struct api_request *r, void *state)
         if (p->rc == ERR_NOMEM && node_memory_budget(n))
             text = node_memory_refusal(n, r->database, &p->why);
         const struct api_hrana_error e = api_hrana_error_of("HRANA_PROTO_ERROR", text);
-        refuse(r, p->rc == ERR_INVALID ? 400 : 503, &e);
+        refuse(r, p->rc == ERR_INVALID ? 400 : 503, wire_refusal(p->rc), &e);
         return;
     }
     const bool doubtful = id_is_doubtful(r, p->task.body.baton);
@@ -330,6 +336,7 @@ void api_hrana_v1_batch(struct api_request *r)
 void api_hrana_unauthorized(struct api_request *r)
 {
     api_reply(r, &(struct api_reply){.status = 401,
+                                     .failure = wire_refusal(ERR_DENIED),
                                      .content_type = json_type,
                                      .parts = {slice_str("{\"error\":\"Unauthorized: `"),
                                                api_hrana_error_of_credentials(r).text,
@@ -363,7 +370,7 @@ void api_hrana_no_protobuf(struct api_request *r)
     const struct api_hrana_error e =
         api_hrana_error_of("NOT_SUPPORTED", "Protobuf is not supported: use JSON, at /v3/pipeline");
 
-    refuse(r, 404, &e);
+    refuse(r, 404, wire_refusal(ERR_NOT_SUPPORTED), &e);
 }
 
 void api_hrana_no_replica(struct api_request *r)
@@ -382,6 +389,6 @@ void api_hrana_no_replica(struct api_request *r)
                          .content_type = "application/grpc-web+proto",
                          .headers = slice_str("grpc-status: 12\r\ngrpc-message: " TEXT "\r\n")});
     else
-        refuse(r, 404, &e);
+        refuse(r, 404, wire_refusal(ERR_NOT_SUPPORTED), &e);
 #undef TEXT
 }

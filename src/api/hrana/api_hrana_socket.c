@@ -92,7 +92,7 @@ static void database_bound(struct api_request *r, const struct node_answer *a)
         credentials_checked(r, AUTH_QUEUE_YES);
         return;
     }
-    const struct api_hrana_error e = api_hrana_error_of(api_hrana_code_of(a->rc), a->text);
+    const struct api_hrana_error e = api_hrana_error_of(wire_failure_code(a->rc), a->text);
     refuse(s, &e, true);
     env_turn_schedule(&s->turn);
 }
@@ -344,7 +344,7 @@ static const char *protocol_choose(const struct http_message *m)
     return NULL;
 }
 
-/* Writes the response to `head`. Returns 0, or the status of a refusal and its text. */
+/* Writes the response to `head`. Returns 0, or the error of a refusal and its text. */
 static int handshake_answer(const struct api_request *r, struct buf *head, const char **text)
 {
     const struct http_message *m = r->message;
@@ -352,10 +352,10 @@ static int handshake_answer(const struct api_request *r, struct buf *head, const
 
     *text = "this origin is not allowed: see -http-allow-origin";
     if (!origin_is_allowed(r))
-        return 403;
+        return ERR_DENIED;
     *text = "the subprotocol must be hrana1, hrana2 or hrana3; Protobuf is not supported";
     if (!protocol && http_header_find(m, "Sec-WebSocket-Protocol"))
-        return 400;
+        return ERR_INVALID;
     buf_append_str(
         head, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n");
     if (protocol)
@@ -364,9 +364,9 @@ static int handshake_answer(const struct api_request *r, struct buf *head, const
     int rc = websocket_accept_put(head, http_header_value(m, "Sec-WebSocket-Key"));
     *text = "the handshake needs Sec-WebSocket-Version 13 and a valid Sec-WebSocket-Key";
     if (rc == ERR_INVALID || !header_lists(m, "sec-websocket-version", "13"))
-        return 400;
+        return ERR_INVALID;
     *text = "the node cannot take another WebSocket now, try again";
-    return rc || buf_append_str(head, "\r\n\r\n") ? 503 : 0;
+    return rc || buf_append_str(head, "\r\n\r\n") ? ERR_FULL : 0;
 }
 
 bool api_hrana_socket(struct api_request *r)
@@ -387,11 +387,14 @@ bool api_hrana_socket(struct api_request *r)
     env_timer_init(&s->timer, s->api->env, timer_fired, s);
     s->websocket = websocket_create(
         &(struct websocket_config){s->api->limits.http_body_bytes, &s->out, message_arrived, s});
-    int status = handshake_answer(r, &s->out, &text);
-    if (status || !s->websocket || s->api->stopping || r->conn->saw_eof) {
+    int rc = handshake_answer(r, &s->out, &text);
+    if (rc == 0 && (!s->websocket || s->api->stopping || r->conn->saw_eof))
+        rc = ERR_FULL;
+    if (rc) {
         (void)api_op_end(&s->op);
         socket_free(&s->op);
-        api_reply_text(r, status ? status : 503, text);
+        /* No credentials can make up for the origin. */
+        api_reply_error(r, rc == ERR_DENIED ? 403 : err_http_status(rc), wire_refusal(rc), text);
         return true;
     }
     s->op.disconnected = socket_free;

@@ -117,12 +117,13 @@ struct api_queued {
     struct env_timer timer;
     uint64_t ticket;           /* ticket of the current attempt; 0: none */
     uint32_t attempts;         /* failed attempts of the current batch */
+    bool in_doubt;             /* one of them may have taken effect */
     uint32_t no_memory_count;  /* those that failed for lack of memory */
     uint32_t own_memory_count; /* the latest of those in a row that no other database has caused */
-    /* Callbacks for api_queue_request.c: the queue has space again; a batch is complete (0) or was
-     * dropped (ERR_*). */
+    /* Callbacks for api_queue_request.c: the queue has space again; a batch is complete (f.rc is 0)
+     * or was dropped. */
     void (*room)(struct api_queued *d);
-    void (*ended)(struct api_queued *d, uint64_t sequence, int rc);
+    void (*ended)(struct api_queued *d, uint64_t sequence, struct wire_failure f);
 
     /* api_queue_request.c: requests without a response, in order. */
     struct list blocked, waiting;

@@ -25,10 +25,13 @@ static void batch_end(struct api_queued *d, int rc)
 {
     struct api_queue *q = &d->queue;
     uint64_t sequence = q->batch.sequence;
+    const struct wire_failure f = {rc,
+                                   d->in_doubt ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_ROLLED_BACK};
+    d->in_doubt = false;
     d->attempts = d->no_memory_count = d->own_memory_count = 0;
     api_queue_batch_end(q);
     api_queue_flush_schedule(d);
-    d->ended(d, sequence, rc);
+    d->ended(d, sequence, f);
     d->api->conn_removed(d->api); /* a stop may wait for this batch */
 }
 
@@ -120,6 +123,7 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
     ASSERT(d->queue.batch.under_way);
     ASSERT(d->ticket != 0);
     d->ticket = 0;
+    d->in_doubt |= answer->rc != 0 && !wire_changed_nothing(answer->outcome);
     if (answer->rc == ERR_SQL || (answer->rc == ERR_NOMEM && no_memory_attempt_count(d))) {
         attempt_refused(d, answer->text);
         return;

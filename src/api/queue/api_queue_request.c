@@ -25,9 +25,10 @@ static const char queue_full[] = "write queue is full";
 /* ---- responses ------------------------------------------------------------------------------- */
 
 struct envelope {
-    const char *error; /* NULL: none */
-    bool own_fault;    /* see api_db_reply_own_fault */
-    uint64_t sequence; /* without an error */
+    const char *error;           /* NULL: none */
+    struct wire_failure failure; /* with `error` */
+    bool own_fault;              /* see api_db_reply_own_fault */
+    uint64_t sequence;           /* without an error */
 };
 
 static void envelope_reply(struct api_request *r, struct envelope v)
@@ -52,12 +53,15 @@ static void envelope_reply(struct api_request *r, struct envelope v)
     if (text->failed) /* status 503 would promise that the request is not in the queue */
         api_reply_abort(r, err_text_of(text->failed));
     else
-        api_reply_buf(r, API_TYPE_JSON, text);
+        api_reply(r, &(struct api_reply){.status = 200,
+                                         .failure = v.failure,
+                                         .content_type = API_TYPE_JSON,
+                                         .parts = {buf_slice(text)}});
 }
 
 static void refusal_reply(struct api_request *r, int rc)
 {
-    api_reply_text(r, rc == ERR_TOO_BIG ? 413 : 503, rc == ERR_FULL ? queue_full : err_text_of(rc));
+    api_refuse(r, rc, rc == ERR_FULL ? queue_full : NULL);
 }
 
 /* ---- waiting --------------------------------------------------------------------------------- */
@@ -86,10 +90,11 @@ static void wait_timed_out(struct env_timer *t)
     struct api_request *r = wait_end(w);
     ASSERT(r != NULL);
     if (blocked) {
-        api_reply_text(r, 503, queue_full);
+        refusal_reply(r, ERR_FULL);
     } else {
         a->counters[API_COUNT_QUEUED_WAIT_TIMEOUT]++;
-        api_reply_text(r, 408, "queue wait timeout");
+        api_reply_error(r, 408, (struct wire_failure){ERR_TIMEOUT, WIRE_OUTCOME_UNKNOWN},
+                        "queue wait timeout");
     }
 }
 
@@ -177,7 +182,7 @@ static void request_enter(struct api_queued *d, struct api_request *r,
         return;
     }
     if (!has_room && d->blocked_count >= d->api->limits.queue_blocked_count) {
-        api_reply_text(r, 503, queue_full);
+        refusal_reply(r, ERR_FULL);
         return;
     }
     struct queue_wait *w = wait_begin(d, r, entry);
@@ -204,8 +209,8 @@ static void queue_room(struct api_queued *d)
     }
 }
 
-/* Called by api_queue_flush.c: a batch is complete, or was dropped with the error rc. */
-static void queue_ended(struct api_queued *d, uint64_t sequence, int rc)
+/* Called by api_queue_flush.c: a batch is complete, or was dropped with the error f. */
+static void queue_ended(struct api_queued *d, uint64_t sequence, struct wire_failure f)
 {
     while (!list_empty(&d->waiting)) {
         struct queue_wait *w = LIST_ENTRY(d->waiting.next, struct queue_wait, link);
@@ -214,8 +219,9 @@ static void queue_ended(struct api_queued *d, uint64_t sequence, int rc)
             return;
         struct api_request *r = wait_end(w);
         ASSERT(r != NULL);
-        envelope_reply(
-            r, (struct envelope){.error = rc == 0 ? NULL : err_text_of(rc), .sequence = own});
+        envelope_reply(r, (struct envelope){.error = f.rc == 0 ? NULL : err_text_of(f.rc),
+                                            .failure = f,
+                                            .sequence = own});
     }
 }
 
@@ -302,13 +308,16 @@ static void decoded(struct api_request *r, void *state)
     struct api_queued *queued = queue_of(r);
     const char *form = d->rc == ERR_INVALID ? api_form_not_statements(r->message) : NULL;
     if (d->rc == ERR_INVALID)
-        api_reply_text(r, 400, form ? form : d->why.text);
+        api_refuse(r, ERR_INVALID, form ? form : d->why.text);
     else if (d->rc != 0)
         refusal_reply(r, d->rc);
     else if (d->has_disallowed_pragma)
-        envelope_reply(r, (struct envelope){.error = "disallowed pragma", .own_fault = true});
+        envelope_reply(r, (struct envelope){.error = "disallowed pragma",
+                                            .failure = wire_refusal(ERR_SQL),
+                                            .own_fault = true});
     else if (d->has_unended_transaction)
-        envelope_reply(r, (struct envelope){.error = DB_UNENDED_TEXT});
+        envelope_reply(
+            r, (struct envelope){.error = DB_UNENDED_TEXT, .failure = wire_refusal(ERR_SQL)});
     else if (!queued)
         refusal_reply(r, ERR_FULL);
     else
@@ -322,9 +331,9 @@ static void database_bound(struct api_request *r, const struct node_answer *a)
     struct err_text why;
 
     if (a->rc)
-        api_database_failed(r, a->rc, a->text);
+        api_database_failed(r, api_failure_of(a), a->text);
     else if (n && node_database_refusal(n, a->database_id, &why))
-        api_database_failed(r, ERR_NOT_READY, why.text);
+        api_database_failed(r, wire_refusal(ERR_NOT_READY), why.text);
     else
         api_job_run(r, api_request_bytes(r), decode, decoded, &d, sizeof(d));
 }

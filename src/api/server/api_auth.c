@@ -138,11 +138,11 @@ static void checked_also(struct auth_queue_request *w, enum auth_queue_result an
     if (answer == AUTH_QUEUE_YES) {
         r->auth.again(r);
     } else if (answer == AUTH_QUEUE_FULL) {
-        api_reply_text(r, 503, "too many passwords are being checked, try again");
+        api_refuse(r, ERR_FULL, "too many passwords are being checked, try again");
     } else if (answer == AUTH_QUEUE_NO) {
         r->conn->api->counters[API_COUNT_AUTH_FAIL]++;
         refusal_log(r);
-        api_reply_empty_json(r, 401);
+        api_refuse_empty(r, ERR_DENIED, true);
     }
 }
 
@@ -214,9 +214,9 @@ void api_auth_denied_remote(struct api_request *r)
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         if (slice_begins_with(r->path, rows[i].path)) {
-            api_reply_text(r, 401, rows[i].error_text);
+            api_refuse(r, ERR_DENIED, rows[i].error_text);
             return;
         }
     }
-    api_reply_text(r, 401, err_text_of(ERR_DENIED));
+    api_refuse(r, ERR_DENIED, NULL);
 }

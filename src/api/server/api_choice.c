@@ -13,7 +13,7 @@ bool api_choose_name(struct api_request *r, struct slice name)
     struct err_text why;
 
     if (!wire_database_name_is_valid(name)) {
-        api_reply_text(r, 400, API_DATABASE_NAME_RULE);
+        api_refuse(r, ERR_INVALID, API_DATABASE_NAME_RULE);
         return false;
     }
     const struct slice chosen = api_database_name(r);
@@ -21,7 +21,7 @@ bool api_choose_name(struct api_request *r, struct slice name)
         (void)err_set(&why, 0, "the request names two databases, \"%.*s\" and \"%.*s\"",
                       (int)chosen.len, (const char *)chosen.data, (int)name.len,
                       (const char *)name.data);
-        api_reply_text(r, 400, why.text);
+        api_refuse(r, ERR_INVALID, why.text);
         return false;
     }
     r->names_database = true;
@@ -35,7 +35,7 @@ static bool choose_converted(struct api_request *r, struct slice text, bool is_b
     uint8_t *name = arena_alloc(&r->conn->arena, WIRE_DATABASE_MAX);
 
     if (!name) {
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM));
+        api_refuse(r, ERR_NOMEM, NULL);
         return false;
     }
     return api_choose_name(r, api_head_name_convert(text, is_base64, name));
@@ -55,7 +55,7 @@ bool api_choose_by_headers(struct api_request *r)
             return false;
         if (slice_equal_str_nocase(h->name, "x-turso-encryption-key") && h->value.len > 0) {
             api_reply_libsql_error(
-                r, 400, "NOT_SUPPORTED",
+                r, 400, wire_refusal(ERR_NOT_SUPPORTED), "NOT_SUPPORTED",
                 "encryption keys are not supported: send none, and encrypt the disks of the nodes");
             return false;
         }
@@ -77,19 +77,18 @@ bool api_choose_by_host(struct api_request *r, bool libsql)
     label = api_head_host_label(r->conn->api, r->message, "localhost");
     if (label.len == 0 || slice_equal_str_nocase(label, WIRE_DEFAULT_DATABASE))
         return true;
-    api_reply_libsql_error(r, 404, "NOT_SUPPORTED",
+    api_reply_libsql_error(r, 404, wire_refusal(ERR_NOT_SUPPORTED), "NOT_SUPPORTED",
                            "host names choose namespaces only with the flag -database-domain");
     return false;
 }
 
 /* ---- requests to src/node -------------------------------------------------------------------- */
 
-void api_database_failed(struct api_request *r, int rc, const char *text)
+void api_database_failed(struct api_request *r, struct wire_failure f, const char *text)
 {
     /* ERR_SQL has the status 200 only where the body has results. */
-    if (!api_leader_refused(r, rc))
-        api_reply_text(r, rc == ERR_SQL ? 400 : err_http_status(rc),
-                       text_or(text, err_text_of(rc)));
+    if (!api_leader_refused(r, f))
+        api_reply_error(r, f.rc == ERR_SQL ? 400 : err_http_status(f.rc), f, text);
 }
 
 static void answered(void *ctx, const struct node_answer *a)

@@ -23,7 +23,7 @@ void api_database_change(struct api_request *r, const struct wire_catalog_change
 void api_database_settings(struct api_request *r, const struct wire_settings *change,
                            api_catalog_fn *done);
 /* Responds with the error rc. text: NULL for that of rc. */
-void api_database_failed(struct api_request *r, int rc, const char *text);
+void api_database_failed(struct api_request *r, struct wire_failure f, const char *text);
 
 /* Each sets r->database if it finds a name, and returns true also if there is none. If it refuses
  * the request, as for an invalid or conflicting name, it responds and returns false. name: valid

@@ -444,11 +444,28 @@ void api_conn_send(struct api_conn *c, struct slice bytes, bool last)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Returns the error for a status of the HTTP parser. */
+static int refusal_rc(int status)
+{
+    switch (status) {
+    case 400:
+        return ERR_INVALID;
+    case 501:
+    case 505:
+        return ERR_NOT_SUPPORTED;
+    case 503:
+        return ERR_NOMEM;
+    default:
+        return ERR_TOO_BIG;
+    }
+}
+
 /* Refuses the request that is being read. If its handler has a part of the body, it is canceled. */
-static void conn_refuse(struct api_conn *c, const struct http_refusal *refusal)
+static void conn_refuse(struct api_conn *c, int rc, const struct http_refusal *refusal)
 {
     api_conn_request_drop(c);
     api_status_put(c->api, &c->out, refusal->status);
+    api_failure_put(&c->out, wire_refusal(rc));
     http_put_header(&c->out, "Content-Type", slice_str("text/plain; charset=utf-8"));
     http_put_header(&c->out, "Connection", slice_str("close"));
     if (refusal->status == 503)
@@ -463,7 +480,8 @@ static void conn_refuse(struct api_conn *c, const struct http_refusal *refusal)
 static void conn_refuse_for_memory(struct api_conn *c)
 {
     const struct slice all = slice_str(
-        "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\n"
+        "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: "
+        "close\r\n" WIRE_CODE_HEADER ": NOMEM\r\n" WIRE_OUTCOME_HEADER ": not-executed\r\n"
         "Content-Type: text/plain; charset=utf-8\r\nContent-Length: 14\r\n\r\nout of memory\n");
 
     if (env_stream_write(c->stream, &all, 1, CONN_PENDING_MAX) == 0)
@@ -553,7 +571,7 @@ static size_t conn_feed(struct api_conn *c, struct slice bytes)
         case HTTP_NEED_MORE:
             if (!api_conn_buffers_count(c, 0)) {
                 static const struct http_refusal full = {503, "too much input in progress"};
-                conn_refuse(c, &full);
+                conn_refuse(c, ERR_FULL, &full);
                 return bytes.len;
             }
             break;
@@ -575,7 +593,7 @@ static size_t conn_feed(struct api_conn *c, struct slice bytes)
                 conn_write(c, NULL, 0);
             break;
         case HTTP_BAD:
-            conn_refuse(c, &refusal);
+            conn_refuse(c, refusal_rc(refusal.status), &refusal);
             return bytes.len;
         }
     }

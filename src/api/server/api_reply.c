@@ -32,6 +32,8 @@ FLATTEN static void reply_head(struct buf *head, struct api *a, const struct api
         http_put_header(head, "Content-Type", slice_str(reply->content_type));
     if (reply->no_sniff)
         http_put_header(head, "X-Content-Type-Options", slice_str("nosniff"));
+    if (reply->failure.rc)
+        api_failure_put(head, reply->failure);
     if (reply->served_by)
         http_put_header(head, "X-Rqlite-Served-By", slice_str(reply->served_by));
     if (reply->location.len > 0)
@@ -139,19 +141,35 @@ void api_reply_abort(struct api_request *r, const char *why)
     api_conn_close(c);
 }
 
-void api_reply_text(struct api_request *r, int status, const char *text)
+void api_reply_error(struct api_request *r, int status, struct wire_failure f, const char *text)
 {
     const struct api_reply reply = {
         .status = status,
+        .failure = f,
         .content_type = API_TYPE_TEXT,
         .no_sniff = true,
         .retry_after = status == 503,
-        .parts = {slice_str(text), slice_str("\n")},
+        .parts = {slice_str(text_or(text, err_text_of(f.rc))), slice_str("\n")},
     };
+    ASSERT(f.rc != 0);
     api_reply(r, &reply);
 }
 
-void api_reply_libsql_error(struct api_request *r, int status, const char *code, const char *text)
+void api_refuse(struct api_request *r, int rc, const char *text)
+{
+    api_reply_error(r, err_http_status(rc), wire_refusal(rc), text);
+}
+
+void api_refuse_empty(struct api_request *r, int rc, bool is_json)
+{
+    const struct api_reply reply = {.status = err_http_status(rc),
+                                    .failure = wire_refusal(rc),
+                                    .content_type = is_json ? API_TYPE_JSON : NULL};
+    api_reply(r, &reply);
+}
+
+void api_reply_libsql_error(struct api_request *r, int status, struct wire_failure f,
+                            const char *code, const char *text)
 {
     struct buf *body = &r->conn->text;
     struct json_writer w;
@@ -164,9 +182,10 @@ void api_reply_libsql_error(struct api_request *r, int status, const char *code,
     json_put_text(&w, "error", text);
     json_object_end(&w);
     if (body->failed)
-        api_reply_text(r, status, text);
+        api_reply_error(r, status, f, text);
     else /* clients read the body only if it has exactly this type */
         api_reply(r, &(struct api_reply){.status = status,
+                                         .failure = f,
                                          .content_type = "application/json",
                                          .retry_after = status == 503,
                                          .parts = {buf_slice(body)}});
@@ -175,12 +194,6 @@ void api_reply_libsql_error(struct api_request *r, int status, const char *code,
 void api_reply_empty(struct api_request *r, int status)
 {
     const struct api_reply reply = {.status = status};
-    api_reply(r, &reply);
-}
-
-void api_reply_empty_json(struct api_request *r, int status)
-{
-    const struct api_reply reply = {.status = status, .content_type = API_TYPE_JSON};
     api_reply(r, &reply);
 }
 
@@ -195,7 +208,7 @@ void api_reply_buf(struct api_request *r, const char *content_type, const struct
     const struct api_reply reply = {
         .status = 200, .content_type = content_type, .parts = {buf_slice(body)}};
     if (body->failed)
-        api_reply_text(r, 503, err_text_of(body->failed));
+        api_reply_error(r, 503, wire_refusal(body->failed), NULL);
     else
         api_reply(r, &reply);
 }
@@ -211,7 +224,7 @@ void api_reply_location(struct api_request *r, int status, struct slice location
 void api_leader_not_found(struct api_request *r, int status)
 {
     r->conn->api->counters[API_COUNT_LEADER_NOT_FOUND]++;
-    api_reply_text(r, status, "leader not found");
+    api_reply_error(r, status, wire_refusal(ERR_NO_LEADER), NULL);
 }
 
 /* The leader's URL comes with the handshake, and is empty for an embedded node without
@@ -231,7 +244,8 @@ void api_redirect_leader(struct api_request *r)
     struct node_status status;
     node_status_get(a->node, &status);
     if (leader_lacks_http(&status)) {
-        api_reply_text(r, 500, "the leader has no HTTP API: repeat the request without redirect");
+        api_reply_error(r, 500, wire_refusal(ERR_NOT_SUPPORTED),
+                        "the leader has no HTTP API: repeat the request without redirect");
         return;
     }
     if (!status.has_leader || status.leader_api_url[0] == '\0') {
@@ -251,32 +265,34 @@ void api_redirect_leader(struct api_request *r)
         buf_append_slice(&location, r->query_raw);
     }
     if (location.failed)
-        api_reply_text(r, 503, err_text_of(location.failed));
+        api_reply_error(r, 503, wire_refusal(location.failed), NULL);
     else
         api_reply_location(r, 301, buf_slice(&location));
     buf_fini(&location);
 }
 
-bool api_leader_refused(struct api_request *r, int rc)
+bool api_leader_refused(struct api_request *r, struct wire_failure f)
 {
     bool redirect = api_params_has(&r->params, API_FLAG_REDIRECT);
 
-    if (rc == ERR_NO_LEADER)
+    if (!wire_changed_nothing(f.outcome))
+        return false;
+    if (f.rc == ERR_NO_LEADER)
         api_leader_not_found(r, redirect ? 500 : 503);
-    else if (rc == ERR_NOT_LEADER && redirect)
+    else if (f.rc == ERR_NOT_LEADER && redirect)
         api_redirect_leader(r);
-    else if (rc == ERR_DENIED)
+    else if (f.rc == ERR_DENIED)
         api_auth_denied_remote(r);
     else
         return false;
     return true;
 }
 
-bool api_not_ready_explained(struct api_request *r, int rc, const char *text)
+bool api_not_ready_explained(struct api_request *r, struct wire_failure f, const char *text)
 {
-    if (rc != ERR_NOT_READY && rc != ERR_NOT_RESTORED)
+    if (f.rc != ERR_NOT_READY && f.rc != ERR_NOT_RESTORED)
         return false;
-    api_reply_text(r, 503, text_or(text, err_text_of(rc)));
+    api_reply_error(r, 503, f, text);
     return true;
 }
 
@@ -286,7 +302,7 @@ void *api_op_begin(struct api_request *r, size_t size)
     ASSERT(size >= sizeof(struct api_op));
     struct api_op *op = mem_zalloc(size);
     if (!op) {
-        api_reply_text(r, 503, err_text_of(ERR_NOMEM));
+        api_refuse(r, ERR_NOMEM, NULL);
         return NULL;
     }
     op->conn = r->conn;

@@ -23,7 +23,7 @@ static void check(struct api_op *op, uint64_t stalled_ns)
         (void)api_op_end(op);
         if (op->disconnected)
             op->disconnected(op);
-        api_reply_text(r, 500, text); /* 503 would promise that nothing was executed */
+        api_reply_error(r, 500, (struct wire_failure){ERR_TIMEOUT, WIRE_OUTCOME_UNKNOWN}, text);
     }
 }
 

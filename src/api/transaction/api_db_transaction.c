@@ -78,7 +78,7 @@ static void reply_ask_again(struct api_request *r, const struct node_answer *a)
 
     (void)err_set(&why, 0, "the outcome of the transaction is not known, repeat this request: %s",
                   a->reason ? a->reason : err_text_of(a->rc));
-    api_reply_text(r, 503, why.text);
+    api_reply_error(r, 503, (struct wire_failure){a->rc, WIRE_OUTCOME_UNKNOWN}, why.text);
 }
 
 /* ---- requests in a transaction of this node -------------------------------------------------- */
@@ -98,14 +98,19 @@ static void step_replied(void *ctx, const struct node_answer *answer)
     struct step *s = LIST_ENTRY(c->request.op, struct step, op);
     struct api_request *r = api_op_end(&s->op);
     const struct api_transaction *t = s->stream->transaction;
-    struct node_answer a = *answer;
+    const struct node_answer a = *answer;
     struct err_text why;
     bool may_repeat = s->key.len > 0 && t->state == API_TRANSACTION_UNKNOWN;
 
-    if (api_transaction_has_failed(t) && a.rc != 0 && a.rc != ERR_DENIED) {
+    const bool was_aborted = api_transaction_has_failed(t) && a.rc != 0 && a.rc != ERR_DENIED;
+    const struct wire_failure rollback = {t->cause ? t->cause : ERR_ABORTED,
+                                          WIRE_OUTCOME_ROLLED_BACK};
+
+    if (was_aborted)
         why = t->why;
-        a = (struct node_answer){.rc = ERR_ABORTED, .text = why.text};
-    }
+    /* SQLite keeps the transaction open after it has refused a COMMIT. */
+    r->sql_failure_outcome =
+        api_transaction_has_failed(t) ? WIRE_OUTCOME_ROLLED_BACK : WIRE_OUTCOME_NOT_EXECUTED;
     /* Before the response, because the next request of the connection may start within it. */
     if (s->commits && !api_transaction_is_open(t))
         api_stream_close(s->stream);
@@ -114,6 +119,8 @@ static void step_replied(void *ctx, const struct node_answer *answer)
     mem_free(s);
     if (may_repeat)
         reply_ask_again(r, &a);
+    else if (was_aborted)
+        api_db_reply_error(r, 409, rollback, why.text);
     else
         api_db_reply(r, &a);
 }
@@ -169,10 +176,9 @@ static void decoded(struct api_request *r, void *state)
     api_stream_keep(s->stream);
     mem_free(s);
     if (d->rc == ERR_SQL)
-        api_db_reply_own_fault(r, "disallowed pragma");
+        api_db_reply_own_fault(r, wire_refusal(ERR_SQL), "disallowed pragma");
     else
-        api_reply_text(r, err_http_status(d->rc),
-                       d->rc == ERR_INVALID ? d->why.text : err_text_of(d->rc));
+        api_refuse(r, d->rc, d->rc == ERR_INVALID ? d->why.text : NULL);
 }
 
 static void step_begin(struct api_request *r, struct api_stream *stream, const struct target *t)
@@ -208,18 +214,17 @@ static void begin(struct api_request *r, const struct node_answer *found)
     char text[API_BATON_MAX + 32];
 
     if (found->rc) {
-        api_database_failed(r, found->rc, found->text);
+        api_database_failed(r, api_failure_of(found), found->text);
         return;
     }
     if (r->params.mode.len > 0 && !mode_parse(r->params.mode, &mode)) {
-        api_reply_text(r, 400, "mode must be write, concurrent, exclusive, deferred or read");
+        api_refuse(r, ERR_INVALID, "mode must be write, concurrent, exclusive, deferred or read");
         return;
     }
     /* A body such as {} or [] is accepted. One with a string probably has statements. */
     if (r->message->body.len > 0 && memchr(r->message->body.data, '"', r->message->body.len)) {
-        api_reply_text(
-            r, 400,
-            "this request only begins a transaction: send statements to /db/transaction/ID");
+        api_refuse(r, ERR_INVALID,
+                   "this request only begins a transaction: send statements to /db/transaction/ID");
         return;
     }
     struct api_stream *s = NULL;
@@ -232,9 +237,10 @@ static void begin(struct api_request *r, const struct node_answer *found)
     if (rc || !s->transaction) {
         if (s)
             api_stream_close(s);
-        api_reply_text(r, 503,
-                       rc == ERR_FULL ? "too many transactions are open, try again"
-                                      : err_text_of(ERR_NOMEM));
+        if (rc == ERR_FULL)
+            api_refuse(r, ERR_FULL, "too many transactions are open, try again");
+        else
+            api_refuse(r, ERR_NOMEM, NULL);
         return;
     }
     s->transaction->begin_index = api_baton_begin_index(slice_str(s->baton));
@@ -255,7 +261,8 @@ static void terminate(struct api_request *r, struct api_stream *s)
         api_stream_close(s);
     } else if (s->transaction &&
                !api_transaction_abort(s->transaction, API_TRANSACTION_ENDED_TEXT)) {
-        api_reply_text(r, 400, "COMMIT was sent for this transaction and may have been applied");
+        api_refuse(r, ERR_INVALID,
+                   "COMMIT was sent for this transaction and may have been applied");
         return;
     }
     /* A rollback interrupts only the writer. A read would continue until its time limit. */
@@ -271,6 +278,8 @@ static void terminate(struct api_request *r, struct api_stream *s)
  * knows the state of a transaction commits it. The COMMIT then gets the stored outcome of its key,
  * or ERR_ABORTED; or ERR_NOT_FOUND if its key may have been removed. */
 
+static const struct wire_failure key_lost = {ERR_KEY_LOST, WIRE_OUTCOME_UNKNOWN};
+
 static void outcome_replied(void *ctx, const struct node_answer *a)
 {
     struct api_request *r = &((struct api_conn *)ctx)->request;
@@ -279,7 +288,7 @@ static void outcome_replied(void *ctx, const struct node_answer *a)
     if (a->rc == 0 || a->rc == ERR_ABORTED || a->rc == ERR_DENIED)
         api_db_reply(r, a);
     else if (a->rc == ERR_NOT_FOUND)
-        api_db_reply_error(r, 410, a->text);
+        api_db_reply_error(r, 410, key_lost, a->text);
     else
         reply_ask_again(r, a);
 }
@@ -317,7 +326,7 @@ static void outcome_database_found(struct api_request *r, const struct node_answ
     if (a->rc && a->rc != ERR_NO_DATABASE)
         reply_ask_again(r, a);
     else if (a->rc || !api_baton_has_database(target_of(r).id, a->database_id))
-        api_db_reply_error(r, 410,
+        api_db_reply_error(r, 410, key_lost,
                            "the outcome of the transaction is not known: it began in another "
                            "database, or its database was dropped or renamed");
     else
@@ -334,28 +343,20 @@ static void outcome_ask(struct api_request *r)
 
 /* ---- dispatch -------------------------------------------------------------------------------- */
 
-static int relay_status(int rc)
-{
-    switch (rc) {
-    case ERR_NOT_FOUND:
-        return 404;
-    case ERR_TOO_BIG:
-        return 413;
-    case ERR_RESET:
-        return 502;
-    default:
-        return 503;
-    }
-}
-
 static void relay_failed(struct api_request *r, int rc)
 {
+    const struct wire_failure f = api_relay_failure(rc);
+
     if (target_of(r).key.len > 0)
         outcome_ask(r);
     else if (rc == ERR_RESET && target_of(r).action == ACTION_COMMIT)
-        api_db_reply_error(r, 200, api_relay_text(rc)); /* as for a write (http-api.md §11.4) */
+        api_db_reply_error(r, 200, f, api_relay_text(rc)); /* as for a write (http-api.md §11.4) */
+    else if (rc == ERR_RESET)
+        api_reply_error(r, 502, f, api_relay_text(rc));
+    else if (rc == ERR_NOT_FOUND)
+        api_refuse(r, ERR_NO_TRANSACTION, api_relay_text(rc));
     else
-        api_reply_text(r, relay_status(rc), api_relay_text(rc));
+        api_reply_error(r, rc == ERR_TOO_BIG ? 413 : 503, f, api_relay_text(rc));
 }
 
 /* Handles a request whose transaction this node cannot find or use. */
@@ -367,16 +368,17 @@ static void not_here(struct api_request *r, const struct target *t)
     if (origin == API_BATON_OTHER_NODE)
         api_relay(r, address, relay_failed);
     else if (api_stream_is_elsewhere(r, t->id))
-        api_reply_text(r, 400, API_STREAM_ELSEWHERE_TEXT);
+        api_refuse(r, ERR_INVALID, API_STREAM_ELSEWHERE_TEXT);
     else if (origin != API_BATON_INVALID && t->key.len > 0)
         outcome_ask(r);
     else if (origin == API_BATON_EARLIER_START)
-        api_reply_text(r, 404, "no such transaction: the node that began it has restarted");
+        api_refuse(r, ERR_NO_TRANSACTION,
+                   "no such transaction: the node that began it has restarted");
     else
-        api_reply_text(r, 404,
-                       "no such transaction: it has ended, an operator has ended it, it was idle "
-                       "for too long, it started "
-                       "with other credentials, or another request uses it now");
+        api_refuse(r, ERR_NO_TRANSACTION,
+                   "no such transaction: it has ended, an operator has ended it, it was idle "
+                   "for too long, it started "
+                   "with other credentials, or another request uses it now");
 }
 
 void api_db_transaction(struct api_request *r)
@@ -389,7 +391,7 @@ void api_db_transaction(struct api_request *r)
         return;
     }
     if (target_parse(r, &t, &why)) {
-        api_reply_text(r, 400, why.text);
+        api_refuse(r, ERR_INVALID, why.text);
         return;
     }
     struct api_stream *s =

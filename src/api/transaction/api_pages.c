@@ -57,12 +57,15 @@ static void disconnected(struct api_op *op)
     mem_free(p);
 }
 
-static void failure_respond(struct api_request *r, enum wire_pages_result result, const char *text)
+static void failure_respond(struct api_request *r, const struct node_answer *a)
 {
+    const enum wire_pages_result result = wire_pages_result_of(a->rc);
+    const char *text = a->text ? a->text : err_text_of(a->rc);
     uint8_t head[WIRE_PAGES_FAILURE_HEAD_BYTES];
 
     wire_pages_failure_head(head, result);
     api_reply(r, &(struct api_reply){.status = wire_pages_status(result),
+                                     .failure = api_failure_of(a),
                                      .content_type = "application/octet-stream",
                                      .no_sniff = true,
                                      .retry_after = result == WIRE_PAGES_UNAVAILABLE,
@@ -81,7 +84,7 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
     (void)api_op_end(&p->op);
     mem_free(p);
     if (a->rc) {
-        failure_respond(r, wire_pages_result_of(a->rc), a->text ? a->text : err_text_of(a->rc));
+        failure_respond(r, a);
     } else if (operation != WIRE_PAGES_UNLOCK) {
         api_reply(r, &(struct api_reply){.status = 200,
                                          .content_type = "application/octet-stream",
@@ -119,7 +122,7 @@ static void submit(struct api_request *r, struct pages *p, enum wire_step step, 
         request.f.client = api_auth_client(r);
     int rc = api_submit(c->api, &request, replied, c, &r->ticket);
     if (rc)
-        respond(r, p, &(struct node_answer){.rc = rc});
+        respond(r, p, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED});
 }
 
 static void watch_changed(struct node_watch *w)
@@ -248,17 +251,17 @@ static void handle(struct api_request *r, bool writes)
     struct wire_pages_request q;
 
     if (wire_format_is_refused(r->message->body, formats, &refusal)) {
-        api_reply_text(r, 400, refusal.text);
+        api_reply_error(r, 400, wire_refusal(ERR_VERSION), refusal.text);
         return;
     }
     if (wire_pages_request_get(r->message->body, &q) || wire_pages_writes(q.operation) != writes ||
         q.operation == WIRE_PAGES_RESERVE) {
         /* Plain text, which a client of any version can show. */
-        api_reply_text(r, 400, "this is no request of librqlite");
+        api_refuse(r, ERR_INVALID, "this is no request of librqlite");
         return;
     }
     if (changes_other_cluster(node, &q)) {
-        api_reply_text(r, 421, "the transaction has read its pages from another cluster");
+        api_refuse(r, ERR_WRONG_CLUSTER, "the transaction has read its pages from another cluster");
         return;
     }
     if (q.operation == WIRE_PAGES_HOLD) {

@@ -10,9 +10,9 @@ struct relay {
 
 static void response_pass(struct api_request *r, const struct http_message *m)
 {
-    static const char *const names[] = {"Content-Type", "X-Content-Type-Options",
-                                        "X-Rqlite-Served-By", "Idempotency-Replayed",
-                                        "Retry-After"};
+    static const char *const names[] = {
+        "Content-Type", "X-Content-Type-Options", "X-Rqlite-Served-By", "Idempotency-Replayed",
+        "Retry-After",  WIRE_CODE_HEADER,         WIRE_OUTCOME_HEADER};
     struct buf *headers = &r->conn->text;
 
     buf_reset(headers, 64 * 1024);
@@ -122,4 +122,11 @@ const char *api_relay_text(int rc)
         return "the node that began this transaction or stream is not a member of the cluster";
     return "the node that began this transaction or stream cannot be reached; the request was not "
            "executed";
+}
+
+struct wire_failure api_relay_failure(int rc)
+{
+    if (rc == ERR_RESET)
+        return wire_failure_of_silence(true);
+    return wire_refusal(rc == ERR_NOT_FOUND ? ERR_UNREACHABLE : rc);
 }

@@ -250,6 +250,7 @@ static void fail_by(struct api_transaction *t, struct node_answer *a)
 {
     if (a->rc == ERR_ABORTED && t->may_skip_snapshot && t->has_written)
         api_streams_conflict_note(t->api, t->first_request);
+    t->cause = a->rc;
     fail(t, API_TRANSACTION_ABORTED, a->reason ? a->reason : err_text_of(a->rc));
     if (a->rc == ERR_ABORTED && a->text)
         (void)err_set(&t->why, 0, "%s", a->text); /* it states the consequence already */
@@ -275,9 +276,12 @@ static bool refuses(struct api_transaction *t, struct node_answer *now)
         (void)api_transaction_abort(t, "it was open for too long (-tx-timeout)");
     if (api_transaction_is_open(t))
         return false;
-    *now = (struct node_answer){.rc = api_transaction_has_failed(t) ? ERR_ABORTED
-                                                                    : ERR_LEADERSHIP_LOST,
-                                .text = t->why.text};
+    t->cause = 0;
+    if (api_transaction_has_failed(t))
+        *now = (struct node_answer){.rc = ERR_ABORTED, .outcome = WIRE_OUTCOME_ROLLED_BACK};
+    else
+        *now = (struct node_answer){.rc = ERR_LEADERSHIP_LOST, .outcome = WIRE_OUTCOME_UNKNOWN};
+    now->text = t->why.text;
     return true;
 }
 
@@ -342,7 +346,7 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
     t->step.until_ns = 0;
     if (step == WIRE_STEP_SNAPSHOT)
         t->snapshot_wall_ns = env_wall_ns(t->api->env);
-    *now = (struct node_answer){.rc = attempt_submit(t, ask, step == WIRE_STEP_BEGIN || is_eager)};
+    *now = api_refusal(attempt_submit(t, ask, step == WIRE_STEP_BEGIN || is_eager));
     if (now->rc)
         return false;
     t->pending = *ask;
@@ -362,6 +366,7 @@ static bool writer_acquire(struct api_transaction *t, const struct api_transacti
 {
     if (t->mode == SQL_TRANSACTION_READ) {
         *now = (struct node_answer){.rc = ERR_READ_ONLY,
+                                    .outcome = WIRE_OUTCOME_NOT_EXECUTED,
                                     .text = "attempt to write in a read-only transaction"};
         return false;
     }
@@ -410,8 +415,7 @@ static bool step_repeat(struct api_transaction *t, struct node_answer *a)
     }
     t->pending.request->ticket = 0;
     if (a->rc == ERR_STALE && !step->has_record && buf_len(&t->record.steps) > 0) {
-        *a = (struct node_answer){.rc = attempt_submit(t, &t->pending, true),
-                                  .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+        *a = api_refusal(attempt_submit(t, &t->pending, true));
         return a->rc == 0;
     }
     const uint64_t now_ns = env_now_ns(t->api->env);
@@ -428,7 +432,7 @@ static bool step_repeat(struct api_transaction *t, struct node_answer *a)
 static void pause_ended(struct env_timer *timer)
 {
     struct api_transaction *t = timer->ctx;
-    struct node_answer a = {.rc = ERR_ABORTED, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+    struct node_answer a = api_refusal(ERR_ABORTED);
 
     /* A large record is not copied until a leader asks for it. */
     if (api_transaction_is_open(t))
@@ -612,6 +616,6 @@ bool api_transaction_commit(struct api_transaction *t, const struct api_transact
         move(t, API_TRANSACTION_COMMITTED);
         return false;
     }
-    now->rc = payload_empty(payload, key);
+    *now = api_refusal(payload_empty(payload, key));
     return now->rc == 0 && step_submit(t, ask, WIRE_STEP_COMMIT, now);
 }

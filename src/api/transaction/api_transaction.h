@@ -77,6 +77,7 @@ struct api_transaction {
     } step;
     struct api_transaction_request pending; /* request NULL: none */
     struct err_text why;                    /* for the client, in the states after COMMITTED */
+    int cause; /* of the rollback, if the last request has failed with it; otherwise 0 */
     uint64_t statement_count;
     char last_statement[200];    /* its start, for /status */
     struct slice user, password; /* in `credentials`, for a ROLLBACK without a request */

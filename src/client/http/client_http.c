@@ -462,12 +462,13 @@ static int attempt_unanswered(struct client_http *client, enum attempt attempt)
         return ERR_BUSY;
     if (attempt == ATTEMPT_WAITED_LONG)
         return client_pages_attempt_failed(client->pages, client->used_ns, WIRE_PAGES_WRITER_BUSY,
-                                           why);
+                                           WIRE_OUTCOME_UNKNOWN, why);
     if (!client->ahead && client->used_ns - client->sent_ns >= (uint64_t)SILENT_MS * MS_NS)
         client_silent_note(&client->options.nodes[client->node], true);
     const int status =
         attempt == ATTEMPT_NOT_SENT ? CLIENT_PAGES_NOT_SENT : CLIENT_PAGES_NO_RESPONSE;
-    return client_pages_replied(client->pages, client->used_ns, status, slice_str(why));
+    return client_pages_replied(client->pages, client->used_ns, status, WIRE_OUTCOME_UNKNOWN,
+                                slice_str(why));
 }
 
 /* Receives the response, and passes it to the struct client_pages. attempt: the result of attempt_begin.
@@ -491,7 +492,10 @@ static int attempt_end(struct client_http *client, enum attempt attempt,
         round_trip_note(client, q);
     if (answered) {
         client_silent_note(&client->options.nodes[client->node], false);
-        rc = client_pages_replied(client->pages, client->used_ns, response->status, response->body);
+        const enum wire_outcome outcome =
+            wire_outcome_parse(http_header_value(response, WIRE_OUTCOME_HEADER));
+        rc = client_pages_replied(client->pages, client->used_ns, response->status, outcome,
+                                  response->body);
     } else {
         rc = attempt_unanswered(client, attempt);
     }

@@ -180,7 +180,10 @@ int client_pages_operation_begin(struct client_pages *r, uint64_t now_ns)
     r->began_ns = now_ns;
     r->failures = r->omissions = 0;
     r->has_synced_again = false;
-    r->in_doubt = false;
+    r->was_sent = false;
+    r->attempts = (struct wire_attempts){.repetition = r->operation == WIRE_PAGES_COMMIT
+                                                           ? WIRE_REPETITION_REPLAYS
+                                                           : WIRE_REPETITION_HARMLESS};
     return client_pages_attempt_prepare(r);
 }
 

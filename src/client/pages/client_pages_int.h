@@ -15,7 +15,7 @@
 
 enum {
     MS_NS = 1000 * 1000,
-    PAUSE_MS = 20, /* after all nodes have failed; it doubles with each such round */
+    PAUSE_MS = 20, /* before a node is asked again that has just responded */
     WANTED_MAX = 32,
 };
 
@@ -69,8 +69,9 @@ struct client_pages {
     uint64_t earlier_transaction; /* LOCK: the number of its last attempt; 0: none */
     bool keeps_snapshot;          /* LOCK: it fails if the snapshot is outdated */
     bool only_if_free;            /* LOCK: as in its request */
-    bool in_doubt;                /* an attempt may have reached a node */
-    int unlock_result;            /* UNLOCK: the result of the operation that it ends */
+    bool was_sent;                /* an attempt may have reached a node */
+    struct wire_attempts attempts;
+    int unlock_result; /* UNLOCK: the result of the operation that it ends */
     struct err_text error;
 
     bool is_call;         /* the operation is that of client_pages_call */

@@ -6,10 +6,7 @@
 #include <rq/util/assert.h>
 #include <rq/wire/negotiation.h>
 
-enum {
-    PAUSE_DOUBLINGS_MAX = 4,
-    CONTESTED_MS = 1000, /* steady competition costs one further request in this time */
-};
+enum { CONTESTED_MS = 1000 }; /* steady competition costs one further request in this time */
 
 static int outcome_unknown(struct client_pages *r)
 {
@@ -40,53 +37,61 @@ static int attempt_repeat(struct client_pages *r, uint64_t now_ns, bool was_sent
     r->failures++;
     r->node_has_failed = true;
     /* If no node was ever reached, the URLs are probably wrong, and one round is enough. */
-    const bool never_reached = r->version.page_count == 0 && !r->has_replied && !r->in_doubt;
-    if (r->config.timeout_ns == 0 || is_late || (never_reached && client_pages_has_tried_all(r))) {
-        if (r->operation == WIRE_PAGES_COMMIT && r->in_doubt)
-            return outcome_unknown(r);
-        return ERR_UNREACHABLE;
-    }
+    const bool never_reached = r->version.page_count == 0 && !r->has_replied && !r->was_sent;
+    if (r->config.timeout_ns == 0 || is_late || (never_reached && client_pages_has_tried_all(r)))
+        return r->attempts.in_doubt ? outcome_unknown(r) : ERR_UNREACHABLE;
     if (r->operation == WIRE_PAGES_LOCK && was_sent)
         client_pages_lock_prepare(r, now_ns, r->transaction);
     const int rc = client_pages_attempt_prepare(r);
-    if (r->failures % r->config.node_count == 0) {
-        uint32_t doublings = r->failures / r->config.node_count - 1;
-        if (doublings > PAUSE_DOUBLINGS_MAX)
-            doublings = PAUSE_DOUBLINGS_MAX;
-        r->request.delay_ns = ((uint64_t)PAUSE_MS * MS_NS) << doublings;
-    }
+    if (r->failures % r->config.node_count == 0)
+        r->request.delay_ns =
+            (uint64_t)wire_attempt_pause_ms(r->failures / r->config.node_count) * MS_NS;
     return rc;
 }
 
-/* Returns the error of the operation if this result is a refusal; 0: another attempt may succeed. */
-static int refusal_of(enum wire_pages_result result)
+/* The protocol defines the outcome of most results, so that nodes without the header can be used. */
+static struct wire_failure failure_of(enum wire_pages_result result, enum wire_outcome outcome)
 {
     switch (result) {
-    case WIRE_PAGES_INVALID:
-        return ERR_INVALID;
-    case WIRE_PAGES_DENIED:
-    case WIRE_PAGES_FENCED:
-        return ERR_DENIED;
-    case WIRE_PAGES_NO_SPACE:
-        return ERR_NOSPC;
-    case WIRE_PAGES_NO_DATABASE:
-        return ERR_NO_DATABASE;
-    case WIRE_PAGES_NOT_RESTORED:
-        return ERR_NOT_RESTORED;
-    case WIRE_PAGES_CONFLICT:
-    case WIRE_PAGES_KEY_LOST:
-        return ERR_ABORTED;
-    case WIRE_PAGES_WRONG_SERVER:
-        return ERR_PROTOCOL;
     case WIRE_PAGES_UNAVAILABLE:
+        return (struct wire_failure){ERR_UNREACHABLE, outcome};
     case WIRE_PAGES_WRITER_BUSY:
+        return (struct wire_failure){ERR_BUSY, outcome};
+    case WIRE_PAGES_INVALID:
+        return wire_refusal(ERR_INVALID);
+    case WIRE_PAGES_DENIED:
+        return wire_refusal(ERR_DENIED);
+    case WIRE_PAGES_FENCED:
+        return wire_refusal(ERR_FENCED);
+    case WIRE_PAGES_NO_SPACE:
+        return wire_refusal(ERR_NOSPC);
+    case WIRE_PAGES_NO_DATABASE:
+        return wire_refusal(ERR_NO_DATABASE);
+    case WIRE_PAGES_NOT_RESTORED:
+        return wire_refusal(ERR_NOT_RESTORED);
+    case WIRE_PAGES_CONFLICT:
+        return (struct wire_failure){ERR_ABORTED, WIRE_OUTCOME_ROLLED_BACK};
+    case WIRE_PAGES_KEY_LOST: /* a conflict that says nothing of earlier attempts */
+        return wire_refusal(ERR_ABORTED);
+    case WIRE_PAGES_WRONG_SERVER:
+        return wire_refusal(ERR_PROTOCOL);
     case WIRE_PAGES_NOT_SENT:
     case WIRE_PAGES_NO_RESPONSE:
-        return 0;
+        return wire_failure_of_silence(result == WIRE_PAGES_NO_RESPONSE);
     case WIRE_PAGES_OK:
         break;
     }
     UNREACHABLE();
+}
+
+/* Ends an operation that another attempt cannot help. */
+static int operation_refused(struct client_pages *r, uint64_t now_ns, int rc)
+{
+    if (r->attempts.in_doubt)
+        return outcome_unknown(r);
+    if (rc == ERR_ABORTED && wire_pages_has_changes(r->operation))
+        return client_pages_commit_lock(r, now_ns);
+    return rc == ERR_FENCED ? ERR_DENIED : rc;
 }
 
 /* The leader has reported another client. The LOCK is sent to the same node again, and waits.
@@ -110,14 +115,12 @@ static int lock_queue(struct client_pages *r, uint64_t now_ns)
     return rc;
 }
 
-/* Ends the operation, or prepares its next attempt. Only a conflict shows that no earlier attempt of a
- * COMMIT has succeeded, so a COMMIT that is in doubt is repeated even after other refusals. */
+/* Ends the operation, or prepares its next attempt. */
 static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pages_result result,
-                          const char *text)
+                          enum wire_outcome outcome, const char *text)
 {
-    const bool may_have_committed = r->operation == WIRE_PAGES_COMMIT && r->in_doubt;
+    const struct wire_failure failure = failure_of(result, outcome);
     const bool was_sent = result != WIRE_PAGES_NOT_SENT;
-    const int refusal = refusal_of(result);
 
     (void)err_set(&r->error, 0, "%s", text);
     r->node_has_failed = result == WIRE_PAGES_WRONG_SERVER; /* such as a proxy without its node */
@@ -132,13 +135,9 @@ static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pag
     /* A follower that is behind may lack the load that has made the database available. */
     if (result == WIRE_PAGES_NOT_RESTORED && r->failures + 1 < r->config.node_count)
         return attempt_repeat(r, now_ns, was_sent);
-    if ((result == WIRE_PAGES_KEY_LOST || result == WIRE_PAGES_FENCED) && may_have_committed)
-        return outcome_unknown(r);
-    if (refusal == ERR_ABORTED && wire_pages_has_changes(r->operation))
-        return client_pages_commit_lock(r, now_ns);
-    if (refusal && !may_have_committed)
-        return refusal;
-    r->in_doubt |= was_sent;
+    if (!wire_attempt_failed(&r->attempts, failure))
+        return operation_refused(r, now_ns, failure.rc);
+    r->was_sent |= was_sent;
     if (result == WIRE_PAGES_WRITER_BUSY && !is_committing(r))
         r->began_ns = now_ns; /* the caller limits the wait for the writer */
     return attempt_repeat(r, now_ns, was_sent);
@@ -156,7 +155,8 @@ static int unlock_failed(struct client_pages *r, enum wire_pages_result result)
 }
 
 int client_pages_attempt_failed(struct client_pages *r, uint64_t now_ns,
-                                enum wire_pages_result result, const char *text)
+                                enum wire_pages_result result, enum wire_outcome outcome,
+                                const char *text)
 {
     const bool reads_ahead = r->operation == WIRE_PAGES_READ && r->needed_page == 0 && !r->is_call;
 
@@ -168,7 +168,7 @@ int client_pages_attempt_failed(struct client_pages *r, uint64_t now_ns,
         return unlock_failed(r, result);
     if (reads_ahead)
         return 0;
-    return failure_handle(r, now_ns, result, text);
+    return failure_handle(r, now_ns, result, outcome, text);
 }
 
 int client_pages_attempt_succeeded(struct client_pages *r, uint64_t now_ns,
@@ -209,7 +209,7 @@ static int plain_replied(struct client_pages *r, uint64_t now_ns, int status, st
         return err_set(
             &r->error, ERR_DENIED,
             "the database does not exist, and creating it needs the permission `databases`");
-    const int rc = failure_handle(r, now_ns, result, why.text);
+    const int rc = failure_handle(r, now_ns, result, WIRE_OUTCOME_UNKNOWN, why.text);
     /* A further attempt was prepared as a SYNC; only its delay and its choice of a node apply. */
     r->request.method = sent.method;
     r->request.path = sent.path;
@@ -217,7 +217,8 @@ static int plain_replied(struct client_pages *r, uint64_t now_ns, int status, st
     return rc;
 }
 
-int client_pages_replied(struct client_pages *r, uint64_t now_ns, int status, struct slice body)
+int client_pages_replied(struct client_pages *r, uint64_t now_ns, int status,
+                         enum wire_outcome outcome, struct slice body)
 {
     struct wire_pages_reply reply;
     struct err_text why;
@@ -227,12 +228,13 @@ int client_pages_replied(struct client_pages *r, uint64_t now_ns, int status, st
     if (status == 200) {
         if (wire_pages_reply_get(body, r->operation, &reply) == 0)
             return client_pages_attempt_succeeded(r, now_ns, &reply);
-        r->in_doubt = true; /* a node may have executed the request */
+        r->was_sent = true;
+        (void)wire_attempt_failed(&r->attempts,
+                                  wire_failure_of_silence(true)); /* a node may have executed it */
     }
     /* The leader recognizes a repeated COMMIT by its bytes, so one that is in doubt keeps its format. */
-    const bool may_have_committed = r->operation == WIRE_PAGES_COMMIT && r->in_doubt;
-    if (!may_have_committed && wire_format_lower(&r->format, WIRE_PAGES_FORMAT_MIN, status, body))
+    if (!r->attempts.in_doubt && wire_format_lower(&r->format, WIRE_PAGES_FORMAT_MIN, status, body))
         return client_pages_attempt_convert(r);
     const enum wire_pages_result result = http_failure_classify(status, body, &why);
-    return client_pages_attempt_failed(r, now_ns, result, why.text);
+    return client_pages_attempt_failed(r, now_ns, result, outcome, why.text);
 }

@@ -575,7 +575,7 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     a->receipt_bytes = flags & FLAG_RECEIPT ? wire_take_u32(&r) : 0;
     r.bad |= (flags & FLAG_RECEIPT) && a->receipt_bytes == 0;
     a->database_id = take_database_id(&r, flags);
-    if ((a->rc != 0 && a->more) || a->outcome > WIRE_OUTCOME_COMMITTED)
+    if ((a->rc != 0 && a->more) || a->outcome > WIRE_OUTCOME_EXECUTED)
         r.bad = true;
     return wire_reader_end(&r);
 }

@@ -5,6 +5,7 @@
 #include <rq/http.h>
 #include <rq/json/value.h>
 #include <rq/util/date.h>
+#include <rq/wire/failure.h>
 #include <rq/wire/lease.h>
 
 enum { LOOKUP_MS = 6000, CREATE_MS = 15000, PAUSE_MS = 200, RESPONSE_BYTES = 16 << 20 };
@@ -19,33 +20,49 @@ struct request {
     bool is_once; /* it must not be repeated if a node may have executed it */
 };
 
-enum { CLUSTER_BYTES = 24 };
+enum { VALUE_BYTES = 24 };
 
-static void cluster_header_copy(void *text, struct slice name, struct slice value)
+struct response_headers {
+    char cluster[VALUE_BYTES], code[VALUE_BYTES], outcome[VALUE_BYTES];
+};
+
+static void header_copy(void *ctx, struct slice name, struct slice value)
 {
+    struct response_headers *h = ctx;
+
     if (slice_equal_str_nocase(name, CLIENT_HTTP_CLUSTER_HEADER))
-        (void)text_copy(text, CLUSTER_BYTES, value);
+        (void)text_copy(h->cluster, VALUE_BYTES, value);
+    else if (slice_equal_str_nocase(name, WIRE_CODE_HEADER))
+        (void)text_copy(h->code, VALUE_BYTES, value);
+    else if (slice_equal_str_nocase(name, WIRE_OUTCOME_HEADER))
+        (void)text_copy(h->outcome, VALUE_BYTES, value);
 }
 
-/* Returns the result for a status that is no success. ERR_UNREACHABLE: another attempt may follow. */
-static int refusal_of(const struct request *r, int status)
+/* Returns ERR_UNREACHABLE: another attempt may follow; ERR_TIMEOUT: the outcome is unknown;
+ * ERR_INVALID: the request was refused. */
+static int attempt_failed(const struct request *r, struct wire_failure failure)
 {
-    switch (status) {
-    case 404:
-        return r->name[0] ? ERR_NO_DATABASE : ERR_UNREACHABLE;
-    case 409:
-        return ERR_EXISTS;
-    case 413:
-    case 507:
-        return ERR_NOSPC;
-    case 421:
-    case 503:
+    struct wire_attempts attempts = {.repetition = WIRE_REPETITION_CHANGES};
+
+    /* Another node may have what this one lacks, and it is cheap to ask. */
+    if (!r->is_once || wire_attempt_failed(&attempts, failure))
         return ERR_UNREACHABLE;
-    default:
-        if (!r->is_once)
-            return ERR_UNREACHABLE;
-        return status < 500 ? ERR_INVALID : ERR_TIMEOUT;
-    }
+    return attempts.in_doubt ? ERR_TIMEOUT : ERR_INVALID;
+}
+
+/* Returns the result for a status that is no success, or else as attempt_failed. */
+static int refusal_of(const struct request *r, int status, const struct response_headers *h)
+{
+    const struct wire_failure failure =
+        wire_failure_of_response(status, slice_str(h->code), slice_str(h->outcome));
+
+    if (status == 404)
+        return r->name[0] ? ERR_NO_DATABASE : ERR_UNREACHABLE;
+    if (status == 409)
+        return ERR_EXISTS;
+    if (status == 413 || status == 507 || failure.rc == ERR_NOSPC)
+        return ERR_NOSPC;
+    return attempt_failed(r, failure.rc ? failure : wire_refusal(ERR_INVALID)); /* a redirect */
 }
 
 static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struct request *r,
@@ -53,8 +70,8 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
 {
     const struct client_http_options *o = &fs->options.remote;
     struct slice password = slice_str(text_or(o->user, ""));
-    char url[FS_URLS_BYTES], user[1024], sent[CLUSTER_BYTES], answered[CLUSTER_BYTES] = "";
-    char token[CLUSTER_BYTES];
+    char url[FS_URLS_BYTES], user[1024], sent[VALUE_BYTES], token[VALUE_BYTES];
+    struct response_headers answered = {.cluster = ""};
     const struct env_fetch_header headers[] = {{CLIENT_HTTP_CLUSTER_HEADER, sent},
                                                {WIRE_LEASE_HEADER, token}};
     const uint64_t cluster = client_http_cluster(fs->identity.link);
@@ -67,8 +84,8 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
                           .url = url,
                           .headers = headers,
                           .header_count = 2,
-                          .on_header = cluster_header_copy,
-                          .ctx = answered,
+                          .on_header = header_copy,
+                          .ctx = &answered,
                           .user = o->user ? user : NULL,
                           .password = (const char *)password.data,
                           .tls.ca_file = o->ca_cert,
@@ -84,9 +101,9 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
         (void)err_set(why, rc, "%s; check --ca-cert and the host names in --url", cause.text);
     }
     if (rc && f.status < 400) /* a node can refuse a file before it has received all of it */
-        return r->is_once && rc != ERR_REFUSED ? ERR_TIMEOUT : ERR_UNREACHABLE;
+        return attempt_failed(r, wire_failure_of_silence(rc != ERR_REFUSED));
     if (f.status / 100 == 2) {
-        if (!client_http_cluster_confirm(fs->identity.link, cluster, slice_str(answered)))
+        if (!client_http_cluster_confirm(fs->identity.link, cluster, slice_str(answered.cluster)))
             return err_set(why, ERR_UNREACHABLE, "the node is of another cluster");
         fs_identity_store(fs);
         return 0;
@@ -112,7 +129,7 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
     for (size_t i = 0; i < buf_len(&r->body); i++) /* for one line of the log */
         if (r->body.data[i] < ' ')
             r->body.data[i] = ' ';
-    return err_set(why, refusal_of(r, f.status), "status %d: %s", f.status,
+    return err_set(why, refusal_of(r, f.status, &answered), "status %d: %s", f.status,
                    text_terminate(&r->body));
 }
 

@@ -318,7 +318,7 @@ static void load_installed(struct node_load *u)
         node_load_complete(u);
         return;
     }
-    node_load_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
+    node_load_over(u, 0, WIRE_OUTCOME_EXECUTED, NULL);
     node_load_progress(u);
 }
 
@@ -369,7 +369,7 @@ static void load_checked(struct node_load *u)
     ASSERT(!u->proposed); /* the file is checked before any of it enters the log */
     if (u->state == LOAD_CHECKING && u->is_text) {
         if (u->pass_text) {
-            node_load_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
+            node_load_over(u, 0, WIRE_OUTCOME_EXECUTED, NULL);
             return;
         }
         u->written = u->space.checked = 0;

@@ -483,7 +483,7 @@ static const char *consequence_text(const struct request_pending *req, const str
     if (req->args.finds && a->rc != ERR_NO_DATABASE && a->rc != ERR_NO_LEADER &&
         a->rc != ERR_NOT_READY && a->rc != ERR_NOT_OPEN)
         return "; the request was not executed";
-    if (a->outcome == WIRE_OUTCOME_COMMITTED)
+    if (a->outcome == WIRE_OUTCOME_EXECUTED)
         return "; the write is committed";
     if (a->outcome != WIRE_OUTCOME_ROLLED_BACK)
         return ""; /* clients of rqlite compare these texts */

@@ -342,7 +342,7 @@ void request_write_fail_through(struct database *d, uint64_t index, int rc, cons
         if (request_may_write(req) && req->rc == 0)
             request_pending_reply(
                 req,
-                &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_COMMITTED, .reason = text});
+                &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_EXECUTED, .reason = text});
         else
             request_pending_fail(req, rc, text);
     }

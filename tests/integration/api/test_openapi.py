@@ -121,6 +121,17 @@ def test_query_parameters_are_those_of_the_source(operations):
     assert {p["name"] for o in operations for p in o.parameters if p["in"] == "query"} == parameters_in_source() - INTERNAL_PARAMETERS
 
 
+@pytest.mark.quick
+def test_error_codes_are_those_of_the_source(document):
+    source, page = (ROOT / "src/format/wire/wire_failure.c").read_text(), (ROOT / "docs/reference/errors.md").read_text()
+    advice = {"TEMPORARY": "yes", "LASTING": "if in doubt", "FINAL": "no"}
+    codes = {code: advice[prospect] for prospect, code in re.findall(r'\{ERR_\w+, (\w+), "(\w+)"\}', source)}
+    assert dict(re.findall(r"^\| `([A-Z_]+)` \|.*\| ([a-z ]+) \|$", page, re.M)) == codes
+    schemas = document["components"]["schemas"]
+    assert sorted(schemas["ErrorCode"]["enum"]) == sorted(codes)
+    assert sorted(schemas["Outcome"]["enum"]) == sorted(re.findall(r'\[WIRE_OUTCOME_\w+\] = "(.+)"', source))
+
+
 # ---- a real node ----
 
 def test_the_node_serves_the_description_without_credentials(cluster):

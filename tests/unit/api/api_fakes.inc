@@ -618,9 +618,20 @@ void fake_pass(uint64_t ms)
     }
 }
 
+static enum wire_outcome usual_outcome(int rc)
+{
+    if (rc == 0)
+        return WIRE_OUTCOME_EXECUTED;
+    if (rc == ERR_TIMEOUT || rc == ERR_RESET || rc == ERR_CANCELED || rc == ERR_REFUSED ||
+        rc == ERR_LEADERSHIP_LOST)
+        return WIRE_OUTCOME_UNKNOWN;
+    return rc == ERR_SQL ? WIRE_OUTCOME_ROLLED_BACK : WIRE_OUTCOME_NOT_EXECUTED;
+}
+
 void fake_reply(int rc, const char *message)
 {
     const struct node_answer a = {.rc = rc,
+                                  .outcome = usual_outcome(rc),
                                   .text = rc ? message : NULL,
                                   .body = rc ? slice_of(NULL, 0) : slice_str(message),
                                   .raft_index = 5};

@@ -39,7 +39,7 @@ static void slow_dispatch(struct api_request *r)
 {
     slow_count++;
     fake.now_ns += 3 * ENV_MS_NS;
-    api_reply_text(r, 200, "done");
+    api_reply(r, &(struct api_reply){.status = 200, .parts = {slice_str("done\n")}});
 }
 
 static void handlers_timer_fire(void)

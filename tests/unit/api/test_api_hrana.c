@@ -163,7 +163,7 @@ static void test_a_failed_transaction_is_rolled_back(void **state)
     fake_reply(ERR_SQL, "execute timeout");
     expect_has(fake_written(&conn), "{\"step_results\":[null,null,null,null," EMPTY
                                     "],\"step_errors\":[{\"message\":\"execute "
-                                    "timeout\",\"code\":\"SQLITE_UNKNOWN\"},null,null,null,null]}");
+                                    "timeout\",\"code\":\"SQL\"},null,null,null,null]}");
 }
 
 static void test_a_cursor_has_lines(void **state)

@@ -306,12 +306,12 @@ static void test_an_unknown_outcome_is_not_a_409(void **state)
 static void test_the_outcome_decides_what_a_failed_commit_reports(void **state)
 {
     (void)state;
-    for (enum wire_outcome outcome = 0; outcome <= WIRE_OUTCOME_COMMITTED; outcome++) {
+    for (enum wire_outcome outcome = 0; outcome <= WIRE_OUTCOME_EXECUTED; outcome++) {
         begin_writing();
         post("/commit", "", "");
         expect_starts(
             answer(WIRE_STEP_COMMIT, (struct node_answer){.rc = ERR_TIMEOUT, .outcome = outcome}),
-            outcome == WIRE_OUTCOME_UNKNOWN || outcome == WIRE_OUTCOME_COMMITTED ? 200 : 409,
+            outcome == WIRE_OUTCOME_UNKNOWN || outcome == WIRE_OUTCOME_EXECUTED ? 200 : 409,
             "the same error");
     }
 }

@@ -23,7 +23,7 @@ static int reply(struct client_pages *r, uint8_t flags, uint64_t index, struct s
     wire_pages_reply_put(
         &body, &(struct wire_pages_reply){.flags = flags, .version = {1, 0, index, index, 5}});
     assert_int_equal(buf_append_slice(&body, list), 0);
-    int rc = client_pages_replied(r, 0, 200, buf_slice(&body));
+    int rc = client_pages_replied(r, 0, 200, WIRE_OUTCOME_UNKNOWN, buf_slice(&body));
     buf_fini(&body);
     return rc;
 }
@@ -39,7 +39,8 @@ static void test_a_call_leaves_snapshot_and_writer(void **state)
     assert_int_equal(reply(r, 0, 4, slice_of(numbers, 8)), 0);
     q.list = client_pages_reply(r)->list;
     assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
-    assert_int_equal(client_pages_replied(r, 0, 503, slice_str("later")), CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 503, WIRE_OUTCOME_UNKNOWN, slice_str("later")),
+                     CLIENT_PAGES_PENDING);
     assert_int_equal(wire_pages_request_get(client_pages_request(r)->body, &sent), 0);
     assert_true(sent.version.index == 3);
     assert_true(slice_equal(sent.list, slice_of(numbers, 8)));
@@ -60,25 +61,29 @@ static void test_an_own_earlier_lock_is_not_taken_for_another_client(void **stat
     (void)state;
     assert_int_equal(client_pages_begin(r, 0, true), CLIENT_PAGES_PENDING);
     for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++) {
-        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], ""), CLIENT_PAGES_PENDING);
+        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], WIRE_OUTCOME_UNKNOWN, ""),
+                         CLIENT_PAGES_PENDING);
         assert_false(client_pages_request(r)->waits);
     }
     assert_true(client_pages_request(r)->delay_ns > 0);
     assert_false(client_pages_request(r)->other_node);
     /* It asks only once more. Otherwise slow responses would keep it from ever waiting. */
     for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++)
-        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], ""), CLIENT_PAGES_PENDING);
+        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], WIRE_OUTCOME_UNKNOWN, ""),
+                         CLIENT_PAGES_PENDING);
     assert_true(client_pages_request(r)->waits);
 
     /* A later transaction asks again too. */
     const uint64_t later_ns = UINT64_C(3600) * 1000 * 1000 * 1000;
     assert_int_equal(client_pages_end(r, 0), CLIENT_PAGES_PENDING);
-    while (client_pages_attempt_failed(r, 0, WIRE_PAGES_NO_RESPONSE, "") == CLIENT_PAGES_PENDING)
+    while (client_pages_attempt_failed(r, 0, WIRE_PAGES_NO_RESPONSE, WIRE_OUTCOME_UNKNOWN, "") ==
+           CLIENT_PAGES_PENDING)
         continue;
     assert_int_equal(client_pages_begin(r, later_ns, true), CLIENT_PAGES_PENDING);
     for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++)
-        assert_int_equal(client_pages_attempt_failed(r, later_ns, results[i], ""),
-                         CLIENT_PAGES_PENDING);
+        assert_int_equal(
+            client_pages_attempt_failed(r, later_ns, results[i], WIRE_OUTCOME_UNKNOWN, ""),
+            CLIENT_PAGES_PENDING);
     assert_false(client_pages_request(r)->waits);
     client_pages_destroy(r);
 }
@@ -103,14 +108,18 @@ static void test_the_next_operation_leaves_a_node_that_has_failed(void **state)
 
     (void)state;
     assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
-    assert_int_equal(client_pages_replied(r, config.timeout_ns, 503, slice_str("")),
-                     CLIENT_PAGES_PENDING);
-    assert_int_equal(client_pages_replied(r, config.timeout_ns, 503, slice_str("")),
-                     ERR_UNREACHABLE);
+    assert_int_equal(
+        client_pages_replied(r, config.timeout_ns, 503, WIRE_OUTCOME_UNKNOWN, slice_str("")),
+        CLIENT_PAGES_PENDING);
+    assert_int_equal(
+        client_pages_replied(r, config.timeout_ns, 503, WIRE_OUTCOME_UNKNOWN, slice_str("")),
+        ERR_UNREACHABLE);
     assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
     assert_true(client_pages_request(r)->other_node);
-    assert_int_equal(client_pages_replied(r, 0, 404, slice_str("Not Found")), CLIENT_PAGES_PENDING);
-    assert_int_equal(client_pages_replied(r, 0, 404, slice_str("Not Found")), ERR_PROTOCOL);
+    assert_int_equal(client_pages_replied(r, 0, 404, WIRE_OUTCOME_UNKNOWN, slice_str("Not Found")),
+                     CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 404, WIRE_OUTCOME_UNKNOWN, slice_str("Not Found")),
+                     ERR_PROTOCOL);
     assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
     assert_true(client_pages_request(r)->other_node);
     assert_int_equal(reply(r, 0, 3, slice_of(numbers, 0)), 0);
@@ -124,7 +133,8 @@ static int refuse(struct client_pages *r, enum wire_pages_result result)
     uint8_t body[] = "..reason";
 
     wire_pages_failure_head(body, result);
-    return client_pages_replied(r, 0, wire_pages_status(result), slice_of(body, sizeof(body) - 1));
+    return client_pages_replied(r, 0, wire_pages_status(result), WIRE_OUTCOME_UNKNOWN,
+                                slice_of(body, sizeof(body) - 1));
 }
 
 static void test_all_nodes_are_asked_for_a_database_that_is_not_restored(void **state)
@@ -145,7 +155,8 @@ static void test_status_409_of_a_proxy_is_no_conflict(void **state)
 
     (void)state;
     assert_int_equal(client_pages_begin(r, 0, false), CLIENT_PAGES_PENDING);
-    assert_int_equal(client_pages_replied(r, 0, 409, slice_str("Conflict")), ERR_PROTOCOL);
+    assert_int_equal(client_pages_replied(r, 0, 409, WIRE_OUTCOME_UNKNOWN, slice_str("Conflict")),
+                     ERR_PROTOCOL);
     client_pages_destroy(r);
 }
 
@@ -169,8 +180,9 @@ static void test_only_a_node_can_deny_that_a_database_exists(void **state)
 
     (void)state;
     assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
-    assert_int_equal(client_pages_replied(r, 0, 404, of_proxy), CLIENT_PAGES_PENDING);
-    assert_int_equal(client_pages_replied(r, 0, 404, of_proxy), ERR_PROTOCOL);
+    assert_int_equal(client_pages_replied(r, 0, 404, WIRE_OUTCOME_UNKNOWN, of_proxy),
+                     CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 404, WIRE_OUTCOME_UNKNOWN, of_proxy), ERR_PROTOCOL);
     assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
     assert_int_equal(refuse(r, WIRE_PAGES_NO_DATABASE), ERR_NO_DATABASE);
     assert_int_equal(client_pages_begin(r, 0, true), CLIENT_PAGES_PENDING);

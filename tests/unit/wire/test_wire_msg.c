@@ -605,7 +605,7 @@ static void test_forward_answer_round_trip(void **state)
     assert_true(g.rc == ERR_SQL);
     assert_true(g.outcome == a.outcome);
     assert_true(g.raft_index == 41);
-    assert_int_equal(get_changed(&b, 3, WIRE_OUTCOME_COMMITTED + 1, forward_answer_get),
+    assert_int_equal(get_changed(&b, 3, WIRE_OUTCOME_EXECUTED + 1, forward_answer_get),
                      ERR_PROTOCOL);
     assert_memory_equal(&g.phases, &a.phases, sizeof(g.phases));
     assert_true(slice_equal(g.text, a.text));

@@ -162,7 +162,7 @@ static void replied(void *ctx, const struct node_answer *a)
         lock_granted(c, reply.version.index);
     } else {
         call->at.version = reply.version;
-        finish(c, 0, WIRE_OUTCOME_COMMITTED, NULL);
+        finish(c, 0, WIRE_OUTCOME_EXECUTED, NULL);
     }
 }
 

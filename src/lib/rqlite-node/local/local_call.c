@@ -277,10 +277,7 @@ static int failure_pass(struct local_conn *c, bool begins_write)
     /* The busy handler limits a wait behind other clients. */
     if (begins_write && !call->pages.only_if_free && call->canceled && !call->locked)
         result = WIRE_PAGES_WRITER_BUSY;
-    else if (result == WIRE_PAGES_UNAVAILABLE && call->pages.operation == WIRE_PAGES_COMMIT &&
-             call->outcome == WIRE_OUTCOME_NOT_EXECUTED)
-        result = WIRE_PAGES_NOT_SENT;
-    return client_pages_attempt_failed(c->database->remote, local_now_ns(c), result,
+    return client_pages_attempt_failed(c->database->remote, local_now_ns(c), result, call->outcome,
                                        call->why.text);
 }
 

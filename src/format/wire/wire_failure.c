@@ -1,0 +1,161 @@
+/* wire_failure.c — the codes that clients see, and the rule for repeating a request. */
+#include <rq/util/assert.h>
+#include <rq/util/clamp.h>
+#include <rq/wire/failure.h>
+
+/* What another attempt can achieve after an error. */
+enum prospect {
+    TEMPORARY, /* it can succeed soon, or at another node */
+    LASTING,   /* it would be refused too, but it may reveal the outcome of an earlier attempt */
+    FINAL,     /* nothing */
+};
+
+struct code {
+    int rc;
+    enum prospect prospect;
+    const char *name; /* never changes */
+};
+
+/* docs/reference/errors.md and openapi.yaml have the same list. */
+static const struct code codes[] = {
+    {ERR_IO, LASTING, "IO"}, /* first, because it stands for all errors without a row */
+    {ERR_NO_LEADER, TEMPORARY, "NO_LEADER"},
+    {ERR_NOT_LEADER, TEMPORARY, "NOT_LEADER"},
+    {ERR_LEADERSHIP_LOST, TEMPORARY, "LEADERSHIP_LOST"},
+    {ERR_NOT_READY, TEMPORARY, "NOT_READY"},
+    {ERR_NOT_OPEN, TEMPORARY, "NOT_READY"},
+    {ERR_UNREACHABLE, TEMPORARY, "UNREACHABLE"},
+    {ERR_IDENTITY, TEMPORARY, "UNREACHABLE"}, /* the other node does not know this one */
+    {ERR_REFUSED, TEMPORARY, "REFUSED"},
+    {ERR_RESET, TEMPORARY, "RESET"},
+    {ERR_CANCELED, TEMPORARY, "CANCELED"},
+    {ERR_BUSY, TEMPORARY, "BUSY"},
+    {ERR_FULL, TEMPORARY, "FULL"},
+    {ERR_TOO_MANY_CONNECTIONS, TEMPORARY, "TOO_MANY_CONNECTIONS"},
+    {ERR_WRONG_CLUSTER, TEMPORARY, "WRONG_CLUSTER"},
+    {ERR_TIMEOUT, LASTING, "TIMEOUT"},
+    {ERR_STALE, LASTING, "STALE"},
+    {ERR_NOMEM, LASTING, "NOMEM"},
+    {ERR_NOSPC, LASTING, "NOSPC"},
+    {ERR_CORRUPT, LASTING, "CORRUPT"},
+    {ERR_NOT_RESTORED, LASTING, "NOT_RESTORED"},
+    {ERR_INVALID, LASTING, "INVALID"},
+    {ERR_PROTOCOL, LASTING, "PROTOCOL"},
+    {ERR_VERSION, LASTING, "VERSION"},
+    {ERR_NOT_SUPPORTED, LASTING, "NOT_SUPPORTED"},
+    {ERR_DENIED, LASTING, "DENIED"},
+    {ERR_READ_ONLY, LASTING, "READ_ONLY"},
+    {ERR_NOT_FOUND, LASTING, "NOT_FOUND"},
+    {ERR_NO_DATABASE, LASTING, "NO_DATABASE"},
+    {ERR_NO_TRANSACTION, LASTING, "NO_TRANSACTION"},
+    {ERR_EXISTS, LASTING, "EXISTS"},
+    {ERR_SQL, FINAL, "SQL"},
+    {ERR_TOO_BIG, FINAL, "TOO_BIG"},
+    {ERR_CONDITION, FINAL, "CONDITION"},
+    {ERR_ABORTED, FINAL, "ABORTED"},
+    {ERR_FENCED, FINAL, "FENCED"},
+    {ERR_KEY_REUSED, FINAL, "KEY_REUSED"},
+    {ERR_KEY_LOST, FINAL, "KEY_LOST"},
+};
+enum { CODE_COUNT = sizeof(codes) / sizeof(codes[0]) };
+
+static const char *const outcome_names[] = {
+    [WIRE_OUTCOME_UNKNOWN] = "unknown",
+    [WIRE_OUTCOME_NOT_EXECUTED] = "not-executed",
+    [WIRE_OUTCOME_ROLLED_BACK] = "rolled-back",
+    [WIRE_OUTCOME_EXECUTED] = "executed",
+};
+
+static const struct code *code_of(int rc)
+{
+    ASSERT(rc != 0);
+    for (const struct code *c = codes; c < codes + CODE_COUNT; c++)
+        if (c->rc == rc)
+            return c;
+    return &codes[0];
+}
+
+/* ---- the headers ----------------------------------------------------------------------------- */
+
+const char *wire_failure_code(int rc)
+{
+    return code_of(rc)->name;
+}
+
+int wire_failure_rc(struct slice code)
+{
+    for (const struct code *c = codes; c < codes + CODE_COUNT; c++)
+        if (slice_equal_str(code, c->name))
+            return c->rc;
+    return 0;
+}
+
+const char *wire_outcome_name(enum wire_outcome outcome)
+{
+    ASSERT(outcome <= WIRE_OUTCOME_EXECUTED);
+    return outcome_names[outcome];
+}
+
+enum wire_outcome wire_outcome_parse(struct slice name)
+{
+    for (enum wire_outcome o = WIRE_OUTCOME_UNKNOWN; o <= WIRE_OUTCOME_EXECUTED; o++)
+        if (slice_equal_str(name, outcome_names[o]))
+            return o;
+    return WIRE_OUTCOME_UNKNOWN;
+}
+
+/* A proxy can send any status of 5xx after the node has executed the request (RFC 9110 §15.6). 409 and
+ * 410 are the responses of release 1.2 to a repeated COMMIT. */
+static struct wire_failure failure_of_status(int status)
+{
+    if (status >= 500 || status == 408)
+        return (struct wire_failure){ERR_IO, WIRE_OUTCOME_UNKNOWN};
+    if (status == 421)
+        return wire_refusal(ERR_WRONG_CLUSTER);
+    if (status == 409)
+        return (struct wire_failure){ERR_ABORTED, WIRE_OUTCOME_ROLLED_BACK};
+    if (status == 410)
+        return (struct wire_failure){ERR_KEY_LOST, WIRE_OUTCOME_UNKNOWN};
+    return wire_refusal(status >= 400 ? ERR_INVALID : 0);
+}
+
+struct wire_failure wire_failure_of_response(int status, struct slice code, struct slice outcome)
+{
+    if (code.len == 0)
+        return failure_of_status(status);
+    const int rc = wire_failure_rc(code); /* a later release may have more codes */
+    return (struct wire_failure){rc ? rc : ERR_IO, wire_outcome_parse(outcome)};
+}
+
+struct wire_failure wire_failure_of_silence(bool was_sent)
+{
+    if (was_sent)
+        return (struct wire_failure){ERR_RESET, WIRE_OUTCOME_UNKNOWN};
+    return wire_refusal(ERR_UNREACHABLE);
+}
+
+/* ---- repeating a request --------------------------------------------------------------------- */
+
+bool wire_attempt_failed(struct wire_attempts *a, struct wire_failure f)
+{
+    const enum prospect prospect = code_of(f.rc)->prospect;
+
+    /* A transaction that was aborted has not committed in an earlier attempt either. */
+    if (f.rc == ERR_ABORTED && f.outcome == WIRE_OUTCOME_ROLLED_BACK) {
+        a->in_doubt = false;
+        return false;
+    }
+    if (!wire_changed_nothing(f.outcome) && a->repetition != WIRE_REPETITION_HARMLESS)
+        a->in_doubt = true;
+    if (a->in_doubt)
+        return a->repetition == WIRE_REPETITION_REPLAYS && prospect != FINAL;
+    return prospect == TEMPORARY;
+}
+
+uint32_t wire_attempt_pause_ms(uint32_t rounds)
+{
+    enum { FIRST_MS = 20, DOUBLINGS_MAX = 4 };
+
+    ASSERT(rounds >= 1);
+    return (uint32_t)FIRST_MS << min_u64(rounds - 1, DOUBLINGS_MAX);
+}
