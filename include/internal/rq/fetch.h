@@ -28,7 +28,10 @@ struct fetch_stream {
     void (*progress)(void *ctx, uint64_t sent, uint64_t received, uint64_t expected);
 
     /* Results. */
-    bool sent;            /* at least a part of the request */
+    bool sent; /* at least a part of the request */
+    /* Above 1, libcurl has repeated the request because a kept connection was closed. The server
+     * may have executed the earlier one. */
+    unsigned send_count;
     char status_text[80]; /* "200 OK" */
 };
 

@@ -74,6 +74,16 @@ static size_t body_receive(char *bytes, size_t size, size_t count, void *ctx)
     return t->callback_rc ? 0 : size * count;
 }
 
+/* The types of the parameters are libcurl's. */
+static int send_count(void *ctx, char *address, char *own_address, int port, int own_port)
+{
+    const struct transfer *t = ctx;
+
+    (void)address, (void)own_address, (void)port, (void)own_port;
+    t->stream->send_count++;
+    return CURL_PREREQFUNC_OK;
+}
+
 static int progress_report(void *ctx, curl_off_t expected, curl_off_t received, curl_off_t total,
                            curl_off_t sent)
 {
@@ -293,6 +303,8 @@ static int options_set(struct transfer *t)
         (void)curl_easy_setopt(c, CURLOPT_NOPROGRESS, 0L);
         (void)curl_easy_setopt(c, CURLOPT_XFERINFOFUNCTION, progress_report);
         (void)curl_easy_setopt(c, CURLOPT_XFERINFODATA, t);
+        (void)curl_easy_setopt(c, CURLOPT_PREREQFUNCTION, send_count);
+        (void)curl_easy_setopt(c, CURLOPT_PREREQDATA, t);
     }
     (void)curl_easy_setopt(c, CURLOPT_TIMEOUT_MS, (long)f->timeout_ms);
     (void)curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT_MS, (long)f->connect_ms);

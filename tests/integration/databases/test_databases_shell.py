@@ -107,9 +107,12 @@ def test_a_tenant_needs_no_permission_for_the_cluster(cluster):
 
 
 def test_all_pages_of_the_list_are_read():
-    pages = [Reply(body={"databases": [{"name": "b"}]}), Reply(503, b"leader not found"), Reply(body={"databases": [{"name": "a"}], "next": "a"})]
+    no_leader = Reply(503, b"leader not found", {"X-Rqlite-Error": "NO_LEADER", "X-Rqlite-Outcome": "not-executed"})
+    pages = [Reply(body={"databases": [{"name": "b"}]}), no_leader, Reply(body={"databases": [{"name": "a"}], "next": "a"})]
     with FakeNode({"GET /databases": lambda _: pages.pop()}) as node:
-        assert output(start(node.port, ".databases")) == "name|size|last_write\na|NULL|NULL\nb|NULL|NULL\n"
+        notice, table = output(start(node.port, ".databases")).split("\n", 1)
+        assert notice.endswith("leader not found; repeating the request")
+        assert table == "name|size|last_write\na|NULL|NULL\nb|NULL|NULL\n"
         pages += [Reply(body={"databases": [], "next": "a"})] * 2
         assert "is invalid" in output(start(node.port, ".databases"), 1)
 
@@ -173,10 +176,11 @@ def test_apply_takes_the_folders_of_prisma_and_drizzle(cluster, layout):
 
 def test_apply_repeats_after_a_lost_leader():
     lost = {"error": "leadership lost while committing log"}
-    writes = iter([{"results": [lost], **lost}, {"results": [{}]}])
+    writes = iter([Reply(200, {"results": [lost], **lost}, {"X-Rqlite-Error": "LEADERSHIP_LOST", "X-Rqlite-Outcome": "unknown"}),
+                   Reply(body={"results": [{}]})])
 
     def reply(request):
-        return Reply(body=next(writes) if b"TABLE t(" in request.body else {"databases": [{"name": "a"}], "results": [{}]})
+        return next(writes) if b"TABLE t(" in request.body else Reply(body={"databases": [{"name": "a"}], "results": [{}]})
 
     pathlib.Path("m.sql").write_text("CREATE TABLE t(v);", encoding="ascii")
     with FakeNode({"": reply}) as node:

@@ -16,7 +16,7 @@ import time
 
 import pytest
 
-from harness import ROOT, free_ports, program
+from harness import ROOT, free_ports, in_time, program
 from harness.certificates import Certificates
 from harness.fake_node import STATUS, FakeNode, Reply, rows
 
@@ -555,11 +555,11 @@ def test_lost_response():
             assert (second.requests[0].headers["Idempotency-Key"], second.requests[0].body) == (None, b'["SELECT 1;"]')
     with FakeNode({"POST /db/request": Reply(disconnect=True)}) as node:
         keyed(node)
-        assert b"ERR! no response from" in play(node, "DELETE FROM t").out
+        assert b"ERR! no response from" in play(node, "DELETE FROM t", flags=["-t", "2"]).out
         assert len(node.asked("request")) >= 2
         assert len({r.headers["Idempotency-Key"] for r in node.asked("request")}) == 1
         node.replies["POST /db/request"] = lambda _: node.stop() or Reply(disconnect=True)
-        done = play(node, "SELECT 1", ".ready", ".timer")
+        done = play(node, "SELECT 1", ".ready", ".timer", flags=["-t", "2"])
         assert done.out.count(b"> ERR! no host available to perform the request\n") == 2  # S1.6.4
         assert b"> off\n" in done.out
 
@@ -570,7 +570,7 @@ def test_redirects():
         assert b"| one |" in play(node, "SELECT 1").out
         assert (target.requests[0].path, target.requests[0].body) == ("/db/request?x", b'["SELECT 1;"]')  # S1.6.5
         node.replies["POST /db/request"] = Reply(301, b"", {"Location": f"http://127.0.0.1:{node.port}/db/request"})
-        done = play(node, "SELECT 1")
+        done = play(node, "SELECT 1", flags=["-t", "1"])
         assert f"too many redirects from host: '127.0.0.1:{node.port}'".encode() in done.err  # S1.6.6
         assert b"ERR! no host available to perform the request" in done.out
 
@@ -634,8 +634,9 @@ def test_commit_is_repeated_with_its_key():
         first, second = [r.headers["Idempotency-Key"] for r in node.asked("/commit")]
         assert first, (first, second)
         assert first == second, (first, second)
-    with transaction_node(commits=[Reply(disconnect=True)] + [Reply(503, b"the outcome is not known")] * 3) as node:
+    with transaction_node(commits=[Reply(disconnect=True), Reply(503, b"the outcome is not known"), Reply(410, b"")]) as node:
         assert b"may or may not have been committed" in type_in(node, "BEGIN", "DELETE FROM t", "COMMIT").out
+        assert len(node.asked("/commit")) == 3
     with transaction_node(commits=[Reply(409, {"error": "conflict: x"})]) as node:
         assert b"ERR! conflict: x\n" in type_in(node, "BEGIN", "COMMIT").out
 
@@ -653,7 +654,7 @@ def test_failed_transaction_sends_nothing_more():
         with transaction_node(step) as node:
             assert b"!> ERR! the transaction was rolled back" in type_in(node, "BEGIN", "DELETE FROM t", "DELETE FROM u", "COMMIT").out
             assert [r.method for r in node.asked()] == ["POST", "POST", "DELETE"]
-    with FakeNode({"POST /db/transaction": Reply(503, b"")}) as node:
+    with FakeNode({"POST /db/transaction": Reply(500, b"")}) as node:
         type_in(node, "BEGIN", "DELETE FROM t", "COMMIT")
         assert len(node.asked()) == 1
     with transaction_node() as node:
@@ -704,5 +705,5 @@ def test_slow_download():
         node.replies["GET /db/backup"] = slowly
         begun = time.monotonic()
         assert b"ERR! no response from" in play(node, ".backup f", flags=["-t", "1"], folder=folder).out  # S1.5.8
-        assert time.monotonic() - begun < 5, "a download without any byte was not ended"
+        assert in_time(time.monotonic() - begun, 5), "a download without any byte was not ended"
         assert os.listdir(folder) == []

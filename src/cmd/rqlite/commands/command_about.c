@@ -31,7 +31,8 @@ static double clock_seconds(void)
 
 void command_ping(struct session *s, const struct statement_words *w)
 {
-    const struct client_request readiness = {.method = "GET", .path = "readyz"};
+    const struct client_request readiness = {
+        .method = "GET", .path = "readyz", .never_waits = true};
     double begun = clock_seconds();
     (void)w;
 

@@ -103,7 +103,7 @@ static const struct client_reply *change_send(struct session *s, const char *met
 
 void command_ready(struct session *s, const struct statement_words *w)
 {
-    const struct client_request r = {.method = "GET", .path = "readyz"};
+    const struct client_request r = {.method = "GET", .path = "readyz", .never_waits = true};
     (void)w;
 
     const struct client_reply *reply = session_send(s, &r);

@@ -109,7 +109,8 @@ static void node_choose(struct session *s, const char *id)
  * ID counts. The timeout is short because it does not matter which nodes are reachable. */
 static bool is_node(struct session *s, const char *id)
 {
-    const struct client_request r = {.method = "GET", .path = "nodes?nonvoters&timeout=1ms"};
+    const struct client_request r = {
+        .method = "GET", .path = "nodes?nonvoters&timeout=1ms", .never_waits = true};
     struct err_text ignored;
 
     return strcmp(id, "leader") == 0 || (client_send(s->client, &r, &ignored) == 0 &&
@@ -126,7 +127,7 @@ static void database_choose(struct session *s, const char *name, bool or_node)
      * node just because the current one has no leader. */
     (void)snprintf(path, sizeof(path), "databases/%s%s", name,
                    node ? "?level=none&timeout=2s" : "");
-    const struct client_request r = {.method = "GET", .path = path};
+    const struct client_request r = {.method = "GET", .path = path, .never_waits = node};
     const struct client_reply *reply = session_send(s, &r);
     if (!reply)
         return;

@@ -103,10 +103,13 @@ static const struct json_value *part_fetch(struct session *s, const struct part 
     char of_all[128];
 
     (void)snprintf(of_all, sizeof(of_all), "%s&all", p->path);
-    int rc = client_send(s->client, &(struct client_request){.method = "GET", .path = of_all}, why);
+    int rc = client_send(
+        s->client, &(struct client_request){.method = "GET", .path = of_all, .never_waits = true},
+        why);
     if (rc == 0 && reply->status == 401)
-        rc =
-            client_send(s->client, &(struct client_request){.method = "GET", .path = p->path}, why);
+        rc = client_send(
+            s->client,
+            &(struct client_request){.method = "GET", .path = p->path, .never_waits = true}, why);
     if (rc != 0)
         return NULL;
     (void)err_set(why, 0, "%s%s", reply->status_text,
@@ -170,7 +173,8 @@ void command_doctor(struct session *s, const struct statement_words *w)
         return;
     }
     const struct client_reply *reply =
-        session_send(s, &(struct client_request){.method = "GET", .path = "health?timeout=2s"});
+        session_send(s, &(struct client_request){
+                            .method = "GET", .path = "health?timeout=2s", .never_waits = true});
     if (!reply)
         return;
     if (reply->status != 200 && reply->status != 503) {

@@ -78,7 +78,8 @@ bool command_file_save(struct session *s, const char *file, const char *path)
  * false after printing a message if that is wrong, or cannot be known. */
 static bool sole_database_check(struct session *s, const char *file)
 {
-    const struct client_request r = {.method = "GET", .path = "databases?limit=1&level=none"};
+    const struct client_request r = {
+        .method = "GET", .path = "databases?limit=1&level=none", .never_waits = true};
 
     /* A server without idempotency keys is rqlite, which has one database. */
     if (client_database(s->client)[0] || !s->supports_keys)

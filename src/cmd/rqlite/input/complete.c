@@ -75,7 +75,7 @@ static void add_files(struct buf *out, struct slice begin)
 static void add_databases(struct client *c, struct buf *out, struct slice begin)
 {
     char path[160];
-    const struct client_request r = {.method = "GET", .path = path};
+    const struct client_request r = {.method = "GET", .path = path, .never_waits = true};
     struct err_text ignored;
 
     if (begin.len > 0 && !wire_database_name_is_valid(begin))
@@ -140,7 +140,7 @@ static void fetch_names(struct complete *c)
     static const char path[] =
         "db/query?level=none&q=SELECT%20m.name,%20p.name%20FROM%20sqlite_master%20m%20"
         "JOIN%20pragma_table_info(m.name)%20p%20WHERE%20m.type%20IN%20('table','view')";
-    const struct client_request r = {.method = "GET", .path = path};
+    const struct client_request r = {.method = "GET", .path = path, .never_waits = true};
     const struct client_reply *reply = client_reply(c->session->client);
     struct err_text ignored;
 

@@ -1,4 +1,4 @@
-/* client.c — selects the node for each request, and tries the next one if it cannot be reached. */
+/* client.c — selects the node for each request, and repeats the request at the next one. */
 #include "client.h"
 #include "progress.h"
 
@@ -18,6 +18,8 @@
 
 enum { REDIRECTS_MAX = 21, PEM_MAX = 1 << 20, AGAIN_MS = 1500, REPLY_MAX = 1 << 30 };
 
+#define MAY_BE_APPLIED ", the statement may or may not have been applied"
+
 struct client {
     struct client_settings settings;
     struct fetch *fetch; /* keeps connections between requests */
@@ -28,6 +30,7 @@ struct client {
     struct slice prefix; /* without the database, and without slashes at its ends */
     char database[WIRE_DATABASE_MAX + 1];
     struct client_reply reply;
+    bool was_reachable;       /* a node has responded to the last request */
     bool file_was_sent;       /* the node may have the last byte of the current file */
     struct arena json;        /* of the reply */
     struct buf url, location; /* of the current request; the header Location of its response */
@@ -208,8 +211,9 @@ struct exchange {
     struct env_fetch fetch;
     struct progress progress;
     uint64_t file_bytes;
-    unsigned versions; /* X-Rqlite-Version headers */
-    int io_error;      /* errno of the file or the download */
+    char code[32], outcome[32]; /* the headers of a failure */
+    unsigned versions;          /* X-Rqlite-Version headers */
+    int io_error;               /* errno of the file or the download */
 };
 
 /* Supplies the body of a request: first the bytes of its file, and then those of request->body. */
@@ -272,6 +276,11 @@ static void on_header(void *ctx, struct slice name, struct slice value)
         else
             c->reply.version[0] = '\0'; /* the version is ambiguous */
     }
+    if (slice_equal_str_nocase(name, WIRE_CODE_HEADER))
+        (void)text_copy(x->code, sizeof(x->code), value);
+    if (slice_equal_str_nocase(name, WIRE_OUTCOME_HEADER))
+        (void)text_copy(x->outcome, sizeof(x->outcome), value);
+    c->reply.is_replayed |= slice_equal_str(name, "idempotency-replayed");
     if (slice_equal_str(name, "upload-offset") &&
         !text_number(value, INT64_MAX, &c->reply.resume_offset))
         c->reply.resume_offset = 0;
@@ -306,8 +315,7 @@ static int error_convert(const struct exchange *x, int rc, bool sent, struct err
         return err_set(why, rc, "the response is larger than this shell can hold");
     if (sent)
         return err_set(why, ERR_RESET, "no response from %.*s%s (%s)", host_len, host,
-                       x->request->once ? ", the statement may or may not have been applied" : "",
-                       cause.text);
+                       x->request->once ? MAY_BE_APPLIED : "", cause.text);
     return err_set(why, ERR_UNREACHABLE, "%.*s: %s", host_len, host, cause.text);
 }
 
@@ -373,11 +381,14 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
     progress_begin(&x.progress, r->label, stream.body_bytes);
     int rc = fetch_http(c->fetch, &x.fetch, &stream, interrupt_flag(), why);
     progress_end(&x.progress);
+    c->reply.follows_lost_attempt = stream.send_count > 1;
     c->reply.is_untrusted = rc == ERR_IDENTITY;
     c->reply.timed_out = rc == ERR_TIMEOUT;
     if (rc != 0)
         return error_convert(&x, rc, stream.sent, why);
     c->reply.status = x.fetch.status;
+    c->reply.failure =
+        wire_failure_of_response(x.fetch.status, slice_str(x.code), slice_str(x.outcome));
     (void)text_copy(c->reply.status_text, sizeof(c->reply.status_text),
                     slice_str(stream.status_text));
     c->reply.json = json_value_parse(buf_slice(&c->reply.body), &c->json);
@@ -465,40 +476,142 @@ static bool node_responds(struct client *c)
     return rc == 0;
 }
 
-/* Tries the nodes in turn, from the current one, until one responds. Returns like client_send. */
-static int ask_nodes(struct client *c, const struct client_request *r, struct err_text *why)
-{
-    /* A single node may be restarting, so there are two attempts. */
-    size_t tries = c->host_count + (c->host_count == 1 && r->key ? 1 : 0);
-    const bool repeatable = !r->download && (!r->once || r->key);
-    struct err_text lost = {""}; /* the error of the last attempt that may have been applied */
+/* The attempts of one request. */
+struct asking {
+    const struct client_request *request;
+    struct wire_attempts attempts;
+    int64_t until_ms;
+    size_t count;         /* of failed attempts */
+    size_t silent_count;  /* the latest of those that had no response */
+    bool has_announced;   /* that the request is repeated */
+    struct err_text lost; /* the error of the last attempt that may have been executed */
+};
 
-    if (r->address)
-        return ask_node(c, r, r->address, why);
-    for (size_t tried = 0; tried < tries; tried++) {
-        if (tried > 0 && c->host_count == 1)
-            (void)poll(NULL, 0, AGAIN_MS); /* Ctrl-C ends the pause and then the request */
-        int rc = ask_node(c, r, client_address(c), why);
-        if (rc == ERR_RESET)
-            lost = *why;
-        /* The request itself is slow. Each repetition of a write would block the other writers. */
-        if (rc == ERR_RESET && c->reply.timed_out && node_responds(c))
-            return err_set(why, rc, "%s; the time limit has ended: raise it with -t or .timeout",
-                           lost.text);
-        const bool tries_next = rc == ERR_UNREACHABLE || (rc == ERR_RESET && repeatable);
-        if (!tries_next)
-            return rc;
-        log_line("", why->text, "");
+static enum wire_repetition repetition_of(const struct client_request *r)
+{
+    if (r->key)
+        return WIRE_REPETITION_REPLAYS;
+    /* A second download would be appended to the first. */
+    return r->once || r->download ? WIRE_REPETITION_CHANGES : WIRE_REPETITION_HARMLESS;
+}
+
+/* Describes the last response, which is an error. */
+static void response_describe(const struct client *c, struct err_text *why)
+{
+    struct slice text = json_member_text(c->reply.json, "error");
+
+    if (text.len == 0)
+        text = slice_trim(buf_slice(&c->reply.body));
+    if (text.len == 0 || memchr(text.data, '\n', text.len))
+        text = slice_str(c->reply.status_text);
+    (void)err_set(why, 0, "%s: %.*s", client_host(c), (int)text.len, (const char *)text.data);
+}
+
+/* Each node gets at least one attempt. Further ones are useless if the nodes were not reachable
+ * before this request either. */
+static bool has_time(const struct client *c, const struct asking *a)
+{
+    if (a->count < c->host_count)
+        return true;
+    if (a->request->never_waits || !(c->was_reachable || a->attempts.in_doubt))
+        return false;
+    /* The error of a node says more than the silence of another one. */
+    const bool expects_response = a->silent_count > 0 && a->silent_count < c->host_count;
+    return expects_response || progress_clock_ms() < a->until_ms;
+}
+
+static void repetition_announce(const struct client *c, struct asking *a, const char *reason)
+{
+    if (a->silent_count > 0 && a->count <= c->host_count) {
+        log_line("", reason, "");
         if (c->host_count > 1)
             log_line("host '", client_host(c),
                      "' is unavailable, retrying with the next available host");
-        c->current = (c->current + 1) % c->host_count;
+    } else if (a->silent_count == 0 && !a->has_announced) {
+        log_line("", reason, "; repeating the request");
+        a->has_announced = true;
     }
-    if (c->host_count > 1)
-        log_line("none of the available hosts are responsive", "", "");
-    if (r->once && lost.text[0])
-        return err_set(why, ERR_RESET, "%s", lost.text);
+}
+
+/* Returns the result of client_send after an attempt that is not repeated. rc: of that attempt. */
+static int asking_end(struct client *c, const struct asking *a, int rc, struct err_text *why)
+{
+    const struct client_request *r = a->request;
+    const struct err_text last = *why;
+
+    if (a->silent_count >= c->host_count) {
+        c->was_reachable = false;
+        if (c->host_count > 1)
+            log_line("none of the available hosts are responsive", "", "");
+    }
+    if (rc == 0 && a->attempts.in_doubt && c->reply.follows_lost_attempt && !c->reply.is_replayed)
+        return err_set(why, ERR_RESET, "%s" MAY_BE_APPLIED, last.text);
+    if (rc == 0)
+        return 0;
+    if (a->attempts.in_doubt && (r->once || rc == ERR_RESET))
+        return err_set(why, ERR_RESET, "%s", a->lost.text);
     return err_set(why, ERR_UNREACHABLE, "no host available to perform the request");
+}
+
+/* Takes over what earlier attempts have left open, including one that libcurl has repeated itself. */
+static void earlier_attempts_note(struct client *c, struct asking *a)
+{
+    if (c->reply.follows_lost_attempt) {
+        (void)wire_attempt_failed(&a->attempts, wire_failure_of_silence(true));
+        (void)err_set(&a->lost, 0, "no response from %s" MAY_BE_APPLIED, client_host(c));
+    }
+    c->reply.follows_lost_attempt = a->lost.text[0] != '\0';
+}
+
+/* Returns true if the rule allows another attempt. rc: 0 for a response with an error, which *why then
+ * describes; ERR_UNREACHABLE or ERR_RESET. */
+static bool failure_note(const struct client *c, struct asking *a, int rc, struct err_text *why)
+{
+    const struct wire_failure f = rc ? wire_failure_of_silence(rc == ERR_RESET) : c->reply.failure;
+
+    if (rc == 0)
+        response_describe(c, why);
+    if (!wire_changed_nothing(f.outcome))
+        (void)err_set(&a->lost, 0, "%s%s", why->text, rc ? "" : MAY_BE_APPLIED);
+    a->count++;
+    a->silent_count = rc ? a->silent_count + 1 : 0;
+    return wire_attempt_failed(&a->attempts, f);
+}
+
+/* Tries the nodes in turn, from the current one. Returns like client_send. */
+static int ask_nodes(struct client *c, const struct client_request *r, struct err_text *why)
+{
+    enum { DEFAULT_MS = 30 * 1000 }; /* for repetitions, if requests have no time limit */
+    const int64_t limit_ms = c->settings.timeout_ms ? c->settings.timeout_ms : DEFAULT_MS;
+    struct asking a = {.request = r,
+                       .attempts.repetition = repetition_of(r),
+                       .until_ms = progress_clock_ms() + limit_ms};
+
+    if (r->address)
+        return ask_node(c, r, r->address, why);
+    for (;;) {
+        const int rc = ask_node(c, r, client_address(c), why);
+        if (rc != 0 && rc != ERR_UNREACHABLE && rc != ERR_RESET)
+            return rc;
+        c->was_reachable |= rc == 0;
+        earlier_attempts_note(c, &a);
+        if (rc == 0 && (c->reply.failure.rc == 0 || r->never_waits))
+            return 0;
+        const bool may_repeat = failure_note(c, &a, rc, why);
+        /* The request itself is slow. Each repetition of a write would block the other writers. */
+        if (rc == ERR_RESET && c->reply.timed_out && node_responds(c))
+            return err_set(why, rc, "%s; the time limit has ended: raise it with -t or .timeout",
+                           a.lost.text);
+        const bool repeats = may_repeat && has_time(c, &a);
+        if (repeats || (may_repeat && rc != 0)) {
+            repetition_announce(c, &a, why->text);
+            c->current = (c->current + 1) % c->host_count;
+        }
+        if (!repeats)
+            return asking_end(c, &a, rc, why);
+        if (a.count % c->host_count == 0) /* Ctrl-C ends the pause and then the request */
+            (void)poll(NULL, 0, (int)wire_attempt_pause_ms((uint32_t)(a.count / c->host_count)));
+    }
 }
 
 /* Returns how much of the file the current node has; 0 if it does not tell within wait_ms. */

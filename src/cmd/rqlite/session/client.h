@@ -1,11 +1,12 @@
 /* client.h — sends HTTP requests to one of several nodes. One request at a time, on
- * one thread. If a node cannot be reached, the next one is tried (docs/reference/shell-and-tools.md
- * §1.5, §1.6). */
+ * one thread. A request that has failed is repeated at the next node, if rq/wire/failure.h
+ * allows that (docs/reference/shell-and-tools.md §1.5, §1.6). */
 #ifndef RQ_SHELL_CLIENT_H
 #define RQ_SHELL_CLIENT_H
 
 #include <rq/json/value.h>
 #include <rq/util/buf.h>
+#include <rq/wire/failure.h>
 #include <stdio.h>
 
 struct client_settings { /* texts are borrowed as long as the client exists */
@@ -54,7 +55,8 @@ struct client_request {
     struct slice body;        /* not for "GET" */
     const char *content_type; /* NULL: no such header */
     const char *key;          /* Idempotency-Key; NULL: none */
-    bool once;                /* without a key: never repeated after a part of it was sent */
+    bool once;                /* it must not be executed twice */
+    bool never_waits;         /* each node is tried at most once, and the first response is final */
     FILE *file;               /* sent before body, from file_offset; NULL: none */
     uint64_t file_offset;
     const char *digest; /* Repr-Digest: an interrupted transfer is continued; NULL: none */
@@ -77,14 +79,16 @@ struct client_reply {
     struct buf body;
     const struct json_value *json;   /* of the body; NULL: it is not JSON */
     struct client_download download; /* only for a request with `download` */
+    struct wire_failure failure;     /* of the request as a whole, also with status 200 */
+    bool is_replayed;                /* it is the stored response to an earlier attempt */
+    bool follows_lost_attempt;       /* an earlier attempt may have been executed */
     bool is_untrusted; /* there is no response, because the node's certificate was not accepted */
     bool timed_out;    /* there is no response, because the time limit has ended */
 };
-/* Sends a request and waits for the response.
+/* Sends a request and waits for the response. It is repeated until the time limit.
  *    returns  0                any response; see client_reply
  *             ERR_UNREACHABLE  no node could be reached; nothing was changed
- *             ERR_RESET        sent, but without a response, also after an allowed repetition
- *                              (with a key, or not `once`): it may have been applied
+ *             ERR_RESET        it may have been applied, and no response has said whether it was
  *             ERR_CANCELED     Ctrl-C, see interrupt.h; it may have been applied
  *             ERR_TOO_BIG, ERR_IO (file or download), ERR_PERMISSION (a certificate file)
  *             why contains a text that can be printed after "ERR! " */

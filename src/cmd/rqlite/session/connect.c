@@ -125,8 +125,8 @@ static void greeting_print(struct session *s, struct client *c, const char *bann
 bool connect_greet(struct session *s, struct client *c, const char *banner)
 {
     /* A tenant may not read the status, and the node would log the refusal. */
-    const struct client_request r = {.method = "GET",
-                                     .path = client_database(c)[0] ? "version" : "status"};
+    const struct client_request r = {
+        .method = "GET", .path = client_database(c)[0] ? "version" : "status", .never_waits = true};
     struct err_text why;
 
     int rc = client_send(c, &r, &why);

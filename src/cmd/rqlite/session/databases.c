@@ -1,14 +1,9 @@
 /* databases.c — reads all pages of the list of databases. */
 #include "databases.h"
 
-#include "progress.h"
-#include "repeat.h"
-
 #include <rq/http.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>
-
-enum { ELECTION_MS = 20 * 1000, PAUSE_MS = 500 };
 
 bool databases_name_check(struct session *s, const char *name)
 {
@@ -16,24 +11,6 @@ bool databases_name_check(struct session *s, const char *name)
         return true;
     session_error(s, CLIENT_INVALID_DATABASE, name);
     return false;
-}
-
-/* Like session_get, but it waits for a change of leader. */
-static const struct json_value *get_with_retries(struct session *s, const char *path)
-{
-    const struct client_request r = {.method = "GET", .path = path};
-    const int64_t until_ms = progress_clock_ms() + ELECTION_MS;
-    const struct client_reply *reply = session_send(s, &r);
-
-    while (reply && reply->status >= 500 && progress_clock_ms() < until_ms) {
-        repeat_pause_until(progress_clock_ms() + PAUSE_MS);
-        reply = session_send(s, &r);
-    }
-    if (reply && reply->status == 200 && reply->json)
-        return reply->json;
-    if (reply)
-        session_refused(s, "server responded with ", ": ");
-    return NULL;
 }
 
 static const struct json_value *page_get(struct session *s, const char *pattern, const char *after)
@@ -45,7 +22,7 @@ static const struct json_value *page_get(struct session *s, const char *pattern,
     http_percent_encode(&path, slice_str(pattern), false);
     (void)buf_printf(&path, "%s%s", after[0] ? "&after=" : "", after);
     const char *text = text_terminate(&path);
-    const struct json_value *page = path.failed ? NULL : get_with_retries(s, text);
+    const struct json_value *page = path.failed ? NULL : session_get(s, text);
     if (path.failed)
         session_error(s, "out of memory");
     buf_fini(&path);

@@ -11,8 +11,10 @@ bool foreign_keys_are_ignored(struct client *c)
     static const char body[] =
         "[\"SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name) WHERE t.type = 'table'"
         " AND NOT (SELECT foreign_keys FROM pragma_foreign_keys) LIMIT 1\"]";
-    const struct client_request r = {
-        .method = "POST", .path = "db/query?level=none", .body = slice_str(body), .once = true};
+    const struct client_request r = {.method = "POST",
+                                     .path = "db/query?level=none",
+                                     .body = slice_str(body),
+                                     .never_waits = true};
     struct err_text ignored;
 
     if (client_send(c, &r, &ignored))

@@ -1,8 +1,6 @@
 /* migration.c — turns a file into one request, and finds out what became of that request. */
 #include "migration.h"
 
-#include "progress.h"
-#include "repeat.h"
 #include "submit.h"
 
 #include <limits.h>
@@ -13,8 +11,6 @@
 #include <rq/util/text.h>
 #include <rq/util/utf8.h>
 #include <stdlib.h>
-
-enum { REPEAT_MS = 20 * 1000, PAUSE_MS = 500, REFUSALS_MAX = 3 };
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
@@ -251,8 +247,8 @@ void migration_fini(struct migration *m)
 
 /* ---- one database ---------------------------------------------------------------------------- */
 
-/* Returns 0; ERR_SQL: a repetition would fail too; ERR_BUSY: it may succeed. */
-static int outcome_of(const struct client_reply *reply, struct err_text *why)
+/* Returns 0, or ERR_SQL with the first error in the response. */
+static int error_of(const struct client_reply *reply, struct err_text *why)
 {
     const struct json_value *first = json_first(json_member(reply->json, "results"));
     struct slice error = json_member_text(reply->json, "error");
@@ -267,15 +263,11 @@ static int outcome_of(const struct client_reply *reply, struct err_text *why)
         return 0;
     error = error.len ? error : slice_trim(buf_slice(&reply->body));
     error = error.len ? error : slice_str(reply->status_text);
-    const bool is_temporary = status == 429 || status / 100 != 4;
-    return err_set(why, is_temporary ? ERR_BUSY : ERR_SQL, "%.*s", (int)error.len,
-                   (const char *)error.data);
+    return err_set(why, ERR_SQL, "%.*s", (int)error.len, (const char *)error.data);
 }
 
-/* Sends the migration once and, if that fails, looks for its row in rqlite_migrations. Returns as
- * migration_apply, or a reason for another attempt: ERR_NOT_READY if the lookup has failed too, as
- * during an election; ERR_BUSY if only the write has failed. */
-static int attempt(const struct migration *m, struct client *c, struct err_text *why)
+/* The write needs no idempotency key: a second execution fails at its row in rqlite_migrations. */
+int migration_apply(const struct migration *m, struct client *c, struct err_text *why)
 {
     const struct client_request write = {.method = "POST",
                                          .path = m->path,
@@ -286,12 +278,15 @@ static int attempt(const struct migration *m, struct client *c, struct err_text 
     const struct client_reply *reply = client_reply(c);
     struct err_text other;
 
-    const int rc = client_send(c, &write, why)
-                       ? err_set(why, ERR_BUSY, "no response; .timeout sets the time limit")
-                       : outcome_of(reply, why);
-    if (rc == 0)
+    const int send_rc = client_send(c, &write, why);
+    if (send_rc == ERR_CANCELED || send_rc == ERR_UNREACHABLE)
+        return send_rc;
+    if (send_rc == 0 && error_of(reply, why) == 0)
         return 0;
-    /* The write also fails if the migration was applied before, or its response may be lost. */
+    /* If an attempt of this call may have written the row, it does not count as applied before. */
+    const bool may_be_own = send_rc != 0 || reply->follows_lost_attempt ||
+                            (reply->failure.rc != 0 && reply->failure.rc != ERR_SQL &&
+                             !wire_changed_nothing(reply->failure.outcome));
     const int lookup_rc = client_send(c, &lookup, &other);
     if (lookup_rc)
         return err_set(why, lookup_rc == ERR_CANCELED ? lookup_rc : ERR_UNREACHABLE, "%s",
@@ -299,25 +294,12 @@ static int attempt(const struct migration *m, struct client *c, struct err_text 
     const struct json_value *result = json_first(json_member(reply->json, "results"));
     const struct json_value *stored = json_first(json_first(json_member(result, "values")));
     if (stored && slice_equal_str(stored->text, m->sha256))
-        return ERR_EXISTS;
+        return may_be_own ? 0 : ERR_EXISTS;
     if (stored)
         return err_set(why, ERR_SQL, "a different file with this name was applied before");
-    if (outcome_of(reply, &other) == ERR_BUSY)
-        return err_set(why, ERR_NOT_READY, "%s", other.text);
-    return rc;
-}
-
-int migration_apply(const struct migration *m, struct client *c, struct err_text *why)
-{
-    const int64_t until_ms = progress_clock_ms() + REPEAT_MS;
-
-    for (int refusals = 0;;) {
-        const int rc = attempt(m, c, why);
-        if (rc != ERR_BUSY && rc != ERR_NOT_READY && rc != ERR_UNREACHABLE)
-            return rc;
-        refusals += rc == ERR_BUSY;
-        if (refusals == REFUSALS_MAX || progress_clock_ms() >= until_ms)
-            return rc == ERR_UNREACHABLE ? rc : ERR_SQL;
-        repeat_pause_until(progress_clock_ms() + PAUSE_MS);
+    if (may_be_own && reply->failure.rc != 0) {
+        const struct err_text cause = *why;
+        return err_set(why, ERR_SQL, "%s; it may or may not have been applied", cause.text);
     }
+    return ERR_SQL;
 }

@@ -6,7 +6,7 @@
  *                 └───► submit.c ─► query.c ──┴─► session.c ─► client.c
  *
  * The files in text/ parse and print without I/O. The shell repeats a write only if it has an
- * idempotency key or was not sent at all, and it never applies a part of a transaction that it
+ * idempotency key or is known to have changed nothing, and it never applies a part of a transaction that it
  * has collected. The first failure decides the exit status of a script. */
 #ifndef RQ_SHELL_SESSION_H
 #define RQ_SHELL_SESSION_H

@@ -8,9 +8,7 @@
 #include <rq/json/value.h>
 #include <rq/util/text.h>
 
-#include <unistd.h>
-
-enum { COMMIT_TRIES = 3, TEXT_MAX = 256 };
+enum { TEXT_MAX = 256 };
 
 void transaction_refused(struct session *s)
 {
@@ -61,24 +59,6 @@ void transaction_drop(struct session *s)
     batch_reset(&t->batch);
 }
 
-/* Sends COMMIT until its outcome is known. Returns false if it stays unknown. */
-static bool commit_send(struct session *s, const struct client_request *r)
-{
-    const struct client_reply *reply = client_reply(s->client);
-    struct err_text why;
-
-    for (int tries = 1; r->key && tries < COMMIT_TRIES; tries++) {
-        int rc = client_send(s->client, r, &why);
-        if (rc == 0 && reply->status < 500)
-            return true;
-        if (rc == ERR_CANCELED)
-            break; /* session_send reports it */
-        if (tries > 1)
-            (void)sleep(1);
-    }
-    return session_send(s, r) && reply->status < 500;
-}
-
 void transaction_commit(struct session *s)
 {
     struct session_transaction *t = &s->transaction;
@@ -87,15 +67,16 @@ void transaction_commit(struct session *s)
     (void)snprintf(path, sizeof(path), "%s/commit", t->path);
     const struct client_request r = {
         .method = "POST", .path = path, .key = session_key_make(key) ? key : NULL, .once = true};
-    bool known = commit_send(s, &r);
-    const struct client_reply *reply = client_reply(s->client);
+    const struct client_reply *reply = session_send(s, &r);
+    const bool known =
+        reply && (reply->failure.rc == 0 || wire_changed_nothing(reply->failure.outcome));
     /* With a key, this is only the response to a violated deferred foreign key. */
     bool continues =
         known && reply->status == 200 && json_member_text(reply->json, "error").len > 0;
+    if (reply && (!known || reply->status != 200 || continues))
+        transaction_refused(s);
     if (!known)
         session_error(s, "the transaction may or may not have been committed");
-    else if (reply->status != 200 || continues)
-        transaction_refused(s);
     if (continues)
         return;
     t->path[0] = '\0'; /* so that transaction_drop sends no request */
