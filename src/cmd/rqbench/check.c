@@ -82,3 +82,12 @@ int check_committed(const struct http_client_reply *reply, struct err_text *why)
     /* A successful commit has no results, so the body is parsed only for the text of an error. */
     return check_reply(reply, !contains(reply->body, "\"error\""), why);
 }
+
+struct wire_failure check_failure(const struct http_client_reply *reply)
+{
+    if (reply->rc != 0)
+        return wire_failure_of_silence(reply->connected);
+    return wire_failure_of_response(reply->status,
+                                    http_header_value(reply->message, WIRE_CODE_HEADER),
+                                    http_header_value(reply->message, WIRE_OUTCOME_HEADER));
+}

@@ -4,6 +4,7 @@
 #define BENCH_CHECK_H
 
 #include <rq/http_client.h>
+#include <rq/wire/failure.h>
 
 enum { CHECK_ID_MAX = 512 }; /* bytes of the ID of a transaction, with its NUL */
 
@@ -16,5 +17,8 @@ int check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], st
 int check_integer(const struct http_client_reply *reply, int64_t *out, struct err_text *why);
 /* The same for the response to the commit of a transaction. */
 int check_committed(const struct http_client_reply *reply, struct err_text *why);
+
+/* Returns how the request has failed as a whole; rc is 0 if it has not. */
+struct wire_failure check_failure(const struct http_client_reply *reply);
 
 #endif

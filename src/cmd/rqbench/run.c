@@ -17,7 +17,7 @@ enum { REQUEST_MAX = 1 << 30, TICK_NS = 200000 };
  *   BEGIN ─► STATEMENT … ─► COMMIT
  *               └─ failure ─► ROLLBACK
  *
- * After status 409 it can begin again, with the same random values. */
+ * If it has changed nothing, it can begin again, with the same random values. */
 enum step { STEP_WHOLE, STEP_BEGIN, STEP_STATEMENT, STEP_COMMIT, STEP_ROLLBACK };
 
 struct sender { /* a connection and its request */
@@ -26,14 +26,15 @@ struct sender { /* a connection and its request */
     struct http_client *client;
     struct buf request, body, path, line;
     struct env_timer pause; /* sends `request` */
+    uint64_t delay_ns;      /* before the next request, because the cluster has failed */
     uint64_t successes;     /* counted ones */
     uint64_t turns;         /* entries that it has sent */
     uint32_t database;
     uint64_t planned_ns;
     const struct workload_entry *entry;
-    uint64_t retries;  /* of this transaction */
-    bool may_repeat;   /* the last response before the rollback had status 409 */
-    uint32_t answered; /* statements of this attempt */
+    uint64_t retries;                         /* of this entry */
+    bool may_repeat;                          /* by the last response before the rollback */
+    uint32_t answered;                        /* statements of this attempt */
     int64_t results[WORKLOAD_STATEMENTS_MAX]; /* for :result */
     enum step step;
     struct slice unsent;    /* lines of body that the transaction has not sent yet */
@@ -131,10 +132,13 @@ static void request_send(struct sender *s, enum step step, struct slice path, st
     http_put_end(&s->request);
     (void)buf_append_slice(&s->request, body);
     ASSERT(!s->request.failed);
-    if (c->pause_ns > 0 && step != STEP_ROLLBACK)
-        env_timer_arm(&s->pause, c->pause_ns);
-    else
+    const uint64_t pause_ns = step == STEP_ROLLBACK ? 0 : c->pause_ns + s->delay_ns;
+    if (pause_ns == 0) {
         http_client_send(s->client, buf_slice(&s->request));
+        return;
+    }
+    s->delay_ns = 0;
+    env_timer_arm(&s->pause, pause_ns);
 }
 
 static void on_pause_over(struct env_timer *t)
@@ -143,11 +147,14 @@ static void on_pause_over(struct env_timer *t)
     http_client_send(s->client, buf_slice(&s->request));
 }
 
-static void transaction_begin(struct sender *s)
+static void attempt_begin(struct sender *s)
 {
     s->unsent = buf_slice(&s->body);
     s->answered = 0;
-    request_send(s, STEP_BEGIN, s->entry->path, slice_str(""));
+    if (s->entry->interactive)
+        request_send(s, STEP_BEGIN, s->entry->path, slice_str(""));
+    else
+        request_send(s, STEP_WHOLE, s->entry->path, buf_slice(&s->body));
 }
 
 static void entry_send(struct sender *s)
@@ -167,10 +174,8 @@ static void entry_send(struct sender *s)
     ASSERT(!s->body.failed);
     s->entry = e;
     s->retries = 0;
-    if (e->interactive)
-        transaction_begin(s);
-    else
-        request_send(s, STEP_WHOLE, e->path, buf_slice(&s->body));
+    s->delay_ns = 0;
+    attempt_begin(s);
 }
 
 /* Sends the next request of a transaction. good: the previous one succeeded. */
@@ -275,20 +280,40 @@ static void send_due(struct run *run)
         finish(run);
 }
 
+/* Decides whether the entry may begin again after this response. */
+static void repetition_prepare(struct sender *s, const struct http_client_reply *reply)
+{
+    /* Only the last request of a transaction can change data. */
+    const bool may_change = s->step == STEP_WHOLE || s->step == STEP_COMMIT;
+    struct wire_attempts attempts = {.repetition = may_change ? WIRE_REPETITION_CHANGES
+                                                              : WIRE_REPETITION_HARMLESS};
+    const struct wire_failure f = check_failure(reply);
+
+    if (f.rc != 0 && wire_attempt_failed(&attempts, f)) {
+        s->may_repeat = true;
+        s->delay_ns =
+            wire_attempt_pause_ms((uint32_t)min_u64(s->retries + 1, UINT32_MAX)) * ENV_MS_NS;
+    } else { /* a transaction that was rolled back begins again at once */
+        s->may_repeat = s->entry->interactive && f.rc != 0 && f.outcome == WIRE_OUTCOME_ROLLED_BACK;
+    }
+}
+
 static void on_replied(void *ctx, const struct http_client_reply *reply)
 {
     struct sender *s = ctx;
     struct run *run = s->run;
     const bool good = step_succeeded(s, reply);
-    if (s->step != STEP_ROLLBACK)
-        s->may_repeat = s->entry->interactive && reply->rc == 0 && reply->status == 409;
+    if (good)
+        s->may_repeat = false;
+    else if (s->step != STEP_ROLLBACK)
+        repetition_prepare(s, reply);
     if (s->step == STEP_STATEMENT || (s->step == STEP_BEGIN && good)) {
         transaction_continue(s, good);
         return;
     }
     if (s->may_repeat && s->retries < run->config->retries) {
         s->retries++;
-        transaction_begin(s);
+        attempt_begin(s);
         return;
     }
     run->busy--;

@@ -46,7 +46,7 @@ struct run_config { /* pointers: borrowed during run_execute */
     uint64_t warm_up_ns; /* requests with a planned time before its end are not counted */
     uint64_t rate;       /* requests per second over all connections; 0: closed loop */
     uint64_t pause_ns;   /* before each request except a rollback; part of the latency */
-    uint64_t retries;    /* how often a transaction is repeated after status 409 */
+    uint64_t retries;    /* how often an entry is repeated that has failed without effect */
     bool keep_going;     /* continue after a failure */
     bool status_only;    /* ignore the body of responses: queued writes */
     /* Calls progressed() each time after that many successful requests; 0: never. */
