@@ -21,6 +21,7 @@ function(rq_fuzz name)
     add_test(NAME fuzz/${name} COMMAND replay_${name} --mutants ${ARG_MUTANTS} fuzz/corpus/${name}
              WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
     set_tests_properties(fuzz/${name} PROPERTIES TIMEOUT 300 LABELS fuzz)
+    add_dependencies(quick_tests replay_${name})
   endif()
   if(RQ_FUZZ)
     add_executable(fuzz_${name} fuzz_${name}.c)

@@ -17,7 +17,7 @@ CLONE_NEWNET = 0x40000000
 def pytest_addoption(parser):
     add = parser.getgroup("rqlited").addoption
     add("--build", metavar="DIR", help="directory with the programs to test (default: build/dev)")
-    add("--slow", action="store_true", help="also run the tests with the marker slow")
+    add("--slow", action="store_true", help="also run the tests with the marker slow, and check limits on elapsed time")
     add("--rounds", type=int, help="for a long campaign: the number of kills, databases, seeds or restores; removes the time limit")
     add("--seed", type=int, default=1, help="of the tests that make random choices (default: 1)")
     add("--megabytes", type=int, help="size of the database in the tests of backups, loads and restores")
@@ -34,6 +34,8 @@ def pytest_configure(config):
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if config.option.build:
         os.environ["RQ_BUILD"] = os.path.abspath(config.option.build)
+    if config.option.slow:
+        os.environ["RQ_TIME_LIMITS"] = "1"
 
 
 @pytest.hookimpl(tryfirst=True)  # pytest-xdist reads the groups in its own hook
@@ -52,8 +54,6 @@ def pytest_collection_modifyitems(config, items):
 
 
 def pytest_runtest_setup(item):
-    if item.get_closest_marker("timed") and hasattr(item.config, "workerinput"):
-        pytest.skip("it must run alone, without -n")
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("it needs root")
     if item.get_closest_marker("fuse") and (reason := harness.mount.unavailable()):

@@ -11,9 +11,9 @@ def found_in(path, pattern):
 
 
 def test_a_job_selects_each_combination_of_markers():
-    assert found_in(".ci/run", r"^stage .* tools/test --all$")
-    # Without --slow, which tools/test does not pass, no expression selects a slow test.
-    selections = [f"({text}) and not slow" for text in found_in("tools/test", r"pytest_markers='(.*)'")]
+    assert found_in(".ci/run", r"^stage .* tools/test$")
+    # Without --slow, which only slow_pytest passes, no expression selects a slow test.
+    selections = ["quick and not slow", *(f"({text}) and not slow" for text in found_in(".ci/run", r"run_pytest \w+ '(.*)'$"))]
     selections += found_in(".ci/nightly", r"^ +stage .* slow_pytest '(.*)'$")
     markers = found_in(".pytest.ini", r"^    (\w+).*:")
     for values in itertools.product([False, True], repeat=len(markers)):

@@ -60,13 +60,20 @@ run_ctest() {
 
 # run_pytest <preset> <marker expression> [argument…]
 # Tests with real processes mostly wait, so more of them run side by side than there are cores, with their files in memory if there
-# is space. Those with the marker `timed` follow one at a time.
+# is space.
 run_pytest() {
-    local options=(--build="build/$1" -q --durations=25 "${@:3}") side_by_side=0 alone=0
     if [ -w /dev/shm ] && [ "$(df --output=avail -m /dev/shm | tail -n 1)" -ge 8000 ]; then
         local -x RQ_TEST_FOLDER=${RQ_TEST_FOLDER-/dev/shm}
     fi
-    tools/pytest "${options[@]}" -m "($2) and not timed" -n $((jobs < 8 ? 2 * jobs + 1 : 16)) --dist loadgroup || side_by_side=$?
-    tools/pytest "${options[@]}" -m "($2) and timed" || alone=$?
-    [[ $side_by_side$alone =~ ^(00|05|50)$ ]] # 5: no test was selected
+    tools/pytest --build="build/$1" -q --durations=25 -m "$2" -n $((jobs < 8 ? 2 * jobs + 1 : 16)) --dist loadgroup "${@:3}"
+}
+
+# run_scenarios <rqsim> [option…]: what once stopped a cluster, on purpose; bounds on waits and on changes of term.
+run_scenarios() {
+    local file status=0
+    "$1" scenario all 1..3 --jobs "$jobs" "${@:2}" || status=1
+    for file in tests/scenarios/*.txt; do
+        "$1" scenario "$file" --jobs "$jobs" || status=1
+    done
+    return $status
 }

@@ -30,9 +30,3 @@ jobs:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
-      - if: failure()
-        uses: actions/upload-artifact@v4
-        with:
-          name: findings-debian-${{ matrix.debian }}
-          path: build/fuzz/findings
-          if-no-files-found: ignore

@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, sqlite, platforms, packages, campaign]
+        part: [tests, sanitizers, sqlite, platforms, packages, campaign]
     container:
       image: debian:12
       options: --privileged --init --shm-size=10g

@@ -53,7 +53,7 @@ VARIANTS = {"payload_push": "payload", "drizzle_kit_sqlite": "drizzle_kit"}
 
 
 @pytest.mark.needs("haproxy")
-@pytest.mark.parametrize("name", [pytest.param(name, marks=[] if name in ("drizzle_kit", "websocket") else [slow]) for name in JAVASCRIPT | VARIANTS])
+@pytest.mark.parametrize("name", [pytest.param(name, marks=[] if name == "websocket" else [slow]) for name in JAVASCRIPT | VARIANTS])
 def test_javascript(cluster, options, name):
     wanted, commands, needs_newer = JAVASCRIPT[VARIANTS.get(name, name)]
     if name in VARIANTS:

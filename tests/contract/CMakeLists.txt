@@ -10,6 +10,7 @@ function(rq_contract name)
   target_link_libraries(contract_${name} PRIVATE ${ARG_ENV})
   add_test(NAME contract/${name} COMMAND contract_${name} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
   set_tests_properties(contract/${name} PROPERTIES TIMEOUT 300 LABELS contract)
+  add_dependencies(quick_tests contract_${name})
 endfunction()
 
 if(BUILD_TESTING)

@@ -24,9 +24,9 @@ The names below are the core, which needs only the standard library. A failed ch
 from .client import NETWORK_ERRORS, Client, Response
 from .cluster import Cluster, content, leader_of, start_all, wait_equal, wait_equal_bytes, wait_leader, wait_members
 from .node import REPORTS, ROOT, Node, free_ports, program, sanitized
-from .wait import eventually, until
+from .wait import eventually, in_time, until
 from .writers import REFUSED, Writers, check_outcomes
 
 __all__ = ["NETWORK_ERRORS", "REFUSED", "REPORTS", "ROOT", "Client", "Cluster", "Node", "Response", "Writers", "check_outcomes", "content",
-           "eventually", "free_ports", "leader_of", "program", "sanitized", "start_all", "until", "wait_equal", "wait_equal_bytes",
-           "wait_leader", "wait_members"]
+           "eventually", "free_ports", "in_time", "leader_of", "program", "sanitized", "start_all", "until", "wait_equal",
+           "wait_equal_bytes", "wait_leader", "wait_members"]

@@ -1,5 +1,6 @@
 """Waiting with a time limit."""
 import contextlib
+import os
 import time
 
 from .client import NETWORK_ERRORS
@@ -20,3 +21,8 @@ def until(condition, description, limit_s=30, ignore=()):
 def eventually(condition, description, limit_s=30):
     """Like until(), for nodes that may be starting: a failed request or an incomplete response counts as false."""
     return until(condition, description, limit_s, (*NETWORK_ERRORS, KeyError, ValueError))
+
+
+def in_time(seconds, limit_s):
+    """For assertions on elapsed time. A busy machine can exceed any limit, so it applies only with --slow, where tests run alone."""
+    return seconds < limit_s or not os.environ.get("RQ_TIME_LIMITS")

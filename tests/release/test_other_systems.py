@@ -52,7 +52,8 @@ def test_arm64_unit_tests():
         for package in root.folder.glob("libcmocka*.deb"):
             run("dpkg-deb", "--extract", package, root.files)
     settings = {"BUILD_TESTING": "ON", "RQ_LTO": "OFF", "CMAKE_CROSSCOMPILING_EMULATOR": f"qemu-aarch64-static;-L;{root.files}"}
-    folder = programs.build(Release(WORK), root, "tests", settings, ["unit_tests"])
+    folder = programs.build(Release(WORK), root, "tests", settings, ["unit_tests", "long_tests"])
     # One of the tests compiles an extension.
     env = {"CC": f"{WORK}/arm64/toolchain/cc -I{WORK}/source/tools/sqlite-source", "ZIG_GLOBAL_CACHE_DIR": str(WORK / "zig-cache")}
-    print(run("ctest", "--test-dir", folder, "-j2", "-L", "unit", "-LE", "long", "--output-on-failure", env=env)[-400:])
+    searches = "test_(crash|safety|corpus|machine_failure|random_mix|bootstrap_loop)"  # too long under emulation
+    print(run("ctest", "--test-dir", folder, "-j2", "-L", "unit", "-E", searches, "--output-on-failure", env=env)[-400:])

@@ -1,8 +1,8 @@
 /* sampling.h — how much of a long search is tried.
  *
  * Sanitizers make such a test several times longer. With them it tries one case in SAMPLE_STEP, in
- * other builds every case. A test that includes this header or crash_search.h has the label `long`;
- * .ci/run runs those in both builds. */
+ * other builds every case. A test that includes this header or crash_search.h belongs to
+ * LONG in CMakeLists.txt, so that .ci/run runs it without sanitizers. */
 #ifndef SAMPLING_H
 #define SAMPLING_H
 

@@ -1,6 +1,13 @@
 # modules.cmake — how modules become libraries and tests. A module is linked only with its DEPS, so a call to a module that is not
 # below it fails to link.
 
+# What the test scripts build, instead of all targets.
+add_custom_target(quick_tests) # all that tools/test runs
+add_custom_target(unit_tests)  # the unit tests without the label `long`
+add_dependencies(quick_tests unit_tests)
+add_custom_target(long_tests)  # the unit tests with the label `long`
+add_custom_target(programs)    # all that the tests with real processes run
+
 # rq_module(<name> [DIR <folder>] [SUBDIRS <subfolders…>] DEPS <rq modules and imported libraries…>)
 # The C files of src/<name>/ (or DIR) and of its subfolders become the static library rq_<name>. SUBDIRS are listed bottom up: a file
 # includes private headers of its own subfolder and of those before it (checked by tools/layers.py).
@@ -21,6 +28,7 @@ function(rq_module name)
   target_include_directories(rq_${name} PRIVATE ${folders})
   set_target_properties(rq_${name} PROPERTIES RQ_FOLDERS "${folders}")
   target_link_libraries(rq_${name} PUBLIC rq_flags ${ARG_DEPS})
+  add_dependencies(quick_tests rq_${name}) # the structure checks read all libraries
 endfunction()
 
 # rq_dependencies(<result> <targets…>): the targets and all that they link, directly or not.
@@ -65,13 +73,12 @@ function(rq_test_support)
   target_link_libraries(rq_test_support PUBLIC rq_flags PkgConfig::CMOCKA)
 endfunction()
 
-# rq_tests(<module> LINK <libraries…>): every tests/unit/<module>/test_*.c becomes one cmocka program that is linked with that module
-# (and, for I/O modules, an environment) only. Long searches (tests/support/sampling.h) have the label `long` too; the target
-# long_tests builds them, and unit_tests builds the others.
-add_custom_target(unit_tests)
-add_custom_target(long_tests)
+# rq_tests(<module> LINK <libraries…> LONG <names…>): every tests/unit/<module>/test_NAME.c becomes one cmocka program that is linked
+# with that module (and, for I/O modules, an environment) only. LONG names those that take more than five seconds with sanitizers, and
+# the searches that try only a sample with them (tests/support/sampling.h). They get the label `long`.
 function(rq_tests module)
-  cmake_parse_arguments(ARG "" "DIR" "LINK" ${ARGN})
+  cmake_parse_arguments(ARG "" "DIR" "LINK;LONG" ${ARGN})
+  list(TRANSFORM ARG_LONG PREPEND test_)
   if(NOT ARG_DIR)
     set(ARG_DIR tests/unit/${module})
   endif()
@@ -85,8 +92,7 @@ function(rq_tests module)
     target_link_libraries(${target} PRIVATE rq_test_support rq_${module} ${ARG_LINK} PkgConfig::CMOCKA)
     add_test(NAME ${module}/${stem} COMMAND ${target} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
     set_tests_properties(${module}/${stem} PROPERTIES TIMEOUT 600 LABELS unit)
-    file(STRINGS ${source} samples REGEX "#include .*(sampling|crash)[a-z_]*\\.h")
-    if(samples)
+    if(stem IN_LIST ARG_LONG)
       set_tests_properties(${module}/${stem} PROPERTIES LABELS "unit;long" COST 100)
       add_dependencies(long_tests ${target})
     else()

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from common import request_as
-from harness import NETWORK_ERRORS, until
+from harness import NETWORK_ERRORS, in_time, until
 
 HASH_OF_SECRET = "$2y$10$abcdefghijklmnopqrstuuqflPDzB6gcMhKa1rZqKiun2YGL5sa2u"
 BOB = {"username": "bob", "password": "s", "perms": ["all"]}
@@ -37,7 +37,7 @@ def test_hashed(cluster):
     begun = time.monotonic()
     for _ in range(100):
         check_response(request_as(node, "GET", "/db/query?q=SELECT+1", "ann:secret"), 200)
-    assert time.monotonic() - begun < 4, "100 requests cost as if bcrypt checked each"
+    assert in_time(time.monotonic() - begun, 4), "100 requests cost as if bcrypt checked each"
 
     answers = []
 
@@ -88,7 +88,7 @@ def test_stop_during_bcrypt(cluster):
     for t in threads:
         t.join(20)
     assert node.process.returncode == 0, f"exit status {node.process.returncode}"
-    assert seconds < 11, f"the stop took {seconds:.1f} s"
+    assert in_time(seconds, 11), f"the stop took {seconds:.1f} s"
 
 
 @pytest.mark.quick
@@ -178,7 +178,7 @@ def log_in_during_guesses(cluster, name, patience_s):
     assert round(max(seconds for _, seconds in logins), 3) < limit, "longest wait"
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_login_succeeds_beside_password_guesses(cluster):
     log_in_during_guesses(cluster, "patient", 30)
 

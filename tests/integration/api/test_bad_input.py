@@ -9,8 +9,6 @@ import time
 
 import pytest
 
-pytestmark = pytest.mark.timed
-
 HEADER_BYTES_MAX = 1024 * 1024
 BODY_BYTES_MAX = 64 * 1024 * 1024
 HEADER_TIMEOUT_S = 10

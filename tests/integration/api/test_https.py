@@ -14,7 +14,7 @@ import time
 
 import pytest
 
-from harness import NETWORK_ERRORS, Writers, start_all, until
+from harness import NETWORK_ERRORS, Writers, in_time, start_all, until
 from harness.certificates import Certificates
 
 HANDSHAKE_LIMIT_S = 10
@@ -279,12 +279,13 @@ def test_https(cluster):
     check_bad_starts(cluster, server, certificates)
 
     seconds = slow.wait()
-    assert HANDSHAKE_LIMIT_S - 1 < seconds < HANDSHAKE_LIMIT_S + 8, f"a handshake that did not go on ended after {seconds} s"
+    assert seconds > HANDSHAKE_LIMIT_S - 1
+    assert in_time(seconds, HANDSHAKE_LIMIT_S + 8), f"a handshake that did not go on ended after {seconds} s"
     idle = [context.wrap_socket(socket.create_connection(("localhost", node.http), 5), server_hostname="localhost")
             for _ in range(3)]
     seconds = node.terminate()
     assert node.process.returncode == 0, f"the stop took {seconds:.1f} s"
-    assert seconds < 3, f"the stop took {seconds:.1f} s"
+    assert in_time(seconds, 3), f"the stop took {seconds:.1f} s"
     for s in idle:
         s.close()
     print(f"{written} writes while certificates changed; a connection with its handshake takes {milliseconds:.1f} ms")

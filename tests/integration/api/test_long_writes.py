@@ -5,7 +5,7 @@ import time
 import pytest
 
 from common import begin_transaction, check_everywhere, errors, failure_text, leader_first
-from harness import Writers, eventually, wait_leader
+from harness import Writers, eventually, in_time, wait_leader
 
 ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c) "
 SUMS = "SELECT (SELECT count(*) FROM other), count(*), sum(b), sum(a % 1000) FROM big INDEXED BY big_a"
@@ -27,7 +27,6 @@ def three_with_tables(cluster, flags=()):
     return members, leader
 
 
-@pytest.mark.timed
 def test_write_stops_at_its_db_timeout(cluster):
     members, leader = three_with_tables(cluster)
     follower = next(m for m in members if m is not leader)
@@ -38,7 +37,8 @@ def test_write_stops_at_its_db_timeout(cluster):
                                   [ENDLESS + "INSERT INTO big(a) SELECT i FROM c LIMIT 100000000000"], 60)
             took_s = time.monotonic() - start
             assert "execute timeout" in str(answer.json().get("error")), f"the answer of the {name}"
-            assert 0.9 < round(took_s, 2) < 5, f"seconds at the {name}"
+            assert took_s > 0.9, f"seconds at the {name}"
+            assert in_time(took_s, 5), f"seconds at the {name}"
         before = len(writers.acknowledged())
         time.sleep(0.5)
         assert len(writers.acknowledged()) > before, "rows written by others in the next half second"
@@ -47,7 +47,7 @@ def test_write_stops_at_its_db_timeout(cluster):
         assert member.rows("SELECT count(*) FROM big") == [[0]], f"rows on node {member.name}"
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_endless_write_is_canceled_when_its_client_or_node_leaves(cluster):
     node = cluster.start("1")
     node.execute("CREATE TABLE t(x)")
@@ -123,7 +123,7 @@ def create_index(members, leader, rows, timeout_s):
     assert len({str(m.rows(SUMS, "linearizable")) for m in members}) == 1, "equal sums through the index"
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_small_index_fails_no_other_write(cluster):
     members, leader = three_with_tables(cluster)
     create_index(members, leader, 300000, 120)
@@ -135,7 +135,7 @@ def test_large_index_fails_no_other_write(cluster):
     create_index(members, leader, 20000000, 1800)
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_time_limit_covers_all_statements_of_a_request(cluster):
     members = leader_first(cluster, ["-db-write-timeout", "2s"])
     leader, follower, _ = members

@@ -232,10 +232,12 @@ def run_schemathesis(cluster, prefix, *options):
     node.wait_ready()
 
 
+@pytest.mark.nightly
 def test_the_description_is_valid(tmp_path):
     run_tool("openapi_spec_validator", FILE, folder=tmp_path)
 
 
+@pytest.mark.nightly
 def test_schemathesis_short(cluster):
     """Tries the limits of each parameter and field of the most used endpoints. The long run has all of them, and random values."""
     run_schemathesis(cluster, "", "--phases=coverage", "--include-tag-regex=^(SQL|Cluster|Node)$", "--generation-deterministic")

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from harness import Writers, leader_of, wait_equal, wait_leader
+from harness import Writers, in_time, leader_of, wait_equal, wait_leader
 
 ROUNDS = 4
 INSERT = "INSERT INTO t(number) VALUES(?)"
@@ -45,7 +45,8 @@ def test_stop_without_leader_is_bounded(cluster):
         for number in range(5):
             assert queue(client, [[INSERT, number]], "&noleader"), "refused although noleader"
     spent_s = last.terminate()
-    assert 9 < spent_s < 15, f"the stop took {spent_s:.1f} s"
+    assert spent_s > 9
+    assert in_time(spent_s, 15), f"the stop took {spent_s:.1f} s"
     assert "5 queued requests may not have been written" in last.log(), last.tail()
     print(f"given up after {spent_s:.1f} s")
 

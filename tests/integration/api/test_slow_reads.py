@@ -40,7 +40,7 @@ def ten_slow_reads(nodes, asked, level, path="/db/query"):
     assert round(busy, 2) < 0.4, f"{what}: processors in use after the clients have left"
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_slow_reads_block_no_others_and_end_with_their_clients(cluster):
     leader, follower, _ = nodes = cluster.three()
     ten_slow_reads(nodes, follower, "weak", "/db/request")
@@ -56,7 +56,7 @@ def test_slow_reads_at_each_level_on_leader_and_follower(cluster):
                 ten_slow_reads(nodes, asked, level, path)
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_large_result_that_is_read_slowly_takes_bounded_memory(cluster):
     """tools/bench/slow_reader.py does the same for longer, and prints the figures."""
     nodes = cluster.three()

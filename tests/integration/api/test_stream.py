@@ -9,14 +9,9 @@ import json
 import random
 import time
 
-import pytest
-
 from common import small_quarantine
-from harness import sanitized, wait_leader
+from harness import in_time, sanitized, wait_leader
 from harness.streaming import Growth, Raw, other_clients_latency, query_path
-
-pytestmark = pytest.mark.timed
-
 
 STALLED = 50
 OTHERS_LIMIT_S = 10  # their clients give up then
@@ -140,7 +135,7 @@ def check_stalled(nodes, body, limit_mb):
         assert got == body, f"the last of {STALLED} clients got another result, of {len(got)} bytes"
         for raw in stalled:
             raw.close()
-        assert longest < OTHERS_LIMIT_S, f"others waited for clients that do not read: {longest:.1f} s"
+        assert in_time(longest, OTHERS_LIMIT_S), f"others waited for clients that do not read: {longest:.1f} s"
     return f"{growth.check_limit(f'{STALLED} clients that do not read')}; others took {longest * 1000:.0f} ms at most"
 
 

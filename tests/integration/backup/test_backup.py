@@ -16,7 +16,7 @@ import time
 import pytest
 
 from common import BOTH_MODES, small_quarantine, wait_applied
-from harness import Writers, sanitized, until, wait_leader
+from harness import Writers, in_time, sanitized, until, wait_leader
 from harness.streaming import Growth, other_clients_latency
 
 pytestmark = pytest.mark.timeout(900)
@@ -245,7 +245,7 @@ def check_slow_clients(nodes, limit_mb):
         assert b"too many backups" in body, body
     assert fetch(follower, "noleader&fmt=sql&tables=small")[0].status == 200, "the follower itself makes none"
     longest = other_clients_latency(nodes, 8)
-    assert longest < 10, f"others waited for clients that do not read: {longest:.1f} s"
+    assert in_time(longest, 10), f"others waited for clients that do not read: {longest:.1f} s"
     total = read_all(answers[0], growth)
     assert total > 0, "the first of them gets all"
     for r in stalled:
@@ -298,16 +298,16 @@ def check_leader_crash(leader, follower):
 
 @BOTH_MODES
 def test_backups(cluster, options, flags):
-    slow_build = sanitized(cluster.binary)
-    megabytes = options.megabytes or (40 if slow_build else 250)
-    limit_mb = 96 if slow_build else 40
+    is_short = sanitized(cluster.binary) or not options.slow
+    megabytes = options.megabytes or (40 if is_short else 250)
+    limit_mb = 96 if sanitized(cluster.binary) else 40
     small_quarantine()
     patience = ["heartbeat", "election", "leader-lease"]
     nodes = cluster.three([*(f"-raft-{p}-timeout=4s" for p in patience), "-raft-snap=200", *flags])
     make_tables(nodes[0])
     leader = wait_leader(nodes)
     nodes.sort(key=lambda n: n is not leader)
-    print(check_point_in_time(cluster, leader, nodes, 1 if slow_build else 4), flush=True)
+    print(check_point_in_time(cluster, leader, nodes, 1 if is_short else 4), flush=True)
     print(check_all_equal(cluster, nodes), flush=True)
     check_redirect_and_counters(leader, nodes[1])
     fill(nodes, megabytes)

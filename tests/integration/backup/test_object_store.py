@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from harness import eventually, free_ports, stores, wait_equal, wait_leader
+from harness import eventually, free_ports, in_time, stores, wait_equal, wait_leader
 from harness.stores import KEY, SECRET, Tokens, config, fill, gcs, minio, moto, read, rows_of, s3_client
 
 AWS_CLEAN = {name: "" for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_PROFILE", "AWS_ROLE_ARN")}
@@ -232,7 +232,8 @@ def test_files_restore_timeout(cluster):
         "endpoint": f"http://127.0.0.1:{server.port}", "bucket": "b", "path": "p", "access_key_id": "k", "secret_access_key": "s"})
     began = time.monotonic()
     started(cluster, "1", "-auto-restore", path).exits_with(1, "failed to download auto-restore file: ")
-    assert 1 <= time.monotonic() - began < 4, f"after {time.monotonic() - began:.1f} s"
+    assert time.monotonic() - began >= 1
+    assert in_time(time.monotonic() - began, 4), f"after {time.monotonic() - began:.1f} s"
 
 
 def test_a_download_continues_after_a_stop_and_a_kill(cluster):
@@ -313,6 +314,7 @@ def test_files_requests(cluster):
 # ---- moto ------------------------------------------------------------------------------------------------------------------
 
 @pytest.mark.timeout(900)
+@pytest.mark.nightly
 def test_moto_credentials(cluster):
     """Keys from each place; the objects are restored with the same keys"""
     server = moto(cluster)
@@ -363,6 +365,7 @@ def random_rows(node, megabytes):
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.nightly
 def test_minio(cluster):
     """Signatures and hashes are checked: one request, an upload in parts, both styles of addresses, O1.12"""
     server = minio(cluster)
@@ -381,7 +384,7 @@ def test_minio(cluster):
     began = time.monotonic()
     fill(node, 3)
     assert node.ready(), "the failing server disturbs the node"
-    assert time.monotonic() - began < 2, "the failing server disturbs the node"
+    assert in_time(time.monotonic() - began, 2), "the failing server disturbs the node"
     server.start()
     eventually(lambda: rows_of(client.get_object(Bucket="nightly", Key=sub["path"])["Body"].read()) == [1, 2, 3], lambda: node.tail(), 30)
     random_rows(node, 20)

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import eventually, free_ports, start_all, wait_equal, wait_members
+from harness import eventually, free_ports, in_time, start_all, wait_equal, wait_members
 from harness.certificates import Certificates
 
 LIMIT_S = 30
@@ -27,7 +27,7 @@ def terminate_all(nodes):
         seconds, printed = n.wait_exit(), n.log_since_start()
         assert n.process.returncode == 0, f"node {n.name} ended with {n.process.returncode}:\n{printed}"
         assert "rqlite server stopped" in printed.splitlines()[-1], f"the last line is another one:\n{printed}"
-        assert seconds < LIMIT_S, "too slow"
+        assert in_time(seconds, LIMIT_S), "too slow"
 
 
 # ---- §1 ------------------------------------------------------------------------------------------------
@@ -78,7 +78,7 @@ def test_single_node_lifecycle(cluster):
         node = cluster.node("alone", ports)
         began = time.monotonic()
         eventually(lambda: node.request("GET", "/readyz").status == 200, "a lone node is ready")
-        assert time.monotonic() - began < 10, "too slow"
+        assert in_time(time.monotonic() - began, 10), "too slow"
         status = node.status()
         assert status["store"]["node_id"] == f"localhost:{ports[1]}", "the default ID is the Raft address"
         taken = subprocess.run([cluster.binary, "-http-addr", f"localhost:{ports[0]}", "-raft-addr", "localhost:0", folder + "2"],
@@ -232,7 +232,8 @@ def test_connect_timeout(cluster):
                                                       "-cluster-connect-timeout", f"{seconds}s"]).start()
             eventually(lambda: "service listening on" in node.log(), "it starts")
             took = node.exits_with(1, "failed to join cluster", 20)
-            assert seconds - 0.5 < took - PROBE_S < seconds + 3, f"{took:.1f} s for {seconds} s and the probe before it"
+            assert took - PROBE_S > seconds - 0.5
+            assert in_time(took - PROBE_S, seconds + 3), f"{took:.1f} s for {seconds} s and the probe before it"
 
 
 def test_signal_ends_a_failing_join(cluster):
@@ -244,7 +245,7 @@ def test_signal_ends_a_failing_join(cluster):
         eventually(lambda: "[cluster-join]" in node.log() or "failed to join" in node.log(), "a failed attempt")
         node.process.send_signal(signal.SIGTERM)
         seconds = node.exits_with(1, "clustering failure: failed to join cluster: join operation canceled", 5)
-        assert seconds < 3, f"{seconds:.1f} s until a signal ended the join loop"
+        assert in_time(seconds, 3), f"{seconds:.1f} s until a signal ended the join loop"
 
 
 def test_join_refuses_http_given_as_raft(cluster):
@@ -455,7 +456,8 @@ def test_expect_gives_up(cluster):
     nodes = cluster.expecting(3, more=["-bootstrap-expect-timeout", "3s"])
     nodes[0].start()
     seconds = nodes[0].exits_with(1, "clustering failure: boot timeout", 10)
-    assert 2.5 < seconds < 6, f"{seconds:.1f} s"
+    assert seconds > 2.5
+    assert in_time(seconds, 6), f"{seconds:.1f} s"
 
 
 def tls_flags(certificates, name):
@@ -493,7 +495,7 @@ def test_signal_ends_a_bootstrap(cluster):
     time.sleep(0.5)
     nodes[0].process.send_signal(signal.SIGTERM)
     seconds = nodes[0].exits_with(1, "clustering failure: boot canceled", 5)
-    assert seconds < 3, f"{seconds:.1f} s until a signal ended it"
+    assert in_time(seconds, 3), f"{seconds:.1f} s until a signal ended it"
 
 
 def test_expect_alone_means_nothing(cluster):

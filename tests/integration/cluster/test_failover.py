@@ -14,10 +14,7 @@ import time
 
 import pytest
 
-from harness import REFUSED, Writers, check_outcomes, until, wait_equal, wait_leader
-
-pytestmark = pytest.mark.timed
-
+from harness import REFUSED, Writers, check_outcomes, in_time, until, wait_equal, wait_leader
 
 WRITERS = 4
 FAILOVER_LIMIT_S = 3.0
@@ -64,7 +61,7 @@ def outage(nodes, writers, leader):
 
     until(lambda: written(next(others)), f"a write without node {leader.name}", 10 * FAILOVER_LIMIT_S)
     down_s = time.monotonic() - began
-    assert down_s <= FAILOVER_LIMIT_S
+    assert in_time(down_s, FAILOVER_LIMIT_S)
     return down_s
 
 

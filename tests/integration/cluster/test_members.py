@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from harness import NETWORK_ERRORS, eventually, leader_of, start_all, wait_equal, wait_leader, wait_members
+from harness import NETWORK_ERRORS, eventually, in_time, leader_of, start_all, wait_equal, wait_leader, wait_members
 
 DEFAULT_ELECTION_S = 1.0  # no follower waits less for its leader
 
@@ -215,7 +215,7 @@ def test_leadership_transfer_at_shutdown(cluster):
     leader = wait_leader(nodes)
     rest = [n for n in nodes if n is not leader]
     leader.terminate()
-    assert leader_of(rest) is not None or gap_s(rest) < DEFAULT_ELECTION_S, "a new leader without any timeout"
+    assert leader_of(rest) is not None or in_time(gap_s(rest), DEFAULT_ELECTION_S), "a new leader without any timeout"
     leader.start().wait_ready()
     for n in nodes:
         n.terminate()

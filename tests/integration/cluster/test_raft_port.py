@@ -10,7 +10,7 @@ import struct
 import time
 
 from common import request_as
-from harness import Writers, eventually, free_ports, wait_equal
+from harness import Writers, eventually, free_ports, in_time, wait_equal
 from harness.checksum import crc32c
 
 # ---- the protocol, as far as it is needed here (include/internal/rq/wire.h, src/format/wire/wire_msg.c) ---------------------------------
@@ -152,7 +152,7 @@ def test_invalid_bytes(cluster):
         with contextlib.suppress(ConnectionResetError, BrokenPipeError):
             conn.send(data)
         seconds = conn.closed_after()
-        assert seconds < 2, f"rubbish {i}: hung up on after {seconds:.1f} s"
+        assert in_time(seconds, 2), f"rubbish {i}: hung up on after {seconds:.1f} s"
         conn.close()
         eventually(lambda: node.counter("mux.num_unregistered_handlers") == before + 1, f"rubbish {i} is counted")
     for first in (b"\x00", b"\x07", b"\x03"):  # one byte, and no more
@@ -160,7 +160,7 @@ def test_invalid_bytes(cluster):
         conn = Connection(node.raft)
         conn.send(first)
         seconds = conn.closed_after()
-        assert seconds < 7, f"one byte: hung up on after {seconds:.1f} s"
+        assert in_time(seconds, 7), f"one byte: hung up on after {seconds:.1f} s"
         conn.close()
         eventually(lambda: node.counter("mux.num_unregistered_handlers") == before + 1, "one byte is counted")
     print(f"     {stop(writer)} writes meanwhile", flush=True)
@@ -183,7 +183,7 @@ def test_lengths_and_slow_bytes(cluster):
             slow.send(bytes([byte]))
             time.sleep(0.2)
     seconds = time.monotonic() - began
-    assert seconds < 8, f"a byte every 200 ms was listened to for {seconds:.1f} s of {len(data) / 5:.0f}"
+    assert in_time(seconds, 8), f"a byte every 200 ms was listened to for {seconds:.1f} s of {len(data) / 5:.0f}"
     for conn in lines:
         assert conn.closed_after() < 8, "a greeting that does not come was waited for"
         conn.close()

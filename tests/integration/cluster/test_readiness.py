@@ -42,7 +42,7 @@ def test_service_manager_waits_until_it_has_caught_up(cluster):
     assert node.rows("SELECT count(*) FROM t") == [[ROWS]]
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_ready_and_current_under_steady_writes(cluster, options):
     nodes = cluster.three_by_join()
     nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, number)")

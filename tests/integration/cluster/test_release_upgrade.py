@@ -217,7 +217,6 @@ def wait_balanced(node):
 
 
 @pytest.mark.slow
-@pytest.mark.timed
 @pytest.mark.fuse
 @pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("target", ["rqlited_next", *(["rqlited"] if os.environ.get("RQ_PREVIOUS") else [])])

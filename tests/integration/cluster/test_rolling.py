@@ -14,7 +14,7 @@ import pytest
 
 from harness import Writers, check_outcomes, leader_of, wait_equal, wait_leader
 
-pytestmark = pytest.mark.timed
+pytestmark = pytest.mark.slow
 
 
 def kind_of(write):
@@ -64,7 +64,7 @@ def kill(node):
     node.start().wait_ready()
 
 
-@pytest.mark.parametrize("flags", [[], pytest.param(["-on-disk"], marks=pytest.mark.slow)], ids=["memory", "disk"])
+@pytest.mark.parametrize("flags", [[], ["-on-disk"]], ids=["memory", "disk"])
 def test_rolling_restart(cluster, options, flags):
     nodes = cluster.three(flags)
     nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, number INTEGER)")

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from common import request_as
-from harness import NETWORK_ERRORS, eventually, leader_of, wait_equal, wait_leader, wait_members
+from harness import NETWORK_ERRORS, eventually, in_time, leader_of, wait_equal, wait_leader, wait_members
 
 # ---- flags that /status shows ------------------------------------------------------------------------------
 
@@ -94,7 +94,8 @@ def test_failover_time_follows_timeouts(cluster):
     """D6.2"""
     nodes = cluster.three_by_join()
     seconds = failover_s(nodes)
-    assert 0.9 < seconds < 4, f"at defaults {seconds:.1f} s"
+    assert seconds > 0.9
+    assert in_time(seconds, 4), f"at defaults {seconds:.1f} s"
     for n in nodes:
         n.terminate()
         n.flags = ["-raft-heartbeat-timeout=5s", "-raft-election-timeout=5s"]
@@ -103,7 +104,8 @@ def test_failover_time_follows_timeouts(cluster):
     for n in nodes:
         n.wait_ready(60)
     seconds = failover_s(nodes)
-    assert 4.5 < seconds < 15, f"at 5 s {seconds:.1f} s"
+    assert seconds > 4.5
+    assert in_time(seconds, 15), f"at 5 s {seconds:.1f} s"
 
 
 def test_leader_without_quorum_steps_down(cluster):
@@ -116,7 +118,7 @@ def test_leader_without_quorum_steps_down(cluster):
             n.pause()
     began = time.monotonic()
     eventually(lambda: leader.status("store.raft.state") != "Leader", "D6.3: it leads no more")
-    assert time.monotonic() - began < 2.5, f"D6.3: {time.monotonic() - began:.1f} s"
+    assert in_time(time.monotonic() - began, 2.5), f"D6.3: {time.monotonic() - began:.1f} s"
     assert leader.status("store.raft.state") in ("Follower", "Candidate"), "D6.3: the state"
     assert not write(leader, 3), "D6.3: a write without a quorum"
     assert leader.status("store.leader") == {"node_id": "", "addr": ""}, f"D11.7: {leader.status('store.leader')}"

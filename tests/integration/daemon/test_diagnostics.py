@@ -15,7 +15,7 @@ import pytest
 from harness import free_ports, wait_leader
 from harness.metrics import metrics_parse
 
-pytestmark = [pytest.mark.timed, pytest.mark.quick]
+pytestmark = pytest.mark.quick
 
 
 RFC3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z$")

@@ -108,7 +108,7 @@ TOO_LARGE = {
 
 def skip_with_sanitizers(cluster):
     if sanitized(cluster.binary):
-        pytest.skip("the memory of a program with sanitizers cannot be limited; .ci/run runs it with the release build")
+        pytest.skip("the memory of a program with sanitizers cannot be limited; .ci/run runs it with the preset check")
 
 
 def too_little_memory(cluster, wrapper, names):

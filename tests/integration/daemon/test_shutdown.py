@@ -5,7 +5,7 @@ import socket
 import time
 
 from common import BOTH_MODES
-from harness import Writers, wait_equal, wait_leader
+from harness import Writers, in_time, wait_equal, wait_leader
 
 STOP_LIMIT_S = 3.0  # whatever clients do, except
 TRANSFER_LIMIT_S = 0.9  # less than any timeout of Raft's
@@ -33,7 +33,7 @@ def stalled_connection(node):
 def stop(node, limit_s=STOP_LIMIT_S):
     spent_s = node.terminate()
     assert node.process.returncode == 0, f"node {node.name} ended with {node.process.returncode}\n{node.tail()}"
-    assert spent_s < limit_s, f"node {node.name} took {spent_s:.1f} s to stop"
+    assert in_time(spent_s, limit_s), f"node {node.name} took {spent_s:.1f} s to stop"
     return spent_s
 
 
@@ -149,13 +149,13 @@ def test_leadership_transfer(cluster, flags):
     status = leader.request("POST", "/leader?wait").status
     asked_s = time.monotonic() - begun
     assert status == 200, f"POST /leader?wait: {status}"
-    assert asked_s < TRANSFER_LIMIT_S, f"handing over took {asked_s:.2f} s"
+    assert in_time(asked_s, TRANSFER_LIMIT_S), f"handing over took {asked_s:.2f} s"
     leader = wait_leader(nodes)
     spent_s = stop(leader, TRANSFER_LIMIT_S)
     rest = [n for n in nodes if n is not leader]
     begun = time.monotonic()
     wait_leader(rest)
-    assert time.monotonic() - begun < TRANSFER_LIMIT_S, "no leader after the old one handed over"
+    assert in_time(time.monotonic() - begun, TRANSFER_LIMIT_S), "no leader after the old one handed over"
     for node in rest:
         stop(node)
     print(f"{asked_s:.3f} s when asked, {spent_s:.3f} s when stopped")

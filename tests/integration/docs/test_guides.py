@@ -90,8 +90,8 @@ def longest_wait(writers, began, ended):
     return max((b - a, a - began) for each in times for a, b in itertools.pairwise(each))
 
 
-@pytest.mark.timed
-@pytest.mark.parametrize("flags", [["-on-disk"], pytest.param([], marks=pytest.mark.slow)], ids=["disk", "memory"])
+@pytest.mark.slow
+@pytest.mark.parametrize("flags", [["-on-disk"], []], ids=["disk", "memory"])
 def test_rolling_upgrade(site, flags):
     nodes = site.start(*flags)
     site.leave_behind(nodes[2])

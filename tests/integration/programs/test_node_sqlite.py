@@ -22,7 +22,7 @@ PROGRAMS = [sys.executable, "-B", "-Wignore::DeprecationWarning", os.path.join(R
 
 def need_plain_library():
     if sanitized(program("librqlite-node.so")):
-        pytest.skip("only C can load a library with sanitizers; .ci/run repeats it with the release build")
+        pytest.skip("only C can load a library with sanitizers; .ci/run repeats it with the preset check")
     os.environ.update(LD_LIBRARY_PATH=program(""), PYTHONPATH=EXAMPLES)
 
 

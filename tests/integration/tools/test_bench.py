@@ -139,7 +139,7 @@ def test_retries_results_and_pauses():
             assert ":result needs" in run_workload(node.port, wrong).stderr
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 def test_waiting_requests_count_as_slow():
     """A server that stops for 0.5 s in a run of 1 s: with planned times a third of all latencies and more shows it."""
     begun = []

@@ -16,21 +16,20 @@ def run(*command):
     assert done.returncode == 0, done.stdout
 
 
-@pytest.mark.timed
+@pytest.mark.slow
 @pytest.mark.root
 def test_chaos():
     run("jepsen/run", "--seconds", "15", "--mounts", "0", "--binary", program("rqlited"), "--rqsim", program("rqsim"))
 
 
 @pytest.mark.slow
-@pytest.mark.timed
 @pytest.mark.root
 @pytest.mark.fuse
 def test_chaos_with_mounts():
     run("jepsen/run", "--seconds", "90", "--binary", program("rqlited"), "--rqsim", program("rqsim"))
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.slow
 @pytest.mark.real_disk
 def test_idle():
     """Sanitizers double the CPU time."""
