@@ -143,3 +143,4 @@ nav:
           - internals/simulator.md
           - reference/simulation.md
           - internals/bugs.md
+          - internals/defects.md

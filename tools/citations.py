@@ -11,8 +11,9 @@ link. Checked are, in every text file:
   - facts (D1.2, O7.1, S4.75), flags and additions (P-1, Q-2): tests/compat/facts.md or a specification defines them;
   - numbers of exchanges ([6.5-f], [20.13-a]): http-api.md has this section, or this row of §20;
   - links of Markdown and `docs/NAME.md, "Title"`: file and heading exist;
-  - the oracles of the simulator and the facts of simulation.md have the same names.
-Exit status 1, with file:line and the missing target, if a target does not exist.
+  - the oracles of the simulator and the facts of simulation.md have the same names;
+  - pages for users cite no seed, commit or test. Those belong in docs/internals.
+Exit status 1, with file:line and the reason, if a citation is wrong.
 """
 import os
 import re
@@ -23,9 +24,11 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SPEC = "docs/reference"
 FACTS = "tests/compat/facts.md"
 NOT_TEXT = {".git", "build", "findings", "node_modules", "__pycache__"}
-SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml", ".yaml", "")
+SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml", ".yaml", ".1", ".3", "")
 # Their bare § are those of the Raft thesis.
 ABOUT_RAFT = ("src/raft/", "include/internal/rq/raft.h", "tests/golden/raft/", "tests/unit/raft/", "tests/contract/raft")
+FOR_USERS = ("README.md", "docs/README.md", "docs/performance.md", "docs/man/", "docs/reference/", "docs/tutorial/", "docs/use/")
+ABOUT_SIMULATOR = ("docs/man/rqsim.1", "docs/reference/simulation.md")
 
 NUMBER = r"\d+(?:\.\d+)*"
 BETWEEN = r"[\s,:;()\"'`*\]]*"
@@ -38,6 +41,7 @@ FACT = re.compile(r"(?<![\w.\\-])(?:[DOS]\d+(?:\.\d+)+|[PQ]-\d{1,2})(?![\w-])")
 EXCHANGE = re.compile(r"^\[((?:\d+\.)*\d+)(-\w+)?\]", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 TITLE = re.compile(r"(?<![\w/-])((?:\w+/)*[\w-]+\.md),\s+\"([^\"]+)\"")
+SEED_COMMIT_OR_TEST = re.compile(r"\b(?:[Ss]eeds?\s+\d+|[Cc]ommits?\s+`?[0-9a-f]{7,40}\b|test_\w+|tools/pytest)")
 FOLDED = re.compile(r"\n[ \t]*(?:/?\*+(?!/)|//|#|[|+])?[ \t]*")  # the line's end, and what begins the next in a comment
 
 
@@ -151,6 +155,10 @@ class Tree:
                 there = fragment in self.documents[target].anchors
             self.want(path, m.start(), there, f"the link {m[1]} leads nowhere")
 
+    def user_page(self, path, text):
+        for m in SEED_COMMIT_OR_TEST.finditer(text):
+            self.fail(path, m.start(), f"\"{m[0]}\" does not belong on a page for users")
+
     def oracles(self):
         path, spec = "sim/common/sim_oracle.h", self.specs.get("simulation.md")
         if path not in self.texts or not spec:
@@ -169,6 +177,8 @@ class Tree:
             self.titles(path, flat)
             if path.endswith(".md"):
                 self.links(path, re.sub(r"`[^`\n]*`", lambda m: " " * len(m[0]), text))
+            if path.startswith(FOR_USERS) and path not in ABOUT_SIMULATOR:
+                self.user_page(path, flat)
         self.oracles()
         return self.failures
 
@@ -178,7 +188,7 @@ class Tree:
 SAMPLE = {
     SPEC + "/http-api.md": "# API\n\n## 1. One\n\n### 1.1 First\n\n- **D1.1** A fact.\n\n| 7 | row |\n\nSee §1.1 and [one](#1-one).\n",
     "src/good.c": "/* good (http-api.md\n * §1, §1.1), D1.1; RFC 9112 §6. */\n/* then §1.1; docs/guide.md, \"Use\" */\n",
-    "docs/guide.md": "# Guide\n\n## Use\n\n[API](reference/http-api.md#11-first)\n",
+    "docs/guide.md": "# Guide\n\n## Use\n\n[API](reference/http-api.md#11-first)\n\nSeed 7 fails in test_a.\n",
     "tests/exchanges/a.txt": "[20.7-a] row\n[1.1-a] section\n",
 }
 BAD = {  # file: (text, expected message)
@@ -191,6 +201,9 @@ BAD = {  # file: (text, expected message)
     "src/title.c": ("/* docs/guide.md, \"Misuse\" */", "src/title.c:1: docs/guide.md has no heading \"Misuse\""),
     "docs/link.md": ("[x](guide.md#misuse)", "docs/link.md:1: the link guide.md#misuse leads nowhere"),
     "tests/exchanges/b.txt": ("[20.8-a] row", "tests/exchanges/b.txt:1: http-api.md §20 has no row 8"),
+    "docs/use/seed.md": ("Seed 7 shows it.", "docs/use/seed.md:1: \"Seed 7\" does not belong on a page for users"),
+    "docs/man/a.1": ("on commit\n0a1b2c3d", "docs/man/a.1:1: \"commit 0a1b2c3d\" does not belong on a page for users"),
+    "README.md": ("See `test_a.py`.", "README.md:1: \"test_a\" does not belong on a page for users"),
 }
 
 
@@ -219,7 +232,7 @@ def main():
         return 2
     tree = Tree(ROOT)
     failures = [f"self-check: {w}" for w in self_check()] + tree.check()
-    print("\n".join(failures + [f"{tree.counted} citations, {len(failures)} lead nowhere"]))
+    print("\n".join(failures + [f"{tree.counted} citations, {len(failures)} are wrong"]))
     return 1 if failures else 0
 
 
