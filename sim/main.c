@@ -33,6 +33,7 @@ static int usage(void)
         "      one seed; FILE gets one line per event\n"
         "  rqsim seeds A..[B] [--nodes K] [--profile P|all] [--jobs J] [options]\n"
         "      seeds A to B; prints sums, their lower limits, and the probes\n"
+        "      0.1 % of the runs, and at least one, may violate the oracles L10, H1 or H2\n"
         "      --twice        run each in two processes and compare the trace hashes\n"
         "      --quiet        print only violations and sums\n"
         "      --seconds S    end after S seconds\n"
@@ -104,11 +105,13 @@ static int run_seeds(const struct options *o)
     enough &= sim_totals_print(stdout, &sums.all, c->profiles == ALL_PROFILES && !c->nodes);
     if (c->conditions) /* the limits are meant for seeds of all kinds */
         enough = true;
-    (void)printf("%llu seeds in %lld s: %llu violations, %llu mismatches%s\n",
-                 (unsigned long long)sums.all.seeds, (long long)(time(NULL) - began),
-                 (unsigned long long)sums.all.violations, (unsigned long long)sums.all.mismatches,
-                 enough ? "" : ", counts beyond their limits");
-    return sums.all.violations || sums.all.mismatches || !enough ? 1 : 0;
+    const bool passes = sim_violations_print(stdout, &sums.all);
+    (void)printf(
+        "%llu seeds in %lld s: %llu violations, %llu of them of a best effort, %llu mismatches%s\n",
+        (unsigned long long)sums.all.seeds, (long long)(time(NULL) - began),
+        (unsigned long long)sums.all.violations, (unsigned long long)sums.all.best_effort_count,
+        (unsigned long long)sums.all.mismatches, enough ? "" : ", counts beyond their limits");
+    return passes && enough ? 0 : 1;
 }
 
 static int run_scenario(const struct options *o)

@@ -119,6 +119,12 @@ void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct 
 
     sums->seeds++;
     sums->violations += r->violated;
+    if (r->violated && sim_oracle_is_best_effort(r->oracle)) {
+        if (sums->best_effort_count < SIM_LISTED_RUNS_MAX)
+            sums->best_effort_runs[sums->best_effort_count] =
+                (struct sim_failed_run){p->seed, p->profile, r->oracle};
+        sums->best_effort_count++;
+    }
     t->virtual_ns += r->virtual_ns;
     t->events += r->events;
     t->ok += r->ok;
@@ -283,6 +289,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_S6:
     case SIM_N3:
     case SIM_H2:
+    case SIM_H3:
     case SIM_L1:
         return LEAST_R1;
     case SIM_L6:
@@ -449,4 +456,24 @@ bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
         if (!is_only_in_scenarios((enum sim_oracle)i))
             enough &= occurred(out, "oracle", oracle_name(i), all->total.evaluations[i]);
     return enough;
+}
+
+/* The rate is 0.1 %. A shorter campaign cannot measure it, and counts as the start of 1,000 runs. */
+bool sim_violations_print(FILE *out, const struct sim_sums *all)
+{
+    enum { RUNS_PER_FAILURE = 1000 };
+    const uint64_t allowed = larger(all->seeds, RUNS_PER_FAILURE) / RUNS_PER_FAILURE;
+    const uint64_t count = all->best_effort_count;
+
+    (void)fprintf(out,
+                  "recognition of slow leaders (L10, H1, H2): %llu of %llu runs failed; allowed: "
+                  "%llu (0.1 %%, at least one)%s\n",
+                  (unsigned long long)count, (unsigned long long)all->seeds,
+                  (unsigned long long)allowed, count > allowed ? "  TOO MANY" : "");
+    for (uint64_t i = 0; i < count && i < SIM_LISTED_RUNS_MAX; i++) {
+        const struct sim_failed_run *run = &all->best_effort_runs[i];
+        (void)fprintf(out, "  %s: --seed %llu --profile %s\n", sim_oracle_name(run->oracle),
+                      (unsigned long long)run->seed, sim_profile_name(run->profile));
+    }
+    return count <= allowed && all->violations == count && all->mismatches == 0;
 }

@@ -11,7 +11,7 @@
  *      sim_slow_case.c               requests while a resource is slow; oracles L10, H1
  *      sim_nemesis.c                 injects faults within the fault budget
  *      sim_corrupt_snapshot.c           damages or changes a snapshot while its node is down
- *      sim_slow.c sim_health.c       lasting slowness; conditions and oracle H2 (sim_slow.h)
+ *      sim_slow.c sim_health.c       lasting slowness; conditions; oracles H2, H3 (sim_slow.h)
  *      sim_release.c                 upgrades, rollbacks and confirmations
  *      sim_flip.c                    changes a bit in the database of a running node
  *      sim_other_reader.c            another process reads an -on-disk database; oracle D1

@@ -2,6 +2,8 @@
 #ifndef SIM_ORACLE_H
 #define SIM_ORACLE_H
 
+#include <stdbool.h>
+
 #define SIM_ORACLE_TABLE(X)                                                                        \
     X(P1, "a vote is sent only after it is durable")                                               \
     X(P2, "an append is acknowledged only after it is durable")                                    \
@@ -83,7 +85,8 @@
     X(L11, "the healthy voter with the highest priority becomes the leader")                       \
     X(L13, "while no other client writes, a program sees an election only as a delay")             \
     X(H1, "if clients fail or wait for seconds, a condition names the node and the resource")      \
-    X(H2, "no condition names a healthy node or resource")
+    X(H2, "no condition calls a healthy disk, link or processor slow")                             \
+    X(H3, "after the faults the conditions about leader, progress, space and members end")
 enum sim_oracle {
 #define SIM_ORACLE_ENUM_(name, text) SIM_##name,
     SIM_ORACLE_TABLE(SIM_ORACLE_ENUM_)
@@ -92,6 +95,8 @@ enum sim_oracle {
 };
 const char *sim_oracle_name(enum sim_oracle o);
 const char *sim_oracle_text(enum sim_oracle o);
+/* Returns true for the oracles that check how slow resources are recognized: L10, H1 and H2. */
+bool sim_oracle_is_best_effort(enum sim_oracle o);
 
 enum sim_level { SIM_NONE, SIM_WEAK, SIM_LINEARIZABLE, SIM_STRONG, SIM_LEVEL_COUNT };
 

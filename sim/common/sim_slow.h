@@ -1,5 +1,5 @@
 /* sim_slow — lasting slowness of the servers, and the oracles for latency (L10) and for the
- * conditions of health (H1, H2). A set of servers has bit i for server i. */
+ * conditions of health (H1 to H3). A set of servers has bit i for server i. */
 #ifndef SIM_SLOW_H
 #define SIM_SLOW_H
 
@@ -56,7 +56,7 @@ uint32_t sim_health_blamed(struct sim_server *v, enum health_kind kind);
 void sim_health_require_only(struct sim_server *v, enum health_kind kind, uint32_t servers);
 /* H2, until the faults end: a resource is called slow only after a fault that can make it so. */
 void sim_health_watch(struct sim *s);
-/* H2, after the faults: time passes until the conditions that they have caused have ended. */
+/* H2 and H3, after the faults: time passes until the conditions that they have caused have ended. */
 void sim_health_check_recovered(struct sim *s);
 
 #endif

@@ -24,19 +24,20 @@ const char *sim_oracle_text(enum sim_oracle o)
     return oracle_texts[o];
 }
 
-/* High latency or a wrong health condition leaves the other oracles valid. */
-static bool lets_run_continue(enum sim_oracle o)
+bool sim_oracle_is_best_effort(enum sim_oracle o)
 {
     return o == SIM_L10 || o == SIM_H1 || o == SIM_H2;
 }
 
 void sim_violate(struct sim *s, enum sim_oracle o, const char *fmt, ...)
 {
+    /* High latency or a wrong health condition leaves the other oracles valid. */
+    const bool run_continues = sim_oracle_is_best_effort(o);
     va_list args;
 
-    if (s->result->violated || (lets_run_continue(o) && s->result->violation_is_deferred))
+    if (s->result->violated || (run_continues && s->result->violation_is_deferred))
         return;
-    if (lets_run_continue(o))
+    if (run_continues)
         s->result->violation_is_deferred = true;
     else
         s->result->violated = true;

@@ -1,5 +1,5 @@
 /* sim_health.c — reads the conditions that the servers report, and checks that none of them is false
- * (oracle H2). Clocks, memory and backups are not judged, because most seeds have wrong clocks and
+ * (oracles H2 and H3). Clocks, memory and backups are not judged, because most seeds have wrong clocks and
  * small limits. */
 #include "sim_slow.h"
 #include <rq/node/health.h>
@@ -27,7 +27,8 @@ struct inspection {
     struct sim_server *server;
     uint32_t forbidden[HEALTH_KINDS]; /* servers that must not be blamed */
     uint32_t blamed[HEALTH_KINDS];
-    struct err_text wrong; /* one forbidden condition; "": none */
+    struct err_text wrong;  /* one forbidden condition; "": none */
+    enum sim_oracle oracle; /* that `wrong` violates */
 };
 
 /* If only one link is slow, either end may be at fault, and the cause names both. */
@@ -55,9 +56,12 @@ static void inspection_run(struct env *e, void *ctx)
     for (const struct health_condition *c = list.items; c < list.items + list.count; c++) {
         const uint32_t named = servers_named(x->server->sim, c);
         x->blamed[c->kind] |= named;
-        if ((named & ~x->forbidden[c->kind]) == 0)
-            (void)err_set(&x->wrong, 0, "%s reports %s of \"%s\": %s", c->reporter,
-                          health_rule(c->kind)->name, c->node, c->cause);
+        /* H2 is a best effort, so its violation must not hide one of H3. */
+        if ((named & ~x->forbidden[c->kind]) != 0 || (x->wrong.text[0] && is_slowness(c->kind)))
+            continue;
+        x->oracle = is_slowness(c->kind) ? SIM_H2 : SIM_H3;
+        (void)err_set(&x->wrong, 0, "%s reports %s of \"%s\": %s", c->reporter,
+                      health_rule(c->kind)->name, c->node, c->cause);
     }
 }
 
@@ -65,7 +69,7 @@ static void inspection_judge(const struct inspection *x, const char *when)
 {
     sim_evaluated(x->server->sim, SIM_H2);
     if (x->wrong.text[0])
-        sim_violate(x->server->sim, SIM_H2, "%s, %s", when, x->wrong.text);
+        sim_violate(x->server->sim, x->oracle, "%s, %s", when, x->wrong.text);
 }
 
 uint32_t sim_health_blamed(struct sim_server *v, enum health_kind kind)
@@ -183,12 +187,14 @@ void sim_health_check_recovered(struct sim *s)
         for (uint32_t k = 0; k < s->plan.node_count; k++)
             x.forbidden[HEALTH_MEMBER_UNREACHABLE] &= ~((uint32_t)s->servers[k].stays_down << k);
         (void)host_call(x.server->host, inspection_run, &x);
-        /* If the cluster has not recovered, the condition is true, and L1 reports that. */
-        if (!x.wrong.text[0] || (world_now_ns(s->world) >= until_ns && !sim_leader(s)))
-            i++;
-        else if (world_now_ns(s->world) < until_ns)
+        if (x.wrong.text[0] && world_now_ns(s->world) < until_ns) {
             (void)sim_go(s, HEALTH_CHECK_MS * ENV_MS_NS, NULL);
-        else
+            continue;
+        }
+        sim_evaluated(s, SIM_H3);
+        /* If the cluster has not recovered, the condition is true, and L1 reports that. */
+        if (sim_leader(s))
             inspection_judge(&x, "long after the faults");
+        i++;
     }
 }
