@@ -247,6 +247,8 @@ static int fit_log(struct node *n)
     }
     if (!agrees) {
         rc = log_store_reset(n->replication.log_store, index, term);
+        if (rc == 0)
+            rc = log_store_compact(n->replication.log_store, index, term, UINT32_MAX);
         if (rc)
             return err_set(&n->start.why, rc, "%s/raft: cannot be reset", n->dir);
         recovered->last_index = index;

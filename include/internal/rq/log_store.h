@@ -108,7 +108,8 @@ int log_store_compact(struct log_store *l, uint64_t index, uint64_t term,
                       uint32_t segments_max) MUST_USE;
 /* Returns true if log_store_compact would remove a segment. It does not use the disk. */
 bool log_store_can_compact(const struct log_store *l, uint64_t index);
-/* A snapshot at index replaces the complete log. Returns 0, ERR_IO, ERR_NOSPC. */
+/* A snapshot at index replaces the complete log. The former segments stay, without entries, until
+ * log_store_compact removes them. Returns 0, ERR_IO, ERR_NOSPC. */
 int log_store_reset(struct log_store *l, uint64_t index, uint64_t term) MUST_USE;
 
 /* From now on, a write fails with ERR_NOSPC if it needs a new file that would leave fewer bytes

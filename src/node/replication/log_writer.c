@@ -227,7 +227,7 @@ void log_writer_reset(struct node *n, uint64_t index, uint64_t term)
     n->replication.log.reset_pending = true;
     n->replication.log.reset_index = index;
     n->replication.log.reset_term = term;
-    log_writer_start_next(n);
+    log_writer_compact(n, index, term);
 }
 
 void log_writer_compact(struct node *n, uint64_t index, uint64_t term)

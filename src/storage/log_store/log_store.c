@@ -233,7 +233,7 @@ int log_store_reset(struct log_store *l, uint64_t index, uint64_t term)
         return ERR_IO;
     int rc = log_store_batch_write(l, &b);
     ASSERT(rc || log_store_tail(l)->count == 0);
-    return rc ? rc : log_store_compact(l, index, term, UINT32_MAX);
+    return rc;
 }
 
 /* ---- hard state and hint --------------------------------------------------------------------- */

@@ -217,10 +217,12 @@ static int op_run(struct log_store *l, const struct op *op, struct expectation *
         m->compacted = index;
         b->log_old.compacted = index; /* may be removed as soon as the call starts */
         return log_store_compact(l, index, model_term(m, index), UINT32_MAX);
-    case OP_RESET:
+    case OP_RESET: {
         *m = (struct model_log){
             .base = index, .base_term = op->term, .compacted = index, .last = index};
-        return log_store_reset(l, index, op->term);
+        const int rc = log_store_reset(l, index, op->term);
+        return rc ? rc : log_store_compact(l, index, op->term, UINT32_MAX);
+    }
     case OP_END:
         break;
     }

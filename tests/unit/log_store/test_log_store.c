@@ -240,6 +240,12 @@ static void test_reset_replaces_everything(void **state)
     assert_int_equal(append(r, 91, 9, 2, 100), 0);
     fixture_power_loss(r);
     fixture_matches(r);
+    assert_true(log_store_can_compact(r->log, 90));
+    while (log_store_can_compact(r->log, 90)) {
+        assert_int_equal(log_store_compact(r->log, 90, 8, 1), 0);
+        fixture_power_loss(r);
+        fixture_matches(r);
+    }
     fixture_end(r);
 }
 

@@ -145,6 +145,36 @@ static void test_a_postponed_snapshot_does_not_fill_the_disk(void **state)
     world_destroy(t.world);
 }
 
+static void small_segments(struct node_config *c)
+{
+    c->segment_bytes = 16 * 1024;
+}
+
+/* Removing all its segments takes three seconds. */
+static void test_a_follower_replies_while_a_snapshot_replaces_its_long_log(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, small_segments);
+    for (int i = 0; i < 60; i++)
+        execute("REPLACE INTO t VALUES(1, randomblob(12000))");
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    execute("INSERT INTO t(x) VALUES(1)");
+    execute("INSERT INTO t(x) VALUES(1)");
+    const uint64_t index = t.a.node->view.last_index;
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    RUN_UNTIL(t.a.node->view.snapshot_index >= index - 1);
+    sim_disk_config(host_disk(t.c.host))->sync_ns = 50 * ENV_MS_NS;
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && node_resets_log(t.c.node));
+    t.a.node->config.reap_voter_ms = 800;
+    run_ms(10000);
+    assert_false(was_logged("reaped"));
+    assert_in_range(t.c.node->replication.log.stat.disk_bytes, 1, 8 * 16 * 1024); /* with spares */
+    expect_everywhere("SELECT count(*) FROM t", 3);
+    world_destroy(t.world);
+}
+
 /* ---- removals -------------------------------------------------------------------------------- */
 
 static struct {
@@ -368,6 +398,7 @@ int main(void)
         cmocka_unit_test(test_changed_pages_end_the_postponement_of_a_snapshot),
         cmocka_unit_test(test_a_growing_log_ends_the_postponement_of_a_snapshot),
         cmocka_unit_test(test_a_postponed_snapshot_does_not_fill_the_disk),
+        cmocka_unit_test(test_a_follower_replies_while_a_snapshot_replaces_its_long_log),
         cmocka_unit_test(test_a_voter_with_a_full_disk_does_not_allow_a_removal),
         cmocka_unit_test(test_a_voter_that_crashed_while_a_removal_waited_does_not_allow_it),
         cmocka_unit_test(test_a_node_that_is_removed_during_its_start_keeps_raft_running),
