@@ -237,6 +237,16 @@ static bool needs_lease(const struct request_pending *req)
            req->args.f.step != WIRE_STEP_ROLLBACK;
 }
 
+/* A transaction must see all writes that were acknowledged before its first statement, and the writer
+ * of a leader that has been replaced lacks some. The confirmation comes before the wait for the
+ * writer, so it delays no other write. The LOCK of a program is followed by a read of its own. */
+static bool needs_confirmed_leader(const struct request_pending *req)
+{
+    const struct wire_forward *f = &req->args.f;
+
+    return f->step == WIRE_STEP_BEGIN && f->kind != WIRE_PAGES && f->replay.after == 0;
+}
+
 static bool follower_may_read(const struct request_pending *req)
 {
     if (req->args.f.kind == WIRE_BACKUP)
@@ -305,6 +315,8 @@ void request_route_dispatch(struct request_pending *req)
         return;
     }
     if (leader && needs_lease(req) && !lease_fence_admits(req))
+        return;
+    if (leader && needs_confirmed_leader(req) && read_index_awaits_confirmation(req))
         return;
     if (request_command(req) == WIRE_CMD_CATALOG) {
         if (leader)

@@ -188,6 +188,15 @@ void read_index_request(struct request_pending *req)
     }
 }
 
+bool read_index_awaits_confirmation(struct request_pending *req)
+{
+    if (req->read_index.index)
+        return false;
+    req->args.f.linearizable_timeout_ms = req->args.f.timeout_ms;
+    read_index_request(req);
+    return true;
+}
+
 static void retry_all(struct list *from, int rc, const char *text)
 {
     struct list failed;

@@ -120,6 +120,9 @@ struct read_index_state {
 void read_index_init(struct node *n);
 /* Determines the index of a linearizable read, then dispatches it. */
 void read_index_request(struct request_pending *req);
+/* On the leader: returns false if a quorum has confirmed a leader since the request arrived. Otherwise
+ * the request waits for that, at most for its timeout, and is dispatched again. */
+bool read_index_awaits_confirmation(struct request_pending *req);
 /* Dispatches the request when the index is applied. */
 void read_index_wait(struct request_pending *req, uint64_t index);
 /* Asks a quorum to confirm the leader, for node_export_confirm. One confirmation runs at a time. */

@@ -52,15 +52,6 @@ bool lease_awaits_catalog(struct request_pending *req)
     return true;
 }
 
-bool lease_awaits_confirmation(struct request_pending *req)
-{
-    if (req->read_index.index)
-        return false;
-    req->args.f.linearizable_timeout_ms = req->args.f.timeout_ms;
-    read_index_request(req);
-    return true;
-}
-
 bool lease_fence_admits(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -70,7 +61,7 @@ bool lease_fence_admits(struct request_pending *req)
     struct catalog_lease *l =
         catalog_leases_find_token(&n->catalog.leases, req->args.f.lease_token);
     if (!lease_is_valid(n, l)) {
-        if (!lease_awaits_confirmation(req))
+        if (!read_index_awaits_confirmation(req))
             request_pending_fail(req, ERR_FENCED, NULL);
         return false;
     }

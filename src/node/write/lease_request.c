@@ -73,7 +73,7 @@ static void reply_after_round(const struct lease_call *c, enum wire_lease_result
 /* A leader that was replaced may lack the client's grant. */
 static void reply_ended(const struct lease_call *c)
 {
-    if (!lease_awaits_confirmation(c->req))
+    if (!read_index_awaits_confirmation(c->req))
         reply(c, WIRE_LEASE_ENDED);
 }
 

@@ -387,10 +387,9 @@ struct catalog_lease_contact *lease_contact(struct node *n,
                                             struct catalog_lease *l); /* of this term */
 bool lease_end_is_proposed(const struct node *n, const struct catalog_lease *l);
 bool lease_is_valid(const struct node *n, const struct catalog_lease *l); /* l may be NULL */
-/* If one of these two returns true, the request waits and is dispatched again: when the catalog has
- * the grants of earlier leaders, or when a quorum has confirmed that there is no later leader. */
+/* If this returns true, the request waits, and is dispatched again when the catalog has the grants of
+ * earlier leaders. */
 bool lease_awaits_catalog(struct request_pending *req);
-bool lease_awaits_confirmation(struct request_pending *req);
 /* For a write with a token. After `false` it has failed, or will be dispatched again. */
 bool lease_fence_admits(struct request_pending *req);
 /* Stops the writes of the holder, without any reply. Returns true if none can get an entry any more. */

@@ -125,12 +125,16 @@ static void test_the_queue_is_fair(void **state)
 static void test_a_transaction_does_not_wait_for_all_writes(void **state)
 {
     enum { COUNT = 20 };
-    struct call writes[COUNT] = {0}, c;
+    struct call writes[COUNT] = {0}, holder, c;
 
     (void)state;
+    hold(&holder, &t.a, ROWS);
     for (int i = 0; i < COUNT; i++)
         submit(&writes[i], &t.a, "BEGIN; " INSERT "; COMMIT");
-    hold(&c, &t.a, ROWS);
+    begin(&c, &t.a, ROWS);
+    run_ms(100);
+    assert_int_equal(step(&holder, WIRE_STEP_ROLLBACK, NULL), 0);
+    assert_int_equal(await(&c), 0);
     assert_in_range(c.reply.value, 0, 2);
     assert_int_equal(step(&c, WIRE_STEP_COMMIT, NULL), 0);
     expect_everywhere(ROWS, COUNT);
@@ -293,11 +297,16 @@ static void test_a_waiting_transaction_does_not_limit_the_wait_of_a_write(void *
 
 /* ---- COMMIT ---------------------------------------------------------------------------------- */
 
-/* Without a quorum, the second transaction reads the row of the first, and changes nothing. */
-static void commits_submit(struct call *first, struct call *second)
+static void transactions_begin(struct call *first, struct call *second)
 {
     hold(first, &t.a, INSERT);
     begin(second, &t.a, ROWS);
+    run_ms(100);
+}
+
+/* Without a quorum, the second transaction reads the row of the first, and changes nothing. */
+static void commits_submit(struct call *first, struct call *second)
+{
     step_submit(first, WIRE_STEP_COMMIT, NULL);
     assert_int_equal(await(second), 0);
     assert_int_equal(second->reply.value, 1);
@@ -313,6 +322,7 @@ static void test_commit_frees_the_writer_before_raft_has_committed(void **state)
     struct call first, second;
 
     (void)state;
+    transactions_begin(&first, &second);
     host_pause(t.b.host);
     host_pause(t.c.host);
     commits_submit(&first, &second);
@@ -328,6 +338,7 @@ static void test_a_reader_of_a_lost_change_does_not_commit(void **state)
     struct call first, second;
 
     (void)state;
+    transactions_begin(&first, &second);
     links_set(&t.a, false);
     commits_submit(&first, &second);
     assert_int_equal(await(&first), ERR_LEADERSHIP_LOST);
@@ -399,6 +410,35 @@ static void test_a_change_of_leader_ends_the_holder(void **state)
     assert_int_equal(repairs_begun(), 0);
 }
 
+/* Like a leader that was paused, a notices late that it has lost its quorum. */
+static void a_has_long_timeouts(struct node_config *c)
+{
+    limits_set(c);
+    if (c->bootstrap)
+        c->lease_timeout_ms = c->heartbeat_timeout_ms = c->election_timeout_ms = 4000;
+}
+
+static void test_a_transaction_does_not_begin_on_a_replaced_leader(void **state)
+{
+    struct call c;
+
+    (void)tear_down(state);
+    cluster_begin(3, false, a_has_long_timeouts);
+    links_set(&t.a, false);
+    execute_at(successor(), INSERT);
+    begin(&c, &t.a, ROWS);
+    run_ms(100);
+    assert_true(leads(&t.a));
+    links_set(&t.a, true);
+    while (await(&c) == ERR_NO_LEADER) { /* the API repeats the step too */
+        run_ms(25);
+        begin(&c, &t.a, ROWS);
+    }
+    assert_int_equal(c.reply.rc, 0);
+    assert_int_equal(c.reply.value, 1);
+    assert_int_equal(step(&c, WIRE_STEP_COMMIT, NULL), 0);
+}
+
 static void test_a_snapshot_does_not_wait_for_the_holder(void **state)
 {
     struct call c;
@@ -459,6 +499,7 @@ int main(void)
         T(test_a_key_resolves_an_unknown_commit_at_another_node),
         T(test_a_late_rollback_does_not_deny_a_commit_with_a_key),
         T(test_a_change_of_leader_ends_the_holder),
+        T(test_a_transaction_does_not_begin_on_a_replaced_leader),
         T(test_a_snapshot_does_not_wait_for_the_holder),
         T(test_a_node_that_stops_ends_holder_and_waiters),
     };
