@@ -5,6 +5,7 @@
 #include <rq/limits.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
+#include <rq/util/prng.h>
 
 enum {
     BODY_KEEP_BYTES = 64 * 1024,
@@ -14,6 +15,12 @@ enum {
     LONG_TIMEOUT_MS = 5000,   /* it leaves time for one more attempt */
     HOLD_ID_MS = 10 * 1000,   /* limits the use of a HOLD whose node has stopped unnoticed */
 };
+
+static void identity_draw(struct client_pages *r, uint64_t seed)
+{
+    r->lease_id = (uint32_t)prng_mix(seed, 1) | 1;
+    r->hold.last = prng_mix(seed, 2) | 1;
+}
 
 struct client_pages *client_pages_create(const struct client_pages_config *config, uint64_t seed)
 {
@@ -26,8 +33,7 @@ struct client_pages *client_pages_create(const struct client_pages_config *confi
     r->config = *config;
     r->format = WIRE_PAGES_FORMAT_MAX;
     r->config.part_bytes = config->part_bytes ? config->part_bytes : PART_BYTES;
-    prng_init(&r->random, seed);
-    r->lease_id = (uint32_t)prng_mix(seed, 1) | 1;
+    identity_draw(r, seed);
     buf_init(&r->hold.body, BODY_KEEP_BYTES);
     buf_init(&r->body, LIMIT_ENTRY_BYTES);
     buf_init(&r->reply_list, LIMIT_ENTRY_BYTES);
@@ -52,8 +58,7 @@ void client_pages_destroy(struct client_pages *r)
 
 void client_pages_forked(struct client_pages *r, uint64_t seed)
 {
-    prng_init(&r->random, seed);
-    r->lease_id = (uint32_t)prng_mix(seed, 1) | 1;
+    identity_draw(r, seed);
     r->transaction = r->hold.until_ns = 0;
     r->locked = false;
 }
@@ -208,7 +213,7 @@ void client_pages_lock_prepare(struct client_pages *r, uint64_t now_ns,
                                uint64_t earlier_transaction)
 {
     if (now_ns >= r->hold.until_ns) {
-        r->hold.last = prng_u64(&r->random) | 1;
+        r->hold.last += UINT64_C(1) << 32; /* see wire_pages_same_client */
         r->hold.until_ns = now_ns + (uint64_t)HOLD_ID_MS * MS_NS;
     }
     r->hold.last += 2;

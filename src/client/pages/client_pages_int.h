@@ -11,7 +11,6 @@
 #define RQ_CLIENT_PAGES_INT_H
 
 #include <rq/client_pages/changed_pages.h>
-#include <rq/util/prng.h>
 
 enum {
     MS_NS = 1000 * 1000,
@@ -21,7 +20,6 @@ enum {
 
 struct client_pages {
     struct client_pages_config config;
-    struct prng random;
     uint8_t format; /* of its requests; a node can lower it */
     struct wire_version version;
     uint32_t lease_id; /* a node keeps the last snapshot for this number */
@@ -34,7 +32,6 @@ struct client_pages {
     bool locked;          /* … it has got it, with this version */
 
     uint64_t contested_until_ns; /* until then, a LOCK queues without asking for a free writer */
-    bool has_asked_again;        /* this transaction has asked for a free writer after a refusal */
 
     struct {
         uint64_t last;     /* the last number of a transaction */

@@ -17,7 +17,7 @@ int client_pages_begin(struct client_pages *r, uint64_t now_ns, bool for_writing
 {
     ASSERT(r->changed.memory.count == 0);
     ASSERT(r->transaction == 0);
-    r->keeps_snapshot = r->scans = r->has_asked_again = false;
+    r->keeps_snapshot = r->scans = false;
     client_pages_reply_reset(r);
     r->commit = (struct client_pages_commit){.part = 0};
     if (for_writing)

@@ -94,25 +94,13 @@ static int operation_refused(struct client_pages *r, uint64_t now_ns, int rc)
     return rc == ERR_FENCED ? ERR_DENIED : rc;
 }
 
-/* The leader has reported another client. The LOCK is sent to the same node again, and waits.
- *
- * A LOCK unlocks only the attempt before it. After several attempts, the other client may therefore be
- * an older one, which a frozen leader has just read. The leader ends that attempt when it notices the
- * closed connection, so the LOCK first asks for a free writer once more. */
+/* The leader has reported another client. The LOCK is sent to the same node again, and waits. */
 static int lock_queue(struct client_pages *r, uint64_t now_ns)
 {
-    const bool may_be_own_attempt = r->failures > 1 && !r->has_asked_again;
-
     r->has_replied = true;
-    if (may_be_own_attempt)
-        r->has_asked_again = true;
-    else
-        r->contested_until_ns = now_ns + (uint64_t)CONTESTED_MS * MS_NS;
+    r->contested_until_ns = now_ns + (uint64_t)CONTESTED_MS * MS_NS;
     client_pages_lock_prepare(r, now_ns, 0);
-    const int rc = client_pages_operation_begin(r, now_ns);
-    if (may_be_own_attempt)
-        r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS;
-    return rc;
+    return client_pages_operation_begin(r, now_ns);
 }
 
 /* Ends the operation, or prepares its next attempt. */

@@ -23,6 +23,7 @@
 #include "slot_int.h"
 #include "statement_table.h"
 #include <rq/sql.h>
+#include <rq/wire/pages.h>
 #include <stdatomic.h>
 
 /* ---- request_pending.c ----------------------------------------------------------------------- */
@@ -203,6 +204,23 @@ static inline enum wire_cmd_kind request_command(const struct request_pending *r
 static inline bool request_may_write(const struct request_pending *req)
 {
     return req->args.f.kind != WIRE_QUERY && req->args.f.kind != WIRE_BACKUP;
+}
+
+/* Returns true if the transaction is that of the step req, or another one of the same program, such as
+ * an attempt that the program has given up. of_program: it sends pages, not SQL. */
+static inline bool request_is_of_client(const struct request_pending *req, uint64_t transaction,
+                                        bool of_program)
+{
+    if (of_program && req->args.f.kind == WIRE_PAGES)
+        return wire_pages_same_client(req->args.f.transaction, transaction);
+    return req->args.f.transaction == transaction;
+}
+
+/* The same for the transaction of another request. */
+static inline bool request_has_same_client(const struct request_pending *req,
+                                           const struct request_pending *other)
+{
+    return request_is_of_client(req, other->args.f.transaction, other->args.f.kind == WIRE_PAGES);
 }
 
 /* Returns NULL if a limit is reached or memory is short; *rc has the reason. */

@@ -96,6 +96,26 @@ static bool writer_makes_progress(const struct database *d)
     return d->node->write.pause_ms > 0 || chunks_are_delayed(d) || d->write.wal_is_full;
 }
 
+/* Returns true if a queued step waits for the transaction of another client. Otherwise it waits for the
+ * cluster, as for the first commit of a new leader. */
+static bool awaits_other_transaction(const struct request_pending *req)
+{
+    const struct writer_holder *holder = &req->database->write.holder;
+
+    if (holder->transaction == req->args.f.transaction)
+        return false;
+    if (holder->transaction != 0 &&
+        !request_is_of_client(req, holder->transaction, holder->of_program))
+        return true;
+    for (struct list *l = holder->waiting.next; l != &holder->waiting; l = l->next) {
+        if (l == &req->link)
+            return false;
+        if (!request_has_same_client(req, LIST_ENTRY(l, struct request_pending, link)))
+            return true;
+    }
+    return !list_empty(&holder->blocked); /* it waits for a claim */
+}
+
 /* A write waits as long as the writer works for others, because each of them has a limit. Returns 0
  * if it continues to wait, or the error. */
 static int writer_wait(struct request_pending *req, struct err_text *t)
@@ -109,7 +129,8 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     const bool works = transactions || writer_makes_progress(d);
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     const bool holder_is_old = holder->transaction != 0 && now_ns - holder->began_ns >= limit_ns;
-    const bool locked = req->args.f.step != WIRE_STEP_NONE ? transactions : holder_is_old;
+    const bool locked =
+        req->args.f.step != WIRE_STEP_NONE ? awaits_other_transaction(req) : holder_is_old;
 
     /* After a step-down, the waiting transactions are only about to go to the next leader. */
     if (locked && d->node->view.role == RAFT_LEADER && now_ns - req->submitted_ns >= limit_ns)

@@ -197,15 +197,21 @@ static bool begins_again_after_end(const struct request_pending *req)
             write_client_is_ended(req->database, q.earlier_transaction));
 }
 
-/* Returns true if another client has or awaits the writer. A holder that is ending does not count: it
- * may be an earlier attempt of the client that asks. */
-static bool is_contested(const struct database *d)
+/* Returns true if another client has or awaits the writer. A LOCK unlocks the attempt before it, but a
+ * node that was frozen reads the attempts in any order. */
+static bool is_contested(const struct request_pending *req)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    const struct database_writes *w = &req->database->write;
+    const struct writer_holder *holder = &w->holder;
 
-    if (writer_holder_has_waiters(d))
+    if (!list_empty(&w->queue))
         return true;
-    return holder->transaction ? !holder->ending : d->write.writer.count > 0;
+    for (struct list *l = holder->waiting.next; l != &holder->waiting; l = l->next)
+        if (!request_has_same_client(req, LIST_ENTRY(l, struct request_pending, link)))
+            return true;
+    if (holder->transaction == 0)
+        return w->writer.count > 0 && !request_has_same_client(req, w->writer.requests[0]);
+    return !holder->ending && !request_is_of_client(req, holder->transaction, holder->of_program);
 }
 
 static bool needs_free_writer(const struct wire_forward *f)
@@ -234,7 +240,7 @@ void writer_holder_dispatch(struct request_pending *req)
     } else if (begins_again_after_end(req)) {
         /* A program would take ERR_ABORTED for "database is locked", and could repeat its COMMIT. */
         request_pending_abort(req, of_program ? ERR_SQL : ERR_ABORTED, WRITE_CLIENT_ENDED_TEXT);
-    } else if (is_contested(d) && needs_free_writer(f)) {
+    } else if (needs_free_writer(f) && is_contested(req)) {
         request_pending_abort(req, ERR_BUSY, "database is locked: another client uses the writer");
     } else if (holds && f->step != WIRE_STEP_BEGIN && f->replay.after == holder->serial) {
         if (of_program && holder->sending_until_ns == 0) {

@@ -51,40 +51,38 @@ static void test_a_call_leaves_snapshot_and_writer(void **state)
     client_pages_destroy(r);
 }
 
-/* A LOCK names only the last attempt, so a node that was frozen may give the writer to the first. */
-static void test_an_own_earlier_lock_is_not_taken_for_another_client(void **state)
+static uint64_t transaction_sent(const struct client_pages *r)
+{
+    struct wire_pages_request sent;
+
+    assert_int_equal(wire_pages_request_get(client_pages_request(r)->body, &sent), 0);
+    return sent.transaction;
+}
+
+static void test_the_leader_can_tell_the_attempts_of_a_lock_from_other_clients(void **state)
 {
     struct client_pages *r = client_pages_create(&config, 1);
-    const enum wire_pages_result results[] = {WIRE_PAGES_NO_RESPONSE, WIRE_PAGES_UNAVAILABLE,
-                                              WIRE_PAGES_WRITER_BUSY};
 
     (void)state;
     assert_int_equal(client_pages_begin(r, 0, true), CLIENT_PAGES_PENDING);
-    for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++) {
-        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], WIRE_OUTCOME_UNKNOWN, ""),
-                         CLIENT_PAGES_PENDING);
+    const uint64_t first = transaction_sent(r);
+    for (int i = 0; i < 3; i++) {
+        const uint64_t earlier = transaction_sent(r);
+        assert_int_equal(
+            client_pages_attempt_failed(r, 0, WIRE_PAGES_NO_RESPONSE, WIRE_OUTCOME_UNKNOWN, ""),
+            CLIENT_PAGES_PENDING);
+        assert_true(wire_pages_same_client(transaction_sent(r), first));
+        /* The HOLD at the failed node must not end this attempt. */
+        assert_int_not_equal(wire_pages_hold_id(transaction_sent(r)), wire_pages_hold_id(earlier));
         assert_false(client_pages_request(r)->waits);
     }
-    assert_true(client_pages_request(r)->delay_ns > 0);
-    assert_false(client_pages_request(r)->other_node);
-    /* It asks only once more. Otherwise slow responses would keep it from ever waiting. */
-    for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++)
-        assert_int_equal(client_pages_attempt_failed(r, 0, results[i], WIRE_OUTCOME_UNKNOWN, ""),
-                         CLIENT_PAGES_PENDING);
+    assert_int_equal(
+        client_pages_attempt_failed(r, 0, WIRE_PAGES_WRITER_BUSY, WIRE_OUTCOME_ROLLED_BACK, ""),
+        CLIENT_PAGES_PENDING);
     assert_true(client_pages_request(r)->waits);
-
-    /* A later transaction asks again too. */
-    const uint64_t later_ns = UINT64_C(3600) * 1000 * 1000 * 1000;
-    assert_int_equal(client_pages_end(r, 0), CLIENT_PAGES_PENDING);
-    while (client_pages_attempt_failed(r, 0, WIRE_PAGES_NO_RESPONSE, WIRE_OUTCOME_UNKNOWN, "") ==
-           CLIENT_PAGES_PENDING)
-        continue;
-    assert_int_equal(client_pages_begin(r, later_ns, true), CLIENT_PAGES_PENDING);
-    for (size_t i = 0; i < sizeof(results) / sizeof(results[0]); i++)
-        assert_int_equal(
-            client_pages_attempt_failed(r, later_ns, results[i], WIRE_OUTCOME_UNKNOWN, ""),
-            CLIENT_PAGES_PENDING);
-    assert_false(client_pages_request(r)->waits);
+    client_pages_forked(r, 2);
+    assert_int_equal(client_pages_begin(r, 0, true), CLIENT_PAGES_PENDING);
+    assert_false(wire_pages_same_client(transaction_sent(r), first));
     client_pages_destroy(r);
 }
 
@@ -229,7 +227,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_call_leaves_snapshot_and_writer),
-        cmocka_unit_test(test_an_own_earlier_lock_is_not_taken_for_another_client),
+        cmocka_unit_test(test_the_leader_can_tell_the_attempts_of_a_lock_from_other_clients),
         cmocka_unit_test(test_the_changes_of_a_repeated_sync_add_up),
         cmocka_unit_test(test_the_next_operation_leaves_a_node_that_has_failed),
         cmocka_unit_test(test_all_nodes_are_asked_for_a_database_that_is_not_restored),

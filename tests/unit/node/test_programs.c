@@ -5,7 +5,8 @@
 enum { HOLD_MS = 4000, WRITE_MS = 20000, PAUSE_MS = 500, DATABASE_IDLE_MS = 5000 };
 enum { ABANDONED_MS = 30000 };
 
-static struct wire_pages_request request; /* of the program, to the database "one" */
+static struct wire_pages_request request; /* of the program */
+static const char *database = "one";
 
 static void configure(struct node_config *c)
 {
@@ -43,7 +44,7 @@ static void pages_submit(struct env *e, void *ctx)
                                            [WIRE_PAGES_HOLD] = WIRE_STEP_CONTINUE};
     const enum wire_step step = steps[request.operation];
     struct node_request r = {.f = {.kind = WIRE_PAGES,
-                                   .database = slice_str("one"),
+                                   .database = slice_str(database),
                                    .level = WIRE_LEVEL_NONE,
                                    .timeout_ms = 30000,
                                    .session.own = step != WIRE_STEP_NONE,
@@ -129,6 +130,53 @@ static void test_only_a_program_that_is_gone_loses_the_writer_while_nothing_wait
     assert_int_equal(ask(WIRE_PAGES_COMMIT), 0); /* its version is still the latest */
 }
 
+/* Submits the LOCK of a program that has not met another client. */
+static void lock_submit(struct call *c, uint64_t client, uint64_t attempt)
+{
+    request.operation = WIRE_PAGES_LOCK;
+    request.only_if_free = true;
+    request.transaction = client << 44 | attempt << 32 | 1;
+    assert_true(host_call(t.a.host, pages_submit, c));
+    run_ms(10);
+}
+
+/* The program has given up its first two attempts, but the leader does not know that. */
+static void test_earlier_attempts_of_a_lock_are_not_taken_for_other_clients(void **state)
+{
+    struct call attempts[3] = {0}, other = {0};
+
+    (void)state;
+    t.a.node->config.transaction.wait_ms = 30;
+    snapshot_lease();
+    for (int i = 0; i < 3; i++)
+        lock_submit(&attempts[i], 7, (uint64_t)i);
+    lock_submit(&other, 8, 0);
+    assert_true(answered(&other));
+    assert_int_equal(other.reply.rc, ERR_BUSY);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(await(&attempts[i]), 0);
+}
+
+static void test_the_first_commit_of_a_leader_is_not_taken_for_another_client(void **state)
+{
+    struct call lock = {0};
+
+    (void)state;
+    t.a.node->config.transaction.wait_ms = 30;
+    leadership_transfer(&t.a, &t.b);
+    run_ms(500);
+    request = (struct wire_pages_request){.transaction = 0};
+    for (int i = 0; i < 3; i++)
+        sim_disk_config(host_disk(all[i]->host))->sync_ns = 100 * ENV_MS_NS;
+    leadership_transfer(&t.b, &t.a);
+    database = ""; /* the lookup of a name would wait for that commit before the LOCK is queued */
+    lock_submit(&lock, 7, 0);
+    database = "one";
+    run_ms(40);
+    assert_true(t.a.node->view.commit_index < t.a.node->view.term_start_index);
+    assert_int_equal(await(&lock), 0);
+}
+
 static void test_a_lease_keeps_its_database_open_until_it_expires(void **state)
 {
     (void)state;
@@ -183,6 +231,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         T(test_the_parts_have_the_time_of_a_write),
         T(test_only_a_program_that_is_gone_loses_the_writer_while_nothing_waits),
+        T(test_earlier_attempts_of_a_lock_are_not_taken_for_other_clients),
+        T(test_the_first_commit_of_a_leader_is_not_taken_for_another_client),
         T(test_a_lease_keeps_its_database_open_until_it_expires),
         T(test_a_lease_does_not_keep_a_place_that_is_needed),
         cmocka_unit_test_teardown(test_a_nearly_full_disk_refuses_only_growth, tear_down),

@@ -105,7 +105,7 @@ struct wire_pages_request {
     uint8_t format; /* 0 is encoded as the oldest one */
     enum wire_pages_operation operation;
     struct wire_version version;
-    uint64_t transaction; /* of a write: a random number, not 0. It is also the key of COMMIT. */
+    uint64_t transaction; /* of a write: a unique number, not 0. It is also the key of COMMIT. */
     uint64_t earlier_transaction; /* LOCK: an earlier attempt, which is unlocked first; 0: none */
     /* A random number that names the client's lease; 0: none. The node keeps one version readable for
      * each lease. SYNC moves the lease to the new version, READ uses it, and LOCK releases it. */
@@ -122,6 +122,13 @@ struct wire_pages_request {
 static inline uint32_t wire_pages_hold_id(uint64_t transaction)
 {
     return (uint32_t)(transaction >> 32);
+}
+/* A client begins with a random number, and counts up in both halves. So the upper 20 bits tell its
+ * transactions from those of other clients. That only decides whether a LOCK waits or is refused, so
+ * a rare wrong result does no harm. */
+static inline bool wire_pages_same_client(uint64_t transaction, uint64_t other)
+{
+    return transaction >> 44 == other >> 44;
 }
 static inline bool wire_pages_has_changes(enum wire_pages_operation operation)
 {
