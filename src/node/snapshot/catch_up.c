@@ -4,8 +4,9 @@
  *     ends when the log is larger than the databases, or the disk is near its reserve.
  *   - It slows the writer down while a joining voter makes progress but does not get closer. No
  *     batch waits longer than PAUSE_MAX_MS, and the attempt ends after GIVE_UP_MS without success.
+ *   - It starts no automatic VACUUM while a voter joins or a member needs a snapshot.
  *
- * Both end with the leadership, or when the member is silent. Called by node_events.c at intervals. */
+ * All end with the leadership, or when the member is silent. Called by node_events.c at intervals. */
 #include "node_int.h"
 #include <rq/wire/delta.h>
 
@@ -24,6 +25,11 @@ static bool joins(const struct node *n, raft_id id)
     const struct wire_member *m = node_member(n, id);
 
     return m && !m->voter && !m->replica;
+}
+
+static bool needs_snapshot(const struct node *n, const struct raft_peer_view *p)
+{
+    return p->snapshotting || p->match < n->view.snapshot_index;
 }
 
 /* ---- the log --------------------------------------------------------------------------------- */
@@ -67,8 +73,7 @@ void catch_up_compact(struct node *n, uint64_t index)
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; log_may_grow(n) && i < n->view.peer_count; i++) {
         const struct raft_peer_view *p = &n->view.peers[i];
-        const bool needs_snapshot = p->snapshotting || p->match < n->view.snapshot_index;
-        const uint64_t has = needs_snapshot ? c->sent_index : p->match;
+        const uint64_t has = needs_snapshot(n, p) ? c->sent_index : p->match;
         /* Keeping entries is useless if the next one that the member needs is already deleted. */
         if (has < index && has >= n->view.snapshot_index && replies(n, p) &&
             (joins(n, p->id) || (p->id == c->receiver && peer_conns_to(n, p->id))))
@@ -85,6 +90,17 @@ static const struct raft_peer_view *learner_find(const struct node *n)
         if (joins(n, n->view.peers[i].id) && replies(n, &n->view.peers[i]))
             return &n->view.peers[i];
     return NULL;
+}
+
+/* Returns a member that a VACUUM would set back, or 0. */
+static raft_id catching_up_find(const struct node *n)
+{
+    for (uint32_t i = 0; n->view.role == RAFT_LEADER && i < n->view.peer_count; i++) {
+        const struct raft_peer_view *p = &n->view.peers[i];
+        if (replies(n, p) && (joins(n, p->id) || needs_snapshot(n, p)))
+            return p->id;
+    }
+    return 0;
 }
 
 /* A trial begins when the pause has reached its maximum, and again every GIVE_UP_MS. The leader gives
@@ -157,4 +173,5 @@ void catch_up_tick(struct node *n)
         env_warn(n->env, "store", "writes are slowed down so that node %s can catch up",
                  node_member(n, c->learner.id)->name);
     n->write.pause_ms = pause_ms;
+    n->write.catching_up = catching_up_find(n);
 }

@@ -136,6 +136,20 @@ static uint64_t check_every_ms(const struct database *d)
     return ms < CHECK_MAX_MS ? ms : CHECK_MAX_MS;
 }
 
+/* A VACUUM changes all pages, so a member that catches up would have to receive them again. If that
+ * takes longer than the interval, it would never catch up. */
+static bool vacuum_awaits_member(struct database *d)
+{
+    struct auto_maintenance *u = &d->write.maintenance;
+    const struct wire_member *m = node_member(d->node, d->node->write.catching_up);
+
+    if (m && !u->awaits_member)
+        env_log(d->env, "store", "%sautomatic VACUUM put off until node %s has caught up", d->label,
+                m->name);
+    u->awaits_member = m != NULL;
+    return u->awaits_member;
+}
+
 static void check(struct database *d)
 {
     struct auto_maintenance *u = &d->write.maintenance;
@@ -144,7 +158,8 @@ static void check(struct database *d)
     if (!may_check(d))
         return;
     if (env_now_ns(d->env) >= u->not_before_ns &&
-        is_due(d, &last->vacuum, d->node->config.maintenance.vacuum_interval_ms)) {
+        is_due(d, &last->vacuum, d->node->config.maintenance.vacuum_interval_ms) &&
+        !vacuum_awaits_member(d)) {
         u->in_lane = true;
         u->job.run = space_run;
         u->job.done = space_known;

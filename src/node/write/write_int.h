@@ -408,6 +408,7 @@ struct auto_maintenance {
     struct env_job job;       /* reads the free disk space, before a VACUUM */
     bool in_lane;             /* that job is running */
     bool busy;                /* an entry for maintenance is pending */
+    bool awaits_member;       /* a VACUUM is due, but waits for write_module.catching_up */
     uint64_t not_before_ns;   /* next attempt of a VACUUM that had too little space */
     uint64_t paused_until_ns; /* auto_maintenance_put_off */
     uint64_t free_bytes;      /* result of the job */
@@ -544,7 +545,8 @@ struct write_module {
     struct concurrent_table concurrent;
     struct write_clients clients;
     struct lease_module leases;
-    uint32_t pause_ms;         /* least time between the starts of two batches; set by catch_up.c */
+    uint32_t pause_ms;   /* least time between the starts of two batches; set by catch_up.c */
+    raft_id catching_up; /* a member that joins or needs a snapshot; 0: none. Set by catch_up.c */
     uint64_t strong_read_term; /* of the last strong read */
 };
 

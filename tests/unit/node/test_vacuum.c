@@ -251,6 +251,75 @@ static void test_the_new_file_opens_on_a_full_disk(void **state)
     switch_on_a_full_disk(false);
 }
 
+static void configure_automatic(struct node_config *c)
+{
+    configure(c);
+    c->maintenance.vacuum_interval_ms = 500;
+    c->snapshot.trailing = 1;
+}
+
+static uint64_t vacuums_while_writing(int ms)
+{
+    const uint64_t before = t.a.node->default_db->write.maintenance.vacuums;
+
+    for (int i = 0; i < ms / 100; i++) {
+        execute_at(&t.a, "DELETE FROM t WHERE id = (SELECT min(id) FROM t);"
+                         "INSERT INTO t(x) VALUES(randomblob(4000))");
+        run_ms(100);
+    }
+    return t.a.node->default_db->write.maintenance.vacuums - before;
+}
+
+/* Each link needs 4 s for the database. */
+static void slow_links_to_c(void)
+{
+    world_link_tune(t.world, t.a.host, t.c.host, ENV_MS_NS, 4 * ENV_MS_NS);
+    world_link_tune(t.world, t.b.host, t.c.host, ENV_MS_NS, 4 * ENV_MS_NS);
+}
+
+static void automatic_begin(int count)
+{
+    cluster_begin(count, false, configure_automatic);
+    execute_at(&t.a, ENDLESS "INSERT INTO t SELECT i, randomblob(4000) FROM c LIMIT 250");
+}
+
+static void test_an_automatic_vacuum_waits_for_a_joining_voter(void **state)
+{
+    (void)state;
+    automatic_begin(2);
+    assert_true(vacuums_while_writing(2000) > 0);
+    server_init(&t.c, "c", false);
+    configure(&t.c.config);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(500);
+    slow_links_to_c();
+    host_post(t.c.host, 0, join_now, &t.c);
+    for (int i = 0; i < 200 && !t.c.joined; i++)
+        (void)vacuums_while_writing(100);
+    assert_true(t.c.joined);
+    assert_true(was_logged("automatic VACUUM put off until node c has caught up"));
+    assert_true(vacuums_while_writing(2000) > 0);
+    world_destroy(t.world);
+}
+
+static void test_an_automatic_vacuum_waits_for_a_snapshot_but_not_for_a_dead_member(void **state)
+{
+    (void)state;
+    automatic_begin(3);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    (void)vacuums_while_writing(11000);
+    assert_true(vacuums_while_writing(2000) > 0);
+    const uint64_t index = t.a.node->view.last_index;
+    slow_links_to_c();
+    host_start(t.c.host, boot, &t.c);
+    RUN_UNTIL(t.a.node->write.catching_up != 0);
+    assert_in_range(vacuums_while_writing(2000), 0, 1); /* one may have begun before */
+    for (int i = 0; i < 200 && t.c.node->default_db->applied_index < index; i++)
+        (void)vacuums_while_writing(100);
+    assert_true(t.c.node->default_db->applied_index >= index);
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -261,6 +330,8 @@ int main(void)
         cmocka_unit_test(test_a_silent_member_prevents_nothing),
         cmocka_unit_test(test_the_leader_stops_while_it_asks),
         cmocka_unit_test(test_the_new_file_opens_on_a_full_disk),
+        cmocka_unit_test(test_an_automatic_vacuum_waits_for_a_joining_voter),
+        cmocka_unit_test(test_an_automatic_vacuum_waits_for_a_snapshot_but_not_for_a_dead_member),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
