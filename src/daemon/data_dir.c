@@ -16,6 +16,7 @@
 
 #include <rq/db.h>
 #include <rq/format_marker.h>
+#include <rq/node/old_directory.h>
 #include <rq/snapshot_store.h>
 #include <rq/util/text.h>
 
@@ -88,16 +89,6 @@ static int refuse_rqlite(const struct claim *c, const char *name)
                    c->has_state ? ". If you have migrated, move rqlite's files away" : "");
 }
 
-/* Earlier formats had other names for the snapshot and its sealed journal. Without this refusal the
- * node would start as if those files were missing. */
-static int refuse_older(const struct claim *c)
-{
-    return err_set(c->why, ERR_VERSION,
-                   "failed to open store: %.150s was written by an earlier rqlited; nothing was "
-                   "changed. This program cannot read that format: use an empty directory",
-                   c->dir);
-}
-
 static int refuse_database(const struct claim *c, const char *path)
 {
     return err_set(
@@ -108,8 +99,7 @@ static int refuse_database(const struct claim *c, const char *path)
         path);
 }
 
-/* Refuses a directory with files of another program, of an earlier format, or of a node whose log
- * is missing. */
+/* Refuses a directory with files of another program, or of a node whose log is missing. */
 static int others_check(const struct claim *c)
 {
     static const char *const of_rqlite[] = {"raft.db", "wsnapshots", "rsnapshots",
@@ -123,10 +113,8 @@ static int others_check(const struct claim *c)
     for (size_t i = 0; i < sizeof(of_rqlite) / sizeof(of_rqlite[0]); i++)
         if (exists(c, of_rqlite[i]))
             return refuse_rqlite(c, of_rqlite[i]);
-    if (c->has_state) {
-        const bool is_older = exists(c, "image/record.a") || exists(c, "snapshot/cut");
-        return is_older ? refuse_older(c) : 0;
-    }
+    if (c->has_state)
+        return 0;
     for (size_t i = 0; i < sizeof(of_others) / sizeof(of_others[0]); i++)
         if (exists(c, of_others[i]))
             found = of_others[i];
@@ -330,6 +318,7 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32
     char path[PATH_BYTES];
 
     int rc = format_marker_check(e, dir, version_max, &reason);
+    rc = rc ? rc : old_directory_check(e, dir, &reason);
     if (rc)
         return err_set(why, rc, "failed to open store: %s", reason.text);
     rc = env_dir_list(e, path_of(&c, "raft", path), raft_visit, &c);

@@ -21,7 +21,8 @@ struct data_dir {
  * start created at -on-disk-path. In run().
  *   returns  0 and *out; otherwise why contains the complete log line
  *            ERR_EXISTS: files of another program were found, and nothing was changed
- *            ERR_VERSION: the same for data of a cluster version above version_max */
+ *            ERR_VERSION: the same for data of a cluster version above version_max, or from before
+ *            release 1.2 */
 int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32_t version_max,
                    struct data_dir *out, struct err_text *why) MUST_USE;
 

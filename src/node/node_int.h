@@ -119,7 +119,6 @@ struct node_start {
     struct raft_term_run *runs;           /* terms of the entries after the saved index */
     uint32_t run_count, run_cap;
     uint64_t saved_term; /* of the log entry at the saved index; 0: not in the log */
-    bool converts;       /* the data directory has the previous format */
     node_done_fn *done;
     void *ctx;
 };

@@ -131,41 +131,16 @@ static int bootstrap(struct node *n)
     return rc;
 }
 
-/* In the previous format, the snapshot of `default` had the term and the members, and a cluster with
- * only that database had no catalog. If the other databases are behind that snapshot, the term is
- * taken from the log. */
-static void catalog_convert(struct node *n, const struct snapshot_state *state)
-{
-    const struct snapshot_tasks *stored = &n->default_db->snapshot.stored;
-    struct wire_database *record = &n->default_db->slot->record->database;
-    const uint64_t first =
-        n->catalog.first_index ? n->catalog.first_index : state->first_database_index;
-    uint64_t index = state->has_conf ? stored->index : 0;
-
-    if (first != 0)
-        index = min_u64(index, max_u64(n->saved.index, first - 1));
-    n->saved = (struct catalog_position){.index = index,
-                                         .term = index == stored->index ? stored->term : 0,
-                                         .conf_index = min_u64(state->conf_index, index),
-                                         .conf = state->conf};
-    n->catalog.index = max_u64(n->catalog.index, index);
-    record->last_index = n->catalog.index; /* it may be lower */
-    record->local.stored_index = stored->index;
-    n->start.converts = index > 0;
-}
-
 static int open_snapshot(struct node *n)
 {
     struct database *d = n->default_db;
-    struct snapshot_state state = {.database_id = d->id};
+    struct snapshot_state state;
 
     ASSERT(n->lock);
     d->opening.least_index = d->slot->record->database.local.stored_index;
     int rc = database_open_snapshot(d, &n->start.why);
     if (rc == 0 && d->snapshot.stored.index > 0)
         rc = snapshot_tasks_decode_state(d, &state, &n->start.why);
-    if (rc == 0 && n->saved.term == 0)
-        catalog_convert(n, &state);
     return rc;
 }
 
@@ -219,14 +194,11 @@ static int catalog_store(struct node *n)
 static int fit_log(struct node *n)
 {
     struct log_store_recovered *recovered = &n->start.recovered;
-    const uint64_t index = n->saved.index;
+    const uint64_t index = n->saved.index, term = n->saved.term;
     const uint64_t log_term =
         recovered->compacted_index == index ? recovered->compacted_term : n->start.saved_term;
 
-    if (n->start.converts && n->saved.term == 0)
-        n->saved.term = log_term;
-    const uint64_t term = n->saved.term;
-    if (recovered->compacted_index > index || (index > 0 && term == 0))
+    if (recovered->compacted_index > index)
         return err_set(&n->start.why, ERR_CORRUPT,
                        "%.300s/databases: the catalog is missing, or older than the log. Put it "
                        "back; or empty the data directory and join the cluster again",
@@ -234,7 +206,7 @@ static int fit_log(struct node *n)
     const bool agrees = log_term == term;
     PROBE(INSTALL_INTERRUPTED, !agrees);
     /* The last sync of the catalog may have failed, so it is stored again before the log is deleted. */
-    int rc = n->start.converts || !agrees ? catalog_store(n) : 0;
+    int rc = agrees ? 0 : catalog_store(n);
     if (rc)
         return rc;
     /* The node knew this term, but crashed before it was durable. So it has sent no vote in it. */

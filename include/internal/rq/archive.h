@@ -111,7 +111,7 @@ struct archive_listing {
 };
 #define ARCHIVE_OLD_FORMAT_TEXT                                                                    \
     "the folder .archive has objects of rqlited 1.1, which this program does not read: restore "   \
-    "them with rqlited 1.1, then start this program on that data directory"
+    "them with rqlited 1.1, and then run that node with release 1.2 first"
 /* Replace the content by the list of the store. After an error it is empty. ERR_VERSION: it has an
  * object of a newer release. That object may depend on any other, so none may be used or removed. run() */
 int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,

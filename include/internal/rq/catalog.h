@@ -83,7 +83,7 @@ enum { CATALOG_BYTES_MAX = 64 * 1024 * 1024 }; /* of an encoded catalog */
  * that have not changed since then get only their id; 0: all are complete. Returns out->failed. */
 int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out) MUST_USE;
 /* Make c equal to an encoded catalog (untrusted), unless that is not newer. own: this node has encoded
- * it, so its fields `local` apply. `default` is never dropped, because earlier versions did not encode
+ * it, so its fields `local` apply. `default` is never dropped, even if the encoded catalog lacks
  * it. Returns 0; ERR_PROTOCOL: nothing has changed. */
 int catalog_merge(struct catalog *c, struct slice encoded, bool own) MUST_USE;
 
@@ -118,9 +118,9 @@ struct catalog_files {
 void catalog_database_dir(const char *data_dir, uint64_t id, char *out, size_t cap);
 /* Read the stored catalog into c, whose index is 0. f: with env and data_dir. Delete no log entry because of
  * it before it was stored again: its last sync may have failed.
- *   returns  0 and *saved, which has zeros if no catalog was stored, and only an index if it has the
- *            previous format; ERR_CORRUPT: both copies are damaged; the errors of files. why names
- *            them. */
+ *   returns  0 and *saved, which has zeros if no catalog was stored; ERR_VERSION: it is from
+ *            release 1.1 or a newer release; ERR_CORRUPT: both copies are damaged; the errors of
+ *            files. why names them. */
 int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalog_position *saved,
                        struct err_text *why) MUST_USE;
 /* Store the result of catalog_encode durably. saved: the stored snapshots of its databases contain all

@@ -3,7 +3,8 @@
  *   | 'RQS3' | database id | unused | db state … |
  *     u32      u64           u64
  *
- * Data directories can also have the previous layouts, which are only read:
+ * A database keeps a snapshot of release 1.1 until it changes, also in a converted directory, on a new
+ * member and in backups. So the layouts of that release are still read:
  *
  *   | 'RQS1' | conf index or database id | conf bytes | conf … | db state … |
  *   | 'RQS2' | conf index                | conf bytes | conf … | db state … | first database index | */
@@ -25,37 +26,24 @@ int snapshot_state_encode(const struct snapshot_state *state, struct buf *out)
     return buf_append_slice(out, state->db_state);
 }
 
-/* Decodes the configuration and the state of db, which follow the head. */
-static int body_decode(struct slice bytes, size_t head_bytes, size_t conf_bytes,
-                       struct snapshot_state *out)
-{
-    const struct slice body = slice_of(bytes.data + head_bytes, bytes.len - head_bytes);
-
-    if (conf_bytes > body.len || wire_conf_get(slice_of(body.data, conf_bytes), &out->conf))
-        return ERR_CORRUPT;
-    if (out->conf.version != CLUSTER_VERSION_FIRST) /* these layouts are older than any other */
-        return ERR_CORRUPT;
-    out->db_state = slice_of(body.data + conf_bytes, body.len - conf_bytes);
-    return 0;
-}
-
 static int previous_decode(struct slice bytes, uint32_t magic, struct snapshot_state *out)
 {
     const size_t tail_bytes = magic == MAGIC_2 ? sizeof(uint64_t) : 0;
+    struct wire_conf conf;
 
     if (bytes.len < PREVIOUS_HEAD_BYTES + tail_bytes)
         return ERR_CORRUPT;
-    bytes.len -= tail_bytes;
-    if (magic == MAGIC_2)
-        out->first_database_index = get_u64(bytes.data + bytes.len);
-    if (body_decode(bytes, PREVIOUS_HEAD_BYTES, get_u32(bytes.data + PREVIOUS_AT_CONF_BYTES), out))
+    const size_t conf_bytes = get_u32(bytes.data + PREVIOUS_AT_CONF_BYTES);
+    const struct slice body =
+        slice_of(bytes.data + PREVIOUS_HEAD_BYTES, bytes.len - PREVIOUS_HEAD_BYTES - tail_bytes);
+    if (conf_bytes > body.len || wire_conf_get(slice_of(body.data, conf_bytes), &conf))
+        return ERR_CORRUPT;
+    if (conf.version != CLUSTER_VERSION_FIRST) /* these layouts are older than any other */
         return ERR_CORRUPT;
     /* Only `default` had members. The others had their id in place of the index. */
-    if (out->conf.count > 0)
-        out->conf_index = get_u64(bytes.data + PREVIOUS_AT_CONF_INDEX);
-    else
-        out->database_id = get_u64(bytes.data + PREVIOUS_AT_CONF_INDEX);
-    out->has_conf = true;
+    out->database_id =
+        conf.count > 0 ? WIRE_DEFAULT_ID : get_u64(bytes.data + PREVIOUS_AT_CONF_INDEX);
+    out->db_state = slice_of(body.data + conf_bytes, body.len - conf_bytes);
     return 0;
 }
 

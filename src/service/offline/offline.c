@@ -8,6 +8,7 @@
 
 #include <rq/catalog/read_only.h>
 #include <rq/format_marker.h>
+#include <rq/node/old_directory.h>
 #include <rq/util/hex.h>
 #include <rq/util/newer.h>
 #include <rq/wire/delta.h>
@@ -38,13 +39,10 @@ static int directory_check(const struct offline *o, struct err_text *why)
 
     if (strlen(dir) > DB_PATH_MAX - sizeof("/databases/0123456789abcdef"))
         return err_set(why, ERR_NAME_TOO_LONG, "the path of the data directory is too long");
-    const int rc = format_marker_check(o->config.env, dir, CLUSTER_VERSION_MAX, why);
+    int rc = format_marker_check(o->config.env, dir, CLUSTER_VERSION_MAX, why);
+    rc = rc ? rc : old_directory_check(o->config.env, dir, why);
     if (rc)
         return rc;
-    if (exists(o, "image/record.a") || exists(o, "snapshot/cut"))
-        return err_set(
-            why, ERR_VERSION,
-            "%s was written by an earlier rqlited, whose format this program cannot read", dir);
     if (exists(o, "raft.db") ||
         !(exists(o, "raft") || exists(o, "snapshot") || exists(o, "databases")))
         return err_set(why, ERR_NOT_FOUND, "%s is not a data directory of this program", dir);
@@ -75,23 +73,6 @@ static int catalog_read(struct opening *s)
     offline_log_compare(o, s->saved.index, s->saved.term);
     offline_log_compare(o, files.origin.index, files.origin.term);
     return rc;
-}
-
-/* For a directory of 1.1, like catalog_convert of node_open.c. index, state: of the snapshot of
- * `default`. */
-static void catalog_convert(struct opening *s, uint64_t index, const struct snapshot_state *state)
-{
-    const uint64_t first =
-        s->catalog.first_index ? s->catalog.first_index : state->first_database_index;
-
-    if (!state->has_conf)
-        index = 0;
-    if (first != 0)
-        index = min_u64(index, max_u64(s->saved.index, first - 1));
-    s->saved = (struct catalog_position){
-        .index = index, .conf_index = state->conf_index, .conf = state->conf};
-    s->catalog.index = max_u64(s->catalog.index, index);
-    s->catalog.by_id[0]->database.last_index = s->catalog.index;
 }
 
 static int catalog_change(void *catalog, uint64_t index, const struct wire_entry *e)
@@ -136,20 +117,14 @@ static int snapshot_compare(struct opening *s, uint64_t id)
 {
     struct snapshot_reader *reader;
     struct snapshot_state state;
-    uint64_t index = 0;
     const int rc = offline_snapshot_open(s->offline, id, &reader, &state, s->why);
 
     if (rc == 0) {
         const struct snapshot_metadata *m = &snapshot_reader_facts(reader)->metadata;
-        index = m->index;
-        offline_log_compare(s->offline, index, m->term);
-    } else if (offline_is_damage(rc)) {
-        state = (struct snapshot_state){0};
-    } else {
+        offline_log_compare(s->offline, m->index, m->term);
+    } else if (!offline_is_damage(rc)) {
         return rc;
     }
-    if (id == WIRE_DEFAULT_ID && s->saved.term == 0)
-        catalog_convert(s, index, &state);
     snapshot_reader_close(reader);
     return offline_progress(s->offline, "finding the databases", 0, 0);
 }

@@ -6,9 +6,9 @@
  *   copy:  | 'RQC3' | crc32c | number | saved index | length | origin  | position, catalog … |
  *            u32      u32      u64      u64           u64      2 × u64
  *
- * The checksum covers what follows it. Two previous formats are only read: 'RQC2' has no position, and
- * 'RQC1' has no origin either. Later formats keep the places of the checksum and the length, and seed the
- * checksum with their magic too, so that this program can tell them from damage.
+ * The checksum covers what follows it. Later formats keep the places of the checksum and the length, and
+ * seed the checksum with their magic too, so that this program can tell them from damage. For the same
+ * reason it verifies the checksums of release 1.1, whose 'RQC1' and 'RQC2' it refuses.
  *
  * The copies follow rq/util/two_copies.h. A load writes nothing, and a store can be repeated after a
  * failure. So either copy can be the one that is not durable, and a store begins with that one. The
@@ -20,6 +20,7 @@
 #include <rq/util/hex.h>
 #include <rq/util/mem.h>
 #include <rq/util/newer.h>
+#include <rq/util/older.h>
 #include <rq/util/search.h>
 #include <rq/util/two_copies.h>
 #include <stdio.h>
@@ -131,7 +132,7 @@ static unsigned first_copy_of(uint64_t number)
 
 /* Decodes the durable copy into c, and decides with which copy the next store begins. */
 static int copies_decode(struct catalog_files *f, const struct copy copies[2], struct catalog *c,
-                         struct catalog_position *saved)
+                         struct catalog_position *saved, struct err_text *why)
 {
     const uint64_t a = copies[COPY_A].number, b = copies[COPY_B].number;
     const struct two_copies found = {.valid = {a != 0, b != 0}, .number = {a, b}};
@@ -140,7 +141,8 @@ static int copies_decode(struct catalog_files *f, const struct copy copies[2], s
 
     for (unsigned i = 0; i < 2; i++)
         if (found.valid[i] && get_u32(copies[i].head) > MAGIC)
-            return ERR_VERSION;
+            return err_set(why, ERR_VERSION, "%.300s/databases: the catalog " NEWER_TEXT,
+                           f->data_dir);
     f->weak_copy = COPY_A;
     if (!found.valid[COPY_A] && !found.valid[COPY_B])
         return has_b ? ERR_CORRUPT : 0;
@@ -149,21 +151,22 @@ static int copies_decode(struct catalog_files *f, const struct copy copies[2], s
         f->weak_copy = two_copies_other(durable);
 
     const struct copy *copy = &copies[durable];
+    if (get_u32(copy->head) == MAGIC_1 || get_u32(copy->head) == MAGIC_2)
+        return err_set(why, ERR_VERSION, "%.200s " OLDER_TEXT, f->data_dir);
     f->number = copy->number;
     saved->index = get_u64(copy->head + AT_SAVED);
-    if (get_u32(copy->head) != MAGIC_1)
-        f->origin = (struct catalog_origin){.index = get_u64(copy->head + AT_ORIGIN),
-                                            .term = get_u64(copy->head + AT_ORIGIN + 8)};
+    f->origin = (struct catalog_origin){.index = get_u64(copy->head + AT_ORIGIN),
+                                        .term = get_u64(copy->head + AT_ORIGIN + 8)};
     struct slice rest = slice_of(copy->bytes, copy->len);
-    if (get_u32(copy->head) == MAGIC && catalog_position_take(&rest, saved) != 0)
+    if (catalog_position_take(&rest, saved) != 0)
         return ERR_CORRUPT;
     return catalog_merge(c, rest, true) == 0 ? 0 : ERR_CORRUPT;
 }
 
 static int read_failed(const struct path *dir, int rc, struct err_text *why)
 {
-    if (rc == ERR_VERSION)
-        return err_set(why, rc, "%.300s: the catalog " NEWER_TEXT, dir->text);
+    if (rc == ERR_VERSION) /* copies_decode has given the reason */
+        return rc;
     return err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir->text, err_text_of(rc));
 }
 
@@ -180,7 +183,7 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalo
     if (rc == 0)
         rc = copy_read(f, COPY_B, &copies[COPY_B]);
     if (rc == 0)
-        rc = copies_decode(f, copies, c, saved);
+        rc = copies_decode(f, copies, c, saved, why);
     if (rc == 0 && f->number != 0)
         rc = env_dir_sync(f->env, dir.text);
     mem_free(copies[COPY_A].bytes);
@@ -209,7 +212,7 @@ int catalog_files_read(struct catalog_files *f, struct catalog *c, struct catalo
         rc = rc == ERR_NOT_FOUND || rc == ERR_IO ? 0 : rc;
     }
     if (rc == 0)
-        rc = copies_decode(f, copies, c, saved);
+        rc = copies_decode(f, copies, c, saved, why);
     mem_free(copies[COPY_A].bytes);
     mem_free(copies[COPY_B].bytes);
     return rc ? read_failed(&dir, rc, why) : 0;

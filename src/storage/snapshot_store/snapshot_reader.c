@@ -114,16 +114,33 @@ static int journal_index(struct snapshot_reader *r, struct err_text *why)
     return rc == ERR_EOF ? 0 : err_set(why, rc, "%s/journal: cannot be read", r->store->dir);
 }
 
-int snapshot_reader_open(struct env *e, const char *dir, const char *main_path,
-                         struct snapshot_reader **out, struct err_text *why)
+static struct snapshot_reader *reader_create(struct env *e, const char *dir)
 {
     struct snapshot_reader *r = mem_must_zalloc(sizeof(*r));
 
     r->store = mem_must_zalloc(sizeof(*r->store));
     r->store->env = e;
     r->store->dir = mem_must_strdup(dir);
-    r->store->main_path = mem_must_strdup(main_path);
     list_init(&r->store->sends);
+    return r;
+}
+
+bool snapshot_has_version_1(struct env *e, const char *dir)
+{
+    struct snapshot_reader *r = reader_create(e, dir);
+    struct err_text ignored;
+    const bool is_v1 = head_read(r, &ignored) == 0 && r->head->is_v1;
+
+    snapshot_reader_close(r);
+    return is_v1;
+}
+
+int snapshot_reader_open(struct env *e, const char *dir, const char *main_path,
+                         struct snapshot_reader **out, struct err_text *why)
+{
+    struct snapshot_reader *r = reader_create(e, dir);
+
+    r->store->main_path = mem_must_strdup(main_path);
     int rc = head_read(r, why);
     for (unsigned i = 0; rc == 0 && r->head->number != 0 && i < SNAPSHOT_SET_COUNT; i++) {
         r->set[i].sector = UINT32_MAX;

@@ -9,7 +9,6 @@ import re
 import shutil
 import sqlite3
 import subprocess
-import tarfile
 import tempfile
 import time
 import zlib
@@ -136,19 +135,6 @@ def test_export_equals_the_backups_of_the_node(cluster, mode):
         assert new.rows("SELECT count(*) FROM t") == [[20]]
         shop = new.request("GET", "/databases/shop").json()
         assert (shop["limits"], shop["settings"]["maintenance"]) == (limits, False)
-
-
-@pytest.mark.parametrize("directory", ["memory", "disk", "single", "unsaved"])
-def test_directories_of_an_earlier_program(cluster, directory):
-    """test_stored_format.py describes them."""
-    with tarfile.open(pathlib.Path(__file__).with_name("directories_18ffcfb2.tar.xz")) as archive:
-        archive.extractall(cluster.root, (m for m in archive if m.name.startswith(directory)))
-    busy, numbers = ["busy 1", "busy 2"], list(range(1, 32))
-    many = {"default": ["default 1", "default 2"], "idle": ["idle 1"], "busy": busy, "renamed": ["before 1"], "fork": busy, "late": ["late 1"]}
-    expected = {"single": {"default": numbers}, "unsaved": {"default": numbers, "other": ["other 1"]}}.get(directory, many)
-    export = Export(f"{cluster.root}/{directory}")
-    assert not export.problems
-    assert {name: export.values(name) for name in export.databases} == expected
 
 
 def test_entries_that_are_not_known_to_be_committed(cluster):

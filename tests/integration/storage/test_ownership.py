@@ -11,7 +11,6 @@ import signal
 import socket
 import sqlite3
 import struct
-import tarfile
 import threading
 import time
 
@@ -699,18 +698,3 @@ def test_nodes_without_auto_restore_pass_leadership_after_a_failed_restore(clust
     first.start()
     restore.finish()
     assert restore.logged("auto-restored successfully") == [first], "restored by"
-
-
-HERE = os.path.dirname(os.path.abspath(__file__))
-
-
-def test_directory_of_an_older_format_is_refused_untouched(cluster):
-    """The archive has two directories of a node with one row: after kill -9, and with -on-disk after SIGTERM."""
-    with tarfile.open(os.path.join(HERE, "directories_0.9.0.tar.xz")) as archive:
-        archive.extractall(cluster.root)
-    for name, flags in (("log", []), ("snapshot", ["-on-disk"])):
-        node = cluster.node("1", flags=flags)
-        node.folder = os.path.join(cluster.root, name)
-        before = tree(node.folder)
-        assert contains(outcome(node), "status 1", "was written by an earlier rqlited"), name
-        assert tree(node.folder) == before, f"files of {name}"

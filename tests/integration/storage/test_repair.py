@@ -1,6 +1,5 @@
 """Damages or edits the snapshot of a stopped node. The node must report it, and repair it from other nodes or refuse to start."""
 import os
-import pathlib
 import shutil
 import sqlite3
 import struct
@@ -168,27 +167,3 @@ def test_alone(cluster):
     node.start()
     assert node.process.wait(20) != 0, "it ends with a failure"
     assert "offset 0: page 1 is damaged" in node.log(), f"named: {node.tail()}"
-
-
-def test_former_names_of_the_snapshot_are_refused_until_renamed(cluster):
-    node = cluster.node("1", flags=["-on-disk"])
-    node.start().wait_ready()
-    node.request("POST", "/db/execute", ["CREATE TABLE t AS SELECT 7 AS v"])
-    node.request("POST", "/snapshot")
-    node.kill()
-    folder = pathlib.Path(node.folder)
-
-    def files():
-        return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
-
-    steps = [("image", "snapshot"), ("snapshot/cut", "snapshot/journal")]
-    for old, new in reversed(steps):
-        (folder / new).rename(folder / old)
-    for old, new in steps:
-        before = files()
-        assert node.start().process.wait(20) == 1
-        assert "was written by an earlier rqlited" in node.log_since_start()
-        assert files() == before
-        (folder / old).rename(folder / new)
-    node.start().wait_ready()
-    assert node.rows("SELECT v FROM t", "strong") == [[7]]

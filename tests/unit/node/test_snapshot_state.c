@@ -7,17 +7,16 @@
 
 #include <cmocka.h>
 
-static struct snapshot_state state_with_members(void)
+static struct wire_conf conf_with_members(void)
 {
-    struct snapshot_state s = {
-        .db_state = slice_str("of db"), .conf_index = 7, .conf = {.cluster_id = 3, .count = 1}};
+    struct wire_conf conf = {.cluster_id = 3, .count = 1};
 
-    s.conf.members[0] = (struct wire_member){.id = wire_member_id(slice_str("a")),
-                                             .store_id = 5,
-                                             .voter = true,
-                                             .name = "a",
-                                             .addr = "a:1"};
-    return s;
+    conf.members[0] = (struct wire_member){.id = wire_member_id(slice_str("a")),
+                                           .store_id = 5,
+                                           .voter = true,
+                                           .name = "a",
+                                           .addr = "a:1"};
+    return conf;
 }
 
 /* Also checks that each prefix which ends before the state of db is refused. Frees bytes. */
@@ -28,17 +27,13 @@ static void expect_decoded(struct buf *bytes, const struct snapshot_state *want)
 
     assert_int_equal(snapshot_state_decode(all, &got), 0);
     assert_int_equal(got.database_id, want->database_id);
-    assert_int_equal(got.first_database_index, want->first_database_index);
-    assert_int_equal(got.conf_index, want->conf_index);
-    assert_int_equal(got.conf.cluster_id, want->conf.cluster_id);
-    assert_int_equal(got.conf.count, want->conf.count);
     assert_true(slice_equal(got.db_state, want->db_state));
     for (size_t len = 0; len < all.len - want->db_state.len; len++)
         assert_int_equal(snapshot_state_decode(slice_of(all.data, len), &got), ERR_CORRUPT);
     buf_fini(bytes);
 }
 
-static void expect_previous_layout(const char *magic, uint64_t number,
+static void expect_previous_layout(const char *magic, uint64_t number, const struct wire_conf *conf,
                                    const struct snapshot_state *s)
 {
     uint8_t head[16] = {0}, tail[8];
@@ -48,11 +43,11 @@ static void expect_previous_layout(const char *magic, uint64_t number,
     memcpy(head, magic, 4);
     put_u64(head + 4, number);
     assert_int_equal(buf_append(&bytes, head, sizeof(head)), 0);
-    assert_int_equal(wire_conf_put(&bytes, &s->conf), 0);
+    assert_int_equal(wire_conf_put(&bytes, conf), 0);
     put_u32(bytes.data + bytes.start + 12, (uint32_t)(buf_len(&bytes) - sizeof(head)));
     assert_int_equal(buf_append_slice(&bytes, s->db_state), 0);
-    put_u64(tail, s->first_database_index);
-    if (s->first_database_index)
+    put_u64(tail, 9);
+    if (strcmp(magic, "RQS2") == 0)
         assert_int_equal(buf_append(&bytes, tail, sizeof(tail)), 0);
     expect_decoded(&bytes, s);
 }
@@ -71,15 +66,14 @@ static void test_each_value_has_its_own_field(void **state)
 
 static void test_previous_layouts_are_read(void **state)
 {
-    struct snapshot_state of_raft = state_with_members();
-    const struct snapshot_state pooled = {
-        .database_id = 11, .db_state = slice_str("of db"), .conf.cluster_id = 3};
+    const struct wire_conf members = conf_with_members(), no_members = {.cluster_id = 3};
+    const struct snapshot_state of_default = {.db_state = slice_str("of db")};
+    const struct snapshot_state pooled = {.database_id = 11, .db_state = slice_str("of db")};
 
     (void)state;
-    expect_previous_layout("RQS1", pooled.database_id, &pooled);
-    expect_previous_layout("RQS1", of_raft.conf_index, &of_raft);
-    of_raft.first_database_index = 9;
-    expect_previous_layout("RQS2", of_raft.conf_index, &of_raft);
+    expect_previous_layout("RQS1", pooled.database_id, &no_members, &pooled);
+    expect_previous_layout("RQS1", 7, &members, &of_default);
+    expect_previous_layout("RQS2", 7, &members, &of_default);
 }
 
 static void test_an_unknown_layout_is_not_damage(void **state)

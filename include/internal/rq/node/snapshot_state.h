@@ -7,11 +7,7 @@
 
 struct snapshot_state {
     uint64_t database_id;
-    struct slice db_state;         /* opaque; borrowed */
-    bool has_conf;                 /* the rest is valid; only in the previous formats */
-    uint64_t first_database_index; /* catalog.first_index */
-    uint64_t conf_index;           /* of the log entry with conf */
-    struct wire_conf conf;
+    struct slice db_state; /* opaque; borrowed */
 };
 
 /* Replaces the content of out. Returns 0, or the error of the buffer. */

@@ -15,6 +15,10 @@ int snapshot_reader_open(struct env *e, const char *dir, const char *main_path,
                          struct snapshot_reader **out, struct err_text *why) MUST_USE;
 void snapshot_reader_close(struct snapshot_reader *r); /* r may be NULL */
 
+/* Returns true if release 1.1 has stored the snapshot in dir; false also if there is none, or if its record
+ * cannot be read. It does not open the main file, so it is safe beside a running node. */
+bool snapshot_has_version_1(struct env *e, const char *dir);
+
 struct snapshot_reader_facts {
     struct snapshot_metadata metadata;
     bool has_bad_record; /* one of the two copies is invalid */
