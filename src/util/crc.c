@@ -38,21 +38,26 @@ __attribute__((target("sse4.2,crc32"))) static uint32_t crc_hw(uint32_t crc, con
 /* The instruction has a latency of three cycles, so three blocks are computed at once. A carry-less
  * multiplication by x^(8n − 33) moves a checksum over n further bytes (Gopal et al., "Fast CRC
  * Computation for iSCSI Polynomial Using CRC32 Instruction", 2011). */
-enum { BLOCK_BYTES = 1360, BLOCKS_BYTES = 3 * BLOCK_BYTES };
+struct blocks {
+    size_t bytes;                /* of each of the three blocks */
+    uint32_t over_one, over_two; /* the factors */
+};
+static const struct blocks long_blocks = {1360, 0x3f70cc6f, 0x5aa1f3cf}; /* for a page */
+static const struct blocks short_blocks = {80, 0x39d3b296, 0x878a92a7};
 
 __attribute__((target("sse4.2,crc32,pclmul"))) static uint32_t
-crc_blocks(uint32_t crc, const uint8_t *p, const uint8_t *next)
+crc_blocks(uint32_t crc, const struct blocks *b, const uint8_t *p, const uint8_t *next)
 {
-    const __m128i factors = _mm_set_epi64x(0x3f70cc6fLL, 0x5aa1f3cfLL); /* one block, two blocks */
+    const __m128i factors = _mm_set_epi64x(b->over_one, b->over_two);
     uint64_t c[3] = {crc, 0, 0}, word;
 
-    for (size_t at = 0; at < BLOCK_BYTES; at += sizeof(word)) {
+    for (size_t at = 0; at < b->bytes; at += sizeof(word)) {
         __builtin_prefetch(next + 3 * at); /* the CPU does not predict three short streams */
         memcpy(&word, p + at, sizeof(word));
         c[0] = __builtin_ia32_crc32di(c[0], word);
-        memcpy(&word, p + at + BLOCK_BYTES, sizeof(word));
+        memcpy(&word, p + at + b->bytes, sizeof(word));
         c[1] = __builtin_ia32_crc32di(c[1], word);
-        memcpy(&word, p + at + 2 * (size_t)BLOCK_BYTES, sizeof(word));
+        memcpy(&word, p + at + 2 * b->bytes, sizeof(word));
         c[2] = __builtin_ia32_crc32di(c[2], word);
     }
     const __m128i both = _mm_set_epi64x((long long)c[1], (long long)c[0]);
@@ -157,10 +162,14 @@ uint32_t crc32c(uint32_t seed, const void *data, size_t len)
            __builtin_cpu_supports("avx2");
          p += WIDE_BYTES, len -= WIDE_BYTES)
         crc = crc_wide(crc, p, len >= 2 * (size_t)WIDE_BYTES ? p + WIDE_BYTES : p);
-    for (; len >= BLOCKS_BYTES && __builtin_cpu_supports("pclmul") &&
-           __builtin_cpu_supports("sse4.2");
-         p += BLOCKS_BYTES, len -= BLOCKS_BYTES)
-        crc = crc_blocks(crc, p, len >= 2 * (size_t)BLOCKS_BYTES ? p + BLOCKS_BYTES : p);
+    while (len >= 3 * short_blocks.bytes && __builtin_cpu_supports("pclmul") &&
+           __builtin_cpu_supports("sse4.2")) {
+        const struct blocks *b = len >= 3 * long_blocks.bytes ? &long_blocks : &short_blocks;
+        const size_t step = 3 * b->bytes;
+        crc = crc_blocks(crc, b, p, len >= 2 * step ? p + step : p);
+        p += step;
+        len -= step;
+    }
     if (__builtin_cpu_supports("sse4.2"))
         return ~crc_hw(crc, p, len);
 #elif defined(__ARM_FEATURE_CRC32)

@@ -63,12 +63,12 @@ uint64_t prng_u64(struct prng *p)
 uint64_t prng_below(struct prng *p, uint64_t bound)
 {
     ASSERT(bound >= 1);
-    /* Reject values above the last multiple of bound. */
-    uint64_t limit = UINT64_MAX - UINT64_MAX % bound;
+    /* Reject values above the last multiple of bound. The first comparison nearly always saves a
+     * division. */
     uint64_t x;
     do {
         x = prng_u64(p);
-    } while (x >= limit);
+    } while (x > UINT64_MAX - bound && x >= UINT64_MAX - UINT64_MAX % bound);
     return x % bound;
 }
 

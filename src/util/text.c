@@ -67,17 +67,28 @@ bool text_contains(struct slice text, const char *part)
     const size_t len = strlen(part);
 
     ASSERT(len > 0);
-    for (size_t at = 0; at + len <= text.len; at++)
-        if (memcmp(text.data + at, part, len) == 0)
+    while (text.len >= len) {
+        const uint8_t *first = memchr(text.data, part[0], text.len - len + 1);
+        if (!first)
+            return false;
+        if (memcmp(first, part, len) == 0)
             return true;
+        text = slice_of(first + 1, text.len - (size_t)(first + 1 - text.data));
+    }
     return false;
 }
 
+/* The words are short, so one pass over their bytes is faster than calls of memchr and memcmp. */
 bool text_is_one_of(struct slice text, const char *words)
 {
-    for (struct slice rest = slice_str(words); rest.len > 0;)
-        if (slice_equal_nocase(text, text_cut(&rest, ' ')))
+    for (const uint8_t *word = (const uint8_t *)words; *word != '\0';) {
+        size_t len = 0;
+        while (word[len] != ' ' && word[len] != '\0')
+            len++;
+        if (len == text.len && slice_compare_nocase(text, slice_of(word, len)) == 0)
             return true;
+        word += len + (word[len] == ' ');
+    }
     return false;
 }
 

@@ -8,6 +8,7 @@
 #include <rq/util/base64.h>
 #include <rq/util/date.h>
 #include <rq/util/hex.h>
+#include <rq/util/text.h>
 #include <string.h>
 #include <time.h>
 
@@ -112,10 +113,25 @@ static void test_wall_times(void **state)
     assert_string_equal(date_wall_text(-1, true, text), "1969-12-31T23:59:59.999999999Z");
 }
 
+static void test_parts_and_words_are_found_only_within_the_text(void **state)
+{
+    (void)state;
+    assert_true(text_contains(slice_str("aab"), "ab"));
+    assert_true(text_contains(slice_str("ab"), "ab"));
+    assert_false(text_contains(slice_of("aab", 2), "ab"));
+    assert_false(text_contains(slice_of(NULL, 0), "a"));
+    assert_true(text_is_one_of(slice_str("one"), "ONE two"));
+    assert_true(text_is_one_of(slice_of("Twofold", 3), "ONE two"));
+    assert_false(text_is_one_of(slice_str("on"), "ONE two"));
+    assert_false(text_is_one_of(slice_str("one two"), "ONE two"));
+    assert_false(text_is_one_of(slice_of(NULL, 0), "ONE two"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hexadecimal_identifiers_are_lower_case),
+        cmocka_unit_test(test_parts_and_words_are_found_only_within_the_text),
         cmocka_unit_test(test_wall_times),
         cmocka_unit_test(test_base64_has_the_vectors_of_its_standard),
         cmocka_unit_test(test_base64_refuses_other_texts),
