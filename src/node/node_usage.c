@@ -11,9 +11,10 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     uint64_t count = 0, bytes = 0, readers = 0, kept = 0, backups = 0;
     uint64_t busy = 0, jobs = 0, probes = 0, probe_bytes = 0;
 
-    for (uint32_t i = 0; i < n->request.table.cap; i++) {
+    /* Free slots are used again before new ones, so those that were never used are at the end. */
+    for (uint32_t i = 0; i < n->request.table.cap && n->request.table.slots[i]; i++) {
         const struct request_pending *w = n->request.table.slots[i];
-        if (!w || w->state == REQUEST_FREE)
+        if (w->state == REQUEST_FREE)
             continue;
         count++;
         bytes += w->payload->len;

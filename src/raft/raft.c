@@ -435,7 +435,6 @@ static void view_peers(const struct raft *r, struct raft_view *out)
 
 void raft_view_get(const struct raft *r, struct raft_view *out)
 {
-    memset(out, 0, sizeof(*out));
     out->role = r->role;
     out->leader = r->leader;
     out->hard = r->hard;
