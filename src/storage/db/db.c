@@ -235,6 +235,7 @@ void db_close(struct db *d)
     if (d->capture)
         db_capture_destroy(d->capture);
     buf_fini(&d->view.lines);
+    buf_fini(&d->costly_functions);
     sqlite3_mutex_free(d->view.mutex);
     sqlite3_mutex_free(d->versions.mutex);
     mem_free(d);

@@ -232,6 +232,7 @@ struct db {
     /* Incremented when schema, statistics or settings may have changed. Readers load it in their
      * lanes. */
     atomic_uint plans;
+    struct buf costly_functions; /* of db_short_open, whose calls do not overlap; empty: unknown */
 };
 
 static inline struct db_files *db_files_of(struct db *d, unsigned set)

@@ -134,20 +134,25 @@ static bool costly_functions_list(sqlite3 *conn, struct buf *out)
 }
 
 /* SQLite does not call the authorizer for expressions of the schema, such as generated columns. A
- * built-in function cannot be deleted, so it is replaced by one that fails. */
-static bool costly_functions_remove(sqlite3 *conn)
+ * built-in function cannot be deleted, so it is replaced by one that fails. All connections have the
+ * same functions, and listing them takes longer than opening a connection, so d keeps the list. */
+static bool costly_functions_remove(struct db *d, sqlite3 *conn)
 {
-    struct buf list;
+    struct buf *list = &d->costly_functions;
     struct function f;
+    bool ok = true;
 
-    buf_init(&list, HEAP_BYTES_MAX);
-    bool ok = costly_functions_list(conn, &list);
-    for (size_t at = 0; ok && at < buf_len(&list); at += sizeof(f)) {
-        memcpy(&f, buf_slice(&list).data + at, sizeof(f));
+    if (buf_len(list) == 0) {
+        buf_init(list, HEAP_BYTES_MAX);
+        ok = costly_functions_list(conn, list);
+    }
+    for (size_t at = 0; ok && at < buf_len(list); at += sizeof(f)) {
+        memcpy(&f, buf_slice(list).data + at, sizeof(f));
         ok = sqlite3_create_function(conn, f.name, f.argument_count, DB_PURE_FUNCTION, NULL,
                                      function_refuse, NULL, NULL) == SQLITE_OK;
     }
-    buf_fini(&list);
+    if (!ok) /* the list may be incomplete */
+        buf_fini(list);
     return ok;
 }
 
@@ -187,10 +192,11 @@ static bool restrict_connection(struct db_short *s)
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
     db_context_query(0);
     (void)snprintf(sql, sizeof(sql), "PRAGMA cache_size=%u", cache_pages(&s->reader->db->config));
-    const bool ok = db_exec(conn, sql, NULL) == 0 && schema_measure(s) &&
-                    db_simple_read_schema(&s->simple, conn) && costly_functions_remove(conn) &&
-                    sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot,
-                                       NULL) == SQLITE_OK;
+    const bool ok =
+        db_exec(conn, sql, NULL) == 0 && schema_measure(s) &&
+        db_simple_read_schema(&s->simple, conn) && costly_functions_remove(s->reader->db, conn) &&
+        sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot, NULL) ==
+            SQLITE_OK;
     if (ok && !s->schema_is_small) /* frees the schema, which no query will use */
         (void)sqlite3_exec(conn, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);
     db_context_idle();
