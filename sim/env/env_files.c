@@ -1,10 +1,10 @@
 /* env_files.c — env_file_*, env_dir_* and env_lock_* on a simulated disk. Each function reports the
  * call (trace, crash point), runs the disk operation and reports the result. Handles are allocated
- * with malloc, outside the pool. */
+ * outside the pool. */
 #include "env/env_files.h"
+#include "env/sim_blocks.h"
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
-#include <stdlib.h>
 
 struct sim_file {
     struct env_file base; /* also represents struct env_lock, which has the same first member */
@@ -44,8 +44,7 @@ static int report_result(struct sim_env *e, int rc, uint32_t crc)
 
 static struct sim_file *file_new(struct sim_env *e, struct sim_inode *n)
 {
-    struct sim_file *f = calloc(1, sizeof(*f));
-    ASSERT(f);
+    struct sim_file *f = sim_block_must_zalloc(sizeof(*f));
     f->base.env = &e->base;
     f->inode = n;
     list_push_back(&e->files, &f->in_env);
@@ -59,7 +58,7 @@ static void file_free(struct sim_env *e, struct sim_file *f)
         disk_unlock(e->disk, f->inode);
     else
         disk_close(e->disk, f->inode);
-    free(f);
+    sim_block_free(f, sizeof(*f));
 }
 
 void env_files_drop(struct sim_env *e)

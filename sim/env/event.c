@@ -1,9 +1,14 @@
-/* event.c — the heap of events.
+/* event.c — the heaps of events.
+ *
+ * Most events are due within microseconds, while hundreds of timers wait. So the former have a small
+ * heap of their own. The next event is the earlier of the two first ones.
  *
  * The order of events at the same time is random, so that different seeds test different orders. */
 #include "env/world_int.h"
 #include <rq/util/assert.h>
 #include <stdlib.h>
+
+#define SOON_NS (2 * ENV_MS_NS)
 
 static bool before(const struct event *a, const struct event *b)
 {
@@ -14,60 +19,72 @@ static bool before(const struct event *a, const struct event *b)
     return a->seq < b->seq;
 }
 
-static void heap_put(struct world *w, size_t at, struct event *ev)
+static void heap_put(struct event_heap *h, size_t at, struct event *ev)
 {
-    w->heap[at - 1] = ev;
+    h->events[at - 1] = ev;
     ev->heap_at = at;
 }
 
-static void heap_up(struct world *w, size_t at, struct event *ev)
+static void heap_up(struct event_heap *h, size_t at, struct event *ev)
 {
-    while (at > 1 && before(ev, w->heap[at / 2 - 1])) {
-        heap_put(w, at, w->heap[at / 2 - 1]);
+    while (at > 1 && before(ev, h->events[at / 2 - 1])) {
+        heap_put(h, at, h->events[at / 2 - 1]);
         at /= 2;
     }
-    heap_put(w, at, ev);
+    heap_put(h, at, ev);
 }
 
-static void heap_down(struct world *w, size_t at, struct event *ev)
+static void heap_down(struct event_heap *h, size_t at, struct event *ev)
 {
     for (;;) {
         size_t child = 2 * at;
-        if (child > w->heap_count)
+        if (child > h->count)
             break;
-        if (child < w->heap_count && before(w->heap[child], w->heap[child - 1]))
+        if (child < h->count && before(h->events[child], h->events[child - 1]))
             child++;
-        if (!before(w->heap[child - 1], ev))
+        if (!before(h->events[child - 1], ev))
             break;
-        heap_put(w, at, w->heap[child - 1]);
+        heap_put(h, at, h->events[child - 1]);
         at = child;
     }
-    heap_put(w, at, ev);
+    heap_put(h, at, ev);
 }
 
-void event_unheap(struct world *w, struct event *ev)
+struct event *event_next(const struct world *w)
 {
+    struct event *soon = w->soon.count ? w->soon.events[0] : NULL;
+    struct event *later = w->later.count ? w->later.events[0] : NULL;
+
+    return !soon || (later && before(later, soon)) ? later : soon;
+}
+
+void event_unheap(struct event *ev)
+{
+    struct event_heap *h = ev->heap;
     size_t at = ev->heap_at;
-    struct event *last = w->heap[--w->heap_count];
+    struct event *last = h->events[--h->count];
 
     ASSERT(at >= 1);
     ev->heap_at = 0;
     if (last == ev)
         return;
-    if (at > 1 && before(last, w->heap[at / 2 - 1]))
-        heap_up(w, at, last);
+    if (at > 1 && before(last, h->events[at / 2 - 1]))
+        heap_up(h, at, last);
     else
-        heap_down(w, at, last);
+        heap_down(h, at, last);
 }
 
 void event_reheap(struct world *w, struct event *ev)
 {
-    if (w->heap_count == w->heap_cap) {
-        w->heap_cap = w->heap_cap ? 2 * w->heap_cap : 256;
-        w->heap = realloc((void *)w->heap, w->heap_cap * sizeof(struct event *));
-        ASSERT(w->heap);
+    struct event_heap *h = ev->due_ns < w->now_ns + SOON_NS ? &w->soon : &w->later;
+
+    ev->heap = h;
+    if (h->count == h->cap) {
+        h->cap = h->cap ? 2 * h->cap : 256;
+        h->events = realloc((void *)h->events, h->cap * sizeof(struct event *));
+        ASSERT(h->events);
     }
-    heap_up(w, ++w->heap_count, ev);
+    heap_up(h, ++h->count, ev);
 }
 
 void event_push(struct world *w, struct event *ev)
@@ -124,7 +141,7 @@ void event_free(struct world *w, struct event *ev)
 void event_cancel(struct world *w, struct event *ev)
 {
     if (ev->heap_at)
-        event_unheap(w, ev);
+        event_unheap(ev);
     list_remove(&ev->waiting);
     event_free(w, ev);
 }

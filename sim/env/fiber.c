@@ -198,12 +198,13 @@ bool fiber_resume(struct fiber *f)
     current = f;
     context_switch(&outside, &f->context);
     current = NULL;
-    memcpy(f->context.locals, locals.at, locals.bytes);
-    memcpy(locals.at, outside.locals, locals.bytes);
     if (f->ended) {
         f->next_spare = spares;
         spares = f;
+    } else {
+        memcpy(f->context.locals, locals.at, locals.bytes);
     }
+    memcpy(locals.at, outside.locals, locals.bytes);
     return !f->ended;
 }
 

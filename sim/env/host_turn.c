@@ -262,7 +262,7 @@ bool host_call(struct host *h, void (*fn)(struct env *e, void *ctx), void *ctx)
         return false;
     struct event *ev = event_post_host(h, 0, EV_LOOP, "call", run_call, ctx, 0);
     ev->fn = (void (*)(void))fn;
-    event_unheap(h->world, ev);
+    event_unheap(ev);
     return run_turn(h, ev);
 }
 

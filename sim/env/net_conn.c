@@ -1,6 +1,7 @@
 /* net_conn.c — TCP connections: handshake, segments, resets, and the work of the kernel after a
  * process has ended. Every step is an event, so that other events may occur between them. */
 #include "env/net_int.h"
+#include "env/sim_blocks.h"
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <stdlib.h>
@@ -20,7 +21,7 @@ static void segments_free(struct dir *d)
 {
     while (d->first) {
         struct segment *next = d->first->next;
-        free(d->first);
+        sim_block_free(d->first, sizeof(*next));
         d->first = next;
     }
     d->last = NULL;
@@ -195,7 +196,7 @@ void end_deliver_later(struct end *en)
         event_post_host(en->host, 0, EV_LOOP, "deliver", run_deliver, en, en->conn->id);
     if (en->host->world->running)
         return;
-    event_unheap(en->host->world, ev); /* this already runs in an event of the network, so no second
+    event_unheap(ev); /* this already runs in an event of the network, so no second
                                         * event is needed */
     host_dispatch(en->host, ev);
 }
@@ -464,7 +465,7 @@ static void wire_post(struct conn *c, unsigned side)
 static void segment_push(struct conn *c, unsigned side, uint64_t len, bool fin)
 {
     struct dir *d = &c->dir[side];
-    struct segment *s = malloc(sizeof(*s));
+    struct segment *s = sim_block_alloc(sizeof(*s));
 
     ASSERT(s);
     uint64_t at_ns =
@@ -565,7 +566,7 @@ static void segment_pop(struct dir *d)
     d->first = s->next;
     if (!d->first)
         d->last = NULL;
-    free(s);
+    sim_block_free(s, sizeof(*s));
 }
 
 /* The link is blocked: retransmit with growing intervals, until the kernel gives up. */

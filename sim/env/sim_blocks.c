@@ -1,14 +1,16 @@
-/* sim_blocks.c — one free list for each multiple of 32 bytes. Each block comes from malloc, so
- * realloc accepts it. Small blocks are never returned to libc. */
+/* sim_blocks.c — one free list for each size class: multiples of 32 bytes for small blocks, then four
+ * classes for each power of two. Each block comes from malloc. Those of a class are never returned to
+ * libc. */
 #include "env/sim_blocks.h"
 #include <malloc.h>
+#include <rq/util/assert.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
 #ifdef RQ_SANITIZED
-enum { STEP = 1, LISTS = 1 }; /* no block is small */
+enum { LISTED_BYTES_MAX = 0 };
 
 /* A simulated crash frees what the host got from mem. wslay allocates with malloc. */
 __attribute__((visibility("default"))) const char *__lsan_default_suppressions(void);
@@ -17,8 +19,11 @@ const char *__lsan_default_suppressions(void)
     return "leak:wslay_\n";
 }
 #else
-enum { STEP = 32, LISTS = 160 }; /* includes a page with its headers */
+enum { LISTED_BYTES_MAX = 2 * 1024 * 1024 };
 #endif
+
+enum { SMALL_STEP = 32, SMALL_BYTES_MAX = 8192, SMALL_LISTS = SMALL_BYTES_MAX / SMALL_STEP + 1 };
+enum { LISTS = SMALL_LISTS + 4 * 8 }; /* up to 2 MiB */
 
 /* Linked through the first bytes of the blocks. Only the main thread uses them;
  * some unit tests have more threads. Thread-local lists would be copied for each fiber. */
@@ -45,39 +50,63 @@ void sim_blocks_use_huge_pages(void)
 #endif
 }
 
-static size_t steps_of(size_t len)
+struct size_class {
+    size_t list;
+    size_t bytes; /* of each of its blocks */
+};
+
+static struct size_class class_of(size_t len)
 {
-    return (len + STEP - 1) / STEP;
+    if (len <= SMALL_BYTES_MAX) {
+        const size_t steps = (len + SMALL_STEP - 1) / SMALL_STEP;
+        return (struct size_class){steps, steps * SMALL_STEP};
+    }
+    size_t list = SMALL_LISTS, power = SMALL_BYTES_MAX;
+    for (; 2 * power < len; power *= 2)
+        list += 4;
+    const size_t quarters = (len - power - 1) / (power / 4);
+    return (struct size_class){list + quarters, power + (quarters + 1) * (power / 4)};
 }
 
 void *sim_block_alloc(size_t len)
 {
-    size_t steps = steps_of(len);
-    void *block = steps < LISTS && is_main_thread ? free_lists[steps] : NULL;
+    if (len > LISTED_BYTES_MAX)
+        return malloc(len);
+    const struct size_class c = class_of(len);
+    void *block = is_main_thread ? free_lists[c.list] : NULL;
 
     if (!block)
-        return malloc(steps * STEP);
-    free_lists[steps] = *(void **)block;
-    __builtin_prefetch(free_lists[steps], 1);
+        return malloc(c.bytes);
+    free_lists[c.list] = *(void **)block;
+    __builtin_prefetch(free_lists[c.list], 1);
     return block;
+}
+
+void *sim_block_must_zalloc(size_t len)
+{
+    void *block = sim_block_alloc(len);
+
+    ASSERT(block);
+    return memset(block, 0, len);
 }
 
 void sim_block_free(void *block, size_t len)
 {
-    size_t steps = steps_of(len);
-
-    if (steps >= LISTS || !is_main_thread) {
+    if (len > LISTED_BYTES_MAX || !is_main_thread) {
         free(block);
         return;
     }
-    *(void **)block = free_lists[steps];
-    free_lists[steps] = block;
+    const size_t list = class_of(len).list;
+    *(void **)block = free_lists[list];
+    free_lists[list] = block;
 }
 
 void *sim_block_resize(void *block, size_t len, size_t new_len)
 {
-    if (steps_of(new_len) >= LISTS)
-        return realloc(block, steps_of(new_len) * STEP);
+    if (new_len > LISTED_BYTES_MAX)
+        return realloc(block, new_len);
+    if (len <= LISTED_BYTES_MAX && class_of(len).list == class_of(new_len).list)
+        return block;
     void *moved = sim_block_alloc(new_len);
     if (moved) {
         memcpy(moved, block, len < new_len ? len : new_len);

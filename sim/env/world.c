@@ -41,8 +41,8 @@ void world_destroy(struct world *w)
     world_on_stream_end(w, NULL, NULL);
     for (size_t i = 0; i < w->host_count; i++)
         host_crash(w->hosts[i], HOST_CRASH_PROCESS);
-    while (w->heap_count)
-        event_cancel(w, w->heap[w->heap_count - 1]);
+    for (struct event *ev; (ev = event_next(w)) != NULL;)
+        event_cancel(w, ev);
     for (size_t i = 0; i < w->host_count; i++)
         host_free(w->hosts[i]);
     net_destroy(w->net);
@@ -52,7 +52,8 @@ void world_destroy(struct world *w)
         free(w->spare);
         w->spare = next;
     }
-    free((void *)w->heap);
+    free((void *)w->soon.events);
+    free((void *)w->later.events);
     free(w->checkpoints);
     free(w);
 }
@@ -76,10 +77,10 @@ bool world_step(struct world *w)
 
     ASSERT(!w->running);
     do {
-        if (w->heap_count == 0)
+        ev = event_next(w);
+        if (!ev)
             return false;
-        ev = w->heap[0];
-        event_unheap(w, ev);
+        event_unheap(ev);
         if (event_stale(ev)) {
             event_free(w, ev);
             ev = NULL;
@@ -116,7 +117,7 @@ static enum world_end run(struct world *w, uint64_t until_ns, bool (*unmet)(void
 {
     ASSERT(until_ns >= w->now_ns);
     w->stopped = false;
-    while (w->heap_count && w->heap[0]->due_ns <= until_ns) {
+    for (const struct event *ev; (ev = event_next(w)) != NULL && ev->due_ns <= until_ns;) {
         if (unmet && !unmet(ctx))
             return WORLD_END_STOPPED;
         if (!world_step(w))
@@ -126,7 +127,7 @@ static enum world_end run(struct world *w, uint64_t until_ns, bool (*unmet)(void
         if (limits_check(w) != WORLD_END_TIME)
             return limits_check(w);
     }
-    enum world_end end = w->heap_count ? WORLD_END_TIME : WORLD_END_IDLE;
+    enum world_end end = event_next(w) ? WORLD_END_TIME : WORLD_END_IDLE;
     if (w->now_ns < until_ns)
         w->now_ns = until_ns;
     return end;

@@ -33,8 +33,9 @@ enum { WORLD_PEER_MAX = 8 };
 
 struct event {
     uint64_t due_ns, tie, seq;
-    size_t heap_at;      /* 1-based; 0: not in the heap */
-    struct list waiting; /* in host.waiting */
+    struct event_heap *heap; /* valid if heap_at is not 0 */
+    size_t heap_at;          /* 1-based; 0: not in a heap */
+    struct list waiting;     /* in host.waiting */
     const char *kind;
     struct host *host;    /* NULL: an event of the world */
     uint64_t incarnation; /* 0: independent of incarnations */
@@ -43,6 +44,11 @@ struct event {
     void *ctx;
     uint64_t arg;
     void (*fn)(void); /* a callback of the caller; run casts it back */
+};
+
+struct event_heap {
+    struct event **events;
+    size_t count, cap;
 };
 
 struct lane {
@@ -97,9 +103,8 @@ struct world {
     struct world_config config;
     uint64_t now_ns, seq, events;
     uint64_t second, second_events; /* to detect a livelock */
-    struct event **heap;
-    size_t heap_count, heap_cap;
-    struct event *spare; /* free list, linked through ctx */
+    struct event_heap soon, later;  /* event.c */
+    struct event *spare;            /* free list, linked through ctx */
     struct prng schedule, net_prng, peer_prng, switch_prng;
     struct sim_peer_config peers[WORLD_PEER_MAX];
     size_t peer_count;
@@ -133,7 +138,8 @@ struct event *event_post_host(struct host *h, uint64_t after_ns, enum where wher
                               void (*run)(struct world *, const struct event *), void *ctx,
                               uint64_t arg);
 void event_cancel(struct world *w, struct event *ev); /* in the heap or in host.waiting */
-void event_unheap(struct world *w, struct event *ev); /* transferred to the caller */
+struct event *event_next(const struct world *w);      /* the earliest one; NULL: none */
+void event_unheap(struct event *ev);                  /* transferred to the caller */
 void event_reheap(struct world *w, struct event *ev); /* with its old tie: draws nothing */
 void event_push(struct world *w, struct event *ev);   /* with a new tie */
 void event_free(struct world *w, struct event *ev);
