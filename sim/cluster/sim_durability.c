@@ -158,7 +158,7 @@ static bool find_text(const uint8_t *data, size_t len, const char *text, size_t 
 {
     size_t n = strlen(text);
     for (size_t i = 0; i + n <= len; i++) {
-        if (memcmp(data + i, text, n) == 0) {
+        if (data[i] == (uint8_t)text[0] && memcmp(data + i, text, n) == 0) {
             *after = i + n;
             return true;
         }

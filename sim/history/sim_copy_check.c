@@ -3,15 +3,35 @@
  * at that time (oracles S6, B1, B2). */
 #include "sim_copy.h"
 #include "sim_epoch.h"
+#include <rq/util/assert.h>
+#include <stdlib.h>
 
 #define ULL unsigned long long
 
-static const struct sim_client_op *write_find(const struct sim_order *o, uint64_t number)
+struct writes {
+    const struct sim_client_op **by_number;
+    uint64_t number_max;
+};
+
+/* The caller frees by_number. */
+static struct writes writes_of(const struct sim_order *o)
 {
+    struct writes w = {.number_max = 0};
+
     for (size_t i = 0; i < o->count; i++)
-        if (sim_client_op_writes(o->client_ops[i].kind) && o->client_ops[i].number == number)
-            return &o->client_ops[i];
-    return NULL;
+        if (sim_client_op_writes(o->client_ops[i].kind) && o->client_ops[i].number > w.number_max)
+            w.number_max = o->client_ops[i].number;
+    w.by_number = calloc(w.number_max + 1, sizeof(*w.by_number));
+    ASSERT(w.by_number);
+    for (size_t i = o->count; i-- > 0;)
+        if (sim_client_op_writes(o->client_ops[i].kind))
+            w.by_number[o->client_ops[i].number] = &o->client_ops[i];
+    return w;
+}
+
+static const struct sim_client_op *write_find(const struct writes *w, uint64_t number)
+{
+    return number <= w->number_max ? w->by_number[number] : NULL;
 }
 
 /* Does this write set its key to a new value? values: the state before it. */
@@ -32,13 +52,13 @@ static void replay(const struct sim_client_op *d, int64_t *values)
 /* Checks that the copy contains a prefix of the ledger since a load, that no write in it began
  * after it was taken, and that it has the values of the keys at that point. For the time of an
  * earlier load the ledger may have fewer rows than the copy. */
-static bool is_prefix(struct sim *s, const struct sim_order *o, const struct sim_epoch *x,
-                      const struct sim_copy *c)
+static bool is_prefix(struct sim *s, const struct sim_order *o, const struct writes *w,
+                      const struct sim_epoch *x, const struct sim_copy *c)
 {
     int64_t values[SIM_ORDER_KEYS_MAX] = {0};
 
     for (size_t i = 0; i < c->rows; i++) {
-        const struct sim_client_op *d = write_find(o, c->ledger[i]);
+        const struct sim_client_op *d = write_find(w, c->ledger[i]);
         uint64_t there = i < x->rows ? o->ledger[x->base + i] : 0;
         bool differs = there ? there != c->ledger[i] : !o->forgets;
         if (differs || !d || d->invoke_ns > c->taken_ns) {
@@ -62,11 +82,11 @@ static bool is_prefix(struct sim *s, const struct sim_order *o, const struct sim
 }
 
 /* Checks that no write is missing that was acknowledged before the request. */
-static void check_acknowledged(struct sim *s, const struct sim_order *o, uint64_t from,
-                               const struct sim_copy *c)
+static void check_acknowledged(struct sim *s, const struct sim_order *o, const struct writes *w,
+                               uint64_t from, const struct sim_copy *c)
 {
     for (size_t i = from; i < o->rows && !s->result->violated; i++) {
-        const struct sim_client_op *d = o->ledger[i] ? write_find(o, o->ledger[i]) : NULL;
+        const struct sim_client_op *d = o->ledger[i] ? write_find(w, o->ledger[i]) : NULL;
         if (d && d->end == SIM_END_OK && d->kind != SIM_CLIENT_OP_QUEUED &&
             d->return_ns < c->complete_ns)
             sim_violate(s, c->oracle, "%s %llu lacks write %llu, which was acknowledged before",
@@ -76,11 +96,11 @@ static void check_acknowledged(struct sim *s, const struct sim_order *o, uint64_
 
 /* A write is in the copy exactly if its entry is not after the index. end: rows of the whole ledger
  * that the copy has. */
-static void check_index(struct sim *s, const struct sim_order *o, uint64_t end,
-                        const struct sim_copy *c)
+static void check_index(struct sim *s, const struct sim_order *o, const struct writes *w,
+                        uint64_t end, const struct sim_copy *c)
 {
     for (size_t i = 0; i < o->rows && !s->result->violated; i++) {
-        const struct sim_client_op *d = o->ledger[i] ? write_find(o, o->ledger[i]) : NULL;
+        const struct sim_client_op *d = o->ledger[i] ? write_find(w, o->ledger[i]) : NULL;
         if (!d || !d->committed_ns)
             continue;
         sim_evaluated(s, c->oracle);
@@ -94,6 +114,7 @@ static void check_index(struct sim *s, const struct sim_order *o, uint64_t end,
 void sim_copies_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs)
 {
     uint64_t newest = 0; /* of the copies that follow each other */
+    const struct writes w = writes_of(o);
 
     for (size_t i = 0; i < s->copies->count && !s->result->violated; i++) {
         const struct sim_copy *c = &s->copies->at[i];
@@ -103,14 +124,15 @@ void sim_copies_check(struct sim *s, const struct sim_order *o, const struct sim
             continue; /* of a load with an unknown result, which no other client observed */
         uint64_t end = x->base + (c->rows < x->rows ? c->rows : x->rows);
         sim_evaluated(s, c->oracle);
-        if (!is_prefix(s, o, x, c))
-            return;
-        check_acknowledged(s, o, end, c);
+        if (!is_prefix(s, o, &w, x, c))
+            break;
+        check_acknowledged(s, o, &w, end, c);
         if (c->index)
-            check_index(s, o, end, c);
+            check_index(s, o, &w, end, c);
         if (c->follows && end < newest)
             sim_violate(s, c->oracle, "%s %llu has %llu writes, and replaces a backup with %llu",
                         c->source, (ULL)c->number, (ULL)end, (ULL)newest);
         newest = c->follows ? end : newest;
     }
+    free((void *)w.by_number);
 }

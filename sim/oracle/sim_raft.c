@@ -570,11 +570,10 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     const struct raft *r = v->node ? node_raft(v->node) : NULL;
     struct raft_view view;
 
-    uint64_t calls = host_env_calls(v->host);
     /* A node that is shutting down first transfers its leadership, and it commits until then. */
-    if (!r || !(v->open || v->stopping) || calls == m->calls)
+    if (!r || !(v->open || v->stopping))
         return;
-    m->calls = calls;
+    m->calls = host_env_calls(v->host);
     m->leads_commit = false;
     raft_view_get(r, &view);
     if (!s->forming && (view.leader == 0 || view.transferring))
@@ -626,7 +625,8 @@ static void inspect_server(struct sim *s, struct sim_server *v)
 void sim_raft_inspect(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        inspect_server(s, &s->servers[i]);
+        if (host_env_calls(s->servers[i].host) != s->watch->nodes[i].calls)
+            inspect_server(s, &s->servers[i]);
 }
 
 /* ---- notifications of other files ------------------------------------------------------------ */
