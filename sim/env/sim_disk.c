@@ -1,6 +1,7 @@
 /* sim_disk.c — creates, copies and destroys a disk, and reads its content for the oracles. */
 #include "env/sim_disk_int.h"
 #include <rq/util/assert.h>
+#include <rq/util/crc.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -64,9 +65,9 @@ struct inode_map {
     const struct sim_inode **from;
     struct sim_inode **to;
     size_t count;
-    bool with_cache;
 };
 
+/* The copy has the durable content only. */
 static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
                                      const struct sim_inode *n)
 {
@@ -77,59 +78,100 @@ static struct sim_inode *clone_inode(struct sim_disk *d, struct inode_map *map,
             return map->to[i - 1];
     struct sim_inode *copy = disk_inode_new(d);
     copy->id = n->id;
-    copy->late_error = n->late_error;
-    copy->may_reload = n->may_reload;
     copy->changed = n->changed;
     copy->protected = n->protected;
-    if (map->with_cache)
-        content_share(&copy->cache, &n->cache);
     content_share(&copy->durable_copy, &n->durable_copy);
     map->from[map->count] = n;
     map->to[map->count++] = copy;
     return copy;
 }
 
-static struct sim_disk *clone_disk(const struct sim_disk *from, uint64_t seed, bool with_pending)
+/* Returns a disk with the directories of `from`, and an empty map for its inodes. */
+static struct sim_disk *clone_begin(const struct sim_disk *from, uint64_t seed, size_t inode_max,
+                                    struct inode_map *map)
 {
     struct sim_disk_config config = from->config;
     config.seed = seed;
     struct sim_disk *d = sim_disk_create(&config);
-    size_t max = 2 * from->entry_count + (with_pending ? from->pending_count : 0) + 1;
-    struct inode_map map = {calloc(max, sizeof(void *)), calloc(max, sizeof(void *)), 0,
-                            with_pending};
 
-    ASSERT(map.from && map.to);
+    *map = (struct inode_map){malloc((inode_max + 1) * sizeof(void *)),
+                              malloc((inode_max + 1) * sizeof(void *)), 0};
+    ASSERT(map->from && map->to);
     for (size_t i = 0; i < from->dir_count; i++)
         disk_dir_add(d, strdup(from->dirs[i]));
-    for (size_t i = 0; i < from->entry_count; i++) {
-        const struct sim_entry *en = &from->entries[i];
-        struct sim_entry *copy = disk_entry_make(d, en->path);
-        if (with_pending)
-            disk_entry_set(&copy->cache, clone_inode(d, &map, en->cache));
-        disk_entry_set(&copy->durable_copy, clone_inode(d, &map, en->durable_copy));
-    }
-    for (const struct list *l = from->pending.next; with_pending && l != &from->pending;
-         l = l->next) {
-        const struct sim_item *it = LIST_ENTRY(l, struct sim_item, in_disk);
-        (void)pending_copy(d, it, clone_inode(d, &map, it->inode));
-    }
-    d->inode_next = from->inode_next;
-    free((void *)map.from);
-    free((void *)map.to);
     return d;
+}
+
+static void clone_end(struct sim_disk *d, const struct sim_disk *from, struct inode_map *map)
+{
+    d->inode_next = from->inode_next;
+    free((void *)map->from);
+    free((void *)map->to);
 }
 
 struct sim_disk *sim_disk_clone(const struct sim_disk *from, uint64_t seed)
 {
-    return clone_disk(from, seed, true);
+    struct inode_map map;
+    struct sim_disk *d = clone_begin(from, seed, 2 * from->entry_count + from->pending_count, &map);
+
+    for (size_t i = 0; i < from->entry_count; i++) {
+        const struct sim_entry *en = &from->entries[i];
+        struct sim_entry *copy = disk_entry_make(d, en->path);
+        disk_entry_set(&copy->cache, clone_inode(d, &map, en->cache));
+        disk_entry_set(&copy->durable_copy, clone_inode(d, &map, en->durable_copy));
+    }
+    for (const struct list *l = from->pending.next; l != &from->pending; l = l->next) {
+        const struct sim_item *it = LIST_ENTRY(l, struct sim_item, in_disk);
+        (void)pending_copy(d, it, clone_inode(d, &map, it->inode));
+    }
+    for (size_t i = 0; i < map.count; i++) {
+        map.to[i]->late_error = map.from[i]->late_error;
+        map.to[i]->may_reload = map.from[i]->may_reload;
+        content_share(&map.to[i]->cache, &map.from[i]->cache);
+    }
+    clone_end(d, from, &map);
+    return d;
 }
 
-struct sim_disk *sim_disk_clone_synced(const struct sim_disk *from, uint64_t seed)
+static bool is_selected(const struct sim_entry *en, const struct sim_disk_filter *files)
 {
-    struct sim_disk *d = clone_disk(from, seed, false);
+    return en->durable_copy && (!files || files->accepts(files->ctx, en->path));
+}
 
+struct sim_disk *sim_disk_clone_synced(const struct sim_disk *from, uint64_t seed,
+                                       const struct sim_disk_filter *files)
+{
+    struct inode_map map;
+    struct sim_disk *d = clone_begin(from, seed, from->entry_count, &map);
+
+    for (size_t i = 0; i < from->entry_count; i++) {
+        const struct sim_entry *en = &from->entries[i];
+        if (is_selected(en, files))
+            disk_entry_set(&disk_entry_make(d, en->path)->durable_copy,
+                           clone_inode(d, &map, en->durable_copy));
+    }
+    clone_end(d, from, &map);
     sim_disk_power_cut_choose(d, NULL);
     return d;
+}
+
+uint64_t sim_disk_durable_version(const struct sim_disk *d, const struct sim_disk_filter *files)
+{
+    uint64_t version = 0;
+
+    for (size_t i = 0; i < d->dir_count; i++)
+        version = crc32c((uint32_t)version, d->dirs[i], strlen(d->dirs[i]));
+    for (size_t i = 0; i < d->entry_count; i++) {
+        const struct sim_entry *en = &d->entries[i];
+        if (!is_selected(en, files))
+            continue;
+        const struct sim_inode *n = en->durable_copy;
+        const uint64_t facts[] = {n->id, n->changed, n->protected, n->durable_copy.size};
+        const uint64_t name = crc32c(0, en->path, strlen(en->path));
+        version = prng_mix(version, name << 32 | crc32c(0, facts, sizeof(facts)));
+        version = prng_mix(version, content_version(&n->durable_copy));
+    }
+    return version;
 }
 
 struct sim_disk_config *sim_disk_config(struct sim_disk *d)

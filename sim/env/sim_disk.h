@@ -83,10 +83,21 @@ struct sim_disk *sim_disk_create(const struct sim_disk_config *c);
 void sim_disk_destroy(struct sim_disk *d); /* may be NULL; no file may be open */
 /* Returns a disk with the same content (cache, disk, pending). Pages are shared until one disk
  * writes them. Handles, locks, callbacks and armed counters are not copied; the random stream
- * starts from seed. The cost is proportional to the number of pages and pending items. */
+ * starts from seed. The cost is proportional to the number of files and pending items. */
 struct sim_disk *sim_disk_clone(const struct sim_disk *d, uint64_t seed);
-/* The same after a power failure that has lost all pending items. */
-struct sim_disk *sim_disk_clone_synced(const struct sim_disk *d, uint64_t seed);
+/* Selects files by their normalised path. */
+struct sim_disk_filter {
+    bool (*accepts)(const void *ctx, const char *path);
+    const void *ctx;
+};
+/* Like sim_disk_clone, but after a power failure that has lost all pending items. The clone has all
+ * directories, and the selected files; files NULL: all. */
+struct sim_disk *sim_disk_clone_synced(const struct sim_disk *d, uint64_t seed,
+                                       const struct sim_disk_filter *files);
+/* Returns a hash of the directories, and of the durable names, attributes and contents of the selected
+ * files. If it is unchanged, so is the result of sim_disk_clone_synced. The content is not read, so
+ * the value differs after a write of the same bytes, and between processes. */
+uint64_t sim_disk_durable_version(const struct sim_disk *d, const struct sim_disk_filter *files);
 /* May be changed at any time: quota, profile, faults, costs. */
 struct sim_disk_config *sim_disk_config(struct sim_disk *d);
 

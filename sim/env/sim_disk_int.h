@@ -23,9 +23,7 @@ struct sim_page {
     uint8_t bytes[SIM_PAGE_BYTES];
 };
 struct sim_content {
-    struct sim_page **pages; /* NULL: zeros. Only during a power failure there may be pages after
-                              * the end */
-    size_t page_cap;
+    struct sim_page_table *table; /* also shared until one copy changes it; NULL: only zeros */
     uint64_t size;
 };
 void content_fini(struct sim_content *m);
@@ -41,7 +39,8 @@ const uint8_t *content_page(const struct sim_content *m, size_t page); /* never 
 bool content_page_same(const struct sim_content *a, const struct sim_content *b, size_t page);
 bool content_range_equal(const struct sim_content *a, const struct sim_content *b, uint64_t offset,
                          uint64_t len);
-size_t content_page_end(const struct sim_content *m); /* one past the last page that is not NULL */
+/* Two contents with the same version have the same pages. */
+uint64_t content_version(const struct sim_content *m);
 
 /* ---- the disk -------------------------------------------------------------------------------- */
 

@@ -1,12 +1,20 @@
-/* sim_file_pages.c — file content in 4 KiB pages with reference counts. Cloning a disk copies only
- * pointers; a write copies one page. Only the disk calls it. */
+/* sim_file_pages.c — file content in 4 KiB pages with reference counts. Two contents share their table
+ * of pages; a write copies that table, and one page. Only the disk calls it. */
 #include "env/sim_blocks.h"
 #include "env/sim_disk_int.h"
 #include <rq/util/assert.h>
-#include <stdlib.h>
 #include <string.h>
 
+struct sim_page_table {
+    uint32_t refs;
+    uint64_t version;
+    size_t cap;
+    /* NULL: zeros. Only during a power failure there may be pages after the end of the file. */
+    struct sim_page *pages[];
+};
+
 static const uint8_t zeros[SIM_PAGE_BYTES];
+static uint64_t last_version; /* an allowed global: versions of different disks are compared */
 
 static void page_unref(struct sim_page *p)
 {
@@ -14,74 +22,110 @@ static void page_unref(struct sim_page *p)
         sim_block_free(p, sizeof(*p));
 }
 
-static void content_grow(struct sim_content *m, size_t pages)
+static size_t table_bytes(size_t cap)
 {
-    if (pages <= m->page_cap)
-        return;
-    size_t cap = m->page_cap ? m->page_cap : 8;
-    while (cap < pages)
+    return sizeof(struct sim_page_table) + cap * sizeof(struct sim_page *);
+}
+
+static size_t cap_of(const struct sim_content *m)
+{
+    return m->table ? m->table->cap : 0;
+}
+
+static struct sim_page *page_at(const struct sim_content *m, size_t page)
+{
+    return page < cap_of(m) ? m->table->pages[page] : NULL;
+}
+
+/* Gives m a table of its own with at least page_count places. */
+static void table_copy(struct sim_content *m, size_t page_count)
+{
+    struct sim_page_table *old = m->table;
+    size_t cap = old ? old->cap : 8;
+
+    while (cap < page_count)
         cap *= 2;
-    m->pages = realloc(m->pages, cap * sizeof(struct sim_page *));
-    ASSERT(m->pages);
-    memset(m->pages + m->page_cap, 0, (cap - m->page_cap) * sizeof(struct sim_page *));
-    m->page_cap = cap;
+    struct sim_page_table *copy = sim_block_must_zalloc(table_bytes(cap));
+    copy->refs = 1;
+    copy->cap = cap;
+    m->table = copy;
+    if (!old)
+        return;
+    memcpy(copy->pages, old->pages, old->cap * sizeof(struct sim_page *));
+    if (--old->refs == 0) {
+        sim_block_free(old, table_bytes(old->cap));
+        return;
+    }
+    for (size_t i = 0; i < old->cap; i++)
+        if (old->pages[i])
+            old->pages[i]->refs++;
+}
+
+/* Returns the place of a page in the table. Every change of a page must begin with this call. */
+static struct sim_page **place_own(struct sim_content *m, size_t page)
+{
+    if (page >= cap_of(m) || m->table->refs > 1)
+        table_copy(m, page + 1);
+    m->table->version = ++last_version;
+    return &m->table->pages[page];
+}
+
+/* p: may be NULL. */
+static void page_set(struct sim_content *m, size_t page, struct sim_page *p)
+{
+    if (page_at(m, page) == p)
+        return;
+    struct sim_page **place = place_own(m, page);
+    if (p)
+        p->refs++;
+    page_unref(*place);
+    *place = p;
 }
 
 void content_fini(struct sim_content *m)
 {
-    for (size_t i = 0; i < m->page_cap; i++)
-        page_unref(m->pages[i]);
-    free(m->pages);
+    if (m->table && --m->table->refs == 0) {
+        for (size_t i = 0; i < m->table->cap; i++)
+            page_unref(m->table->pages[i]);
+        sim_block_free(m->table, table_bytes(m->table->cap));
+    }
     memset(m, 0, sizeof(*m));
 }
 
 void content_share(struct sim_content *to, const struct sim_content *from)
 {
-    ASSERT(to->page_cap == 0);
-    content_grow(to, content_page_end(from));
-    for (size_t i = 0; i < to->page_cap && i < from->page_cap; i++) {
-        to->pages[i] = from->pages[i];
-        if (to->pages[i])
-            to->pages[i]->refs++;
-    }
-    to->size = from->size;
+    ASSERT(!to->table);
+    *to = *from;
+    if (to->table)
+        to->table->refs++;
+}
+
+uint64_t content_version(const struct sim_content *m)
+{
+    return m->table ? m->table->version : 0;
 }
 
 const uint8_t *content_page(const struct sim_content *m, size_t page)
 {
-    return page < m->page_cap && m->pages[page] ? m->pages[page]->bytes : zeros;
+    const struct sim_page *p = page_at(m, page);
+
+    return p ? p->bytes : zeros;
 }
 
 bool content_page_same(const struct sim_content *a, const struct sim_content *b, size_t page)
 {
-    return content_page(a, page) == content_page(b, page);
-}
-
-size_t content_page_end(const struct sim_content *m)
-{
-    size_t end = m->page_cap;
-    while (end > 0 && !m->pages[end - 1])
-        end--;
-    return end;
+    return page_at(a, page) == page_at(b, page);
 }
 
 void content_page_share(struct sim_content *to, const struct sim_content *from, size_t page)
 {
-    struct sim_page *p = page < from->page_cap ? from->pages[page] : NULL;
-
-    if (!p && page >= to->page_cap)
-        return;
-    content_grow(to, page + 1);
-    if (p)
-        p->refs++;
-    page_unref(to->pages[page]);
-    to->pages[page] = p;
+    page_set(to, page, page_at(from, page));
 }
 
 static uint8_t *page_own(struct sim_content *m, size_t page)
 {
-    content_grow(m, page + 1);
-    struct sim_page *p = m->pages[page];
+    struct sim_page **place = place_own(m, page), *p = *place;
+
     if (p && p->refs == 1)
         return p->bytes;
     struct sim_page *copy = sim_block_alloc(sizeof(*copy));
@@ -89,7 +133,7 @@ static uint8_t *page_own(struct sim_content *m, size_t page)
     copy->refs = 1;
     memcpy(copy->bytes, content_page(m, page), SIM_PAGE_BYTES);
     page_unref(p);
-    m->pages[page] = copy;
+    *place = copy;
     return copy->bytes;
 }
 
@@ -131,14 +175,12 @@ void content_resize(struct sim_content *m, uint64_t size)
 {
     size_t first_removed = (size_t)((size + SIM_PAGE_BYTES - 1) / SIM_PAGE_BYTES);
 
-    for (size_t i = first_removed; i < m->page_cap; i++) {
-        page_unref(m->pages[i]);
-        m->pages[i] = NULL;
-    }
+    for (size_t i = first_removed; i < cap_of(m); i++)
+        page_set(m, i, NULL);
     size_t tail = (size_t)(size % SIM_PAGE_BYTES);
     size_t last = (size_t)(size / SIM_PAGE_BYTES);
-    if (tail && last < m->page_cap && m->pages[last] &&
-        memcmp(m->pages[last]->bytes + tail, zeros, SIM_PAGE_BYTES - tail) != 0)
+    if (tail && page_at(m, last) &&
+        memcmp(content_page(m, last) + tail, zeros, SIM_PAGE_BYTES - tail) != 0)
         memset(page_own(m, last) + tail, 0, SIM_PAGE_BYTES - tail);
     m->size = size;
 }

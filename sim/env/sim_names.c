@@ -2,6 +2,7 @@
  *
  * The names are a sorted array of paths. Each has the inode that a process sees and the durable
  * one. Directories are a list of paths. */
+#include "env/sim_blocks.h"
 #include "env/sim_disk_int.h"
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -11,8 +12,7 @@
 
 struct sim_inode *disk_inode_new(struct sim_disk *d)
 {
-    struct sim_inode *n = calloc(1, sizeof(*n));
-    ASSERT(n);
+    struct sim_inode *n = sim_block_must_zalloc(sizeof(*n));
     n->id = d->inode_next++;
     list_init(&n->pending);
     return n;
@@ -26,7 +26,7 @@ void disk_inode_unref(struct sim_inode *n)
     ASSERT(list_empty(&n->pending) && n->handles == 0);
     content_fini(&n->cache);
     content_fini(&n->durable_copy);
-    free(n);
+    sim_block_free(n, sizeof(*n));
 }
 
 /* ---- paths ----------------------------------------------------------------------------------- */
@@ -86,6 +86,9 @@ void disk_dir_add(struct sim_disk *d, char *path)
 static size_t entry_place(const struct sim_disk *d, const char *path)
 {
     size_t lo = 0, hi = d->entry_count;
+
+    if (hi > 0 && strcmp(d->entries[hi - 1].path, path) < 0)
+        return hi; /* a clone gets its names in ascending order */
     while (lo < hi) {
         size_t mid = (lo + hi) / 2;
         if (strcmp(d->entries[mid].path, path) < 0)
@@ -162,6 +165,11 @@ void disk_event(struct sim_disk *d, enum sim_disk_event ev, const char *path, ui
 /* A file with two names counts once. */
 static bool is_second_name(const struct sim_disk *d, size_t at)
 {
+    const struct sim_entry *en = &d->entries[at];
+    const struct sim_inode *n = en->cache;
+
+    if (n->refs == (en->durable_copy == n ? 2U : 1U) + n->handles + n->pending_count)
+        return false; /* no reference is left for another name */
     for (size_t i = 0; i < at; i++)
         if (d->entries[i].cache == d->entries[at].cache)
             return true;

@@ -282,6 +282,45 @@ static void test_clone_shares_nothing_that_changes(void **state)
     sim_disk_destroy(d);
 }
 
+static bool is_named(const void *ctx, const char *path)
+{
+    return strcmp(path, ctx) == 0;
+}
+
+static void test_version_shows_each_durable_change_of_the_selected_files(void **state)
+{
+    const struct sim_disk_filter only_a = {is_named, "a"};
+    struct sim_disk *d = disk_new(1, SIM_DISK_WRITEBACK);
+    struct env *e = env_sim_create(d, 1);
+    struct env_file *f;
+    uint64_t size, versions[5];
+
+    (void)state;
+    sim_disk_file_put(d, "a", "one", 3);
+    versions[0] = sim_disk_durable_version(d, &only_a);
+    sim_disk_file_put(d, "b", "two", 3);
+    assert_true(sim_disk_durable_version(d, &only_a) == versions[0]);
+    struct sim_disk *clone = sim_disk_clone_synced(d, 2, &only_a);
+    assert_int_equal(sim_disk_durable_size(clone, "b", &size), ERR_NOT_FOUND);
+
+    assert_int_equal(env_file_open(e, "a", 0, &f), 0);
+    assert_int_equal(env_file_write(f, "six", 3, 0), 0);
+    versions[1] = sim_disk_durable_version(d, &only_a);
+    assert_int_equal(env_file_sync(f), 0);
+    versions[2] = sim_disk_durable_version(d, &only_a);
+    assert_int_equal(sim_disk_flip(d, "a", 1, 0), 0);
+    versions[3] = sim_disk_durable_version(d, &only_a);
+    env_file_close(f);
+    sim_disk_file_erase(d, "a");
+    versions[4] = sim_disk_durable_version(d, &only_a);
+    for (size_t i = 2; i < 5; i++)
+        assert_true(versions[i] != versions[i - 1]);
+    assert_true(sim_disk_durable_version(clone, NULL) == versions[0]);
+    env_sim_destroy(e);
+    sim_disk_destroy(clone);
+    sim_disk_destroy(d);
+}
+
 /* Random operations on the disk and on a plain array agree, and all-KEEP gives the cache. */
 static void test_cache_agrees_with_a_plain_model(void **state)
 {
@@ -377,6 +416,7 @@ int main(void)
         cmocka_unit_test(test_full_disk_refuses_and_recovers),
         cmocka_unit_test(test_rot_is_stable_and_seen_through_a_clean_cache),
         cmocka_unit_test(test_clone_shares_nothing_that_changes),
+        cmocka_unit_test(test_version_shows_each_durable_change_of_the_selected_files),
         cmocka_unit_test(test_cache_agrees_with_a_plain_model),
         cmocka_unit_test(test_scratch_runs_jobs_and_halts),
     };
