@@ -276,6 +276,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_D1:
     case SIM_T1:
     case SIM_T2:
+    case SIM_T3:
     case SIM_F1:
     case SIM_F2:
     case SIM_F3:

@@ -138,6 +138,7 @@ static void phase_faults(struct sim *s)
     sim_change_client_create(s);
     sim_permission_client_create(s);
     sim_tenants_create(s);
+    sim_sign_up_clients_create(s);
     sim_mounts_create(s);
     sim_applications_create(s);
     sim_leases_create(s);
@@ -198,6 +199,7 @@ static void finish(struct sim *s)
     sim_cluster_destroy(s);
     free(s->change_client);
     sim_permission_client_destroy(s);
+    sim_sign_up_clients_destroy(s);
     sim_tenants_destroy(s);
     sim_mounts_destroy(s);
     sim_applications_destroy(s);

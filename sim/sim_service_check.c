@@ -222,7 +222,7 @@ static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], ch
                    sim_store_has_one_clock(s, oldest.cluster);
     uint64_t index = by_time ? 0 : prng_range(rng, chosen.first, chosen.last);
     uint64_t ms = by_time ? prng_range(rng, oldest.first_ms, oldest.last_ms) : 0;
-    if (s->tenants && !by_time && prng_chance_ppm(rng, 500000)) /* their model has no past */
+    if (s->tenants && !by_time && prng_chance_ppm(rng, 300000)) /* only then are all names known */
         index = chosen.last;
     *before = by_time ? oldest : chosen;
     before->last = by_time ? before->last : index;
@@ -368,6 +368,8 @@ static void check_restore(struct sim *s, uint64_t last_row)
     if (continues && s->peers->store.continued_downloads == 0)
         sim_violate(s, SIM_B2, "%s has not continued its download after a restart", v->name);
     free(file);
+    if (!s->result->violated && s->tenants && copy.index != 0)
+        sim_tenants_check_past(v, copy.index);
     if (!s->result->violated)
         check_restored_tenants(v, leader, &before);
     v->more_flags = NULL;

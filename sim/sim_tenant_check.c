@@ -143,3 +143,66 @@ void sim_tenants_check_restored(struct sim_server *v, const struct catalog *orig
             (void)node_check_database(v, &x, &(struct file_seen){0});
     }
 }
+
+/* ---- a restore to an earlier index ----------------------------------------------------------- */
+
+/* Returns true if d had a row at the index, and was certainly not dropped before it. */
+static bool has_existed_at(const struct sim_database *d, uint64_t index)
+{
+    bool has_earlier_row = false, has_later_row = false;
+
+    for (uint32_t i = 0; i < d->rows; i++) {
+        has_earlier_row |= d->row_indexes[i] != 0 && d->row_indexes[i] <= index;
+        has_later_row |= d->row_indexes[i] > index;
+    }
+    return has_earlier_row && (has_later_row || (d->name && d->name->changes % 2 == 0));
+}
+
+/* Adds to *found a bit for each database of the model that the restored one with this name can be.
+ * Returns false if the node has not served the read. */
+static bool past_name_check(struct sim_server *v, const struct sim_name *n, uint64_t index,
+                            uint64_t *found)
+{
+    struct sim *s = v->sim;
+    const struct sim_tenant_model *m = s->tenants;
+    uint64_t fitting = 0;
+    char target[64];
+    int status = 0;
+
+    (void)snprintf(target, sizeof(target), "/databases/%s/db/query", n->text);
+    char *body = sim_single_request(s, v, "POST", target, SIM_TENANT_READ, 20 * ENV_S_NS, &status);
+    const bool served =
+        body && status == 200 && (!strstr(body, "\"error\"") || strstr(body, "no such table"));
+    for (const struct sim_database *d = m->databases; served && d < m->databases + m->count; d++) {
+        if (!sim_name_may_be_of(n, d) || !sim_database_fits_index(d, body, index))
+            continue;
+        fitting |= UINT64_C(1) << d->number;
+        sim_probe(s, SIM_PROBE_TENANT_PAST, d->rows > 0 && d->row_indexes[d->rows - 1] > index);
+    }
+    sim_evaluated(s, SIM_B2);
+    /* A late request can create a database that is not in the model. */
+    if (served && !fitting && !n->in_doubt)
+        sim_violate(s, SIM_B2, "%s is restored to index %llu with other rows: %.200s", n->text,
+                    (unsigned long long)index, body);
+    *found |= fitting;
+    free(body);
+    return served;
+}
+
+void sim_tenants_check_past(struct sim_server *v, uint64_t index)
+{
+    const struct sim_tenant_model *m = v->sim->tenants;
+    uint64_t found = 0;
+
+    for (const struct sim_name *n = m->names; n < m->names + SIM_NAMES_MAX; n++) {
+        if (!v->node || !v->open) /* it may crash once */
+            return;
+        if (catalog_find(node_catalog(v->node), slice_str(n->text)) &&
+            !past_name_check(v, n, index, &found))
+            return;
+    }
+    for (const struct sim_database *d = m->databases; d < m->databases + m->count; d++)
+        if (has_existed_at(d, index) && !(found >> d->number & 1))
+            sim_violate(v->sim, SIM_B2, "database %u is not restored with its rows of index %llu",
+                        d->number, (unsigned long long)index);
+}

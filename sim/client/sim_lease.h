@@ -1,5 +1,5 @@
-/* sim_lease — an application that must run once only, in seeds with services.leases. Its instances
- * compete for the lease with the logic of rq/client_lease.h (sim_lease_client.c). Its writers use their
+/* sim_lease — applications that must run once only, in seeds with services.leases. The instances of each
+ * compete for its lease with the logic of rq/client_lease.h (sim_lease_client.c). Writers use their
  * tokens, also outdated ones (sim_lease_writer.c, sim_page_client.c, sim_mount.c). */
 #ifndef SIM_LEASE_H
 #define SIM_LEASE_H
@@ -13,6 +13,7 @@ enum { SIM_INSTANCES = 3, SIM_LEASE_WRITERS = 2, SIM_TOKEN_HEADER_BYTES = 48 };
 /* All instances share a host, so those behind a proxy have the same one. */
 struct sim_instance {
     struct sim *sim;
+    struct sim_lease *wanted;
     struct client_lease lease;
     struct sim_server *server;
     bool has_proxy; /* the nodes see another port than its own */
@@ -35,15 +36,22 @@ struct sim_lease_writer {
     const struct sim_grant *grant; /* of the last request; NULL: it had no token */
     uint64_t sent_ns;
     uint64_t created_index; /* in the name of a database that may exist; 0: none */
-    bool drops;
+    enum { SIM_LEASED_CREATE, SIM_LEASED_WRITE, SIM_LEASED_DROP } step; /* for that database */
+};
+
+struct sim_lease {
+    uint32_t number; /* its position in sim_lease_names */
+    struct sim_instance instances[SIM_INSTANCES];
+    uint32_t instance_count;
+    const struct sim_grant *newest, *previous; /* of which an instance has learned; or NULL */
 };
 
 struct sim_leases {
     struct host *host;
     struct prng rng;
-    struct sim_instance instances[SIM_INSTANCES];
+    struct sim_lease at[SIM_LEASES]; /* mounts and scripts use the first */
+    uint32_t count;
     struct sim_lease_writer writers[SIM_LEASE_WRITERS];
-    const struct sim_grant *newest, *previous; /* of which an instance has learned; or NULL */
 };
 
 enum sim_instance_fault {
@@ -55,7 +63,7 @@ enum sim_instance_fault {
 };
 /* Between events. The instance continues, or starts again, after ms. */
 void sim_instance_disturb(struct sim_instance *x, enum sim_instance_fault fault, uint64_t ms);
-struct sim_instance *sim_lease_holder(struct sim *s); /* of the newest grant; NULL: none */
+struct sim_instance *sim_lease_holder(struct sim_lease *l); /* of the newest grant; NULL: none */
 
 /* Returns the grant for a write; NULL: there is none, also in a seed without leases. */
 const struct sim_grant *sim_lease_grant_draw(struct sim *s, struct prng *r);

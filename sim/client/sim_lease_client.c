@@ -1,4 +1,4 @@
-/* sim_lease_client.c — the instances of an application, and their faults (sim_lease.h). The transport
+/* sim_lease_client.c — the instances of the applications, and their faults (sim_lease.h). The transport
  * follows the rules in rq/client_lease.h. */
 #include "sim_lease.h"
 #include <rq/util/assert.h>
@@ -10,7 +10,8 @@ static void instance_start(struct sim_instance *x)
 {
     const uint64_t claim = prng_u64(&x->sim->programs.leases->rng) | 1;
 
-    ASSERT(client_lease_init(&x->lease, SIM_LEASE_NAME, "instance", claim) == 0);
+    ASSERT(client_lease_init(&x->lease, sim_lease_names[x->wanted->number], "instance", claim) ==
+           0);
     x->releases = false;
 }
 
@@ -25,15 +26,18 @@ static void conns_drop(struct sim_instance *x, bool also_current)
 
 static void granted(struct sim_instance *x)
 {
-    struct sim_leases *all = x->sim->programs.leases;
+    struct sim_lease *l = x->wanted;
     /* NULL if its leader has crashed before the catalog was inspected. */
     const struct sim_grant *g = sim_grants_find(x->sim, x->lease.token);
 
     x->was_disturbed = world_now_ns(x->sim->world) < x->resumes_ns;
-    if (!g || (all->newest && all->newest->index >= g->index))
+    if (g && g->lease != l->number)
+        sim_violate(x->sim, SIM_F2, "an instance of %s has got the token of %s",
+                    sim_lease_names[l->number], sim_lease_names[g->lease]);
+    if (!g || (l->newest && l->newest->index >= g->index))
         return;
-    all->previous = all->newest;
-    all->newest = g;
+    l->previous = l->newest;
+    l->newest = g;
 }
 
 static void lost(struct sim_instance *x)
@@ -55,8 +59,8 @@ static void replied(struct sim_instance *x, int status, struct slice body)
 
     env_timer_disarm(&x->timeout);
     client_lease_replied(&x->lease, world_now_ns(s->world), status, body);
-    world_trace(s->world, "instance %d at %s: status %d, state %d, grant %llu",
-                (int)(x - s->programs.leases->instances), x->server->name, status,
+    world_trace(s->world, "instance %d of %s at %s: status %d, state %d, grant %llu",
+                (int)(x - x->wanted->instances), x->lease.path, x->server->name, status,
                 (int)x->lease.state, (unsigned long long)x->lease.index);
     sim_evaluated(s, SIM_F3);
     if (x->lease.state == CLIENT_LEASE_HELD && was != CLIENT_LEASE_HELD)
@@ -166,50 +170,61 @@ void sim_instance_disturb(struct sim_instance *x, enum sim_instance_fault fault,
         instance_start(x);
 }
 
-struct sim_instance *sim_lease_holder(struct sim *s)
+struct sim_instance *sim_lease_holder(struct sim_lease *l)
 {
-    struct sim_leases *all = s->programs.leases;
-
-    for (struct sim_instance *x = all->instances; x < all->instances + SIM_INSTANCES; x++)
-        if (x->lease.state == CLIENT_LEASE_HELD && all->newest &&
-            x->lease.token == all->newest->token)
+    for (struct sim_instance *x = l->instances; x < l->instances + l->instance_count; x++)
+        if (x->lease.state == CLIENT_LEASE_HELD && l->newest && x->lease.token == l->newest->token)
             return x;
     return NULL;
 }
 
+/* All holders of one round get the same fault, so that their leases change at the same time. */
 static void fault_inject(void *ctx)
 {
     struct sim *s = ctx;
-    struct prng *r = &s->programs.leases->rng;
-    struct sim_instance *x = sim_lease_holder(s);
+    struct sim_leases *all = s->programs.leases;
+    struct prng *r = &all->rng;
     const enum sim_instance_fault fault =
         (enum sim_instance_fault)prng_below(r, SIM_INSTANCE_FAULTS);
+    uint32_t disturbed = 0;
 
     if (s->faults_over)
         return;
-    if (x)
+    for (struct sim_lease *l = all->at; l < all->at + all->count; l++) {
+        struct sim_instance *x = sim_lease_holder(l);
+        if (!x || (all->count > 1 && prng_chance_ppm(r, 350000)))
+            continue;
         sim_instance_disturb(x, fault, PICK(r, 0, 100, 1000, 1000, 6000));
+        disturbed++;
+    }
+    sim_probe(s, SIM_PROBE_LEASES_DISTURBED, disturbed > 1);
     world_after(s->world, prng_range(r, 1, FAULT_GAP_MS) * ENV_MS_NS, fault_inject, s);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
+
+static void instance_init(struct sim_instance *x, struct sim *s, struct env *e, struct sim_lease *l)
+{
+    x->sim = s;
+    x->wanted = l;
+    x->server = &s->servers[prng_below(&s->programs.leases->rng, s->plan.node_count)];
+    for (struct sim_instance_conn *c = x->conns; c < x->conns + CONNS; c++)
+        *c = (struct sim_instance_conn){
+            x, {.sim = s, .env = e, .ctx = c, .answered = answered, .broken = broken}};
+    instance_start(x);
+    env_timer_init(&x->timeout, e, timed_out, x);
+    env_timer_init(&x->pause, e, pause_ended, x);
+    env_timer_arm(&x->pause, 0);
+}
 
 static void boot(struct env *e, void *ctx)
 {
     struct sim *s = ctx;
     struct sim_leases *all = s->programs.leases;
 
-    for (struct sim_instance *x = all->instances; x < all->instances + SIM_INSTANCES; x++) {
-        x->sim = s;
-        x->server = &s->servers[prng_below(&all->rng, s->plan.node_count)];
-        for (struct sim_instance_conn *c = x->conns; c < x->conns + CONNS; c++)
-            *c = (struct sim_instance_conn){
-                x, {.sim = s, .env = e, .ctx = c, .answered = answered, .broken = broken}};
-        instance_start(x);
-        env_timer_init(&x->timeout, e, timed_out, x);
-        env_timer_init(&x->pause, e, pause_ended, x);
-        env_timer_arm(&x->pause, 0);
-    }
+    for (struct sim_lease *l = all->at; l < all->at + all->count; l++)
+        for (uint32_t i = 0; i < l->instance_count; i++)
+            instance_init(&l->instances[i], s, e, l);
 }
 
 void sim_leases_create(struct sim *s)
@@ -219,6 +234,12 @@ void sim_leases_create(struct sim *s)
     struct sim_leases *all = s->programs.leases = calloc(1, sizeof(*all));
     s->programs.grants = calloc(1, sizeof(*s->programs.grants));
     ASSERT(all && s->programs.grants);
+    /* Each instance always has a request open, so more of them would use up such limits. */
+    all->count = s->plan.connection_max || s->plan.limits.pending_count ? 1 : SIM_LEASES;
+    for (uint32_t i = 0; i < all->count; i++) {
+        all->at[i].number = i;
+        all->at[i].instance_count = i == 0 ? SIM_INSTANCES : 2;
+    }
     world_stream_init(s->world, &all->rng, "instances", 0);
     all->host = world_host_add(s->world, "instances", NULL);
     host_start(all->host, boot, s);
@@ -231,8 +252,9 @@ void sim_leases_destroy(struct sim *s)
 {
     struct sim_leases *all = s->programs.leases;
 
-    for (uint32_t i = 0; all && i < SIM_INSTANCES; i++)
-        sim_text_free(&all->instances[i].request);
+    for (uint32_t i = 0; all && i < all->count; i++)
+        for (uint32_t k = 0; k < SIM_INSTANCES; k++)
+            sim_text_free(&all->at[i].instances[k].request);
     for (uint32_t i = 0; all && i < SIM_LEASE_WRITERS; i++)
         sim_actor_fini(&all->writers[i].actor);
     free(all);

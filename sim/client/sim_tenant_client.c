@@ -131,6 +131,7 @@ static void operation_begin(struct sim_tenant *t)
     d->busy |= op < READ;
     d->name->changes += op == RENAME || op == DROP;
     d->was_renamed |= op == RENAME;
+    d->loads += op == LOAD;
     for (int i = 0; op == LOAD && i < LOADED_ROWS; i++)
         d->is_copied[d->rows_sent++] = true;
 }
@@ -172,12 +173,13 @@ static void read_build(struct sim_tenant *t)
 
 static void write_build(struct sim_tenant *t)
 {
+    static const char *const modes[] = {"write", "deferred", "concurrent", "exclusive"};
     struct sim_database *d = t->database;
 
     if (t->step == STEP_COMMIT || t->operation != TRANSACTION)
         d->rows_sent = d->rows + 1;
     if (t->operation == TRANSACTION && t->step == STEP_BEGIN) {
-        sim_text_add(&t->target, "/db/transaction%s", d->rows % 3 ? "" : "?mode=deferred");
+        sim_text_add(&t->target, "/db/transaction?mode=%s", modes[prng_below(&t->actor.rng, 4)]);
     } else if (t->step == STEP_COMMIT) {
         sim_text_add(&t->target, "/db/transaction/%s/commit?raft_index", t->transaction);
     } else if (t->operation == STREAM) {
@@ -345,7 +347,10 @@ static void change_done(struct sim_tenant *t, const char *body)
     sim_probe(t->actor.sim, SIM_PROBE_TENANT_LOAD, t->operation == LOAD);
     sim_probe(t->actor.sim, SIM_PROBE_TENANT_COMMIT, t->operation == TRANSACTION);
     d->index = index && !t->in_doubt ? strtoull(strchr(index, ':') + 1, NULL, 10) : 0;
+    if (t->operation >= WRITE)
+        d->row_indexes[d->rows] = d->index;
     d->rows = d->rows_sent;
+    d->loads += t->operation == LOAD;
     d->frozen |= t->operation == LOAD && t->in_doubt;
     d->busy = false;
     d->name->changes += t->operation <= DROP;

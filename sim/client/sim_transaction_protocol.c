@@ -29,7 +29,7 @@ static void stream_put(const struct sim_session *x, const char *sql, bool closes
                        struct sim_text *q)
 {
     const char *quote = x->handle[0] ? "\"" : "";
-    char body[BODY_MAX];
+    char body[BODY_MAX], target[64];
 
     if (x->socket) {
         socket_put(x, sql, q);
@@ -40,17 +40,18 @@ static void stream_put(const struct sim_session *x, const char *sql, bool closes
         "{\"baton\":%s%s%s,\"requests\":[{\"type\":\"execute\",\"stmt\":{\"sql\":\"%s\"}}%s]}",
         quote, x->handle[0] ? x->handle : "null", quote, sql,
         closes ? ",{\"type\":\"close\"}" : "");
+    (void)snprintf(target, sizeof(target), "%s/v2/pipeline", x->prefix);
     sim_text_truncate(q, 0);
-    sim_http_request_add(q, x->http, "POST", "/v2/pipeline", "", slice_str(body));
+    sim_http_request_add(q, x->http, "POST", target, "", slice_str(body));
 }
 
 static void transaction_put(const struct sim_session *x, const char *action, const char *header,
                             const char *body, struct sim_text *q)
 {
-    char target[SIM_HANDLE_MAX + 64];
+    char target[SIM_HANDLE_MAX + 96];
 
-    (void)snprintf(target, sizeof(target), "/db/transaction%s%s%s", x->handle[0] ? "/" : "",
-                   x->handle, action);
+    (void)snprintf(target, sizeof(target), "%s/db/transaction%s%s%s", x->prefix,
+                   x->handle[0] ? "/" : "", x->handle, action);
     sim_text_truncate(q, 0);
     sim_http_request_add(q, x->http, "POST", target, header, slice_str(body));
 }

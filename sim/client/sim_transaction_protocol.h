@@ -1,5 +1,6 @@
 /* sim_transaction_protocol — the requests and responses of transactions over several requests, in
- * both protocols: /db/transaction, and libSQL streams (Hrana). For sim_transaction_client.c. */
+ * both protocols: /db/transaction, and libSQL streams (Hrana). For sim_transaction_client.c and
+ * sim_sign_up_client.c. */
 #ifndef SIM_TRANSACTION_PROTOCOL_H
 #define SIM_TRANSACTION_PROTOCOL_H
 
@@ -16,6 +17,7 @@ enum sim_mode {
 
 struct sim_session {
     const struct sim_http_client *http;
+    char prefix[32]; /* of its paths, which names the database; not for a WebSocket */
     bool stream;
     bool socket; /* the stream is that of a WebSocket; its handle is not empty while that is open */
     char handle[SIM_HANDLE_MAX]; /* ID or baton; "": none */

@@ -34,8 +34,9 @@
  *      sim_operator_client.c         a client for the other endpoints and invalid requests, C17
  *      sim_change_client.c           a client that follows /db/changes
  *      sim_permission_client.c       a client with few permissions, and oracle A1
+ *      sim_sign_up_client.c          transactions in further databases, oracle T3
  *      sim_tenant_client.c           clients of further databases, oracles T1 and T2
- *      sim_lease_client.c            instances that compete for a lease, oracles F1–F3
+ *      sim_lease_client.c            instances that compete for leases, oracles F1–F3
  *      sim_single_request.c          single requests of the checks
  *      sim_http_client.c             HTTP over simulated streams
  *      sim_epoch.c                   divides the ledger at each load of a database
@@ -489,6 +490,11 @@ void sim_tenants_check_final(struct sim *s);
 /* v was restored from a backup that has all changes of this catalog and its databases. */
 struct catalog;
 void sim_tenants_check_restored(struct sim_server *v, const struct catalog *original);
+void sim_tenants_check_past(struct sim_server *v, uint64_t index); /* v was restored to it */
+
+/* sim_sign_up_client.c */
+void sim_sign_up_clients_create(struct sim *s);  /* after the tenants */
+void sim_sign_up_clients_destroy(struct sim *s); /* before them */
 
 /* sim_databases.c */
 void sim_databases_note_change(struct sim *s, uint64_t id, uint64_t index);

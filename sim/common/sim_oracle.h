@@ -62,6 +62,7 @@
     X(C20, "the snapshot of an application is a committed state, and its pages do not change")     \
     X(T1, "each database has the name and the rows of its model")                                  \
     X(T2, "no data, key, event or error text of one database appears in another")                  \
+    X(T3, "sign-ups in further databases are atomic and serializable, and keep their ids")         \
     X(F1, "no write with the token of a lease follows the end of its grant")                       \
     X(F2, "all nodes have the same grants, and accept a token while its grant is in force")        \
     X(F3, "a lease stays with a live holder, and otherwise moves in bounded time")                 \

@@ -45,9 +45,14 @@
     X(LEASE_MOUNT_COMMIT, "lease: a holder commits on a mount")                                    \
     X(LEASE_MOUNT_FENCED, "lease: the COMMIT of a former holder fails on a mount")                 \
     X(LEASE_IMPORT, "lease: a holder imports a file")                                              \
+    X(LEASE_FENCED_NAMED, "lease: SQL of a former holder is refused in a further database")        \
+    X(LEASES_DISTURBED, "lease: the holders of several leases fail at once")                       \
     X(TENANT_FORK, "client: a database is forked")                                                 \
     X(TENANT_LOAD, "client: a file is loaded into a further database")                             \
     X(TENANT_COMMIT, "client: a transaction commits in a further database")                        \
+    X(TENANT_SIGN_UP, "client: a sign-up commits in a further database")                           \
+    X(TENANT_CONFLICT, "client: a sign-up gets a conflict in a further database")                  \
+    X(TENANT_PAST, "sim: further databases are restored to an index before their last row")        \
     X(STREAM_COMMIT, "client: a libSQL stream commits")
 enum sim_probe {
 #define SIM_PROBE_ENUM_(name, text) SIM_PROBE_##name,

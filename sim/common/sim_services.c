@@ -49,8 +49,8 @@ void sim_services_draw(struct sim_plan *p)
         x->start = (enum sim_start)prng_below(&r, SIM_START_COUNT);
     x->keeps_join = prng_chance_ppm(&r, 300000);
     x->auth = prng_chance_ppm(&r, 250000);
-    const uint64_t lease_fifths = p->mount_count > 0 ? 2 : 1; /* otherwise few seeds have both */
-    x->leases = prng_mix(p->world.seed, 0x6c656173U) % 5 < lease_fifths;
+    const uint64_t of_twenty = p->mount_count > 0 ? 10 : 5; /* otherwise few seeds have both */
+    x->leases = prng_mix(p->world.seed, 0x6c656173U) % 20 < of_twenty;
     x->otlp = prng_chance_ppm(&r, 50000);
     x->sink = (enum sim_sink)PICK(&r, SIM_SINK_WEBHOOK, SIM_SINK_WEBHOOK, SIM_SINK_WEBHOOK,
                                   SIM_SINK_STDOUT, SIM_SINK_STREAM_ONLY);

@@ -93,10 +93,10 @@ static void channel_wake(void *ctx, const void *channel)
 
 /* ---- in seeds with a lease: what the supervisor of --single does ----------------------------- */
 
-/* The instances of sim_lease.h compete for the lease, and most of their grants count as this host's. */
+/* The instances of sim_lease.h compete for leases, and most grants of the first count as this host's. */
 static const struct sim_grant *grant_due(const struct sim_mount *m)
 {
-    const struct sim_grant *newest = m->sim->programs.leases->newest;
+    const struct sim_grant *newest = m->sim->programs.leases->at[0].newest;
 
     if (m->sim->stop_clients) /* the instances have stopped */
         return NULL;

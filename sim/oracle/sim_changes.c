@@ -210,7 +210,8 @@ void sim_changes_take_of_tenant(struct sim *s, const char *name, uint64_t id, co
         } else if (sim_raft_committed_ns(s, index) == 0) {
             sim_violate(s, SIM_S7, "%s got entry %llu before it was committed", consumer,
                         (ULL)index);
-        } else if (in_model && text_is(event, "op", "INSERT")) {
+        } else if (in_model && text_is(event, "op", "INSERT") &&
+                   text_is(event, "table", "ledger")) {
             tenant_row_take(s, t, in_model, number_of(event, "new_row_id"), index);
         }
     }

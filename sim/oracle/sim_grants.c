@@ -4,8 +4,12 @@
 #include <rq/util/clamp.h>
 #include <rq/util/text.h>
 #include <rq/wire/lease.h>
+#include <string.h>
 
 #define ULL unsigned long long
+
+/* Each name is a prefix of another, or has one. */
+const char *const sim_lease_names[SIM_LEASES] = {"app", "app-2", "ap"};
 
 const struct sim_grant sim_grant_of_standby = {.token = WIRE_LEASE_NEVER_GRANTED, .end_index = 1};
 
@@ -48,19 +52,30 @@ static void databases_check(struct sim *s, const struct catalog *c, const struct
     }
 }
 
-static void catalog_inspect(struct sim *s, const struct sim_server *v, const struct catalog *c)
+/* Not catalog_leases_find, which is under test. Returns NULL if the lease is free. */
+static const struct wire_lease *lease_of(const struct catalog *c, uint32_t lease)
+{
+    for (uint32_t i = 0; i < c->leases.count; i++)
+        if (strcmp(c->leases.at[i].stored.name, sim_lease_names[lease]) == 0)
+            return &c->leases.at[i].stored;
+    return NULL;
+}
+
+static void lease_inspect(struct sim *s, const struct sim_server *v, const struct catalog *c,
+                          uint32_t lease)
 {
     struct sim_grants *all = s->programs.grants;
-    const struct catalog_lease *l = catalog_leases_find(&c->leases, slice_str(SIM_LEASE_NAME));
-    const uint64_t token = l ? l->stored.grant.token : 0;
+    const struct wire_lease *l = lease_of(c, lease);
+    const uint64_t token = l ? l->grant.token : 0;
 
-    sim_evaluated(s, SIM_F2);
     if (l && !sim_grants_find(s, token)) {
         ASSERT(all->count < SIM_GRANTS_MAX);
         all->at[all->count++] = (struct sim_grant){
-            .token = token, .index = l->stored.index, .cluster_id = l->stored.grant.cluster_id};
+            .lease = lease, .token = token, .index = l->index, .cluster_id = l->grant.cluster_id};
     }
     for (struct sim_grant *g = all->at; g < all->at + all->count; g++) {
+        if (g->lease != lease)
+            continue;
         if (g->token == token) {
             g->last_index = max_u64(g->last_index, c->index);
         } else if (c->index >= g->index && (g->end_index == 0 || c->index < g->end_index)) {
@@ -73,6 +88,19 @@ static void catalog_inspect(struct sim *s, const struct sim_server *v, const str
                         (ULL)g->index, (ULL)g->end_index, (ULL)g->last_index);
         databases_check(s, c, g);
     }
+}
+
+static void catalog_inspect(struct sim *s, const struct sim_server *v, const struct catalog *c)
+{
+    uint32_t held = 0;
+
+    sim_evaluated(s, SIM_F2);
+    for (uint32_t lease = 0; lease < SIM_LEASES; lease++) {
+        held += lease_of(c, lease) != NULL;
+        lease_inspect(s, v, c, lease);
+    }
+    if (held != c->leases.count)
+        sim_violate(s, SIM_F2, "%s has %u records for %u leases", v->name, c->leases.count, held);
 }
 
 void sim_grants_inspect(struct sim *s)

@@ -1,16 +1,19 @@
-/* sim_grants — the grants of the simulated application's lease, as the catalogs of the nodes have shown
+/* sim_grants — the grants of the simulated applications' leases, as the catalogs of the nodes have shown
  * them: oracles F1 and F2. */
 #ifndef SIM_GRANTS_H
 #define SIM_GRANTS_H
 
 #include "sim_int.h"
 
-#define SIM_LEASE_NAME "app"
+enum { SIM_LEASES = 3 };
+extern const char *const sim_lease_names[SIM_LEASES];
+
 /* With the index of a grant, it is the name of a database that is created with that grant's token. */
 #define SIM_LEASED_PREFIX "leased-"
 enum { SIM_GRANTS_MAX = 4096 };
 
 struct sim_grant {
+    uint32_t lease; /* its position in sim_lease_names */
     uint64_t token, index, cluster_id;
     uint64_t last_index; /* of the newest catalog that had it */
     uint64_t end_index;  /* of the oldest later one that lacked it; 0: there is none */

@@ -81,21 +81,47 @@ void sim_tenants_check_default(struct sim *s, struct slice file)
         sim_violate(s, SIM_T2, "the file of `default` has the mark of database %d", mark);
 }
 
+struct rows {
+    uint8_t marks[SIM_TENANT_ROWS_MAX + 1];
+    uint32_t count;
+};
+
+static struct rows rows_parse(const char *text)
+{
+    struct slice rest = slice_str(text);
+    struct rows rows = {.count = 0};
+
+    for (int mark; rows.count < sizeof(rows.marks) && (mark = mark_take(&rest)) >= 0;)
+        rows.marks[rows.count++] = (uint8_t)mark;
+    return rows;
+}
+
+static bool begins_with(const struct sim_database *d, const struct rows *rows)
+{
+    return rows->count <= d->rows_sent && memcmp(rows->marks, d->marks, rows->count) == 0;
+}
+
 void sim_visit_check_rows(struct sim *s, const struct sim_visit *x, const char *text)
 {
     const struct sim_tenant_model *m = s->tenants;
     const uint32_t least = sim_visit_is_exact(x) ? x->rows : 0;
-    struct slice rest = slice_str(text);
-    uint8_t marks[SIM_TENANT_ROWS_MAX + 1];
-    uint32_t rows = 0;
+    const struct rows rows = rows_parse(text);
 
     sim_evaluated(s, SIM_T1);
-    for (int mark; rows < sizeof(marks) && (mark = mark_take(&rest)) >= 0;)
-        marks[rows++] = (uint8_t)mark;
     for (const struct sim_database *d = m->databases; d < m->databases + m->count; d++)
-        if (may_reach(x, d) && rows >= least && rows <= d->rows_sent &&
-            memcmp(marks, d->marks, rows) == 0)
+        if (may_reach(x, d) && rows.count >= least && begins_with(d, &rows))
             return;
     sim_violate(s, SIM_T1, "database %u (%s) has %u to %u rows, but a read finds %u: %.200s",
-                x->database->number, x->name->text, least, x->database->rows_sent, rows, text);
+                x->database->number, x->name->text, least, x->database->rows_sent, rows.count,
+                text);
+}
+
+bool sim_database_fits_index(const struct sim_database *d, const char *text, uint64_t index)
+{
+    const struct rows rows = rows_parse(text);
+
+    for (uint32_t i = 0; i < d->rows; i++)
+        if (d->row_indexes[i] != 0 && (d->row_indexes[i] <= index) != (i < rows.count))
+            return false;
+    return begins_with(d, &rows);
 }

@@ -11,6 +11,7 @@
 #include "sim_text.h"
 
 enum { SIM_DATABASES_MAX = 64, SIM_NAMES_MAX = 128, SIM_TENANT_ROWS_MAX = 100 };
+enum { SIM_SIGN_UP_CLIENTS = 2 };
 
 #define SIM_COUNTER_DATABASE "counter" /* of the applications; it is not in the model */
 #define SIM_TENANT_MARK_START "tenant@"
@@ -30,10 +31,12 @@ struct sim_database {
     uint32_t rows, rows_sent; /* acknowledged; the most that it can have */
     uint8_t marks[SIM_TENANT_ROWS_MAX];
     bool is_copied[SIM_TENANT_ROWS_MAX]; /* the row came by a fork or a load, so it has no event */
-    bool was_renamed;                    /* or a request for that was sent */
-    uint64_t index;                      /* of the entry with its last row; 0: not known */
-    bool busy;                           /* a tenant changes it */
-    bool frozen;                         /* a load may arrive again, and would remove later rows */
+    uint64_t row_indexes[SIM_TENANT_ROWS_MAX]; /* of the entries that wrote them; 0: not known */
+    uint32_t loads;                            /* counts their starts and their ends */
+    bool was_renamed;                          /* or a request for that was sent */
+    uint64_t index;                            /* of the entry with its last row; 0: not known */
+    bool busy;                                 /* a tenant changes it */
+    bool frozen; /* a load may arrive again, and would remove later rows */
 };
 
 struct sim_tenant_model {
@@ -41,6 +44,7 @@ struct sim_tenant_model {
     struct sim_database databases[SIM_DATABASES_MAX];
     uint32_t count;
     struct sim_tenant *tenants[SIM_TENANTS_MAX];
+    struct sim_sign_up_client *sign_up_clients[SIM_SIGN_UP_CLIENTS];
 };
 
 /* What was known when a request was sent. */
@@ -65,5 +69,7 @@ bool sim_visit_is_exact(const struct sim_visit *x);
 void sim_visit_check_marks(struct sim *s, const struct sim_visit *x, struct slice bytes);
 /* T1: the marks in the text are all rows of a state that the request may see. */
 void sim_visit_check_rows(struct sim *s, const struct sim_visit *x, const char *text);
+/* Returns true if the marks in the text can be all rows that d had at this index. */
+bool sim_database_fits_index(const struct sim_database *d, const char *text, uint64_t index);
 
 #endif

@@ -20,32 +20,38 @@ static void plan(struct sim_plan *p)
         p->nodes[i].leaves = false;
 }
 
+/* The scripts disturb the holders of this lease. The other leases must not move. */
+static struct sim_lease *lease_of(struct sim *s)
+{
+    return &s->programs.leases->at[0];
+}
+
 /* Returns NULL after a violation. */
 static struct sim_instance *holder_await(struct sim_script *g)
 {
     sim_script_pass_ms(g, SETTLE_MS);
-    if (sim_script_leader(g) && !sim_lease_holder(g->sim))
+    if (sim_script_leader(g) && !sim_lease_holder(lease_of(g->sim)))
         sim_violate(g->sim, SIM_F3, "no instance has the lease");
-    return g->sim->result->violated ? NULL : sim_lease_holder(g->sim);
+    return g->sim->result->violated ? NULL : sim_lease_holder(lease_of(g->sim));
 }
 
 static void proxies_set(struct sim *s, bool has_proxy)
 {
     for (uint32_t i = 0; i < SIM_INSTANCES; i++)
-        s->programs.leases->instances[i].has_proxy = has_proxy;
+        lease_of(s)->instances[i].has_proxy = has_proxy;
 }
 
 static void require_move(struct sim_script *g, enum sim_instance_fault fault, uint64_t limit_ms,
                          const char *cause)
 {
-    struct sim_instance *x = sim_lease_holder(g->sim);
-    const struct sim_grant *before = g->sim->programs.leases->newest;
+    struct sim_instance *x = sim_lease_holder(lease_of(g->sim));
+    const struct sim_grant *before = lease_of(g->sim)->newest;
 
     if (!x)
         return;
     sim_instance_disturb(x, fault, limit_ms);
     sim_script_pass_ms(g, limit_ms);
-    if (g->sim->programs.leases->newest == before)
+    if (lease_of(g->sim)->newest == before)
         sim_violate(g->sim, SIM_F3, "no standby has the lease %llu ms after %s",
                     (unsigned long long)limit_ms, cause);
 }
@@ -112,7 +118,7 @@ static void outage_play(struct sim_script *g, uint32_t servers, enum outage kind
 
 static bool has_stayed(struct sim_script *g, const char *cause)
 {
-    if (holder_await(g) && g->sim->programs.grants->count > 1)
+    if (holder_await(g) && g->sim->programs.grants->count > SIM_LEASES)
         sim_violate(g->sim, SIM_F3, "a live holder has lost the lease by %s", cause);
     return !g->sim->result->violated;
 }
@@ -141,7 +147,7 @@ static void stays_play(struct sim_script *g, struct sim_server *leader)
         return;
     for (int fault = SIM_INSTANCE_PAUSE; fault <= SIM_INSTANCE_PROXY_STOP; fault++) {
         for (uint32_t i = 0; i < SIM_INSTANCES; i++) { /* the holder returns last */
-            struct sim_instance *y = &s->programs.leases->instances[i];
+            struct sim_instance *y = &lease_of(s)->instances[i];
             sim_instance_disturb(y, (enum sim_instance_fault)fault, OUTAGE_MS - (y == x ? 0 : 200));
         }
         sim_script_pass_ms(g, OUTAGE_MS);
@@ -164,7 +170,7 @@ static const struct sim_scenario lease_stays = {
 /* Returns the grant with whose token the request was sent. */
 static const struct sim_grant *ask_with_token(struct sim *s, struct sim_server *v, const char *body)
 {
-    const struct sim_grant *grant = s->programs.leases->newest;
+    const struct sim_grant *grant = lease_of(s)->newest;
     char header[SIM_TOKEN_HEADER_BYTES];
     struct sim_text q = {0};
 
