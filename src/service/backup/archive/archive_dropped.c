@@ -89,7 +89,8 @@ int archive_dropped_find(struct archive_access *a, struct archive_dropped *d, st
         if (m->base >= end)
             continue;
         rc = section_search(a, &c, m, d, end, why);
-        end = m->base;
+        /* A database that was dropped during a snapshot has its content only in an earlier one. */
+        end = min_u64(end, m->last);
     }
     mem_free(c.at);
     if (rc != 0 || d->index != 0)
