@@ -322,6 +322,8 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
              bool_text(!x->omits_export));
     if (x->part_bytes != 0)
         text_add(p, "\"archive_piece_size\":%u,", 2 * x->part_bytes);
+    if (x->grace_ms != 0)
+        text_add(p, "\"archive_grace_period\":\"%ums\",", x->grace_ms);
     if (x->verify_ms != 0)
         text_add(p, "\"verify_interval\":\"%ums\",", x->verify_ms);
     if (x->store == SIM_STORE_S3) {

@@ -50,7 +50,7 @@ struct sim_services {
     bool faults_at_start; /* while the cluster forms and restores its backup */
     bool keeps_join;      /* members restart with -join */
     bool auth, otlp;
-    bool leases; /* the instances of an application compete for one */
+    bool leases; /* the instances of applications compete for them */
 
     enum sim_store_kind store; /* NONE: no -auto-backup */
     enum sim_keys keys;
@@ -60,6 +60,7 @@ struct sim_services {
     bool omits_export;       /* only for scripts whose database lacks the tables that B1 checks */
     bool vacuum, compress, timestamp, archive, encrypts;
     uint32_t backup_ms, archive_ms, archive_snapshot_ms, retention_ms;
+    uint32_t grace_ms;   /* 0: the default */
     uint32_t verify_ms;  /* 0: the default */
     bool lacks_identity; /* with encrypts: the nodes have no private key */
     uint32_t part_bytes; /* of uploads to S3; 0: the default */

@@ -113,14 +113,26 @@ static void raw_send(struct sim_player *p)
     }
 }
 
+static bool names_database(const char *request)
+{
+    const char *path = request + strcspn(request, "/");
+
+    return strncmp(path, "/databases", strlen("/databases")) == 0 ||
+           strncmp(path, "/v1/namespaces", strlen("/v1/namespaces")) == 0 ||
+           strstr(request, "X-Namespace: ");
+}
+
 static void request_send(struct sim_player *p)
 {
     struct sim_text body = {0}, omitted = {0};
-    const char *text = line_split(p);
+    const char *text = line_split(p), *lease = sim_word_skip(p->line.data, "lease");
     char length[24];
 
     connection_prepare(p);
-    sim_notation_bytes(p->line.data, &p->request);
+    if (lease)
+        sim_player_lease_encode(p, lease, &p->request, &body);
+    else
+        sim_notation_bytes(p->line.data, &p->request);
     sim_text_add(&p->request, " HTTP/1.1\r\n%s",
                  sim_text_str(p->headers.len ? &p->headers : &p->always));
     sim_text_truncate(&p->headers, 0);
@@ -138,6 +150,8 @@ static void request_send(struct sim_player *p)
             break;
         }
     }
+    if (p->database.len > 0 && !names_database(p->request.data))
+        sim_text_add(&p->request, "X-Namespace: %s\r\n", p->database.data);
     (void)snprintf(length, sizeof(length), "%zu", body.len);
     const char *const defaults[][2] = {{"Host: ", p->connection->server->api_addr},
                                        {"Accept: ", "*/*"},
@@ -244,6 +258,8 @@ static bool response_matches(struct sim_player *p, uint64_t end_ns)
     const char *statuses = line_take(p), *text = line_split(p);
     if (text)
         sim_text_put(&body, slice_str(text));
+    if (text && sim_word_skip(text, "lease"))
+        sim_player_lease_decode(&r->body);
     const bool holds = whole && line_lists(statuses, status) && properties_hold(p, &body);
     const bool matches =
         holds &&
@@ -292,7 +308,7 @@ static void lines_play(struct sim_player *p)
             continue;
         if (isdigit(*line))
             response_expect(p, start);
-        else if (isupper(*line))
+        else if (isupper(*line) || sim_word_skip(line, "lease"))
             request_send(p);
         else if (sim_word_skip(line, "raw"))
             raw_send(p);
@@ -397,6 +413,7 @@ void sim_player_init(struct sim_player *p, struct sim *s, const char *stage)
 {
     *p = (struct sim_player){.sim = s, .stage = stage, .path = stage};
     world_stream_init(s->world, &p->rng, "player", 0);
+    sim_names_set(&p->names, slice_str("database"), slice_str(WIRE_DEFAULT_DATABASE));
 }
 
 void sim_player_fini(struct sim_player *p)
@@ -406,6 +423,9 @@ void sim_player_fini(struct sim_player *p)
     exchange_end(p, true);
     sim_names_free(&p->names);
     sim_text_free(&p->flags);
+    sim_text_free(&p->database);
+    if (p->copy)
+        sim_disk_destroy(p->copy);
     sim_text_free(&p->line);
     sim_text_free(&p->headers);
     sim_text_free(&p->request);

@@ -1,6 +1,7 @@
 /* sim_exchange — plays exchanges: requests, faults and the expected responses, as text (oracle
  * C18). README.md describes the format. sim_exchange.c reads the lines, sends the requests and
- * compares the responses; sim_exchange_command.c has the lines that act on the cluster. */
+ * compares the responses; sim_exchange_command.c has the lines that act on the cluster,
+ * sim_exchange_store.c those for the object store, and sim_exchange_lease.c the messages about leases. */
 #ifndef SIM_EXCHANGE_H
 #define SIM_EXCHANGE_H
 
@@ -23,6 +24,9 @@ struct sim_player {
     struct sim_server *self; /* gets requests without "to"; NULL: any server that runs */
     struct sim_text flags;   /* of the last "launch" */
     const char *flag_list[16];
+    struct sim_disk *copy;    /* of the stranger's disk; NULL: none */
+    struct sim_text database; /* of the requests that name none; empty: `default` */
+    uint64_t lease_serial;    /* of the last request about a lease */
 
     const char *path, *text; /* of the file */
     const char *next;        /* its next line */
@@ -67,5 +71,17 @@ uint64_t sim_player_number(const struct sim_player *p, const char *name); /* 0: 
 bool sim_player_command(struct sim_player *p, const char *line);
 /* Returns what follows the first word of the line; NULL: it begins with another word. */
 const char *sim_word_skip(const char *line, const char *word);
+
+/* ---- sim_exchange_store.c -------------------------------------------------------------------- */
+
+void sim_player_store_command(struct sim_player *p, const char *text); /* after the word "store" */
+
+/* ---- sim_exchange_lease.c -------------------------------------------------------------------- */
+
+/* Appends the request line and the body for the text after the word "lease". */
+void sim_player_lease_encode(struct sim_player *p, const char *text, struct sim_text *line,
+                             struct sim_text *body);
+/* Replaces the body of a response by its text, unless it is no reply about a lease. */
+void sim_player_lease_decode(struct sim_text *body);
 
 #endif

@@ -5,6 +5,7 @@
 #include "sim_peers.h"
 #include "sim_slow.h"
 #include <openssl/evp.h>
+#include <rq/daemon.h>
 #include <rq/util/assert.h>
 #include <stdlib.h>
 
@@ -144,6 +145,45 @@ static void server_stop(struct sim_player *p, const char *role)
     (void)sim_go(p->sim, SETTLE_S * ENV_S_NS, is_down);
 }
 
+static void waits_skip(struct env *e, void *ctx)
+{
+    struct sim_server *v = ctx;
+
+    (void)e;
+    if (v->daemon)
+        daemon_stop_skip_waits(v->daemon);
+}
+
+static void server_signal(struct sim_player *p, const char *role)
+{
+    struct sim_server *v = sim_player_server(p, role);
+
+    v->stays_down = true;
+    if (v->stopping)
+        host_post(v->host, 0, waits_skip, v);
+    else
+        sim_server_stop(v);
+    time_pass(p, "0.001s");
+}
+
+static void exit_expect(struct sim_player *p, const char *text)
+{
+    const uint64_t began_ns = world_now_ns(p->sim->world);
+    const char *range = text;
+    char got[48];
+
+    p->sim->watched = sim_player_server(p, text);
+    (void)word_take(&range);
+    const uint64_t most_ns = sim_player_duration(range + strcspn(range, " "));
+    const bool exits = is_down(p->sim) || sim_go(p->sim, most_ns, is_down);
+    const uint64_t ns = world_now_ns(p->sim->world) - began_ns;
+    (void)snprintf(got, sizeof(got), "%s after %.3f s", exits ? "it" : "none", (double)ns / 1e9);
+    sim_evaluated(p->sim, SIM_C18);
+    if (!exits || ns < sim_player_duration(range))
+        sim_player_fail(p, "the exit", text, got);
+    (void)sim_go(p->sim, SETTLE_S * ENV_S_NS, is_down);
+}
+
 static void server_isolate(struct sim_player *p, const char *role)
 {
     struct host *h = sim_player_server(p, role)->host;
@@ -252,14 +292,12 @@ static bool has_started_or_failed(struct sim *s)
     return is_down(s) || s->watched->clustered;
 }
 
-static void stranger_launch(struct sim_player *p, const char *flags)
+static void stranger_start(struct sim_player *p, const char *flags)
 {
     struct sim_server *v = p->sim->watched = sim_player_server(p, "stranger");
     size_t count = 0;
     char *rest;
 
-    server_kill(p, "stranger");
-    sim_disk_wipe(host_disk(v->host));
     sim_text_truncate(&p->flags, 0);
     sim_text_put(&p->flags, slice_str(flags));
     for (char *at = p->flags.data; (p->flag_list[count++] = strtok_r(at, " ", &rest)); at = NULL)
@@ -269,6 +307,31 @@ static void stranger_launch(struct sim_player *p, const char *flags)
     sim_server_start(v);
     v->more_flags = NULL;
     (void)sim_go(p->sim, SETTLE_S * ENV_S_NS, has_started_or_failed);
+}
+
+static void stranger_launch(struct sim_player *p, const char *flags)
+{
+    server_kill(p, "stranger");
+    sim_disk_wipe(host_disk(sim_player_server(p, "stranger")->host));
+    stranger_start(p, flags);
+}
+
+static void stranger_copy(struct sim_player *p, const char *unused)
+{
+    (void)unused;
+    if (p->copy)
+        sim_disk_destroy(p->copy);
+    p->copy = sim_disk_clone_synced(host_disk(sim_player_server(p, "stranger")->host),
+                                    prng_u64(&p->rng), NULL);
+}
+
+static void stranger_revert(struct sim_player *p, const char *flags)
+{
+    ASSERT(p->copy);
+    server_kill(p, "stranger");
+    sim_disk_destroy(host_disk_swap(sim_player_server(p, "stranger")->host,
+                                    sim_disk_clone(p->copy, prng_u64(&p->rng))));
+    stranger_start(p, flags);
 }
 
 static void stranger_fails(struct sim_player *p, const char *pattern)
@@ -384,6 +447,15 @@ static void token_sign(struct sim_player *p, const char *text)
     sim_text_free(&token);
 }
 
+static void database_use(struct sim_player *p, const char *name)
+{
+    const bool is_default = strcmp(name, WIRE_DEFAULT_DATABASE) == 0;
+
+    sim_text_truncate(&p->database, 0);
+    sim_text_put(&p->database, slice_str(is_default ? "" : name));
+    sim_names_set(&p->names, slice_str("id.bytes"), slice_str(is_default ? "40" : "46"));
+}
+
 static void header_keep(struct sim_player *p, const char *header)
 {
     sim_text_truncate(&p->always, 0);
@@ -485,6 +557,7 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"as", password_use, false},
         {"within", request_repeat, false},
         {"always", header_keep, false},
+        {"use", database_use, false},
         {"define", name_define, false},
         {"token", token_sign, false},
         {"file", file_write, false},
@@ -494,6 +567,8 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"kill", server_kill, false},
         {"unplug", server_unplug, false},
         {"stop", server_stop, false},
+        {"signal", server_signal, false},
+        {"exits", exit_expect, false},
         {"isolate", server_isolate, false},
         {"reconnect", server_reconnect, false},
         {"reset", connections_reset, false},
@@ -504,6 +579,9 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"recorder", recorder_set, false},
         {"recorded", recorded_expect, false},
         {"launch", stranger_launch, false},
+        {"copy", stranger_copy, false},
+        {"revert", stranger_revert, false},
+        {"store", sim_player_store_command, false},
         {"fails", stranger_fails, false},
         {"connection", connection_choose, false},
         {"disconnect", disconnect, true},

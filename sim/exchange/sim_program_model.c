@@ -15,11 +15,21 @@ struct program {
     struct client_pages *remote;
     struct sim_text file;         /* the pages that it has read last */
     const char *before_last_part; /* lines of an exchange, run once; NULL: none */
+    char target[128];
 };
 
 static uint64_t now(const struct program *g)
 {
     return world_now_ns(g->player->sim->world);
+}
+
+/* Returns the path in the player's database. It is valid until the next call. */
+static const char *target_of(struct program *g, const char *path)
+{
+    const char *name = sim_text_str(&g->player->database);
+
+    (void)snprintf(g->target, sizeof(g->target), "%s%s%s", *name ? "/databases/" : "", name, path);
+    return g->target;
 }
 
 /* Sends the requests of an operation to any nodes, and compares its result. */
@@ -36,7 +46,8 @@ static void finish(struct program *g, int rc, int expected, const char *what)
             g->before_last_part = NULL;
         }
         char *body = sim_single_request_bytes(s, sim_player_server(g->player, "self"), "POST",
-                                              q->path, q->body, SIM_RESPONSE_LIMIT_NS, &status);
+                                              target_of(g, q->path), q->body, SIM_RESPONSE_LIMIT_NS,
+                                              &status);
         rc = client_pages_replied(
             g->remote, now(g), body ? status : CLIENT_PAGES_NO_RESPONSE, WIRE_OUTCOME_UNKNOWN,
             body ? slice_of(body, sim_single_request_len(s)) : slice_str("broken"));
@@ -216,8 +227,8 @@ static void late_commit_check(struct program *g)
     begin(g, true);
     EXPECT(g, 0, client_pages_end(g->remote, now(g)));
     free(sim_single_request_bytes(g->player->sim, sim_player_server(g->player, "self"), "POST",
-                                  "/db/pages/write", sim_text_slice(&late), SIM_RESPONSE_LIMIT_NS,
-                                  &status));
+                                  target_of(g, "/db/pages/write"), sim_text_slice(&late),
+                                  SIM_RESPONSE_LIMIT_NS, &status));
     sim_player_run(g->player, "{read PRAGMA user_version}\n{rows [0]}");
     sim_text_free(&late);
 }
@@ -238,7 +249,7 @@ static void hold_check(struct program *g)
         if (!continues(g))
             return;
         const struct client_pages_request *q = client_pages_hold_request(g->remote);
-        sim_ask_long_bytes(s, sim_player_server(g->player, "self"), q->path, q->body);
+        sim_ask_long_bytes(s, sim_player_server(g->player, "self"), target_of(g, q->path), q->body);
         sim_player_run(g->player, "wait 5s");
         if (cases[i].disconnects)
             free(sim_ask_long_end(s, &status));

@@ -50,6 +50,8 @@ struct sim_store {
     bool vacuum_has_failed;    /* a node has reported that, so a backup may be a plain copy */
     bool delays_upload;        /* the next upload of a backup arrives late */
     bool is_read_only;         /* a request with a body gets status 403 */
+    uint64_t refused_id;       /* S3: so does one with an image of this database; 0: none */
+    size_t count_max;          /* S3: of objects; a further one gets status 507. 0: no limit */
     uint32_t broken_downloads; /* the next ones end early */
     size_t broken_len;         /* of the object of the last such download */
     uint32_t continued_downloads;
@@ -88,6 +90,7 @@ struct sim_object *sim_store_find(struct sim_store *store, const char *name); /*
 /* Creates or replaces an object. o: its name, id and cluster. Returns the stored object. */
 const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
                                        struct slice bytes);
+void sim_store_lose(struct sim_store *store, struct sim_object *o); /* without a request */
 void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const char *name);
 /* With the store "file": checks the durable backup on the disk of v, and returns its last row. */
 uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v);

@@ -374,6 +374,12 @@ static bool has_expired(struct sim *s, const struct sim_peer_request *r, const s
     }
 }
 
+void sim_store_lose(struct sim_store *store, struct sim_object *o)
+{
+    free(o->bytes);
+    memmove(o, o + 1, (--store->count - (size_t)(o - store->objects)) * sizeof(*o));
+}
+
 void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const char *name)
 {
     struct sim_store *store = &s->peers->store;
@@ -385,8 +391,7 @@ void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const cha
     if (!strstr(name, ".marks/") && !has_expired(s, r, o))
         sim_violate(s, SIM_B1, "%s has deleted %s, which a restore may need", host_name(r->from),
                     name);
-    free(o->bytes);
-    memmove(o, o + 1, (--store->count - (size_t)(o - store->objects)) * sizeof(*o));
+    sim_store_lose(store, o);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */

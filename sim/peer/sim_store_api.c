@@ -284,6 +284,20 @@ static bool is_refused(const struct sim *s, const struct sim_peer_request *r)
     return s->peers->store.is_read_only && r->body.len > 0;
 }
 
+/* Returns the status for an upload of the object that a script makes the store refuse; 0: none. */
+static int scripted_refusal(const struct call *c)
+{
+    const char *name = strrchr(c->object.name, '/');
+    struct archive_object o;
+
+    if (c->request->body.len == 0 || !name || !archive_object_parse(slice_str(name + 1), &o))
+        return 0;
+    if (c->store->count_max != 0 && c->store->count >= c->store->count_max)
+        return 507;
+    const bool is_of_database = c->store->refused_id != 0 && o.database_id == c->store->refused_id;
+    return o.kind == ARCHIVE_IMAGE && is_of_database ? 403 : 0;
+}
+
 void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out)
 {
     struct call c;
@@ -293,7 +307,9 @@ void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_r
                    sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-id"));
     (void)snprintf(c.object.cluster, sizeof(c.object.cluster), "%s",
                    sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-cluster"));
-    out->status = is_refused(ctx, r) ? 403 : s3_answer(&c);
+    out->status = is_refused(ctx, r) ? 403 : scripted_refusal(&c);
+    if (out->status == 0)
+        out->status = s3_answer(&c);
     arena_fini(&c.arena);
 }
 

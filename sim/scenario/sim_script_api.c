@@ -10,6 +10,7 @@ struct stage {
     const char *self;     /* the role that gets the requests; NULL: each goes to any node */
     const char *flags[8]; /* of all nodes */
     struct sim_services services;
+    bool uses_any_database; /* every third seed plays it in a named one */
     void (*model)(struct sim_player *p);
 };
 
@@ -81,6 +82,7 @@ static void play(struct sim_script *g, struct sim_server *leader)
 {
     struct sim *s = g->sim;
     const struct stage *stage = stage_of(&s->plan);
+    const bool is_named = stage->uses_any_database && s->plan.seed % 3 == 2;
     struct sim_player p;
 
     (void)leader;
@@ -88,11 +90,16 @@ static void play(struct sim_script *g, struct sim_server *leader)
     p.self = stage->self ? sim_player_server(&p, stage->self) : NULL;
     sim_player_roles_name(&p);
     sim_player_run(&p, "elect leader");
+    if (is_named)
+        sim_player_run(&p, "PUT /databases/shop | {\"settings\":{\"foreign_keys\":\"auto\"}}\n201\n"
+                           "define database shop");
     files_play(&p);
     if (stage->model)
         stage->model(&p);
     configuration_write(s);
     sim_player_run(&p, "heal");
+    if (is_named) /* the snapshot of a program would keep it open */
+        sim_player_run(&p, "DELETE /databases/shop\n200");
     sim_player_fini(&p);
     if (s->result->evaluations[SIM_C18] > 0)
         sim_script_met(g);
@@ -118,9 +125,17 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
           .flags = {"-auth=users"}),
     STAGE("transactions", 4, "modes, conflicts, limits and failures of /db/transaction",
           .flags = {"-tx-lock-timeout=5s", "-tx-busy-timeout=7s", "-tx-idle-timeout=9s",
-                    "-tx-timeout=20s", "-tx-max-open=4"}),
+                    "-tx-timeout=20s", "-tx-max-open=4"},
+          .uses_any_database = true),
+    STAGE("concurrent", 3, "reserved ids, claims, replays and their handover, in many databases",
+          .flags = {"-tx-lock-timeout=14s"}, .uses_any_database = true,
+          .model = sim_many_databases_run),
+    STAGE("leases", 3, "several leases, when they move, and which writes they fence",
+          .flags = {"-auth=users"}, .model = sim_many_leases_run),
+    STAGE("stops", 3, "each wait of a planned stop, with open work in several databases",
+          .flags = {"-shutdown-timeout=10s", "-write-queue-timeout=20s"}),
     STAGE("libsql", 4, "streams of libSQL, over HTTP and WebSockets",
-          .flags = {"-tx-idle-timeout=15s", "-fk-rebuild-prefix=__new_"},
+          .flags = {"-tx-idle-timeout=15s", "-fk-rebuild-prefix=__new_"}, .uses_any_database = true,
           .model = sim_stream_model_run),
     STAGE("access", 3, "permissions and tokens, also forwarded, and changes of their files",
           .flags = {"-auth=users", "-auth-jwt-key-file=keys", "-cdc-config=stream",
@@ -131,7 +146,8 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
     STAGE("sql", 3, "values, settings, dumps, and the SQL of libSQL", .flags = {"-fk"}),
     STAGE("operations", 4, "running requests, counters, members and limits",
           .flags = {"-db-read-timeout=1s", "-raft-reap-read-only-node-timeout=20s"}),
-    STAGE("writers", 3, "any node lists and ends the holders of writers", .flags = {"-auth=users"}),
+    STAGE("writers", 3, "any node lists and ends the holders of writers", .flags = {"-auth=users"},
+          .uses_any_database = true),
     STAGE("changes", 3, "the content of captured changes, and their delivery",
           .flags = {"-cdc-config=capture"}),
     STAGE("history", 3, "history, changes and restores agree with a list of all writes",
@@ -160,6 +176,52 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
                        .archive_ms = 500,
                        .archive_snapshot_ms = 86400000,
                        .retention_ms = 86400000}),
+    STAGE("past", 3, "databases are restored to any moment that the retention must keep",
+          .model = sim_backup_model_run,
+          .services = {.store = SIM_STORE_S3,
+                       .archive = true,
+                       .omits_export = true,
+                       .backup_ms = 86400000,
+                       .archive_ms = 500,
+                       .archive_snapshot_ms = 3000,
+                       .retention_ms = 12000,
+                       .verify_ms = 7000}),
+    STAGE("snapshots", 1, "backups without the log: drops, grace periods, refused and lost images",
+          .services = {.store = SIM_STORE_S3,
+                       .omits_export = true,
+                       .backup_ms = 86400000,
+                       .archive_ms = 500,
+                       .archive_snapshot_ms = 86400000,
+                       .grace_ms = 30000}),
+    STAGE("repairs", 1, "each kind of object is lost or damaged, and the leader replaces it",
+          .services = {.store = SIM_STORE_S3,
+                       .backup_ms = 86400000,
+                       .archive_ms = 500,
+                       .archive_snapshot_ms = 86400000,
+                       .verify_ms = 3000}),
+    STAGE("log_repairs", 1, "the same with a log archive",
+          .services = {.store = SIM_STORE_S3,
+                       .archive = true,
+                       .backup_ms = 86400000,
+                       .archive_ms = 1000,
+                       .archive_snapshot_ms = 86400000,
+                       .retention_ms = 10000,
+                       .verify_ms = 3000}),
+    STAGE("stamps", 1, "exports with a time in their names keep their snapshots",
+          .services = {.store = SIM_STORE_S3,
+                       .timestamp = true,
+                       .backup_ms = 86400000,
+                       .archive_ms = 500,
+                       .archive_snapshot_ms = 86400000}),
+    STAGE("branches", 1, "a restore chooses among drills, successors and older copies",
+          .services = {.store = SIM_STORE_S3,
+                       .archive = true,
+                       .omits_export = true,
+                       .backup_ms = 86400000,
+                       .archive_ms = 500,
+                       .archive_snapshot_ms = 86400000,
+                       .retention_ms = 86400000}),
     STAGE("programs", 3, "what the leader accepts from librqlite, and what a program reads",
-          .flags = {"-cdc-config=stream"}, .model = sim_program_model_run),
+          .flags = {"-cdc-config=stream"}, .uses_any_database = true,
+          .model = sim_program_model_run),
     NULL};

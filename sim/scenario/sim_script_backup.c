@@ -340,14 +340,12 @@ static void object_spoil(struct sim_script *g, struct sim_object *o)
     const uint64_t how = prng_below(&g->rng, 4), offset = prng_below(&g->rng, o->len);
 
     world_trace(g->sim->world, "the store %s %s", how < 2 ? "damages" : "loses", o->name);
-    if (how == 0) {
+    if (how == 0)
         o->bytes[offset] ^= 1;
-    } else if (how == 1) {
+    else if (how == 1)
         o->len = offset;
-    } else {
-        free(o->bytes);
-        memmove(o, o + 1, (--store->count - (size_t)(o - store->objects)) * sizeof(*o));
-    }
+    else
+        sim_store_lose(store, o);
 }
 
 /* A loss needs no report if it has cost no moment: the uploader may have replaced the object first. */
