@@ -4,6 +4,7 @@
  *   BALANCERS ─► STREAMS ─► CONNECTIONS ─► ENDED
  *
  * A phase with nothing to wait for takes no time. LOOP. */
+#include "api_choice.h"
 #include "api_int.h"
 
 enum { POLL_MS = 10 };
@@ -52,6 +53,9 @@ static bool conns_await_request(const struct api *a)
     for (const struct list *l = a->conns.next; l != &a->conns; l = l->next) {
         const struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
         if (c->retiring && c->state == API_CONN_OPEN && !c->busy)
+            return true;
+        /* In a named database, a transaction begins only after this lookup. */
+        if (c->busy && api_choice_is_binding(&c->request))
             return true;
     }
     return false;

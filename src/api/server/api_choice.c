@@ -194,6 +194,11 @@ static void found(struct api_request *r, const struct node_answer *a)
     r->choice.done(r, a);
 }
 
+bool api_choice_is_binding(const struct api_request *r)
+{
+    return r->choice.binds && r->database.len > 0 && r->database_id == 0 && r->ticket != 0;
+}
+
 /* The last step of api_choice_prepare: looks up the id of the database, if the caller needs it. */
 static void prepared(struct api_request *r)
 {

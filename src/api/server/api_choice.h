@@ -38,5 +38,7 @@ bool api_choice_is_known(const struct api_request *r);
  * r->database_id, or fails with ERR_NO_DATABASE. It calls done() as api_database_find does; at once
  * for `default`. */
 void api_choice_prepare(struct api_request *r, bool binds, api_catalog_fn *done);
+/* Returns true between such a call with `binds` and the moment when the id is known. */
+bool api_choice_is_binding(const struct api_request *r);
 
 #endif
