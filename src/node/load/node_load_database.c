@@ -99,7 +99,7 @@ static void created(void *ctx, const struct node_answer *a)
 
     answered(u, a);
     if (a->rc) {
-        fail(u, a->rc, a->text);
+        node_load_over(u, a->rc, a->outcome, a->text); /* the entry may still be committed */
         return;
     }
     u->config.database_id = a->raft_index;

@@ -570,9 +570,13 @@ void member_change_on_step_down(struct node *n)
         if (c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING && change_committed(n, c))
             removed(n, c);
     }
-    while (!list_empty(&n->membership.changes))
-        change_answer(n, LIST_ENTRY(n->membership.changes.next, struct member_change, link),
-                      ERR_NOT_LEADER, NULL);
+    while (!list_empty(&n->membership.changes)) {
+        struct member_change *c =
+            LIST_ENTRY(n->membership.changes.next, struct member_change, link);
+        /* The next leader may still commit a removal that was proposed. */
+        const bool is_in_doubt = c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING;
+        change_answer(n, c, is_in_doubt ? ERR_LEADERSHIP_LOST : ERR_NOT_LEADER, NULL);
+    }
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */

@@ -258,6 +258,21 @@ static void test_running_node_reports_its_removal(void **state)
     world_destroy(t.world);
 }
 
+static void test_removal_is_in_doubt_if_the_leader_steps_down(void **state)
+{
+    struct removal r = {.by = &t.a, .name = "c", .rc = -1};
+
+    (void)state;
+    begin();
+    host_post(t.a.host, 0, remove_now, &r);
+    for (int ms = 0; ms < 1000 && node_conf(t.a.node)->count == 3; ms++)
+        run_ms(1);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    run_ms(3000);
+    assert_int_equal(r.rc, ERR_LEADERSHIP_LOST);
+    world_destroy(t.world);
+}
+
 static void test_unknown_node_is_removed_with_a_text(void **state)
 {
     (void)state;
@@ -335,6 +350,7 @@ int main(void)
         cmocka_unit_test(test_join_to_another_cluster_names_the_reason),
         cmocka_unit_test(test_removed_node_that_returns_reports_its_removal),
         cmocka_unit_test(test_running_node_reports_its_removal),
+        cmocka_unit_test(test_removal_is_in_doubt_if_the_leader_steps_down),
         cmocka_unit_test(test_unknown_node_is_removed_with_a_text),
         cmocka_unit_test(test_node_with_an_older_copy_catches_up),
         cmocka_unit_test(test_leader_reports_lagging_members),
