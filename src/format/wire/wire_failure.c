@@ -108,6 +108,8 @@ enum wire_outcome wire_outcome_parse(struct slice name)
  * 410 are the responses of release 1.2 to a repeated COMMIT. */
 static struct wire_failure failure_of_status(int status)
 {
+    if (status >= 502 && status <= 504)
+        return (struct wire_failure){ERR_UNREACHABLE, WIRE_OUTCOME_UNKNOWN};
     if (status >= 500 || status == 408)
         return (struct wire_failure){ERR_IO, WIRE_OUTCOME_UNKNOWN};
     if (status == 421)

@@ -522,13 +522,17 @@ def test_failover():
         # S1.6.10
         assert len(first.asked()) == 1
         assert len(second.requests) == 0
-        first.replies["POST /db/request"] = Reply(503, b"")
+        first.replies["POST /db/request"] = Reply(500, b"")
         first.replies["GET /readyz"] = Reply(disconnect=True)
         done = play(None, "SELECT 1", ".ready", "SELECT 1", ".timer", flags=["-p", str(first.port), *others])
         text = after_banner(done)
-        assert f"127.0.0.1:{first.port}> ERR! server responded with 503" in text  # S4.73 S1.6.1
+        assert f"127.0.0.1:{first.port}> ERR! server responded with 500" in text  # S1.6.1
         assert f"127.0.0.1:{first.port}> ready\n127.0.0.1:{second.port}> +-----+" in text  # S1.6.8 S4.72
         assert [r.method for r in second.requests] == ["GET", "POST"]
+        first.replies["POST /db/request"] = Reply(503, b"")  # S4.73
+        done = play(None, "DELETE FROM t", "SELECT 1", flags=["-p", str(first.port), *others])
+        assert b"ERR! server responded with 503" in done.out
+        assert [r.body for r in second.requests[2:]] == [b'["SELECT 1;"]']
     done = play(None, flags=["-p", str(down), "-a", f"127.0.0.1:{down}"])
     assert done.err.count(b"is unavailable") == 2  # S1.6.2
     assert b"none of the available hosts are responsive\n" in done.err

@@ -33,6 +33,17 @@ static void test_what_a_client_does_not_know_promises_nothing(void **state)
     assert_int_equal(of_response(401, "", "").outcome, WIRE_OUTCOME_NOT_EXECUTED);
 }
 
+static void test_status_503_without_headers_repeats_only_what_is_harmless(void **state)
+{
+    struct wire_attempts read = {.repetition = WIRE_REPETITION_HARMLESS};
+    struct wire_attempts write = {.repetition = WIRE_REPETITION_CHANGES};
+
+    (void)state;
+    assert_true(wire_attempt_failed(&read, of_response(503, "", "")));
+    assert_false(wire_attempt_failed(&write, of_response(503, "", "")));
+    assert_true(write.in_doubt);
+}
+
 static void test_a_write_without_a_key_is_repeated_only_if_it_had_no_effect(void **state)
 {
     const struct wire_failure doubtful[] = {wire_failure_of_silence(true),
@@ -84,6 +95,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_error_and_outcome_survives_the_headers),
         cmocka_unit_test(test_what_a_client_does_not_know_promises_nothing),
+        cmocka_unit_test(test_status_503_without_headers_repeats_only_what_is_harmless),
         cmocka_unit_test(test_a_write_without_a_key_is_repeated_only_if_it_had_no_effect),
         cmocka_unit_test(test_a_refusal_does_not_end_the_doubt_about_an_earlier_attempt),
         cmocka_unit_test(test_a_read_is_never_in_doubt),
