@@ -397,8 +397,10 @@ static void test_every_failure_has_its_number(void **state)
 #undef ROW
     };
     char *at = golden_text + strlen(golden_text);
-    size_t count = sizeof(all) / sizeof(all[0]);
+    size_t count = 0;
 
+    while (all[count] != ERR_CONDITION) /* the first of those that only clients get */
+        count++;
     for (size_t i = 0; i < count; i++) {
         int32_t back = 1;
         assert_int_equal(wire_rc_get(wire_rc_put(all[i]), &back), 0);
