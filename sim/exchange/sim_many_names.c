@@ -8,21 +8,21 @@ _Static_assert(DATABASES <= 26, "each transaction is named by a letter");
 
 void sim_many_databases_run(struct sim_player *p)
 {
-    for (char c = 'a'; c < 'a' + DATABASES; c++)
+    for (int c = 'a'; c < 'a' + DATABASES; c++)
         sim_player_run(p, "use default\nPUT /databases/%c\n201\nuse %c\n{write {schema}}\n{done}",
                        c, c);
     /* No transaction skips an id or waits for a claim of another database. */
-    for (char c = 'a'; c < 'a' + DATABASES; c++)
+    for (int c = 'a'; c < 'a' + DATABASES; c++)
         sim_player_run(p,
                        "use %c\n{begin concurrent}\n{named.begun tx%c}\n"
                        "{in {tx%c}} | {add item}\n{rows [1]}\n"
                        "{in {tx%c}} | {next 1}\n{rows [1]}\ntakes 0s 0.5s",
                        c, c, c, c);
     /* A rename ends only its own transaction, and the successor gets all others. */
-    for (char c = 'a'; c < 'a' + DATABASES; c += 3)
+    for (int c = 'a'; c < 'a' + DATABASES; c += 3)
         sim_player_run(p, "PATCH /databases/%c | {\"name\":\"old-%c\"}\n200", c, c);
     sim_player_run(p, "elect third");
-    for (char c = 'a'; c < 'a' + DATABASES; c++) {
+    for (int c = 'a'; c < 'a' + DATABASES; c++) {
         if ((c - 'a') % 3 == 0)
             continue;
         sim_player_run(p,
