@@ -109,7 +109,9 @@ void sim_grants_inspect(struct sim *s)
 
     for (uint32_t i = 0; all && i < s->plan.node_count; i++) {
         const struct sim_server *v = &s->servers[i];
-        const struct catalog *c = v->node && v->open ? node_catalog(v->node) : NULL;
+        /* A leader that stops still commits until it has handed over. */
+        const bool commits = v->node && (v->open || v->stopping);
+        const struct catalog *c = commits ? node_catalog(v->node) : NULL;
         if (!c || c->index == all->inspected[i])
             continue;
         all->inspected[i] = c->index;
