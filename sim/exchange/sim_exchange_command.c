@@ -57,6 +57,15 @@ uint64_t sim_player_duration(const char *text)
 
 /* ---- servers --------------------------------------------------------------------------------- */
 
+/* An exchange ends at its first difference, and so does not start the servers that it has stopped. */
+static bool all_stay_down(const struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (!s->servers[i].stays_down)
+            return false;
+    return true;
+}
+
 struct sim_server *sim_player_server(struct sim_player *p, const char *role)
 {
     struct sim *s = p->sim;
@@ -70,7 +79,7 @@ struct sim_server *sim_player_server(struct sim_player *p, const char *role)
         return v->host ? v : sim_outsider_add(s, SIM_ROLE_STRANGER);
     }
     ASSERT(sim_word_skip(role, "self"));
-    while (!v || (!p->self && v->stays_down))
+    while (!v || (!p->self && v->stays_down && !all_stay_down(s)))
         v = &s->servers[prng_below(&p->rng, s->plan.node_count)];
     return v;
 }
