@@ -14,7 +14,7 @@ struct program {
     struct sim_player *player;
     struct client_pages *remote;
     struct sim_text file;         /* the pages that it has read last */
-    const char *before_last_part; /* lines of an exchange, run once; NULL: none */
+    const char *before_last_part; /* lines of an exchange, run once, with @last.part; NULL: none */
     char target[128];
 };
 
@@ -42,6 +42,7 @@ static void finish(struct program *g, int rc, int expected, const char *what)
         int status = 0;
         (void)sim_go(s, q->delay_ns, NULL);
         if (g->before_last_part && q->body.data[WIRE_PAGES_OPERATION_AT] == WIRE_PAGES_COMMIT) {
+            sim_names_set(&g->player->names, slice_str("last.part"), q->body);
             sim_player_run(g->player, "%s", g->before_last_part);
             g->before_last_part = NULL;
         }
@@ -233,6 +234,28 @@ static void late_commit_check(struct program *g)
     sim_text_free(&late);
 }
 
+/* A lease is released while the leader verifies an index in a COMMIT of its holder. That commit must
+ * precede the end of the grant. */
+static void released_commit_check(struct program *g)
+{
+    static const struct commit slow = {
+        .sql = "CREATE TABLE long AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c "
+               "LIMIT 300) SELECT i FROM c; CREATE INDEX verified ON long(abs(i))"};
+
+    sim_player_run(g->player, "lease acquire app one\n200 | lease granted token=<text:a> index=<any>");
+    backup_keep(g);
+    begin(g, true);
+    pages_check(g);
+    if (!continues(g))
+        return;
+    const int rc = client_pages_commit(g->remote, now(g), pages_change(g, &slow));
+    g->before_last_part = "connection 1\nto leader\nPOST /db/pages/write | @last.part\n"
+                          "X-Rqlite-Lease: {a}\nsilent 0.01s\n"
+                          "lease release app one\n200 | lease ended <any>\n"
+                          "{read SELECT count(*) FROM long}\n{rows [300]}\nconnection 1\n200";
+    finish(g, rc, 0, "the repeated COMMIT");
+}
+
 /* ---- keeping the writer ---------------------------------------------------------------------- */
 
 static void hold_check(struct program *g)
@@ -327,6 +350,7 @@ void sim_program_model_run(struct sim_player *p)
     for (size_t i = 0; i < sizeof(commits) / sizeof(commits[0]); i++)
         commit_check(&g, &commits[i]);
     late_commit_check(&g);
+    released_commit_check(&g);
     hold_check(&g);
     snapshots_check(&g);
     lease_check(&g);

@@ -38,6 +38,7 @@ static void plan(struct sim_plan *p)
     p->services.encrypts = p->services.archive && p->seed % 2;
     p->limits.loop_decode_bytes = p->seed % 2 * 60;
     p->limits.former_pages = 128;
+    p->limits.record_bytes = 100 * 1000;
     p->limits.vacuum_file_bytes = p->seed % 2;
     p->voter_count = p->node_count < 3 ? p->node_count : 3;
     for (uint32_t i = 0; i < p->node_count; i++) {
