@@ -4,6 +4,8 @@ import random
 import subprocess
 import time
 
+import pytest
+
 from harness import program, until, wait_leader
 from harness.fake_node import FakeNode, Reply
 
@@ -89,3 +91,43 @@ def test_a_migration_whose_response_is_lost_counts_as_applied(cluster):
     with FakeNode({"GET /databases": pass_on, "GET /status": pass_on, "POST /": pass_on}) as proxy:
         output = shell_start([proxy.port, node.http], "-e", f".apply {migration} default").communicate(timeout=LIMIT_S)[0]
     assert "1 applied, 0 had it already, 0 failed" in output
+
+
+def test_a_migration_is_repeated_at_the_only_node(cluster):
+    node = cluster.start()
+    migration = pathlib.Path(cluster.root, "1.sql")
+    migration.write_text("CREATE TABLE t(n);")
+    losses = [Reply(disconnect=True)]
+
+    def pass_on(request):
+        response = node.request(request.method, request.path, request.body or None)
+        return losses.pop() if losses and "/db/execute" in request.path else Reply(response.status, response.body)
+
+    with FakeNode({"GET /databases": pass_on, "GET /status": pass_on, "POST /": pass_on}) as proxy:
+        output = shell_start([proxy.port], "-e", f".apply {migration} default").communicate(timeout=LIMIT_S)[0]
+    assert "1 applied, 0 had it already, 0 failed" in output
+
+
+@pytest.mark.parametrize("reply, advice", [
+    (failure("LEADERSHIP_LOST", "unknown", 200), "--skip 4 if they were, and with --skip 2 if not"),
+    (Reply(body={"results": [], "error": "without headers, as from rqlite"}), "--skip 4 if they were"),
+    (Reply(disconnect=True), "records 3 to 4 may or may not have been imported"),
+    (failure("NOSPC", "not-executed"), "to go on behind them: --skip 2")], ids=["unknown", "no_headers", "silence", "refused"])
+def test_an_import_does_not_send_a_failed_batch_again(tmp_path, reply, advice):
+    (tmp_path / "t.csv").write_text("v\n1\n2\n3\n4\n5\n")
+    replies = [DONE, reply]
+    with FakeNode({"GET /status": Reply(body={"store": {}}), "POST /db/execute": lambda _: replies.pop(0) if replies else DONE}) as node:
+        output = shell_start([node.port], "-e", f".import --batch 2 {tmp_path}/t.csv t").communicate(timeout=LIMIT_S)[0]
+        assert len(node.asked("execute")) == 2
+    assert advice in output
+
+
+def test_the_shell_does_not_leave_a_node_that_has_its_queued_writes(tmp_path):
+    (tmp_path / "script.sql").write_text(".queue on\nDELETE FROM t;\nDELETE FROM t;\n.queue flush\n")
+    status, queued = Reply(body={"store": {}}), Reply(body={"results": [], "sequence_number": 1})
+    replies = [queued]
+    with (FakeNode({"GET /status": status, "POST /": lambda _: replies.pop() if replies else failure("NOT_READY", "not-executed")}) as first,
+          FakeNode({"GET /status": status, "POST /": queued}) as second):
+        shell = shell_start([first.port, second.port], "-f", tmp_path / "script.sql")
+        shell.communicate(timeout=LIMIT_S)
+        assert (shell.returncode, second.asked("execute")) == (1, [])

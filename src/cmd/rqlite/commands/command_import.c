@@ -47,6 +47,7 @@ struct import {
     unsigned *kinds;   /* for each column */
     /* Records that were read, without the header; rows that were written. */
     uint64_t records, rows;
+    uint64_t doubtful_rows; /* of a last batch whose outcome is unknown */
     struct progress progress;
 };
 
@@ -154,8 +155,6 @@ static const struct json_value *first_error(const struct json_value *root, size_
     const struct json_value *results = json_member(root, "results");
 
     *place = 0;
-    if (json_member(root, "error"))
-        return json_member(root, "error");
     for (const struct json_value *r = json_first(results); r; r = r->next, (*place)++)
         if (json_member(r, "error"))
             return json_member(r, "error");
@@ -167,6 +166,27 @@ enum send_result {
     SEND_STATEMENT_FAILED, /* nothing was written; *error and *place describe the statement */
     SEND_FAILED,           /* a message was printed */
 };
+
+/* Evaluates a response with status 200. */
+static enum send_result response_take(struct import *m, struct err_text *error, size_t *place)
+{
+    const struct json_value *root = client_reply(m->session->client)->json;
+    const struct slice whole = json_member_text(root, "error");
+    const struct json_value *first = first_error(root, place);
+
+    if (!root) {
+        (void)fail(m, "the response is not one of rqlite's");
+        return SEND_FAILED;
+    }
+    if (json_member(root, "error")) { /* the rows may have been written nevertheless */
+        session_error(m->session, "%s: %.*s", m->path, (int)whole.len, (const char *)whole.data);
+        return SEND_FAILED;
+    }
+    if (!first)
+        return SEND_WRITTEN;
+    err_set(error, ERR_SQL, "%.*s", (int)first->text.len, (const char *)first->text.data);
+    return SEND_STATEMENT_FAILED;
+}
 
 /* Sends the collected rows as one transaction. single: each row gets its own statement. */
 static enum send_result send_rows(struct import *m, bool single, struct err_text *error,
@@ -181,17 +201,12 @@ static enum send_result send_rows(struct import *m, bool single, struct err_text
         put_create(m, &create);
     if (!insert_body(&m->insert, buf_slice(&create), single, &body)) {
         session_error(m->session, "out of memory");
-    } else if (query_send(m->session, "db/execute?transaction=", buf_slice(&body))) {
-        const struct json_value *root = client_reply(m->session->client)->json;
-        const struct json_value *first = first_error(root, place);
-        if (!root) {
-            (void)fail(m, "the response is not one of rqlite's");
-        } else if (first) {
-            err_set(error, ERR_SQL, "%.*s", (int)first->text.len, (const char *)first->text.data);
-            outcome = SEND_STATEMENT_FAILED;
-        } else {
-            outcome = SEND_WRITTEN;
-        }
+    } else {
+        if (query_send(m->session, "db/execute?transaction=", buf_slice(&body)))
+            outcome = response_take(m, error, place);
+        const struct wire_failure f = client_reply(m->session->client)->failure;
+        if (outcome == SEND_FAILED && !(f.rc != 0 && wire_changed_nothing(f.outcome)))
+            m->doubtful_rows = m->insert.rows;
     }
     buf_fini(&create);
     buf_fini(&body);
@@ -523,6 +538,18 @@ static bool survey(struct import *m)
     return good;
 }
 
+static void resumption_print(const struct import *m)
+{
+    const unsigned long long certain = m->skip + m->rows, possible = certain + m->doubtful_rows;
+
+    if (m->doubtful_rows > 0)
+        (void)printf("records %llu to %llu may or may not have been imported: "
+                     "go on with --skip %llu if they were, and with --skip %llu if not\n",
+                     certain + 1, possible, possible, certain);
+    else if (m->rows > 0)
+        (void)printf("to go on behind them: --skip %llu\n", certain);
+}
+
 static void import_run(struct import *m)
 {
     struct stat facts;
@@ -535,9 +562,8 @@ static void import_run(struct import *m)
     double seconds = (double)(progress_clock_ms() - m->progress.begun_ms + 1) / 1000;
     (void)printf("%llu rows imported in %.1f s (%.0f rows/s)\n", (unsigned long long)m->rows,
                  seconds, (double)m->rows / seconds);
-    if (!good && m->rows > 0)
-        (void)printf("to go on behind them: --skip %llu\n",
-                     (unsigned long long)(m->skip + m->rows));
+    if (!good)
+        resumption_print(m);
     mem_free(m->kinds);
 }
 

@@ -489,7 +489,7 @@ struct asking {
 
 static enum wire_repetition repetition_of(const struct client_request *r)
 {
-    if (r->key)
+    if (r->key || r->detects_repetition)
         return WIRE_REPETITION_REPLAYS;
     /* A second download would be appended to the first. */
     return r->once || r->download ? WIRE_REPETITION_CHANGES : WIRE_REPETITION_HARMLESS;
@@ -674,7 +674,11 @@ static int send_resumable(struct client *c, const struct client_request *r, stru
 
 int client_send(struct client *c, const struct client_request *r, struct err_text *why)
 {
-    return r->digest ? send_resumable(c, r, why) : ask_nodes(c, r, why);
+    const int rc = r->digest ? send_resumable(c, r, why) : ask_nodes(c, r, why);
+
+    if (rc != 0)
+        c->reply.failure = wire_failure_of_silence(rc != ERR_UNREACHABLE);
+    return rc;
 }
 
 const struct client_reply *client_reply(const struct client *c)

@@ -56,6 +56,7 @@ struct client_request {
     const char *content_type; /* NULL: no such header */
     const char *key;          /* Idempotency-Key; NULL: none */
     bool once;                /* it must not be executed twice */
+    bool detects_repetition;  /* its own SQL prevents that, as a key would */
     bool never_waits;         /* each node is tried at most once, and the first response is final */
     FILE *file;               /* sent before body, from file_offset; NULL: none */
     uint64_t file_offset;
@@ -79,7 +80,7 @@ struct client_reply {
     struct buf body;
     const struct json_value *json;   /* of the body; NULL: it is not JSON */
     struct client_download download; /* only for a request with `download` */
-    struct wire_failure failure;     /* of the request as a whole, also with status 200 */
+    struct wire_failure failure;     /* of the request as a whole, also with status 200 or none */
     bool is_replayed;                /* it is the stored response to an earlier attempt */
     bool follows_lost_attempt;       /* an earlier attempt may have been executed */
     bool is_untrusted; /* there is no response, because the node's certificate was not accepted */

@@ -247,6 +247,8 @@ void migration_fini(struct migration *m)
 
 /* ---- one database ---------------------------------------------------------------------------- */
 
+#define MAY_BE_APPLIED "; it may or may not have been applied"
+
 /* Returns 0, or ERR_SQL with the first error in the response. */
 static int error_of(const struct client_reply *reply, struct err_text *why)
 {
@@ -272,7 +274,9 @@ int migration_apply(const struct migration *m, struct client *c, struct err_text
     const struct client_request write = {.method = "POST",
                                          .path = m->path,
                                          .body = buf_slice(&m->body),
-                                         .content_type = m->is_text ? "text/plain" : NULL};
+                                         .content_type = m->is_text ? "text/plain" : NULL,
+                                         .once = true,
+                                         .detects_repetition = true};
     const struct client_request lookup = {
         .method = "POST", .path = "db/query?level=linearizable", .body = buf_slice(&m->lookup)};
     const struct client_reply *reply = client_reply(c);
@@ -289,8 +293,8 @@ int migration_apply(const struct migration *m, struct client *c, struct err_text
                              !wire_changed_nothing(reply->failure.outcome));
     const int lookup_rc = client_send(c, &lookup, &other);
     if (lookup_rc)
-        return err_set(why, lookup_rc == ERR_CANCELED ? lookup_rc : ERR_UNREACHABLE, "%s",
-                       other.text);
+        return err_set(why, lookup_rc == ERR_CANCELED ? lookup_rc : ERR_UNREACHABLE, "%s%s",
+                       other.text, may_be_own ? MAY_BE_APPLIED : "");
     const struct json_value *result = json_first(json_member(reply->json, "results"));
     const struct json_value *stored = json_first(json_first(json_member(result, "values")));
     if (stored && slice_equal_str(stored->text, m->sha256))
@@ -299,7 +303,7 @@ int migration_apply(const struct migration *m, struct client *c, struct err_text
         return err_set(why, ERR_SQL, "a different file with this name was applied before");
     if (may_be_own && reply->failure.rc != 0) {
         const struct err_text cause = *why;
-        return err_set(why, ERR_SQL, "%s; it may or may not have been applied", cause.text);
+        return err_set(why, ERR_SQL, "%s" MAY_BE_APPLIED, cause.text);
     }
     return ERR_SQL;
 }

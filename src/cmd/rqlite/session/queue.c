@@ -15,8 +15,13 @@ static uint64_t exchange(struct session *s, const struct client_request *r)
 
 void queue_send(struct session *s, struct slice body)
 {
-    const struct client_request r = {
-        .method = "POST", .path = "db/execute?queue", .body = body, .once = true};
+    /* The flush of another node would succeed even if the earlier writes are lost. */
+    const struct client_request r = {.method = "POST",
+                                     .path = "db/execute?queue",
+                                     .address =
+                                         s->requests.queued ? client_address(s->client) : NULL,
+                                     .body = body,
+                                     .once = true};
     uint64_t number = exchange(s, &r);
 
     if (number == 0)
