@@ -46,9 +46,9 @@ static const struct code codes[] = {
     {ERR_DENIED, LASTING, "DENIED"},
     {ERR_READ_ONLY, LASTING, "READ_ONLY"},
     {ERR_NOT_FOUND, LASTING, "NOT_FOUND"},
-    {ERR_NO_DATABASE, LASTING, "NO_DATABASE"},
     {ERR_NO_TRANSACTION, LASTING, "NO_TRANSACTION"},
     {ERR_EXISTS, LASTING, "EXISTS"},
+    {ERR_NO_DATABASE, FINAL, "NO_DATABASE"}, /* the next one with its name lacks the key */
     {ERR_SQL, FINAL, "SQL"},
     {ERR_TOO_BIG, FINAL, "TOO_BIG"},
     {ERR_CONDITION, FINAL, "CONDITION"},
@@ -151,6 +151,8 @@ bool wire_attempt_failed(struct wire_attempts *a, struct wire_failure f)
         a->in_doubt = true;
     if (a->in_doubt)
         return a->repetition == WIRE_REPETITION_REPLAYS && prospect != FINAL;
+    if (a->in_transaction && f.outcome == WIRE_OUTCOME_ROLLED_BACK)
+        return false;
     return prospect == TEMPORARY;
 }
 

@@ -73,10 +73,22 @@ static void test_a_refusal_does_not_end_the_doubt_about_an_earlier_attempt(void 
     assert_true(wire_attempt_failed(&a, wire_failure_of_silence(true)));
     assert_true(wire_attempt_failed(&a, wire_refusal(ERR_NOSPC)));
     assert_false(wire_attempt_failed(&a, wire_refusal(ERR_FENCED)));
+    assert_false(wire_attempt_failed(&a, wire_refusal(ERR_NO_DATABASE)));
     assert_false(wire_attempt_failed(&a, wire_refusal(ERR_ABORTED)));
     assert_true(a.in_doubt);
     assert_false(
         wire_attempt_failed(&a, (struct wire_failure){ERR_ABORTED, WIRE_OUTCOME_ROLLED_BACK}));
+    assert_false(a.in_doubt);
+}
+
+static void test_a_commit_is_not_repeated_after_its_rollback(void **state)
+{
+    struct wire_attempts a = {.repetition = WIRE_REPETITION_REPLAYS, .in_transaction = true};
+
+    (void)state;
+    assert_true(wire_attempt_failed(&a, wire_refusal(ERR_NO_LEADER)));
+    assert_false(
+        wire_attempt_failed(&a, (struct wire_failure){ERR_NO_LEADER, WIRE_OUTCOME_ROLLED_BACK}));
     assert_false(a.in_doubt);
 }
 
@@ -98,6 +110,7 @@ int main(void)
         cmocka_unit_test(test_status_503_without_headers_repeats_only_what_is_harmless),
         cmocka_unit_test(test_a_write_without_a_key_is_repeated_only_if_it_had_no_effect),
         cmocka_unit_test(test_a_refusal_does_not_end_the_doubt_about_an_earlier_attempt),
+        cmocka_unit_test(test_a_commit_is_not_repeated_after_its_rollback),
         cmocka_unit_test(test_a_read_is_never_in_doubt),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -58,9 +58,10 @@ enum wire_repetition {
     WIRE_REPETITION_REPLAYS,  /* it has a key, so the cluster reports the result of the first one */
     WIRE_REPETITION_HARMLESS, /* its client need not know whether it was executed, as for a read */
 };
-struct wire_attempts { /* of one request; the caller sets `repetition`, and zeroes the rest */
+struct wire_attempts { /* of one request; the caller sets the first two, and zeroes the rest */
     enum wire_repetition repetition;
-    bool in_doubt; /* an attempt may have taken effect; never if HARMLESS */
+    bool in_transaction; /* a rollback also takes back earlier requests */
+    bool in_doubt;       /* an attempt may have taken effect; never if HARMLESS */
 };
 /* Records a failed attempt. Returns true if the same request should be sent again, to any node, while
  * the caller has time left. f.rc: not 0. */

@@ -585,6 +585,7 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
     const int64_t limit_ms = c->settings.timeout_ms ? c->settings.timeout_ms : DEFAULT_MS;
     struct asking a = {.request = r,
                        .attempts.repetition = repetition_of(r),
+                       .attempts.in_transaction = r->in_transaction,
                        .until_ms = progress_clock_ms() + limit_ms};
 
     if (r->address)

@@ -57,6 +57,7 @@ struct client_request {
     const char *key;          /* Idempotency-Key; NULL: none */
     bool once;                /* it must not be executed twice */
     bool detects_repetition;  /* its own SQL prevents that, as a key would */
+    bool in_transaction;      /* it ends a transaction of /db/transaction */
     bool never_waits;         /* each node is tried at most once, and the first response is final */
     FILE *file;               /* sent before body, from file_offset; NULL: none */
     uint64_t file_offset;

@@ -65,8 +65,11 @@ void transaction_commit(struct session *s)
     char path[sizeof(t->path) + sizeof("/commit")], key[SESSION_KEY_MAX];
 
     (void)snprintf(path, sizeof(path), "%s/commit", t->path);
-    const struct client_request r = {
-        .method = "POST", .path = path, .key = session_key_make(key) ? key : NULL, .once = true};
+    const struct client_request r = {.method = "POST",
+                                     .path = path,
+                                     .key = session_key_make(key) ? key : NULL,
+                                     .once = true,
+                                     .in_transaction = true};
     const struct client_reply *reply = session_send(s, &r);
     const bool known =
         reply && (reply->failure.rc == 0 || wire_changed_nothing(reply->failure.outcome));
