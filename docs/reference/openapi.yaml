@@ -2359,6 +2359,8 @@ components:
           description: The URL of the same request on the leader.
           required: true
           schema: {type: string}
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     NotModified:
       description: The header `If-None-Match` has the current `ETag`.
     BadRequest:

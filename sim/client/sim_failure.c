@@ -124,6 +124,8 @@ static bool may_be_keyed_commit(const struct sim_answer *a)
 /* Returns the causes of which one must apply; 0: this error is not possible. */
 static unsigned causes_of(const struct sim_answer *a, struct wire_failure f)
 {
+    if (a->status == 301) /* a client that asks for a redirect expects it */
+        return 0;
     if (f.rc == 0) {
         for (size_t i = 0; i < COUNT(statement_errors); i++)
             if (strstr(a->body, statement_errors[i].text))

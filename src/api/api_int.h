@@ -810,7 +810,7 @@ int api_auth_patterns(const struct api_request *r, struct buf *out) MUST_USE;
  * happened now. */
 bool api_auth_continues(struct api_request *r, uint32_t perms);
 /* Respond that the leader, which is another node, denied access (§11.1). */
-void api_auth_denied_remote(struct api_request *r);
+void api_auth_denied_remote(struct api_request *r, enum wire_outcome outcome);
 
 /* ---- routes ---------------------------------------------------------------------------------- */
 

@@ -71,8 +71,8 @@ void api_auto_backup(struct api_request *r)
         return;
     }
     if (!history->back_up) {
-        api_refuse(r, ERR_INVALID,
-                   "there are no automatic backups: start the voters with -auto-backup");
+        api_reply_error(r, 400, wire_refusal(ERR_NOT_SUPPORTED),
+                        "there are no automatic backups: start the voters with -auto-backup");
         return;
     }
     struct api_op *op = api_op_begin(r, sizeof(*op));

@@ -77,7 +77,7 @@ static void confirmed(void *ctx, int rc, const char *why)
     } else if (rc == ERR_VERSION) {
         api_reply_error(r, 409, wire_refusal(rc), why);
     } else if (rc == ERR_DENIED) {
-        api_auth_denied_remote(r);
+        api_auth_denied_remote(r, WIRE_OUTCOME_NOT_EXECUTED);
     } else {
         (void)err_set(&text, rc, "%s: repeat the request to learn whether the version has risen",
                       text_or(why, err_text_of(rc)));

@@ -80,7 +80,7 @@ static void load_refused(struct api_request *r, struct wire_failure f, const cha
         api_reply_error(r, 500, f, "store not ready");
         return;
     case ERR_DENIED:
-        api_auth_denied_remote(r);
+        api_auth_denied_remote(r, f.outcome);
         return;
     case ERR_NO_DATABASE:
     case ERR_FENCED:

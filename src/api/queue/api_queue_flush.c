@@ -132,7 +132,8 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
         attempt_failed(d, answer->rc, answer->text);
         return;
     }
-    if (api_codec()->error_of(answer->body).len > 0) { /* its transaction was rolled back */
+    if (api_codec()->error_of(answer->body).len > 0) { /* its last transaction was rolled back */
+        d->in_doubt = true;                            /* the statements before it are kept */
         attempt_failed(d, ERR_SQL, "its transaction was not committed");
         return;
     }

@@ -199,7 +199,7 @@ bool api_auth_continues(struct api_request *r, uint32_t perms)
     return answer != AUTH_QUEUE_NO;
 }
 
-void api_auth_denied_remote(struct api_request *r)
+void api_auth_denied_remote(struct api_request *r, enum wire_outcome outcome)
 {
     static const struct {
         const char *path, *error_text;
@@ -212,11 +212,10 @@ void api_auth_denied_remote(struct api_request *r)
         {"/remove", "remote remove node not authorized"},
         {"/leader", "remote stepdown not authorized"},
     };
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        if (slice_begins_with(r->path, rows[i].path)) {
-            api_refuse(r, ERR_DENIED, rows[i].error_text);
-            return;
-        }
-    }
-    api_refuse(r, ERR_DENIED, NULL);
+    const char *text = NULL;
+
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+        if (slice_begins_with(r->path, rows[i].path))
+            text = rows[i].error_text;
+    api_reply_error(r, 401, (struct wire_failure){ERR_DENIED, outcome}, text);
 }

@@ -267,7 +267,9 @@ void api_redirect_leader(struct api_request *r)
     if (location.failed)
         api_reply_error(r, 503, wire_refusal(location.failed), NULL);
     else
-        api_reply_location(r, 301, buf_slice(&location));
+        api_reply(r, &(struct api_reply){.status = 301,
+                                         .failure = wire_refusal(ERR_NOT_LEADER),
+                                         .location = buf_slice(&location)});
     buf_fini(&location);
 }
 
@@ -282,7 +284,7 @@ bool api_leader_refused(struct api_request *r, struct wire_failure f)
     else if (f.rc == ERR_NOT_LEADER && redirect)
         api_redirect_leader(r);
     else if (f.rc == ERR_DENIED)
-        api_auth_denied_remote(r);
+        api_auth_denied_remote(r, f.outcome);
     else
         return false;
     return true;

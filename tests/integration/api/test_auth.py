@@ -104,6 +104,9 @@ def test_leader_authorizes(cluster):
     check_response(request_as(follower, "POST", "/db/execute", "mary:s", create), 401, "remote Execute not authorized\n")
     check_response(request_as(follower, "GET", "/db/query?q=SELECT+1", "mary:s"), 401, "remote query not authorized\n")
     check_response(request_as(follower, "POST", "/db/request", "mary:s", create), 401, "remote Request not authorized\n")
+    transaction = request_as(follower, "POST", "/db/transaction", "mary:s").json()["transaction"]
+    denied = request_as(follower, "POST", f"/db/transaction/{transaction}", "mary:s", create)
+    assert (denied.status, denied.headers["X-Rqlite-Outcome"]) == (401, "rolled-back")
     check_response(request_as(follower, "DELETE", "/remove", "mary:s", '{"id":"nobody"}'), 401, "remote remove node not authorized\n")
     check_response(request_as(follower, "POST", "/leader?wait", "mary:s"), 401, "remote stepdown not authorized\n")
     check_response(request_as(follower, "GET", "/db/query?level=none&q=SELECT+1", "mary:s"), 200)

@@ -176,7 +176,8 @@ static void test_too_large_an_outcome_is_reported_by_its_index(void **state)
 {
     static const char lost[] =
         "note replayed 3\n"
-        "request error the request was applied at index 3; its response was too large to store\n";
+        "request error the request was executed at index 3; its response was too large to store, "
+        "so check whether its statements have succeeded\n";
     const char *sql =
         "INSERT INTO t(v) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n"
         " WHERE i<300) SELECT i||hex(zeroblob(200)) FROM n RETURNING v";

@@ -379,10 +379,12 @@ int db_outcome_replay(struct slice outcome, uint64_t index, struct db_sink *clie
     if (client->ops->note)
         client->ops->note(client, DB_NOTE_REPLAYED, index);
     if (*take(&p, 1) == FORM_TOO_LARGE) {
-        char text[120];
-        (void)snprintf(text, sizeof(text),
-                       "the request was applied at index %llu; its response was too large to store",
-                       (unsigned long long)index);
+        char text[200];
+        (void)snprintf(
+            text, sizeof(text),
+            "the request was executed at index %llu; its response was too large to store, "
+            "so check whether its statements have succeeded",
+            (unsigned long long)index);
         client->ops->request_error(client, slice_str(text));
         return 0;
     }
