@@ -299,6 +299,13 @@ static bool may_sync_late(struct sim *s, const struct sim_answer *a)
                            s->plan.tenant_count > 0);
 }
 
+/* If the leader keeps few entries, a follower can need a snapshot without any fault. */
+static bool may_catch_up(const struct sim_actor *actor, const struct sim_answer *a)
+{
+    return sim_skipped(actor->sim, SIM_SKIP_CATCH_UP,
+                       a->failure.rc == ERR_NOT_READY && actor->server->needed_snapshot);
+}
+
 /* A report that the node is not ready has the code of a refusal, but is the result of its request. */
 static bool is_refusal(const struct sim_operator_request *r, const struct sim_answer *a)
 {
@@ -338,7 +345,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
         content_check(c, a);
     else if (a && !is_refusal(r, a) && !may_be_incomplete(c, a) &&
              !(r->needs_quiet && a->status >= 500 && !was_quiet(actor)) &&
-             !may_sync_late(actor->sim, a))
+             !may_sync_late(actor->sim, a) && !may_catch_up(actor, a))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,
                     r->body ? r->body : "", a->status, a->body);
     if (!r->method) /* the server ends the connection */

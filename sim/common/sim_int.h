@@ -192,7 +192,8 @@ struct sim_server {
     bool open, clustered, stopping; /* as in struct daemon_parts */
     /* When it was last seen without a leader, after the cluster had formed; 0: in no incarnation. */
     uint64_t lacked_leader_ns;
-    uint64_t led_ns; /* last time when it was leader, in any incarnation */
+    bool needed_snapshot; /* a leader had removed entries that it lacked */
+    uint64_t led_ns;      /* last time when it was leader, in any incarnation */
     uint64_t last_contact_ns, last_contact_ms; /* last contact with its leader: virtual time, and
                                                 * the value that raft reports */
 };

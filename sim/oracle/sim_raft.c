@@ -564,6 +564,16 @@ static void check_cluster(struct sim *s, struct sim_server *leader)
     s->cluster_id = id;
 }
 
+static void snapshot_receivers_note(struct sim *s, const struct raft_view *leader)
+{
+    for (uint32_t i = 0; i < leader->peer_count; i++) {
+        if (!leader->peers[i].snapshotting)
+            continue;
+        for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+            v->needed_snapshot |= sim_server_is(v, leader->peers[i].id);
+    }
+}
+
 static void inspect_server(struct sim *s, struct sim_server *v)
 {
     struct mirror *m = &s->watch->nodes[v->at];
@@ -605,6 +615,7 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     if (view.role == RAFT_LEADER) {
         v->led_ns = world_now_ns(s->world);
         check_quorum_contact(s, v, &view);
+        snapshot_receivers_note(s, &view);
     }
     if (view.leader_contact_ms != v->last_contact_ms) {
         v->last_contact_ms = view.leader_contact_ms;
