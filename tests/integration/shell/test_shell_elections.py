@@ -125,9 +125,9 @@ def test_an_import_does_not_send_a_failed_batch_again(tmp_path, reply, advice):
 def test_the_shell_does_not_leave_a_node_that_has_its_queued_writes(tmp_path):
     (tmp_path / "script.sql").write_text(".queue on\nDELETE FROM t;\nDELETE FROM t;\n.queue flush\n")
     status, queued = Reply(body={"store": {}}), Reply(body={"results": [], "sequence_number": 1})
-    replies = [queued]
-    with (FakeNode({"GET /status": status, "POST /": lambda _: replies.pop() if replies else failure("NOT_READY", "not-executed")}) as first,
+    replies = [queued, failure("NO_LEADER", "not-executed"), queued]
+    with (FakeNode({"GET /status": status, "POST /": lambda _: replies.pop(0) if replies else Reply(disconnect=True)}) as first,
           FakeNode({"GET /status": status, "POST /": queued}) as second):
         shell = shell_start([first.port, second.port], "-f", tmp_path / "script.sql")
         shell.communicate(timeout=LIMIT_S)
-        assert (shell.returncode, second.asked("execute")) == (1, [])
+        assert (shell.returncode, replies, second.asked("execute")) == (1, [], [])

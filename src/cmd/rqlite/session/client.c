@@ -368,7 +368,7 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
         .http1 = true,
         /* If the server has closed a kept connection, libcurl repeats the request itself. A caller
          * that names the node must know about each repetition. */
-        .keeps_connection = !r->once || (r->key && !r->address),
+        .keeps_connection = !r->once || ((r->key || r->detects_repetition) && !r->address),
         .on_header = on_header,
         .ctx = &x,
     };
@@ -592,7 +592,7 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
         return ask_node(c, r, r->address, why);
     for (;;) {
         const int rc = ask_node(c, r, client_address(c), why);
-        if (rc != 0 && rc != ERR_UNREACHABLE && rc != ERR_RESET)
+        if (rc != 0 && (r->keeps_node || (rc != ERR_UNREACHABLE && rc != ERR_RESET)))
             return rc;
         c->was_reachable |= rc == 0;
         earlier_attempts_note(c, &a);
@@ -606,7 +606,8 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
         const bool repeats = may_repeat && has_time(c, &a);
         if (repeats || (may_repeat && rc != 0)) {
             repetition_announce(c, &a, why->text);
-            c->current = (c->current + 1) % c->host_count;
+            if (!r->keeps_node)
+                c->current = (c->current + 1) % c->host_count;
         }
         if (!repeats)
             return asking_end(c, &a, rc, why);

@@ -58,6 +58,7 @@ struct client_request {
     bool once;                /* it must not be executed twice */
     bool detects_repetition;  /* its own SQL prevents that, as a key would */
     bool in_transaction;      /* it ends a transaction of /db/transaction */
+    bool keeps_node;          /* it is repeated only at the current node, and while that responds */
     bool never_waits;         /* each node is tried at most once, and the first response is final */
     FILE *file;               /* sent before body, from file_offset; NULL: none */
     uint64_t file_offset;

@@ -1,5 +1,5 @@
-/* queue.c — sends queued writes. The server refuses idempotency keys for them, so they are never
- * repeated. */
+/* queue.c — sends queued writes. The server refuses idempotency keys for them, so they are
+ * repeated only after a refusal. */
 #include "queue.h"
 
 /* Returns the sequence number; 0 after printing a message. */
@@ -18,8 +18,7 @@ void queue_send(struct session *s, struct slice body)
     /* The flush of another node would succeed even if the earlier writes are lost. */
     const struct client_request r = {.method = "POST",
                                      .path = "db/execute?queue",
-                                     .address =
-                                         s->requests.queued ? client_address(s->client) : NULL,
+                                     .keeps_node = s->requests.queued,
                                      .body = body,
                                      .once = true};
     uint64_t number = exchange(s, &r);
@@ -35,10 +34,8 @@ bool queue_flush(struct session *s)
 {
     char path[80] = "db/execute?queue&wait";
     /* No other node is tried, because it has another queue. */
-    const struct client_request r = {.method = "POST",
-                                     .path = path,
-                                     .address = client_address(s->client),
-                                     .body = slice_str("[]")};
+    const struct client_request r = {
+        .method = "POST", .path = path, .keeps_node = true, .body = slice_str("[]")};
 
     if (s->requests.timeout_ms > 0)
         (void)snprintf(path, sizeof(path), "db/execute?queue&wait&timeout=%lldms",
