@@ -62,10 +62,12 @@ DONE = Reply(body={"results": [{"rows_affected": 1}]})
 
 def test_a_write_is_repeated_only_if_that_is_safe():
     no_leader, lost = failure("NO_LEADER", "not-executed"), failure("LEADERSHIP_LOST", "unknown", 200)
-    status, _, keys = play([no_leader, lost, DONE], has_keys=False)
+    status, output, keys = play([no_leader, lost, DONE], has_keys=False)
     assert (status, keys) == (1, [None, None])
-    status, _, keys = play([no_leader, lost, DONE], has_keys=True)
+    assert "text of LEADERSHIP_LOST\nERR! the statement may or may not have been applied" in output
+    status, output, keys = play([no_leader, lost, DONE], has_keys=True)
     assert (status, len(keys), len(set(keys))) == (0, 3, 1)
+    assert "has answered the repeated request" in output
     status, _, keys = play([failure("NOSPC", "not-executed"), DONE], has_keys=True)
     assert (status, len(keys)) == (1, 1)
 
@@ -120,6 +122,16 @@ def test_an_import_does_not_send_a_failed_batch_again(tmp_path, reply, advice):
         output = shell_start([node.port], "-e", f".import --batch 2 {tmp_path}/t.csv t").communicate(timeout=LIMIT_S)[0]
         assert len(node.asked("execute")) == 2
     assert advice in output
+
+
+def test_an_internal_read_does_not_leave_a_node_that_has_queued_writes(tmp_path):
+    (tmp_path / "script.sql").write_text(".queue on\nCREATE TABLE t(a);\nDELETE FROM t;\n.queue flush\n")  # DELETE asks for the foreign keys
+    status, queued = Reply(body={"http": {"idempotency_keys": True}, "store": {}}), Reply(body={"results": [], "sequence_number": 1})
+    with (FakeNode({"GET /status": status, "POST /db/query": Reply(disconnect=True), "POST /db/execute": queued}) as first,
+          FakeNode({"GET /status": status, "POST /": queued}) as second):
+        shell_start([first.port, second.port], "-f", tmp_path / "script.sql").communicate(timeout=LIMIT_S)
+        assert first.asked("query")
+        assert second.asked("execute") == []
 
 
 def test_the_shell_does_not_leave_a_node_that_has_its_queued_writes(tmp_path):

@@ -31,6 +31,7 @@ struct client {
     char database[WIRE_DATABASE_MAX + 1];
     struct client_reply reply;
     bool was_reachable;       /* a node has responded to the last request */
+    bool keeps_node;          /* see client_node_keep */
     bool file_was_sent;       /* the node may have the last byte of the current file */
     struct arena json;        /* of the reply */
     struct buf url, location; /* of the current request; the header Location of its response */
@@ -387,6 +388,7 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
     if (rc != 0)
         return error_convert(&x, rc, stream.sent, why);
     c->reply.status = x.fetch.status;
+    c->reply.has_code = x.code[0] != '\0';
     c->reply.failure =
         wire_failure_of_response(x.fetch.status, slice_str(x.code), slice_str(x.outcome));
     (void)text_copy(c->reply.status_text, sizeof(c->reply.status_text),
@@ -592,10 +594,13 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
         return ask_node(c, r, r->address, why);
     for (;;) {
         const int rc = ask_node(c, r, client_address(c), why);
-        if (rc != 0 && (r->keeps_node || (rc != ERR_UNREACHABLE && rc != ERR_RESET)))
+        if (rc != 0 && (c->keeps_node || (rc != ERR_UNREACHABLE && rc != ERR_RESET)))
             return rc;
         c->was_reachable |= rc == 0;
         earlier_attempts_note(c, &a);
+        if (rc == 0 && c->reply.failure.rc == 0 && a.count > 0 && a.attempts.in_doubt)
+            log_line("host '", client_host(c),
+                     "' has answered the repeated request, so its outcome is known");
         if (rc == 0 && (c->reply.failure.rc == 0 || r->never_waits))
             return 0;
         const bool may_repeat = failure_note(c, &a, rc, why);
@@ -606,7 +611,7 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
         const bool repeats = may_repeat && has_time(c, &a);
         if (repeats || (may_repeat && rc != 0)) {
             repetition_announce(c, &a, why->text);
-            if (!r->keeps_node)
+            if (!c->keeps_node)
                 c->current = (c->current + 1) % c->host_count;
         }
         if (!repeats)
@@ -678,9 +683,16 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
 {
     const int rc = r->digest ? send_resumable(c, r, why) : ask_nodes(c, r, why);
 
-    if (rc != 0)
+    if (rc != 0) {
         c->reply.failure = wire_failure_of_silence(rc != ERR_UNREACHABLE);
+        c->reply.has_code = false;
+    }
     return rc;
+}
+
+void client_node_keep(struct client *c, bool keeps)
+{
+    c->keeps_node = keeps;
 }
 
 const struct client_reply *client_reply(const struct client *c)

@@ -58,7 +58,6 @@ struct client_request {
     bool once;                /* it must not be executed twice */
     bool detects_repetition;  /* its own SQL prevents that, as a key would */
     bool in_transaction;      /* it ends a transaction of /db/transaction */
-    bool keeps_node;          /* it is repeated only at the current node, and while that responds */
     bool never_waits;         /* each node is tried at most once, and the first response is final */
     FILE *file;               /* sent before body, from file_offset; NULL: none */
     uint64_t file_offset;
@@ -83,6 +82,7 @@ struct client_reply {
     const struct json_value *json;   /* of the body; NULL: it is not JSON */
     struct client_download download; /* only for a request with `download` */
     struct wire_failure failure;     /* of the request as a whole, also with status 200 or none */
+    bool has_code;                   /* the server has named that failure in its headers */
     bool is_replayed;                /* it is the stored response to an earlier attempt */
     bool follows_lost_attempt;       /* an earlier attempt may have been executed */
     bool is_untrusted; /* there is no response, because the node's certificate was not accepted */
@@ -96,6 +96,8 @@ struct client_reply {
  *             ERR_TOO_BIG, ERR_IO (file or download), ERR_PERMISSION (a certificate file)
  *             why contains a text that can be printed after "ERR! " */
 int client_send(struct client *c, const struct client_request *r, struct err_text *why) MUST_USE;
+/* While this is set, requests are repeated only at the current node, and only while that responds. */
+void client_node_keep(struct client *c, bool keeps);
 /* The response to the last request. Its content is valid until the next request. */
 const struct client_reply *client_reply(const struct client *c);
 

@@ -143,11 +143,9 @@ static void put_results(struct session *s, const struct json_value *results, enu
         put_result(s, results->child, kind == REQUEST_ROWS);
 }
 
-/* Sends the request and prints each result. Returns false if there are no results. */
-static bool run_request(struct session *s, const struct client_request *r, enum request_kind kind)
+static bool send_and_print(struct session *s, const struct client_request *r,
+                           enum request_kind kind)
 {
-    if (!queue_wait(s))
-        return false;
     /* Only a request of an open transaction names its node. Its refusal is handled below. */
     const struct client_reply *reply = r->address ? session_send(s, r) : session_fetch(s, r);
     if (!reply)
@@ -161,6 +159,21 @@ static bool run_request(struct session *s, const struct client_request *r, enum 
         put_results(s, results, kind);
     session_write(s);
     return results != NULL;
+}
+
+/* Sends the request and prints each result. Returns false if there are no results. */
+static bool run_request(struct session *s, const struct client_request *r, enum request_kind kind)
+{
+    const struct client_reply *reply = client_reply(s->client);
+
+    if (!queue_wait(s))
+        return false;
+    if (send_and_print(s, r, kind))
+        return true;
+    /* The errors of rqlite have no code, and are printed as its shell prints them. */
+    if (r->once && !r->address && reply->has_code && reply->failure.outcome == WIRE_OUTCOME_UNKNOWN)
+        session_error(s, "the statement may or may not have been applied");
+    return false;
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */

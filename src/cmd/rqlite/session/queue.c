@@ -15,17 +15,15 @@ static uint64_t exchange(struct session *s, const struct client_request *r)
 
 void queue_send(struct session *s, struct slice body)
 {
-    /* The flush of another node would succeed even if the earlier writes are lost. */
-    const struct client_request r = {.method = "POST",
-                                     .path = "db/execute?queue",
-                                     .keeps_node = s->requests.queued,
-                                     .body = body,
-                                     .once = true};
+    const struct client_request r = {
+        .method = "POST", .path = "db/execute?queue", .body = body, .once = true};
     uint64_t number = exchange(s, &r);
 
     if (number == 0)
         return;
     s->requests.queued = true;
+    /* The flush of another node would succeed even if this write is lost. */
+    client_node_keep(s->client, true);
     (void)buf_printf(&s->text, "queued with sequence number %llu\n", (unsigned long long)number);
     session_write(s);
 }
@@ -33,15 +31,17 @@ void queue_send(struct session *s, struct slice body)
 bool queue_flush(struct session *s)
 {
     char path[80] = "db/execute?queue&wait";
-    /* No other node is tried, because it has another queue. */
-    const struct client_request r = {
-        .method = "POST", .path = path, .keeps_node = true, .body = slice_str("[]")};
+    const struct client_request r = {.method = "POST", .path = path, .body = slice_str("[]")};
 
     if (s->requests.timeout_ms > 0)
         (void)snprintf(path, sizeof(path), "db/execute?queue&wait&timeout=%lldms",
                        (long long)s->requests.timeout_ms);
-    s->requests.queued = false; /* after a failure, the user can still change to another node */
-    return exchange(s, &r) != 0;
+    client_node_keep(s->client, true);
+    const bool is_flushed = exchange(s, &r) != 0;
+    /* After a failure, the user can still change to another node. */
+    s->requests.queued = false;
+    client_node_keep(s->client, false);
+    return is_flushed;
 }
 
 bool queue_wait(struct session *s)
