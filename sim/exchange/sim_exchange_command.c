@@ -358,10 +358,10 @@ static void file_write(struct sim_player *p, const char *text)
 
     sim_text_put(&path, word_take(&text));
     sim_notation_bytes(text, &content);
-    for (uint32_t i = 0; i < p->sim->plan.node_count; i++)
-        if (!p->to || p->to->at == i)
-            sim_disk_file_put(host_disk(p->sim->servers[i].host), path.data, content.data,
-                              content.len);
+    if (p->to)
+        sim_disk_file_put(host_disk(p->to->host), path.data, content.data, content.len);
+    for (uint32_t i = 0; !p->to && i < p->sim->plan.node_count; i++)
+        sim_disk_file_put(host_disk(p->sim->servers[i].host), path.data, content.data, content.len);
     p->to = NULL;
     sim_text_free(&path);
     sim_text_free(&content);
