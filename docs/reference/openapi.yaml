@@ -122,6 +122,9 @@ paths:
         "404": {$ref: "#/components/responses/NoDatabase"}
         "408":
           description: With `queue` and `wait`, the `timeout` has passed. The write stays in the queue.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -329,6 +332,9 @@ paths:
       responses:
         "200":
           description: The transaction is open.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             application/json:
               schema:
@@ -370,6 +376,9 @@ paths:
         "200":
           description: >-
             The results. A top-level `error` means that the statements were refused, and the transaction is still open.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Results"}
@@ -396,6 +405,9 @@ paths:
               schema: {$ref: "#/components/schemas/Results"}
         "400":
           description: The request is invalid, or the commit of the transaction is already in progress.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -426,6 +438,9 @@ paths:
           description: >-
             If there is no `error`, the transaction is committed. If `error` reports a deferred foreign key, the
             transaction is still open. A commit without a key can also get an `error` that leaves the outcome unknown.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Results"}
@@ -435,11 +450,17 @@ paths:
         "409": {$ref: "#/components/responses/RolledBack"}
         "410":
           description: The commit was repeated so late that its key may have been removed. The outcome cannot be known.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Results"}
         "422":
           description: The key belongs to another request. The transaction is still open.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Results"}
@@ -447,6 +468,9 @@ paths:
           description: >-
             Without a key, the request was not executed. With a key, the outcome may not be known yet, so repeat the
             request.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -547,16 +571,25 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "404":
           description: The source of the fork does not exist.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "409":
           description: A database with this name exists.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "413":
           description: The content is larger than the limit.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -612,6 +645,9 @@ paths:
         "404": {$ref: "#/components/responses/NoDatabase"}
         "409":
           description: A database with the new name exists.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -637,6 +673,9 @@ paths:
         "404": {$ref: "#/components/responses/NoDatabase"}
         "412":
           description: The database has changed after `if_index`, and was not dropped.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -697,12 +736,18 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "404":
           description: The database does not exist, or a name in `tables` does not.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "500":
           description: >-
             The backup has failed. As in rqlite, `vacuum` with another format than `binary` also gets this status.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -746,6 +791,8 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Results"}
           headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
             Upload-Offset:
               description: >-
                 How many bytes the node has kept. A request with `Repr-Digest` and an empty body gets this header and no
@@ -757,12 +804,18 @@ paths:
         "404": {$ref: "#/components/responses/NoDatabase"}
         "409":
           description: The user, digest, offset or size does not match the interrupted upload.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "412": {$ref: "#/components/responses/ConditionNotMet"}
         "413":
           description: The database is larger than the limit.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -770,6 +823,9 @@ paths:
           description: >-
             The file is damaged, or the leader is not available. The text says so if the file may
             have been loaded.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -788,10 +844,16 @@ paths:
       responses:
         "200":
           description: The database was replaced.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "501":
           description: The request has chosen another database than `default`.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -799,6 +861,9 @@ paths:
           description: >-
             The node is not the leader or not the only member. As in rqlite, a damaged or very short body also gets this
             status.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -823,6 +888,9 @@ paths:
         "200": {$ref: "#/components/responses/Done"}
         "400":
           description: The request is invalid, there is no log archive, or the archive does not contain this moment.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -858,6 +926,9 @@ paths:
         "301": {$ref: "#/components/responses/Redirect"}
         "400":
           description: The leader was started without `-auto-backup`.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -912,16 +983,25 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "404":
           description: The database does not exist, or the node was started without `-cdc-config`.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "409":
           description: The index comes from another cluster, or from before the creation of the database.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "410":
           description: The node no longer has the changes that follow `after`.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             application/json:
               schema:
@@ -1026,12 +1106,18 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "404":
           description: The request has ended, or runs on another node.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "409":
           description: >-
             This node cannot cancel the request. Only the leader can cancel a write, and only before it is in the log.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1090,6 +1176,9 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "404":
           description: The work is no longer listed, or the user lacks the permissions for its database.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1097,11 +1186,17 @@ paths:
           description: >-
             The work cannot be ended. It is already in the log, runs together with another write, is a waiting batch of
             the write queue, or is necessary for the database.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "503":
           description: No leader has responded. The work may have been ended.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1266,6 +1361,9 @@ paths:
           description: >-
             The transfer has timed out, or there is no other voter. As in rqlite, an unknown ID and the ID of the leader
             also get this status.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1294,11 +1392,17 @@ paths:
         "301": {$ref: "#/components/responses/Redirect"}
         "400":
           description: The request is invalid. The response to an invalid body is empty.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "500":
           description: >-
             The member is the last voter, the other voters would have no quorum, or the leader is not available
             (http-api.md §14.5).
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1347,6 +1451,9 @@ paths:
           description: >-
             The cluster cannot change to this version, for example because a member does not support it. The text gives
             the reason.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1354,6 +1461,9 @@ paths:
           description: >-
             The node is not ready, or the outcome is not known. Repeat the request to learn whether the version has
             risen.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1382,6 +1492,9 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "503":
           description: The node is not ready. The last lines give the reason.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1416,6 +1529,9 @@ paths:
         "400": {$ref: "#/components/responses/BadRequest"}
         "503":
           description: The node is not ready.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Health"}
@@ -1515,6 +1631,9 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "500":
           description: The snapshot has failed, or another snapshot is in progress.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -1661,6 +1780,9 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "413":
           description: The cluster has reached its limit of leases.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
@@ -2049,11 +2171,17 @@ paths:
         "404": {$ref: "#/components/responses/NoDatabase"}
         "409":
           description: A database with the new name exists.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
         "413":
           description: The content is larger than the limit.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
           content:
             text/plain:
               schema: {type: string}
