@@ -280,7 +280,8 @@ static void elect(struct sim_player *p, const char *role)
         leader->successor = NULL;
         settle(p, "");
     }
-    if (sim_leader(p->sim) != v)
+    /* After a difference, the node may be down because the rest of its exchange was skipped. */
+    if (sim_leader(p->sim) != v && p->failures == 0)
         sim_violate(p->sim, SIM_L1, "%s: leadership does not move to %s", p->path, v->name);
 }
 
