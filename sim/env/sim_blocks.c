@@ -28,7 +28,8 @@ enum { LISTS = SMALL_LISTS + 4 * 8 }; /* up to 2 MiB */
 /* Linked through the first bytes of the blocks. Only the main thread uses them;
  * some unit tests have more threads. Thread-local lists would be copied for each fiber. */
 static void *free_lists[LISTS];
-static _Thread_local bool is_main_thread;
+/* Without volatile, clang 14 turns the assignment below into the initial value for all threads. */
+static _Thread_local volatile bool is_main_thread;
 
 __attribute__((constructor)) static void main_thread_mark(void)
 {
