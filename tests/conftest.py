@@ -1,6 +1,7 @@
 """Options, markers and fixtures of the tests with real processes. docs/internals/testing.md explains how to run and write them."""
 import ctypes
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -12,6 +13,7 @@ import harness  # noqa: E402
 import harness.mount  # noqa: E402
 
 CLONE_NEWNET = 0x40000000
+NIGHTLY_TESTS = set(pathlib.Path(harness.ROOT, "tests/nightly.txt").read_text(encoding="utf-8").splitlines())
 
 
 def pytest_addoption(parser):
@@ -39,6 +41,11 @@ def pytest_configure(config):
 
 
 @pytest.hookimpl(tryfirst=True)  # pytest-xdist reads the groups in its own hook
+def pytest_itemcollected(item):
+    if item.nodeid in NIGHTLY_TESTS:
+        item.add_marker(pytest.mark.nightly)
+
+
 def pytest_collection_modifyitems(config, items):
     def selected(item):
         return config.option.slow or not item.get_closest_marker("slow")

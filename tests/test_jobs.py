@@ -2,6 +2,7 @@
 import itertools
 import pathlib
 import re
+import subprocess
 
 from harness import ROOT
 
@@ -19,6 +20,13 @@ def test_a_job_selects_each_combination_of_markers():
     for values in itertools.product([False, True], repeat=len(markers)):
         marked = dict(zip(markers, values))
         assert any(eval(text, {}, marked) for text in selections), f"no job runs a test with {marked}"
+
+
+def test_the_list_of_nightly_tests_names_only_tests_that_exist():
+    listed = found_in("tests/nightly.txt", r"^[^#].*")
+    done = subprocess.run([f"{ROOT}/tools/pytest", "--collect-only", "-q", "-m", "nightly", *{name.split("::")[0] for name in listed}],
+                          cwd=ROOT, capture_output=True, text=True, check=True)
+    assert sorted(line for line in done.stdout.splitlines() if "::" in line) == sorted(listed)
 
 
 def test_the_workflow_runs_each_part_of_the_night():

@@ -65,7 +65,7 @@ run_pytest() {
     if [ -w /dev/shm ] && [ "$(df --output=avail -m /dev/shm | tail -n 1)" -ge 8000 ]; then
         local -x RQ_TEST_FOLDER=${RQ_TEST_FOLDER-/dev/shm}
     fi
-    tools/pytest --build="build/$1" -q --durations=25 -m "$2" -n $((jobs < 8 ? 2 * jobs + 1 : 16)) --dist loadgroup "${@:3}"
+    tools/pytest --build="build/$1" -q --durations=25 -m "$2" -n $((jobs < 5 ? 3 * jobs + 1 : 16)) --dist loadgroup "${@:3}"
 }
 
 # run_scenarios <rqsim> [option…]: what once stopped a cluster, on purpose; bounds on waits and on changes of term.

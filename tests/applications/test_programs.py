@@ -99,7 +99,6 @@ def test_python_counts_exactly(programs, total, kills):
     assert programs.rows("SELECT n FROM counter") == [[total]]
 
 
-@pytest.mark.nightly
 def test_django(programs):
     programs.install("django_stock", [DJANGO])
     programs.env["DJANGO_SUPERUSER_PASSWORD"] = "password"

@@ -857,7 +857,6 @@ def test_remove(stage):
     node.kill()
 
 
-@pytest.mark.nightly
 def test_history(stage):
     page, leader = stage.browser, wait_leader(stage.nodes)
     leader.execute("CREATE TABLE forgotten(x)")

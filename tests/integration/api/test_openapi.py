@@ -124,9 +124,9 @@ def test_query_parameters_are_those_of_the_source(operations):
 @pytest.mark.quick
 def test_error_codes_are_those_of_the_source(document):
     source, page = (ROOT / "src/format/wire/wire_failure.c").read_text(), (ROOT / "docs/reference/errors.md").read_text()
-    advice = {"TEMPORARY": "yes", "LASTING": "if in doubt", "FINAL": "no"}
+    advice = {"TEMPORARY": "yes", "LASTING": "only by step 3", "FINAL": "no"}
     codes = {code: advice[prospect] for prospect, code in re.findall(r'\{ERR_\w+, (\w+), "(\w+)"\}', source)}
-    assert dict(re.findall(r"^\| `([A-Z_]+)` \|.*\| ([a-z ]+) \|$", page, re.M)) == codes
+    assert dict(re.findall(r"^\| `([A-Z_]+)` \|.*\| ([a-z0-9 ]+) \|$", page, re.M)) == codes
     schemas = document["components"]["schemas"]
     assert sorted(schemas["ErrorCode"]["enum"]) == sorted(codes)
     assert sorted(schemas["Outcome"]["enum"]) == sorted(re.findall(r'\[WIRE_OUTCOME_\w+\] = "(.+)"', source))
@@ -232,12 +232,10 @@ def run_schemathesis(cluster, prefix, *options):
     node.wait_ready()
 
 
-@pytest.mark.nightly
 def test_the_description_is_valid(tmp_path):
     run_tool("openapi_spec_validator", FILE, folder=tmp_path)
 
 
-@pytest.mark.nightly
 def test_schemathesis_short(cluster):
     """Tries the limits of each parameter and field of the most used endpoints. The long run has all of them, and random values."""
     run_schemathesis(cluster, "", "--phases=coverage", "--include-tag-regex=^(SQL|Cluster|Node)$", "--generation-deterministic")

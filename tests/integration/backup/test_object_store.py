@@ -314,7 +314,6 @@ def test_files_requests(cluster):
 # ---- moto ------------------------------------------------------------------------------------------------------------------
 
 @pytest.mark.timeout(900)
-@pytest.mark.nightly
 def test_moto_credentials(cluster):
     """Keys from each place; the objects are restored with the same keys"""
     server = moto(cluster)
@@ -365,7 +364,6 @@ def random_rows(node, megabytes):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.nightly
 def test_minio(cluster):
     """Signatures and hashes are checked: one request, an upload in parts, both styles of addresses, O1.12"""
     server = minio(cluster)

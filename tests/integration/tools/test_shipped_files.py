@@ -5,8 +5,6 @@ import pathlib
 import re
 import shutil
 
-import pytest
-
 from common import output_of
 from harness import ROOT, program
 
@@ -103,7 +101,6 @@ def test_tools_accept_the_files_of_the_mount(cluster):
     assert options <= set(re.findall(r"--[a-z-]+", pathlib.Path(ROOT, "docs/man/rqlite-mount.1").read_text().replace("\\", "")))
 
 
-@pytest.mark.nightly
 def test_release_preset_compiles_for_arm64(cluster):
     """Builds the modules that need no library but the C library and zlib's header. util has the only code for one processor."""
     build = os.path.join(cluster.root, "arm64")
