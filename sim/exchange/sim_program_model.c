@@ -242,7 +242,8 @@ static void released_commit_check(struct program *g)
         .sql = "CREATE TABLE long AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c "
                "LIMIT 300) SELECT i FROM c; CREATE INDEX verified ON long(abs(i))"};
 
-    sim_player_run(g->player, "lease acquire app one\n200 | lease granted token=<text:a> index=<any>");
+    sim_player_run(g->player,
+                   "lease acquire app one\n200 | lease granted token=<text:a> index=<any>");
     backup_keep(g);
     begin(g, true);
     pages_check(g);
