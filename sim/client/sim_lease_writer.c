@@ -45,7 +45,7 @@ static void database_request_build(struct sim_lease_writer *w, const char *heade
     (void)snprintf(path, sizeof(path), "/databases/" SIM_LEASED_PREFIX "%llu%s",
                    (ULL)w->created_index,
                    w->step == SIM_LEASED_WRITE ? "/db/execute?raft_index" : "");
-    /* It changes a page but no row, so the consumers of changes get nothing. */
+    /* It changes a page but no row, so the consumers of changes get no row. */
     (void)snprintf(body, sizeof(body), "[\"PRAGMA user_version=%u\"]",
                    (unsigned)prng_below(&a->rng, INT32_MAX));
     if (w->step == SIM_LEASED_DROP)

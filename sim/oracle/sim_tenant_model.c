@@ -1,5 +1,6 @@
 /* sim_tenant_model.c — compares responses with the models of the databases (sim_tenant_model.h). */
 #include "sim_tenant_model.h"
+#include "sim_grants.h"
 #include <ctype.h>
 #include <string.h>
 
@@ -69,7 +70,10 @@ void sim_tenants_check_envelope(struct sim *s, const char *name, struct slice by
         sim_visit_check_marks(s, &x, bytes);
         return;
     }
-    if (s->tenants && (strcmp(name, SIM_COUNTER_DATABASE) != 0 || mark_take(&bytes) >= 0))
+    /* The databases of lease holders have no rows, but their changes can have a gap. */
+    const bool is_known = strcmp(name, SIM_COUNTER_DATABASE) == 0 ||
+                          strncmp(name, SIM_LEASED_PREFIX, strlen(SIM_LEASED_PREFIX)) == 0;
+    if (s->tenants && (!is_known || mark_take(&bytes) >= 0))
         sim_violate(s, SIM_T2, "an envelope has the unknown database %s", name);
 }
 
