@@ -117,11 +117,11 @@ static void check_fresh(struct sim_client *c)
     uint64_t within_ns = bound_ns + bound_ns / 50 + 5 * ENV_MS_NS;
 
     sim_evaluated(c->sim, SIM_C12);
-    if (v->led_ns < current(c)->invoke_ns && v->last_contact_ns + within_ns < current(c)->invoke_ns)
+    if (v->led_ns < current(c)->invoke_ns && v->last_contact.ns + within_ns < current(c)->invoke_ns)
         sim_violate(c->sim, SIM_C12,
                     "%s served read %llu, but had no leader contact for %llu ms at the request",
                     v->name, (unsigned long long)current(c)->number,
-                    (unsigned long long)((current(c)->invoke_ns - v->last_contact_ns) / ENV_MS_NS));
+                    (unsigned long long)((current(c)->invoke_ns - v->last_contact.ns) / ENV_MS_NS));
 }
 
 /* ---- end of an operation --------------------------------------------------------------------- */

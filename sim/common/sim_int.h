@@ -192,10 +192,12 @@ struct sim_server {
     bool open, clustered, stopping; /* as in struct daemon_parts */
     /* When it was last seen without a leader, after the cluster had formed; 0: in no incarnation. */
     uint64_t lacked_leader_ns;
-    bool needed_snapshot; /* a leader had removed entries that it lacked */
-    uint64_t led_ns;      /* last time when it was leader, in any incarnation */
-    uint64_t last_contact_ns, last_contact_ms; /* last contact with its leader: virtual time, and
-                                                * the value that raft reports */
+    bool needed_snapshot;     /* a leader had removed entries that it lacked */
+    uint64_t led_ns;          /* last time when it was leader, in any incarnation */
+    struct sim_last_contact { /* with its leader */
+        uint64_t ns;          /* virtual time */
+        uint64_t reported_ms; /* the value that raft reports */
+    } last_contact;
 };
 
 struct power_loss_cache;       /* sim_power_loss.c */

@@ -617,9 +617,10 @@ static void inspect_server(struct sim *s, struct sim_server *v)
         check_quorum_contact(s, v, &view);
         snapshot_receivers_note(s, &view);
     }
-    if (view.leader_contact_ms != v->last_contact_ms) {
-        v->last_contact_ms = view.leader_contact_ms;
-        v->last_contact_ns = v->last_contact_ms ? world_now_ns(s->world) : v->last_contact_ns;
+    if (view.leader_contact_ms != v->last_contact.reported_ms) {
+        v->last_contact.reported_ms = view.leader_contact_ms;
+        v->last_contact.ns =
+            v->last_contact.reported_ms ? world_now_ns(s->world) : v->last_contact.ns;
     }
     bool campaigns = view.role == RAFT_CANDIDATE &&
                      (m->role != RAFT_CANDIDATE || m->role_term != view.hard.term);
