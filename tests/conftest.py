@@ -40,12 +40,12 @@ def pytest_configure(config):
         os.environ["RQ_TIME_LIMITS"] = "1"
 
 
-@pytest.hookimpl(tryfirst=True)  # pytest-xdist reads the groups in its own hook
 def pytest_itemcollected(item):
     if item.nodeid in NIGHTLY_TESTS:
         item.add_marker(pytest.mark.nightly)
 
 
+@pytest.hookimpl(tryfirst=True)  # pytest-xdist reads the groups in its own hook
 def pytest_collection_modifyitems(config, items):
     def selected(item):
         return config.option.slow or not item.get_closest_marker("slow")
