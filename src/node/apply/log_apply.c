@@ -142,7 +142,7 @@ void log_apply_finished(struct database *d)
     if ((database_slot_is_dropped(d->slot) && a->rc != ERR_IO) ||
         (a->rc == ERR_CORRUPT && d->events->damaged(d, a->why.text))) {
         /* The repair copies a database that contains these entries, or they follow. */
-        log_apply_abandon(d, ERR_LEADERSHIP_LOST, "the database of this node is damaged");
+        log_apply_abandon(d, ERR_NOT_READY, "the database of this node is damaged");
         d->events->database_job_ended(d);
         return;
     }

@@ -38,7 +38,7 @@ static bool given_back(struct database *d, const char *why)
     if (other) {
         env_timer_disarm(&r->timer);
         step_set(d, REPLACE_IDLE);
-        log_apply_abandon(d, d->phase == NODE_OPEN ? ERR_LEADERSHIP_LOST : ERR_CANCELED, why);
+        log_apply_abandon(d, d->phase == NODE_OPEN ? ERR_NOT_READY : ERR_CANCELED, why);
         d->events->database_job_ended(d);
     }
     return other;
