@@ -99,9 +99,12 @@ void sim_final_check_half_partitioned(struct sim *s)
     struct sim_server *victim = sim_leader(s);
     uint32_t available = 0;
 
-    for (uint32_t i = 0; i < s->plan.node_count; i++)
-        available += is_available(&s->servers[i]) && !s->servers[i].plan->replica &&
-                     !sim_excused(&s->servers[i]); /* a damaged node may refuse to start */
+    for (uint32_t i = 0; i < s->plan.node_count; i++) {
+        struct sim_server *v = &s->servers[i];
+        /* A damaged node may refuse to start, or need the pages that only the victim has. */
+        const bool is_intact = !sim_excused(v) && (v == victim || !v->corrupted);
+        available += is_available(v) && !v->plan->replica && is_intact;
+    }
     if (!victim || available < 2 || available - 1 <= s->plan.voter_count / 2) {
         (void)sim_skipped(s, SIM_SKIP_HALF_PARTITION, true);
         return;

@@ -566,6 +566,9 @@ void sim_peers_heal(struct sim *s);
 /* sim_corrupt_snapshot.c */
 /* v is running; false: not possible now. */
 bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r);
+/* Returns false if path is one of two copies, and the other one is being written. A crash may then
+ * tear that one, and the fault model allows only one bad copy. */
+bool sim_other_copy_is_durable(const struct sim_server *v, const char *path);
 
 /* sim_probe_fault.c */
 /* f: SIM_FAMILY_CRASH_PROBE or SIM_FAMILY_CUT_PROBE. */

@@ -34,6 +34,19 @@ static void file_seen(void *ctx, const char *path, uint64_t size)
     }
 }
 
+bool sim_other_copy_is_durable(const struct sim_server *v, const char *path)
+{
+    const size_t len = strlen(path);
+    char other[sizeof(((struct snapshot_file *)NULL)->path)];
+
+    ASSERT(len >= 2 && len < sizeof(other));
+    if (strcmp(path + len - 2, ".a") != 0 && strcmp(path + len - 2, ".b") != 0)
+        return true;
+    memcpy(other, path, len + 1);
+    other[len - 1] = path[len - 1] == 'a' ? 'b' : 'a';
+    return sim_disk_is_durable(host_disk(v->host), other);
+}
+
 static bool damage(struct sim_server *v, struct prng *r)
 {
     /* An on-disk database has its pages in a separate file. */
@@ -52,8 +65,10 @@ static bool damage(struct sim_server *v, struct prng *r)
     if (f.rng && prng_chance_ppm(r, 200000))
         f.end = prng_below(r, 2) ? "/catalog.a" : "/catalog.b";
     sim_disk_list(host_disk(v->host), true, file_seen, &f);
-    if (f.size == 0 || sim_disk_flip(host_disk(v->host), f.path, prng_below(r, f.size),
-                                     (unsigned)prng_below(r, 8)))
+    if (f.size == 0 || !sim_other_copy_is_durable(v, f.path))
+        return false;
+    if (sim_disk_flip(host_disk(v->host), f.path, prng_below(r, f.size),
+                      (unsigned)prng_below(r, 8)))
         return false;
     host_crash(v->host, HOST_CRASH_PROCESS);
     return true;

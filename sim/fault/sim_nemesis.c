@@ -376,10 +376,11 @@ static bool inject_rot(struct sim *s)
     c.disk = host_disk(v->host);
     if (prng_chance_ppm(&n->rng, 300000)) { /* one of the two copies: the node repairs it from the
                                              * other copy */
-        bool first = prng_chance_ppm(&n->rng, 500000);
+        const char *path =
+            prng_chance_ppm(&n->rng, 500000) ? "data/raft/hard.a" : "data/raft/hard.b";
         if (!v->open /* it may not have repaired the last one yet */ ||
-            sim_disk_flip(c.disk, first ? "data/raft/hard.a" : "data/raft/hard.b",
-                          prng_below(&n->rng, 32), 3))
+            !sim_other_copy_is_durable(v, path) ||
+            sim_disk_flip(c.disk, path, prng_below(&n->rng, 32), 3))
             return false;
         host_crash(v->host, HOST_CRASH_PROCESS);
         return true;
