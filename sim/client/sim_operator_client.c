@@ -18,6 +18,7 @@ struct sim_operator_client {
     char target[128], header[128];
     struct raft_view before;        /* of the server, when the request was sent */
     struct raft_view leader_before; /* the same of the leader; term 0: there was none */
+    uint64_t leader_default_index;  /* its last command for `default` at that time */
     uint64_t incarnation;           /* 0: it was not open */
 };
 
@@ -185,10 +186,18 @@ static void console_follow(struct sim_operator_client *c, const struct sim_answe
         "GET", c->target, c->header, .expected = {{again ? 304 : 200, again ? "" : "\x1f\x8b"}}};
 }
 
-/* The index of `default` can lag behind entries of other databases, which have none of its rows. */
-static bool has_rows_up_to(const struct sim_server *v, uint64_t index)
+static uint64_t last_index_of_default(const struct sim_server *v)
 {
-    const uint64_t applied = sim_applied_index(v);
+    return catalog_find_id(node_catalog(v->node), WIRE_DEFAULT_ID)->database.last_index;
+}
+
+/* The index of `default` can lag behind entries of other databases, which have none of its rows. A command
+ * for `default` that was committed after the request was sent need not be applied either. */
+static bool has_rows_of_leader(const struct sim_operator_client *c)
+{
+    const struct sim_server *v = c->actor.server;
+    const uint64_t index = c->leader_before.commit_index, applied = sim_applied_index(v);
+    const uint64_t last = last_index_of_default(v);
 
     if (applied >= index)
         return true;
@@ -197,7 +206,7 @@ static bool has_rows_up_to(const struct sim_server *v, uint64_t index)
         node_default_is_stalled(v->node))
         return node_export_position(v->node).index >= index;
     return node_export_position(v->node).index >= index &&
-           applied >= catalog_find_id(node_catalog(v->node), WIRE_DEFAULT_ID)->database.last_index;
+           applied >= (last <= index ? last : c->leader_default_index);
 }
 
 /* A ready follower has synced and applied what its leader had committed before the request. */
@@ -208,8 +217,7 @@ static void ready_check(struct sim_operator_client *c, const struct raft_view *n
     if (leader->hard.term == 0 || c->before.hard.term != leader->hard.term ||
         c->before.role == RAFT_LEADER || now->hard.term != leader->hard.term)
         return;
-    require(c, has_rows_up_to(c->actor.server, leader->commit_index),
-            "it is ready, but lacks rows");
+    require(c, has_rows_of_leader(c), "it is ready, but lacks rows");
     require(c, now->durable_index >= leader->commit_index, "it is ready, but lacks entries");
     if (now->conf_index == c->before.conf_index)
         require(c, now->am_voter || c->actor.server->plan->replica, "it is ready, but has no vote");
@@ -376,7 +384,9 @@ static void next(struct sim_actor *a)
         sim_text_add(&a->request, "%s", r->target);
     }
     const struct sim_server *leader = sim_leader(a->server->sim);
-    if (!leader || !view_get(leader, &c->leader_before))
+    if (leader && view_get(leader, &c->leader_before))
+        c->leader_default_index = last_index_of_default(leader);
+    else
         c->leader_before.hard.term = 0;
     c->incarnation = view_get(a->server, &c->before) ? host_incarnation(a->server->host) : 0;
     sim_actor_send(a, a->server);
