@@ -316,6 +316,8 @@ bool node_watch_begin(struct node *n, struct node_watch *w) MUST_USE;
  * called inside of reply. An error after some parts is reported in rc. If this is not called within
  * LIMIT_PARTS_STALL_MS, the request ends with ERR_TIMEOUT. */
 void node_request_next_part(struct node *n, uint64_t ticket);
+/* Returns true if the last reply for this ticket is still to come. Any ticket is valid, also 0. LOOP. */
+bool node_is_pending(struct node *n, uint64_t ticket);
 /* The client has disconnected: reply will not run any more. A proposed write may still be applied.
  * May be called inside of reply. */
 void node_abandon(struct node *n, uint64_t ticket);

@@ -21,6 +21,13 @@
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
 
+bool node_is_pending(struct node *n, uint64_t ticket)
+{
+    const struct request_pending *req = request_pending_find(n, ticket);
+
+    return req && req->client < CLIENT_ANSWERED;
+}
+
 void node_abandon(struct node *n, uint64_t ticket)
 {
     struct request_pending *req = request_pending_find(n, ticket);

@@ -364,6 +364,21 @@ static void test_a_scan_is_not_idle(void **state)
     RUN_UNTIL(idle.done);
 }
 
+static void test_reports_to_a_frozen_leader_do_not_accumulate(void **state)
+{
+    struct thread th = {.work_ms = 600};
+
+    (void)state;
+    home->node->config.transaction.idle_ms = 40;
+    start(&th);
+    RUN_UNTIL(th.began);
+    host_pause(t.a.host);
+    run_ms(300);
+    assert_int_equal(home->node->request.table.live_count, 1);
+    host_resume(t.a.host);
+    assert_int_equal(result(&th), 0);
+}
+
 int main(void)
 {
 #define T(name)                                                                                    \
@@ -383,6 +398,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_reader_keeps_a_place_that_was_needed_earlier,
                                         on_leader, tear_down),
         cmocka_unit_test_setup_teardown(test_a_scan_is_not_idle, on_leader, tear_down),
+        cmocka_unit_test_setup_teardown(test_reports_to_a_frozen_leader_do_not_accumulate,
+                                        on_follower, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

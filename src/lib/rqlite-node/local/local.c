@@ -32,9 +32,9 @@ static void reported(void *ctx, const struct node_answer *a)
 }
 
 /* Sends an UNLOCK, HOLD or RESERVE, and ignores the reply. If the request is lost, a timeout frees the
- * writer (writer_holder.c). */
+ * writer (writer_holder.c). ticket: as in node_submit. */
 static void report(struct local *l, const struct local_database *d,
-                   enum wire_pages_operation operation, uint64_t transaction)
+                   enum wire_pages_operation operation, uint64_t transaction, uint64_t *ticket)
 {
     const struct wire_pages_request q = {.operation = operation, .transaction = transaction};
     struct node_request r = request_of(l->node, d, wire_pages_step(operation), transaction);
@@ -44,7 +44,7 @@ static void report(struct local *l, const struct local_database *d,
     wire_pages_request_put(&payload, &q);
     r.f.payload = buf_slice(&payload);
     if (!payload.failed)
-        (void)!node_submit(l->node, &r, reported, NULL, NULL);
+        (void)!node_submit(l->node, &r, reported, NULL, ticket);
     buf_fini(&payload);
 }
 
@@ -63,11 +63,13 @@ static void hold_timer_fired(struct env_timer *t)
 
     local_mutex_lock(l);
     for (struct list *at = l->databases.next; at != &l->databases; at = at->next) {
-        const struct local_database *d = LIST_ENTRY(at, struct local_database, link);
-        if (d->held_transaction) {
-            report(l, d, WIRE_PAGES_HOLD, d->held_transaction);
-            hold_timer_arm(l);
-        }
+        struct local_database *d = LIST_ENTRY(at, struct local_database, link);
+        if (d->held_transaction == 0)
+            continue;
+        /* Reports that wait for a slow leader must not take the place of the commit. */
+        if (!node_is_pending(l->node, d->hold_ticket))
+            report(l, d, WIRE_PAGES_HOLD, d->held_transaction, &d->hold_ticket);
+        hold_timer_arm(l);
     }
     local_mutex_unlock(l);
 }
@@ -135,6 +137,7 @@ static void lock_granted(struct local_conn *c, uint64_t last_index)
     ASSERT(!c->call.locked);
     c->call.locked = true;
     c->database->held_transaction = c->call.pages.transaction;
+    c->database->hold_ticket = 0;
     local_mutex_unlock(c->local);
     hold_timer_arm(c->local);
     c->call.wait_index = last_index > c->call.wait_index ? last_index : c->call.wait_index;
@@ -175,13 +178,13 @@ static void call_start(struct local_conn *c)
     if (!l->node) {
         finish(c, ERR_NOT_READY, WIRE_OUTCOME_NOT_EXECUTED, "the node is starting or stopping");
     } else if (q->operation == WIRE_PAGES_UNLOCK) {
-        report(l, c->database, WIRE_PAGES_UNLOCK, q->transaction);
+        report(l, c->database, WIRE_PAGES_UNLOCK, q->transaction, NULL);
         finish(c, 0, WIRE_OUTCOME_ROLLED_BACK, NULL);
     } else {
         if (q->earlier_transaction)
-            report(l, c->database, WIRE_PAGES_UNLOCK, q->earlier_transaction);
+            report(l, c->database, WIRE_PAGES_UNLOCK, q->earlier_transaction, NULL);
         if (q->operation == WIRE_PAGES_COMMIT && c->call.reserves)
-            report(l, c->database, WIRE_PAGES_RESERVE, q->transaction);
+            report(l, c->database, WIRE_PAGES_RESERVE, q->transaction, NULL);
         c->call.term = node_term(l->node);
         submit(c, wire_pages_step(q->operation));
     }

@@ -73,6 +73,7 @@ struct local_database { /* exists while it has connections; under the mutex */
     bool lags; /* for the owner: this node must catch up before it asks for the writer */
     struct client_pages *remote;
     uint64_t held_transaction; /* the one that has the leader's writer; 0: none */
+    uint64_t hold_ticket;      /* of its last HOLD; 0: none */
 };
 
 struct local_call { /* belongs to the LOOP until it is done */
