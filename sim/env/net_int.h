@@ -78,6 +78,7 @@ struct sim_listener {
 
 struct link {
     bool blocked, drawn;
+    bool has_stale_name; /* see world_name_stale */
     uint64_t blocked_since_ns;
     uint64_t latency_ns, ns_per_kib, free_at_ns;
     struct link_slowness slowness;

@@ -142,8 +142,16 @@ uint64_t world_links_free_at_ns(const struct world *w)
 void world_links_heal(struct world *w)
 {
     for (size_t i = 0; i < w->host_count; i++)
-        for (size_t k = 0; k < w->host_count; k++)
+        for (size_t k = 0; k < w->host_count; k++) {
             world_link_set(w, w->hosts[i], w->hosts[k], true);
+            link_of(w, w->hosts[i], w->hosts[k])->has_stale_name = false;
+        }
+}
+
+void world_name_stale(struct world *w, struct host *from, struct host *to)
+{
+    link_of(w, from, to)->has_stale_name = true;
+    world_note(w, "stale name", from->index, to->index);
 }
 
 static void set_both(struct world *w, struct host *a, struct host *b, bool allowed)

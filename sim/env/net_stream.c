@@ -87,6 +87,8 @@ int net_connect(struct env *e, const char *addr, const struct env_stream_events 
     en->base.ctx = ctx;
     c->port = port;
     c->end[1].host = is_self(h, name) ? h : world_host(h->world, name);
+    if (c->end[1].host && link_of(h->world, h, c->end[1].host)->has_stale_name)
+        c->port = 1; /* nothing listens there */
     (void)snprintf(en->addr, sizeof(en->addr), "%s:%u", h->name, (unsigned)port_take(h));
     (void)snprintf(c->end[1].addr, sizeof(c->end[1].addr), "%s:%u",
                    c->end[1].host ? c->end[1].host->name : name, (unsigned)port);

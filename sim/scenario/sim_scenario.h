@@ -28,6 +28,7 @@ struct sim_scenario {
 extern const struct sim_scenario *const sim_scripts_of_links[];
 extern const struct sim_scenario *const sim_scripts_of_time[];
 extern const struct sim_scenario *const sim_scripts_of_members[];
+extern const struct sim_scenario *const sim_scripts_of_addresses[];
 extern const struct sim_scenario *const sim_scripts_of_sql[];
 extern const struct sim_scenario *const sim_scripts_of_requests[];
 extern const struct sim_scenario *const sim_scripts_of_state[];

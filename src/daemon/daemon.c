@@ -476,7 +476,7 @@ static void node_opened(void *ctx, int rc, const char *why)
         daemon_fail(d, message.text, "");
     } else if (rc != 0) {
         d->failure_rc = rc == ERR_BUSY ? ERR_BUSY : 0;
-        if (d->found.has_state && rc != ERR_BUSY && rc != ERR_VERSION)
+        if (d->found.has_state && rc != ERR_BUSY && rc != ERR_VERSION && rc != ERR_IDENTITY)
             data_tools_mention(d);
         daemon_fail(d, "failed to open store: ", text_or(why, err_text_of(rc)));
     } else {
@@ -516,6 +516,7 @@ static struct node_config node_config_of(struct daemon *d, const struct raft_tim
     c.peers.secrets = d->secrets.of_nodes.count > 0 ? &d->secrets.of_nodes : NULL;
     c.auth_queue = d->secrets.auth_queue;
     c.bootstrap = d->bootstrapping || d->found.creates_cluster;
+    c.may_move = d->flags->join_count > 0 || d->flags->disco_mode[0] != '\0';
     c.initial_members = d->initial_members.count > 0 ? &d->initial_members : NULL;
     c.awaits_restore = !auto_restore_is_finished(d->restore);
     c.report.health = services_measure;

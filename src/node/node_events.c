@@ -127,12 +127,12 @@ static void tick(struct node *n)
     member_change_resume(n);
     member_store_ids_check(n);
     member_reap_check(n);
-    address_change_check(n);
     cluster_conflict_check(n);
     member_lag_check(n);
     catch_up_tick(n);
     member_advice_check(n);
     member_copy_check(n);
+    member_copy_probe_old_address(n);
     database_memory_check(n);
 }
 

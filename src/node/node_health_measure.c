@@ -60,7 +60,7 @@ static const char *quorum_text(const struct node *n, struct err_text *out)
     for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
         voters += m->voter;
         connected +=
-            m->voter && (m->id == n->id || (peer_conn_of(n->peers, m->id) && !is_silent(n, m->id)));
+            m->voter && (m->id == n->id || (peer_conns_to(n, m->id) && !is_silent(n, m->id)));
     }
     const bool recovers = n->view.leader == 0 && node_former_is_pending(n);
     (void)err_set(out, 0, "a quorum needs %u of %u voters, and %u are connected%s",
@@ -98,7 +98,7 @@ static void measure_member(const struct node *n, const struct wire_member *m, st
     if (m->id == n->id || (follows && m->id != n->view.leader))
         return;
     member_lag_progress(n, m->id, &lag);
-    if (!peer_conn_of(n->peers, m->id) || (!follows && is_silent(n, m->id)))
+    if (!peer_conns_to(n, m->id) || (!follows && is_silent(n, m->id)))
         health_raise(h, HEALTH_MEMBER_UNREACHABLE, m->name, "node %s cannot reach it at %s; %s",
                      n->name, m->addr, quorum_text(n, &quorum));
     else if (lag.lag_ms > BEHIND_MS)

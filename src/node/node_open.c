@@ -284,6 +284,22 @@ static int recover(struct node *n, const char *log_dir)
     return 0;
 }
 
+/* A copy of a directory has the ids of its original, so a new address alone must not make it a member.
+ * The only voter has no node to join, and checks its old address instead (member_copy.c). */
+static int address_check_own(struct node *n)
+{
+    const struct wire_member *self = node_member(n, n->id);
+
+    if (n->config.may_move || !self || self->store_id != n->store_id ||
+        strcmp(self->addr, n->raft_addr) == 0 || (self->voter && conf_quorum(node_conf(n)) == 1))
+        return 0;
+    return err_set(&n->start.why, ERR_IDENTITY,
+                   "the Raft address of this node is %.100s, but its cluster has %.100s for it. To "
+                   "move the member, start it with -join. To look at a copy of its directory, use "
+                   "`rqlited data export`",
+                   n->raft_addr, self->addr);
+}
+
 /* Several segments must fit into the reserve of a small disk. */
 static uint32_t segment_bytes(struct node *n)
 {
@@ -360,6 +376,9 @@ static int open_log(struct node *n)
     if (rc)
         return rc;
     n->store_id = n->start.recovered.identity.store_id;
+    rc = address_check_own(n);
+    if (rc)
+        return rc;
     /* Only bootstrap() stores term 1. Without entries it was interrupted, and no cluster exists. */
     if (n->start.recovered.hard.term == 1 && n->start.recovered.last_index == 0)
         n->start.recovered.identity.cluster_id = 0;

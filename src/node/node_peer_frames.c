@@ -84,6 +84,7 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     k->cluster_id = h->cluster_id;
     k->start_id = h->start_id;
     k->dialled = dialled;
+    k->is_permanent = !dialled && h->expect_id != 0;
     k->versions = wire_hello_versions(h);
     size_t url = h->api_url.len < WIRE_ADDR_MAX ? h->api_url.len : WIRE_ADDR_MAX;
     memcpy(k->api_url, h->api_url.data, url);
@@ -95,26 +96,43 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     EACH_DATABASE (n, d)
         snapshot_receive_on_connect(d, c);
     raft_logging_peer(n, peer_conns_find(n, c), false);
-    if (dialled) {
-        member_clock_ask(n, h->id);
-        request_retry_now(n);
-    }
-    if (n->view.role == RAFT_LEADER && peer_conns_to(n, h->id) == c)
+    if (peer_conns_to(n, h->id) != c)
+        return 0;
+    member_clock_ask(n, h->id);
+    request_retry_now(n);
+    if (n->view.role == RAFT_LEADER)
         (void)raft_driver_step(n,
                                &(struct raft_in){.kind = RAFT_IN_CONNECTED, .u.connected = h->id});
     return 0;
 }
 
+static void on_refused(void *ctx, raft_id member)
+{
+    struct node *n = ctx;
+    struct raft_in in = {.kind = RAFT_IN_SUSPECT, .u.suspect = member};
+    const struct wire_member *m = node_member(n, member);
+
+    ASSERT(member != n->id);
+    n->counters.members_suspected++;
+    raft_logging_line(
+        n, NODE_RAFT_LOG_WARN,
+        "member process not running: member=%s reason=\"connection lost, port refuses\"",
+        m ? m->name : "?");
+    if (n->replication.raft && n->phase == NODE_OPEN)
+        (void)raft_driver_step(n, &in);
+}
+
 static void on_lost(void *ctx, peer_conn c, bool bye_received)
 {
     struct node *n = ctx;
+    raft_id caller = 0; /* the member that had opened it, unless it has closed it on purpose */
 
-    (void)bye_received;
     request_forward_on_disconnect(n, c);
     read_index_on_disconnect(n, c);
     struct peer_conns_entry *k = peer_conns_find(n, c);
     if (k) {
         raft_logging_peer(n, k, true);
+        caller = k->is_permanent && !bye_received ? k->id : 0;
         *k = n->replication.conns[--n->replication.conn_count];
     }
     member_copy_check(n);
@@ -124,6 +142,10 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
         snapshot_send_on_disconnect(d, c);
     }
     peer_rpc_on_disconnect(n, c);
+    /* This was the only way to the leader, so no further dial can show whether its process runs. */
+    if (caller && caller == n->view.leader && !peer_conns_to(n, caller) &&
+        peer_dial_has_failed(n->peers, caller))
+        on_refused(n, caller);
 }
 
 static int on_refusing(void *ctx, int rc, const struct wire_hello *h, struct err_text *why)
@@ -142,22 +164,6 @@ static void on_rejected(void *ctx, raft_id member, peer_conn c, const struct wir
     if (peer_rpc_is_join(n, c) && answer->rc != ERR_NOMEM)
         bootstrap_postpone(n, "the handshake with a node of the join list was refused");
     cluster_conflict_rejected(n, member, c, answer);
-}
-
-static void on_refused(void *ctx, raft_id member)
-{
-    struct node *n = ctx;
-    struct raft_in in = {.kind = RAFT_IN_SUSPECT, .u.suspect = member};
-    const struct wire_member *m = node_member(n, member);
-
-    ASSERT(member != n->id);
-    n->counters.members_suspected++;
-    raft_logging_line(
-        n, NODE_RAFT_LOG_WARN,
-        "member process not running: member=%s reason=\"connection lost, port refuses\"",
-        m ? m->name : "?");
-    if (n->replication.raft && n->phase == NODE_OPEN)
-        (void)raft_driver_step(n, &in);
 }
 
 static void on_receiving(void *ctx, peer_conn c)

@@ -19,8 +19,9 @@ static void status_members(const struct node *n, struct node_status *out)
         v->voter = m->voter;
         v->leader = m->id == n->view.leader;
         v->self = m->id == n->id && n->view.am_member; /* not its predecessor */
+        out->has_moved |= v->self && strcmp(m->addr, n->raft_addr) != 0;
         v->has_this_directory = m->store_id == n->store_id;
-        v->connected = !v->self && peer_conn_of(n->peers, m->id) != 0;
+        v->connected = !v->self && peer_conns_to(n, m->id) != 0;
         v->versions = cluster_version_of_member(n, m->id);
         const char *other = v->self ? NULL : sqlite_build_other(n, m->id);
         v->build_differs = other != NULL;

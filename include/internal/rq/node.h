@@ -81,6 +81,8 @@ struct node_config {
         void (*memory)(uint64_t *resident, uint64_t *mapped);
     } report;
     bool non_voter; /* -raft-non-voter */
+    /* It will look for its cluster, so raft_addr may differ from its address in the configuration. */
+    bool may_move;
     bool bootstrap; /* with an empty data directory: bootstrap a new cluster … */
     /* … with these voters, which have all granted a reservation (node_bootstrap_start); copied.
      * NULL: only this node. */
@@ -556,7 +558,7 @@ struct node_member_view {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     bool voter, leader, self;
     bool has_this_directory;       /* also if this node was started with another ID */
-    bool connected;                /* this node has an open connection to it */
+    bool connected;                /* in either direction */
     struct version_range versions; /* the cluster versions that it supports; zeros: not connected */
     /* Committed entries that it has not had for a while; only known on the leader, else 0. */
     uint64_t behind;
@@ -584,6 +586,7 @@ struct node_status {
     enum raft_role role;
     bool shutdown; /* removed from the cluster, and Raft has stopped (remove_shutdown) */
     bool voter, has_leader;
+    bool has_moved; /* it is a member, and the configuration has another address for it */
     char leader_name[WIRE_NAME_MAX + 1], leader_addr[WIRE_ADDR_MAX + 1],
         leader_api_url[WIRE_ADDR_MAX + 1];
     uint64_t term, commit_index, applied_index, last_log_index, last_log_term, conf_index;

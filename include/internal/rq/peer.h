@@ -110,7 +110,8 @@ void peer_set_destroy(struct peer_set *s);
 
 /* Set the members to which this node keeps connections. Replaces the previous list; this node is
  * ignored. Dials immediately, then repeatedly with back-off. A changed address or store id leads to
- * a new connection. At most RAFT_NODES_MAX. Strings are copied. It allocates no
+ * a new connection. While a member does not answer at its address, it is also dialled at the one that
+ * it has advertised in any handshake. At most RAFT_NODES_MAX. Strings are copied. It allocates no
  * memory, so it cannot fail. */
 struct peer_member {
     raft_id id;
@@ -135,6 +136,8 @@ void peer_traffic_add(const struct peer_set *s, peer_conn c, struct peer_traffic
 
 /* Returns the open connection that this node dialled to a member; 0: none. */
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member);
+/* Returns true if the last attempt to open that connection has failed. */
+bool peer_dial_has_failed(const struct peer_set *s, raft_id member);
 /* Returns the negotiated protocol version; 0: no such connection, or the handshake is
  * incomplete. */
 uint16_t peer_protocol_of(const struct peer_set *s, peer_conn c);

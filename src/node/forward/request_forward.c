@@ -103,7 +103,7 @@ void request_forward(struct request_pending *req)
         request_retry_leaderless(req);
         return;
     }
-    peer_conn c = peer_conn_of(n->peers, leader);
+    peer_conn c = peer_conns_to(n, leader);
     if (forward_send(req, c))
         return;
     struct err_text t;
@@ -126,17 +126,13 @@ uint32_t node_leader_http_address(const struct node *n)
 }
 
 /* The heartbeats of a leader must not wait behind a large request, so it takes the connection that the
- * member has dialled. But the member must not close that connection before it has replied. */
+ * member has dialled. */
 static peer_conn http_conn_for(const struct request_pending *req, raft_id to)
 {
-    struct node *n = req->node;
+    const struct node *n = req->node;
+    const bool is_large = req->payload->len > n->config.part_bytes;
 
-    if (n->view.role == RAFT_LEADER && req->payload->len > n->config.part_bytes) {
-        const struct peer_conns_entry *other = peer_conns_find(n, peer_conns_other(n, to));
-        if (other && other->is_permanent)
-            return other->conn;
-    }
-    return peer_conn_of(n->peers, to);
+    return n->view.role == RAFT_LEADER && is_large ? peer_conns_other(n, to) : peer_conns_to(n, to);
 }
 
 void request_forward_http(struct request_pending *req)

@@ -312,7 +312,7 @@ const char *cluster_conflict_of(const struct node *n, raft_id member)
 {
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++)
         if (n->membership.conflict.rejections[i].id == member && member &&
-            !peer_conn_of(n->peers, member))
+            !peer_conns_to(n, member))
             return n->membership.conflict.rejections[i].text.text;
     return NULL;
 }
@@ -415,7 +415,7 @@ static void replica_ask(struct node *n)
 
     n->membership.conflict.leaderless_ms = node_now_ms(n); /* again after the same time */
     for (uint32_t i = 0; conf && i < conf->count; i++)
-        if (conf->members[i].voter && peer_conn_of(n->peers, conf->members[i].id))
+        if (conf->members[i].voter && peer_conns_to(n, conf->members[i].id))
             (void)!node_meta(n, slice_str(conf->members[i].name), PROBE_TIMEOUT_MS, state_ignore,
                              NULL);
 }

@@ -30,13 +30,6 @@ void member_advice_on_flags(const struct node *n)
                  "%s. To change its role, remove it (DELETE /remove), and restart it with -join",
                  self->replica ? "this node stays a read replica, also without -raft-non-voter"
                                : "-raft-non-voter has no effect: this node stays a voter");
-    /* The only voter corrects its record itself. */
-    const bool has_other_voters = self && voter_count(n) > (self->voter ? 1U : 0U);
-    if (has_other_voters && strcmp(self->addr, n->raft_addr) != 0)
-        env_warn(n->env, "cluster",
-                 "the new Raft address %s has no effect: the cluster has %s for this node. To "
-                 "change it, restart the node with -join",
-                 n->raft_addr, self->addr);
 }
 
 static void recovery_obstacle_log(const struct node *n)
@@ -47,7 +40,7 @@ static void recovery_obstacle_log(const struct node *n)
     for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
         if (!peers_recovery_awaits_vote(conf, m))
             continue;
-        if (m->id != n->id && !peer_conn_of(n->peers, m->id)) {
+        if (m->id != n->id && !peer_conns_to(n, m->id)) {
             env_warn(n->env, "cluster",
                      "the recovery waits for node %s at %s, which may have the newest writes. "
                      "Start it with its data and the same raft/peers.json. If that does not help, "

@@ -2,6 +2,7 @@
  *
  *   START ─► (old record of that name or address?) REMOVING ─► START
  *         ─► ADDING as learner ─► CATCHING_UP ─► PROMOTING ─► reply
+ *         ─► a member at a new address: ADDING with that address ─► CATCHING_UP ─► reply
  *         ─► removal, when enough of the other voters have replied: REMOVING ─► reply
  *         ─► new cluster version, when all members support it and have replied: UPGRADING ─► reply
  *
@@ -145,15 +146,12 @@ static bool has_waited(const struct node *n, uint64_t since_ms)
 
 /* A configuration takes effect when it is in the log (thesis §4.1). If it cannot be committed, the
  * removed node cannot help to elect a leader any more, although it runs. So this waits for replies
- * of the other voters first. may_update: m is the node that joins, so its record can be updated
- * instead. */
-static void change_remove(struct node *n, struct member_change *c, const struct wire_member *m,
-                          bool may_update)
+ * of the other voters first. */
+static void change_remove(struct node *n, struct member_change *c, const struct wire_member *m)
 {
     struct wire_conf conf = *node_conf(n);
 
     ASSERT(c->step == CHANGE_START);
-    ASSERT(!may_update || c->kind == CHANGE_JOIN);
     if (!m->voter || quorum_remains(n, c, m->id)) {
         size_t at = (size_t)(m - node_conf(n)->members);
         ASSERT(at < conf.count);
@@ -161,16 +159,24 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
         memmove(&conf.members[at], &conf.members[at + 1], (conf.count - at) * sizeof(*m));
         memcpy(c->removed_name, m->name, sizeof(c->removed_name));
         change_move(n, c, &conf, CHANGE_REMOVING);
-    } else if (has_waited(n, c->started_ms) && may_update) {
-        struct wire_member *updated = &conf.members[m - node_conf(n)->members];
-        memcpy(updated->addr, c->addr, sizeof(c->addr));
-        updated->store_id = c->store_id;
-        change_move(n, c, &conf, CHANGE_PROMOTING); /* it keeps its vote */
     } else if (has_waited(n, c->started_ms)) {
         change_answer(n, c, ERR_INVALID,
                       "nothing was removed: the remaining voters would have no quorum; first "
                       "restart or remove the voters that are unreachable or behind");
     }
+}
+
+/* m is the node that joins. It may be a learner from an earlier attempt, with the same address. */
+static void change_address(struct node *n, struct member_change *c, const struct wire_member *m)
+{
+    struct wire_conf conf = *node_conf(n);
+
+    if (strcmp(m->addr, c->addr) == 0) {
+        c->step = CHANGE_CATCHING_UP;
+        return;
+    }
+    memcpy(conf.members[m - node_conf(n)->members].addr, c->addr, sizeof(c->addr));
+    change_move(n, c, &conf, CHANGE_ADDING);
 }
 
 /* Chooses the first step of a join, from the members that have the same name or the same
@@ -181,12 +187,18 @@ static void start_join(struct node *n, struct member_change *c)
     const struct wire_member *same_name = conf_member_by_name(now, slice_str(c->name));
     const struct wire_member *same_addr = find_addr(now, c->addr);
 
-    if (same_name && same_name == same_addr && same_name->store_id == c->store_id &&
+    if (same_name && strcmp(same_name->addr, c->addr) == 0 && same_name->store_id == c->store_id &&
         (same_name->voter || same_name->replica)) {
         n->counters.joins_ignored++;
         env_log(n->env, "store", "node %s at %s already member of cluster, ignoring join request",
                 c->name, c->addr);
         change_answer(n, c, 0, NULL);
+        return;
+    }
+    /* A member that has moved keeps its log and its vote. Its new address may be the former one of
+     * another member that has moved too, so nothing is removed. */
+    if (same_name && same_name->store_id == c->store_id && same_name->replica != c->voter) {
+        change_address(n, c, same_name);
         return;
     }
     /* Another data directory may take over the name of a lost member, but not of a running one. */
@@ -196,19 +208,13 @@ static void start_join(struct node *n, struct member_change *c)
         return;
     }
     /* The former owner of the address is removed first, while the joining node still votes. */
-    bool addr_taken = same_addr && same_addr != same_name;
+    const bool addr_taken = same_addr && same_addr != same_name;
     if (addr_taken && (!same_name || same_addr->id != n->id)) {
-        change_remove(n, c, same_addr, false);
-        return;
-    }
-    if (same_name && c->voter && same_name == same_addr && same_name->store_id == c->store_id) {
-        c->step = CHANGE_CATCHING_UP; /* a learner from an earlier attempt */
+        change_remove(n, c, same_addr);
         return;
     }
     if (same_name) {
-        /* A member that peers.json has added has no store ID yet. */
-        bool same_node = same_name->store_id == c->store_id || same_name->store_id == 0;
-        change_remove(n, c, same_name, c->voter && same_node && !addr_taken);
+        change_remove(n, c, same_name);
         return;
     }
     struct wire_conf conf = *now;
@@ -351,7 +357,7 @@ static void start_change(struct node *n, struct member_change *c)
         return;
     }
     memcpy(c->addr, m->addr, sizeof(c->addr));
-    change_remove(n, c, m, false);
+    change_remove(n, c, m);
 }
 
 static void removed(struct node *n, struct member_change *c)
@@ -490,9 +496,7 @@ static void change_progress(struct node *n, struct member_change *c)
     }
 }
 
-/* If this node is the only voter and has a new address, it puts that address into the
- * configuration. It has no other leader to join again, and later members would get its old
- * address. */
+/* A node that was elected at a new address has no other leader to which it could send its join. */
 static void own_address_correct(struct node *n)
 {
     const struct wire_conf *now = node_conf(n);
@@ -500,9 +504,6 @@ static void own_address_correct(struct node *n)
 
     if (!self || strcmp(self->addr, n->raft_addr) == 0)
         return;
-    for (const struct wire_member *m = now->members; m < now->members + now->count; m++)
-        if (m->voter && m != self)
-            return; /* address_change.c */
     struct wire_conf conf = *now;
     (void)snprintf(conf.members[self - now->members].addr, sizeof(self->addr), "%s", n->raft_addr);
     if (member_change_propose(n, &conf) == 0)

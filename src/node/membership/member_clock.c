@@ -159,7 +159,7 @@ void member_clock_on_reply(struct node *n, const struct peer_conns_entry *from, 
     const struct wire_member *m = node_member(n, from->id);
     const uint64_t now_ns = env_now_ns(n->env);
 
-    if (!m || !from->dialled || body.len != PONG_BYTES)
+    if (!m || from->conn != peer_conns_to(n, from->id) || body.len != PONG_BYTES)
         return;
     const uint64_t asked_ns = get_u64(body.data);
     if (asked_ns > now_ns || now_ns - asked_ns > READING_LIFE_MS * ENV_MS_NS)
@@ -186,7 +186,7 @@ void member_clock_ask(struct node *n, raft_id member)
     uint8_t body[PING_BYTES];
 
     put_u64(body, env_now_ns(n->env));
-    (void)!peer_send(n->peers, peer_conn_of(n->peers, member), WIRE_PING, 0,
+    (void)!peer_send(n->peers, peer_conns_to(n, member), WIRE_PING, 0,
                      slice_of(body, sizeof(body)));
 }
 

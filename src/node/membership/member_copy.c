@@ -140,6 +140,30 @@ bool member_copy_is_unchecked(const struct node *n)
     return n->membership.conflict.old_address != OLD_ADDRESS_FREE;
 }
 
+static void old_address_probed(void *ctx, int rc, const char *why)
+{
+    struct node *n = ctx;
+
+    (void)rc, (void)why;
+    n->membership.conflict.old_address = OLD_ADDRESS_FREE;
+}
+
+/* If the original of this node answers there, the handshake stops this node. */
+void member_copy_probe_old_address(struct node *n)
+{
+    enum { TIMEOUT_MS = 2000 };
+    struct cluster_conflict *c = &n->membership.conflict;
+
+    if (c->old_address != OLD_ADDRESS_UNCHECKED || !member_copy_is_unchecked(n))
+        return;
+    const int rc =
+        peer_rpc_dial(n, RPC_PROBE, node_member(n, n->id)->addr, TIMEOUT_MS, old_address_probed, n);
+    if (rc == 0)
+        c->old_address = OLD_ADDRESS_PROBING;
+    else if (rc == ERR_INVALID)
+        c->old_address = OLD_ADDRESS_FREE;
+}
+
 void member_copy_on_own_id(struct node *n, const struct wire_hello *h)
 {
     if (member_copy_is_unchecked(n) && h->start_id != n->replication.start_id)

@@ -336,14 +336,12 @@ void member_copy_notice(struct node *n, const struct peer_conns_entry *from, str
 /* Returns true while the only voter has a new address, and its original may run at the old one. It
  * must then neither store the new address nor upload backups. */
 bool member_copy_is_unchecked(const struct node *n);
+void member_copy_probe_old_address(struct node *n); /* ends that state; at intervals */
 /* This node has dialled a node with its own ids. It does not return if this node is a copy. */
 void member_copy_on_own_id(struct node *n, const struct wire_hello *h);
 
-/* ---- address_change.c, address_check.c ------------------------------------------------------- */
+/* ---- address_check.c ------------------------------------------------------------------------- */
 
-/* If this leader has a new Raft address: transfers leadership. The only voter probes its old
- * address. */
-void address_change_check(struct node *n);
 /* Returns 0: done() runs once, possibly within this call. It gets an error only for a name that
  * does not resolve, a refused certificate, or a shutdown. ERR_FULL, ERR_NOMEM: it never runs. */
 int address_check(struct node *n, const char *addr, node_done_fn *done, void *ctx) MUST_USE;

@@ -267,7 +267,7 @@ static int rpc_to_leader(struct node *n, enum peer_rpc_kind kind,
 {
     if (n->view.leader == 0)
         return ERR_NO_LEADER;
-    peer_conn c = peer_conn_of(n->peers, n->view.leader);
+    peer_conn c = peer_conns_to(n, n->view.leader);
     if (!c)
         return ERR_REFUSED;
     struct peer_rpc *rpc = rpc_new(n, kind, o->timeout_ms, ctx);
@@ -390,7 +390,7 @@ int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint6
     rpc->database_id = database_id;
     rpc->member = m->id;
     (void)snprintf(rpc->addr, sizeof(rpc->addr), "%s", m->addr);
-    rpc->conn = m->id == n->id ? 0 : peer_conn_of(n->peers, m->id);
+    rpc->conn = m->id == n->id ? 0 : peer_conns_to(n, m->id);
     if (rpc->conn && rpc_send(rpc, NULL) == 0)
         return 0;
     env_turn_init(&rpc->turn, n->env, m->id == n->id ? meta_self : meta_unreachable, rpc);

@@ -10,6 +10,7 @@
 #include <rq/util/clamp.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
@@ -161,12 +162,18 @@ static int handshake_deny(struct peer_conn_state *conn)
     return 0;
 }
 
-/* A member that has connected is running again. Requests may already need the other direction. */
-static void redial_delay_end(struct peer_set *s, raft_id member)
+/* A member that has completed a handshake is running, at the address that it advertises. Requests may
+ * already need a connection in the other direction. */
+static void target_note_handshake(struct peer_conn_state *conn, const struct wire_hello *h)
 {
-    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
-        struct peer_target *target = &s->targets[i];
-        if (target->id == member && target->unreachable && !target->conn)
+    struct peer_set *s = conn->set;
+
+    for (struct peer_target *target = s->targets; target < s->targets + RAFT_NODES_MAX; target++) {
+        if (target->id != h->id || target == conn->target)
+            continue;
+        if (target->store_id == h->store_id)
+            (void)text_copy(target->advertised, sizeof(target->advertised), h->raft_addr);
+        if (target->unreachable && !target->conn)
             env_timer_arm(&target->timer, 0);
     }
 }
@@ -214,8 +221,7 @@ static int handshake_take(struct peer_conn_state *conn, struct slice body)
         return handshake_refuse(conn, rc, &h);
     conn->reported = true;
     conn->was_open = true;
-    if (!conn->dialled)
-        redial_delay_end(s, h.id);
+    target_note_handshake(conn, &h);
     return 0;
 }
 

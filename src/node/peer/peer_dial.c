@@ -6,7 +6,10 @@
  * the delay is random, so that restarted nodes do not dial at the same time. If the connection was
  * open for longer than the last delay, the next delay is the shortest again: a leader must not lose
  * its quorum on a network that often resets connections. The delay for an unreachable member
- * ends when that member connects to this node (peer_conn.c). */
+ * ends when that member connects to this node (peer_conn.c).
+ *
+ * A member may have moved before the owner knows its new address. So after a failed dial, the next one
+ * goes to the other of two addresses: that of the owner, and the one that the member has advertised. */
 #include "peer_int.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
@@ -69,6 +72,7 @@ static void target_conn_closed(struct peer_conn_state *conn)
     }
     target->no_reply_count = 0;
     target->unreachable = !conn->was_open;
+    target->dials_advertised = target->unreachable && !target->dials_advertised;
     target->fresh_loss = conn->was_open && !conn->bye_received && conn->end_rc != 0;
     if (!conn->rejection_reported && !target->identity_error_logged &&
         (conn->end_rc == ERR_IDENTITY || conn->end_rc == ERR_VERSION)) {
@@ -98,8 +102,9 @@ static void target_timer_fired(struct env_timer *t)
     struct peer_conn_state *conn;
 
     ASSERT(!target->conn);
-    if (peer_conn_dial(target->set, target->addr, target->set->config.dial_timeout_ms,
-                       target_conn_closed, &conn)) {
+    if (peer_conn_dial(target->set, target->dials_advertised ? target->advertised : target->addr,
+                       target->set->config.dial_timeout_ms, target_conn_closed, &conn)) {
+        target->dials_advertised = !target->dials_advertised;
         target->failures++;
         target_dial_later(target, backoff_ns(target));
         return;
@@ -124,26 +129,31 @@ static void target_release(struct peer_target *target)
     *target = (struct peer_target){0};
 }
 
+/* A connection to the new address of a member stays open when the owner learns that address. */
 static bool target_is(const struct peer_target *target, const struct peer_member *m)
 {
-    return target->id == m->id && target->store_id == m->store_id &&
-           strcmp(target->addr, m->addr) == 0;
+    const bool has_address = strcmp(target->addr, m->addr) == 0 ||
+                             (target->dials_advertised && strcmp(target->advertised, m->addr) == 0);
+
+    return target->id == m->id && target->store_id == m->store_id && has_address;
 }
 
-/* No effect if the member has a target. */
-static void target_add(struct peer_set *s, const struct peer_member *m)
+static void target_set(struct peer_set *s, const struct peer_member *m)
 {
     struct peer_target *unused = NULL;
 
-    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
-        if (target_is(&s->targets[i], m))
+    for (struct peer_target *target = s->targets; target < s->targets + RAFT_NODES_MAX; target++) {
+        if (target_is(target, m)) {
+            (void)snprintf(target->addr, sizeof(target->addr), "%s", m->addr);
             return;
-        if (!unused && s->targets[i].id == 0)
-            unused = &s->targets[i];
+        }
+        if (!unused && target->id == 0)
+            unused = target;
     }
     ASSERT(unused);
     *unused = (struct peer_target){.set = s, .id = m->id, .store_id = m->store_id};
     (void)snprintf(unused->addr, sizeof(unused->addr), "%s", m->addr);
+    (void)snprintf(unused->advertised, sizeof(unused->advertised), "%s", m->addr);
     env_timer_init(&unused->timer, s->env, target_timer_fired, unused);
     target_dial_later(unused, 0);
 }
@@ -161,7 +171,7 @@ void peer_members_set(struct peer_set *s, const struct peer_member *members, uin
     }
     for (uint32_t i = 0; i < count; i++)
         if (members[i].id != s->self.id)
-            target_add(s, &members[i]);
+            target_set(s, &members[i]);
 }
 
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member)
@@ -172,6 +182,14 @@ peer_conn peer_conn_of(const struct peer_set *s, raft_id member)
             return conn && conn->state == PEER_OPEN ? conn->number : 0;
     }
     return 0;
+}
+
+bool peer_dial_has_failed(const struct peer_set *s, raft_id member)
+{
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++)
+        if (s->targets[i].id == member)
+            return s->targets[i].unreachable && !peer_conn_of(s, member);
+    return false;
 }
 
 void peer_dial_stop(struct peer_set *s)

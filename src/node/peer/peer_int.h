@@ -86,7 +86,9 @@ struct peer_target {
     raft_id id; /* 0: the element is unused */
     uint64_t store_id;
     char addr[WIRE_ADDR_MAX + 1];
-    uint32_t failures; /* consecutive failures */
+    char advertised[WIRE_ADDR_MAX + 1]; /* in its last handshake; at first equal to addr */
+    bool dials_advertised;              /* the present or next dial is to that address */
+    uint32_t failures;                  /* consecutive failures */
     /* An open connection was lost without BYE; the next dial shows if the process runs. */
     bool fresh_loss;
     bool unreachable;             /* the last dial did not lead to an open connection */

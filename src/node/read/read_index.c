@@ -211,7 +211,7 @@ static void retry_all(struct list *from, int rc, const char *text)
 static bool rpc_send(struct node *n)
 {
     struct read_index_state *reads = &n->read.index;
-    peer_conn c = peer_conn_of(n->peers, n->view.leader);
+    peer_conn c = peer_conns_to(n, n->view.leader);
 
     ASSERT(!reads->in_flight && n->view.leader != 0);
     if (!c)

@@ -81,7 +81,7 @@ struct version_range cluster_version_of_member(const struct node *n, raft_id id)
 {
     if (id == n->id)
         return n->config.replication.versions;
-    const peer_conn c = peer_conn_of(n->peers, id);
+    const peer_conn c = peer_conns_to(n, id);
     for (uint32_t i = 0; i < n->replication.conn_count; i++)
         if (n->replication.conns[i].conn == c)
             return n->replication.conns[i].versions;

@@ -9,28 +9,33 @@ struct peer_conns_entry *peer_conns_find(struct node *n, peer_conn c)
     return NULL;
 }
 
-/* Returns the connection that this node opened, or one that the member opened: a joining node has
- * no addresses before its first entries, but must be able to reply. */
-peer_conn peer_conns_to(struct node *n, raft_id to)
-{
-    peer_conn c = peer_conn_of(n->peers, to);
-
-    for (uint32_t i = 0; i < n->replication.conn_count && c == 0; i++)
-        if (n->replication.conns[i].id == to)
-            c = n->replication.conns[i].conn;
-    return c;
-}
-
-peer_conn peer_conns_other(struct node *n, raft_id to)
+/* Returns the newest connection that the member has opened and keeps open; 0: none. */
+static peer_conn accepted_from(const struct node *n, raft_id member)
 {
     peer_conn newest = 0;
 
     for (uint32_t i = 0; i < n->replication.conn_count; i++) {
         const struct peer_conns_entry *k = &n->replication.conns[i];
-        if (k->id == to && !k->dialled && !k->original && k->conn > newest)
+        if (k->id == member && k->is_permanent && !k->original && k->conn > newest)
             newest = k->conn;
     }
-    return newest ? newest : peer_conns_to(n, to);
+    return newest;
+}
+
+/* One direction is enough: a joining node has no addresses before its first entries, and a name can
+ * resolve to the former address of a member for as long as a cache keeps it. */
+peer_conn peer_conns_to(const struct node *n, raft_id to)
+{
+    const peer_conn dialled = peer_conn_of(n->peers, to);
+
+    return dialled ? dialled : accepted_from(n, to);
+}
+
+peer_conn peer_conns_other(const struct node *n, raft_id to)
+{
+    const peer_conn accepted = accepted_from(n, to);
+
+    return accepted ? accepted : peer_conn_of(n->peers, to);
 }
 
 /* Returns true if the configuration has the name of this node with another data directory. Either

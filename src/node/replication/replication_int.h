@@ -227,7 +227,7 @@ struct peer_conns_entry {
     uint64_t store_id, cluster_id, start_id;
     bool dialled;                  /* by this node */
     struct version_range versions; /* the cluster versions that the other node supports */
-    /* The other node has dialled it, and is known to keep it open. It closes others when their
+    /* The other node has dialled it to reach a member, and keeps it open. It closes others when their
      * snapshot transfer or their single request has ended. */
     bool is_permanent;
     /* Not 0: the other node may be a copy of the member on that connection (member_copy.c). */
@@ -237,9 +237,11 @@ struct peer_conns_entry {
 };
 
 struct peer_conns_entry *peer_conns_find(struct node *n, peer_conn c); /* NULL: none */
-peer_conn peer_conns_to(struct node *n, raft_id to);                   /* 0: none */
-/* The same, but it prefers the newest connection that the member has opened. */
-peer_conn peer_conns_other(struct node *n, raft_id to);
+/* Returns a lasting connection with a member, whichever of the two has opened it; 0: the member is not
+ * connected. */
+peer_conn peer_conns_to(const struct node *n, raft_id to);
+/* The same, but it prefers the one that the member has opened. */
+peer_conn peer_conns_other(const struct node *n, raft_id to);
 /* Returns true if the node has another data directory than the member with its name. */
 bool peer_conns_is_another(const struct node *n, const struct peer_conns_entry *from);
 /* Updates the identity that this node sends in handshakes. */

@@ -117,7 +117,7 @@ static void restart_note(struct node *n, struct speed_member *m)
 static void member_end_interval(struct node *n, struct speed_member *m)
 {
     const uint64_t now_ns = env_now_ns(n->env), now_ms = now_ns / ENV_MS_NS;
-    const peer_conn conn = peer_conn_of(n->peers, m->id);
+    const peer_conn conn = peer_conns_to(n, m->id);
 
     restart_note(n, m);
     traffic_update(n, m);
@@ -308,11 +308,9 @@ void speed_links_on_frame(struct node *n, const struct peer_conns_entry *from, s
     if (wire_speed_get(body, &got) != 0)
         return;
     /* A new member replies before it knows the others. */
-    if (!got.is_reply) {
-        peer_conns_find(n, from->conn)->is_permanent = true;
+    if (!got.is_reply)
         (void)report_send(n, from->conn,
                           (struct wire_speed_message){.is_reply = true, .asked_ns = got.asked_ns});
-    }
     if (!node_member(n, from->id) || peer_conns_is_another(n, from) || from->original)
         return;
     struct speed_member *m = member_of(n, from->id);

@@ -218,7 +218,7 @@ static void handover_send(struct node *n, const struct wire_handover *state)
     for (uint32_t i = 0; conf && i < conf->count; i++) {
         if (!conf->members[i].voter || conf->members[i].id == n->id)
             continue;
-        const peer_conn c = peer_conn_of(n->peers, conf->members[i].id);
+        const peer_conn c = peer_conns_to(n, conf->members[i].id);
         struct buf *out = peer_frame_begin(n->peers, c, WIRE_HANDOVER, 0);
         if (!out)
             continue;

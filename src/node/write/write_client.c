@@ -92,7 +92,7 @@ static void loss_note(struct node *n, const struct wire_writer_lost *lost)
 
 static void loss_send(struct node *n, raft_id to, const struct wire_writer_lost *lost)
 {
-    const peer_conn conn = peer_conn_of(n->peers, to);
+    const peer_conn conn = peer_conns_to(n, to);
     struct buf *out = peer_frame_begin(n->peers, conn, WIRE_WRITER_LOST, 0);
 
     if (!out)

@@ -72,11 +72,7 @@ static void go_join(struct cluster *c, uint64_t delay_ns);
 /* Returns true if the node has all that a join could give it. */
 static bool is_active_member(const struct cluster *c)
 {
-    struct node_status status;
-    node_status_get(c->node, &status);
-    const struct node_member_view *self = node_status_self(&status);
-    return status.has_leader && self && (self->voter || c->config.options.raft_non_voter) &&
-           strcmp(self->addr, c->config.options.raft_adv_addr) == 0;
+    return join_is_complete(c->node, !c->config.options.raft_non_voter);
 }
 
 static void joined(void *ctx, int rc, const char *addr)
@@ -247,7 +243,7 @@ static void go_discover(struct cluster *c, const struct node_status *status)
     } else if (status->member_count == 0) {
         env_log(c->env, "disco", "no preexisting nodes, registering with discovery service");
         go_seed(c);
-    } else if (lists_former_directory(status)) {
+    } else if (lists_former_directory(status) || status->has_moved) {
         env_log(c->env, "disco",
                 "this node has entries, but its join is not complete: joining again");
         go_seed(c);

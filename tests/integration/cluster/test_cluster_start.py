@@ -386,7 +386,12 @@ def test_role_and_address_change_only_by_a_join(cluster):
     assert not one.members()[node.name]["voter"]
     assert "stays a read replica" in restart(*join)
     [node.raft] = free_ports(1)
-    assert f"the new Raft address localhost:{node.raft} has no effect" in restart("-raft-non-voter")
+    node.terminate()
+    node.flags = ["-raft-non-voter"]
+    node.start().exits_with(1, f"the Raft address of this node is localhost:{node.raft}, but its cluster has")
+    node.flags += join
+    node.start().wait_ready()
+    assert one.members()[node.name]["addr"] == f"localhost:{node.raft}"
 
 
 # ---- §3.5: -bootstrap-expect --------------------------------------------------------------------------------

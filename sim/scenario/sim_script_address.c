@@ -1,0 +1,117 @@
+/* sim_script_address.c — scenarios in which the addresses of several members change at once, or a name
+ * resolves to a former address (docs/internals/identity.md). */
+#include "sim_script_ask.h"
+
+enum { ELECTION = 10, CHANGE = 40 };
+
+static bool all_have_joined(struct sim *s)
+{
+    for (const struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+        if (!v->clustered)
+            return false;
+    return true;
+}
+
+static void addresses_require(struct sim_script *g, struct sim_server *asked)
+{
+    struct sim *s = g->sim;
+    int status;
+
+    for (const struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+        sim_require_answer(g,
+                           sim_single_request(s, asked, "GET", "/status?key=store.nodes", "",
+                                              5 * ENV_S_NS, &status),
+                           v->raft_addr, "the address of a member");
+}
+
+static void plan_moves(struct sim_plan *p)
+{
+    static const enum sim_start starts[] = {SIM_START_JOIN, SIM_START_EXPECT, SIM_START_DNS_SRV};
+
+    p->services.start = starts[p->seed % 3];
+}
+
+static void play_moves(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    const struct sim_server *stays = s->plan.seed % 2 ? NULL : sim_script_other(g, leader, 0);
+
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+        sim_script_kill(g, v);
+    sim_script_idle(g, 1);
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++) {
+        if (v != stays)
+            sim_server_move(v);
+        v->rejoins = s->plan.services.start == SIM_START_JOIN; /* else it keeps its flags */
+    }
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+        sim_script_restart(g, v);
+    if (!sim_go(s, CHANGE * g->unit_ns + 10 * ENV_S_NS, all_have_joined)) {
+        sim_violate(s, SIM_L1, "the members have not found each other");
+        return;
+    }
+    sim_script_idle(g, ELECTION);
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+        addresses_require(g, v);
+    /* With an old address in the configuration, the others could not continue. */
+    struct sim_server *lost = stays ? &s->servers[stays->at] : leader;
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(lost), ELECTION, 3);
+    sim_script_kill(g, lost);
+    sim_script_pass(g, 2 * ELECTION);
+    sim_script_restart(g, lost);
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+        v->moving = v->rejoins = false;
+    sim_script_met(g);
+}
+
+static const struct sim_scenario moves = {
+    .name = "addresses_change_at_once",
+    .text = "all nodes restart, and two or all three have new addresses",
+    .nodes = 3,
+    .plan = plan_moves,
+    .play = play_moves,
+};
+
+static bool watched_leads(struct sim *s)
+{
+    return sim_leader(s) == s->watched;
+}
+
+static void play_stale_name(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *v = s->watched = sim_script_other(g, leader, 0);
+    struct sim_server *third = sim_script_other(g, leader, 1);
+
+    sim_script_kill(g, v);
+    world_name_stale(s->world, leader->host, v->host);
+    world_name_stale(s->world, third->host, v->host);
+    sim_script_restart(g, v);
+    sim_script_idle(g, ELECTION);
+    leader->successor = v->name;
+    sim_server_transfer(leader);
+    const bool leads = sim_go(s, ELECTION * g->unit_ns, watched_leads);
+    leader->successor = NULL;
+    if (!leads)
+        return;
+    sim_script_idle(g, 1);
+    sim_require_post(g, third, "/db/execute", SHORT_WRITE, "\"results\":[{", "a forwarded write");
+    sim_require_post(g, leader, "/db/query?level=linearizable", "[\"SELECT 7\"]", "[[7]]",
+                     "a linearizable read");
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(v), ELECTION, 3);
+    sim_script_kill(g, v);
+    sim_script_pass(g, 2 * ELECTION);
+    world_links_heal(s->world);
+    sim_script_restart(g, v);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario stale_name = {
+    .name = "name_of_the_leader_is_stale",
+    .text = "a restarted node becomes the leader while the others resolve its former address",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_stale_name,
+};
+
+const struct sim_scenario *const sim_scripts_of_addresses[] = {&moves, &stale_name, NULL};
