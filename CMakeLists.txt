@@ -154,13 +154,14 @@ rq_module(cli DIR src/format/cli DEPS rq_http rq_util)
 rq_module(archive DIR src/service/backup/archive DEPS rq_node rq_objstore)
 rq_module(backup DIR src/service/backup DEPS rq_api rq_archive rq_objstore)
 rq_module(history DIR src/service/history DEPS rq_api rq_archive)
+rq_module(recovery DIR src/service/recovery DEPS rq_backup)
 rq_module(http_client DIR src/service/http_client DEPS rq_env rq_http rq_util)
 rq_module(cluster DIR src/service/cluster DEPS rq_node rq_http_client rq_disco)
 rq_module(capture DIR src/service/capture DEPS rq_cdc rq_db rq_http rq_json PkgConfig::PCRE2)
 rq_module(monitor DIR src/service/monitor DEPS rq_api rq_otlp rq_tls)
 rq_module(extensions DIR src/service/extensions DEPS rq_db rq_unpack PkgConfig::OPENSSL)
 rq_module(offline DIR src/service/offline DEPS rq_node)
-rq_module(daemon DEPS rq_backup rq_history rq_cluster rq_capture rq_monitor rq_extensions rq_cli)
+rq_module(daemon DEPS rq_backup rq_recovery rq_history rq_cluster rq_capture rq_monitor rq_extensions rq_cli)
 rq_module(runner DIR src/daemon/runner DEPS rq_daemon rq_env_uv rq_platform)
 
 # Clients, libraries, the mount, and the code of the programs.
@@ -213,7 +214,7 @@ set_property(SOURCE src/api/admin/api_licenses.c src/cmd/rqlite/main.c src/daemo
 set_property(SOURCE src/cmd/rqlite/run/launch.c APPEND PROPERTY COMPILE_DEFINITIONS "RQ_BINDIR_TO_LIBDIR=\"${bindir_to_libdir}\"")
 
 if(RQ_SMALL)
-  foreach(module console disco age objstore otlp unpack cli archive backup history http_client cluster monitor health extensions offline daemon
+  foreach(module console disco age objstore otlp unpack cli archive backup recovery history http_client cluster monitor health extensions offline daemon
           runner process fetch)
     target_compile_options(rq_${module} PRIVATE -Os)
   endforeach()

@@ -129,6 +129,7 @@ nav:
 
       - Design:
           - internals/replication.md
+          - internals/identity.md
           - internals/storage.md
           - internals/formats.md
 

@@ -83,6 +83,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
 {
     static const char *const permanent[] = {"data/lock",
                                             "data/owned",
+                                            "data/format.2",
                                             "data/databases/catalog.[ab]",
                                             "data/db.sqlite",
                                             "data/db.sqlite-wal",
@@ -99,8 +100,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
                                             "data/raft/hard.[ab]",
                                             "data/raft/*.seg",
                                             "data/raft/spare.?",
-                                            "data/raft/peers.info",
-                                            "data/raft/forced"};
+                                            "data/raft/peers.info"};
     struct idle_check *c = ctx;
     bool known = fnmatch("data/*", path, 0) != 0;
     char plain[256];

@@ -216,7 +216,8 @@ static uint64_t scaled(const struct sim_sums *sums, uint64_t per_thousand)
 
 static bool is_only_in_scenarios(enum sim_oracle o)
 {
-    return o == SIM_L4 || o == SIM_L11 || o == SIM_C18 || o == SIM_B3 || o == SIM_B4;
+    return o == SIM_L4 || o == SIM_L11 || o == SIM_C18 || o == SIM_B3 || o == SIM_B4 ||
+           (o >= SIM_I1 && o <= SIM_I4);
 }
 
 static bool oracle_applies(enum sim_oracle o, enum sim_profile profile)

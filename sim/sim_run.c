@@ -113,6 +113,8 @@ static void phase_form(struct sim *s)
     s->forming = false;
     if (s->result->violated)
         return;
+    if (s->plan.services.stored == SIM_STORED_FOREIGN) /* no cluster is created beside it */
+        sim_store_fill(s);
     if (s->plan.services.stored == SIM_STORED_ORIGIN)
         restore_check(s);
     else if (!script_is_alone(s))

@@ -300,26 +300,6 @@ static bool export_is_of_former_cluster(struct sim *s, const struct sim_server *
     return !catalog_of(leader, strtoull(export->cluster, NULL, 16));
 }
 
-/* A restore rightly asks for the cluster if a former one has uploaded after its successor began. */
-static bool clusters_overlap(const struct sim_store *store)
-{
-    const struct sim_object *end = store->objects + store->count;
-
-    for (const struct sim_object *m = store->objects; m < end; m++) {
-        const struct archive_object *marker = &m->fields;
-        if (marker->kind != ARCHIVE_SUCCESSOR)
-            continue;
-        for (const struct sim_object *o = store->objects; o < end; o++) {
-            const struct archive_object *f = &o->fields;
-            const bool is_later =
-                f->ms > marker->predecessor_ms || (marker->base != 0 && f->last > marker->base);
-            if (f->cluster_id == marker->predecessor_id && f->kind != ARCHIVE_SUCCESSOR && is_later)
-                return true;
-        }
-    }
-    return false;
-}
-
 static void check_restore(struct sim *s, uint64_t last_row)
 {
     const struct sim_services *x = &s->plan.services;
@@ -344,8 +324,7 @@ static void check_restore(struct sim *s, uint64_t last_row)
         v->more_flags = flags;
     } else if (sim_skipped(s, SIM_SKIP_RESTORE,
                            x->timestamp || x->stored == SIM_STORED_FOREIGN ||
-                               export_is_of_former_cluster(s, leader) ||
-                               clusters_overlap(&s->peers->store))) {
+                               export_is_of_former_cluster(s, leader))) {
         return;
     }
     s->peers->store.broken_downloads = (uint32_t)(s->plan.seed % 3);

@@ -1408,6 +1408,63 @@ paths:
               schema: {type: string}
         "503": {$ref: "#/components/responses/Unavailable"}
 
+  /recover:
+    get:
+      operationId: getRecoveryPlan
+      tags: [Cluster]
+      summary: Show the plan of a recovery
+      x-permissions: [remove, load]
+      description: >-
+        The node asks the other members and lists the store of `-auto-backup`. It changes nothing. `rqlited recover` prints
+        this text (daemon.md §8).
+      responses:
+        "200":
+          description: The facts, the plan and the command that orders it; or that there is nothing to recover.
+          content:
+            text/plain:
+              schema: {type: string}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "409": {$ref: "#/components/responses/RecoveryRefused"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: recover
+      tags: [Cluster]
+      summary: Replace a cluster
+      x-permissions: [remove, load]
+      description: >-
+        Without a leader, the node forms a new cluster from the survivors. With a leader, the cluster replaces the one that it
+        is a copy of, or the one that owns its store. The request can be repeated (daemon.md §8).
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [replace]
+              additionalProperties: false
+              properties:
+                replace:
+                  description: The id of the cluster that ends.
+                  type: string
+                  pattern: "^[0-9a-f]{1,16}$"
+                lost:
+                  description: The IDs of exactly those members that are lost, separated by commas.
+                  type: string
+                accept_loss:
+                  description: Go on although the backup may have writes that this cluster lacks.
+                  type: boolean
+            example: {replace: 6b2ac16c37cfe6c0, lost: "1,3"}
+      responses:
+        "200":
+          description: That cluster has been replaced.
+          content:
+            text/plain:
+              schema: {type: string}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "409": {$ref: "#/components/responses/RecoveryRefused"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
   /cluster-version:
     get:
       operationId: getClusterVersion
@@ -1441,7 +1498,7 @@ paths:
         content:
           application/json:
             schema: {$ref: "#/components/schemas/Confirmation"}
-            example: {version: 1}
+            example: {version: 2}
       responses:
         "200":
           description: The cluster has this version.
@@ -2565,6 +2622,14 @@ components:
       headers:
         X-Rqlite-Error: {$ref: "#/components/headers/Error"}
         X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    RecoveryRefused:
+      description: Nothing was changed. The text has the facts, and says what to do.
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+      content:
+        text/plain:
+          schema: {type: string}
     Unavailable:
       description: There is no leader, or the node is starting, stopping or overloaded. Try again.
       content:

@@ -68,6 +68,8 @@ static void group_take(struct sim_change_client *c, const char *text)
     sim_evaluated(s, SIM_S8);
     if (cJSON_IsNumber(available)) {
         gone(c, (uint64_t)available->valuedouble);
+    } else if (s->disturbed && strstr(text, "this node may lack the newest changes")) {
+        /* The stream ends, and the next one continues after the same index. */
     } else if (!cJSON_IsNumber(index) || (uint64_t)index->valuedouble < lowest) {
         sim_violate(s, SIM_S8, "the stream of %s must continue at index %llu, but has: %.200s",
                     c->server->name, (ULL)lowest, text);

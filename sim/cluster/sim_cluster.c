@@ -300,13 +300,14 @@ static void stop_overdue(void *ctx)
 
 void sim_server_stop(struct sim_server *v)
 {
+    host_post(v->host, 0, stop, v);
+    if (v->role != SIM_ROLE_MEMBER)
+        return;
     struct stop_watch *w = &v->sim->stop_watches[v->at];
-
     if (!w->server || w->incarnation != host_incarnation(v->host))
         w->due_ns = world_now_ns(v->sim->world) + STOP_LIMIT_S * ENV_S_NS;
     w->server = v;
     w->incarnation = host_incarnation(v->host);
-    host_post(v->host, 0, stop, v);
     world_after(v->sim->world, STOP_LIMIT_S * ENV_S_NS, stop_overdue, w);
 }
 
@@ -466,9 +467,12 @@ struct sim_server *sim_outsider_add(struct sim *s, enum sim_role role)
 {
     struct sim_server *v = &s->outsiders[role - 1];
 
-    ASSERT(role != SIM_ROLE_MEMBER && !v->host);
+    ASSERT(role != SIM_ROLE_MEMBER);
+    while (role == SIM_ROLE_STRANGER && v->host && v + 1 < s->outsiders + SIM_OUTSIDERS_MAX)
+        v++;
+    ASSERT(!v->host);
     v->role = role;
-    server_init(s, v, SIM_NODES_MAX + role - 1, &s->plan.nodes[0]);
+    server_init(s, v, SIM_NODES_MAX + (uint32_t)(v - s->outsiders), &s->plan.nodes[0]);
     return v;
 }
 

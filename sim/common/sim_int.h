@@ -119,7 +119,7 @@ enum sim_role {
     SIM_ROLE_STRANGER, /* a scenario decides */
 };
 
-enum { SIM_POSTPONED_MAX = 256 };
+enum { SIM_POSTPONED_MAX = 256, SIM_OUTSIDERS_MAX = SIM_ROLE_STRANGER + 6 };
 
 /* The simulated newer release is this build with one more cluster version. */
 enum { SIM_NEWER_VERSION = CLUSTER_VERSION_MAX + 1 };
@@ -254,8 +254,9 @@ struct sim {
     struct sim_client *scripted_clients[SIM_SCRIPTED_CLIENTS]; /* scripted clients: send only the
                                                                 * operations that they are given */
     struct sim_transaction_client *transaction_clients[SIM_TRANSACTION_CLIENTS_MAX];
-    struct sim_server outsiders[SIM_ROLE_STRANGER]; /* by role - 1; no oracle inspects them */
-    struct sim_programs {                           /* those with local pages */
+    /* By role - 1, and then further strangers. No oracle of the cluster inspects them. */
+    struct sim_server outsiders[SIM_OUTSIDERS_MAX];
+    struct sim_programs { /* those with local pages */
         struct sim_mount *mounts[SIM_MOUNTS_MAX];
         struct sim_applications *applications; /* NULL: before the workload */
         struct sim_leases *leases;             /* NULL: none, like the next */
@@ -381,7 +382,7 @@ bool sim_go(struct sim *s, uint64_t ns, bool (*met)(struct sim *s));
 int sim_library_init(void) MUST_USE;
 void sim_cluster_create(struct sim *s);
 void sim_cluster_destroy(struct sim *s);
-/* Adds a server that is not part of the cluster; at most one for each role. It is down. */
+/* Adds a server that is not part of the cluster; at most one for each role, except strangers. It is down. */
 struct sim_server *sim_outsider_add(struct sim *s, enum sim_role role);
 void sim_server_start(struct sim_server *v);
 uint64_t sim_server_io_errors(const struct sim_server *v); /* failed writes and syncs of its disk */

@@ -35,6 +35,10 @@
     X(B2, "a restored node has the backup, or the state at the chosen index of the archive")       \
     X(B3, "a moment that is reported as verified restores, and a loss is reported and repaired")   \
     X(B4, "the export of a stopped node has all its writes, or reports a finding")                 \
+    X(I1, "a replaced cluster, and a copy of a running member, serve no data")                     \
+    X(I2, "an acknowledged write is lost only if the operator has accepted that")                  \
+    X(I3, "ready nodes are equal after a recovery")                                                \
+    X(I4, "a restore has the data of the owner of the store, or refuses")                          \
     X(A1, "no request exceeds its permissions, also when it is forwarded")                         \
     X(M1, "exactly one cluster forms")                                                             \
     X(V1, "the cluster version rises only if it is confirmed and all members support it")          \

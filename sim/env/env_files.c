@@ -10,7 +10,7 @@ struct sim_file {
     struct env_file base; /* also represents struct env_lock, which has the same first member */
     struct sim_inode *inode;
     struct list in_env;
-    bool readonly, shared, is_lock;
+    bool readonly, shared, is_lock, has_locked;
 };
 
 void env_files_init(struct sim_env *e, struct sim_disk *d)
@@ -68,12 +68,13 @@ void env_files_drop(struct sim_env *e)
         file_free(e, LIST_ENTRY(e->files.next, struct sim_file, in_env));
 }
 
-static void check_open_once(const struct sim_env *e, const struct sim_inode *n)
+/* env.h: a file may be open only once at a time, unless one use is shared and the other has no locks. */
+static void check_open_once(const struct sim_env *e, const struct sim_inode *n, bool is_shared)
 {
-    for (const struct list *l = e->files.next; l != &e->files; l = l->next)
-        /* env.h: a file may be open only once at a time */
-        ASSERT(LIST_ENTRY(l, struct sim_file, in_env)->inode != n ||
-               LIST_ENTRY(l, struct sim_file, in_env)->shared);
+    for (const struct list *l = e->files.next; l != &e->files; l = l->next) {
+        const struct sim_file *f = LIST_ENTRY(l, struct sim_file, in_env);
+        ASSERT(f->inode != n || f->shared || (is_shared && !f->has_locked));
+    }
 }
 
 int env_files_open(struct env *env, const char *path, unsigned flags, struct env_file **out)
@@ -85,7 +86,7 @@ int env_files_open(struct env *env, const char *path, unsigned flags, struct env
     int rc = disk_open(e->disk, path, flags, &n);
     if (rc)
         return report_result(e, rc, 0);
-    check_open_once(e, n);
+    check_open_once(e, n, (flags & ENV_FILE_READONLY) && (flags & ENV_FILE_SHARED));
     struct sim_file *f = file_new(e, n);
     f->readonly = (flags & ENV_FILE_READONLY) != 0;
     f->shared = f->readonly && (flags & ENV_FILE_SHARED) != 0;
@@ -210,6 +211,7 @@ int env_files_range_lock(struct env_file *file, enum env_file_lock lock, uint64_
     struct sim_file *f = file_of(file);
 
     ASSERT(!f->readonly);
+    f->has_locked = true;
     report_call(e, "range_lock", NULL, offset, lock);
     return report_result(e, disk_range_lock(e->disk, f->inode, lock, offset, len), 0);
 }

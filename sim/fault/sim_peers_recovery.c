@@ -3,6 +3,7 @@
  *
  *   all nodes lose power ─► the node with the most advanced log gets a peers.json and starts,
  *   either alone, with all others, or with some of them ─► it accepts requests ─►
+ *   the operator lets the new cluster replace the old one ─►
  *   the other nodes get empty disks and join ─► all are members again
  *
  * The most advanced log of a voter contains every acknowledged write, so no write may be missing
@@ -10,8 +11,10 @@
  * so the tables of R1, R3, R7 and R12 start again (sim_raft_forced). Called by
  * sim_storage_case.c. */
 #include "sim_int.h"
+#include <rq/node/identity.h>
 #include <rq/util/assert.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { SERVES_WITHIN_S = 60, BACK_WITHIN_S = 120 };
@@ -124,6 +127,30 @@ static bool has_leader(struct sim *s)
     return sim_leader(s) != NULL;
 }
 
+/* No loss may have to be accepted, because the most advanced log has all that the backup has. */
+static void parent_replace(struct sim *s, uint64_t parent_id)
+{
+    const uint64_t deadline_ns = world_now_ns(s->world) + SERVES_WITHIN_S * ENV_S_NS;
+    char order[64], *answer = NULL;
+    int status = 0;
+
+    (void)snprintf(order, sizeof(order), "{\"replace\":\"%016llx\"}",
+                   (unsigned long long)parent_id);
+    while (status != 200 && world_now_ns(s->world) < deadline_ns &&
+           sim_go(s, SERVES_WITHIN_S * ENV_S_NS, has_leader)) {
+        if (node_cluster_id(sim_leader(s)->node) == parent_id) /* the file has changed nothing */
+            return;
+        free(answer);
+        answer =
+            sim_single_request(s, sim_leader(s), "POST", "/recover", order, 30 * ENV_S_NS, &status);
+        (void)sim_go(s, 100 * ENV_MS_NS, NULL);
+    }
+    if (status != 200)
+        sim_violate(s, SIM_L1, "a recovered cluster cannot replace its parent: %.300s",
+                    answer ? answer : "");
+    free(answer);
+}
+
 static bool all_are_back(struct sim *s)
 {
     struct sim_server *leader = sim_leader(s);
@@ -178,6 +205,7 @@ static void chosen_draw(struct sim *s, struct sim_server *first, bool *chosen)
 
 void sim_peers_recovery_play(struct sim *s)
 {
+    const uint64_t parent_id = s->cluster_id;
     bool chosen[SIM_NODES_MAX];
 
     all_down(s);
@@ -199,6 +227,7 @@ void sim_peers_recovery_play(struct sim *s)
     if (!sim_go(s, SERVES_WITHIN_S * ENV_S_NS, has_leader) && !s->result->violated)
         sim_violate(s, SIM_L1, "no leader within %d s of a recovery with peers.json",
                     SERVES_WITHIN_S);
+    parent_replace(s, parent_id);
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (!chosen[i])
             start(s, &s->servers[i], false);

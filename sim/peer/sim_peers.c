@@ -1,5 +1,6 @@
 /* sim_peers.c — creates the services that the plan uses. */
 #include "sim_peers.h"
+#include <rq/util/assert.h>
 #include <stdlib.h>
 
 /* ---- the OTLP collector ---------------------------------------------------------------------- */
@@ -62,6 +63,12 @@ void sim_peers_add_recorder(struct sim *s)
     s->peers->all[s->peers->count - 1]->delay_ns = recorder_delay_ns;
 }
 
+void sim_peers_add_s3(struct sim *s)
+{
+    ASSERT(s->peers->count == 0);
+    peer_add(s, "store:9000", sim_s3_serve);
+}
+
 void sim_peers_create(struct sim *s)
 {
     const struct sim_services *x = &s->plan.services;
@@ -91,7 +98,8 @@ void sim_peers_create(struct sim *s)
         peer_add(s, "webhook", sim_webhook_serve);
     if (x->otlp)
         peer_add(s, "collector:4317", collector_serve);
-    sim_store_fill(s);
+    if (x->stored == SIM_STORED_ORIGIN)
+        sim_store_fill(s);
 }
 
 void sim_peers_destroy(struct sim *s)

@@ -18,6 +18,7 @@
 #define SIM_STORE_URL "http://store:9000"
 #define SIM_BACKUP_NAME "db&co.sqlite"
 #define SIM_BACKUP_PATH "backups/" SIM_BACKUP_NAME
+#define SIM_SITE_FOLDER "site/" /* of sim_site.h, whose own oracles replace B1 */
 #define SIM_STORE_KEY "SIMULATEDKEY"
 #define SIM_TOKEN "simulated-token" /* for every service that wants one */
 
@@ -72,6 +73,7 @@ struct sim_peers {
 /* sim_peers.c */
 void sim_peers_create(struct sim *s);
 void sim_peers_destroy(struct sim *s);
+void sim_peers_add_s3(struct sim *s);       /* for scripts, if the plan has no peers */
 void sim_peers_add_recorder(struct sim *s); /* http://recorder, an endpoint for scripts */
 
 /* sim_store_api.c; ctx is the struct sim */
@@ -83,7 +85,7 @@ void sim_keys_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer
 bool sim_s3_signature_is_valid(const struct sim_peer_request *r);
 
 /* sim_store.c */
-void sim_store_fill(struct sim *s); /* as the plan says */
+void sim_store_fill(struct sim *s); /* adds a backup of rqlite, or of another cluster */
 void sim_store_on_log(void *sim, struct host *h, const char *component, const char *line);
 void sim_store_fini(struct sim_store *store);
 struct sim_object *sim_store_find(struct sim_store *store, const char *name); /* NULL: none */

@@ -13,6 +13,13 @@
 #include <sqlite3.h>
 #include <stdlib.h>
 
+#define CLAIMS ".archive/owner/"
+
+static bool is_of_site(const char *name)
+{
+    return slice_begins_with(slice_str(name), SIM_SITE_FOLDER);
+}
+
 /* Returns the position of the first object whose name is not lower. */
 static size_t position_of(const struct sim_store *store, const char *name)
 {
@@ -133,7 +140,8 @@ static void backup_check(struct sim *s, const struct sim_object *o, struct slice
 const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
                                        struct slice bytes)
 {
-    if (strstr(o->name, ".note")) /* it has only checksums, names and times, and is not encrypted */
+    /* Notes and claims have only checksums, names and times, and are not encrypted. */
+    if (strstr(o->name, ".note") || strstr(o->name, CLAIMS) || is_of_site(o->name))
         return object_write(s, o, bytes);
     if (strstr(o->name, ".archive/"))
         (void)content_check(s, NULL, bytes);
@@ -352,13 +360,61 @@ static bool piece_is_needed(const struct sim_store *store, const struct sim_obje
     return false;
 }
 
+/* The names of claims begin with their epoch, so the last one is of the newest epoch. */
+static const char *newest_claim(const struct sim_store *store)
+{
+    for (size_t i = store->count; i-- > 0;)
+        if (strstr(store->objects[i].name, CLAIMS))
+            return strstr(store->objects[i].name, CLAIMS) + strlen(CLAIMS);
+    return NULL;
+}
+
+/* Returns true if the owner has taken the store over from this cluster more than the retention period ago,
+ * and has a complete snapshot. */
+static bool is_of_expired_owner(struct sim *s, const struct sim_peer_request *r, uint64_t cluster)
+{
+    const char *claim = newest_claim(&s->peers->store);
+    uint64_t branch, ms;
+
+    if (!claim ||
+        sscanf(claim, "%*u-%*u-%*u-%*x-%*x-%" SCNx64 "-%*x-%*x-%*u-%" SCNu64, &branch, &ms) != 2)
+        return false;
+    const bool is_old =
+        s->plan.family[SIM_FAMILY_WALL_JUMP] ||
+        ms + s->plan.services.retention_ms <= (uint64_t)host_wall_ns(r->from) / ENV_MS_NS + 1;
+    return branch != cluster && (is_old || s->plan.services.retention_ms == 0) &&
+           sim_store_newest_index(&s->peers->store, branch) != 0;
+}
+
+/* A later leader of the same epoch has a claim that takes its place. */
+static bool claim_is_superseded(const struct sim_store *store, const char *name)
+{
+    uint64_t epoch, term, index, other[3];
+
+    if (sscanf(strstr(name, CLAIMS), CLAIMS "%" SCNu64 "-%" SCNu64 "-%" SCNu64, &epoch, &term,
+               &index) != 3)
+        return false;
+    for (const struct sim_object *o = store->objects; o < store->objects + store->count; o++) {
+        const char *claim = strstr(o->name, CLAIMS);
+        if (!claim || sscanf(claim, CLAIMS "%" SCNu64 "-%" SCNu64 "-%" SCNu64, &other[0], &other[1],
+                             &other[2]) != 3)
+            continue;
+        const bool is_later_in_epoch = other[1] > term || (other[1] == term && other[2] > index);
+        if (other[0] > epoch || (other[0] == epoch && is_later_in_epoch))
+            return true;
+    }
+    return false;
+}
+
 static bool has_expired(struct sim *s, const struct sim_peer_request *r, const struct sim_object *o)
 {
     const struct sim_store *store = &s->peers->store;
     const struct archive_object *f = &o->fields;
 
     if (f->cluster_id == 0)
-        return false;
+        return strstr(o->name, CLAIMS) && claim_is_superseded(store, o->name);
+    if (is_of_expired_owner(s, r, f->cluster_id))
+        return true;
     switch (f->kind) {
     case ARCHIVE_IMAGE:
         return archive_is_piece(f) ? !piece_is_needed(store, o) : !image_is_needed(store, o);
@@ -388,7 +444,7 @@ void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const cha
     if (!o)
         return;
     sim_evaluated(s, SIM_B1);
-    if (!strstr(name, ".marks/") && !has_expired(s, r, o))
+    if (!strstr(name, ".marks/") && !is_of_site(name) && !has_expired(s, r, o))
         sim_violate(s, SIM_B1, "%s has deleted %s, which a restore may need", host_name(r->from),
                     name);
     sim_store_lose(store, o);
@@ -448,8 +504,6 @@ void sim_store_fill(struct sim *s)
         .name = SIM_BACKUP_PATH, .id = "3", .cluster = "00000000000000c1"};
     struct buf bytes;
 
-    if (s->plan.services.stored == SIM_STORED_NOTHING)
-        return;
     buf_init(&bytes, SIZE_MAX);
     first_backup_make(&s->peers->rng, &bytes);
     if (s->plan.services.encrypts)

@@ -1,6 +1,7 @@
-/* sim_script_address.c — scenarios in which the addresses of several members change at once, or a name
- * resolves to a former address (docs/internals/identity.md). */
+/* sim_script_address.c — scenarios in which the addresses of several members change at once, a name
+ * resolves to a former address, or a cluster shrinks (docs/internals/identity.md). */
 #include "sim_script_ask.h"
+#include <stdlib.h>
 
 enum { ELECTION = 10, CHANGE = 40 };
 
@@ -114,4 +115,57 @@ static const struct sim_scenario stale_name = {
     .play = play_stale_name,
 };
 
-const struct sim_scenario *const sim_scripts_of_addresses[] = {&moves, &stale_name, NULL};
+/* Like a balancer. Returns true if the node is ready. */
+static bool check_passes(struct sim *s, struct sim_server *v)
+{
+    int status = 0;
+
+    free(sim_single_request(s, v, "GET", "/readyz", "", 5 * ENV_S_NS, &status));
+    return status == 200;
+}
+
+static void plan_shrink(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    p->heartbeat_timeout_ms = 2000; /* -shutdown-timeout is twice that */
+}
+
+static void play_shrink(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *v = s->plan.seed % 2 ? leader : sim_script_other(g, leader, 0);
+    struct sim_server *down = sim_script_other(g, leader, 1),
+                      *asked = sim_script_other(g, leader, 2);
+    int status;
+
+    for (uint32_t i = 0, refused = 0; refused < 3 && !s->result->violated; i++) {
+        if (i == 10)
+            sim_membership_remove(s, asked, v);
+        refused += !check_passes(s, v);
+        if (refused < 3)
+            sim_require_post(g, v, "/db/execute", "[\"INSERT INTO child(note) VALUES(1)\"]",
+                             "rows_affected", "a write during the drain");
+        if (i == 100)
+            sim_violate(s, SIM_L1, "a removed node stays ready");
+        sim_script_pass_ms(g, 200);
+    }
+    sim_script_idle(g, ELECTION);
+    sim_script_kill(g, down);
+    sim_script_pass_ms(g, 80 * 1000);
+    sim_require_answer(g, sim_single_request(s, asked, "GET", "/health", "", 5 * ENV_S_NS, &status),
+                       "quorum_at_risk", "the health with two of three voters");
+    sim_script_restart(g, down);
+    sim_server_rejoin(v);
+    sim_script_idle(g, ELECTION);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario shrink = {
+    .name = "removed_node_drains",
+    .text = "a node behind a balancer is removed, and then no further voter may fail",
+    .nodes = 4,
+    .plan = plan_shrink,
+    .play = play_shrink,
+};
+
+const struct sim_scenario *const sim_scripts_of_addresses[] = {&moves, &stale_name, &shrink, NULL};

@@ -3,7 +3,8 @@
  *
  *   BALANCERS ─► STREAMS ─► CONNECTIONS ─► ENDED
  *
- * A phase with nothing to wait for takes no time. LOOP. */
+ * A phase with nothing to wait for takes no time. A node that is about to be removed from its cluster
+ * makes the first two waits too. LOOP. */
 #include "api_choice.h"
 #include "api_int.h"
 
@@ -123,4 +124,29 @@ void api_drain(struct api *a, uint64_t limit_ms, void (*done)(void *ctx), void *
 void api_drain_skip(struct api *a)
 {
     a->drain.limit_ns = 0;
+}
+
+bool api_drain_for_removal(struct api *a, uint64_t limit_ms)
+{
+    enum { NOTICE_MS = 5000 }; /* by then, a removed node has noticed that it has no leader */
+    struct api_drain *d = &a->drain;
+    const uint64_t now_ns = env_now_ns(a->env);
+
+    if (d->phase != API_DRAIN_NONE)
+        return d->phase == API_DRAIN_ENDED;
+    if (now_ns >= d->removal.until_ns) {
+        env_log(a->env, "http", "not ready any more: this node is being removed from its cluster");
+        d->removal.awaits_balancers = true;
+        d->since_ns = now_ns;
+        d->limit_ns = limit_ms * ENV_MS_NS;
+    }
+    d->removal.until_ns = now_ns + NOTICE_MS * ENV_MS_NS;
+    if (d->removal.awaits_balancers) {
+        if (now_ns < d->since_ns + d->limit_ns && api_checkers_send_requests(d, now_ns))
+            return false;
+        d->removal.awaits_balancers = false;
+        d->since_ns = now_ns;
+        keep_alive_end(a);
+    }
+    return now_ns >= d->since_ns + d->limit_ns || !api_streams_are_active(a);
 }

@@ -322,6 +322,10 @@ struct api_drain { /* api_drain.c */
     } phase;
     bool has_balancer;
     uint64_t since_ns, limit_ns; /* of the present wait */
+    struct api_removal {         /* api_drain_for_removal */
+        uint64_t until_ns;       /* the node is not ready until then */
+        bool awaits_balancers;   /* else it waits for streams */
+    } removal;
     struct env_timer timer;
     void (*done)(void *ctx);
     void *ctx;
@@ -332,6 +336,8 @@ struct api_drain { /* api_drain.c */
         uint32_t refusals;        /* checks since the start of the drain */
     } checkers[API_CHECKERS_MAX];
 };
+/* Returns the reason why the node reports "not ready" although it serves; NULL: it does not. */
+const char *api_checkers_refusal(const struct api *a);
 void api_checkers_note(const struct api_request *r); /* r is a health check */
 /* Returns true if a balancer may still take this node for ready. */
 bool api_checkers_send_requests(const struct api_drain *d, uint64_t now_ns);
@@ -891,6 +897,7 @@ void api_boot(struct api_request *r);
 void api_changes(struct api_request *r);
 void api_snapshot(struct api_request *r);
 void api_auto_backup(struct api_request *r);
+void api_recover(struct api_request *r);
 void api_history(struct api_request *r);
 void api_restore(struct api_request *r);
 void api_running(struct api_request *r);

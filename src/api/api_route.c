@@ -119,6 +119,8 @@ static const struct api_route route_table[] = {
     {"/auto-backup", CLUSTER, false, true, POST, AUTH_BACKUP, API_COUNT_NONE, api_auto_backup},
     {"/reap", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
     {"/remove", CLUSTER, true, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
+    {"/recover", CLUSTER, false, false, GET | POST, AUTH_REMOVE | AUTH_LOAD, API_COUNT_NONE,
+     api_recover},
     {"/status", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},
     {"/nodes", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NONE, api_nodes},
     {"/leader", CLUSTER, false, true, GET | POST, AUTH_LEADER_OPS, API_COUNT_NONE, api_leader},

@@ -4,8 +4,9 @@
  *                                                └◄── again, with the first configuration ──┘
  *      └────────────┴─────────────────────┴───────────────┴──► drain ─► HTTP ─► node ─► finished()
  *
- * With -auto-restore, a new directory waits for the download before its node opens, and the node
- * accepts writes after the backup was loaded. Automatic backups start after that.
+ * A node with raft/peers.json looks for its cluster only after the recovery. A node that would create a
+ * cluster first checks the store of -auto-backup, and downloads the backup of -auto-restore. It accepts
+ * writes after that was loaded. Automatic backups start after that.
  *
  * A failure leads to the same shutdown, with exit status 1. */
 #include <rq/daemon.h>
@@ -21,6 +22,7 @@
 #include <rq/backup/auto_backup.h>
 #include <rq/backup/auto_restore.h>
 #include <rq/backup/past_restore.h>
+#include <rq/backup/store_check.h>
 #include <rq/capture.h>
 #include <rq/cluster.h>
 #include <rq/cluster/leave.h>
@@ -28,7 +30,9 @@
 #include <rq/extensions.h>
 #include <rq/history.h>
 #include <rq/monitor.h>
+#include <rq/node/identity.h>
 #include <rq/node/leader.h>
+#include <rq/recovery.h>
 
 #include <rq/limits.h>
 #include <rq/util/assert.h>
@@ -54,12 +58,16 @@ struct daemon {
     struct secrets secrets;
     uint32_t stop_waits; /* parts that have not stopped yet */
     struct cluster *cluster;
-    struct capture *capture;          /* NULL: no -cdc-config */
-    struct auto_backup *backup;       /* NULL: not started */
-    struct past_restore *past;        /* NULL: not requested yet */
-    struct history *history;          /* NULL: not requested yet */
-    struct auto_restore *restore;     /* NULL: not started */
-    bool clustered;                   /* cluster_ready was called */
+    struct capture *capture;         /* NULL: no -cdc-config */
+    struct auto_backup *backup;      /* NULL: not started */
+    struct past_restore *past;       /* NULL: not requested yet */
+    struct history *history;         /* NULL: not requested yet */
+    struct auto_restore *restore;    /* NULL: not started */
+    struct store_check *store_check; /* NULL: not needed yet */
+    struct recovery *recovery;       /* NULL: not requested yet */
+    struct env_log_limit backup_log;
+    bool others_restore; /* another node of the first configuration has -auto-restore */
+    bool clustered;      /* cluster_ready was called */
     struct wire_conf initial_members; /* count 0: this node alone */
     struct env_job state_job;
     struct data_dir found; /* written by state_job */
@@ -84,6 +92,8 @@ struct daemon {
     struct start_watch start_watch;
     struct extensions *extensions; /* written by state_job, as are the next fields */
     struct err_text state_error;   /* "": none */
+    struct wire_conf listed;       /* in raft/peers.json; count 0: there is no such file */
+    bool takes_over;               /* see auto_restore_config */
     int claim_rc;                  /* result of data_dir_claim */
 };
 
@@ -173,6 +183,14 @@ static void daemon_stop_node(struct daemon *d)
         d->stop_waits++;
         auto_restore_node(d->restore, NULL);
         auto_restore_stop(d->restore, part_stopped, d);
+    }
+    if (d->store_check) {
+        d->stop_waits++;
+        store_check_stop(d->store_check, part_stopped, d);
+    }
+    if (d->recovery) {
+        d->stop_waits++;
+        recovery_stop(d->recovery, part_stopped, d);
     }
     if (d->past) {
         d->stop_waits++;
@@ -361,6 +379,41 @@ static void cluster_failed(void *ctx, const char *message)
     daemon_fail(ctx, "clustering failure: ", message);
 }
 
+/* Returns true if the node may create a cluster whose store has this backup. Otherwise another node of a
+ * list may still restore it. */
+static bool accepts_backup(struct daemon *d)
+{
+    struct err_text text;
+
+    if (d->takes_over)
+        return true;
+    (void)err_set(&text, 0,
+                  "%.200s has a backup, so this node creates no empty cluster. To restore it, add "
+                  "-auto-restore with the same file. For a new cluster, give -auto-backup another "
+                  "place",
+                  store_check_destination(d->store_check));
+    if (d->found.creates_cluster)
+        daemon_fail(d, "clustering failure: ", text.text);
+    else
+        env_log_limited(d->env, &d->backup_log, ENV_LOG_ERROR, "cluster", "%s", text.text);
+    return false;
+}
+
+static bool cluster_may_create(void *ctx)
+{
+    struct daemon *d = ctx;
+    enum store_content content = STORE_EMPTY;
+
+    if (d->flags->auto_backup[0] != '\0') {
+        if (!d->store_check)
+            d->store_check = store_check_create(d->env, d->flags->auto_backup, d->dir);
+        content = d->store_check ? store_check_result(d->store_check, d->node) : STORE_UNKNOWN;
+    }
+    if (content == STORE_UNKNOWN || (content == STORE_HAS_BACKUP && !accepts_backup(d)))
+        return false;
+    return auto_restore_prepare(d->restore, content == STORE_HAS_BACKUP);
+}
+
 static void daemon_open_node(struct daemon *d);
 
 static void bootstrap_node_stopped(void *ctx)
@@ -387,11 +440,14 @@ static void cluster_create_requested(void *ctx, const struct wire_conf *initial_
         d->initial_members = *initial_members;
         d->bootstrap_deadline_ns = env_now_ns(d->env) + NODE_FOUND_BY_MS * ENV_MS_NS;
     }
+    d->others_restore = node_bootstrap_awaits_restore(d->node);
     d->node_stopping = true;
     start_watch_cancel(&d->start_watch);
     api_changes_set(d->api, NULL);
     node_withdraw(d);
     auto_restore_node(d->restore, NULL);
+    if (d->store_check)
+        store_check_forget_node(d->store_check);
     node_stop(d->node, bootstrap_node_stopped, d);
 }
 
@@ -415,18 +471,23 @@ static struct cluster_options cluster_options_of(const struct flags *f)
     };
 }
 
-static void cluster_begin(struct daemon *d)
+static void cluster_begin(void *ctx)
 {
+    struct daemon *d = ctx;
     static const struct cluster_events events = {.ready = cluster_ready,
                                                  .failed = cluster_failed,
+                                                 .may_create = cluster_may_create,
                                                  .create_cluster = cluster_create_requested};
     const struct cluster_config config = {
         .options = cluster_options_of(d->flags),
         .https = d->secrets.tls ? tls_net(d->secrets.tls) : NULL,
         .anonymous = d->secrets.join_user == NULL,
         .state_found = d->found.has_state,
+        .creates_alone = d->found.creates_cluster,
         .api_url = d->api_url,
     };
+    if (d->stopping)
+        return;
     if (d->bootstrapping)
         env_log(d->env, "store", "cluster bootstrap successful, servers: %u",
                 (unsigned)(d->initial_members.count ? d->initial_members.count : 1));
@@ -437,6 +498,38 @@ static void cluster_begin(struct daemon *d)
     int rc = cluster_start(d->env, d->node, &config, &events, d, &d->cluster);
     if (rc != 0)
         daemon_fail(d, "clustering failure: ", err_text_of(rc));
+}
+
+/* ---- recovery -------------------------------------------------------------------------------- */
+
+static int recovery_begin(struct daemon *d)
+{
+    const struct recovery_config config = {.dir = d->dir,
+                                           .raft_addr = d->flags->raft_adv_addr,
+                                           .api_url = d->api_url,
+                                           .backup_path = d->flags->auto_backup,
+                                           .listed = d->listed.count > 0 ? &d->listed : NULL,
+                                           .backup = &d->backup,
+                                           .settled = cluster_begin,
+                                           .ctx = d};
+
+    if (!d->recovery)
+        d->recovery = recovery_start(d->env, d->node, &config);
+    return d->recovery ? 0 : ERR_NOMEM;
+}
+
+static int recovery_requested(void *ctx, const struct api_recovery_order *order,
+                              api_recovery_done_fn *done, void *done_ctx, struct err_text *why)
+{
+    struct daemon *d = ctx;
+
+    if (!d->open)
+        return err_set(why, ERR_NOT_READY, "store not open");
+    if (node_cluster_id(d->node) == 0) /* a bootstrap may still replace such a node */
+        return err_set(why, ERR_INVALID, "This node has no data. Use the URL of a survivor.");
+    if (recovery_begin(d) != 0)
+        return err_set(why, ERR_NOMEM, "out of memory");
+    return recovery_request(d->recovery, order, done, done_ctx, why);
 }
 
 /* ---- the node -------------------------------------------------------------------------------- */
@@ -491,7 +584,10 @@ static void node_opened(void *ctx, int rc, const char *why)
         const struct daemon_observer *o = d->config.observer;
         if (o && o->started)
             start_watch_begin(&d->start_watch, d->env, d->node, o->started, o->ctx);
-        cluster_begin(d);
+        if (d->listed.count == 0)
+            cluster_begin(d);
+        else if (recovery_begin(d) != 0)
+            daemon_fail(d, "failed to open store: ", err_text_of(ERR_NOMEM));
     }
 }
 
@@ -504,9 +600,17 @@ static void services_measure(void *ctx, struct health *h)
     monitor_health(d->monitor, d->node, h);
 }
 
+static bool clients_drain(void *ctx)
+{
+    const struct daemon *d = ctx;
+
+    return api_drain_for_removal(d->api, flags_ms(d->flags->shutdown_timeout));
+}
+
 static struct node_config node_config_of(struct daemon *d, const struct raft_timeouts *timing)
 {
     struct node_config c = node_config_of_flags(d->flags, &d->config, timing);
+    const bool has_store = d->flags->auto_backup[0] != '\0' || d->flags->auto_restore[0] != '\0';
 
     c.dir = d->dir;
     c.api_url = d->api_url;
@@ -515,12 +619,15 @@ static struct node_config node_config_of(struct daemon *d, const struct raft_tim
     c.peers.join_password = d->secrets.join_password;
     c.peers.secrets = d->secrets.of_nodes.count > 0 ? &d->secrets.of_nodes : NULL;
     c.auth_queue = d->secrets.auth_queue;
-    c.bootstrap = d->bootstrapping || d->found.creates_cluster;
-    c.may_move = d->flags->join_count > 0 || d->flags->disco_mode[0] != '\0';
+    c.bootstrap = d->bootstrapping || (d->found.creates_cluster && !has_store);
+    c.start.awaits_recovery = d->listed.count > 0;
+    c.start.may_move = d->flags->join_count > 0 || d->flags->disco_mode[0] != '\0';
     c.initial_members = d->initial_members.count > 0 ? &d->initial_members : NULL;
-    c.awaits_restore = !auto_restore_is_finished(d->restore);
+    c.awaits_restore =
+        !auto_restore_is_finished(d->restore) || (d->bootstrapping && d->others_restore);
     c.report.health = services_measure;
-    c.report.health_ctx = d;
+    c.report.drain = clients_drain;
+    c.report.ctx = d;
     c.db.tag = d->found.tag;
     return c;
 }
@@ -560,20 +667,13 @@ static void daemon_open_node(struct daemon *d)
 
 /* ---- -auto-restore --------------------------------------------------------------------------- */
 
-static void restore_prepared(void *ctx)
-{
-    struct daemon *d = ctx;
-    if (!d->stopping)
-        daemon_open_node(d);
-}
-
 static void restore_failed(void *ctx, const char *why)
 {
     daemon_fail(ctx, why, "");
 }
 
-/* Also runs without -auto-restore. In both cases restore_prepared then opens the node. */
-static void restore_begin(struct daemon *d)
+/* Also runs without -auto-restore, because the log may say that a restore is pending. */
+static int restore_begin(struct daemon *d)
 {
     const struct flags *f = d->flags;
     struct err_text why;
@@ -582,7 +682,7 @@ static void restore_begin(struct daemon *d)
         .dir = d->dir,
         .state_found = d->found.has_state,
         .database = slice_str(f->restore_database),
-        .prepared = restore_prepared,
+        .takes_over = d->takes_over,
         .failed = restore_failed,
         .finished = backup_begin,
         .ctx = d,
@@ -593,6 +693,7 @@ static void restore_begin(struct daemon *d)
         rc = auto_restore_start(d->env, &config, &d->restore);
     if (rc != 0)
         restore_failed(d, err_text_of(rc));
+    return rc;
 }
 
 /* ---- check for existing state ---------------------------------------------------------------- */
@@ -605,11 +706,25 @@ static int backup_config_check(struct daemon *d)
 
     if (d->flags->auto_backup[0] == '\0')
         return 0;
-    const int rc = auto_backup_check_config(d->env, d->flags->auto_backup, &why);
+    d->takes_over =
+        d->flags->auto_restore[0] != '\0' &&
+        store_check_is_same_place(d->env, d->flags->auto_restore, d->flags->auto_backup);
+    /* A missing directory that may have the backup to restore can be on a volume that is not mounted. */
+    const int rc = auto_backup_check_config(d->env, d->flags->auto_backup, !d->takes_over, &why);
     if (rc != 0)
         err_set(&d->state_error, rc, "failed to start auto-backups: %.400s",
                 text_or(why.text, err_text_of(rc)));
     return rc;
+}
+
+static int peers_file_check(struct daemon *d)
+{
+    struct err_text why;
+    const int rc = recovery_file_read(d->env, d->dir, d->flags->node_id, &d->listed, &why);
+
+    if (rc == 0 || rc == ERR_NOT_FOUND)
+        return 0;
+    return err_set(&d->state_error, rc, "failed to open store: %.480s", why.text);
 }
 
 static void state_run(struct env_job *job)
@@ -619,6 +734,8 @@ static void state_run(struct env_job *job)
         d->config.cluster_version_max ? d->config.cluster_version_max : CLUSTER_VERSION_MAX;
     d->claim_rc = data_dir_claim(d->env, d->dir, d->flags, version_max, &d->found, &d->state_error);
     if (d->claim_rc != 0 || backup_config_check(d) != 0)
+        return;
+    if (d->found.has_peers && peers_file_check(d) != 0)
         return;
     auto_restore_remove_leftovers(d->env, d->dir, d->flags->auto_restore[0] != '\0');
     if (d->found.owns_extensions)
@@ -644,7 +761,8 @@ static void state_done(struct env_job *job)
     else
         env_log(d->env, "rqlited",
                 "no preexisting node state detected in %s, node may be bootstrapping", d->dir);
-    restore_begin(d);
+    if (restore_begin(d) == 0)
+        daemon_open_node(d);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -763,7 +881,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .net = f->http_cert[0] != '\0' ? tls_net(d->secrets.tls) : NULL,
         .facts = d->config.facts,
         .history = {history_requested, past_requested, past_canceled,
-                    f->auto_backup[0] != '\0' ? backup_requested : NULL, d},
+                    f->auto_backup[0] != '\0' ? backup_requested : NULL, recovery_requested, d},
     };
     struct err_text reason = {""};
     d->monitor = monitor_open(d, &api.monitor);
@@ -845,6 +963,8 @@ void daemon_destroy(struct daemon *d)
     capture_destroy(d->capture);
     past_restore_destroy(d->past);
     history_destroy(d->history);
+    recovery_destroy(d->recovery);
+    store_check_destroy(d->store_check);
     auto_backup_destroy(d->backup);
     auto_restore_destroy(d->restore);
     secrets_destroy(&d->secrets);

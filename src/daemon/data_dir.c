@@ -346,6 +346,7 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32
         rc = err_set(why, c.owned.failed, "failed to open store: %s/owned: %s", dir,
                      err_text_of(c.owned.failed));
     *out = (struct data_dir){.has_state = c.has_state,
+                             .has_peers = c.has_peers,
                              .tag = c.tag,
                              .creates_cluster = alone && is_owned(&c, creator_line),
                              .owns_extensions = is_owned(&c, "extensions")};

@@ -9,6 +9,7 @@
 
 struct data_dir {
     bool has_state; /* it contains the Raft state of a node */
+    bool has_peers; /* and raft/peers.json */
     /* The flags ask for a cluster of one node, and did so when the directory was new. If the log is
      * empty, the node creates that cluster. */
     bool creates_cluster;

@@ -161,6 +161,7 @@ static const char *const help_head[] = {
     "",
     "Usage: rqlited [flags] <data directory>",
     "       rqlited backup list|verify|restore ...     read an automatic backup",
+    "       rqlited recover ... URL                    recover from a lost quorum",
     "       rqlited data inspect|verify|export ...     read the directory of a stopped node",
     "",
     "One node, on localhost:4001:",

@@ -148,6 +148,7 @@ static void init_state(struct node *n)
     sqlite_build_init(n);
     cluster_conflict_init(n);
     member_change_init(n);
+    succession_init(n);
     n->membership.bootstrap.set.version = n->config.replication.versions.max;
     n->id = wire_member_id(slice_str(n->name));
     do
@@ -287,7 +288,6 @@ void node_check(const struct node *n)
     if (!n->replication.raft)
         return;
     raft_check(n->replication.raft);
-    ASSERT(n->membership.joining == (n->cluster_id == 0));
     ASSERT(list_empty(&n->membership.rpcs) == (n->membership.rpc_count == 0));
     ASSERT(n->replication.cache.first + n->replication.cache.count == n->view.last_index + 1);
     ASSERT(n->view.snapshot_index <= n->saved.index);

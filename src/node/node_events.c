@@ -55,7 +55,9 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         peer_rpc_on_conf_committed(n);
     member_reap_check_own_removal(n);
     cluster_conflict_stepped(n);
-    if (was_leader != (n->view.role == RAFT_LEADER))
+    if (out->diverged)
+        succession_on_divergence(n);
+    if (was_leader != (n->view.role == RAFT_LEADER) || was->conf_index != n->view.conf_index)
         EACH_DATABASE (n, d)
             node_capture_update(d);
     if (n->space.awaits_member)
@@ -106,33 +108,21 @@ static void watch_databases(struct node *n)
             repair_yield_leadership(d);
 }
 
-/* After a recovery, no leader writes before this record is in its log. So the last change is one of
- * the former cluster, whichever member had it. */
-static void record_former(struct node *n)
-{
-    if (!node_former_is_pending(n) || n->phase != NODE_OPEN || n->view.role != RAFT_LEADER ||
-        n->routed_index < n->view.term_start_index)
-        return;
-    former_cluster_record(n, catalog_last_change(&n->catalog, 0));
-}
-
 static void tick(struct node *n)
 {
     speed_tick(n);
     watch_log(n);
     watch_databases(n);
-    record_former(n);
     concurrent_tick(n);
     member_change_progress(n);
     member_change_resume(n);
-    member_store_ids_check(n);
     member_reap_check(n);
     cluster_conflict_check(n);
     member_lag_check(n);
     catch_up_tick(n);
     member_advice_check(n);
     member_copy_check(n);
-    member_copy_probe_old_address(n);
+    cluster_conflict_probe_old_address(n);
     database_memory_check(n);
 }
 

@@ -57,7 +57,7 @@ static void check(struct env_timer *timer)
         disk_reserve_check(n);
     node_health_measure(n);
     if (n->config.report.health)
-        n->config.report.health(n->config.report.health_ctx, &n->health->own);
+        n->config.report.health(n->config.report.ctx, &n->health->own);
     reports_send(n, health_check_end(&n->health->own));
 }
 
@@ -193,6 +193,20 @@ bool node_health_is_unready(const struct node *n, struct err_text *why)
     const struct wire_member *leader = node_member(n, n->view.leader);
 
     return has_obstacle(n, leader ? leader->name : NULL, why);
+}
+
+bool node_health_is_cut_off(const struct node *n)
+{
+    struct health_list list;
+    struct err_text why;
+
+    if (n->membership.conflict.kind != NODE_CONFLICT_NONE || node_health_is_unready(n, &why))
+        return true;
+    node_health(n, true, &list);
+    for (uint32_t i = 0; i < list.count; i++)
+        if (list.items[i].kind == HEALTH_NO_LEADER)
+            return n->view.leader == 0;
+    return false;
 }
 
 bool node_health_cannot_read(const struct node *n, struct err_text *why)

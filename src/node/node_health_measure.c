@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <rq/env_watch.h>
 #include <rq/node/clock.h>
+#include <rq/node/identity.h>
 #include <rq/node/speed.h>
 #include <rq/node/webhook.h>
 
@@ -51,21 +52,31 @@ static bool is_silent(const struct node *n, raft_id id)
     return !node_speed(n, id) && node_speed_link_ms(n, id) == 0;
 }
 
+struct voter_counts {
+    uint32_t all, connected;
+};
+
+static struct voter_counts voters_count(const struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+    struct voter_counts voters = {0, 0};
+
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
+        voters.all += m->voter;
+        voters.connected +=
+            m->voter && (m->id == n->id || (peer_conns_to(n, m->id) && !is_silent(n, m->id)));
+    }
+    return voters;
+}
+
 /* Returns a clause about the voters that this node reaches, stored in out. */
 static const char *quorum_text(const struct node *n, struct err_text *out)
 {
     const struct wire_conf *conf = node_conf(n);
-    uint32_t voters = 0, connected = 0;
+    const struct voter_counts voters = voters_count(n);
 
-    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
-        voters += m->voter;
-        connected +=
-            m->voter && (m->id == n->id || (peer_conns_to(n, m->id) && !is_silent(n, m->id)));
-    }
-    const bool recovers = n->view.leader == 0 && node_former_is_pending(n);
-    (void)err_set(out, 0, "a quorum needs %u of %u voters, and %u are connected%s",
-                  conf_quorum(conf), voters, connected,
-                  recovers ? "; the recovery needs the votes of all survivors" : "");
+    (void)err_set(out, 0, "a quorum needs %u of %u voters, and %u are connected", conf_quorum(conf),
+                  voters.all, voters.connected);
     return out->text;
 }
 
@@ -79,6 +90,19 @@ static void measure_leader(const struct node *n, struct health *h)
                      quorum_text(n, &quorum));
     else if (has_grown(&past->leader_term, n->view.hard.term))
         past->elected_ms[past->leader_count++ % HEALTH_LEADERS] = node_now_ms(n);
+
+    const struct voter_counts voters = voters_count(n);
+    if (n->view.role == RAFT_LEADER && voters.connected < voters.all &&
+        voters.connected <= conf_quorum(node_conf(n)))
+        health_raise(h, HEALTH_QUORUM_AT_RISK, "", "no further voter may fail: %s",
+                     quorum_text(n, &quorum));
+
+    if (n->view.role == RAFT_LEADER && node_original_id(n) != 0)
+        health_raise(h, HEALTH_CLUSTER_IS_COPY, "",
+                     "this cluster is a copy of %016" PRIx64
+                     ", so it writes to no store, discovery key or "
+                     "webhook. To replace that cluster, see: rqlited recover %s",
+                     node_original_id(n), n->api_url);
 
     const uint64_t span_s =
         (node_now_ms(n) - past->elected_ms[past->leader_count % HEALTH_LEADERS]) / 1000;
@@ -555,9 +579,11 @@ void node_health_measure(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
     struct health *h = &n->health->own;
+    const bool has_left = n->membership.conflict.kind == NODE_CONFLICT_REMOVED ||
+                          n->membership.conflict.kind == NODE_CONFLICT_STOPPED;
     struct err_text why;
 
-    if (conf && n->view.am_member && n->membership.conflict.kind != NODE_CONFLICT_REMOVED) {
+    if (conf && n->view.am_member && !has_left) {
         measure_leader(n, h);
         measure_commits(n, conf, h);
         measure_links(n, conf, h);

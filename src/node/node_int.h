@@ -11,6 +11,7 @@
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
  *   node_health.c       exchanges the conditions that node_health_measure.c finds
+ *   node_recovery.c     what a recovery needs to know about this node, and its first entry
  *   node_status.c       status and counters
  *   speed/              measures the members, and moves leadership to the right one
  *   database/           opens and closes databases, and decides which are open
@@ -115,7 +116,6 @@ struct node_start {
     struct log_store_recovered recovered; /* read from the log's files */
     bool restore_logged;                  /* the log has the LOAD_AWAIT entry */
     bool bootstrapped;                    /* this start has created the cluster */
-    bool peers_recovered;                 /* this start has applied peers.json */
     struct raft_term_run *runs;           /* terms of the entries after the saved index */
     uint32_t run_count, run_cap;
     uint64_t saved_term; /* of the log entry at the saved index; 0: not in the log */
@@ -283,11 +283,11 @@ static inline const struct wire_member *node_member(const struct node *n, raft_i
     return conf_member_by_id(node_conf(n), id);
 }
 
-/* Returns true after a recovery, until the log records what was inherited. Writes wait for that. */
-static inline bool node_former_is_pending(const struct node *n)
+/* A node without entries and without a snapshot belongs to no cluster, whatever id it has stored. */
+static inline bool node_has_cluster(const struct node *n)
 {
-    const struct wire_conf *conf = node_conf(n);
-    return conf && conf->former[0].last_index == WIRE_FORMER_PENDING;
+    return n->view.last_index > 0 || n->catalog.index > 0 || n->snapshot.fetch.step != FETCH_IDLE ||
+           n->default_db->snapshot.stored.index > 0;
 }
 
 /* A cluster that is created to restore a backup has a LOAD_AWAIT entry at this index. */
@@ -296,7 +296,10 @@ enum { NODE_AWAIT_INDEX = 2 };
 /* Returns true if requests are refused, because a backup will replace the database. */
 static inline bool node_awaits_restore(const struct node *n)
 {
-    return n->config.awaits_restore || db_state_awaits_restore(&n->default_db->apply.state) ||
+    const struct db_state *state = &n->default_db->apply.state;
+
+    return (n->config.awaits_restore && state->changed_index == 0) ||
+           db_state_awaits_restore(state) ||
            (n->start.restore_logged && n->default_db->applied_index < NODE_AWAIT_INDEX);
 }
 
@@ -314,6 +317,7 @@ extern const struct peer_events node_peer_events;
 bool node_is_ready(const struct node *n);
 /* Returns true, and the reason, if the node would not be ready even with a leader. */
 bool node_lacks_data(const struct node *n, struct err_text *why);
+void node_identity_reply(struct node *n, peer_conn c, uint32_t stream);
 int node_health_create(struct node *n) MUST_USE; /* starts the checks; 0 or ERR_NOMEM */
 void node_health_stop(struct node *n);
 void node_health_destroy(struct node *n); /* also if it was not created */

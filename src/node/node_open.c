@@ -95,7 +95,7 @@ static void first_conf(const struct node *n, struct wire_conf *conf)
 static int bootstrap(struct node *n)
 {
     struct wire_conf conf = {.count = 0};
-    struct raft_hard hard = {.term = 1};
+    struct raft_hard hard = {.term = max_u64(n->start.recovered.hard.term, 1)};
     struct buf b, await;
     uint32_t count = n->config.awaits_restore ? NODE_AWAIT_INDEX : 1;
 
@@ -252,36 +252,23 @@ static int log_check_length(struct node *n)
         n->dir, (unsigned long long)recovered->last_index, (unsigned long long)stored);
 }
 
-/* Determines the valid configurations: an operator may have forced one. */
-static int recover(struct node *n, const char *log_dir)
+/* Release 1.2 kept the configuration of a recovery in this file, until its first leader had appended one. */
+static int old_recovery_check(struct node *n, const char *log_dir)
 {
-    struct peers_recovery r = {.env = n->env,
-                               .dir = log_dir,
-                               .self = n->id,
-                               .store_id = n->start.recovered.identity.store_id,
-                               .confs = &n->replication.confs,
-                               .cluster_id = n->start.recovered.identity.cluster_id,
-                               .last_index = n->start.recovered.last_index,
-                               .hard = n->start.recovered.hard};
+    const struct wire_conf *conf = node_conf(n);
+    char path[DB_PATH_MAX + 64];
+    struct env_file_facts facts;
 
-    ASSERT(n->start.recovered.compacted_index == n->saved.index);
-    int rc = database_recovery_check(n, &r);
-    if (rc == 0)
-        rc = peers_recovery_run(&r, n->replication.log_store, &n->start.why);
-    if (rc)
-        return rc;
-    n->start.recovered.identity.cluster_id = r.cluster_id;
-    n->start.recovered.hard = r.hard;
-    n->start.peers_recovered = r.recovered;
-    n->membership.conflict.recovered = r.recovered || r.recovered_before;
-    former_cluster_note(n, r.cluster_id);
-    bool needs_forced;
-    if (peers_recovery_confs(&r, &n->replication.confs, n->saved.index, &needs_forced))
-        return err_set(&n->start.why, ERR_CORRUPT,
-                       "%s/forced: missing: the stored snapshot is of a former cluster", log_dir);
-    if (r.forced_exists && !needs_forced)
-        peers_recovery_remove_file(&r);
-    return 0;
+    (void)snprintf(path, sizeof(path), "%s/forced", log_dir);
+    const bool lacks_entry = conf && conf->cluster_id != n->start.recovered.identity.cluster_id &&
+                             n->start.recovered.hard.missing_index == 0;
+    const bool is_pending = conf && conf->former[0].last_index == UINT64_MAX;
+    if (!is_pending && !(lacks_entry && env_file_stat(n->env, path, &facts) == 0))
+        return 0;
+    return err_set(&n->start.why, ERR_VERSION,
+                   "%.300s is in a recovery that release 1.2 has begun: run the node with that "
+                   "release until its cluster has a leader",
+                   n->dir);
 }
 
 /* A copy of a directory has the ids of its original, so a new address alone must not make it a member.
@@ -290,8 +277,9 @@ static int address_check_own(struct node *n)
 {
     const struct wire_member *self = node_member(n, n->id);
 
-    if (n->config.may_move || !self || self->store_id != n->store_id ||
-        strcmp(self->addr, n->raft_addr) == 0 || (self->voter && conf_quorum(node_conf(n)) == 1))
+    if (n->config.start.may_move || n->config.start.awaits_recovery || !self ||
+        self->store_id != n->store_id || strcmp(self->addr, n->raft_addr) == 0 ||
+        (self->voter && conf_quorum(node_conf(n)) == 1))
         return 0;
     return err_set(&n->start.why, ERR_IDENTITY,
                    "the Raft address of this node is %.100s, but its cluster has %.100s for it. To "
@@ -370,7 +358,9 @@ static int open_log(struct node *n)
     if (rc == 0)
         rc = fit_log(n);
     if (rc == 0)
-        rc = recover(n, path);
+        rc = old_recovery_check(n, path);
+    if (rc == 0)
+        rc = succession_open(n, &n->start.why);
     if (rc == 0)
         rc = log_check_length(n);
     if (rc)
@@ -379,15 +369,13 @@ static int open_log(struct node *n)
     rc = address_check_own(n);
     if (rc)
         return rc;
-    /* Only bootstrap() stores term 1. Without entries it was interrupted, and no cluster exists. */
-    if (n->start.recovered.hard.term == 1 && n->start.recovered.last_index == 0)
-        n->start.recovered.identity.cluster_id = 0;
-    bool empty = n->start.recovered.identity.cluster_id == 0 && n->start.recovered.last_index == 0;
+    const bool empty = n->start.recovered.last_index == 0 && n->catalog.index == 0 &&
+                       n->default_db->snapshot.stored.index == 0;
     if (empty && n->config.bootstrap) {
         n->start.bootstrapped = true;
         return bootstrap(n);
     }
-    n->cluster_id = n->start.recovered.identity.cluster_id;
+    n->cluster_id = empty ? 0 : n->start.recovered.identity.cluster_id;
     return 0;
 }
 
@@ -464,12 +452,10 @@ static int create_raft(struct node *n)
         struct raft_conf_at *at = &confs[restore.conf_count];
         at->index = n->replication.confs.at[i].index;
         wire_conf_to_raft(&n->replication.confs.at[i].conf, n->id, n->store_id, &at->conf);
-        if (at->index <= n->saved.index) {
+        if (at->index <= n->saved.index)
             restore.snapshot_conf = at->conf;
-            peers_recovery_require_votes(&n->replication.confs.at[i].conf, &restore.snapshot_conf);
-        } else {
+        else
             restore.conf_count++;
-        }
     }
     return raft_create(&config, &restore, node_now_ms(n), &n->replication.raft, &n->start.why);
 }
@@ -486,7 +472,6 @@ static int start_running(struct node *n)
     n->route.term = n->saved.term;
     entry_cache_init(&n->replication.cache, n->start.recovered.last_index + 1,
                      n->config.entry_cache_bytes);
-    n->membership.joining = n->cluster_id == 0;
     peer_conns_publish_self(n);
     rc = peer_set_listen(n->peers, n->raft_bind, &n->start.why);
     if (rc)
@@ -495,7 +480,7 @@ static int start_running(struct node *n)
     env_turn_init(&n->request.turn, n->env, request_route_end_of_turn, n);
     database_start(n->default_db);
     database_pool_wake(n);
-    message_send_set_members(n);
+    succession_start(n);
     raft_driver_start(n);
     if (n->start.bootstrapped && n->initial_members.count > 1)
         bootstrap_start_election(n);
@@ -540,7 +525,6 @@ static void open_log_done(struct env_job *job)
         env_warn(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)
         env_warn(n->env, "store", "repaired one damaged copy of term and vote from the other");
-    n->counters.recoveries += n->start.peers_recovered;
     n->replication.start_index = n->start.recovered.last_index;
     n->config.db.start_index = &n->replication.start_index;
     n->start.job.run = open_db_run;

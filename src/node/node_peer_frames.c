@@ -16,21 +16,19 @@ static void adopt_done(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, membership.adopt_job);
 
-    ASSERT(n->cluster_id == 0);
     ASSERT(n->membership.adopt_id != 0);
     if (n->membership.adopt_rc)
         env_halt(n->env, "the cluster's identity cannot be written to disk");
     n->cluster_id = n->membership.adopt_id;
     n->membership.adopt_id = 0;
-    n->membership.joining = false;
-    peer_conns_publish_self(n);
+    peer_conns_on_new_cluster(n);
     n->events->job_ended(n);
 }
 
 /* Raft's messages are ignored until the id of their cluster is durable. */
 static void adopt_start(struct node *n, uint64_t cluster_id)
 {
-    ASSERT(n->membership.joining);
+    ASSERT(!node_has_cluster(n));
     n->membership.adopt_id = cluster_id;
     n->membership.adopt_job.run = adopt_run;
     n->membership.adopt_job.done = adopt_done;
@@ -46,7 +44,9 @@ static int handshake_check(struct node *n, const struct wire_hello *h)
         return ERR_IDENTITY;
     if (h->id == n->id && h->store_id != n->store_id)
         return ERR_IDENTITY;
-    if (n->cluster_id && h->cluster_id && n->cluster_id != h->cluster_id)
+    if (node_has_cluster(n) && h->cluster_id && n->cluster_id != h->cluster_id)
+        return ERR_IDENTITY;
+    if (h->cluster_id && n->membership.conflict.kind == NODE_CONFLICT_STOPPED)
         return ERR_IDENTITY;
     /* A higher minimum is no reason: this node may not have received the last confirmation yet. */
     if (wire_hello_versions(h).max < n->replication.version.committed)
@@ -59,6 +59,8 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     struct node *n = ctx;
 
     ASSERT(!peer_conns_find(n, c));
+    if (peer_rpc_on_inquiry_connect(n, c, h))
+        return 0; /* the other node may belong to any cluster, so nothing else uses the connection */
     int rc = handshake_check(n, h);
     if (rc)
         return rc;
@@ -153,6 +155,8 @@ static int on_refusing(void *ctx, int rc, const struct wire_hello *h, struct err
     struct node *n = ctx;
 
     bootstrap_on_refusing(n, h);
+    if (rc == ERR_IDENTITY && h->cluster_id != 0 && h->cluster_id != n->cluster_id)
+        succession_on_refusal(n, h->raft_addr);
     return cluster_conflict_refusing(n, rc, h, why);
 }
 
@@ -163,6 +167,8 @@ static void on_rejected(void *ctx, raft_id member, peer_conn c, const struct wir
     /* That node may be a member of a cluster, with another secret, release or certificate. */
     if (peer_rpc_is_join(n, c) && answer->rc != ERR_NOMEM)
         bootstrap_postpone(n, "the handshake with a node of the join list was refused");
+    if (answer->cluster_id != 0 && node_member(n, member))
+        succession_on_refusal(n, slice_str(node_member(n, member)->addr));
     cluster_conflict_rejected(n, member, c, answer);
 }
 
@@ -217,11 +223,6 @@ static int incoming_conf(struct node *n, const struct wire_entry *e, struct raft
         return rc;
     if (conf.version > n->config.replication.versions.max)
         return ERR_VERSION;
-    /* A configuration of a former cluster has no effect. */
-    if (conf.cluster_id != n->cluster_id) {
-        meta->kind = RAFT_ENTRY_NOOP;
-        return 0;
-    }
     struct raft_conf *out = mem_alloc(sizeof(*out));
     if (!out)
         return ERR_NOMEM;
@@ -329,6 +330,22 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
     n->replication.incoming.conf_count = 0;
 }
 
+/* The id of the other node is 0 if it had no entries at the handshake. */
+static void raft_frame_arrived(struct node *n, const struct peer_conns_entry *from,
+                               struct slice body)
+{
+    const bool is_of_other_cluster = from->cluster_id != 0 && from->cluster_id != n->cluster_id;
+
+    if (!node_has_cluster(n))
+        bootstrap_on_raft_message(n);
+    if (n->membership.adopt_id != 0)
+        return;
+    if (is_of_other_cluster)
+        adopt_start(n, from->cluster_id);
+    else if (n->cluster_id != 0)
+        raft_frame(n, from, body);
+}
+
 /* ---- frames ---------------------------------------------------------------------------------- */
 
 /* The body is empty, or the id of the database whose readers are of interest. */
@@ -366,16 +383,19 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     struct node *n = ctx;
     const struct peer_conns_entry *from = peer_conns_find(n, c);
 
+    if (!from && f->kind == WIRE_IDENTITY_RES)
+        peer_rpc_on_reply(n, c, f);
     if (!from || n->phase != NODE_OPEN || from->id == n->id || member_copy_refuse_own(n, from))
         return;
+    if (from->cluster_id && from->cluster_id != n->cluster_id && node_has_cluster(n)) {
+        peer_conn_close(n->peers, c); /* it was opened before this node had entries */
+        return;
+    }
     if (from->original && (f->kind == WIRE_RAFT || f->kind == WIRE_CDC))
         return;
     switch (f->kind) {
     case WIRE_RAFT:
-        if (n->cluster_id)
-            raft_frame(n, from, f->body);
-        else if (from->cluster_id && !n->membership.adopt_id)
-            adopt_start(n, from->cluster_id);
+        raft_frame_arrived(n, from, f->body);
         return;
     case WIRE_SNAPSHOT_REQ:
     case WIRE_PAGE_REQ:
@@ -404,6 +424,14 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
             node_capture_on_message(n, from->id, f->body);
+        return;
+    case WIRE_IDENTITY_REQ:
+        node_identity_reply(n, c, f->stream);
+        return;
+    case WIRE_DRAIN_REQ:
+    case WIRE_DRAIN_RES:
+        if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
+            member_change_on_drain(n, from, f->kind);
         return;
     case WIRE_FORWARD_REQ:
     case WIRE_JOIN_REQ:
@@ -457,6 +485,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         return;
     case WIRE_HELLO: /* handled by src/node/peer */
     case WIRE_BYE:
+    case WIRE_IDENTITY_RES:
     case WIRE_CHALLENGE:
     case WIRE_KIND_MAX_:
         return;

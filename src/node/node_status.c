@@ -19,7 +19,7 @@ static void status_members(const struct node *n, struct node_status *out)
         v->voter = m->voter;
         v->leader = m->id == n->view.leader;
         v->self = m->id == n->id && n->view.am_member; /* not its predecessor */
-        out->has_moved |= v->self && strcmp(m->addr, n->raft_addr) != 0;
+        v->has_moved = v->self && strcmp(m->addr, n->raft_addr) != 0;
         v->has_this_directory = m->store_id == n->store_id;
         v->connected = !v->self && peer_conns_to(n, m->id) != 0;
         v->versions = cluster_version_of_member(n, m->id);
@@ -232,7 +232,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->role = v->role;
     out->shutdown = n->replication.stopped;
     out->voter = v->am_voter;
-    out->log.recovered = n->membership.conflict.recovered;
+    out->log.recovered = node_conf(n) && node_conf(n)->former[0].cluster_id != 0;
     out->term = v->hard.term;
     out->commit_index = v->commit_index;
     out->applied_index = database_applied_index(n);

@@ -16,6 +16,8 @@ static bool lanes_idle(const struct node *n)
         n->route.reader.busy || n->snapshot.catalog.busy || n->membership.adopt_id ||
         n->space.in_lane || n->loads.count || n->membership.address_check_count)
         return false;
+    if (n->membership.succession.busy || n->databases.search.state == SEARCH_RUNNING)
+        return false;
     if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
         return false;
     for (uint32_t i = 0; i < n->replication.link_count; i++)
@@ -117,6 +119,7 @@ static void stop_now(struct node *n)
     database_pool_stop(n);
     node_health_stop(n);
     cluster_conflict_stop(n);
+    succession_stop(n);
     member_clock_stop(n);
     speed_stop(n);
     forwarded_request_cancel_all(n);

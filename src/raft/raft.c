@@ -332,6 +332,8 @@ static int step_input(struct raft *r, const struct raft_in *in)
     case RAFT_IN_TAKE_OVER:
         election_prevote(r, true);
         return 0;
+    case RAFT_IN_RECOVER:
+        return follower_recover(r, in->u.recover.index, in->u.recover.term, in->u.recover.conf);
     }
     UNREACHABLE();
 }
@@ -384,6 +386,7 @@ static void out_fill(struct raft *r, struct raft_out *out)
     out->install_from = o->install_from;
     out->install_index = o->install_index;
     out->install_term = o->install_term;
+    out->diverged = o->diverged;
     out->conf_changed = o->conf_changed;
 }
 

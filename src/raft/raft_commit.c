@@ -16,13 +16,8 @@ bool commit_quorum_of_votes(const struct raft *r)
     const struct raft_conf *c = conf_active(r);
     uint32_t yes = 0;
 
-    for (uint32_t i = 0; i < c->count; i++) {
-        const struct raft_member *m = &c->members[i];
-        if (commit_has_vote(r, m->id))
-            yes += m->voter;
-        else if (m->must_vote)
-            return false;
-    }
+    for (uint32_t i = 0; i < c->count; i++)
+        yes += c->members[i].voter && commit_has_vote(r, c->members[i].id);
     return yes > conf_voter_count(c) / 2;
 }
 

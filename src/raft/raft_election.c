@@ -80,17 +80,12 @@ static bool may_campaign(const struct raft *r)
     return voter && !r->hard.missing_index && raft_terms_has_room(&r->terms, r->hard.term + 1);
 }
 
-static bool vote_matters(const struct raft_member *m)
-{
-    return m->voter || m->must_vote;
-}
-
 static void ask_voters(struct raft *r, enum raft_msg_kind kind, bool transfer)
 {
     const struct raft_conf *c = conf_active(r);
 
     for (uint32_t i = 0; i < c->count; i++) {
-        if (!vote_matters(&c->members[i]) || c->members[i].id == r->config.id)
+        if (!c->members[i].voter || c->members[i].id == r->config.id)
             continue;
         struct raft_msg m = msg_to(r, c->members[i].id, kind);
         m.log_index = r->terms.last_index;
@@ -230,7 +225,7 @@ static bool vote_add(struct raft *r, raft_id id)
 {
     const struct raft_member *m = conf_find(conf_active(r), id);
 
-    if (!m || !vote_matters(m) || commit_has_vote(r, id))
+    if (!m || !m->voter || commit_has_vote(r, id))
         return false;
     ASSERT(r->vote_count < RAFT_NODES_MAX);
     r->votes[r->vote_count++] = id;

@@ -135,11 +135,29 @@ static void accept(struct raft *r, const struct raft_msg *m, uint64_t matched)
     output_send_answer(r, &reply);
 }
 
+static bool contradicts_commit(const struct raft *r, uint64_t index, uint64_t term)
+{
+    return index >= r->terms.base_index && index <= r->commit_index &&
+           raft_terms_term_at(&r->terms, index) != term;
+}
+
+/* Every leader has all committed entries (§3.6.3), unless a voter with an older copy of its log has
+ * helped to elect it. Equal terms at one index imply equal entries before it, so one is compared. */
+static bool leader_has_diverged(struct raft *r, const struct raft_msg *m)
+{
+    const uint64_t index = min_u64(m->log_index + m->span.count, r->commit_index);
+
+    if (index >= m->log_index)
+        r->output.diverged =
+            contradicts_commit(r, index, index > m->log_index ? term_in(m, index) : m->log_term);
+    return r->output.diverged;
+}
+
 void follower_append(struct raft *r, const struct raft_msg *m)
 {
     uint64_t end = m->log_index + m->span.count;
 
-    if (r->role == RAFT_LEADER || !meet_leader(r, m))
+    if (r->role == RAFT_LEADER || leader_has_diverged(r, m) || !meet_leader(r, m))
         return;
     if (lacks_acknowledged(r, m))
         hard_miss(r, m->hint_index, m->hint_term);
@@ -171,7 +189,8 @@ void follower_receiving(struct raft *r, raft_id from)
 
 void follower_snapshot_offered(struct raft *r, const struct raft_msg *m)
 {
-    if (r->role == RAFT_LEADER || !meet_leader(r, m))
+    r->output.diverged = r->role != RAFT_LEADER && contradicts_commit(r, m->log_index, m->log_term);
+    if (r->role == RAFT_LEADER || r->output.diverged || !meet_leader(r, m))
         return;
     if (m->log_index > r->commit_index &&
         raft_terms_term_at(&r->terms, m->log_index) != m->log_term) {
@@ -249,5 +268,33 @@ int follower_snapshot(struct raft *r, uint64_t index, uint64_t term, const struc
     reply.log_index = min_u64(r->commit_index, r->disk.durable_index);
     reply.log_term = raft_terms_term_at(&r->terms, reply.log_index);
     output_send_stored(r, &reply);
+    return 0;
+}
+
+static bool may_append_first_entry(const struct raft *r, uint64_t index, uint64_t term,
+                                   const struct raft_conf *conf)
+{
+    const struct raft_entry e = {.term = term, .kind = RAFT_ENTRY_CONF};
+
+    return index == r->terms.last_index + 1 && term > r->hard.term && conf_is_sane(conf) &&
+           conf_voter_count(conf) > 0 && has_room(r, &e);
+}
+
+/* The quorums of the new configuration need not overlap the former ones. So no election can find the log
+ * with all committed entries: the caller has chosen it. The record of a missing entry then ensures that
+ * each leader has that log, even if the node that appends the entry crashes before it is durable. */
+int follower_recover(struct raft *r, uint64_t index, uint64_t term, const struct raft_conf *conf)
+{
+    if (index > NUMBER_MAX || term > NUMBER_MAX ||
+        (conf && !may_append_first_entry(r, index, term, conf)))
+        return ERR_INVALID;
+    election_follow(r, max_u64(term, r->hard.term + 1), 0);
+    election_rearm(r);
+    r->hard.missing_index = index;
+    r->hard.missing_term = index != 0 ? term : 0;
+    if (conf) {
+        log_append_own(r, 1, RAFT_ENTRY_CONF, NULL);
+        conf_push(r, index, conf);
+    }
     return 0;
 }

@@ -2,7 +2,7 @@
  *
  * A file calls only files on the same line or on lines below it:
  *   raft.c                       creation, dispatch of the inputs, end of a step
- *   raft_follower.c              appended entries, offered and installed snapshots
+ *   raft_follower.c              appended entries, offered and installed snapshots, recovery
  *   raft_election.c              pre-vote, vote, return to follower
  *   raft_leader.c                proposals, progress of each peer, leadership transfer
  *   raft_commit.c  raft_read.c   quorums; read rounds
@@ -189,7 +189,7 @@ struct output {
     bool install_wanted;
     raft_id install_from;
     uint64_t install_index, install_term;
-    bool conf_changed, transfer_changed;
+    bool diverged, conf_changed, transfer_changed;
     bool more; /* some messages did not fit: the caller must step again immediately */
 };
 
@@ -338,6 +338,7 @@ void follower_receiving(struct raft *r, raft_id from);
 void follower_snapshot_offered(struct raft *r, const struct raft_msg *m);
 int follower_snapshot(struct raft *r, uint64_t index, uint64_t term, const struct raft_conf *conf,
                       bool installed);
+int follower_recover(struct raft *r, uint64_t index, uint64_t term, const struct raft_conf *conf);
 
 /* Compares log positions (§3.6.1): the later term is newer, then the longer log. */
 static inline bool is_before(uint64_t index, uint64_t term, uint64_t other_index,

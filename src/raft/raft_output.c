@@ -33,7 +33,7 @@ void output_reset(struct raft *r)
     o->append_kind = RAFT_ENTRY_NORMAL;
     o->append_from_msg = false;
     o->now_count = o->stored_count = o->read_count = o->snapshot_count = 0;
-    o->install_wanted = o->conf_changed = o->transfer_changed = o->more = false;
+    o->install_wanted = o->diverged = o->conf_changed = o->transfer_changed = o->more = false;
 }
 
 bool output_empty(const struct raft *r)
@@ -175,7 +175,8 @@ void log_append_own(struct raft *r, uint32_t count, enum raft_entry_kind kind,
 {
     struct output *o = &r->output;
 
-    ASSERT(r->role == RAFT_LEADER && count > 0);
+    ASSERT(r->role == RAFT_LEADER || kind == RAFT_ENTRY_CONF);
+    ASSERT(count > 0);
     ASSERT(o->append.count == 0); /* one append per batch */
     o->append.first = r->terms.last_index + 1;
     o->append.count = count;

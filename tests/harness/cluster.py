@@ -43,6 +43,13 @@ class Cluster(contextlib.ExitStack):
         """Adds a node and waits until it is ready."""
         return start_all([self.node(name, ports, flags, wrapper)])[0]
 
+    def start_then_add(self, name, flags):
+        """Adds a node that gets these flags only after it has created its cluster, which it would not do beside their store."""
+        node = self.start(name)
+        node.terminate()
+        node.flags = list(flags)
+        return start_all([node])[0]
+
     def three(self, flags=(), prefix=""):
         """Three ready nodes, started together as in the README: the second and third join through the HTTP address of the first."""
         first = self.node(f"{prefix}1", flags=flags)

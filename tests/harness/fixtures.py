@@ -64,7 +64,7 @@ def layout(root):
             found.add((name, data[:4]))
         elif path.suffix == ".changes" and data:
             found.add((name, data.find(b'{"index"') in (16, -1)))  # a checksum can contain a brace
-        elif path.suffix in (".image", ".manifest", ".log") and not path.name.startswith("."):
+        elif {".image", ".manifest", ".log"} & set(path.suffixes) and not path.name.startswith("."):
             found.add((name, data[8:10]))
         elif path.stem == "format" or path.suffix == ".sums":
             found.add((name, len(data)))
@@ -83,7 +83,6 @@ NUMBERS = {
     "src/storage/cdc/cdc_store.c": "AT_LEN",
     "src/storage/db/snapshot/db_snapshot.c": "MAGIC",
     "src/node/snapshot/snapshot_state.c": "MAGIC|AT_",
-    "src/node/membership/peers_recovery.c": "MAGIC",
     "src/service/backup/archive/archive_file.c": "VERSION",
 }
 NOT_ENCODED = r"_$|KINDS$|_COUNT$|(?<!VERSION)(?<!FORMAT)_MAX$|^SEGMENTS_RETAINED$|^WIRE_REPETITION_|^WIRE_PAGES_(NOT_SENT|NO_RESPONSE|WRONG_SERVER)$"

@@ -99,6 +99,7 @@ spec:
             - -join-as=node
             - -node-secret-file=/rqlite/auth/node-secret
             - -auto-backup=/rqlite/backup/backup.json
+            - -auto-restore=/rqlite/backup/backup.json
           env:
             - {name: TMPDIR, value: /tmp}
           ports:

@@ -87,6 +87,15 @@ struct api_past {      /* borrowed for the call */
 };
 /* POST /auto-backup. rc 0: the store has all changes up to index; ERR_NOT_LEADER; else why, borrowed. */
 typedef void api_backup_done_fn(void *ctx, int rc, uint64_t index, const char *why);
+/* /recover: what the operator has named. replace_id 0: only the plan is wanted. */
+struct api_recovery_order {
+    uint64_t replace_id;
+    struct slice lost; /* IDs of nodes, separated by commas; borrowed */
+    bool accepts_loss;
+};
+/* rc 0: text is the plan or the result; ERR_INVALID: refused; ERR_NOT_LEADER: the leader must decide;
+ * ERR_TIMEOUT, ERR_CANCELED: the order may take effect; else nothing has changed. text: borrowed. */
+typedef void api_recovery_done_fn(void *ctx, int rc, const char *text);
 struct api_history {
     /* Returns 0: done() is called once, in a later turn and before api_destroy. Or an error with
      * `why`. May be NULL. */
@@ -97,6 +106,9 @@ struct api_history {
     void (*restore_cancel)(void *ctx);
     /* Stores the present moment; results as for find. NULL: the node has no automatic backups. */
     int (*back_up)(void *ctx, api_backup_done_fn *done, void *done_ctx, struct err_text *why);
+    /* Results as for find. May be NULL. */
+    int (*recover)(void *ctx, const struct api_recovery_order *order, api_recovery_done_fn *done,
+                   void *done_ctx, struct err_text *why);
     void *ctx;
 };
 
@@ -189,6 +201,10 @@ void api_changes_set(struct api *a, struct cdc *c);
  * before this returns. */
 void api_drain(struct api *a, uint64_t limit_ms, void (*done)(void *ctx), void *ctx);
 void api_drain_skip(struct api *a); /* ends these waits soon */
+/* The same two waits before this node is removed from its cluster, but the port stays open. Call it
+ * repeatedly; it returns true when they have ended. The node is ready again a few seconds after the last
+ * call, unless it has been removed. */
+bool api_drain_for_removal(struct api *a, uint64_t limit_ms);
 /* Stop accepting connections, complete running requests and queued writes for at most grace_ms,
  * then close all connections. stopped() is called once; then call api_destroy. The node must exist
  * until then. */

@@ -30,8 +30,8 @@ enum archive_kind {
     /* The end marker: the archive has reached `last`, and no later entry has a time up to `ms`. It
      * reveals the loss of a manifest or of the newest segment. */
     ARCHIVE_END,
-    /* This branch takes the place of another one (rq/archive/lineage.h). `base` is the index which that
-     * one had reached; 0: the data does not come from it. Only the name is read. */
+    /* Only written by release 1.2, in place of a claim: this branch takes the place of another one.
+     * `base` is the index which that one had reached; 0: the data does not come from it. */
     ARCHIVE_SUCCESSOR,
     ARCHIVE_KINDS,
 };
@@ -101,8 +101,31 @@ static inline const struct archive_object *archive_image_parent(const struct arc
     return image->parent_distance ? image - image->parent_distance : NULL;
 }
 
+/* The record of a leader that its branch owns the store, or disputes that (rq/archive/lineage.h). */
+struct archive_claim {
+    enum archive_claim_kind {
+        ARCHIVE_CLAIM_OWNER,
+        ARCHIVE_CLAIM_SUCCESSOR, /* an owner whose parent must stop: the operator has replaced it */
+        ARCHIVE_CLAIM_RIVAL,     /* another history than that of the owner of this epoch */
+        ARCHIVE_CLAIM_KINDS,
+    } kind;
+    uint64_t epoch; /* rises with each change of the owner; not 0 */
+    uint64_t branch_id, cluster_id;
+    uint64_t term, start_id;    /* of the leader */
+    uint64_t index, stretch_id; /* an entry of its log */
+    uint64_t parent_id;         /* the branch that was the owner before; 0: none */
+    uint64_t parent_index;      /* up to which the data comes from the parent; 0: it does not */
+    uint64_t ms;                /* when the epoch began */
+};
+enum { ARCHIVE_CLAIMS_MAX = 64 };
+struct archive_claims { /* the newest, ascending by epoch, term, index and start id */
+    size_t count;
+    struct archive_claim at[ARCHIVE_CLAIMS_MAX];
+};
+
 /* Sorted by cluster, kind, database and index. Zeroed at first. */
 struct archive_listing {
+    struct archive_claims claims;
     struct archive_object *at; /* mem_free frees it */
     size_t count, cap;
     /* Objects of release 1.1, which are neither read nor removed; those of further databases. */
@@ -225,8 +248,8 @@ void archive_destroy(struct archive *a); /* after stopped(); a may be NULL */
 
 /* Bring the counters and any segments up to date. With `snapshot`, also store a snapshot unless the
  * newest one has all changes. One call at a time. done() is called in a later turn, but not after
- * archive_stop. rc: 0; ERR_NOT_LEADER; ERR_IO, or ERR_VERSION as for archive_listing_read, and
- * archive_error has the text. */
+ * archive_stop. rc: 0; ERR_NOT_LEADER; ERR_IO, ERR_DENIED by the store, or ERR_VERSION as for
+ * archive_listing_read, and archive_error has the text. */
 void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, int rc), void *ctx);
 /* On the leader: make the newest moment independent of a damaged or missing object (copied), soon. A
  * new snapshot is stored. For an IMAGE, it has a full image of database_id. The entries of a SEGMENT
@@ -234,7 +257,19 @@ void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, in
  * must be reported again. */
 void archive_replace(struct archive *a, const struct archive_object *bad);
 
+/* On the leader: the next round takes the store over, if archive_counters.rival_id is still this one. */
+void archive_take_over(struct archive *a, uint64_t rival_id);
+
+enum { ARCHIVE_PARENTS_MAX = 8 };
+struct archive_parents { /* the last branches from which the store was taken over; 0: none */
+    uint64_t ids[ARCHIVE_PARENTS_MAX];
+};
 struct archive_counters {
+    /* As of the last round of this leader. rival_id: the branch that owns the store or, with is_owner,
+     * disputes it; 0: none. */
+    bool is_owner;
+    struct archive_parents parents; /* zeros unless is_owner */
+    uint64_t rival_id;
     uint64_t branch_id;  /* the cluster_id of its objects; 0: the store was not listed yet */
     uint64_t index;      /* last archived entry */
     uint64_t lag;        /* leader: entries after newest_index, and 1 for missing images; else 0 */

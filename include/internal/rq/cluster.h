@@ -16,6 +16,8 @@ struct cluster;
 struct cluster_events {
     void (*ready)(void *ctx);
     void (*failed)(void *ctx, const char *message); /* the text after "clustering failure: " */
+    /* This node has found no cluster to join. It takes no step to create one until this returns true. */
+    bool (*may_create)(void *ctx);
     /* Create the node again with this first configuration (NULL: only this node), then call
      * cluster_reopened. */
     void (*create_cluster)(void *ctx, const struct wire_conf *initial_members);
@@ -36,6 +38,7 @@ struct cluster_config {
     struct env *https;   /* for https:// addresses; NULL: there are none */
     bool anonymous;      /* requests to other nodes have no credentials */
     bool state_found;    /* the data directory contained state */
+    bool creates_alone;  /* without other options, a node that has no entries creates a cluster */
     const char *api_url; /* sent to Consul and etcd; borrowed until cluster_destroy */
 };
 

@@ -293,6 +293,9 @@ void env_stream_attach(struct env_stream *s, const struct env_stream_events *eve
 const char *env_listener_addr(const struct env_listener *l);
 void env_listener_close(struct env_listener *l); /* frees l; accepted() is not called any more */
 
+/* What a listener for nodes with TLS sends to a connection without it. */
+#define ENV_TLS_REQUIRED "This port requires TLS.\n"
+
 /* ---- the process ----------------------------------------------------------------------------- */
 
 /* The value of an environment variable; NULL: it is not set. Borrowed as long as e exists. LOOP and

@@ -80,9 +80,12 @@ int log_store_append(struct log_store *l, uint64_t first, const struct wire_entr
 /* Make term and vote durable: write copy A, sync, write copy B, sync. Returns 0 or ERR_IO
  * (poisoned). The term must not decrease (ASSERT). */
 int log_store_hard_save(struct log_store *l, const struct raft_hard *hard) MUST_USE;
-/* Store the cluster id; never 0. It changes once, from 0, and in a recovery with peers.json.
+/* Store the cluster id; never 0. It changes while the log is empty, and in a recovery.
  * Durable on return. Returns 0 or ERR_IO. */
 int log_store_identity_save(struct log_store *l, uint64_t cluster_id) MUST_USE;
+/* log_store_hard_save and log_store_identity_save in one atomic step, with the same results. */
+int log_store_recovery_save(struct log_store *l, const struct raft_hard *hard,
+                            uint64_t cluster_id) MUST_USE;
 /* Write the commit index without a sync. During recovery, an invalid batch that the hint covers is
  * damage, not a torn tail. Returns 0 or ERR_IO. */
 int log_store_hint(struct log_store *l, uint64_t commit_index) MUST_USE;

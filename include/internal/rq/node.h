@@ -76,13 +76,19 @@ struct node_config {
     struct node_report_config { /* what other nodes show about this one */
         /* Raises the conditions of higher modules at each check. May be NULL. LOOP. */
         void (*health)(void *ctx, struct health *h);
-        void *health_ctx;
+        /* The leader is about to remove this node, and calls it repeatedly until it returns true:
+         * the clients have left. May be NULL. LOOP. */
+        bool (*drain)(void *ctx);
+        void *ctx;
         /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
         void (*memory)(uint64_t *resident, uint64_t *mapped);
     } report;
     bool non_voter; /* -raft-non-voter */
-    /* It will look for its cluster, so raft_addr may differ from its address in the configuration. */
-    bool may_move;
+    struct node_start_config {
+        /* It will look for its cluster, so raft_addr may differ from its address in the configuration. */
+        bool may_move;
+        bool awaits_recovery; /* it takes no part in Raft until a recovery (rq/node/recovery.h) */
+    } start;
     bool bootstrap; /* with an empty data directory: bootstrap a new cluster … */
     /* … with these voters, which have all granted a reservation (node_bootstrap_start); copied.
      * NULL: only this node. */
@@ -99,7 +105,9 @@ struct node_config {
     /* -raft-remove-shutdown: after its removal from the cluster, the node stops Raft. */
     bool remove_shutdown;
     /* The leader removes members that it could not reach for this long; 0: never. */
-    uint64_t reap_voter_ms, reap_replica_ms;
+    struct node_reap_config {
+        uint64_t voter_ms, replica_ms;
+    } reap;
 
     struct db_config db; /* path: of `default`; NULL: <dir>/db.sqlite */
     uint32_t segment_bytes;
@@ -499,6 +507,8 @@ int node_notify(struct node *n, const char *raft_addr, uint64_t timeout_ms,
 /* Returns true if the expected number of nodes has notified this node and no cluster is known: *out
  * contains them. */
 bool node_bootstrap_members(const struct node *n, struct wire_conf *out);
+/* Returns true if one of those nodes has awaits_restore. The new cluster must then have it too. */
+bool node_bootstrap_awaits_restore(const struct node *n);
 /* Returns true if a handshake in the last minute has shown that a cluster may exist already. The caller
  * must not create one then. */
 bool node_bootstrap_is_postponed(const struct node *n);
@@ -535,8 +545,7 @@ int node_transfer(struct node *n, struct slice name,
 
 /* Take a snapshot of each database with new entries, store the catalog, and compact the log except
  * for `trailing` entries (POST /snapshot). Returns 0: done() is called exactly once. ERR_EXISTS:
- * all snapshots are current; ERR_BUSY: another request is running; ERR_NOT_READY, also until a
- * recovery with raft/peers.json has ended. */
+ * all snapshots are current; ERR_BUSY: another request is running; ERR_NOT_READY. */
 int node_snapshot(struct node *n, uint64_t trailing,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 
@@ -551,12 +560,16 @@ enum cluster_conflict_kind {
     NODE_CONFLICT_REMOVED, /* this node was removed from its cluster */
     /* Its data directory is an older copy: it lost entries that it had acknowledged. */
     NODE_CONFLICT_OLDER,
+    /* Its cluster was replaced, or has lost an entry that this node has committed; it serves no data. */
+    NODE_CONFLICT_STOPPED,
+    NODE_CONFLICT_RECOVERY, /* see node_start_config.awaits_recovery */
 };
 
 enum { NODE_SQLITE_MAX = 31 };
 struct node_member_view {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     bool voter, leader, self;
+    bool has_moved;                /* it is this node, which now has another address */
     bool has_this_directory;       /* also if this node was started with another ID */
     bool connected;                /* in either direction */
     struct version_range versions; /* the cluster versions that it supports; zeros: not connected */
@@ -586,7 +599,6 @@ struct node_status {
     enum raft_role role;
     bool shutdown; /* removed from the cluster, and Raft has stopped (remove_shutdown) */
     bool voter, has_leader;
-    bool has_moved; /* it is a member, and the configuration has another address for it */
     char leader_name[WIRE_NAME_MAX + 1], leader_addr[WIRE_ADDR_MAX + 1],
         leader_api_url[WIRE_ADDR_MAX + 1];
     uint64_t term, commit_index, applied_index, last_log_index, last_log_term, conf_index;
@@ -613,7 +625,7 @@ struct node_status {
         uint64_t durable_index;    /* the last entry that is synced, or in a snapshot */
         uint64_t cache_bytes;      /* recent entries in memory */
         uint32_t append_count_max; /* entries in one message to another node */
-        bool recovered;            /* by raft/peers.json, at this start or an earlier one */
+        bool recovered;            /* its cluster was made by a recovery */
     } log;
     /* All requests in progress, including reads; the reads among them that wait to start. */
     uint32_t pending_writes, pending_reads;
@@ -711,7 +723,7 @@ struct node_counters {
     uint64_t snapshots_wal;              /* because of snapshot.wal_bytes */
     uint64_t snapshots_failed, snapshots_asked_failed;
     uint64_t vacuums_put_off;         /* not enough disk space */
-    uint64_t recoveries;              /* starts with raft/peers.json */
+    uint64_t recoveries;              /* that this process has taken part in */
     uint64_t backups, backups_failed; /* on this node */
     uint64_t installs;                /* received snapshots that were installed */
     struct node_transfer_counters {

@@ -18,6 +18,7 @@
 
 enum objstore_use {
     OBJSTORE_BACKUP,
+    OBJSTORE_LIST, /* as BACKUP, but a missing directory is not created */
     OBJSTORE_RESTORE,
     OBJSTORE_READ_BACKUP,      /* the file is that of a backup, and its identities are read */
     OBJSTORE_VERIFY,           /* as READ_BACKUP, but identities that cannot be read are left out */
@@ -134,12 +135,6 @@ struct objstore_upload { /* all borrowed */
 int objstore_put(struct objstore *s, const struct objstore_upload *upload,
                  const atomic_bool *cancel, struct err_text *why) MUST_USE;
 
-/* Record in the data directory that the stored object with this fingerprint has entries that this
- * node's log does not have, and look that up. Indexes alone do not show it once the log has grown.
- * run() */
-void objstore_conflict_record(struct env *e, const char *dir, uint64_t fingerprint);
-bool objstore_conflict_is_recorded(struct env *e, const char *dir, uint64_t fingerprint);
-
 /* Copy the object into the file at path, which is not synced. If an interrupted call has left an
  * intact part of the same version there, a server sends only the rest. Other content is replaced.
  *   wall_ns     as for objstore_stat
@@ -184,6 +179,12 @@ struct objstore_visitor {
 };
 int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
                           struct err_text *why) MUST_USE;
+/* The same for a subfolder, such as "owner/". The names do not include it. */
+int objstore_archive_list_folder(struct objstore *s, const char *folder, struct objstore_visitor v,
+                                 const atomic_bool *cancel, struct err_text *why) MUST_USE;
+/* Returns true if two stores have the same bucket or directory, and the same archive folder. Their
+ * servers are not compared. */
+bool objstore_is_same_place(const struct objstore *a, const struct objstore *b);
 /* Returns the Unix time, in seconds, in the name of the oldest backup that was made with `timestamp`;
  * 0: there is none, or their folder cannot be listed. */
 int64_t objstore_oldest_stamp(struct objstore *s, const atomic_bool *cancel);

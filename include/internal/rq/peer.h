@@ -145,6 +145,9 @@ uint16_t peer_protocol_of(const struct peer_set *s, peer_conn c);
  * Returns 0 and the connection: handshake_done() and later lost() follow, or only lost().
  * ERR_INVALID, ERR_NOMEM: no event follows. */
 int peer_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms, peer_conn *out) MUST_USE;
+/* The same, but this node neither names itself nor its cluster, and accepts a node of any cluster. */
+int peer_dial_anonymously(struct peer_set *s, const char *addr, uint64_t timeout_ms,
+                          peer_conn *out) MUST_USE;
 /* Send BYE and close. A connection to a member is dialled again. */
 void peer_conn_close(struct peer_set *s, peer_conn c);
 

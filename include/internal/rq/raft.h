@@ -37,9 +37,6 @@ struct raft_member {
     /* The member has the id of this node, but was an earlier node with another data directory. This
      * node reads such configurations in the log while it catches up; they do not include it. */
     bool predecessor;
-    /* No candidate wins without the vote of this member, even if it is not a voter. A configuration
-     * that was forced needs that: its quorums need not overlap those that have committed the log. */
-    bool must_vote;
 };
 /* Members are ordered by id and unique. count 0: no configuration yet. Such a node waits until a
  * leader adds it, and never campaigns. */
@@ -54,7 +51,7 @@ struct raft_hard { /* thesis fig. 3.1: currentTerm, votedFor */
     uint64_t term;
     raft_id vote; /* 0: no vote in this term */
     /* The last entry that this node acknowledged and does not have any more, because its data
-     * directory was replaced by an older copy. 0, 0: none. Until the entry is durable again, the
+     * directory was replaced by an older copy; or the entry of RAFT_IN_RECOVER. 0, 0: none. Until the entry is durable again, the
      * node does not campaign, and it grants votes as if it had the entry. */
     uint64_t missing_index, missing_term;
 };
@@ -164,6 +161,12 @@ enum raft_in_kind {
     /* The leader is alive, but too slow: start a pre-vote and an election to which leader stickiness
      * does not apply. The next message of the leader ends the pre-vote. */
     RAFT_IN_TAKE_OVER,
+    /* An operator has ended this cluster. The node becomes a follower in a new term, which is at least
+     * recover.term, and forgets any entries that it was missing. With recover.index, the first entry
+     * of the next cluster has that index and that term, or a later one. Until this node has it, it
+     * starts no election, and votes only for a node that has it. With recover.conf, this node appends
+     * that entry now. The caller must pass no further message of the former cluster. */
+    RAFT_IN_RECOVER,
 };
 
 enum { RAFT_DEFER_MS = 2 };
@@ -202,6 +205,10 @@ struct raft_in {
             raft_id to;
             bool ok;
         } snapshot_sent;
+        struct {
+            uint64_t index, term;
+            const struct raft_conf *conf; /* borrowed; may be NULL */
+        } recover;
     } u;
 };
 
@@ -257,6 +264,9 @@ struct raft_out {
     bool install_wanted;
     raft_id install_from;
     uint64_t install_index, install_term;
+    /* The leader has another entry than one that this node has committed: the cluster has lost an
+     * acknowledged write. The message was ignored. */
+    bool diverged;
     bool role_changed; /* 9. role, term or leader changed: see raft_view_get */
     bool conf_changed; /* the active configuration changed (appended, or truncated) */
     uint64_t wake_ms;  /* call raft_step with TICK at this time or earlier (absolute) */
@@ -334,6 +344,8 @@ void raft_destroy(struct raft *r);
  *                           is running
  *           ERR_INVALID     CONF: a change of several members, or no voter would remain.
  *                           TRANSFER: not a voter, or this node.
+ *                           RECOVER with conf: it has no voter, its index does not follow the log,
+ *                           its term is not new, or there is no room for it
  *                           SNAPSHOT: beyond raft_out.apply so far, or inconsistent with the log
  * After an error the state is unchanged and out contains no outputs, only a valid wake_ms.
  * Invalid messages are ignored. They never fail an assertion. */

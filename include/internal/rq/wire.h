@@ -73,6 +73,11 @@ enum wire_kind {
     WIRE_WRITER_LOST, /* the leader has taken the writer from a client (rq/wire/replay.h) */
     WIRE_UPGRADE_REQ, /* raise the cluster version (struct wire_upgrade) */
     WIRE_UPGRADE_RES,
+    /* The following kinds need CLUSTER_VERSION_1_3 on both ends of the connection. */
+    WIRE_IDENTITY_REQ, /* no body; the sender may belong to any cluster */
+    WIRE_IDENTITY_RES, /* struct wire_identity */
+    WIRE_DRAIN_REQ,    /* the leader is about to remove the receiver: no body */
+    WIRE_DRAIN_RES,    /* sent only when its clients have left: no body */
     WIRE_KIND_MAX_
 };
 
@@ -164,7 +169,7 @@ int wire_raft_get(struct slice body, struct raft_msg *msg,
 /* The replicated configuration: payload of CONF entries. */
 struct wire_member {
     raft_id id; /* wire_member_id(name) */
-    /* Id of the member's data directory; 0: unknown (recovery with peers.json). */
+    /* Id of the member's data directory. 0: unknown, only after a recovery by release 1.2. */
     uint64_t store_id;
     bool voter;
     /* Permanently a non-voter (read replica). A learner that will become a voter has voter=false,
@@ -173,12 +178,13 @@ struct wire_member {
     char name[WIRE_NAME_MAX + 1];
     char addr[WIRE_ADDR_MAX + 1];
 };
-/* A cluster whose log this one continues after a recovery with peers.json. */
+/* A cluster whose log this one continues after a recovery (docs/internals/identity.md). */
 enum { WIRE_FORMER_MAX = 4 };
-#define WIRE_FORMER_PENDING UINT64_MAX
 struct wire_former {
     uint64_t cluster_id; /* 0: none */
-    uint64_t last_index; /* its later changes are lost; PENDING: no leader has recorded it yet */
+    /* The last entry that was inherited. Release 1.2 has recorded the last change, and no term. */
+    uint64_t last_index, last_term;
+    bool is_copy; /* the operator has not said that this cluster replaces the former one */
 };
 struct wire_conf {
     uint64_t cluster_id;
@@ -193,6 +199,12 @@ raft_id wire_member_id(struct slice name); /* never 0 */
 int wire_conf_put(struct buf *out, const struct wire_conf *c);
 /* Returns 0; ERR_VERSION: it has the layout of a newer release; ERR_PROTOCOL. */
 int wire_conf_get(struct slice payload, struct wire_conf *c) MUST_USE;
+/* Adds a member at the place of its id. c has room for it, and no member with that id. */
+void wire_conf_insert(struct wire_conf *c, const struct wire_member *m);
+/* Returns the member that follows `name` in alphabetical order; NULL: none. */
+const struct wire_member *wire_conf_next_by_name(const struct wire_conf *conf, const char *name);
+/* Returns the element of c->former with this id; NULL: none, or the id is 0. */
+const struct wire_former *wire_conf_former(const struct wire_conf *c, uint64_t cluster_id);
 /* Converts to the configuration of the raft module, for the node with this id and store id. */
 void wire_conf_to_raft(const struct wire_conf *c, raft_id self, uint64_t store_id,
                        struct raft_conf *out);
@@ -205,7 +217,8 @@ struct wire_join {
     /* NOTIFY: request a bootstrap reservation: the receiver must not bootstrap with another node.
      * false: the reservation is not needed any more. */
     bool reserve;
-    uint64_t serial;             /* NOTIFY: increases with each message of this data directory */
+    bool restores;   /* NOTIFY: the new cluster must wait for a backup. Needs CLUSTER_VERSION_1_3 */
+    uint64_t serial; /* NOTIFY: increases with each message of this data directory */
     struct slice user, password; /* user.len 0: no credentials */
 };
 int wire_join_put(struct buf *out, const struct wire_join *j);
@@ -508,7 +521,7 @@ enum wire_cmd_kind {
     WIRE_CMD_LOAD_CHUNK,
     WIRE_CMD_LOAD_INSTALL,
     WIRE_CMD_LOAD_DROP,
-    /* The cluster is created to restore a backup (docs/decisions/0024). */
+    /* The cluster is created to restore a backup (docs/internals/identity.md). */
     WIRE_CMD_LOAD_AWAIT,
     WIRE_CMD_DELTA,   /* only in the log */
     WIRE_CMD_CATALOG, /* rq/wire/catalog.h; its request has the kind WIRE_EXECUTE */

@@ -27,9 +27,9 @@ static void not_leader_reply(struct api_request *r)
     else if (status.role != RAFT_LEADER)
         api_relay(r, node_leader_http_address(r->conn->api->node), relay_failed);
     else
-        api_refuse(r, ERR_NOT_READY,
-                   "this leader makes no backups yet: it was just elected, or the cluster was "
-                   "restored and has not been written to");
+        api_refuse(
+            r, ERR_NOT_READY,
+            "this leader makes no backups yet: it was just elected, or it waits for a restore");
 }
 
 static void backup_done(void *ctx, int rc, uint64_t index, const char *why)

@@ -240,8 +240,8 @@ static void ready_begin(struct api_request *r, ready_reply_fn *reply)
     op->leader.ctx = op;
 
     api_node_status(a, &status);
-    if (a->drain.phase != API_DRAIN_NONE) {
-        ready_refuse(op, "this node is stopping");
+    if (api_checkers_refusal(a)) {
+        ready_refuse(op, api_checkers_refusal(a));
     } else if (api_params_has(&r->params, API_FLAG_READS)) {
         ready_for_reads(op, a, &status);
     } else if (!status.has_leader || status.leader_name[0] == '\0') {

@@ -3,6 +3,7 @@
  *
  * The next chunk is read when the last one was sent, so a slow client occupies one chunk. */
 #include "api_int.h"
+#include <rq/node/health.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -214,6 +215,18 @@ static bool stream_lost_database(struct stream *s)
     return true;
 }
 
+/* A consumer cannot tell a node that gets no entries from an idle cluster. Ends a stream that follows such
+ * a node, and then returns true: s is freed. */
+static bool stream_lost_cluster(struct stream *s)
+{
+    if (s->end != UINT64_MAX || !node_health_is_cut_off(s->node))
+        return false;
+    stream_fail(s, 503, ERR_NOT_READY,
+                "\"error\":\"this node may lack the newest changes: continue at another one. GET "
+                "/health has the reason\"");
+    return true;
+}
+
 /* Small parts are always admitted; the limit on streams bounds their memory. */
 static bool budget_admits(const struct api_request *r, size_t len)
 {
@@ -267,7 +280,7 @@ static void timer_fired(struct env_timer *t)
     struct api_conn *c = s->op.conn;
 
     if (!c->request.part_due) {
-        if (!stream_lost_database(s))
+        if (!stream_lost_database(s) && !stream_lost_cluster(s))
             stream_send(s, slice_of(NULL, 0));
     } else if (env_stream_pending(c->stream) < s->unsent) {
         s->unsent = env_stream_pending(c->stream);
@@ -349,9 +362,12 @@ static int request_parse(struct api_request *r, struct stream *s, uint64_t appli
     return 0;
 }
 
+static void database_find(struct api_request *r, enum wire_level level);
+
 /* record: callers pass NULL for `default`, which is always open and has its position in
- * node_status. */
-static void stream_begin(struct api_request *r, const struct catalog_record *record)
+ * node_status. is_confirmed: this node knows the commit index that the leader had at the request. */
+static void stream_begin(struct api_request *r, const struct catalog_record *record,
+                         bool is_confirmed)
 {
     struct api *a = r->conn->api;
     const uint64_t id = record ? record->database.id : 0;
@@ -401,41 +417,66 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
         api_reply_error(
             stream_end(s), 409, wire_refusal(ERR_INVALID),
             "the index is from before the creation of this database: copy the tables again");
+    else if (s->reader.after > status.commit_index && !is_confirmed)
+        database_find(stream_end(s), WIRE_LEVEL_LINEARIZABLE);
+    else if (s->reader.after > status.commit_index)
+        api_reply_error(stream_end(s), 409, wire_refusal(ERR_INVALID),
+                        "the index is after the end of the log, for example because the cluster "
+                        "was started from an older copy: copy the tables again");
+    else if (stream_lost_cluster(s))
+        return;
     else if (s->reader.after >= applied)
         stream_send(s, slice_of(NULL, 0));
     else
         node_capture_read(a->node, &s->reader); /* the first chunk decides the status */
 }
 
-static void database_found(void *ctx, const struct node_answer *found)
+static void stream_continue(struct api_request *r, const struct node_answer *found,
+                            bool is_confirmed)
 {
-    struct api_request *r = ctx;
     const struct node *n = r->conn->api->node;
 
     r->ticket = 0;
-    if (found->rc == 0 && n)
-        stream_begin(r, catalog_find_id(node_catalog(n), found->database_id));
-    else
+    if (found->rc != 0 || !n)
         api_reply_error(r, found->rc == ERR_NO_DATABASE ? 404 : 503,
                         wire_refusal(found->rc ? found->rc : ERR_NOT_OPEN),
                         found->rc ? found->text : "store not open");
+    else if (r->database.len == 0)
+        stream_begin(r, NULL, is_confirmed);
+    else
+        stream_begin(r, catalog_find_id(node_catalog(n), found->database_id), is_confirmed);
+}
+
+static void database_found(void *ctx, const struct node_answer *found)
+{
+    stream_continue(ctx, found, false);
+}
+
+static void database_confirmed(void *ctx, const struct node_answer *found)
+{
+    stream_continue(ctx, found, true);
+}
+
+static void database_find(struct api_request *r, enum wire_level level)
+{
+    struct node_request find = api_node_request(r, WIRE_QUERY, slice_str(""));
+
+    find.finds = true;
+    find.f.level = level;
+    const int rc =
+        api_submit(r->conn->api, &find,
+                   level == WIRE_LEVEL_NONE ? database_found : database_confirmed, r, &r->ticket);
+    if (rc)
+        api_reply_error(r, 503, wire_refusal(rc), NULL);
 }
 
 void api_changes(struct api_request *r)
 {
-    struct api *a = r->conn->api;
-    struct node_request find = api_node_request(r, WIRE_QUERY, slice_str(""));
-    int rc = 0;
-
-    find.finds = true;
-    find.f.level = WIRE_LEVEL_NONE;
-    if (!a->facts.captures)
+    if (!r->conn->api->facts.captures)
         api_reply_error(r, 404, wire_refusal(ERR_NOT_SUPPORTED),
                         "changes are not captured: start the node with -cdc-config stream");
     else if (r->database.len == 0)
-        stream_begin(r, NULL);
+        stream_begin(r, NULL, false);
     else
-        rc = api_submit(a, &find, database_found, r, &r->ticket);
-    if (rc)
-        api_reply_error(r, 503, wire_refusal(rc), NULL);
+        database_find(r, WIRE_LEVEL_NONE);
 }

@@ -37,16 +37,26 @@ static struct api_checker *checker_of(struct api_drain *d, uint64_t id)
     return oldest;
 }
 
+const char *api_checkers_refusal(const struct api *a)
+{
+    if (a->drain.phase != API_DRAIN_NONE)
+        return "this node is stopping";
+    return env_now_ns(a->env) < a->drain.removal.until_ns ? "this node is being removed" : NULL;
+}
+
 void api_checkers_note(const struct api_request *r)
 {
     struct api *a = r->conn->api;
     struct api_checker *c = checker_of(&a->drain, checker_id(r));
     const uint64_t now_ns = env_now_ns(a->env), gap_ns = c->last_ns ? now_ns - c->last_ns : 0;
     const uint64_t jitter_ns = gap_ns > c->gap_ns ? gap_ns - c->gap_ns : c->gap_ns - gap_ns;
+    const bool is_refused = api_checkers_refusal(a) != NULL;
 
+    if (!is_refused)
+        c->refusals = 0;
     if (c->refusals == REFUSALS)
         return;
-    if (a->drain.phase != API_DRAIN_NONE)
+    if (is_refused)
         c->refusals++;
     else if (gap_ns < INTERVAL_MIN_MS * ENV_MS_NS)
         c->interval_ns = 0;

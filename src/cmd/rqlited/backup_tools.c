@@ -3,6 +3,7 @@
 #include "output_folder.h"
 #include "subcommand.h"
 
+#include <rq/archive/lineage.h>
 #include <rq/archive/verify.h>
 #include <rq/backup/export_check.h>
 #include <rq/catalog.h>
@@ -375,6 +376,20 @@ static int export_examine(struct tool *t, struct err_text *why)
     return 0;
 }
 
+static void choice_show(struct tool *t)
+{
+    const struct archive_listing *c = &t->listing;
+    struct archive_target newest = {.cluster_id = 0};
+    struct err_text why;
+
+    if (c->count == 0 || t->target.cluster_id != 0)
+        return;
+    if (archive_lineage_choose(c, 0, &newest, &why) != 0)
+        subcommand_print(t->call, "A restore refuses, because %s.\n", why.text);
+    else if (c->at[0].cluster_id != c->at[c->count - 1].cluster_id)
+        subcommand_print(t->call, "A restore takes cluster %016" PRIx64 ".\n", newest.cluster_id);
+}
+
 static int clusters_examine(struct tool *t, bool only_manifests, struct err_text *why)
 {
     struct archive_verifier *v = &t->verifier;
@@ -398,6 +413,8 @@ static int clusters_examine(struct tool *t, bool only_manifests, struct err_text
         archive_verifier_reset(v);
     }
     archive_report_fini(&report);
+    if (rc == 0)
+        choice_show(t);
     if (t->listing.old_count > 0)
         env_warn(t->access.env, "archive", ARCHIVE_OLD_FORMAT_TEXT);
     if (rc != 0 || v->cluster_id != 0)

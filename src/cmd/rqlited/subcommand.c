@@ -72,10 +72,25 @@ static size_t option_count(const struct subcommand *tool)
     return count;
 }
 
+/* Prints "rqlited data export", for example. */
+static void name_print(FILE *to, const struct subcommand_family *family,
+                       const struct subcommand *tool)
+{
+    fprintf(to, "rqlited %s%s%s", family->name, tool->name ? " " : "", text_or(tool->name, ""));
+}
+
+static void error_print(const struct run *r, const char *text)
+{
+    name_print(stderr, r->family, r->tool);
+    fprintf(stderr, ": %s\n", text);
+}
+
 static void synopsis_print(FILE *to, const char *prefix, const struct subcommand_family *family,
                            const struct subcommand *tool)
 {
-    fprintf(to, "%srqlited %s %s [options]", prefix, family->name, tool->name);
+    fputs(prefix, to);
+    name_print(to, family, tool);
+    fputs(" [options]", to);
     for (size_t i = 0; i < operand_count(tool); i++)
         fprintf(to, " %s", tool->operands[i]);
     fputc('\n', to);
@@ -220,8 +235,7 @@ static int result_print(struct run *r)
     const bool printed = fflush(stdout) == 0 && !ferror(stdout) && !(w && w->out->failed);
     if (r->rc == 0 && printed)
         return 0;
-    fprintf(stderr, "rqlited %s %s: %s\n", r->family->name, r->tool->name,
-            r->rc != 0 ? error : "cannot write the result");
+    error_print(r, r->rc != 0 ? error : "cannot write the result");
     return STATUS_FAILED;
 }
 
@@ -339,7 +353,7 @@ static int tool_main(const struct subcommand_family *family, const struct subcom
     if (outcome == CLI_HELP) {
         tool_help_print(&r);
     } else if (outcome == CLI_BAD) {
-        fprintf(stderr, "rqlited %s %s: %s\n", family->name, tool->name, r.why.text);
+        error_print(&r, r.why.text);
         synopsis_print(stderr, "Usage: ", family, tool);
         status = STATUS_USAGE;
     } else {
@@ -355,16 +369,21 @@ static int tool_main(const struct subcommand_family *family, const struct subcom
     return status;
 }
 
-/* A node accepts no argument after its data directory, so no valid command of a node is taken. */
+/* A node accepts no argument after its data directory, so only one valid command of a node is taken:
+ * `rqlited recover`, which would create a cluster when its operator wants to recover one. */
 bool subcommand_main(const struct subcommand_family *const *families, int argc,
                      const char *const *argv, int *status)
 {
-    if (argc < 3)
+    if (argc < 2)
         return false;
     while (*families && strcmp((*families)->name, argv[1]) != 0)
         families++;
     const struct subcommand_family *family = *families;
-    if (!family)
+    if (family && !family->tools[0].name) {
+        *status = tool_main(family, family->tools, argc - 2, argv + 2);
+        return true;
+    }
+    if (!family || argc < 3)
         return false;
     for (size_t i = 0; i < family->count; i++) {
         if (strcmp(family->tools[i].name, argv[2]) == 0) {

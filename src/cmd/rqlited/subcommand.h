@@ -1,4 +1,4 @@
-/* subcommand.h — the tools of rqlited that need no running node, such as `rqlited data export`.
+/* subcommand.h — the tools of rqlited, such as `rqlited data export`.
  *
  * A tool is a row in a table, and one function. subcommand.c parses its arguments, prints its help,
  * and calls the function in a job of a real environment, so that it may block. The result goes to
@@ -32,7 +32,7 @@ struct subcommand_option {
 };
 
 struct subcommand {
-    const char *name;                              /* the second word */
+    const char *name;                              /* the second word; NULL: it is the only tool */
     const char *operands[SUBCOMMAND_OPERANDS_MAX]; /* for the help; each one is required */
     const char *summary;                           /* one line */
     const char *details;                           /* lines, each with its line feed */
@@ -51,6 +51,7 @@ struct subcommand_family {
 
 extern const struct subcommand_family data_tools;
 extern const struct subcommand_family backup_tools;
+extern const struct subcommand_family recover_tool;
 
 /* Runs the tool that the arguments of main() name, and sets the exit status. Returns false if they
  * are those of a node: `rqlited data` starts one in the directory "data". families: ends with NULL. */

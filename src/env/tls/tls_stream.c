@@ -305,12 +305,20 @@ void tls_streams_continue(struct env_turn *postponed_turn)
     }
 }
 
-/* A TLS connection begins with a record of type 22, an HTTP request with a letter. */
-static bool is_plain_http(struct tls_stream *s, struct slice bytes)
+/* A TLS connection begins with a record of type 22, an HTTP request with a letter. Returns the answer to a
+ * client without TLS; NULL: there is none. A node must be able to tell this port from a dead one. */
+static const char *plain_answer(struct tls_stream *s, struct slice bytes)
 {
-    bool first = !s->sniffed;
+    enum { RECORD_HANDSHAKE = 22 };
+    const bool is_first = !s->sniffed;
+
     s->sniffed = true;
-    return first && !s->client && s->t->rules.http && bytes.data[0] >= 'A' && bytes.data[0] <= 'Z';
+    if (!is_first || s->client || bytes.data[0] == RECORD_HANDSHAKE)
+        return NULL;
+    if (s->t->rules.http)
+        return bytes.data[0] >= 'A' && bytes.data[0] <= 'Z' ? http_answer : NULL;
+    failure_log(s, "the other end does not use TLS");
+    return ENV_TLS_REQUIRED;
 }
 
 static void under_data(void *ctx, struct slice bytes)
@@ -318,8 +326,9 @@ static void under_data(void *ctx, struct slice bytes)
     struct tls_stream *s = ctx;
     if (s->closing || s->state == TLS_BROKEN)
         return;
-    if (is_plain_http(s, bytes)) {
-        const struct slice answer = slice_str(http_answer);
+    const char *text = plain_answer(s, bytes);
+    if (text) {
+        const struct slice answer = slice_str(text);
         int rc = env_stream_write(s->under, &answer, 1, sizeof(http_answer));
         stream_break(s, rc == 0 ? ERR_PROTOCOL : rc);
         return;

@@ -7,17 +7,20 @@
  *   | ver | former count | cluster version - 1 | count | cluster | members … | former clusters … |
  *     u8    u8             u16                   u32     u64
  *
- *   former:  u64 cluster (not 0), u64 last index
+ *   former:  u64 cluster (not 0), u64 last index; with ver 2 also u64 last term, u8 flags (1 copy)
  *   member:  u64 id, u64 store, u8 flags (1 voter, 2 replica), T name, T address
- *            (T: u16 length, bytes; ids ascend strictly) */
+ *            (T: u16 length, bytes; ids ascend strictly)
+ *
+ * ver 2 is used only if a former cluster needs it. Such a recovery raises the cluster version. */
 #include "wire_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
 #include <rq/wire.h>
 
-enum { CONF_VERSION = 1 };
+enum { CONF_VERSION_FIRST = 1, CONF_VERSION = 2 };
 enum { FLAG_VOTER = 1, FLAG_REPLICA = 2 };
+enum { FORMER_FLAG_COPY = 1 };
 
 /* Never change it: all members would get other ids. */
 static const uint64_t member_id_seed = UINT64_C(0x7271206d656d6265);
@@ -28,13 +31,21 @@ raft_id wire_member_id(struct slice name)
     return id ? id : 1;
 }
 
+static uint8_t layout_of(const struct wire_conf *c)
+{
+    for (uint32_t i = 0; i < WIRE_FORMER_MAX; i++)
+        if (c->former[i].last_term != 0 || c->former[i].is_copy)
+            return CONF_VERSION;
+    return CONF_VERSION_FIRST;
+}
+
 int wire_conf_put(struct buf *out, const struct wire_conf *c)
 {
     ASSERT(c->count <= RAFT_NODES_MAX);
     uint32_t former_count = 0;
     while (former_count < WIRE_FORMER_MAX && c->former[former_count].cluster_id != 0)
         former_count++;
-    wire_give_u8(out, CONF_VERSION);
+    wire_give_u8(out, layout_of(c));
     wire_give_u8(out, (uint8_t)former_count);
     wire_give_u16(out, (uint16_t)(c->version ? c->version - CLUSTER_VERSION_FIRST : 0));
     wire_give_u32(out, c->count);
@@ -52,6 +63,10 @@ int wire_conf_put(struct buf *out, const struct wire_conf *c)
     for (uint32_t i = 0; i < former_count; i++) {
         wire_give_u64(out, c->former[i].cluster_id);
         wire_give_u64(out, c->former[i].last_index);
+        if (layout_of(c) == CONF_VERSION_FIRST)
+            continue;
+        wire_give_u64(out, c->former[i].last_term);
+        wire_give_u8(out, c->former[i].is_copy ? FORMER_FLAG_COPY : 0);
     }
     return out->failed;
 }
@@ -84,7 +99,7 @@ int wire_conf_get(struct slice payload, struct wire_conf *c)
 
     memset(c, 0, sizeof(*c));
     const uint8_t layout = wire_take_u8(&r);
-    if (layout != CONF_VERSION)
+    if (layout < CONF_VERSION_FIRST || layout > CONF_VERSION)
         return layout > CONF_VERSION ? ERR_VERSION : ERR_PROTOCOL;
     uint32_t former_count = wire_take_u8(&r);
     c->version = (uint32_t)wire_take_u16(&r) + CLUSTER_VERSION_FIRST;
@@ -102,8 +117,44 @@ int wire_conf_get(struct slice payload, struct wire_conf *c)
         c->former[i].last_index = wire_take_u64(&r);
         if (c->former[i].cluster_id == 0)
             return ERR_PROTOCOL;
+        if (layout == CONF_VERSION_FIRST)
+            continue;
+        c->former[i].last_term = wire_take_u64(&r);
+        c->former[i].is_copy = wire_take_flags(&r, FORMER_FLAG_COPY) != 0;
     }
-    return wire_reader_end(&r);
+    return layout == layout_of(c) ? wire_reader_end(&r) : ERR_PROTOCOL;
+}
+
+void wire_conf_insert(struct wire_conf *c, const struct wire_member *m)
+{
+    uint32_t at = c->count;
+
+    ASSERT(c->count < RAFT_NODES_MAX);
+    for (; at > 0 && c->members[at - 1].id > m->id; at--)
+        c->members[at] = c->members[at - 1];
+    ASSERT(at == 0 || c->members[at - 1].id != m->id);
+    c->members[at] = *m;
+    c->count++;
+}
+
+const struct wire_member *wire_conf_next_by_name(const struct wire_conf *conf, const char *name)
+{
+    const struct wire_member *next = NULL;
+
+    for (uint32_t i = 0; i < conf->count; i++) {
+        const struct wire_member *m = &conf->members[i];
+        if (strcmp(m->name, name) > 0 && (!next || strcmp(m->name, next->name) < 0))
+            next = m;
+    }
+    return next;
+}
+
+const struct wire_former *wire_conf_former(const struct wire_conf *c, uint64_t cluster_id)
+{
+    for (uint32_t i = 0; cluster_id != 0 && i < WIRE_FORMER_MAX; i++)
+        if (c->former[i].cluster_id == cluster_id)
+            return &c->former[i];
+    return NULL;
 }
 
 void wire_conf_to_raft(const struct wire_conf *c, raft_id self, uint64_t store_id,

@@ -36,7 +36,7 @@
 #include <rq/util/text.h>
 #include <rq/wire.h>
 
-enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
+enum { FLAG_VOTER = 1, FLAG_RESERVE = 2, FLAG_RESTORES = 4 };
 enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_SPARE = 16, FLAG_READING = 32 };
 enum {
     FLAG_FURTHER = 1,
@@ -159,7 +159,8 @@ int wire_join_put(struct buf *out, const struct wire_join *j)
 {
     ASSERT(j->store_id != 0);
     wire_give_u64(out, j->store_id);
-    wire_give_u8(out, (uint8_t)((j->voter ? FLAG_VOTER : 0) | (j->reserve ? FLAG_RESERVE : 0)));
+    wire_give_u8(out, (uint8_t)((j->voter ? FLAG_VOTER : 0) | (j->reserve ? FLAG_RESERVE : 0) |
+                                (j->restores ? FLAG_RESTORES : 0)));
     wire_give_u64(out, j->serial);
     wire_give_text(out, j->name, WIRE_NAME_MAX);
     wire_give_text(out, j->addr, WIRE_ADDR_MAX);
@@ -173,9 +174,10 @@ int wire_join_get(struct slice body, struct wire_join *j)
     struct wire_reader r = wire_reader_of(body);
 
     j->store_id = wire_take_u64(&r);
-    unsigned flags = wire_take_flags(&r, FLAG_VOTER | FLAG_RESERVE);
+    unsigned flags = wire_take_flags(&r, FLAG_VOTER | FLAG_RESERVE | FLAG_RESTORES);
     j->voter = (flags & FLAG_VOTER) != 0;
     j->reserve = (flags & FLAG_RESERVE) != 0;
+    j->restores = (flags & FLAG_RESTORES) != 0;
     j->serial = wire_take_u64(&r);
     j->name = wire_take_text(&r, WIRE_NAME_MAX);
     j->addr = wire_take_text(&r, WIRE_ADDR_MAX);

@@ -6,6 +6,7 @@
 #include "membership_int.h"
 #include "slot_int.h"
 #include <rq/cdc.h>
+#include <rq/wire/identity.h>
 
 /* node_capture.c */
 struct node_capture {
@@ -63,8 +64,17 @@ struct database_memory {
     struct env_log_limit log;
 };
 
+/* database_recovery.c */
+struct snapshot_search {
+    enum { SEARCH_NOT_DONE, SEARCH_RUNNING, SEARCH_DONE } state;
+    struct env_job job;
+    struct wire_position newest; /* results of the job */
+    bool failed;
+};
+
 /* database_pool.c */
 struct database_pool {
+    struct snapshot_search search;
     struct list all;         /* every struct database; `default` is the first */
     struct list by_use;      /* the other open ones, longest idle first */
     uint32_t count, opening; /* without `default`; those of them whose first job runs */
@@ -133,11 +143,13 @@ void database_memory_check(struct node *n); /* at intervals */
 
 /* Recomputes struct database_watch. */
 void database_watch_check(struct node *n); /* at intervals */
-/* LOG, at a start: sets r->ahead_index. Returns 0, or an error with start.why. */
-int database_recovery_check(struct node *n, struct peers_recovery *r);
+/* Finds the newest entry that the catalog or a stored snapshot contains; its term may be 0. Returns false
+ * while a job, which the first call starts, still reads the snapshots. */
+bool database_recovery_newest(struct node *n, struct wire_position *out);
 
 void node_counters_add(const struct database *d, struct node_counters *out);
-/* Tells the capture of d how far its rows are stored, and whether this node is the leader. */
+bool node_capture_delivers(const struct node *n); /* to the webhook */
+/* Tells the capture of d how far its rows are stored, and whether this node delivers them. */
 void node_capture_update(struct database *d);
 void node_capture_on_message(struct node *n, raft_id from, struct slice body);
 /* Steps of database.c. They do nothing unless the node captures changes. */

@@ -1,5 +1,6 @@
 /* node_capture.c — connects change capture (rq/cdc.h) to each open database and to the other members. */
 #include "node_int.h"
+#include <rq/node/identity.h>
 #include <rq/util/endian.h>
 
 /* The body of WIRE_CDC. */
@@ -109,10 +110,15 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
     }
 }
 
+bool node_capture_delivers(const struct node *n)
+{
+    return n->view.role == RAFT_LEADER && node_original_id(n) == 0;
+}
+
 void node_capture_update(struct database *d)
 {
     if (d->capture.cdc && d->phase == NODE_OPEN)
-        cdc_update(d->capture.cdc, d->apply.captured_index, d->node->view.role == RAFT_LEADER);
+        cdc_update(d->capture.cdc, d->apply.captured_index, node_capture_delivers(d->node));
 }
 
 void node_capture_note(struct database *d)

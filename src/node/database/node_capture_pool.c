@@ -122,7 +122,7 @@ static bool needs_visit(const struct node *n, const struct wire_database *d)
     const uint64_t bytes_max = undelivered ? share->queue_bytes : share->retention_bytes;
 
     /* Above queue_bytes, deleting must not wait for an endpoint that fails. */
-    return (undelivered && n->view.role == RAFT_LEADER && share->queue_bytes == 0) ||
+    return (undelivered && node_capture_delivers(n) && share->queue_bytes == 0) ||
            (bytes_max && d->local.changes_bytes > bytes_max);
 }
 

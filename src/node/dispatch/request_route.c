@@ -213,8 +213,7 @@ static bool needs_lost_default(const struct request_pending *req)
 static void dispatch_before_restore(struct request_pending *req)
 {
     const struct node *n = req->node;
-    const bool may_be_committed = n->default_db->apply.state.changed_index > 0 ||
-                                  database_current_index(n->default_db) < n->route.target ||
+    const bool may_be_committed = database_current_index(n->default_db) < n->route.target ||
                                   database_current_index(n->default_db) < n->view.term_start_index;
 
     if (req->args.forwarded && may_be_committed)

@@ -7,8 +7,8 @@ static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_NO_LEADER] =
         {"no_leader", .is_critical = true, .effect = HEALTH_STOPS_WRITES, .delay_s = 3,
          .remedy = "Start any missing voters; if none is missing, check the disks and the network. "
-                   "If voters are lost permanently, "
-                   "see \"Recovery by raft/peers.json\" in docs/use/lost-quorum.md."},
+                   "If voters are lost permanently, run `rqlited recover` "
+                   "(docs/use/lost-quorum.md)."},
     [HEALTH_COMMITS_STALLED] = {"commits_stalled", .is_critical = true,
                                 .effect = HEALTH_STOPS_WRITES,
                                 .remedy =
@@ -96,6 +96,14 @@ static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_LOG_LINES_DROPPED] =
         {"log_lines_dropped", .linger_s = 10,
          .remedy = "Check the program that reads the standard error of this node."},
+    [HEALTH_QUORUM_AT_RISK] = {"quorum_at_risk", .is_critical = true, .delay_s = 60,
+                               .remedy = "Start the unreachable voters, or remove those that will "
+                                         "not return, before any other node is stopped."},
+    [HEALTH_BACKUP_DISPUTED] = {"backup_disputed", .is_critical = true,
+                                .remedy = "Decide which cluster the store is for. Stop the other "
+                                          "one, or give it another place for its backups."},
+    [HEALTH_CLUSTER_IS_COPY] = {"cluster_is_copy",
+                                .remedy = "Unless this is a drill, run that command."},
 };
 
 const struct health_rule *health_rule(enum health_kind kind)

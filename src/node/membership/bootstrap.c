@@ -23,9 +23,7 @@
  *
  * Not covered, if more nodes have the same list than are expected: a node grants a reservation,
  * restarts before it has joined the new cluster, and grants another one; or the new leader does not
- * reach a node for RESERVATION_MS, but another node does. Also, if the new leader is lost before
- * any other node has its first entry, nodes that have adopted its cluster id must be deleted and
- * started again, because the cluster may need them for a quorum.
+ * reach a node for RESERVATION_MS, but another node does.
  *
  * The first configuration contains the whole set. node_open.c writes it, as for a single node. The
  * other nodes adopt the cluster id when the new leader requests their votes. */
@@ -77,7 +75,7 @@ static void set_note(struct node *n, const struct wire_member *m)
     struct wire_conf *set = &n->membership.bootstrap.set;
     struct wire_member *known = set_find(set, m->id);
 
-    ASSERT(n->cluster_id == 0);
+    ASSERT(!node_has_cluster(n));
     ASSERT(set->count <= n->config.bootstrap_expect);
     if (known) {
         *known = *m;
@@ -92,7 +90,7 @@ static void set_note(struct node *n, const struct wire_member *m)
         set_remove(set, set->count - 1);
     if (set_full(n) || set->count == RAFT_NODES_MAX)
         return;
-    conf_insert_member(set, m);
+    wire_conf_insert(set, m);
     if (set_complete(n))
         env_log(n->env, "store",
                 "reached expected bootstrap count of %u, starting cluster bootstrap",
@@ -106,8 +104,13 @@ bool node_bootstrap_is_postponed(const struct node *n)
 
 static bool may_bootstrap(const struct node *n)
 {
-    return n->config.bootstrap_expect > 0 && n->cluster_id == 0 && n->view.leader == 0 &&
+    return n->config.bootstrap_expect > 0 && !node_has_cluster(n) && n->view.leader == 0 &&
            !node_bootstrap_is_postponed(n);
+}
+
+void bootstrap_on_raft_message(struct node *n)
+{
+    n->membership.bootstrap.waits_until_ns = env_now_ns(n->env) + POSTPONE_MS * ENV_MS_NS;
 }
 
 void bootstrap_postpone(struct node *n, const char *reason)
@@ -122,7 +125,7 @@ void bootstrap_on_refusing(struct node *n, const struct wire_hello *h)
 {
     struct err_text reason;
 
-    if (n->cluster_id != 0 || h->cluster_id == 0 || h->expect_id == 0)
+    if (node_has_cluster(n) || h->cluster_id == 0 || h->expect_id == 0)
         return;
     (void)err_set(&reason, 0,
                   "node %.*s at %.*s expects a member of its cluster at this address. Each of its "
@@ -138,7 +141,7 @@ void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hell
     struct wire_conf *set = &n->membership.bootstrap.set;
     const struct version_range supported = wire_hello_versions(h);
 
-    if (dialled && h->cluster_id != 0 && n->cluster_id == 0)
+    if (dialled && h->cluster_id != 0 && !node_has_cluster(n))
         bootstrap_postpone(n, "a node of the join list is a member of a cluster already");
     /* The creator of a cluster has had a handshake with each member, for its reservation. A node that
      * does not become a member can make the version lower than necessary; the operator can raise it
@@ -232,6 +235,7 @@ void bootstrap_on_notice(struct node *n, const struct wire_join *j, node_done_fn
     int rc = 0;
 
     n->counters.served.notifies++;
+    n->membership.bootstrap.has_restorer |= j->restores;
     if (j->reserve) {
         rc = reserve(n, j->store_id, j->serial);
     } else {
@@ -308,6 +312,11 @@ bool node_bootstrap_members(const struct node *n, struct wire_conf *out)
         return false;
     *out = n->membership.bootstrap.set;
     return true;
+}
+
+bool node_bootstrap_awaits_restore(const struct node *n)
+{
+    return n->membership.bootstrap.has_restorer;
 }
 
 static void collect_end(struct node *n, int rc, const char *why)
@@ -431,8 +440,8 @@ void bootstrap_cancel(struct node *n)
 
 /* ---- after the cluster was created ----------------------------------------------------------- */
 
-/* Starts an election without waiting for the timeout: the other nodes have no configuration, so no
- * other node can become leader. They adopt the cluster id with the first message, and reply to a
+/* Starts an election without waiting for the timeout: the other nodes lack the first configuration, so
+ * none of them can become leader. They adopt the cluster id with the first message, and reply to a
  * later one. */
 static void push_fired(struct env_timer *t)
 {
@@ -450,7 +459,8 @@ static void push_fired(struct env_timer *t)
 void bootstrap_start_election(struct node *n)
 {
     ASSERT(n->cluster_id != 0);
-    ASSERT(n->membership.bootstrap.pushes == 0);
+    env_timer_disarm(&n->membership.bootstrap.push);
+    n->membership.bootstrap.pushes = 0;
     env_timer_init(&n->membership.bootstrap.push, n->env, push_fired, n);
     env_timer_arm(&n->membership.bootstrap.push, 0);
 }

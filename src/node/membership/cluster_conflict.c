@@ -57,21 +57,36 @@ static void conflict_end(struct node *n, const char *why)
     env_log(n->env, "cluster", "%s", why);
 }
 
+void cluster_conflict_set(struct node *n, enum cluster_conflict_kind kind, const char *text)
+{
+    struct cluster_conflict *c = &n->membership.conflict;
+
+    ASSERT((kind == NODE_CONFLICT_NONE) == (text == NULL));
+    c->kind = kind;
+    (void)err_set(&c->text, 0, "%s", text ? text : "");
+    if (text)
+        log_once(n, text);
+}
+
 /* ---- another cluster ------------------------------------------------------------------------- */
 
 static bool is_of_other_cluster(const struct node *n, const struct wire_hello *h)
 {
-    return h->cluster_id && n->cluster_id && h->cluster_id != n->cluster_id;
+    return h->cluster_id && node_has_cluster(n) && h->cluster_id != n->cluster_id;
+}
+
+static bool was_recovered(const struct node *n)
+{
+    return node_conf(n) && node_conf(n)->former[0].cluster_id != 0;
 }
 
 /* Returns true if this cluster was probably created by mistake: it has no other member, and the
- * operator did not create it with raft/peers.json. It then serves no data. */
+ * operator did not create it by a recovery. It then serves no data. */
 static bool is_probably_mistake(const struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
 
-    return conf && conf->count == 1 && conf->members[0].id == n->id &&
-           !n->membership.conflict.recovered;
+    return conf && conf->count == 1 && conf->members[0].id == n->id && !was_recovered(n);
 }
 
 static void conflict_begin(struct node *n)
@@ -102,7 +117,8 @@ const char *node_data_refusal(const struct node *n)
 {
     const struct cluster_conflict *c = &n->membership.conflict;
 
-    return c->kind == NODE_CONFLICT_CLUSTER ? c->text.text : NULL;
+    return c->kind == NODE_CONFLICT_CLUSTER || c->kind == NODE_CONFLICT_STOPPED ? c->text.text
+                                                                                : NULL;
 }
 
 static void log_without_leader(struct node *n)
@@ -136,7 +152,7 @@ static void probe_answered(void *ctx, int rc, const char *why)
                             "writes are accepted");
         return;
     }
-    if (rc == ERR_IDENTITY && is_probably_mistake(n))
+    if (rc == ERR_IDENTITY && is_probably_mistake(n) && !n->replication.is_paused)
         conflict_begin(n);
     else if (rc == ERR_NO_LEADER && c->kind == NODE_CONFLICT_NONE)
         log_without_leader(n);
@@ -194,8 +210,7 @@ static void claimed(struct node *n, const struct wire_hello *h, struct err_text 
                   "the data directories "
                   "of the other one's nodes and start them with -join",
                   (unsigned long long)n->cluster_id,
-                  n->membership.conflict.recovered ? ", made by a recovery with raft/peers.json"
-                                                   : "");
+                  was_recovered(n) ? ", made by a recovery" : "");
     (void)err_set(&text, ERR_IDENTITY,
                   "node %.*s at %.*s belongs to another cluster (%016llx), which has this node as "
                   "a member. To add it "
@@ -203,6 +218,30 @@ static void claimed(struct node *n, const struct wire_hello *h, struct err_text 
                   (int)h->name.len, (const char *)h->name.data, (int)h->raft_addr.len,
                   (const char *)h->raft_addr.data, (unsigned long long)h->cluster_id);
     log_once(n, text.text);
+}
+
+static void old_address_probed(void *ctx, int rc, const char *why)
+{
+    struct node *n = ctx;
+
+    (void)rc, (void)why;
+    n->membership.conflict.old_address = OLD_ADDRESS_FREE;
+}
+
+/* If the original of this node answers there, the handshake stops this node. */
+void cluster_conflict_probe_old_address(struct node *n)
+{
+    enum { TIMEOUT_MS = 2000 };
+    struct cluster_conflict *c = &n->membership.conflict;
+
+    if (c->old_address != OLD_ADDRESS_UNCHECKED || !member_copy_is_unchecked(n))
+        return;
+    const int rc =
+        peer_rpc_dial(n, RPC_PROBE, node_member(n, n->id)->addr, TIMEOUT_MS, old_address_probed, n);
+    if (rc == 0)
+        c->old_address = OLD_ADDRESS_PROBING;
+    else if (rc == ERR_INVALID)
+        c->old_address = OLD_ADDRESS_FREE;
 }
 
 /* ---- handshakes that this node refuses ------------------------------------------------------- */
@@ -217,7 +256,7 @@ static int other_cluster(const struct node *n, const struct wire_hello *h, struc
     if (m && m->store_id == h->store_id && !slice_equal_str(h->raft_addr, m->addr))
         return err_set(why, n->view.leader ? ERR_IDENTITY : ERR_NO_LEADER,
                        "it has a copy of the data directory of member %s, and belongs to another "
-                       "cluster since a recovery with raft/peers.json",
+                       "cluster since a recovery",
                        m->name);
     if (m)
         return err_set(
@@ -255,6 +294,8 @@ int cluster_conflict_refusing(struct node *n, int rc, const struct wire_hello *h
 {
     struct err_text text;
 
+    if (rc == ERR_IDENTITY && n->replication.is_paused)
+        return err_set(why, rc, "%s", n->membership.conflict.text.text);
     if (rc == ERR_IDENTITY && is_of_other_cluster(n, h) && h->expect_id == n->id) {
         claimed(n, h, why);
         return rc;
@@ -335,7 +376,8 @@ static void removed(struct node *n, const char *addr)
     struct cluster_conflict *c = &n->membership.conflict;
 
     ASSERT(n->view.leader == 0);
-    if (c->kind == NODE_CONFLICT_REMOVED || c->kind == NODE_CONFLICT_CLUSTER)
+    if (c->kind == NODE_CONFLICT_REMOVED || c->kind == NODE_CONFLICT_CLUSTER ||
+        n->replication.is_paused)
         return;
     c->kind = NODE_CONFLICT_REMOVED;
     const struct wire_member *former = former_self(n);
@@ -453,7 +495,7 @@ void cluster_conflict_follower_older(struct node *n, const struct peer_conns_ent
 void cluster_conflict_stepped(struct node *n)
 {
     struct cluster_conflict *c = &n->membership.conflict;
-    uint64_t missing = n->view.hard.missing_index;
+    uint64_t missing = node_lacks_first_entry(n) ? 0 : n->view.hard.missing_index;
 
     ASSERT((c->kind == NODE_CONFLICT_NONE) == (c->text.text[0] == '\0'));
     if (!missing && c->kind == NODE_CONFLICT_OLDER)

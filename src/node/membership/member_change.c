@@ -3,7 +3,8 @@
  *   START ─► (old record of that name or address?) REMOVING ─► START
  *         ─► ADDING as learner ─► CATCHING_UP ─► PROMOTING ─► reply
  *         ─► a member at a new address: ADDING with that address ─► CATCHING_UP ─► reply
- *         ─► removal, when enough of the other voters have replied: REMOVING ─► reply
+ *         ─► removal, when enough of the other voters have replied and its clients have left:
+ *            REMOVING ─► reply
  *         ─► new cluster version, when all members support it and have replied: UPGRADING ─► reply
  *
  * Each step is one CONF entry of Raft (thesis §4.1); a step ends when its entry is committed. A new
@@ -50,27 +51,12 @@ int member_change_propose(struct node *n, const struct wire_conf *conf)
 {
     struct raft_conf numbers;
     struct wire_conf proposed = *conf;
-    struct buf b;
 
-    /* A configuration from peers.json does not have the version of the log. */
+    /* A recovery by release 1.2 has left a configuration without the version of the log. */
     proposed.version = (uint32_t)max_u64(conf->version, cluster_version_latest(n));
-    buf_init(&b, LIMIT_ENTRY_BYTES);
-    int rc = wire_conf_put(&b, &proposed);
-    ASSERT(rc == 0 || rc == ERR_NOMEM);
-    n->replication.conf_entry = rc ? NULL : entry_cache_new_entry(buf_len(&b));
-    if (!n->replication.conf_entry) {
-        buf_fini(&b);
-        return ERR_NOMEM;
-    }
-    memcpy(n->replication.conf_entry->payload, buf_slice(&b).data, buf_len(&b));
-    n->replication.conf_entry->kind = RAFT_ENTRY_CONF;
-    buf_fini(&b);
     wire_conf_to_raft(conf, n->id, n->store_id, &numbers);
-    struct raft_in in = {.kind = RAFT_IN_CONF, .u.conf = &numbers};
-    rc = raft_driver_step(n, &in);
-    entry_cache_unref(n->replication.conf_entry);
-    n->replication.conf_entry = NULL;
-    return rc;
+    return raft_driver_step_conf(n, &(struct raft_in){.kind = RAFT_IN_CONF, .u.conf = &numbers},
+                                 &proposed);
 }
 
 static const struct wire_member *find_addr(const struct wire_conf *conf, const char *addr)
@@ -144,6 +130,40 @@ static bool has_waited(const struct node *n, uint64_t since_ms)
     return node_now_ms(n) - since_ms > REPLY_WAIT_TIMEOUTS * n->config.heartbeat_timeout_ms;
 }
 
+static bool own_clients_have_left(const struct node *n)
+{
+    return !n->config.report.drain || n->config.report.drain(n->config.report.ctx);
+}
+
+/* A removed node cannot serve, so balancers must notice that it is not ready while it still can. Asks
+ * the member to drain, and returns true if its removal need not wait any longer. */
+static bool has_drained(struct node *n, const struct member_change *c, raft_id id)
+{
+    const peer_conn conn = peer_conns_to(n, id);
+
+    if (env_now_ns(n->env) >= c->drain_until_ns)
+        return true;
+    if (id == n->id)
+        return own_clients_have_left(n);
+    if (!member_has_recent_contact(n, id) ||
+        peer_protocol_of(n->peers, conn) < WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_3)
+        return true;
+    (void)!peer_send(n->peers, conn, WIRE_DRAIN_REQ, 0, slice_of(NULL, 0)); /* it is repeated */
+    return false;
+}
+
+void member_change_on_drain(struct node *n, const struct peer_conns_entry *from,
+                            enum wire_kind kind)
+{
+    if (kind == WIRE_DRAIN_REQ && own_clients_have_left(n))
+        (void)!peer_send(n->peers, from->conn, WIRE_DRAIN_RES, 0, slice_of(NULL, 0));
+    if (kind != WIRE_DRAIN_RES || list_empty(&n->membership.changes))
+        return;
+    struct member_change *c = LIST_ENTRY(n->membership.changes.next, struct member_change, link);
+    if (wire_member_id(slice_str(c->name)) == from->id)
+        c->drain_until_ns = 0;
+}
+
 /* A configuration takes effect when it is in the log (thesis §4.1). If it cannot be committed, the
  * removed node cannot help to elect a leader any more, although it runs. So this waits for replies
  * of the other voters first. */
@@ -153,6 +173,9 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
 
     ASSERT(c->step == CHANGE_START);
     if (!m->voter || quorum_remains(n, c, m->id)) {
+        const bool is_last_voter = m->voter && conf_quorum(&conf) == 1; /* Raft refuses that */
+        if (!is_last_voter && !has_drained(n, c, m->id))
+            return;
         size_t at = (size_t)(m - node_conf(n)->members);
         ASSERT(at < conf.count);
         conf.count--;
@@ -230,21 +253,8 @@ static void start_join(struct node *n, struct member_change *c)
         change_answer(n, c, ERR_INVALID, "this node ID collides with a member's, choose another");
         return;
     }
-    conf_insert_member(&conf, &m);
+    wire_conf_insert(&conf, &m);
     change_move(n, c, &conf, CHANGE_ADDING);
-}
-
-/* Returns the member that follows `name` in alphabetical order; NULL if there is none. */
-static const struct wire_member *next_by_name(const struct wire_conf *conf, const char *name)
-{
-    const struct wire_member *next = NULL;
-
-    for (uint32_t i = 0; i < conf->count; i++) {
-        const struct wire_member *m = &conf->members[i];
-        if (strcmp(m->name, name) > 0 && (!next || strcmp(m->name, next->name) < 0))
-            next = m;
-    }
-    return next;
 }
 
 /* rqlite returns success for an unknown node, and scripts rely on it. The text explains the
@@ -252,7 +262,7 @@ static const struct wire_member *next_by_name(const struct wire_conf *conf, cons
 static void remove_unknown(struct node *n, struct member_change *c)
 {
     const struct wire_conf *conf = node_conf(n);
-    const struct wire_member *m = next_by_name(conf, "");
+    const struct wire_member *m = wire_conf_next_by_name(conf, "");
     struct err_text text;
     size_t len;
 
@@ -265,7 +275,7 @@ static void remove_unknown(struct node *n, struct member_change *c)
     len = strlen(text.text);
     for (const char *comma = ""; m && len < sizeof(text.text); comma = ",") {
         len += (size_t)snprintf(text.text + len, sizeof(text.text) - len, "%s %s", comma, m->name);
-        m = next_by_name(conf, m->name);
+        m = wire_conf_next_by_name(conf, m->name);
     }
     env_log(n->env, "store", "%s", text.text);
     change_answer(n, c, ERR_NOT_FOUND, text.text);
@@ -510,32 +520,6 @@ static void own_address_correct(struct node *n)
         env_log(n->env, "store", "the address of this node is now %s", n->raft_addr);
 }
 
-bool member_store_ids_fill(struct node *n, struct wire_conf *conf)
-{
-    bool changed = false;
-
-    for (struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
-        if (m->store_id != 0)
-            continue;
-        const struct peer_conns_entry *conn = peer_conns_find(n, peer_conns_to(n, m->id));
-        if (m->id == n->id)
-            m->store_id = n->store_id;
-        else if (conn && member_has_recent_contact(n, m->id))
-            m->store_id = conn->store_id;
-        changed |= m->store_id != 0;
-    }
-    return changed;
-}
-
-void member_store_ids_check(struct node *n)
-{
-    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || node_former_is_pending(n))
-        return;
-    struct wire_conf conf = *node_conf(n);
-    if (member_store_ids_fill(n, &conf))
-        (void)member_change_propose(n, &conf); /* after an error, the next tick tries again */
-}
-
 static struct member_change *expired_find(struct node *n)
 {
     for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
@@ -659,6 +643,8 @@ static void change_submit(struct member_change *c, uint64_t timeout_ms, node_don
 
     if (timeout_ms != 0 && timeout_ms < CHANGE_LIMIT_MS)
         c->deadline_ns = env_now_ns(n->env) + max_u64(timeout_ms, CHANGE_LEAST_MS) * ENV_MS_NS;
+    if (c->kind == CHANGE_REMOVAL) /* the commit needs time too */
+        c->drain_until_ns = c->deadline_ns - (c->deadline_ns - env_now_ns(n->env)) / 4;
     c->done = done;
     c->ctx = ctx;
     change_queue(n, c);

@@ -1,4 +1,4 @@
-/* member_copy.c — keeps a copy of a data directory from acting as its member (docs/decisions/0064).
+/* member_copy.c — keeps a copy of a data directory from acting as its member (docs/internals/identity.md).
  *
  * A copy has the store id of the member, and another start id. So has the member itself after a
  * restart, perhaps at a new address, while this node still has a connection to its former process. So
@@ -109,9 +109,8 @@ static _Noreturn void halt_as_copy(struct node *n, struct slice member_addr)
 
     (void)err_set(&text, 0,
                   "this data directory is a copy of that of the member at %.*s, which is running. "
-                  "To move that member, stop it first. To add a node, use an empty directory. To "
-                  "use the copy as a separate cluster, give it a raft/peers.json, and omit "
-                  "-join, -auto-backup and -cdc-config",
+                  "To move that member, stop it first. To add a node, use an empty directory. For "
+                  "a drill, restore a backup without -auto-backup",
                   (int)member_addr.len, (const char *)member_addr.data);
     env_halt(n->env, text.text);
 }
@@ -138,30 +137,6 @@ bool member_copy_is_unchecked(const struct node *n)
         if (m->voter && m != self)
             return false;
     return n->membership.conflict.old_address != OLD_ADDRESS_FREE;
-}
-
-static void old_address_probed(void *ctx, int rc, const char *why)
-{
-    struct node *n = ctx;
-
-    (void)rc, (void)why;
-    n->membership.conflict.old_address = OLD_ADDRESS_FREE;
-}
-
-/* If the original of this node answers there, the handshake stops this node. */
-void member_copy_probe_old_address(struct node *n)
-{
-    enum { TIMEOUT_MS = 2000 };
-    struct cluster_conflict *c = &n->membership.conflict;
-
-    if (c->old_address != OLD_ADDRESS_UNCHECKED || !member_copy_is_unchecked(n))
-        return;
-    const int rc =
-        peer_rpc_dial(n, RPC_PROBE, node_member(n, n->id)->addr, TIMEOUT_MS, old_address_probed, n);
-    if (rc == 0)
-        c->old_address = OLD_ADDRESS_PROBING;
-    else if (rc == ERR_INVALID)
-        c->old_address = OLD_ADDRESS_FREE;
 }
 
 void member_copy_on_own_id(struct node *n, const struct wire_hello *h)

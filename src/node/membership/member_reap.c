@@ -42,7 +42,7 @@ static bool reap(struct node *n, const struct raft_peer_view *p)
     ASSERT(p->id != n->id);
     if (!m || !member_change_allows_reaping(n, m->name))
         return false;
-    uint64_t limit_ms = m->replica ? n->config.reap_replica_ms : n->config.reap_voter_ms;
+    uint64_t limit_ms = m->replica ? n->config.reap.replica_ms : n->config.reap.voter_ms;
     if (limit_ms == 0 || no_contact_ms(n, p) <= limit_ms)
         return false;
     n->membership.reap.active = true;
@@ -64,7 +64,7 @@ void member_reap_check(struct node *n)
         r->term = n->view.hard.term;
         r->leader_since_ms = node_now_ms(n);
     }
-    if (r->active || (n->config.reap_voter_ms == 0 && n->config.reap_replica_ms == 0))
+    if (r->active || (n->config.reap.voter_ms == 0 && n->config.reap.replica_ms == 0))
         return;
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; i < n->view.peer_count; i++)

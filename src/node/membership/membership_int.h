@@ -17,6 +17,7 @@
 
 #include "replication_int.h"
 #include <rq/node/export.h>
+#include <rq/node/recovery.h>
 #include <rq/util/list.h>
 
 typedef void node_done_fn(void *ctx, int rc, const char *why);
@@ -50,7 +51,8 @@ struct member_change {
     uint64_t catch_up_index; /* the commit index when the step began */
     uint64_t started_ms;     /* its last entry into CHANGE_START; 0: it waits in the queue */
     uint64_t deadline_ns;
-    node_done_fn *done; /* NULL: the reply is sent on conn */
+    uint64_t drain_until_ns; /* of CHANGE_REMOVAL: the limit of the wait for the member's clients */
+    node_done_fn *done;      /* NULL: the reply is sent on conn */
     void *ctx;
     peer_conn conn;
     uint32_t stream;
@@ -72,18 +74,15 @@ void member_change_resume(struct node *n); /* at intervals: promotes a learner w
 /* Returns 0, or an error if the leader cannot append a configuration now. The cluster version stays
  * as it is, unless conf has a higher one. */
 int member_change_propose(struct node *n, const struct wire_conf *conf);
-/* A member whose ID is new in peers.json has no store id, so any data directory could vote in its name,
- * even an empty one. On the leader: adds the store ids of those members that reply. Returns true if
- * conf has changed. */
-bool member_store_ids_fill(struct node *n, struct wire_conf *conf);
-/* Proposes the store ids of the members that have started after the first election of a recovery. */
-void member_store_ids_check(struct node *n);
 void member_change_on_step_down(struct node *n);
 enum {
     MEMBER_CATCH_UP_SLACK = 64
 }; /* committed entries that a learner may lack at its promotion */
 /* This node leads, and the member replies, but still needs entries that a snapshot could delete. */
 bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_index);
+/* Handles WIRE_DRAIN_REQ and WIRE_DRAIN_RES of a member. */
+void member_change_on_drain(struct node *n, const struct peer_conns_entry *from,
+                            enum wire_kind kind);
 /* Handles a request to join. */
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
@@ -115,7 +114,8 @@ enum peer_rpc_kind {
     RPC_STEPDOWN,
     RPC_UPGRADE,
     RPC_META,
-    RPC_PROBE
+    RPC_PROBE,
+    RPC_IDENTITY
 };
 
 /* A request of this node to another one. */
@@ -123,7 +123,6 @@ struct peer_rpc {
     struct list link;
     struct node *node;
     enum peer_rpc_kind kind;
-    uint64_t cluster_id; /* of peer_rpc_find_cluster, else 0 */
     peer_conn conn;
     uint32_t stream;
     bool own_conn;    /* dialled for this request, and closed after it */
@@ -137,6 +136,7 @@ struct peer_rpc {
     char addr[WIRE_ADDR_MAX + 1]; /* META: of the receiver, for the error text */
     node_done_fn *done;
     void (*meta_done)(void *ctx, int rc, const struct wire_meta *meta, const char *why);
+    node_identity_fn *identity_done;
     void *ctx;
     uint64_t database_id; /* META */
 };
@@ -144,10 +144,8 @@ struct peer_rpc {
 /* Sends a request on a new connection. Returns 0 if done() will be called, in a later turn. */
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx);
-/* Probes the node at raft_addr. done() gets 0 only if that node belongs to the cluster cluster_id,
- * which must differ from the cluster of n. */
-int peer_rpc_find_cluster(struct node *n, const char *raft_addr, uint64_t cluster_id,
-                          uint64_t timeout_ms, node_done_fn *done, void *ctx) MUST_USE;
+/* Handles the handshake of a connection of node_inquire. Returns false if c is not one. */
+bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c, const struct wire_hello *h);
 /* Like node_meta; wire_meta.reading concerns this database. */
 int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint64_t timeout_ms,
                   void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),
@@ -224,8 +222,7 @@ void member_clock_on_reply(struct node *n, const struct peer_conns_entry *from, 
 /* ---- member_advice.c ------------------------------------------------------------------------- */
 
 struct member_advice {
-    uint64_t due_ms;          /* of the warning about two voters; 0: this node does not lead two */
-    uint64_t recovery_due_ms; /* of the next warning about a recovery; 0: none waits for a leader */
+    uint64_t due_ms; /* of the warning about two voters; 0: this node does not lead two */
 };
 
 /* Both only log warnings: about a lasting risk, and about flags that have no effect. */
@@ -237,6 +234,7 @@ void member_advice_on_flags(const struct node *n); /* once, when the node has fo
 struct bootstrap_state {
     struct wire_conf set;    /* nodes that have notified this one, by id */
     uint64_t waits_until_ns; /* see bootstrap_postpone */
+    bool has_restorer;       /* one of them has a backup to restore */
 
     /* The reservation that this node has granted. */
     uint64_t reserved_for;    /* store id; 0: none */
@@ -260,6 +258,8 @@ struct bootstrap_state {
 
 /* A cluster may exist already, so this node takes no part in creating one for a minute. */
 void bootstrap_postpone(struct node *n, const char *reason);
+/* The same, silently: this node has no entries, and a member of a cluster has sent it a message. */
+void bootstrap_on_raft_message(struct node *n);
 /* This node refuses the handshake. Postpones the bootstrap if a member was expected here. */
 void bootstrap_on_refusing(struct node *n, const struct wire_hello *h);
 /* Notes if the other node is a member of a cluster, and limits the version of a new cluster to one
@@ -267,7 +267,7 @@ void bootstrap_on_refusing(struct node *n, const struct wire_hello *h);
 void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h);
 /* Handles a NOTIFY of another node. done() runs once, possibly within this call. */
 void bootstrap_on_notice(struct node *n, const struct wire_join *j, node_done_fn *done, void *ctx);
-/* This node has just created a cluster with other members. */
+/* This node has just appended the first configuration of a cluster. */
 void bootstrap_start_election(struct node *n);
 void bootstrap_cancel(struct node *n);
 
@@ -277,7 +277,6 @@ enum { CONFLICT_TEXTS_MAX = 8 };
 struct cluster_conflict {
     enum cluster_conflict_kind kind;
     struct err_text text;         /* with the next step for the operator; "": none */
-    bool recovered;               /* an operator has used raft/peers.json on this node */
     uint64_t other_id;            /* another cluster that has this node as a member; 0: none */
     char addr[WIRE_ADDR_MAX + 1]; /* of one of its members */
     uint64_t claimed_ms;          /* last connection of that member */
@@ -300,6 +299,10 @@ struct cluster_conflict {
 
 void cluster_conflict_init(struct node *n);
 void cluster_conflict_stop(struct node *n);
+/* Replaces any conflict by this one, and logs its text. NODE_CONFLICT_NONE with NULL ends it. */
+void cluster_conflict_set(struct node *n, enum cluster_conflict_kind kind, const char *text);
+void cluster_conflict_probe_old_address(
+    struct node *n); /* ends member_copy_is_unchecked; at intervals */
 /* Events of the peers: this node refuses a handshake; another node has refused one. */
 int cluster_conflict_refusing(struct node *n, int rc, const struct wire_hello *h,
                               struct err_text *why);
@@ -336,7 +339,6 @@ void member_copy_notice(struct node *n, const struct peer_conns_entry *from, str
 /* Returns true while the only voter has a new address, and its original may run at the old one. It
  * must then neither store the new address nor upload backups. */
 bool member_copy_is_unchecked(const struct node *n);
-void member_copy_probe_old_address(struct node *n); /* ends that state; at intervals */
 /* This node has dialled a node with its own ids. It does not return if this node is a copy. */
 void member_copy_on_own_id(struct node *n, const struct wire_hello *h);
 
@@ -347,58 +349,36 @@ void member_copy_on_own_id(struct node *n, const struct wire_hello *h);
 int address_check(struct node *n, const char *addr, node_done_fn *done, void *ctx) MUST_USE;
 void address_check_cancel_all(struct node *n);
 
-/* ---- peers_file.c, peers_recovery.c: at the start, in LOG ------------------------------------ */
+/* ---- succession.c ---------------------------------------------------------------------------- */
 
-struct peers_recovery {
-    struct env *env;
-    const char *dir; /* of the log */
-    raft_id self;
-    uint64_t store_id;
-    const struct conf_list *confs; /* of the stored catalog and the log */
-    uint64_t cluster_id;           /* changed by a recovery */
-    struct raft_hard hard;         /* a recovery clears the record of missing entries */
-    uint64_t last_index;           /* of the log */
-    uint64_t ahead_index;          /* in the catalog or a database, but not the log; 0: none */
-    bool forced_exists;            /* the file raft/forced */
-    bool forced;                   /* its configuration `conf` is valid */
-    struct wire_conf conf;
-    bool recovered;        /* by this start */
-    bool recovered_before; /* by an earlier one */
+struct succession {
+    char addr[WIRE_ADDR_MAX + 1]; /* of the node that is asked next, or now */
+    bool is_asking;
+    uint64_t asked_ns;
+    bool has_diverged; /* in the last step of Raft */
+    struct env_timer timer;
+    /* The content of the file raft/stopped, which the job writes. cluster_id 0: there is none. */
+    struct stop_record {
+        uint64_t cluster_id;
+        uint64_t successor_id; /* 0: its leader lacks an entry that this node has committed */
+    } record, written;
+    struct env_job job;
+    bool busy;
 };
 
-/* Parses raft/peers.json. Returns 0, or ERR_INVALID with rqlite's text. */
-int peers_file_parse(struct slice text, struct wire_conf *out, struct err_text *why);
-/* Executes the recovery if peers.json exists. After an error the next start can repeat it. */
-int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct err_text *why);
-/* Removes configurations of former clusters. stored_index: the saved index. *base: the
- * configuration of raft/forced replaces that of the stored catalog. ERR_CORRUPT: the stored catalog
- * is of a former cluster, and raft/forced is missing. */
-int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs,
-                         uint64_t stored_index, bool *base);
-/* Returns true if conf was forced, and its member m may have entries of the former cluster. No leader
- * is elected without the vote of m until the first leader has replaced conf. */
-bool peers_recovery_awaits_vote(const struct wire_conf *conf, const struct wire_member *m);
-/* Sets must_vote for those members. out: the result of wire_conf_to_raft for conf. */
-void peers_recovery_require_votes(const struct wire_conf *conf, struct raft_conf *out);
-/* Removes raft/forced, when the stored catalog contains its configuration. */
-void peers_recovery_remove_file(const struct peers_recovery *r);
-
-/* ---- former_cluster.c ------------------------------------------------------------------------ */
-
-struct former_cluster {
-    struct wire_conf conf; /* the last one before a recovery; without members: unknown */
-    uint32_t next;         /* the first of its members that was not dialled yet */
-    uint32_t voters;       /* among the members before it */
-    uint32_t probing;      /* voters whose probe has not ended */
-    uint32_t running;      /* voters that have answered as members of the former cluster */
-};
-
-/* Keeps the last configuration of another cluster than cluster_id, which is that of this node. At
- * the start, in LOG, before peers_recovery_confs. */
-void former_cluster_note(struct node *n, uint64_t cluster_id);
-/* Probes the former voters, then proposes a configuration that records what was inherited. The
- * leader calls it at intervals while node_former_is_pending. last_index: of the last change. */
-void former_cluster_record(struct node *n, uint64_t last_index);
+void succession_init(struct node *n);
+/* Reads raft/stopped. At the start, in LOG. Returns 0, or an error with
+ * `why`. */
+int succession_open(struct node *n, struct err_text *why) MUST_USE;
+/* Before Raft starts: pauses it if this node has stopped, or awaits a recovery. */
+void succession_start(struct node *n);
+void succession_stop(struct node *n);
+/* A node at this address has refused this one, or was refused, and may know of a recovery. */
+void succession_on_refusal(struct node *n, struct slice addr);
+void succession_on_divergence(struct node *n); /* within a step of Raft */
+/* Makes this node a member of the cluster conf, which was made by a recovery. With `term` not 0, this node
+ * appends conf as the first entry of that cluster. Returns 0, or an error of raft_driver_step_conf. */
+int succession_enter(struct node *n, const struct wire_conf *conf, uint64_t term) MUST_USE;
 
 /* ---- state of the module --------------------------------------------------------------------- */
 
@@ -417,11 +397,10 @@ struct membership_module {
     struct member_clocks clocks;
     struct member_advice advice;
     struct cluster_conflict conflict;
-    struct former_cluster former;
+    struct succession succession;
     bool was_member; /* at some time since the start */
     bool started;    /* node_cluster_ready was called */
 
-    bool joining;      /* this node has no cluster id yet */
     uint64_t adopt_id; /* cluster id that adopt_job is writing; 0: none */
     struct env_job adopt_job;
     int adopt_rc;

@@ -1,5 +1,5 @@
 /* peer_rpc.c — sends requests to other nodes: join, notify, remove a member, step down, upgrade,
- * member information. Each request has a timer and a connection, and done() is called exactly once. */
+ * member information, identity. Each request has a timer and a connection, and done() is called exactly once. */
 #include "node_int.h"
 #include <rq/node/version.h>
 #include <rq/util/endian.h>
@@ -25,6 +25,7 @@ static void rpc_end(struct peer_rpc *rpc, int rc, const struct wire_meta *meta, 
 {
     node_done_fn *done = rpc->done;
     void (*meta_done)(void *, int, const struct wire_meta *, const char *) = rpc->meta_done;
+    node_identity_fn *identity_done = rpc->identity_done;
     void *ctx = rpc->ctx;
     char text[WIRE_TEXT_MAX + 1];
 
@@ -35,6 +36,8 @@ static void rpc_end(struct peer_rpc *rpc, int rc, const struct wire_meta *meta, 
     rpc_free(rpc);
     if (meta_done)
         meta_done(ctx, rc, rc == 0 ? meta : NULL, text);
+    else if (identity_done)
+        identity_done(ctx, rc, NULL, text);
     else
         done(ctx, rc, text);
 }
@@ -71,6 +74,7 @@ static const enum wire_kind rpc_kinds[] = {
     [RPC_RESERVE] = WIRE_NOTIFY_REQ,    [RPC_REMOVE] = WIRE_REMOVE_REQ,
     [RPC_STEPDOWN] = WIRE_STEPDOWN_REQ, [RPC_META] = WIRE_META_REQ,
     [RPC_PROBE] = WIRE_META_REQ,        [RPC_UPGRADE] = WIRE_UPGRADE_REQ,
+    [RPC_IDENTITY] = WIRE_IDENTITY_REQ,
 };
 
 /* Returns a serial number that increases, also over restarts unless the wall clock went back. In
@@ -99,13 +103,16 @@ static int rpc_send(struct peer_rpc *rpc, const struct node_member_request *requ
     struct buf *out = peer_frame_begin(n->peers, rpc->conn, rpc_kinds[rpc->kind], rpc->stream);
     if (!out)
         return ERR_RESET;
-    if (rpc->own_conn && rpc->kind != RPC_PROBE) {
+    if (rpc->own_conn && rpc->kind != RPC_PROBE && rpc->kind != RPC_IDENTITY) {
         struct wire_join j = {.serial = rpc->kind == RPC_JOIN ? 0 : serial_next(n),
                               .name = slice_str(n->name),
                               .addr = slice_str(n->raft_addr),
                               .store_id = n->store_id,
                               .voter = !n->config.non_voter,
                               .reserve = rpc->kind == RPC_RESERVE};
+        j.restores =
+            rpc->kind != RPC_JOIN && n->config.awaits_restore &&
+            peer_protocol_of(n->peers, rpc->conn) >= WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_3;
         if (n->config.peers.join_user) {
             j.user = slice_str(n->config.peers.join_user);
             j.password = slice_str(n->config.peers.join_password);
@@ -138,16 +145,6 @@ int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr
     int rc = peer_dial(n->peers, raft_addr, n->config.peers.connect_timeout_ms, &rpc->conn);
     if (rc)
         rpc_free(rpc);
-    return rc;
-}
-
-int peer_rpc_find_cluster(struct node *n, const char *raft_addr, uint64_t cluster_id,
-                          uint64_t timeout_ms, node_done_fn *done, void *ctx)
-{
-    ASSERT(cluster_id != n->cluster_id);
-    const int rc = peer_rpc_dial(n, RPC_PROBE, raft_addr, timeout_ms, done, ctx);
-    if (rc == 0)
-        LIST_ENTRY(n->membership.rpcs.prev, struct peer_rpc, link)->cluster_id = cluster_id;
     return rc;
 }
 
@@ -204,8 +201,7 @@ void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *an
         if (rpc->conn != c || !rpc->own_conn)
             continue;
         rpc->conn = 0;
-        const bool found = rpc->cluster_id && rpc->cluster_id == answer->cluster_id;
-        rpc_end(rpc, found ? 0 : answer->rc, NULL, text[0] ? text : NULL);
+        rpc_end(rpc, answer->rc, NULL, text[0] ? text : NULL);
         return;
     }
 }
@@ -257,6 +253,51 @@ static void leader_answered(struct peer_rpc *rpc, struct slice body)
     if (answer.text.len <= WIRE_TEXT_MAX && answer.text.len)
         memcpy(text, answer.text.data, answer.text.len);
     rpc_end(rpc, answer.rc, NULL, text);
+}
+
+/* ---- identity -------------------------------------------------------------------------------- */
+
+int node_inquire(struct node *n, const char *raft_addr, node_identity_fn *done, void *ctx)
+{
+    struct peer_rpc *rpc = rpc_new(n, RPC_IDENTITY, NODE_INQUIRY_MS, ctx);
+    if (!rpc)
+        return n->phase == NODE_OPEN ? ERR_FULL : ERR_NOT_READY;
+    rpc->identity_done = done;
+    rpc->own_conn = true;
+    const int rc = peer_dial_anonymously(n->peers, raft_addr, NODE_INQUIRY_MS, &rpc->conn);
+    if (rc)
+        rpc_free(rpc);
+    return rc;
+}
+
+bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c, const struct wire_hello *h)
+{
+    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+        struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
+        if (rpc->conn != c || rpc->kind != RPC_IDENTITY)
+            continue;
+        if (wire_hello_versions(h).max < CLUSTER_VERSION_1_3)
+            rpc_end(rpc, ERR_VERSION, NULL, "it runs a release before 1.3");
+        else
+            (void)rpc_send(rpc, NULL);
+        return true;
+    }
+    return false;
+}
+
+static void identity_answered(struct peer_rpc *rpc, struct slice body)
+{
+    node_identity_fn *done = rpc->identity_done;
+    void *ctx = rpc->ctx;
+    struct wire_identity identity;
+    const int rc = wire_identity_get(body, &identity);
+
+    if (rc) {
+        rpc_end(rpc, rc, NULL, NULL);
+        return;
+    }
+    rpc_free(rpc);
+    done(ctx, 0, &identity, "");
 }
 
 /* ---- remove, step down, meta ----------------------------------------------------------------- */
@@ -409,7 +450,9 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
         if (rpc->conn != c || rpc->stream != f->stream)
             continue;
         if (rpc->kind == RPC_PROBE) /* another cluster would have refused the handshake */
-            rpc_end(rpc, rpc->cluster_id ? ERR_IDENTITY : 0, NULL, NULL);
+            rpc_end(rpc, 0, NULL, NULL);
+        else if (rpc->kind == RPC_IDENTITY)
+            identity_answered(rpc, f->body);
         else if (rpc->kind != RPC_META)
             leader_answered(rpc, f->body);
         else if (wire_meta_get(f->body, &m))

@@ -221,7 +221,8 @@ static int handshake_take(struct peer_conn_state *conn, struct slice body)
         return handshake_refuse(conn, rc, &h);
     conn->reported = true;
     conn->was_open = true;
-    target_note_handshake(conn, &h);
+    if (!conn->is_anonymous)
+        target_note_handshake(conn, &h);
     return 0;
 }
 
@@ -411,6 +412,16 @@ static void report_receiving(struct peer_conn_state *conn)
     s->events->receiving(s->ctx, conn->number);
 }
 
+/* For a process that is running, but cannot be talked to. A join gets the code of a lost connection, so that
+ * it is repeated: the other node can load a new certificate while it runs. */
+static void mismatch_report(struct peer_conn_state *conn, const char *text)
+{
+    const struct wire_answer answer = {.rc = conn->is_anonymous ? ERR_PROTOCOL : ERR_RESET,
+                                       .text = slice_str(text)};
+
+    conn->set->events->rejected(conn->set->ctx, 0, conn->number, &answer);
+}
+
 static void conn_data(void *ctx, struct slice bytes)
 {
     struct peer_conn_state *conn = ctx;
@@ -419,6 +430,10 @@ static void conn_data(void *ctx, struct slice bytes)
 
     ASSERT(conn->state != PEER_CONNECTING);
     conn->last_contact_ns = env_now_ns(conn->set->env);
+    if (!conn->data_received && conn->is_anonymous && slice_begins_with(bytes, ENV_TLS_REQUIRED)) {
+        mismatch_report(conn, "it requires TLS (-node-cert)");
+        rc = ERR_PROTOCOL;
+    }
     conn->data_received = true;
     conn->traffic.received_bytes += bytes.len;
     while (rc == 0 && bytes.len > 0 && takes_input(conn)) {
@@ -442,17 +457,6 @@ static void conn_data(void *ctx, struct slice bytes)
 
 /* ---- other stream events --------------------------------------------------------------------- */
 
-/* The code is that of a lost connection, so that the caller of peer_dial tries again: the other
- * node can load a new certificate while it runs. */
-static void certificate_refusal_report(struct peer_conn_state *conn)
-{
-    const struct wire_answer answer = {
-        .rc = ERR_RESET,
-        .text = slice_str("this node does not accept the certificate shown there")};
-
-    conn->set->events->rejected(conn->set->ctx, 0, conn->number, &answer);
-}
-
 static void conn_opened(void *ctx, int rc)
 {
     struct peer_conn_state *conn = ctx;
@@ -461,7 +465,7 @@ static void conn_opened(void *ctx, int rc)
         return;
     ASSERT(conn->dialled);
     if (rc == ERR_IDENTITY && !conn->target)
-        certificate_refusal_report(conn);
+        mismatch_report(conn, "this node does not accept the certificate shown there");
     if (!rc)
         rc = conn->set->config.secrets ? peer_secret_challenge(conn) : peer_handshake_put(conn);
     if (rc) {

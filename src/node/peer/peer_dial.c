@@ -220,3 +220,12 @@ int peer_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms, peer_co
     *out = conn->number;
     return 0;
 }
+
+int peer_dial_anonymously(struct peer_set *s, const char *addr, uint64_t timeout_ms, peer_conn *out)
+{
+    const int rc = peer_dial(s, addr, timeout_ms, out);
+
+    if (rc == 0)
+        peer_conn_table_find(s, *out)->is_anonymous = true;
+    return rc;
+}

@@ -41,6 +41,12 @@ int peer_handshake_put(struct peer_conn_state *conn)
 
     ASSERT(!conn->was_open);
     ASSERT(conn->challenged == (conn->set->config.secrets != NULL));
+    if (conn->is_anonymous) {
+        h.name = slice_str("(anonymous)");
+        h.id = wire_member_id(h.name);
+        h.cluster_id = 0;
+        h.store_id = h.id;
+    }
     /* The frame begins with the low byte of its length. rqlite must not take that for a service:
      * it would interpret the rest of the frame, and can fail. */
     size_t low = wire_hello_bytes(&h) % 256;
@@ -131,7 +137,7 @@ int peer_handshake_check(const struct peer_conn_state *conn, const struct wire_h
         foreign_log(conn->set, h);
         return ERR_VERSION;
     }
-    if (h->cluster_id != 0 && contradicts(self->cluster_id, h->cluster_id))
+    if (h->cluster_id != 0 && !conn->is_anonymous && contradicts(self->cluster_id, h->cluster_id))
         return ERR_IDENTITY;
     if (contradicts(h->expect_id, self->id) || contradicts(h->expect_store_id, self->store_id))
         return ERR_IDENTITY;

@@ -43,6 +43,7 @@ struct peer_conn_state {
     peer_conn number;
     enum peer_state state;
     bool dialled;
+    bool is_anonymous;  /* see peer_dial_anonymously */
     bool data_received; /* data was received */
     bool reported;      /* the owner knows the connection: report lost() */
     bool was_open;      /* handshake_done() accepted it */

@@ -2,8 +2,8 @@
  * that cannot read them (docs/decisions/0094). member_change.c raises the version.
  *
  * Every configuration contains the version. But unlike the members, a version takes effect only when
- * it is committed, and it also counts in a configuration of a former cluster, because a recovery with
- * peers.json keeps the data. That is why conf_list.c does not serve this purpose. */
+ * it is committed, and it also counts in a configuration of a former cluster, because a recovery
+ * keeps the data. That is why conf_list.c does not serve this purpose. */
 #include "node_int.h"
 #include <rq/node/version.h>
 

@@ -42,19 +42,6 @@ const struct wire_member *conf_member_by_name(const struct wire_conf *c, struct 
     return NULL;
 }
 
-void conf_insert_member(struct wire_conf *conf, const struct wire_member *m)
-{
-    ASSERT(conf->count < RAFT_NODES_MAX);
-    ASSERT(!conf_member_by_id(conf, m->id));
-    uint32_t at = conf->count;
-    while (at > 0 && conf->members[at - 1].id > m->id) {
-        conf->members[at] = conf->members[at - 1];
-        at--;
-    }
-    conf->members[at] = *m;
-    conf->count++;
-}
-
 uint32_t conf_quorum(const struct wire_conf *conf)
 {
     uint32_t voters = 0;

@@ -39,9 +39,13 @@ static void log_run(struct env_job *job)
     ASSERT(n->replication.log_store);
     ASSERT(l->run_range || l->run_count == 0);
     l->rc = l->run_version > l->marked_version ? directory_mark(n) : 0;
-    if (!l->rc && l->run_hard)
+    if (!l->rc && l->run_hard && l->run_settings.cluster_id)
+        l->rc = log_store_recovery_save(n->replication.log_store, &l->run_hard_value,
+                                        l->run_settings.cluster_id);
+    else if (!l->rc && l->run_hard)
         l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
-    log_store_keep_free(n->replication.log_store, l->run_reset ? 0 : l->run_keep_free_bytes);
+    log_store_keep_free(n->replication.log_store,
+                        l->run_reset ? 0 : l->run_settings.keep_free_bytes);
     if (!l->rc && l->run_range && !l->run_reset) /* a reset would remove the entries anyway */
         l->rc =
             log_store_append(n->replication.log_store, l->run_first, l->run_entries, l->run_count);
@@ -294,10 +298,10 @@ void log_writer_start_next(struct node *n)
     l->run_version = node_cluster_version(n);
     l->run_hard = l->hard_pending;
     l->run_hard_value = l->hard;
+    l->run_settings = l->settings;
     l->run_reset = l->reset_pending;
     l->run_reset_index = l->reset_index;
     l->run_reset_term = l->reset_term;
-    l->run_keep_free_bytes = l->keep_free_bytes;
     l->run_compact = l->compact_pending;
     l->run_compact_index = l->compact_index;
     l->run_compact_term = l->compact_term;

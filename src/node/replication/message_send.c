@@ -165,7 +165,7 @@ void message_send_set_members(struct node *n)
         members[count].addr = m->addr;
         count++;
     }
-    peer_members_set(n->peers, members, count);
+    peer_members_set(n->peers, members, n->replication.is_paused ? 0 : count);
     /* A slot whose disk read has not ended is kept. It is used again if its member returns. */
     for (uint32_t i = 0; i < n->replication.link_count; i++)
         if (!conf_member_by_id(conf, n->replication.links[i].id))

@@ -17,8 +17,24 @@ bool node_is_of_cluster(const struct node *n, uint64_t cluster_id)
     ASSERT(cluster_id != 0);
     if (node_cluster_id(n) == 0)
         return false;
-    for (uint32_t i = 0; i < WIRE_FORMER_MAX && !node_former_is_pending(n); i++)
-        if (node_conf(n)->former[i].cluster_id == cluster_id)
-            return true;
-    return n->cluster_id == cluster_id;
+    const struct wire_former *former = wire_conf_former(node_conf(n), cluster_id);
+    return n->cluster_id == cluster_id || (former && !former->is_copy);
+}
+
+uint64_t node_original_id(const struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+
+    return conf && conf->former[0].is_copy ? conf->former[0].cluster_id : 0;
+}
+
+bool node_lacks_first_entry(const struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+    const uint64_t missing = n->view.hard.missing_index;
+
+    if (missing == 0 || !conf)
+        return false;
+    return conf->cluster_id != n->cluster_id ||
+           (conf->former[0].cluster_id != 0 && missing == conf->former[0].last_index + 1);
 }

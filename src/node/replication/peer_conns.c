@@ -67,3 +67,13 @@ void peer_conns_publish_self(struct node *n)
     ASSERT(n->store_id != 0);
     peer_self_set(n->peers, &self);
 }
+
+void peer_conns_on_new_cluster(struct node *n)
+{
+    peer_conns_publish_self(n);
+    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication.conns[i];
+        if (k->cluster_id != 0 && k->cluster_id != n->cluster_id)
+            peer_conn_close(n->peers, k->conn);
+    }
+}

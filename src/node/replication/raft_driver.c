@@ -32,8 +32,7 @@ static void note_conf(struct node *n, uint64_t index, const struct log_entry *e)
     int rc = wire_conf_get(slice_of(e->payload, e->len), &conf);
     ASSERT(rc == 0); /* validated when it arrived */
     cluster_version_note(n, index, conf.version);
-    if (conf.cluster_id == n->cluster_id)
-        conf_list_push(&n->replication.confs, index, &conf);
+    conf_list_push(&n->replication.confs, index, &conf);
 }
 
 /* Field 2: the log from append.first on is replaced by these entries, in memory now and on disk
@@ -111,11 +110,35 @@ int raft_driver_step(struct node *n, struct raft_in *in)
 
     if (n->phase != NODE_OPEN || n->replication.stopped)
         return 0; /* stopping, or removed: no more messages, votes or acknowledgements */
+    const bool is_local = in->kind == RAFT_IN_STORED || in->kind == RAFT_IN_SNAPSHOT;
+    if (n->replication.is_paused && !is_local)
+        return 0;
     ASSERT(n->replication.raft);
     in->now_ms = node_now_ms(n);
     int rc = raft_step(n->replication.raft, in, &out);
     if (rc == 0)
         process_outputs(n, &out);
+    return rc;
+}
+
+int raft_driver_step_conf(struct node *n, struct raft_in *in, const struct wire_conf *conf)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_ENTRY_BYTES);
+    int rc = wire_conf_put(&b, conf);
+    ASSERT(rc == 0 || rc == ERR_NOMEM);
+    n->replication.conf_entry = rc ? NULL : entry_cache_new_entry(buf_len(&b));
+    if (!n->replication.conf_entry) {
+        buf_fini(&b);
+        return ERR_NOMEM;
+    }
+    memcpy(n->replication.conf_entry->payload, buf_slice(&b).data, buf_len(&b));
+    n->replication.conf_entry->kind = RAFT_ENTRY_CONF;
+    buf_fini(&b);
+    rc = raft_driver_step(n, in);
+    entry_cache_unref(n->replication.conf_entry);
+    n->replication.conf_entry = NULL;
     return rc;
 }
 
@@ -130,14 +153,36 @@ static void tick_fired(struct env_timer *t)
     n->events->tick(n);
 }
 
-void raft_driver_start(struct node *n)
+void raft_driver_pause(struct node *n)
 {
-    ASSERT(n->replication.log.seq_pending == 0);
-    env_timer_init(&n->replication.tick, n->env, tick_fired, n);
-    raft_view_get(n->replication.raft, &n->view);
+    const struct raft_hard *hard = &n->view.hard;
+    struct raft_in in = {.kind = RAFT_IN_RECOVER,
+                         .u.recover = {.index = hard->missing_index, .term = hard->missing_term}};
+    const int rc = raft_driver_step(n, &in);
+
+    ASSERT(rc == 0);
+    n->replication.is_paused = true;
+    message_send_set_members(n);
+}
+
+void raft_driver_resume(struct node *n)
+{
+    n->replication.is_paused = false;
+    message_send_set_members(n);
     /* The only member need not wait for an election timeout, because no other can be leader. */
     bool alone = n->view.am_voter && n->view.conf->count == 1;
     struct raft_in in = {.kind = alone ? RAFT_IN_CAMPAIGN : RAFT_IN_TICK};
     int rc = raft_driver_step(n, &in);
     ASSERT(rc == 0);
+}
+
+void raft_driver_start(struct node *n)
+{
+    ASSERT(n->replication.log.seq_pending == 0);
+    env_timer_init(&n->replication.tick, n->env, tick_fired, n);
+    raft_view_get(n->replication.raft, &n->view);
+    if (n->replication.is_paused)
+        cluster_version_update(n);
+    else
+        raft_driver_resume(n);
 }

@@ -41,8 +41,14 @@ struct raft_driver_incoming {
 
 void raft_driver_start(struct node *n);
 /* Calls raft_step and processes its outputs. Returns the result of raft_step; also 0, without a
- * step, if the node is not open or Raft has stopped. */
+ * step, if the node is not open, or Raft has stopped or is paused. */
 int raft_driver_step(struct node *n, struct raft_in *in);
+/* The same for an input that appends the configuration conf, whose members it must have. */
+int raft_driver_step_conf(struct node *n, struct raft_in *in, const struct wire_conf *conf);
+/* A paused node is a follower without a leader, which neither dials members nor processes messages. It
+ * completes its writes to disk. Neither function may be called within a step. */
+void raft_driver_pause(struct node *n);
+void raft_driver_resume(struct node *n);
 
 struct peer_conns_entry;
 void raft_logging_line(const struct node *n, enum node_raft_log level, const char *fmt, ...)
@@ -113,22 +119,28 @@ struct conf_list {
 void conf_list_push(struct conf_list *c, uint64_t index, const struct wire_conf *conf);
 /* Removes the configurations at index and after it. */
 void conf_list_truncate(struct conf_list *c, uint64_t index);
-/* conf must have fewer than RAFT_NODES_MAX members. */
-void conf_insert_member(struct wire_conf *conf, const struct wire_member *m);
 uint32_t conf_quorum(const struct wire_conf *conf); /* the smallest majority of its voters */
 /* These three return NULL if there is none. */
 const struct wire_conf *conf_list_latest(const struct conf_list *c);
 const struct wire_member *conf_member_by_id(const struct wire_conf *c, raft_id id);
 const struct wire_member *conf_member_by_name(const struct wire_conf *c, struct slice name);
 
+/* ---- node_identity.c ------------------------------------------------------------------------- */
+
+/* Returns true if this node takes part in a recovery, and does not have its first entry durably yet. */
+bool node_lacks_first_entry(const struct node *n);
+
 /* ---- log_writer.c ---------------------------------------------------------------------------- */
 
 struct log_writer {
     struct env_job job;
     bool busy;
-    bool full;                                     /* the last job ended with ERR_NOSPC */
-    uint64_t keep_free_bytes, run_keep_free_bytes; /* see log_store_keep_free */
-    uint32_t run_version;                          /* the cluster version when the last job began */
+    bool full; /* the last job ended with ERR_NOSPC */
+    struct log_writer_settings {
+        uint64_t keep_free_bytes; /* see log_store_keep_free */
+        uint64_t cluster_id;      /* after a recovery: it is saved with each hard state; else 0 */
+    } settings, run_settings;
+    uint32_t run_version;       /* the cluster version when the last job began */
     uint32_t marked_version;    /* whose marker a job has written (rq/format_marker.h) */
     uint64_t slow_ns;           /* when the last job ended that outlasted the heartbeat timeout */
     struct env_timer retry;     /* repeats a job that has found the disk full */
@@ -208,16 +220,6 @@ static inline struct log_entry *log_reader_get(const struct log_reader *l, uint6
     return index >= l->first && index - l->first < l->count ? l->entries[index - l->first] : NULL;
 }
 
-/* ---- log_dir_files.c: LOG or APPLY ----------------------------------------------------------- */
-
-enum { NODE_FILE_BYTES_MAX = 1024 * 1024 };
-/* Appends the whole file to out. Returns 0, ERR_NOT_FOUND, ERR_TOO_BIG, ERR_IO, ERR_NOMEM. */
-int log_dir_file_read(struct env *e, const char *dir, const char *name, struct buf *out);
-/* Syncs the content, but not the directory. Returns 0, ERR_NOSPC, ERR_IO. */
-int log_dir_file_write(struct env *e, const char *dir, const char *name, struct slice bytes);
-/* Syncs the directory. Returns 0, ERR_NOT_FOUND, ERR_IO. */
-int log_dir_file_rename(struct env *e, const char *dir, const char *from, const char *to);
-
 /* ---- peer_conns.c ---------------------------------------------------------------------------- */
 
 /* The node at the other end of a connection, from its handshake. */
@@ -246,6 +248,8 @@ peer_conn peer_conns_other(const struct node *n, raft_id to);
 bool peer_conns_is_another(const struct node *n, const struct peer_conns_entry *from);
 /* Updates the identity that this node sends in handshakes. */
 void peer_conns_publish_self(struct node *n);
+/* The same after n->cluster_id has changed. Also closes the connections with other clusters. */
+void peer_conns_on_new_cluster(struct node *n);
 
 /* ---- cluster_version.c ----------------------------------------------------------------------- */
 
@@ -361,7 +365,8 @@ struct replication_module {
     _Atomic uint64_t start_index;
     struct raft *raft; /* NULL until the node is open */
     struct env_timer tick;
-    bool stopped; /* this node was removed, with -raft-remove-shutdown */
+    bool stopped;   /* this node was removed, with -raft-remove-shutdown */
+    bool is_paused; /* see raft_driver_pause */
     struct raft_driver_incoming incoming;
     struct log_entry *conf_entry; /* the configuration that the current step proposes */
 

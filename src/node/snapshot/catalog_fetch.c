@@ -179,7 +179,8 @@ static int catalog_receive(struct node *n, struct slice body)
     struct catalog_fetch *f = &n->snapshot.fetch;
     struct reply reply;
 
-    if (reply_decode(body, &reply) != 0 || reply.target.conf.cluster_id != n->cluster_id)
+    /* Shortly after a recovery, its configuration is still that of the former cluster. */
+    if (reply_decode(body, &reply) != 0)
         return ERR_PROTOCOL;
     if (reply.target.conf.version > n->config.replication.versions.max)
         return ERR_VERSION;
@@ -335,8 +336,6 @@ static void raft_notify(struct node *n)
     if (n->replication.stopped) /* the next start finds the catalog */
         return;
     wire_conf_to_raft(&target->conf, n->id, n->store_id, &conf);
-    peers_recovery_require_votes(&target->conf,
-                                 &conf); /* this node still lacks the later entries */
     log_route_on_installed(n, target->index, target->term);
     if (raft_driver_step(n, &in) != 0)
         env_halt(n->env, "the snapshot that was received contradicts the log");

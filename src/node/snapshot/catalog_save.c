@@ -10,10 +10,8 @@
 enum { RETRY_MS = 1000, PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
 enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
 
-/* There may be no configuration of this cluster at that index, if the log starts with those of a former
- * one (peers_recovery.c). The position then has no members, like a node that is joining. The same
- * holds if NODE_CONFS_MAX later configurations have displaced it. In both cases the log after the
- * position has the current members. */
+/* NODE_CONFS_MAX later configurations may have displaced the one at that index. The position then has no
+ * members, like a node that is joining, and the log after it has the current ones. */
 void catalog_save_position(const struct node *n, uint64_t index, struct catalog_position *out)
 {
     const struct conf_list *confs = &n->replication.confs;
@@ -37,27 +35,13 @@ void catalog_save_demand(struct node *n, uint64_t index)
     n->events->databases_changed(n);
 }
 
-/* Returns true until the entry that ends a recovery is committed. After a restart, former_cluster.c
- * must still find the former voters, and a new position would replace their configuration. */
-static bool recovery_needs_position(const struct node *n)
-{
-    const struct conf_list *confs = &n->replication.confs;
-    bool is_pending = false;
-
-    for (uint32_t i = 0; i < confs->count && confs->at[i].index <= n->routed_index; i++)
-        is_pending = confs->at[i].conf.former[0].last_index == WIRE_FORMER_PENDING;
-    return is_pending;
-}
-
 static bool store_is_postponed(const struct node *n)
 {
     const bool needs_space = disk_reserve_is_near(n) || n->replication.log.full;
 
     if (needs_space || n->snapshot.catalog.manual.done)
         return false;
-    if (n->snapshot.fetch.step != FETCH_IDLE)
-        return catalog_fetch_is_reversible(n);
-    return recovery_needs_position(n);
+    return catalog_fetch_is_reversible(n);
 }
 
 const char *catalog_save_obstacle(const struct database_slot *s)
@@ -161,8 +145,6 @@ int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *c
 
     if (s->manual.done)
         return ERR_BUSY;
-    if (recovery_needs_position(n))
-        return ERR_NOT_READY;
     const int rc = snapshot_take_manual(n->default_db, manual_continue, n);
     if (rc && (rc != ERR_EXISTS || n->saved.index >= n->routed_index))
         return rc;

@@ -35,20 +35,12 @@ static bool may_await_restore(const struct node *n)
     return node_awaits_restore(n) || (d->applied_index < n->view.term_start_index && !is_stuck);
 }
 
-static bool is_only_restored(const struct node *n)
-{
-    const struct database *d = n->default_db;
-
-    return db_state_is_only_restored(&d->apply.state) &&
-           catalog_last_change(&n->catalog, d->id + 1) <= d->apply.state.origin_index;
-}
-
 bool node_export_leads(const struct node *n, uint64_t term)
 {
     if (n->phase != NODE_OPEN || n->view.role != RAFT_LEADER || n->view.hard.term != term)
         return false;
-    return n->routed_index >= n->view.term_start_index && !node_former_is_pending(n) &&
-           !node_data_refusal(n) && !member_copy_is_unchecked(n);
+    return n->routed_index >= n->view.term_start_index && !node_data_refusal(n) &&
+           !member_copy_is_unchecked(n);
 }
 
 struct node_export_position node_export_position(const struct node *n)
@@ -59,21 +51,19 @@ struct node_export_position node_export_position(const struct node *n)
         .term_start_index = n->view.term_start_index,
         .proposed_bytes = n->space.archive.proposed_bytes,
         .cluster_id = n->cluster_id,
+        .start_id = n->replication.start_id,
+        .conf_index = n->view.conf_index,
         .idle = n->read.index.idle,
         .term = n->view.hard.term,
     };
-    if (p.leads && !n->snapshot.exports_restored && is_only_restored(n)) {
-        p.leads = false;
-        p.is_only_restored = true;
-    }
     if (p.leads)
         memcpy(p.former, node_conf(n)->former, sizeof(p.former));
     return p;
 }
 
-void node_export_allow_restored(struct node *n)
+void node_export_members(const struct node *n, struct wire_conf *out)
 {
-    n->snapshot.exports_restored = true;
+    *out = *node_conf(n);
 }
 
 bool node_export_confirm(struct node *n, uint64_t since_ns)

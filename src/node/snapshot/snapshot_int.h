@@ -637,7 +637,6 @@ struct snapshot_module {
     struct catalog_fetch fetch;
     struct node_export image, segment; /* for the backup; `segment` also has what the log keeps */
     struct node_export history;
-    bool exports_restored; /* see node_export_allow_restored */
 };
 
 #endif

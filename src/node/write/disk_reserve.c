@@ -292,7 +292,7 @@ void disk_reserve_check(struct node *n)
     bool lacks = log->full || s->over_quota || s->total.obstacles || disk_reserve_is_near(n);
 
     /* The leader has checked the space for its entries before it made them. */
-    log->keep_free_bytes =
+    log->settings.keep_free_bytes =
         n->view.role == RAFT_LEADER ? 0 : disk_reserve_pending(n) + s->reserve_bytes / 8;
     if (bytes < s->checked_bytes)
         s->checked_bytes = 0;

@@ -35,7 +35,7 @@ struct catalog_lease_contact *lease_contact(struct node *n, struct catalog_lease
     return &l->contact;
 }
 
-/* A recovery with peers.json can lose a later grant, and gives the cluster another id. */
+/* A recovery can lose a later grant, and gives the cluster another id. */
 bool lease_is_valid(const struct node *n, const struct catalog_lease *l)
 {
     return l && l->stored.grant.cluster_id == n->cluster_id;

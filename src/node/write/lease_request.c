@@ -177,7 +177,7 @@ static void change_try(const struct lease_call *c, struct wire_catalog_change ch
     const bool may_propose =
         !pending.has_this_lease &&
         catalog_share_allows(pending.own_count, pending.count, 1, LEASE_CHANGES_MAX) &&
-        !n->replication.log.full && !node_former_is_pending(n);
+        !n->replication.log.full;
 
     change.name = c->name;
     change.user = c->req->args.f.user;

@@ -247,8 +247,7 @@ void request_database_change(struct request_pending *req)
         request_pending_fail(req, ERR_NOSPC, refusal);
     } else {
         n->write.change = req;
-        if (!node_former_is_pending(n))
-            (void)raft_driver_step(n, &in);           /* refused during a leadership transfer */
+        (void)raft_driver_step(n, &in);               /* refused during a leadership transfer */
         const bool refused = n->write.change != NULL; /* request_database_on_appended clears it */
         n->write.change = NULL;
         if (refused)

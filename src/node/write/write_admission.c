@@ -94,8 +94,6 @@ static enum write_delay new_entry_delay(const struct database *d)
 
     if (!database_access_allows(d, USE_WRITER))
         return DELAY_UNAVAILABLE;
-    if (node_former_is_pending(d->node))
-        return DELAY_RECOVERY;
     if (d->node->view.transferring)
         return DELAY_TRANSFER;
     if (writer->unpublished_count >= DB_UNPUBLISHED_MAX ||
@@ -162,8 +160,6 @@ static enum write_delay load_delay(struct database *d)
 {
     const struct writer *writer = &d->write.writer;
 
-    if (node_former_is_pending(d->node))
-        return DELAY_RECOVERY;
     if (d->node->view.transferring)
         return DELAY_TRANSFER;
     /* A chunk is applied by a job, which would wait for the job of the writer, and delay all later
@@ -242,7 +238,6 @@ const char *write_admission_name(enum write_delay delay)
         [DELAY_SURVEY] = "survey",
         [DELAY_SNAPSHOT] = "snapshot",
         [DELAY_TRANSFER] = "transfer",
-        [DELAY_RECOVERY] = "recovery",
         [DELAY_FOLLOWER] = "follower",
         [DELAY_ARCHIVE] = "archive",
         [DELAY_LEARNER] = "learner",

@@ -79,7 +79,6 @@ enum write_delay {
     DELAY_SURVEY,      /* a VACUUM asks the members for their disk space and their readers */
     DELAY_SNAPSHOT, /* a snapshot restarts the WAL, or must store the chunks of a load or VACUUM */
     DELAY_TRANSFER, /* leadership is being transferred */
-    DELAY_RECOVERY, /* after raft/peers.json: the leader checks for the former cluster */
     DELAY_FOLLOWER, /* a load or a VACUUM waits for a slow member */
     DELAY_ARCHIVE,  /* a load waits for the upload of the log archive */
     DELAY_LEARNER,  /* writes are slowed down so that a joining voter can catch up */

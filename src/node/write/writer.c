@@ -544,7 +544,7 @@ void writer_end_of_turn(struct database *d)
     if (writer->state == WRITER_MADE)
         entry_propose(d);
     const enum write_delay load_delay = write_admission(d, WORK_LOAD);
-    const bool strong_reads_wait = load_delay == DELAY_TRANSFER || load_delay == DELAY_RECOVERY;
+    const bool strong_reads_wait = load_delay == DELAY_TRANSFER;
     if (!strong_reads_wait)
         request_write_propose(d, load_delay == DELAY_NONE);
     writer_holder_check(d);

@@ -9,7 +9,7 @@
 
 #include "backup_export.h"
 #include "backup_verify.h"
-#include <rq/archive/lineage.h>
+#include <rq/archive.h>
 #include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/env_watch.h>
@@ -23,7 +23,6 @@
 #include <rq/util/text.h>
 
 #include <stdio.h>
-#include <stdlib.h>
 
 enum {
     INTERVAL_MIN_MS = 10,
@@ -47,14 +46,6 @@ struct backup_attempt {
     struct err_text error; /* of the archive; "": none */
 };
 
-/* What a cluster that has only restored data finds in the store. */
-struct backup_place {
-    uint64_t term, cluster_id; /* of the last look */
-    uint64_t source_id,
-        origin; /* the restored branch, and the fingerprint of the restored export */
-    enum { PLACE_FREE, PLACE_OF_SOURCE, PLACE_FOREIGN } use;
-};
-
 struct auto_backup {
     struct env *env;
     struct node *node; /* NULL after auto_backup_stop: the node may have stopped */
@@ -64,10 +55,9 @@ struct auto_backup {
     struct backup_verify *verify;
     struct backup_export *export; /* NULL: not configured */
 
-    struct env_task task; /* its job owns the next three fields while it runs */
+    struct env_task task; /* its job owns the next two fields while it runs */
     struct objstore *store;
     struct objstore_config settings;
-    struct backup_place place;
 
     atomic_uint stalls; /* of the store */
     bool is_waiting;
@@ -106,31 +96,6 @@ static int conditions_run(void *ctx)
     if (b->settings.exports && !b->settings.timestamp)
         objstore_conditions_test(b->store, &b->task.cancel);
     return 0;
-}
-
-static int place_run(void *ctx)
-{
-    struct auto_backup *b = ctx;
-    struct backup_place *p = &b->place;
-    struct archive_listing c = {.count = 0};
-    struct objstore_found export = {.exists = false};
-    int rc = archive_listing_read(&c, b->store, &b->task.cancel, &b->task.why);
-
-    if (rc == 0 && b->settings.exports)
-        rc = objstore_stat(b->store, 0, 0, &export, &b->task.cancel, &b->task.why);
-    const bool is_own = archive_lineage_stored_index(&c, p->cluster_id) != 0 ||
-                        strtoull(export.mark.cluster, NULL, 16) == p->cluster_id;
-    bool is_used = c.count + c.old_count > 0 || export.exists;
-    if (rc == 0 && !is_used && b->settings.timestamp)
-        is_used = objstore_oldest_stamp(b->store, &b->task.cancel) != 0;
-    if (is_own || !is_used)
-        p->use = PLACE_FREE;
-    else if (export.fingerprint == p->origin || archive_lineage_stored_index(&c, p->source_id) != 0)
-        p->use = PLACE_OF_SOURCE;
-    else
-        p->use = PLACE_FOREIGN;
-    mem_free(c.at);
-    return rc;
 }
 
 /* ---- a backup -------------------------------------------------------------------------------- */
@@ -227,7 +192,8 @@ static void exported(void *ctx, const struct backup_export_result *r)
         attempt_end(b, why[0] ? ERR_IO : 0, why);
 }
 
-/* A failure of the archive does not prevent the export, unless that may be of a newer release. */
+/* A failure of the archive does not prevent the export of the owner. An account that was set up for rqlite
+ * may have no access to the claims; then only the mark of the export protects it. */
 static void archived(void *ctx, int rc)
 {
     struct auto_backup *b = ctx;
@@ -238,7 +204,8 @@ static void archived(void *ctx, int rc)
         b->stored_index = c.newest_index;
     else
         (void)err_set(&t->error, rc, "%s", archive_error(b->archive));
-    if (rc == ERR_VERSION) {
+    const bool may_export = c.is_owner || (rc == ERR_DENIED && c.rival_id == 0);
+    if (rc == ERR_VERSION || (rc != 0 && rc != ERR_NOT_LEADER && !may_export)) {
         attempt_end(b, ERR_IO, t->error.text);
         return;
     }
@@ -246,7 +213,8 @@ static void archived(void *ctx, int rc)
         if (t->request_count > 0)
             backup_export_distrust(b->export);
         backup_export_begin(b->export,
-                            (struct backup_export_folder){rc == 0, c.snapshot_index, c.branch_id});
+                            (struct backup_export_folder){rc == 0, c.is_owner, c.parents,
+                                                          c.snapshot_index, c.branch_id});
         return;
     }
     if (rc == 0 && (c.snapshots > t->before.snapshots ||
@@ -255,7 +223,7 @@ static void archived(void *ctx, int rc)
                      env_now_ns(b->env) - t->began_ns);
     else if (rc == 0)
         b->counters.uploads_skipped++;
-    attempt_end(b, rc, t->error.text);
+    attempt_end(b, rc == ERR_DENIED ? ERR_IO : rc, t->error.text);
 }
 
 /* Segments make a snapshot unnecessary, except for an export that outlasts them. */
@@ -304,53 +272,13 @@ static void listed(void *ctx, int rc)
     check_later(b);
 }
 
-static void place_examined(void *ctx)
-{
-    struct auto_backup *b = ctx;
-
-    b->health.needs_backup = b->task.rc != 0 || b->place.use != PLACE_OF_SOURCE;
-    b->due_ns = env_now_ns(b->env) + interval_ns(b);
-    if (b->task.rc != 0) {
-        b->attempt.request_count = b->request_count;
-        attempt_end(b, ERR_IO, text_or(b->task.why.text, err_text_of(b->task.rc)));
-        return;
-    }
-    b->health.error.text[0] = '\0';
-    if (b->place.use == PLACE_FREE)
-        node_export_allow_restored(b->node);
-    else if (!is_leader(b))
-        requests_answer(b, b->request_count, ERR_NOT_LEADER, NULL);
-    check_later(b);
-}
-
-/* Until its first write, a restored cluster may be a drill. So it uploads only to a place that no other
- * cluster uses. */
-static void place_check(struct auto_backup *b, const struct node_export_position *now)
-{
-    struct node_status status;
-
-    age_set(b, 0);
-    if (b->place.term == now->term && b->request_count == 0 && env_now_ns(b->env) < b->due_ns) {
-        check_later(b);
-        return;
-    }
-    node_status_get(b->node, &status);
-    b->place = (struct backup_place){.term = now->term,
-                                     .cluster_id = now->cluster_id,
-                                     .source_id = node_catalog(b->node)->lineage.source.backup_id,
-                                     .origin = status.db.origin};
-    env_task_run(&b->task, ENV_LANE_READ, place_run, place_examined);
-}
-
 static void check(void *ctx)
 {
     struct auto_backup *b = ctx;
     const struct node_export_position now = node_export_position(b->node);
 
     b->is_waiting = false;
-    if (now.is_only_restored) {
-        place_check(b, &now);
-    } else if (!now.leads) {
+    if (!now.leads) {
         b->term = 0;
         b->health.needs_backup = false;
         age_set(b, 0);
@@ -378,6 +306,22 @@ int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
     if (b->is_waiting)
         check_later(b);
     return 0;
+}
+
+uint64_t auto_backup_rival(const struct auto_backup *b)
+{
+    return b->opened && b->node ? archive_counters(b->archive).rival_id : 0;
+}
+
+bool auto_backup_is_owner(const struct auto_backup *b)
+{
+    return b->opened && b->node && archive_counters(b->archive).is_owner;
+}
+
+void auto_backup_take_over(struct auto_backup *b, uint64_t rival_id)
+{
+    if (b->opened && b->node)
+        archive_take_over(b->archive, rival_id);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -439,12 +383,13 @@ static void opened(void *ctx)
     env_task_run(&b->task, ENV_LANE_READ, conditions_run, check);
 }
 
-int auto_backup_check_config(struct env *e, const char *path, struct err_text *why)
+int auto_backup_check_config(struct env *e, const char *path, bool creates, struct err_text *why)
 {
     struct objstore_config settings;
     struct objstore *store = NULL;
 
-    const int rc = objstore_open(e, path, OBJSTORE_BACKUP, &settings, &store, why);
+    const int rc =
+        objstore_open(e, path, creates ? OBJSTORE_BACKUP : OBJSTORE_LIST, &settings, &store, why);
     objstore_free(store);
     return rc;
 }
@@ -526,6 +471,16 @@ void auto_backup_health(const struct auto_backup *b, struct health *h)
 
     if (!b->opened || !b->node || !is_leader(b)) /* the errors of a former leader are out of date */
         return;
+    const struct archive_counters stored = archive_counters(b->archive);
+    if (stored.rival_id != 0)
+        health_raise(h, HEALTH_BACKUP_DISPUTED, NULL,
+                     "%s %s %016llx, so %s. To choose this cluster, run: rqlited recover -replace "
+                     "%016llx URL",
+                     objstore_destination(b->store),
+                     stored.is_owner ? "is also claimed by" : "belongs to",
+                     (unsigned long long)stored.rival_id,
+                     stored.is_owner ? "restores refuse" : "nothing is uploaded",
+                     (unsigned long long)stored.rival_id);
     auto_backup_counters(b, &t);
     if (b->health.error.text[0] != '\0')
         health_raise(h, HEALTH_BACKUP_FAILING, NULL, "the upload to %s has failed: %s",
@@ -549,7 +504,7 @@ void auto_backup_health(const struct auto_backup *b, struct health *h)
         (uint64_t)env_wall_ns(b->env) / ENV_S_NS > t.archive_success_s + SLACK_S)
         health_raise(h, HEALTH_BACKUP_OLD, NULL, "the log archive lacks %llu entries",
                      (unsigned long long)t.archive_lag);
-    if (archive_counters(b->archive).gaps > 0)
+    if (stored.gaps > 0)
         health_raise(h, HEALTH_BACKUP_DAMAGED, NULL,
                      "the log archive has a gap, so some moments cannot be restored");
 }

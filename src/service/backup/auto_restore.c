@@ -1,7 +1,7 @@
-/* auto_restore.c — loads a backup through the log of a new cluster (docs/decisions/0024).
+/* auto_restore.c — loads a backup through the log of a new cluster (docs/internals/identity.md).
  *
- *   new directory:  fetch ─► wait ─► leader, and no data: (fetch ─►) load ─► wait
- *   existing log:            wait ─► data exists, or no restore is pending: clean up
+ *   a new cluster:  fetch ─► wait ─► leader, and no data: (fetch ─►) load ─► wait
+ *   an existing one:         wait ─► data exists, or no restore is pending: clean up
  *
  * The log of the cluster says that a restore is pending, and every node waits until there is data.
  * So each leader repeats the restore of its predecessor. A leader without -auto-restore transfers
@@ -46,8 +46,9 @@ struct auto_restore {
     struct env *env;
     struct auto_restore_config config;
     struct node *node; /* NULL: does not exist now */
-    bool prepared;
-    bool wanted; /* this node restores the backup as leader, also if the log does not say so */
+    enum { PREPARATION_NONE, PREPARATION_REQUESTED, PREPARATION_DONE } preparation;
+    bool has_backup; /* see auto_restore_prepare */
+    bool wanted;     /* this node restores the backup as leader, also if the log does not say so */
 
     struct env_task task; /* its job owns the fields from here to `given` while it runs */
     struct restore_files files;
@@ -298,8 +299,8 @@ static void catalog_change(struct auto_restore *r, enum wire_catalog_operation o
     change_submit(r, &change);
 }
 
-/* Records the backup whose successor this cluster becomes; with only one of its databases, none.
- * Returns false if no entry is needed. */
+/* Records the order to take over the store; with only one of its databases, there is none. Returns false if
+ * no entry is needed. */
 static bool source_record(struct auto_restore *r, const struct node_status *status)
 {
     const struct wire_restore_source *known = &node_catalog(r->node)->lineage.source;
@@ -307,7 +308,7 @@ static bool source_record(struct auto_restore *r, const struct node_status *stat
     struct wire_catalog_change change = {.operation = WIRE_CATALOG_SOURCE,
                                          .name = slice_str(WIRE_DEFAULT_DATABASE)};
 
-    if (r->config.database.len == 0 && s->stored_index != 0)
+    if (r->config.takes_over && r->config.database.len == 0 && s->stored_index != 0)
         change.source =
             (struct wire_restore_source){status->cluster_id, s->target.cluster_id, s->stored_index};
     if (!db_state_awaits_restore(&status->db) || memcmp(known, &change.source, sizeof(*known)) == 0)
@@ -439,18 +440,12 @@ static void decide(void *ctx)
         db_state_awaits_restore(&status.db) || (leader && r->wanted && !has_data(r, &status));
     if (current && !pending)
         finish(r, &status);
+    else if (r->preparation == PREPARATION_REQUESTED && r->wanted)
+        fetch(r);
     else if (current && leader)
         lead(r, &status);
     else
         check_after(r, r->wanted ? CHECK_MS : RETRY_MS);
-}
-
-static void prepared(void *ctx)
-{
-    struct auto_restore *r = ctx;
-    r->prepared = true;
-    check_after(r, CHECK_MS);
-    r->config.prepared(r->config.ctx);
 }
 
 /* Lets the node serve clients. From now on, it restores only if the log says that a restore is
@@ -466,12 +461,20 @@ static void release(void *ctx)
         r->config.finished(r->config.ctx);
 }
 
+/* Returns true if a failed download lets a new cluster start without data. */
+static bool may_start_empty(const struct auto_restore *r)
+{
+    const bool is_first_start = r->config.takes_over && r->task.rc == ERR_NOT_FOUND;
+
+    return r->files.outcome == RESTORE_CANNOT_DOWNLOAD && !r->has_backup &&
+           (is_first_start || (r->files.settings.continue_on_failure && !r->config.takes_over));
+}
+
 static void fetched(void *ctx)
 {
     struct auto_restore *r = ctx;
     char took[32];
-    bool continues =
-        r->files.outcome == RESTORE_CANNOT_DOWNLOAD && r->files.settings.continue_on_failure;
+    const bool continues = may_start_empty(r);
     r->counters.downloads += r->files.outcome != RESTORE_CANNOT_DOWNLOAD && r->files.downloaded > 0;
     r->counters.download_bytes += r->files.downloaded;
     r->files.downloaded = 0;
@@ -481,20 +484,40 @@ static void fetched(void *ctx)
     } else if (r->files.outcome == RESTORE_CANNOT_DOWNLOAD) {
         r->counters.downloads_failed++;
     }
+    const bool awaits_store = r->files.outcome == RESTORE_CANNOT_DOWNLOAD && !continues &&
+                              (r->config.takes_over || r->files.settings.continue_on_failure);
+    if (awaits_store) {
+        env_warn(r->env, "rqlited", "%s, trying again", r->task.why.text);
+        check_after(r, FETCH_RETRY_MS);
+        return;
+    }
     if (r->files.outcome != RESTORE_FETCHED && !continues) {
         r->config.failed(r->config.ctx, r->task.why.text);
         return;
     }
-    if (continues) {
+    if (continues && r->config.takes_over && r->wanted)
+        env_log(r->env, "rqlited",
+                "-auto-restore: the store has no backup yet, so the cluster starts empty");
+    else if (continues)
         env_warn(r->env, "rqlited", "%s, %s", r->task.why.text,
                  r->wanted ? "continuing with node startup anyway"
                            : "trying again, because the restore has begun");
+    const bool has_begun = !r->wanted || r->preparation != PREPARATION_REQUESTED;
+    if (continues)
         release(r);
-    }
-    if (!r->prepared)
-        prepared(r);
-    else
-        check_after(r, continues ? FETCH_RETRY_MS : 0);
+    r->preparation = PREPARATION_DONE;
+    check_after(r, continues && has_begun ? FETCH_RETRY_MS : 0);
+}
+
+bool auto_restore_prepare(struct auto_restore *r, bool has_backup)
+{
+    r->has_backup |= has_backup;
+    if (r->preparation == PREPARATION_NONE)
+        r->preparation = PREPARATION_REQUESTED;
+    if (has_backup && !r->wanted) /* it has appeared since the download found none */
+        r->config.failed(r->config.ctx, "a backup has appeared in the store: start the node again");
+    return has_backup ? r->wanted && r->preparation == PREPARATION_DONE
+                      : !r->wanted || r->preparation == PREPARATION_DONE;
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -512,10 +535,7 @@ int auto_restore_start(struct env *e, const struct auto_restore_config *config,
     env_task_init(&r->task, e, r);
     *out = r;
     r->wanted = r->files.keeps_download = config->path[0] != '\0';
-    if (config->state_found || !r->wanted)
-        env_task_after(&r->task, 0, prepared);
-    else
-        fetch(r);
+    check_after(r, CHECK_MS);
     return 0;
 }
 

@@ -54,10 +54,8 @@ struct backup_source {
     uint64_t index; /* the index in mark */
     uint64_t cluster_id, term, term_start_index;
     uint64_t origin; /* see struct db_state */
-    struct wire_former former[WIRE_FORMER_MAX];
     bool vacuum;     /* as configured, unless it has failed */
     bool has_others; /* the cluster has had further databases */
-    bool alone;      /* the cluster has no other member */
     int64_t wall_ns; /* for the name of the object; 0: none */
     struct export_defect defect;
 };
@@ -118,34 +116,6 @@ static int refuse(struct backup_export *b, const char *reason)
         reason, (unsigned long long)b->stored.fingerprint);
 }
 
-/* Returns true if a backup of this cluster has entries that this leader does not have. Earlier
- * leaders have written backups of indexes before this term. A later leader has written none below
- * the index of this one. Any other index shows that the cluster was started from an older copy of
- * its directories. That is recorded, because it does not show in the next term. */
-static bool is_newer(struct backup_export *b, uint64_t index)
-{
-    const struct backup_source *s = &b->source;
-    const bool precedes_term = index < s->term_start_index;
-    bool conflict;
-
-    if (index > s->index) /* only a later leader can have written it */
-        conflict = precedes_term || s->alone;
-    else /* an earlier leader has written it, or this one */
-        conflict = !precedes_term && b->accepted_term != s->term;
-    if (conflict && index != s->index) /* else a later leader may have written it for other keys */
-        objstore_conflict_record(b->env, b->config.dir, b->stored.fingerprint);
-    return conflict || index > s->index ||
-           objstore_conflict_is_recorded(b->env, b->config.dir, b->stored.fingerprint);
-}
-
-static const struct wire_former *former_find(const struct backup_source *s, uint64_t cluster_id)
-{
-    for (size_t i = 0; i < WIRE_FORMER_MAX; i++)
-        if (archive_is_branch_of(cluster_id, s->former[i].cluster_id))
-            return &s->former[i];
-    return NULL;
-}
-
 /* A store can keep the version of an object although its bytes have changed, so the mark counts too. */
 static bool has_defect(const struct backup_export *b)
 {
@@ -153,6 +123,25 @@ static bool has_defect(const struct backup_export *b)
 
     return d->exists && (!b->stored.exists || b->stored.fingerprint == d->fingerprint ||
                          (d->fingerprint != 0 && objstore_mark_equal(&b->stored.mark, &d->mark)));
+}
+
+/* The export may be of an earlier branch of that cluster. */
+static bool is_of_former_owner(const struct backup_export *b, uint64_t branch_id)
+{
+    for (size_t i = 0; i < ARCHIVE_PARENTS_MAX; i++)
+        if (archive_is_branch_of(b->folder.parents.ids[i], branch_id))
+            return true;
+    return false;
+}
+
+/* Earlier leaders have written indexes before this term. Without a claim, only that shows a cluster that was
+ * started from older directories. */
+static bool is_newer(const struct backup_export *b, uint64_t index)
+{
+    const struct backup_source *s = &b->source;
+    const bool is_known = b->folder.is_owner || b->accepted_term == s->term;
+
+    return index > s->index || (!is_known && index >= s->term_start_index);
 }
 
 /* Returns 0 if the stored object may be replaced, else ERR_EXISTS. */
@@ -169,12 +158,15 @@ static int replacement_check(struct backup_export *b)
         return 0;
     if (cluster == 0)
         return refuse(b, "the stored backup was written by rqlite or another program");
-    bool own = archive_is_branch_of(cluster, s->cluster_id);
-    const struct wire_former *former = former_find(s, cluster);
-    if (!own && !former)
+    /* The owner of the store has also taken over the export. But if `default` was not restored, that export may be
+     * its only copy. */
+    if (cluster != strtoull(s->mark.cluster, NULL, 16) && is_of_former_owner(b, cluster) &&
+        s->origin != DB_ORIGIN_DAMAGED)
+        return 0;
+    if (!archive_is_branch_of(cluster, s->cluster_id))
         (void)err_set(&reason, ERR_EXISTS, "the stored backup belongs to another cluster, %016llx",
                       (unsigned long long)cluster);
-    else if (own ? is_newer(b, index) : index > former->last_index)
+    else if (is_newer(b, index))
         (void)err_set(&reason, ERR_EXISTS,
                       "the stored backup is newer: it has changes up to index %llu that this node "
                       "does not have",
@@ -491,18 +483,15 @@ static void source_note(struct backup_export *b)
 {
     struct node_status status;
     struct backup_source *s = &b->source;
-    const struct node_export_position position = node_export_position(b->node);
     node_status_get(b->node, &status);
     *s = (struct backup_source){.index = status.db.changed_index,
                                 .cluster_id = status.cluster_id,
                                 .term = status.term,
-                                .term_start_index = position.term_start_index,
+                                .term_start_index = node_export_position(b->node).term_start_index,
                                 .origin = status.db.origin,
-                                .alone = status.member_count == 1,
                                 .vacuum = b->settings->vacuum,
                                 .defect = b->defect,
                                 .wall_ns = b->settings->timestamp ? env_wall_ns(b->env) : 0};
-    memcpy(s->former, position.former, sizeof(s->former));
     const uint64_t first_index = node_catalog(b->node)->first_index;
     s->has_others = first_index != 0;
     const bool has_data = s->index > 0 || s->has_others; /* else there is no export */

@@ -3,6 +3,7 @@
 #ifndef RQ_BACKUP_EXPORT_H
 #define RQ_BACKUP_EXPORT_H
 
+#include <rq/archive.h>
 #include <rq/backup/export_check.h>
 #include <rq/node.h>
 #include <rq/objstore.h>
@@ -34,9 +35,11 @@ struct backup_export_config { /* all borrowed until backup_export_destroy */
 /* Returns NULL without memory. */
 struct backup_export *backup_export_create(const struct backup_export_config *config);
 
-struct backup_export_folder {           /* what the folder .archive has */
-    bool is_current;                    /* all changes of all databases */
-    uint64_t snapshot_index, branch_id; /* as in struct archive_counters */
+struct backup_export_folder { /* what the folder .archive has */
+    bool is_current;          /* all changes of all databases */
+    bool is_owner;            /* these four as in struct archive_counters */
+    struct archive_parents parents;
+    uint64_t snapshot_index, branch_id;
 };
 /* The next backup_export_begin looks at the stored object even if nothing has changed. */
 void backup_export_distrust(struct backup_export *b);

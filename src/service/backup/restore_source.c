@@ -57,6 +57,9 @@ static bool may_have_others(struct env *e, const struct archive_listing *c,
 
 static bool has_successor(const struct archive_listing *c)
 {
+    for (size_t i = 0; i < c->claims.count; i++)
+        if (c->claims.at[i].parent_id != 0 || c->claims.at[i].kind == ARCHIVE_CLAIM_RIVAL)
+            return true;
     for (size_t i = 0; i < c->count; i++)
         if (c->at[i].kind == ARCHIVE_SUCCESSOR)
             return true;
@@ -100,19 +103,6 @@ static void choose_with_export(struct env *e, const struct archive_listing *c,
         out->uses_archive = database.len == 0 && may_have_others(e, c, &export->mark, &out->target);
 }
 
-/* An unrelated cluster that may not replace the export still writes its archive. */
-static void newer_cluster_report(struct env *e, const struct archive_listing *c,
-                                 uint64_t cluster_id)
-{
-    const struct archive_object *newest = manifest_guess(c, &(struct archive_target){.ms = 0});
-
-    if (newest && newest->cluster_id != cluster_id)
-        env_warn(e, "archive",
-                 "restoring the cluster %016llx, but the newest snapshot is of %016llx: "
-                 "choose one with -restore-to latest -restore-cluster ID",
-                 (unsigned long long)cluster_id, (unsigned long long)newest->cluster_id);
-}
-
 /* An account that was set up for rqlite may only have access to the export. */
 static bool can_do_without_listing(const struct objstore_found *export, int rc)
 {
@@ -148,8 +138,6 @@ int restore_source_choose(const struct archive_access *a, const struct auto_rest
     else if (rc == 0) /* the restore from the archive repeats a refusal */
         (void)!archive_lineage_choose(&c, 0, &out->target, why);
     out->stored_index = archive_lineage_stored_index(&c, out->target.cluster_id);
-    if (rc == 0 && stamp_s == 0 && out->target.cluster_id != config->target.cluster_id)
-        newer_cluster_report(a->env, &c, out->target.cluster_id);
     if (rc == 0)
         why->text[0] = '\0';
     mem_free(c.at);

@@ -10,6 +10,7 @@
  * creates, restarts and extends a cluster. */
 #include "bootstrap_loop.h"
 
+#include <rq/node/identity.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
@@ -63,6 +64,18 @@ static void boot_wait(struct bootstrap_loop *b)
 
 /* ---- creating the cluster -------------------------------------------------------------------- */
 
+/* Other nodes count on a node that has notified them, so a notice needs this permission too. The time for
+ * the bootstrap begins when it is given, because a store can be down, or a download take hours. */
+static bool may_create(struct bootstrap_loop *b)
+{
+    if (node_cluster_id(b->node) != 0 || node_bootstrap_is_postponed(b->node))
+        return false;
+    const bool is_allowed = b->events->may_create(b->ctx);
+    if (!is_allowed && b->end_ns != 0)
+        b->end_ns = env_now_ns(b->env) + b->config.limit_ns;
+    return is_allowed;
+}
+
 static void boot_reserved(void *ctx, int rc, const char *why)
 {
     struct bootstrap_loop *b = ctx;
@@ -87,7 +100,7 @@ static int boot_gather(struct bootstrap_loop *b)
 {
     struct wire_conf initial_members;
     if (!b->config.voter || env_now_ns(b->env) < b->gather_ns ||
-        !node_bootstrap_members(b->node, &initial_members))
+        !node_bootstrap_members(b->node, &initial_members) || !may_create(b))
         return ERR_NOT_READY;
     int rc = node_bootstrap_start(b->node, RESERVATION_MS, boot_reserved, b);
     if (rc == 0)
@@ -142,7 +155,7 @@ static void boot_joined(void *ctx, int rc, const char *addr)
         return;
     }
     b->step = BOOT_NOTIFYING;
-    if (!b->config.voter || boot_visit(b, JOIN_NOTIFY, boot_notified) != 0)
+    if (!b->config.voter || !may_create(b) || boot_visit(b, JOIN_NOTIFY, boot_notified) != 0)
         boot_wait(b);
 }
 

@@ -12,6 +12,7 @@ struct boot_events {
      * is the text for the user. Called exactly once, unless bootstrap_loop_cancel is called before.
      * The object is freed. */
     void (*done)(void *ctx, int rc, const char *message);
+    bool (*may_create)(void *ctx); /* as in struct cluster_events */
     /* Create the node again with this first configuration, then call bootstrap_loop_reopened. The
      * old node may be stopped at once. */
     void (*create_cluster)(void *ctx, const struct wire_conf *initial_members);

@@ -6,7 +6,7 @@
  *   consul-kv, etcd-kv        ─► new node: discovery record. Always: the leader reports itself
  *   none of these             ─► create a cluster of one node, or continue
  *
- * Decisions are made in a separate turn, so that events are never called within cluster_start. */
+ * Decisions are made in a later turn, so that events are never called within cluster_start. */
 #include <rq/cluster.h>
 
 #include "bootstrap_loop.h"
@@ -26,8 +26,8 @@ struct cluster {
     struct cluster_config config;
     const struct cluster_events *events;
     void *ctx;
-    struct env_turn turn;
-    struct probe *probe; /* the current activity is one of these four */
+    struct env_timer timer; /* runs decide() */
+    struct probe *probe;    /* the current activity is one of these four */
     struct join *join;
     struct bootstrap_loop *boot;
     struct discovery_record *seed;
@@ -114,6 +114,12 @@ static void go_join(struct cluster *c, uint64_t delay_ns)
         cluster_failed(c, err_text_of(rc));
 }
 
+static bool may_create(void *ctx)
+{
+    const struct cluster *c = ctx;
+    return c->events->may_create(c->ctx);
+}
+
 /* ---- boot (§3.5) ----------------------------------------------------------------------------- */
 
 static void booted(void *ctx, int rc, const char *message)
@@ -152,10 +158,12 @@ static void boot_lookup(void *ctx)
 
 static void go_boot(struct cluster *c)
 {
-    static const struct boot_events listed = {.done = booted,
-                                              .create_cluster = boot_creates_cluster};
-    static const struct boot_events found_out = {
-        .done = booted, .create_cluster = boot_creates_cluster, .lookup = boot_lookup};
+    static const struct boot_events listed = {
+        .done = booted, .may_create = may_create, .create_cluster = boot_creates_cluster};
+    static const struct boot_events found_out = {.done = booted,
+                                                 .may_create = may_create,
+                                                 .create_cluster = boot_creates_cluster,
+                                                 .lookup = boot_lookup};
     const struct boot_events *events = c->disco ? &found_out : &listed;
     const struct cluster_options *o = &c->config.options;
     const struct boot_config config = {
@@ -190,8 +198,8 @@ static void record_creates_cluster(void *ctx)
 
 static void go_seed(struct cluster *c)
 {
-    static const struct discovery_record_events events = {.done = seeded,
-                                                          .create_cluster = record_creates_cluster};
+    static const struct discovery_record_events events = {
+        .done = seeded, .may_create = may_create, .create_cluster = record_creates_cluster};
     const struct cluster_options *o = &c->config.options;
     const struct discovery_record_config config = {
         .disco = c->disco,
@@ -243,7 +251,8 @@ static void go_discover(struct cluster *c, const struct node_status *status)
     } else if (status->member_count == 0) {
         env_log(c->env, "disco", "no preexisting nodes, registering with discovery service");
         go_seed(c);
-    } else if (lists_former_directory(status) || status->has_moved) {
+    } else if (lists_former_directory(status) ||
+               (node_status_self(status) && node_status_self(status)->has_moved)) {
         env_log(c->env, "disco",
                 "this node has entries, but its join is not complete: joining again");
         go_seed(c);
@@ -277,10 +286,9 @@ static void go_through_list(struct cluster *c, const struct node_status *status)
     const struct cluster_options *o = &c->config.options;
     bool alone = o->bootstrap_expect <= 0 && status->member_count == 1 && status->members[0].self;
     if (alone && status->log.recovered) {
-        env_warn(
-            c->env, "rqlited",
-            "-join has no effect: this node is the only member of a cluster that was recovered "
-            "with raft/peers.json. To join another cluster, use an empty data directory");
+        env_warn(c->env, "rqlited",
+                 "-join has no effect: this node is the only member of a recovered cluster. To "
+                 "join another cluster, use an empty data directory");
         cluster_ready(c);
         return;
     }
@@ -296,6 +304,16 @@ static void go_through_list(struct cluster *c, const struct node_status *status)
 
 static void go_alone(struct cluster *c, const struct node_status *status)
 {
+    enum { ASK_MS = 10 };
+
+    if (status->member_count == 0 && c->config.creates_alone && status->last_log_index == 0) {
+        env_timer_arm(&c->timer, ASK_MS * ENV_MS_NS); /* may_create() can stop this service */
+        if (!node_bootstrap_is_postponed(c->node) && may_create(c)) {
+            env_timer_disarm(&c->timer);
+            c->events->create_cluster(c->ctx, NULL);
+        }
+        return;
+    }
     if (status->member_count == 0) {
         cluster_failed(
             c, c->config.options.raft_non_voter
@@ -308,7 +326,7 @@ static void go_alone(struct cluster *c, const struct node_status *status)
     cluster_ready(c);
 }
 
-static void decide(struct env_turn *t)
+static void decide(struct env_timer *t)
 {
     struct cluster *c = t->ctx;
     struct node_status status;
@@ -340,8 +358,8 @@ int cluster_start(struct env *e, struct node *n, const struct cluster_config *co
     c->config = *config;
     c->events = events;
     c->ctx = ctx;
-    env_turn_init(&c->turn, e, decide, c);
-    env_turn_schedule(&c->turn);
+    env_timer_init(&c->timer, e, decide, c);
+    env_timer_arm(&c->timer, 0);
     env_turn_init(&c->finish_turn, e, finish_ran, c);
     *out = c;
     return 0;
@@ -354,6 +372,8 @@ void cluster_reopened(struct cluster *c, struct node *n)
         bootstrap_loop_reopened(c->boot, n);
     if (c->seed)
         discovery_record_reopened(c->seed, n);
+    if (!c->boot && !c->seed)
+        env_timer_arm(&c->timer, 0);
 }
 
 void cluster_status(const struct cluster *c, struct buf *out)
@@ -388,7 +408,7 @@ bool cluster_stop(struct cluster *c, const char **message)
     c->stopping = true;
     *message = c->boot ? "boot canceled" : "failed to join cluster: join operation canceled";
     c->settled = true;
-    env_turn_cancel(&c->turn);
+    env_timer_disarm(&c->timer);
     probe_cancel(c->probe);
     join_cancel(c->join);
     bootstrap_loop_cancel(c->boot);

@@ -3,6 +3,7 @@
 
 #include <rq/http.h>
 #include <rq/limits.h>
+#include <rq/node/identity.h>
 #include <rq/util/text.h>
 
 #include <stdio.h>
@@ -78,8 +79,9 @@ static void report_check(struct env_timer *t)
     uint64_t now = env_now_ns(r->env);
     env_timer_arm(t, REPORT_CHECK_MS * ENV_MS_NS);
     node_status_get(r->node, &status);
-    /* New nodes must not be led to a cluster that was created by mistake. */
-    if (status.role != RAFT_LEADER || status.conflict == NODE_CONFLICT_CLUSTER) {
+    /* New nodes must not be led to a cluster that was created by mistake, or to a copy. */
+    if (status.role != RAFT_LEADER || status.conflict == NODE_CONFLICT_CLUSTER ||
+        node_original_id(r->node) != 0) {
         r->reported_ns = 0;
         return;
     }

@@ -120,7 +120,9 @@ static void seed_claim(struct discovery_record *s)
         seed_pause_long(s);
         return;
     }
-    if (disco_write(s->config.disco, s->config.self, !s->overwrite, seed_claimed, s) != 0)
+    if (!s->events->may_create(s->ctx))
+        seed_pause(s, JOIN_PAUSE_MS);
+    else if (disco_write(s->config.disco, s->config.self, !s->overwrite, seed_claimed, s) != 0)
         seed_pause_long(s);
 }
 

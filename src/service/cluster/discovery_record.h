@@ -14,6 +14,7 @@ struct discovery_record_events {
     /* The node is a member. Called once, unless discovery_record_cancel is called before. The
      * object is freed. */
     void (*done)(void *ctx);
+    bool (*may_create)(void *ctx); /* as in struct cluster_events */
     /* The owner must create the node again as the only initial member, and then call
      * discovery_record_reopened. */
     void (*create_cluster)(void *ctx);

@@ -248,6 +248,13 @@ int log_store_hard_save(struct log_store *l, const struct raft_hard *hard)
     return log_store_hard_put(l);
 }
 
+int log_store_recovery_save(struct log_store *l, const struct raft_hard *hard, uint64_t cluster_id)
+{
+    ASSERT(cluster_id != 0);
+    l->hard.cluster_id = cluster_id;
+    return log_store_hard_save(l, hard);
+}
+
 int log_store_identity_save(struct log_store *l, uint64_t cluster_id)
 {
     if (l->poisoned)

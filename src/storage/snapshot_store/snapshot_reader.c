@@ -34,10 +34,10 @@ static struct err_text *first_damage(struct snapshot_reader *r)
 
 /* ---- open and close -------------------------------------------------------------------------- */
 
-/* A file that is lost stays NULL. */
+/* A file that is lost stays NULL. A running node may have it open too (snapshot_position_read). */
 static int file_open(struct env *e, const char *path, struct env_file **out, struct err_text *why)
 {
-    const int rc = env_file_open(e, path, ENV_FILE_READONLY, out);
+    const int rc = env_file_open(e, path, ENV_FILE_READONLY | ENV_FILE_SHARED, out);
 
     if (rc == 0 || rc == ERR_NOT_FOUND || rc == ERR_IO)
         return 0;
@@ -133,6 +133,18 @@ bool snapshot_has_version_1(struct env *e, const char *dir)
 
     snapshot_reader_close(r);
     return is_v1;
+}
+
+int snapshot_position_read(struct env *e, const char *dir, uint64_t *index, uint64_t *term)
+{
+    struct snapshot_reader *r = reader_create(e, dir);
+    struct err_text ignored;
+    const int rc = head_read(r, &ignored);
+
+    *index = r->facts.metadata.index;
+    *term = r->facts.metadata.term;
+    snapshot_reader_close(r);
+    return rc;
 }
 
 int snapshot_reader_open(struct env *e, const char *dir, const char *main_path,

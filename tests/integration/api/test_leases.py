@@ -102,6 +102,7 @@ def test_a_grant_survives_a_restart_but_no_recovery(cluster):
     assert holder.expect(RENEW, GRANTED).write() == 200
 
     node.terminate()
+    node.name = "renamed"  # else the file would change nothing
     cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{node.raft}"}])
     node.start()
     node.wait_ready()

@@ -386,18 +386,18 @@ def test_the_leader_is_killed(cluster):
 def test_not_committed_is_final_although_the_record_exists(cluster):
     leader, origin, _ = leader_first(cluster)
     db, key = Database(leader, *TABLES), {"Idempotency-Key": "k"}
-    late, resumed, without_key, unasked = (db.begin("concurrent", INSERT, node=origin) for _ in range(4))
+    late, later, resumed, without_key, unasked = (db.begin("concurrent", INSERT, node=origin) for _ in range(5))
     origin.pause()
-    for t in (late, resumed, without_key):  # the first request waits in the socket of the paused node
+    for t in (late, later, resumed, without_key):  # a request waits in each of the two connections to the paused node
         until(lambda t=t: leader.request("POST", t.path + "/commit", None, 60, headers=key).status == 409, "the outcome is known", 60)
     origin.resume()
     until(lambda: origin.request("POST", "/db/query?level=strong", ["SELECT 1"]).text.count("values"), "the node has a leader")
     resumed(OTHER)  # so that its commit needs no replay
-    for t in (resumed, late, without_key):
+    for t in (resumed, late, later, without_key):
         with pytest.raises(RolledBack):
             t.commit(headers={} if t is without_key else key)
     unasked.commit(headers={"Idempotency-Key": "other"})
-    assert db("SELECT id FROM t") == [[4]]
+    assert db("SELECT id FROM t") == [[5]]
 
 
 # ---- programs that send pages ----

@@ -183,7 +183,8 @@ def test_bring_back_a_dropped_table(cluster):
 def test_other_nodes_report_a_failing_backup(cluster):
     config = stores.config(cluster, "b", interval="100ms", type="s3", sub={
         "endpoint": "http://127.0.0.1:1", "region": "lab", "bucket": "b", "path": "db", "access_key_id": "k", "secret_access_key": "s"})
-    nodes = cluster.three(["-auto-backup", config])
+    first = cluster.start_then_add("1", ["-auto-backup", config])
+    nodes = [first, cluster.start("2", flags=[*first.flags, "-join", f"localhost:{first.raft}"])]
     leader = wait_leader(nodes)
     leader.execute("CREATE TABLE t(x)")
     follower = next(n for n in nodes if n is not leader)

@@ -44,7 +44,8 @@ def values(node):
 
 def refused(node, message):
     node.exits_with(1, message)
-    assert not [path for path in pathlib.Path(node.folder).rglob("*") if path.is_file() and path.stat().st_size > 100]
+    assert "bootstrap successful" not in node.log()
+    assert not [path for path in pathlib.Path(node.folder).iterdir() if path.is_file() and path.stat().st_size > 100]
 
 
 def archived(node):
@@ -94,7 +95,7 @@ def test_an_archive_that_began_without_encryption(cluster):
     refused(restoring(cluster, *latest, age_identity_file=key.secret), "it is not encrypted")
     node.flags = ["-auto-backup", config(cluster, age_recipients_file=key.public, **ARCHIVE)]
     node.start().wait_ready()
-    eventually(lambda: list(folder.glob("*.manifest.age")), node.tail)
+    eventually(lambda: list(folder.glob("*.manifest.age.*")), node.tail)
     stores.fill(node, VALUE)
     archived(node)
     node.kill()
@@ -102,12 +103,12 @@ def test_an_archive_that_began_without_encryption(cluster):
     refused(restoring(cluster, *latest), "it is encrypted: set age_identity_file")
 
     other = Key(cluster, "b")
-    for path in folder.glob("*.age"):
+    for path in folder.glob("*.age.v?"):
         path.write_bytes(other.encrypt(key.decrypt(path)))
-    refused(restoring(cluster, *latest, age_identity_file=key.secret), ".manifest.age: it is encrypted for another key")
+    refused(restoring(cluster, *latest, age_identity_file=key.secret), ".manifest.age.v2: it is encrypted for another key")
     assert values(restoring(cluster, *latest, age_identity_file=other.secret)) == ["before", VALUE]
-    for path in list(folder.glob("*.age")):
-        path.with_suffix("").write_bytes(other.decrypt(path))
+    for path in list(folder.glob("*.age.v?")):
+        path.with_name(path.name.replace(".age", "")).write_bytes(other.decrypt(path))
         path.unlink()
     assert values(restoring(cluster, *latest)) == ["before", VALUE]
 
@@ -127,7 +128,7 @@ def test_each_index_can_be_restored_after_changes_of_the_key(cluster):
         node.flags = []  # a periodic backup could add a snapshot of its own
         node.start().wait_ready()  # adds an entry that precedes the next snapshot
         restarted(cluster, node, key, **ARCHIVE)
-        eventually(lambda: len([*folder.glob("*.manifest"), *folder.glob("*.manifest.age")]) > number, node.tail)
+        eventually(lambda: len(list(folder.glob("*.manifest*.v?"))) > number, node.tail)
         node.execute("INSERT INTO t VALUES(?)", number)
         written.append(node.status("store.db_applied_index"))
         archived(node)
@@ -194,7 +195,7 @@ def test_the_history_names_the_segment_that_it_cannot_read(cluster):
         node.request("POST", "/snapshot?trailing_logs=1")
         return search()[0] == 0
     eventually(is_compacted, node.tail, 60)
-    assert search()[1].endswith(".log.age: it is encrypted: set age_identity_file")
+    assert search()[1].endswith(".log.age.v2: it is encrypted: set age_identity_file")
     shell = subprocess.run([program("rqlite"), "-p", str(node.http), "-e", ".commits t0"], capture_output=True, text=True, check=True)
     assert "set age_identity_file" in shell.stderr
     both = joined(a.secret, b.secret)

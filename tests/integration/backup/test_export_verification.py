@@ -84,7 +84,7 @@ def test_the_program_age_converts_every_object(cluster):
     b.node.terminate()
     old, b.key[1] = b.key[1], b.new_key("new")
     assert {name.split(".")[1] for name in b.names()} >= {"image", "manifest", "log", "end"}
-    for path in [*b.folder.glob("*.age"), export_path(b)]:
+    for path in [*b.folder.glob("*.age.v?"), export_path(b)]:
         plain = subprocess.check_output(["age", "-d", "-i", old, path])
         path.write_bytes(subprocess.check_output(["age", "-R", b.root / "new.pub"], input=plain))
     assert stores.rows_of(plain) == b.state()["default"]

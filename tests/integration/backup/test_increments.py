@@ -108,7 +108,7 @@ def test_an_export_with_a_time_is_not_restored_with_an_earlier_snapshot(cluster)
     node.kill()
     os.remove(*objects(cluster, "*.manifest") - before)
     name = max(pathlib.Path(cluster.root, "store").glob("2*_db")).name
-    cluster.node("new", flags=["-auto-restore", configure(cluster, name)]).start().exits_with(1, ".image is missing, or a clock")
+    cluster.node("new", flags=["-auto-restore", configure(cluster, name)]).start().exits_with(1, ".image.v2 is missing, or a clock")
 
 
 @BOTH_MODES
@@ -158,7 +158,7 @@ def test_the_objects_of_release_1_1_are_refused_and_stay(cluster):
     export.write_text("CREATE TABLE t(v);")
     cluster.node("b", flags=["-auto-restore", path]).start().exits_with(1, "restore them with rqlited 1.1")
     export.unlink()
-    node = cluster.start("n", flags=["-auto-backup", path])
+    node = cluster.start_then_add("n", ["-auto-backup", path])
     for value in "xy":
         write(node, "default", value)
         back_up(node)

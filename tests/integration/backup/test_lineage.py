@@ -8,6 +8,7 @@ import tempfile
 import pytest
 
 from harness import eventually
+from harness.recovery import follow_plan
 from integration.backup.test_increments import back_up
 from integration.databases.test_databases_backup import ARCHIVE, call, configure, objects, state, write
 
@@ -56,6 +57,7 @@ def test_a_copy_that_repeats_terms_and_indexes_begins_a_branch(cluster, keys):
     node.kill()
     node.flags = ["-auto-backup", path]
     node.start().wait_ready()
+    follow_plan(node, loses=True)
     index = back_up(node)
     assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)
     assert restored(cluster, path, "-restore-cluster", node.status("store.cluster_id")) == ["first", "abandoned"]
@@ -68,8 +70,9 @@ def test_a_copy_that_repeats_terms_and_indexes_begins_a_branch(cluster, keys):
 def test_a_restore_takes_the_successor(cluster, export):
     node, path = started(cluster, export=export)
     node.kill()
-    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": "n", "address": f"localhost:{node.raft}"}])
-    node.start().wait_ready()
+    node.name = "renamed"
+    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{node.raft}"}])
+    follow_plan(node.start())
     stored(node, "recovered")
     node.kill()
     new = cluster.start("new", flags=["-auto-restore", path, "-auto-backup", path])
@@ -81,19 +84,6 @@ def test_a_restore_takes_the_successor(cluster, export):
     for manifest in objects(cluster, new.status("store.cluster_id") + "*.manifest"):
         os.remove(manifest)
     assert "manifest is missing" in restored(cluster, path)
-
-
-def test_a_drill_is_not_taken_for_its_running_original(cluster):
-    node, path = started(cluster, export=False)
-    drill = cluster.start("drill", flags=["-auto-restore", path, "-auto-backup", path])
-    stored(drill, "drill")
-    back_up(node)  # although it is idle
-    error = restored(cluster, path)
-    assert all(n.status("store.cluster_id") + " ends at" in error for n in (node, drill)), error
-    stored(node, "original")
-    assert restored(cluster, path) == ["first", "original"]
-    stored(drill, "later")
-    cluster.node("new", flags=["-auto-restore", path]).start().exits_with(1, "several clusters")
 
 
 def test_only_a_current_export_replaces_a_lost_image(cluster):

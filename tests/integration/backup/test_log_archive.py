@@ -94,23 +94,20 @@ def test_restores(cluster, options, kind):
     refused("need -auto-restore", "-restore-index", "5")
     refused("could exceed", "-auto-backup", stores.config(cluster, "bad", **keys))
 
-    # The restored cluster archives to the same place. Its retention removes only its own objects.
-    second = restored(then, "-restore-to", moment, "-auto-backup", stores.config(cluster, "c", archive_retention="10ms", **keys))
-    second.execute("INSERT INTO t(v) VALUES('first write')")
-    before = archived(second)["last_index"]
-    second.execute("DELETE FROM t")
-    eventually(lambda: status(second)["ranges"][-1]["first_index"] > before, second.tail, 60)
-    assert status(second)["failures"] == 0, second.tail()
-    second.terminate()
-    node = refused("-restore-cluster", "-auto-restore", path, "-restore-index", str(before))
-    assert f"cluster {last['cluster']}: index {last['ranges'][0]['first_index']} to" in node.log(), node.tail()
-
     ports = free_ports(6)
     flags = ["-auto-restore", path, "-restore-to", "latest", "-restore-cluster", last["cluster"], "-bootstrap-expect", "3",
              "-join", ",".join(f"localhost:{port}" for port in ports[1::2])]
     for node in [cluster.node(f"n{i}", ports[2 * i:2 * i + 2], flags).start() for i in range(3)]:
         node.wait_ready()
         eventually(lambda: node.rows("SELECT name FROM sqlite_schema") and node.rows(ROWS) == model[max(model)], node.tail, 30)
+
+    # The restored cluster takes the store over, and applies its own retention.
+    second = restored(then, "-restore-to", moment, "-auto-backup", stores.config(cluster, "c", archive_retention="10ms", **keys))
+    second.execute("INSERT INTO t(v) VALUES('first write')")
+    before = archived(second)["last_index"]
+    second.execute("DELETE FROM t")
+    eventually(lambda: status(second)["ranges"][-1]["first_index"] > before, second.tail, 60)
+    assert status(second)["failures"] == 0, second.tail()
 
 
 @pytest.mark.parametrize("written", ["in a segment", "before the archive began"])
@@ -136,7 +133,7 @@ def test_restore_to_a_time_after_the_last_write(cluster, written):
 def test_an_end_marker_that_cannot_be_removed_fails_no_round(cluster):
     path = stores.config(cluster, "b", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
                          archive_snapshot_interval="1h", **store_of(cluster, "files"))
-    node, markers = cluster.start(flags=["-auto-backup", path]), f"{cluster.root}/store/db.archive/*.end"
+    node, markers = cluster.start(flags=["-auto-backup", path]), f"{cluster.root}/store/db.archive/*.end.v?"
     stores.fill(node, 1)
     eventually(lambda: glob.glob(markers), node.tail)
     node.pause()

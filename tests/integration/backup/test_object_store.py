@@ -13,6 +13,7 @@ import time
 import pytest
 
 from harness import eventually, free_ports, in_time, stores, wait_equal, wait_leader
+from harness.recovery import follow_plan
 from harness.stores import KEY, SECRET, Tokens, config, fill, gcs, minio, moto, read, rows_of, s3_client
 
 AWS_CLEAN = {name: "" for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_PROFILE", "AWS_ROLE_ARN")}
@@ -272,13 +273,13 @@ def test_a_download_continues_after_a_stop_and_a_kill(cluster):
 
 
 class Recorder(http.server.BaseHTTPRequestHandler):
-    """Stores nothing, records requests."""
+    """Stores nothing, records requests. As for an account that was set up for rqlite, listings are denied."""
     seen = []
 
     def answer(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.seen.append((self.command, self.path, dict(self.headers)))
-        self.send_response(404 if self.command == "HEAD" else 200)
+        self.send_response({"HEAD": 404, "GET": 403}.get(self.command, 200))
         self.send_header("Content-Length", "0")
         self.end_headers()
 
@@ -295,10 +296,9 @@ def test_files_requests(cluster):
     port = server.server_address[1]
     for style, host, path in ((True, f"localhost:{port}", "/nightly/a%20b/db"), (False, f"nightly.localhost:{port}", "/a%20b/db")):
         Recorder.seen.clear()
-        node = started(cluster, f"{style}", "-auto-backup", config(cluster, "b", type="s3", interval="100ms", sub={
+        node = cluster.start_then_add(f"{style}", ["-auto-backup", config(cluster, "b", type="s3", interval="100ms", sub={
             "endpoint": f"http://localhost:{port}", "force_path_style": style, "region": "lab", "bucket": "nightly", "path": "a b/db",
-            "access_key_id": KEY, "secret_access_key": SECRET}))
-        node.wait_ready()
+            "access_key_id": KEY, "secret_access_key": SECRET})])
         fill(node, 1)
         wait_count(node, "num_uploads_ok", 1)
         command, at, headers = next(r for r in Recorder.seen if r[0] == "PUT" and ".marks/" not in r[1] and ".archive/" not in r[1])
@@ -349,10 +349,7 @@ def test_moto_credentials(cluster):
         again.terminate()
     node = started(cluster, "none", "-auto-backup", config(cluster, "none", type="s3", interval="100ms", sub=sub),
                    env={**AWS_CLEAN, **nowhere, "AWS_EC2_METADATA_DISABLED": "true"})
-    node.wait_ready()
-    fill(node, 1)
-    wait_count(node, "num_uploads_fail", 1)
-    assert "no credentials for S3 were found" in node.log(), node.tail()
+    eventually(lambda: "no credentials for S3 were found" in node.log(), node.tail)
 
 
 # ---- MinIO -------------------------------------------------------------------------------------------------------------------
@@ -400,8 +397,7 @@ def test_minio(cluster):
     again.wait_ready(60)
     assert again.rows("SELECT count(*), sum(length(v)) FROM t") == rows, "restored something else"
     again.terminate()
-    wrong = started(cluster, "3", "-auto-backup", config(cluster, "w", type="s3", interval="200ms", sub=dict(sub, secret_access_key="x")))
-    wrong.wait_ready()
+    wrong = cluster.start_then_add("3", ["-auto-backup", config(cluster, "w", type="s3", interval="200ms", sub=dict(sub, secret_access_key="x"))])
     fill(wrong, 1)
     wait_count(wrong, "num_uploads_fail", 1)
     assert "SignatureDoesNotMatch" in wrong.log(), wrong.tail()
@@ -465,9 +461,9 @@ def test_backup_without_metadata_is_recognized_by_its_content(cluster, kind):
     node.kill()
     lose_metadata()
     restored = cluster.start("restored", flags=["-auto-restore", path, "-auto-backup", path])
-    other = cluster.start("other", flags=["-auto-backup", path])
+    other = cluster.start_then_add("other", ["-auto-backup", path])
     fill(other, 0)
-    eventually(lambda: "belongs to another cluster" in other.log(), other.tail)
+    eventually(lambda: "belongs to the cluster" in other.log(), other.tail)
     other.kill()
     back_up(restored, 3)
     assert len(client.list_objects_v2(Bucket="nightly", Prefix="db.marks/")["Contents"]) == 1, "old marks remain"
@@ -502,7 +498,7 @@ def test_gcs(cluster):
     fill(node, 1, 2)
     last = node.status("store.db_applied_index")
     eventually(lambda: node.status("auto_backups")["last_index"] == str(last), lambda: node.tail())
-    assert Tokens.given == 3, f"{Tokens.given} tokens for the export, the rounds and the snapshots, {Tokens.problems}"
+    assert Tokens.given == 4, f"{Tokens.given} tokens for the start, the export, the rounds and the snapshots, {Tokens.problems}"
     assert not Tokens.problems, f"{Tokens.given} tokens, {Tokens.problems}"
     node.terminate()
     node.start().wait_ready()
@@ -515,6 +511,6 @@ def test_gcs(cluster):
     again.flags += node.flags
     again.start().wait_ready()
     fill(again, 4)
+    follow_plan(again, loses=True)
     wait_count(again, "num_uploads_ok", 1)
-    fill(node, 3)
-    eventually(lambda: "belongs to another cluster" in node.log(), node.tail)
+    eventually(lambda: "this node serves no data" in node.log(), node.tail)

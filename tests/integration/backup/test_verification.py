@@ -72,8 +72,8 @@ class Backup:
     def names(self):
         if self.s3:
             return [o["Key"].split("/")[1] for o in self.s3.list_objects_v2(Bucket="nightly", Prefix="db.archive/")["Contents"]
-                    if not o["Key"].endswith(".note")]
-        return sorted(name for name in os.listdir(self.folder) if re.fullmatch(r"[-0-9a-f]+\.[a-z]+(\.age)?", name))
+                    if not o["Key"].endswith(".note") and "/owner/" not in o["Key"]]
+        return sorted(name for name in os.listdir(self.folder) if re.fullmatch(r"[-0-9a-f]+\.[a-z]+(\.age)?\.v\d", name))
 
     def get(self, name):
         return self.s3.get_object(Bucket="nightly", Key=f"db.archive/{name}")["Body"].read() if self.s3 else (self.folder / name).read_bytes()
@@ -138,7 +138,7 @@ def test_list_and_restore(cluster):
     assert b.restore("-database", "gone")[1] == {"gone": b.state(index)["gone"]}
     assert "no database" in b.restore("-database", "gone", "-restore-to", "latest")[0]["error"]
     assert "ends before the target" in b.restore("-restore-index", 1000)[0]["error"]
-    assert ".age: it is encrypted for another key" in b.tool("verify", "-identity", b.new_key("other"))["error"]
+    assert ".age.v2: it is encrypted for another key" in b.tool("verify", "-identity", b.new_key("other"))["error"]
     assert stored == {name: b.get(name) for name in b.names()}
 
 
@@ -240,7 +240,7 @@ def test_the_traffic_is_limited(cluster, server):
 def test_verify_names_the_database_of_a_damaged_image_and_the_repair(cluster):
     backup = Backup(cluster)
     backup.snapshot("a")
-    image = max(name for name in backup.names() if name.endswith(".image"))
+    image = max(name for name in backup.names() if ".image" in name)
     for content in (backup.get(image)[:-1], None):
         backup.put(image, content)
         output = backup.run("verify").stdout

@@ -277,14 +277,14 @@ def test_replica_alone_is_refused(cluster):
 
 
 def test_changed_ports(cluster):
-    """D3.5 D2.5: with -join the old record is replaced; a changed HTTP port needs no join"""
+    """D3.5 D2.5: with -join the address is updated; a changed HTTP port needs no join"""
     one, two, three = cluster.three_by_join()
     one.execute("CREATE TABLE t (n INTEGER)")
     three.terminate()
     one.execute("INSERT INTO t VALUES (1)")
     three.http, three.raft = free_ports(2)
     three.start().wait_ready()
-    assert one.counter("store.num_removed_before_joins") == 1, "the stale record was removed first"
+    assert one.counter("store.num_removed_before_joins") == 0, "it has kept its vote"
     seen = wait_members([one, two, three], 3)
     assert seen["3"]["addr"] == f"localhost:{three.raft}", f"the new address: {seen}"
     wait_equal([one, two, three])
@@ -324,14 +324,15 @@ def test_name_and_address_of_two_members(cluster):
 
 
 def test_voter_moves_to_the_address_of_a_dead_voter(cluster):
-    """§3.4: the dead voter is removed first, because the quorum needs the one that moves"""
+    """§3.4: the other voter may have moved too, so it stays a member until the operator removes it"""
     one, two, three = cluster.three_by_join()
     three.kill()
     two.kill()
     two.raft = three.raft
     two.start().wait_ready()
-    seen = wait_members([one, two], 2)
-    assert seen["2"]["addr"] == f"localhost:{three.raft}", seen
+    assert one.members()["2"]["addr"] == f"localhost:{three.raft}"
+    assert one.request("DELETE", "/remove", {"id": "3"}, 60).status == 200
+    wait_members([one, two], 2)
     one.execute("CREATE TABLE t (n INTEGER)")
 
 
@@ -363,7 +364,7 @@ def test_member_without_quorum_waits_and_names_the_guide(cluster, limit):
     two.kill()
     two.flags += limit
     two.start()
-    eventually(lambda: "Recovery by raft/peers.json" in two.log_since_start(), two.tail)
+    eventually(lambda: "rqlited recover" in two.log_since_start(), two.tail)
     assert "a quorum needs 2 of 2 voters, and 1 are connected" in two.log_since_start()
     one.start()
     two.wait_ready()

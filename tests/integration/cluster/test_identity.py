@@ -1,4 +1,4 @@
-"""Another cluster at a known address, a copy of a member, and requests that arrive late (docs/decisions/0064)."""
+"""Another cluster at a known address, a copy of a member, and requests that arrive late (docs/internals/identity.md)."""
 import contextlib
 import http.server
 import os
@@ -15,6 +15,7 @@ from harness import eventually, free_ports, librqlite, until, wait_members
 from harness import pages as page_protocol
 from harness.librqlite import urls
 from harness.mount import Mount, SqlError
+from harness.recovery import follow_plan
 from integration.databases.test_databases_backup import backed_up, call, configure, state, write
 
 ROWS = "SELECT n FROM t"
@@ -105,9 +106,7 @@ def test_a_program_moves_only_when_it_is_told_to(cluster):
 def test_a_program_follows_a_recovery(cluster):
     node = with_table(cluster.start())
     sql = connect(cluster, urls([node]))
-    node.terminate()
-    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{node.raft}"}])
-    node.start().wait_ready()
+    recover_alone(cluster, node)
     assert sql("UPDATE t SET n=2", ROWS) == [[2]]
 
 
@@ -227,12 +226,12 @@ def test_a_rename_frees_the_writer_of_a_program(cluster):
 # ---- a copy of a data directory
 
 
-def copy_is_refused(cluster, member, *flags):
+def copy_is_refused(cluster, member, *flags, text="is a copy of that of the member at"):
     copy = cluster.node(f"copy{len(cluster.nodes)}", free_ports(2), flags)
     member.pause()
     shutil.copytree(member.folder, copy.folder)
     member.resume()
-    copy.start().exits_with(1, f"is a copy of that of the member at localhost:{member.raft}")
+    copy.start().exits_with(1, f"{text} localhost:{member.raft}")
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
@@ -241,7 +240,7 @@ def test_a_copy_cannot_replace_a_running_member(cluster, role):
     member, join = nodes[role == "follower"], ["-join", f"localhost:{nodes[0].raft}"]
     before = {name: m["addr"] for name, m in wait_members(nodes, 3).items()}
     copy_is_refused(cluster, member, "-node-id", member.name, *join)
-    copy_is_refused(cluster, member, "-node-id", member.name)
+    copy_is_refused(cluster, member, "-node-id", member.name, text="but its cluster has")
     copy_is_refused(cluster, member, "-node-id", member.name, "-raft-adv-addr", f"localhost:{member.raft}")
     copy_is_refused(cluster, member, *join)
     assert {name: m["addr"] for name, m in wait_members(nodes, 3).items()} == before
@@ -256,20 +255,26 @@ def test_a_copy_of_the_only_voter_cannot_lead_its_replica(cluster):
     assert replica.status("store.raft.term") == term
 
 
-def test_a_copy_of_a_single_node_starts_only_as_a_separate_cluster(cluster):
-    """It would otherwise replace the automatic backups of the original."""
+def test_a_copy_of_a_running_node_does_not_start_with_peers_json_either(cluster):
     node = with_table(cluster.start())
     copy_is_refused(cluster, node, "-node-id", node.name)
     copy = cluster.nodes[-1]
     copy.start().exits_with(1, "is a copy")
-    cluster.write_json(f"{copy.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{copy.raft}"}])
-    copy.start().wait_ready()
-    assert copy.rows(ROWS, "linearizable") == [[1]]
+    force_alone(cluster, copy, node.name)
+    eventually(lambda: "raft/peers.json is refused" in copy.log_since_start(), copy.tail)
+    assert not copy.ready()
+
+
+def force_alone(cluster, node, name):
+    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": name, "address": f"localhost:{node.raft}"}])
+    node.start()
 
 
 def recover_alone(cluster, node):
-    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": "n", "address": f"localhost:{node.raft}"}])
-    node.start().wait_ready()
+    node.terminate()
+    node.name = "renamed"  # else the file would change nothing
+    force_alone(cluster, node, node.name)
+    follow_plan(node)
 
 
 def test_a_drill_takes_neither_the_backup_nor_the_programs(cluster):
@@ -280,15 +285,16 @@ def test_a_drill_takes_neither_the_backup_nor_the_programs(cluster):
         write(node, name, "production")
     backed_up(node)
     copy = cluster.node("copy", flags=["-node-id", "n", "-auto-backup", path])
-    node.pause()
+    node.pause()  # as if the copy could not reach it
     shutil.copytree(node.folder, copy.folder)
+    force_alone(cluster, copy, "n")
+    copy.wait_ready()
     node.resume()
-    recover_alone(cluster, copy)
     for name in "a", "default":
         write(copy, name, "drill")
     sql = connect(cluster, urls([copy, node]), cluster=node.status("store.cluster_id"))
     assert sql("SELECT v FROM t") == [["production"]]
-    eventually(lambda: "the stored backup belongs to another cluster" in copy.log(), copy.tail)
+    eventually(lambda: "so nothing is uploaded" in copy.log(), copy.tail)
     assert state(cluster.start("restored", flags=["-auto-restore", path])) == state(node)
 
 
@@ -296,7 +302,6 @@ def test_a_recovery_continues_a_backup_whose_last_change_is_a_setting(cluster):
     node = with_table(cluster.start("n", flags=["-auto-backup", configure(cluster)]))
     call(node, "PATCH", "/default", {"settings": {"foreign_keys": True}})
     backed_up(node)
-    node.terminate()
     recover_alone(cluster, node)
     node.execute("DELETE FROM t")
     eventually(lambda: node.status("auto_backups.last_index") != "0", node.tail)

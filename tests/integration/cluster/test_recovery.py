@@ -1,15 +1,14 @@
 """Tests recovery with raft/peers.json after real nodes were killed."""
-import contextlib
 import json
 import os
 import shutil
-import sqlite3
 import time
 
 import pytest
 
 from common import BOTH_MODES
 from harness import eventually, free_ports, leader_of, start_all, stores, wait_equal, wait_leader, wait_members
+from harness.recovery import follow_plan
 from harness.slowness import Disk
 
 FLAGS = ["-raft-snap", "30", "-raft-snap-int", "50ms"]
@@ -81,35 +80,32 @@ def test_addresses(cluster, flags):
         node.terminate()
 
 
-def test_new_voters_start_one_at_a_time(cluster):
-    """The file names two new nodes. The quorum needs the first one, and its join succeeds all the same."""
+def test_the_recovery_waits_for_each_listed_node_even_if_it_is_new(cluster):
+    """It could be a survivor with a new ID."""
     one = filled(cluster, [], 3)[0]
     new = cluster.node("new", flags=["-join", f"localhost:{one.raft}"])
-    force(one, [member(one.name, one.raft), member(new.name, new.raft), member("later", free_ports(1)[0])])
+    force(one, [member(n.name, n.raft) for n in (one, new)])
     one.start()
-    new.start()
-    eventually(lambda: "successfully joined" in new.log(), "the new node has joined")
-    one.execute("INSERT INTO t(v) VALUES('after')")
+    eventually(lambda: "the recovery waits for node new" in one.log(), one.tail)
+    new.start().wait_ready()
+    new.execute("INSERT INTO t(v) VALUES('after')")
 
 
 def recovered_with_new_ids(cluster):
-    """Returns the leader, a follower that has elected it, and a follower that started later."""
-    *first, late = nodes = filled(cluster, [], 3)
+    """Returns the leader and the followers."""
+    nodes = filled(cluster, [], 3)
     for node in nodes:
         node.name = f"new-{node.name}"
     for node in nodes:
         force(node, [member(n.name, n.raft) for n in nodes])
-    leader = recovered(first, 3)
-    late.start().wait_ready()
-    time.sleep(1)
-    leader.execute("INSERT INTO t(v) VALUES('all are running')")
+    leader = recovered(nodes, 3)
     wait_equal(nodes)
-    return leader, next(n for n in first if n is not leader), late
+    return leader, *(n for n in nodes if n is not leader)
 
 
 def test_members_with_new_ids_serve_linearizable_reads(cluster):
     for node in recovered_with_new_ids(cluster):
-        assert node.rows("SELECT count(*) FROM t", "linearizable") == [[5]]
+        assert node.rows("SELECT count(*) FROM t", "linearizable") == [[4]]
 
 
 def test_member_with_a_new_id_does_not_vote_after_it_has_lost_its_disk(cluster):
@@ -224,7 +220,7 @@ def test_survivors_that_are_behind_wait_for_the_others(cluster):
     for node in behind:
         node.start()
     eventually(lambda: leader_of(behind) or f"the recovery waits for node {ahead.name}" in behind[0].log(), "a leader, or the reason for none")
-    eventually(lambda: "votes of all survivors" in str(behind[0].request("GET", "/health").json()), "/health has the reason too")
+    eventually(lambda: "the recovery waits for node" in str(behind[0].request("GET", "/health").json()), "/health has the reason too")
     ahead.start().wait_ready()
     assert ahead.rows("SELECT v FROM t", "strong") == [["acknowledged"]]
     ahead.execute("INSERT INTO t(v) VALUES('after')")
@@ -417,7 +413,8 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
         for node in members:
             force(node, [member(m.name, m.raft) for m in members])
             node.start()
-        return wait_leader(members)
+        follow_plan(leader := wait_leader(members))
+        return leader
 
     nodes = cluster.three(backups)
     complete = wait_leader(nodes)
@@ -439,88 +436,3 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
     if successor is not complete:
         eventually(lambda: complete.request("DELETE", "/remove", {"id": complete.name}).status == 200, complete.tail)
     backed_up(wait_leader([successor]), [1, 2])
-
-
-@pytest.mark.parametrize("snapshot", ["at the stop", "automatic", "requested"])
-def test_drill_that_is_restarted_while_it_looks_for_the_original_stays_separate(cluster, snapshot):
-    _, copied, silent = nodes = cluster.three()
-    copied.execute("CREATE TABLE t(v)")
-    wait_equal(nodes)
-    copied.kill()
-    drill = cluster.node("drill", flags=["-raft-snap", "1", "-raft-snap-int", "50ms"] if snapshot == "automatic" else [])
-    shutil.copytree(copied.folder, drill.folder, dirs_exist_ok=True)
-    copied.start().wait_ready()
-    silent.pause()  # the copy waits for its reply
-    force(drill, [member(drill.name, drill.raft)])
-    drill.start()
-    eventually(lambda: "is now Leader" in drill.log(), drill.tail)
-    time.sleep(0.3)
-    if snapshot == "requested":
-        drill.request("POST", "/snapshot")
-    drill.terminate()
-    silent.resume()
-    drill.start().wait_ready()
-    drill.execute("INSERT INTO t VALUES(1)")
-    eventually(lambda: "this is a separate cluster" in drill.log(), drill.tail)
-    assert drill.request("POST", "/snapshot").status in (200, 204)
-
-
-def test_stop_before_the_end_of_a_recovery_leaves_a_complete_file(cluster):
-    survivor, lost, silent = nodes = cluster.three(["-on-disk"])
-    survivor.execute("CREATE TABLE t AS SELECT 1 AS v")
-    wait_equal(nodes)
-    silent.pause()  # the recovery waits for its reply
-    survivor.kill()
-    lost.kill()
-    force(survivor, [member(survivor.name, survivor.raft)])
-    survivor.start().wait_ready()
-    assert survivor.rows("SELECT v FROM t") == [[1]]
-    survivor.terminate()
-    silent.kill()
-    with contextlib.closing(sqlite3.connect(f"file:{survivor.folder}/db.sqlite?immutable=1", uri=True)) as db:
-        assert db.execute("SELECT v FROM t").fetchall() == [(1,)]
-
-
-def start_with_archive(cluster):
-    path = stores.config(cluster, "b", type="file", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
-                         archive_snapshot_interval="1h", sub={"dir": cluster.root, "name": "backup"})
-    node = cluster.start(flags=["-auto-backup", path])
-    stores.fill(node, 1)
-    return node
-
-
-def wait_archived(node):
-    index = int(node.status()["store"]["raft"]["last_log_index"])
-    eventually(lambda: node.status()["auto_backups"].get("archive", {}).get("last_index", 0) >= index, node.tail)
-
-
-def test_a_recovery_that_loses_nothing_reports_no_lost_writes(cluster):
-    node = start_with_archive(cluster)
-    for recovers in (False, True, True):  # the first restart adds an entry that is no write
-        wait_archived(node)
-        node.terminate()
-        if recovers:
-            force(node, [member(node.name, node.raft)])
-        node.start().wait_ready()
-        if recovers:
-            node.execute("CREATE TABLE IF NOT EXISTS later(v); INSERT INTO later VALUES(1)")
-    wait_archived(node)
-    assert "-restore-cluster" not in node.log()
-
-
-def test_a_repeated_recovery_reports_lost_writes(cluster):
-    leader = start_with_archive(cluster)
-    behind = cluster.start("behind", flags=[*leader.flags, "-raft-non-voter", "-join", f"localhost:{leader.raft}"])
-    wait_equal([leader, behind])
-    behind.kill()
-    leader.execute("CREATE TABLE lost(v)")
-    wait_archived(leader)
-    leader.kill()
-    behind.flags = leader.flags
-    force(behind, [member(n.name, n.raft) for n in (leader, behind)])
-    behind.start()
-    eventually(lambda: "node recovered successfully" in behind.log(), behind.tail)
-    behind.kill()
-    force(behind, [member(behind.name, behind.raft)])
-    behind.start()
-    eventually(lambda: "the archive has entries up to index" in behind.log(), behind.tail)

@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import threading
@@ -13,11 +14,13 @@ import time
 
 import pytest
 
-from harness import Client, eventually, packages, program, proxy, start_all, until, wait_equal_bytes, wait_leader
+from harness import ROOT, Client, eventually, fixtures, packages, program, proxy, start_all, until, wait_equal_bytes, wait_leader
 from harness.documents import Terminal
 from harness.mount import Mount
 
 SQLALCHEMY = ["sqlalchemy==2.0.59", "typing-extensions==4.16.0", "sqlalchemy-libsql==0.2.0", "libsql-experimental==0.0.55"]
+OLD = fixtures.numbers()["version.h CLUSTER_VERSION_MAX"]
+NEW = OLD + 1
 GUIDE = "docs/use/upgrade.md"
 
 
@@ -77,7 +80,7 @@ def check_new_formats(nodes, expected):
 def check_refused_untouched(node):
     before, node.binary = files_of(node), program("rqlited")
     node.start().exits_with(1, "release")
-    assert "cluster version 2" in node.log_since_start() or "newer release" in node.log_since_start()
+    assert f"cluster version {NEW}" in node.log_since_start() or "newer release" in node.log_since_start()
     after = files_of(node)
     assert [path for path in {*before, *after} if before.get(path) != after.get(path)] == []
 
@@ -89,23 +92,23 @@ def test_upgrade_rollback_and_confirmation(cluster):
     install(one, new)
     install(two, new)
     take_snapshots(nodes)
-    wait_refused(three, 2, "node 3 supports cluster versions 1 to 1")
+    wait_refused(three, NEW, f"node 3 supports cluster versions 1 to {OLD}")
     install(three, new)
     take_snapshots(nodes)
     check_new_formats(nodes, {"frame"})
     install(one, old)
     install(one, new)
 
-    wait_confirmed(nodes, 2)
-    wait_refused(one, 1, "cannot be lowered")
+    wait_confirmed(nodes, NEW)
+    wait_refused(one, OLD, "cannot be lowered")
     take_snapshots(nodes)
     check_new_formats(nodes, {"frame", "entry", "snapshot"})
-    eventually(lambda: [m.get("cluster_version_max") for m in one.members("?progress").values()] == [2, 2, 2], "the versions in /nodes")
-    assert one.status("store.cluster_version") == {"available": 2, "max": 2, "min": 1, "version": 2}
-    assert "\nrqlited_cluster_version 2\n" in one.request("GET", "/metrics").text
+    eventually(lambda: [m.get("cluster_version_max") for m in one.members("?progress").values()] == [NEW] * 3, "the versions in /nodes")
+    assert one.status("store.cluster_version") == {"available": NEW, "max": NEW, "min": 1, "version": NEW}
+    assert f"\nrqlited_cluster_version {NEW}\n" in one.request("GET", "/metrics").text
 
     late = cluster.node("4", flags=["-join", f"localhost:{one.raft}", "-join-attempts", "1"])
-    late.start().exits_with(1, "the cluster version is 2, but node 4 supports versions 1 to 1")
+    late.start().exits_with(1, f"the cluster version is {NEW}, but node 4 supports versions 1 to {OLD}")
     assert len(one.members()) == 3
     stop(two)
     check_refused_untouched(two)
@@ -118,19 +121,20 @@ def test_version_survives_a_crash_a_boot_and_a_recovery(cluster):
     node.execute("CREATE TABLE t(client)")
     backup = node.request("GET", "/db/backup").body
     install(node, program("rqlited_next"))
-    wait_confirmed([node], 2)
+    wait_confirmed([node], NEW)
     node.kill()  # no snapshot has the version yet
     check_refused_untouched(node)
 
+    node.name = "renamed"  # else the file would change nothing
     pathlib.Path(node.folder, "raft/peers.json").write_text(json.dumps([{"id": node.name, "address": f"localhost:{node.raft}"}]))
     install(node, program("rqlited_next"))
     assert node.send("POST", "/boot", backup, "application/octet-stream", 60).status == 200
     take_snapshots([node])
     install(node, program("rqlited_next"))
-    assert state_of(node)["version"] == 2
+    assert state_of(node)["version"] == NEW
 
 
-@pytest.mark.parametrize("second, version", [("rqlited", 1), pytest.param("rqlited_next", 2, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("second, version", [("rqlited", OLD), pytest.param("rqlited_next", NEW, marks=pytest.mark.slow)])
 def test_new_cluster_has_the_highest_common_version(cluster, second, version):
     nodes = cluster.expecting(3)
     for node, name in zip(nodes, ["rqlited_next", second, "rqlited_next"], strict=True):
@@ -141,9 +145,9 @@ def test_new_cluster_has_the_highest_common_version(cluster, second, version):
 def test_permissions_and_invalid_requests(cluster):
     node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status"]},
                                                    {"username": "operator", "password": "p", "perms": ["status", "remove"]}))
-    assert state_of(node) == {"version": 1, "available": 1, "nodes": [{"id": "1", "connected": True, "min": 1, "max": 1}]}
+    assert state_of(node) == {"version": OLD, "available": OLD, "nodes": [{"id": "1", "connected": True, "min": 1, "max": OLD}]}
     assert confirm(node, 1).status == 401
-    for version, status in ((1, 200), (2, 409), (0, 400), (2**32 + 1, 400), ("1", 400), (None, 400)):
+    for version, status in ((OLD, 200), (NEW, 409), (0, 400), (2**32 + 1, 400), ("1", 400), (None, 400)):
         assert confirm(node, version, user="operator:p").status == status
     assert node.request("POST", "/cluster-version", {"version": 1, "dry_run": True}, user="operator:p").status == 400
 
@@ -151,12 +155,16 @@ def test_permissions_and_invalid_requests(cluster):
 @pytest.mark.slow
 @pytest.mark.xdist_group("port_4001")
 def test_guide(cluster, tmp_path):
+    """The guide shows the upgrade from version 1 to 2, so both numbers are raised for these two programs."""
+    guide = tmp_path / "guide.md"
+    guide.write_text(re.sub(r'(1 to |version is (?:now )?|version |upgrade |"(?:version|available|max)": ?)([12])\b',
+                            lambda found: f"{found[1]}{int(found[2]) - 1 + OLD}", pathlib.Path(ROOT, GUIDE).read_text()))
     with Terminal(tmp_path) as terminal:
         nodes = [cluster.start(str(i + 1), (4001 + 2 * i, 4002 + 2 * i), ["-join", "localhost:4002"] if i else []) for i in range(3)]
         try:
             for node, sections in zip(nodes, [[], ["See the progress"], ["Confirm the upgrade"]], strict=True):
                 install(node, program("rqlited_next"))
-                terminal.follow(GUIDE, "Replace the program on each node", *sections)
+                terminal.follow(guide, "Replace the program on each node", *sections)
         finally:
             for node in nodes:
                 node.kill()

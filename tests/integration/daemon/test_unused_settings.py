@@ -1,4 +1,5 @@
 """A flag, or a key of a configuration file, takes effect, is refused, or is named in a warning (daemon.md §1.4)."""
+import os
 import pathlib
 import re
 
@@ -44,6 +45,7 @@ def test_keys_without_effect_are_named(cluster):
     node = cluster.node("1", flags=["-auto-backup", store, "-auto-restore", store, "-cdc-config", capture, *users, "-bootstrap-expect=1",
                                     "-disco-mode=dns", '-disco-config={"name":"n","service":"s"}'])
     node.env = {"RQLITE_DISCO_DNS_HOSTS": f"localhost:{node.raft}"}
+    os.mkdir(f"{cluster.root}/store")
     node.start().wait_ready()
     eventually(lambda: "-auto-backup" in unused_keys(node), node.tail)
     of_store = '"archiv", "archive_interval", "sub.bucket"'

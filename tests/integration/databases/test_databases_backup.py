@@ -18,7 +18,8 @@ def configure(cluster, name="db", **keys):
 
 
 def objects(cluster, pattern):
-    return {path for path in glob.glob(os.path.join(cluster.root, "store", "db.archive", pattern)) if ".note" not in path}
+    """The pattern lacks the cluster version, which ends each name."""
+    return set(glob.glob(os.path.join(cluster.root, "store", "db.archive", pattern + ".v[0-9]")))
 
 
 def databases_of(images):
@@ -102,9 +103,14 @@ def test_backup(cluster):
 
 
 def test_a_failure_is_reported_and_default_is_still_uploaded(cluster):
-    os.mkdir(os.path.join(cluster.root, "store"))
     node = cluster.start("n", flags=["-auto-backup", configure(cluster)])
-    os.mknod(os.path.join(cluster.root, "store", "db.archive"))
+    write(node, "default", "first")
+    eventually(lambda: node.status()["auto_backups"]["last_index"] != "0", node.tail, 60)  # it owns the store
+    archive = os.path.join(cluster.root, "store", "db.archive")
+    node.pause()
+    os.rename(archive, archive + ".away")
+    os.mknod(archive)
+    node.resume()
     populate(node)
     index = write(node, "default", "x")
     eventually(lambda: node.status()["auto_backups"]["last_index"] == str(index), node.tail, 60)

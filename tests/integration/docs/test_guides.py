@@ -10,12 +10,12 @@ import pytest
 
 from harness import Writers, eventually, start_all, until, wait_leader
 from harness.documents import Shell, commands_of
+from harness.recovery import plan
 from integration.databases.test_databases_backup import call, state, write
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 
 LIMIT_S = 600  # for catching up, at any size
-RECOVER = "Recovery by `raft/peers.json`"
 
 
 def commands(guide, *headings):
@@ -161,35 +161,24 @@ def test_recovery_with_the_usual_flags(site):
     one, two, three = site.start()
     site.leave_behind(three)
     one.kill()
-    two.kill()
-    site.shell.start(commands("lost-quorum", RECOVER, "Add new nodes").replace("-auto-backup backup.json", ""))
+    plan(two)
+    site.shell.start(commands("lost-quorum", "Run the printed command", "Add new nodes").replace("-auto-backup backup.json", ""))
     until(two.ready, "the recovered node is ready", 60)
     site.check_complete(two, one)
     one.execute("INSERT INTO t(number) VALUES(1)")
 
 
 def test_archive_is_newer_than_the_survivor(site):
-    end_of_log, _, list_archive = commands("lost-quorum", "Find the newest data").splitlines()
-    impossible = "rqlited -http-addr localhost:5001 -raft-addr localhost:5002 -auto-restore backup.json -restore-index 1 list 2>&1"
     one, two, three = site.start_with_archive()
     site.leave_behind(two)
     site.wait_archived()
     one.kill()
     three.kill()
-    two.start()
-    eventually(lambda: two.status("store.open") is True, two.tail)
-    cluster_id, archived = re.findall(r"cluster (\w+): index \d+ to (\d+)", site.shell.run(impossible, check=False))[-1]
-    assert re.search(rf"index \d+ to {archived}\b", site.shell.run(list_archive))
-    assert int(archived) >= int(site.shell.run(end_of_log)) + site.megabytes
+    plan(two.start())
+    assert "LOSS: the backup has entries up to index" in site.shell.run(commands("lost-quorum", "See the plan"))
     two.terminate()
     site.shell.start(commands("restore-cluster", "Start the first node"))
     site.check_complete(one)
-    site.shell.stop()
-
-    site.shell.run(commands("lost-quorum", RECOVER).splitlines()[0])  # an operator who has not compared them is told
-    two.start().wait_ready()
-    eventually(lambda: f"the archive has entries up to index {archived}," in two.log(), two.tail)
-    assert f"-restore-to latest -restore-cluster {cluster_id}" in two.log()
 
 
 @pytest.mark.slow
@@ -279,19 +268,21 @@ def test_disaster_of_a_drop(site):
 
 
 @pytest.mark.parametrize(("guide", "check", "recover", "lost"), [
-    ("lost-quorum", "Save what the survivor has", [RECOVER, "Add new nodes"], "node1 node3"),
+    ("lost-quorum", "See the plan", ["Run the printed command", "Add new nodes"], "node1 node3"),
     ("restore-cluster", "Check the backup", ["Start the first node", "Add the other nodes"], "node1 node2 node3")], ids=["quorum", "site"])
 def test_disaster_of_lost_nodes(site, guide, check, recover, lost):
     expected, (one, two, _) = before_the_disaster(site), site.nodes
     site.wait_archived()
     two.rows("SELECT 1", "linearizable")
-    two.terminate()
-    for node in site.nodes[::2]:
-        node.kill()
+    for node in site.nodes:
+        if f"node{node.name}" in lost:
+            node.kill()
+    if two.running():
+        plan(two)
     print(site.shell.run(f"rm -r {lost}\n{commands(guide, check)}"))
     site.shell.start(commands(guide, *recover))
     until(lambda: all(node.ready() for node in site.nodes), "the new nodes are ready", 120)
     assert state(one) == expected
     write(one, "shop", "again")
     check_backup = commands("disaster", "Before a disaster")
-    site.shell.run(f"{check_backup.strip()} -restore-cluster {one.status('store.cluster_id')}")
+    site.shell.run(check_backup)

@@ -150,9 +150,7 @@ def test_lost_nodes(reader, guide):
     reader.do("unalias rqlited; rqlite -e 'CREATE TABLE t AS SELECT 7' -e '.backup --now' && rqlite -p 4003 -l linearizable -e 'SELECT 1'")
     reader.signal("KILL", "-node-id 3", "-node-id 1")
     if guide == "lost-quorum":
-        reader.read(guide, "Find the newest data")
-        reader.signal("TERM", "-node-id 2")
-        reader.read(guide, "Save what the survivor has", "Recovery by `raft/peers.json`", "Add new nodes", "Check the result")
+        reader.read(guide)
     else:
         reader.signal("KILL", "-node-id 2")
         reader.read("data-directory")

@@ -96,7 +96,7 @@ def test_kinds_and_flags_change_only_with_a_cluster_version(release):
     recorded, now = json.loads((release / "numbers.json").read_text()), fixtures.numbers()
     if now[CLUSTER_VERSION] == recorded[CLUSTER_VERSION]:
         assert now == recorded, "a new kind, flag or format needs a new cluster version"
-    permanent = {name: value for name, value in recorded.items() if not re.search("MAGIC|VERSION|FORMAT_MAX|_BYTES", name)}
+    permanent = {name: value for name, value in recorded.items() if not re.search("MAGIC|VERSION|FORMAT_MAX|_BYTES|FORCED_", name)}
     assert {name: now.get(name) for name in permanent} == permanent, "a released number never changes"
 
 

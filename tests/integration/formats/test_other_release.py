@@ -67,7 +67,7 @@ def test_the_data_of_the_next_release_is_refused_from_the_confirmation_on(cluste
     back_up("before")
     tool(cluster, "backup", "restore", config, root / "before")
     check_folder(root / "before", {"default": {"rows": ["before"]}})
-    assert not list(root.glob("node/format.*"))
+    assert not (root / f"node/format.{NEXT}").exists()
 
     confirm(node)
     eventually((root / f"node/format.{NEXT}").exists, "the marker, without a further write")

@@ -12,7 +12,6 @@ import socket
 import sqlite3
 import struct
 import threading
-import time
 
 import pytest
 
@@ -351,7 +350,7 @@ class S3(Directory):
                     self.wfile.write(data if self.command == "GET" else b"")
 
             def do_GET(self):
-                if not readable:
+                if not readable or self.path != "/b/db":
                     status = 403
                 elif store.data is None:
                     status = 404
@@ -414,7 +413,8 @@ def test_backup_of_rqlite_is_replaced_only_if_the_operator_names_it(cluster):
     """O1.13"""
     for i, store in enumerate((Directory(cluster), S3(cluster))):
         store.put(database("old"), {"id": "4"})  # the index of the second write below
-        node = running(cluster.node(str(i), flags=["-auto-backup", store.config()]))
+        cluster.node(f"empty{i}", flags=["-auto-backup", store.config()]).start().exits_with(1, "has a backup")
+        node = cluster.start_then_add(str(i), ["-auto-backup", store.config()])
         stores.fill(node, "new")
         error = refusal(node)
         assert contains(error, "written by rqlite", '"replace": "'), "error"
@@ -437,10 +437,9 @@ def test_backup_of_another_cluster_stays(cluster):
     old = running(cluster.node("old", flags=["-auto-backup", store.config()]))
     stores.fill(old, 1)
     store.wait_rows(1)
-    missing = stores.config(cluster, "r", type="file", continue_on_failure=True, sub={"dir": store.folder, "name": "typo"})
-    empty = running(cluster.node("empty", flags=["-auto-backup", store.config(), "-auto-restore", missing]))
+    empty = cluster.start_then_add("empty", ["-auto-backup", store.config()])
     stores.fill(empty, "empty")
-    assert "belongs to another cluster" in refusal(empty), "after a failed download"
+    assert "belongs to the cluster" in refusal(empty), "a new cluster"
     empty.kill()
     restored = running(cluster.node("restored", flags=["-auto-restore", store.config()]))
     stores.fill(old, 2)
@@ -448,35 +447,7 @@ def test_backup_of_another_cluster_stays(cluster):
     restored.terminate()
     restored.flags += ["-auto-backup", store.config()]
     stores.fill(running(restored), "restored")
-    assert "belongs to another cluster" in refusal(restored), "restored from an earlier backup"
-    assert stores.rows_of(store.get()) == [1, 2], "backup"
-
-
-def test_restore_drill_leaves_backup_and_archive_to_the_running_cluster(cluster):
-    store = Directory(cluster)
-    file = store.config(archive=True, archive_interval="50ms", archive_retention="1h", archive_snapshot_interval="1h")
-    live = running(cluster.node("live", flags=["-auto-backup", file]))
-    stores.fill(live, 1)
-    store.wait_rows(1)
-    eventually(lambda: live.status("auto_backups")["archive"]["lag_entries"] == 0, live.tail)
-    live.terminate()
-
-    def objects():
-        return {os.path.join(at, name): stores.read(os.path.join(at, name)) for at, _, names in os.walk(store.folder) for name in names}
-    before = objects()
-    second = cluster.node("drill", flags=["-on-disk", "-auto-backup", file, "-auto-restore", file, "-auto-vacuum-int", "100ms", "-auto-optimize-int", "100ms"])
-    running(second).execute("DELETE FROM t WHERE v = 'none'")
-    eventually(lambda: "database vacuumed" in second.log(), second.tail)
-    for start in ("first", "second"):
-        eventually(lambda: second.status("auto_backups.archive").get("ranges_time"), second.tail)
-        time.sleep(0.5)  # five intervals, in which nothing may happen
-        assert sorted(name for name, _ in before.items() ^ objects().items()) == [], f"changed objects after the {start} start"
-        second.terminate()
-        running(second)
-    stores.fill(running(live), 2)
-    assert store.wait_rows(1, 2) == [1, 2], "the running cluster continues"
-    stores.fill(second, "drill")
-    assert "belongs to another cluster" in refusal(second), "a later write of the drill"
+    assert "belongs to the cluster" in refusal(restored), "restored from an earlier backup"
     assert stores.rows_of(store.get()) == [1, 2], "backup"
 
 
@@ -516,7 +487,7 @@ def test_own_backup_is_replaced_in_old_formats_and_limited_stores(cluster):
     assert store.wait_rows(1) == [1], "conditions are refused"
     assert "does not support conditional writes" in node.log(), "log"
     store = S3(cluster, readable=False)
-    node = running(cluster.node("hidden", flags=["-auto-backup", store.config("h")]))
+    node = cluster.start_then_add("hidden", ["-auto-backup", store.config("h")])
     node.execute("CREATE TABLE t AS SELECT 1 AS v")
     assert store.wait_rows(1) == [1], "the account cannot read: a new object"
     stores.fill(node, 2)
@@ -620,27 +591,10 @@ def test_node_from_an_older_copy_leaves_the_export_and_the_objects_of_the_archiv
     node.folder = copy
     for start in ("first", "second"):
         stores.fill(running(node), *range(10, 20))
-        assert "is newer" in refusal(node), f"{start} start"
-        eventually(lambda: archive()["lag_entries"] == 0, node.tail)
+        assert "belongs to another history" in refusal(node), f"{start} start"
         node.terminate()
     assert stores.rows_of(store.get()) == [1, 2, 3], "backup"
     assert {path: stores.read(path) for path in before} == before, "objects of the archive"
-
-
-def test_recovered_cluster_replaces_the_backup_unless_it_has_lost_writes(cluster):
-    store = Directory(cluster)
-    node = cluster.node("1", flags=["-auto-backup", store.config()])
-    complete, behind = node.folder, copy_and_continue(node, store)
-    node.terminate()
-    for node.folder in (behind, complete):
-        write_files(node.folder, {"raft/peers.json": json.dumps([{"id": "1", "address": f"localhost:{node.raft}"}]).encode()})
-        stores.fill(running(node), 4)
-        if node.folder == behind:
-            assert "is newer" in refusal(node), "from a node that was behind"
-            node.terminate()
-            new = cluster.node("new", flags=["-auto-restore", store.config()])
-            assert running(new).rows("SELECT v FROM t") == [[1], [4]], "a restore takes the recovered cluster"
-    assert store.wait_rows(1, 2, 3, 4) == [1, 2, 3, 4], "from a node with all writes"
 
 
 # ---- restores -------------------------------------------------------------------------------------------------------------------

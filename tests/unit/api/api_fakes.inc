@@ -382,6 +382,11 @@ bool node_health_is_unready(const struct node *n, struct err_text *why)
     (void)why;
     return false;
 }
+bool node_health_is_cut_off(const struct node *n)
+{
+    (void)n;
+    return false;
+}
 uint64_t node_health_current_index(const struct node *n)
 {
     (void)n;

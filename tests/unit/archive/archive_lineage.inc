@@ -13,11 +13,19 @@ static void cluster_restart(struct sim_disk **disks)
     run_ms(3000);
 }
 
+static void take_over_now(struct env *e, void *ctx)
+{
+    const struct member *m = ctx;
+
+    archive_take_over(m->archive, archive_counters(m->archive).rival_id);
+}
+
 static void copies_check(bool in_same_term)
 {
     struct sim_disk *copies[NODES];
 
     increments_begin(0);
+    grace_s = 3600; /* for the abandoned branch */
     increment_store();
     const int64_t shared = tenants.named[0].value;
     const uint64_t cluster_id = leader()->node->cluster_id;
@@ -31,9 +39,17 @@ static void copies_check(bool in_same_term)
     /* The copies pass the index of the archive, and begin another term, before they see the store. */
     cluster_restart(copies);
     for (int i = 0; i < 5; i++)
-        tenant_run((struct tenant_call){.database = i ? "b" : "a", .sql = "UPDATE t SET v = v + 7"});
+        tenant_run(
+            (struct tenant_call){.database = i ? "b" : "a", .sql = "UPDATE t SET v = v + 7"});
     tenants.named[0].value = shared + 7;
+    const size_t object_count = t.object_count;
     cluster_restart(NULL);
+    assert_true(host_call(leader()->host, backup_begin, leader()->archive));
+    run_ms(3000);
+    assert_int_equal(archive_counters(leader()->archive).rival_id, cluster_id);
+    assert_int_equal(t.object_count, object_count);
+    assert_int_equal(restore((struct archive_target){.cluster_id = 0}), ERR_INVALID);
+    host_post(leader()->host, 0, take_over_now, leader());
     backup_run();
     check_latest();
 
@@ -47,7 +63,7 @@ static void copies_check(bool in_same_term)
     tenants_end();
 }
 
-static void test_a_cluster_from_older_copies_begins_a_branch(void **state)
+static void test_a_cluster_from_older_copies_uploads_only_when_it_is_chosen(void **state)
 {
     copies_check(true);
     copies_check(false);

@@ -67,6 +67,7 @@ static struct {
         bool visible, delayed; /* delayed: its request has failed, and is executed later */
     } objects[OBJECTS_MAX];
     size_t object_count;
+    char claims[ARCHIVE_CLAIMS_MAX][ARCHIVE_NAME_MAX]; /* "": free */
     unsigned failure_percent;
     bool refuses_images; /* except those of `default` */
     const char *held;    /* downloads of objects with this extension wait */
@@ -157,12 +158,41 @@ static struct archive_object fields_of(const struct object *o)
     return fields;
 }
 
+/* Returns the place of this claim, or else a free one. */
+static char *claim_find(const char *name)
+{
+    for (size_t i = 0; i < ARCHIVE_CLAIMS_MAX; i++)
+        if (strcmp(t.claims[i], name) == 0)
+            return t.claims[i];
+    assert_true(name[0] != '\0');
+    return claim_find("");
+}
+
+static int claim_set(const char *name, const char *content)
+{
+    if (chance(t.failure_percent))
+        return ERR_REFUSED;
+    (void)snprintf(claim_find(name), ARCHIVE_NAME_MAX, "%s", content);
+    return chance(t.failure_percent) ? ERR_TIMEOUT : 0;
+}
+
+int objstore_archive_list_folder(struct objstore *s, const char *folder, struct objstore_visitor v,
+                                 const atomic_bool *cancel, struct err_text *why)
+{
+    for (size_t i = 0; i < ARCHIVE_CLAIMS_MAX; i++)
+        if (t.claims[i][0] != '\0')
+            v.visit(v.ctx, slice_str(t.claims[i] + strlen(folder)));
+    return 0;
+}
+
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why)
 {
     static uint8_t copies[2][1 << 22]; /* two jobs upload at the same time */
     uint8_t *copy = copies[is_of_snapshot(name)];
     size_t len;
+    if (strchr(name, '/'))
+        return claim_set(name, name);
     while (snapshots == SNAPSHOTS_WAIT && is_of_snapshot(name))
         (void)env_job_sleep((struct env *)s, 50 * ENV_MS_NS, cancel);
     if (snapshots == SNAPSHOTS_FAIL && is_of_snapshot(name))
@@ -197,6 +227,8 @@ int objstore_archive_get(struct objstore *s, const char *name, struct env_file *
 int objstore_archive_remove(struct objstore *s, const char *name, const atomic_bool *cancel,
                             struct err_text *why)
 {
+    if (strchr(name, '/'))
+        return claim_set(name, "");
     if (chance(t.failure_percent))
         return ERR_REFUSED;
     object_find(name)->visible = false;
@@ -906,7 +938,7 @@ int main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_targets),
         cmocka_unit_test(test_a_restore_reports_the_index_of_a_later_image),
-        cmocka_unit_test(test_a_cluster_from_older_copies_begins_a_branch),
+        cmocka_unit_test(test_a_cluster_from_older_copies_uploads_only_when_it_is_chosen),
         cmocka_unit_test(test_the_newest_stretches_survive_encoding),
         cmocka_unit_test(test_upgraded_nodes_with_different_snapshots_share_a_branch),
         cmocka_unit_test(test_restores_equal_the_model_after_faults),

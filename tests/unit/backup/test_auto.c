@@ -162,7 +162,7 @@ static void measure(void *ctx, struct health *h)
         auto_backup_health(t.backup, h);
 }
 
-static void restore_prepared(void *ctx)
+static void node_open(struct env *e)
 {
     struct err_text why;
     const struct node_config config = {
@@ -184,7 +184,7 @@ static void restore_prepared(void *ctx)
         .reader_count = 2,
         .reader_jobs = 1,
     };
-    assert_int_equal(node_create(ctx, &config, opened, NULL, &t.node, &why), 0);
+    assert_int_equal(node_create(e, &config, opened, NULL, &t.node, &why), 0);
     auto_restore_node(t.restore, t.node);
 }
 
@@ -205,12 +205,12 @@ static void boot(struct env *e, void *ctx)
         .path = "/r.json",
         .dir = "data",
         .state_found = state_found,
-        .prepared = restore_prepared,
         .failed = must_not_fail,
         .finished = restore_finished,
         .ctx = e,
     };
     assert_int_equal(auto_restore_start(e, &config, &t.restore), 0);
+    node_open(e);
 }
 
 /* ---- the world ------------------------------------------------------------------------------- */

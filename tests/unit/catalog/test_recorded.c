@@ -12,6 +12,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
+#include <rq/wire/identity.h>
 #include <rq/wire/lease.h>
 #include <rq/wire/pages.h>
 #include <rq/wire/replay.h>
@@ -167,6 +168,9 @@ static void body_check(enum wire_kind kind, struct slice body)
     case WIRE_SPEED:
         speed_check(body);
         break;
+    case WIRE_IDENTITY_RES:
+        ROUND_TRIP(identity, body);
+        break;
     /* These have no body, or one that their sender encodes in place. */
     case WIRE_META_REQ:
     case WIRE_BYE:
@@ -180,6 +184,9 @@ static void body_check(enum wire_kind kind, struct slice body)
     case WIRE_PAGE_RES:
     case WIRE_CATALOG_REQ:
     case WIRE_HEALTH:
+    case WIRE_IDENTITY_REQ:
+    case WIRE_DRAIN_REQ:
+    case WIRE_DRAIN_RES:
     case WIRE_KIND_MAX_:
         break;
     }

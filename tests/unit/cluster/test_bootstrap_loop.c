@@ -68,9 +68,16 @@ static void boot_found(void *ctx, const struct wire_conf *initial_members)
     node_stop(m->node, founder_stopped, m);
 }
 
+static bool may_create(void *ctx)
+{
+    (void)ctx;
+    return true;
+}
+
 static void opened(void *ctx, int rc, const char *why)
 {
-    static const struct boot_events events = {.done = boot_done, .create_cluster = boot_found};
+    static const struct boot_events events = {
+        .done = boot_done, .may_create = may_create, .create_cluster = boot_found};
     struct host_info *m = ctx;
     const struct boot_config config = {.addrs = t.addrs,
                                        .count = t.listed,

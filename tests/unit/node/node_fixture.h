@@ -282,4 +282,16 @@ static UNUSED void three_begin(void)
     start_and_join(&t.c);
 }
 
+/* The server ctx replaces its cluster by one without other members. */
+static inline void recover_alone_now(struct env *e, void *ctx)
+{
+    static struct node_recovery recovery;
+    struct node *n = ((struct server *)ctx)->node;
+
+    (void)e;
+    recovery.members.count = 0;
+    wire_conf_insert(&recovery.members, node_member(n, n->id));
+    assert_int_equal(node_recover(n, &recovery), 0);
+}
+
 #endif

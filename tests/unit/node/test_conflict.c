@@ -178,28 +178,32 @@ static void test_cluster_without_leader_stops_no_writes(void **state)
     world_destroy(t.world);
 }
 
-/* The operator forced a membership without b and c, which were lost; now they return. */
-static void test_recovered_node_accepts_writes_when_former_members_return(void **state)
+/* The operator has recovered a without b and c, which were lost; now they return. */
+static void test_former_members_that_return_stop(void **state)
 {
-    static const char peers[] = "[{\"id\":\"a\",\"address\":\"a:4002\"}]";
-
     (void)state;
     begin();
     host_crash(t.b.host, HOST_CRASH_PROCESS);
     host_crash(t.c.host, HOST_CRASH_PROCESS);
-    host_crash(t.a.host, HOST_CRASH_PROCESS);
-    sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
-    host_start(t.a.host, boot, &t.a);
+    run_ms(3000);
+    host_post(t.a.host, 0, recover_alone_now, &t.a);
     run_ms(3000);
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     host_start(t.a.host, boot, &t.a);
     host_start(t.b.host, boot, &t.b);
     host_start(t.c.host, boot, &t.c);
     run_ms(5000);
-    assert_true(was_logged("a node b at b:4002 belongs to another cluster"));
-    assert_true(was_logged("made by a recovery with raft/peers.json"));
     assert_int_equal(status_of(&t.a)->conflict, NODE_CONFLICT_NONE);
     assert_int_equal(write_to(&t.a), 0);
+
+    host_crash(t.a.host, HOST_CRASH_PROCESS);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    host_start(t.b.host, boot, &t.b);
+    run_ms(5000);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(status_of(i ? &t.b : &t.c)->conflict, NODE_CONFLICT_STOPPED);
+        assert_int_equal(write_to(i ? &t.b : &t.c), ERR_NOT_READY);
+    }
     world_destroy(t.world);
 }
 
@@ -265,8 +269,8 @@ static void test_removal_is_in_doubt_if_the_leader_steps_down(void **state)
     (void)state;
     begin();
     host_post(t.a.host, 0, remove_now, &r);
-    for (int ms = 0; ms < 1000 && node_conf(t.a.node)->count == 3; ms++)
-        run_ms(1);
+    while (node_conf(t.a.node)->count == 3)
+        assert_true(world_step(t.world) && world_now_ns(t.world) < 120 * ENV_S_NS);
     host_crash(t.b.host, HOST_CRASH_POWER);
     run_ms(3000);
     assert_int_equal(r.rc, ERR_LEADERSHIP_LOST);
@@ -311,6 +315,30 @@ static void test_node_with_an_older_copy_catches_up(void **state)
     world_destroy(t.world);
 }
 
+/* c has lost a write with its newer directory, and elects b, which never had it. */
+static void test_node_with_a_write_that_its_leader_lacks_stops(void **state)
+{
+    (void)state;
+    begin();
+    run_ms(1000);
+    struct sim_disk *copy = sim_disk_clone(host_disk(t.c.host), 7);
+    host_crash(t.b.host, HOST_CRASH_PROCESS);
+    execute("INSERT INTO t VALUES(1)");
+    world_partition_isolate(t.world, (struct host *[]){t.a.host, t.b.host, t.c.host}, 3, 0);
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    sim_disk_destroy(host_disk_swap(t.c.host, copy));
+    host_start(t.b.host, boot, &t.b);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(8000);
+    assert_int_equal(write_to(leader_of_rest()), 0);
+    world_links_heal(t.world);
+    run_ms(8000);
+    assert_int_equal(status_of(&t.a)->conflict, NODE_CONFLICT_STOPPED);
+    assert_int_equal(status_of(&t.b)->conflict, NODE_CONFLICT_NONE);
+    assert_true(was_logged("the leader lacks a committed write"));
+    world_destroy(t.world);
+}
+
 /* ---- members that are behind ----------------------------------------------------------------- */
 
 static const struct node_member_view *member_c(struct server *as_seen_by)
@@ -346,13 +374,14 @@ int main(void)
         cmocka_unit_test(test_second_cluster_is_logged_by_both_and_refuses_writes),
         cmocka_unit_test(test_second_cluster_is_kept_when_the_first_gives_the_node_up),
         cmocka_unit_test(test_cluster_without_leader_stops_no_writes),
-        cmocka_unit_test(test_recovered_node_accepts_writes_when_former_members_return),
+        cmocka_unit_test(test_former_members_that_return_stop),
         cmocka_unit_test(test_join_to_another_cluster_names_the_reason),
         cmocka_unit_test(test_removed_node_that_returns_reports_its_removal),
         cmocka_unit_test(test_running_node_reports_its_removal),
         cmocka_unit_test(test_removal_is_in_doubt_if_the_leader_steps_down),
         cmocka_unit_test(test_unknown_node_is_removed_with_a_text),
         cmocka_unit_test(test_node_with_an_older_copy_catches_up),
+        cmocka_unit_test(test_node_with_a_write_that_its_leader_lacks_stops),
         cmocka_unit_test(test_leader_reports_lagging_members),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

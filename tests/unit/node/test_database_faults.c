@@ -496,18 +496,33 @@ static void test_a_damaged_leader_tells_the_index_of_its_snapshot(void **state)
     expect_rows("one", 2);
 }
 
-/* ---- peers.json ------------------------------------------------------------------------------ */
+/* ---- recovery -------------------------------------------------------------------------------- */
 
-static void c_recover(void)
+static struct wire_identity identity;
+
+static void identity_now(struct env *e, void *ctx)
 {
-    static const char peers[] = "[{\"id\": \"c\", \"address\": \"c:4002\"}]";
+    (void)e;
+    node_identity_get(((struct server *)ctx)->node, &identity);
+}
 
+/* Restarts c alone. Returns false if its log lacks an entry that its databases contain, which is when the
+ * recovery service refuses. */
+static bool c_recover(void)
+{
     host_crash(t.c.host, HOST_CRASH_POWER);
     links_set(&t.c, false);
-    sim_disk_file_put(host_disk(t.c.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
-    t.c.may_refuse = true;
     host_start(t.c.host, boot, &t.c);
-    run_ms(5000);
+    run_ms(3000);
+    do {
+        run_ms(100);
+        assert_true(host_call(t.c.host, identity_now, &t.c));
+    } while (identity.is_incomplete);
+    if (!node_log_has(t.c.node, identity.committed))
+        return false;
+    host_post(t.c.host, 0, recover_alone_now, &t.c);
+    run_ms(3000);
+    return true;
 }
 
 static void test_a_recovery_keeps_all_databases(void **state)
@@ -516,7 +531,7 @@ static void test_a_recovery_keeps_all_databases(void **state)
     all_close();
     rows_add("one", 1);
     run_ms(200);
-    c_recover();
+    assert_true(c_recover());
     assert_int_equal(write_to(&t.c, "one", INSERT), 0);
     assert_int_equal(rows_of(&t.c, "one"), 3);
     assert_int_equal(rows_of(&t.c, "two"), 2);
@@ -535,7 +550,7 @@ static void test_a_node_is_recovered_during_its_first_transfer(void **state)
     RUN_UNTIL(t.c.open && t.c.node->counters.snapshot_receive.stored_bytes > 10000000);
     links_set(&t.c, false);
     run_ms(3000);
-    c_recover();
+    assert_true(c_recover());
     assert_int_equal(rows_of(&t.c, "one"), 1);
 }
 
@@ -548,34 +563,7 @@ static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
     RUN_UNTIL(t.c.open && record_of(&t.c, "one")->local.stored_index > t.c.node->view.last_index);
-    c_recover();
-    assert_false(t.c.open);
-    assert_non_null(strstr(t.c.why, "it was catching up"));
-
-    /* It cannot know what the others have. They wait for its vote until their file leaves it out. */
-    static const char peers[] = "[{\"id\": \"a\", \"address\": \"a:4002\"},"
-                                " {\"id\": \"b\", \"address\": \"b:4002\"},"
-                                " {\"id\": \"c\", \"address\": \"c:4002\"}]";
-    for (int i = 0; i < 3; i++)
-        sim_disk_file_put(host_disk(all[i]->host), "data/raft/peers.json", peers,
-                          sizeof(peers) - 1);
-    links_set(&t.c, true);
-    all_restart();
-    assert_false(t.c.open);
-    assert_int_equal(write_to(&t.a, "one", INSERT), ERR_NO_LEADER);
-
-    static const char others[] = "[{\"id\": \"a\", \"address\": \"a:4002\"},"
-                                 " {\"id\": \"b\", \"address\": \"b:4002\"}]";
-    sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", others, sizeof(others) - 1);
-    sim_disk_file_put(host_disk(t.b.host), "data/raft/peers.json", others, sizeof(others) - 1);
-    all_restart();
-    assert_int_equal(write_to(&t.a, "one", INSERT), 0);
-
-    host_crash(t.c.host, HOST_CRASH_POWER);
-    sim_disk_wipe(host_disk(t.c.host));
-    t.c.joined = false;
-    start_and_join(&t.c);
-    expect_rows("one", 3);
+    assert_false(c_recover());
 }
 
 /* The log of c reaches beyond the fetched catalog, but with entries that were never committed. */
@@ -615,16 +603,13 @@ static void test_a_stale_log_does_not_hide_a_fetched_catalog(void **state)
     links_set(&t.c, false);
     host_start(t.c.host, boot, &t.c);
     run_ms(3000);
-    c_recover();
-    assert_false(t.c.open);
-    assert_non_null(strstr(t.c.why, "it was catching up"));
+    assert_false(c_recover());
 
     host_crash(t.c.host, HOST_CRASH_POWER);
-    sim_disk_file_erase(host_disk(t.c.host), "data/raft/peers.json");
     links_set(&t.c, true);
     host_start(t.c.host, boot, &t.c);
     run_ms(8000);
-    c_recover();
+    assert_true(c_recover());
     assert_int_equal(write_to(&t.c, "one", INSERT), 0);
 }
 
@@ -632,7 +617,7 @@ static void test_damage_does_not_stop_a_single_node(void **state)
 {
     (void)state;
     all_close();
-    c_recover();
+    assert_true(c_recover());
     assert_int_equal(write_to(&t.c, "one", INSERT), 0);
     host_crash(t.c.host, HOST_CRASH_POWER);
     sim_disk_file_erase(host_disk(t.c.host), file_of_one(main_file()));

@@ -99,20 +99,19 @@ static void test_a_read_is_not_repeated_after_its_first_part(void **state)
     world_destroy(t.world);
 }
 
-static void test_a_ready_node_is_not_refused_by_a_leader_that_ends_its_restore(void **state)
+static void test_only_a_node_without_data_waits_for_its_restore(void **state)
 {
     struct call forwarded = {0}, direct = {0};
 
     (void)state;
     t.a.node->config.awaits_restore = true;
     submit(&forwarded, &t.b, "DELETE FROM t");
-    assert_int_equal(await(&forwarded), ERR_NOT_READY); /* before its timeout */
-    submit(&forwarded, &t.b, "DELETE FROM t");
     submit(&direct, &t.a, "DELETE FROM t");
-    assert_int_equal(await(&direct), ERR_NOT_READY);
-    run_ms(1000);
-    node_restored(t.a.node);
+    assert_int_equal(await(&direct), 0);
     assert_int_equal(await(&forwarded), 0);
+    t.a.node->default_db->apply.state.changed_index = 0;
+    submit(&forwarded, &t.b, "DELETE FROM t");
+    assert_int_equal(await(&forwarded), ERR_NOT_READY); /* before its timeout */
     world_destroy(t.world);
 }
 
@@ -187,11 +186,11 @@ static void test_a_large_http_request_avoids_a_temporary_connection(void **state
     assert_int_not_equal(permanent, peer_conn_of(t.a.node->peers, t.b.node->id));
     assert_int_equal(large_http_conn(), permanent);
 
+    const uint32_t conn_count = t.a.node->replication.conn_count;
     assert_true(host_call(t.b.host, dial_leader, &dialled));
     run_ms(1000);
-    const peer_conn temporary = peer_conns_other(t.a.node, t.b.node->id);
-    assert_int_not_equal(temporary, permanent);
-    assert_int_not_equal(large_http_conn(), temporary);
+    assert_true(t.a.node->replication.conn_count > conn_count);
+    assert_int_equal(large_http_conn(), permanent);
     world_destroy(t.world);
 }
 
@@ -201,8 +200,7 @@ int main(void)
         cmocka_unit_test_setup(test_replies_wait_for_a_full_connection, set_up),
         cmocka_unit_test_setup(test_a_large_reply_is_sent_in_several_frames, set_up),
         cmocka_unit_test_setup(test_a_read_is_not_repeated_after_its_first_part, set_up),
-        cmocka_unit_test_setup(test_a_ready_node_is_not_refused_by_a_leader_that_ends_its_restore,
-                               set_up),
+        cmocka_unit_test_setup(test_only_a_node_without_data_waits_for_its_restore, set_up),
         cmocka_unit_test_setup(test_the_busy_timeout_applies_only_to_transactions, set_up),
         cmocka_unit_test_setup(test_the_timeout_of_a_running_read_names_its_cause, set_up),
         cmocka_unit_test_setup(test_a_large_http_request_avoids_a_temporary_connection, set_up),

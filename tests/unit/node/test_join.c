@@ -20,7 +20,6 @@ static void adopted_now(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     t.b.node->cluster_id = t.a.node->cluster_id;
-    t.b.node->membership.joining = false;
     peer_conns_publish_self(t.b.node);
 }
 
@@ -53,31 +52,11 @@ static void test_wiped_member_is_added_again_after_a_truncated_addition(void **s
     joins_again();
 }
 
-/* Its own join request, like all requests for the leader, would go to its old address. */
-static void test_leader_with_a_new_address_transfers_leadership(void **state)
-{
-    (void)state;
-    memset(&t, 0, sizeof(t));
-    three_begin();
-    host_crash(t.b.host, HOST_CRASH_PROCESS);
-    execute("CREATE TABLE t(x)"); /* so that b cannot be elected */
-    host_crash(t.a.host, HOST_CRASH_PROCESS);
-    host_crash(t.c.host, HOST_CRASH_PROCESS);
-    (void)snprintf(t.a.addr, sizeof(t.a.addr), "a:4012");
-    host_start(t.a.host, boot, &t.a);
-    host_start(t.b.host, boot, &t.b);
-    run_ms(10000);
-    assert_int_equal(t.b.node->view.role, RAFT_LEADER);
-    world_destroy(t.world);
-}
-
-/* The log starts with the members of a former cluster, which are ignored. The joining node takes a
+/* The log starts with the members of a former cluster. The joining node takes a
  * snapshot, as a load would require, before it has applied any configuration of the current
  * cluster. */
 static void test_joining_node_applies_entries_from_before_a_recovery(void **state)
 {
-    static const char peers[] = "[{\"id\":\"a\",\"address\":\"a:4002\"}]";
-
     (void)state;
     memset(&t, 0, sizeof(t));
     world_begin();
@@ -96,8 +75,9 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     /* As if it had crashed before the first one was stored, so that it sends its whole log. */
     sim_disk_file_erase(host_disk(t.a.host), "data/databases/catalog.a");
     sim_disk_file_erase(host_disk(t.a.host), "data/databases/catalog.b");
-    sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
     host_start(t.a.host, boot, &t.a);
+    run_ms(3000);
+    host_post(t.a.host, 0, recover_alone_now, &t.a);
     run_ms(3000);
     assert_int_equal(t.a.node->counters.recoveries, 1);
     t.b.config.snapshot.entries = 2;
@@ -260,7 +240,6 @@ int main(void)
         cmocka_unit_test(test_a_learner_can_become_a_read_replica),
         cmocka_unit_test(test_the_first_node_creates_its_cluster_after_any_crash),
         cmocka_unit_test(test_joining_node_applies_entries_from_before_a_recovery),
-        cmocka_unit_test(test_leader_with_a_new_address_transfers_leadership),
         cmocka_unit_test(test_recovered_member_gets_a_snapshot_before_any_commit),
         cmocka_unit_test(test_members_come_from_the_log_if_a_snapshot_has_none),
     };

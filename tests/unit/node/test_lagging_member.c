@@ -167,7 +167,7 @@ static void test_a_follower_replies_while_a_snapshot_replaces_its_long_log(void 
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
     RUN_UNTIL(t.c.open && node_resets_log(t.c.node));
-    t.a.node->config.reap_voter_ms = 800;
+    t.a.node->config.reap.voter_ms = 800;
     run_ms(10000);
     assert_false(was_logged("reaped"));
     assert_in_range(t.c.node->replication.log.stat.disk_bytes, 1, 8 * 16 * 1024); /* with spares */
@@ -301,7 +301,7 @@ static void test_a_voter_is_reaped_while_a_learner_catches_up(void **state)
 
     (void)state;
     cluster_begin(3, false, NULL);
-    t.a.node->config.reap_voter_ms = 2000;
+    t.a.node->config.reap.voter_ms = 2000;
     start_a_slow_join(&d, "d");
     host_crash(t.c.host, HOST_CRASH_POWER);
     run_ms(4000);

@@ -151,33 +151,6 @@ static void test_the_status_says_why_a_write_waits(void **state)
     world_destroy(t.world);
 }
 
-/* The former voters do not answer, so the check for the former cluster lasts until its timeout. */
-static void test_the_status_shows_a_write_that_waits_after_a_recovery(void **state)
-{
-    char peers[WIRE_ADDR_MAX + 64];
-    struct call waiter = {0};
-
-    (void)state;
-    begin();
-    (void)snprintf(peers, sizeof(peers), "[{\"id\":\"a\",\"address\":\"%s\"}]",
-                   t.a.node->raft_addr);
-    links_set(&t.a, false);
-    host_crash(t.a.host, HOST_CRASH_POWER);
-    t.a.open = false;
-    sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, strlen(peers));
-    host_start(t.a.host, boot, &t.a);
-    for (int ms = 0; ms < 5000 && !leads(&t.a); ms++)
-        run_ms(1);
-    assert_true(leads(&t.a));
-    assert_string_equal(write_delay(), "none");
-    submit(&waiter, &t.a, "UPDATE u SET n = n + 1");
-    run_ms(500);
-    assert_string_equal(write_delay(), "recovery");
-    assert_int_equal(await(&waiter), 0);
-    assert_string_equal(write_delay(), "none");
-    world_destroy(t.world);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -186,7 +159,6 @@ int main(void)
         cmocka_unit_test(test_a_follower_catches_up_with_small_entries_of_many_pages),
         cmocka_unit_test(test_a_new_leader_applies_its_backlog),
         cmocka_unit_test(test_the_status_says_why_a_write_waits),
-        cmocka_unit_test(test_the_status_shows_a_write_that_waits_after_a_recovery),
         cmocka_unit_test(test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

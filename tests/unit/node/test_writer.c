@@ -96,6 +96,7 @@ static void test_other_entries_do_not_wait_for_a_long_write(void **state)
         cluster_begin(3, on_disk, NULL);
         t.statements_may_fail = true;
         links_set(&t.c, false);
+        run_ms(3000); /* so that its removal does not wait for its drain */
         submit(&long_one, &t.a,
                ENDLESS "INSERT INTO t(x) SELECT max(i) FROM (SELECT i FROM c LIMIT 7000)");
         RUN_UNTIL(is_running());

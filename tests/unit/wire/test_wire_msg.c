@@ -1,6 +1,7 @@
 /* test_wire_msg.c — bodies: round trips, every wrong length, wrong ranges, exact bytes. */
 #include "golden.h"
 #include "wire_test.h"
+#include <rq/wire/identity.h>
 
 static char golden_text[32 * 1024];
 
@@ -233,12 +234,52 @@ static void test_conf_round_trip_is_exact_to_the_padding(void **state)
     }
     note("conf, two members", &b);
     buf_truncate(&b, 0);
-    conf_made.former[0] = (struct wire_former){98, WIRE_FORMER_PENDING};
-    conf_made.former[1] = (struct wire_former){97, 5};
-    assert_int_equal(wire_conf_put(&b, &conf_made), 0);
-    assert_int_equal(wire_conf_get(buf_slice(&b), &conf_read), 0);
-    assert_memory_equal(&conf_made, &conf_read, sizeof(conf_made));
-    check_form(&b, conf_get);
+    conf_made.former[0].cluster_id = 98;
+    conf_made.former[1].cluster_id = 97;
+    conf_made.former[1].last_index = 5;
+    for (uint8_t layout = 1; layout <= 2; layout++) {
+        conf_made.former[0].is_copy = layout == 2;
+        conf_made.former[0].last_term = layout == 2 ? 3 : 0;
+        buf_truncate(&b, 0);
+        assert_int_equal(wire_conf_put(&b, &conf_made), 0);
+        assert_int_equal(buf_slice(&b).data[0], layout);
+        assert_int_equal(wire_conf_get(buf_slice(&b), &conf_read), 0);
+        assert_memory_equal(&conf_made, &conf_read, sizeof(conf_made));
+        check_form(&b, conf_get);
+    }
+    buf_fini(&b);
+}
+
+static struct wire_identity identity_read;
+
+static int identity_get(struct slice body)
+{
+    return wire_identity_get(body, &identity_read);
+}
+
+static void test_identity(void **state)
+{
+    static struct wire_identity made = {.cluster_id = 1,
+                                        .store_id = 2,
+                                        .start_id = 3,
+                                        .term = 9,
+                                        .last = {40, 8},
+                                        .committed = {30, 7},
+                                        .missing = {50, 9},
+                                        .successor_id = 4,
+                                        .is_paused = true,
+                                        .is_incomplete = true,
+                                        .name = "a"};
+    struct buf b;
+
+    (void)state;
+    conf_make();
+    made.conf = conf_made;
+    buf_init(&b, 1 << 20);
+    assert_int_equal(wire_identity_put(&b, &made), 0);
+    assert_int_equal(identity_get(buf_slice(&b)), 0);
+    assert_memory_equal(&made, &identity_read, sizeof(made));
+    check_form(&b, identity_get);
     buf_fini(&b);
 }
 
@@ -251,7 +292,7 @@ static void test_conf_refuses_wrong_order_names_and_counts(void **state)
     buf_init(&b, 1 << 20);
     buf_init(&twice, 1 << 20);
     assert_int_equal(wire_conf_put(&b, &conf_made), 0);
-    assert_int_equal(get_changed(&b, 0, 2, conf_get), ERR_VERSION); /* a newer layout */
+    assert_int_equal(get_changed(&b, 0, 3, conf_get), ERR_VERSION); /* a newer layout */
     assert_int_equal(get_changed(&b, 0, 0, conf_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 1, WIRE_FORMER_MAX + 1, conf_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 4, RAFT_NODES_MAX + 1, conf_get), ERR_PROTOCOL); /* count */
@@ -341,7 +382,7 @@ static void test_join_round_trip(void **state)
     assert_true(slice_equal(g.password, j.password));
     check_form(&b, join_get);
     assert_int_equal(get_changed(&b, 8, 2, join_get), 0);
-    assert_int_equal(get_changed(&b, 8, 4, join_get), ERR_PROTOCOL); /* no such flag */
+    assert_int_equal(get_changed(&b, 8, 8, join_get), ERR_PROTOCOL); /* no such flag */
     assert_int_equal(get_changed(&b, 0, 0, join_get), ERR_PROTOCOL); /* store id 0 */
     note("join", &b);
     buf_fini(&b);
@@ -751,6 +792,7 @@ int main(void)
         cmocka_unit_test(test_raft_visit_ends_at_its_own_failure_and_never_sees_half_a_message),
         cmocka_unit_test(test_raft_refuses_invalid_fields),
         cmocka_unit_test(test_conf_round_trip_is_exact_to_the_padding),
+        cmocka_unit_test(test_identity),
         cmocka_unit_test(test_conf_refuses_wrong_order_names_and_counts),
         cmocka_unit_test(test_conf_holds_the_greatest_cluster_with_the_longest_names),
         cmocka_unit_test(test_member_ids_never_change),

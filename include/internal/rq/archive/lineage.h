@@ -1,8 +1,11 @@
-/* lineage.h — which objects of an archive belong to a cluster, and which cluster a restore takes
- * (docs/reference/operations.md §12.7, docs/decisions/0082). It needs only the names of the objects.
+/* lineage.h — which objects of an archive belong to a cluster, which cluster owns the store, and which one
+ * a restore takes (docs/internals/identity.md). It needs only the names of the objects.
  *
  * The objects with one `cluster_id` are a branch. The first branch of a cluster has the id of the
- * cluster. If that has entries which the log of the cluster lacks, the uploads go to the next id.
+ * cluster. If another history of that cluster takes the store over, it uses the next id.
+ *
+ * Each leader stores a claim before it uploads. The newest claim names the owner.
+ *
  * All functions are pure and borrow their arguments, unless they say otherwise. */
 #ifndef RQ_ARCHIVE_LINEAGE_H
 #define RQ_ARCHIVE_LINEAGE_H
@@ -19,7 +22,7 @@ static inline bool archive_is_branch_of(uint64_t id, uint64_t cluster_id)
 
 /* A copy of what a node knows, for a job. */
 struct archive_lineage {
-    uint64_t cluster_id;
+    uint64_t cluster_id, start_id;
     uint64_t index; /* up to which `log` is known */
     struct wire_former former[WIRE_FORMER_MAX];
     struct catalog_lineage log;
@@ -33,18 +36,24 @@ void archive_lineage_get(const struct node *n, struct archive_lineage *out); /* 
 uint64_t archive_lineage_branch(const struct archive_listing *c, const struct archive_lineage *l);
 /* Returns the highest index that a branch has stored; 0: it has no data. */
 uint64_t archive_lineage_stored_index(const struct archive_listing *c, uint64_t id);
-
-/* Returns the next ARCHIVE_SUCCESSOR that l->branch_id must store before anything else; `last` is 0 if
- * there is none. continues: its previous upload was such a marker. */
-struct archive_object archive_lineage_next_marker(const struct archive_listing *c,
-                                                  const struct archive_lineage *l, bool continues);
-/* Returns true if l->branch_id must store a manifest although no data has changed: to show that it runs
- * beside its successor, or because the stretch of its newest object will leave the catalog. */
+/* Returns true if l->branch_id must store a manifest although no data has changed, because the stretch of
+ * its newest object will leave the catalog. */
 bool archive_lineage_needs_manifest(const struct archive_listing *c,
                                     const struct archive_lineage *l);
 
+/* Returns the claim of the owner, in `claims`; NULL: there is none. */
+const struct archive_claim *archive_claims_owner(const struct archive_claims *claims);
+/* Returns a branch that disputes the store with its owner; 0: none. */
+uint64_t archive_owner_rival(const struct archive_listing *c);
+/* Returns another cluster by which the operator has replaced this one; 0: none. */
+uint64_t archive_owner_successor(const struct archive_claims *claims, uint64_t cluster_id);
+/* Read the members that a claim names. It uses the file a->download_path. Returns 0, ERR_CORRUPT, or an
+ * error of the store or of files, with `why`. run() */
+int archive_claim_read(const struct archive_access *a, const struct archive_claim *claim,
+                       struct wire_conf *out, struct err_text *why) MUST_USE;
+
 /* Set target->cluster_id, unless it is set or the archive is empty.
- *   export_id  the cluster of the export, which decides between unrelated clusters; 0: unknown
+ *   export_id  the cluster of the export, which decides in an archive without claims; 0: unknown
  *   returns    0; ERR_INVALID: the operator must choose, and why lists the choices */
 int archive_lineage_choose(const struct archive_listing *c, uint64_t export_id,
                            struct archive_target *target, struct err_text *why) MUST_USE;

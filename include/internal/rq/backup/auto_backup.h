@@ -1,8 +1,8 @@
 /* auto_backup.h — automatic backups (-auto-backup; docs/reference/operations.md §1). LOOP thread.
  *
  * The daemon starts the service on every node once a restore is no longer pending, but only the
- * leader uploads. It updates the archive (rq/archive.h), and then the export of `default`. The export
- * replaces one that is newer, or of an unrelated cluster, only if the operator has allowed that.
+ * leader uploads, and only if its cluster owns the store. It updates the archive (rq/archive.h), and then
+ * the export of `default`.
  * A failed upload is reported and repeated at the next interval; it does not stop the node.
  * auto_backup.c shows the schedule. */
 #ifndef RQ_BACKUP_AUTO_BACKUP_H
@@ -23,8 +23,10 @@ struct auto_backup_config {
 };
 
 /* Checks that the configuration file at path is usable, without a request to its store. It blocks,
- * so call it in a job. Returns 0, or an error of objstore_open with a text. The directory of a store of the type `file` is created. */
-int auto_backup_check_config(struct env *e, const char *path, struct err_text *why) MUST_USE;
+ * so call it in a job. Returns 0, or an error of objstore_open with a text.
+ * creates: the directory of a store of the type `file` is created, and must be writable. */
+int auto_backup_check_config(struct env *e, const char *path, bool creates,
+                             struct err_text *why) MUST_USE;
 
 /* Reads the configuration, then uploads backups of n until auto_backup_stop. n is borrowed until
  * then. Jobs run in the READ lane. Returns 0, or ERR_NOMEM if nothing was
@@ -39,6 +41,13 @@ void auto_backup_destroy(struct auto_backup *b); /* may be NULL */
 /* As api_history.back_up. Errors: ERR_BUSY, ERR_NOT_READY. */
 int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
                     struct err_text *why) MUST_USE;
+
+/* On the leader: returns the branch that owns the store instead of this cluster, or disputes it; 0: none. */
+uint64_t auto_backup_rival(const struct auto_backup *b);
+/* Returns true if this node leads, and has found its claim to be the newest. */
+bool auto_backup_is_owner(const struct auto_backup *b);
+/* The next backup takes the store over from that branch. */
+void auto_backup_take_over(struct auto_backup *b, uint64_t rival_id);
 
 /* Writes the object `auto_backups` of /status. */
 void auto_backup_status(const struct auto_backup *b, struct buf *out);

@@ -6,7 +6,7 @@
  * data that the cluster already has. If the leader fails meanwhile, the next one repeats the
  * restore.
  *
- *   downloading ─prepared()─► waiting, or loading as the leader ─► finished() or failed() */
+ *   (auto_restore_prepare: downloading ─►) waiting, or loading as the leader ─► finished() or failed() */
 #ifndef RQ_BACKUP_AUTO_RESTORE_H
 #define RQ_BACKUP_AUTO_RESTORE_H
 
@@ -20,14 +20,13 @@ struct auto_restore_config {
      * cannot restore; as leader of a cluster that waits for a restore it transfers leadership. */
     const char *path;
     const char *dir;  /* data directory */
-    bool state_found; /* the directory contains a log: download only if the log has no data */
+    bool state_found; /* the directory contains a log */
+    /* -auto-backup names the same place. The restored cluster then takes that store over, and an empty
+     * store is no error. */
+    bool takes_over;
     struct archive_target target; /* NONE: the newest moment, or the export */
     struct slice database;        /* borrowed; not empty: restore only this one, as `default` */
-    /* The node can be created now. Called once, never within a call of this module, unless failed()
-     * is called before. */
-    void (*prepared)(void *ctx);
-    /* The node must not start, or continue, without the backup. Called at most once, never within a
-     * call of this module. */
+    /* The node must not start, or continue, without the backup. */
     void (*failed)(void *ctx, const char *why);
     /* The restore is complete or not necessary, or the node continues after a failed download;
      * node_restored was called. Called once if there is a path, never within a call of this module.
@@ -36,12 +35,15 @@ struct auto_restore_config {
     void *ctx;
 };
 
-/* Downloads the backup if the directory is new. Returns 0, or ERR_NOMEM if nothing was started. */
+/* Returns 0, or ERR_NOMEM if nothing was started. */
 int auto_restore_start(struct env *e, const struct auto_restore_config *config,
                        struct auto_restore **out) MUST_USE;
 /* Sets the node that was created with awaits_restore. Call it again if the node is created again.
  * NULL: the node may stop. n: borrowed. */
 void auto_restore_node(struct auto_restore *r, struct node *n);
+/* This node is about to create a cluster. Starts the download, and returns true once it has ended well, or
+ * is not needed. has_backup: the store is known to have one, so the node must not start without it. */
+bool auto_restore_prepare(struct auto_restore *r, bool has_backup);
 bool auto_restore_is_finished(const struct auto_restore *r);
 /* Stops the restore. If there is a node, first call auto_restore_node(r, NULL). stopped() is called
  * once, in a later turn, when no job is running; then call auto_restore_destroy. */

@@ -19,11 +19,9 @@ struct node_idle {
 };
 
 struct node_export_position {
-    /* The node is leader, has committed an entry of its term, and does not wait
-     * for a restore. After a restore, a client has changed data: until then the cluster may be a
-     * test, and must leave the store to the cluster that wrote the backup. */
-    bool leads;
-    bool is_only_restored; /* `leads` is false only because no client has changed data */
+    bool leads; /* it is leader, has committed an entry of its term, and awaits no restore */
+    uint64_t start_id;
+    uint64_t conf_index; /* of the latest configuration */
     uint64_t cluster_id, term;
     struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
     uint64_t term_start_index;                  /* leader: the first entry of its term */
@@ -34,8 +32,8 @@ struct node_export_position {
 struct node_export_position node_export_position(const struct node *n);
 /* After a position with `leads` and this term: returns true if that still holds. It is cheaper. */
 bool node_export_leads(const struct node *n, uint64_t term);
-/* The store has no backup of another cluster, so `leads` need not wait for a change after a restore. */
-void node_export_allow_restored(struct node *n);
+/* With `leads`: copies the latest configuration. */
+void node_export_members(const struct node *n, struct wire_conf *out);
 /* Returns true if a quorum has confirmed this leader after since_ns (env_now_ns), as for a linearizable
  * read (thesis §6.4). Otherwise it asks for that: call it again later. If no write is in progress, the
  * confirmation also renews `idle`. */

@@ -15,6 +15,9 @@ void node_health(const struct node *n, bool only_own, struct health_list *out);
 bool node_health_is_unready(const struct node *n, struct err_text *why);
 /* Returns true, and the reason, if this node should not even get reads of its own copy. */
 bool node_health_cannot_read(const struct node *n, struct err_text *why);
+/* Returns true if this node may get no new entries: it is not ready, or has had no leader for longer than an
+ * election takes. */
+bool node_health_is_cut_off(const struct node *n);
 /* Returns the index up to which the node counts as current. That is its applied index, but without
  * the databases other than `default` that are behind only because of their own work. */
 uint64_t node_health_current_index(const struct node *n);

@@ -19,6 +19,11 @@ void snapshot_reader_close(struct snapshot_reader *r); /* r may be NULL */
  * cannot be read. It does not open the main file, so it is safe beside a running node. */
 bool snapshot_has_version_1(struct env *e, const char *dir);
 
+/* Reads the last entry of the snapshot in dir, as safely; zeros: it has none. Returns 0 or an error of
+ * snapshot_reader_open. */
+int snapshot_position_read(struct env *e, const char *dir, uint64_t *index,
+                           uint64_t *term) MUST_USE;
+
 struct snapshot_reader_facts {
     struct snapshot_metadata metadata;
     bool has_bad_record; /* one of the two copies is invalid */

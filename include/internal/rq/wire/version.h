@@ -13,7 +13,8 @@
 enum {
     CLUSTER_VERSION_FIRST = 1, /* the formats of release 1.2 */
     CLUSTER_VERSION_MIN = 1,
-    CLUSTER_VERSION_MAX = 1,
+    CLUSTER_VERSION_1_3 = 2, /* the formats of release 1.3; they may change until it is made */
+    CLUSTER_VERSION_MAX = 2,
 };
 
 /* WIRE_HELLO has the supported range as versions of the protocol between nodes. Those are higher by

@@ -5,10 +5,11 @@
  *   archive_snapshot.c   archive_plan.c       images and their manifest; the objects for a target
  *   archive_retention.c  archive_reader.c     what is removed; single segments, for the history
  *   archive_summary.c                         what the store has, for the uploader and /status
+ *   archive_owner.c                           whether a leader may upload
  *   archive_lineage.c                         the branch of a node, and of a restore
  *   archive_upload.c     archive_read.c       one object to the store, and from it
  *   archive_listing.c    archive_db.c         chains and ranges; a database that entries change
- *   archive_name.c  archive_file.c  archive_entry.c  archive_target.c    formats */
+ *   archive_name.c  archive_claim.c  archive_file.c  archive_entry.c  archive_target.c    formats */
 #ifndef RQ_ARCHIVE_INT_H
 #define RQ_ARCHIVE_INT_H
 
@@ -59,6 +60,53 @@ static inline bool archive_keys_equal(const struct archive_object *a,
 {
     return a->keys == b->keys && a->encrypted == b->encrypted;
 }
+
+/* ---- archive_claim.c: run() ------------------------------------------------------------------ */
+
+/* Replace the content of out. These three return 0, or an error of the store with `why`. */
+int archive_claims_read(struct archive_claims *out, struct objstore *s, const atomic_bool *cancel,
+                        struct err_text *why) MUST_USE;
+/* members: copied into its content. It uses the file a->download_path. */
+int archive_claim_store(const struct archive_access *a, const struct archive_claim *claim,
+                        const struct wire_conf *members, struct err_text *why) MUST_USE;
+/* Returns the oldest claim of an owner in the present epoch. The store must have an owner. */
+const struct archive_claim *archive_claims_first_of_epoch(const struct archive_claims *claims);
+struct archive_parents archive_claims_parents(const struct archive_claims *claims);
+int archive_claim_remove(const struct archive_access *a, const struct archive_claim *claim,
+                         struct err_text *why) MUST_USE;
+
+/* ---- archive_lineage.c, archive_owner.c: pure ------------------------------------------------ */
+
+/* Returns true if a leader of this history has stored the claim. Without l->term, only its cluster is
+ * compared. */
+bool archive_lineage_has_claim(const struct archive_lineage *l, const struct archive_claim *claim);
+/* Returns an id for a branch of this cluster that no object and no claim has. */
+uint64_t archive_lineage_unused(const struct archive_listing *c, uint64_t cluster_id);
+/* Returns the branch that a restore of the newest moment takes if no rival objects; 0: none, or several. */
+uint64_t archive_lineage_current(const struct archive_listing *c, uint64_t export_id);
+
+struct archive_claimant { /* what a confirmed leader knows besides its lineage */
+    uint32_t version;     /* of its cluster */
+    uint64_t last_change; /* of any database; 0: it has no data */
+    uint64_t conf_index;
+    uint64_t
+        ordered_id; /* the rival from which the operator has told it to take the store; 0: none */
+    uint64_t now_ms;
+};
+struct archive_decision {
+    enum {
+        ARCHIVE_UPLOADS,
+        ARCHIVE_YIELDS,   /* rival_id owns the store */
+        ARCHIVE_REPLACED, /* by rival_id: the cluster must stop */
+    } verdict;
+    uint64_t rival_id;
+    struct archive_claim
+        claim; /* must be stored first, and the store listed again; epoch 0: none */
+};
+/* l: with term and branch_id. The listing precedes the confirmation of the leader. */
+struct archive_decision archive_owner_decide(const struct archive_listing *c,
+                                             const struct archive_lineage *l,
+                                             const struct archive_claimant *self);
 
 /* ---- archive_listing.c ----------------------------------------------------------------------- */
 
@@ -118,9 +166,6 @@ struct archive_summary {
 void archive_summary_make(struct archive_summary *s, const struct archive_listing *c, uint64_t id,
                           const struct objstore_config *settings);
 bool archive_has_other_keys(const struct objstore_config *settings, const struct archive_object *o);
-/* Logs a warning if a recovery from a node that was behind has lost writes that the archive has. */
-void archive_summary_warn_of_recovery(struct env *e, const struct archive_listing *c,
-                                      const struct wire_former *former);
 /* Writes the object of archive_status. error: "" for none. */
 void archive_summary_write(const struct archive_summary *s, const struct archive_counters *c,
                            uint64_t cluster_id, const char *error, struct json_writer *w);
@@ -138,6 +183,7 @@ struct archive_retention {
     uint64_t cluster_id;
     uint64_t now_ms;    /* the true time is not earlier; 0: unknown */
     bool is_store_full; /* so neither segments nor an end marker can be stored first */
+    bool has_rival;     /* it may need the objects of a former owner */
     uint64_t stamp_ms;  /* with `timestamp`: of the oldest export; 0: unknown */
     /* Result: some manifests are removed only after an end marker has this kept_base. */
     uint64_t kept_base;
@@ -149,6 +195,12 @@ struct archive_retention {
 int archive_retention_apply(struct archive_retention *r, const struct objstore_config *settings,
                             const struct archive_access *a, struct archive_listing *c, bool *more,
                             struct err_text *why) MUST_USE;
+/* The same for outdated claims, and for the whole branch of a former owner, once the retention period has
+ * passed since the takeover. */
+int archive_retention_of_owners(const struct archive_retention *r,
+                                const struct objstore_config *settings,
+                                const struct archive_access *a, struct archive_listing *c,
+                                bool *more, struct err_text *why) MUST_USE;
 
 /* ---- archive_read.c: run() ------------------------------------------------------------------- */
 

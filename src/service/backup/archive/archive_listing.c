@@ -328,6 +328,8 @@ int archive_listing_read(struct archive_listing *c, struct objstore *s, const at
                       objstore_destination(s));
     if (rc == 0)
         rc = c->failed;
+    if (rc == 0) /* last, because an owner stores its claim before its objects */
+        rc = archive_claims_read(&c->claims, s, cancel, why);
     if (rc != 0)
         c->count = 0;
     if (c->count > 0)

@@ -149,6 +149,16 @@ static void object_remove(struct removal *x, const struct archive_object *o)
         *fate_of(x, o) = REMOVED;
 }
 
+static int removal_end(struct removal *x)
+{
+    for (size_t i = 0; i < x->listing->count; i++)
+        if (x->fates[i] == REMOVED)
+            x->listing->at[i].cluster_id = 0;
+    archive_listing_compact(x->listing);
+    mem_free(x->fates);
+    return x->rc;
+}
+
 static bool is_dropped_at(const struct removal *x, uint64_t id, const struct archive_object *m)
 {
     const struct archive_span drops =
@@ -287,11 +297,97 @@ int archive_retention_apply(struct archive_retention *r, const struct objstore_c
             object_remove(&x, o);
     images_remove(&x);
 
-    for (size_t i = 0; i < c->count; i++)
-        if (x.fates[i] == REMOVED)
-            c->at[i].cluster_id = 0;
-    archive_listing_compact(c);
-    mem_free(x.fates);
     *more = x.count > REMOVALS_MAX;
-    return x.rc;
+    return removal_end(&x);
+}
+
+/* ---- former owners --------------------------------------------------------------------------- */
+
+/* A parent may have the only copy of some writes. One that has never stored a claim could not be asked
+ * whether it still runs, so only an order of the operator lets it expire. */
+static bool parent_has_expired(const struct archive_retention *r, const struct objstore_config *s,
+                               const struct archive_claim *claim)
+{
+    const uint64_t ns = (uint64_t)s->archive_retention_ns + (uint64_t)s->archive_grace_ns;
+
+    if (claim->epoch == 1 && claim->kind != ARCHIVE_CLAIM_SUCCESSOR)
+        return false;
+    return claim->ms + ns / ENV_MS_NS <= r->now_ms;
+}
+
+/* The end of a dispute names a parent again, and so begins its period anew. */
+static bool is_last_to_name_parent(const struct archive_claim *claim,
+                                   const struct archive_claim *owner)
+{
+    for (const struct archive_claim *later = claim + 1; later <= owner; later++)
+        if (later->parent_id == claim->parent_id)
+            return false;
+    return true;
+}
+
+/* The end marker goes last, so that a restore reports the rest as incomplete. */
+static int branch_remove(const struct archive_access *a, struct archive_listing *c, uint64_t id,
+                         bool *more, struct err_text *why)
+{
+    static const enum archive_kind order[] = {ARCHIVE_MANIFEST, ARCHIVE_SEGMENT,   ARCHIVE_IMAGE,
+                                              ARCHIVE_DROPPED,  ARCHIVE_SUCCESSOR, ARCHIVE_END};
+    struct removal x = {.access = a, .listing = c, .why = why};
+
+    x.fates = mem_zalloc(c->count * sizeof(*x.fates));
+    if (!x.fates)
+        return ERR_NOMEM;
+    for (size_t i = 0; i < sizeof(order) / sizeof(order[0]); i++) {
+        const struct archive_span all = archive_listing_span(c, id, order[i]);
+        for (const struct archive_object *o = all.end; o > all.begin;)
+            object_remove(&x, --o);
+    }
+    *more = x.rc == 0; /* a further branch may have expired too */
+    return removal_end(&x);
+}
+
+static bool has_objects(const struct archive_listing *c, uint64_t id)
+{
+    const struct archive_span all = archive_listing_of_cluster(c, id);
+
+    return all.begin < all.end;
+}
+
+/* The newest claim of each former owner stays as long as it or its parent has objects. The claim of a rival
+ * stays, or that rival would make it again. */
+static bool claim_is_needed(const struct archive_listing *c, const struct archive_claim *claim,
+                            const struct archive_claim *owner)
+{
+    if (claim->kind == ARCHIVE_CLAIM_RIVAL || claim == owner ||
+        claim == archive_claims_first_of_epoch(&c->claims))
+        return true;
+    for (const struct archive_claim *later = claim + 1; later <= owner; later++)
+        if (later->kind != ARCHIVE_CLAIM_RIVAL && later->branch_id == claim->branch_id &&
+            later->parent_id == claim->parent_id)
+            return false;
+    return claim->epoch == owner->epoch || has_objects(c, claim->branch_id) ||
+           has_objects(c, claim->parent_id);
+}
+
+int archive_retention_of_owners(const struct archive_retention *r,
+                                const struct objstore_config *settings,
+                                const struct archive_access *a, struct archive_listing *c,
+                                bool *more, struct err_text *why)
+{
+    const struct archive_claim *owner = archive_claims_owner(&c->claims);
+    const bool has_stamps = settings->timestamp || r->stamp_ms != 0;
+    struct err_text unused;
+
+    if (!owner || owner->branch_id != r->cluster_id)
+        return 0;
+    /* A store may protect its objects for some time, and an outdated claim does no harm. */
+    for (const struct archive_claim *x = c->claims.at; x < owner; x++)
+        if (!claim_is_needed(c, x, owner) && archive_claim_remove(a, x, &unused) != 0)
+            break;
+    if (has_stamps || r->has_rival || !archive_listing_complete(c, r->cluster_id))
+        return 0;
+    for (const struct archive_claim *x = c->claims.at; x <= owner; x++)
+        if (x->parent_id != r->cluster_id && has_objects(c, x->parent_id) &&
+            is_last_to_name_parent(x, owner) && parent_has_expired(r, settings, x))
+            return branch_remove(a, c, x->parent_id, more, why);
+    return 0;
 }

@@ -59,7 +59,7 @@ static int list_run(void *ctx)
         rc = archive_listing_read(&s->objects, s->store, &s->task.cancel, &s->task.why);
     if (rc != 0)
         return rc;
-    /* A running copy of this cluster may have stored images. The next round then begins a branch. */
+    /* A running copy of this cluster may have stored images. The next round then yields to it. */
     if (archive_lineage_branch(&s->objects, &s->lineage) != s->lineage.branch_id)
         return ERR_NOT_LEADER;
     s->lineage_needs_manifest = archive_lineage_needs_manifest(&s->objects, &s->lineage);

@@ -58,33 +58,6 @@ void archive_summary_make(struct archive_summary *s, const struct archive_listin
     }
 }
 
-void archive_summary_warn_of_recovery(struct env *e, const struct archive_listing *c,
-                                      const struct wire_former *former)
-{
-    struct archive_range g;
-    uint64_t last = 0;
-    bool written = false; /* entries of elections and of changes of members have no time */
-
-    for (size_t at = 0; archive_listing_range(c, &at, &g);) {
-        if (g.cluster_id != former->cluster_id || g.is_standalone)
-            continue;
-        last = g.last;
-        written = g.first > former->last_index;
-    }
-    for (size_t i = 0; i < c->count; i++) {
-        const struct archive_object *o = &c->at[i];
-        written |= o->cluster_id == former->cluster_id && o->kind == ARCHIVE_SEGMENT &&
-                   o->ms != 0 && o->last > former->last_index;
-    }
-    if (written && last > former->last_index)
-        env_warn(e, "archive",
-                 "the archive has entries up to index %" PRIu64
-                 ", but the recovery kept only those up to %" PRIu64
-                 ". To get the lost writes, start a node with an empty directory, "
-                 "-auto-restore and -restore-to latest -restore-cluster %016" PRIx64,
-                 last, former->last_index, former->cluster_id);
-}
-
 /* ---- /status --------------------------------------------------------------------------------- */
 
 static void time_put(struct json_writer *w, const char *key, uint64_t ms)

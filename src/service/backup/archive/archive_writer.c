@@ -1,10 +1,10 @@
 /* archive_writer.c — the uploader: decides what the leader stores and removes, in rounds
  * (docs/reference/operations.md §12.1).
  *
- *   list ─► a quorum confirms the leader ─► segment ─► end marker ─► retention ─► begin a snapshot
+ *   list ─► a quorum confirms the leader ─► claim ─► segment ─► end marker ─► retention ─► begin a snapshot
  *
  * With "archive": true there is a round in each archive_interval. Otherwise there are no segments, and
- * rounds run only on request. A snapshot can take hours, so it is uploaded beside the following rounds,
+ * rounds run on request, and now and then to notice another owner. A snapshot can take hours, so it is uploaded beside the following rounds,
  * and its end starts another one. A load starts rounds early, and waits for them unless they fail.
  *
  * The store is the only durable state: a new leader continues after what it lists. Followers only list
@@ -13,6 +13,8 @@
 
 #include <rq/node.h>
 #include <rq/node/clock.h>
+#include <rq/node/recovery.h>
+#include <rq/node/version.h>
 #include <rq/util/text.h>
 
 enum {
@@ -22,6 +24,7 @@ enum {
     HURRY_MS = 100,     /* between rounds while a load waits */
     HURRY_FAILURES = 3, /* after so many in a row, it no longer waits */
     BAD_SEGMENTS_MAX = 16,
+    OWNER_CHECK_S = 30, /* between rounds without segments */
 };
 
 struct snapshots {
@@ -47,6 +50,16 @@ struct update { /* a call of archive_update */
     void *ctx;
 };
 
+struct ownership {
+    struct archive_decision decision; /* of the last round */
+    uint64_t term;                    /* of that round; 0: none yet */
+    struct archive_parents parents;
+    uint64_t ordered_id;      /* see archive_take_over */
+    uint32_t claims_in_round; /* that were stored */
+    bool was_checked;         /* this process has read the claims */
+    struct wire_conf members; /* for the claim that is being stored */
+};
+
 struct archive {
     struct env *env;
     struct node *node; /* NULL after archive_stop */
@@ -60,7 +73,7 @@ struct archive {
     struct archive_summary found;
     struct node_export_position position; /* of this round, with the id of the branch */
     struct archive_lineage lineage;
-    struct archive_object marker; /* of succession, to be stored next; last 0: none */
+    struct ownership owner;
     uint32_t rounds_to_list;
     uint64_t checked_term; /* in which this leader has chosen the branch */
     uint64_t spare_bytes;  /* of the disk, above the reserve of the node */
@@ -135,7 +148,6 @@ static void branch_choose(struct archive *a, bool elected)
     l->branch_id = elected ? 0 : a->found.branch_id;
     l->branch_id = archive_lineage_branch(&a->listing, l);
     a->position.cluster_id = l->branch_id;
-    a->marker = archive_lineage_next_marker(&a->listing, l, false);
 }
 
 static int refresh_run(void *ctx)
@@ -144,12 +156,21 @@ static int refresh_run(void *ctx)
     const bool elected = a->position.leads && a->position.term != a->checked_term;
     int rc = stores_open(a);
 
-    if (rc != 0 || (!a->position.leads && !a->settings.archive))
+    if (rc != 0)
         return rc;
+    if (!a->position.leads && !a->settings.archive) {
+        struct err_text unused; /* the leader reports a store that fails */
+        if (!a->owner.was_checked)
+            (void)!archive_claims_read(&a->listing.claims, a->store, &a->task.cancel, &unused);
+        a->owner.was_checked = true;
+        return 0;
+    }
     a->spare_bytes = archive_spare_bytes(a->env, a->dir);
     if (!elected && a->rounds_to_list > 0) {
         a->rounds_to_list--;
-        return 0;
+        return a->position.leads ? archive_claims_read(&a->listing.claims, a->store,
+                                                       &a->task.cancel, &a->task.why)
+                                 : 0;
     }
     a->rounds_to_list = LIST_ROUNDS;
     rc = archive_listing_read(&a->listing, a->store, &a->task.cancel, &a->task.why);
@@ -159,12 +180,37 @@ static int refresh_run(void *ctx)
     summarize(a);
     if (a->position.leads && may_have_stamps(a, elected))
         a->retention.stamp_ms = (uint64_t)objstore_oldest_stamp(a->store, &a->task.cancel) * 1000;
-    if (!elected)
-        return 0;
-    for (size_t i = 0; i < WIRE_FORMER_MAX; i++)
-        archive_summary_warn_of_recovery(a->env, &a->listing, &a->position.former[i]);
-    a->checked_term = a->position.term;
+    if (elected)
+        a->checked_term = a->position.term;
     return 0;
+}
+
+/* A claim of this history as a rival has served its purpose when it becomes the owner. The claim of the rival
+ * that it replaces stays, although it may be from a time when both had the same log. */
+static int claim_run(void *ctx)
+{
+    struct archive *a = ctx;
+    const struct archive_claim *claim = &a->owner.decision.claim;
+    struct archive_claims *claims = &a->listing.claims;
+    char path[DB_PATH_MAX + 32];
+    const struct archive_access access = {
+        .env = a->env, .store = a->store, .download_path = path, .cancel = &a->task.cancel};
+    struct err_text unused;
+
+    (void)snprintf(path, sizeof(path), "%s/rqlite-backup-temp-claim", a->dir);
+    const int rc = archive_claim_store(&access, claim, &a->owner.members, &a->task.why);
+    if (rc != 0)
+        return rc;
+    for (const struct archive_claim *x = claims->at; x < claims->at + claims->count; x++)
+        if (x->kind == ARCHIVE_CLAIM_RIVAL && x->epoch < claim->epoch &&
+            x->branch_id != claim->parent_id && archive_lineage_has_claim(&a->lineage, x))
+            (void)!archive_claim_remove(&access, x, &unused);
+    const int list_rc = archive_claims_read(claims, a->store, &a->task.cancel, &a->task.why);
+    if (list_rc == 0) {
+        branch_choose(a, false);
+        summarize(a);
+    }
+    return list_rc;
 }
 
 /* Returns true if the object that was just stored takes the place of o. */
@@ -201,8 +247,6 @@ static int add_run(void *ctx)
         count++;
     }
     archive_listing_compact(&a->listing);
-    if (a->upload.object.kind == ARCHIVE_SUCCESSOR)
-        a->marker = archive_lineage_next_marker(&a->listing, &a->lineage, true);
     summarize(a);
     return rc;
 }
@@ -212,9 +256,12 @@ static int retention_run(void *ctx)
     struct archive *a = ctx;
     const struct archive_access access = {
         .env = a->env, .store = a->store, .cancel = &a->task.cancel};
-    const int rc = archive_retention_apply(&a->retention, &a->settings, &access, &a->listing,
-                                           &a->has_expired_objects, &a->task.why);
+    int rc = archive_retention_apply(&a->retention, &a->settings, &access, &a->listing,
+                                     &a->has_expired_objects, &a->task.why);
 
+    if (rc == 0 && !a->has_expired_objects)
+        rc = archive_retention_of_owners(&a->retention, &a->settings, &access, &a->listing,
+                                         &a->has_expired_objects, &a->task.why);
     summarize(a);
     return rc;
 }
@@ -264,7 +311,7 @@ static bool is_behind(const struct archive *a)
     return a->settings.archive && a->summary.reach < a->position.index;
 }
 
-/* rc: 0, ERR_NOT_LEADER, or ERR_IO or ERR_VERSION with a->error. */
+/* rc: 0, ERR_NOT_LEADER, or ERR_IO, ERR_DENIED or ERR_VERSION with a->error. */
 static void round_end(struct archive *a, int rc)
 {
     const struct snapshots *s = &a->snapshot;
@@ -277,6 +324,8 @@ static void round_end(struct archive *a, int rc)
         round_soon(a, 0);
     else if (a->settings.archive)
         env_task_after(&a->task, pause_ns(a, a->failures_in_row), round_begin);
+    else if (rc == 0)
+        env_task_after(&a->task, OWNER_CHECK_S * ENV_S_NS, round_begin);
 
     const bool depends_on_snapshot =
         u->needs_snapshot || u->awaits_snapshot || is_behind(a) || s->state == SNAPSHOT_ENDED;
@@ -295,7 +344,10 @@ static void fail(struct archive *a, const char *why)
     failure_report(a, &a->error, why);
     a->failures_in_row++;
     a->rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
-    round_end(a, a->listing.failed == ERR_VERSION ? ERR_VERSION : ERR_IO);
+    if (a->listing.failed == ERR_VERSION)
+        round_end(a, ERR_VERSION);
+    else
+        round_end(a, a->task.rc == ERR_DENIED ? ERR_DENIED : ERR_IO);
 }
 
 static void end_as_follower(struct archive *a)
@@ -430,6 +482,7 @@ static void retention_submit(struct archive *a, bool is_store_full, env_task_ste
         a->retention = (struct archive_retention){.cluster_id = a->position.cluster_id,
                                                   .stamp_ms = a->retention.stamp_ms};
     a->retention.is_store_full = is_store_full;
+    a->retention.has_rival = a->owner.decision.rival_id != 0;
     a->retention.now_ms =
         min_u64(archive_ms(env_wall_ns(a->env)), archive_ms(node_time(a->node).earliest_ns));
     /* Until a bad object is replaced, an expired snapshot may be the only intact one. */
@@ -515,24 +568,10 @@ static void gap_skip(struct archive *a, uint64_t index)
     segment_upload(a, base, a->position.index);
 }
 
-static void marker_upload(struct archive *a)
-{
-    if (archive_is_branch_of(a->marker.predecessor_id, a->lineage.cluster_id))
-        env_warn(a->env, "archive",
-                 "the backup %016" PRIx64
-                 " does not match the log of this cluster, as after a start from copies of its "
-                 "directories: it stays in the store, and backups continue in full as %016" PRIx64,
-                 a->marker.predecessor_id, a->position.cluster_id);
-    a->marker.ms = archive_ms(env_wall_ns(a->env));
-    object_upload(a, a->marker);
-}
-
 static void segment_next(struct archive *a)
 {
     a->replaced.last = 0;
-    if (a->marker.last != 0) {
-        marker_upload(a);
-    } else if (a->bad_segment_count > 0) {
+    if (a->bad_segment_count > 0) {
         a->replaced = a->bad_segments[--a->bad_segment_count];
         segment_upload(a, a->replaced.base, a->replaced.last);
     } else if (!a->settings.archive || a->summary.index >= a->position.index) {
@@ -573,6 +612,83 @@ static void upload_done(void *ctx)
     }
 }
 
+/* ---- the owner ------------------------------------------------------------------------------- */
+
+static void confirmation_await(void *ctx);
+
+static void refreshed(struct archive *a)
+{
+    const uint64_t successor_id =
+        archive_owner_successor(&a->listing.claims, a->lineage.cluster_id);
+
+    if (successor_id != 0 && a->lineage.cluster_id == node_export_position(a->node).cluster_id)
+        node_stop_replaced(a->node, successor_id);
+    a->listed_ns = env_now_ns(a->env);
+    confirmation_await(a);
+}
+
+static void yield(struct archive *a, uint64_t rival_id)
+{
+    struct err_text why;
+
+    (void)err_set(
+        &why, 0,
+        "the store belongs to %s %016" PRIx64 ", so nothing is uploaded. To keep its "
+        "backup, use another place. To replace it, %srun: rqlited recover -replace "
+        "%016" PRIx64 " URL",
+        archive_is_branch_of(rival_id, a->lineage.cluster_id) ? "another history of this cluster,"
+                                                              : "the cluster",
+        rival_id,
+        node_cluster_version(a->node) < CLUSTER_VERSION_1_3 ? "confirm the upgrade and " : "",
+        rival_id);
+    fail(a, why.text);
+}
+
+/* The owner may run its retention without a new claim, and only that makes room in a full store. */
+static void claim_stored(void *ctx)
+{
+    struct archive *a = ctx;
+
+    if (a->task.rc == ERR_NOSPC && a->owner.decision.verdict == ARCHIVE_UPLOADS) {
+        a->upload.why = a->task.why;
+        retention_submit(a, true, upload_failed);
+        return;
+    }
+    a->then = refreshed;
+    job_done(a);
+}
+
+static void ownership_decide(struct archive *a)
+{
+    enum { CLAIMS_MAX = 3 }; /* one is enough unless another cluster claims the store at once */
+    struct ownership *o = &a->owner;
+    const struct archive_claimant self = {.version = node_cluster_version(a->node),
+                                          .last_change =
+                                              catalog_last_change(node_catalog(a->node), 0),
+                                          .conf_index = a->position.conf_index,
+                                          .ordered_id = o->ordered_id,
+                                          .now_ms = archive_ms(env_wall_ns(a->env))};
+
+    a->lineage.term = a->position.term;
+    o->decision = archive_owner_decide(&a->listing, &a->lineage, &self);
+    o->term = o->decision.claim.epoch == 0 ? a->position.term : 0;
+    o->parents = archive_claims_parents(&a->listing.claims);
+    o->ordered_id = 0;
+    if (o->decision.claim.epoch != 0 && o->claims_in_round++ == CLAIMS_MAX) {
+        fail(a, "the store does not list the claim that was just stored");
+    } else if (o->decision.claim.epoch != 0) {
+        node_export_members(a->node, &o->members);
+        env_task_run(&a->task, ENV_LANE_READ, claim_run, claim_stored);
+    } else if (o->decision.verdict == ARCHIVE_REPLACED) {
+        node_stop_replaced(a->node, o->decision.rival_id);
+        end_as_follower(a);
+    } else if (o->decision.verdict == ARCHIVE_YIELDS) {
+        yield(a, o->decision.rival_id);
+    } else {
+        segment_next(a);
+    }
+}
+
 /* After the confirmation, the position includes all writes that were acknowledged before the round, and
  * every later leader will list what this one has listed. */
 static void confirmation_await(void *ctx)
@@ -591,19 +707,7 @@ static void confirmation_await(void *ctx)
     a->position.index = now.index;
     a->position.proposed_bytes = now.proposed_bytes;
     a->position.idle = now.idle;
-    if (max_u64(a->summary.index, a->summary.manifest.last) > a->position.index) {
-        a->checked_term = 0;
-        fail(a, "a running copy of this cluster uploads to the same place");
-        return;
-    }
-
-    segment_next(a);
-}
-
-static void refreshed(struct archive *a)
-{
-    a->listed_ns = env_now_ns(a->env);
-    confirmation_await(a);
+    ownership_decide(a);
 }
 
 static void round_begin(void *ctx)
@@ -624,6 +728,7 @@ static void round_begin(void *ctx)
         a->update.state = UPDATE_RUNNING;
     a->round = ROUND_RUNNING;
     a->has_expired_objects = false;
+    a->owner.claims_in_round = 0;
     a->position = now;
     if (a->summary.branch_id != 0)
         a->position.cluster_id = a->summary.branch_id;
@@ -640,6 +745,11 @@ void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, in
     a->update = (struct update){
         .state = UPDATE_QUEUED, .needs_snapshot = snapshot, .done = done, .ctx = ctx};
     round_soon(a, 0);
+}
+
+void archive_take_over(struct archive *a, uint64_t rival_id)
+{
+    a->owner.ordered_id = rival_id;
 }
 
 void archive_replace(struct archive *a, const struct archive_object *bad)
@@ -745,6 +855,12 @@ struct archive_counters archive_counters(const struct archive *a)
     if (!a->node)
         return c;
     const struct node_export_position now = node_export_position(a->node);
+    if (now.leads && a->owner.term == now.term) {
+        c.is_owner = a->owner.decision.verdict == ARCHIVE_UPLOADS;
+        if (c.is_owner)
+            c.parents = a->owner.parents;
+        c.rival_id = a->owner.decision.rival_id;
+    }
     if (now.leads)
         c.lag = now.index - min_u64(s->reach, now.index) + c.is_partial;
     return c;

@@ -212,7 +212,8 @@ static int encryption_read(struct env *e, struct json_fields *f, const struct js
     if (!has_identities &&
         (use == OBJSTORE_INSPECT || !json_field(root, key_files[AGE_RECIPIENTS])))
         return 0;
-    if (use == OBJSTORE_RESTORE || (use != OBJSTORE_BACKUP && has_identities)) {
+    const bool may_download = use != OBJSTORE_BACKUP && use != OBJSTORE_LIST;
+    if (use == OBJSTORE_RESTORE || (may_download && has_identities)) {
         const int rc = keys_read(e, f, root, AGE_IDENTITIES, &c->identities);
         /* The identity file may be named for restores, but be absent from the nodes. */
         if (rc == 0 || use != OBJSTORE_VERIFY)

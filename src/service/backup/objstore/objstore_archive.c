@@ -111,12 +111,32 @@ static int folder_list(struct objstore *s, const char *folder, struct objstore_v
     return rc;
 }
 
+int objstore_archive_list_folder(struct objstore *s, const char *folder, struct objstore_visitor v,
+                                 const atomic_bool *cancel, struct err_text *why)
+{
+    char full[NAME_BYTES];
+    const int rc = name_make(s, folder, full, why);
+    return rc ? rc : folder_list(s, full, v, cancel, why);
+}
+
 int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
                           struct err_text *why)
 {
-    char folder[NAME_BYTES];
-    const int rc = name_make(s, "", folder, why);
-    return rc ? rc : folder_list(s, folder, v, cancel, why);
+    return objstore_archive_list_folder(s, "", v, cancel, why);
+}
+
+static const char *without_stamp(const char *name)
+{
+    return stamp_parse(slice_str(name)) != 0 ? name + STAMP_DIGITS + 1 : name;
+}
+
+bool objstore_is_same_place(const struct objstore *a, const struct objstore *b)
+{
+    const char *name_a = last_element(a->destination), *name_b = last_element(b->destination);
+
+    return slice_equal(slice_of(a->destination, (size_t)(name_a - a->destination)),
+                       slice_of(b->destination, (size_t)(name_b - b->destination))) &&
+           strcmp(without_stamp(name_a), without_stamp(name_b)) == 0;
 }
 
 struct stamp_search {

@@ -364,9 +364,9 @@ static int archive_put(struct objstore *s, const struct objstore_put *p,
 {
     char folder[PATH_BYTES], path[PATH_BYTES], part[PATH_BYTES];
     struct env_file *to = NULL;
-    int rc = path_make(folder, s->dir.dir, s->name, OBJSTORE_ARCHIVE_FOLDER);
-    if (rc == 0)
-        rc = path_make(path, s->dir.dir, p->name, "");
+    int rc = path_make(path, s->dir.dir, p->name, "");
+    if (rc == 0) /* the archive, or its subfolder */
+        (void)snprintf(folder, sizeof(folder), "%.*s", (int)(strrchr(path, '/') - path), path);
     if (rc == 0)
         rc = path_make(part, s->dir.dir, p->name, ".part");
     if (rc == 0 && !s->dir.has_archive)
@@ -499,8 +499,8 @@ static int dir_open(struct objstore *s, const struct json_value *sub, enum objst
     (void)snprintf(s->destination, sizeof(s->destination), "dir:%s, file:%s", s->dir.dir,
                    s->dir.name);
     s->name = s->dir.name;
-    s->dir.writes = use == OBJSTORE_BACKUP;
-    return s->dir.writes ? try_writing(s, why) : 0;
+    s->dir.writes = use == OBJSTORE_BACKUP || use == OBJSTORE_LIST;
+    return use == OBJSTORE_BACKUP ? try_writing(s, why) : 0;
 }
 
 const struct objstore_kind objstore_dir = {"file",  "sub.dir sub.name", dir_open, dir_put, dir_stat,

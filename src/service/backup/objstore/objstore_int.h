@@ -287,7 +287,7 @@ struct objstore {
         const char *dir, *name;
         struct env_file_facts summed; /* the last file whose checksum was computed */
         uint32_t sum;
-        bool writes; /* opened for OBJSTORE_BACKUP */
+        bool writes; /* opened for OBJSTORE_BACKUP or OBJSTORE_LIST */
         /* The disk was full at the start. A directory that vanishes later is not created
          * again, because its disk may have been unmounted. */
         bool needs_creation;

@@ -1,16 +1,25 @@
-/* peers_file.c — parses and validates raft/peers.json, with which an operator forces a
- * configuration. Checks and error texts have the order and the words of rqlite, because scripts
- * depend on them (daemon.md §8). Called by peers_recovery.c.
+/* peers_file.c — reads and validates raft/peers.json, with which an operator asks for a recovery.
+ * Checks and error texts have the order and the words of rqlite, because scripts depend on them
+ * (daemon.md §8).
  *
  *   [{"id": "a", "address": "10.9.0.1:4002"},
  *    {"id": "b", "address": "10.9.0.2:4002", "non_voter": true}]
  *
  * Unknown keys, and text after the array, are ignored. */
-#include "node_int.h"
-#include <rq/json.h>
+#include "recovery_int.h"
+
+#include <rq/json/value.h>
+#include <rq/util/mem.h>
 #include <rq/util/text.h>
 
-enum { JSON_DEPTH = 32, ARENA_BYTES = 1024 * 1024 };
+#include <stdio.h>
+
+enum {
+    JSON_DEPTH = 32,
+    ARENA_BYTES = 1024 * 1024,
+    FILE_BYTES_MAX = 1024 * 1024,
+    PATH_BYTES = 8192
+};
 
 struct server {
     struct slice id, address;
@@ -221,10 +230,35 @@ int peers_file_parse(struct slice text, struct wire_conf *out, struct err_text *
             m.replica = s->non_voter;
             memcpy(m.name, s->id.data, s->id.len);
             memcpy(m.addr, s->address.data, s->address.len);
-            conf_insert_member(out, &m);
+            wire_conf_insert(out, &m);
         }
     }
     arena_fini(&arena);
     mem_free(p);
+    return rc;
+}
+
+int recovery_file_read(struct env *e, const char *dir, const char *node_id, struct wire_conf *out,
+                       struct err_text *why)
+{
+    char path[PATH_BYTES];
+    struct err_text unused;
+    struct buf text;
+
+    (void)snprintf(path, sizeof(path), "%s/raft/peers.json", dir);
+    buf_init(&text, FILE_BYTES_MAX);
+    int rc = env_file_load(e, path, &text, &unused);
+    if (rc != ERR_NOT_FOUND)
+        env_log(e, "store", "attempting node recovery using %s", path);
+    if (rc == 0 && json_keys_unused(buf_slice(&text), "id address non_voter", false, &unused))
+        env_warn(e, "store", "peers.json: %s", unused.text);
+    if (rc == 0)
+        rc = peers_file_parse(buf_slice(&text), out, why);
+    else
+        (void)err_set(why, rc, "failed to read peers file: %.300s: %s", path, err_text_of(rc));
+    buf_fini(&text);
+    if (rc == 0 && !member_in(out, wire_member_id(slice_str(node_id))))
+        return err_set(why, ERR_INVALID, "failed to recover node: this node's ID is not in %.300s",
+                       path);
     return rc;
 }
