@@ -79,7 +79,8 @@ int net_connect(struct env *e, const char *addr, const struct env_stream_events 
     char name[64];
     uint16_t port;
 
-    if (!parse(addr, name, &port) || port == 0 || *name == '\0')
+    const char *at = strchr(addr, '@');
+    if (!parse(at ? at + 1 : addr, name, &port) || port == 0 || *name == '\0')
         return ERR_INVALID;
     struct conn *c = conn_new(h->world, h);
     struct end *en = &c->end[0];
@@ -87,7 +88,7 @@ int net_connect(struct env *e, const char *addr, const struct env_stream_events 
     en->base.ctx = ctx;
     c->port = port;
     c->end[1].host = is_self(h, name) ? h : world_host(h->world, name);
-    if (c->end[1].host && link_of(h->world, h, c->end[1].host)->has_stale_name)
+    if (!at && c->end[1].host && link_of(h->world, h, c->end[1].host)->has_stale_name)
         c->port = 1; /* nothing listens there */
     (void)snprintf(en->addr, sizeof(en->addr), "%s:%u", h->name, (unsigned)port_take(h));
     (void)snprintf(c->end[1].addr, sizeof(c->end[1].addr), "%s:%u",

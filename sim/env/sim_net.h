@@ -71,7 +71,7 @@ struct link_slowness *world_link_slowness(struct world *w, struct host *from, st
 /* Returns when all links will have sent the segments that wait for their bandwidth now. */
 uint64_t world_links_free_at_ns(const struct world *w);
 /* `from` resolves the name of `to` to an address that no host has, until world_links_heal. Connections
- * that are open, or that `to` opens, still work. */
+ * that are open, that `to` opens, or whose address needs no lookup ("…@ip:port") still work. */
 void world_name_stale(struct world *w, struct host *from, struct host *to);
 void world_links_heal(struct world *w); /* allows all links */
 /* Generators; each changes only pairs among the given hosts. */

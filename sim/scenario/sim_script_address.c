@@ -115,6 +115,34 @@ static const struct sim_scenario stale_name = {
     .play = play_stale_name,
 };
 
+/* As after a rolling restart in Kubernetes. */
+static void play_stale_names(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *first = sim_script_other(g, leader, 0);
+    struct sim_server *second = sim_script_other(g, leader, 1);
+
+    world_name_stale(s->world, first->host, second->host);
+    world_name_stale(s->world, second->host, first->host);
+    sim_script_kill(g, second);
+    sim_script_restart(g, second);
+    sim_script_idle(g, ELECTION);
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), ELECTION, 3);
+    sim_script_kill(g, leader);
+    sim_script_pass(g, 2 * ELECTION);
+    world_links_heal(s->world);
+    sim_script_restart(g, leader);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario stale_names = {
+    .name = "names_of_followers_are_stale",
+    .text = "each follower resolves the former address of the other, and the leader crashes",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_stale_names,
+};
+
 /* Like a balancer. Returns true if the node is ready. */
 static bool check_passes(struct sim *s, struct sim_server *v)
 {
@@ -168,4 +196,5 @@ static const struct sim_scenario shrink = {
     .play = play_shrink,
 };
 
-const struct sim_scenario *const sim_scripts_of_addresses[] = {&moves, &stale_name, &shrink, NULL};
+const struct sim_scenario *const sim_scripts_of_addresses[] = {&moves, &stale_name, &stale_names,
+                                                               &shrink, NULL};

@@ -98,6 +98,7 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     EACH_DATABASE (n, d)
         snapshot_receive_on_connect(d, c);
     raft_logging_peer(n, peer_conns_find(n, c), false);
+    peer_conns_addresses_tell(n, peer_conns_find(n, c));
     if (peer_conns_to(n, h->id) != c)
         return 0;
     member_clock_ask(n, h->id);
@@ -427,6 +428,10 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         return;
     case WIRE_IDENTITY_REQ:
         node_identity_reply(n, c, f->stream);
+        return;
+    case WIRE_SEEN_AT:
+        if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
+            peer_conns_on_seen_at(n, f->body);
         return;
     case WIRE_DRAIN_REQ:
     case WIRE_DRAIN_RES:

@@ -253,7 +253,8 @@ struct env_stream_events {
 };
 /* Connect to addr ("host:port", copied; resolved now). events: borrowed until closed(). Returns 0
  * and *out; ERR_INVALID, ERR_NOMEM: nothing started. opened() reports other errors: ERR_REFUSED,
- * ERR_UNREACHABLE, ERR_TIMEOUT, ERR_ADDRESS. The owner should also use a timer. */
+ * ERR_UNREACHABLE, ERR_TIMEOUT, ERR_ADDRESS. The owner should also use a timer.
+ * "host:port@ip:port" connects to the second address; a certificate must be for the first host. */
 int env_stream_connect(struct env *e, const char *addr, const struct env_stream_events *events,
                        void *ctx, struct env_stream **out) MUST_USE;
 void env_stream_read_start(struct env_stream *s);

@@ -119,6 +119,13 @@ struct peer_member {
     const char *addr;
 };
 void peer_members_set(struct peer_set *s, const struct peer_member *members, uint32_t count);
+/* Another node has a connection with this member (not 0), which it expects at the numeric address addr
+ * (copied). From now on, the dials to the advertised address go there without a lookup, until the member
+ * advertises an address again. No effect for an unknown member. */
+void peer_member_seen_at(struct peer_set *s, raft_id member, struct slice addr);
+/* Returns the other end of a connection, "ip:port", borrowed for this turn; NULL: it is not open, or that
+ * is unknown. */
+const char *peer_remote_addr(const struct peer_set *s, peer_conn c);
 
 /* Adds the bytes of a connection since its start to *sum; nothing if it is not open. Sent bytes
  * include those that still wait, and received bytes those of an incomplete frame. */

@@ -76,6 +76,7 @@ enum wire_kind {
     /* The following kinds need CLUSTER_VERSION_1_3 on both ends of the connection. */
     WIRE_IDENTITY_REQ, /* no body; the sender may belong to any cluster */
     WIRE_IDENTITY_RES, /* struct wire_identity */
+    WIRE_SEEN_AT,      /* struct wire_seen_at */
     WIRE_DRAIN_REQ,    /* the leader is about to remove the receiver: no body */
     WIRE_DRAIN_RES,    /* sent only when its clients have left: no body */
     WIRE_KIND_MAX_

@@ -563,8 +563,10 @@ void tls_stream_accept(struct tls *t, struct env_stream *under,
 /* Copies the host of "host:port" or "[::1]:port". */
 static void host_copy(char *dst, size_t cap, const char *addr)
 {
-    const char *end = strrchr(addr, ':');
-    size_t len = end ? (size_t)(end - addr) : strlen(addr);
+    size_t len = strcspn(addr, "@");
+
+    while (len > 0 && addr[--len] != ':')
+        continue;
     if (len >= 2 && addr[0] == '[' && addr[len - 1] == ']') {
         addr++;
         len -= 2;

@@ -685,7 +685,8 @@ int uv_env_stream_connect(struct env *e, const char *addr, const struct env_stre
     int rc = 0;
 
     uv_env_check_loop(u);
-    if (uv_env_addr_split(addr, &to) != 0 || to.host[0] == '\0')
+    const char *at = strchr(addr, '@');
+    if (uv_env_addr_split(at ? at + 1 : addr, &to) != 0 || to.host[0] == '\0')
         return ERR_INVALID;
     struct uv_stream *s = uv_env_stream_new(u);
     if (!s)

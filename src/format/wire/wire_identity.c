@@ -1,7 +1,10 @@
-/* wire_identity.c — format of WIRE_IDENTITY_RES.
+/* wire_identity.c — formats of WIRE_IDENTITY_RES and WIRE_SEEN_AT.
  *
  *   | cluster | store | start | term | last | committed | missing | successor | flags | name | conf |
  *     u64       u64     u64     u64    P      P           P         u64         u8      T      rest
+ *
+ *   | member | addr |
+ *     u64      T
  *
  *   P: u64 index, u64 term; T: u16 length, bytes; conf: wire_conf.c */
 #include "wire_int.h"
@@ -64,4 +67,22 @@ int wire_identity_get(struct slice body, struct wire_identity *x)
         return ERR_PROTOCOL;
     (void)text_copy(x->name, sizeof(x->name), name);
     return wire_conf_get(slice_of(r.at, r.left), &x->conf);
+}
+
+int wire_seen_at_put(struct buf *out, const struct wire_seen_at *x)
+{
+    wire_give_u64(out, x->member);
+    wire_give_text(out, x->addr, WIRE_ADDR_MAX);
+    return out->failed;
+}
+
+int wire_seen_at_get(struct slice body, struct wire_seen_at *x)
+{
+    struct wire_reader r = wire_reader_of(body);
+
+    x->member = wire_take_u64(&r);
+    x->addr = wire_take_text(&r, WIRE_ADDR_MAX);
+    if (x->member == 0 || x->addr.len == 0)
+        r.bad = true;
+    return wire_reader_end(&r);
 }

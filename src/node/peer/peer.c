@@ -192,6 +192,14 @@ uint16_t peer_protocol_of(const struct peer_set *s, peer_conn c)
     return conn ? conn->protocol : 0;
 }
 
+const char *peer_remote_addr(const struct peer_set *s, peer_conn c)
+{
+    const struct peer_conn_state *conn = peer_conn_table_find(s, c);
+    const char *addr = conn && conn->state == PEER_OPEN ? env_stream_peer(conn->stream) : "?";
+
+    return strchr(addr, ':') ? addr : NULL;
+}
+
 size_t peer_pending(const struct peer_set *s, peer_conn c)
 {
     const struct peer_conn_state *conn = open_conn(s, c);

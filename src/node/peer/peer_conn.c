@@ -171,8 +171,10 @@ static void target_note_handshake(struct peer_conn_state *conn, const struct wir
     for (struct peer_target *target = s->targets; target < s->targets + RAFT_NODES_MAX; target++) {
         if (target->id != h->id || target == conn->target)
             continue;
-        if (target->store_id == h->store_id)
+        if (target->store_id == h->store_id) {
             (void)text_copy(target->advertised, sizeof(target->advertised), h->raft_addr);
+            target->seen_at[0] = '\0';
+        }
         if (target->unreachable && !target->conn)
             env_timer_arm(&target->timer, 0);
     }

@@ -9,9 +9,12 @@
  * ends when that member connects to this node (peer_conn.c).
  *
  * A member may have moved before the owner knows its new address. So after a failed dial, the next one
- * goes to the other of two addresses: that of the owner, and the one that the member has advertised. */
+ * goes to the other of two addresses: that of the owner, and the one that the member has advertised.
+ * A name can resolve to a former address. So the second dial needs no lookup if another member has reported
+ * where it sees this one. */
 #include "peer_int.h"
 #include <rq/util/assert.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 static void target_dial_later(struct peer_target *target, uint64_t after_ns)
@@ -100,9 +103,12 @@ static void target_timer_fired(struct env_timer *t)
 {
     struct peer_target *target = t->ctx;
     struct peer_conn_state *conn;
+    char advertised[2 * WIRE_ADDR_MAX + 2];
 
     ASSERT(!target->conn);
-    if (peer_conn_dial(target->set, target->dials_advertised ? target->advertised : target->addr,
+    (void)snprintf(advertised, sizeof(advertised), "%s%s%s", target->advertised,
+                   target->seen_at[0] ? "@" : "", target->seen_at);
+    if (peer_conn_dial(target->set, target->dials_advertised ? advertised : target->addr,
                        target->set->config.dial_timeout_ms, target_conn_closed, &conn)) {
         target->dials_advertised = !target->dials_advertised;
         target->failures++;
@@ -172,6 +178,14 @@ void peer_members_set(struct peer_set *s, const struct peer_member *members, uin
     for (uint32_t i = 0; i < count; i++)
         if (members[i].id != s->self.id)
             target_set(s, &members[i]);
+}
+
+void peer_member_seen_at(struct peer_set *s, raft_id member, struct slice addr)
+{
+    ASSERT(member != 0);
+    for (struct peer_target *target = s->targets; target < s->targets + RAFT_NODES_MAX; target++)
+        if (target->id == member)
+            (void)text_copy(target->seen_at, sizeof(target->seen_at), addr);
 }
 
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member)

@@ -88,6 +88,7 @@ struct peer_target {
     uint64_t store_id;
     char addr[WIRE_ADDR_MAX + 1];
     char advertised[WIRE_ADDR_MAX + 1]; /* in its last handshake; at first equal to addr */
+    char seen_at[WIRE_ADDR_MAX + 1];    /* where another member has seen it since then; or empty */
     bool dials_advertised;              /* the present or next dial is to that address */
     uint32_t failures;                  /* consecutive failures */
     /* An open connection was lost without BYE; the next dial shows if the process runs. */

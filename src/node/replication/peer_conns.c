@@ -1,5 +1,7 @@
 /* peer_conns.c — the open connections to other nodes, with the identity from their handshakes. */
 #include "node_int.h"
+#include <rq/wire/identity.h>
+#include <stdio.h>
 
 struct peer_conns_entry *peer_conns_find(struct node *n, peer_conn c)
 {
@@ -76,4 +78,44 @@ void peer_conns_on_new_cluster(struct node *n)
         if (k->cluster_id != 0 && k->cluster_id != n->cluster_id)
             peer_conn_close(n->peers, k->conn);
     }
+}
+
+/* The source port of an accepted connection is arbitrary, so the port is the advertised one. */
+static void address_tell(struct node *n, peer_conn to, const struct peer_conns_entry *of)
+{
+    const char *remote = peer_remote_addr(n->peers, of->conn);
+    const char *port = strrchr(of->raft_addr, ':');
+    struct buf *out = remote && port ? peer_frame_begin(n->peers, to, WIRE_SEEN_AT, 0) : NULL;
+    char addr[WIRE_ADDR_MAX + 1];
+
+    if (!out)
+        return;
+    (void)snprintf(addr, sizeof(addr), "%.*s%s", (int)(strrchr(remote, ':') - remote), remote,
+                   port);
+    (void)wire_seen_at_put(out, &(struct wire_seen_at){of->id, slice_str(addr)});
+    (void)peer_frame_send(n->peers, to);
+}
+
+/* Two members that have both restarted can each resolve the former address of the other. They could then
+ * not elect a leader. Of the two, the one that connects later to this node learns the address of the other. */
+void peer_conns_addresses_tell(struct node *n, const struct peer_conns_entry *to)
+{
+    const bool is_lasting = to->is_permanent || to->conn == peer_conn_of(n->peers, to->id);
+
+    if (!is_lasting || !node_member(n, to->id) ||
+        peer_protocol_of(n->peers, to->conn) < WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_3)
+        return;
+    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication.conns[i];
+        if (k->id != to->id && node_member(n, k->id) && k->conn == peer_conns_to(n, k->id))
+            address_tell(n, to->conn, k);
+    }
+}
+
+void peer_conns_on_seen_at(struct node *n, struct slice body)
+{
+    struct wire_seen_at seen;
+
+    if (wire_seen_at_get(body, &seen) == 0)
+        peer_member_seen_at(n->peers, seen.member, seen.addr);
 }

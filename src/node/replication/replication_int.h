@@ -250,6 +250,10 @@ bool peer_conns_is_another(const struct node *n, const struct peer_conns_entry *
 void peer_conns_publish_self(struct node *n);
 /* The same after n->cluster_id has changed. Also closes the connections with other clusters. */
 void peer_conns_on_new_cluster(struct node *n);
+/* Tells the member at the other end of a new connection where this node sees the other members. */
+void peer_conns_addresses_tell(struct node *n, const struct peer_conns_entry *to);
+/* Handles WIRE_SEEN_AT of a member. */
+void peer_conns_on_seen_at(struct node *n, struct slice body);
 
 /* ---- cluster_version.c ----------------------------------------------------------------------- */
 

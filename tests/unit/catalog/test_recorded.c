@@ -171,6 +171,9 @@ static void body_check(enum wire_kind kind, struct slice body)
     case WIRE_IDENTITY_RES:
         ROUND_TRIP(identity, body);
         break;
+    case WIRE_SEEN_AT:
+        ROUND_TRIP(seen_at, body);
+        break;
     /* These have no body, or one that their sender encodes in place. */
     case WIRE_META_REQ:
     case WIRE_BYE:

@@ -38,6 +38,17 @@ static void test_a_server_called_by_address_must_have_it(void **state)
     expect_client_refuses(&c, "[::1]:1", "IP address mismatch");
 }
 
+static void test_an_address_beside_the_name_does_not_replace_the_name(void **state)
+{
+    const struct tls_config s = server_config(), c = client_config();
+    (void)state;
+    start(&s, &c);
+    dial("server.example:1@[::1]:1");
+    world_run();
+    assert_int_equal(dialer.opened, 1);
+    assert_int_equal(dialer.opened_rc, 0);
+}
+
 static void test_server_name_can_be_set_or_verification_skipped(void **state)
 {
     const struct tls_config s = server_config();
@@ -419,6 +430,7 @@ int main(void)
         CASE(test_a_server_of_another_ca_is_refused),
         CASE(test_a_server_of_another_name_is_refused),
         CASE(test_a_server_called_by_address_must_have_it),
+        CASE(test_an_address_beside_the_name_does_not_replace_the_name),
         CASE(test_server_name_can_be_set_or_verification_skipped),
         CASE(test_a_client_of_the_trusted_ca_is_accepted),
         CASE(test_a_client_without_certificate_is_refused),

@@ -283,6 +283,30 @@ static void test_identity(void **state)
     buf_fini(&b);
 }
 
+static struct wire_seen_at seen_at_read;
+
+static int seen_at_get(struct slice body)
+{
+    return wire_seen_at_get(body, &seen_at_read);
+}
+
+static void test_seen_at(void **state)
+{
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, 1024);
+    assert_int_equal(wire_seen_at_put(&b, &(struct wire_seen_at){7, slice_str("[::1]:4002")}), 0);
+    assert_int_equal(seen_at_get(buf_slice(&b)), 0);
+    assert_int_equal(seen_at_read.member, 7);
+    assert_true(slice_equal_str(seen_at_read.addr, "[::1]:4002"));
+    check_form(&b, seen_at_get);
+    buf_truncate(&b, 0);
+    assert_int_equal(wire_seen_at_put(&b, &(struct wire_seen_at){0, slice_str("a:1")}), 0);
+    assert_int_equal(seen_at_get(buf_slice(&b)), ERR_PROTOCOL);
+    buf_fini(&b);
+}
+
 static void test_conf_refuses_wrong_order_names_and_counts(void **state)
 {
     (void)state;
@@ -793,6 +817,7 @@ int main(void)
         cmocka_unit_test(test_raft_refuses_invalid_fields),
         cmocka_unit_test(test_conf_round_trip_is_exact_to_the_padding),
         cmocka_unit_test(test_identity),
+        cmocka_unit_test(test_seen_at),
         cmocka_unit_test(test_conf_refuses_wrong_order_names_and_counts),
         cmocka_unit_test(test_conf_holds_the_greatest_cluster_with_the_longest_names),
         cmocka_unit_test(test_member_ids_never_change),

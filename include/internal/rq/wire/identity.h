@@ -1,5 +1,5 @@
-/* identity.h — what a node tells any other node about its cluster and its log: the body of
- * WIRE_IDENTITY_RES (docs/internals/identity.md). Pure: any thread. */
+/* identity.h — what a node tells other nodes about its cluster, its log and the addresses of members: the
+ * bodies of WIRE_IDENTITY_RES and WIRE_SEEN_AT (docs/internals/identity.md). Pure: any thread. */
 #ifndef RQ_WIRE_IDENTITY_H
 #define RQ_WIRE_IDENTITY_H
 
@@ -36,5 +36,16 @@ struct wire_identity {
 int wire_identity_put(struct buf *out, const struct wire_identity *x);
 /* body: untrusted. Returns 0, ERR_PROTOCOL, or ERR_VERSION as wire_conf_get does. */
 int wire_identity_get(struct slice body, struct wire_identity *x) MUST_USE;
+
+/* The sender has a connection with this member, which probably listens at addr. */
+struct wire_seen_at {
+    raft_id member;
+    struct slice addr; /* "ip:port"; not empty, at most WIRE_ADDR_MAX bytes */
+};
+
+/* Returns 0 or the error of the buffer. */
+int wire_seen_at_put(struct buf *out, const struct wire_seen_at *x);
+/* body: untrusted; x->addr points into it. Returns 0 or ERR_PROTOCOL. */
+int wire_seen_at_get(struct slice body, struct wire_seen_at *x) MUST_USE;
 
 #endif
