@@ -226,7 +226,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     memcpy(out->name, n->name, sizeof(out->name));
     out->log.append_count_max = n->config.replication.append_count_max;
     out->strong_read_term = n->write.strong_read_term;
-    out->cluster_id = n->cluster_id;
+    out->cluster_id = node_has_cluster(n) ? n->cluster_id : 0;
     out->store_id = n->store_id;
     const struct raft_view *v = &n->view;
     out->role = v->role;

@@ -605,7 +605,8 @@ struct node_status {
     int64_t leader_contact_ns; /* time since the last contact; -1: never; 0 on the leader */
     uint32_t member_count;
     struct node_member_view members[RAFT_NODES_MAX]; /* ordered by name */
-    uint64_t cluster_id, store_id;
+    uint64_t cluster_id;                             /* 0: the node has no entry and no snapshot */
+    uint64_t store_id;
     struct node_versions {
         uint32_t current; /* node_cluster_version */
         uint32_t pending; /* a higher one in the log, not known to be committed; 0: none */

@@ -2,7 +2,7 @@
  * Complete nodes run the daemon's boot loop. They start at random times on a network with random
  * delays, refusals and resets, for many seeds.
  *
- * Invariant: all nodes that bootstrap or adopt a cluster have the same cluster ID. */
+ * Invariant: all nodes that have an entry of a cluster have the same cluster ID. */
 #include "bootstrap_loop.h"
 
 #include <env/world.h>
@@ -281,23 +281,10 @@ static bool living_done(const struct host_info *gone)
     return true;
 }
 
-/* The node bootstrapped a cluster, a running node adopted it, and the first node crashed before it
- * replicated an entry. Only the crashed node has the membership, and the others must not bootstrap
- * another cluster. */
-static bool adopted_from(const struct host_info *gone)
-{
-    for (uint32_t i = 0; i < t.count; i++)
-        if (&t.machines[i] != gone && t.machines[i].status.cluster_id != 0 &&
-            t.machines[i].status.member_count == 0)
-            return true;
-    return false;
-}
-
 /* A node that holds reservations may crash before it bootstraps. The remaining nodes then bootstrap
  * with the fourth node. */
 static void test_a_reservation_for_a_crashed_node_expires(void **state)
 {
-    uint32_t stuck = 0;
     (void)state;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         struct prng rng;
@@ -310,16 +297,14 @@ static void test_a_reservation_for_a_crashed_node_expires(void **state)
         run_judged(prng_below(&rng, 150) * 20);
         host_crash(gone->host, HOST_CRASH_POWER);
         gone->node = NULL;
-        t.cluster_id = 0; /* a cluster that no other node has heard of ends with this one */
+        t.cluster_id = 0; /* a cluster of which no other node has an entry ends with this one */
         /* With refused connections, several reservations of 60 s may have to expire in turn. */
         for (uint32_t k = 0; k < 400 && !living_done(gone); k++)
             run_judged(1000);
-        if (!living_done(gone) && !adopted_from(gone))
+        if (!living_done(gone))
             fail_msg("seed %llu: no cluster without %s", (unsigned long long)seed, gone->name);
-        stuck += !living_done(gone);
         world_destroy(t.world);
     }
-    assert_true(stuck <= 5);
 }
 
 static void start_range(uint32_t first, uint32_t end)
