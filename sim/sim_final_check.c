@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { ROUND_PAUSE_MS = 100 };
 enum { SERVE_LIMIT_S = 90, AGAIN_S = 5, COPY_ROUNDS = 8 + LIMIT_PARTS_STALL_MS / 1000 / AGAIN_S };
 
 static bool is_available(const struct sim_server *v)
@@ -234,8 +235,12 @@ static void check_bytes(struct sim *s)
             continue;
         bool compared = first == NULL;
         first = first ? first : v;
-        for (int round = 0; round < COPY_ROUNDS && !compared; round++)
+        for (int round = 0; round < COPY_ROUNDS && !compared; round++) {
+            /* Without a pause, the entries of one large VACUUM could use up all rounds. */
+            if (round > 0)
+                (void)sim_go(s, ROUND_PAUSE_MS * ENV_MS_NS, NULL);
             compared = files_compare(s, first, v, &index, &expected);
+        }
         if (!compared)
             sim_violate(s, SIM_L1, "%s and %s serve no backup of one index", first->name, v->name);
     }
