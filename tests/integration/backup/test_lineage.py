@@ -72,7 +72,8 @@ def test_a_restore_takes_the_successor(cluster, export):
     node.kill()
     node.name = "renamed"
     cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{node.raft}"}])
-    follow_plan(node.start())
+    node.start().wait_ready()
+    follow_plan(node)
     stored(node, "recovered")
     node.kill()
     new = cluster.start("new", flags=["-auto-restore", path, "-auto-backup", path])

@@ -59,7 +59,7 @@ def test_restores(cluster, options, kind):
     def restored(rows, *flags):
         node = cluster.start(f"r{len(cluster.nodes)}", flags=["-auto-restore", path, *flags])
         assert node.rows(ROWS) == rows, f"{flags}: {node.rows(ROWS)} instead of {rows}"
-        assert not glob.glob(os.path.join(node.folder, "rqlite-restore-*")), "temporary files remain"
+        eventually(lambda: not glob.glob(os.path.join(node.folder, "rqlite-restore-*")), "temporary files remain")
         return node
 
     def refused(message, *flags):

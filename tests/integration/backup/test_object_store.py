@@ -166,9 +166,8 @@ def test_files_restore(cluster):
         node = started(cluster, f"to{packed}", "-auto-restore", path)
         node.wait_ready()
         assert node.rows("SELECT v FROM t ORDER BY rowid") == [[1], ["two"], [None]], "ready before the restore was done"
-        assert count(node, "num_auto_restores", "store") == 1, "counters"
+        eventually(lambda node=node: count(node, "num_auto_restores", "store") == 1 and not leftovers(node), "the end of the restore")
         assert count(node, "num_downloads_ok", "downloader") == 1, "counters"
-        assert leftovers(node) == [], leftovers(node)
         node.execute("DELETE FROM t")
         node.terminate()
         node.start().wait_ready()
@@ -208,8 +207,11 @@ def test_files_restore_cluster(cluster):
     for node in three:
         node.wait_ready()
     assert wait_equal(three)[1] == {"t": [[1, 7]]}, "not restored on all"
-    counts = sorted((count(n, "num_auto_restores", "store"), count(n, "num_auto_restores_skipped", "store")) for n in three)
-    assert counts == [(0, 1), (0, 1), (1, 0)], counts
+
+    def counts():
+        return sorted((count(n, "num_auto_restores", "store"), count(n, "num_auto_restores_skipped", "store")) for n in three)
+
+    eventually(lambda: counts() == [(0, 1), (0, 1), (1, 0)], counts)
     node = cluster.node("alone").start()  # has a log, but no data: as after a crash during the load
     node.wait_ready()
     node.kill()

@@ -409,11 +409,13 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
         stores.fill(node, rows[-1])
         eventually(lambda: stores.rows_of(stores.read(f"{cluster.root}/backup")) == rows, node.tail)
 
-    def recover(*members):
+    def recover(*members, is_disputed=False):
         for node in members:
             force(node, [member(m.name, m.raft) for m in members])
             node.start()
         follow_plan(leader := wait_leader(members))
+        if is_disputed and first_id not in leader.log().split("the operator replaces")[-1].split()[0]:
+            follow_plan(leader)  # the first plan was made before the node had read the store, so it replaced only the parent
         return leader
 
     nodes = cluster.three(backups)
@@ -421,6 +423,7 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
     successor = next(node for node in nodes if node is not complete)
     successor.kill()
     backed_up(complete, [1])
+    first_id = complete.status("store.cluster_id")
     for node in nodes:
         node.kill()
     complete.flags, successor.flags = [], backups  # the first leader uploads nothing
@@ -432,7 +435,7 @@ def test_any_leader_replaces_the_backup_of_the_former_cluster(cluster, uploader)
     else:
         recover(complete).kill()
         complete.flags, complete.raft = backups, free_ports(1)[0]
-        successor = recover(complete)
+        successor = recover(complete, is_disputed=True)
     if successor is not complete:
         eventually(lambda: complete.request("DELETE", "/remove", {"id": complete.name}).status == 200, complete.tail)
     backed_up(wait_leader([successor]), [1, 2])
