@@ -85,10 +85,18 @@ static bool guards_change(const struct fs *fs, const char *path,
     return all;
 }
 
-int fs_guards_create(struct fs_database *d)
+int fs_guards_create(const struct fs_node *n)
 {
-    if (!d->guarded && guards_change(d->fs, d->path, guard_create))
+    struct fs_database *d = n->database;
+
+    if (!d->guarded && guards_change(d->fs, d->path, guard_create)) {
         d->guarded = true;
+        /* Otherwise the time of the directory would seem to change later, which tar reports. */
+        pthread_mutex_lock(&d->fs->tree_mutex);
+        const struct fs_node *parent = n->parent;
+        pthread_mutex_unlock(&d->fs->tree_mutex);
+        fs_tree_attributes_expire(d->fs, parent);
+    }
     /* A full or read-only disk must not stop the programs. */
     if (d->guarded || !fs_session_is_unmounted(d->fs))
         return 0;

@@ -26,7 +26,7 @@ static int program_admit(const struct fs_handle *h)
     /* A reader changes nothing before its first lock: tar fails if the directory changes, and rsync opens a file before it copies the WAL. */
     if (!error && (!is_main || (h->flags & O_ACCMODE) != O_RDONLY)) {
         fs_database_settle(d);
-        error = fs_guards_create(d);
+        error = fs_guards_create(n);
     }
     if (error)
         fs_guards_release(d);

@@ -451,6 +451,8 @@ int fs_tree_walk(struct fs *fs, const char *directory, bool deep,
                  int (*visit)(struct fs *fs, const char *path, void *ctx), void *ctx);
 /* *out has a reference for the caller. */
 int fs_tree_find(struct fs *fs, const struct fs_place *p, struct fs_node **out, struct stat *st);
+/* Makes the kernel ask for the attributes again. n may have been freed. */
+void fs_tree_attributes_expire(struct fs *fs, const struct fs_node *n);
 int fs_tree_remove(struct fs *fs, const struct fs_place *p, int flags); /* of unlinkat(2) */
 int fs_tree_rename(struct fs *fs, const struct fs_place *from, const struct fs_place *to,
                    unsigned flags);
@@ -575,7 +577,7 @@ void fs_unused_end(struct fs_database *d); /* after each release of a handle */
 /* ---- fs_guards.c ----------------------------------------------------------------------------- */
 
 /* Creates the missing guards. Without an error, SQLite may open the WAL or journal. */
-int fs_guards_create(struct fs_database *d);
+int fs_guards_create(const struct fs_node *n);
 void fs_guards_clear(const struct fs_database *d); /* removes SQLite's files at their paths */
 void fs_guards_remove(const struct fs *fs, const char *path); /* of an unused database */
 /* Returns true if the covered file is open. Only its owner, or CAP_LEASE, can find that out. */

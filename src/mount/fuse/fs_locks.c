@@ -163,7 +163,7 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
     error = error ? error : fs_handle_file(h, &f);
     if (!error && f && of_sqlite) { /* the open may not have done these */
         fs_database_settle(h->node->database);
-        error = fs_guards_create(h->node->database);
+        error = fs_guards_create(h->node);
     }
     if (!error && f && range->l_type != F_UNLCK)
         error = connection_check(req, fi, range);

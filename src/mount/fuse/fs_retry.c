@@ -167,10 +167,8 @@ int fs_retry_run(struct fs *fs, const struct fs_change *change)
         directory->slow_changes++;
     }
     pthread_mutex_unlock(&fs->mutex);
-    /* With a negative offset this concerns only attributes, so it waits for no page. */
     if (error == ESTALE)
-        (void)libfuse.lowlevel_notify_inval_inode(
-            fs->session, directory == &fs->root ? FUSE_ROOT_ID : (uintptr_t)directory, -1, 0);
+        fs_tree_attributes_expire(fs, directory);
     return error;
 }
 

@@ -343,6 +343,13 @@ int fs_tree_rename(struct fs *fs, const struct fs_place *from, const struct fs_p
     return error;
 }
 
+/* With a negative offset this concerns only attributes, so it waits for no page. */
+void fs_tree_attributes_expire(struct fs *fs, const struct fs_node *n)
+{
+    (void)libfuse.lowlevel_notify_inval_inode(fs->session,
+                                              n == &fs->root ? FUSE_ROOT_ID : (uintptr_t)n, -1, 0);
+}
+
 /* The kernel can keep the node for long, so a descriptor would keep the space of the file. Without
  * one, the next file can get the same inode, so the node gets another key. */
 void fs_tree_discard(struct fs *fs, struct fs_node *n)
