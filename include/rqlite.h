@@ -16,13 +16,14 @@
  *   SQLITE_CANTOPEN       an invalid parameter, or no node can be reached
  *   SQLITE_AUTH           wrong credentials
  *   SQLITE_READONLY       the user may not write
- *   SQLITE_BUSY           the busy timeout has expired, or COMMIT has found that another client has
- *                         written; nothing was changed: roll back, and repeat the transaction
+ *   SQLITE_BUSY           the busy timeout has expired, or another client has written before a
+ *                         statement could commit; nothing was changed: roll back, and repeat
  *   SQLITE_BUSY_SNAPSHOT  the snapshot is outdated; nothing was changed: do the same
+ *   SQLITE_ABORT_ROLLBACK COMMIT has found that another client has written. SQLite has rolled the
+ *                         transaction back: repeat it
  *   SQLITE_FULL           the leader has no space; nothing was changed
  *   SQLITE_IOERR_FSYNC    no node has answered a COMMIT within `timeout`: it may have committed
- *   another SQLITE_IOERR  the cluster or a temporary file has failed, or a failed COMMIT
- *                         was repeated; nothing was changed
+ *   another SQLITE_IOERR  the cluster or a temporary file has failed; nothing was changed
  *
  * The reason goes to sqlite3_log() and, except for SQLITE_BUSY, to standard error. The library is
  * safe for threads as SQLite is, and after fork(). It starts no thread and handles no signal. */

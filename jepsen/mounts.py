@@ -52,7 +52,7 @@ class Connection:
         except (SqlError, OSError) as e:
             if "malformed" in str(e):  # "not a database" is the placeholder, while nothing is mounted
                 self.damage.append(f"{self.name}: {e}")
-            if "database is locked" in str(e):
+            if "database is locked" in str(e) or "abort due to ROLLBACK" in str(e):
                 raise Refused(str(e)) from None
             self.close()
             raise failure(str(e)) from None

@@ -2571,7 +2571,7 @@ components:
         X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     NoTransaction:
       description: >-
-        The transaction has ended, was begun with other credentials, or is in use by another request. A transaction also
+        The transaction has ended, or was begun with other credentials. A transaction also
         ends when its node restarts or is removed.
       content:
         text/plain:

@@ -30,7 +30,7 @@ enum step {
     STEP_KEYS_OFF,
     STEP_ROWID, /* streams, before BEGIN: an INSERT with a rowid of this client */
     STEP_BEGIN,
-    STEP_NOISE, /* reads random() and the clock: no conflict */
+    STEP_NOISE, /* reads random() and the clock */
     STEP_READ,  /* reads one key */
     STEP_SET,
     STEP_SCRATCH, /* creates a temporary table, which STEP_ROW then reads */
@@ -62,20 +62,18 @@ struct transaction {
     int64_t rowid;     /* last_insert_rowid() of its stream */
     bool is_concurrent;
     bool has_writer; /* the leader executes its steps, although it may be suspended between them */
-    bool has_read, has_written;
+    bool has_read, has_read_clock, has_written;
     bool read_snapshot; /* it has read data before it had the writer: a conflict is possible */
     bool ended;         /* a response has said that it is rolled back */
     bool in_doubt;      /* a COMMIT may have taken effect */
     int64_t read[3];    /* first results of STEP_READ: value, rows, last write */
     struct sign_up {
         bool is_drawn, returns_count;
+        bool links_newest;             /* it takes the account with the highest id for its own */
         int64_t account, count, login; /* as returned; 0: not yet */
     } sign_up;
     struct suspension_causes {
-        uint64_t terms, lost_steps; /* of the cluster, when it began */
-        uint64_t earlier_sent_ns;   /* of the request before the current one */
-        uint64_t began_ns;
-        bool may_exceed_limit; /* -tx-lock-idle or -tx-lock-timeout */
+        uint64_t terms, lost_steps, skipped_snapshots; /* of the cluster, when it began */
     } causes;
     uint64_t elections; /* of the cluster, after its first write */
     struct sim_client_op op;
@@ -106,9 +104,9 @@ static bool misbehaves(struct sim_transaction_client *c, uint32_t share)
     return !c->sim->plan.only_sign_ups && percent(c, share);
 }
 
-static bool begins_on_writer(enum sim_mode mode)
+static bool begins_on_writer(const struct transaction *t)
 {
-    return mode != SIM_MODE_DEFERRED && mode != SIM_MODE_READ;
+    return t->mode != SIM_MODE_DEFERRED && t->mode != SIM_MODE_READ && !t->is_concurrent;
 }
 
 /* Changes when any node starts, stops, or learns of another term. */
@@ -170,6 +168,7 @@ static void sign_up_draw(struct sim_transaction_client *c, struct transaction *t
     t->reads_end = false;
     t->op.is_blind = true;
     t->sign_up.returns_count = percent(c, 40);
+    t->sign_up.links_newest = misbehaves(c, 30);
     if (misbehaves(c, 40))
         add(t, STEP_READ);
     else
@@ -242,8 +241,8 @@ static void transaction_draw(struct sim_transaction_client *c)
     t->foreign_keys = t->session.stream;
     t->causes = (struct suspension_causes){.terms = terms_hash(s),
                                            .lost_steps = s->result->probes[SIM_PROBE_STEP_LOST],
-                                           .began_ns = world_now_ns(s->world),
-                                           .earlier_sent_ns = world_now_ns(s->world)};
+                                           .skipped_snapshots =
+                                               s->result->probes[SIM_PROBE_SNAPSHOT_SKIPPED]};
     mode_draw(c, t);
     t->slow = !t->writes && percent(c, 4);
     t->keyed = !t->session.stream && percent(c, 60);
@@ -293,6 +292,9 @@ static void sign_up_sql(const struct transaction *t, enum step step, char *sql)
     else if (step == STEP_LOGIN)
         SQL("INSERT INTO login VALUES(NULL,%lld,%llu,%s-%lld) RETURNING id", (long long)u->account,
             (ULL)t->op.number, u->returns_count ? SIM_SQL_SIGN_UPS : "0", (long long)u->count);
+    else if (step == STEP_LINK && u->links_newest)
+        SQL("UPDATE account SET login=%lld WHERE id=(SELECT max(id) FROM account)",
+            (long long)u->login);
     else if (step == STEP_LINK)
         SQL("UPDATE account SET login=%lld WHERE id=%lld", (long long)u->login,
             (long long)u->account);
@@ -354,17 +356,11 @@ static bool may_be_forgotten(const struct sim_transaction_client *c)
     return c->t.causes.terms != terms_hash(c->sim) || c->t.op.attempts > 1;
 }
 
-/* After a response. The times of the leader lie within those of the client, but its clock may be fast. */
-static void time_limits_note(struct sim_transaction_client *c)
+/* After a conflict, transactions read on the writer instead of a snapshot. */
+static bool may_take_turns(const struct sim_transaction_client *c)
 {
-    const struct sim_plan *p = &c->sim->plan;
-    const uint64_t now_ns = world_now_ns(c->sim->world), fast_ms_ns = ENV_MS_NS * 8 / 10;
-    struct suspension_causes *causes = &c->t.causes;
-
-    causes->may_exceed_limit |=
-        now_ns - causes->earlier_sent_ns >= p->holder_idle_ms * fast_ms_ns ||
-        now_ns - causes->began_ns >= p->holder_ms * fast_ms_ns;
-    causes->earlier_sent_ns = c->sent_ns;
+    return c->t.mode != SIM_MODE_READ &&
+           c->t.causes.skipped_snapshots != c->sim->result->probes[SIM_PROBE_SNAPSHOT_SKIPPED];
 }
 
 static bool may_be_replayed(const struct sim_transaction_client *c)
@@ -373,8 +369,9 @@ static bool may_be_replayed(const struct sim_transaction_client *c)
 
     if (t->mode == SIM_MODE_READ || t->mode == SIM_MODE_EXCLUSIVE)
         return false;
-    return !t->has_writer || t->is_concurrent || t->causes.may_exceed_limit ||
-           may_be_forgotten(c) ||
+    if (!t->writes && !begins_on_writer(t) && !may_take_turns(c)) /* it reads a snapshot */
+        return false;
+    return !t->has_writer || t->is_concurrent || may_be_forgotten(c) ||
            t->causes.lost_steps != c->sim->result->probes[SIM_PROBE_STEP_LOST];
 }
 
@@ -386,6 +383,11 @@ static bool results_may_change(const struct sim_transaction_client *c)
                            t->is_concurrent && !may_be_forgotten(c) &&
                            !sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
 
+    /* Only a concurrent transaction keeps its time after other commits. */
+    if (t->has_read_clock && !t->is_concurrent)
+        return true;
+    if (t->sign_up.links_newest && t->sign_up.login > 0)
+        return true;
     return t->has_read || t->sign_up.count > 0 || (t->has_written && !keeps_ids);
 }
 
@@ -408,11 +410,8 @@ static void transaction_end(struct sim_transaction_client *c, enum sim_op_end en
     struct transaction *t = &c->t;
     struct sim *s = c->sim;
 
-    /* With -tx-concurrent, deferred transactions may read on the writer (docs/reference/transactions.md). Only
-     * their COMMIT confirms such a read. */
-    const bool may_skip_snapshot = t->mode == SIM_MODE_DEFERRED && t->is_concurrent;
-    if (!t->writes)
-        end = end == SIM_END_OK || (t->read_snapshot && !may_skip_snapshot) ? SIM_END_OK
+    if (!t->writes) /* only its COMMIT confirms a read on the writer */
+        end = end == SIM_END_OK || (t->read_snapshot && !may_take_turns(c)) ? SIM_END_OK
                                                                             : SIM_END_FAIL;
     t->op.end = end;
     t->op.return_ns = world_now_ns(s->world);
@@ -553,6 +552,7 @@ static void step_done(struct sim_transaction_client *c, const int64_t *row)
     }
     if (step == STEP_READ || step == STEP_READ_OWN)
         read_check(c, step, row);
+    t->has_read_clock |= step == STEP_NOISE;
     if (step == STEP_NOISE) /* Julian day 2451545 is in January 2000 */
         require(c, SIM_C13, row[1] / 86400000 > 2451545, "its clock is decades behind");
     if (step == STEP_KEYS_ON || step == STEP_KEYS_OFF)
@@ -570,7 +570,7 @@ static void step_done(struct sim_transaction_client *c, const int64_t *row)
     if (!t->has_written)
         t->elections = c->sim->result->elections;
     t->has_written |= step_writes(step);
-    t->has_writer |= t->has_written || (step == STEP_BEGIN && begins_on_writer(t->mode));
+    t->has_writer |= t->has_written || (step == STEP_BEGIN && begins_on_writer(t));
     t->at++;
 }
 
@@ -607,7 +607,8 @@ static void pause_begin(struct sim_transaction_client *c)
     uint64_t idle_ns = p->holder_idle_ms * ENV_MS_NS;
 
     env_timer_disarm(&c->timeout);
-    if (begins_on_writer(c->t.mode)) /* a snapshot waits for its follower, not for the writer */
+    /* A snapshot waits for its follower, not for the writer. */
+    if (begins_on_writer(&c->t) || (c->t.is_concurrent && c->t.has_writer))
         sim_clients_check_wait(c->sim, c->sent_ns);
     if (c->t.count && c->t.at == c->t.count)
         transaction_end(c, SIM_END_FAIL);
@@ -636,7 +637,6 @@ static void on_answered(void *ctx, const struct sim_answer *a)
         world_trace(c->sim->world, "answer t%u transaction %llu step %u: %d %.400s", c->number,
                     (ULL)t->op.number, t->at, a->status, a->body);
     sim_session_read(&t->session, a, &r);
-    time_limits_note(c);
     if (c->sim->plan.only_sign_ups)
         require(c, SIM_C13, !r.failed, r.error);
     if (step == STEP_COMMIT) {

@@ -138,6 +138,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     a->env = e;
     a->auth_queue = config->auth_queue;
     a->databases.auto_create = config->creates_databases;
+    a->databases.local_reads = config->libsql_local_reads;
     a->dispatch = api_dispatch;
     a->conn_removed = api_conn_removed;
     a->conn_max = config->connection_max ? config->connection_max : LIMIT_HTTP_CONNECTIONS;

@@ -403,6 +403,7 @@ struct api {
     struct {
         const char *domain; /* NULL: host names choose none */
         bool auto_create;
+        bool local_reads;       /* api_config.libsql_local_reads */
         struct list queues;     /* `queued`, then those of the other databases that have requests */
         uint64_t last_sequence; /* the highest one of the queues that were freed */
         struct api_turns forks, restores, searches;

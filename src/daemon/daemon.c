@@ -868,6 +868,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .allow_origin = f->http_allow_origin,
         .database_domain = f->database_domain,
         .creates_databases = f->database_auto_create,
+        .libsql_local_reads = f->libsql_local_reads,
         .queue = {.capacity = positive_count(f->write_queue_capacity),
                   .batch_size = positive_count(f->write_queue_batch_size),
                   .timeout_ns = f->write_queue_timeout > 0 ? (uint64_t)f->write_queue_timeout : 0,

@@ -14,6 +14,7 @@ enum { PATHS_BYTES_MAX = 64 * 1024 };
 static const char of_process[] = "version log-timezone cpu-profile mem-profile trace-profile";
 static const char of_http[] =
     "http-adv-addr http-allow-origin http-cert http-key http-verify-client http-verify-common-name "
+    "libsql-local-reads "
     "database-domain database-auto-create write-queue-capacity write-queue-batch-size "
     "write-queue-timeout write-queue-tx";
 static const char with_path[] =

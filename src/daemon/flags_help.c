@@ -35,6 +35,7 @@ static const struct help help_table[] = {
     {"http-allow-origin", "value of the Access-Control-Allow-Origin header; unset: no such header"},
     {"database-domain", "the host NAME.DOMAIN chooses the database NAME; unset: no host does"},
     {"database-auto-create", "create a database at its first use, if the user may create it"},
+    {"libsql-local-reads", "libSQL's clients read this node's copy, without asking the leader"},
     {"http-ca-cert", "PEM file of the authorities that sign clients' certificates"},
     {"http-cert", "PEM certificate; with -http-key the API uses HTTPS"},
     {"http-key", "PEM private key"},

@@ -23,7 +23,11 @@ struct health_history {
     uint64_t leader_term, leader_count;
     uint64_t elected_ms[HEALTH_LEADERS]; /* a ring */
     uint64_t rollback_until_ms;          /* the last rollback of a holder is reported until then */
-    uint64_t awaited_index, awaited_ms;  /* routed, but not applied by all databases for so long */
+    struct {
+        uint64_t since_ms, counter_ns; /* at the start of the present period */
+        uint64_t last_ms;              /* the sum in the period before */
+    } pauses;
+    uint64_t awaited_index, awaited_ms; /* routed, but not applied by all databases for so long */
     bool has_caught_up; /* with all databases, since the start or the last interruption */
     bool snapshots_fail;
     /* Counters at the last check. */

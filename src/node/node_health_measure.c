@@ -21,6 +21,7 @@ enum {
     HELD_MS = 7000,
     HELD_AWAITED_MS = 2000,
     ROLLBACK_SHOWN_MS = 10 * 1000,
+    PAUSES_PERIOD_MS = 10 * 1000,
     FAILING_MS = 5000, /* longer than an election */
     FAILING_COUNT = 3,
     FAILING_GAP_MS = 15 * 1000,
@@ -518,6 +519,24 @@ static void measure_rollbacks(const struct node *n, struct health *h)
                      past->rollbacks);
 }
 
+/* Short transactions can keep the writer idle for most of the time too. */
+static void measure_pauses(const struct node *n, struct health *h)
+{
+    struct health_history *past = &n->health->history;
+    const uint64_t counter_ns = n->counters.transactions.paused_ns;
+
+    if (node_now_ms(n) - past->pauses.since_ms >= PAUSES_PERIOD_MS) {
+        past->pauses.last_ms = (counter_ns - past->pauses.counter_ns) / ENV_MS_NS;
+        past->pauses.since_ms = node_now_ms(n);
+        past->pauses.counter_ns = counter_ns;
+    }
+    if (past->pauses.last_ms > PAUSES_PERIOD_MS / 2)
+        health_raise(h, HEALTH_WRITER_HELD, NULL,
+                     "within %d s, writes have waited for %" PRIu64
+                     " s while a transaction had the writer, but executed no statement",
+                     PAUSES_PERIOD_MS / 1000, past->pauses.last_ms / 1000);
+}
+
 static void measure_database(const struct database *d, struct health *h)
 {
     measure_holder(d, h);
@@ -605,4 +624,5 @@ void node_health_measure(struct node *n)
     measure_storage(n, h);
     measure_output(n, h);
     measure_rollbacks(n, h);
+    measure_pauses(n, h);
 }

@@ -15,7 +15,7 @@ def increment(count):
             db.execute("UPDATE counter SET n = ?", [n + 1])
             db.execute("COMMIT")
         except sqlite3.OperationalError as error:  # the writer was lost in a change of leader
-            conflict = error.sqlite_errorname == "SQLITE_BUSY" and db.in_transaction  # not a timeout of BEGIN
+            conflict = error.sqlite_errorname == "SQLITE_ABORT_ROLLBACK"
             assert conflict or error.sqlite_errorname == "SQLITE_BUSY_SNAPSHOT", error
             db.rollback()
             continue

@@ -22,7 +22,7 @@ def request(target, form=None):
         try:
             return browser.post(target, form) if form else browser.get(target)
         except django.db.OperationalError as error:
-            assert "locked" in str(error), error
+            assert str(error) in ("database is locked", "abort due to ROLLBACK"), error
             assert attempt < 2, error
         finally:
             django.db.connection.close()  # as a server does after each request

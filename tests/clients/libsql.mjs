@@ -172,12 +172,12 @@ const tests = {
     assert.equal(await first('SELECT n FROM counter'), 120)
   },
 
-  async aTransactionExpires () {
+  async aTransactionMayPause () {
     const tx = await db.transaction('write')
     await tx.execute('INSERT INTO accounts(n) VALUES(1)')
     await new Promise((resolve) => { setTimeout(resolve, 11000) })
-    await assert.rejects(tx.execute('SELECT 1'), refusedWith('STREAM_EXPIRED'))
-    assert.equal(await first('SELECT count(*) FROM accounts'), 0)
+    await tx.commit()
+    assert.equal(await first('SELECT count(*) FROM accounts'), 1)
   },
 
   async aLargeResult () {

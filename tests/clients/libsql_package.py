@@ -116,12 +116,12 @@ def batch(db):
 
 
 def idle_writer(db):
-    """The second write waits until the node suspends the idle transaction, and then deletes its rows."""
+    """The second write waits until the node rolls the idle transaction back."""
     other = connect(PORTS[2])
     for connection in (db, other):
         run(connection, "DELETE FROM many")
     other.commit()
-    fails(db.commit, "conflict")
+    fails(db.commit, "-tx-lock-idle")
 
 
 def dropped_connection(db):
@@ -131,10 +131,11 @@ def dropped_connection(db):
     no_pets()
 
 
-def expiry(db):
+def long_pause(db):
     run(db, "INSERT INTO pets(name) VALUES('a')")
     time.sleep(12)
-    fails(db.commit, "STREAM_EXPIRED")
+    run(db, "DELETE FROM pets")
+    db.commit()
     no_pets()
 
 
@@ -146,7 +147,7 @@ def credentials(_):
 FAILED = 0
 TESTS = [values_of_all_types, writes_are_transactions, errors, many_rows, migrations, table_rebuild, batch, idle_writer,
          dropped_connection, credentials]
-TESTS += [expiry] if CLUSTER["slow"] else []
+TESTS += [long_pause] if CLUSTER["slow"] else []
 for role, proxy in CLUSTER["proxies"].items():
     for table in ("given", "many", "final"):
         run(connect(proxy), f"DROP TABLE IF EXISTS {table}")

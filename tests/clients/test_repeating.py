@@ -4,6 +4,7 @@ A client in repeating/ prints an event and then waits for a line. After "ready" 
 same connection: it reads the counter, inserts that value twice ("first", "second"), and reports "committed" or "failed: …"."""
 import concurrent.futures
 import functools
+import json
 import os
 import pathlib
 import re
@@ -14,7 +15,7 @@ import time
 
 import pytest
 
-from harness import ROOT, librqlite, packages
+from harness import ROOT, librqlite, packages, until
 from harness.mount import Mount
 from test_libraries import PACKAGES
 
@@ -55,7 +56,8 @@ def sqlalchemy_command(cluster, node, way):
 
 def node_start(cluster, flags=()):
     node = cluster.start(flags=flags)
-    for sql in ("CREATE TABLE counter AS SELECT 0 AS n", "CREATE TABLE seen(id INTEGER PRIMARY KEY, n CHECK(n >= 0))", "CREATE TABLE other(n)"):
+    for sql in ("CREATE TABLE counter AS SELECT 0 AS n", "CREATE TABLE seen(id INTEGER PRIMARY KEY, n CHECK(n >= 0))",
+                "CREATE TABLE other(id, n)"):
         node.execute(sql)
     return node
 
@@ -130,18 +132,58 @@ def test_sqlalchemy_loses_the_writer(cluster, folder, way):
 @slow
 @pytest.mark.parametrize(("library", "way"), [("Drizzle", "http"), ("Prisma", "http"), ("SQLAlchemy", "sqlite+libsql"), ("SQLAlchemy", "run")])
 def test_a_payment_of_three_seconds(cluster, folder, library, way):
-    """With default settings, the transaction commits at its first attempt, although another client has written meanwhile."""
+    """With default settings, the transaction commits at its first attempt, and excludes other writes meanwhile."""
     node = node_start(cluster)
     expect = client_start(cluster, node, folder, library, way)
     expect("first")
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        other = pool.submit(node.execute, "INSERT INTO other VALUES(1)")
+        other = pool.submit(node.execute, "INSERT INTO other VALUES(1, 1)")
         time.sleep(3)
-        if way != "run":  # a program with its own SQLite keeps the writer
-            other.result()
+        assert not other.done()
         expect("second", "committed")
         other.result()
     assert seen(node) == [0, 0]
+
+
+@slow
+@pytest.mark.parametrize("flags", [[], ["-tx-concurrent"]], ids=["default", "concurrent"])
+@pytest.mark.parametrize("library", ["Drizzle", "Prisma"])
+@pytest.mark.parametrize("program", ["shop", "queue", "outbox", "sales"])
+def test_programs_that_depend_on_order(cluster, folder, program, library, flags):
+    node, numbers = node_start(cluster, flags), list(range(160))
+    if program == "queue":
+        node.execute("INSERT INTO seen(n) VALUES" + ",".join(["(0)"] * len(numbers)))
+    if program == "outbox" and flags:
+        node.execute("CREATE TABLE rqlite_ordered_tables AS SELECT 'seen' AS name")
+    os.environ["RQ_MODULES"] = packages.npm("libsql_orm", PACKAGES["libsql_orm"])
+    command = ["node", HERE / "repeating/order.mjs", f"http://127.0.0.1:{node.http}", library, function_of(library), program]
+    report = json.loads(subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, timeout=120, check=True).stdout)
+    print(f"at most {report['attempts']} attempts")
+    if program == "shop":
+        assert node.rows("SELECT count(*) FROM seen JOIN other USING(id, n)") == [[len(numbers)]]
+    elif program == "outbox":
+        assert sorted(report["relayed"]) == numbers
+    else:
+        assert sorted(report["results"]) == [n + 1 for n in numbers]
+
+
+def test_a_pool_gets_no_uncommitted_rows_after_a_conflict(cluster):
+    """Like SQLAlchemy's engine.connect(), the program sends no ROLLBACK after its COMMIT has failed."""
+    script = """
+import sqlite3, sys
+db = sqlite3.connect('app.db', 20)
+db.execute('INSERT INTO seen(n) VALUES(1)')
+input('written\\n')
+try:
+    db.commit()
+except sqlite3.OperationalError as error:
+    print(error, db.execute('SELECT n FROM seen').fetchall())"""
+    node = node_start(cluster, ["-tx-lock-timeout=100ms"])
+    command = librqlite.run_command("app.db", librqlite.urls([node]), sys.executable, "-c", script)
+    with subprocess.Popen(command, cwd=cluster.root, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+        assert client.stdout.readline() == "written\n"
+        node.execute("INSERT INTO seen(n) VALUES(2)")
+        assert client.communicate("\n", 60)[0] == "abort due to ROLLBACK [(2,)]\n"
 
 
 @pytest.mark.parametrize("way", ["run", pytest.param("mount", marks=fuse)])
@@ -166,9 +208,9 @@ def test_sqlalchemy_libsql_with_processes(cluster, flags):
 def test_sqlalchemy_libsql_fails_with_threads(cluster):
     """If this test or the next one fails with a new version, correct the warning in docs/reference/clients.md."""
     node = node_start(cluster)
-    client = cluster.enter_context(subprocess.Popen([*sqlalchemy_command(cluster, node, "sqlite+libsql"), "12"], stderr=subprocess.PIPE, text=True))
+    client = cluster.enter_context(subprocess.Popen([*sqlalchemy_command(cluster, node, "sqlite+libsql"), "12"]))
     cluster.callback(client.kill)
-    assert any("STREAM_EXPIRED" in line for line in client.stderr)
+    until(lambda: "rolling back a transaction" in node.log(), "a thread that has the writer is stopped by another one")
     committed = seen(node)
     assert committed == list(range(len(committed)))
 

@@ -115,21 +115,38 @@ sqlite_check_version("${sqlite_version}" "compiled in")
 # tests spend much of their time in it. On arm64, a fused multiply-add would round some time stamps to another day than on amd64.
 set(sqlite_options -O2 -w -fPIC -fvisibility=hidden -ffp-contract=off)
 
-# Only the pinned version gets the hook for the rowids of concurrent transactions, because it is tested only with that version.
+# Only the pinned version gets the hooks for concurrent transactions, because they are tested only with that version.
+set(sqlite_hook_files ${CMAKE_SOURCE_DIR}/src/storage/db/write/db_sqlite_hook.h ${CMAKE_CURRENT_LIST_DIR}/sqlite_cursor_hook.inc
+  ${CMAKE_CURRENT_LIST_DIR}/sqlite_rowid_hook.inc)
 set(sqlite_hook "")
 if(NOT RQ_SQLITE_AMALGAMATION)
-  file(READ ${CMAKE_CURRENT_LIST_DIR}/sqlite_rowid_hook.inc sqlite_hook)
-  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/sqlite_rowid_hook.inc)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${sqlite_hook_files})
+  foreach(path ${sqlite_hook_files} ${CMAKE_CURRENT_LIST_FILE})
+    get_filename_component(name ${path} NAME_WE)
+    file(READ ${path} text_of_${name})
+    string(APPEND sqlite_hook "${text_of_${name}}")
+  endforeach()
 endif()
 
-function(sqlite_insert_hook from to)
-  set(place "      assert( v>0 );  /* EV: R-40812-03570 */\n    }\n")
-  file(READ ${from} source)
-  string(REPLACE "${place}" "${place}${sqlite_hook}" changed "${source}")
-  if(changed STREQUAL source)
-    message(FATAL_ERROR "${from}: OP_NewRowid has changed; review tools/cmake/sqlite_rowid_hook.inc")
+# Inserts text before and after the one place in the variable `source` that has this code.
+function(sqlite_insert before code after)
+  string(FIND "${source}" "${code}" first)
+  string(FIND "${source}" "${code}" last REVERSE)
+  if(first EQUAL -1 OR NOT first EQUAL last)
+    message(FATAL_ERROR "SQLite has changed at \"${code}\"; review tools/cmake/sqlite_*_hook.inc")
   endif()
-  file(WRITE ${to}.new "${changed}")
+  string(REPLACE "${code}" "${before}${code}${after}" changed "${source}")
+  set(source "${changed}" PARENT_SCOPE)
+endfunction()
+
+function(sqlite_insert_hook from to)
+  file(READ ${from} source)
+  sqlite_insert("${text_of_db_sqlite_hook}${text_of_sqlite_cursor_hook}" "/*\n** Execute as much of a VDBE program as we can.\n" "")
+  sqlite_insert("" "  u32 colCacheCtr = 0;       /* Column cache counter */\n"
+    "  struct db_sqlite_hook *const pFollowingHook = rqFollowingHook(db);\n  RqFollower follower = {0, 0};\n")
+  sqlite_insert("" "    nVmStep++;\n" "    if( __builtin_expect(pFollowingHook!=0, 0) ) rqFollow(p, pFollowingHook, &follower, pOp);\n")
+  sqlite_insert("" "      assert( v>0 );  /* EV: R-40812-03570 */\n    }\n" "${text_of_sqlite_rowid_hook}")
+  file(WRITE ${to}.new "${source}")
   configure_file(${to}.new ${to} COPYONLY) # keeps the time of an unchanged file
 endfunction()
 

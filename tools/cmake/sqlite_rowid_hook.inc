@@ -1,16 +1,12 @@
-/* The only change that rqlited makes to SQLite (docs/decisions/0083). sqlite.cmake inserts it at
- * the end of OP_NewRowid, where v is one more than the highest rowid. A connection that has this
- * client data may choose another unused rowid; src/storage/db/write/db_rowids.c does. */
+/* Lets a connection choose another unused rowid (src/storage/db/write/db_sqlite_hook.h).
+ * sqlite.cmake inserts this at the end of OP_NewRowid, where v is one more than the highest rowid. */
 if (db->pDbData && pC->iDb == 0 && !pC->isEphemeral && !pC->useRandomRowid) {
-    struct RowidHook {
-        i64 (*xChoose)(void *pHook, const char *zTable, i64 next, int isAutoincrement);
-        void (*xReport)(void *pHook, i64 rowid); /* not for triggers and virtual tables */
-    } *pHook = sqlite3_get_clientdata(db, "rqlited rowid hook");
-    HashElem *pElem = pHook && pHook->xChoose ? sqliteHashFirst(&db->aDb[0].pSchema->tblHash) : 0;
+    struct db_sqlite_hook *pHook = sqlite3_get_clientdata(db, DB_SQLITE_HOOK_NAME);
+    HashElem *pElem = pHook && pHook->choose ? sqliteHashFirst(&db->aDb[0].pSchema->tblHash) : 0;
     while (pElem && ((Table *)sqliteHashData(pElem))->tnum != pC->pgnoRoot)
         pElem = sqliteHashNext(pElem);
     if (pElem && sqlite3StrNICmp(pElem->pKey, "sqlite_", 7) != 0) {
-        i64 chosen = pHook->xChoose(pHook, pElem->pKey, v, pOp->p3 != 0);
+        i64 chosen = pHook->choose(pHook, pElem->pKey, v, pOp->p3 != 0);
         if (chosen < v) {
             /* OP_Insert would overwrite an existing row without a check. */
             rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, chosen, 0, &res);
@@ -20,10 +16,12 @@ if (db->pDbData && pC->iDb == 0 && !pC->isEphemeral && !pC->useRandomRowid) {
                 chosen = v;
             pC->seekResult = 0;
         }
+        if (chosen < v)
+            rqReportOvertaken(db, pHook, sqliteHashData(pElem), chosen, v - 1);
         if (pOp->p3)
             pMem->u.i = chosen < v ? v - 1 : chosen;
         v = chosen;
         if (!p->pFrame && db->nVdbeExec == 1)
-            pHook->xReport(pHook, v);
+            pHook->report(pHook, v);
     }
 }

@@ -121,6 +121,7 @@ struct api_config {
     const char
         *database_domain;     /* the host NAME.domain chooses a database; NULL or "": none does */
     bool creates_databases;   /* at their first use */
+    bool libsql_local_reads;  /* outside of transactions, libSQL's clients read at level none */
     struct api_queue_config { /* queued writes (http-api.md §12) */
         uint32_t capacity, batch_size; /* requests; 0 has the effect of 1 */
         /* A batch waits at most this long for more requests; 0: no limit. */

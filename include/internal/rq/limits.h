@@ -120,7 +120,8 @@ enum {
     LIMIT_KEY_OUTCOME_BYTES = 64 * 1024,
 
     /* Clients of libSQL (docs/use/libsql.md). Open streams; for a further one, the one that was
-     * idle longest is closed. An idle stream is closed after the second value: "STREAM_EXPIRED".
+     * idle longest is closed. One without a transaction is closed when it is idle for the second
+     * value: "STREAM_EXPIRED".
      * SQL texts stored in a stream; beyond: "SQL_STORE_TOO_MANY". */
     LIMIT_STREAMS = 4096,
     LIMIT_STREAM_IDLE_MS = 10 * 1000,
@@ -132,15 +133,19 @@ enum {
     /* Transactions over several requests (docs/use/transactions.md): open ones (-tx-max-open);
      * beyond: 503. */
     LIMIT_TRANSACTIONS = 1024,
-    /* Time without a request (-tx-idle-timeout; for libSQL over HTTP: LIMIT_STREAM_IDLE_MS), and in
-     * total (-tx-timeout). Beyond: the transaction is rolled back. The leader applies the second
-     * limit to a holder of the writer that sends no request. */
+    /* Time without a request (-tx-idle-timeout), and in total (-tx-timeout). Beyond: the
+     * transaction is rolled back. The leader applies the second limit to a holder of the writer that
+     * sends no request. */
     LIMIT_TRANSACTION_IDLE_MS = 60 * 1000,
     LIMIT_TRANSACTION_MS = 5 * 60 * 1000,
-    /* While other writes wait, a transaction that holds the writer is suspended after this time
-     * without a request (-tx-lock-idle), or after the second one in total (-tx-lock-timeout). */
-    LIMIT_HOLDER_IDLE_MS = 2 * 1000,
+    /* While other writes wait, a transaction loses the writer after this time without a request
+     * (-tx-lock-idle), or after the second one in total (-tx-lock-timeout). */
+    LIMIT_HOLDER_IDLE_MS = 10 * 1000,
     LIMIT_HOLDER_MS = 30 * 1000,
+    /* It replaces the first of these if the leader has no contact with the transaction's node. */
+    LIMIT_HOLDER_SILENCE_MS = 2 * 1000,
+    /* After a conflict, the transactions of a database take turns for so long. */
+    LIMIT_TURNS_MS = 5 * 1000,
     /* Maximum time that a write waits behind transactions (-tx-busy-timeout); then SQLITE_BUSY. */
     LIMIT_WRITER_WAIT_MS = 60 * 1000,
     /* The record of a transaction, from which it is replayed. Beyond: one that has the writer keeps

@@ -30,6 +30,7 @@ struct hrana {
     bool node_request_failed;
     bool in_span;               /* the request to src/node consists of the steps of plan.span */
     bool commits;               /* … commits the open transaction */
+    bool locks;                 /* … takes the writer for its BEGIN */
     struct sql_control control; /* … is this statement of the open transaction */
     struct api_hrana_plan plan;
     struct env_turn turn;
@@ -306,7 +307,7 @@ static void node_request_end(struct hrana *h, const struct api_hrana_error *e)
 
     if (e && !h->node_request_failed)
         step_failed(h, e);
-    else if (h->commits && succeeded)
+    else if ((h->commits || h->locks) && succeeded)
         step_done(h);
     if (h->in_span)
         span_end(h, !succeeded);
@@ -315,10 +316,10 @@ static void node_request_end(struct hrana *h, const struct api_hrana_error *e)
     if (s->transaction && (s->transaction->state == API_TRANSACTION_COMMITTED ||
                            s->transaction->state == API_TRANSACTION_ROLLED_BACK))
         api_stream_transaction_end(s);
-    else if (s->transaction && h->commits)
-        s->commit_failed = s->transaction->state == API_TRANSACTION_ABORTED ||
-                           s->transaction->state == API_TRANSACTION_UNKNOWN;
-    h->waits = h->node_request_failed = h->commits = false;
+    else if (s->transaction && (h->commits || h->locks)) /* clients may send no ROLLBACK now */
+        s->begin_may_replace = s->transaction->state == API_TRANSACTION_ABORTED ||
+                               s->transaction->state == API_TRANSACTION_UNKNOWN;
+    h->waits = h->node_request_failed = h->commits = h->locks = false;
     h->control.kind = SQL_CONTROL_NONE;
 }
 
@@ -423,6 +424,8 @@ static void submit(struct hrana *h, uint32_t options)
     struct node_request request = api_node_request(r, h->plan.kind, buf_slice(&c->payload));
     if (h->plan.kind != WIRE_QUERY)
         request.f.client = api_auth_client(r);
+    else if (c->api->databases.local_reads)
+        request.f.level = WIRE_LEVEL_NONE;
     request.f.encode_options = API_ENCODE_HRANA | options;
     request.f.db_timeout_ns = r->params.db_timeout_ns > 0 ? (uint64_t)r->params.db_timeout_ns : 0;
     request.f.in_parts = true;
@@ -456,6 +459,17 @@ static void transaction_step(struct hrana *h, bool commits, uint32_t options)
         h->waits = api_transaction_commit(t, &ask, slice_of(NULL, 0), &now);
     else
         h->waits = api_transaction_execute(t, &ask, &h->plan.statements, &now);
+    if (!h->waits)
+        answered_now(h, &now);
+}
+
+static void transaction_lock(struct hrana *h)
+{
+    const struct api_transaction_request ask = {&h->op.conn->request, API_ENCODE_HRANA, replied};
+    struct node_answer now;
+
+    h->locks = true;
+    h->waits = api_transaction_lock(h->stream->transaction, &ask, &now);
     if (!h->waits)
         answered_now(h, &now);
 }
@@ -513,6 +527,8 @@ static void transaction_begin(struct hrana *h, const struct sql_control *c)
     } else if (c->kind == SQL_CONTROL_SAVEPOINT) {
         h->control = *c;
         transaction_step(h, false, 0);
+    } else if (api_transaction_locks_at_begin(stream->transaction)) {
+        transaction_lock(h);
     } else {
         step_done(h);
     }
@@ -524,7 +540,7 @@ static void statement_run(struct hrana *h)
 
     /* After a failed COMMIT, Go's database/sql returns the connection to its pool without a
      * ROLLBACK. Any statement but BEGIN could be meant as a part of the old transaction. */
-    if (c.kind == SQL_CONTROL_BEGIN && h->stream->commit_failed)
+    if (c.kind == SQL_CONTROL_BEGIN && h->stream->begin_may_replace)
         api_stream_transaction_end(h->stream);
     if (h->stream->transaction) {
         statement_in_transaction(h, &c);

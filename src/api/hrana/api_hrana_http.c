@@ -377,7 +377,7 @@ void api_hrana_no_replica(struct api_request *r)
 {
 #define TEXT                                                                                       \
     "embedded replicas are not supported: connect with the URL alone, or run a read replica "      \
-    "(-raft-non-voter) beside the application"
+    "(-raft-non-voter -libsql-local-reads) beside the application"
     const struct api_hrana_error e = api_hrana_error_of("NOT_SUPPORTED", TEXT);
 
     /* Some clients report only a timeout. */

@@ -202,10 +202,11 @@ bool api_choice_is_binding(const struct api_request *r)
 /* The last step of api_choice_prepare: looks up the id of the database, if the caller needs it. */
 static void prepared(struct api_request *r)
 {
+    const bool is_local = api_params_has(&r->params, API_FLAG_NOLEADER) ||
+                          (r->conn->api->databases.local_reads && api_choice_is_known(r));
+
     if (r->choice.binds && r->database.len > 0)
-        api_database_find_at(
-            r, api_params_has(&r->params, API_FLAG_NOLEADER) ? WIRE_LEVEL_NONE : WIRE_LEVEL_WEAK,
-            found);
+        api_database_find_at(r, is_local ? WIRE_LEVEL_NONE : WIRE_LEVEL_WEAK, found);
     else
         r->choice.done(r, &(struct node_answer){0});
 }

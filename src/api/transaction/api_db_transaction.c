@@ -371,14 +371,17 @@ static void not_here(struct api_request *r, const struct target *t)
         api_refuse(r, ERR_INVALID, API_STREAM_ELSEWHERE_TEXT);
     else if (origin != API_BATON_INVALID && t->key.len > 0)
         outcome_ask(r);
+    else if (api_stream_is_busy(r, t->id))
+        api_refuse(r, ERR_BUSY,
+                   "the transaction is still executing an earlier request: wait for its response, "
+                   "or end the transaction with DELETE");
     else if (origin == API_BATON_EARLIER_START)
         api_refuse(r, ERR_NO_TRANSACTION,
                    "no such transaction: the node that began it has restarted");
     else
         api_refuse(r, ERR_NO_TRANSACTION,
                    "no such transaction: it has ended, an operator has ended it, it was idle "
-                   "for too long, it started "
-                   "with other credentials, or another request uses it now");
+                   "for too long, or it started with other credentials");
 }
 
 void api_db_transaction(struct api_request *r)

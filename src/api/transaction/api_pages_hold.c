@@ -27,7 +27,7 @@ static void report(struct hold *h, enum wire_step step, node_reply_fn *reply, ui
     struct api_request *r = h->owner;
     struct node_request request = api_node_request(r, WIRE_PAGES, r->message->body);
 
-    request.f.timeout_ms = LIMIT_HOLDER_IDLE_MS;
+    request.f.timeout_ms = LIMIT_HOLDER_SILENCE_MS;
     request.f.session.own = true;
     request.f.step = step;
     request.f.transaction = h->transaction;
@@ -76,7 +76,8 @@ static void reported(void *ctx, const struct node_answer *a)
 static void timer_arm(struct hold *h)
 {
     const uint64_t idle_ms = h->owner->conn->api->transactions.lock_idle_ms;
-    const uint64_t ms = idle_ms && idle_ms < LIMIT_HOLDER_IDLE_MS ? idle_ms : LIMIT_HOLDER_IDLE_MS;
+    const uint64_t ms =
+        idle_ms && idle_ms < LIMIT_HOLDER_SILENCE_MS ? idle_ms : LIMIT_HOLDER_SILENCE_MS;
 
     env_timer_arm(&h->timer, ms * ENV_MS_NS / REPORTS_PER_IDLE_TIME);
 }

@@ -29,7 +29,7 @@ _Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot")
 /* After the end of a transaction, clients still send ROLLBACK or `close`, or use stored texts. */
 enum { ACTIVE_MS = 1000 };
 
-enum { CONFLICTS_MAX = 64, CONFLICT_MS = 10 * 1000 };
+enum { CONFLICTS_MAX = 64 };
 
 struct api_streams {
     struct api *api;
@@ -40,9 +40,8 @@ struct api_streams {
     struct list idle;  /* ordered by idle time, longest first */
     struct env_timer timer;
     struct conflict {
-        uint64_t first_request, until_ns;
-    } conflicts[CONFLICTS_MAX]; /* a ring */
-    uint32_t next_conflict;
+        uint64_t database_id, until_ns;
+    } conflicts[CONFLICTS_MAX];
 };
 
 void api_stream_close(struct api_stream *s)
@@ -72,8 +71,7 @@ static uint64_t deadline_ns(const struct api_stream *s)
 
     if (s->transaction && from_ns - s->transaction->began_ns > c->age_ms * ENV_MS_NS)
         from_ns = s->transaction->began_ns + c->age_ms * ENV_MS_NS;
-    /* A concurrent transaction may wait for another service, and delays nobody meanwhile. */
-    const bool has_flag = s->fixed || (s->transaction && s->transaction->is_concurrent);
+    const bool has_flag = s->fixed || s->transaction;
     return from_ns + (has_flag ? c->idle_ms : s->all->api->limits.stream_idle_ms) * ENV_MS_NS;
 }
 
@@ -291,29 +289,23 @@ bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id,
                          a->limits.all_record_bytes);
 }
 
-void api_streams_conflict_note(struct api *a, uint64_t first_request)
+void api_streams_conflict_note(struct api *a, uint64_t database_id)
 {
-    struct api_streams *all = a->streams;
+    struct conflict *all = a->streams->conflicts, *place = all;
 
-    all->conflicts[all->next_conflict++ % CONFLICTS_MAX] =
-        (struct conflict){first_request, env_now_ns(a->env) + CONFLICT_MS * ENV_MS_NS};
+    for (struct conflict *c = all; c < all + CONFLICTS_MAX && place->database_id != database_id;
+         c++)
+        if (c->database_id == database_id || c->until_ns < place->until_ns)
+            place = c;
+    *place = (struct conflict){database_id, env_now_ns(a->env) + LIMIT_TURNS_MS * ENV_MS_NS};
 }
 
-void api_streams_conflict_forget(struct api *a, uint64_t first_request)
-{
-    struct conflict *all = a->streams->conflicts;
-
-    for (struct conflict *c = all; c < all + CONFLICTS_MAX; c++)
-        if (c->first_request == first_request)
-            c->until_ns = 0;
-}
-
-bool api_streams_had_conflict(const struct api *a, uint64_t first_request)
+bool api_streams_had_conflict(const struct api *a, uint64_t database_id)
 {
     const struct conflict *all = a->streams->conflicts;
 
     for (const struct conflict *c = all; c < all + CONFLICTS_MAX; c++)
-        if (c->first_request == first_request && env_now_ns(a->env) < c->until_ns)
+        if (c->database_id == database_id && env_now_ns(a->env) < c->until_ns)
             return true;
     return false;
 }
@@ -450,6 +442,13 @@ struct api_stream *api_stream_find(const struct api_request *r, struct slice bat
     return s && slice_equal_str(r->database, s->database) ? s : NULL;
 }
 
+bool api_stream_is_busy(const struct api_request *r, struct slice baton)
+{
+    const struct api_stream *s = api_stream_find(r, baton);
+
+    return s && s->idle_ns == 0 && s->fixed && s->owner == owner_of(r);
+}
+
 struct api_stream *api_stream_take(struct api_request *r, struct slice baton, bool fixed)
 {
     struct api_stream *s = api_stream_find(r, baton);
@@ -532,7 +531,7 @@ void api_stream_transaction_end(struct api_stream *s)
 {
     api_transaction_end(s->transaction);
     s->transaction = NULL;
-    s->commit_failed = false;
+    s->begin_may_replace = false;
     buf_reset(&s->savepoints, 0);
 }
 

@@ -29,8 +29,9 @@ struct api_stream {
     /* If a SAVEPOINT has begun the transaction: the names of its savepoints, each a uint64_t as in
      * struct sql_control. */
     struct buf savepoints;
-    bool commit_failed; /* the client was told so, and the transaction cannot continue */
-    bool fixed;         /* its baton stays the same: api_db_transaction.c */
+    bool
+        begin_may_replace; /* the BEGIN or COMMIT of the transaction has failed, and has ended it */
+    bool fixed;            /* its baton stays the same: api_db_transaction.c */
 };
 
 /* Creates a stream, which is in use. To make room, it may close an idle stream without a
@@ -40,12 +41,13 @@ int api_stream_open(const struct api_request *r, bool fixed, struct api_stream *
 bool api_stream_may_begin(const struct api_stream *s);
 /* Returns true if the transactions of a database may not keep `more` bytes of records. */
 bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id, size_t more);
-/* The node remembers for some seconds with which first requests deferred transactions had conflicts. */
-void api_streams_conflict_note(struct api *a, uint64_t first_request);
-void api_streams_conflict_forget(struct api *a, uint64_t first_request);
-bool api_streams_had_conflict(const struct api *a, uint64_t first_request);
+/* The node remembers for LIMIT_TURNS_MS in which databases its transactions have had conflicts. */
+void api_streams_conflict_note(struct api *a, uint64_t database_id);
+bool api_streams_had_conflict(const struct api *a, uint64_t database_id);
 /* Makes the stream idle. It gets a new baton unless it is fixed. */
 void api_stream_keep(struct api_stream *s);
+/* Returns true if api_stream_take refuses a fixed stream only because another request uses it. */
+bool api_stream_is_busy(const struct api_request *r, struct slice baton);
 /* Returns the idle stream with this baton, which is in use from now on; NULL: there is none, other
  * credentials than those of r opened it, or its field `fixed` or its database differs. Sets
  * r->database_id. */

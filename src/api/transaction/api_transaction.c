@@ -3,8 +3,8 @@
 #include "api_stream.h"
 
 #include <rq/node/identity.h>
+#include <rq/node/writers.h>
 #include <rq/util/clamp.h>
-#include <rq/util/prng.h>
 #include <rq/util/probe.h>
 #include <rq/util/text.h>
 #include <rq/wire/replay.h>
@@ -93,7 +93,7 @@ static void rollback_submit(struct api *a, struct node_request request, uint64_t
     int rc = payload_empty(&payload, no_key);
     request.f.kind = WIRE_REQUEST;
     request.f.level = WIRE_LEVEL_LINEARIZABLE;
-    request.f.timeout_ms = LIMIT_HOLDER_IDLE_MS;
+    request.f.timeout_ms = LIMIT_HOLDER_SILENCE_MS;
     request.f.payload = buf_slice(&payload);
     request.f.session.own = true;
     request.f.step = WIRE_STEP_ROLLBACK;
@@ -227,9 +227,6 @@ void api_transaction_end(struct api_transaction *t)
     if (api_transaction_is_open(t))
         move(t, t->state == API_TRANSACTION_COMMITTING ? API_TRANSACTION_UNKNOWN
                                                        : API_TRANSACTION_ABORTED);
-    /* Transactions that only read begin with this request too, and a snapshot spares them conflicts. */
-    if (t->may_skip_snapshot && !t->has_written)
-        api_streams_conflict_forget(t->api, t->first_request);
     env_timer_disarm(&t->step.pause);
     ASSERT(buf_len(&t->record.steps) == 0);
     ASSERT(t->api->transaction_count > 0);
@@ -248,8 +245,8 @@ static void fail(struct api_transaction *t, enum api_transaction_state state, co
 /* The request has ended the transaction with the error in *a. Adapts *a for the client. */
 static void fail_by(struct api_transaction *t, struct node_answer *a)
 {
-    if (a->rc == ERR_ABORTED && t->may_skip_snapshot && t->has_written)
-        api_streams_conflict_note(t->api, t->first_request);
+    if (a->rc == ERR_ABORTED && t->step.has_record) /* its replay has failed */
+        api_streams_conflict_note(t->api, t->database_id);
     t->cause = a->rc;
     fail(t, API_TRANSACTION_ABORTED, a->reason ? a->reason : err_text_of(a->rc));
     if (a->rc == ERR_ABORTED && a->text)
@@ -466,10 +463,8 @@ static void step_executed(struct api_transaction *t, struct node_answer *a)
         a->body.len -= a->receipt_bytes;
         receipt = slice_of(a->body.data + a->body.len, a->receipt_bytes);
     }
-    if (wire_receipt_get(receipt, &how) == 0 && how.concurrent) {
-        t->may_skip_snapshot |= how.on_snapshot;
-        t->is_concurrent |= !how.on_snapshot;
-    }
+    if (wire_receipt_get(receipt, &how) == 0 && !how.on_snapshot)
+        t->is_concurrent |= how.concurrent;
     if (t->step.kind != WIRE_STEP_COMMIT && api_transaction_is_open(t))
         api_transaction_record_append(t, buf_slice(&t->pending.request->conn->payload), receipt);
     if (t->step.kind == WIRE_STEP_COMMIT && receipt.len > 0)
@@ -569,20 +564,24 @@ struct api_transaction_statements api_transaction_statements_of(struct slice pay
     return s;
 }
 
-/* Only the leader can let concurrent transactions take turns, and it does not see the reads of a
- * snapshot. So after a conflict, deferred transactions with the same first request begin on the writer. */
-static bool reads_snapshot(struct api_transaction *t, struct slice payload)
+/* The leader decides that for the mode write. This node only knows what it will probably decide. */
+static bool expects_concurrent(const struct api_transaction *t)
 {
-    enum { HASHED_BYTES = 4096 };
+    return t->is_concurrent || (t->mode == SQL_TRANSACTION_WRITE && t->api->node &&
+                                node_transactions_are_concurrent(t->api->node, t->database_id));
+}
 
-    if (t->mode != SQL_TRANSACTION_DEFERRED)
-        return t->mode == SQL_TRANSACTION_READ;
-    if (t->state != API_TRANSACTION_NEW)
+/* A snapshot spares a transaction that only reads all conflicts. But only the leader can let
+ * transactions take turns, and it does not see the reads of a snapshot. */
+static bool reads_snapshot(const struct api_transaction *t)
+{
+    if (t->state == API_TRANSACTION_READING || t->mode == SQL_TRANSACTION_READ)
         return true;
-    t->first_request =
-        prng_hash(prng_mix(t->database_id, 0), payload.data, min_u64(payload.len, HASHED_BYTES));
-    t->may_skip_snapshot = api_streams_had_conflict(t->api, t->first_request);
-    return !t->may_skip_snapshot;
+    if (t->mode != SQL_TRANSACTION_DEFERRED && !expects_concurrent(t))
+        return false;
+    const bool takes_turns = api_streams_had_conflict(t->api, t->database_id);
+    PROBE(SNAPSHOT_SKIPPED, takes_turns);
+    return !takes_turns;
 }
 
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
@@ -592,16 +591,30 @@ bool api_transaction_execute(struct api_transaction *t, const struct api_transac
     if (refuses(t, now))
         return false;
     t->step.statement_count = statements->count;
-    t->has_written |= statements->writes;
     /* For /status. */
     t->statement_count += statements->count;
     (void)text_copy(t->last_statement, sizeof(t->last_statement), statements->last);
     if (t->state == API_TRANSACTION_WRITING)
         return step_submit(t, ask, WIRE_STEP_CONTINUE, now);
-    if (statements->writes || !reads_snapshot(t, buf_slice(&ask->request->conn->payload)))
+    if (statements->writes || !reads_snapshot(t))
         return writer_acquire(t, ask, now);
     return step_submit(t, ask,
                        t->state == API_TRANSACTION_NEW ? WIRE_STEP_SNAPSHOT : WIRE_STEP_READ, now);
+}
+
+bool api_transaction_locks_at_begin(const struct api_transaction *t)
+{
+    return t->mode == SQL_TRANSACTION_EXCLUSIVE ||
+           (t->mode == SQL_TRANSACTION_WRITE && !expects_concurrent(t));
+}
+
+bool api_transaction_lock(struct api_transaction *t, const struct api_transaction_request *ask,
+                          struct node_answer *now)
+{
+    ASSERT(t->state == API_TRANSACTION_NEW);
+    t->step.statement_count = 0;
+    *now = api_refusal(payload_empty(&ask->request->conn->payload, no_key));
+    return now->rc == 0 && writer_acquire(t, ask, now);
 }
 
 bool api_transaction_commit(struct api_transaction *t, const struct api_transaction_request *ask,

@@ -6,7 +6,7 @@
  *
  *   NEW ──► READING ──► WAITING ──► WRITING ⇄ COMMITTING ──► COMMITTED, or UNKNOWN
  *    │                     ▲
- *    └─────────────────────┘ it is not deferred, or its first statement writes
+ *    └─────────────────────┘ it reads no snapshot, or its first statement writes
  *
  * NEW and READING commit without a request. Each of the first five states can change to ABORTED.
  * The table in api_transaction.c has all transitions.
@@ -56,9 +56,6 @@ struct api_transaction {
     struct wire_session *session; /* borrowed until api_transaction_end */
     uint64_t begin_index;         /* see wire_forward; set by the caller if COMMIT can have a key */
     int64_t snapshot_wall_ns;
-    uint64_t first_request; /* mode deferred: a hash of it and of the database */
-    bool may_skip_snapshot; /* its database has concurrent transactions, as a read has shown */
-    bool has_written;       /* it has sent a statement that writes */
     struct api_transaction_record {
         struct buf steps;       /* rq/wire/replay.h */
         bool is_complete;       /* otherwise `steps` is empty, and stays so */
@@ -106,7 +103,7 @@ struct api_transaction_statements {
 /* payload: finished without an error. Any thread. */
 struct api_transaction_statements api_transaction_statements_of(struct slice payload);
 
-/* The next two functions return true if ask->reply runs later, or false with the answer in *now.
+/* The functions with `ask` return true if ask->reply runs later, or false with the answer in *now.
  * The state of t shows if the transaction continues. If it was rolled back, rc is ERR_ABORTED; or,
  * for the request that caused it, 0 (ROLLED_BACK), ERR_SQL, ERR_DENIED or ERR_CANCELED. */
 
@@ -115,6 +112,11 @@ struct api_transaction_statements api_transaction_statements_of(struct slice pay
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
                              const struct api_transaction_statements *statements,
                              struct node_answer *now);
+/* Returns true if the BEGIN of t itself excludes other writes, as BEGIN IMMEDIATE does in SQLite. */
+bool api_transaction_locks_at_begin(const struct api_transaction *t);
+/* Takes the writer without a statement. Overwrites the payload of the request's connection. */
+bool api_transaction_lock(struct api_transaction *t, const struct api_transaction_request *ask,
+                          struct node_answer *now);
 /* Commits. Overwrites the payload of the request's connection. key: borrowed; may be empty. */
 bool api_transaction_commit(struct api_transaction *t, const struct api_transaction_request *ask,
                             struct slice key, struct node_answer *now);

@@ -309,9 +309,10 @@ static int commit_error(struct vfs_database *d, int rc)
                       sqlite3_libversion());
         return fail(d, SQLITE_IOERR_WRITE, why.text);
     case ERR_ABORTED:
-        /* Programs rely on an open transaction after "database is locked". SQLite keeps it open
-         * only after SQLITE_BUSY itself. */
-        return fail(d, SQLITE_BUSY, NULL);
+        /* After a COMMIT with SQLITE_BUSY, the transaction would stay open, and a pool could hand its
+         * rows to the next user. With an extended code SQLite rolls back, but a program that repeats
+         * only its commit() after "database is locked" would then be told that it has succeeded. */
+        return fail(d, statement_writes(d) ? SQLITE_BUSY : SQLITE_ABORT_ROLLBACK, NULL);
     case ERR_TIMEOUT: /* the outcome is unknown */
         return fail(d, SQLITE_IOERR_FSYNC, NULL);
     case ERR_NOSPC:

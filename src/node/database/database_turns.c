@@ -1,7 +1,7 @@
 /* database_turns.c — makes open databases give up their places while others wait for one
  * (docs/decisions/0069). database_pool.c closes a database as soon as nothing uses it. LOOP.
  *
- *              no place was given            none was freed for -tx-lock-idle, and
+ *              no place was given            none was freed for IDLE_MS, and
  *              for TURN_MS                   a database has waited five times as long
  *   RUNNING ───────────────────────► ENDING ─────────────────────────────────────────► OVER
  *      ▲                                │                                                │
@@ -9,10 +9,10 @@
  *         another database has freed its place first, none waits, or the node needs it
  *
  * Only OVER ends work that makes progress. Transactions and results that their clients have left unused
- * for -tx-lock-idle end earlier. */
+ * for IDLE_MS end earlier. A lower -tx-lock-idle replaces that time. */
 #include "node_int.h"
 
-enum { TURN_MS = 100, ACTIVE_FACTOR = 5 };
+enum { TURN_MS = 100, IDLE_MS = 2000, ACTIVE_FACTOR = 5 };
 
 struct waiters {
     uint32_t count;    /* at most NODE_PARALLEL_DATABASES */
@@ -194,7 +194,8 @@ void database_turns_progress(struct node *n, bool frees)
 {
     struct database_pool *p = &n->databases;
     const struct waiters w = waiters_find(n);
-    const uint64_t now_ns = env_now_ns(n->env), idle_ns = n->config.transaction.idle_ms * ENV_MS_NS;
+    const uint64_t now_ns = env_now_ns(n->env);
+    const uint64_t idle_ns = min_u64(n->config.transaction.idle_ms, IDLE_MS) * ENV_MS_NS;
     const bool lacks_place =
         w.count > 0 && p->count - p->closing >= n->config.limits.open_databases;
     const bool lacks_memory = w.count > 0 && now_ns < p->memory.lacks_until_ns;

@@ -65,7 +65,8 @@ static const struct health_rule rules[HEALTH_KINDS] = {
                             .remedy = "Check the time synchronization of the host of this node."},
     [HEALTH_WRITER_HELD] =
         {"writer_held", .may_name_database = true, .delay_s = 1, .linger_s = 1,
-         .remedy = "GET /db/writers names the holder, and can end it. Keep transactions short."},
+         .remedy = "GET /db/writers names the holder, and can end it. Keep transactions short, "
+                   "or use concurrent mode (the setting concurrent_transactions)."},
     [HEALTH_DATABASE_DAMAGED] = {"database_damaged", .is_critical = true,
                                  .remedy = "The node repairs it if another member has an intact "
                                            "copy; otherwise restore a backup. Check the disk."},

@@ -4,14 +4,13 @@
  * - Reserved rowids, which other writes skip.
  * - Claims. If the claim of a new step and that of another transaction could not both commit, the
  *   step is taken back and blocked until that transaction ends.
+ * - Where transactions take turns after a conflict.
  *
- * A leader that transfers leadership sends both to the other voters. */
+ * A leader that transfers leadership sends the first two to the other voters. */
 #include "node_int.h"
 
 enum {
     TRANSACTIONS_MAX = 8192, /* of all databases; further ones keep the writer */
-    CONTENTION_MS = 5000,    /* a query counts as contended for this long after a conflict */
-    CLAIM_IDLE_FACTOR = 5,   /* of -tx-lock-idle: a claim delays far fewer writes than the writer */
     REVIEW_MS = 100,
     DEADLOCK_DEPTH = 16, /* a longer chain of waits is treated like a cycle */
 };
@@ -269,50 +268,53 @@ void concurrent_on_handover(struct node *n, struct slice body)
         forget(n, t);
 }
 
-/* ---- contended queries ----------------------------------------------------------------------- */
+/* ---- taking turns ---------------------------------------------------------------------------- */
 
-static struct contention *contention_find(struct database *d, uint64_t claim)
+static uint64_t turns_trees(const struct database *d, const struct turns *turns)
 {
-    struct contention *all = d->write.holder.contentions;
-
-    for (struct contention *c = all; c < all + CONTENTIONS_MAX; c++)
-        if (c->claim == claim && env_now_ns(d->env) < c->until_ns)
-            return c;
-    return NULL;
+    return env_now_ns(d->env) < turns->until_ns ? turns->trees : 0;
 }
 
-static enum contention_level contention_of(struct database *d, uint64_t claim)
+static void turns_extend(const struct database *d, struct turns *turns, uint64_t trees,
+                         uint64_t until_ns)
 {
-    const struct contention *c = contention_find(d, claim);
+    const uint64_t before = turns_trees(d, turns);
 
-    return c ? c->level : CONTENTION_NONE;
+    turns->trees = before | trees;
+    if (turns->trees != before)
+        turns->since_ns = env_now_ns(d->env);
+    turns->until_ns = max_u64(turns->until_ns, until_ns);
 }
 
-/* A single change makes all open transactions conflict that have read the row. So the level only rises
- * for a transaction that began at the present level. */
-static void contention_note(struct database *d, const struct concurrent_transaction *t,
-                            uint64_t claim)
+uint64_t concurrent_writer_turns(const struct database *d)
 {
+    return turns_trees(d, &d->write.holder.writer_turns);
+}
+
+/* Transactions take turns at the rows that they find in the tables of the statement with the conflict.
+ * That does not help against plain writes and new rows. So if the transaction has had such a turn,
+ * those that use the tables take turns at the writer. */
+void concurrent_conflict_note(struct database *d, uint64_t transaction,
+                              const struct db_step_result *result)
+{
+    const struct concurrent_transaction *t = find(d->node, d->id, transaction);
     struct writer_holder *holder = &d->write.holder;
-    const uint64_t now_ns = env_now_ns(d->env);
-    const bool was_short = now_ns - t->began_ns < d->node->config.transaction.idle_ms * ENV_MS_NS;
-    struct contention *c = contention_find(d, claim);
+    const uint64_t now_ns = env_now_ns(d->env), trees = result->conflict_trees;
 
-    if (!c) {
-        c = holder->contentions;
-        for (struct contention *other = c; other < holder->contentions + CONTENTIONS_MAX; other++)
-            if (other->until_ns < c->until_ns)
-                c = other;
-        *c = (struct contention){.claim = claim, .since_ns = now_ns};
-    } else if (t->began_ns > c->since_ns && c->level == CONTENTION_NONE) {
-        c->level = CONTENTION_TAKES_TURNS;
-        c->since_ns = now_ns;
-    } else if (t->began_ns > c->since_ns && was_short) {
-        c->level = CONTENTION_KEEPS_WRITER;
-    }
-    c->until_ns = now_ns + CONTENTION_MS * ENV_MS_NS + (now_ns - t->began_ns);
-    if (c->level == CONTENTION_KEEPS_WRITER)
-        holder->contended_until_ns = c->until_ns;
+    if (!t || trees == 0)
+        return;
+    /* The next attempt may need as long as this one to reach the statement. */
+    const uint64_t until_ns = now_ns + (now_ns - t->began_ns) + LIMIT_TURNS_MS * ENV_MS_NS;
+    const bool had_turn = (trees & ~turns_trees(d, &holder->row_turns)) == 0 &&
+                          t->began_ns > holder->row_turns.since_ns && !result->conflict_on_snapshot;
+    turns_extend(d, &holder->row_turns, trees, until_ns);
+    if (had_turn)
+        turns_extend(d, &holder->writer_turns, trees, until_ns);
+}
+
+static bool takes_turns_at(const struct database *d, uint64_t claim)
+{
+    return (wire_claim_trees(claim) & turns_trees(d, &d->write.holder.row_turns)) != 0;
 }
 
 /* ---- waiting for a claim --------------------------------------------------------------------- */
@@ -334,7 +336,7 @@ static bool claims_exclude(const struct wire_claims *claims, uint64_t claim)
 
 static bool is_active(struct node *n, const struct concurrent_transaction *t)
 {
-    const uint64_t idle_ns = CLAIM_IDLE_FACTOR * n->config.transaction.idle_ms * ENV_MS_NS;
+    const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS;
     /* A new leader may not have a reply of the client's node yet. */
     const bool is_recent =
         env_now_ns(n->env) - t->seen_ns < n->config.heartbeat_timeout_ms * ENV_MS_NS;
@@ -365,8 +367,7 @@ static uint64_t blocker_of(const struct request_pending *req,
 
     if (env_now_ns(n->env) - req->submitted_ns >= n->config.transaction.hold_ms * ENV_MS_NS)
         return 0;
-    if (wire_claim_kind(claim) == WIRE_CLAIM_QUERY &&
-        contention_of(req->database, claim) == CONTENTION_NONE)
+    if (wire_claim_kind(claim) == WIRE_CLAIM_QUERY && !takes_turns_at(req->database, claim))
         return 0;
     for (struct list *l = all->next; l != all; l = l->next) {
         const struct concurrent_transaction *other = TRANSACTION_OF(l);
@@ -471,38 +472,32 @@ bool concurrent_step_begin(const struct request_pending *req, struct db_step *st
     return true;
 }
 
-bool concurrent_step_end(const struct request_pending *req, const struct db_step *step)
+void concurrent_step_end(const struct request_pending *req, const struct db_step *step)
 {
     struct database *d = req->database;
     struct concurrent_transaction *t = find(d->node, d->id, req->args.f.transaction);
-    bool keeps_writer = false;
 
     if (!t)
-        return false;
+        return;
     t->seen_ns = env_now_ns(d->env);
     t->state.reserved = step->reserved;
     client_update(t, d);
     for (uint32_t i = 0; i < step->claims.count; i++) {
         const uint64_t claim = step->claims.at[i];
-        const enum contention_level level = contention_of(d, claim);
-        /* Statements without conflicts must leave room for rows. */
-        if (wire_claim_kind(claim) != WIRE_CLAIM_QUERY || level != CONTENTION_NONE ||
+        /* Claims that delay nobody now must leave room for the others. */
+        if (wire_claim_kind(claim) != WIRE_CLAIM_QUERY || takes_turns_at(d, claim) ||
             t->state.claims.count < WIRE_CLAIMS_MAX / 2)
             wire_claims_add(&t->state.claims, claim);
-        keeps_writer |= level == CONTENTION_KEEPS_WRITER;
     }
     handover_send(d->node, &t->state);
-    return keeps_writer;
 }
 
-void concurrent_end(struct database *d, uint64_t transaction, uint64_t conflict_claim)
+void concurrent_end(struct database *d, uint64_t transaction)
 {
     struct concurrent_transaction *t = find(d->node, d->id, transaction);
 
     if (!t)
         return;
-    if (conflict_claim)
-        contention_note(d, t, conflict_claim);
     t->state.reserved.count = t->state.claims.count = 0;
     handover_send(d->node, &t->state);
     forget(d->node, t);
@@ -517,7 +512,7 @@ void concurrent_remove(struct node *n, uint64_t database_id, uint64_t transactio
     struct database *d = database_find_open(n, database_id);
 
     if (d)
-        concurrent_end(d, transaction, 0);
+        concurrent_end(d, transaction);
     else if (t)
         forget(n, t);
 }

@@ -179,6 +179,7 @@ struct writer_step {
     struct db_step db;
     bool may_suspend; /* the job suspends the transaction if a replay is cheap */
     bool is_suspended;
+    uint64_t writer_turns;       /* concurrent_writer_turns */
     uint64_t cost_ns;            /* writer_holder.cost_ns, to which the job adds its own */
     uint32_t receipt_bytes;      /* see node_answer */
     struct slice last_statement; /* in the payload; found by the job */
@@ -249,7 +250,7 @@ void writer_step_end(struct database *d);
 
 /* ---- concurrent.c ---------------------------------------------------------------------------- */
 
-enum { CONCURRENT_LISTS = 64, CONTENTIONS_MAX = 32 };
+enum { CONCURRENT_LISTS = 64 };
 /* The node keeps the transactions, because their database need not be open. */
 struct concurrent_table {
     struct list lists[CONCURRENT_LISTS]; /* by a hash of the database */
@@ -257,15 +258,10 @@ struct concurrent_table {
     bool is_handed_over; /* for the running leadership transfer */
     uint64_t checked_ns; /* for abandoned transactions */
 };
-/* A query that has caused conflicts lately, and what that means for the transactions with it. */
-struct contention {
-    uint64_t claim;
-    enum contention_level {
-        CONTENTION_NONE,
-        CONTENTION_TAKES_TURNS,
-        CONTENTION_KEEPS_WRITER,
-    } level;
-    uint64_t since_ns, until_ns; /* of this level */
+/* The tables and indexes at which the concurrent transactions of a database take turns. */
+struct turns {
+    uint64_t trees; /* as in struct db_step_result */
+    uint64_t since_ns, until_ns;
 };
 
 void concurrent_init(struct node *n);
@@ -284,8 +280,8 @@ bool concurrent_step_begin(const struct request_pending *req, struct db_step *st
 /* Returns true if an executed step must wait for one of its claims. The request is then in
  * holder.blocked, without its results, and the caller must suspend the transaction. */
 bool concurrent_block(struct request_pending *req, const struct wire_claims *claims);
-/* Keeps the rowids and claims of the step. Returns true if its transaction should keep the writer. */
-bool concurrent_step_end(const struct request_pending *req, const struct db_step *step);
+/* Keeps the rowids and claims of the step. */
+void concurrent_step_end(const struct request_pending *req, const struct db_step *step);
 /* The clients are borrowed until the next call that changes the table. NULL: it is not in the table. */
 const struct write_client *concurrent_client(struct node *n, uint64_t database_id,
                                              uint64_t transaction);
@@ -295,8 +291,12 @@ void concurrent_clients_visit(struct node *n,
 const struct write_client *concurrent_blocker(const struct request_pending *req);
 /* Like concurrent_end, but the database need not be open. */
 void concurrent_remove(struct node *n, uint64_t database_id, uint64_t transaction);
-/* No effect for an unknown transaction. conflict_claim: see struct db_step. */
-void concurrent_end(struct database *d, uint64_t transaction, uint64_t conflict_claim);
+/* Returns the tables and indexes whose transactions keep the writer now, because of conflicts. */
+uint64_t concurrent_writer_turns(const struct database *d);
+/* These two have no effect for an unknown transaction. */
+void concurrent_conflict_note(struct database *d, uint64_t transaction,
+                              const struct db_step_result *result);
+void concurrent_end(struct database *d, uint64_t transaction);
 
 /* ---- writer_holder.c ------------------------------------------------------------------------ */
 
@@ -306,6 +306,7 @@ struct writer_holder {
     uint64_t idle_ns;          /* end of the writer's last job */
     uint64_t alive_ns;         /* the last HOLD of its program */
     uint64_t sending_until_ns; /* not 0: its program has begun to send the pages */
+    raft_id node;              /* from which its last request or HOLD has come */
     bool of_program;           /* the holder sends pages (WIRE_PAGES), not SQL */
     /* The transaction that has reserved the writer for the next one with the same hold id; 0: none.
      * It stays set while that next one holds the writer, which therefore cannot reserve again. */
@@ -319,6 +320,7 @@ struct writer_holder {
     /* For suspending the holder (writer_step.c). */
     uint32_t serial;        /* wire_replay.serial of its last step */
     bool is_resumable;      /* its node has the record of all its steps */
+    bool is_concurrent;     /* otherwise it excludes other writes until it ends */
     bool keeps_writer;      /* it is not concurrent, or a replay would probably fail */
     uint64_t cost_ns;       /* of a replay */
     uint64_t paused_ns;     /* its pauses that have ended while others waited */
@@ -327,8 +329,7 @@ struct writer_holder {
     /* concurrent.c */
     struct list blocked; /* requests that wait for a claim */
     struct env_timer review_timer;
-    struct contention contentions[CONTENTIONS_MAX];
-    uint64_t contended_until_ns; /* one of them may have the level KEEPS_WRITER */
+    struct turns row_turns, writer_turns;
 };
 
 /* The last transactions that reached a limit. The node keeps them, because their database may be

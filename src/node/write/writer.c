@@ -129,7 +129,7 @@ void writer_on_appended(struct database *d)
         else
             req->rc = 0;
         if (writer->writes[i].of_transaction)
-            concurrent_end(d, req->args.f.transaction, 0);
+            concurrent_end(d, req->args.f.transaction);
         if (writer->writes[i].of_program)
             request_pages_result(req, &writer->writes[i], writer->proposed_index, writer->sum);
         if (req->client == CLIENT_GONE)

@@ -4,10 +4,12 @@
  *
  * A holder may be idle or slow as long as no other write waits, until it counts as abandoned: its
  * node may have failed, or its ROLLBACK may have been lost. If others wait, it loses the writer after
- * config.transaction.idle_ms without a request, or earlier if it is concurrent (writer_step.c). Its
- * node resumes it if it has the record. After hold_ms in total it loses the writer too, and a step that is running then fails. For a program that is
- * connected, its node sends such requests (api_pages_hold.c). Sending its pages has the time limit
- * of a single write instead, and hold_ms then limits each pause.
+ * config.transaction.idle_ms without a request, or earlier if its node does not respond. After hold_ms in
+ * total it loses the writer too, and a step that is running then fails. Only a concurrent transaction
+ * can be resumed after that, and it usually gives up the writer much earlier (writer_step.c).
+ *
+ * For a program that is connected, its node sends requests that show that (api_pages_hold.c). Sending
+ * its pages has the time limit of a single write instead, and hold_ms then limits each pause.
  *
  * A program can reserve the writer for one further transaction, which it has begun on the pages of the
  * present one (docs/decisions/0059). */
@@ -15,15 +17,33 @@
 
 static const char unknown_text[] = "the transaction has ended, or the leader has changed";
 static const char idle_text[] =
-    "the transaction was rolled back: it was idle while other writes waited (-tx-lock-idle)";
+    "the transaction was rolled back: it was idle while other writes waited (-tx-lock-idle); "
+    "in concurrent mode, a transaction may pause";
 static const char long_text[] = "the transaction was rolled back: other writes waited too long for "
                                 "it (-tx-lock-timeout)";
 static const char sending_text[] = "the transaction was rolled back: sending its pages took longer "
                                    "than a write may (-db-write-timeout)";
 static const char abandoned_text[] =
     "the transaction was rolled back: it was idle for too long (-tx-timeout of the leader)";
+static const char silent_text[] = "the transaction was rolled back: the leader had no contact with "
+                                  "its node while other writes waited";
+static const char closed_text[] =
+    "the transaction was rolled back: other databases waited for too long (-db-max-open)";
 static const char renamed_text[] = "the transaction was rolled back: its database was renamed";
 static const char unreachable_text[] = "the leader has lost contact with this node";
+
+enum { CONTACT_CHECK_MS = 250 };
+
+static raft_id origin_of(const struct request_pending *req)
+{
+    return req->args.origin ? req->args.origin : req->node->id;
+}
+
+/* Returns how long the leader waits for a sign of life that needs no action of a client. */
+static uint64_t silence_limit_ns(const struct database *d)
+{
+    return min_u64(d->node->config.transaction.idle_ms, LIMIT_HOLDER_SILENCE_MS) * ENV_MS_NS;
+}
 
 /* Returns the text for a request of a transaction that does not hold the writer any more. */
 static const char *end_reason(const struct database *d, uint64_t transaction)
@@ -105,7 +125,7 @@ static void roll_back(struct request_pending *req)
     }
     queued_step_abort(&holder->waiting, req->args.f.transaction);
     queued_step_abort(&holder->blocked, req->args.f.transaction);
-    concurrent_end(d, req->args.f.transaction, 0);
+    concurrent_end(d, req->args.f.transaction);
     request_pending_reply(req, &a);
 }
 
@@ -130,6 +150,7 @@ static void program_report(struct request_pending *req)
         return;
     }
     holder->alive_ns = env_now_ns(d->env);
+    holder->node = origin_of(req);
     if (request_pages_operation(req) == WIRE_PAGES_RESERVE && holder->reserved_by == 0)
         holder->reserved_by = holder->transaction;
     if (req->args.f.step == WIRE_STEP_ROLLBACK && d->write.writer.state == WRITER_IDLE)
@@ -248,6 +269,7 @@ void writer_holder_dispatch(struct request_pending *req)
             holder->sending_until_ns = ns ? ns : UINT64_MAX;
         }
         holder->serial = f->replay.serial;
+        holder->node = origin_of(req);
         request_write_queue(req, &holder->steps);
     } else {
         if (holds && f->replay.serial > holder->serial) /* the reply to the last step was lost */
@@ -293,7 +315,8 @@ void writer_holder_begin(const struct request_pending *req)
     holder->transaction = f->transaction;
     holder->of_program = f->kind == WIRE_PAGES;
     holder->serial = f->replay.serial;
-    holder->is_resumable = holder->keeps_writer = false;
+    holder->node = origin_of(req);
+    holder->is_resumable = holder->is_concurrent = holder->keeps_writer = false;
     holder->cost_ns = holder->paused_ns = 0;
     holder->idle_limit_ns = d->node->config.transaction.idle_ms * ENV_MS_NS;
     holder->sending_until_ns = 0;
@@ -320,7 +343,7 @@ void writer_holder_end(struct database *d)
 bool writer_holder_is_reserved(struct database *d, bool *arrived)
 {
     struct writer_holder *holder = &d->write.holder;
-    const uint64_t until_ns = holder->idle_ns + d->node->config.transaction.idle_ms * ENV_MS_NS;
+    const uint64_t until_ns = holder->idle_ns + silence_limit_ns(d);
 
     ASSERT(holder->transaction == 0);
     *arrived = false;
@@ -410,6 +433,54 @@ static void abandoned_check(struct database *d, uint64_t seen_ns)
     limit_exceeded(d, abandoned_text);
 }
 
+/* When and why the holder loses the writer, if other writes wait. */
+struct hold_end {
+    uint64_t ns; /* UINT64_MAX: not during this step */
+    const char *reason;
+};
+
+/* seen_ns: since when the holder is idle; 0: it is not. */
+static struct hold_end hold_end_of(const struct database *d, uint64_t seen_ns)
+{
+    const struct writer_holder *holder = &d->write.holder;
+    const uint64_t long_ns = hold_end_ns(d, seen_ns != 0);
+    const bool is_reachable =
+        holder->node == d->node->id || member_has_recent_contact(d->node, holder->node);
+    struct hold_end end = {long_ns, long_ns == holder->sending_until_ns ? sending_text : long_text};
+
+    if (seen_ns && seen_ns + holder->idle_limit_ns < end.ns)
+        end = (struct hold_end){seen_ns + holder->idle_limit_ns, idle_text};
+    if (seen_ns && !is_reachable && seen_ns + silence_limit_ns(d) < end.ns)
+        end = (struct hold_end){seen_ns + silence_limit_ns(d), silent_text};
+    return end;
+}
+
+/* Takes the writer from the holder, which has reached a limit. */
+static void holder_displace(struct database *d, bool idle, const char *reason)
+{
+    const struct writer_holder *holder = &d->write.holder;
+    const bool is_suspended = idle && holder->is_resumable && holder->is_concurrent;
+    struct err_text text;
+
+    if (is_suspended && holder->keeps_writer)
+        env_log_limited(d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
+                        "suspending a transaction, because other writes wait; %s",
+                        holder_text(d, &text));
+    if (is_suspended) {
+        writer_holder_suspend(d);
+    } else {
+        d->node->counters.transactions.aborted++;
+        env_warn(d->env, "store",
+                 "rolling back a transaction after %llu ms: %s while other writes waited; %s",
+                 (unsigned long long)((env_now_ns(d->env) - holder->began_ns) / ENV_MS_NS),
+                 reason == idle_text || reason == silent_text ? "it was idle" : "it stayed open",
+                 holder_text(d, &text));
+        limit_exceeded(d, reason);
+    }
+    if (!is_suspended || holder->keeps_writer)
+        unreachable_waiters_fail(d);
+}
+
 void writer_holder_check(struct database *d)
 {
     struct writer_holder *holder = &d->write.holder;
@@ -417,45 +488,21 @@ void writer_holder_check(struct database *d)
     ASSERT(holder->transaction != 0 || (!holder->ending && list_empty(&holder->steps)));
     if (holder->transaction == 0 || holder->ending)
         return;
-    bool idle = d->write.writer.state == WRITER_IDLE && list_empty(&holder->steps);
-    uint64_t seen_ns = holder->alive_ns > holder->idle_ns ? holder->alive_ns : holder->idle_ns;
+    const bool idle = d->write.writer.state == WRITER_IDLE && list_empty(&holder->steps);
+    const uint64_t seen_ns = max_u64(holder->alive_ns, holder->idle_ns);
     if (!writer_holder_has_waiters(d)) {
         if (idle)
             abandoned_check(d, seen_ns);
         return;
     }
-    uint64_t long_ns = hold_end_ns(d, idle);
-    uint64_t idle_ns = idle ? seen_ns + holder->idle_limit_ns : UINT64_MAX;
-    uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(d->env);
-    if (end_ns == UINT64_MAX)
-        return;
-    if (now_ns < end_ns) {
-        env_timer_arm_at(&holder->timer, end_ns);
-        return;
-    }
-    struct err_text text;
-    if (holder->is_resumable && idle && holder->keeps_writer)
-        env_log_limited(d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
-                        "suspending a transaction, because other writes wait; %s",
-                        holder_text(d, &text));
-    if (holder->is_resumable && idle) {
-        writer_holder_suspend(d);
-        if (holder->keeps_writer)
-            unreachable_waiters_fail(d);
-        return;
-    }
-    d->node->counters.transactions.aborted++;
-    env_warn(d->env, "store",
-             "rolling back a transaction after %llu ms: %s while other writes waited; %s",
-             (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
-             idle_ns < long_ns ? "it was idle" : "it stayed open", holder_text(d, &text));
-    if (idle_ns < long_ns)
-        limit_exceeded(d, idle_text);
-    else if (long_ns == holder->sending_until_ns)
-        limit_exceeded(d, sending_text);
-    else
-        limit_exceeded(d, long_text);
-    unreachable_waiters_fail(d);
+    const struct hold_end end = hold_end_of(d, idle ? seen_ns : 0);
+    const uint64_t now_ns = env_now_ns(d->env);
+    if (now_ns >= end.ns)
+        holder_displace(d, idle, end.reason);
+    else if (idle && holder->node != d->node->id)
+        env_timer_arm_at(&holder->timer, min_u64(end.ns, now_ns + CONTACT_CHECK_MS * ENV_MS_NS));
+    else if (end.ns != UINT64_MAX)
+        env_timer_arm_at(&holder->timer, end.ns);
 }
 
 bool writer_holder_needs_leader(const struct database *d)
@@ -467,8 +514,8 @@ bool writer_holder_needs_leader(const struct database *d)
     if (writer->count > 0 && writer->writes[0].step != WIRE_STEP_NONE)
         return true; /* a step runs, or a COMMIT is not completely proposed */
     if (holder->transaction == 0)
-        return holder->reserved_by != 0 && idle_ns < holder->idle_limit_ns;
-    /* After its idle limit, any write could suspend it too. */
+        return holder->reserved_by != 0 && idle_ns < silence_limit_ns(d);
+    /* After its idle limit, any write could take the writer from it too. */
     return !holder->is_resumable || idle_ns < holder->idle_limit_ns;
 }
 
@@ -495,8 +542,10 @@ bool writer_holder_expire(struct database *d)
             d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
             "a transaction loses the writer, because other databases wait (-db-max-open); %s",
             holder_text(d, &text));
-        ending_set(d, unknown_text);
-        write_client_report_lost(d->node, &holder->client);
+        if (holder->is_concurrent)
+            writer_holder_suspend(d);
+        else
+            limit_exceeded(d, closed_text);
     }
     return holder->ending != NULL;
 }

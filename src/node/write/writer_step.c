@@ -7,9 +7,10 @@
  *   at once                       to a concurrent transaction that is cheap to replay
  *   after pauses that add up to   to any other concurrent transaction
  *   twice the cost of its replay
- *   after -tx-lock-idle           if it is not concurrent, or has a reason to keep the writer
+ *   after -tx-lock-idle           if it has a reason to keep the writer
  *
- * So replays take at most about half as long as the pauses that they make available to others. */
+ * So replays take at most about half as long as the pauses that they make available to others. A
+ * transaction that is not concurrent is not suspended for other writes. */
 #include "node_int.h"
 
 enum {
@@ -26,6 +27,14 @@ static bool becomes_concurrent(const struct database *d, const struct wire_forwa
 {
     return f->step == WIRE_STEP_BEGIN && f->replay.records &&
            d->apply.state.settings.concurrent_transactions == WIRE_SWITCH_ON;
+}
+
+bool node_transactions_are_concurrent(struct node *n, uint64_t database_id)
+{
+    const struct database *d = database_find_open(n, database_id);
+
+    return d ? d->apply.state.settings.concurrent_transactions == WIRE_SWITCH_ON
+             : n->config.db.concurrent_transactions;
 }
 
 void writer_step_begin(struct database *d, uint32_t concurrent_count)
@@ -45,15 +54,19 @@ void writer_step_begin(struct database *d, uint32_t concurrent_count)
     s->receipt_bytes = 0;
     s->is_suspended = false;
     s->cost_ns = holder->cost_ns;
-    if (writer_holder_has_waiters(d))
-        holder->paused_ns += env_now_ns(d->env) - holder->idle_ns;
+    const uint64_t paused_ns =
+        writer_holder_has_waiters(d) ? env_now_ns(d->env) - holder->idle_ns : 0;
+    holder->paused_ns += paused_ns;
+    if (!f->replay.concurrent)
+        d->node->counters.transactions.paused_ns += paused_ns;
     if (!f->replay.concurrent || !concurrent_step_begin(req, &s->db))
         holder->keeps_writer = true;
     /* A rollback within this job saves another job. */
     const uint32_t own_count = f->step != WIRE_STEP_BEGIN;
     const bool others_write = concurrent_count > own_count || writer_holder_has_waiters(d);
-    s->may_suspend = f->replay.records && others_write && !holder->keeps_writer &&
-                     env_now_ns(d->env) >= holder->contended_until_ns;
+    s->may_suspend = f->replay.records && others_write && !holder->keeps_writer;
+    s->writer_turns = concurrent_writer_turns(d);
+    holder->is_concurrent = f->replay.concurrent;
 }
 
 int writer_step_run(struct writer *writer, struct env *env)
@@ -76,6 +89,7 @@ int writer_step_run(struct writer *writer, struct env *env)
     buf_reset(receipt, RECEIPT_KEEP_BYTES);
     s->last_statement = request_calls_summary(req).last;
     s->cost_ns += elapsed_ns > SLOW_NS ? elapsed_ns : s->db.result.cost_ns;
+    s->db.result.keeps_writer |= (s->db.result.opened_trees & s->writer_turns) != 0;
     s->is_suspended = s->may_suspend && s->receipt_bytes > 0 && !s->db.result.keeps_writer &&
                       s->cost_ns <= CHEAP_NS;
     if (!s->is_suspended)
@@ -118,8 +132,10 @@ void writer_step_end(struct database *d)
     write_client_statement_set(&holder->client, s->last_statement);
     holder->client.seen_ns = holder->idle_ns;
     counters_update(&d->node->counters.transactions, s);
-    if (s->db.result.conflicts)
-        concurrent_end(d, f->transaction, s->db.result.conflict_claim);
+    if (s->db.result.conflicts) {
+        concurrent_conflict_note(d, f->transaction, &s->db.result);
+        concurrent_end(d, f->transaction);
+    }
     /* A COMMIT ends when it is proposed. After any other end, the client's node sends ROLLBACK. */
     if (!writer->batch.in_transaction && !s->is_suspended)
         return;
@@ -135,6 +151,6 @@ void writer_step_end(struct database *d)
     holder->cost_ns = s->cost_ns;
     holder->keeps_writer |= s->db.result.keeps_writer;
     if (f->replay.concurrent)
-        holder->keeps_writer |= concurrent_step_end(req, &s->db);
+        concurrent_step_end(req, &s->db);
     holder->idle_limit_ns = idle_limit_ns(d);
 }

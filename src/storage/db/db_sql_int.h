@@ -227,11 +227,10 @@ struct db_authorizer {
     bool temporary; /* created a temporary object */
     bool settings;  /* set a PRAGMA of struct db_session */
     /* Properties of the statement being prepared, including triggers and foreign key actions: */
-    bool statistics;      /* it changes sqlite_stat1 */
-    bool triggers;        /* it uses triggers or views */
-    bool trigger_selects; /* one of those has a query */
-    bool changes;         /* it calls changes() */
-    bool collects_names;  /* it has double quotes */
+    bool statistics;     /* it changes sqlite_stat1 */
+    bool triggers;       /* it uses triggers or views */
+    bool changes;        /* it calls changes() */
+    bool collects_names; /* it has double quotes */
     struct sql_names names;
 };
 void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
@@ -288,16 +287,6 @@ int db_settings_apply(sqlite3 *conn, uint32_t from, uint32_t to);
 /* Up to this length, a text with several statements is prepared and looked up as a whole. */
 enum { DB_SHORT_TEXT_BYTES = 1024 };
 
-/* What the subqueries, joins and LIMIT of a write decide: which rows change, or also their values. */
-enum db_queried { DB_QUERIED_NOTHING, DB_QUERIED_ROWS, DB_QUERIED_VALUES };
-
-enum { DB_TABLE_SET_MAX = 16 };
-struct db_table_set {
-    uint32_t tables[DB_TABLE_SET_MAX]; /* db_table_hash */
-    uint32_t count;
-    bool has_all; /* there are more, or they are unknown */
-};
-
 struct db_stmt {
     struct list link; /* LRU: newest last */
     struct db_stmt *bucket_next;
@@ -307,17 +296,10 @@ struct db_stmt {
     bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
     bool statistics; /* changes rows of sqlite_stat1 */
     bool defines;    /* may create or rename a view or a virtual table */
-    bool triggers, trigger_selects, calls_changes;
-    bool has_early_trigger; /* one runs before a row is stored; set by db_rowid_order_find */
-    struct db_stmt_write {  /* read from its text when it is first needed */
-        bool is_known;
-        enum db_queried queried;
-        uint64_t table; /* a hash of the name */
-    } write;
+    bool triggers, calls_changes;
+    uint64_t written_table;     /* a hash of its name, cached by db_stmt_writes_to; 0: not yet */
     bool calls_volatile;        /* cached result of db_extensions_volatile_in */
     unsigned examined_prepares; /* how often SQLite had prepared it then; 0: there is no result */
-    bool has_ordered;
-    struct db_table_set ordered; /* cached by db_rowid_order_find */
     int param_count, column_count;
     struct {
         uint64_t id;
@@ -349,9 +331,7 @@ void db_stmts_used(struct db_stmts *c, struct db_stmt *s); /* marks s as most re
  * Returns a SQLite code. */
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail);
-/* These two are for an INSERT, UPDATE or DELETE, without its triggers. The second returns true for its
- * table, and for the one in which a full-text table keeps its content. */
-enum db_queried db_stmt_queried(struct db_stmt *s);
+/* For an INSERT, UPDATE or DELETE, without its triggers: returns true for its table. */
 bool db_stmt_writes_to(struct db_stmt *s, const char *table);
 /* Prepares EXPLAIN for a statement that is neither EXPLAIN nor PRAGMA. Returns a SQLite code. */
 int db_stmt_explain(const struct db_stmt *s, sqlite3_stmt **program);
@@ -469,14 +449,13 @@ struct db_run {
     struct db_calls *calls; /* NULL: the statements are not measured */
     uint64_t deadline_ns;
     const char *timeout_text;
-    const char *rebuild_prefix; /* see db_config */
-    struct db_session *session; /* NULL: SQLite's own counters are used */
-    struct db_capture *capture; /* NULL: a read, or changes are not captured */
-    bool *schema_touched;       /* set after a statement that is not plain; may be NULL */
-    bool *plans_changed;        /* set after a change of anything but rows of users; may be NULL */
-    struct db_table_set *ordered; /* see db_rowid_order_find; may be NULL */
-    struct db_results *recorded;  /* made unrepeatable by a volatile function; may be NULL */
-    bool in_transaction;          /* stop if the enclosing transaction ends */
+    const char *rebuild_prefix;  /* see db_config */
+    struct db_session *session;  /* NULL: SQLite's own counters are used */
+    struct db_capture *capture;  /* NULL: a read, or changes are not captured */
+    bool *schema_touched;        /* set after a statement that is not plain; may be NULL */
+    bool *plans_changed;         /* set after a change of anything but rows of users; may be NULL */
+    struct db_results *recorded; /* made unrepeatable by a volatile function; may be NULL */
+    bool in_transaction;         /* stop if the enclosing transaction ends */
     bool stopped;             /* the run has stopped because of in_transaction or as_autocommit */
     bool as_autocommit;       /* also stop if a failed statement may not have been undone */
     bool dump;                /* statements that only dumps contain are accepted */
@@ -525,14 +504,6 @@ void db_call_end(const struct db_run *r, bool ok);
 /* After a replay, whose last text c has: keeps no call, but notes a conflict. c may be NULL. */
 void db_calls_replay_end(struct db_calls *c, bool conflicts);
 
-/* ---- SQL that relies on the order of rowids (db_rowid_order.c) ------------------------------- */
-
-uint32_t db_table_hash(const char *name);
-bool db_table_set_has(const struct db_table_set *set, uint32_t table);
-void db_table_set_add(struct db_table_set *set, uint32_t table);
-/* Adds the tables whose rowids r->at.stmt compares by order to *r->ordered. */
-void db_rowid_order_find(const struct db_run *r);
-
 /* ---- results of a step of a transaction (db_results.c) -------------------------------------- */
 
 struct db_results {
@@ -557,17 +528,13 @@ struct db_sink *db_results_compare(struct db_results *r, const struct wire_seed 
 void db_results_text_begin(struct db_results *r, const struct db_run *run);
 bool db_results_text_end(struct db_results *r); /* returns false if a replay has another result */
 void db_results_add_rowid(struct db_results *r, int64_t rowid); /* to the digest of the text */
-void db_results_add_value(struct db_results *r, sqlite3_value *value);
-void db_results_unrepeatable(struct db_results *r); /* the step gets no receipt */
+void db_results_unrepeatable(struct db_results *r);             /* the step gets no receipt */
 
 /* ---- captured rows (db_capture.c) ----------------------------------------------------------- */
 
 struct db_capture *db_capture_create(struct db *d); /* NULL: out of memory */
 void db_capture_destroy(struct db_capture *c);
 void db_capture_install(struct db_capture *c); /* on a new connection of the writer */
-/* The preupdate hook that db_capture_install sets. ctx: the struct db_capture. */
-void db_capture_row(void *ctx, sqlite3 *conn, int op, const char *schema, const char *table,
-                    sqlite3_int64 old_rowid, sqlite3_int64 new_rowid);
 /* Returns the events since the last entry, each followed by a comma; borrowed until the next call
  * of this file. *failed: memory was short, so some are missing. */
 struct slice db_capture_events(const struct db_capture *c, bool *failed);

@@ -6,6 +6,8 @@
 #ifndef RQ_DB_WRITE_INT_H
 #define RQ_DB_WRITE_INT_H
 
+#include "write/db_sqlite_hook.h"
+
 /* ---- recorded outcomes (db_outcome.c) -------------------------------------------------------- */
 
 struct db_outcome_record {
@@ -98,13 +100,9 @@ int db_idempotency_may_commit(struct db *d, const struct db_write *req, struct e
 bool db_idempotency_is_pending(const struct db *d, struct slice key);
 int db_idempotency_store(struct db *d); /* all pending ones */
 
-/* ---- steps that can be replayed (db_rowids.c, db_replay.c) ----------------------------------- */
+/* ---- steps that can be replayed (db_rowids.c, db_later_rows.c, db_replay.c) ------------------ */
 
 struct db_rowids {
-    /* SQLite calls these two, so they must be the first fields. choose NULL: it calls neither. */
-    sqlite3_int64 (*choose)(void *hook, const char *table, sqlite3_int64 next,
-                            int is_autoincrement);
-    void (*report)(void *hook, sqlite3_int64 rowid);
     const struct wire_reservations *reserved; /* db_batch.reserved during db_write; else NULL */
     struct db_step *step;                     /* the running step, if it is concurrent; else NULL */
     struct buf listed;                        /* the rowids that it has got */
@@ -113,32 +111,52 @@ struct db_rowids {
         uint32_t table, next; /* where the search in `replayed` continues for this table */
     } positions[WIRE_RESERVATIONS_MAX];
     uint32_t position_count;
-    const uint8_t *wrote_own_table;    /* the end of the last statement that has done so */
-    struct db_rowids_order {           /* tables of the open transaction */
-        struct db_table_set compared;  /* it compares their rowids by order */
-        struct db_table_set overtaken; /* a replay has inserted below their highest rowid */
-    } order;
-    uint32_t last_table; /* for which the step has got a rowid */
+    struct buf ordered; /* u32 hashes of the names of the ordered tables */
 };
-int db_rowids_install(struct db_rowids *r, sqlite3 *conn); /* returns 0 or ERR_NOMEM */
-void db_rowids_watch(struct db *d, bool on); /* the changed rows of a concurrent step */
-/* Call it after each text. Returns false if the transaction relies on an order of rowids that does not
- * hold. If it relies on one that still holds, it keeps the writer. */
-bool db_rowids_order_check(struct db_rowids *r);
+
+enum { DB_OVERTAKEN_TREES_MAX = 128 };
+struct db_later_rows {
+    struct db_overtaken_tree {
+        uint32_t root, table_root;
+        int64_t first_own, highest; /* the later rows are above the first, and up to the second */
+    } trees[DB_OVERTAKEN_TREES_MAX];
+    uint32_t tree_count;
+    struct buf own; /* wire_rowid with root pages: the rows in these ranges that are not later */
+};
+
+struct db_replay {
+    struct db_sqlite_hook hook;
+    /* Of the open transaction. */
+    struct db_later_rows later_rows;
+    int64_t first_wall_ns; /* the clock of its first step; 0: it has had none */
+    uint32_t text_count;
+    struct slice last_text;
+    /* Of the running step. */
+    struct db_step *step; /* between db_replay_step_begin and db_replay_step_end; else NULL */
+    struct db_results results;
+    struct db_rowids rowids;
+    uint64_t progress_calls;
+    /* Of the running text. */
+    uint64_t changed_rows; /* that it has updated or deleted */
+    uint64_t found_rows;
+};
+
+struct db_writer;
+void db_rowids_init(struct db_replay *r);
+/* Reads which tables are ordered, within the open transaction. Returns 0 or a system error. */
+int db_rowids_ordered_read(struct db_writer *writer);
 void db_rowids_reserve(struct db_rowids *r, const struct wire_reservations *reserved);
 void db_rowids_begin(struct db_rowids *r, struct db_step *step, struct slice replayed);
 void db_rowids_end(struct db_rowids *r, struct buf *receipt); /* ends the receipt, unless NULL */
 
-struct db_replay {
-    struct db_step *step; /* between db_replay_step_begin and db_replay_step_end; else NULL */
-    struct db_results results;
-    struct db_rowids rowids;
-    uint64_t progress_calls; /* in this step */
-    uint32_t text_count;     /* since the replay began */
-    struct slice last_text;
-    uint64_t changed_rows;   /* that the current text has updated or deleted */
-    uint64_t returned_claim; /* of the first row that the replayed text has returned; 0: none */
-};
+void db_later_rows_init(struct db_replay *r);
+void db_later_rows_clear(struct db_later_rows *l);
+
+void db_replay_init(struct db_replay *r);
+void db_replay_fini(struct db_replay *r);
+int db_replay_install(struct db_replay *r, sqlite3 *conn); /* returns 0 or ERR_NOMEM */
+/* Call it after the BEGIN for a step with SQL. Returns 0, a system error, or that of req->limit. */
+int db_replay_transaction_begin(struct db *d, const struct db_write *req);
 /* Returns the sink for the statements of req. receipt: they are replayed; NULL: they are new. */
 struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
                                      const struct wire_receipt *receipt);
@@ -227,6 +245,7 @@ struct db_writer {
     atomic_int pause;   /* enum db_pause; shared with the LOOP thread */
     struct db_outcome_record record;
     struct db_replay replay;
+    int64_t tip_wall_ns; /* the clock of the last writes that have got an entry */
     /* For the next entry. */
     int64_t wall_ns;
     bool of_program;        /* its pages are from db_page_commit */

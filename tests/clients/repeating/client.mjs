@@ -1,36 +1,12 @@
 // A client of test_repeating.py, which describes the dialogue. Arguments: URL LIBRARY FUNCTION.
-import { execFileSync } from 'node:child_process'
-import { existsSync, symlinkSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { createInterface } from 'node:readline'
+import { prismaClient } from './prisma.mjs'
 
 const [url, library, source] = process.argv.slice(2)
-const modules = process.env.RQ_MODULES
-const require = createRequire(`${modules}/`)
+const require = createRequire(`${process.env.RQ_MODULES}/`)
 const transact = new Function(`return ${source}`)()
 const [READ, INSERT] = ['SELECT n FROM counter', 'INSERT INTO seen(n) VALUES(?)']
-
-function generatePrismaClient () {
-  symlinkSync(modules, 'node_modules')
-  writeFileSync('schema.prisma', `
-    generator client {
-      provider = "prisma-client-js"
-      output = "./generated"
-    }
-    datasource db {
-      provider = "sqlite"
-    }
-    model counter {
-      n Int @id
-    }
-    model seen {
-      id Int @id @default(autoincrement())
-      n Int
-    }`)
-  // `generate` does not use the schema engine, but would download it.
-  const env = { ...process.env, PRISMA_SCHEMA_ENGINE_BINARY: '/bin/true', CHECKPOINT_DISABLE: '1' }
-  execFileSync('node', [`${modules}/prisma/build/index.js`, 'generate'], { env })
-}
 
 const { db, read, insert } = {
   HTTP: () => ({ db: url, read: async (tx) => (await tx(READ)).values[0][0], insert: (tx, n) => tx(INSERT, n) }),
@@ -51,16 +27,11 @@ const { db, read, insert } = {
     }
   },
 
-  Prisma () {
-    if (!existsSync('generated')) generatePrismaClient()
-    const { PrismaClient } = require(`${process.cwd()}/generated`)
-    const { PrismaLibSql } = require('@prisma/adapter-libsql')
-    return {
-      db: new PrismaClient({ adapter: new PrismaLibSql({ url }), transactionOptions: { timeout: 60000, maxWait: 60000 } }),
-      read: async (tx) => (await tx.counter.findFirst()).n,
-      insert: (tx, n) => tx.seen.create({ data: { n } }),
-    }
-  },
+  Prisma: () => ({
+    db: prismaClient(url),
+    read: async (tx) => (await tx.counter.findFirst()).n,
+    insert: (tx, n) => tx.seen.create({ data: { n } }),
+  }),
 }[library]()
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from harness import eventually, wait_leader
+from harness import eventually, until, wait_leader
 from harness.certificates import Certificates
 from harness.websocket import BINARY, PING, PONG, WebSocket, frame
 
@@ -122,6 +122,24 @@ def test_parameters(cluster):
     assert "too many parameters, expected 1 found 2" in execute(node, "SELECT ?", 1, 2)["message"]
     assert "parameter 2 not found" in execute(node, "SELECT ?, ?", 1)["message"]
     assert execute(node, "SELECT ?99999999999, :a", a=1)["code"] == "ARGS_INVALID"
+
+
+def test_local_reads_need_no_leader(cluster):
+    leader = cluster.start()
+    replica = cluster.start("replica", flags=["-raft-non-voter", "-libsql-local-reads", "-join", f"localhost:{leader.raft}"])
+    assert leader.request("PUT", "/databases/named").status == 201
+
+    def rows(prefix, sql):
+        requests = [{"type": "execute", "stmt": {"sql": sql}}]
+        result = replica.request("POST", prefix + "/v2/pipeline", {"baton": None, "requests": requests}).json()["results"][0]
+        return result["response"]["result"]["rows"] if result["type"] == "ok" else result
+
+    for prefix in ("", "/databases/named"):
+        assert rows(prefix, "CREATE TABLE t AS SELECT 'a' AS v") == []
+        until(lambda prefix=prefix: rows(prefix, "SELECT 1 FROM t WHERE 0") == [], "the replica has the table")
+    leader.kill()
+    for prefix in ("", "/databases/named"):
+        assert rows(prefix, "SELECT v FROM t") == [[{"type": "text", "value": "a"}]]
 
 
 def test_a_stream_survives_its_node(cluster):

@@ -88,10 +88,11 @@ def test_read_beside_a_failing_statement_counts_for_conflicts(cluster):
             assert t.commit() == "committed", f"{mode}: the transaction overwrites the row"
             write.result()
             assert stored(leader, "SELECT n FROM t") == [[11]], f"{mode}: the other write follows it"
-    for name, reads in (("a read beside a failing read", ["SELECT n FROM t", "SELECT x FROM t"]),
-                        ("a read that fails because of the row", ["SELECT json(iif(n = 11, '{', 1)) FROM t"])):
+    # Each begins at another node, because a node starts no snapshot for some seconds after a conflict.
+    for name, home, reads in (("a read beside a failing read", follower, ["SELECT n FROM t", "SELECT x FROM t"]),
+                              ("a read that fails because of the row", other, ["SELECT json(iif(n = 11, '{', 1)) FROM t"])):
         leader.execute("UPDATE t SET n = 11")
-        t = Transaction(follower, mode="deferred")
+        t = Transaction(home, mode="deferred")
         assert isinstance(t.run(*reads), str), f"{name}"
         other.execute("UPDATE t SET n = 12")
         assert "conflict:" in t.run("UPDATE t SET n = 0"), "the write"
@@ -205,7 +206,7 @@ def test_begin_immediate_gets_no_conflict_and_begin_reads_one_snapshot(cluster):
         other.execute("INSERT INTO t VALUES('c')")
         assert s.run(count) == [[2]]
         assert s.run("COMMIT") == []
-        s.run("BEGIN", count, "SELECT random(), datetime('now', 'subsec')")
+        s.run("BEGIN", count, "SELECT random()")
         other.execute("INSERT INTO u VALUES(1)")
         assert s.run("INSERT INTO t VALUES('d')", "COMMIT") == [], "a write after a change of other rows"
         s.run("BEGIN", count)

@@ -74,20 +74,26 @@ def queued(nodes, pool, write, sql):
     return future
 
 
+def pipeline(db, baton, *statements):
+    requests = [{"type": "execute", "stmt": {"sql": sql}} for sql in statements]
+    return db.node.request("POST", db.prefix + "/v2/pipeline", {"baton": baton, "requests": requests}).json()
+
+
 # ---- suspension and conflicts ----
 
-def test_a_pause_with_default_settings(cluster):
+def test_a_pause_with_default_settings(cluster, pool):
     db = Database(cluster.start(), *TABLES)
     order = db.begin("write", READ, INSERT)
-    db(OTHER)  # returns when the order has lost the writer
+    write = pool.submit(db.insert, INSERT)
+    assert not concurrent.futures.wait([write], 3).done
     order("UPDATE t SET v='paid' WHERE id=last_insert_rowid()")
     order.commit()
-    assert db("SELECT * FROM t, other") == [[1, "paid", 1]]
+    assert write.result() == 2
+    assert db("SELECT * FROM t") == [[1, "paid"], [2, 1]]
 
 
-@pytest.mark.parametrize("mode", MODES)
-def test_a_conflict_names_its_statement_and_changes_nothing(short_idle, mode):
-    t = short_idle.begin(mode, INSERT, READ, OTHER)
+def test_a_conflict_names_its_statement_and_changes_nothing(short_idle):
+    t = short_idle.begin("concurrent", INSERT, READ, OTHER)
     short_idle(INCREMENT)
     for attempt in (lambda: t(INSERT), t.commit):
         with pytest.raises(RolledBack, match=f"^conflict: .*statement 2 .*{READ}"):
@@ -97,26 +103,50 @@ def test_a_conflict_names_its_statement_and_changes_nothing(short_idle, mode):
 
 
 def test_a_conflict_is_busy_for_libsql(db):
-    def pipeline(baton, *statements):
-        requests = [{"type": "execute", "stmt": {"sql": sql}} for sql in statements]
-        return db.node.request("POST", db.prefix + "/v2/pipeline", {"baton": baton, "requests": requests}).json()
-
-    baton = pipeline(None, "BEGIN CONCURRENT", INSERT, READ)["baton"]
+    baton = pipeline(db, None, "BEGIN CONCURRENT", INSERT, READ)["baton"]
     db(INCREMENT)
-    error = pipeline(baton, "COMMIT")["results"][0]["error"]
+    error = pipeline(db, baton, "COMMIT")["results"][0]["error"]
     assert error["code"] == "SQLITE_BUSY"
     assert READ in error["message"]
     assert db("SELECT * FROM t") == []
 
 
-@pytest.mark.parametrize("mode", ["write", "deferred"])
-def test_rowids_of_other_modes_follow_the_commits(short_idle, mode):
-    told, untold = short_idle.begin(mode, INSERT), short_idle.begin(mode, "INSERT INTO t(v) VALUES(2) RETURNING v")
-    assert short_idle.insert("INSERT INTO t(v) VALUES(3)") == 1
-    with pytest.raises(RolledBack, match="^conflict:"):
-        told.commit()
-    untold.commit()
-    assert short_idle("SELECT * FROM t") == [[1, 3], [2, 2]]
+@pytest.mark.parametrize("mode", ["write", "exclusive"])
+def test_begin_takes_the_writer_for_libsql(nodes, db, pool, mode):
+    baton = pipeline(db, None, "BEGIN " + {"write": "IMMEDIATE", "exclusive": "EXCLUSIVE"}[mode])["baton"]
+    write = queued(nodes, pool, db, INCREMENT)
+    assert pipeline(db, baton, "COMMIT")["results"][0]["type"] == "ok"
+    write.result()
+
+
+def test_a_transaction_that_only_reads_has_no_conflict(db):
+    db.change(settings={"concurrent_transactions": True})
+    readers = [db.begin(mode, READ) for mode in MODES]
+    db(INCREMENT)
+    for t in readers:
+        assert t(READ) == [[0]]
+        t.commit()
+
+
+def test_an_ordered_table_keeps_the_writer(nodes, db, pool):
+    db("CREATE TABLE rqlite_ordered_tables(name TEXT PRIMARY KEY); INSERT INTO rqlite_ordered_tables VALUES('t')")
+    t = db.begin("concurrent", OTHER)
+    db(OTHER)
+    t(INSERT)
+    write = queued(nodes, pool, db.insert, INSERT)
+    t.commit()
+    assert write.result() == 2
+
+
+def test_a_second_request_finds_the_transaction_busy(nodes, db, pool):
+    owner, t = db.begin("concurrent", CLAIM), db.begin("concurrent")
+    waiting = blocked(nodes, pool.submit, t, CLAIM)
+    second = db.node.request("POST", t.path, [READ])
+    assert second.status == 503
+    assert "still executing an earlier request" in second.text
+    owner.commit()
+    assert waiting.result() == [[2]]
+    t.commit()
 
 
 def test_generated_ids_and_blind_updates_do_not_conflict(nodes, db):
@@ -136,8 +166,9 @@ def test_keeps_the_writer(nodes, db, pool, mode, sql):
     write.result()
 
 
-def test_exclusive_is_never_resumed(short_idle):
-    t = short_idle.begin("exclusive", INSERT)
+@pytest.mark.parametrize("mode", ["write", "deferred", "exclusive"])
+def test_the_idle_limit_rolls_back(short_idle, mode):
+    t = short_idle.begin(mode, INSERT)
     short_idle(OTHER)
     with pytest.raises(RolledBack, match="-tx-lock-idle"):
         t.commit()
@@ -145,7 +176,7 @@ def test_exclusive_is_never_resumed(short_idle):
 
 def test_changes_of_the_schema(short_idle):
     own = short_idle.begin("concurrent", "CREATE TABLE new(v)", "CREATE TEMP TABLE notes AS SELECT 7", "INSERT INTO new SELECT * FROM notes")
-    unaffected, wider, dropped = (short_idle.begin("concurrent", sql) for sql in (INSERT, "SELECT * FROM t", OTHER))
+    unaffected, wider, dropped = (short_idle.begin("concurrent", sql) for sql in (INSERT, f"{INCREMENT}; SELECT * FROM t", OTHER))
     assert "no such table" in short_idle.post(["INSERT INTO new VALUES(1)"]).text
     short_idle("ALTER TABLE t ADD w DEFAULT 5; CREATE INDEX i ON t(w); DROP TABLE other")
     for t in (wider, dropped):
@@ -194,7 +225,7 @@ def test_suspended_transactions_cannot_use_the_disk_reserve(cluster):
 
 def test_an_operator_ends_a_long_replay_of_a_commit(short_idle, pool):
     db, running = short_idle, short_idle.prefix + "/db/running"
-    t = db.begin("concurrent", f"SELECT count(*) >= 0 FROM {series(f'({READ})')}")
+    t = db.begin("concurrent", INSERT, f"SELECT count(*) >= 0 FROM {series(f'({READ})')}")
     db("UPDATE counters SET n=1000000000000")
     commit = pool.submit(t.commit)
     until(lambda: db.node.request("GET", running).json()["requests"], "the commit is listed")
@@ -342,7 +373,8 @@ def test_plain_writes_do_not_starve_a_transaction(db, pool, sql):
     writer.result()
 
 
-def test_deferred_transactions_take_turns_too(db):
+@pytest.mark.parametrize("is_concurrent", [False, True])
+def test_deferred_transactions_take_turns_too(db, is_concurrent):
     def attempts(_):
         for count in range(1, 20):
             with contextlib.suppress(RolledBack):
@@ -354,33 +386,31 @@ def test_deferred_transactions_take_turns_too(db):
                 return count
         return 20
 
-    db.change(settings={"concurrent_transactions": True})
+    db.change(settings={"concurrent_transactions": is_concurrent})
     with concurrent.futures.ThreadPoolExecutor(12) as pool:
         assert max(pool.map(attempts, range(12))) <= 6
     assert db(READ) == [[12]]
-    db.begin("deferred", READ).commit()
-    reader = db.begin("deferred", READ)  # has its snapshot again
-    db(INCREMENT)
-    reader.commit()
 
 
 # ---- failures of nodes ----
 
 def test_the_leader_is_killed(cluster):
-    leader, follower, third = leader_first(cluster, ["-tx-lock-idle=20ms"])
-    db = Database(follower, *TABLES)
-    transactions = [db.begin(mode, "SELECT * FROM other", INCREMENT) for mode in MODES]
+    leader, follower, third = leader_first(cluster)
+    db, *others = (Database(follower, *TABLES) for _ in range(5))
+    transactions = [each.begin(mode, "SELECT * FROM other", INCREMENT) for each, mode in zip((db, *others), MODES)]
     told = transactions[0]("INSERT INTO t(v) VALUES(random() || strftime('%f')) RETURNING *")
-    outdated, exclusive = db.begin("write", READ), db.begin("exclusive", OTHER)
+    outdated, exclusive = others[2].begin("write", INSERT), others[3].begin("exclusive", OTHER)
     leader.kill()
     transactions[1](INCREMENT)  # during the election
     for t in transactions:
         t.node = third
         t.commit()
+    assert others[2].insert("INSERT INTO t(v) VALUES(2)") == 1  # ids stay in the order of the commits
     for t in (outdated, exclusive):
         with pytest.raises(RolledBack):
             t.commit()
-    assert [db("SELECT * FROM t"), db(READ), db("SELECT * FROM other")] == [told, [[4]], []]
+    assert [db("SELECT * FROM t"), others[2]("SELECT * FROM t"), others[3]("SELECT * FROM other")] == [told, [[1, 2]], []]
+    assert [each(READ) for each in (db, *others[:2])] == [[[1]], [[2]], [[1]]]
 
 
 def test_not_committed_is_final_although_the_record_exists(cluster):
@@ -404,7 +434,7 @@ def test_not_committed_is_final_although_the_record_exists(cluster):
 
 def beside_a_program(db, execute):
     """A program does not know the reserved rowids."""
-    taken, free, outdated = (db.begin("concurrent", *sql) for sql in ([INSERT], [INSERT, INCREMENT], [READ]))
+    taken, free, outdated = (db.begin("concurrent", *sql) for sql in ([INSERT], [INSERT, INCREMENT], [OTHER, READ]))
     execute("BEGIN IMMEDIATE", "INSERT INTO t(v) VALUES('program')", INCREMENT, "COMMIT")
     for t in (taken, outdated):
         with pytest.raises(RolledBack, match="^conflict:"):

@@ -32,8 +32,8 @@ def test_the_setting_overrides_the_flag(cluster):
         if value is not None:
             assert node.request("PATCH", a, {"settings": {"concurrent_transactions": value}}).status == 200
         assert node.request("GET", a).json()["settings"]["concurrent_transactions"] is is_on
-        for mode, sql, follows in (("write", "SELECT 1", True), ("deferred", "DROP TABLE IF EXISTS t", True), ("deferred", "SELECT 1", False),
-                                   ("exclusive", "SELECT 1", False), ("read", "SELECT 1", False)):
+        for mode, sql, follows in (("write", "DROP TABLE IF EXISTS t", True), ("deferred", "DROP TABLE IF EXISTS t", True),
+                                   ("deferred", "SELECT 1", False), ("exclusive", "SELECT 1", False), ("read", "SELECT 1", False)):
             path = begin(node, mode, sql, a)
             assert listed(node, a) == ["concurrent" if is_on and follows else mode]
             assert commit(node, path) == 200
@@ -52,7 +52,7 @@ def test_the_setting_applies_to_clients_of_a_follower_and_is_measured(cluster):
     assert node.rows("SELECT rowid, v FROM t", "linearizable") == [[1, "write"], [2, "deferred"]]
     metrics = {name: float(value) for name, value in re.findall(r"(?m)^rqlited_transaction_(\w+)_total (.*)", leader.request("GET", "/metrics").text)}
     assert metrics.pop("replay_seconds") > 0
-    assert metrics == {"suspensions": 3, "replays": 3, "conflicts": 1, "waits": 0}
+    assert metrics == {"suspensions": 2, "replays": 3, "conflicts": 1, "waits": 0}
 
 
 def test_within_one_request_each_begin_is_a_plain_one(cluster):

@@ -72,6 +72,14 @@ def wait_waiting(count):
     until(lambda: leader.status()["store"]["writers_waiting"] == count, lambda: f"{count} writes wait")
 
 
+def starts_snapshots(node):
+    """For some seconds after a conflict, it does not."""
+    path = begin(node, "SELECT 1", mode="deferred")
+    running = request(node, "/db/running", method="GET")
+    succeed(node, path + "/rollback")
+    return '"state":"reading"' in running
+
+
 @pytest.fixture(scope="module")
 def nodes(shared_cluster):
     NODES[:] = shared_cluster.three(["-fk", *shared_cluster.credentials("users.json", *USERS), *LIMITS])
@@ -84,6 +92,7 @@ def node(nodes):
     """A follower, and an empty table t."""
     follower = others(wait_leader(nodes))[0]
     succeed(follower, "/db/execute", ["DROP TABLE IF EXISTS t", "CREATE TABLE t(n)"])
+    until(lambda: starts_snapshots(follower), "transactions no longer take turns")
     return follower
 
 

@@ -53,7 +53,8 @@ static int on_row(void *context, int count, char **values, char **names)
 static bool succeeded(struct worker *w, int rc)
 {
     w->code = sqlite3_extended_errcode(w->db);
-    CHECK(rc == SQLITE_OK || rc == SQLITE_BUSY || rc == SQLITE_IOERR, sqlite3_errmsg(w->db));
+    CHECK(rc == SQLITE_OK || rc == SQLITE_BUSY || rc == SQLITE_ABORT || rc == SQLITE_IOERR,
+          sqlite3_errmsg(w->db));
     return rc == SQLITE_OK;
 }
 

@@ -83,15 +83,12 @@ def test_a_transaction_that_loses_the_writer(cluster):
     db = connect(cluster, nodes)
     db.executescript("CREATE TABLE t(n); BEGIN; INSERT INTO t VALUES(1)")
     nodes[1].execute("INSERT INTO t VALUES(2)")
-    assert error(db, "COMMIT") == "SQLITE_BUSY"
-    assert db.in_transaction, "otherwise a repeated commit() of Python would do nothing, and succeed"
-    assert error(db, "COMMIT") == "SQLITE_IOERR_WRITE"
+    assert error(db, "COMMIT") == "SQLITE_ABORT_ROLLBACK", "after SQLITE_BUSY, a program may repeat only its commit(), which succeeds"
     assert not db.in_transaction
     assert value(db, "SELECT sum(n) FROM t") == 2
     db.executescript(f"PRAGMA cache_size=2; BEGIN; INSERT INTO t SELECT 100 + 0 * i FROM ({ROWS.format(9000, 1)})")
     nodes[1].execute("INSERT INTO t VALUES(0)")
-    assert error(db, "COMMIT") == "SQLITE_BUSY"
-    assert db.execute("ROLLBACK")
+    assert error(db, "COMMIT") == "SQLITE_ABORT_ROLLBACK"
     assert value(db, "SELECT sum(n) FROM t") == 2
     db.executescript("BEGIN; INSERT INTO t VALUES(3)")
     wait_leader(nodes).kill()

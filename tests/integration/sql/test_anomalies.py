@@ -1,4 +1,4 @@
-"""The anomalies that Kleppmann's Hermitage suite tries, with the names of Adya's thesis. Transactions that give up the writer have none.
+"""The anomalies that Kleppmann's Hermitage suite tries, with the names of Adya's thesis. Concurrent transactions have none.
 
 A line of a schedule has a client, its statement, and after "->" the values that it must get, or "conflict". The client "-" has no
 transaction. At first the shelf has 5 of item 1 and 8 of item 2."""
@@ -144,14 +144,13 @@ def outcome(client, statement):
 
 @pytest.mark.parametrize("name", SCHEDULES)
 def test_anomaly(node, name):
-    for mode in ("concurrent", "write", "deferred"):
-        db = Database(node, "CREATE TABLE shelf(item INTEGER PRIMARY KEY, n)", "INSERT INTO shelf VALUES(1, 5), (2, 8)",
-                      "CREATE TABLE orders(item REFERENCES shelf)", "CREATE TABLE wishes(item REFERENCES shelf DEFERRABLE INITIALLY DEFERRED)")
-        # A deferred transaction can only be suspended after its first write.
-        clients = {"-": db, **{client: db.begin(mode, "DELETE FROM shelf WHERE 0") for client in "abc"}}
-        for line in map(str.strip, SCHEDULES[name].strip().splitlines()):
-            statement, _, expected = line[2:].partition(" ->")
-            assert outcome(clients[line[0]], statement) == expected.strip(), f"mode {mode}: {line}"
+    db = Database(node, "CREATE TABLE shelf(item INTEGER PRIMARY KEY, n)", "INSERT INTO shelf VALUES(1, 5), (2, 8)",
+                  "CREATE TABLE orders(item REFERENCES shelf)", "CREATE TABLE wishes(item REFERENCES shelf DEFERRABLE INITIALLY DEFERRED)")
+    # Until its first write, a transaction would read a snapshot.
+    clients = {"-": db, **{client: db.begin("concurrent", "DELETE FROM shelf WHERE 0") for client in "abc"}}
+    for line in map(str.strip, SCHEDULES[name].strip().splitlines()):
+        statement, _, expected = line[2:].partition(" ->")
+        assert outcome(clients[line[0]], statement) == expected.strip(), line
 
 
 def test_a_trigger_diverts_no_id_of_another_client(node):

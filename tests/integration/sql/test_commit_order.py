@@ -1,7 +1,8 @@
 """Interleaves random transactions of all modes on a node. Python's SQLite executes those that commit, one after the other in the
 order of their commits, and must have the same results and the same content (docs/decisions/0083).
 
-It gets the ids, random values and times that the client was told. One thread sends all requests, so the order is known."""
+It generates its own ids, except for the unordered tables of a database with concurrent transactions. It gets the random values and
+times that the client was told. One thread sends all requests, so the order is known."""
 import collections
 import contextlib
 import random
@@ -18,6 +19,13 @@ CREATE TABLE likes(post REFERENCES posts DEFERRABLE INITIALLY DEFERRED);
 CREATE TABLE tokens(id INTEGER PRIMARY KEY, secret, made);
 CREATE TABLE totals(k PRIMARY KEY, n) WITHOUT ROWID;
 CREATE TABLE audit(user, old, new);
+CREATE TABLE ledger(id INTEGER PRIMARY KEY, amount, balance);
+CREATE TABLE outbox(id INTEGER PRIMARY KEY AUTOINCREMENT, message);
+CREATE TABLE rqlite_ordered_tables(name TEXT PRIMARY KEY);
+INSERT INTO rqlite_ordered_tables VALUES('ledger'), ('outbox');
+CREATE TRIGGER booked AFTER INSERT ON ledger BEGIN
+    UPDATE ledger SET balance = (SELECT sum(amount) FROM ledger WHERE id <= new.id) WHERE id = new.id;
+END;
 CREATE VIRTUAL TABLE search USING fts5(body, content=posts, content_rowid=id);
 CREATE TRIGGER posted AFTER INSERT ON posts BEGIN
     INSERT INTO search(rowid, body) VALUES(new.id, new.body);
@@ -31,13 +39,14 @@ END"""
 WORDS = "ash beech cedar elm fir larch maple oak pine yew".split()
 CONTENT = ["SELECT * FROM users ORDER BY id", "SELECT * FROM posts", "SELECT * FROM likes ORDER BY 1", "SELECT * FROM tokens",
            "SELECT * FROM totals", "SELECT * FROM audit ORDER BY 1, 2, 3", "PRAGMA integrity_check", "PRAGMA foreign_key_check",
-           *(f"SELECT rowid FROM search('{word}')" for word in WORDS)]
+           "SELECT * FROM ledger", "SELECT * FROM outbox", *(f"SELECT rowid FROM search('{word}')" for word in WORDS)]
 READS = ["SELECT * FROM users WHERE name = {name}",
          "SELECT credit > 2 FROM users WHERE id = {user}",
          "SELECT p.id, body, name FROM posts p JOIN users u ON u.id = user WHERE user = {user} ORDER BY 1",
          "SELECT rowid, highlight(search, 0, '<', '>') FROM search('{words}') ORDER BY 1",
          "SELECT n FROM totals WHERE k = {small}",
          "SELECT * FROM tokens ORDER BY id DESC LIMIT 1",
+         "SELECT * FROM outbox ORDER BY id DESC LIMIT 1",
          "SELECT count(*), total(new) FROM audit WHERE user = {user}"]
 # The node chooses the value of each $name. A statement with RETURNING returns them first, in this order.
 CHOSEN = {"$id": "NULL", "$random": "random()", "$now": "strftime('%Y-%m-%d %H:%M:%f')"}
@@ -49,13 +58,18 @@ WRITES = ["INSERT INTO users(id, name) VALUES($id, {name})",
           "INSERT INTO tokens VALUES($id, $random, $now) RETURNING *",
           "INSERT INTO totals VALUES({small}, 0.25) ON CONFLICT DO UPDATE SET n = (n * 3) % 101 + 0.5",
           "INSERT INTO likes VALUES({post})",
+          "INSERT INTO ledger(amount) VALUES({small})",
+          "INSERT INTO outbox(message) VALUES('{words}') RETURNING id",
           "UPDATE users SET credit = credit + {small} - 4 WHERE name % 8 = {small}",
           "UPDATE users SET credit = credit - 1.5 WHERE id = {user} RETURNING credit",
           "DELETE FROM posts WHERE id = {post}",
           "DELETE FROM users WHERE name = {name}"]
 SAVEPOINTS = ["SAVEPOINT s", "SAVEPOINT s", "ROLLBACK TO s", "ROLLBACK TO s", "RELEASE s"]
 REPAIR = "DELETE FROM likes WHERE post NOT IN (SELECT id FROM posts)"
-MODES = ["concurrent"] * 4 + ["write", "write", "deferred", "deferred", "read", "exclusive", "none"]
+NEWEST = ["INSERT INTO tokens VALUES($id, $random, $now) RETURNING *",
+          "INSERT INTO totals VALUES(-2, (SELECT max(id) FROM tokens)) ON CONFLICT DO UPDATE SET n = excluded.n"]
+DEFAULT_MODES = ["write", "write", "deferred", "deferred", "read", "exclusive", "none"]
+ALL_MODES = ["concurrent"] * 6 + DEFAULT_MODES
 
 
 def counts_rows(sql):
@@ -78,7 +92,8 @@ def result_on(plain, sql):
 
 
 class Comparison:
-    def __init__(self, node, seed):
+    def __init__(self, node, seed, modes):
+        self.modes = modes
         self.rng, self.db, self.counts = random.Random(seed), Database(node, SCHEMA), collections.Counter()
         self.plain = sqlite3.connect(":memory:", isolation_level=None)
         self.plain.executescript("PRAGMA foreign_keys=ON;" + SCHEMA)
@@ -97,6 +112,8 @@ class Comparison:
             if "$id" in sql and chosen[0]:
                 self.ids[sql.split()[2].partition("(")[0]].append(chosen[0])
             success = result.get("rows_affected", 0) if counts_rows(sql) else result.get("values", [])
+            if "concurrent" not in self.modes:
+                sql = sql.replace("$id", "NULL")
             seen.append((filled(sql, ("NULL" if v is None else repr(v) for v in chosen)), result.get("error", success)))
         return seen
 
@@ -112,57 +129,66 @@ class Comparison:
         copy.execute("PRAGMA foreign_keys=ON")
         return contextlib.closing(copy)
 
-    def audited(self, mode, seen):
-        """The rows that the trigger `paid` would insert now. It has a query, so they count as results of a concurrent transaction."""
-        if mode != "concurrent":
-            return []
-        with self.copy() as plain:
-            [[count]] = result_on(plain, "SELECT count(*) FROM audit")
-            for sql, _ in seen:
-                result_on(plain, sql)
-            return result_on(plain, "SELECT * FROM audit")[count:]
-
-    def check_conflict(self, seen):
-        """A result must really differ now. After an INSERT that could be the rowid, which plain SQLite does not choose."""
-        if not any(sql.startswith("INSERT") for sql, _ in seen):
+    def check_conflict(self, seen, error):
+        """A result must really differ now. After an INSERT that could be the rowid, which the node has reserved."""
+        if "has inserted a row after" in error:
+            self.counts["later row"] += 1
+        elif not any(sql.startswith("INSERT") for sql, _ in seen):
             with self.copy() as plain:
                 assert any(result_on(plain, sql) != result for sql, result in seen), f"a needless conflict: {seen}"
             self.counts["verified conflict"] += 1
 
+    def pause(self, mode):
+        """Another write ends a transaction that has the writer, so most of those do not pause."""
+        if mode == "concurrent" or self.rng.random() < 0.1:
+            yield
+
+    def snapshot_reads(self, t, seen):
+        with self.copy() as snapshot:
+            for _ in range(self.rng.randint(1, 2)):
+                seen += self.send(t, [self.rng.choice(READS)])
+                self.compare(seen[-1:], snapshot)
+                yield
+
+    def newest_row(self, t, mode, seen):
+        """The highest id is that of the transaction's own row."""
+        seen += self.send(t, NEWEST[:1])
+        [[own, _, _]] = seen[-1][1]
+        yield from self.pause(mode)
+        seen += self.send(t, NEWEST[1:])
+        yield from self.pause(mode)
+        seen += self.send(t, ["SELECT n FROM totals WHERE k = -2"])
+        assert seen[-1][1] == [[own]]
+
     def transaction(self, mode):
         """Yields between its requests."""
         rng, t, seen, commits_before = self.rng, self.db.begin(mode), [("BEGIN", [])], self.commits
-        if mode in ("read", "deferred"):
-            with self.copy() as snapshot:
-                for _ in range(rng.randint(1, 2)):
-                    seen += self.send(t, [rng.choice(READS)])
-                    self.compare(seen[-1:], snapshot)
-                    yield
-        if mode == "read":
-            t.commit()
-            return
-        audited = []
         try:
+            if mode in ("read", "deferred"):
+                yield from self.snapshot_reads(t, seen)
+            if mode == "read":
+                t.commit()
+                return
+            if rng.random() < 0.2:
+                yield from self.newest_row(t, mode, seen)
             for i in range(rng.randint(1, 5)):
-                templates = WRITES if mode == "deferred" and i == 0 else READS + WRITES + SAVEPOINTS
-                seen += self.send(t, rng.choices(templates, k=rng.randint(1, 2)))
-                audited = self.audited(mode, seen)
-                yield
+                seen += self.send(t, rng.choices(WRITES if i == 0 else READS + WRITES + SAVEPOINTS, k=rng.randint(1, 2)))
+                yield from self.pause(mode)
             if rng.random() < 0.05:
                 t.rollback()
                 return
             while error := t.try_commit():
                 seen.append(("COMMIT", error))
-                yield
+                yield from self.pause(mode)
                 seen += self.send(t, [REPAIR])
-                yield
         except RolledBack as error:
-            assert str(error).startswith("conflict:")
-            # The other modes reserve no rowids, so theirs also change with the reservations of open transactions.
-            has_unreserved_rowid = mode in ("write", "deferred") and "(INSERT" in str(error)
-            assert self.commits > commits_before or has_unreserved_rowid, f"a conflict without another commit: {error}: {seen}"
-            if self.audited(mode, seen) == audited:
-                self.check_conflict(seen)
+            if "-tx-lock-idle" in str(error):
+                assert mode not in ("concurrent", "read")
+            else:
+                assert str(error).startswith("conflict:")
+                assert mode in ("concurrent", "deferred")
+                assert self.commits > commits_before, f"a conflict without another commit: {error}: {seen}"
+                self.check_conflict(seen, str(error))
             t.post(suffix="/rollback")
             return
         self.compare([*seen, ("COMMIT", [])])
@@ -170,12 +196,10 @@ class Comparison:
         self.commits += 1
 
     def client(self, count):
-        for mode in self.rng.choices(MODES, k=count):
+        for mode in self.rng.choices(self.modes, k=count):
             if mode == "none":
                 self.compare(self.send(self.db, [self.rng.choice(WRITES)]))
                 self.commits += 1
-            elif mode == "exclusive":  # another write would end it
-                list(self.transaction(mode))
             else:
                 yield from self.transaction(mode)
 
@@ -187,6 +211,8 @@ class Comparison:
                 clients.remove(client)
         self.compare(self.send(self.db, CONTENT))
         self.db("INSERT INTO search(search, rank) VALUES('integrity-check', 1)")
+        if "concurrent" not in self.modes:
+            assert self.db("SELECT * FROM tokens a, tokens b WHERE a.id < b.id AND a.made > b.made") == []
         self.plain.close()
         return self.counts
 
@@ -196,7 +222,8 @@ def test_equal_to_serial_execution(cluster, options, rounds):
     node, counts = cluster.start(flags=["-fk", "-tx-lock-idle=1ms"]), collections.Counter()
     for seed in range(options.seed, options.seed + (options.rounds or rounds)):
         print(f"seed {seed}")
-        counts += Comparison(node, seed).run()
+        for modes in (DEFAULT_MODES, ALL_MODES):
+            counts += Comparison(node, seed, modes).run()
     print(dict(counts))
-    assert counts.keys() >= {*(f"{mode} after another commit" for mode in ("concurrent", "write", "deferred")), "exclusive",
-                             "error of COMMIT", "error of INSERT", "verified conflict"}
+    assert counts.keys() >= {"concurrent after another commit", "deferred after another commit", "write", "exclusive",
+                             "error of COMMIT", "error of INSERT", "verified conflict", "later row"}

@@ -340,6 +340,11 @@ bool node_lease_is_expired(struct node *n, struct catalog_lease *l)
     (void)n, (void)l;
     return false;
 }
+bool node_transactions_are_concurrent(struct node *n, uint64_t database_id)
+{
+    (void)n, (void)database_id;
+    return false;
+}
 void node_writers_listen(struct node *n, node_writer_lost_fn *lost, void *ctx)
 {
     (void)n, (void)lost, (void)ctx;

@@ -368,8 +368,8 @@ static void test_begin_replaces_a_transaction_only_after_its_commit_has_failed(v
     char baton[80];
 
     (void)state;
-    PIPELINE(EXECUTE("BEGIN IMMEDIATE") "," EXECUTE("SELECT 1") "," EXECUTE("BEGIN") "," EXECUTE(
-        "COMMIT"));
+    PIPELINE(
+        EXECUTE("BEGIN") "," EXECUTE("DELETE FROM t") "," EXECUTE("BEGIN") "," EXECUTE("COMMIT"));
     step_failed_with(WIRE_STEP_BEGIN, ERR_TIMEOUT);
     const char *answer = fake_written(&conn);
     expect_has(answer, "within a transaction");

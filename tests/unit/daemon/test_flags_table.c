@@ -20,6 +20,7 @@
     X("http-allow-origin", TEXT, "")                                                               \
     X("database-domain", TEXT, "")                                                                 \
     X("database-auto-create", BOOL, "false")                                                       \
+    X("libsql-local-reads", BOOL, "false")                                                         \
     X("http-ca-cert", TEXT, "")                                                                    \
     X("http-cert", TEXT, "")                                                                       \
     X("http-key", TEXT, "")                                                                        \
@@ -56,7 +57,7 @@
     X("tx-idle-timeout", TIME, "1m")                                                               \
     X("tx-timeout", TIME, "5m")                                                                    \
     X("tx-max-open", INT, "1024")                                                                  \
-    X("tx-lock-idle", TIME, "2s")                                                                  \
+    X("tx-lock-idle", TIME, "10s")                                                                 \
     X("tx-lock-timeout", TIME, "30s")                                                              \
     X("tx-busy-timeout", TIME, "1m")                                                               \
     X("tx-concurrent", BOOL, "false")                                                              \

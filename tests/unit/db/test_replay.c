@@ -298,7 +298,23 @@ static void test_the_time_and_random_values_repeat(void **state)
     (void)other(insert);
     assert_string_equal(row_of(&node, "SELECT count(DISTINCT r), count(DISTINCT b),"
                                       " group_concat((s-1800000000)/100) FROM v"),
-                        "4|4|0,1,3,4");
+                        "4|4|0,0,3,4");
+}
+
+static void test_the_time_does_not_go_back_in_the_default_mode(void **state)
+{
+    (void)state;
+    ann.step.recording.replay.concurrent = bob.step.recording.replay.concurrent = false;
+    (void)other("CREATE TABLE v(s PRIMARY KEY, n) WITHOUT ROWID");
+    env_sim_wall_set(node.env, INT64_C(1800000000) * 1000000000);
+    (void)step(&ann, "INSERT INTO v VALUES('a', unixepoch())");
+    (void)step(&bob, "INSERT INTO v VALUES('b', unixepoch()) RETURNING n");
+    env_sim_wall_set(node.env, INT64_C(1800000100) * 1000000000);
+    (void)other("INSERT INTO v VALUES('o', unixepoch())");
+    commit(&ann);
+    expect_conflict(&bob, "RETURNING n");
+    assert_string_equal(row_of(&node, "SELECT group_concat(s||(n-1800000000)) FROM v"),
+                        "a100,o100");
 }
 
 /* ---- rowids ---------------------------------------------------------------------------------- */
@@ -474,10 +490,12 @@ static void test_a_full_text_index_has_only_committed_terms(void **state)
     needs_hook();
     (void)other("CREATE VIRTUAL TABLE f USING fts5(x)");
     (void)step(&ann, "INSERT INTO f VALUES('red apple')");
+    assert_non_null(strstr(step(&ann, "SELECT rowid FROM f('apple')"), "row 1\n"));
+    begin(&ann);
+    (void)step(&ann, "INSERT INTO f VALUES('red apple')");
     (void)step(&bob, "INSERT INTO f VALUES('red cherry')");
     assert_non_null(strstr(step(&bob, "SELECT count(*) FROM f('red')"), "row 1\n"));
     (void)other("INSERT INTO f VALUES('red wine')");
-    assert_non_null(strstr(step(&ann, "SELECT rowid FROM f('apple')"), "row 1\n"));
     expect_conflict(&bob, "f('red')");
     commit(&ann);
     (void)other("INSERT INTO f(f, rank) VALUES('integrity-check', 1)");
@@ -542,47 +560,86 @@ static void test_a_counter_may_be_found_by_a_query(void **state)
     assert_string_equal(rows("t"), "18");
 }
 
-/* All these statements have the same result after the other client's insert. */
-static void test_a_comparison_of_rowids_needs_their_order(void **state)
+/* The client sees the same result of all these statements after the other client's insert. */
+static void test_a_statement_may_test_a_later_row_but_not_use_it(void **state)
 {
     static const struct {
-        const char *sql;
-        bool needs_order;
+        const char *query;
+        bool uses_later_row;
     } cases[] = {
-        {"SELECT count(*) FROM ledger NOT INDEXED WHERE id <= last_insert_rowid()", true},
-        {"SELECT id FROM ledger WHERE id < last_insert_rowid() ORDER BY id DESC LIMIT 1", true},
-        {"SELECT count(*) FROM ledger WHERE x=1 AND id BETWEEN 0 AND last_insert_rowid()", true},
-        {"SELECT count(*) FROM ledger WHERE y=1 AND id <= last_insert_rowid()", true},
-        {"SELECT * FROM earlier", true},
-        {"SELECT id FROM ledger ORDER BY id LIMIT 1", true},
-        {"SELECT min(id) FROM ledger", true},
-        {"SELECT sum(x) OVER (ORDER BY id) FROM ledger WHERE x=9", true},
-        {"SELECT id FROM ledger NOT INDEXED WHERE id <> 99 AND x > 5", false},
-        {"UPDATE ledger SET x=1 WHERE id=last_insert_rowid()", true}, /* its trigger */
-        {"SELECT id FROM ledger WHERE x > 5 OR y < 0", false},
-        {"SELECT id FROM ledger WHERE y=7 AND x > 0", false},
-        {"UPDATE ledger SET y=y+1 WHERE id=last_insert_rowid() AND y >= 0", false},
-        {"SELECT * FROM t WHERE id < 5", false},
+        {"SELECT max(id) FROM ledger", true},
+        {"SELECT id FROM ledger ORDER BY id DESC LIMIT 1", true},
+        {"SELECT max(id) FROM ledger WHERE x=1", true},
+        {"SELECT max(id) FROM ledger WHERE y=1", true},
+        {"SELECT max(id) FROM ledger NOT INDEXED WHERE x=1", true},
+        {"SELECT max(+id) FROM ledger", true},
+        {"SELECT id FROM ledger WHERE x IN (1, 2) ORDER BY -id LIMIT 1", true},
+        {"SELECT id FROM ledger l WHERE NOT EXISTS (SELECT 1 FROM ledger WHERE id>l.id)", true},
+        {"SELECT * FROM newest", true},
+        {"SELECT seq FROM sqlite_sequence WHERE name='ledger'", true},
+        {"SELECT x FROM ledger WHERE id=last_insert_rowid()", false},
+        {"SELECT max(id) FROM ledger WHERE z='ann'", false},
+        {"SELECT max(id) FROM ledger WHERE x=1 AND z='ann'", false},
+        {"SELECT max(id) FROM ledger WHERE x=0", false},
+        {"SELECT min(id) FROM ledger", false},
+        {"SELECT max(id) FROM t", false},
     };
+    char sql[200];
 
     (void)state;
     needs_hook();
-    (void)other("CREATE TABLE ledger(id INTEGER PRIMARY KEY AUTOINCREMENT, x, y);"
+    (void)other("CREATE TABLE ledger(id INTEGER PRIMARY KEY AUTOINCREMENT, x, y, z);"
                 "CREATE INDEX by_x ON ledger(x); CREATE INDEX by_y ON ledger(y, id);"
-                "CREATE VIEW earlier AS SELECT x FROM ledger WHERE id < 0;"
-                "CREATE TRIGGER balance AFTER UPDATE OF x ON ledger BEGIN UPDATE ledger"
-                " SET y=(SELECT sum(x) FROM ledger WHERE id <= new.id) WHERE id=new.id; END");
+                "CREATE VIEW newest AS SELECT max(id) FROM ledger");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        (void)step(&ann, "INSERT INTO ledger(x, y) VALUES(1, 1)");
-        (void)step(&ann, cases[i].sql);
-        if (ann.step.result.keeps_writer != cases[i].needs_order)
-            fail_msg("%s", cases[i].sql);
-        (void)other("INSERT INTO ledger(x, y) VALUES(1, 1)");
-        if (cases[i].needs_order)
-            expect_conflict(&ann, cases[i].sql);
+        (void)snprintf(sql, sizeof(sql), "INSERT INTO first VALUES((%s))", cases[i].query);
+        (void)step(&ann, "INSERT INTO ledger(x, y, z) VALUES(1, 1, 'ann')");
+        (void)step(&ann, sql);
+        assert_false(ann.step.result.keeps_writer);
+        (void)other("INSERT INTO ledger(x, y, z) VALUES(1, 1, 'other')");
+        if (cases[i].uses_later_row)
+            expect_conflict(&ann, sql);
         else
             commit(&ann);
     }
+}
+
+/* The statement is new, so there is no earlier result with which to compare it. */
+static void test_the_highest_id_is_never_that_of_a_later_row(void **state)
+{
+    (void)state;
+    needs_hook();
+    (void)step(&ann, "INSERT INTO t(n) VALUES('a')");
+    (void)other("INSERT INTO t(n) VALUES('o')");
+    assert_int_equal(step_try(&ann, "INSERT INTO a(n) SELECT max(id) FROM t"), ERR_ABORTED);
+    assert_non_null(strstr(node.why.text, "has inserted a row after"));
+    begin(&ann);
+    /* Its own rows above the first one are not later rows. */
+    (void)step(&ann, "INSERT INTO t(n) VALUES('b')");
+    (void)other("INSERT INTO t(n) VALUES('p')");
+    (void)step(&ann, "INSERT INTO t(n) VALUES('c')");
+    (void)step(&ann, "INSERT INTO a(n) SELECT max(id) FROM t");
+    commit(&ann);
+    assert_string_equal(rows("t"), "2o 3b 4p 5c");
+    assert_string_equal(rows("a"), "15");
+}
+
+static void test_an_ordered_table_has_its_ids_in_the_order_of_commits(void **state)
+{
+    (void)state;
+    needs_hook();
+    (void)other("CREATE TABLE rqlite_ordered_tables(name TEXT PRIMARY KEY);"
+                "INSERT INTO rqlite_ordered_tables VALUES('T')");
+    (void)step(&bob, "INSERT INTO a(n) VALUES('b')");
+    assert_false(bob.step.result.keeps_writer);
+    (void)step(&ann, "INSERT INTO t(n) VALUES('a')");
+    assert_true(ann.step.result.keeps_writer);
+    (void)other("INSERT INTO t(n) VALUES('o')");
+    expect_conflict(&ann, "INSERT INTO t");
+    /* A transaction that has inserted before the declaration follows it too. */
+    (void)other("INSERT INTO a(n) VALUES('o'); INSERT INTO rqlite_ordered_tables VALUES('a')");
+    expect_conflict(&bob, "INSERT INTO a");
+    assert_string_equal(rows("t"), "1o");
 }
 
 static void test_root_pages_can_move(void **state)
@@ -718,6 +775,7 @@ int main(void)
         TEST(test_outcomes_are_compared_if_the_client_gets_them),
         TEST(test_what_the_client_has_not_seen_may_change),
         TEST(test_the_time_and_random_values_repeat),
+        TEST(test_the_time_does_not_go_back_in_the_default_mode),
         TEST(test_only_reserved_rowids_let_an_insert_give_up_the_writer),
         TEST(test_other_writes_skip_reserved_rowids),
         TEST(test_a_reserved_rowid_never_overwrites_a_row),
@@ -734,7 +792,9 @@ int main(void)
         TEST(test_each_rowid_of_a_statement_counts_as_seen),
         TEST(test_random_names_of_columns_are_no_conflict),
         TEST(test_a_counter_may_be_found_by_a_query),
-        TEST(test_a_comparison_of_rowids_needs_their_order),
+        TEST(test_a_statement_may_test_a_later_row_but_not_use_it),
+        TEST(test_the_highest_id_is_never_that_of_a_later_row),
+        TEST(test_an_ordered_table_has_its_ids_in_the_order_of_commits),
         TEST(test_root_pages_can_move),
         TEST(test_only_the_execution_that_commits_leaves_a_trace),
         TEST(test_a_malformed_record_changes_nothing),

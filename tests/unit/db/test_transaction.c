@@ -213,7 +213,7 @@ static int upgrade(const char *read, const char *other)
 
 static void test_what_it_has_read_must_not_change(void **state)
 {
-    static const char read[] = "SELECT n, random(), datetime('now') FROM t WHERE id=7";
+    static const char read[] = "SELECT n, random() FROM t WHERE id=7";
 
     (void)state;
     assert_int_equal(upgrade(read, "INSERT INTO t VALUES(8, 50)"), 0);

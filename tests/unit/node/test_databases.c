@@ -177,7 +177,7 @@ static void test_only_a_running_statement_delays_the_transfer_for_disk_space(voi
 
 static void test_active_transactions_keep_their_places_longer(void **state)
 {
-    const uint64_t idle_ms = t.a.node->config.transaction.idle_ms;
+    const uint64_t idle_ms = 2000; /* database_turns.c */
     struct call waiting = {.database = "three", .is_query = true};
     uint64_t since_ns = 0;
     int rc = 0;

@@ -135,6 +135,28 @@ static void test_an_idle_holder_leaves_the_nodes_ready(void **state)
     expect_recovery();
 }
 
+static void test_many_short_pauses_are_a_condition(void **state)
+{
+    struct call c, write;
+
+    (void)state;
+    cluster_begin(3, false, NULL);
+    for (uint64_t i = 1; i <= 25; i++) {
+        c = (struct call){.step = WIRE_STEP_BEGIN, .transaction = i};
+        write = (struct call){0};
+        submit(&c, &t.a, "INSERT INTO t(x) VALUES(1)");
+        run_ms(50);
+        submit(&write, &t.a, "INSERT INTO t(x) VALUES(2)");
+        run_ms(900);
+        c.step = WIRE_STEP_COMMIT;
+        submit(&c, &t.a, "SELECT 1");
+        run_ms(100);
+    }
+    assert_string_equal(conditions(&t.c), "writer_held:a ");
+    run_ms(10000);
+    expect_recovery();
+}
+
 static void test_a_busy_holder_without_waiting_writes_is_no_condition(void **state)
 {
     struct call c = {.step = WIRE_STEP_BEGIN, .transaction = 7};
@@ -261,6 +283,7 @@ int main(void)
         cmocka_unit_test(test_failures_without_a_leader_are_counted),
         cmocka_unit_test(test_only_the_wrong_clock_is_named_until_its_report_expires),
         cmocka_unit_test(test_an_idle_holder_leaves_the_nodes_ready),
+        cmocka_unit_test(test_many_short_pauses_are_a_condition),
         cmocka_unit_test(test_a_busy_holder_without_waiting_writes_is_no_condition),
         cmocka_unit_test(test_timeouts_of_slow_statements_are_no_failures),
         cmocka_unit_test(test_a_leader_over_its_quota_is_named_and_replaced),

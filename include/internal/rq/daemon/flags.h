@@ -24,6 +24,7 @@
     X(TEXT, http_allow_origin, "http-allow-origin", "")                                            \
     X(TEXT, database_domain, "database-domain", "")                                                \
     X(BOOL, database_auto_create, "database-auto-create", false)                                   \
+    X(BOOL, libsql_local_reads, "libsql-local-reads", false)                                       \
     X(TEXT, http_ca_cert, "http-ca-cert", "")                                                      \
     X(TEXT, http_cert, "http-cert", "")                                                            \
     X(TEXT, http_key, "http-key", "")                                                              \

@@ -25,11 +25,14 @@ struct db_step {
         uint64_t replay_ns;
         uint64_t cost_ns; /* an estimate for all statements that were executed, from their work */
         /* A replay would probably conflict, or slow other writes down: the transaction has changed
-         * the schema, or has generated rowids that are not reserved. */
+         * the schema, or has generated rowids that are not reserved, as in an ordered table. */
         bool keeps_writer;
         bool conflicts; /* the cause of ERR_ABORTED */
-        uint64_t
-            conflict_claim; /* concurrent: of the statement whose result differs, or of its row */
+        /* The client has got the result that differs from a snapshot, not from the writer. */
+        bool conflict_on_snapshot;
+        /* For a concurrent transaction: the tables and indexes that its statements have opened, and
+         * those of the statement with the conflict. Several may share one bit. */
+        uint64_t opened_trees, conflict_trees;
     } result;
     struct wire_claims claims; /* result: of the new statements of a concurrent transaction */
 };

@@ -55,6 +55,10 @@ struct node_wait node_writers_wait_of(struct node *n, uint64_t running_id);
 int node_writers_end(struct node *n, const struct node_writers_scope *scope, uint64_t id,
                      struct err_text *why) MUST_USE;
 
+/* Returns the setting concurrent_transactions of a database as this node has applied it, or the flag
+ * -tx-concurrent if the database is not open here. The leader may have another value. */
+bool node_transactions_are_concurrent(struct node *n, uint64_t database_id);
+
 /* lost() is called when a leader reports that it has taken the writer from a transaction, which need not
  * be one of this node. It may submit requests. NULL: off. */
 typedef void node_writer_lost_fn(void *ctx, const struct wire_writer_lost *lost);

@@ -64,6 +64,7 @@
     X(CATALOG_STORED, "node: the catalog is written")                                              \
     X(CATALOG_FETCHED, "node: the catalog of another member is received")                          \
     X(STEP_FORWARDED, "transaction: the leader executes a step for another node")                  \
+    X(SNAPSHOT_SKIPPED, "transaction: it reads on the writer, because there was a conflict")       \
     X(STEP_LOST, "transaction: the reply to a step is lost, and it may be sent again")             \
     X(STEP_BLOCKED, "transaction: a step waits for a claim")                                       \
     X(HANDOVER_USED, "transaction: a new leader has the reservations of its predecessor")          \

@@ -69,7 +69,7 @@ bool wire_reservations_add(struct wire_reservations *all, struct wire_rowid r);
 enum wire_claim_kind {
     WIRE_CLAIM_CHANGED = 1, /* a row that it has updated or deleted */
     WIRE_CLAIM_RETURNED,    /* the same with RETURNING: its client has seen the row */
-    WIRE_CLAIM_QUERY,       /* any statement, with its parameters */
+    WIRE_CLAIM_QUERY,       /* a row that a statement has found, in a table or an index */
 };
 static inline uint64_t wire_claim_of(uint64_t hash, enum wire_claim_kind kind)
 {
@@ -78,6 +78,16 @@ static inline uint64_t wire_claim_of(uint64_t hash, enum wire_claim_kind kind)
 static inline enum wire_claim_kind wire_claim_kind(uint64_t claim)
 {
     return (enum wire_claim_kind)(claim & 3);
+}
+/* tree: the bit of its table or index in a set of 64. It is stored above the kind. */
+static inline uint64_t wire_claim_of_query(uint64_t hash, unsigned tree)
+{
+    return wire_claim_of(hash << 8 | tree << 2, WIRE_CLAIM_QUERY);
+}
+/* For the kind QUERY: returns the set with only its table or index. */
+static inline uint64_t wire_claim_trees(uint64_t claim)
+{
+    return UINT64_C(1) << (claim >> 2 & 63);
 }
 enum { WIRE_CLAIMS_MAX = 96 };
 struct wire_claims {

@@ -15,7 +15,7 @@ static struct node_request request_of(const struct node *n, const struct local_d
     return (struct node_request){.f = {.kind = WIRE_PAGES,
                                        .database = slice_str(d->name),
                                        .level = WIRE_LEVEL_LINEARIZABLE,
-                                       .timeout_ms = LIMIT_HOLDER_IDLE_MS,
+                                       .timeout_ms = LIMIT_HOLDER_SILENCE_MS,
                                        .user = slice_str(text_or(peers->join_user, "")),
                                        .password = slice_str(text_or(peers->join_password, "")),
                                        .client.program = "librqlite-node",
@@ -53,7 +53,7 @@ static void hold_timer_arm(struct local *l)
     if (!l->node || env_timer_armed(&l->hold_timer))
         return;
     const uint64_t idle_ms = node_config_get(l->node)->transaction.idle_ms;
-    const uint64_t ms = idle_ms < LIMIT_HOLDER_IDLE_MS ? idle_ms : LIMIT_HOLDER_IDLE_MS;
+    const uint64_t ms = idle_ms < LIMIT_HOLDER_SILENCE_MS ? idle_ms : LIMIT_HOLDER_SILENCE_MS;
     env_timer_arm(&l->hold_timer, ms * ENV_MS_NS / REPORTS_PER_IDLE_TIME);
 }
 

@@ -36,7 +36,6 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     if (g->collects_names)
         db_names_note(g, action, a, b);
     g->triggers |= trigger != NULL;
-    g->trigger_selects |= trigger && action == SQLITE_SELECT;
     /* Every new object is a row that is inserted into its schema table. */
     g->temporary |= (action == SQLITE_INSERT || (action == SQLITE_PRAGMA && b)) && schema &&
                     same_word(schema, "temp");

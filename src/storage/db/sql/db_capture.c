@@ -256,8 +256,8 @@ static bool first_row_changed(struct db_capture *c)
 }
 
 /* SQLite's pre-update hook. */
-void db_capture_row(void *ctx, sqlite3 *conn, int op, const char *schema, const char *table,
-                    sqlite3_int64 old_rowid, sqlite3_int64 new_rowid)
+static void on_preupdate(void *ctx, sqlite3 *conn, int op, const char *schema, const char *table,
+                         sqlite3_int64 old_rowid, sqlite3_int64 new_rowid)
 {
     struct db_capture *c = ctx;
 
@@ -429,7 +429,9 @@ void db_capture_install(struct db_capture *c)
     c->tables_stale = true;
     (void)sqlite3_rollback_hook(c->db->writer.conn, on_rollback, c);
 #if RQ_SQLITE_HAS_PREUPDATE
-    (void)sqlite3_preupdate_hook(c->db->writer.conn, db_capture_row, c);
+    (void)sqlite3_preupdate_hook(c->db->writer.conn, on_preupdate, c);
+#else
+    (void)on_preupdate;
 #endif
 }
 

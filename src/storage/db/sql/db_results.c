@@ -217,14 +217,6 @@ void db_results_add_rowid(struct db_results *r, int64_t rowid)
     fold(r, ITEM_ROWID, (uint64_t)rowid);
 }
 
-void db_results_add_value(struct db_results *r, sqlite3_value *value)
-{
-    struct db_value v;
-
-    db_value_read(value, &v);
-    fold_value(r, &v);
-}
-
 void db_results_unrepeatable(struct db_results *r)
 {
     if (r->out)

@@ -320,8 +320,6 @@ static bool statement_begin(struct db_run *r)
     if (may_not_begin(r))
         return fail(r, as_query(r, at->stmt), SQLITE_INTERRUPT, r->timeout_text);
     volatile_check(r);
-    if (r->ordered)
-        db_rowid_order_find(r);
     if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
         return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);
     int rc = r->session && at->stmt->triggers && at->stmt->calls_changes
@@ -394,7 +392,7 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     struct db_authorizer *g = r->authorizer;
 
     ASSERT(g->conn == r->conn);
-    g->statistics = g->triggers = g->trigger_selects = g->changes = false;
+    g->statistics = g->triggers = g->changes = false;
     db_names_begin(g, sql);
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_CORRUPT && schema_read_again(g))
@@ -402,7 +400,6 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     if (rc == SQLITE_OK && *out) {
         (*out)->statistics = g->statistics;
         (*out)->triggers = g->triggers && (*out)->is_dml;
-        (*out)->trigger_selects = g->trigger_selects;
         (*out)->calls_changes = g->changes;
     }
     return rc;

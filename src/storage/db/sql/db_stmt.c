@@ -259,59 +259,28 @@ static uint64_t name_hash(struct slice name)
     return hash;
 }
 
-/* t: the token after the name of the table. */
-static enum db_queried queried_find(struct sql_tokens *tokens, struct sql_token t, bool inserts)
-{
-    enum db_queried queried = DB_QUERIED_VALUES;
-
-    for (; t.kind != SQL_TOKEN_END; t = sql_tokens_next(tokens)) {
-        if (sql_token_is(t, "WHERE") && !inserts)
-            queried = DB_QUERIED_ROWS;
-        if (sql_token_is(t, "DISTINCT")) /* the operator IS DISTINCT FROM */
-            (void)sql_tokens_take(tokens, "FROM");
-        const bool is_in_table =
-            sql_token_is(t, "IN") && !slice_equal_str(sql_tokens_next(tokens).text, "(");
-        if (is_in_table || text_is_one_of(t.text, "SELECT FROM LIMIT"))
-            return queried;
-    }
-    return DB_QUERIED_NOTHING;
-}
-
 /* The table follows the first of three keywords, none of which can occur in a WITH clause. */
-static const struct db_stmt_write *write_of(struct db_stmt *s)
+static uint64_t written_table_of(const struct db_stmt *s)
 {
     struct sql_tokens tokens;
+    uint64_t table;
 
-    if (s->write.is_known)
-        return &s->write;
-    s->write.is_known = true;
     sql_tokens_init(&tokens, slice_str(sqlite3_sql(s->stmt)));
     struct sql_token t = sql_tokens_first(&tokens);
     while (t.kind != SQL_TOKEN_END && !text_is_one_of(t.text, "INTO UPDATE DELETE"))
         t = sql_tokens_next(&tokens);
-    const bool inserts = sql_token_is(t, "INTO");
     (void)sql_tokens_take(&tokens, "FROM");
     if (sql_tokens_take(&tokens, "OR"))
         (void)sql_tokens_next(&tokens);
-    do { /* the name of a schema may come first */
-        s->write.table = name_hash(sql_tokens_next(&tokens).text);
-        t = sql_tokens_next(&tokens);
-    } while (slice_equal_str(t.text, "."));
-    s->write.queried = queried_find(&tokens, t, inserts);
-    return &s->write;
-}
-
-enum db_queried db_stmt_queried(struct db_stmt *s)
-{
-    return write_of(s)->queried;
+    do /* the name of a schema may come first */
+        table = name_hash(sql_tokens_next(&tokens).text);
+    while (slice_equal_str(sql_tokens_next(&tokens).text, "."));
+    return table;
 }
 
 bool db_stmt_writes_to(struct db_stmt *s, const char *table)
 {
-    const char *suffix = strrchr(table, '_');
-
-    if (write_of(s)->table == name_hash(slice_str(table)))
-        return true;
-    return suffix && strcmp(suffix, "_content") == 0 &&
-           s->write.table == name_hash(slice_of(table, (size_t)(suffix - table)));
+    if (s->written_table == 0)
+        s->written_table = written_table_of(s);
+    return s->written_table == name_hash(slice_str(table));
 }

@@ -498,8 +498,9 @@ static int statements_run(struct db *d, struct db_write *req, const struct wire_
                           struct err_text *why)
 {
     struct db_sink *client = req->sink;
-    const bool is_followed =
-        receipt || (req->of_transaction && req->of_transaction->recording.replay.records);
+    const struct wire_replay *replay =
+        req->of_transaction ? &req->of_transaction->recording.replay : NULL;
+    const bool is_followed = replay && (receipt || replay->records || replay->concurrent);
     bool stopped = false;
     struct wire_cmd cmd;
 
@@ -531,8 +532,6 @@ static int record_replay(struct db *d, struct db_batch *b, struct slice record,
     struct wire_receipt receipt;
     int rc = wire_record_open(&record, &earlier.session);
 
-    d->writer.replay.text_count = 0;
-    d->writer.replay.last_text = slice_of(NULL, 0);
     while (rc == 0 && record.len > 0 &&
            (rc = wire_record_next(&record, &earlier.payload, &receipt)) == 0) {
         if (receipt.serial == 0) {
@@ -577,8 +576,11 @@ static int transaction_open(struct db *d, struct db_batch *b, struct err_text *w
 
     ASSERT(resumes || req->step == WIRE_STEP_BEGIN || req->step == WIRE_STEP_COMMIT);
     db_undo_save(d, &d->writer.held);
-    memset(&d->writer.replay.rowids.order, 0, sizeof(d->writer.replay.rowids.order));
-    const int rc = resumes || req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
+    if (!resumes && req->step != WIRE_STEP_BEGIN)
+        return 0;
+    int rc = db_control(d, DB_BEGIN, NULL);
+    if (rc == 0 && req->of_transaction)
+        rc = db_replay_transaction_begin(d, req);
     if (rc || !resumes)
         return rc;
     cmd_open(req, &cmd);
@@ -749,6 +751,8 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     if (writer->file.on && (rc || !file_is_large_and_new(d)))
         writer->file.on = false;
     b->as_file = writer->file.on;
+    if (b->has_entry && b->count > 0)
+        writer->tip_wall_ns = writer->wall_ns;
     if (b->has_entry)
         writer->next_entry = DB_ENTRY_FIRST;
     else if (!b->in_transaction)

@@ -5,6 +5,7 @@
 
 /* For the cost of a replay. A clock would also count the time in which other threads ran. */
 enum { NS_PER_PAYLOAD_BYTE = 24, NS_PER_PROGRESS_CALL = 500 };
+enum { FOUND_ROWS_MAX = 8 }; /* that one text claims */
 
 /* ---- claims ---------------------------------------------------------------------------------- */
 
@@ -22,32 +23,90 @@ static void on_row_changed(void *ctx, int operation, const char *schema, const c
     (void)schema;
     if (operation == SQLITE_INSERT && !RQ_SQLITE_HAS_ROWID_HOOK)
         r->step->result.keeps_writer = true;
-    if (operation == SQLITE_INSERT || r->changed_rows++ >= WIRE_CLAIMS_MAX)
+    if (operation == SQLITE_INSERT || !r->results.out || r->changed_rows++ >= WIRE_CLAIMS_MAX)
         return;
     const struct slice table = slice_str(table_name);
     const enum wire_claim_kind kind =
         returns_rows_of(r->results.run, table_name) ? WIRE_CLAIM_RETURNED : WIRE_CLAIM_CHANGED;
     const uint64_t hash = prng_mix(prng_hash(0, table.data, table.len), (uint64_t)rowid);
-    if (r->results.out)
-        wire_claims_add(&r->step->claims, wire_claim_of(hash, kind));
-    else if (kind == WIRE_CLAIM_RETURNED && r->returned_claim == 0)
-        r->returned_claim = wire_claim_of(hash, kind);
+    wire_claims_add(&r->step->claims, wire_claim_of(hash, kind));
 }
 
-static uint64_t query_claim(struct slice sql, const struct db_params *params)
+static void on_row_found(struct db_sqlite_hook *hook, unsigned root, const void *key,
+                         unsigned key_bytes)
 {
-    uint64_t hash = prng_hash(0, sql.data, sql.len);
+    struct db_replay *r = LIST_ENTRY(hook, struct db_replay, hook);
 
-    for (uint32_t i = 0; i < params->count; i++) {
-        const struct wire_param *p = &params->at[i];
-        hash = prng_hash(prng_mix(hash, (uint64_t)p->integer), &p->real, sizeof(p->real));
-        if (p->bytes.len > 0)
-            hash = prng_hash(hash, p->bytes.data, p->bytes.len);
-    }
-    return wire_claim_of(hash, WIRE_CLAIM_QUERY);
+    if (r->found_rows++ < FOUND_ROWS_MAX)
+        wire_claims_add(&r->step->claims,
+                        wire_claim_of_query(prng_hash(root, key, key_bytes), DB_TREE_BIT(root)));
+}
+
+/* ---- transactions ---------------------------------------------------------------------------- */
+
+void db_replay_init(struct db_replay *r)
+{
+    db_rowids_init(r);
+    db_later_rows_init(r);
+}
+
+void db_replay_fini(struct db_replay *r)
+{
+    buf_fini(&r->rowids.ordered);
+    buf_fini(&r->later_rows.own);
+}
+
+int db_replay_install(struct db_replay *r, sqlite3 *conn)
+{
+#if RQ_SQLITE_HAS_ROWID_HOOK
+    return sqlite3_set_clientdata(conn, DB_SQLITE_HOOK_NAME, &r->hook, NULL) ? ERR_NOMEM : 0;
+#else
+    (void)r;
+    (void)conn;
+    return 0;
+#endif
+}
+
+int db_replay_transaction_begin(struct db *d, const struct db_write *req)
+{
+    struct db_replay *r = &d->writer.replay;
+
+    db_later_rows_clear(&r->later_rows);
+    r->hook.has_used_later_row = false;
+    r->first_wall_ns = 0;
+    r->text_count = 0;
+    r->last_text = slice_of(NULL, 0);
+    if (!req->of_transaction->recording.replay.concurrent)
+        return 0;
+    db_limit_set(d, &req->limit);
+    const int rc = db_rowids_ordered_read(&d->writer);
+    const int limit_rc = d->writer.limit_rc;
+    db_limit_set(d, NULL);
+    return rc == ERR_CANCELED && limit_rc ? limit_rc : rc;
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
+
+/* Returns the clock for a step that is, or was first, executed at wall_ns. A concurrent transaction
+ * keeps the time of its first step. In any other, the time is never before that of an earlier commit;
+ * if the client has seen another time, the digest differs. */
+static int64_t clock_of(struct db_writer *writer, int64_t wall_ns, bool is_replayed)
+{
+    struct db_replay *r = &writer->replay;
+
+    if (r->first_wall_ns == 0)
+        r->first_wall_ns = wall_ns;
+    if (r->step->recording.replay.concurrent)
+        return is_replayed ? wall_ns : r->first_wall_ns;
+    return is_replayed && writer->tip_wall_ns > wall_ns ? writer->tip_wall_ns : wall_ns;
+}
+
+/* Without the hook, any b-tree may be opened. */
+static void text_begin(struct db_replay *r)
+{
+    r->changed_rows = r->found_rows = 0;
+    r->hook.opened_trees = RQ_SQLITE_HAS_ROWID_HOOK ? 0 : UINT64_MAX;
+}
 
 struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
                                      const struct wire_receipt *receipt)
@@ -55,43 +114,44 @@ struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
     struct db_replay *r = &d->writer.replay;
     struct db_recording *recording = &req->of_transaction->recording;
     const bool concurrent = recording->replay.concurrent;
+    struct wire_receipt how = {.qualify_columns = req->qualify_columns,
+                               .describe = req->describe,
+                               .concurrent = concurrent,
+                               .wall_ns = d->writer.wall_ns};
 
     r->step = req->of_transaction;
-    r->progress_calls = r->changed_rows = r->returned_claim = 0;
+    r->progress_calls = 0;
+    text_begin(r);
     db_rowids_begin(&r->rowids, concurrent ? r->step : NULL,
                     receipt ? receipt->rowids : slice_of(NULL, 0));
-    if (concurrent) {
+    r->hook.follows_cursors = concurrent;
+    r->hook.found = receipt ? NULL : on_row_found;
+    if (concurrent)
         (void)sqlite3_update_hook(d->writer.conn, on_row_changed, r);
-        db_rowids_watch(d, true);
-    }
     if (receipt)
-        return db_results_compare(&r->results, &recording->replay.seed, receipt);
-    const struct wire_receipt how = {.qualify_columns = req->qualify_columns,
-                                     .describe = req->describe,
-                                     .concurrent = concurrent,
-                                     .wall_ns = d->writer.wall_ns};
-    return db_results_record(&r->results, recording, how, req->sink);
+        how = *receipt;
+    how.wall_ns = clock_of(&d->writer, how.wall_ns, receipt != NULL);
+    return receipt ? db_results_compare(&r->results, &recording->replay.seed, &how)
+                   : db_results_record(&r->results, recording, how, req->sink);
 }
 
 int db_replay_text_end(struct db *d, struct slice sql)
 {
     struct db_replay *r = &d->writer.replay;
-    const bool is_same = db_results_text_end(&r->results) && db_rowids_order_check(&r->rowids);
-    const bool has_claim = r->step->recording.replay.concurrent;
-    const uint64_t returned_claim = r->returned_claim;
+    struct db_step_result *result = &r->step->result;
+    /* A PRAGMA can have a conflict too, although it opens none. */
+    const uint64_t trees = r->hook.opened_trees ? r->hook.opened_trees : 1;
+    const bool is_same = db_results_text_end(&r->results);
 
-    r->changed_rows = r->returned_claim = 0;
     r->last_text = sql;
     r->text_count++;
-    if (has_claim && r->results.out)
-        wire_claims_add(&r->step->claims, query_claim(sql, &d->writer.params));
-    if (is_same)
+    text_begin(r);
+    result->opened_trees |= trees;
+    if (is_same && !r->hook.has_used_later_row)
         return 0;
-    r->step->result.conflicts = true;
-    /* The next attempt has the same row, but may have other parameters, such as the time. */
-    if (has_claim)
-        r->step->result.conflict_claim =
-            returned_claim ? returned_claim : query_claim(sql, &d->writer.params);
+    result->conflicts = true;
+    result->conflict_trees = trees;
+    result->conflict_on_snapshot = r->results.receipt.on_snapshot;
     return ERR_ABORTED;
 }
 
@@ -100,10 +160,16 @@ static int conflict_explain(const struct db_replay *r, struct err_text *why)
     char sql[160];
 
     (void)text_copy(sql, sizeof(sql), r->last_text);
+    const char *more = r->last_text.len < sizeof(sql) ? "" : "...";
+    if (r->hook.has_used_later_row)
+        return err_set(why, ERR_ABORTED,
+                       "conflict: another client has inserted a row after one of this transaction, "
+                       "and its statement %u would use that row (%s%s)",
+                       r->text_count, sql, more);
     return err_set(why, ERR_ABORTED,
                    "conflict: another client has changed data that this transaction has used, so "
                    "its statement %u now has another result (%s%s)",
-                   r->text_count, sql, r->last_text.len < sizeof(sql) ? "" : "...");
+                   r->text_count, sql, more);
 }
 
 int db_replay_refused_commit(struct db *d, struct db_step *step, struct err_text *why)
@@ -124,10 +190,9 @@ int db_replay_step_end(struct db *d, const struct wire_cmd *cmd, int rc, struct 
     struct db_replay *r = &writer->replay;
     struct db_step_result *result = &r->step->result;
 
-    if (r->step->recording.replay.concurrent) {
+    if (r->step->recording.replay.concurrent)
         (void)sqlite3_update_hook(writer->conn, NULL, NULL);
-        db_rowids_watch(d, false);
-    }
+    r->hook.follows_cursors = false;
     db_rowids_end(&r->rowids, r->results.out);
     db_context_repeatable(writer->wall_ns, NULL, 0);
     r->step = NULL;

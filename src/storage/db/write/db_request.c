@@ -392,7 +392,6 @@ static int execute(struct request *exec, struct db_sink *sink)
         .rebuild_prefix = d->config.rebuild_prefix,
         .session = &writer->session,
         .capture = d->capture,
-        .ordered = writer->replay.rowids.step ? &writer->replay.rowids.order.compared : NULL,
         .schema_touched = &writer->schema_touched,
         .plans_changed = &exec->plans_changed,
         .in_transaction = exec->place != DB_ALONE,

@@ -94,7 +94,7 @@ static int connect(struct db *d, struct err_text *why)
     if (rc == 0)
         rc = auto_vacuum_set(writer);
     if (rc == 0)
-        rc = db_rowids_install(&writer->replay.rowids, writer->conn);
+        rc = db_replay_install(&writer->replay, writer->conn);
     if (rc == 0)
         rc = db_stmts_init(&writer->stmts, d->config.statement_cache);
     if (rc)
@@ -215,6 +215,7 @@ void db_writer_begin(struct db *d, uint64_t term)
     ASSERT(d->view.mark_count == 0);
     d->view.own_term = writer->term = term;
     writer->state = d->view.state;
+    writer->tip_wall_ns = d->view.wall_ns;
     sqlite3_mutex_leave(d->view.mutex);
     db_undo_save(d, &writer->base);
 }
@@ -237,6 +238,7 @@ void db_writer_init(struct db_writer *writer)
 {
     list_init(&writer->stmts.lru);
     db_outcome_init(&writer->record);
+    db_replay_init(&writer->replay);
     buf_init(&writer->checks.schema_pages, LIMIT_ENTRY_BYTES);
     buf_init(&writer->checks.indexes, LIMIT_ENTRY_BYTES);
     buf_init(&writer->parts.rowids, ROWIDS_BYTES_MAX);
@@ -249,6 +251,7 @@ void db_writer_fini(struct db_writer *writer)
 {
     ASSERT(!writer->conn);
     db_outcome_fini(&writer->record);
+    db_replay_fini(&writer->replay);
     buf_fini(&writer->checks.schema_pages);
     buf_fini(&writer->checks.indexes);
     buf_fini(&writer->parts.rowids);
