@@ -287,7 +287,8 @@ static void full_store_check(struct model *m)
 {
     sim_player_run(m->player, "store fills");
     row_add(m, STEADY);
-    sim_player_run(m->player, "wait 15s\ndefine target latest");
+    /* One retention period, an attempt that removes the objects, and the next attempt. */
+    sim_player_run(m->player, "wait 25s\ndefine target latest");
     cluster_check(m, &m->now, "to");
     sim_player_run(m->player, "store heals");
 }
