@@ -13,6 +13,7 @@
 #include "sim_int.h"
 #include <rq/node/identity.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -167,6 +168,19 @@ static bool all_are_back(struct sim *s)
     return present == s->plan.node_count && view.conf_committed;
 }
 
+/* Returns the entries that one node has applied, and another one has not. */
+static uint64_t largest_lag(struct sim *s)
+{
+    uint64_t least = UINT64_MAX, most = 0;
+
+    for (uint32_t i = 0; i < s->plan.node_count; i++) {
+        const uint64_t applied = s->servers[i].node ? sim_applied_index(&s->servers[i]) : 0;
+        least = min_u64(least, applied);
+        most = max_u64(most, applied);
+    }
+    return most - least;
+}
+
 static bool all_come_back(struct sim *s)
 {
     if (sim_members_await(s, BACK_WITHIN_S, all_are_back))
@@ -174,7 +188,13 @@ static bool all_come_back(struct sim *s)
     if (!sim_members_learner_is_too_slow(s))
         return false;
     s->stop_clients = true;
-    return sim_go(s, BACK_WITHIN_S * ENV_S_NS, all_are_back);
+    /* A node that is several times slower than the clients needs longer than they have written. */
+    for (uint64_t before = UINT64_MAX; largest_lag(s) < before;) {
+        before = largest_lag(s);
+        if (sim_go(s, BACK_WITHIN_S * ENV_S_NS, all_are_back))
+            return true;
+    }
+    return false;
 }
 
 /* Such a node has crashed during a catch-up, and refuses the file (docs/decisions/0072). */
