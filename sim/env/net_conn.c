@@ -284,7 +284,8 @@ static void run_syn(struct world *w, const struct event *ev)
     event_fold(w, ev, c->id, 0);
     if (c->hung || !process_running(&c->end[0]) || c->end[0].state != ES_CONNECTING)
         return;
-    bool reached = !link_blocked(w, from, to) && !link_blocked(w, to, from) && to->machine_on;
+    bool reached =
+        c->port != 0 && !link_blocked(w, from, to) && !link_blocked(w, to, from) && to->machine_on;
     struct sim_listener *l = reached && to->up ? listener_find(to, c->port) : NULL;
     if (!reached || (l && l->waiting >= w->config.net.backlog)) {
         c->syn_wait_ns = c->syn_wait_ns ? 2 * c->syn_wait_ns : ENV_S_NS;

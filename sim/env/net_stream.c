@@ -89,7 +89,7 @@ int net_connect(struct env *e, const char *addr, const struct env_stream_events 
     c->port = port;
     c->end[1].host = is_self(h, name) ? h : world_host(h->world, name);
     if (!at && c->end[1].host && link_of(h->world, h, c->end[1].host)->has_stale_name)
-        c->port = 1; /* nothing listens there */
+        c->port = 0; /* no host answers */
     (void)snprintf(en->addr, sizeof(en->addr), "%s:%u", h->name, (unsigned)port_take(h));
     (void)snprintf(c->end[1].addr, sizeof(c->end[1].addr), "%s:%u",
                    c->end[1].host ? c->end[1].host->name : name, (unsigned)port);

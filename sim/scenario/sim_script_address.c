@@ -126,8 +126,8 @@ static void play_stale_names(struct sim_script *g, struct sim_server *leader)
     world_name_stale(s->world, second->host, first->host);
     sim_script_kill(g, second);
     sim_script_restart(g, second);
-    sim_script_idle(g, ELECTION);
-    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), ELECTION, 3);
+    (void)sim_go(s, 600 * ENV_MS_NS, NULL); /* its first dial has not timed out yet */
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), 3, 3);
     sim_script_kill(g, leader);
     sim_script_pass(g, 2 * ELECTION);
     world_links_heal(s->world);

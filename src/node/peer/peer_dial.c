@@ -11,11 +11,13 @@
  * A member may have moved before the owner knows its new address. So after a failed dial, the next one
  * goes to the other of two addresses: that of the owner, and the one that the member has advertised.
  * A name can resolve to a former address. So the second dial needs no lookup if another member has reported
- * where it sees this one. */
+ * where it sees this one, and that report shortens the wait for a dial that gets no answer. */
 #include "peer_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/text.h>
 #include <stdio.h>
+
+enum { DOUBTED_DIAL_MS = 300 };
 
 static void target_dial_later(struct peer_target *target, uint64_t after_ns)
 {
@@ -61,7 +63,7 @@ static void target_conn_closed(struct peer_conn_state *conn)
     if (!target)
         return; /* the member was removed */
     ASSERT(target->conn == conn);
-    ASSERT(!env_timer_armed(&target->timer));
+    env_timer_disarm(&target->timer);
     bool refused = target->fresh_loss && !conn->was_open && conn->last_contact_ns == 0 &&
                    (conn->end_rc == ERR_REFUSED || conn->end_rc == ERR_RESET);
     uint64_t lived_ns = conn->was_open ? env_now_ns(s->env) - conn->opened_ns : 0;
@@ -99,13 +101,27 @@ static void target_conn_closed(struct peer_conn_state *conn)
         s->events->refused(s->ctx, id);
 }
 
+/* The connection sends a BYE and closes without its target. */
+static void target_conn_abandon(struct peer_target *target)
+{
+    ASSERT(target->conn->target == target);
+    target->conn->target = NULL;
+    peer_conn_send_bye(target->conn);
+    target->conn = NULL;
+}
+
 static void target_timer_fired(struct env_timer *t)
 {
     struct peer_target *target = t->ctx;
     struct peer_conn_state *conn;
     char advertised[2 * WIRE_ADDR_MAX + 2];
 
-    ASSERT(!target->conn);
+    if (target->conn && target->conn->last_contact_ns != 0)
+        return;
+    if (target->conn) { /* peer_member_seen_at */
+        target_conn_abandon(target);
+        target->dials_advertised = true;
+    }
     (void)snprintf(advertised, sizeof(advertised), "%s%s%s", target->advertised,
                    target->seen_at[0] ? "@" : "", target->seen_at);
     if (peer_conn_dial(target->set, target->dials_advertised ? advertised : target->addr,
@@ -123,15 +139,11 @@ static void target_timer_fired(struct env_timer *t)
 
 /* ---- list of members ------------------------------------------------------------------------- */
 
-/* Remove a target. Its connection sends a BYE and closes without it. */
 static void target_release(struct peer_target *target)
 {
-    ASSERT(!target->conn || target->conn->target == target);
     env_timer_disarm(&target->timer);
-    if (target->conn) {
-        target->conn->target = NULL;
-        peer_conn_send_bye(target->conn);
-    }
+    if (target->conn)
+        target_conn_abandon(target);
     *target = (struct peer_target){0};
 }
 
@@ -183,9 +195,13 @@ void peer_members_set(struct peer_set *s, const struct peer_member *members, uin
 void peer_member_seen_at(struct peer_set *s, raft_id member, struct slice addr)
 {
     ASSERT(member != 0);
-    for (struct peer_target *target = s->targets; target < s->targets + RAFT_NODES_MAX; target++)
-        if (target->id == member)
-            (void)text_copy(target->seen_at, sizeof(target->seen_at), addr);
+    for (struct peer_target *target = s->targets; target < s->targets + RAFT_NODES_MAX; target++) {
+        if (target->id != member)
+            continue;
+        (void)text_copy(target->seen_at, sizeof(target->seen_at), addr);
+        if (target->conn && !target->dials_advertised && !env_timer_armed(&target->timer))
+            env_timer_arm(&target->timer, DOUBTED_DIAL_MS * ENV_MS_NS);
+    }
 }
 
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member)
