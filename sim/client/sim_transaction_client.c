@@ -383,8 +383,12 @@ static bool results_may_change(const struct sim_transaction_client *c)
                            t->is_concurrent && !may_be_forgotten(c) &&
                            !sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
 
-    /* Only a concurrent transaction keeps its time after other commits. */
-    if (t->has_read_clock && !t->is_concurrent)
+    /* Only a concurrent transaction keeps its time after other commits. Without room for its record,
+     * the setting does not make it concurrent. */
+    const struct limits *limits = &c->sim->plan.limits;
+    const bool may_lack_room =
+        t->mode != SIM_MODE_CONCURRENT && (limits->record_bytes || limits->all_record_bytes);
+    if (t->has_read_clock && (!t->is_concurrent || may_lack_room))
         return true;
     if (t->sign_up.links_newest && t->sign_up.login > 0)
         return true;

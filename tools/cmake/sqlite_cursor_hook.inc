@@ -27,9 +27,42 @@ static void rqReportOvertaken(sqlite3 *db, struct db_sqlite_hook *pHook, const T
         pHook->overtaken(pHook, pIdx->tnum, pTab->tnum, own, highest);
     if (pTab->tabFlags & TF_Autoincrement)
         pHook->overtaken(pHook, rqSequenceRoot(db), 0, 0, LARGEST_INT64);
-    /* The statement is that of a virtual table, which may keep the rowids in any form. */
-    if (db->nVdbeExec > 1)
+    /* A virtual table may keep the rowids in any form. */
+    if (db->nVdbeExec > 1 || (pTab->tabFlags & TF_Shadow))
         pHook->overtaken(pHook, DB_VIRTUAL_TABLES, 0, 0, LARGEST_INT64);
+}
+
+/* After an error, any rowid may exist. */
+static i64 rqHighestRowid(sqlite3 *db, const Table *pTab)
+{
+    BtCursor cursor;
+    int isEmpty = 0;
+    i64 highest = LARGEST_INT64;
+
+    sqlite3BtreeCursorZero(&cursor);
+    if (sqlite3BtreeCursor(db->aDb[0].pBt, pTab->tnum, 0, 0, &cursor) == SQLITE_OK &&
+        sqlite3BtreeLast(&cursor, &isEmpty) == SQLITE_OK)
+        highest = isEmpty ? SMALLEST_INT64 : sqlite3BtreeIntegerKey(&cursor);
+    sqlite3BtreeCloseCursor(&cursor);
+    return highest;
+}
+
+/* A replay can read a later row before it inserts its own, as in VALUES((SELECT max(id) FROM t)). */
+static void rqReportAllOvertaken(sqlite3 *db, struct db_sqlite_hook *pHook)
+{
+    if (db->init.busy || !DbHasProperty(db, 0, DB_SchemaLoaded) ||
+        sqlite3BtreeTxnState(db->aDb[0].pBt) == SQLITE_TXN_NONE)
+        return;
+    for (HashElem *p = sqliteHashFirst(&db->aDb[0].pSchema->tblHash); p; p = sqliteHashNext(p)) {
+        const Table *pTab = sqliteHashData(p);
+        if (!IsOrdinaryTable(pTab) || !HasRowid(pTab))
+            continue;
+        const i64 own = pHook->first_own(pHook, pTab->zName);
+        const i64 highest = own < LARGEST_INT64 ? rqHighestRowid(db, pTab) : own;
+        if (own < highest)
+            rqReportOvertaken(db, pHook, pTab, own, highest);
+    }
+    pHook->first_own = 0;
 }
 
 /* Returns true if a WHERE clause can have this instruction, and if it changes only registers. One that
@@ -137,6 +170,8 @@ static SQLITE_NOINLINE void rqFollow(Vdbe *p, struct db_sqlite_hook *pHook, RqFo
             pF->pOnLater = 0;
         break;
     case OP_OpenRead: case OP_OpenWrite: case OP_ReopenIdx:
+        if (pHook->first_own)
+            rqReportAllOvertaken(p->db, pHook);
         if (pOp->p3 == 0 && (Pgno)pOp->p2 != rqSequenceRoot(p->db))
             pHook->opened_trees |= (u64)1 << DB_TREE_BIT((Pgno)pOp->p2);
         break;
@@ -144,7 +179,10 @@ static SQLITE_NOINLINE void rqFollow(Vdbe *p, struct db_sqlite_hook *pHook, RqFo
         pHook->opened_trees |= (u64)1 << DB_TREE_BIT((Pgno)pOp->p1);
         break;
     case OP_VFilter:
-        pHook->has_used_later_row |= pHook->has_later_rows(pHook, DB_VIRTUAL_TABLES);
+        if (pHook->first_own)
+            rqReportAllOvertaken(p->db, pHook);
+        if (p->apCsr[pOp->p1]->uc.pVCur->pVtab->pModule->xUpdate) /* unlike json_each() */
+            pHook->has_used_later_row |= pHook->has_later_rows(pHook, DB_VIRTUAL_TABLES);
         break;
     }
     if (pF->pOnLater && !rqOnlyTests(pOp->opcode)) {

@@ -16,7 +16,7 @@ if (db->pDbData && pC->iDb == 0 && !pC->isEphemeral && !pC->useRandomRowid) {
                 chosen = v;
             pC->seekResult = 0;
         }
-        if (chosen < v)
+        if (chosen < v || (pHook->follows_cursors && pHook->has_later_rows(pHook, pC->pgnoRoot)))
             rqReportOvertaken(db, pHook, sqliteHashData(pElem), chosen, v - 1);
         if (pOp->p3)
             pMem->u.i = chosen < v ? v - 1 : chosen;

@@ -709,9 +709,8 @@ struct node_counters {
     struct node_transaction_counters { /* on the leader */
         uint64_t aborted;              /* rolled back because they made others wait */
         uint64_t suspensions, replays, replay_ns, conflicts;
-        uint64_t waits; /* steps that were blocked by the claim of another transaction */
-        uint64_t
-            paused_ns; /* between steps of those that are not concurrent, while writes waited */
+        uint64_t waits;     /* steps that were blocked by the claim of another transaction */
+        uint64_t paused_ns; /* between steps of those that keep the writer, while writes waited */
     } transactions;
     uint64_t joins, joins_ignored, removed_before_joins;
     uint64_t reads_confirmed, reads_unconfirmed; /* linearizable */

@@ -33,8 +33,7 @@ bool node_transactions_are_concurrent(struct node *n, uint64_t database_id)
 {
     const struct database *d = database_find_open(n, database_id);
 
-    return d ? d->apply.state.settings.concurrent_transactions == WIRE_SWITCH_ON
-             : n->config.db.concurrent_transactions;
+    return d && d->apply.state.settings.concurrent_transactions == WIRE_SWITCH_ON;
 }
 
 void writer_step_begin(struct database *d, uint32_t concurrent_count)
@@ -57,7 +56,7 @@ void writer_step_begin(struct database *d, uint32_t concurrent_count)
     const uint64_t paused_ns =
         writer_holder_has_waiters(d) ? env_now_ns(d->env) - holder->idle_ns : 0;
     holder->paused_ns += paused_ns;
-    if (!f->replay.concurrent)
+    if (holder->keeps_writer)
         d->node->counters.transactions.paused_ns += paused_ns;
     if (!f->replay.concurrent || !concurrent_step_begin(req, &s->db))
         holder->keeps_writer = true;
@@ -139,7 +138,9 @@ void writer_step_end(struct database *d)
     /* A COMMIT ends when it is proposed. After any other end, the client's node sends ROLLBACK. */
     if (!writer->batch.in_transaction && !s->is_suspended)
         return;
-    if (f->replay.concurrent && s->receipt_bytes > 0 && concurrent_block(req, &s->db.claims)) {
+    /* A wait would take the writer, and with it the ids, from a transaction that has to keep it. */
+    if (f->replay.concurrent && s->receipt_bytes > 0 && !holder->keeps_writer &&
+        concurrent_block(req, &s->db.claims)) {
         d->node->counters.transactions.waits++;
         writer->count = 0;
         if (!s->is_suspended)

@@ -111,6 +111,8 @@ struct db_rowids {
         uint32_t table, next; /* where the search in `replayed` continues for this table */
     } positions[WIRE_RESERVATIONS_MAX];
     uint32_t position_count;
+    struct wire_reservations
+        deleted;        /* by the open transaction, which does not reuse their rowids */
     struct buf ordered; /* u32 hashes of the names of the ordered tables */
 };
 
@@ -121,6 +123,8 @@ struct db_later_rows {
         int64_t first_own, highest; /* the later rows are above the first, and up to the second */
     } trees[DB_OVERTAKEN_TREES_MAX];
     uint32_t tree_count;
+    struct wire_rowid first_own[WIRE_RESERVATIONS_MAX]; /* of each table, from the record */
+    uint32_t first_own_count;
     struct buf own; /* wire_rowid with root pages: the rows in these ranges that are not later */
 };
 
@@ -142,21 +146,31 @@ struct db_replay {
 };
 
 struct db_writer;
+/* Names a table in reservations and receipts. */
+static inline uint32_t db_rowids_table(const char *name)
+{
+    return (uint32_t)prng_hash(0, name, strlen(name));
+}
 void db_rowids_init(struct db_replay *r);
-/* Reads which tables are ordered, within the open transaction. Returns 0 or a system error. */
-int db_rowids_ordered_read(struct db_writer *writer);
+/* Reads which tables are ordered, within the open transaction. Returns 0, a system error, or
+ * ERR_SQL with *why if the list cannot be read. */
+int db_rowids_ordered_read(struct db_writer *writer, struct err_text *why);
 void db_rowids_reserve(struct db_rowids *r, const struct wire_reservations *reserved);
 void db_rowids_begin(struct db_rowids *r, struct db_step *step, struct slice replayed);
 void db_rowids_end(struct db_rowids *r, struct buf *receipt); /* ends the receipt, unless NULL */
 
 void db_later_rows_init(struct db_replay *r);
-void db_later_rows_clear(struct db_later_rows *l);
+void db_later_rows_clear(struct db_replay *r);
+/* Call it before the replay of a concurrent transaction. record: its steps, after wire_record_open. */
+void db_later_rows_expect(struct db_replay *r, struct slice record);
+uint64_t db_later_rows_trees(const struct db_later_rows *l); /* as in struct db_step_result */
 
 void db_replay_init(struct db_replay *r);
 void db_replay_fini(struct db_replay *r);
 int db_replay_install(struct db_replay *r, sqlite3 *conn); /* returns 0 or ERR_NOMEM */
-/* Call it after the BEGIN for a step with SQL. Returns 0, a system error, or that of req->limit. */
-int db_replay_transaction_begin(struct db *d, const struct db_write *req);
+/* Call it after the BEGIN for a step with SQL. Returns as db_rowids_ordered_read, or the error of
+ * req->limit. */
+int db_replay_transaction_begin(struct db *d, const struct db_write *req, struct err_text *why);
 /* Returns the sink for the statements of req. receipt: they are replayed; NULL: they are new. */
 struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
                                      const struct wire_receipt *receipt);

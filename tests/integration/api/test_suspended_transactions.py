@@ -132,8 +132,11 @@ def test_an_ordered_table_keeps_the_writer(nodes, db, pool):
     db("CREATE TABLE rqlite_ordered_tables(name TEXT PRIMARY KEY); INSERT INTO rqlite_ordered_tables VALUES('t')")
     t = db.begin("concurrent", OTHER)
     db(OTHER)
+    owner = db.begin("concurrent", CLAIM)
     t(INSERT)
     write = queued(nodes, pool, db.insert, INSERT)
+    assert t(CLAIM) == [[1]], "if it waited for the claim, it would lose its id"
+    owner.rollback()
     t.commit()
     assert write.result() == 2
 

@@ -624,12 +624,55 @@ static void test_the_highest_id_is_never_that_of_a_later_row(void **state)
     assert_string_equal(rows("a"), "15");
 }
 
+static void test_a_later_row_counts_before_the_own_insert_too(void **state)
+{
+    static const char chain[] = "INSERT INTO a(n) VALUES((SELECT max(id) FROM a))";
+
+    (void)state;
+    needs_hook();
+    (void)step(&ann, chain);
+    (void)other(chain);
+    expect_conflict(&ann, chain);
+    (void)step(&ann, "INSERT INTO first SELECT max(id)+1 FROM a");
+    (void)step(&ann, "INSERT INTO a(n) VALUES('a')");
+    (void)other(chain);
+    expect_conflict(&ann, "INSERT INTO first");
+}
+
+static void test_rows_that_a_transaction_replaces_are_not_later_ones(void **state)
+{
+    static const char *const deletes[] = {"DELETE FROM t WHERE id>1", "DELETE FROM t"};
+
+    (void)state;
+    for (size_t i = 0; i < 2; i++) {
+        (void)other("DELETE FROM t; INSERT INTO t(n) VALUES(1), (2), (3), (4)");
+        (void)step(&ann, deletes[i]);
+        (void)step(&ann, "INSERT INTO t(n) VALUES('a'), ('b')");
+        (void)step(&ann, "SELECT max(id) FROM t");
+        commit(&ann);
+    }
+}
+
+static void test_a_conflict_names_the_table_of_the_later_row(void **state)
+{
+    (void)state;
+    needs_hook();
+    (void)step(&ann, "INSERT INTO a(n) VALUES('a')");
+    const uint64_t inserted = ann.step.result.opened_trees;
+    (void)other("INSERT INTO a(n) VALUES('o')");
+    assert_int_equal(step_try(&ann, "SELECT seq FROM sqlite_sequence"), ERR_ABORTED);
+    assert_true(ann.step.result.conflict_trees & inserted);
+}
+
 static void test_an_ordered_table_has_its_ids_in_the_order_of_commits(void **state)
 {
     (void)state;
     needs_hook();
-    (void)other("CREATE TABLE rqlite_ordered_tables(name TEXT PRIMARY KEY);"
-                "INSERT INTO rqlite_ordered_tables VALUES('T')");
+    (void)other("CREATE TABLE rqlite_ordered_tables(id INTEGER PRIMARY KEY)");
+    assert_int_equal(step_try(&bob, "DELETE FROM t"), ERR_SQL);
+    assert_non_null(strstr(node.why.text, "column `name` of rqlite_ordered_tables"));
+    (void)other("ALTER TABLE rqlite_ordered_tables ADD name;"
+                "INSERT INTO rqlite_ordered_tables VALUES(1, 'T')");
     (void)step(&bob, "INSERT INTO a(n) VALUES('b')");
     assert_false(bob.step.result.keeps_writer);
     (void)step(&ann, "INSERT INTO t(n) VALUES('a')");
@@ -637,7 +680,7 @@ static void test_an_ordered_table_has_its_ids_in_the_order_of_commits(void **sta
     (void)other("INSERT INTO t(n) VALUES('o')");
     expect_conflict(&ann, "INSERT INTO t");
     /* A transaction that has inserted before the declaration follows it too. */
-    (void)other("INSERT INTO a(n) VALUES('o'); INSERT INTO rqlite_ordered_tables VALUES('a')");
+    (void)other("INSERT INTO a(n) VALUES('o'); INSERT INTO rqlite_ordered_tables VALUES(2,'a')");
     expect_conflict(&bob, "INSERT INTO a");
     assert_string_equal(rows("t"), "1o");
 }
@@ -794,6 +837,9 @@ int main(void)
         TEST(test_a_counter_may_be_found_by_a_query),
         TEST(test_a_statement_may_test_a_later_row_but_not_use_it),
         TEST(test_the_highest_id_is_never_that_of_a_later_row),
+        TEST(test_a_later_row_counts_before_the_own_insert_too),
+        TEST(test_rows_that_a_transaction_replaces_are_not_later_ones),
+        TEST(test_a_conflict_names_the_table_of_the_later_row),
         TEST(test_an_ordered_table_has_its_ids_in_the_order_of_commits),
         TEST(test_root_pages_can_move),
         TEST(test_only_the_execution_that_commits_leaves_a_trace),

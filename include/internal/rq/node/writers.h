@@ -55,8 +55,8 @@ struct node_wait node_writers_wait_of(struct node *n, uint64_t running_id);
 int node_writers_end(struct node *n, const struct node_writers_scope *scope, uint64_t id,
                      struct err_text *why) MUST_USE;
 
-/* Returns the setting concurrent_transactions of a database as this node has applied it, or the flag
- * -tx-concurrent if the database is not open here. The leader may have another value. */
+/* Returns the setting concurrent_transactions of a database as this node has applied it, or false
+ * if the database is not open here. The leader may have another value. */
 bool node_transactions_are_concurrent(struct node *n, uint64_t database_id);
 
 /* lost() is called when a leader reports that it has taken the writer from a transaction, which need not

@@ -532,6 +532,8 @@ static int record_replay(struct db *d, struct db_batch *b, struct slice record,
     struct wire_receipt receipt;
     int rc = wire_record_open(&record, &earlier.session);
 
+    if (rc == 0 && earlier.of_transaction->recording.replay.concurrent)
+        db_later_rows_expect(&d->writer.replay, record);
     while (rc == 0 && record.len > 0 &&
            (rc = wire_record_next(&record, &earlier.payload, &receipt)) == 0) {
         if (receipt.serial == 0) {
@@ -580,7 +582,7 @@ static int transaction_open(struct db *d, struct db_batch *b, struct err_text *w
         return 0;
     int rc = db_control(d, DB_BEGIN, NULL);
     if (rc == 0 && req->of_transaction)
-        rc = db_replay_transaction_begin(d, req);
+        rc = db_replay_transaction_begin(d, req, why);
     if (rc || !resumes)
         return rc;
     cmd_open(req, &cmd);

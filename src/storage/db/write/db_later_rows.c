@@ -58,6 +58,51 @@ static int is_later_row(struct db_sqlite_hook *hook, unsigned root, long long ro
     return true;
 }
 
+static const struct wire_rowid *first_own_find(const struct db_later_rows *l, uint32_t table)
+{
+    for (uint32_t i = 0; i < l->first_own_count; i++)
+        if (l->first_own[i].table == table)
+            return &l->first_own[i];
+    return NULL;
+}
+
+static long long first_own(struct db_sqlite_hook *hook, const char *table)
+{
+    const struct wire_rowid *first = first_own_find(later_rows_of(hook), db_rowids_table(table));
+
+    return first ? first->rowid : INT64_MAX;
+}
+
+/* The replay reports a malformed record. */
+void db_later_rows_expect(struct db_replay *r, struct slice record)
+{
+    struct db_later_rows *l = &r->later_rows;
+    struct wire_receipt receipt;
+    struct slice payload;
+
+    while (record.len > 0 && wire_record_next(&record, &payload, &receipt) == 0) {
+        for (size_t i = 0; receipt.serial != 0 && i < receipt.rowids.len / WIRE_ROWID_BYTES; i++) {
+            const struct wire_rowid own = wire_rowid_at(receipt.rowids, i);
+            if (first_own_find(l, own.table))
+                continue;
+            if (l->first_own_count < WIRE_RESERVATIONS_MAX)
+                l->first_own[l->first_own_count++] = own;
+            else
+                r->hook.has_used_later_row = true;
+        }
+    }
+    r->hook.first_own = l->first_own_count > 0 ? first_own : NULL;
+}
+
+uint64_t db_later_rows_trees(const struct db_later_rows *l)
+{
+    uint64_t trees = 0;
+
+    for (uint32_t i = 0; i < l->tree_count; i++)
+        trees |= UINT64_C(1) << DB_TREE_BIT(l->trees[i].table_root);
+    return trees;
+}
+
 void db_later_rows_init(struct db_replay *r)
 {
     r->hook.overtaken = on_overtaken;
@@ -66,8 +111,10 @@ void db_later_rows_init(struct db_replay *r)
     buf_init(&r->later_rows.own, LIMIT_RECORD_BYTES);
 }
 
-void db_later_rows_clear(struct db_later_rows *l)
+void db_later_rows_clear(struct db_replay *r)
 {
-    l->tree_count = 0;
-    buf_reset(&l->own, 0);
+    r->later_rows.tree_count = r->later_rows.first_own_count = 0;
+    buf_reset(&r->later_rows.own, 0);
+    r->hook.first_own = NULL;
+    r->hook.has_used_later_row = false;
 }

@@ -20,7 +20,10 @@ static void on_row_changed(void *ctx, int operation, const char *schema, const c
 {
     struct db_replay *r = ctx;
 
-    (void)schema;
+    /* Without room, a replay may take the deleted rows for later ones. */
+    if (operation == SQLITE_DELETE && strcmp(schema, "main") == 0)
+        (void)wire_reservations_add(&r->rowids.deleted,
+                                    (struct wire_rowid){db_rowids_table(table_name), rowid});
     if (operation == SQLITE_INSERT && !RQ_SQLITE_HAS_ROWID_HOOK)
         r->step->result.keeps_writer = true;
     if (operation == SQLITE_INSERT || !r->results.out || r->changed_rows++ >= WIRE_CLAIMS_MAX)
@@ -67,19 +70,19 @@ int db_replay_install(struct db_replay *r, sqlite3 *conn)
 #endif
 }
 
-int db_replay_transaction_begin(struct db *d, const struct db_write *req)
+int db_replay_transaction_begin(struct db *d, const struct db_write *req, struct err_text *why)
 {
     struct db_replay *r = &d->writer.replay;
 
-    db_later_rows_clear(&r->later_rows);
-    r->hook.has_used_later_row = false;
+    db_later_rows_clear(r);
+    r->rowids.deleted.count = 0;
     r->first_wall_ns = 0;
     r->text_count = 0;
     r->last_text = slice_of(NULL, 0);
     if (!req->of_transaction->recording.replay.concurrent)
         return 0;
     db_limit_set(d, &req->limit);
-    const int rc = db_rowids_ordered_read(&d->writer);
+    const int rc = db_rowids_ordered_read(&d->writer, why);
     const int limit_rc = d->writer.limit_rc;
     db_limit_set(d, NULL);
     return rc == ERR_CANCELED && limit_rc ? limit_rc : rc;
@@ -150,7 +153,8 @@ int db_replay_text_end(struct db *d, struct slice sql)
     if (is_same && !r->hook.has_used_later_row)
         return 0;
     result->conflicts = true;
-    result->conflict_trees = trees;
+    result->conflict_trees =
+        trees | (r->hook.has_used_later_row ? db_later_rows_trees(&r->later_rows) : 0);
     result->conflict_on_snapshot = r->results.receipt.on_snapshot;
     return ERR_ABORTED;
 }

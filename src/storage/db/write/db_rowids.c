@@ -41,7 +41,7 @@ static bool is_ordered(const struct db_rowids *r, const char *table)
 static int ordered_names_read(struct db_rowids *r, sqlite3 *conn)
 {
     sqlite3_stmt *s = NULL;
-    int rc = sqlite3_prepare_v2(conn, "SELECT * FROM main." ORDERED_TABLES, -1, &s, NULL);
+    int rc = sqlite3_prepare_v2(conn, "SELECT name FROM main." ORDERED_TABLES, -1, &s, NULL);
 
     while (rc == SQLITE_OK && !r->ordered.failed && sqlite3_step(s) == SQLITE_ROW) {
         const char *name = (const char *)sqlite3_column_text(s, 0);
@@ -50,7 +50,7 @@ static int ordered_names_read(struct db_rowids *r, sqlite3 *conn)
     return rc == SQLITE_OK ? sqlite3_finalize(s) : rc;
 }
 
-int db_rowids_ordered_read(struct db_writer *writer)
+int db_rowids_ordered_read(struct db_writer *writer, struct err_text *why)
 {
     struct db_rowids *r = &writer->replay.rowids;
     const enum db_authorizer_mode mode = writer->authorizer.mode;
@@ -64,6 +64,9 @@ int db_rowids_ordered_read(struct db_writer *writer)
     if (rc == SQLITE_OK)
         rc = ordered_names_read(r, writer->conn);
     writer->authorizer.mode = mode;
+    if (rc == SQLITE_ERROR)
+        return err_set(why, ERR_SQL, "cannot read the column `name` of " ORDERED_TABLES ": %s",
+                       sqlite3_errmsg(writer->conn));
     return rc == SQLITE_OK ? 0 : db_machine_code(rc);
 }
 
@@ -108,9 +111,9 @@ static long long choose(struct db_sqlite_hook *hook, const char *name, long long
                         int is_autoincrement)
 {
     struct db_rowids *r = &replay_of(hook)->rowids;
-    const uint32_t table = (uint32_t)prng_hash(0, name, strlen(name));
+    const uint32_t table = db_rowids_table(name);
     const int64_t unused = above(r->reserved, table, next);
-    struct wire_rowid chosen = {table, unused};
+    struct wire_rowid chosen = {table, above(&r->deleted, table, unused)};
 
     if (!r->step)
         return unused;

@@ -27,6 +27,9 @@ struct db_sqlite_hook {
                       long long own, long long highest);
 
     int follows_cursors; /* otherwise SQLite ignores the remaining fields */
+    /* Returns the first rowid that the transaction will generate in this table, or INT64_MAX. SQLite asks
+     * for all tables before it uses a row, calls `overtaken`, and sets this field to NULL. */
+    long long (*first_own)(struct db_sqlite_hook *hook, const char *table);
     int (*has_later_rows)(struct db_sqlite_hook *hook, unsigned root);
     int (*is_later_row)(struct db_sqlite_hook *hook, unsigned root, long long rowid);
     /* A search has found the row with this key, or a scan begins there. May be NULL. */
