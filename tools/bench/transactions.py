@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """transactions — transactions of clients that pause before each request, against an earlier build and PostgreSQL.
 
-    tools/bench/transactions.py build/release --before OTHER/build/release        less than four minutes
+    tools/bench/transactions.py build/release --before OTHER/build/release        about five minutes
     tools/bench/transactions.py build/release --only 'sign_up|bank' --delay-ms 2
 
 Three nodes with -on-disk and one database; the clients send to the leader. PostgreSQL syncs each commit on two of three
@@ -34,9 +34,10 @@ import postgres
 from transaction_workloads import WORKLOADS, for_sqlite
 
 RETRIES, LONG_PAUSE_S = 1000, 3
-COMPARED = ("concurrent", "before", "PostgreSQL")
-ROWS = {"sign_up": COMPARED, "bank": COMPARED, "orders": COMPARED, "long_pause": ("concurrent", "before"), "ten_rows": COMPARED,
-        "tpcc": ("concurrent", "write", "PostgreSQL", "SERIALIZABLE")}
+CONCURRENT = ("concurrent", "before, concurrent")
+COMPARED = (*CONCURRENT, "write", "before", "PostgreSQL")
+ROWS = {"sign_up": COMPARED, "bank": COMPARED, "orders": COMPARED, "long_pause": (*CONCURRENT, "before"), "ten_rows": COMPARED,
+        "tpcc": (*COMPARED, "SERIALIZABLE")}
 Run = collections.namedtuple("Run", "rate commits conflicts retries_max client_min p99_ms failures")
 
 
@@ -151,7 +152,10 @@ def start(stack, given):
     now = cluster(given.build)
     sides = {mode: Rqlited(given, now, mode) for mode in ("concurrent", "write")}
     if given.before:
-        sides["before"] = Rqlited(given, cluster(given.before), "write")
+        before = cluster(given.before)
+        sides["before"] = Rqlited(given, before, "write")
+        if given.before_has_concurrent:
+            sides["before, concurrent"] = Rqlited(given, before, "concurrent")
     if not given.no_postgres:
         # An empty table with statistics would get plans that scan it.
         analyze = [f"ANALYZE {sql.split()[2]}" for sql in schema if sql.startswith("INSERT")]
@@ -164,6 +168,7 @@ def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("build", help="the directory with the programs")
     parser.add_argument("--before", metavar="BUILD", help="an earlier build, which runs in mode write")
+    parser.add_argument("--before-has-concurrent", action="store_true", help="it also runs in mode concurrent (since 1.2.0)")
     parser.add_argument("--only", metavar="REGEX", default="", help="rows whose names match")
     parser.add_argument("--seconds", type=int, default=2, help="of each row, server and round")
     parser.add_argument("--rounds", type=int, default=3)
