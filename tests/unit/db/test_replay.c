@@ -637,6 +637,10 @@ static void test_a_later_row_counts_before_the_own_insert_too(void **state)
     (void)step(&ann, "INSERT INTO a(n) VALUES('a')");
     (void)other(chain);
     expect_conflict(&ann, "INSERT INTO first");
+    (void)step(&ann, "SAVEPOINT s; INSERT INTO a VALUES(100, 0), (NULL, 0); ROLLBACK TO s;"
+                     "INSERT INTO a(n) VALUES((SELECT max(id) FROM a))");
+    (void)other("INSERT INTO a VALUES(50, 'o')");
+    expect_conflict(&ann, "SAVEPOINT s");
 }
 
 static void test_rows_that_a_transaction_replaces_are_not_later_ones(void **state)

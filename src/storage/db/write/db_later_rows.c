@@ -20,7 +20,7 @@ static const struct db_overtaken_tree *tree_find(const struct db_later_rows *l, 
     return NULL;
 }
 
-/* Rowids rise within a transaction, so the first call for a b-tree has the whole range. */
+/* The first call for a b-tree has the whole range. */
 static void on_overtaken(struct db_sqlite_hook *hook, unsigned root, unsigned table_root,
                          long long own, long long highest)
 {
@@ -58,7 +58,7 @@ static int is_later_row(struct db_sqlite_hook *hook, unsigned root, long long ro
     return true;
 }
 
-static const struct wire_rowid *first_own_find(const struct db_later_rows *l, uint32_t table)
+static struct wire_rowid *first_own_find(struct db_later_rows *l, uint32_t table)
 {
     for (uint32_t i = 0; i < l->first_own_count; i++)
         if (l->first_own[i].table == table)
@@ -83,9 +83,10 @@ void db_later_rows_expect(struct db_replay *r, struct slice record)
     while (record.len > 0 && wire_record_next(&record, &payload, &receipt) == 0) {
         for (size_t i = 0; receipt.serial != 0 && i < receipt.rowids.len / WIRE_ROWID_BYTES; i++) {
             const struct wire_rowid own = wire_rowid_at(receipt.rowids, i);
-            if (first_own_find(l, own.table))
-                continue;
-            if (l->first_own_count < WIRE_RESERVATIONS_MAX)
+            struct wire_rowid *first = first_own_find(l, own.table);
+            if (first) /* after ROLLBACK TO, a rowid can be lower than an earlier one */
+                first->rowid = own.rowid < first->rowid ? own.rowid : first->rowid;
+            else if (l->first_own_count < WIRE_RESERVATIONS_MAX)
                 l->first_own[l->first_own_count++] = own;
             else
                 r->hook.has_used_later_row = true;

@@ -27,7 +27,7 @@ struct db_sqlite_hook {
                       long long own, long long highest);
 
     int follows_cursors; /* otherwise SQLite ignores the remaining fields */
-    /* Returns the first rowid that the transaction will generate in this table, or INT64_MAX. SQLite asks
+    /* Returns the lowest rowid that the transaction will generate in this table, or INT64_MAX. SQLite asks
      * for all tables before it uses a row, calls `overtaken`, and sets this field to NULL. */
     long long (*first_own)(struct db_sqlite_hook *hook, const char *table);
     int (*has_later_rows)(struct db_sqlite_hook *hook, unsigned root);
