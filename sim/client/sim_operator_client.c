@@ -19,6 +19,7 @@ struct sim_operator_client {
     struct raft_view before;        /* of the server, when the request was sent */
     struct raft_view leader_before; /* the same of the leader; term 0: there was none */
     uint64_t leader_default_index;  /* its last command for `default` at that time */
+    bool was_behind;                /* the server had not applied that command */
     uint64_t incarnation;           /* 0: it was not open */
 };
 
@@ -307,11 +308,15 @@ static bool may_sync_late(struct sim *s, const struct sim_answer *a)
                            s->plan.tenant_count > 0);
 }
 
-/* If the leader keeps few entries, a follower can need a snapshot without any fault. */
-static bool may_catch_up(const struct sim_actor *actor, const struct sim_answer *a)
+/* If the leader keeps few entries, a follower can need a snapshot without any fault. And the clients
+ * start when the leader has restored a backup, which a follower may still be applying. */
+static bool may_catch_up(const struct sim_operator_client *c, const struct sim_answer *a)
 {
-    return sim_skipped(actor->sim, SIM_SKIP_CATCH_UP,
-                       a->failure.rc == ERR_NOT_READY && actor->server->needed_snapshot);
+    const bool applies_restore = c->was_behind && strstr(a->body, "restore of a backup");
+
+    return sim_skipped(c->actor.sim, SIM_SKIP_CATCH_UP,
+                       a->failure.rc == ERR_NOT_READY &&
+                           (c->actor.server->needed_snapshot || applies_restore));
 }
 
 /* A report that the node is not ready has the code of a refusal, but is the result of its request. */
@@ -353,7 +358,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
         content_check(c, a);
     else if (a && !is_refusal(r, a) && !may_be_incomplete(c, a) &&
              !(r->needs_quiet && a->status >= 500 && !was_quiet(actor)) &&
-             !may_sync_late(actor->sim, a) && !may_catch_up(actor, a))
+             !may_sync_late(actor->sim, a) && !may_catch_up(c, a))
         sim_violate(actor->sim, SIM_C17, "%.60s %.100s got status %d: %.200s", r->target,
                     r->body ? r->body : "", a->status, a->body);
     if (!r->method) /* the server ends the connection */
@@ -389,6 +394,7 @@ static void next(struct sim_actor *a)
     else
         c->leader_before.hard.term = 0;
     c->incarnation = view_get(a->server, &c->before) ? host_incarnation(a->server->host) : 0;
+    c->was_behind = c->incarnation && sim_applied_index(a->server) < c->leader_default_index;
     sim_actor_send(a, a->server);
 }
 

@@ -22,7 +22,7 @@
     X(VACUUM, "vacuum", "B1: a backup is a plain copy, after a fault made VACUUM fail")            \
     X(SURVEY, "survey", "L10: writes were slow while a VACUUM had a slow follower")                \
     X(LATE_SYNC, "late_sync", "C17: /readyz?sync timed out with slow syncs and many databases")    \
-    X(CATCH_UP, "catch_up", "C17: a node that has needed a snapshot was not ready")                \
+    X(CATCH_UP, "catch_up", "C17: a node that needed a snapshot or a restore was not ready")       \
     X(KEY_EXPIRED, "key_expired", "T1: a key expired after most clocks had jumped by days")        \
     X(GAP_PAGES, "gap_pages", "S8: a gap for a commit of pages")                                   \
     X(GAP_DELETED, "gap_deleted", "S8: a gap in a stream, with a short history")                   \
