@@ -5,7 +5,6 @@ import { execFileSync } from 'node:child_process'
 import { cpSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { inspect } from 'node:util'
 
 const modules = process.env.RQ_MODULES
@@ -154,17 +153,9 @@ const cases = {
     assert.ok(await stored(row))
   },
   rollback: (l) => expectNoEffect(l, () => { throw new Error('on purpose') }, /on purpose/),
-  // The other write waits until the node suspends the idle transaction.
-  async 'idle writer' (l) {
-    const [row, other] = [newRow(), newRow()]
-    await l.transaction(async (tx) => {
-      await l.insert(tx, row)
-      await observer.execute(`INSERT INTO Account(id, balance) VALUES(${other.id}, 0)`)
-    })
-    assert.ok(await stored(row) && await stored(other))
-  },
+  // The other write waits until the node rolls the idle transaction back.
+  'idle writer': (l) => expectNoEffect(l, () => observer.execute(`INSERT INTO Account(id, balance) VALUES(${newRow().id}, 0)`), /tx-lock-idle/),
   'dropped connection': (l) => expectNoEffect(l, (tx) => l.insert(tx, newRow({ owner: 'drop_connection' })), /fetch failed|socket hang up|closed/),
-  expiry: (l) => expectNoEffect(l, () => sleep(12000), /expired/),
 }
 
 let [count, failed] = [0, 0]
@@ -173,16 +164,13 @@ for (const [role, port] of Object.entries(cluster.proxies)) {
     await observer.execute(`DROP TABLE "${name}"`)
   }
   for (const [name, test] of Object.entries(cases)) {
-    const runs = []
     for (const [library, open] of Object.entries(libraries)) {
       count += 1
-      runs.push((async () => test(open(`http://127.0.0.1:${port}`)))().catch((e) => {
+      await (async () => test(open(`http://127.0.0.1:${port}`)))().catch((e) => {
         failed += 1
         console.log(`FAIL ${library}, ${role}, ${name}: ${e.stack}`)
-      }))
-      if (name !== 'expiry') await runs.at(-1)
+      })
     }
-    await Promise.all(runs)
   }
 }
 console.log(`${count - failed} of ${count} calls of a test case passed`)

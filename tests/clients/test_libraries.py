@@ -2,7 +2,7 @@
 
 The package manager installs an exact version of the library. A program in this directory uses the library as an application
 would. It receives the addresses of the nodes, can request a kill of the leader, and prints the number of its library calls.
-With --slow, libsql_python also waits until transactions expire."""
+With --slow, libsql_python also lets a transaction pause for 12 s."""
 import contextlib
 import importlib
 import json

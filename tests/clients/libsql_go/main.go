@@ -86,12 +86,12 @@ func rollback(db *sql.DB) {
 	wantRows(db, 0)
 }
 
-// The second write waits until the node suspends the idle transaction, and then takes its rowid.
+// The second write waits until the node rolls the idle transaction back.
 func idleWriter(db *sql.DB) {
 	tx := begin(db)
 	must(db.Exec("INSERT INTO t(i) VALUES(2)"))
 	err := tx.Commit()
-	want(err != nil && strings.Contains(err.Error(), "conflict"), err)
+	want(err != nil && strings.Contains(err.Error(), "-tx-lock-idle"), err)
 	wantRows(db, 1)
 	check(must(db.Begin()).Rollback()) // the connection is back in the pool, without a ROLLBACK
 }
@@ -103,11 +103,11 @@ func droppedConnection(db *sql.DB) {
 	wantRows(db, 0)
 }
 
-func expiry(db *sql.DB) {
+func longPause(db *sql.DB) {
 	tx := begin(db)
 	time.Sleep(12 * time.Second)
-	want(tx.Commit() != nil, "no error")
-	wantRows(db, 0)
+	check(tx.Commit())
+	wantRows(db, 1)
 }
 
 // passes reports the failure of a test, so that the others still run.
@@ -127,7 +127,7 @@ func main() {
 	count, passed := 0, 0
 	for _, port := range cluster.Proxies {
 		db := must(sql.Open("libsql", fmt.Sprintf("http://127.0.0.1:%d", port)))
-		for i, test := range []func(*sql.DB){migrations, values, batch, commit, rollback, idleWriter, droppedConnection, expiry} {
+		for i, test := range []func(*sql.DB){migrations, values, batch, commit, rollback, idleWriter, droppedConnection, longPause} {
 			if passes(db, i, test) {
 				passed++
 			}
