@@ -109,14 +109,14 @@ static bool begins_on_writer(const struct transaction *t)
     return t->mode != SIM_MODE_DEFERRED && t->mode != SIM_MODE_READ && !t->is_concurrent;
 }
 
-/* Changes when any node starts, stops, or learns of another term. */
+/* Changes when any node starts, stops, learns of another term, or repairs a database. */
 static uint64_t terms_hash(const struct sim *s)
 {
     uint64_t hash = s->result->elections, term;
 
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         (void)sim_server_states(&s->servers[i], &term);
-        hash = prng_mix(hash, term);
+        hash = prng_mix(prng_mix(hash, term), s->servers[i].repairs.begun);
     }
     return hash;
 }

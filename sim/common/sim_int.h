@@ -167,7 +167,8 @@ struct sim_server {
             uint64_t database_id;
             bool is_repaired;
         } postponed[SIM_POSTPONED_MAX];
-    } repairs;      /* oracle S5 */
+        uint64_t begun; /* also of other databases */
+    } repairs;          /* oracle S5 */
     bool corrupted; /* the nemesis changed its stored snapshot or its pages: it may find damage */
     unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
     unsigned slowed;             /* a bit for each enum sim_resource that has ever been slow */

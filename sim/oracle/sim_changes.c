@@ -1,6 +1,7 @@
 /* sim_changes.c — takes the groups of events that a consumer receives. */
 #include "sim_changes.h"
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -70,6 +71,7 @@ static bool is_gap_of_pages(struct sim *s, const cJSON *event)
 
 static void gap_take(struct sim *s, struct sim_consumer *c, const cJSON *event, uint64_t index)
 {
+    c->highest_gap_index = max_u64(c->highest_gap_index, index);
     if (!is_gap_of_pages(s, event))
         sim_changes_gap(s, c, index, c == &s->changes->streamed && s->plan.services.short_history);
     else if (c->gap == SIM_GAP_NONE)
@@ -88,6 +90,7 @@ static void row_take(struct sim *s, struct sim_consumer *c, const cJSON *event, 
         c->at = realloc(c->at, (c->count + 256) * sizeof(*c->at));
     c->at[c->count++] = row;
     c->gap = SIM_GAP_NONE;
+    c->highest_row_index = max_u64(c->highest_row_index, index);
     sim_evaluated(s, SIM_S7);
     if (sim_raft_committed_ns(s, index) == 0)
         sim_violate(s, SIM_S7, "%s got row %llu before entry %llu was committed", c->name,
@@ -125,7 +128,8 @@ bool sim_changes_has(const struct sim *s, const struct sim_consumer *c, uint64_t
 {
     const uint64_t sql_row = s->changes->last_sql_row;
 
-    if (c->gap == SIM_GAP_NONE)
+    /* A delayed request of a former leader can repeat earlier rows after the last gap. */
+    if (c->gap == SIM_GAP_NONE && c->highest_gap_index <= c->highest_row_index)
         return has_row(c, last_row);
     return c->had_loss || sql_row == 0 || has_row(c, sql_row);
 }

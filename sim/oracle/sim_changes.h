@@ -23,7 +23,8 @@ struct sim_consumer {
     size_t count;
     enum sim_gap gap; /* reported after the last change */
     bool had_loss;    /* any gap so far was SIM_GAP_LOSS */
-    bool repeats;     /* it may receive a change again */
+    uint64_t highest_row_index, highest_gap_index;
+    bool repeats; /* it may receive a change again */
 };
 
 /* What the endpoint has received of one database of the tenants. */

@@ -62,8 +62,10 @@ void probe_repair(enum probe_repair event, uint64_t database_id)
 {
     struct sim_server *v = current ? server_running(current) : NULL;
 
-    if (v)
-        current->on.repair(v, event, database_id);
+    if (!v)
+        return;
+    v->repairs.begun += event == PROBE_REPAIR_BEGUN;
+    current->on.repair(v, event, database_id);
 }
 
 void sim_probe_await(struct sim *s, enum probe_id p, sim_probe_action *action, uint64_t seed)
