@@ -199,7 +199,8 @@ void peer_member_seen_at(struct peer_set *s, raft_id member, struct slice addr)
         if (target->id != member)
             continue;
         (void)text_copy(target->seen_at, sizeof(target->seen_at), addr);
-        if (target->conn && !target->dials_advertised && !env_timer_armed(&target->timer))
+        const bool is_unanswered = target->conn && target->conn->last_contact_ns == 0;
+        if (is_unanswered && !target->dials_advertised && !env_timer_armed(&target->timer))
             env_timer_arm(&target->timer, DOUBTED_DIAL_MS * ENV_MS_NS);
     }
 }
