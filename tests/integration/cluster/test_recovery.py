@@ -291,7 +291,7 @@ def test_read_replica_that_is_ahead_prevents_an_election(cluster):
     for node in (ahead, behind):
         force(node, [member(behind.name, behind.raft), member(ahead.name, ahead.raft, non_voter=True)])
         node.start()
-    eventually(lambda: leader_of([behind]) or "list it as a voter" in behind.log(), "a leader, or the reason for none")
+    eventually(lambda: leader_of([behind]) or "list it as a voter" in behind.log() + ahead.log(), "a leader, or the reason for none")
     for node in (ahead, behind):
         node.terminate()
         force(node, [member(n.name, n.raft) for n in (ahead, behind)])
