@@ -322,6 +322,9 @@ struct db_stmts {
 int db_stmts_init(struct db_stmts *c, uint32_t max);
 void db_stmts_fini(struct db_stmts *c);
 void db_stmts_clear(struct db_stmts *c); /* after a schema change: the statements are stale */
+/* Sets the parameters of a statement that was reset to NULL. After sqlite3_clear_bindings, SQLite 3.54
+ * would compile a query such as "… WHERE column = ? ORDER BY id" again at each execution. */
+void db_bindings_clear(sqlite3_stmt *stmt);
 uint64_t db_stmts_hash(struct slice sql);
 /* Returns the cached `plain` statement for the complete text, or NULL. */
 struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql);

@@ -230,8 +230,13 @@ void db_stmt_release(struct db_stmt *s)
         stmt_free(s);
         return;
     }
-    if (s->param_count)
-        (void)sqlite3_clear_bindings(s->stmt);
+    db_bindings_clear(s->stmt);
+}
+
+void db_bindings_clear(sqlite3_stmt *stmt)
+{
+    for (int i = sqlite3_bind_parameter_count(stmt); i > 0; i--)
+        (void)sqlite3_bind_null(stmt, i);
 }
 
 int db_stmt_explain(const struct db_stmt *s, sqlite3_stmt **program)

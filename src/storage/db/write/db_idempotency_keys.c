@@ -130,7 +130,7 @@ int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, st
             (void)db_context_failed(ERR_NOMEM);
     }
     int rc = sqlite3_reset(s);
-    (void)sqlite3_clear_bindings(s);
+    db_bindings_clear(s);
     return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
 }
 
@@ -210,7 +210,7 @@ static int insert(struct db_idempotency_keys *k, struct slice key, const struct 
     (void)sqlite3_bind_int64(s, 4, (sqlite3_int64)seen->print);
     (void)sqlite3_bind_blob(s, 5, outcome.data, (int)outcome.len, SQLITE_STATIC);
     int rc = db_idempotency_keys_run(k, DB_KEYS_PUT);
-    (void)sqlite3_clear_bindings(s);
+    db_bindings_clear(s);
     return rc;
 }
 
