@@ -135,7 +135,7 @@ int env_file_open(struct env *e, const char *path, unsigned flags, struct env_fi
 {
     ASSERT(path != NULL);
     ASSERT(path[0] != '\0');
-    ASSERT(flags < 2 * ENV_FILE_RELOAD);
+    ASSERT(flags < 2 * ENV_FILE_SCRATCH);
     ASSERT(!(flags & ENV_FILE_SHARED) || (flags & ENV_FILE_READONLY));
     ASSERT(!(flags & (ENV_FILE_EXCLUSIVE | ENV_FILE_PUBLIC)) || (flags & ENV_FILE_CREATE));
     ASSERT(!(flags & ENV_FILE_READONLY) || !(flags & ENV_FILE_CREATE));

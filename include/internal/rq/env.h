@@ -145,6 +145,9 @@ enum {
      * such pages can have bytes that are not on the disk, and that no later sync writes (Rebello et al.,
      * USENIX ATC 2020). Unsynced writes stay. Some systems ignore the request. */
     ENV_FILE_RELOAD = 32,
+    /* The file is overwritten often, and never synced. So only what extends it is sent to the disk early;
+     * the operating system decides about the rest. */
+    ENV_FILE_SCRATCH = 64,
 };
 /* Open a file. Returns 0 and *out, which env_file_close frees; ERR_NOT_FOUND, ERR_EXISTS,
  * ERR_NOSPC, ERR_IO, ERR_NOMEM: nothing is open. New files have mode 0600. */

@@ -35,6 +35,9 @@ struct uv_file {
     int fd;
     struct uv_held held;
     atomic_size_t unsynced_bytes;
+    bool is_scratch;
+    _Atomic uint64_t
+        sent_end; /* of a scratch file: its bytes up to here were sent to the disk once */
     struct uv_mapping *mappings;
     char path[]; /* at the time of open; for log lines */
 };
@@ -152,6 +155,7 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
         return ERR_NOMEM;
     memcpy(f->path, path, path_bytes);
     f->base.env = e;
+    f->is_scratch = (flags & ENV_FILE_SCRATCH) != 0;
     f->fd = open_again(path, how, flags & ENV_FILE_PUBLIC ? 0644 : 0600);
     if (f->fd < 0) {
         /* Certificates are read every second; their reader logs an error once. */
@@ -210,6 +214,19 @@ int uv_env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t 
     return errno == EAGAIN || errno == EIO ? ERR_BUSY : ERR_NOT_SUPPORTED;
 }
 
+/* Sends the part by which a scratch file has grown to the disk, and waits for the part before. */
+static int growth_write_back(struct uv_file *file, uint64_t end)
+{
+    const uint64_t sent_end = atomic_load(&file->sent_end);
+    const uint64_t from = sent_end > WRITE_BACK_BYTES ? sent_end - WRITE_BACK_BYTES : 0;
+
+    if (end < sent_end + WRITE_BACK_BYTES)
+        return 0;
+    atomic_store(&file->sent_end, end);
+    return platform_file_write_back(file->fd, from) == 0 ? 0
+                                                         : file_failed(&file->base, "write back");
+}
+
 int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
     const uint8_t *at = src;
@@ -223,10 +240,13 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
             return n < 0 ? growth_failed(f, "write") : ERR_IO;
         done += (size_t)n;
     }
+    struct uv_file *file = (struct uv_file *)(void *)f;
+    if (file->is_scratch)
+        return growth_write_back(file, offset + len);
     if (atomic_fetch_add(unsynced_bytes_of(f), len) + len < WRITE_BACK_BYTES)
         return 0;
     atomic_store(unsynced_bytes_of(f), 0);
-    return platform_file_write_back(fd_of(f)) == 0 ? 0 : file_failed(f, "write back");
+    return platform_file_write_back(fd_of(f), 0) == 0 ? 0 : file_failed(f, "write back");
 }
 
 int uv_env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset)
@@ -251,6 +271,9 @@ int uv_env_file_truncate(struct env_file *f, uint64_t size)
 {
     if (!may_use_disk(f->env))
         return ERR_IO;
+    struct uv_file *file = (struct uv_file *)(void *)f;
+    if (size < atomic_load(&file->sent_end))
+        atomic_store(&file->sent_end, size);
     long rc = PLATFORM_RETRY(ftruncate(fd_of(f), (off_t)size));
     return rc == 0 ? 0 : growth_failed(f, "truncate");
 }
