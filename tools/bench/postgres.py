@@ -60,7 +60,7 @@ class Postgres(contextlib.ExitStack):
         return self
 
     def run(self, program, *arguments, check=True, **more):
-        done = subprocess.run([os.path.join(self.programs, program), *arguments], capture_output=True, text=True, timeout=600,
+        done = subprocess.run([os.path.join(self.programs, program), *arguments], capture_output=True, text=True, timeout=3600,
                               check=False, **self.how, **more)
         assert done.returncode == 0 or not check, f"{program}: {done.stderr}"
         return done
@@ -69,6 +69,7 @@ class Postgres(contextlib.ExitStack):
         command = [os.path.join(self.programs, "postgres"), "-D", str(number), "-p", str(self.ports[number]), "-k", self.root]
         server = self.enter_context(subprocess.Popen([*command, *arguments], stderr=subprocess.DEVNULL, **self.how))
         self.callback(server.send_signal, signal.SIGQUIT)
+        return server
 
     def rate(self, workload, clients, seconds, port=None):
         """Transactions per second. port: of a relay to the primary."""
