@@ -3570,6 +3570,27 @@ components:
             max:
               description: The highest version that this node supports.
               type: integer
+        memory:
+          description: The memory of this node, in bytes. It is missing if the limit of the process is unknown.
+          type: object
+          properties:
+            limit: {type: integer, format: int64}
+            pages:
+              description: What the database takes, if it is in memory.
+              type: integer
+              format: int64
+            work:
+              description: What requests and the caches of connections take.
+              type: integer
+              format: int64
+            page_cache:
+              description: The cache of pages from disk. Its size and limit are in bytes; the other values count pages.
+              type: object
+              additionalProperties: {type: integer, format: int64}
+            plan:
+              description: The upper limit of each use of the memory. The names can change between releases.
+              type: object
+              additionalProperties: {type: integer, format: int64}
         store_id:
           description: The identity of this data directory, in hexadecimal.
           type: string

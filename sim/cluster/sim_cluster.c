@@ -80,6 +80,7 @@ static void on_applied(void *ctx, uint64_t id, uint64_t index, const struct db_e
 {
     struct sim_server *v = ctx;
 
+    sim_memory_on_applied(v, index);
     sim_databases_note_change(v->sim, id, state->changed_index);
     sim_raft_applied(v->sim, v, id, index, entries, count, state);
 }
@@ -122,6 +123,7 @@ static void fill_config(void *ctx, struct node_config *c)
     c->snapshot.trailing = p->snapshot_trailing;
     c->snapshot.wal_bytes = p->snapshot_wal_bytes;
     c->snapshot.interval_ms = p->snapshot_interval_ms;
+    c->snapshot.postpones = c->limits.replay_bytes != 0;
     c->snapshot_chunk_bytes = 2048U << v->at % 4; /* small, so that transfers are interrupted */
     if (v->sim->plan.world.lane_delay_max_ns > 5 * ENV_MS_NS) /* each chunk waits for lanes */
         c->snapshot_chunk_bytes *= 16;
@@ -182,6 +184,7 @@ static void destroy(struct env *e, void *ctx)
         return;
     }
     daemon_destroy(v->daemon);
+    sim_memory_end(v);
     v->daemon = NULL;
     host_exit(v->host);
 }
@@ -198,12 +201,16 @@ static void boot(struct env *e, void *ctx)
 {
     struct sim_server *v = ctx;
     struct sim_process *p = v->process;
+
+    sim_memory_begin(v);
     const struct daemon_config config = {
         .flags = &p->flags,
         .version = "v10.3.0",
         .working_dir = "",
         .cluster_version_max = versions_of(v).max,
         .facts = {.release = "1.2.0", .args = p->argv, .cpu_count = CPU_COUNT},
+        .memory = p->memory.budget->plan,
+        .budget = p->memory.budget,
         .observer = &p->observer};
     struct err_text why = {""};
 
@@ -211,6 +218,7 @@ static void boot(struct env *e, void *ctx)
     if (daemon_start(e, &config, on_finished, v, &v->daemon, &why) == 0)
         return;
     (void)snprintf(v->failure, sizeof(v->failure), "%s", why.text);
+    sim_memory_end(v);
     host_exit(v->host);
 }
 

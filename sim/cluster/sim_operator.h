@@ -15,6 +15,10 @@ struct sim_process {
     size_t text_len;
     struct flags flags;
     struct daemon_observer observer;
+    struct sim_memory {
+        struct mem_budget *budget;
+        bool is_loaded;
+    } memory;               /* sim_memory.c */
     bool joins;             /* it has -join without -bootstrap-expect */
     bool has_old_addresses; /* a node has moved since its start */
 };

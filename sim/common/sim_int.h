@@ -44,6 +44,7 @@
  *      sim_step.c                    advances time, runs the oracles after every event
  *      sim_durability.c              oracles P1–P3: durable before confirmed
  *      sim_cluster.c                 hosts that run the daemon (the shipped object code)
+ *      sim_memory.c                  its memory budget
  *      sim_operator.c                its flags, files and variables
  *      peer/                         the services that it calls (sim_peers.h)
  *      sim_changes.c sim_copy.c      what consumers of changes and of backups have received
@@ -377,6 +378,11 @@ bool sim_after_event(struct sim *s);
 /* Run for ns of virtual time with all oracles, or until met(s) returns true (met NULL: never).
  * Returns true if met did. */
 bool sim_go(struct sim *s, uint64_t ns, bool (*met)(struct sim *s));
+
+/* sim_memory.c. In the host of the server: when its process starts, applies entries, and exits. */
+void sim_memory_begin(struct sim_server *v);
+void sim_memory_on_applied(struct sim_server *v, uint64_t index);
+void sim_memory_end(struct sim_server *v);
 
 /* sim_cluster.c */
 /* Sets up SQLite for the process, with the SQL function node_value(). Returns 0 or ERR_*. */

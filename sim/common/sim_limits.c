@@ -50,6 +50,7 @@ void sim_bounds_draw(struct sim_plan *p)
     p->limits.former_pages = (size_t)4 << prng_mix(p->seed, 0x666f726d6572U) % 6;
     p->limits.loop_decode_bytes = prng_mix(p->seed, 0x6465636f6465U) % 4 * 60;
     p->limits.vacuum_file_bytes = prng_mix(p->seed, 0x76616375756dU) % 3 * 8192;
+    p->limits.replay_bytes = prng_mix(p->seed, 0x7265706c6179U) % 3 * 512 * 1024;
     p->stream_idle_ms = (uint32_t)prng_range(&r, 200, 1500);
     p->limits.keys_count = prng_chance_ppm(&r, 200000) ? prng_range(&r, 1, 2) : 0;
     if (p->storage_case != SIM_STORAGE_CASE_NONE || prng_chance_ppm(&r, 200000))

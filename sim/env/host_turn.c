@@ -5,6 +5,7 @@
 #include "env/fiber.h"
 #include "env/world_int.h"
 #include <rq/util/assert.h>
+#include <rq/util/mem_budget.h>
 #include <stdlib.h>
 
 /* ---- entering and leaving -------------------------------------------------------------------- */
@@ -17,6 +18,8 @@ bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx)
     /* Completions never run within submissions. */
     ASSERT(!w->running && h->up && h->ending == END_NONE);
     struct sim_pool *was = sim_pool_switch(h->pool);
+    /* Code that leaves early does not end its scopes, and their accounts are freed with its process. */
+    const struct mem_scope outer = mem_enter(NULL, MEM_COUNTED);
     w->running = h;
     w->out = &here;
     if (setjmp(here) == 0)
@@ -24,6 +27,7 @@ bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx)
     /* Through h: after longjmp local variables may be stale, unchanged parameters are not. */
     h->world->running = NULL;
     h->world->out = NULL;
+    (void)mem_leave(outer);
     (void)sim_pool_switch(was);
     free(h->world->borrowed);
     h->world->borrowed = NULL;

@@ -49,8 +49,9 @@ bool sim_other_copy_is_durable(const struct sim_server *v, const char *path)
 
 static bool damage(struct sim_server *v, struct prng *r)
 {
-    /* An on-disk database has its pages in a separate file. */
-    const char *main_end = v->plan->on_disk ? "/db.sqlite" : ".main";
+    /* A database on disk has its pages in a separate file. Tenants are always on disk. */
+    const bool on_disk = v->plan->on_disk || (v->sim->tenants && prng_below(r, 2));
+    const char *main_end = on_disk ? "/db.sqlite" : ".main";
     const char *const ends[] = {main_end,
                                 main_end,
                                 main_end,

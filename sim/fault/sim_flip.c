@@ -106,7 +106,7 @@ bool sim_flip(struct sim_server *v, struct prng *r)
     struct flips f = {
         .rng = r, .disk = host_disk(v->host), .ppm = prng_below(r, 2) ? 1000000 : 400000};
 
-    if (v->plan->on_disk && node_catalog(v->node)->count > 1 && prng_below(r, 2)) {
+    if (node_catalog(v->node)->count > 1 && prng_below(r, 2)) {
         tenant_flip(&f, node_catalog(v->node));
     } else if (prng_below(r, 2)) {
         tables_flip(&f, v);

@@ -47,7 +47,8 @@ static int database_recover(struct recovery *r, const struct wire_database *d, u
 {
     const uint64_t needed = last_change(&r->server->sim->owners, d->id, saved_index);
     char dir[64], path[96], main_path[96];
-    const struct snapshot_place place = {.main_path = main_path, .live = r->server->plan->on_disk};
+    const struct snapshot_place place = {
+        .main_path = main_path, .live = r->server->plan->on_disk || d->id != WIRE_DEFAULT_ID};
     struct snapshot_store *store = NULL;
 
     if (needed == 0)

@@ -318,6 +318,7 @@ static void later_plan(struct sim_plan *p)
     for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
         n->on_disk = true;
         n->cache_pages = 10;
+        n->page_cache_pages = 8;
     }
 }
 

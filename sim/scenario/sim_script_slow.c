@@ -26,10 +26,11 @@ static void plan_on_disk(struct sim_plan *p)
     for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
         n->on_disk = true;
         n->cache_pages = 10;
+        n->page_cache_pages = 8;
     }
 }
 
-/* It has more pages than the cache of plan_on_disk. */
+/* It has more pages than the caches of plan_on_disk. */
 static void wide_table_create(struct sim_script *g, struct sim_server *leader)
 {
     sim_require_post(

@@ -541,11 +541,11 @@ static void memory_check(const struct daemon *d)
     struct node_status s;
     node_status_get(d->node, &s);
     uint64_t bytes = s.db.page_count * (uint64_t)s.db_settings.page_size;
-    if (!d->flags->on_disk && d->config.memory_bytes && bytes > d->config.memory_bytes / 2)
+    if (!d->flags->on_disk && bytes > d->config.memory.database_warning)
         env_warn(d->env, "rqlited",
                  "the database is in memory and has %llu MB; this process may use %llu MB, and "
                  "refuses writes at three quarters of that: restart the node with -on-disk",
-                 (unsigned long long)bytes >> 20, (unsigned long long)d->config.memory_bytes >> 20);
+                 (unsigned long long)bytes >> 20, (unsigned long long)d->config.memory.limit >> 20);
 }
 
 /* It precedes the reason of the failure, which scripts expect at the end of the log. */

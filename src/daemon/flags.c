@@ -67,6 +67,8 @@ enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct 
         /* For these two flags 0 is the default, but an error if it is given (flags_check_reap). */
         out->reap_given |= strcmp(taken->name, "raft-reap-node-timeout") == 0;
         out->reap_read_only_given |= strcmp(taken->name, "raft-reap-read-only-node-timeout") == 0;
+        out->snapshot_threshold_given |=
+            strcmp(taken->name, "raft-snap") == 0 || strcmp(taken->name, "raft-snap-wal-size") == 0;
     }
 }
 

@@ -9,7 +9,6 @@
 
 enum {
     STATEMENT_CACHE = 256,
-    CACHE_PAGES = 2000,
     /* Used for a -raft-snap-int of 0; the size of the WAL is then not checked. */
     SNAPSHOT_INTERVAL_MS = 120 * 1000,
     /* Concurrent short reads: the number of processors, within these limits. */
@@ -20,17 +19,6 @@ enum {
     OTHER_READ_JOBS = 8,
 };
 static const uint64_t wal_limit_bytes = 64 * 1024 * 1024;
-
-/* Size of each connection's page cache. It also limits the memory of a sort before a temporary file
- * is used. */
-static uint32_t cache_pages(uint64_t memory_bytes)
-{
-    enum { PAGE_BYTES = 4096, SHARE = 64, PAGES_MIN = 500 };
-
-    if (memory_bytes == 0) /* unknown */
-        return CACHE_PAGES;
-    return (uint32_t)clamp_u64(memory_bytes / SHARE / PAGE_BYTES, PAGES_MIN, CACHE_PAGES);
-}
 
 static uint32_t short_read_jobs(uint32_t cpu_count)
 {
@@ -73,15 +61,10 @@ static uint32_t reader_count(int64_t flag)
  * never more than the file descriptors allow. */
 static uint32_t open_databases(int64_t flag, const struct daemon_config *c)
 {
-    enum { DATABASE_BYTES = 4 * 1024 * 1024 };
-    const uint64_t by_memory = c->memory_bytes / DATABASE_BYTES;
     const uint64_t max = c->database_max ? c->database_max : LIMIT_DATABASES;
-    uint64_t wanted = LIMIT_OPEN_DATABASES;
+    const uint64_t wanted =
+        flag > 0 ? (uint64_t)flag : min_u64(c->memory.open_databases, LIMIT_OPEN_DATABASES);
 
-    if (flag > 0)
-        wanted = (uint64_t)flag;
-    else if (by_memory > 0 && by_memory < wanted)
-        wanted = by_memory;
     return (uint32_t)(wanted < max ? wanted : max);
 }
 
@@ -126,8 +109,8 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
                .concurrent_transactions = f->tx_concurrent,
                .rebuild_prefix = f->fk_rebuild_prefix[0] ? f->fk_rebuild_prefix : NULL,
                .statement_cache = STATEMENT_CACHE,
-               .cache_pages = cache_pages(c->memory_bytes),
-               .memory_bytes = c->memory_bytes,
+               .cache_pages = (uint32_t)(c->memory.connection_cache / WIRE_PAGE_BYTES),
+               .memory = c->memory,
                .budget = c->budget,
                .wal_limit_bytes = f->raft_snap_wal_size ? f->raft_snap_wal_size : wal_limit_bytes},
         .heartbeat_timeout_ms = flags_ms(timing->heartbeat),
@@ -136,11 +119,11 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .replication.delay_ms = replication_delay_ms(timing),
         .replication.priority = (uint32_t)f->raft_priority,
         .apply_timeout_ms = flags_ms(timing->apply),
-        .limits = {.open_databases = open_databases(f->db_max_open, c),
+        .limits = {.wal_bytes = c->memory.disk_wal,
+                   .open_databases = open_databases(f->db_max_open, c),
                    .database_idle_ms = f->db_idle_timeout > 0 ? flags_ms(f->db_idle_timeout)
                                                               : INT64_MAX / ENV_MS_NS},
-        .entry_cache_bytes =
-            c->memory_bytes / 32 < LIMIT_ENTRY_CACHE_BYTES ? c->memory_bytes / 32 : 0,
+        .entry_cache_bytes = c->memory.entry_cache,
         .reader_count = reader_count(f->db_max_ro_conns),
         .reader_jobs = short_read_jobs(c->facts.cpu_count),
         .reader_long_jobs = long_read_jobs(c->facts.cpu_count),
@@ -160,6 +143,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .snapshot.trailing = node_snapshot_trailing(f->raft_snap),
         .snapshot.scrub_ms = flags_ms(f->scrub_interval),
         .snapshot.wal_bytes = f->raft_snap_int ? f->raft_snap_wal_size : 0,
+        .snapshot.postpones = !f->snapshot_threshold_given,
         .snapshot.interval_ms =
             f->raft_snap_int ? flags_ms(f->raft_snap_int) : SNAPSHOT_INTERVAL_MS,
         .compress_snapshots = f->compress_snap_transport,

@@ -52,6 +52,8 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
                        DB_PATH_MAX - 1);
     struct node_config *c = &n->config;
     c->db.limits = c->limits = limits_complete(c->limits);
+    if (c->db.memory.limit == 0)
+        c->db.memory = mem_plan_of(0);
     DEFAULT_TO(c->replication.append_count_max, DEFAULT_APPEND_COUNT);
     DEFAULT_TO(c->replication.append_bytes_max, DEFAULT_APPEND_BYTES);
     DEFAULT_TO(c->replication.window_msgs, DEFAULT_WINDOW_MSGS);
@@ -138,7 +140,7 @@ static void init_state(struct node *n)
     read_index_init(n);
     request_retry_init(n);
     request_stall_init(n);
-    statement_tables_init(&n->request.statements, n->config.db.memory_bytes);
+    statement_tables_init(&n->request.statements, n->config.db.memory.statement_tables);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
     list_init(&n->forward.http.running);

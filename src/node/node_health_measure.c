@@ -263,7 +263,7 @@ static bool should_apply(const struct database *d)
     /* One entry of a tenant can take long, or wait for that tenant's readers. */
     if (d != d->node->default_db && !machine_is_slow(d->node))
         return false;
-    return d->write.writer.state == WRITER_IDLE && !d->write.holder.transaction && !d->apply.paused;
+    return d->write.writer.state == WRITER_IDLE && !d->write.holder.transaction;
 }
 
 static void measure_apply(const struct node *n, struct health *h)
@@ -469,18 +469,15 @@ static void measure_space(const struct node *n, struct health *h)
 
 static void measure_memory(const struct node *n, struct health *h)
 {
-    const struct database_memory *m = &n->databases.memory;
     const struct mem_budget *b = n->config.db.budget;
 
     if (!b)
         return;
-    const bool refused = has_grown(&n->health->history.memory_refusals, b->refusals);
-    if (refused || env_now_ns(n->env) < max_u64(m->lacks_until_ns, m->exceeded_until_ns))
+    if (has_grown(&n->health->history.memory_refusals, b->refusals))
         health_raise(h, HEALTH_MEMORY_LOW, NULL,
-                     "%s: pages take %" PRIu64 " MB, requests and caches %" PRIu64
-                     " MB of the budget of %" PRIu64 " MB",
-                     refused ? "requests were refused" : "databases wait for memory",
-                     b->pages >> 20, mem_budget_work(b) >> 20, b->total >> 20);
+                     "requests were refused: pages take %" PRIu64
+                     " MB, requests and caches %" PRIu64 " MB of the budget of %" PRIu64 " MB",
+                     b->pages >> 20, mem_budget_work(b) >> 20, b->plan.budget >> 20);
 }
 
 /* ---- databases ------------------------------------------------------------------------------- */

@@ -146,7 +146,7 @@ struct database {
     struct database_slot *slot;
     uint64_t id;
     enum node_phase phase;
-    uint32_t users; /* loads, and requests that name it; they keep it open */
+    struct database_gate gate;
     /* database_pool.c opens and closes it. Thousands can be open, so they share threads and memory.
      * Otherwise it is open as long as the node, as the users of rqlite expect of `default`. */
     bool is_pooled;
@@ -155,6 +155,7 @@ struct database {
     struct database_turn turn;
     uint64_t reclaimed_ns; /* while others still wait, local transactions do not keep it open */
 
+    bool on_disk;         /* only `default` can be in memory */
     bool live;            /* SQLite's main file is the page file of the stored snapshot */
     bool clean;           /* catalog_record.clean, while it is being opened or closed */
     uint64_t share_bytes; /* for db_config */

@@ -176,11 +176,11 @@ uint64_t node_database_disk_bytes(const struct node *n)
 {
     uint64_t bytes = 0;
 
-    if (!n->config.db.on_disk)
-        return 0;
     for (uint32_t i = 0; i < n->catalog.count; i++) {
         const struct catalog_record *record = n->catalog.by_id[i];
         const struct database_slot *s = record->ctx;
+        if (record->database.id == WIRE_DEFAULT_ID && !n->config.db.on_disk)
+            continue;
         if (s && s->database && s->database->phase == NODE_OPEN)
             bytes += s->database->apply.state.main_bytes + s->database->apply.state.wal_bytes;
         else
@@ -204,8 +204,8 @@ static void status_database(const struct database *d, struct node_status *out)
         database_slot_is_empty(d->slot) ? database_current_index(d) : d->applied_index;
     out->db_settings = d->db_settings;
     out->applied_wall_ns = d->apply.wall_ns;
-    out->writer_busy =
-        d->apply.busy || d->write.writer.state != WRITER_IDLE || d->write.holder.transaction != 0;
+    out->writer_busy = database_gate_has(d, USER_APPLY) || d->write.writer.state != WRITER_IDLE ||
+                       d->write.holder.transaction != 0;
     out->database_access = database_access_name(d);
     out->snapshot_step = snapshot_take_step_name(d);
     out->transfers.receiving = d->snapshot.receiver.active;

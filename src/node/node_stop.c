@@ -163,7 +163,7 @@ static void stop_snapshot(struct node *n)
     env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
     EACH_DATABASE (n, d) {
         writer_stop(d); /* a snapshot would wait behind a running write */
-        d->snapshot.take.final = true;
+        snapshot_take_hurry(d);
     }
     if (n->phase == NODE_OPEN)
         catalog_save_demand(n, n->routed_index);

@@ -37,9 +37,10 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     visit(ctx, "read connections in use", readers, c->reader_count);
     EACH_DATABASE (n, d) {
         const struct read_short *s = &d->read.short_reads;
-        busy += d->read.readers_busy;
+        busy += database_gate_count(d, USER_READER);
         jobs += !list_empty(&s->batch) + s->prefetch_jobs + d->snapshot.pages.lookups;
-        visit(ctx, "vacuumed backups", d->read.client_backups.vacuumed, d->read.backup_count > 0);
+        visit(ctx, "vacuumed backups", d->read.client_backups.vacuumed,
+              database_gate_has(d, USER_BACKUP));
     }
     visit(ctx, "jobs for short reads", n->read.short_reads.jobs, LIMIT_PREFETCH_JOBS);
     visit(ctx, "counted jobs for short reads", n->read.short_reads.jobs, jobs);
@@ -112,16 +113,6 @@ static void writer_usage(const struct database *d, limit_usage_fn *visit, void *
     visit(ctx, "counted unpublished bytes", d->write.writer.unpublished_bytes, u.bytes);
 }
 
-static void wal_usage(const struct database *d, limit_usage_fn *visit, void *ctx)
-{
-    enum { WRITES_UNDER_WAY = 16 };
-    const struct wal_pace *p = &d->snapshot.wal_pace;
-
-    if (p->start_bytes)
-        visit(ctx, "bytes of the WAL", d->apply.state.wal_used_bytes,
-              2 * p->start_bytes + WRITES_UNDER_WAY * p->growth_bytes);
-}
-
 void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {
     if (n->phase != NODE_OPEN)
@@ -133,7 +124,7 @@ void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
     visit(ctx, "tables of statements", n->request.statements.count, n->catalog.count);
     EACH_DATABASE (n, d) {
         writer_usage(d, visit, ctx);
-        wal_usage(d, visit, ctx);
+        wal_pace_usage(d, visit, ctx);
     }
     peer_set_usage(n->peers, visit, ctx);
 }

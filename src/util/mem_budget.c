@@ -5,9 +5,9 @@
 #include <rq/util/mem_budget.h>
 
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 
-enum { MB = 1024 * 1024, PROBES = 8 };
-static const int64_t owner_bytes = INT64_C(1) << 60; /* see mem_budget.held */
+enum { PROBES = 8 };
 
 /* Allowed global: allocations have no context. */
 static _Thread_local struct {
@@ -15,32 +15,21 @@ static _Thread_local struct {
     int64_t uncounted; /* allocated minus freed, since the account was last updated */
 } current;
 
-struct mem_budget *mem_budget_create(uint64_t limit)
-{
-    /* For the program, stacks, the log, messages of Raft, and what malloc wastes. */
-    const uint64_t reserve = limit < 64 * MB ? limit / 4 : limit / 8 + 8 * MB;
-
-    if (limit == 0)
-        return NULL;
-    struct mem_budget *b = mem_must_zalloc(sizeof(*b));
-    b->limit = limit;
-    b->total = limit - reserve;
-    b->held = owner_bytes;
-    b->of_node.budget = b;
-    return b;
-}
-
 /* Frees the budget when its owner has released it, and its last block is freed. */
 static void held_add(struct mem_budget *b, int64_t bytes)
 {
-    if (atomic_fetch_add(&b->held, bytes) + bytes == 0)
-        mem_free(b);
+    if (atomic_fetch_add(&b->held, bytes) + bytes != 0)
+        return;
+    b->cache_destroy(b->cache);
+    mem_free(b);
 }
 
 void mem_budget_release(struct mem_budget *b)
 {
-    if (b)
-        held_add(b, -owner_bytes);
+    if (!b)
+        return;
+    (void)b->cache_resize(b->cache, 0);
+    held_add(b, -MEM_OWNER_BYTES);
 }
 
 struct mem_account *mem_budget_account(struct mem_budget *b, uint64_t key)
@@ -72,21 +61,27 @@ static uint64_t at_least_zero(int64_t bytes)
 
 uint64_t mem_budget_work(const struct mem_budget *b)
 {
-    return at_least_zero(b->held - owner_bytes);
+    return at_least_zero(b->held - MEM_OWNER_BYTES);
 }
 
-/* Returns the bytes that all accounts together may use. That is at least an eighth of the limit,
+/* Returns the bytes that all accounts together may use. That is never nothing,
  * because a node whose pages fill the budget must still read and delete. */
 static uint64_t work_max(const struct mem_budget *b)
 {
-    const uint64_t pages = b->pages, least = b->limit / 8;
+    const uint64_t pages = b->pages, least = b->plan.least_work;
 
-    return pages + least < b->total ? b->total - pages : least;
+    return pages + least < b->plan.budget ? b->plan.budget - pages : least;
 }
 
 bool mem_budget_is_short(const struct mem_budget *b)
 {
     return b && mem_budget_work(b) > work_max(b) / 3;
+}
+
+uint64_t mem_budget_cache_max(const struct mem_budget *b, uint64_t wanted)
+{
+    return b ? min_u64(wanted, (work_max(b) - min_u64(work_max(b), mem_budget_work(b))) / 4)
+             : wanted;
 }
 
 /* One account gets at most a half; the rest of the 9/16 is a margin. */
@@ -108,21 +103,38 @@ bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes)
 {
     enum { ALWAYS_KEPT_BYTES = 128 * 1024 };
 
-    return schema_bytes > b->limit / 128 ||
+    return schema_bytes > b->plan.kept_schema ||
            (schema_bytes > ALWAYS_KEPT_BYTES && work_exceeds_one_share(b));
 }
 
-/* Returns freed memory to the system. malloc keeps it for the thread that has used it, so it is not
- * free for the others. It also keeps memory that was never counted, so this begins well below the
- * total. */
-static void freed_return(struct mem_budget *b)
+/* Returns the room that the page cache has. It gives way well below the budget, because malloc keeps
+ * memory that is not counted. */
+static uint64_t cache_room(const struct mem_budget *b)
 {
-    const uint64_t freed = b->freed;
+    const uint64_t used = b->pages + mem_budget_work(b), max = b->plan.budget / 4 * 3;
 
-    if (freed <= b->limit / 32)
+    return min_u64(max - min_u64(max, used), b->plan.page_cache);
+}
+
+void mem_budget_fit_cache(struct mem_budget *b)
+{
+    const uint64_t freed = b->cache_resize(b->cache, cache_room(b));
+
+    if (freed > 0)
+        b->freed += freed;
+}
+
+/* Makes room after pages or work have grown: shrinks the cache, and returns freed memory to the system.
+ * malloc keeps that for the thread that has used it, so it is not free for the others. It also keeps
+ * memory that was never counted, so this begins well below the budget. */
+static void room_make(struct mem_budget *b)
+{
+    mem_budget_fit_cache(b);
+    const uint64_t freed = b->freed;
+    if (freed <= b->plan.limit / 32)
         return;
-    const uint64_t resident = b->pages + mem_budget_work(b) + freed;
-    if (resident <= b->limit / 8 * 5)
+    const uint64_t resident = b->pages + mem_budget_work(b) + cache_room(b) + freed;
+    if (resident <= b->plan.limit / 8 * 5)
         return;
     if (atomic_exchange(&b->freed, 0) >= freed) /* else another thread has just done it */
         mem_trim();
@@ -130,12 +142,9 @@ static void freed_return(struct mem_budget *b)
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-uint64_t mem_budget_pages_max(const struct mem_budget *b, unsigned sixteenths)
+uint64_t mem_budget_pages_max(const struct mem_budget *b)
 {
-    const uint64_t max = b->limit / 16 * sixteenths;
-    const uint64_t left = at_least_zero((int64_t)b->total - (int64_t)mem_budget_work(b));
-
-    return max < left ? max : left;
+    return at_least_zero((int64_t)b->plan.budget - (int64_t)mem_budget_work(b));
 }
 
 bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max)
@@ -146,7 +155,7 @@ bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max)
         if (pages + bytes > max)
             return false;
     } while (!atomic_compare_exchange_weak(&b->pages, &pages, pages + bytes));
-    freed_return(b);
+    room_make(b);
     return true;
 }
 
@@ -235,8 +244,8 @@ static bool share_allows(const struct mem_account *a, int64_t held, int64_t more
 {
     const struct mem_budget *b = a->budget;
     const uint64_t own = at_least_zero(a->bytes + more);
-    const uint64_t all = at_least_zero(held - owner_bytes + more);
-    const uint64_t max = work_max(b), small = b->limit / 32;
+    const uint64_t all = at_least_zero(held - MEM_OWNER_BYTES + more);
+    const uint64_t max = work_max(b), small = b->plan.small_work;
 
     if (all + own <= max) /* it leaves as much free as it has */
         return true;
@@ -264,7 +273,7 @@ NOINLINE static bool step_take(int64_t bytes, bool may_fail)
     do {
         if (may_fail && current.scope.mode != MEM_COUNTED && !share_allows(a, held, bytes)) {
             /* With nearly half of the budget, the same work would also fail on an idle node. */
-            if (at_least_zero(current.scope.bytes + bytes) > a->budget->total / 16 * 7)
+            if (at_least_zero(current.scope.bytes + bytes) > a->budget->plan.budget / 16 * 7)
                 current.scope.too_large = true;
             mem_refusal_note();
             return false;
@@ -272,7 +281,7 @@ NOINLINE static bool step_take(int64_t bytes, bool may_fail)
     } while (!atomic_compare_exchange_weak(&a->budget->held, &held, held + bytes));
     a->bytes += bytes;
     current.scope.bytes += bytes;
-    freed_return(a->budget);
+    room_make(a->budget);
     return true;
 }
 

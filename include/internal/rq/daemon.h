@@ -49,7 +49,7 @@ struct daemon_config { /* everything that it points to is borrowed until daemon_
     struct api_facts facts;
     uint32_t http_max, peer_max; /* connections that clients and other nodes may open; 0: default */
     uint32_t database_max;       /* open databases for which there are descriptors; 0: any number */
-    uint64_t memory_bytes;       /* available to the process; 0: unknown */
+    struct mem_plan memory;      /* of what is available to the process */
     struct mem_budget *budget;   /* of that memory; borrowed until env is destroyed; NULL: none */
     uint32_t cluster_version_max;           /* of a usable data directory; 0: that of this build */
     const struct daemon_observer *observer; /* NULL: none */

@@ -66,13 +66,10 @@ struct db_config {
     const char *label; /* the start of its log lines; borrowed until db_close; NULL: none */
     const char *path;  /* Copied. On disk: path of the main file. In memory: a name for /status. */
     bool on_disk;      /* false: pages and WAL are in memory */
-    /* Memory limit of the process; reads get a part of it. 0: unknown, no limits. */
-    uint64_t memory_bytes;
-    /* Counts the files that are in memory. Borrowed until db_close; NULL: none. */
+    struct mem_plan memory; /* all zeros: the limit of the process is unknown */
+    /* Counts the files that are in memory, and has the cache for those on disk. Borrowed until db_close;
+     * NULL: there is neither. */
     struct mem_budget *budget;
-    /* Opening and applying wait for room in the budget until this is set. Borrowed until db_close;
-     * NULL: they never wait. */
-    const atomic_bool *stops_waiting;
     /* copied; directory for large temporary files; NULL: they stay in memory. */
     const char *temp_dir;
     struct db_space *space; /* rq/db/space.h; borrowed until db_close; NULL: no limits */
@@ -92,9 +89,9 @@ struct db_config {
     uint32_t statement_cache;   /* prepared statements cached per connection; 0: none */
     uint32_t delta_bytes;       /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
     uint32_t cache_pages;       /* page cache of each connection in pages, >= 10 */
-    uint64_t wal_limit_bytes;   /* a longer WAL is checkpointed */
+    uint64_t wal_limit_bytes;   /* of the frames between two checkpoints */
     /* For one of many databases: */
-    /* Limits each cache, a WAL in memory and retained pages in memory; 0: no limit. */
+    /* Limits the caches of each connection, and retained pages in memory; 0: no limit. */
     uint64_t share_bytes;
     /* With on_disk: the WALs and the copy of the keys stay in memory while they are small. */
     bool lazy;
@@ -462,10 +459,11 @@ struct db_state { /* of the published view */
     uint64_t retained_bytes; /* space for the older versions of pages that readers need */
     /* Bytes written to the WALs, and by a load, since the last completed snapshot. */
     uint64_t bytes_since_snapshot;
-    uint64_t load_bytes_since_snapshot; /* part of them that is from a load */
+    uint64_t changed_bytes; /* the same, but each page counts once: the size of the next snapshot */
+    uint64_t load_bytes_since_snapshot; /* part of both that is from a load */
     bool load_dropped;                  /* a snapshot would free the space of an abandoned load */
-    uint64_t wal_used_bytes; /* used bytes of the WAL file: frames since its last restart */
-    bool wal_has_free_tail;  /* db_wal_truncate has something to do */
+    uint64_t wal_used_bytes;            /* the published versions of pages that the WAL has */
+    bool wal_has_free_tail;             /* db_wal_truncate has something to do */
     uint64_t statements_prepared, statements_cached; /* totals since db_open */
     uint64_t batches, batches_redone;
     uint64_t page_count, freelist_count; /* after the last commit */
@@ -529,6 +527,7 @@ enum db_import_checks {
 };
 struct db_import_limits {
     uint64_t memory_bytes; /* for SQLite; more gives ERR_NOMEM; 0: no limit */
+    uint64_t cache_bytes;  /* the part of it for pages during integrity_check; 0: little */
     /* For SQLite, which gets further time for the size of the file; more gives ERR_INVALID; 0: none. */
     uint64_t timeout_ns;
     uint64_t copy_bytes;         /* of the file that db_import_rewrite writes; 0: no limit */
@@ -585,8 +584,8 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
-/* Begin a snapshot of the published view, at db_state.complete_index. Reads continue and entries
- * are applied, but the WAL only grows. run() of APPLY, between calls of db_apply; at most one at a
+/* Begin a snapshot of the published view, at db_state.complete_index. Reads, entries and
+ * checkpoints continue, but the main file does not change. run() of APPLY, between calls of db_apply; at most one at a
  * time. Returns 0; ERR_IO, ERR_NOMEM. */
 struct db_snapshot;
 int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *why) MUST_USE;
@@ -606,16 +605,13 @@ int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_C
 int db_snapshot_wait_readers(struct db_snapshot *c) MUST_USE;
 /* Record that the main file contains the snapshot. Returns 0; ERR_IO, ERR_NOSPC. Any lane, one call at a time. */
 int db_snapshot_copy(struct db_snapshot *c) MUST_USE;
-/* Returns the bytes of the WAL that the main file does not contain. Any lane. */
-uint64_t db_snapshot_new_bytes(const struct db_snapshot *c);
 /* kept: the caller has stored the pages durably. run() of APPLY. */
 void db_snapshot_end(struct db_snapshot *c, bool kept);
-/* Live: call it after a snapshot, if no entry was applied since it began. Restarts the WAL at its
- * beginning, if no transaction of db_write is open and readers in other processes end within 20
- * ms; otherwise there is no effect. A large WAL file can then be truncated with db_wal_truncate.
- * Returns 0; ERR_IO. run() of APPLY. */
-int db_wal_restart(struct db *d) MUST_USE;
-/* Live: after a restart of the WAL, truncate its file in steps. Returns DB_MORE: call again; 0;
+/* Frees the part of the WAL that a snapshot has made unnecessary. If a transaction or a series is open,
+ * or another process reads the WAL for more than 20 ms, a later write does that instead. Returns 0;
+ * ERR_IO; ERR_CORRUPT, which db_apply and db_write then return too. run() of APPLY. */
+int db_checkpoint_after_snapshot(struct db *d) MUST_USE;
+/* Live: after a checkpoint, truncate the file of the WAL in steps. Returns DB_MORE: call again; 0;
  * ERR_IO. Any lane. */
 int db_wal_truncate(struct db *d) MUST_USE;
 

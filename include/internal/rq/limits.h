@@ -77,9 +77,13 @@ enum {
      * if that is more. An eighth of this value is in memory, the rest in a temporary file. Beyond: the
      * oldest read or backup ends with an error. */
     LIMIT_RETAINED_BYTES = 256 * 1024 * 1024,
-    /* The WAL, or twice -raft-snap-wal-size if that is more. At half of it a snapshot starts at once.
-     * Beyond: writes get half the speed of the snapshots, so the WAL restarts before it has doubled. */
+    /* The WAL; mem_plan.disk_wal or twice -raft-snap-wal-size can be more. At half of it a snapshot starts at once.
+     * Beyond: writes get half the speed of the snapshots, so the WAL does not double. */
     LIMIT_WAL_BYTES = 512 * 1024 * 1024,
+    /* A snapshot is postponed until so many bytes were written to the WALs, which a restart must write
+     * again, or for so long. Each time, the node draws values between half of these and all. */
+    LIMIT_REPLAY_BYTES = 1536 * 1024 * 1024,
+    LIMIT_SNAPSHOT_AGE_MS = 5 * 60 * 1000,
     /* What a snapshot, or its transfer, writes between two syncs; on a slow disk an eighth of it.
      * Beyond: the work pauses, so that the log can use the disk. */
     LIMIT_IO_CHUNK_BYTES = 1024 * 1024,
@@ -269,6 +273,7 @@ enum {
     X(backups, LIMIT_BACKUPS)                                                                      \
     X(retained_bytes, LIMIT_RETAINED_BYTES)                                                        \
     X(wal_bytes, LIMIT_WAL_BYTES)                                                                  \
+    X(replay_bytes, LIMIT_REPLAY_BYTES)                                                            \
     X(io_chunk_bytes, LIMIT_IO_CHUNK_BYTES)                                                        \
     X(peer_output_bytes, LIMIT_PEER_OUTPUT_BYTES)                                                  \
     X(log_trailing_bytes, LIMIT_LOG_TRAILING_BYTES)                                                \
@@ -283,7 +288,7 @@ enum {
     X(keys_count, LIMIT_KEYS_COUNT)                                                                \
     X(temp_memory_bytes, LIMIT_TEMP_MEMORY_BYTES)
 
-/* Each field is at most its default. 0: the default. */
+/* Each field but wal_bytes is at most its default. 0: the default. */
 struct limits {
 #define LIMITS_FIELD_(field, value) size_t field;
     LIMITS_TABLE(LIMITS_FIELD_)

@@ -153,6 +153,8 @@ struct node_config {
         uint64_t wal_bytes;
         /* -raft-snap-int: interval of the checks, randomised 1x-2x; 0: after each batch. */
         uint64_t interval_ms;
+        /* While writes continue, a large snapshot waits beyond the first two limits (snapshot_policy.c). */
+        bool postpones;
         /* Entries kept before the snapshot, for followers that are a little behind. */
         uint64_t trailing;
         /* -scrub-interval: time for verifying all pages of the stored snapshot; 0: never. */
@@ -387,8 +389,7 @@ bool node_memory_is_used_only_by(const struct node *n, uint64_t database_id);
  * it in memory. b may be NULL. */
 static inline size_t node_load_text_bytes(const struct mem_budget *b)
 {
-    return b && b->limit / 8 < LIMIT_LOAD_TEXT_BYTES ? (size_t)(b->limit / 8)
-                                                     : LIMIT_LOAD_TEXT_BYTES;
+    return b ? (size_t)b->plan.load_text : LIMIT_LOAD_TEXT_BYTES;
 }
 /* Writes the text for a client whose request the budget has refused, and returns it. Any thread. */
 const char *node_memory_refusal(const struct node *n, struct slice database, struct err_text *out);

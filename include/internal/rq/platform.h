@@ -84,8 +84,9 @@ int platform_ring_run(struct platform_ring *r) MUST_USE;
 /* Makes data and size durable, also against a power failure. */
 int platform_file_sync(int fd);
 /* Waits for the data that the previous call has sent to the disk, and sends what was written since.
- * It promises no durability. A later sync does not report its failure again. */
-int platform_file_write_back(int fd);
+ * Bytes before the offset may be left out. It promises no durability. A later sync does not report its
+ * failure again. */
+int platform_file_write_back(int fd, uint64_t offset);
 /* Removes the clean pages of the file from the cache, if the system can do that. */
 void platform_file_drop_cache(int fd);
 /* Like pwrite, without the cache. Returns 0 if the system or the alignment does not allow that. */

@@ -157,11 +157,16 @@ static void metrics_process(const struct metrics *m)
     }
     const struct mem_budget *budget = node_memory_budget(a->node);
     if (budget) {
-        GAUGE("memory_budget_bytes", "Memory for databases, requests and caches.", budget->total);
-        GAUGE("memory_pages_bytes", "Part of it that databases in memory take.", budget->pages);
+        GAUGE("memory_budget_bytes", "Memory for databases, requests and caches.",
+              budget->plan.budget);
+        GAUGE("memory_pages_bytes", "Part of it that the database in memory takes.", budget->pages);
         GAUGE("memory_work_bytes", "Part of it that requests and caches take.",
               mem_budget_work(budget));
         COUNTER("memory_refusals_total", "Refusals because of that budget.", budget->refusals);
+        const struct page_cache_stat cache = page_cache_stat(budget->cache);
+        GAUGE("page_cache_bytes", "Part of that budget that pages from disk take.", cache.bytes);
+        COUNTER("page_cache_hits_total", "Pages that came from that cache.", cache.hits);
+        COUNTER("page_cache_misses_total", "Pages that were read from files.", cache.misses);
     }
     COUNTER("log_lines_dropped_total", "Log lines that the standard error did not accept.",
             env_log_dropped(a->env));

@@ -5,6 +5,7 @@
 
 #include <rq/node/clock.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 /* ---- raft ------------------------------------------------------------------------------------ */
 
@@ -259,6 +260,49 @@ static uint64_t dir_bytes(const struct api *a, const struct node_status *s)
     return s->log.disk_bytes + (s->open ? node_database_disk_bytes(a->node) : 0);
 }
 
+struct memory_share {
+    const char *name;
+    uint64_t bytes;
+};
+
+static int share_compare(const void *a, const void *b)
+{
+    return strcmp(((const struct memory_share *)a)->name, ((const struct memory_share *)b)->name);
+}
+
+static void status_memory_plan(cJSON *out, const struct mem_plan *plan)
+{
+#define SHARE_OF(name) {#name, plan->name},
+    struct memory_share shares[] = {MEM_PLAN_SHARES(SHARE_OF)};
+#undef SHARE_OF
+    const size_t count = sizeof(shares) / sizeof(shares[0]);
+
+    qsort(shares, count, sizeof(shares[0]), share_compare);
+    for (size_t i = 0; i < count; i++)
+        api_json_tree_u64(out, shares[i].name, shares[i].bytes);
+}
+
+static void status_memory(cJSON *store, const struct api *a)
+{
+    const struct mem_budget *b = node_memory_budget(a->node);
+
+    if (!b)
+        return;
+    cJSON *memory = api_json_tree_object(store, "memory");
+    api_json_tree_u64(memory, "limit", b->plan.limit);
+    const struct page_cache_stat stat = page_cache_stat(b->cache);
+    cJSON *cache = api_json_tree_object(memory, "page_cache");
+    api_json_tree_u64(cache, "bytes", stat.bytes);
+    api_json_tree_u64(cache, "bytes_max", stat.bytes_max);
+    api_json_tree_u64(cache, "damaged", stat.damaged);
+    api_json_tree_u64(cache, "evictions", stat.evictions);
+    api_json_tree_u64(cache, "hits", stat.hits);
+    api_json_tree_u64(cache, "misses", stat.misses);
+    api_json_tree_u64(memory, "pages", b->pages);
+    status_memory_plan(api_json_tree_object(memory, "plan"), &b->plan);
+    api_json_tree_u64(memory, "work", mem_budget_work(b));
+}
+
 static void status_disk(cJSON *store, const struct api *a, const struct node_status *s)
 {
     struct api_disk d = {.size_bytes = 0};
@@ -339,6 +383,7 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_text(leader, "node_id", s->leader_name);
     api_json_tree_wall(store, "leader_appended_at_time", s->db.entry_wall_ns);
     api_json_tree_duration(store, "leader_lease_timeout", f->lease_timeout_ns);
+    status_memory(store, a);
     api_json_tree_bool(store, "no_freelist_sync", f->no_freelist_sync);
     api_json_tree_text(store, "node_id", s->name);
     status_members(store, s);

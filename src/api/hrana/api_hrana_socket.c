@@ -200,7 +200,7 @@ static bool has_room(const struct api_socket *s, size_t bytes)
     if (!api_socket_channels_await_input(s))
         return false;
     const struct mem_budget *budget = node_memory_budget(a->node);
-    if (budget && (bytes >= budget->limit / 16 || mem_budget_is_short(budget)))
+    if (budget && (bytes >= budget->plan.socket_input || mem_budget_is_short(budget)))
         return false;
     return bytes < a->limits.http_input_bytes / 4 &&
            a->bytes.input < a->limits.http_input_bytes / 2;

@@ -7,8 +7,6 @@
 
 #include <rq/wire/replay.h>
 
-enum { BUDGET_SHARE = 64 };
-
 static struct mem_account *account_of(const struct api_transaction *t)
 {
     return node_memory_account(t->api->node, t->database_id, NODE_MEMORY_INPUT);
@@ -36,7 +34,7 @@ static bool has_room(const struct api_transaction *t, size_t bytes, bool is_opti
     const struct mem_account *account = account_of(t);
     const size_t more = bytes > t->record.counted_bytes ? bytes - t->record.counted_bytes : 0;
 
-    if (is_optional && account && bytes > account->budget->limit / BUDGET_SHARE)
+    if (is_optional && account && bytes > account->budget->plan.record)
         return false;
     return bytes <= a->limits.record_bytes &&
            a->bytes.transactions + more <= a->limits.all_record_bytes;

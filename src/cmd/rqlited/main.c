@@ -102,7 +102,7 @@ static int run(const struct flags *f, const struct env_uv_log *log, const char *
 
     if (runner_init(&runner, f, args, (struct env_uv_config){.log = *log}, &why) != 0)
         return outcome_report(FLAGS_REFUSED, &why);
-    mem_tune(runner.config.memory_bytes);
+    mem_tune(runner.config.memory.limit);
     profiles_create(f);
     int rc = descriptors_reserve(runner.env, &descriptors, &why);
     if (rc == 0)

@@ -111,7 +111,7 @@ int runner_init(struct runner *r, const struct flags *f, const char *const *args
                                        .version = RQ_VERSION,
                                        .working_dir = r->working_dir,
                                        .facts = machine_inspect(r, args),
-                                       .memory_bytes = host_info_memory_max()};
+                                       .memory = mem_plan_of(host_info_memory_max())};
     uv.read_threads = daemon_read_threads(f, r->config.facts.cpu_count);
     uv.io_uring = f->io_uring;
     int rc = env_uv_create(&uv, &r->env, why);
@@ -136,12 +136,11 @@ static void finished(void *ctx, int status)
 }
 
 /* Small blocks of a connection are never refused, and those of OpenSSL and wslay are not counted. So
- * only the number of connections bounds that memory. memory_bytes 0: unknown. */
-static uint32_t http_connections(uint32_t by_descriptors, uint64_t memory_bytes)
+ * only the number of connections bounds that memory. */
+static uint32_t http_connections(uint32_t by_descriptors, const struct mem_plan *memory)
 {
-    const uint64_t by_memory = memory_bytes / LIMIT_HTTP_MEMORY_PER_CONNECTION;
-
-    return by_memory > 0 && by_memory < by_descriptors ? (uint32_t)by_memory : by_descriptors;
+    return memory->http_connections < by_descriptors ? (uint32_t)memory->http_connections
+                                                     : by_descriptors;
 }
 
 int runner_start(struct runner *r, const struct descriptors *descriptors,
@@ -155,9 +154,9 @@ int runner_start(struct runner *r, const struct descriptors *descriptors,
     const int rc = db_self_test(r->env, why);
     if (rc != 0)
         return rc;
-    r->config.budget = mem_budget_create(r->config.memory_bytes);
+    r->config.budget = mem_budget_create(&r->config.memory);
     r->config.observer = observer;
-    r->config.http_max = http_connections(descriptors->http_max, r->config.memory_bytes);
+    r->config.http_max = http_connections(descriptors->http_max, &r->config.memory);
     r->config.peer_max = descriptors->peer_max;
     r->config.database_max = descriptors->database_max;
     return daemon_start(r->env, &r->config, finished, r, &r->daemon, why);

@@ -264,10 +264,10 @@ int platform_file_sync(int fd)
     return (int)PLATFORM_RETRY(fdatasync(fd));
 }
 
-int platform_file_write_back(int fd)
+int platform_file_write_back(int fd, uint64_t offset)
 {
     int rc = (int)PLATFORM_RETRY(
-        sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE));
+        sync_file_range(fd, (off_t)offset, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE));
 
     /* Sandboxes may lack or forbid the call. */
     return rc != 0 && (errno == ENOSYS || errno == EPERM) ? platform_file_sync(fd) : rc;
@@ -521,8 +521,9 @@ int platform_file_sync(int fd)
 #endif
 }
 
-int platform_file_write_back(int fd)
+int platform_file_write_back(int fd, uint64_t offset)
 {
+    (void)offset;
     return (int)PLATFORM_RETRY(fsync(fd));
 }
 

@@ -35,38 +35,10 @@ void log_route_on_installed(struct node *n, uint64_t index, uint64_t term);
 /* Advances an open database to node.routed_index, after its queued entries. */
 void log_route_skip(struct database *d);
 
-/* ---- apply_memory.c -------------------------------------------------------------------------- */
-
-/* The memory for the pages of a backlog. A backlog ends with a batch that has all queued entries.
- * The fields stay 0 unless the database is pooled and in memory. */
-struct apply_growth {
-    uint64_t earlier_bytes; /* that its applied batches have added */
-    /* Of the batch that runs or waits: */
-    uint64_t batch_bytes;  /* the most that it can add */
-    uint64_t pages_before; /* of the database */
-    bool continues;        /* further entries were queued */
-};
-
-/* Returns true if the next batch of d must wait for other databases. */
-bool apply_memory_must_wait(const struct database *d);
-/* Returns true if d waits between two transactions, so that it can continue from a snapshot. */
-bool apply_memory_allows_close(const struct database *d);
-/* Returns true while a database runs a batch for which others would have to wait. */
-bool apply_memory_any_grows(const struct node *n);
-/* Returns the bytes of memory that one WAL should not exceed; UINT64_MAX: no limit. */
-uint64_t apply_memory_wal_max(const struct node *n);
-/* Counts the batch that was just filled. Returns false if it must wait. */
-bool apply_memory_admits_batch(struct database *d);
-/* Schedules the waiting databases if d has stopped growing. Returns the one with the oldest entry,
- * which should start before d continues; or NULL. */
-struct database *apply_memory_on_batch_end(struct database *d);
-
 /* ---- log_apply.c ----------------------------------------------------------------------------- */
 
 struct log_apply {
     struct env_job job;
-    bool busy;             /* a job applies entries */
-    bool paused;           /* by a snapshot that restarts SQLite's WAL */
     uint64_t former_index; /* applied before a repair; reads must not see an older state */
     uint64_t started_ns;
     struct env_timer retry;   /* armed: the next batch waits */
@@ -75,11 +47,9 @@ struct log_apply {
     int64_t wall_ns;          /* end of the last batch; 0: none */
     struct db_state state;    /* after the last batch */
     struct log_reader load;   /* entries that are no longer in the cache */
-    struct apply_growth growth;
 
     /* Passes captured rows to their store, after entries were applied without a job. */
     struct env_job capture_job;
-    bool capture_busy;
     uint64_t captured_index, run_captured_index; /* the store has the rows up to here */
     /* The running batch. */
     uint32_t count;

@@ -7,7 +7,7 @@
 #include "node_int.h"
 
 enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024, OBSTACLE_RETRY_MS = 1000 };
-enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024, LONG_WRITE_MS = 100 };
+enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024 };
 
 /* ---- captured rows of published entries ------------------------------------------------------ */
 
@@ -24,10 +24,11 @@ static void capture_start(struct database *d)
 {
     struct log_apply *a = &d->apply;
 
-    if (!d->capture.cdc || a->capture_busy || a->captured_index >= d->applied_index ||
-        d->phase != NODE_OPEN || !database_access_allows(d, USE_WRITER))
+    if (!d->capture.cdc || database_gate_has(d, USER_CAPTURE) ||
+        a->captured_index >= d->applied_index || d->phase != NODE_OPEN ||
+        !database_access_allows(d, USE_WRITER))
         return;
-    a->capture_busy = true;
+    database_gate_enter(d, USER_CAPTURE);
     database_job_submit(d, ENV_LANE_APPLY, &a->capture_job);
 }
 
@@ -42,8 +43,7 @@ static void capture_done(struct env_job *job)
 {
     struct database *d = LIST_ENTRY(job, struct database, apply.capture_job);
 
-    ASSERT(d->apply.capture_busy);
-    d->apply.capture_busy = false;
+    database_gate_leave(d, USER_CAPTURE);
     captured(d, d->apply.run_captured_index);
     capture_start(d);
     d->events->database_job_ended(d);
@@ -70,10 +70,11 @@ void log_apply_abandon(struct database *d, int rc, const char *why)
         request_write_fail_through(d, a->entries[a->count - 1].index, rc, why);
         batch_drop(a, a->count);
     }
-    a->busy = false;
+    if (database_gate_has(d, USER_APPLY))
+        database_gate_leave(d, USER_APPLY);
 }
 
-/* Reports the first entries of the batch. It stays busy during this: a reply may cause a Raft step,
+/* Reports the first entries of the batch. It stays in the gate meanwhile: a reply may cause a Raft step,
  * which must not start a batch while the arrays of this one are read. */
 static void batch_applied(struct database *d, uint32_t done)
 {
@@ -81,7 +82,7 @@ static void batch_applied(struct database *d, uint32_t done)
     struct writer *writer = &d->write.writer;
 
     ASSERT(done <= a->count && a->entries[0].index > d->applied_index);
-    ASSERT(a->busy && done > 0);
+    ASSERT(database_gate_has(d, USER_APPLY) && done > 0);
     auto_maintenance_on_applied(d);
     a->wall_ns = env_wall_ns(d->env);
     read_freshness_on_applied(d->node, a->entries, done);
@@ -138,7 +139,8 @@ void log_apply_finished(struct database *d)
     const bool lacks_room = (a->rc == ERR_NOMEM || a->rc == ERR_NOSPC) &&
                             applied >= d->applied_index && done < a->count &&
                             !a->entries[done].prepared;
-    a->busy = true; /* not set if the caller has used log_apply_run */
+    if (!database_gate_has(d, USER_APPLY)) /* the caller has used log_apply_run */
+        database_gate_enter(d, USER_APPLY);
     if ((database_slot_is_dropped(d->slot) && a->rc != ERR_IO) ||
         (a->rc == ERR_CORRUPT && d->events->damaged(d, a->why.text))) {
         /* The repair copies a database that contains these entries, or they follow. */
@@ -165,10 +167,7 @@ void log_apply_finished(struct database *d)
     else
         a->obstacle.text[0] = '\0';
     bool left = a->count > 0; /* else the next batch may begin below */
-    a->busy = false;
-    struct database *waiting = apply_memory_on_batch_end(d);
-    if (waiting)
-        log_apply_start_next(waiting);
+    database_gate_leave(d, USER_APPLY);
     captured(d, applied);
     if (done > 0)
         applied_notify(d);
@@ -220,8 +219,8 @@ static struct log_entry *entry_find(struct database *d, const struct queued_entr
 static uint64_t delta_bytes_max(const struct database *d)
 {
     enum { WAL_SHARE = 1024 };
-    const uint64_t wal_bytes =
-        min_u64(d->node->config.limits.wal_bytes, apply_memory_wal_max(d->node));
+    const uint64_t wal_bytes = min_u64(d->node->config.limits.wal_bytes,
+                                       d->on_disk ? UINT64_MAX : d->node->config.db.memory.wal);
     const bool in_series = d->apply.state.complete_index != d->applied_index;
 
     return in_series ? 0 : wal_bytes / WAL_SHARE;
@@ -273,16 +272,6 @@ static void batch_fill(struct database *d)
     }
 }
 
-/* The jobs of the snapshot that has set the pause may wait behind a long write. Responses and reads
- * must not wait with them; the WAL is then restarted later. */
-static bool is_paused(const struct database *d)
-{
-    const struct writer *writer = &d->write.writer;
-
-    return d->apply.paused && (writer->state != WRITER_RUNNING || !writer->executes ||
-                               env_now_ns(d->env) - writer->started_ns < LONG_WRITE_MS * ENV_MS_NS);
-}
-
 /* Returns true if entries wait until a snapshot has shortened the WAL. */
 static bool awaits_snapshot(const struct database *d)
 {
@@ -300,9 +289,9 @@ static bool may_start(const struct database *d)
 
     if (awaits_snapshot(d))
         return false;
-    return d->phase == NODE_OPEN && !database_slot_is_empty(d->slot) && !a->busy && !a->load.busy &&
-           a->count == 0 && !is_paused(d) && !env_timer_armed(&a->retry) &&
-           database_access_allows(d, USE_WRITER) && !apply_memory_must_wait(d);
+    return d->phase == NODE_OPEN && !database_slot_is_empty(d->slot) &&
+           !database_gate_has(d, USER_APPLY | USER_LOG_READ) && a->count == 0 &&
+           !env_timer_armed(&a->retry) && database_access_allows(d, USE_WRITER);
 }
 
 /* Returns false if the first entry of the batch needs a job. */
@@ -311,18 +300,17 @@ static bool batch_publish(struct database *d)
     struct log_apply *a = &d->apply;
     bool busy = false;
 
-    ASSERT(a->busy && a->count > 0);
+    ASSERT(database_gate_has(d, USER_APPLY) && a->count > 0);
     uint32_t done = db_publish(d->db, a->entries, a->count, &a->state, &busy);
     if (done == 0 && !busy)
         return false;
-    a->growth = (struct apply_growth){0}; /* the writer has taken the memory of its entries */
     a->run_ended_ns = env_now_ns(d->env);
     if (busy)
         env_timer_arm(&a->retry, ENV_MS_NS / 4);
     else
         batch_applied(d, done);
     batch_drop(a, a->count);
-    a->busy = false;
+    database_gate_leave(d, USER_APPLY);
     if (done > 0) {
         capture_start(d);
         applied_notify(d);
@@ -347,25 +335,20 @@ static void batch_start(struct database *d)
     struct log_apply *a = &d->apply;
     const struct database_slot *s = d->slot;
 
-    ASSERT(!a->busy && !database_slot_is_empty(d->slot));
+    ASSERT(!database_gate_has(d, USER_APPLY) && !database_slot_is_empty(d->slot));
     batch_fill(d);
     if (a->count == 0) {
+        database_gate_enter(d, USER_LOG_READ);
         log_reader_start_evicted(&a->load, d->node, s->entries[s->first].index,
                                  s->entries[s->end - 1].index, read_bytes_max(d->node));
         return;
     }
-    a->busy = true;
+    database_gate_enter(d, USER_APPLY);
     a->started_ns = env_now_ns(d->env);
     /* A leader's own entries are already in its WAL, and need no job. */
     if (d->node->view.role == RAFT_LEADER && batch_publish(d))
         return;
-    if (apply_memory_admits_batch(d)) {
-        database_job_submit(d, ENV_LANE_APPLY, &a->job);
-    } else {
-        batch_drop(a, a->count);
-        log_reader_free(&a->load);
-        a->busy = false;
-    }
+    database_job_submit(d, ENV_LANE_APPLY, &a->job);
 }
 
 void log_apply_end_of_turn(struct database *d)
@@ -387,6 +370,7 @@ static void apply_loaded(struct log_reader *l)
 {
     struct database *d = LIST_ENTRY(l, struct database, apply.load);
 
+    database_gate_leave(d, USER_LOG_READ);
     if (l->rc == ERR_NOMEM || l->count == 0)
         env_halt(d->env, "committed entries cannot be read back for applying");
     log_apply_start_next(d);
@@ -412,7 +396,7 @@ void log_apply_init(struct database *d)
 
 void log_apply_fini(struct database *d)
 {
-    ASSERT(!d->apply.busy && !d->apply.load.busy);
+    ASSERT(!database_gate_has(d, USER_APPLY | USER_LOG_READ));
     log_reader_free(&d->apply.load);
     mem_free(d->apply.entries);
     mem_free(d->apply.refs);

@@ -217,11 +217,6 @@ void log_route_check(struct node *n)
         for (struct list *l = r->slots.next; l != &r->slots; l = l->next)
             database_slot_release_payloads(LIST_ENTRY(l, struct database_slot, link));
     }
-    /* Databases that wait for memory must not pause the routing, because the one that grows should
-     * get all its entries before it is closed. */
-    EACH_DATABASE (n, d)
-        if (r->paused_ns && apply_memory_must_wait(d))
-            database_slot_release_payloads(d->slot);
     log_route_start_next(n);
 }
 

@@ -21,8 +21,6 @@ static void modules_init(struct database *d)
     writer_init(d);
     writer_holder_init(d);
     snapshot_tasks_init(d);
-    wal_truncate_init(d);
-    snapshot_take_init(d);
     snapshot_policy_init(d);
     auto_maintenance_init(d);
     load_pace_init(d);
@@ -60,7 +58,8 @@ struct database *database_new(struct database_slot *s)
                        (unsigned long long)d->id);
     d->space.pooled_files = &n->databases.temp_files;
     d->space.label = d->label;
-    d->live = n->config.db.on_disk && !path;
+    d->on_disk = n->config.db.on_disk || d->is_pooled;
+    d->live = d->on_disk && !path;
     list_push_back(&n->databases.all, &d->link);
     modules_init(d);
     node_capture_create(d);
@@ -69,8 +68,8 @@ struct database *database_new(struct database_slot *s)
 
 void database_free(struct database *d)
 {
-    ASSERT(!d->db && !d->snapshot.stored.store && !d->jobs.running);
-    ASSERT(d->users == 0);
+    ASSERT(!d->db && !d->snapshot.stored.store);
+    ASSERT(!database_gate_has(d, USERS_IN_FLIGHT | USER_CLIENT));
     writer_fini(d);
     log_apply_fini(d);
     node_capture_note(d);
@@ -78,6 +77,7 @@ void database_free(struct database *d)
         cdc_destroy(d->capture.cdc);
     snapshot_receive_free_buffers(d);
     snapshot_send_fini(d);
+    snapshot_policy_fini(d);
     snapshot_tasks_fini(d);
     list_remove(&d->link);
     list_remove(&d->due_link);
@@ -95,7 +95,7 @@ static bool page_fetch(void *database, enum snapshot_set set, uint32_t number, u
 {
     struct database *d = database;
 
-    return d->node->config.db.on_disk &&
+    return d->on_disk &&
            page_repair_fetch(d, (struct db_page_id){.set = set, .number = number, .crc = crc}, dst);
 }
 
@@ -172,7 +172,7 @@ void database_start(struct database *d)
     d->phase = NODE_OPEN;
     if (d->opening.damage.text[0])
         (void)repair_on_damaged_database(d, d->opening.damage.text);
-    d->snapshot.policy.opened_index = d->node->routed_index;
+    snapshot_policy_start(d);
     catalog_save_note(d);
     disk_reserve_count(d);
     scrub_start(d);
@@ -228,22 +228,14 @@ void database_stop(struct database *d)
 
 bool database_has_jobs(const struct database *d)
 {
-
-    return d->jobs.running || d->apply.busy || d->apply.capture_busy || d->apply.load.busy ||
-           d->write.writer.state == WRITER_RUNNING || d->write.writer.vacuum.survey.asking ||
-           d->read.readers_busy || d->read.backup_count || d->write.maintenance.in_lane ||
-           d->write.maintenance.busy || d->snapshot.stored.running ||
-           (d->capture.cdc && !cdc_idle(d->capture.cdc));
+    return database_gate_has(d, USERS_IN_FLIGHT) || (d->capture.cdc && !cdc_idle(d->capture.cdc));
 }
 
 void database_close_files(struct database *d)
 {
-    ASSERT(!d->snapshot.stored.running);
-    ASSERT(d->read.backup_count == 0);
+    ASSERT(!database_gate_has(d, USER_TASK | USER_BACKUP));
     request_read_close_connections(d);
-    if (d->snapshot.take.pinned)
-        db_snapshot_end(d->snapshot.take.pinned, false);
-    d->snapshot.take.pinned = NULL;
+    snapshot_take_close(d);
     snapshot_tasks_close_database(d);
     if (d->capture.cdc)
         cdc_close(d->capture.cdc);

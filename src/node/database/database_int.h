@@ -55,12 +55,8 @@ struct database_watch {
 
 /* database_memory.c */
 struct database_memory {
-    uint64_t wanted_ns;         /* when a database last lacked room for pages */
-    uint64_t freeing_ns;        /* when room was last being made, or none was needed */
-    uint64_t lacks_until_ns;    /* databases in use have recently kept another from being opened */
-    uint64_t exceeded_until_ns; /* committed data has recently had to exceed the budget */
-    uint64_t shrunk_ns;         /* when caches were last freed */
-    uint64_t refusals;          /* of the budget, at the last log line */
+    uint64_t shrunk_ns; /* when caches were last freed */
+    uint64_t refusals;  /* of the budget, at the last log line */
     struct env_log_limit log;
 };
 
@@ -127,16 +123,7 @@ void database_turns_progress(struct node *n, bool frees);
 /* Returns true if transactions of this process keep d open. They make no requests. */
 bool database_turns_has_local(const struct database *d);
 
-/* Returns true if there is memory to open this database. Otherwise it asks for some.
- * first: no database that was wanted earlier waits for memory. */
-bool database_memory_admits(struct node *n, const struct database_slot *s, bool first);
-/* Calls try_close for databases whose memory is needed; it returns true if that will be free soon. */
-void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *d));
-/* Returns true while committed data keeps growing beyond the budget. */
-bool database_memory_is_exceeded(const struct node *n);
-/* Returns true if closing d frees much memory. The node must have a budget. */
-bool database_memory_is_large(const struct database *d);
-/* Returns true if closing d frees memory that it does not need. The node must have a budget. */
+/* Returns true if memory is short, and d is idle and uses some. */
 bool database_memory_wants_closed(const struct database *d);
 /* Logs refusals of the budget, and frees caches if memory is short. */
 void database_memory_check(struct node *n); /* at intervals */

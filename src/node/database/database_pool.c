@@ -68,7 +68,8 @@ static bool trim_is_due(struct node *n)
 
 void database_pool_close_if_stopped(struct database *d)
 {
-    if (!d->is_pooled || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
+    if (!d->is_pooled || d->phase != NODE_STOPPING || database_gate_has(d, USER_CLIENT) ||
+        database_has_jobs(d))
         return;
     d->opening.trims = trim_is_due(d->node);
     d->phase = NODE_STOPPED;
@@ -90,13 +91,13 @@ static bool is_in_use(const struct database *d)
          d->node->databases.count < d->node->config.limits.open_databases))
         return true;
     if (repair_may_pause(d))
-        return d->users > 0 || s->receiver.active || s->sender_count > 0;
-    if (d->write.maintenance.busy || d->write.maintenance.in_lane || scrub_keeps_open(d))
+        return database_gate_has(d, USER_CLIENT) || s->receiver.active || s->sender_count > 0;
+    if (database_gate_has(d, USER_CLIENT | USER_MAINTENANCE) || scrub_keeps_open(d))
         return true;
-    return d->users > 0 || d->write.holder.transaction || writer->state != WRITER_IDLE ||
-           writer->needs_entry || writer->unpublished_count > 0 ||
-           writer->barrier_index > d->applied_index || d->access != ACCESS_SERVING ||
-           s->repair.active || s->receiver.active || s->sender_count > 0 || node_export_uses(d);
+    return d->write.holder.transaction || writer->state != WRITER_IDLE || writer->needs_entry ||
+           writer->unpublished_count > 0 || writer->barrier_index > d->applied_index ||
+           d->access != ACCESS_SERVING || s->repair.active || s->receiver.active ||
+           s->sender_count > 0 || node_export_uses(d);
 }
 
 /* Closes d unless it is in use, or starts the snapshot that must come first. Returns true if its place
@@ -109,23 +110,8 @@ static bool close_begin(struct database *d)
         return false;
     if (is_in_use(d) || auto_maintenance_before_close(d))
         return false;
-    if (d->slot->unsaved_index || d->snapshot.take.step != SNAPSHOT_IDLE)
-        return catalog_save_snapshot(d);
-    database_stop(d);
-    database_pool_close_if_stopped(d);
-    return true;
-}
-
-/* Like close_begin, but also for a database whose entries wait for memory. They stay in its queue, and
- * make it open again. */
-static bool close_for_memory(struct database *d)
-{
-    if (d->slot->unsaved_index == 0 || d->snapshot.repair.active || !apply_memory_allows_close(d))
-        return close_begin(d);
-    if (is_in_use(d))
-        return false;
-    if (d->slot->unsaved_index <= d->applied_index || d->snapshot.take.step != SNAPSHOT_IDLE)
-        return catalog_save_snapshot(d) || d->snapshot.take.step != SNAPSHOT_IDLE;
+    if (d->slot->unsaved_index || database_gate_has(d, USER_SNAPSHOT))
+        return snapshot_take_demand(d);
     database_stop(d);
     database_pool_close_if_stopped(d);
     return true;
@@ -212,7 +198,7 @@ static void dropped_stop(struct database *d)
     const struct request_table *t = &d->node->request.table;
 
     database_stop(d);
-    for (uint32_t i = 0; i < t->cap && d->users > 0; i++) {
+    for (uint32_t i = 0; i < t->cap && database_gate_has(d, USER_CLIENT); i++) {
         struct request_pending *req = t->slots[i];
         if (!req || req->state == REQUEST_FREE || req->database != d)
             continue;
@@ -298,13 +284,12 @@ static void open_done(struct env_job *job)
     d->events->database_job_ended(d);
 }
 
-/* One cache of each database: together at most a sixteenth of the memory. The few databases of one
+/* Returns the size of each cache of a database that is opened now. The few databases of one
  * application get caches like those of `default`. */
 static uint64_t share_bytes(const struct node *n)
 {
-    enum { UNLIMITED_DATABASES = 4, MEMORY_SHARE = 16, MIN_BYTES = 256 * 1024 };
-    const uint64_t bytes =
-        n->config.db.memory_bytes / MEMORY_SHARE / n->config.limits.open_databases;
+    enum { UNLIMITED_DATABASES = 4, MIN_BYTES = 256 * 1024 };
+    const uint64_t bytes = n->config.db.memory.pooled_caches / n->config.limits.open_databases;
 
     if (n->databases.count <= UNLIMITED_DATABASES)
         return 0; /* no limit */
@@ -333,13 +318,12 @@ static void open_start(struct database *d)
     database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
 }
 
-/* Opens wanted databases, oldest first, as far as there are places and memory. */
+/* Opens wanted databases, oldest first, as far as there are places. */
 static void wanted_open(struct node *n)
 {
     struct database_pool *p = &n->databases;
     struct list *wanted = &n->route.wanted;
     const uint64_t now_ns = env_now_ns(n->env), places = n->config.limits.open_databases;
-    bool all_had_memory = true;
 
     if (p->count < places || list_empty(wanted))
         p->had_place_ns = now_ns;
@@ -358,9 +342,7 @@ static void wanted_open(struct node *n)
         if (s->database || now_ns < s->not_before_ns ||
             (p->count >= for_clients && only_for_clients))
             continue;
-        const bool has_memory = database_memory_admits(n, s, all_had_memory);
-        all_had_memory &= has_memory;
-        struct database *d = has_memory ? database_new(s) : NULL;
+        struct database *d = database_new(s);
         if (!d)
             continue;
         list_remove(l);
@@ -416,7 +398,7 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
         if (d && d->apply.state.complete_index < w->index)
             log_route_skip(d);
         else if (d)
-            (void)catalog_save_snapshot(d);
+            (void)snapshot_take_demand(d);
         return false;
     }
     if (w->frame.kind == WIRE_PAGE_REQ)
@@ -482,7 +464,6 @@ static void progress(struct env_timer *timer)
     node_load_check_catalog(n);
     idle_close(n);
     idle_close_for_memory(n);
-    database_memory_reclaim(n, close_for_memory);
     n->events->job_ended(n);
 }
 

@@ -60,7 +60,7 @@ static bool may_end(const struct database *d)
     const struct database_snapshots *s = &d->snapshot;
 
     return d->is_pooled && d->phase == NODE_OPEN && database_admits_requests(d) &&
-           !d->write.maintenance.busy && !s->receiver.active && s->sender_count == 0 &&
+           !database_gate_has(d, USER_MAINTENANCE) && !s->receiver.active && s->sender_count == 0 &&
            !node_export_uses(d) && !node_load_needs_place(d);
 }
 
@@ -83,19 +83,18 @@ void database_turns_begin(struct database *d)
      * On a follower, arriving entries can keep a database open in the same way, without any user. */
     EACH_DATABASE (d->node, other)
         if (other->phase == NODE_OPEN && other->turn.state == TURN_ENDING && has_lasted(other) &&
-            (other->users > 0 || d->node->view.role != RAFT_LEADER))
+            (database_gate_has(other, USER_CLIENT) || d->node->view.role != RAFT_LEADER))
             state_set(other, TURN_RUNNING);
 }
 
 /* Begins to end the longest turn. Returns false if no turn has lasted long enough. */
-static bool longest_end(struct node *n, bool only_large)
+static bool longest_end(struct node *n)
 {
     struct database *longest = NULL;
 
     EACH_DATABASE (n, d)
         if (d->turn.state == TURN_RUNNING &&
-            (!longest || d->turn.since_ns < longest->turn.since_ns) && may_end(d) &&
-            (!only_large || database_memory_is_large(d)))
+            (!longest || d->turn.since_ns < longest->turn.since_ns) && may_end(d))
             longest = d;
     if (!longest || !has_lasted(longest))
         return false;
@@ -133,9 +132,9 @@ static bool place_reclaim(struct node *n, struct waiters w, uint64_t idle_ns)
     const bool is_overdue = now_ns - w.since_ns >= ACTIVE_FACTOR * idle_ns;
 
     env_log_limited(n->env, &p->log, ENV_LOG_WARN, "store",
-                    "databases wait to be opened, because all %u open ones are in use: %s",
-                    p->count,
-                    now_ns < p->memory.lacks_until_ns ? "add memory" : "raise -db-max-open");
+                    "databases wait to be opened, because all %u open ones are in use: raise "
+                    "-db-max-open",
+                    p->count);
     for (struct list *l = p->by_use.next; l != &p->by_use; l = l->next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         if (d->turn.state != TURN_ENDING)
@@ -167,29 +166,6 @@ static void ending_continue(struct node *n, bool others_wait)
     }
 }
 
-/* Committed data cannot be refused. So a large database that only its readers keep open loses them,
- * before the node runs out of memory. */
-static void readers_evict(struct node *n)
-{
-    const struct list *by_use = &n->databases.by_use;
-
-    EACH_DATABASE (n, d)
-        if (d->turn.state == TURN_OVER)
-            return;
-    for (struct list *l = by_use->next; l != by_use; l = l->next) {
-        struct database *d = LIST_ENTRY(l, struct database, idle_link);
-        if (!may_end(d) || !database_memory_is_large(d) || d->write.writer.state != WRITER_IDLE ||
-            d->access != ACCESS_SERVING)
-            continue;
-        if (!database_slot_is_empty(d->slot) && !apply_memory_allows_close(d))
-            continue;
-        env_warn(n->env, "store",
-                 "%sending its requests, because another database needs its memory", d->label);
-        state_set(d, TURN_OVER);
-        return;
-    }
-}
-
 void database_turns_progress(struct node *n, bool frees)
 {
     struct database_pool *p = &n->databases;
@@ -198,22 +174,17 @@ void database_turns_progress(struct node *n, bool frees)
     const uint64_t idle_ns = min_u64(n->config.transaction.idle_ms, IDLE_MS) * ENV_MS_NS;
     const bool lacks_place =
         w.count > 0 && p->count - p->closing >= n->config.limits.open_databases;
-    const bool lacks_memory = w.count > 0 && now_ns < p->memory.lacks_until_ns;
 
     if (w.count == 0)
         p->none_waited_ns = now_ns;
-    if (!lacks_place && !lacks_memory)
+    if (!lacks_place)
         p->turned_ns = now_ns;
     if (now_ns - p->turned_ns >= TURN_MS * ENV_MS_NS)
-        for (uint32_t i = 0; i < w.count && longest_end(n, !lacks_place); i++)
+        for (uint32_t i = 0; i < w.count && longest_end(n); i++)
             p->turned_ns = now_ns;
-    const bool is_stuck = lacks_memory || (lacks_place && !frees);
+    const bool is_stuck = lacks_place && !frees;
     if (!is_stuck || (now_ns - p->freed_ns >= idle_ns && place_reclaim(n, w, idle_ns)))
         p->freed_ns = now_ns;
-    const bool exceeds_memory = database_memory_is_exceeded(n);
-    if (exceeds_memory)
-        readers_evict(n);
     if (p->turns_end)
-        ending_continue(n, lacks_memory || exceeds_memory ||
-                               (w.count > 0 && p->count >= n->config.limits.open_databases));
+        ending_continue(n, w.count > 0 && p->count >= n->config.limits.open_databases);
 }

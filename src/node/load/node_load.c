@@ -43,7 +43,7 @@ static void load_free(struct node_load *u)
         n->phase == NODE_OPEN && !u->config.creates)
         node_load_drop_chunks(u);
     if (d)
-        d->users--;
+        database_gate_leave(d, USER_CLIENT);
     n->loads.at[u->place] = NULL;
     n->loads.count--;
     if (u->next)
@@ -187,7 +187,7 @@ static void execute_start(struct node_load *u)
                                       .temp_dir = u->database->dir,
                                       .space = &u->database->space,
                                       .settings = settings,
-                                      .memory_bytes = n->config.db.memory_bytes / 2,
+                                      .memory_bytes = n->config.db.memory.write,
                                       .timeout_ns = node_load_statement_ns(u),
                                       .canceled = &u->canceled};
     node_load_job_submit(u, node_load_execute_run);

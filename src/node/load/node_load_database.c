@@ -238,7 +238,7 @@ bool node_load_hold(struct node_load *u)
     if (d && database_admits_requests(d) && d->turn.state == TURN_RUNNING) {
         d->slot->for_load = false;
         u->database = d;
-        d->users++;
+        database_gate_enter(d, USER_CLIENT);
         return true;
     }
     if (record) /* a follower may not have its creation yet */

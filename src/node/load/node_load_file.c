@@ -220,13 +220,15 @@ static void file_read(struct node_load *u, uint64_t offset, size_t len)
 
 static struct db_import_limits limits_of(const struct node_load *u)
 {
+    const struct db_config *c = &u->node->config.db;
     const uint64_t room = u->total + u->space.spare_bytes;
 
-    return (struct db_import_limits){.memory_bytes = u->node->config.db.memory_bytes / 2,
-                                     .timeout_ns = u->long_job.statement_ns,
-                                     .copy_bytes =
-                                         room < u->space.bytes_max ? room : u->space.bytes_max,
-                                     .canceled = &u->canceled};
+    return (struct db_import_limits){
+        .memory_bytes = c->memory.write,
+        .cache_bytes = mem_budget_cache_max(c->budget, c->memory.check_cache),
+        .timeout_ns = u->long_job.statement_ns,
+        .copy_bytes = room < u->space.bytes_max ? room : u->space.bytes_max,
+        .canceled = &u->canceled};
 }
 
 /* Erases the remains of deleted rows, so that a fork does not disclose them. */

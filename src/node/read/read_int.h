@@ -185,12 +185,11 @@ struct database_reads {
     struct list indexed;             /* requests in the state INDEX, by the awaited index */
     struct list blocked;             /* requests that database.access keeps from starting */
     struct read_connection *readers; /* config.reader_count */
-    uint32_t readers_busy;           /* with a running or paused query */
-    /* This database's part of read_module.backups, parts_count and places.long_count. */
-    uint32_t backup_count, parts_count, long_count;
+    /* This database's part of read_module.parts_count and places.long_count. */
+    uint32_t parts_count, long_count;
     struct {
         uint32_t count, vacuumed;
-    } client_backups; /* within backup_count */
+    } client_backups; /* of those in the gate */
     struct read_short short_reads;
     uint64_t observed_index; /* the observer needs no report of the changes up to here */
 };

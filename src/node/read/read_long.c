@@ -182,7 +182,7 @@ static uint32_t further_places(const struct node *n, uint32_t wanted)
 /* Returns the number of further places that reads at the disk can give. */
 static uint32_t disk_places_max(const struct node *n)
 {
-    return n->config.db.on_disk ? further_places(n, LIMIT_READS_AT_DISK) : 0;
+    return n->config.db.on_disk || node_is_shared(n) ? further_places(n, LIMIT_READS_AT_DISK) : 0;
 }
 
 /* Returns how many short reads wait for the disk now; their disk_waits is odd. */

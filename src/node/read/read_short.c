@@ -148,7 +148,7 @@ static void prefetch_done(struct env_job *job)
     req->in_lane = false;
     job_give_back(d->node);
     d->read.short_reads.prefetch_jobs--;
-    d->read.readers_busy--;
+    database_gate_leave(d, USER_READER);
     if (req->client == CLIENT_GONE || d->phase != NODE_OPEN)
         attempt_finish(req);
     else
@@ -174,7 +174,7 @@ static void prefetches_start(struct database *d)
         struct request_pending *req =
             LIST_ENTRY(list_pop_front(&s->uncached), struct request_pending, link);
         s->prefetch_jobs++;
-        d->read.readers_busy++;
+        database_gate_enter(d, USER_READER);
         req->in_lane = true;
         req->job.run = prefetch_run;
         req->job.done = prefetch_done;
@@ -211,13 +211,12 @@ static void batch_done(struct env_job *job)
     struct database *d = LIST_ENTRY(job, struct database, read.short_reads.job);
     struct read_short *s = &d->read.short_reads;
 
-    ASSERT(d->read.readers_busy > 0);
     job_give_back(d->node);
     for (struct request_pending *req; (req = take(&s->batch));) {
         req->in_lane = false;
         attempt_finish(req);
     }
-    d->read.readers_busy--;
+    database_gate_leave(d, USER_READER);
     if (!list_empty(&s->queue))
         database_schedule(d);
     d->events->database_job_ended(d);
@@ -236,7 +235,7 @@ static void batch_submit(struct database *d)
         req->in_lane = true;
         list_push_back(&s->batch, &req->link);
     }
-    d->read.readers_busy++;
+    database_gate_enter(d, USER_READER);
     env_job_submit(d->env, ENV_LANE_READ, &s->job);
 }
 

@@ -51,7 +51,7 @@ static void backup_free(struct request_pending *req)
     struct node_backup *b = req->backup;
 
     ASSERT(!b->db);
-    req->database->read.backup_count--;
+    database_gate_leave(req->database, USER_BACKUP);
     req->node->read.backups[b->reader]--;
     if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
         req->database->read.client_backups.count--;
@@ -77,7 +77,7 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
         return ERR_NOMEM;
     req->backup = b;
     b->format = format_of(want->format);
-    d->read.backup_count++;
+    database_gate_enter(d, USER_BACKUP);
     b->reader = want->reader;
     b->timeout_ns = request_quota_timeout_ns(req, d->node->config.write_timeout_ns);
     d->node->read.backups[b->reader]++;

@@ -24,7 +24,7 @@ static struct read_connection *reader_take(struct database *d)
     for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
         if (!d->read.readers[i].busy) {
             d->read.readers[i].busy = true;
-            d->read.readers_busy++;
+            database_gate_enter(d, USER_READER);
             return &d->read.readers[i];
         }
     }
@@ -36,13 +36,13 @@ static void reader_give_back(struct request_pending *req)
     struct database *d = req->database;
 
     ASSERT(req->reader && req->reader->busy && !req->in_lane);
-    ASSERT(d->read.readers_busy > 0 && d->node->read.parts_count >= req->read.keeps_connection);
+    ASSERT(d->node->read.parts_count >= req->read.keeps_connection);
     req->reader->busy = false;
     req->reader->open = req->reader->reader != NULL;
     req->reader->counts = req->reader->run_counts;
     req->reader = NULL;
     req->release = NULL;
-    d->read.readers_busy--;
+    database_gate_leave(d, USER_READER);
     if (req->read.keeps_connection) {
         d->read.parts_count--;
         d->node->read.parts_count--;
@@ -598,7 +598,7 @@ bool request_read_end_snapshots(struct database *d)
 
 void request_read_close_connections(struct database *d)
 {
-    ASSERT(d->read.readers_busy == 0);
+    ASSERT(!database_gate_has(d, USER_READER));
     db_short_close(d->read.short_reads.conn);
     d->read.short_reads.conn = NULL;
     for (uint32_t i = 0; i < d->node->config.reader_count; i++) {

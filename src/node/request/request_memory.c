@@ -55,6 +55,6 @@ const char *node_memory_refusal(const struct node *n, struct slice database, str
         "not enough memory: the database \"%.*s\" would exceed its share of the node's budget "
         "of %llu MB; try again later, or with less data at a time",
         (int)name.len, (const char *)name.data,
-        (unsigned long long)n->config.db.budget->total >> 20);
+        (unsigned long long)n->config.db.memory.budget >> 20);
     return out->text;
 }

@@ -433,8 +433,8 @@ void request_pending_unbind(struct request_pending *req)
 {
     if (!req->database || !req->database->is_pooled)
         return;
-    ASSERT(req->database->users > 0 && !req->reader && !req->backup);
-    req->database->users--;
+    ASSERT(!req->reader && !req->backup);
+    database_gate_leave(req->database, USER_CLIENT);
     req->database = NULL;
 }
 

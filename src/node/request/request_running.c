@@ -185,7 +185,7 @@ bool request_running_end_turn(struct database *d, bool only_unread)
     const struct request_table *t = &d->node->request.table;
     bool found = false;
 
-    for (uint32_t i = 0; i < t->cap && d->users > 0; i++) {
+    for (uint32_t i = 0; i < t->cap && database_gate_has(d, USER_CLIENT); i++) {
         struct request_pending *req = t->slots[i];
         if (!awaits_reply(req) || req->database != d || state_refusal(req) ||
             request_command(req) > WIRE_CMD_QUERY ||

@@ -8,7 +8,6 @@ enum {
     DECAY = 4096,    /* weights are halved after about 3,000 removals */
     DONORS_MAX = 64, /* tables that are examined in order to take room */
     CALL_COST_NS = 1000,
-    MEMORY_SHARE = 128,
 };
 
 struct statement_table {
@@ -219,12 +218,10 @@ uint64_t node_statements_visit(const struct node *n, const struct catalog_record
     return omitted;
 }
 
-void statement_tables_init(struct statement_tables *all, uint64_t memory_bytes)
+void statement_tables_init(struct statement_tables *all, uint64_t bytes_max)
 {
-    *all = (struct statement_tables){.bytes_max = STATEMENT_TABLES_BYTES};
+    *all = (struct statement_tables){.bytes_max = bytes_max};
     list_init(&all->all);
-    if (memory_bytes > 0)
-        all->bytes_max = min_u64(all->bytes_max, memory_bytes / MEMORY_SHARE);
 }
 
 void statement_tables_fini(struct statement_tables *all)

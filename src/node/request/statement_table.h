@@ -7,7 +7,7 @@
 #include <rq/node/statements.h>
 #include <rq/util/list.h>
 
-enum { STATEMENT_TABLE_BYTES = 512 * 1024, STATEMENT_TABLES_BYTES = 16 * 1024 * 1024 };
+enum { STATEMENT_TABLE_BYTES = 512 * 1024 };
 
 struct statement_tables {
     struct list all;
@@ -16,8 +16,8 @@ struct statement_tables {
     struct statement_entry **chains; /* one hash table for all databases; NULL: not needed yet */
 };
 
-/* memory_bytes: the limit of the process; 0: unknown. */
-void statement_tables_init(struct statement_tables *all, uint64_t memory_bytes);
+/* bytes_max: of all tables together. */
+void statement_tables_init(struct statement_tables *all, uint64_t bytes_max);
 void statement_tables_fini(struct statement_tables *all); /* before the records are freed */
 void statement_tables_usage(const struct statement_tables *all, limit_usage_fn *visit, void *ctx);
 

@@ -251,6 +251,7 @@ static void jobs_done(struct env_job *job)
     struct database *d = LIST_ENTRY(job, struct database, jobs.job);
     struct env_job *ended = d->jobs.running;
 
+    database_gate_leave(d, USER_QUEUED_JOB);
     jobs_start_next(d);
     ended->done(ended); /* may free d */
 }
@@ -264,6 +265,7 @@ void database_job_submit(struct database *d, enum env_lane lane, struct env_job 
         return;
     }
     ASSERT(job != jobs->running);
+    database_gate_enter(d, USER_QUEUED_JOB);
     job->next = NULL;
     if (jobs->head)
         jobs->tail->next = job;

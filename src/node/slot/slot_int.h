@@ -139,6 +139,44 @@ enum database_use {
 bool database_access_allows(const struct database *d, enum database_use use);
 const char *database_access_name(const struct database *d); /* for /status */
 
+/* ---- database_gate.c ------------------------------------------------------------------------- */
+
+enum database_user {
+    USER_CLIENT = 1 << 0,   /* a request or a load that names the database, even while it waits */
+    USER_APPLY = 1 << 1,    /* a batch of committed entries */
+    USER_LOG_READ = 1 << 2, /* a job that reads such entries back from the log */
+    USER_CAPTURE = 1 << 3,  /* a job that passes captured rows to their store */
+    USER_WRITER = 1 << 4,   /* a job that executes writes, or makes their entries */
+    USER_READER = 1 << 5,   /* a running or paused query, or a job that reads a page */
+    USER_BACKUP = 1 << 6,   /* from its first step to its end */
+    USER_SNAPSHOT = 1 << 7, /* one that is being taken, also between its jobs */
+    USER_TASK = 1 << 8,     /* a job that uses the stored snapshot */
+    USER_MAINTENANCE = 1 << 9, /* an automatic VACUUM or ANALYZE, or its check of the disk */
+    USER_SURVEY = 1 << 10,     /* a question to another member, before a VACUUM */
+    USER_QUEUED_JOB = 1 << 11, /* any job in struct database_jobs */
+};
+enum {
+    DATABASE_USER_KINDS = 12,
+    USERS_ALL = (1 << DATABASE_USER_KINDS) - 1,
+    /* Jobs of these can run beside one in lane APPLY. */
+    USERS_READING = USER_READER | USER_BACKUP | USER_SNAPSHOT,
+    /* While one of these is present, the content of the database cannot be replaced. */
+    USERS_OF_CONTENT = USERS_READING | USER_APPLY | USER_LOG_READ | USER_CAPTURE | USER_WRITER,
+    /* A job or a reply will call back for these, so the database cannot be closed. */
+    USERS_IN_FLIGHT = USERS_ALL & ~(USER_CLIENT | USER_SNAPSHOT),
+};
+
+struct database_gate { /* private to database_gate.c */
+    unsigned present;
+    uint32_t counts[DATABASE_USER_KINDS];
+};
+
+void database_gate_enter(struct database *d, enum database_user user);
+void database_gate_leave(struct database *d, enum database_user user); /* it has entered */
+/* Returns true if any of these kinds of users is present. */
+bool database_gate_has(const struct database *d, unsigned users);
+uint32_t database_gate_count(const struct database *d, enum database_user user);
+
 /* ---- cpu_share.c ----------------------------------------------------------------------------- */
 
 /* A job that executes statements, for cpu_share.c. */

@@ -230,7 +230,7 @@ static void database_give_up(struct database *d, uint64_t index)
 {
     struct database_slot *s = d->slot;
 
-    if (d->snapshot.receiver.active || d->apply.busy || d->apply.load.busy ||
+    if (d->snapshot.receiver.active || database_gate_has(d, USER_APPLY | USER_LOG_READ) ||
         d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE ||
         repair_must_stop_node(d))
         return;
@@ -281,7 +281,7 @@ static void database_fetch(struct database *d, uint64_t index)
     const bool is_applying = is_usable && !database_slot_is_empty(d->slot) &&
                              !a->obstacle.text[0] && d->access != ACCESS_STALLED;
     if (is_usable && a->state.complete_index >= index) {
-        (void)catalog_save_snapshot(d);
+        (void)snapshot_take_demand(d);
     } else if (needs_newer || delays_others) {
         database_give_up(d, index);
     } else if (!is_applying && now_ns - receiver->began_ns >= again_ms * ENV_MS_NS) {

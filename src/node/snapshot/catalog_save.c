@@ -7,7 +7,7 @@
  * removed after a catalog without it is durable. */
 #include "node_int.h"
 
-enum { RETRY_MS = 1000, PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
+enum { PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
 enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
 
 /* NODE_CONFS_MAX later configurations may have displaced the one at that index. The position then has no
@@ -58,10 +58,10 @@ const char *catalog_save_obstacle(const struct database_slot *s)
         return d->snapshot.replace.stall.text;
     if (d->apply.obstacle.text[0])
         return d->apply.obstacle.text;
-    if (d->snapshot.take.final && d->apply.state.complete_index != d->applied_index &&
+    if (snapshot_take_hurries(d) && d->apply.state.complete_index != d->applied_index &&
         d->apply.state.complete_index <= d->snapshot.stored.index)
         return "the node stops within a large write";
-    return d->snapshot.take.obstacle.text[0] ? d->snapshot.take.obstacle.text : NULL;
+    return snapshot_take_obstacle(d)[0] ? snapshot_take_obstacle(d) : NULL;
 }
 
 /* Returns the highest index that the stored snapshots allow as the saved index. */
@@ -285,21 +285,6 @@ static void store_start(struct node *n, uint64_t saved_index)
 
 /* ---- when ------------------------------------------------------------------------------------ */
 
-bool catalog_save_snapshot(struct database *d)
-{
-    struct snapshot_take *take = &d->snapshot.take;
-    const uint64_t now_ns = env_now_ns(d->env);
-
-    if (take->step == SNAPSHOT_IDLE &&
-        (take->result != SNAPSHOT_FAILED || now_ns >= d->snapshot.policy.demand_ns)) {
-        snapshot_take_request(d);
-        if (take->step != SNAPSHOT_IDLE)
-            d->snapshot.policy.demand_ns = now_ns + RETRY_MS * ENV_MS_NS;
-    }
-    /* A snapshot behind a long write must not keep others from theirs. */
-    return take->step != SNAPSHOT_IDLE && now_ns < d->snapshot.policy.demand_ns;
-}
-
 /* Starts the snapshots that the demanded index needs. */
 static void snapshots_start(struct node *n)
 {
@@ -312,7 +297,7 @@ static void snapshots_start(struct node *n)
         if (!s->record || s->unsaved_index == 0 || s->unsaved_index > save->demanded_index)
             continue;
         if (s->database && running < NODE_PARALLEL_DATABASES)
-            running += catalog_save_snapshot(s->database);
+            running += snapshot_take_demand(s->database);
         demanded++;
         blocked += catalog_save_obstacle(s) != NULL;
     }

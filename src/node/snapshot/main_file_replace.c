@@ -105,8 +105,7 @@ static void replace_run(struct snapshot_task *t)
 {
     struct database *d = t->database;
 
-    ASSERT(d->read.readers_busy == 0);
-    ASSERT(d->read.backup_count == 0);
+    ASSERT(!database_gate_has(d, USER_READER | USER_BACKUP));
     t->rc = spare_create(d);
     if (t->rc)
         return;
@@ -137,13 +136,13 @@ static void readers_close(struct snapshot_task *t)
  * between them. */
 static bool snapshot_is_current(const struct database *d)
 {
-    return d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.stored.index == d->applied_index;
+    return !database_gate_has(d, USER_SNAPSHOT) && d->snapshot.stored.index == d->applied_index;
 }
 
 static void stall(struct database *d)
 {
     struct main_file_replace *r = &d->snapshot.replace;
-    const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : d->snapshot.take.obstacle.text;
+    const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : snapshot_take_obstacle(d);
     struct err_text why;
 
     ASSERT(r->step != REPLACE_STALLED);
@@ -183,8 +182,8 @@ void main_file_replace_progress(struct database *d)
 {
     struct main_file_replace *r = &d->snapshot.replace;
 
-    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || d->apply.busy || r->task.queued ||
-        given_back(d, "the database of this node is being replaced"))
+    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || database_gate_has(d, USER_APPLY) ||
+        r->task.queued || given_back(d, "the database of this node is being replaced"))
         return;
     if (r->step == REPLACE_STALLED) {
         if (!snapshot_is_current(d) || r->lacks_space)
@@ -199,8 +198,7 @@ void main_file_replace_progress(struct database *d)
         stall(d);
         return;
     }
-    if (d->read.readers_busy > 0 || d->read.backup_count > 0 ||
-        d->snapshot.take.step != SNAPSHOT_IDLE)
+    if (database_gate_has(d, USERS_READING))
         return;
     env_timer_disarm(&r->timer);
     if (!snapshot_is_current(d)) {
@@ -235,7 +233,7 @@ void main_file_replace_begin(struct database *d)
     struct main_file_replace *r = &d->snapshot.replace;
 
     ASSERT(r->step == REPLACE_IDLE);
-    ASSERT(!d->apply.busy);
+    ASSERT(!database_gate_has(d, USER_APPLY));
     ASSERT(d->apply.count > 0);
     r->lacks_space = false;
     step_set(d, REPLACE_WAIT_READERS);

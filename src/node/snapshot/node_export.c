@@ -301,7 +301,7 @@ static int snapshot_prepare(struct database *d, uint64_t index)
     if (d->snapshot.stored.index >= index)
         return 0;
     /* A snapshot that would have been recent enough has ended without being stored. */
-    const bool failed = d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.take.index >= index;
+    const bool failed = snapshot_take_has_failed(d, index);
     snapshot_take_request(d);
     return failed ? ERR_NOT_READY : ERR_BUSY;
 }

@@ -191,7 +191,7 @@ static void lookup_done(struct env_job *job)
                          slice_of(l->page, l->found ? sizeof(l->page) : 0));
     mem_free(l);
     d->snapshot.pages.lookups--;
-    d->read.readers_busy--;
+    database_gate_leave(d, USER_READER);
     d->events->database_job_ended(d);
 }
 
@@ -230,6 +230,6 @@ void page_repair_on_request(struct node *n, struct database *d, const struct pee
                          .stream = f->stream,
                          .wanted = page_of(get_u64(f->body.data))};
     d->snapshot.pages.lookups++;
-    d->read.readers_busy++; /* the database stays open */
+    database_gate_enter(d, USER_READER); /* the database stays open */
     env_job_submit(d->env, ENV_LANE_READ, &l->job);
 }

@@ -196,7 +196,7 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
     struct repair *r = &d->snapshot.repair;
 
     ASSERT(d->phase == NODE_OPEN);
-    ASSERT(exclusive || !d->node->config.db.on_disk);
+    ASSERT(exclusive || !d->on_disk);
     const bool becomes_exclusive = exclusive && !r->exclusive;
     if (r->active && !becomes_exclusive)
         return;
@@ -236,13 +236,13 @@ void repair_on_damage(struct database *d, const char *text)
 {
     if (d->snapshot.repair.active || d->phase != NODE_OPEN)
         return;
-    if (d->node->config.db.on_disk && !repair_possible(d->node)) {
+    if (d->on_disk && !repair_possible(d->node)) {
         if (!d->snapshot.repair.text.text[0]) /* log it once */
             env_error(d->env, "repair", "%s; there is no other node to fetch it from", text);
         (void)err_set(&d->snapshot.repair.text, ERR_CORRUPT, "%s", text);
         return;
     }
-    repair_begin(d, d->node->config.db.on_disk, text);
+    repair_begin(d, d->on_disk, text);
 }
 
 bool repair_must_stop_node(const struct database *d)

@@ -35,7 +35,7 @@ static void installed(struct database *d)
     struct snapshot_install *install = &d->snapshot.install;
 
     ASSERT(install->step == INSTALL_SWITCH);
-    ASSERT(!d->apply.busy);
+    ASSERT(!database_gate_has(d, USER_APPLY));
     ASSERT(!install->receive);
     uint64_t before = d->applied_index;
     if (d->snapshot.repair.exclusive && before > d->apply.former_index)
@@ -162,8 +162,7 @@ static void switch_run(struct snapshot_task *t)
     const bool is_empty = !d->snapshot.install.receive;
 
     ASSERT(!is_empty || snapshot_store_now(d->snapshot.stored.store)->index == 0);
-    ASSERT(d->read.readers_busy == 0);
-    ASSERT(d->read.backup_count == 0);
+    ASSERT(!database_gate_has(d, USER_READER | USER_BACKUP));
     PROBE(INSTALL_BEGUN, true);
     if (is_empty)
         snapshot_tasks_close_database(d);
@@ -222,11 +221,11 @@ void snapshot_install_progress(struct database *d)
     bool leads =
         d->node->view.role == RAFT_LEADER &&
         !repair_is_quiet_after(&d->snapshot.repair, d->node->view.hard.term, install->index);
+    /* A stalled snapshot is not awaited: the received one is dropped instead. */
+    const unsigned awaited = stalled ? USERS_OF_CONTENT & ~USER_SNAPSHOT : USERS_OF_CONTENT;
 
     if (install->step != INSTALL_WAIT || d->phase != NODE_OPEN ||
-        d->snapshot.replace.step != REPLACE_IDLE || d->apply.busy || d->apply.load.busy ||
-        d->apply.capture_busy || d->write.writer.state == WRITER_RUNNING || d->read.readers_busy ||
-        d->read.backup_count || (d->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
+        d->snapshot.replace.step != REPLACE_IDLE || database_gate_has(d, awaited))
         return;
     ASSERT(install->receive || install->index == 0);
     step_set(d, INSTALL_SWITCH);

@@ -30,7 +30,8 @@ struct snapshot_task {
     struct list link;
     struct database *database;
     enum env_lane lane;
-    bool queued; /* until done() is called */
+    bool queued;          /* until done() is called */
+    bool may_pause_write; /* in lane APPLY it need not wait for the end of a long write */
     void (*run)(struct snapshot_task *t);
     void (*done)(struct snapshot_task *t);
     int rc; /* ERR_IO stops the node before done() */
@@ -99,61 +100,19 @@ void access_state_update(struct database *d);
 
 /* ---- snapshot_take.c, snapshot_jobs.c, log_compact.c ----------------------------------------- */
 
-enum snapshot_step {
-    SNAPSHOT_IDLE,
-    SNAPSHOT_CAPTURE,      /* start a read transaction at the applied index */
-    SNAPSHOT_WRITE,        /* write changed pages to the journal, then seal it */
-    SNAPSHOT_WAIT_READERS, /* live: until no reader needs the old content of the main file */
-    SNAPSHOT_COPY,         /* copy pages from the journal to the page files */
-    SNAPSHOT_CHECKPOINT,   /* live: SQLite records that the pages are in the main file */
-    SNAPSHOT_RELEASE,      /* end the read transaction */
-    SNAPSHOT_FINISH,       /* write the record */
-};
-
-enum snapshot_journal { JOURNAL_NONE, JOURNAL_OPEN, JOURNAL_SEALED, JOURNAL_COPIED };
-enum snapshot_result { SNAPSHOT_FAILED, SNAPSHOT_NOTHING_NEW, SNAPSHOT_DONE };
-
-/* A call of snapshot_take_manual. It waits for a snapshot that starts after the call. */
-struct snapshot_manual {
-    node_done_fn *done; /* NULL: none */
-    void *ctx;
-    bool started;
-};
-
-struct snapshot_take {
-    enum snapshot_step step;
-    enum snapshot_result result; /* FAILED until another one is known */
-    struct snapshot_task task;
-    struct io_throttle throttle;
-    struct snapshot_manual manual;
-    bool rewrite_all;         /* write all pages, because the stored snapshot is damaged */
-    bool final;               /* the node stops after it */
-    bool restart_wal;         /* this snapshot tries to restart SQLite's WAL */
-    uint32_t repeats;         /* snapshots directly before this one */
-    uint64_t index, term;     /* of the last CAPTURE; the index also if it has failed */
-    uint64_t failed_ns;       /* when a snapshot last failed; 0: none since the last success */
-    uint64_t new_bytes;       /* part of SQLite's WAL that the stored snapshot does not contain */
-    struct env_timer retry;   /* repeats a step that has no disk space, or that readers block */
-    uint64_t blocked_ns;      /* blocked since; 0: not blocked */
-    struct err_text obstacle; /* why it cannot continue, or why it failed; else empty */
-
-    /* Written by the jobs. */
-    struct db_snapshot *pinned; /* from CAPTURE to RELEASE; else NULL */
-    enum snapshot_journal journal;
-    uint64_t chunk_bytes; /* written by the current or last job of WRITE or COPY */
-    struct db_state released_state;
-};
-
-void snapshot_take_init(struct database *d);
+void snapshot_take_close(
+    struct database *d); /* APPLY: abandons the one that a stop has interrupted */
 /* Returns true if none is in progress and the state of the database allows one. */
 bool snapshot_take_possible(const struct database *d);
-/* The step must be IDLE. */
+/* None may be in progress. It is USER_SNAPSHOT until it ends. */
 void snapshot_take_begin(struct database *d);
 /* These three start a snapshot only if that is possible: for a waiting snapshot_take_manual; if
  * there are new entries; with all pages, followed by the event `repaired`. */
 void snapshot_take_resume(struct database *d);
 void snapshot_take_request(struct database *d);
 void snapshot_take_rewrite_all(struct database *d);
+/* Starts a snapshot, unless one has just failed. Returns true if one is likely to end soon. */
+bool snapshot_take_demand(struct database *d);
 /* Takes a snapshot of d, with the results of node_snapshot. done() waits neither for the stored
  * catalog nor for the compaction of the log. */
 int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx);
@@ -161,12 +120,16 @@ int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx);
  * continues. */
 void snapshot_take_cancel(struct database *d);
 /* Returns true if the snapshot in progress waits for something that this node does not control:
- * disk space, or the end of a read in another process. `obstacle` then names it. */
+ * disk space, or the end of a read in another process. */
 bool snapshot_take_stalled(const struct database *d);
+/* Returns why the snapshot in progress cannot continue, or why the last one has failed; else "". */
+const char *snapshot_take_obstacle(const struct database *d);
+/* Returns true if a snapshot with at least this index has ended without being stored. */
+bool snapshot_take_has_failed(const struct database *d, uint64_t index);
+/* The node is about to stop: snapshots make no more pauses. */
+void snapshot_take_hurry(struct database *d);
+bool snapshot_take_hurries(const struct database *d);
 const char *snapshot_take_step_name(const struct database *d); /* for /status */
-
-/* Executes the current step, in its lane. */
-void snapshot_jobs_run(struct snapshot_task *t);
 
 /* Keeps fewer entries than usual if the disk is near its reserve. */
 void log_compact_for_space(struct node *n);
@@ -178,19 +141,14 @@ void log_compact(struct node *n, uint64_t index);
 
 /* ---- snapshot_policy.c ----------------------------------------------------------------------- */
 
-struct snapshot_policy {
-    struct env_timer timer; /* the next check */
-    uint64_t started_bytes,
-        started_load_bytes; /* not in the stored snapshot when the last one started */
-    uint64_t opened_index;  /* routed when the database was opened */
-    raft_id last_receiver;  /* of the stored snapshot; 0: none */
-    raft_id late_receiver;  /* snapshots are postponed until it has caught up; 0: none */
-    uint64_t log_bytes_max; /* ends the postponement; 0: no snapshot is postponed */
-    uint64_t demand_ns;     /* see catalog_save_snapshot */
-    uint64_t running_ns;    /* a snapshot was last seen running near the disk's reserve */
-};
-
+/* These two create and free struct snapshot_taking. */
 void snapshot_policy_init(struct database *d);
+void snapshot_policy_fini(struct database *d);
+void snapshot_policy_start(struct database *d); /* it has been opened */
+/* A transfer to this member begins. If it is not the first, snapshots wait until it has caught up. */
+void snapshot_policy_on_transfer(struct database *d, raft_id to);
+/* Writes have outrun the transfer to this member, so snapshots wait in the same way. */
+void snapshot_policy_on_outrun(struct database *d, raft_id to);
 /* Entries may have been applied: starts a snapshot that is due, or schedules that check. */
 void snapshot_policy_check(struct database *d);
 /* At intervals: an unsaved change of an idle database keeps all later entries of the others. */
@@ -225,23 +183,11 @@ void catch_up_tick(struct node *n);
 
 /* ---- wal_pace.c ------------------------------------------------------------------------------ */
 
-struct wal_pace {
-    uint64_t start_bytes;   /* of the WAL when it had exceeded its limit; 0: it is within it */
-    uint64_t allowed_bytes; /* to which it may grow now */
-    /* For node_usage: its last size, and the most that it has grown at once. */
-    uint64_t last_bytes, growth_bytes;
-};
-
-/* Returns the size of the WAL, in bytes, above which writes are slowed down. */
-uint64_t wal_pace_limit(const struct database *d);
 /* The size of the WAL or the step of the snapshot may have changed. Sets write.wal_is_full. */
 void wal_pace_update(struct database *d);
-/* A snapshot has written so many bytes, to the journal or to the files. */
-void wal_pace_on_progress(struct database *d, uint64_t bytes);
-/* Returns true if the WAL may only grow after further progress of a snapshot. */
-bool wal_pace_is_exceeded(const struct database *d);
 /* Returns true if this follower must apply some of its entries before it accepts more. */
 bool wal_pace_refuses_entries(const struct database *d);
+void wal_pace_usage(const struct database *d, limit_usage_fn *visit, void *ctx); /* node_usage */
 
 /* ---- lease_expiry.c -------------------------------------------------------------------------- */
 
@@ -255,15 +201,6 @@ void lease_expiry_check(struct database *d); /* at intervals */
 
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
 
-struct wal_truncate {
-    struct snapshot_task task;
-    struct io_throttle throttle;
-    bool active;
-    bool more; /* result of the job */
-};
-
-void wal_truncate_init(struct database *d);
-void wal_truncate_check(struct database *d); /* entries may have been applied */
 void wal_truncate_stop(struct database *d);
 
 /* ---- snapshot_send.c, snapshot_receive.c ----------------------------------------------------- */
@@ -566,8 +503,6 @@ void catalog_save_note(struct database *d); /* updates its record and slot.unsav
  * impossible for now. */
 void catalog_save_demand(struct node *n, uint64_t index);
 bool catalog_save_is_pending(const struct node *n);
-/* Starts a snapshot, unless one has just failed. Returns true if one is likely to end soon. */
-bool catalog_save_snapshot(struct database *d);
 /* Starts the snapshots that are demanded, answers node_snapshot, and stores the catalog if that is
  * due. */
 void catalog_save_progress(struct node *n);
@@ -614,10 +549,7 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
 struct database_snapshots {
     struct snapshot_source *export; /* NULL: it is not being read */
     struct snapshot_tasks stored;
-    struct snapshot_take take;
-    struct snapshot_policy policy;
-    struct wal_pace wal_pace;
-    struct wal_truncate wal_truncate;
+    struct snapshot_taking *taking; /* private: snapshot_taking_int.h */
     struct lease_expiry lease_expiry;
     struct list senders; /* transfers to other nodes */
     uint32_t sender_count;

@@ -1,15 +1,13 @@
 /* snapshot_jobs.c — the work of each step of a snapshot. It runs in a lane, as a task of the stored
  * snapshot. snapshot_take.c decides on the LOOP thread which step follows. */
-#include "node_int.h"
+#include "snapshot_taking_int.h"
 
-/* Syncs a chunk that was written, unless applying waits for this snapshot. */
+/* Syncs a chunk that was written. */
 static int chunk_flush(struct snapshot_take *take, uint64_t started_ns)
 {
     struct database *d = take->task.database;
 
     ASSERT(take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY);
-    if (d->apply.paused)
-        return 0;
     int rc = snapshot_update_flush(d->snapshot.stored.store);
     io_throttle_measured(&take->throttle, env_now_ns(d->env) - started_ns);
     return rc;
@@ -103,7 +101,7 @@ static int copy_chunk(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
     uint64_t started_ns = env_now_ns(d->env);
-    uint64_t bytes = d->apply.paused ? UINT64_MAX : take->throttle.chunk_bytes;
+    const uint64_t bytes = take->throttle.chunk_bytes;
     bool complete = false;
 
     ASSERT(take->journal == JOURNAL_SEALED);
@@ -119,15 +117,11 @@ static int copy_chunk(struct snapshot_take *take)
 static int release(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
-    bool sealed = take->journal >= JOURNAL_SEALED;
-    int rc = 0;
 
     ASSERT(take->pinned);
-    db_snapshot_end(take->pinned, sealed);
+    db_snapshot_end(take->pinned, take->journal >= JOURNAL_SEALED);
     take->pinned = NULL;
-    /* Applying was paused for this restart, which needs all pages of the WAL in the main file. */
-    if (d->apply.paused && (sealed || take->result == SNAPSHOT_NOTHING_NEW))
-        rc = db_wal_restart(d->db);
+    const int rc = db_checkpoint_after_snapshot(d->db);
     db_state(d->db, &take->released_state);
     return rc;
 }
@@ -136,10 +130,11 @@ static int finish(struct database *d)
 {
     bool complete = false;
 
-    ASSERT(d->snapshot.take.journal == JOURNAL_COPIED);
+    ASSERT(d->snapshot.taking->take.journal == JOURNAL_COPIED);
     int rc = snapshot_update_apply(d->snapshot.stored.store, UINT64_MAX, &complete);
     ASSERT(rc || complete);
-    ASSERT(rc || snapshot_store_now(d->snapshot.stored.store)->index == d->snapshot.take.index);
+    ASSERT(rc ||
+           snapshot_store_now(d->snapshot.stored.store)->index == d->snapshot.taking->take.index);
     return rc;
 }
 

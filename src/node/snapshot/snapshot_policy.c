@@ -1,15 +1,18 @@
 /* snapshot_policy.c — decides when to take a snapshot. It checks at intervals after entries were
  * applied, so an idle node does nothing. Reasons are: the number of entries since the last
  * snapshot, the number of changed bytes, and little disk space. catalog_save.c has those that concern
- * all databases. */
-#include "node_int.h"
+ * all databases.
+ *
+ * A large snapshot is postponed while writes continue, because they would change most of its pages
+ * again (docs/decisions/0104). */
+#include "snapshot_taking_int.h"
 
 enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000, FAILURE_PAUSE_MS = 1000 };
 enum { EXPORT_POLL_MS = 20 };
 
 static bool has_just_failed(const struct database *d)
 {
-    const uint64_t failed_ns = d->snapshot.take.failed_ns;
+    const uint64_t failed_ns = d->snapshot.taking->take.failed_ns;
 
     return failed_ns && env_now_ns(d->env) - failed_ns < FAILURE_PAUSE_MS * ENV_MS_NS;
 }
@@ -18,8 +21,9 @@ static bool has_just_failed(const struct database *d)
  * every check. The entries belong to all open databases, so the threshold grows with their number. */
 static bool due_by_entries(const struct database *d, uint64_t index)
 {
-    const struct database_snapshots *s = &d->snapshot;
-    const uint64_t since = max_u64(max_u64(s->take.index, s->stored.index), s->policy.opened_index);
+    const struct snapshot_taking *s = d->snapshot.taking;
+    const uint64_t since =
+        max_u64(max_u64(s->take.index, d->snapshot.stored.index), s->policy.opened_index);
     const uint64_t open_count = 1 + (uint64_t)d->node->databases.count;
 
     return d->slot->unsaved_index != 0 && index > since &&
@@ -29,8 +33,8 @@ static bool due_by_entries(const struct database *d, uint64_t index)
 /* After a failed snapshot only newer bytes count, as in due_by_entries. */
 static bool due_by_bytes(const struct database *d)
 {
-    bool given_up = d->snapshot.take.index > d->snapshot.stored.index;
-    uint64_t before = given_up ? d->snapshot.policy.started_bytes : 0;
+    bool given_up = d->snapshot.taking->take.index > d->snapshot.stored.index;
+    uint64_t before = given_up ? d->snapshot.taking->policy.started_bytes : 0;
     uint64_t waiting = d->apply.state.bytes_since_snapshot;
 
     return d->node->config.snapshot.wal_bytes && waiting > before &&
@@ -41,8 +45,8 @@ static bool due_by_bytes(const struct database *d)
  * them. */
 static bool due_by_load(const struct database *d)
 {
-    bool given_up = d->snapshot.take.index > d->snapshot.stored.index;
-    uint64_t before = given_up ? d->snapshot.policy.started_load_bytes : 0;
+    bool given_up = d->snapshot.taking->take.index > d->snapshot.stored.index;
+    uint64_t before = given_up ? d->snapshot.taking->policy.started_load_bytes : 0;
     uint64_t waiting = d->apply.state.load_bytes_since_snapshot;
 
     return (d->apply.state.load_dropped && !given_up) ||
@@ -68,7 +72,7 @@ static bool waits_for_export(struct database *d)
         d->apply.state.bytes_since_snapshot >= d->node->config.limits.snapshot_postponed_bytes;
     if (rounds == 1 && is_urgent)
         return false;
-    env_timer_arm(&d->snapshot.policy.timer, EXPORT_POLL_MS * ENV_MS_NS);
+    env_timer_arm(&d->snapshot.taking->policy.timer, EXPORT_POLL_MS * ENV_MS_NS);
     return true;
 }
 
@@ -77,7 +81,7 @@ static bool waits_for_export(struct database *d)
  * snapshots, if the disk has room for the longer log. */
 static bool waits_for_receiver(struct database *d)
 {
-    struct snapshot_policy *p = &d->snapshot.policy;
+    struct snapshot_policy *p = &d->snapshot.taking->policy;
 
     if (p->late_receiver == 0)
         return false;
@@ -98,19 +102,68 @@ static bool waits_for_receiver(struct database *d)
     return log_bytes < p->log_bytes_max && d->apply.state.bytes_since_snapshot < bytes_max;
 }
 
+/* Returns true if a postponed snapshot must begin now. The limits are shared by the open databases. */
+static bool postponement_is_over(const struct database *d)
+{
+    const struct snapshot_postponement *p = &d->snapshot.taking->policy.postponed;
+    const struct db_state *db = &d->apply.state;
+    const uint64_t open_count = 1 + (uint64_t)d->node->databases.count;
+
+    return db->bytes_since_snapshot > p->bytes_max / open_count ||
+           db->changed_bytes > d->node->config.limits.wal_bytes / 2 / open_count ||
+           wal_pace_is_half_used(d) || env_now_ns(d->env) >= p->end_ns;
+}
+
+/* Returns a value between half of max and max, so that the nodes do not take their snapshots together. */
+static uint64_t randomly_below(struct env *e, uint64_t max)
+{
+    return max - env_random_u64(e) % (max / 2 + 1);
+}
+
+static void check_schedule(struct database *d)
+{
+    const uint64_t interval_ms = d->node->config.snapshot.interval_ms;
+
+    env_timer_arm(&d->snapshot.taking->policy.timer,
+                  (interval_ms + env_random_u64(d->env) % interval_ms) * ENV_MS_NS);
+}
+
+/* Returns true if a snapshot that is due can wait for the next check: it is large, the writes continue,
+ * and neither the WAL nor the work of a restart has reached its limit. */
+static bool waits_for_writes(struct database *d)
+{
+    struct snapshot_postponement *p = &d->snapshot.taking->policy.postponed;
+    const struct node_config *c = &d->node->config;
+    const struct db_state *db = &d->apply.state;
+
+    if (!c->snapshot.postpones || c->snapshot.interval_ms == 0 ||
+        db->changed_bytes <= c->db.wal_limit_bytes || db->bytes_since_snapshot == p->checked_bytes)
+        return false;
+    if (p->end_ns == 0) {
+        p->end_ns = env_now_ns(d->env) + randomly_below(d->env, LIMIT_SNAPSHOT_AGE_MS * ENV_MS_NS);
+        p->bytes_max = randomly_below(d->env, c->limits.replay_bytes);
+    }
+    if (postponement_is_over(d))
+        return false;
+    PROBE(SNAPSHOT_POSTPONED, true);
+    p->checked_bytes = db->bytes_since_snapshot;
+    check_schedule(d);
+    return true;
+}
+
 static void check_now(struct database *d)
 {
     if (!may_begin(d))
         return;
     bool due = wal_pace_is_exceeded(d) || due_by_load(d) ||
                ((due_by_bytes(d) || due_by_entries(d, d->apply.state.complete_index)) &&
-                !waits_for_receiver(d));
+                !waits_for_writes(d) && !waits_for_receiver(d));
     if (!due || waits_for_export(d))
         return;
-    d->snapshot.policy.log_bytes_max = 0;
+    d->snapshot.taking->policy.log_bytes_max = 0;
     d->node->counters.snapshots_wal += due_by_bytes(d);
-    d->snapshot.policy.started_bytes = d->apply.state.bytes_since_snapshot;
-    d->snapshot.policy.started_load_bytes = d->apply.state.load_bytes_since_snapshot;
+    d->snapshot.taking->policy.started_bytes = d->apply.state.bytes_since_snapshot;
+    d->snapshot.taking->policy.started_load_bytes = d->apply.state.load_bytes_since_snapshot;
     snapshot_take_begin(d);
 }
 
@@ -121,21 +174,22 @@ static void check_fired(struct env_timer *t)
 
 void snapshot_policy_check(struct database *d)
 {
-    struct env_timer *timer = &d->snapshot.policy.timer;
-    uint64_t interval_ms = d->node->config.snapshot.interval_ms;
-
     snapshot_take_resume(d);
     if (!may_begin(d))
         return;
     /* By the next interval the WAL may reach its limit, which delays writes. A failed snapshot and
      * a late receiver are reasons to wait nevertheless. */
-    const bool soon_full = d->live && d->snapshot.take.index <= d->snapshot.stored.index &&
-                           !d->snapshot.policy.late_receiver && due_by_bytes(d) &&
-                           d->apply.state.bytes_since_snapshot > wal_pace_limit(d) / 2;
-    if (interval_ms == 0 || soon_full || wal_pace_is_exceeded(d) || due_by_load(d))
+    const bool is_near_limit = d->snapshot.taking->policy.postponed.end_ns
+                                   ? postponement_is_over(d)
+                                   : d->live && wal_pace_is_half_used(d);
+    const bool cannot_wait = is_near_limit &&
+                             d->snapshot.taking->take.index <= d->snapshot.stored.index &&
+                             !d->snapshot.taking->policy.late_receiver && due_by_bytes(d);
+    if (d->node->config.snapshot.interval_ms == 0 || cannot_wait || wal_pace_is_exceeded(d) ||
+        due_by_load(d))
         check_now(d);
-    else if (!env_timer_armed(timer))
-        env_timer_arm(timer, (interval_ms + env_random_u64(d->env) % interval_ms) * ENV_MS_NS);
+    else if (!env_timer_armed(&d->snapshot.taking->policy.timer))
+        check_schedule(d);
 }
 
 /* Returns true if a snapshot is worth taking for the disk space that it frees. Any amount is enough
@@ -154,13 +208,13 @@ static bool due_by_space(const struct database *d)
 /* Returns true if writes would wait too long for a snapshot, or in vain. */
 static bool is_hindered(const struct database *d, uint64_t now_ns)
 {
-    const struct snapshot_take *take = &d->snapshot.take;
+    const struct snapshot_take *take = &d->snapshot.taking->take;
 
     if (has_just_failed(d)) /* the next attempt may be running already */
         return true;
     if (take->step == SNAPSHOT_IDLE)
-        return take->result == SNAPSHOT_FAILED && d->snapshot.policy.running_ns &&
-               now_ns - d->snapshot.policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
+        return take->result == SNAPSHOT_FAILED && d->snapshot.taking->policy.running_ns &&
+               now_ns - d->snapshot.taking->policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
     return snapshot_take_stalled(d) || (take->step == SNAPSHOT_WAIT_READERS && take->blocked_ns &&
                                         now_ns - take->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
 }
@@ -169,20 +223,20 @@ static bool is_hindered(const struct database *d, uint64_t now_ns)
 static bool sole_reclaim(struct database *d)
 {
     const uint64_t now_ns = env_now_ns(d->env);
-    const bool is_running = d->snapshot.take.step != SNAPSHOT_IDLE;
+    const bool is_running = d->snapshot.taking->take.step != SNAPSHOT_IDLE;
     const bool hindered = is_hindered(d, now_ns);
 
     if (is_running)
-        d->snapshot.policy.running_ns = now_ns;
+        d->snapshot.taking->policy.running_ns = now_ns;
     if (hindered)
         return false;
     if (due_by_space(d) && (is_running || may_begin(d))) {
         d->node->space.reclaim = RECLAIM_RUNNING;
-        d->snapshot.policy.running_ns = now_ns;
+        d->snapshot.taking->policy.running_ns = now_ns;
         snapshot_take_request(d);
         return true;
     }
-    return is_running || d->snapshot.wal_truncate.active;
+    return is_running || d->snapshot.taking->wal_truncate.active;
 }
 
 void snapshot_policy_reclaim(struct node *n)
@@ -202,17 +256,45 @@ void snapshot_policy_reclaim(struct node *n)
 
 void snapshot_policy_check_idle(struct database *d)
 {
-    if (database_slot_is_empty(d->slot) && !env_timer_armed(&d->snapshot.policy.timer) &&
+    if (database_slot_is_empty(d->slot) && !env_timer_armed(&d->snapshot.taking->policy.timer) &&
         may_begin(d) && due_by_entries(d, d->node->routed_index))
         log_route_skip(d); /* snapshot_policy_check follows */
 }
 
+void snapshot_policy_on_transfer(struct database *d, raft_id to)
+{
+    struct snapshot_policy *p = &d->snapshot.taking->policy;
+
+    if (p->last_receiver == to) /* the last one may not have been enough */
+        p->late_receiver = to;
+    p->last_receiver = to;
+}
+
+void snapshot_policy_on_outrun(struct database *d, raft_id to)
+{
+    d->snapshot.taking->policy.late_receiver = to;
+}
+
+void snapshot_policy_start(struct database *d)
+{
+    d->snapshot.taking->policy.opened_index = d->node->routed_index;
+}
+
 void snapshot_policy_stop(struct database *d)
 {
-    env_timer_disarm(&d->snapshot.policy.timer);
+    env_timer_disarm(&d->snapshot.taking->policy.timer);
 }
 
 void snapshot_policy_init(struct database *d)
 {
-    env_timer_init(&d->snapshot.policy.timer, d->env, check_fired, d);
+    d->snapshot.taking = mem_must_zalloc(sizeof(*d->snapshot.taking));
+    env_timer_init(&d->snapshot.taking->policy.timer, d->env, check_fired, d);
+    snapshot_take_init(d);
+    wal_truncate_init(d);
+}
+
+void snapshot_policy_fini(struct database *d)
+{
+    ASSERT(!d->snapshot.taking->take.pinned);
+    mem_free(d->snapshot.taking);
 }

@@ -195,7 +195,7 @@ static void made(struct snapshot_task *t)
         d->node->snapshot.catch_up.learner.outrun |=
             sender->outrun && sender->to == d->node->snapshot.catch_up.learner.id;
         if (sender->outrun)
-            d->snapshot.policy.late_receiver = sender->to;
+            snapshot_policy_on_outrun(d, sender->to);
         ASSERT(sender->made - sender->acked < sender->window);
         sender->made++;
         sender->phase = buf_len(&sender->summary) ? AWAITS_SUMMARY : SENDS_PAGES;
@@ -304,9 +304,7 @@ static struct snapshot_sender *sender_begin(struct database *d, const struct pee
                              "too many snapshots are being sent");
         return NULL;
     }
-    if (d->snapshot.policy.last_receiver == from->id) /* the last one may not have been enough */
-        d->snapshot.policy.late_receiver = from->id;
-    d->snapshot.policy.last_receiver = from->id;
+    snapshot_policy_on_transfer(d, from->id);
     sender->omits_damage = q->last_resort && d->snapshot.repair.exclusive;
     sender->zstd = q->zstd && d->node->config.compress_snapshots;
     sender->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;

@@ -9,26 +9,15 @@
  * copy of that content (docs/decisions/0050).
  *
  * Chunks are synced one by one, with a pause after each (io_throttle.c). Otherwise writes of
- * clients would wait for the disk. There is no pause if SQLite's WAL becomes long during the
- * snapshot, or if the node is about to stop.
+ * clients would wait for the disk. There is no pause if the next snapshot is due already, or if
+ * something waits for this one.
  *
- * Restarting the WAL: the WAL of a live database can restart only if all its pages are in the
- * main file. Under constant writes this never happens. So when the WAL has become long, a second
- * snapshot follows at once; if little was written since, no entries are applied from its start to
- * its end. If the writes are too fast for that, wal_pace.c slows them down.
- *
- * Apart from that, writes continue during a snapshot. catalog_save.c compacts the log
- * afterwards. If a snapshot fails for lack of disk space, nothing changes, and the next attempt
- * follows after the same number of entries. */
-#include "node_int.h"
+ * Writes continue during a snapshot; if they are faster than it, wal_pace.c slows them down.
+ * catalog_save.c compacts the log afterwards. If a snapshot fails for lack of disk space, nothing
+ * changes, and the next attempt follows after the same number of entries. */
+#include "snapshot_taking_int.h"
 
-enum {
-    BLOCKED_POLL_MS = 20,
-    URGENT_WAL_BYTES = 64 * 1024 * 1024,    /* written since the snapshot started */
-    URGENT_REPEAT_BYTES = 16 * 1024 * 1024, /* size of one that directly follows another */
-    THROTTLED_REPEATS = 2,
-    BEHIND_CHUNKS = 2,
-};
+enum { BLOCKED_POLL_MS = 20, BEHIND_CHUNKS = 2, DEMAND_MS = 1000 };
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
@@ -59,6 +48,10 @@ static void move(struct snapshot_take *take, enum snapshot_step to)
     ASSERT(!take->task.queued);
     ASSERT(!env_timer_armed(&take->retry));
     ASSERT(!env_timer_armed(&take->throttle.timer));
+    if (take->step == SNAPSHOT_IDLE)
+        database_gate_enter(take->task.database, USER_SNAPSHOT);
+    if (to == SNAPSHOT_IDLE)
+        database_gate_leave(take->task.database, USER_SNAPSHOT);
     take->step = to;
 }
 
@@ -69,32 +62,26 @@ static void step_start(struct snapshot_take *take, enum snapshot_step step)
                           step_done);
 }
 
-/* Returns true if the snapshot must end soon. One that follows directly after another copies what
- * was written during that one. It must be faster than the writers, or the WAL is never empty. */
-static bool is_urgent(const struct snapshot_take *take)
+/* Returns true if something waits for the snapshot. */
+static bool is_awaited(const struct snapshot_take *take)
 {
     const struct database *d = take->task.database;
 
-    if (d->apply.paused || take->final || d->snapshot.replace.step != REPLACE_IDLE ||
-        d->snapshot.install.step != INSTALL_IDLE || d->node->space.reclaim != RECLAIM_IDLE ||
-        d->apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
+    if (take->final || d->snapshot.replace.step != REPLACE_IDLE ||
+        d->snapshot.install.step != INSTALL_IDLE || d->node->space.reclaim != RECLAIM_IDLE)
         return true;
     if (take->step == SNAPSHOT_COPY && d->snapshot.sender_count > 0) /* transfers wait for it */
         return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
      * contains them. */
-    if (d->apply.state.load_bytes_since_snapshot >=
-        d->node->config.limits.load_bytes_since_snapshot)
-        return true;
-    return take->repeats > THROTTLED_REPEATS ||
-           (take->repeats > 0 && take->new_bytes <= URGENT_REPEAT_BYTES);
+    return d->apply.state.load_bytes_since_snapshot >=
+           d->node->config.limits.load_bytes_since_snapshot;
 }
 
 static void step_start_throttled(struct snapshot_take *take, enum snapshot_step step)
 {
     const struct database *d = take->task.database;
-    const bool is_behind = d->apply.state.wal_used_bytes > wal_pace_limit(d) / 2 &&
-                           (take->repeats > 0 || wal_pace_is_exceeded(d));
+    const bool is_behind = wal_pace_is_exceeded(d) || wal_pace_is_half_used(d);
 
     ASSERT(steps[step].lane == ENV_LANE_READ);
     move(take, step);
@@ -102,38 +89,21 @@ static void step_start_throttled(struct snapshot_take *take, enum snapshot_step 
     if (is_behind &&
         take->throttle.chunk_bytes < BEHIND_CHUNKS * d->node->config.limits.io_chunk_bytes)
         take->throttle.chunk_bytes = BEHIND_CHUNKS * d->node->config.limits.io_chunk_bytes;
-    io_throttle_submit(&take->throttle, is_behind || is_urgent(take), snapshot_jobs_run, step_done);
+    io_throttle_submit(&take->throttle, is_behind || is_awaited(take), snapshot_jobs_run,
+                       step_done);
 }
 
 /* ---- start and end --------------------------------------------------------------------------- */
 
-/* The WALs of many databases must not fill what is left of the disk. */
-static bool wal_is_long(const struct database *d)
-{
-    const bool is_short_of_space = node_is_shared(d->node) && disk_reserve_is_near(d->node);
-
-    return d->live && d->apply.state.wal_used_bytes >
-                          (is_short_of_space ? 0 : d->node->config.db.wal_limit_bytes);
-}
-
-static void apply_resume(struct database *d)
-{
-    if (!d->apply.paused)
-        return;
-    d->apply.paused = false;
-    log_apply_start_next(d);
-    request_write_resume(d);
-}
-
 bool snapshot_take_possible(const struct database *d)
 {
-    return d->phase == NODE_OPEN && d->snapshot.take.step == SNAPSHOT_IDLE &&
+    return d->phase == NODE_OPEN && d->snapshot.taking->take.step == SNAPSHOT_IDLE &&
            database_access_allows(d, USE_SNAPSHOT);
 }
 
 void snapshot_take_begin(struct database *d)
 {
-    struct snapshot_take *take = &d->snapshot.take;
+    struct snapshot_take *take = &d->snapshot.taking->take;
 
     ASSERT(d->db);
     ASSERT(!take->pinned);
@@ -141,10 +111,10 @@ void snapshot_take_begin(struct database *d)
     take->journal = JOURNAL_NONE;
     take->result = SNAPSHOT_FAILED;
     take->blocked_ns = 0;
-    d->write.snapshot_bytes = d->apply.state.bytes_since_snapshot;
+    d->snapshot.taking->policy.postponed = (struct snapshot_postponement){.end_ns = 0};
+    d->write.snapshot_bytes = d->apply.state.changed_bytes;
     take->obstacle.text[0] = '\0';
     take->manual.started = take->manual.done != NULL;
-    d->apply.paused = take->restart_wal = wal_is_long(d);
     step_start(take, SNAPSHOT_CAPTURE);
     wal_pace_update(d);
 }
@@ -183,17 +153,12 @@ static void end(struct snapshot_take *take)
     move(take, SNAPSHOT_IDLE);
     take->rewrite_all = false;
     d->write.snapshot_bytes = 0;
-    apply_resume(d);
     if (take->manual.started && result == SNAPSHOT_FAILED)
         manual_reply(take, ERR_IO,
                      take->obstacle.text[0] ? take->obstacle.text : "the snapshot failed");
     else if (take->manual.started)
         manual_reply(take, result == SNAPSHOT_DONE ? 0 : ERR_EXISTS, "");
-    /* A second snapshot has little to copy, so it can restart the WAL (see the top of the file). */
-    bool repeat = result == SNAPSHOT_DONE && !take->restart_wal && wal_is_long(d);
-    take->repeats = repeat ? take->repeats + 1 : 0;
-    if ((take->manual.done || repeat) && snapshot_take_possible(d))
-        snapshot_take_begin(d);
+    snapshot_take_resume(d);
     d->events->database_job_ended(d); /* the next snapshot may be due */
 }
 
@@ -216,7 +181,7 @@ static void stall(struct snapshot_take *take, const struct err_text *obstacle)
 
 bool snapshot_take_stalled(const struct database *d)
 {
-    const struct snapshot_take *take = &d->snapshot.take;
+    const struct snapshot_take *take = &d->snapshot.taking->take;
 
     return take->step != SNAPSHOT_IDLE && take->step != SNAPSHOT_RELEASE &&
            take->obstacle.text[0] != '\0';
@@ -251,8 +216,6 @@ static bool step_succeeded(struct snapshot_take *take)
     int rc = take->task.rc;
 
     ASSERT(take->journal >= JOURNAL_SEALED);
-    if (rc)
-        apply_resume(d);
     if (d->phase != NODE_OPEN) {
         end(take);
         return false;
@@ -303,12 +266,6 @@ static void captured(struct snapshot_take *take)
     take->term = m->term;
     if (take->index == d->snapshot.stored.index && !take->rewrite_all)
         take->result = SNAPSHOT_NOTHING_NEW;
-    take->new_bytes = db_snapshot_new_bytes(take->pinned);
-    if (take->new_bytes > d->node->config.limits.io_chunk_bytes) {
-        /* Restarting the WAL would take too long; the next snapshot has less to copy. */
-        apply_resume(d);
-        take->restart_wal = false;
-    }
     bool useful = d->phase == NODE_OPEN && take->result != SNAPSHOT_NOTHING_NEW &&
                   m->index >= d->snapshot.stored.index;
     int rc = useful ? snapshot_tasks_encode_state(d, m->state) : 0;
@@ -357,11 +314,15 @@ static void released(struct snapshot_take *take)
     /* Copies these values now, because the next entry may be applied much later. */
     s->load_bytes_since_snapshot = take->released_state.load_bytes_since_snapshot;
     s->load_dropped = take->released_state.load_dropped;
-    if (s->applied_index == take->released_state.applied_index)
+    if (s->applied_index == take->released_state.applied_index) {
         s->bytes_since_snapshot = take->released_state.bytes_since_snapshot;
+        s->changed_bytes = take->released_state.changed_bytes;
+    }
     s->wal_used_bytes = take->released_state.wal_used_bytes;
-    s->wal_has_free_tail = take->released_state.wal_has_free_tail;
-    apply_resume(d);
+    if (take->released_state.wal_has_free_tail)
+        wal_truncate_begin(d);
+    if (take->task.rc == ERR_CORRUPT && !d->events->damaged(d, take->task.why.text))
+        env_halt(d->env, "the database is damaged");
     if (take->journal < JOURNAL_SEALED || d->phase != NODE_OPEN)
         end(take);
     else
@@ -428,7 +389,7 @@ static void step_done(struct snapshot_task *t)
 
 int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx)
 {
-    struct snapshot_take *take = &d->snapshot.take;
+    struct snapshot_take *take = &d->snapshot.taking->take;
 
     if (d->node->phase != NODE_OPEN || !database_access_allows(d, USE_SNAPSHOT_QUEUE))
         return ERR_NOT_READY;
@@ -443,7 +404,7 @@ int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx)
 
 void snapshot_take_resume(struct database *d)
 {
-    if (d->snapshot.take.manual.done && snapshot_take_possible(d))
+    if (d->snapshot.taking->take.manual.done && snapshot_take_possible(d))
         snapshot_take_begin(d);
 }
 
@@ -453,29 +414,78 @@ void snapshot_take_request(struct database *d)
         snapshot_take_begin(d);
 }
 
+bool snapshot_take_demand(struct database *d)
+{
+    struct snapshot_take *take = &d->snapshot.taking->take;
+    const uint64_t now_ns = env_now_ns(d->env);
+
+    if (take->step == SNAPSHOT_IDLE &&
+        (take->result != SNAPSHOT_FAILED || now_ns >= take->demand_ns)) {
+        snapshot_take_request(d);
+        if (take->step != SNAPSHOT_IDLE)
+            take->demand_ns = now_ns + DEMAND_MS * ENV_MS_NS;
+    }
+    /* A snapshot behind a long write must not keep others from theirs. */
+    return take->step != SNAPSHOT_IDLE && now_ns < take->demand_ns;
+}
+
 void snapshot_take_rewrite_all(struct database *d)
 {
     if (!snapshot_take_possible(d))
         return;
-    d->snapshot.take.rewrite_all = true;
+    d->snapshot.taking->take.rewrite_all = true;
     snapshot_take_begin(d);
+}
+
+const char *snapshot_take_obstacle(const struct database *d)
+{
+    return d->snapshot.taking->take.obstacle.text;
+}
+
+bool snapshot_take_has_failed(const struct database *d, uint64_t index)
+{
+    const struct snapshot_take *take = &d->snapshot.taking->take;
+
+    return take->step == SNAPSHOT_IDLE && take->index >= index && d->snapshot.stored.index < index;
+}
+
+void snapshot_take_hurry(struct database *d)
+{
+    d->snapshot.taking->take.final = true;
+}
+
+bool snapshot_take_hurries(const struct database *d)
+{
+    return d->snapshot.taking->take.final;
 }
 
 const char *snapshot_take_step_name(const struct database *d)
 {
-    return steps[d->snapshot.take.step].name;
+    return steps[d->snapshot.taking->take.step].name;
 }
 
 void snapshot_take_cancel(struct database *d)
 {
     ASSERT(d->phase == NODE_STOPPING);
-    env_timer_disarm(&d->snapshot.take.retry);
-    io_throttle_stop(&d->snapshot.take.throttle);
-    manual_reply(&d->snapshot.take, ERR_CANCELED, "the node is stopping");
+    env_timer_disarm(&d->snapshot.taking->take.retry);
+    io_throttle_stop(&d->snapshot.taking->take.throttle);
+    manual_reply(&d->snapshot.taking->take, ERR_CANCELED, "the node is stopping");
+}
+
+void snapshot_take_close(struct database *d)
+{
+    struct snapshot_take *take = &d->snapshot.taking->take;
+
+    if (take->pinned)
+        db_snapshot_end(take->pinned, false);
+    take->pinned = NULL;
 }
 
 void snapshot_take_init(struct database *d)
 {
-    io_throttle_init(&d->snapshot.take.throttle, d, &d->snapshot.take.task);
-    env_timer_init(&d->snapshot.take.retry, d->env, timer_fired, &d->snapshot.take);
+    struct snapshot_take *take = &d->snapshot.taking->take;
+
+    take->task.may_pause_write = true;
+    io_throttle_init(&take->throttle, d, &take->task);
+    env_timer_init(&take->retry, d->env, timer_fired, take);
 }

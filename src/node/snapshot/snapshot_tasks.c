@@ -21,7 +21,7 @@ static void write_resume(struct database *d)
  * compaction of the log and the backup of all databases. So it is not queued there yet. */
 static bool is_behind_write(const struct database *d, const struct snapshot_task *t)
 {
-    return t == &d->snapshot.take.task && t->lane == ENV_LANE_APPLY &&
+    return t->may_pause_write && t->lane == ENV_LANE_APPLY &&
            d->write.writer.state == WRITER_RUNNING && d->write.writer.executes;
 }
 
@@ -64,6 +64,7 @@ static void task_done(struct env_job *job)
 
     ASSERT(t->queued);
     tasks->running = NULL;
+    database_gate_leave(d, USER_TASK);
     t->queued = false;
     if (tasks->write_wait_ns == 0) /* otherwise the pause is for a step that still waits */
         write_resume(d);
@@ -116,6 +117,7 @@ void snapshot_tasks_start_next(struct database *d)
     ASSERT(next->queued);
     list_remove(&next->link);
     tasks->running = next;
+    database_gate_enter(d, USER_TASK);
     tasks->job.run = task_run;
     tasks->job.done = task_done;
     database_job_submit(d, tasks->pauses_write ? ENV_LANE_READ : next->lane, &tasks->job);
@@ -242,7 +244,6 @@ void snapshot_tasks_close_database(struct database *d)
 {
     if (!d->db)
         return;
-    ASSERT(!d->snapshot.take.pinned);
     snapshot_live_end(d->snapshot.stored.store);
     db_close(d->db);
     d->db = NULL;
@@ -335,11 +336,11 @@ static int open_from(struct database *d, struct err_text *why)
     config.path = d->db_path;
     config.temp_dir = d->dir;
     config.space = &d->space;
+    config.on_disk = d->on_disk;
     config.live = d->live;
     config.serves_programs = true;
     config.label = d->label;
     config.id = d->id;
-    config.stops_waiting = d->is_pooled ? &d->snapshot.stored.stopping : NULL;
     config.lazy = d->is_pooled;
     config.clean = d->clean;
     config.share_bytes = d->share_bytes;

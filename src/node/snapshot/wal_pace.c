@@ -1,14 +1,15 @@
 /* wal_pace.c — bounds the WAL when clients write faster than snapshots do (docs/decisions/0050).
  *
- * The WAL restarts only after a snapshot during which little was written. On a slow disk that never
- * happens by itself. So once the WAL has exceeded its limit, it may grow by only half of what
- * snapshots store. Each snapshot is then half as large as the one before, and the WAL restarts before
- * it has doubled, apart from the writes that were under way.
+ * The WAL has one version of each page that has changed since the last snapshot, and those that the
+ * running snapshot needs. If clients change different pages faster than snapshots store them, each
+ * snapshot is larger than the one before. So once the WAL has exceeded its limit, it may grow by only
+ * half of what the snapshot stores. The next snapshot is then half as large, and the WAL never doubles,
+ * apart from the writes that were under way.
  *
  * A leader delays new writes, and every node the applying of entries of other leaders. Nothing waits
  * for a snapshot that cannot proceed. A follower that falls far behind in this way stops accepting
  * entries, or its log would grow instead. */
-#include "node_int.h"
+#include "snapshot_taking_int.h"
 
 enum { PROGRESS_SHARE = 4 }; /* half, and a snapshot writes each page twice */
 
@@ -22,16 +23,17 @@ static uint64_t node_limit(const struct node *n)
 uint64_t wal_pace_limit(const struct database *d)
 {
     const uint64_t own = atomic_load(&d->space.working_bytes);
-    const uint64_t of_node = min_u64(node_limit(d->node), apply_memory_wal_max(d->node));
+    const uint64_t of_node =
+        min_u64(node_limit(d->node), d->on_disk ? UINT64_MAX : d->node->config.db.memory.wal);
 
     return own && own < of_node ? own : of_node;
 }
 
-/* Returns true if waiting helps. In memory, only a snapshot that reads the WAL keeps it from
- * restarting. */
+/* Returns true if waiting helps. In memory, only a snapshot that reads the WAL keeps its pages
+ * from the main file. */
 static bool snapshots_proceed(const struct database *d)
 {
-    const struct snapshot_take *take = &d->snapshot.take;
+    const struct snapshot_take *take = &d->snapshot.taking->take;
 
     if (!d->live)
         return take->step == SNAPSHOT_WRITE;
@@ -44,19 +46,20 @@ static bool snapshots_proceed(const struct database *d)
 
 void wal_pace_update(struct database *d)
 {
-    struct wal_pace *p = &d->snapshot.wal_pace;
+    struct wal_pace *p = &d->snapshot.taking->wal_pace;
     const uint64_t bytes = d->apply.state.wal_used_bytes;
 
     if (bytes <= wal_pace_limit(d) || !snapshots_proceed(d))
         p->start_bytes = 0;
-    /* Pacing begins, or begins again because the WAL has restarted. */
-    else if (p->start_bytes == 0 || bytes < p->last_bytes)
+    /* Pacing begins, or begins again because the WAL has shrunk. */
+    else if (p->start_bytes == 0 || bytes < p->start_bytes)
         p->start_bytes = p->allowed_bytes = bytes;
     if (bytes > p->last_bytes + p->growth_bytes)
         p->growth_bytes = bytes - p->last_bytes;
     p->last_bytes = bytes;
     const bool was_full = d->write.wal_is_full;
-    d->write.wal_is_full = wal_pace_is_exceeded(d) && d->snapshot.take.step != SNAPSHOT_IDLE;
+    d->write.wal_is_full =
+        wal_pace_is_exceeded(d) && d->snapshot.taking->take.step != SNAPSHOT_IDLE;
     PROBE(WAL_DELAYS_WRITES, d->write.wal_is_full);
     if (was_full && !d->write.wal_is_full && d->phase == NODE_OPEN) {
         log_apply_start_next(d);
@@ -66,7 +69,7 @@ void wal_pace_update(struct database *d)
 
 void wal_pace_on_progress(struct database *d, uint64_t bytes)
 {
-    struct wal_pace *p = &d->snapshot.wal_pace;
+    struct wal_pace *p = &d->snapshot.taking->wal_pace;
 
     ASSERT(p->start_bytes <= p->allowed_bytes);
     p->allowed_bytes += bytes / PROGRESS_SHARE;
@@ -76,10 +79,17 @@ void wal_pace_on_progress(struct database *d, uint64_t bytes)
 
 bool wal_pace_is_exceeded(const struct database *d)
 {
-    const struct wal_pace *p = &d->snapshot.wal_pace;
+    const struct wal_pace *p = &d->snapshot.taking->wal_pace;
 
     return p->start_bytes && d->apply.state.wal_used_bytes > p->allowed_bytes &&
            snapshots_proceed(d);
+}
+
+bool wal_pace_is_half_used(const struct database *d)
+{
+    const uint64_t limit = d->live ? wal_pace_limit(d) : node_limit(d->node);
+
+    return d->apply.state.changed_bytes > limit / 2;
 }
 
 /* The size of the entries is estimated by the average. A node that cannot apply any still stores them,
@@ -95,5 +105,15 @@ bool wal_pace_refuses_entries(const struct database *d)
         d->apply.obstacle.text[0])
         return false;
     const uint64_t average_bytes = s->disk_bytes / (s->last_index - s->first_index + 2);
-    return waiting * average_bytes > node_limit(d->node);
+    return waiting * average_bytes > min_u64(node_limit(d->node), LIMIT_WAL_BYTES);
+}
+
+void wal_pace_usage(const struct database *d, limit_usage_fn *visit, void *ctx)
+{
+    enum { WRITES_UNDER_WAY = 16 };
+    const struct wal_pace *p = &d->snapshot.taking->wal_pace;
+
+    if (p->start_bytes)
+        visit(ctx, "bytes of the WAL", d->apply.state.wal_used_bytes,
+              2 * p->start_bytes + WRITES_UNDER_WAY * p->growth_bytes);
 }

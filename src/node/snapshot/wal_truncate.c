@@ -1,6 +1,7 @@
-/* wal_truncate.c — after many writes SQLite's WAL was long and has been restarted: truncates the
- * unused end of its file. It does so in steps, because one large truncation blocks all writers. */
-#include "node_int.h"
+/* wal_truncate.c — truncates the unused end of the WAL's file after a snapshot. It does so in steps,
+ * because one large truncation blocks all writers. Between snapshots the file keeps its size: writes
+ * that continue would only extend it again. */
+#include "snapshot_taking_int.h"
 
 static void truncate_run(struct snapshot_task *t)
 {
@@ -20,19 +21,17 @@ static void truncated(struct snapshot_task *t)
     struct database *d = t->database;
 
     ASSERT(s->active);
-    d->apply.state.wal_has_free_tail = false; /* until the next entries are applied */
     if (s->more && d->phase == NODE_OPEN)
         io_throttle_submit(&s->throttle, false, truncate_run, truncated);
     else
         s->active = false;
 }
 
-void wal_truncate_check(struct database *d)
+void wal_truncate_begin(struct database *d)
 {
-    struct wal_truncate *s = &d->snapshot.wal_truncate;
+    struct wal_truncate *s = &d->snapshot.taking->wal_truncate;
 
-    if (s->active || !d->apply.state.wal_has_free_tail || d->phase != NODE_OPEN ||
-        !database_access_allows(d, USE_SNAPSHOT))
+    if (s->active || d->phase != NODE_OPEN || !database_access_allows(d, USE_SNAPSHOT))
         return;
     ASSERT(d->live);
     s->active = true;
@@ -41,10 +40,11 @@ void wal_truncate_check(struct database *d)
 
 void wal_truncate_init(struct database *d)
 {
-    io_throttle_init(&d->snapshot.wal_truncate.throttle, d, &d->snapshot.wal_truncate.task);
+    io_throttle_init(&d->snapshot.taking->wal_truncate.throttle, d,
+                     &d->snapshot.taking->wal_truncate.task);
 }
 
 void wal_truncate_stop(struct database *d)
 {
-    io_throttle_stop(&d->snapshot.wal_truncate.throttle);
+    io_throttle_stop(&d->snapshot.taking->wal_truncate.throttle);
 }

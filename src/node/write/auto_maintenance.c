@@ -21,8 +21,7 @@ enum {
 static bool may_check(const struct database *d)
 {
     return database_admits_requests(d) && d->node->view.role == RAFT_LEADER &&
-           !d->node->view.transferring && !d->write.maintenance.busy &&
-           !d->write.maintenance.in_lane &&
+           !d->node->view.transferring && !database_gate_has(d, USER_MAINTENANCE) &&
            env_now_ns(d->env) >= d->write.maintenance.paused_until_ns;
 }
 
@@ -51,7 +50,7 @@ static void answered(void *ctx, const struct node_answer *a)
 {
     struct database *d = ctx;
 
-    d->write.maintenance.busy = false;
+    database_gate_leave(d, USER_MAINTENANCE);
     if (a->rc == ERR_NOSPC || a->rc == ERR_TIMEOUT) /* each attempt holds the writer */
         d->write.maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
@@ -73,11 +72,11 @@ static void submit(struct database *d, const char *sql)
     r.f.database_id = d->id;
     r.f.timeout_ms = SUBMIT_TIMEOUT_MS;
     r.f.payload = buf_slice(&b);
-    d->write.maintenance.busy = true;
+    database_gate_enter(d, USER_MAINTENANCE);
     if (rc == 0)
         rc = node_submit(d->node, &r, answered, d, NULL);
     if (rc)
-        d->write.maintenance.busy = false; /* the next check tries again */
+        database_gate_leave(d, USER_MAINTENANCE); /* the next check tries again */
     buf_fini(&b);
 }
 
@@ -99,7 +98,7 @@ static uint64_t space_needed(const struct database *d)
     uint64_t bytes = d->apply.state.page_count * WIRE_PAGE_BYTES;
     uint64_t max = d->node->config.limits.vacuum_file_bytes;
 
-    return bytes * (d->node->config.db.on_disk ? 2 : 1) + 2 * (bytes < max ? bytes : max);
+    return bytes * (d->on_disk ? 2 : 1) + 2 * (bytes < max ? bytes : max);
 }
 
 static void space_known(struct env_job *job)
@@ -108,7 +107,7 @@ static void space_known(struct env_job *job)
     struct auto_maintenance *u = &d->write.maintenance;
     uint64_t needed = space_needed(d);
 
-    u->in_lane = false;
+    database_gate_leave(d, USER_MAINTENANCE);
     if (may_check(d) && u->free_bytes < needed) {
         d->node->counters.vacuums_put_off++;
         u->not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
@@ -160,7 +159,7 @@ static void check(struct database *d)
     if (env_now_ns(d->env) >= u->not_before_ns &&
         is_due(d, &last->vacuum, d->node->config.maintenance.vacuum_interval_ms) &&
         !vacuum_awaits_member(d)) {
-        u->in_lane = true;
+        database_gate_enter(d, USER_MAINTENANCE);
         u->job.run = space_run;
         u->job.done = space_known;
         env_job_submit(d->env, ENV_LANE_READ, &u->job);
@@ -185,7 +184,7 @@ bool auto_maintenance_before_close(struct database *d)
         return false;
     u->closing_checks++;
     check(d);
-    return u->busy || u->in_lane;
+    return database_gate_has(d, USER_MAINTENANCE);
 }
 
 /* A batch was applied. Logs if it contained a VACUUM. */

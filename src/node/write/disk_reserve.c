@@ -95,13 +95,12 @@ static void transfer_leadership(struct node *n)
 static struct disk_use use_of(const struct database *d)
 {
     const struct db_state *db = &d->apply.state;
-    const uint64_t changed = db->bytes_since_snapshot + d->write.snapshot_bytes;
+    const uint64_t changed = db->changed_bytes + d->write.snapshot_bytes;
     const uint64_t all = db->page_count * WIRE_PAGE_BYTES + db->load_bytes_since_snapshot;
 
     return (struct disk_use){.changed = db->bytes_since_snapshot,
                              .obstacles = d->apply.obstacle.text[0] != '\0',
-                             .pending = 2 * (changed < all ? changed : all),
-                             .memory = db->page_count * WIRE_PAGE_BYTES + db->wal_bytes};
+                             .pending = 2 * (changed < all ? changed : all)};
 }
 
 void disk_reserve_count(struct database *d)
@@ -111,39 +110,25 @@ void disk_reserve_count(struct database *d)
 
     sum->changed += now.changed - counted->changed;
     sum->pending += now.pending - counted->pending;
-    sum->memory += now.memory - counted->memory;
     sum->obstacles += now.obstacles - counted->obstacles;
     *counted = now;
 }
 
-static bool memory_exceeds(const struct node *n, uint64_t quarters)
-{
-    return !n->config.db.on_disk && n->config.db.memory_bytes &&
-           n->space.total.memory > n->config.db.memory_bytes / 4 * quarters;
-}
-
-/* Returns true if d may not grow, because the databases use three quarters of the memory limit.
- * Only the free pages of d itself count as available: SQLite reuses them only for their own
- * database, and a client can forge their number. Small databases can still grow, within the budget
- * (db_memory.c). */
+/* Returns true if d is in memory, and has its full share of it. Its free pages count as available. */
 static bool memory_is_low(const struct database *d)
 {
-    const struct db_config *c = &d->node->config.db;
-    const uint64_t own = d->apply.state.page_count * WIRE_PAGE_BYTES;
-    const uint64_t unused = d->apply.state.freelist_count * WIRE_PAGE_BYTES;
-    const uint64_t for_others = node_is_shared(d->node) ? (own - unused) / 3 : 0;
+    const struct db_state *db = &d->apply.state;
 
-    ASSERT(unused <= own);
-    if (c->on_disk || c->memory_bytes == 0 || (c->budget && mem_budget_is_small(c->budget, own)))
-        return false;
-    return d->node->space.total.memory + for_others > c->memory_bytes / 4 * 3 + unused;
+    ASSERT(db->freelist_count <= db->page_count);
+    const uint64_t used = (db->page_count - db->freelist_count) * WIRE_PAGE_BYTES + db->wal_bytes;
+    return !d->on_disk && used > d->node->config.db.memory.database;
 }
 
 uint64_t disk_reserve_idle_ms(const struct node *n)
 {
     const uint64_t ms = n->config.limits.database_idle_ms;
 
-    return ms > CHECK_MS && (memory_exceeds(n, 2) || n->space.low) ? CHECK_MS : ms;
+    return ms > CHECK_MS && n->space.low ? CHECK_MS : ms;
 }
 
 uint64_t disk_reserve_pending(const struct node *n)
@@ -375,28 +360,21 @@ static bool is_allowed(const struct log_entry *e)
 
 /* Returns the size of the largest file that can replace d in memory: as much as writes can reach
  * (db_memory.c), so that each backup can be loaded. The chunks wait on disk, and the old content is
- * freed first. Other databases are closed to make room, except for `default`. */
+ * freed first. */
 static uint64_t load_bytes_max(const struct database *d)
 {
-    const struct db_config *c = &d->node->config.db;
-    const uint64_t all =
-        min_u64(c->memory_bytes / 16 * 13, c->budget ? c->budget->total : UINT64_MAX);
+    const struct mem_plan *plan = &d->node->config.db.memory;
 
-    if (!d->is_pooled)
-        return all;
-    const uint64_t of_default = d->node->default_db->apply.state.page_count * WIRE_PAGE_BYTES;
-    const uint64_t left = min_u64(all - min_u64(all, of_default), c->memory_bytes / 4 * 3);
-    return max_u64(left, c->memory_bytes / 64); /* see mem_budget_is_small */
+    return min_u64(plan->database_write, plan->budget);
 }
 
 /* Returns true if this entry of a load shows that the file is too large for a database in
  * memory. */
 static bool load_exceeds_memory(const struct database *d, const struct log_entry *e)
 {
-    const struct node *n = d->node;
     struct wire_cmd c;
 
-    if (n->config.db.on_disk || n->config.db.memory_bytes == 0)
+    if (d->on_disk)
         return false;
     if (wire_cmd_open(slice_of(e->payload, e->len), false, &c) != 0 || !wire_cmd_loads(&c))
         return false;

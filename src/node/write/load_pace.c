@@ -118,6 +118,11 @@ static void vacuum_space_check(struct database *d, const char *name, uint64_t sp
         reading ? "; it needs less while no backup, read transaction or long read is open" : "");
 }
 
+static void survey_answered(struct member_survey *s)
+{
+    database_gate_leave(LIST_ENTRY(s, struct database, write.writer.vacuum.survey), USER_SURVEY);
+}
+
 /* Surveys the members, and sets writer_vacuum.choice from their readers and their disk space.
  * Returns false while the survey is incomplete. */
 static bool vacuum_choose(struct database *d)
@@ -130,10 +135,13 @@ static bool vacuum_choose(struct database *d)
     if (s->asking || env_now_ns(d->env) < s->again_ns || d->write.writer.unpublished_count > 0)
         return false;
     if (!v->surveys)
-        *s = (struct member_survey){.database_id = d->id};
+        *s = (struct member_survey){.database_id = d->id, .answered = survey_answered};
     v->surveys = true;
     member_survey_fill(d->node, d->id, &own);
-    if (!member_survey_step(d->node, s))
+    const bool is_complete = member_survey_step(d->node, s);
+    if (s->asking)
+        database_gate_enter(d, USER_SURVEY);
+    if (!is_complete)
         return false;
     /* This node is still measuring its own space. */
     if (own.spare_bytes == 0 && d->node->space.in_lane && ++s->attempts < MEASURE_POLLS) {

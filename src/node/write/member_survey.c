@@ -11,7 +11,7 @@ void member_survey_fill(struct node *n, uint64_t database_id, struct wire_meta *
     const struct database *d = database_find_open(n, database_id);
 
     m->spare_bytes = disk_reserve_spare(n);
-    m->reading = d && d->read.backup_count > 0;
+    m->reading = d && database_gate_has(d, USER_BACKUP);
     if (!d || n->read.parts_count + n->read.places.long_count == 0)
         return;
     for (uint32_t i = 0; i < n->request.table.cap && !m->reading; i++) {

@@ -108,7 +108,7 @@ static bool record_bind(struct request_pending *req, struct catalog_record *reco
         return false;
     }
     req->database = d;
-    d->users++;
+    database_gate_enter(d, USER_CLIENT);
     request_quota_space_update(d);
     const uint64_t index =
         max_u64(d->opened_index, min_u64(named_index(req, record), s->routed_index));

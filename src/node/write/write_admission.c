@@ -53,7 +53,7 @@ static bool entry_awaits_memory(struct database *d)
     if (!budget || buf_len(&writer->entry) < WRITER_LARGE_ENTRY_BYTES)
         return false;
     const uint64_t others_bytes = unpublished_total(d->node) - writer->unpublished_bytes;
-    if (others_bytes < d->node->config.unpublished_bytes + budget->limit / 64)
+    if (others_bytes < d->node->config.unpublished_bytes + budget->plan.large_entries)
         return false;
     env_timer_arm(&writer->pause, MEMORY_RETRY_MS * ENV_MS_NS);
     return true;
@@ -117,8 +117,6 @@ static enum write_delay batch_delay(struct database *d)
         return DELAY_DISK;
     if (d->write.wal_is_full)
         return DELAY_WAL;
-    if (d->apply.paused) /* new writes would keep the snapshot from restarting the WAL */
-        return DELAY_SNAPSHOT;
     /* A write must see all entries of earlier terms, and the new file of a load or a VACUUM. */
     if (d->applied_index < n->view.term_start_index ||
         d->applied_index < d->write.writer.barrier_index)

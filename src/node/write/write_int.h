@@ -77,14 +77,14 @@ enum write_delay {
     DELAY_LOG_SHARE,   /* large entries leave room for the entries of other databases */
     DELAY_APPLY,       /* entries of an earlier leader, a load or a VACUUM must be applied first */
     DELAY_SURVEY,      /* a VACUUM asks the members for their disk space and their readers */
-    DELAY_SNAPSHOT, /* a snapshot restarts the WAL, or must store the chunks of a load or VACUUM */
-    DELAY_TRANSFER, /* leadership is being transferred */
-    DELAY_FOLLOWER, /* a load or a VACUUM waits for a slow member */
-    DELAY_ARCHIVE,  /* a load waits for the upload of the log archive */
-    DELAY_LEARNER,  /* writes are slowed down so that a joining voter can catch up */
-    DELAY_MEMORY,   /* large entries of other databases occupy the memory */
-    DELAY_WAL,      /* the WAL is too large, because writes are faster than snapshots */
-    DELAY_DISK,     /* little disk space is free, so the log and the WAL must shrink first */
+    DELAY_SNAPSHOT,    /* a snapshot must store the chunks of a load or VACUUM */
+    DELAY_TRANSFER,    /* leadership is being transferred */
+    DELAY_FOLLOWER,    /* a load or a VACUUM waits for a slow member */
+    DELAY_ARCHIVE,     /* a load waits for the upload of the log archive */
+    DELAY_LEARNER,     /* writes are slowed down so that a joining voter can catch up */
+    DELAY_MEMORY,      /* large entries of other databases occupy the memory */
+    DELAY_WAL,         /* the WAL is too large, because writes are faster than snapshots */
+    DELAY_DISK,        /* little disk space is free, so the log and the WAL must shrink first */
     DELAY_UNAVAILABLE, /* the database is being replaced, repaired or stopped */
 };
 
@@ -406,8 +406,6 @@ void lease_request_on_elected(struct node *n);
 struct auto_maintenance {
     struct env_timer timer;   /* the next check */
     struct env_job job;       /* reads the free disk space, before a VACUUM */
-    bool in_lane;             /* that job is running */
-    bool busy;                /* an entry for maintenance is pending */
     bool awaits_member;       /* a VACUUM is due, but waits for write_module.catching_up */
     uint64_t not_before_ns;   /* next attempt of a VACUUM that had too little space */
     uint64_t paused_until_ns; /* auto_maintenance_put_off */
@@ -440,7 +438,6 @@ enum reclaim_step {
 struct disk_use {
     uint64_t changed;   /* db_state.bytes_since_snapshot */
     uint64_t pending;   /* see disk_reserve_pending */
-    uint64_t memory;    /* if the database is in memory */
     uint64_t obstacles; /* databases with log_apply.obstacle */
 };
 

@@ -309,6 +309,7 @@ static void job_done(struct env_job *job)
     const bool made = ok && !writer->lost && writer->batch.has_entry;
 
     ASSERT(writer->state == WRITER_RUNNING);
+    database_gate_leave(d, USER_WRITER);
     cpu_share_job_ended(&d->cpu.writer);
     writer->state = made ? WRITER_MADE : WRITER_IDLE;
     holder->idle_ns = env_now_ns(d->env);
@@ -352,6 +353,7 @@ static void job_submit(struct database *d, bool executes)
     if (executes)
         writer->started_ns = env_now_ns(d->env);
     writer->state = WRITER_RUNNING;
+    database_gate_enter(d, USER_WRITER);
     database_job_submit(d, ENV_LANE_APPLY, &writer->job);
     cpu_share_job_started(&d->cpu.writer, d, &writer->job);
 }

@@ -537,7 +537,7 @@ bool writer_holder_expire(struct database *d)
     const struct writer_holder *holder = &d->write.holder;
     struct err_text text;
 
-    if (holder->transaction && !holder->ending && d->users == 0) {
+    if (holder->transaction && !holder->ending && !database_gate_has(d, USER_CLIENT)) {
         env_log_limited(
             d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
             "a transaction loses the writer, because other databases wait (-db-max-open); %s",

@@ -177,7 +177,7 @@ static int database_open(struct replay *r, const struct db_source *source)
                                      .path = path,
                                      .on_disk = true,
                                      .temp_dir = r->temp_dir,
-                                     .memory_bytes = MEMORY_BYTES,
+                                     .memory = mem_plan_of(MEMORY_BYTES),
                                      .wal_limit_bytes = WAL_BYTES,
                                      .replacer = &r->replacer};
 

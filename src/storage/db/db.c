@@ -84,7 +84,7 @@ static void files_close(struct db_files *f)
     f->dirty = (struct db_dirty){.all = true};
 }
 
-/* Reduces the caches, and a WAL in memory, to what c->share_bytes allows. */
+/* Reduces the caches to what c->share_bytes allows. */
 static void share_apply(struct db_config *c)
 {
     enum { STATEMENT_BYTES = 16 * 1024 }; /* several times that of a usual statement */
@@ -93,8 +93,8 @@ static void share_apply(struct db_config *c)
         c->cache_pages = (uint32_t)(c->share_bytes / DB_PAGE_BYTES);
     if (c->statement_cache > c->share_bytes / STATEMENT_BYTES)
         c->statement_cache = (uint32_t)(c->share_bytes / STATEMENT_BYTES);
-    if (!c->on_disk && c->wal_limit_bytes > c->share_bytes / 4)
-        c->wal_limit_bytes = c->share_bytes / 4;
+    if (c->memory.write_cache > c->share_bytes)
+        c->memory.write_cache = c->share_bytes;
 }
 
 static int db_init(struct db *d, struct env *e, const struct db_config *config,
@@ -104,6 +104,8 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
     list_init(&d->local_readers);
     d->config = *config;
     d->config.limits = limits_complete(config->limits);
+    if (d->config.memory.limit == 0)
+        d->config.memory = mem_plan_of(0);
     if (d->config.delta_bytes == 0)
         d->config.delta_bytes = LIMIT_DELTA_BYTES;
     if (d->config.cache_pages < 10)
@@ -146,6 +148,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
 int db_connect(struct db *d, const struct db_source *source, struct err_text *why)
 {
     bool in_place = source && source->main_sums; /* the existing main file is used */
+    struct mem_budget *budget = d->config.budget;
 
     ASSERT(!d->files.shm[0]);
     ASSERT(!d->writer.conn);
@@ -162,10 +165,8 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
         rc = db_shared_open(&d->files, !in_place, why);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         db_files_of(d, i)->set = i;
-        db_files_of(d, i)->memory =
-            (struct db_memory){.budget = d->config.on_disk ? NULL : d->config.budget,
-                               .stops_waiting = d->config.stops_waiting,
-                               .has_share = d->config.id != 0};
+        db_files_of(d, i)->memory = (struct db_memory){.budget = d->config.on_disk ? NULL : budget};
+        db_files_of(d, i)->cache = d->config.on_disk && budget ? budget->cache : NULL;
         rc = db_wal_init(db_files_of(d, i));
         rc = rc ? rc : db_retained_init(db_files_of(d, i), &d->temp, &d->config);
     }

@@ -6,8 +6,8 @@
  * the version that the caller's view contains. Only the writer sees frames that are not
  * published.
  *
- *   a frame:  on the tip ─► published ─► copied to the main file ─► dropped by a restart of the WAL
- *                 └─► rewound
+ *   a version of a page:  frame on the tip ─► published ─► kept by a checkpoint ─► in the main file
+ *                              └─► rewound        └────────────┴─► replaced by a later version
  *
  * The WAL is never synced or recovered: after a crash, the stored snapshot and the log restore
  * it. */
@@ -19,6 +19,7 @@
 
 #include <rq/db.h>
 #include <rq/util/list.h>
+#include <rq/util/page_cache.h>
 #include <rq/wire/sqlite_file.h>
 #include <rq/wire/sqlite_wal.h>
 
@@ -94,6 +95,7 @@ struct db_dirty {
     bool all;
     uint8_t *page; /* indexed by page number; cap elements; not 0: changed */
     uint32_t cap;
+    uint32_t count; /* of different pages */
     uint64_t bytes; /* size of the recorded frames */
 };
 
@@ -113,10 +115,11 @@ static inline uint32_t db_link_get(uint32_t link) /* UINT32_MAX: it is damaged *
     return __builtin_parity(link) ? UINT32_MAX : link >> 1;
 }
 
-/* Returns where a page is in the WAL, or in the main file if frame is 0. */
-static inline uint64_t db_page_offset(uint32_t number, uint32_t frame)
+/* The file of the WAL consists of blocks, numbered from 1, each with the size of a frame. Returns
+ * where a page is in that block, or in the main file if block is 0. */
+static inline uint64_t db_page_offset(uint32_t number, uint32_t block)
 {
-    return frame ? wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES
+    return block ? wal_frame_offset(block) + WAL_FRAME_HEADER_BYTES
                  : (uint64_t)(number - 1) * DB_PAGE_BYTES;
 }
 
@@ -125,25 +128,39 @@ struct db_position {
     uint64_t frames; /* appended since the file was opened */
     uint32_t page_count;
 };
-/* The crc32c of every version of every page. Only lane APPLY changes the tables. */
+/* One version of a page. */
+struct db_version {
+    uint32_t block; /* of the WAL; 0: it is in the main file */
+    uint32_t crc;
+    uint32_t serial;   /* tells it from other versions with the same checksum, for the page cache */
+    uint64_t position; /* db_position.frames of the first state that has it; 0 in the main file */
+    bool is_newest;
+};
+/* The place and the crc32c of every version of every page. Only lane APPLY changes the tables.
+ *
+ *   blocks   | 1 … base: kept by checkpoints, or free | base + 1 …: the frames, in order | */
 struct db_page_sums {
-    struct db_page_sum {
-        uint32_t crc;  /* of the version before the first frame */
-        uint32_t last; /* link to its last frame; 0: none */
+    struct db_page_sum { /* the version in the main file */
+        uint32_t crc, serial;
+        uint32_t last; /* link to the block with the newest version; 0: none */
     } *pages;
-    struct db_frame_sum {
-        uint32_t crc;
-        uint32_t page;     /* link to its page */
-        uint32_t previous; /* link to a frame of the same page; 0: none */
-    } *frames;
-    uint32_t page_cap, frame_cap;
+    struct db_block {
+        uint32_t crc, serial;
+        uint32_t page;     /* link to its page; 0: the block is free */
+        uint32_t previous; /* link to the block with the version before; 0: none */
+        uint64_t position; /* with a parity bit */
+    } *blocks;
+    uint32_t page_cap, block_cap;
+    uint32_t base, kept;  /* the blocks before the first frame; those of them that are not free */
     uint32_t frame_count; /* including those of an open transaction of the writer */
-    bool is_damaged;      /* the page of a frame is unknown, so any page may lack a version */
+    uint64_t dropped;     /* the frames that were appended before the first one */
+    uint32_t serial;      /* of the version that was written last */
+    bool is_damaged;      /* the page of a block is unknown, so any page may lack a version */
 };
 
 static inline uint32_t db_page_sums_page(const struct db_page_sums *s, uint32_t frame)
 {
-    return db_link_get(s->frames[frame].page);
+    return db_link_get(s->blocks[s->base + frame].page);
 }
 
 /* A published state whose pages stay readable. One thread at a time uses it. */
@@ -153,6 +170,7 @@ struct db_pin {
     struct db_position at;
     bool expired; /* its pages could not be kept */
     bool leased;  /* its reader may be gone, so it expires before the others */
+    bool is_bulk; /* it reads each page once, so its pages do not enter the page cache */
 };
 struct db_leases {         /* db_lease.c */
     struct db_position at; /* the published state … */
@@ -185,23 +203,25 @@ struct db_frame_write { /* a write of SQLite that may be the first half of a new
     bool needs_header;  /* of a page: it cannot be a later version of the page in that frame */
 };
 struct db_wal {
-    uint8_t *tip; /* the writer's first region of the WAL index; NULL: not replicated */
-    /* The WAL index of this process's readers. It has no frames, so only its start exists. */
+    /* The WAL index of this process's readers. It has no frames, so only its start exists. NULL: the
+     * file is not replicated. */
     uint8_t *readers;
-    /* The WAL index repeats the next four values for SQLite. This module does not rely on it. */
+    /* The writer's WAL index repeats these two for SQLite. This module does not rely on it. */
     uint32_t tip_frames, tip_page_count;
     _Atomic uint64_t published; /* of the published view: frames << 32 | page count */
-    atomic_uint copied;         /* frames that the main file contains */
     atomic_uint header_writes;  /* odd while the readers' header is being written */
-    uint64_t dropped;           /* frames that restarts have removed */
+    uint64_t copied;            /* the main file has the state with so many db_position.frames */
+    bool has_copied_blocks;     /* `copied` has advanced since the last restart */
     struct db_frame_write last_write;
     bool page_first; /* SQLite writes the page of a new frame before its header */
     uint64_t freed;  /* the frames up to this position have freed those that they replace */
     struct db_page_sums sums;
     struct list pins; /* oldest first */
+    /* The pin of the running snapshot; NULL: none. It is not in `pins`, because it must not expire:
+     * its versions keep their blocks, and no checkpoint writes to the main file. */
+    const struct db_pin *snapshot;
     struct db_retained retained;
     struct db_leases leases;
-    bool in_snapshot; /* a snapshot runs: no checkpoint, because its pin must not expire */
     /* The space that the current writes may use. */
     struct db_wal_room {
         uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
@@ -230,7 +250,7 @@ enum db_slot {
 struct db_page_place { /* of a version of a page */
     enum db_slot slot;
     uint64_t offset;
-    uint32_t crc;
+    struct db_version version; /* of a retained page, only the checksum is known */
 };
 enum { DB_SHM_REGIONS_FIRST = 2, DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
 /* sqlite.org/walformat.html §2.3.1. There are five read locks; with the first, a reader ignores
@@ -240,19 +260,20 @@ enum { DB_SHM_LOCK_WRITE = 0, DB_SHM_LOCK_CHECKPOINT = 1, DB_SHM_LOCK_READ = 3 }
 struct db_shared { /* state of the files that other processes can open */
     bool on;
     struct env_file *index; /* the -shm file */
+    uint8_t **regions;      /* its mappings; DB_SHM_REGIONS_MAX elements */
+    uint32_t region_count;
 };
 
-struct db_memory {                    /* db_memory.c */
-    struct mem_budget *budget;        /* NULL: the files are not counted */
-    const atomic_bool *stops_waiting; /* see db_config */
-    uint64_t bytes;                   /* its part of budget->pages */
-    bool has_share;                   /* writes must leave room for other databases */
-    uint64_t excess_until; /* after a vain wait for room, the files may grow to this size */
+struct db_memory {             /* db_memory.c */
+    struct mem_budget *budget; /* NULL: the files are not counted */
+    uint64_t bytes;            /* its part of budget->pages */
 };
 
 struct db_files {
     struct env *env;
     struct db_memory memory;
+    struct page_cache *cache; /* of db_config.budget; NULL: none */
+    uint64_t cache_id;        /* of this file in that cache */
     bool on_disk;
     bool lazy;            /* see db_config.lazy */
     bool live;            /* see db_config.live */
@@ -275,10 +296,16 @@ struct db_files {
     const void *reserved, *pending, *exclusive; /* the handle that holds it */
     struct db_dirty dirty; /* published since the last snapshot; db.view protects it instead */
     struct db_wal wal;
-    uint64_t wal_end; /* end of the data written to the WAL since its restart */
-    /* The regions of the WAL index. Few WALs need the second table, which has all further ones. */
+    uint64_t wal_end; /* of the blocks that are in use, or were written since the last restart */
+    /* The regions of the writer's WAL index. Few WALs need the second table, which has all further
+     * ones. */
     uint8_t *shm[DB_SHM_REGIONS_FIRST], **more_shm;
 };
+
+static inline bool db_files_are_replicated(const struct db_files *f)
+{
+    return f->wal.readers != NULL;
+}
 
 /* Returns a region of the WAL index, or NULL if it has not been created. */
 static inline uint8_t *db_shm_region(const struct db_files *f, size_t region)
@@ -304,8 +331,8 @@ struct db_file {
 void db_memory_count(struct db_files *f, uint32_t page_count);
 /* Counts the growth by the writes of wal.room. Returns 0, or ERR_NOMEM if the budget refuses it. */
 int db_memory_for_write(struct db_files *f, uint64_t wal_end);
-/* Counts growth that cannot be refused. It may wait for room. */
-void db_memory_await(struct db_files *f, uint32_t page_count, uint64_t wal_end);
+/* Counts growth that cannot be refused. */
+void db_memory_for_entry(struct db_files *f, uint32_t page_count, uint64_t wal_end);
 
 /* Create the file unless it is open. Returns 0 or ERR_*. */
 int db_backing_open(struct db_files *files, struct db_backing *s);
@@ -345,10 +372,20 @@ void db_sparse_free_frames(struct db_files *f);
 /* Opens the main file, and creates the WAL and its index. ERR_BUSY: another process uses them. */
 int db_shared_open(struct db_files *f, bool create, struct err_text *why);
 void db_shared_close(struct db_files *f);
-/* Locks other processes out of `count` read locks. Returns false if one of them is in use. */
-bool db_shared_lock(struct db_files *f, unsigned first, unsigned count);
-void db_shared_unlock(struct db_files *f, unsigned first, unsigned count);
-int db_shared_map(struct db_files *f, uint32_t region, uint8_t **out); /* 0 or ERR_* */
+/* The next functions have no effect unless the files are shared. Except for the first, the caller
+ * holds the mutex of the view.
+ * Makes room in the index for this block. Returns 0, ERR_NOSPC or a system error. APPLY. */
+int db_shared_reserve(struct db_files *f, uint32_t block);
+/* Lists the next block in the index. Other processes see it after db_shared_publish. */
+void db_shared_add(struct db_files *f, uint32_t block, uint32_t number);
+void db_shared_publish(struct db_files *f, uint32_t last_block, struct db_position at);
+/* Keeps other processes from reading the WAL, so that blocks can move. Returns false if one reads it. */
+bool db_shared_exclude_readers(struct db_files *f);
+/* Lists the published blocks again, after a restart, and lets other processes read them. */
+void db_shared_admit_readers(struct db_files *f);
+/* Returns true if each reader in another process sees this block, and so will each later one. 0: it
+ * is enough that they read the WAL. */
+bool db_shared_readers_see(struct db_files *f, uint32_t block);
 
 /* A full barrier. ThreadSanitizer does not support atomic_thread_fence. */
 static inline void db_memory_barrier(void)
@@ -377,32 +414,46 @@ int db_live_adopt(struct db_files *files, uint32_t page_count);
 /* A WAL is truncated in steps of this size, because other threads wait during a step. */
 enum { DB_WAL_CHUNK_BYTES = 8 * 1024 * 1024 };
 
-/* db_page_sums.c. Callers of the next five functions hold the mutex of the files; lane APPLY may
- * call db_page_sums_find without it. */
+/* db_page_sums.c. Callers hold the mutex of the files; lane APPLY may call db_page_sums_find without
+ * it. */
 int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc);    /* 0, ERR_NOMEM */
 int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc); /* the same */
+void db_page_sums_overwrite(struct db_page_sums *s, uint32_t frame, uint32_t crc);
 void db_page_sums_truncate(struct db_page_sums *s, uint32_t frame_count);
-void db_page_sums_drop(struct db_page_sums *s, uint32_t frames); /* the WAL restarts after them */
-/* Finds the version of a page as of frame `last`. *frame: 0 if it is older than the WAL. Returns
- * false if the tables are damaged. */
-bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t number,
-                       uint32_t *frame, uint32_t *crc);
+/* Finds the version of a page in the state with so many db_position.frames. Returns false if the
+ * tables are damaged. */
+bool db_page_sums_find(const struct db_page_sums *s, uint64_t view, uint32_t number,
+                       struct db_version *out);
+/* Finds the position of the version that a frame replaces. Returns false like db_page_sums_find. */
+bool db_page_sums_previous(const struct db_page_sums *s, uint32_t frame, uint64_t *position);
+/* Returns the page in a block, and sets *out; 0: the block is free, or s->is_damaged is set. */
+uint32_t db_page_sums_block(struct db_page_sums *s, uint32_t block, struct db_version *out);
+/* Turns the first `frames` frames into kept blocks. Then frees the blocks of the versions that the main
+ * file has, and of those that a later one replaces, unless the state `held` has them. copied, held:
+ * db_position.frames; held is 0 if there is no such state. */
+void db_page_sums_sweep(struct db_page_sums *s, uint32_t frames, uint64_t copied, uint64_t held);
+void db_page_sums_move(struct db_page_sums *s, uint32_t from, uint32_t to); /* `to` is free */
+/* Renumbers the blocks of all frames, so that they follow `base`. All kept blocks are before. */
+void db_page_sums_rebase(struct db_page_sums *s, uint32_t base);
 int db_page_sums_damaged(const struct db_files *f); /* logs it, and returns ERR_CORRUPT */
 
 /* db_pin.c. Any thread. */
 void db_pin_begin(struct db_pin *p, struct db_files *f); /* at the published state */
 /* The caller holds the mutex of the files, and has read the published state `at` under it. */
 void db_pin_begin_at(struct db_pin *p, struct db_files *f, struct db_position at);
+/* APPLY, with the mutex of the view. Begins the pin that becomes db_wal.snapshot; it also ends there. */
+void db_pin_begin_snapshot(struct db_pin *p, struct db_files *f);
 void db_pin_end(struct db_pin *p); /* no effect if it has ended */
 /* crc: may be NULL. Returns 0; ERR_EOF: that state has no such page; ERR_ABORTED: the page is not
  * kept any more; ERR_BUSY: see db_exec_context.cached_only; ERR_CORRUPT; a system error. */
 int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t *crc);
 int db_published_read(struct db_files *f, uint32_t number,
                       uint8_t *page); /* with a pin of its own */
-/* APPLY. Reads a page from the frame that the WAL index names, or from the main file if it is 0. crc:
- * may be NULL. Returns 0; ERR_CORRUPT: it is not the version as of frame `last`; a system error. */
-int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t frame, uint8_t *page,
-                 uint32_t *crc);
+/* APPLY. Reads a version that db_page_sums_find has found. Returns 0, ERR_CORRUPT or a system error. */
+int db_page_read(struct db_files *f, uint32_t number, const struct db_version *v, uint8_t *page);
+/* Puts the newest version of a page into the page cache, unless its file is in memory. APPLY. */
+void db_page_cache(struct db_files *f, uint32_t number, const struct db_version *v,
+                   const uint8_t *page);
 
 /* db_lease.c. Any thread. reader: the lease_id of a client (rq/wire/pages.h); 0: the client wants
  * no lease.
@@ -423,13 +474,21 @@ void db_lease_fini(struct db_files *f);
 /* db_retained.c. Any lane. */
 int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_config *config);
 void db_retained_fini(struct db_files *f);
-/* Keeps what pins would lose if the main file got the published state `to`. Returns 0 or ERR_IO. */
+/* Keeps the versions that pins need, and that the published state `to` has replaced. No effect if a
+ * call with a later state came first. Returns 0 or ERR_IO. */
 int db_retained_advance(struct db_files *f, struct db_position to);
 void db_retained_trim(struct db_files *f); /* frees all pages if no pin can need one */
 /* The caller holds the mutex of the files. Returns 0, ERR_NOT_FOUND; ERR_ABORTED: damage. */
 int db_retained_find(const struct db_files *f, uint64_t view, uint32_t number,
                      struct db_page_place *out);
 int db_retained_damaged(const struct db_files *f); /* logs it, and returns ERR_ABORTED */
+
+/* db_wal_header.c. region: the first one of an index. Any thread, but only one writes at a time.
+ * copy: 0 or 1. The result is torn if another thread writes the header meanwhile. */
+struct wal_index_header db_wal_header_load(const uint8_t *region, size_t copy);
+bool db_wal_header_is_valid(const struct wal_index_header *h);
+bool db_wal_headers_are_valid(const uint8_t *region); /* and equal */
+void db_wal_header_write(uint8_t *region, uint32_t frames, struct db_position at);
 
 /* db_wal.c. APPLY. Functions that use the published view need db.view; those with a result return 0
  * or a system error. */
@@ -442,14 +501,16 @@ static inline struct db_position db_wal_published(const struct db_files *f)
 {
     const uint64_t published = atomic_load(&f->wal.published);
 
-    return (struct db_position){f->wal.dropped + (published >> 32), (uint32_t)published};
+    return (struct db_position){f->wal.sums.dropped + (published >> 32), (uint32_t)published};
 }
-/* Returns the frames of the published view, and how many of them the main file contains. */
-uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied);
+static inline uint32_t db_wal_frames(const struct db_files *f) /* of the published view */
+{
+    return (uint32_t)(atomic_load(&f->wal.published) >> 32);
+}
+uint64_t db_wal_tip_end(const struct db_files *f); /* the offset after the last frame of the tip */
 uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame);
-/* Compares the page numbers of these frames in the index of a view with the table of checksums.
- */
-int db_wal_index_check(const struct db_files *f, bool tip, uint32_t first, uint32_t last);
+/* Compares the page numbers of these frames in the writer's index with the tables. */
+int db_wal_index_check(const struct db_files *f, uint32_t first, uint32_t last);
 /* Reads a page as it is in that state. crc: may be NULL. */
 int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint8_t *page,
                 uint32_t *crc);
@@ -460,26 +521,32 @@ int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struc
 /* *share: what `sum`, the checksum of that state, loses if the file shrinks to page_count. */
 int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, uint32_t page_count,
                        uint64_t *share);
-/* Append a frame to the tip. frame: WAL_FRAME_BYTES, with the page at its end. crc: of the page. */
-int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t crc);
+/* Append a frame to the tip. crc: of the page. */
+int db_wal_append(struct db_files *f, uint32_t number, const uint8_t *page, uint32_t crc);
 /* Set the tip to a state that is not older than the published one. The writer has no transaction.
  */
 void db_wal_rewind(struct db_files *f, struct db_position to);
 void db_wal_publish(struct db_files *f, struct db_position to); /* any thread; never waits */
-/* A checkpoint to a published state, in any lane. After db_wal_checkpoint_begin the caller may write the pages of
- * that state to the main file. ERR_BUSY: another process reads an older state. */
-int db_wal_checkpoint_begin(struct db_files *f, struct db_position to);
-int db_wal_checkpoint_end(struct db_files *f, struct db_position to);
-/* Remove the published frames, if the main file contains them, no other process reads them, and the
- * unpublished frames do not outnumber them. The writer has no transaction. *done: no published
- * frame is left. */
-int db_wal_drop_copied(struct db_files *f, bool *done);
+/* Makes the unpublished frames the only ones, and frees the blocks that no view needs. Pins and other
+ * processes must not need them either. The writer has no transaction. Returns 0 or ERR_CORRUPT. */
+int db_wal_restart(struct db_files *f);
+
+/* db_blocks.c. APPLY, with the mutex of the view. Both return 0, ERR_IO or ERR_CORRUPT.
+ * Writes the published state to the main file. *is_short: disk space or memory did not suffice. */
+int db_blocks_copy_to_main(struct db_files *f, bool *is_short);
+/* Moves the blocks after this one to free blocks, and the frames behind the last kept block. */
+int db_blocks_compact(struct db_files *f, uint32_t after);
+/* Records that the main file has this published state. */
+void db_blocks_note_copied(struct db_files *f, struct db_position at);
+/* Shortens the main file to the size of that state. Any lane. Returns 0 or a system error. */
+int db_blocks_trim_main(struct db_files *f, struct db_position at);
 
 /* SQLite's accesses to a replicated file, in any lane. */
 /* Reads a page of the main file or the WAL. ERR_EOF: the writer has allocated, but not written it.
  */
 int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset);
-/* Writes to the WAL. ERR_NOT_SUPPORTED: the bytes are neither the header nor the page of a frame. */
+/* Writes to the WAL, at SQLite's offset. ERR_NOT_SUPPORTED: the bytes are neither the header nor the
+ * page of a frame. */
 int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset);
 /* The next two take the arguments of xShmLock. The first is for the writer. */
 int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags);

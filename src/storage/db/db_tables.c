@@ -20,17 +20,15 @@ static uint32_t mostly_low(uint32_t count, struct prng *r)
 static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng *r)
 {
     enum { START_WORDS = 34, NUMBERS = 4096, SLOTS = 8192 };
-    const bool tip = prng_below(r, 2);
-    const uint32_t frames = tip ? f->wal.sums.frame_count : db_wal_frames(f, NULL);
-    uint8_t *first = tip ? f->wal.tip : f->shm[0];
+    const uint32_t frames = f->wal.sums.frame_count;
 
     if (table == DB_TABLE_INDEX_HEADER)
-        return random_byte_of(tip || prng_below(r, 2) ? first : f->wal.readers,
+        return random_byte_of(prng_below(r, 4) ? f->shm[0] : f->wal.readers,
                               START_WORDS * sizeof(uint32_t), r);
     if (frames == 0)
         return NULL;
     const uint32_t word = START_WORDS + frames - mostly_low(frames, r);
-    uint32_t *numbers = (void *)(word < NUMBERS ? first : db_shm_region(f, word / NUMBERS));
+    uint32_t *numbers = (void *)db_shm_region(f, word / NUMBERS);
     if (!numbers)
         return NULL;
     if (table == DB_TABLE_INDEX_NUMBERS)
@@ -60,16 +58,17 @@ uint8_t *db_table_byte(struct db *d, enum db_table table, struct prng *r)
     struct db_page_sums *s = &f->wal.sums;
     struct db_versions *v = &d->versions;
 
-    if (!f->wal.tip || db_wal_published(f).page_count == 0)
+    if (!f->shm[0] || db_wal_published(f).page_count == 0)
         return NULL;
-    const uint32_t page = mostly_low(db_wal_published(f).page_count, r), frames = s->frame_count;
+    const uint32_t page = mostly_low(db_wal_published(f).page_count, r);
+    const uint32_t blocks = s->base + s->frame_count;
     switch (table) {
     case DB_TABLE_PAGE_SUMS:
         return random_byte_of(&s->pages[page], sizeof(*s->pages), r);
     case DB_TABLE_FRAME_SUMS:
-        if (frames == 0)
+        if (blocks == 0)
             return NULL;
-        return random_byte_of(&s->frames[frames + 1 - mostly_low(frames, r)], sizeof(*s->frames),
+        return random_byte_of(&s->blocks[blocks + 1 - mostly_low(blocks, r)], sizeof(*s->blocks),
                               r);
     case DB_TABLE_DIRTY:
         return page < f->dirty.cap ? &f->dirty.page[page] : NULL;

@@ -322,7 +322,6 @@ void db_limit_install(struct db *d);
 int db_limit_on_progress(void *ctx); /* the handler that it installs; ctx: the struct db */
 /* Before a batch or a transaction: the space for its pages. */
 void db_limit_room(struct db *d, const struct db_batch *b);
-uint64_t db_limit_wal_end(const struct db *d); /* the offset after the last frame of the tip */
 void db_limit_wal_release(struct db *d); /* frees the disk space of writes that were taken back */
 void db_limit_set(struct db *d, const struct db_limit *limit); /* also limits memory; NULL: none */
 bool db_limit_reached(struct db *d); /* d->writer.limit_rc has the reason */

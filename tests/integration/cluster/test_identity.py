@@ -274,6 +274,7 @@ def recover_alone(cluster, node):
     node.terminate()
     node.name = "renamed"  # else the file would change nothing
     force_alone(cluster, node, node.name)
+    node.wait_ready()  # as a copy
     follow_plan(node)
 
 

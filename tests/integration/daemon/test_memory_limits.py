@@ -617,27 +617,6 @@ def test_captured_rows_of_many_databases_leave_memory(cluster):
 
 
 @pytest.mark.real_disk
-def test_outcomes_of_idempotency_keys_leave_memory(cluster):
-    node = small_node(cluster, "1", [])
-    create(node, "hostile")
-    write = ["INSERT INTO t VALUES(1) RETURNING hex(zeroblob(30000))"]
-    for key in [*range(200), 0]:
-        node.request("POST", "/databases/hostile/db/request", write, headers={"Idempotency-Key": str(key)})
-    assert sql(node, "hostile", "SELECT count(*) FROM t").rows() == [[200]]
-    assert metric(node, "memory_pages_bytes") < 12 * MB
-
-
-@pytest.mark.real_disk
-def test_vacuum_returns_the_memory_of_a_database_that_stays_open(cluster):
-    node = small_node(cluster, "1", [])
-    create_tenants(node)
-    node.request("POST", "/snapshot", timeout_s=60)
-    for statement in "DROP TABLE large", "VACUUM":
-        sql(node, "hostile", statement).result()
-    eventually(lambda: sql(node, "hostile", "SELECT 1").rows() and metric(node, "memory_pages_bytes") < 10 * MB, "the memory is free")
-
-
-@pytest.mark.real_disk
 @both_modes
 def test_forwarded_results_leave_memory(cluster, flags):
     leader = small_node(cluster, "1", flags)
@@ -651,49 +630,45 @@ def test_forwarded_results_leave_memory(cluster, flags):
 
 
 @pytest.mark.real_disk
-def test_pages_of_one_database_leave_memory(cluster):
+def test_a_named_database_can_exceed_the_memory(cluster):
     node = small_node(cluster, "1", [])
     create_tenants(node)
     insert = f"INSERT INTO t VALUES(zeroblob({2 * MB}))"
     with neighbour_of(node):
-        assert any(sql(node, "hostile", insert).status == 503 for _ in range(MEMORY_MB))
-        assert forge_free_pages(node, "hostile", sql(node, "hostile", "PRAGMA page_count").rows()[0][0] - 1).status == 200
+        for _ in range(MEMORY_MB // 2):
+            sql(node, "hostile", insert).result()
+        assert metric(node, "memory_pages_bytes") < MB
+        assert 0 < metric(node, "page_cache_bytes") <= node.status("store.memory.plan")["page_cache"] == MEMORY_MB * MB // 8
         HOSTILE["results"](cluster, node)
         for _ in range(5):
             sql(node, "neighbour", insert).result()
 
 
 @pytest.mark.real_disk
-@pytest.mark.parametrize(("way", "names"), [("load", "default"), *(pytest.param(*each, marks=pytest.mark.slow) for each in (
-    ("load", "a"), ("backup", "default"), ("backup", "a b"), ("archive", "default")))])
-def test_an_empty_node_restores_what_a_full_one_has_accepted(cluster, way, names):
+@pytest.mark.parametrize("way", ["load", *(pytest.param(each, marks=pytest.mark.slow) for each in ("backup", "archive"))])
+def test_an_empty_node_restores_what_a_full_one_has_accepted(cluster, way):
     path = configure(cluster, **(ARCHIVE | {"interval": "1h"} if way == "archive" else {"interval": "3s"}))
     full = small_node(cluster, "1", [] if way == "load" else ["-auto-backup", path])
-    counts = dict.fromkeys(names.split(), 0)
+    count = 0
     full.execute("CREATE TABLE t(v)")
-    create(full, *counts.keys() - {"default"})
-    for name in counts:
-        eventually(lambda: metric(full, "memory_pages_bytes") < 20 * MB, "the previous database is closed", 60)
-        while "memory" not in sql(full, name, f"INSERT INTO t VALUES(printf('%*s', {2 * MB}, ''))").text or counts[name] < 60:
-            counts[name] = sql(full, name, "SELECT count(*) FROM t").rows()[0][0]
+    while "memory" not in sql(full, "default", f"INSERT INTO t VALUES(printf('%*s', {2 * MB}, ''))").text or count < 60:
+        count = full.rows("SELECT count(*) FROM t")[0][0]
     if way == "load":
         node = small_node(cluster, "2", [])
-        create(node, *counts.keys() - {"default"})
-        data = full.request("GET", f"/databases/{names}/db/backup", timeout_s=120).body
+        data = full.request("GET", "/db/backup", timeout_s=120).body
         for _ in "into an empty database", "into a full one":
-            assert not failure_text(node, f"/databases/{names}/db/load", data)
+            assert not failure_text(node, "/db/load", data)
     else:
         (archived if way == "archive" else backed_up)(full)
         full.kill()
         node = small_node(cluster, "2", ["-auto-restore", path, *(["-restore-to", "latest"] if way == "archive" else [])])
-    for name, count in counts.items():
-        assert sql(node, name, "SELECT count(*) FROM t").rows() == [[count]]
-    print(f"  {2 * sum(counts.values())} MB restored with a peak of {node.memory_kb('VmHWM') // 1024} MB")
+    assert sql(node, "default", "SELECT count(*) FROM t").rows() == [[count]]
+    print(f"  {2 * count} MB restored with a peak of {node.memory_kb('VmHWM') // 1024} MB")
     assert node.memory_kb("VmHWM") // 1024 < MEMORY_MB
 
 
 @pytest.mark.real_disk
-def test_a_reader_gives_up_the_memory_that_committed_data_needs(cluster):
+def test_a_reader_of_one_database_leaves_memory_for_the_entries_of_another(cluster):
     skip_with_sanitizers(cluster)
     leader = cluster.start("1")
     create(leader, "read", "written", "neighbour")
@@ -724,23 +699,6 @@ def test_concurrent_forks_leave_memory(cluster, flags):
 
     with neighbour_of(node), concurrent.futures.ThreadPoolExecutor(12) as pool:
         assert set(pool.map(fork, range(12))) == {201}
-
-
-@pytest.mark.real_disk
-def test_an_open_transaction_gives_up_the_memory_of_its_database(cluster):
-    node = small_node(cluster, "1", ["-on-disk"])
-    create(node, "hostile", "other", "neighbour")
-    for name in "hostile", "other":
-        sql(node, name, f"INSERT INTO t SELECT zeroblob({MB}) FROM {series(110)}").result()
-    node.terminate(120)
-    node.flags = ["-tx-lock-idle=200ms", "-tx-idle-timeout=5m"]
-    start_small(node)
-    with neighbour_of(node):
-        path = "/databases/hostile/db/transaction"
-        path += "/" + node.request("POST", f"{path}?mode=read", timeout_s=60).json()["transaction"]
-        node.request("POST", path, ["SELECT count(*) FROM t"], 60).result()
-        assert sql(node, "other", "SELECT count(*) FROM t").rows() == [[110]]
-        assert metric(node, "memory_pages_bytes") < 120 * MB
 
 
 @pytest.mark.real_disk

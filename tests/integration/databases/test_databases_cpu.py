@@ -251,10 +251,11 @@ def test_statements_that_do_not_stop_leave_connections_and_threads(cluster, one_
 
 
 def test_reads_that_are_slow_for_the_loop_leave_it(cluster):
+    """The database is in memory, because not every file system lets the loop read cached pages."""
     node = limited(cluster)
-    sql(node, "a", "INSERT INTO t VALUES(hex(zeroblob(7000)))").result()
+    node.execute("CREATE TABLE t AS SELECT hex(zeroblob(7000)) AS v")
     for _ in range(100):
-        assert sql(node, "a", "SELECT " + "+".join(["length(v)"] * 90) + " FROM t", "query").rows() == [[90 * 14000]]
+        assert sql(node, "default", "SELECT " + "+".join(["length(v)"] * 90) + " FROM t", "query").rows() == [[90 * 14000]]
     assert 0 < int(re.search(r"db_short_reads_total (\d+)", node.request("GET", "/metrics").text)[1]) < 80
 
 

@@ -131,6 +131,8 @@ def damaged_cluster(cluster, victim_at, damage, flags=()):
     members = leader_first(cluster, flags)
     members[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v, n)")
     members[0].execute("INSERT INTO t VALUES(1, upper(?), 0)", VALUE.lower())
+    if "-on-disk" in flags:  # a load empties the page cache, which would hide the damage of a file
+        members[0].send("POST", "/db/load", members[0].request("GET", "/db/backup").body, "application/octet-stream")
     wait_applied(members)
     assert damage(members[victim_at]) > 0, "changed copies"
     return members, members[victim_at]

@@ -190,6 +190,18 @@ def test_access_by_other_processes(cluster, options):
     print(after_kills(node, writer, options.rounds or 6))
 
 
+def test_a_reader_sees_each_commit_while_checkpoints_and_snapshots_move_pages(cluster):
+    node = cluster.start(flags=["-on-disk", "-raft-snap-wal-size=100000", "-raft-snap-int=20ms"])
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, n, pad)")
+    node.execute("INSERT INTO t WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 2000) SELECT i, 0, zeroblob(3000) FROM c")
+    rng, total = random.Random(1), 0
+    with contextlib.closing(sqlite3.connect(path_of(node), isolation_level=None)) as connection:
+        for _ in range(300):
+            total += node.execute("UPDATE t SET n = n + 1 WHERE id % 37 = ?", rng.randrange(37))["rows_affected"]
+            assert connection.execute("SELECT sum(n) FROM t").fetchall() == [(total,)]
+    assert node.status("store.sqlite3")["wal_size"] < 20_000_000, "300 commits have changed 67 MB of pages"
+
+
 @contextlib.contextmanager
 def external_reader(node):
     """Keeps a read transaction on the file of the node. Yields the text that names it as a cause."""

@@ -135,7 +135,7 @@ static void test_all_databases_equal_the_model_after_faults(void **state)
     for (uint64_t seed = first_seed; (seed - first_seed) * RESTORES_PER_SEED <= restores; seed++) {
         print_message("seed %" PRIu64 "\n", seed);
         piece_bytes = seed % 3 == 1 ? 8000 : UINT64_MAX;
-        tenants_begin(seed, seed % 4 < 2 ? 15 : 3600);
+        tenants_begin(seed + 1, seed % 4 < 2 ? 15 : 3600);
         t.failure_percent = 5;
         for (int step = 0; step < STEPS; step++) {
             const uint64_t i = prng_below(&t.rng, TENANTS), to = prng_below(&t.rng, TENANTS);

@@ -16,6 +16,7 @@ enum { START_WORDS = 34 };
 
 static struct node_db victim, twin;
 static uint64_t seed;
+static bool keeps_blocks; /* checkpoints do not write to the main file */
 
 static void nodes_init(uint64_t wal_pages)
 {
@@ -27,6 +28,7 @@ static void nodes_init(uint64_t wal_pages)
     node_db_init(&victim, 1, &config);
     node_db_init(&twin, 1, &config);
     victim.alone = twin.alone = true;
+    victim.db->files.live = twin.db->files.live = keeps_blocks;
 }
 
 static void nodes_fini(void)
@@ -142,11 +144,11 @@ static void test_an_older_frame_of_a_page_is_not_used(void **state)
     table_create(1000, ROWS(1));
     both_apply("UPDATE t SET n = 20");
     struct db_files *f = &victim.db->files;
-    const size_t at = (START_WORDS + db_wal_frames(f, NULL) - 1) * sizeof(uint32_t);
+    const size_t at = (START_WORDS + db_wal_frames(f) - 1) * sizeof(uint32_t);
     f->shm[0][at] ^= 64;
-    assert_true(both_read(SUM)); /* only other processes use this index */
+    assert_true(both_read(SUM)); /* only the writer uses this index */
     assert_false(victim_snapshot());
-    f->wal.tip[at] ^= 64;
+    db_writer_close(victim.db); /* its cache has the page */
     assert_false(both_write("UPDATE t SET n = n + 1", 0, ""));
     nodes_fini();
 }
@@ -167,7 +169,7 @@ static void test_a_header_that_is_damaged_before_the_first_frame(void **state)
     table_create(1, ROWS(20));
     assert_true(both_write("UPDATE t SET n = n + 5 WHERE k = 1", WIRE_STEP_BEGIN, ""));
     assert_int_equal(victim.db->files.wal.tip_frames, 0);
-    victim.db->files.wal.tip[8] ^= 1;
+    victim.db->files.shm[0][8] ^= 1;
     assert_false(both_write("SELECT 1", WIRE_STEP_COMMIT, ""));
     nodes_fini();
 }
@@ -209,14 +211,14 @@ static void test_a_frame_with_a_damaged_page_number_is_not_forgotten(void **stat
     (void)state;
     for (uint32_t dropped = 1; dropped <= 2; dropped++) {
         struct db_page_sums s = {0};
-        uint32_t frame, crc;
+        struct db_version v;
         assert_int_equal(db_page_sums_append(&s, 9, 0x111), 0);
         assert_int_equal(db_page_sums_append(&s, 9, 0x222), 0);
-        s.frames[2].page ^= 4;
-        db_page_sums_drop(&s, dropped);
-        assert_false(db_page_sums_find(&s, s.frame_count, 9, &frame, &crc));
+        s.blocks[2].page ^= 4;
+        db_page_sums_sweep(&s, dropped, dropped, 0);
+        assert_false(db_page_sums_find(&s, 2, 9, &v));
         mem_free(s.pages);
-        mem_free(s.frames);
+        mem_free(s.blocks);
     }
 }
 
@@ -264,6 +266,7 @@ static void test_no_flipped_bit_changes_a_result_or_an_entry(void **state)
         bool open = false, intact = true;
         struct prng r;
         prng_init(&r, seed);
+        keeps_blocks = prng_below(&r, 2);
         table_create(prng_below(&r, 2) ? 30 : 1000, ROWS(20));
         for (int i = 0; i < 8; i++)
             assert_true(step_run(&r, &open));
@@ -275,6 +278,7 @@ static void test_no_flipped_bit_changes_a_result_or_an_entry(void **state)
         reported[table] += !(intact && both_commit() && both_read(SUM) && victim_snapshot());
         nodes_fini();
     }
+    keeps_blocks = false;
     for (unsigned table = 0; table < DB_TABLE_DIRTY; table++)
         assert_true(reported[table] > 0);
 }

@@ -160,13 +160,13 @@ static void test_a_write_has_a_limit_of_memory(void **state)
     const struct db_limit none = {.deadline_ns = 0};
 
     (void)state;
-    node.db->config.memory_bytes = 32 * 1024 * 1024;
+    node.db->config.memory = mem_plan_of(32 * 1024 * 1024);
     expect_refused(ERR_TOO_BIG, payload_make('e', ARRAY("BEGIN; DELETE FROM t; COMMIT", LARGE)),
                    none);
     expect_refused(ERR_TOO_BIG, payload_make('e', ARRAY("SELECT hex(zeroblob(20000000))")), none);
     node_db_fini(&node);
     open_node(true); /* changed pages leave the cache */
-    node.db->config.memory_bytes = 32 * 1024 * 1024;
+    node.db->config.memory = mem_plan_of(32 * 1024 * 1024);
     assert_string_equal(apply(&node, 'e', LARGE), "write 21 20\n");
 }
 
@@ -175,7 +175,7 @@ static void test_the_steps_of_a_transaction_share_the_limit(void **state)
     int rc = 0;
 
     (void)state;
-    node.db->config.memory_bytes = 32 * 1024 * 1024;
+    node.db->config.memory = mem_plan_of(32 * 1024 * 1024);
     for (int i = 0; rc == 0 && i < 100; i++) {
         char savepoint[300000] = "SAVEPOINT ";
         memset(savepoint + strlen(savepoint), 'a', sizeof(savepoint) - 20);
@@ -191,7 +191,7 @@ static void test_an_index_that_cannot_be_rebuilt_blocks_no_write(void **state)
 {
     (void)state;
     (void)apply(&node, 'e', "CREATE INDEX large ON t(zeroblob(20000000) || x); CREATE TABLE u(x)");
-    node.db->config.memory_bytes = 32 * 1024 * 1024;
+    node.db->config.memory = mem_plan_of(32 * 1024 * 1024);
     node.db->build++;
     assert_string_equal(apply(&node, 'e', "INSERT INTO u VALUES(1)"), "write 1 1\n");
     assert_false(state_of(&node).needs_reindex);

@@ -2,6 +2,7 @@
  * main file has exactly the state of the snapshot, regardless of concurrent writers and readers.
  * The file is opened in place, and corruption is detected when a page is read. */
 #include "db_fixture.h"
+#include "db_int.h" /* to read the WAL index of other processes */
 #include <rq/env_impl.h>
 #include <rq/util/crc.h>
 
@@ -18,6 +19,7 @@ struct kept { /* the stored snapshot: pages of both files from the last snapshot
 static struct node_db node;
 static struct kept kept;
 static struct err_text why;
+static struct mem_budget *budget;
 
 static struct db_config config_live(void)
 {
@@ -25,11 +27,15 @@ static struct db_config config_live(void)
     c.on_disk = true;
     c.live = c.shared = true;
     c.cache_pages = 10;
+    c.budget = budget;
     return c;
 }
 
 static int setup(void **state)
 {
+    struct mem_plan plan = mem_plan_of(UINT64_C(1) << 30);
+    plan.page_cache = 8 * DB_PAGE_BYTES;
+    budget = mem_budget_create(&plan);
     struct db_config c = config_live();
     (void)state;
     memset(&kept, 0, sizeof(kept));
@@ -44,6 +50,9 @@ static int teardown(void **state)
         for (unsigned n = 0; n < PAGES_MAX; n++)
             free(kept.page[i][n]);
     node_db_fini(&node);
+    assert_int_equal(page_cache_stat(budget->cache).bytes, 0);
+    assert_int_equal(page_cache_stat(budget->cache).damaged, 0);
+    mem_budget_release(budget);
     return 0;
 }
 
@@ -213,6 +222,40 @@ static void held_end(struct held *h)
     h->open = false;
 }
 
+/* Returns the frame in which SQLite in another process finds a page; 0: none. */
+static uint32_t frame_for_others(uint32_t number, uint32_t last)
+{
+    uint32_t found = 0;
+
+    while (last > 0 && found == 0) {
+        const uint32_t region = wal_region_of(last);
+        const struct wal_segment s = wal_segment_of(node.db->files.shared.regions[region], region);
+        for (uint32_t step = 0, i; (i = *wal_slot_of(s, number, step)) != 0; step++)
+            if (s.before + i <= last && s.pages[i - 1] == number)
+                found = s.before + i;
+        last = s.before;
+    }
+    return found;
+}
+
+static void expect_others_see_the_published_state(void)
+{
+    struct db_files *f = &node.db->files;
+    const struct wal_index_header *h = (const void *)f->shared.regions[0];
+    struct db_checksum c = {0};
+    uint8_t page[DB_PAGE_BYTES];
+
+    for (uint32_t number = 1; number <= h->page_count; number++) {
+        const uint32_t frame = frame_for_others(number, h->frames);
+        size_t got;
+        assert_int_equal(env_file_read(f->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN].file, page,
+                                       sizeof(page), db_page_offset(number, frame), &got),
+                         0);
+        db_checksum_add(&c, slice_of(page, got));
+    }
+    assert_int_equal(c.sum, state_of(&node).main_sum);
+}
+
 /* ---- tests ----------------------------------------------------------------------------------- */
 
 static void some_entry(struct prng *p)
@@ -280,6 +323,7 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
             settle();
             expect_file_matches_snapshot();
         }
+        expect_others_see_the_published_state();
         if (!snapshot && snapshots && draw % 10 == 7) { /* reopen from the file */
             for (unsigned i = 0; i < READERS; i++) {
                 held_end(&held[i]);
@@ -342,11 +386,13 @@ static void test_a_long_wal_is_read_region_by_region(void **state)
         &node, 'e',
         "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<150)"
         " SELECT hex(randomblob(1500)) FROM n");
+    node.db->config.wal_limit_bytes = UINT32_MAX;
     for (unsigned i = 0; i < 90; i++)
         apply(&node, 'e', "UPDATE t SET y=hex(randomblob(1500))");
     apply(&node, 'e', "UPDATE t SET y=hex(randomblob(1500)) WHERE x=20");
     db_state(node.db, &now);
     assert_true(now.wal_used_bytes > (4062 + 2 * 4096) * 4120ULL);
+    expect_others_see_the_published_state();
     assert_int_equal(db_reader_open(node.db, &r, &why), 0);
     (void)query(r, &before, 'q', sum);
     db_reader_close(r);
@@ -360,6 +406,43 @@ static void test_a_long_wal_is_read_region_by_region(void **state)
     assert_string_equal(after.text, before.text);
     record_fini(&before);
     record_fini(&after);
+}
+
+/* Returns the largest size of the WAL's file, in pages. */
+static uint64_t rows_rewrite(void)
+{
+    uint64_t most = 0;
+
+    for (unsigned i = 0; i < 300; i++) {
+        apply(&node, 'e', "UPDATE t SET y=randomblob(3000) WHERE abs(random()) % 10 = 0");
+        const uint64_t pages = state_of(&node).wal_bytes / WAL_FRAME_BYTES;
+        most = pages > most ? pages : most;
+    }
+    expect_others_see_the_published_state();
+    return most;
+}
+
+static void test_the_wal_has_each_page_once_and_once_more_for_a_snapshot(void **state)
+{
+    enum { PAGES = 100, FRAMES = 20, WRITE_PAGES = 30 };
+
+    (void)state;
+    node.db->config.wal_limit_bytes = FRAMES * DB_PAGE_BYTES;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e',
+          "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE "
+          "i<98) SELECT randomblob(3000) FROM n");
+    assert_in_range(rows_rewrite(), PAGES, PAGES + FRAMES + WRITE_PAGES);
+    struct db_snapshot *c = snapshot_begin();
+    assert_in_range(rows_rewrite(), 2 * PAGES - 2, 2 * PAGES + FRAMES + WRITE_PAGES);
+    keep(c);
+    const uint32_t *const sums[] = {kept.sums,
+                                    &(uint32_t){crc32c(0, kept.page[1][1], DB_PAGE_BYTES)}};
+    assert_int_equal(db_snapshot_check(&kept.metadata, sums), 0);
+    snapshot_finish(c);
+    assert_in_range(rows_rewrite(), PAGES, 2 * PAGES + FRAMES + WRITE_PAGES);
+    assert_in_range(state_of(&node).wal_used_bytes / DB_PAGE_BYTES, 1,
+                    PAGES + FRAMES + WRITE_PAGES);
 }
 
 /* A reader that starts during the copy and outlasts it reads only committed data. */
@@ -409,7 +492,7 @@ static void test_older_readers_block_no_snapshot(void **state)
     for (unsigned i = 0; i < READERS; i++) {
         apply(&node, 'e', "UPDATE t SET y=y||'b'");
         snapshot_whole();
-        assert_int_equal(db_wal_restart(node.db), 0);
+        assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
         assert_int_equal(state_of(&node).wal_used_bytes, 0);
         held_end(&h[i]);
         db_reader_close(h[i].reader);
@@ -428,7 +511,7 @@ static void test_the_wal_restarts_after_a_complete_snapshot(void **state)
         apply(&node, 'e', "INSERT INTO t(y) VALUES(hex(randomblob(1000)))");
         if (i % 10 == 9) {
             snapshot_whole();
-            assert_int_equal(db_wal_restart(node.db), 0);
+            assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
         }
         db_state(node.db, &s);
         most = s.wal_bytes > most ? s.wal_bytes : most;
@@ -440,7 +523,7 @@ static void test_the_wal_restarts_after_a_complete_snapshot(void **state)
     db_state(node.db, &s);
     assert_true(s.wal_bytes > 5 << 20);
     snapshot_whole();
-    assert_int_equal(db_wal_restart(node.db), 0);
+    assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
     assert_int_equal(db_wal_truncate(node.db), 0); /* so long a file is not kept */
     db_state(node.db, &s);
     assert_true(s.wal_bytes <= node.config.wal_limit_bytes);
@@ -455,7 +538,8 @@ static void test_the_wal_restarts_after_a_complete_snapshot(void **state)
     struct db_snapshot *c = snapshot_begin();
     keep(c);
     assert_int_equal(db_snapshot_wait_readers(c), 0);
-    assert_int_equal(db_wal_restart(node.db), 0); /* not all is there: nothing is done */
+    assert_int_equal(db_checkpoint_after_snapshot(node.db),
+                     0); /* not all is there: nothing is done */
     held_end(&old);
     snapshot_finish(c);
     db_reader_close(h.reader);
@@ -480,7 +564,7 @@ static void test_a_long_wal_is_truncated_in_steps_after_its_restart(void **state
     assert_true(longest > 16 << 20);
     assert_false(s.wal_has_free_tail);
     assert_int_equal(db_wal_truncate(node.db), 0);
-    assert_int_equal(db_wal_restart(node.db), 0);
+    assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
     db_state(node.db, &s);
     assert_int_equal(s.wal_bytes, longest);
     assert_true(s.wal_has_free_tail);
@@ -528,7 +612,7 @@ static void test_a_truncation_during_a_restart_keeps_the_unpublished_frames(void
     snapshot_whole();
     ops.file_read = read_after_truncation;
     node.env->ops = &ops;
-    int rc = db_wal_restart(node.db);
+    int rc = db_checkpoint_after_snapshot(node.db);
     node.env->ops = real_ops;
     assert_int_equal(rc, 0);
     db_state(node.db, &s);
@@ -569,7 +653,7 @@ static void test_a_long_wal_is_truncated_without_writes(void **state)
           "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE "
           "i<20000) SELECT hex(randomblob(500)) FROM n");
     snapshot_whole();
-    assert_int_equal(db_wal_restart(node.db), 0);
+    assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
     expect_void_header();
     while ((rc = db_wal_truncate(node.db)) == DB_MORE)
         continue;
@@ -659,6 +743,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_long_wal_is_read_region_by_region, setup, teardown),
         cmocka_unit_test_setup_teardown(test_readers_and_writers_continue_while_pages_are_copied,
                                         setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            test_the_wal_has_each_page_once_and_once_more_for_a_snapshot, setup, teardown),
         cmocka_unit_test_setup_teardown(test_older_readers_block_no_snapshot, setup, teardown),
         cmocka_unit_test_setup_teardown(test_the_wal_restarts_after_a_complete_snapshot, setup,
                                         teardown),

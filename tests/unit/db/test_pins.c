@@ -282,7 +282,7 @@ static void test_no_flipped_bit_leads_to_another_version(void **state)
     struct db_wal *w = &node.db->files.wal;
     const struct slice tables[] = {slice_of(&w->retained.pages[9], sizeof(*w->retained.pages)),
                                    slice_of(&w->sums.pages[11], sizeof(*w->sums.pages)),
-                                   slice_of(&w->sums.frames[8], sizeof(*w->sums.frames))};
+                                   slice_of(&w->sums.blocks[8], sizeof(*w->sums.blocks))};
     hold(&held[3]);
     for (const struct slice *t = tables; t < tables + 3; t++) {
         for (size_t bit = 0; bit < 8 * t->len; bit++) {

@@ -133,7 +133,7 @@ static void test_a_read_has_a_limit_of_memory(void **state)
     record_init(&out);
     assert_int_equal(db_reader_open(node.db, &r, &why), 0);
     assert_int_equal(try_query(r, &out, large, &why), 0);
-    node.db->config.memory_bytes = 256 * 1024 * 1024;
+    node.db->config.memory = mem_plan_of(256 * 1024 * 1024);
     assert_int_equal(try_query(r, &out, large, &why), ERR_NOMEM);
     assert_string_equal(why.text, "the query needs more memory than the 32 MB that one may use");
     assert_int_equal(try_query(r, &out, "SELECT count(*) FROM t", &why), 0);

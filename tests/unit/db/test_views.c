@@ -75,12 +75,12 @@ static uint64_t unpublished_of(const struct node_db *n)
  * the second half of a region (sqlite.org/walformat.html §2.3). */
 static void expect_a_slot_for_each_frame(const struct node_db *n)
 {
-    const uint16_t *slots = (const uint16_t *)(const void *)n->db->files.wal.tip + HASH_SLOTS;
+    const uint16_t *slots = (const uint16_t *)(const void *)n->db->files.shm[0] + HASH_SLOTS;
     uint32_t used = 0;
 
     for (uint32_t i = 0; i < HASH_SLOTS; i++)
         used += slots[i] != 0;
-    assert_int_equal(used, db_wal_frames(&n->db->files, NULL));
+    assert_int_equal(used, db_wal_frames(&n->db->files));
 }
 
 /* Executes a write, and makes no entry yet. */
@@ -159,12 +159,12 @@ static void test_a_rewind_crosses_a_region_of_the_index(void **state)
     snprintf(sql, sizeof(sql), "INSERT INTO other VALUES(zeroblob(%d * 4092))",
              FIRST_REGION_FRAMES - 30);
     apply(&a, 'e', sql);
-    assert_in_range(db_wal_frames(&a.db->files, NULL), FIRST_REGION_FRAMES - 30,
+    assert_in_range(db_wal_frames(&a.db->files), FIRST_REGION_FRAMES - 30,
                     FIRST_REGION_FRAMES - 10);
     lose_writes_and_lead_again();
     apply(&a, 'e', "INSERT INTO other VALUES(randomblob(100000))");
     apply(&a, 'e', "DELETE FROM t");
-    assert_true(db_wal_frames(&a.db->files, NULL) > FIRST_REGION_FRAMES);
+    assert_true(db_wal_frames(&a.db->files) > FIRST_REGION_FRAMES);
     write_ahead(&a, "INSERT INTO t VALUES(4, 0)");
     assert_string_equal(keys_of(&a), "null");
     take_over(&b, &a);
@@ -239,15 +239,13 @@ static void checkpoint_prepare(int unpublished_bytes)
     assert_int_equal(state_of(&a).counters.checkpoints, 0);
 }
 
-static void checkpoint_run(bool restarts)
+/* moves: the unpublished frames get the start of the file. */
+static void checkpoint_run(bool moves)
 {
-    uint32_t copied;
-
     write_ahead(&a, "INSERT INTO t SELECT 3, v FROM t WHERE k = 2");
     assert_int_equal(state_of(&a).counters.checkpoints, 1);
-    uint32_t frames = db_wal_frames(&a.db->files, &copied);
-    assert_int_equal(frames, copied);
-    assert_int_equal(frames == 0, restarts);
+    assert_int_equal(state_of(&a).wal_used_bytes, 0);
+    assert_int_equal(a.db->files.wal.sums.base == 0, moves);
     assert_string_equal(keys_of(&a), "1");
     expect_follows(&b, &a);
 }
@@ -278,7 +276,7 @@ static void test_moved_frames_can_be_taken_back(void **state)
     assert_string_equal(keys_of(&a), "1,4");
 }
 
-static void test_no_restart_if_moved_frames_would_overlap(void **state)
+static void test_frames_stay_if_their_places_would_overlap(void **state)
 {
     (void)state;
     checkpoint_prepare(200000);
@@ -363,7 +361,7 @@ static void test_a_series_is_refused_without_its_first_entry(void **state)
 static void last_frame_damage(struct node_db *n)
 {
     const struct db_files *f = &n->db->files;
-    uint32_t frame = (uint32_t)(db_wal_tip(f).frames - f->wal.dropped);
+    uint32_t frame = (uint32_t)(db_wal_tip(f).frames - f->wal.sums.dropped);
     uint64_t offset = wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES + DB_PAGE_BYTES / 2;
 
     assert_int_equal(sim_disk_flip_cached(n->disk, WAL_PATH, offset, 3), 0);
@@ -445,7 +443,7 @@ static void test_a_backup_does_not_use_the_headers_of_frames(void **state)
     (void)state;
     apply(&a, 'e', "INSERT INTO t VALUES(1, 0)");
     uint64_t before = backup_hash(&a);
-    uint64_t number_at = wal_frame_offset(db_wal_frames(&a.db->files, NULL));
+    uint64_t number_at = wal_frame_offset(db_wal_frames(&a.db->files));
     assert_int_equal(sim_disk_flip_cached(a.disk, WAL_PATH, number_at + 3, 6), 0);
     assert_int_equal(backup_hash(&a), before);
 }
@@ -533,7 +531,7 @@ int main(void)
         TEST(test_the_next_write_ends_an_abandoned_series),
         TEST(test_a_restart_of_the_wal_keeps_unpublished_frames),
         TEST(test_moved_frames_can_be_taken_back),
-        TEST(test_no_restart_if_moved_frames_would_overlap),
+        TEST(test_frames_stay_if_their_places_would_overlap),
         TEST(test_a_reader_keeps_its_view_across_a_restart),
         TEST(test_an_entry_is_refused_if_its_page_differs),
         TEST(test_an_entry_is_refused_if_another_page_differs),

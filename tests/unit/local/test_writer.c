@@ -337,9 +337,9 @@ static void test_a_reader_keeps_a_place_that_was_needed_earlier(void **state)
     start(&two);
     RUN_UNTIL(two.began);
     /* As a long request does, so that `two` is closed instead. */
-    database_find_open(n, id)->users++;
+    database_gate_enter(database_find_open(n, id), USER_CLIENT);
     assert_int_equal(rows_of(home, "three"), 3);
-    database_find_open(n, id)->users--;
+    database_gate_leave(database_find_open(n, id), USER_CLIENT);
     run_ms(200);
     assert_int_equal(rows_of(home, "two"), 2);
     assert_non_null(database_find_open(n, id));

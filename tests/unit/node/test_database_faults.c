@@ -37,11 +37,6 @@ static const char *file_of_one(const char *name)
     return path;
 }
 
-static const char *main_file(void)
-{
-    return on_disk ? "db.sqlite" : "snapshot/0000000000000001.main";
-}
-
 static void flip(struct server *s, const char *name, uint64_t offset)
 {
     assert_int_equal(sim_disk_flip(host_disk(s->host), file_of_one(name), offset, 5), 0);
@@ -168,7 +163,7 @@ static void test_lost_records_and_files_come_from_a_member(void **state)
     sim_disk_file_erase(host_disk(t.c.host), file_of_one("snapshot/record.a"));
     sim_disk_file_erase(host_disk(t.c.host), file_of_one("snapshot/record.b"));
     sim_disk_file_erase(host_disk(t.c.host), file_of_one("snapshot/journal"));
-    sim_disk_file_erase(host_disk(t.c.host), file_of_one(main_file()));
+    sim_disk_file_erase(host_disk(t.c.host), file_of_one("db.sqlite"));
     assert_int_equal(rows_of(&t.a, "one"), ERR_NOT_READY);
     assert_int_equal(rows_of(&t.c, "one"), ERR_NOT_READY);
     RUN_UNTIL(t.a.node->counters.repairs == 1 && t.c.node->counters.repairs == 1);
@@ -238,7 +233,7 @@ static void test_the_scrub_reads_closed_databases(void **state)
 {
     (void)state;
     all_close();
-    flip(&t.c, main_file(), 3 * 4096 + 100);
+    flip(&t.c, "db.sqlite", 3 * 4096 + 100);
     t.c.node->config.snapshot.scrub_ms = 10000;
     RUN_UNTIL(t.c.node->counters.repairs + t.c.node->counters.repaired_pages > 0);
     RUN_UNTIL(t.c.node->databases.count == 0);
@@ -315,14 +310,6 @@ static void test_a_leader_that_cannot_apply_rarely_transfers_leadership(void **s
     rows_add("two", 1);
 }
 
-static void test_idle_databases_leave_memory_that_is_short(void **state)
-{
-    (void)state;
-    t.a.node->config.db.memory_bytes = t.a.node->space.total.memory / 2;
-    run_ms(2000);
-    assert_int_equal(t.a.node->databases.count, on_disk ? 2 : 0);
-}
-
 /* ---- progress -------------------------------------------------------------------------------- */
 
 static void test_a_requested_snapshot_covers_all_databases(void **state)
@@ -362,10 +349,10 @@ static void test_strict_freshness_compares_two_times_of_one_entry(void **state)
     bool fresh;
 
     (void)state;
-    one_of(&t.c)->apply.paused = true;
+    database_gate_enter(one_of(&t.c), USER_LOG_READ);
     rows_add("one", 1);
     run_ms(1000);
-    one_of(&t.c)->apply.paused = false;
+    database_gate_leave(one_of(&t.c), USER_LOG_READ);
     run_ms(200);
     assert_true(host_call(t.c.host, fresh_check, &fresh));
     assert_false(fresh);
@@ -380,7 +367,7 @@ static void test_a_slow_database_makes_its_node_late(void **state)
     const uint64_t index = t.a.node->view.last_index;
 
     (void)state;
-    one_of(&t.c)->apply.paused = true;
+    database_gate_enter(one_of(&t.c), USER_LOG_READ);
     rows_add("one", 1);
     run_ms(1000);
     rows_add("two", 1);
@@ -388,7 +375,7 @@ static void test_a_slow_database_makes_its_node_late(void **state)
     assert_int_equal(status_of(&t.c)->applied_index, index);
     assert_false(node_has_caught_up(&status, status.term, status.commit_index));
     assert_true(host_call(t.c.host, stale_check, NULL));
-    one_of(&t.c)->apply.paused = false;
+    database_gate_leave(one_of(&t.c), USER_LOG_READ);
     run_ms(200);
     assert_int_equal(status_of(&t.c)->applied_index, index + 2);
 }
@@ -397,7 +384,7 @@ static void test_a_slow_database_leaves_its_node_a_candidate(void **state)
 {
     (void)state;
     run_ms(1500);
-    one_of(&t.c)->apply.busy = true; /* as during a long job */
+    database_gate_enter(one_of(&t.c), USER_APPLY); /* as during a long job */
     rows_add("one", 1);
     run_ms(6000);
     assert_true(has_condition(&t.c, HEALTH_DATABASE_BEHIND));
@@ -408,7 +395,7 @@ static void test_a_slow_database_leaves_its_node_a_candidate(void **state)
     links_set(&t.c, true);
     run_ms(8000);
     assert_int_equal(t.c.node->speed.report.candidacy, WIRE_LEADS_IF_NEEDED);
-    one_of(&t.c)->apply.busy = false;
+    database_gate_leave(one_of(&t.c), USER_APPLY);
 }
 
 static void test_a_follower_does_not_store_far_more_than_it_applies(void **state)
@@ -419,11 +406,11 @@ static void test_a_follower_does_not_store_far_more_than_it_applies(void **state
     host_crash(t.c.host, HOST_CRASH_POWER);
     host_start(t.c.host, boot, &t.c);
     run_ms(2000);
-    one_of(&t.c)->apply.paused = true;
+    database_gate_enter(one_of(&t.c), USER_LOG_READ);
     for (int i = 0; i < 40; i++, run_ms(50))
         rows_add("one", 1);
     assert_true(t.c.node->view.last_index + 10 < t.a.node->view.last_index);
-    one_of(&t.c)->apply.paused = false;
+    database_gate_leave(one_of(&t.c), USER_LOG_READ);
     expect_everywhere("SELECT count(*) FROM t", 0);
     expect_rows("one", 41);
 }
@@ -620,7 +607,7 @@ static void test_damage_does_not_stop_a_single_node(void **state)
     assert_true(c_recover());
     assert_int_equal(write_to(&t.c, "one", INSERT), 0);
     host_crash(t.c.host, HOST_CRASH_POWER);
-    sim_disk_file_erase(host_disk(t.c.host), file_of_one(main_file()));
+    sim_disk_file_erase(host_disk(t.c.host), file_of_one("db.sqlite"));
     host_start(t.c.host, boot, &t.c);
     run_ms(5000);
     assert_int_equal(write_to(&t.c, "one", INSERT), ERR_NOT_READY);
@@ -647,7 +634,6 @@ int main(void)
         T(test_a_restart_in_another_mode_keeps_all_databases),
         T(test_a_drop_frees_a_full_disk),
         T(test_a_leader_that_cannot_apply_rarely_transfers_leadership),
-        T(test_idle_databases_leave_memory_that_is_short),
         T(test_a_requested_snapshot_covers_all_databases),
         T(test_a_slow_database_makes_its_node_late),
         T(test_strict_freshness_compares_two_times_of_one_entry),

@@ -500,7 +500,7 @@ static int64_t rows_after_rename(bool knows_name)
     expect_rows("one", 1);
     const struct database_slot *s = catalog_find(&t.c.node->catalog, slice_str("one"))->ctx;
     links_set(&t.c, knows_name);
-    s->database->apply.paused = true;
+    database_gate_enter(s->database, USER_LOG_READ);
     rows_add("one", knows_name ? 2 : 0);
     assert_int_equal(change(&t.a, WIRE_CATALOG_ALTER, "one", "live"), 0);
     rows_add("live", knows_name ? 0 : 2);
@@ -509,7 +509,7 @@ static int64_t rows_after_rename(bool knows_name)
     run_ms(1);
     links_set(&t.c, true);
     run_ms(3000);
-    s->database->apply.paused = false;
+    database_gate_leave(s->database, USER_LOG_READ);
     return await(&c) ? c.reply.rc : c.reply.value;
 }
 

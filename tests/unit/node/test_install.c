@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "node_parts.h"
+#include "snapshot_taking_int.h"
 #include <cmocka.h>
 #include <env/world.h>
 
@@ -170,9 +171,10 @@ static void snapshot_waits(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    t.node.default_db->snapshot.take.step =
+    t.node.default_db->snapshot.taking->take.step =
         SNAPSHOT_COPY; /* sealed, and without space to continue */
-    (void)err_set(&t.node.default_db->snapshot.take.obstacle, ERR_NOSPC, "no space left on device");
+    (void)err_set(&t.node.default_db->snapshot.taking->take.obstacle, ERR_NOSPC,
+                  "no space left on device");
 }
 
 static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(void **state)
@@ -217,20 +219,20 @@ static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
 static void test_nothing_is_switched_during_a_read(void **state)
 {
     (void)state;
-    t.node.default_db->read.readers_busy = 1;
+    database_gate_enter(t.node.default_db, USER_READER);
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
     run_ms(60000);
     assert_int_equal(t.node.default_db->access, ACCESS_INSTALLING);
     assert_int_equal(t.node.default_db->snapshot.install.step, INSTALL_WAIT);
-    t.node.default_db->read.readers_busy = 0;
+    database_gate_leave(t.node.default_db, USER_READER);
 }
 
 static void look_again(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    t.node.default_db->read.readers_busy = 0;
+    database_gate_leave(t.node.default_db, USER_READER);
     t.node.default_db->snapshot.install.index = 10;
     snapshot_install_progress(t.node.default_db);
 }
@@ -241,7 +243,7 @@ static void test_a_snapshot_of_a_later_term_is_dropped(void **state)
 {
     (void)state;
     t.node.view.hard.term = 0; /* the stored snapshot's is 1 */
-    t.node.default_db->read.readers_busy = 1;
+    database_gate_enter(t.node.default_db, USER_READER);
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
     assert_int_equal(t.node.default_db->access, ACCESS_INSTALLING);

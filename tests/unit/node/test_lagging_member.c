@@ -1,5 +1,6 @@
 /* test_lagging_member.c — the leader waits for a member that lags, but within limits. */
 #include "node_client.h"
+#include "snapshot_taking_int.h"
 
 enum { POSTPONED_BYTES = 512 * 1024 };
 
@@ -13,7 +14,8 @@ static void frequent_snapshots(struct node_config *c)
 /* Node c replies to the leader, but stores no more entries. */
 static void fill_the_disk_of_c(void)
 {
-    t.a.node->default_db->snapshot.policy.last_receiver = 0; /* or the log would be kept for c */
+    t.a.node->default_db->snapshot.taking->policy.last_receiver =
+        0; /* or the log would be kept for c */
     sim_disk_config(host_disk(t.c.host))->quota_bytes = 1;
     for (int i = 0; i < 20; i++)
         execute("INSERT INTO t(x) VALUES(randomblob(9000))");
@@ -102,7 +104,7 @@ static void expect_a_postponed_snapshot(const char *sql)
     uint64_t index = n->default_db->snapshot.stored.index,
              log_bytes = n->replication.log.stat.disk_bytes;
     uint64_t waiting = 0; /* bytes of changed pages, or of new log */
-    n->default_db->snapshot.policy.late_receiver = t.c.node->id;
+    n->default_db->snapshot.taking->policy.late_receiver = t.c.node->id;
     while (waiting <= 2 * POSTPONED_BYTES && n->default_db->snapshot.stored.index == index) {
         log_bytes = min_u64(log_bytes, n->replication.log.stat.disk_bytes); /* by a compaction */
         uint64_t grown = n->replication.log.stat.disk_bytes - log_bytes;
@@ -137,7 +139,7 @@ static void test_a_postponed_snapshot_does_not_fill_the_disk(void **state)
     fill_the_disk_of_c();
     struct sim_disk *disk = host_disk(t.a.host);
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + POSTPONED_BYTES * 3 / 4;
-    t.a.node->default_db->snapshot.policy.late_receiver = t.c.node->id;
+    t.a.node->default_db->snapshot.taking->policy.late_receiver = t.c.node->id;
     for (int i = 0; i < 100; i++) {
         execute("REPLACE INTO t VALUES(1, randomblob(9000))");
         run_ms(300);

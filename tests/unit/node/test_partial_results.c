@@ -216,7 +216,8 @@ static void free_now(struct env *e, void *ctx)
 static int tear_down(void **state)
 {
     (void)state;
-    assert_int_equal(t.node.default_db->read.readers_busy, 0); /* every test leaves them free */
+    assert_int_equal(database_gate_count(t.node.default_db, USER_READER),
+                     0); /* every test leaves them free */
     assert_int_equal(t.node.read.reads_running, 0);
     assert_int_equal(t.node.read.parts_count, 0);
     assert_int_equal(t.node.request.table.live_count, 0);
@@ -465,10 +466,10 @@ static void test_a_cancel_at_any_time_frees_the_connection(void **state)
         ask(k, rows_sql);
         for (uint32_t i = 0; i < pulls; i++)
             pull(k);
-        assert_int_equal(t.node.default_db->read.readers_busy, 1);
+        assert_int_equal(database_gate_count(t.node.default_db, USER_READER), 1);
         assert_true(host_call(t.host, forget_now, k));
         run_ms(1000);
-        assert_int_equal(t.node.default_db->read.readers_busy, 0);
+        assert_int_equal(database_gate_count(t.node.default_db, USER_READER), 0);
         assert_int_equal(k->ends, 0);
     }
 }
@@ -608,10 +609,10 @@ static void test_a_canceled_read_does_not_run_to_its_end(void **state)
     submit(&t.requesters[0], seconds_sql(1));
     submit(&t.requesters[1], seconds_sql(15));
     run_ms(2 * LIMIT_READ_SHORT_MS);
-    assert_int_equal(t.node.default_db->read.readers_busy, 2);
+    assert_int_equal(database_gate_count(t.node.default_db, USER_READER), 2);
     assert_true(host_call(t.host, forget_now, &t.requesters[1]));
     run_ms(3000);
-    assert_int_equal(t.node.default_db->read.readers_busy, 0);
+    assert_int_equal(database_gate_count(t.node.default_db, USER_READER), 0);
     assert_int_equal(t.requesters[1].ends, 0);
 }
 

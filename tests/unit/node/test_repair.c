@@ -784,10 +784,10 @@ static void test_running_nodes_that_all_await_a_repair_apply_their_log_again(voi
                   t.c.node->default_db->applied_index < applied);
         struct server *first = t.b.node->default_db->applied_index < applied ? &t.b : &t.c;
         assert_false(node_is_ready(first->node));
-        first->node->default_db->apply.paused = true;
+        database_gate_enter(first->node->default_db, USER_LOG_READ);
         submit(&read, first, "SELECT count(*) FROM u");
         assert_true(await(&read) == ERR_NOT_READY || read.reply.value == 3);
-        first->node->default_db->apply.paused = false;
+        database_gate_leave(first->node->default_db, USER_LOG_READ);
         expect_everywhere("SELECT count(*) FROM u", 3);
         assert_int_equal(t.a.node->view.hard.term, term + 1);
         assert_int_equal(repairs_begun(), 3);

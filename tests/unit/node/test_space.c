@@ -74,6 +74,7 @@ static void test_writes_are_refused_before_the_disk_is_full(void **state)
     free_set(9);
     assert_int_equal(attempt("INSERT INTO t(b) VALUES(2)"), ERR_NOSPC);
     assert_non_null(strstr(last.text, "no space left for writes"));
+    run_ms(2000); /* until the health was measured */
     assert_int_equal(attempt("DELETE FROM t WHERE id=1; INSERT INTO t(b) VALUES(3)"), ERR_NOSPC);
     assert_int_equal(attempt("/* one */ DELETE FROM t WHERE id=1; delete from t WHERE id=2"), 0);
     run_ms(5000);
@@ -94,7 +95,7 @@ static void test_a_database_in_memory_keeps_a_reserve(void **state)
     memset(&t, 0, sizeof(t));
     world_begin();
     server_init(&t.a, "a", true);
-    t.a.config.db.memory_bytes = 4000000;
+    t.a.config.db.memory = mem_plan_of(4000000);
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
     execute("CREATE TABLE t(id INTEGER PRIMARY KEY, b BLOB)");

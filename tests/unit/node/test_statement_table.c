@@ -7,6 +7,7 @@
 #include "statement_table.h"
 #include <cmocka.h>
 #include <rq/catalog.h>
+#include <rq/util/mem_plan.h>
 
 static struct statement_tables all;
 static struct catalog_record databases[4];
@@ -39,7 +40,7 @@ static uint64_t kept(int database, uint64_t count)
 static void test_costly_statements_outlast_many_cheap_ones(void **state)
 {
     (void)state;
-    statement_tables_init(&all, 0);
+    statement_tables_init(&all, mem_plan_of(0).statement_tables);
     add(0, 0, 50, 1000 * 1000);
     add(0, 50, 10000, 1000);
     assert_int_equal(kept(0, 50), 50);
@@ -50,7 +51,7 @@ static void test_costly_statements_outlast_many_cheap_ones(void **state)
 static void test_each_database_keeps_an_equal_share_of_a_full_node(void **state)
 {
     (void)state;
-    statement_tables_init(&all, 128 * 400 * 1024);
+    statement_tables_init(&all, 400 * 1024);
     add(0, 0, 80, 1);
     add(1, 0, 2000, 1000 * 1000);
     add(2, 0, 2000, 1000 * 1000);

@@ -1,6 +1,7 @@
 /* test_transfer.c — tests the transfer of a snapshot to a joining node: interrupted, compressed,
  * and with a sender that crashes. */
 #include "node_client.h"
+#include "snapshot_taking_int.h"
 
 enum { ROWS = 60, ROW_BYTES = 4000 };
 
@@ -180,16 +181,17 @@ static void test_a_transfer_outlasts_a_long_snapshot_of_the_sender(void **state)
     run_to_chunk(2);
     host_pause(t.b.host);
     t.a.node->config.limits.io_chunk_bytes =
-        t.a.node->default_db->snapshot.take.throttle.chunk_bytes = 512;
+        t.a.node->default_db->snapshot.taking->take.throttle.chunk_bytes = 512;
     execute("INSERT INTO t(v) VALUES(zeroblob(1200000))");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
-    for (int i = 0; i < 10000 && t.a.node->default_db->snapshot.take.step != SNAPSHOT_COPY; i++)
+    for (int i = 0; i < 10000 && t.a.node->default_db->snapshot.taking->take.step != SNAPSHOT_COPY;
+         i++)
         run_ms(1);
     slow_syncs(&t.a, 200);
     run_ms(500);
     host_resume(t.b.host);
     run_ms(30000);
-    assert_int_equal(t.a.node->default_db->snapshot.take.step, SNAPSHOT_COPY);
+    assert_int_equal(t.a.node->default_db->snapshot.taking->take.step, SNAPSHOT_COPY);
     assert_int_equal(t.b.node->counters.snapshot_receive.failed, 0);
     slow_syncs(&t.a, 1);
     expect_equal();
@@ -205,8 +207,9 @@ static void test_a_receiver_gives_up_a_sender_whose_snapshot_is_stalled(void **s
     host_pause(t.b.host);
     execute("INSERT INTO t(v) VALUES(zeroblob(1200000))");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
-    RUN_UNTIL(t.a.node->default_db->snapshot.take.step == SNAPSHOT_COPY);
-    t.a.node->default_db->snapshot.take.manual.done = NULL; /* the fixture expects no error */
+    RUN_UNTIL(t.a.node->default_db->snapshot.taking->take.step == SNAPSHOT_COPY);
+    t.a.node->default_db->snapshot.taking->take.manual.done =
+        NULL; /* the fixture expects no error */
     sim_disk_config(host_disk(t.a.host))->quota_bytes = 1;
     RUN_UNTIL(snapshot_take_stalled(t.a.node->default_db));
     host_resume(t.b.host);

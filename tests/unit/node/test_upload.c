@@ -1,6 +1,7 @@
 /* test_upload.c — tests the upload of a client's file into the log: its disk usage, and the cleanup
  * after a refusal, a cancel or a shutdown. */
 #include "node_fixture.h"
+#include "snapshot_taking_int.h"
 #include <openssl/sha.h>
 #include <sqlite3.h>
 
@@ -267,7 +268,7 @@ static bool before_step(void *step)
     const struct node *n = t.a.node;
 
     return n->default_db->snapshot.replace.step == REPLACE_IDLE ||
-           n->default_db->snapshot.take.step != *(enum snapshot_step *)step;
+           n->default_db->snapshot.taking->take.step != *(enum snapshot_step *)step;
 }
 
 static void read_now(struct env *e, void *ctx)
@@ -754,7 +755,7 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
         assert_true(host_call(t.a.host, cancel_now, NULL));
         run_ms(1000);
         assert_null(t.a.node->loads.at[0]);
-        assert_int_equal(t.a.node->default_db->read.backup_count, 0);
+        assert_int_equal(database_gate_count(t.a.node->default_db, USER_BACKUP), 0);
         expect_nothing_left();
     }
     assert_int_equal(up.rc, 0);

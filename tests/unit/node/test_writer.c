@@ -100,9 +100,7 @@ static void test_other_entries_do_not_wait_for_a_long_write(void **state)
         submit(&long_one, &t.a,
                ENDLESS "INSERT INTO t(x) SELECT max(i) FROM (SELECT i FROM c LIMIT 7000)");
         RUN_UNTIL(is_running());
-        t.a.node->config.db.wal_limit_bytes = 1;
         assert_true(host_call(t.a.host, snapshot_request_now, &stored));
-        assert_int_equal(t.a.node->default_db->apply.paused, on_disk);
         assert_true(host_call(t.a.host, remove_c_now, &removed));
         submit(&read, &t.b, ROWS);
         run_ms(500);

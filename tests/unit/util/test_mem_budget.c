@@ -15,7 +15,8 @@ static int set_up(void **state)
 {
     (void)state;
     mem_allocator_set(NULL);
-    budget = mem_budget_create(32 * MB); /* a total of 24 MB */
+    const struct mem_plan plan = mem_plan_of(32 * MB); /* a budget of 24 MB */
+    budget = mem_budget_create(&plan);
     return 0;
 }
 
@@ -101,6 +102,31 @@ static void test_pages_never_take_all_room_for_work(void **state)
     mem_free(p);
 }
 
+static void cache_fill(void)
+{
+    static const uint8_t page[PAGE_CACHE_PAGE_BYTES];
+
+    for (uint32_t number = 1; number <= 8 * MB / sizeof(page); number++)
+        page_cache_put(budget->cache, (struct page_cache_key){.number = number}, page);
+}
+
+static void test_the_cache_gives_way_to_work(void **state)
+{
+    (void)state;
+    cache_fill();
+    assert_int_equal(page_cache_stat(budget->cache).bytes, 4 * MB);
+    assert_int_equal(mem_budget_work(budget), 0);
+    void *first = resize(1, NULL, 11 * MB), *second = resize(2, NULL, 6 * MB);
+    assert_non_null(second);
+    cache_fill();
+    assert_in_range(page_cache_stat(budget->cache).bytes, MB / 2, MB);
+    mem_free(first);
+    mem_free(second);
+    mem_budget_fit_cache(budget);
+    cache_fill();
+    assert_int_equal(page_cache_stat(budget->cache).bytes, 4 * MB);
+}
+
 static void test_a_block_may_outlive_the_owner_of_its_budget(void **state)
 {
     void *p = resize(1, NULL, 10);
@@ -120,6 +146,7 @@ int main(void)
         TEST(test_only_strict_mode_refuses_one_small_block),
         TEST(test_a_resized_block_moves_only_to_another_account),
         TEST(test_pages_never_take_all_room_for_work),
+        TEST(test_the_cache_gives_way_to_work),
         TEST(test_a_block_may_outlive_the_owner_of_its_budget),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

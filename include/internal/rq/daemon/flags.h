@@ -129,8 +129,9 @@ struct flags { /* texts are borrowed from argv, or static */
 #undef FLAGS_FIELD_
     bool embedded; /* from flags_parse_embedded; then http_addr may be "": no HTTP */
     bool reap_given, reap_read_only_given;
-    char dir[FLAGS_DIR_MAX]; /* data directory, trimmed */
-    char http_adv_host[256]; /* host of http_adv_addr, for the log lines after the start */
+    bool snapshot_threshold_given; /* -raft-snap or -raft-snap-wal-size */
+    char dir[FLAGS_DIR_MAX];       /* data directory, trimmed */
+    char http_adv_host[256];       /* host of http_adv_addr, for the log lines after the start */
     char http_adv_port[64];
     uint32_t join_count; /* elements of join, trimmed */
     const char *joins[FLAGS_JOIN_MAX];

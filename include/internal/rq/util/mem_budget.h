@@ -1,16 +1,18 @@
 /* mem_budget.h — the memory budget of one node, and the share of each database (docs/decisions/0067).
  *
- *   limit of the process = reserve + total        total >= pages + work
+ *   limit of the process = reserve + plan.budget        plan.budget >= pages + work + cache
  *
  * Work is what threads allocate through mem.h while they have entered an account. A block counts until
- * it is freed, by any thread. Pages are the files of databases in memory; their owners count them before
- * they allocate them. With a replaced allocator (mem_allocator_set) no work is counted.
+ * it is freed, by any thread. Pages are the files of the database in memory; their owner counts them
+ * before it allocates them. The page cache shrinks when those two need its room. With a replaced allocator (mem_allocator_set) no work is counted.
  *
  * All sizes are in bytes. Thread: any, unless stated. */
 #ifndef RQ_UTIL_MEM_BUDGET_H
 #define RQ_UTIL_MEM_BUDGET_H
 
 #include <rq/util/mem.h>
+#include <rq/util/mem_plan.h>
+#include <rq/util/page_cache.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -21,6 +23,8 @@ enum {
     MEM_STEP_BYTES = 32 * 1024,
 };
 
+#define MEM_OWNER_BYTES (INT64_C(1) << 60)
+
 struct mem_account {
     struct mem_budget *budget; /* NULL: never used */
     uint64_t key;              /* only for the thread that calls mem_budget_account */
@@ -28,17 +32,16 @@ struct mem_account {
 };
 
 struct mem_budget {
-    uint64_t limit, total; /* constant */
+    struct mem_plan plan; /* constant */
+    struct page_cache *cache;
+    uint64_t (*cache_resize)(struct page_cache *c, uint64_t bytes_max); /* private, like the next */
+    void (*cache_destroy)(struct page_cache *c);
     _Atomic uint64_t pages;
-    _Atomic int64_t held;   /* private: work, plus a constant until mem_budget_release */
+    _Atomic int64_t held;   /* private: work, plus MEM_OWNER_BYTES until mem_budget_release */
     _Atomic uint64_t freed; /* private: since memory was last returned to the system */
     _Atomic uint64_t refusals;
     struct mem_account *_Atomic last_refused; /* NULL: none */
-    /* A database lacks room for pages. The node clears it, and closes idle databases. */
-    atomic_bool wants_pages;
-    /* The node can close none. The waiting database that clears it continues without room. */
-    atomic_bool may_exceed;
-    struct mem_account of_node; /* work that belongs to no request */
+    struct mem_account of_node;               /* work that belongs to no request */
     struct mem_account accounts[MEM_ACCOUNTS];
 };
 
@@ -46,8 +49,8 @@ struct mem_budget {
  * affects the whole process, so only main() may call it. */
 void mem_tune(uint64_t limit_bytes);
 
-/* limit: the memory of the process. Returns NULL if it is 0 (unknown). */
-struct mem_budget *mem_budget_create(uint64_t limit) MUST_USE;
+/* plan: copied. Returns NULL if its limit is unknown. */
+struct mem_budget *mem_budget_create(const struct mem_plan *plan) MUST_USE;
 /* No thread may use b afterwards. It is freed with its last block. b may be NULL. */
 void mem_budget_release(struct mem_budget *b);
 /* Returns the account with this key, valid as long as b; NULL if b is NULL. With thousands of busy
@@ -65,13 +68,16 @@ bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes);
 /* Returns true if the writer and the first read connection of a database stay open nevertheless. */
 bool mem_budget_keeps_two_schemas(const struct mem_budget *b, uint64_t schema_bytes);
 
-/* Returns true if a database with so many pages may use the part of the budget that others leave free. */
-static inline bool mem_budget_is_small(const struct mem_budget *b, uint64_t pages)
-{
-    return pages <= b->limit / 64;
-}
-/* Returns that many sixteenths of the limit, or what the work leaves for pages if that is less. */
-uint64_t mem_budget_pages_max(const struct mem_budget *b, unsigned sixteenths);
+/* Gives the page cache the room that pages and work leave. Their growth does that by itself; call it at
+ * intervals, so that the cache can grow again. */
+void mem_budget_fit_cache(struct mem_budget *b);
+
+/* Returns the size of a cache that one piece of work may use now: `wanted`, or less, so that it fits well
+ * into a share. b may be NULL. */
+uint64_t mem_budget_cache_max(const struct mem_budget *b, uint64_t wanted);
+
+/* Returns what the work leaves for pages. */
+uint64_t mem_budget_pages_max(const struct mem_budget *b);
 /* Adds to the pages. Returns false, and adds nothing, if they would exceed max. */
 bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max);
 void mem_budget_pages_remove(struct mem_budget *b, uint64_t bytes);

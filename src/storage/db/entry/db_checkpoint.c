@@ -1,128 +1,119 @@
-/* db_checkpoint.c — keeps the WALs short: copies their published frames to the main files, and
- * restarts them. Nothing is synced, because these files are not used after a restart of the node.
- * The main file of a live database is the exception: only a snapshot copies frames to it.
+/* db_checkpoint.c — keeps the WALs short (docs/decisions/0104). A checkpoint leaves one version of each
+ * changed page, in the main file or in a kept block of the WAL:
  *
- * Readers of this process prevent neither (db_pin.c). */
+ *   retain what older pins need ─► copy to the main file, if allowed ─► restart ─► compact
+ *
+ * Only a snapshot writes to the main file of a live database, and no checkpoint writes to a main file
+ * that a snapshot reads. Nothing is synced, because the result is not used after a restart of the node.
+ *
+ * Readers of this process prevent no checkpoint (db_pin.c). */
 #include "db_int.h"
 
-enum { OTHER_READERS_WAIT_MS = 20, SHRINK_BYTES = 16 * 1024 * 1024 };
+enum { OTHER_READERS_WAIT_MS = 20 };
 
-/* Copies the frame if it is the last one of its page in the published view. */
-static int frame_copy(struct db_files *f, uint32_t frame, uint32_t last)
+static bool may_write_main(const struct db_files *f)
 {
-    const uint32_t number = db_page_sums_page(&f->wal.sums, frame);
-    uint8_t page[DB_PAGE_BYTES];
-    uint32_t newest, crc;
-
-    if (!db_page_sums_find(&f->wal.sums, last, number, &newest, &crc) || newest < frame)
-        return db_page_sums_damaged(f);
-    if (newest != frame || number > db_wal_published(f).page_count)
-        return 0;
-    int rc = db_page_read(f, last, number, frame, page, NULL);
-    if (rc == 0)
-        rc = db_files_write(f, DB_SLOT_MAIN, page, DB_PAGE_BYTES, db_page_offset(number, 0));
-    return rc;
+    return !f->live && !f->wal.snapshot;
 }
 
-/* Returns 0, ERR_IO or ERR_CORRUPT. If space is short, the frames stay in use. */
-static int frames_copy(struct db *d, struct db_files *f)
+static bool is_due(const struct db *d, const struct db_files *f)
 {
-    /* Only the checkpoints of the main file are counted. */
-    struct db_counters unused = {0}, *c = f == &d->files ? &d->counters : &unused;
-    const struct db_position to = db_wal_published(f);
-    const uint64_t began_ns = env_now_ns(d->env);
-    uint32_t copied, last = db_wal_frames(f, &copied);
+    const bool has_many_frames =
+        (uint64_t)db_wal_frames(f) * DB_PAGE_BYTES >= d->config.wal_limit_bytes;
 
-    ASSERT(!f->live); /* only a snapshot writes to a live file */
-    ASSERT(!f->wal.in_snapshot);
-    if (copied == last)
-        return 0;
-    int rc = db_wal_index_check(f, false, copied + 1, last);
-    if (rc == 0)
-        rc = db_wal_checkpoint_begin(f, to);
-    for (uint32_t frame = copied + 1; rc == 0 && frame <= last; frame++)
-        rc = frame_copy(f, frame, last);
-    if (rc == 0)
-        rc = db_wal_checkpoint_end(f, to);
-    c->checkpoints++;
-    c->checkpoint_last_ns = env_now_ns(d->env) - began_ns;
-    c->checkpoint_errors += rc != 0;
-    return rc == ERR_IO || rc == ERR_CORRUPT ? rc : 0;
+    return has_many_frames || f->wal.has_copied_blocks ||
+           (may_write_main(f) && f->wal.sums.kept > 0);
 }
 
-/* Shortens the file of an empty WAL that is far above its usual size, as it is after a long
- * snapshot or a large transaction. */
+/* Shortens the file of a WAL that is far above its usual size, as it is after a long snapshot or a
+ * large transaction. That of a live database is shortened in steps, by db_wal_truncate. */
 static void wal_shrink(struct db *d, struct db_files *f)
 {
     const uint64_t keep = d->config.wal_limit_bytes + d->config.wal_limit_bytes / 2;
-    const struct mem_budget *b = f->memory.budget;
-    const uint64_t spare = b && b->limit / 128 < SHRINK_BYTES ? b->limit / 128 : SHRINK_BYTES;
 
-    ASSERT(db_wal_frames(f, NULL) == 0);
     sqlite3_mutex_enter(f->mutex);
-    const bool is_long = f->stores[DB_SLOT_WAL].size > keep + spare;
+    const bool is_long = f->stores[DB_SLOT_WAL].size > keep + d->config.memory.wal_spare;
     sqlite3_mutex_leave(f->mutex);
     if (is_long && db_files_wal_shorten(f, keep) == 0 && !f->on_disk)
         mem_trim(); /* malloc would keep the memory */
 }
 
-/* Copies the frames of a long WAL to the main file, if that is allowed now, and drops the copied
- * frames. wait_ms: how long to wait for readers in other processes. The caller holds the mutex of
- * the view, so nothing is published meanwhile. */
-static int wal_restart(struct db *d, struct db_files *f, int wait_ms)
+static bool other_readers_exclude(struct db *d, struct db_files *f, int wait_ms)
 {
-    const uint64_t bytes = (uint64_t)db_wal_frames(f, NULL) * DB_PAGE_BYTES;
-    bool done = false;
+    for (int waited = 0; !db_shared_exclude_readers(f); waited++) {
+        if (waited == wait_ms)
+            return false;
+        (void)env_job_sleep(d->env, ENV_MS_NS, NULL);
+    }
+    return true;
+}
 
-    ASSERT(!d->series.on);
-    db_sparse_free_frames(f);
-    const bool may_copy = !f->live && !f->wal.in_snapshot;
+/* Returns 0, ERR_IO or ERR_CORRUPT. If space is short, or another process reads the WAL for longer than
+ * wait_ms, more blocks stay in use. The caller holds the mutex of the view, so nothing is published
+ * meanwhile. */
+static int checkpoint_run(struct db *d, struct db_files *f, int wait_ms)
+{
+    const uint64_t began_ns = env_now_ns(d->env);
+    const uint32_t base = f->wal.sums.base;
+    bool is_short = false;
+
+    int rc = db_retained_advance(f, db_wal_published(f));
+    if (rc == 0 && may_write_main(f))
+        rc = db_blocks_copy_to_main(f, &is_short);
+    if (rc || !other_readers_exclude(d, f, wait_ms))
+        return rc;
+    rc = db_wal_restart(f);
+    if (rc == 0)
+        rc = db_blocks_compact(f, base);
+    db_shared_admit_readers(f);
+    if (rc == 0 && may_write_main(f))
+        wal_shrink(d, f);
+    if (f == &d->files) { /* only the checkpoints of the main file are counted */
+        d->counters.checkpoints++;
+        d->counters.checkpoint_last_ns = env_now_ns(d->env) - began_ns;
+        d->counters.checkpoint_errors += rc != 0 || is_short;
+    }
+    return rc;
+}
+
+static int checkpoints_run(struct db *d, int wait_ms)
+{
     int rc = 0;
-    if (may_copy && bytes >= d->config.wal_limit_bytes)
-        rc = frames_copy(d, f);
-    for (int waited = 0; rc == 0 && !done && waited <= wait_ms; waited++) {
-        if (waited > 0)
-            (void)env_job_sleep(d->env, ENV_MS_NS, NULL);
-        rc = db_wal_drop_copied(f, &done);
+
+    ASSERT(db_writer_is_idle(&d->writer));
+    ASSERT(!d->series.on);
+    sqlite3_mutex_enter(d->view.mutex);
+    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
+        struct db_files *f = db_files_of(d, i);
+        db_sparse_free_frames(f);
+        rc = is_due(d, f) ? checkpoint_run(d, f, wait_ms) : 0;
     }
     d->view.damaged |= rc != 0;
-    if (done && bytes > 0 && !f->live)
-        wal_shrink(d, f);
+    sqlite3_mutex_leave(d->view.mutex);
     return rc;
 }
 
 int db_checkpoint(struct db *d)
 {
-    int rc = 0;
-
-    ASSERT(db_writer_is_idle(&d->writer));
-    sqlite3_mutex_enter(d->view.mutex);
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
-        rc = wal_restart(d, db_files_of(d, i), 0);
-    sqlite3_mutex_leave(d->view.mutex);
-    return rc;
+    return checkpoints_run(d, 0);
 }
 
-int db_wal_restart(struct db *d)
+int db_checkpoint_after_snapshot(struct db *d)
 {
-    uint32_t copied;
-    int rc = 0;
-
-    ASSERT(d->config.live);
+    if (!db_writer_is_idle(&d->writer) || d->series.on || d->view.damaged)
+        return 0;
     db_context_query(0);
-    sqlite3_mutex_enter(d->view.mutex);
-    if (db_writer_is_idle(&d->writer) && !d->series.on &&
-        db_wal_frames(&d->files, &copied) == copied)
-        rc = wal_restart(d, &d->files, OTHER_READERS_WAIT_MS);
-    sqlite3_mutex_leave(d->view.mutex);
+    const int rc = checkpoints_run(d, OTHER_READERS_WAIT_MS);
     db_context_idle();
     return rc;
 }
 
 void db_checkpoint_all(struct db *d)
 {
+    bool is_short;
+
     db_context_query(0);
-    if (!d->view.damaged)
-        (void)frames_copy(d, &d->files);
+    if (!d->view.damaged && db_retained_advance(&d->files, db_wal_published(&d->files)) == 0)
+        (void)db_blocks_copy_to_main(&d->files, &is_short);
     db_context_idle();
 }

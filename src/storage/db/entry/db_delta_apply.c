@@ -30,7 +30,7 @@ static bool lacks_space(struct db *d)
 {
     enum { CHECK_FRAMES = 64 };
     const struct db_position base = db_wal_published(&d->files), tip = db_wal_tip(&d->files);
-    uint64_t earlier = d->files.dirty.bytes / WAL_FRAME_BYTES, free_bytes = 0;
+    uint64_t earlier = d->files.dirty.count, free_bytes = 0;
 
     if (!d->config.live || (tip.frames + 1) % CHECK_FRAMES != 0)
         return false;
@@ -46,12 +46,11 @@ static bool is_salvaged(const struct db *d, unsigned set)
 }
 
 /* Keeps a page that lacks the checksum of its entry, because most of its rows may be right. */
-static int wrong_page_append(struct db *d, const struct wire_page *p, uint8_t *frame)
+static int wrong_page_append(struct db *d, const struct wire_page *p, const uint8_t *page)
 {
     if (p->file == DB_SET_MAIN)
         d->salvage->page_is_wrong(d->salvage, p->number);
-    return db_wal_append(db_files_of(d, p->file), p->number, frame,
-                         crc32c(0, frame + WAL_FRAME_HEADER_BYTES, DB_PAGE_BYTES));
+    return db_wal_append(db_files_of(d, p->file), p->number, page, crc32c(0, page, DB_PAGE_BYTES));
 }
 
 /* Builds the new content of a page, verifies it, appends it to the WAL, and updates the checksum of
@@ -61,7 +60,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
     struct db_files *f = db_files_of(d, p->file);
     const struct db_position base = db_wal_published(f);
     struct db_series_file *s = &d->series.files[p->file];
-    uint8_t old[WIRE_BASE_BYTES], frame[WAL_FRAME_BYTES], *now = frame + WAL_FRAME_HEADER_BYTES;
+    uint8_t old[WIRE_BASE_BYTES], now[DB_PAGE_BYTES];
 
     ASSERT(d->series.on);
     if (p->number <= s->last || p->number == DB_LOCK_PAGE)
@@ -84,11 +83,11 @@ static int page_apply(struct db *d, const struct wire_page *p)
         db_versions_note(d, &d->view.state, p->number, p->number <= base.page_count ? old : NULL);
     wire_page_apply(p, old, now);
     if (crc32c(0, now, DB_PAGE_BYTES) != p->crc)
-        return is_salvaged(d, p->file) ? wrong_page_append(d, p, frame) : ERR_CORRUPT;
+        return is_salvaged(d, p->file) ? wrong_page_append(d, p, now) : ERR_CORRUPT;
     s->sum += wire_page_share(p->number, p->crc);
-    db_memory_await(f, p->number > base.page_count ? p->number : base.page_count,
-                    wal_frame_offset((uint32_t)(db_wal_tip(f).frames - f->wal.dropped) + 2));
-    return db_wal_append(f, p->number, frame, p->crc);
+    db_memory_for_entry(f, p->number > base.page_count ? p->number : base.page_count,
+                        db_wal_tip_end(f) + WAL_FRAME_BYTES);
+    return db_wal_append(f, p->number, now, p->crc);
 }
 
 /* Returns ERR_CORRUPT unless the file has exactly the pages and the checksum of the state. */

@@ -12,6 +12,7 @@
  * its -wal file cannot be detected: the caller decides (struct db_import). */
 #include "db_int.h"
 #include <rq/sql/message.h>
+#include <rq/util/clamp.h>
 
 enum { SUBSTITUTES_MAX = 64 }; /* unknown functions of one file */
 
@@ -271,6 +272,19 @@ static int check_finding_digits(struct db_import_file *i, uint8_t *digits, struc
     return *digits == expected ? checked : check_reading_ahead(i, why);
 }
 
+/* integrity_check looks each row up in each index. With a small cache it would read a page for each of
+ * those lookups. */
+static int cache_enlarge(sqlite3 *conn, uint64_t bytes, struct err_text *why)
+{
+    const uint64_t kilobytes = min_u64(bytes / 1024, INT32_MAX);
+    char sql[64];
+
+    if (bytes <= (uint64_t)config.cache_pages * DB_PAGE_BYTES)
+        return 0;
+    (void)snprintf(sql, sizeof(sql), "PRAGMA cache_size=-%u", (unsigned)kilobytes);
+    return db_exec(conn, sql, why);
+}
+
 static int content_check(struct env *e, const char *path, const struct db_head *h,
                          enum db_import_checks checks, struct db_import_limits limits,
                          struct db_import *out, struct err_text *why)
@@ -288,6 +302,8 @@ static int content_check(struct env *e, const char *path, const struct db_head *
         db_digits_set(i->conn, out->settings.real_digits);
     if (computed && checks != DB_IMPORT_ALL && !h->settings.real_digits)
         rc = digits_find(i->conn, &out->settings.real_digits, why);
+    if (rc == 0 && checks == DB_IMPORT_ALL)
+        rc = cache_enlarge(i->conn, limits.cache_bytes, why);
     if (rc == 0 && checks == DB_IMPORT_ALL) {
         (void)sqlite3_drop_modules(i->conn, NULL);
         rc = computed ? check_finding_digits(i, &out->settings.real_digits, why)

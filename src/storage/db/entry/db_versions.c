@@ -75,8 +75,8 @@ void db_versions_reset(struct db *d)
     v->changed_at = NULL;
     v->first = v->count = v->page_cap = 0;
     v->cap = (uint32_t)d->config.limits.former_pages;
-    if (d->config.budget && v->cap > d->config.budget->limit / 32 / DB_PAGE_BYTES)
-        v->cap = (uint32_t)(d->config.budget->limit / 32 / DB_PAGE_BYTES);
+    if (v->cap > d->config.memory.older_pages / DB_PAGE_BYTES)
+        v->cap = (uint32_t)(d->config.memory.older_pages / DB_PAGE_BYTES);
     v->env = d->env;
     v->from = v->floor = v->noted = d->view.state.last_index;
     atomic_store(&v->published, d->view.state.last_index);

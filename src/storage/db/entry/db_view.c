@@ -231,7 +231,11 @@ static void state_fill(struct db *d, struct db_state *out)
         d->stage.stored && (d->stage.now.id == 0 || db_load_staging_is_abandoned(d));
     out->bytes_since_snapshot =
         d->files.dirty.bytes + d->keys.files.dirty.bytes + out->load_bytes_since_snapshot;
-    out->wal_used_bytes = (uint64_t)db_wal_frames(&d->files, NULL) * DB_PAGE_BYTES;
+    out->changed_bytes =
+        ((uint64_t)d->files.dirty.count + d->keys.files.dirty.count) * DB_PAGE_BYTES +
+        out->load_bytes_since_snapshot;
+    out->wal_used_bytes =
+        ((uint64_t)d->files.wal.sums.kept + db_wal_frames(&d->files)) * DB_PAGE_BYTES;
     out->page_count = v->state.files[DB_SET_MAIN].page_count;
     /* A client has written this number, and nothing has compared it with the list. */
     out->freelist_count = v->state.freelist_count < out->page_count ? v->state.freelist_count : 0;

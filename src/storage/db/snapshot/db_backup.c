@@ -37,6 +37,7 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
     /* A copy of the pages must not depend on a schema that SQLite can read. */
     if (c->format != DB_BACKUP_SQL) {
         db_pin_begin(&b->pin, &d->files);
+        b->pin.is_bulk = true;
         b->pages = (struct db_backup_pages){
             .pin = &b->pin, .delete_mode = c->format == DB_BACKUP_DELETE, .next = 1};
         return 0;

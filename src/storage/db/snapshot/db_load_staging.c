@@ -50,8 +50,8 @@ static uint64_t memory_bytes_allowed(const struct db *d, const struct db_load_st
 
     if (!may_use_files(d))
         return UINT64_MAX;
-    if (d->config.memory_bytes && d->config.memory_bytes / 16 < max)
-        max = d->config.memory_bytes / 16;
+    if (d->config.memory.load_chunks < max)
+        max = d->config.memory.load_chunks;
     if (mem_budget_is_short(d->config.budget))
         max = p->to - p->from + DB_PAGE_BYTES - 1;
     return max - max % DB_PAGE_BYTES;

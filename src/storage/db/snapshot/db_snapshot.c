@@ -28,9 +28,9 @@ struct db_snapshot {
         struct db_pin pin;
         struct db_dirty dirty; /* pages changed between the last snapshot and this one */
         uint32_t given;        /* progress of db_snapshot_pages */
-        uint32_t new_frames;   /* that the main file did not contain */
     } files[DB_SET_LOAD];
     uint32_t load_given;
+    bool is_copied; /* live: the main file has its pages */
     struct db_snapshot_metadata metadata;
     uint8_t state[DB_STATE_BYTES];
 };
@@ -127,16 +127,11 @@ int db_snapshot_backup_header(const struct db_snapshot_metadata *m, uint64_t id,
 /* The record of changed pages comes from the WAL index, so that is verified first. */
 static int file_pin(struct snapshot_file *s, struct db_files *f, struct err_text *why)
 {
-    uint32_t copied, frames = db_wal_frames(f, &copied);
-
-    ASSERT(!f->wal.in_snapshot);
-    if (db_wal_index_check(f, false, copied + 1, frames))
+    if (db_wal_index_check(f, 1, db_wal_frames(f)))
         return err_set(why, ERR_CORRUPT, "%s: the WAL index is damaged", f->path);
-    db_pin_begin(&s->pin, f);
-    s->new_frames = frames - copied;
+    db_pin_begin_snapshot(&s->pin, f);
     s->dirty = f->dirty;
     f->dirty = (struct db_dirty){0};
-    f->wal.in_snapshot = true;
     return 0;
 }
 
@@ -150,7 +145,6 @@ static void file_release(struct snapshot_file *s, bool kept)
         mem_free(s->dirty.page);
     else
         db_dirty_merge(&s->pin.files->dirty, &s->dirty);
-    s->pin.files->wal.in_snapshot = false;
     db_pin_end(&s->pin);
 }
 
@@ -227,10 +221,27 @@ int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_C
     return rc ? rc : db_load_staging_snapshot_pages(c->db, &c->load_given, page, ctx);
 }
 
+/* Returns true if no other process reads a state before that of the snapshot. After a restart of the
+ * WAL, each of its readers has a later state. */
+static bool other_readers_are_after(struct db_snapshot *c)
+{
+    struct db_files *f = &c->db->files;
+    const uint64_t frames = c->files[DB_SET_MAIN].pin.at.frames;
+
+    sqlite3_mutex_enter(c->db->view.mutex);
+    const struct db_page_sums *s = &f->wal.sums;
+    const uint32_t block = frames > s->dropped ? s->base + (uint32_t)(frames - s->dropped) : 0;
+    const bool are_after = frames == f->wal.copied || db_shared_readers_see(f, block);
+    sqlite3_mutex_leave(c->db->view.mutex);
+    return are_after;
+}
+
 int db_snapshot_wait_readers(struct db_snapshot *c)
 {
     ASSERT(c->db->config.live);
-    int rc = db_wal_checkpoint_begin(&c->db->files, c->files[DB_SET_MAIN].pin.at);
+    if (!other_readers_are_after(c))
+        return ERR_BUSY;
+    const int rc = db_retained_advance(&c->db->files, c->files[DB_SET_MAIN].pin.at);
     PROBE(CHECKPOINT_BEGUN, rc == 0);
     return rc;
 }
@@ -239,20 +250,16 @@ int db_snapshot_copy(struct db_snapshot *c)
 {
     ASSERT(c->db->config.live);
     PROBE(CHECKPOINT_ENDED, true);
-    return db_wal_checkpoint_end(&c->db->files, c->files[DB_SET_MAIN].pin.at);
-}
-
-uint64_t db_snapshot_new_bytes(const struct db_snapshot *c)
-{
-    return (uint64_t)c->files[DB_SET_MAIN].new_frames * DB_PAGE_BYTES;
+    c->is_copied = true;
+    return db_blocks_trim_main(&c->db->files, c->files[DB_SET_MAIN].pin.at);
 }
 
 void db_snapshot_end(struct db_snapshot *c, bool kept)
 {
     db_context_query(0);
     sqlite3_mutex_enter(c->db->view.mutex);
-    if (kept && c->db->config.live)
-        c->db->counters.checkpoints++;
+    if (c->is_copied)
+        db_blocks_note_copied(&c->db->files, c->files[DB_SET_MAIN].pin.at);
     db_load_staging_snapshot_end(c->db, kept);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         file_release(&c->files[i], kept);
@@ -282,7 +289,7 @@ bool db_wal_has_free_tail(struct db *d)
     return has_free_tail;
 }
 
-/* The WAL was restarted, so no reader needs the old frames after its end. Frees them in steps,
+/* After a checkpoint no reader needs the blocks beyond the end of the WAL. Frees them in steps,
  * because a file system needs a long time to free much space at once. */
 int db_wal_truncate(struct db *d)
 {
@@ -335,7 +342,7 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
     uint8_t page[DB_PAGE_BYTES];
     bool adopts = set == DB_SET_MAIN && source->main_sums;
 
-    db_memory_await(f, count, 0);
+    db_memory_for_entry(f, count, 0);
     int rc = adopts ? db_live_adopt(f, count)
                     : db_files_create(f, DB_SLOT_MAIN, (uint64_t)count * DB_PAGE_BYTES);
     *sum = 0;

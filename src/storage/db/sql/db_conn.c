@@ -113,6 +113,21 @@ static int tokenizer_replace(sqlite3 *conn)
     return rc;
 }
 
+/* A transaction keeps its changed pages in memory beyond cache_size, so that it writes each only once.
+ * A larger cache_size would also enlarge sorts, which then call no progress handler for seconds.
+ * SQLite 3.40 turns spilling off if the number is a multiple of 256, so it is turned on afterwards. */
+static int write_cache_set(sqlite3 *conn, const struct db_config *config)
+{
+    const uint64_t pages = config->memory.write_cache / DB_PAGE_BYTES;
+    char sql[64];
+
+    if (pages <= config->cache_pages)
+        return 0;
+    (void)snprintf(sql, sizeof(sql), "PRAGMA cache_spill=%u;PRAGMA cache_spill=ON",
+                   (unsigned)pages);
+    return db_exec(conn, sql, NULL);
+}
+
 static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, bool writer,
                   struct err_text *why)
 {
@@ -144,6 +159,8 @@ static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, 
                    writer ? "PRAGMA wal_autocheckpoint=0;SELECT 1 FROM sqlite_schema"
                           : "PRAGMA cache_spill=OFF;PRAGMA query_only=ON");
     rc = db_exec(conn, sql, NULL);
+    if (rc == 0 && writer)
+        rc = write_cache_set(conn, config);
     return rc ? err_set(why, rc, "%s", error_of(conn)) : 0;
 }
 
@@ -156,7 +173,7 @@ static int set_up_bounded(struct db_files *files, sqlite3 *conn, const struct db
     enum { FETCHES_MIN = 1000, FETCHES_PER_PAGE = 8, PAGE_BYTES_MIN = 512 };
     struct db_exec_context *now = db_exec_context();
     const uint64_t pages =
-        db_files_bytes(files) / (files->wal.tip ? DB_PAGE_BYTES : PAGE_BYTES_MIN);
+        db_files_bytes(files) / (db_files_are_replicated(files) ? DB_PAGE_BYTES : PAGE_BYTES_MIN);
     const uint64_t max = FETCHES_MIN + FETCHES_PER_PAGE * pages;
 
     ASSERT(now->page_fetches_max == 0);
@@ -177,7 +194,7 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     bool writer = kind == DB_CONN_WRITER;
     int access = writer || kind == DB_CONN_CHECKING ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY;
 
-    ASSERT(!writer || files->wal.tip);
+    ASSERT(!writer || db_files_are_replicated(files));
     db_vfs_opening(files);
     int rc = sqlite3_open_v2(files->path, out, SQLITE_OPEN_NOMUTEX | access,
                              writer ? db_vfs_writer_name : db_vfs_reader_name);
@@ -205,7 +222,7 @@ uint64_t db_schema_bytes(sqlite3 *conn)
 int db_schema_size_check(uint64_t bytes, struct err_text *why)
 {
     const struct mem_account *account = mem_scope_account();
-    const uint64_t max = account ? account->budget->limit / 16 : UINT64_MAX;
+    const uint64_t max = account ? account->budget->plan.schema : UINT64_MAX;
 
     if (bytes <= max)
         return 0;

@@ -106,15 +106,9 @@ void db_reader_close(struct db_reader *r)
 
 /* ---- limits of a query ----------------------------------------------------------------------- */
 
-enum { MEMORY_SHARE = 8, MEMORY_MIN_BYTES = 32 * 1024 * 1024 };
-
 static uint64_t memory_max(const struct db_reader *r)
 {
-    uint64_t share = r->db->config.memory_bytes / MEMORY_SHARE;
-
-    if (share == 0)
-        return 0; /* no limit */
-    return share < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : share;
+    return r->db->config.memory.limit ? r->db->config.memory.query : 0; /* 0: no limit */
 }
 
 /* Until db_heap_limit(0), this thread works for a query: large sorts go to temporary files. */
@@ -282,7 +276,8 @@ static bool schema_must_be_freed(const struct db_reader *r)
 {
     const struct mem_account *a = mem_scope_account();
 
-    if (!a || (!mem_budget_is_short(a->budget) && a->bytes <= (int64_t)(a->budget->total / 5)))
+    if (!a ||
+        (!mem_budget_is_short(a->budget) && a->bytes <= (int64_t)a->budget->plan.idle_connections))
         return false;
     const uint64_t bytes = db_schema_bytes(r->conn);
     if (r->query.on_first_reader && mem_budget_keeps_two_schemas(a->budget, bytes))

@@ -212,6 +212,11 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
     return 0;
 }
 
+static unsigned open_flags(const struct db_files *f, const struct db_backing *s)
+{
+    return s == &f->stores[DB_SLOT_WAL] ? ENV_FILE_CREATE | ENV_FILE_SCRATCH : ENV_FILE_CREATE;
+}
+
 int db_backing_open(struct db_files *files, struct db_backing *s)
 {
     char path[DB_SLOT_PATH_BYTES];
@@ -220,7 +225,8 @@ int db_backing_open(struct db_files *files, struct db_backing *s)
     sqlite3_mutex_enter(files->mutex);
     bool on_disk = files->on_disk && s != &files->stores[DB_SLOT_JOURNAL];
     if (!s->exists && on_disk)
-        rc = env_file_open(files->env, db_backing_path(files, s, path), ENV_FILE_CREATE, &s->file);
+        rc = env_file_open(files->env, db_backing_path(files, s, path), open_flags(files, s),
+                           &s->file);
     if (rc == 0 && !s->exists)
         s->exists = true;
     sqlite3_mutex_leave(files->mutex);
@@ -288,7 +294,7 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
     uint8_t *bytes = mem_alloc(STORE_CHUNK_BYTES);
     uint64_t size = 0;
 
-    int rc = bytes ? env_file_open(f->env, db_backing_path(f, s, path), ENV_FILE_CREATE, &file)
+    int rc = bytes ? env_file_open(f->env, db_backing_path(f, s, path), open_flags(f, s), &file)
                    : ERR_NOMEM;
     for (size_t got = STORE_CHUNK_BYTES; rc == 0 && got == STORE_CHUNK_BYTES; size += got) {
         sqlite3_mutex_enter(f->mutex);

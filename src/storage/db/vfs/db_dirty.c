@@ -20,12 +20,19 @@ static int dirty_grow(struct db_dirty *d, uint32_t page)
     return 0;
 }
 
+static void page_mark(struct db_dirty *d, uint32_t page)
+{
+    if (dirty_grow(d, page) != 0) {
+        d->all = true; /* no memory for the record */
+        return;
+    }
+    d->count += d->page[page] == 0;
+    d->page[page] = CHANGED;
+}
+
 void db_dirty_note(struct db_dirty *d, uint32_t page)
 {
-    if (dirty_grow(d, page) == 0)
-        d->page[page] = CHANGED;
-    else
-        d->all = true; /* no memory for the record */
+    page_mark(d, page);
     d->bytes += WAL_FRAME_BYTES;
 }
 
@@ -35,10 +42,8 @@ void db_dirty_merge(struct db_dirty *into, struct db_dirty *from)
     into->all |= from->all;
     into->bytes += from->bytes;
     for (uint32_t i = 0; i < from->cap; i++)
-        if (from->page[i] && dirty_grow(into, i) == 0)
-            into->page[i] = CHANGED;
-        else if (from->page[i])
-            into->all = true; /* no memory for the record */
+        if (from->page[i])
+            page_mark(into, i);
     mem_free(from->page);
     *from = (struct db_dirty){0};
 }

@@ -1,6 +1,6 @@
 /* db_live.c — main file of a live database. The same file is part of the stored snapshot,
  * so only the code that takes snapshots copies pages into it: from its journal, in steps, between
- * db_wal_checkpoint_begin and db_wal_checkpoint_end. Meanwhile readers get these pages from the WAL,
+ * db_snapshot_wait_readers and db_snapshot_copy. Meanwhile readers get these pages from the WAL,
  * or from db_retained.c. */
 #include "db_int.h"
 

@@ -2,22 +2,12 @@
  * (docs/decisions/0067). New pages count for the main file as soon as they are in the WAL, so a
  * checkpoint needs no further room. APPLY.
  *
- * A write can be refused. Committed data cannot, so it waits while the node closes other databases. */
+ * A write can be refused. Committed data cannot. */
 #include "db_int.h"
 
-enum {
-    SMALL_WRITE_BYTES = 256 * 1024,
-    POLL_MS = 10,
-    WAIT_MS_MAX = 60 * 1000,
-    EXCESS_STEPS = 32, /* after each such part of the limit, the node can free memory again */
-};
+#include <rq/util/clamp.h>
 
-/* How many sixteenths of the node's limit the pages of all databases may fill. */
-enum {
-    FILL_WITHOUT_WAITING = 12, /* beyond that, committed data waits for room */
-    FILL_BY_GROWTH = 13,       /* for a write that extends the database */
-    FILL_BY_LARGE_WRITE = 16,  /* for one that does not */
-};
+enum { SMALL_WRITE_BYTES = 256 * 1024 };
 
 /* Returns the larger of two sizes, rounded up to whole chunks. */
 static uint64_t whole_chunks(uint64_t a, uint64_t b)
@@ -37,12 +27,10 @@ static uint64_t bytes_with(struct db_files *f, uint32_t page_count, uint64_t wal
 }
 
 /* Raises the counted size of this database to `bytes`. Returns false, and changes nothing, if the pages
- * of all databases would then exceed max. A small database may use the whole budget. */
+ * of both its files would then exceed max. */
 static bool grow(struct db_memory *m, uint64_t bytes, uint64_t max)
 {
     ASSERT(bytes > m->bytes);
-    if (mem_budget_is_small(m->budget, bytes) && max < m->budget->total)
-        max = m->budget->total;
     if (!mem_budget_pages_add(m->budget, bytes - m->bytes, max))
         return false;
     m->bytes = bytes;
@@ -70,47 +58,24 @@ int db_memory_for_write(struct db_files *f, uint64_t wal_end)
 
     if (bytes <= m->bytes)
         return 0;
-    if (r->last_page > r->page_count) {
-        const uint64_t for_others = m->has_share ? bytes / 3 : 0;
-        max = mem_budget_pages_max(m->budget, FILL_BY_GROWTH);
-        max -= for_others < max ? for_others : max;
-    } else if (wal_end > r->from + SMALL_WRITE_BYTES) {
-        max = mem_budget_pages_max(m->budget, FILL_BY_LARGE_WRITE);
-    }
+    if (r->last_page > r->page_count)
+        max = min_u64(mem_budget_pages_max(m->budget), m->budget->plan.database_write);
+    else if (wal_end > r->from + SMALL_WRITE_BYTES)
+        max = mem_budget_pages_max(m->budget);
+    if (bytes <=
+        m->budget->plan.small_work) /* requests must not keep a small database from growing */
+        max = UINT64_MAX;
     if (grow(m, bytes, max))
         return 0;
     mem_refusal_note();
     return ERR_NOMEM;
 }
 
-/* Returns true if the database must continue without room. Otherwise it sleeps for POLL_MS. */
-static bool wait_ends(struct db_files *f, unsigned waited_ms)
-{
-    struct db_memory *m = &f->memory;
-
-    if (!m->stops_waiting || waited_ms >= WAIT_MS_MAX)
-        return true;
-    if (atomic_exchange(&m->budget->may_exceed, false))
-        return true;
-    return !env_job_sleep(f->env, POLL_MS * ENV_MS_NS, m->stops_waiting);
-}
-
-void db_memory_await(struct db_files *f, uint32_t page_count, uint64_t wal_end)
+void db_memory_for_entry(struct db_files *f, uint32_t page_count, uint64_t wal_end)
 {
     struct db_memory *m = &f->memory;
     const uint64_t bytes = m->budget ? bytes_with(f, page_count, wal_end) : 0;
 
-    if (bytes <= m->bytes)
-        return;
-    for (unsigned ms = 0; !grow(m, bytes, mem_budget_pages_max(m->budget, FILL_WITHOUT_WAITING));
-         ms += POLL_MS) {
-        m->budget->wants_pages = true;
-        if (bytes > m->excess_until && wait_ends(f, ms))
-            m->excess_until = bytes + m->budget->limit / EXCESS_STEPS;
-        if (bytes <= m->excess_until) {
-            (void)grow(m, bytes, UINT64_MAX);
-            return;
-        }
-    }
-    m->excess_until = 0;
+    if (bytes > m->bytes)
+        (void)grow(m, bytes, UINT64_MAX);
 }

@@ -1,12 +1,12 @@
-/* db_page_sums.c — the checksum of each version of each page of a replicated file
+/* db_page_sums.c — the place and the checksum of each version of each page of a replicated file
  * (docs/decisions/0038).
  *
- *   pages[7].last ─► frames[9] ─► frames[4] ─► 0: pages[7].crc, the version before the WAL
+ *   pages[7].last ─► blocks[9] ─► blocks[4] ─► 0: pages[7].crc, the version in the main file
  *
- * Readers find a page through these tables, whose links have a parity bit. The writer finds it
- * through the WAL index, and the tables tell independently which checksum it must have. So a read
- * fails if the page, the WAL index or the tables are damaged, even if it finds an intact older
- * version. Checkpoints do not change the tables, so their mistakes are found too.
+ * Pages are found through these tables, whose links and positions have a parity bit. SQLite's writer
+ * finds a page through the WAL index, and the tables tell independently whether that is the right
+ * frame. So a read fails if the page, the WAL index or the tables are damaged, even if it finds an
+ * intact older version.
  *
  * The checksum of a whole file is the sum of wire_page_share() over its pages. Each entry of the log
  * contains it. */
@@ -30,15 +30,123 @@ void db_checksum_add(struct db_checksum *c, struct slice bytes)
     }
 }
 
-/* ---- the tables ------------------------------------------------------------------------------ */
+/* ---- links ----------------------------------------------------------------------------------- */
+
+static uint64_t position_put(uint64_t position)
+{
+    return position << 1 | (uint64_t)__builtin_parityll(position);
+}
+
+static uint64_t position_of(const struct db_block *b) /* UINT64_MAX: it is damaged */
+{
+    return __builtin_parityll(b->position) ? UINT64_MAX : b->position >> 1;
+}
+
+/* Returns the block to which a link of this page leads. It must have an earlier version than the one
+ * at position `later`; any other order, or page, shows damage and gives NULL. link: not 0. */
+static struct db_block *block_at(const struct db_page_sums *s, uint32_t link, uint32_t number,
+                                 uint64_t later)
+{
+    const uint32_t block = db_link_get(link);
+
+    if (block > s->base + s->frame_count)
+        return NULL;
+    struct db_block *b = &s->blocks[block];
+    return db_link_get(b->page) == number && position_of(b) < later ? b : NULL;
+}
+
+/* Follows the versions of a page from `link` on, from new to old. Returns the first link that leads to
+ * a version of the state `view`, or is 0; NULL: the tables are damaged. */
+static uint32_t *link_find(const struct db_page_sums *s, uint32_t *link, uint32_t number,
+                           uint64_t view)
+{
+    for (uint64_t later = UINT64_MAX; *link != 0;) {
+        struct db_block *b = block_at(s, *link, number, later);
+        if (!b)
+            return NULL;
+        later = position_of(b);
+        if (later <= view)
+            break;
+        link = &b->previous;
+    }
+    return link;
+}
+
+/* A damaged page number leads to element 0, which no page uses. */
+static struct db_page_sum *page_of(struct db_page_sums *s, uint32_t block)
+{
+    ASSERT(block > 0);
+    ASSERT(block < s->block_cap);
+    const uint32_t number = db_link_get(s->blocks[block].page);
+    if (number < s->page_cap)
+        return &s->pages[number];
+    s->is_damaged = true;
+    return &s->pages[0];
+}
+
+/* ---- lookups --------------------------------------------------------------------------------- */
+
+static struct db_version version_of(const struct db_page_sums *s, uint32_t number, uint32_t block)
+{
+    const struct db_page_sum *page = &s->pages[number < s->page_cap ? number : 0];
+    struct db_version v = {.block = block,
+                           .crc = page->crc,
+                           .serial = page->serial,
+                           .is_newest = db_link_get(page->last) == block};
+
+    if (block != 0) {
+        v.crc = s->blocks[block].crc;
+        v.serial = s->blocks[block].serial;
+        v.position = position_of(&s->blocks[block]);
+    }
+    return v;
+}
+
+bool db_page_sums_find(const struct db_page_sums *s, uint64_t view, uint32_t number,
+                       struct db_version *out)
+{
+    const bool is_frame = view > s->dropped && view - s->dropped <= s->frame_count;
+    const uint32_t frame = is_frame ? (uint32_t)(view - s->dropped) : 0;
+    uint32_t first = s->pages[number < s->page_cap ? number : 0].last;
+
+    /* Callers that visit each frame would otherwise pass all later versions of its page. */
+    if (is_frame && db_page_sums_page(s, frame) == number)
+        first = db_link_put(s->base + frame);
+    const uint32_t *link = link_find(s, &first, number, view);
+    *out = version_of(s, number, link ? db_link_get(*link) : 0);
+    return link && !s->is_damaged;
+}
+
+bool db_page_sums_previous(const struct db_page_sums *s, uint32_t frame, uint64_t *position)
+{
+    const uint32_t number = db_page_sums_page(s, frame), link = s->blocks[s->base + frame].previous;
+    const struct db_block *b = link ? block_at(s, link, number, s->dropped + frame) : NULL;
+
+    *position = b ? position_of(b) : 0;
+    return number < s->page_cap && (b || link == 0) && !s->is_damaged;
+}
+
+uint32_t db_page_sums_block(struct db_page_sums *s, uint32_t block, struct db_version *out)
+{
+    ASSERT(block > 0);
+    ASSERT(block <= s->base + s->frame_count);
+    const uint32_t number = db_link_get(s->blocks[block].page);
+    if (number == 0)
+        return 0;
+    *out = version_of(s, number, block);
+    s->is_damaged |= number >= s->page_cap || out->position == UINT64_MAX;
+    return s->is_damaged ? 0 : number;
+}
+
+/* ---- frames ---------------------------------------------------------------------------------- */
 
 /* Returns the table with an element `at`; NULL: memory is short. New elements are zeros. */
 static void *table_grow(void *table, uint32_t *cap, size_t element_bytes, uint32_t at)
 {
     if (at < *cap)
         return table;
-    const uint64_t count = (uint64_t)at + at / 2 + 256;
-    uint8_t *grown = count <= UINT32_MAX ? mem_realloc(table, count * element_bytes) : NULL;
+    const uint64_t count = (uint64_t)at + at / 8 + 128;
+    uint8_t *grown = count <= DB_LINK_MAX ? mem_realloc(table, count * element_bytes) : NULL;
     if (!grown)
         return NULL;
     memset(grown + *cap * element_bytes, 0, (count - *cap) * element_bytes);
@@ -57,83 +165,126 @@ int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc)
     return 0;
 }
 
-/* A damaged page number leads to element 0, which no page uses. */
-static struct db_page_sum *page_of(struct db_page_sums *s, uint32_t frame)
-{
-    ASSERT(frame > 0);
-    ASSERT(frame < s->frame_cap);
-    const uint32_t number = db_page_sums_page(s, frame);
-    if (number < s->page_cap)
-        return &s->pages[number];
-    s->is_damaged = true;
-    return &s->pages[0];
-}
-
-static void frame_link(struct db_page_sums *s, struct db_frame_sum sum)
-{
-    const uint32_t frame = ++s->frame_count;
-
-    s->frames[frame] = sum;
-    s->frames[frame].previous = page_of(s, frame)->last;
-    page_of(s, frame)->last = db_link_put(frame);
-}
-
 int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc)
 {
-    struct db_frame_sum *frames =
-        table_grow(s->frames, &s->frame_cap, sizeof(*frames), s->frame_count + 1);
+    const uint32_t block = s->base + s->frame_count + 1;
+    struct db_block *blocks = table_grow(s->blocks, &s->block_cap, sizeof(*blocks), block);
 
-    if (!frames)
+    if (!blocks)
         return ERR_NOMEM;
-    s->frames = frames;
+    s->blocks = blocks;
     if (number >= s->page_cap && db_page_sums_set(s, number, 0))
         return ERR_NOMEM;
-    frame_link(s, (struct db_frame_sum){.crc = crc, .page = db_link_put(number)});
+    s->frame_count++;
+    blocks[block] = (struct db_block){.crc = crc,
+                                      .serial = ++s->serial,
+                                      .page = db_link_put(number),
+                                      .previous = s->pages[number].last,
+                                      .position = position_put(s->dropped + s->frame_count)};
+    s->pages[number].last = db_link_put(block);
     return 0;
+}
+
+void db_page_sums_overwrite(struct db_page_sums *s, uint32_t frame, uint32_t crc)
+{
+    ASSERT(frame > 0);
+    ASSERT(frame <= s->frame_count);
+    s->blocks[s->base + frame].crc = crc;
+    s->blocks[s->base + frame].serial = ++s->serial;
 }
 
 void db_page_sums_truncate(struct db_page_sums *s, uint32_t frame_count)
 {
-    for (; s->frame_count > frame_count; s->frame_count--)
-        page_of(s, s->frame_count)->last = s->frames[s->frame_count].previous;
-}
-
-void db_page_sums_drop(struct db_page_sums *s, uint32_t frames)
-{
-    const uint32_t last = s->frame_count;
-
-    ASSERT(frames <= last);
-    /* Unlink the frames that stay, move the checksums of the dropped frames to their pages, and
-     * then link the remaining frames again with their new numbers. */
-    db_page_sums_truncate(s, frames);
-    for (uint32_t frame = 1; frame <= frames; frame++)
-        *page_of(s, frame) = (struct db_page_sum){.crc = s->frames[frame].crc};
-    s->frame_count = 0;
-    for (uint32_t frame = frames + 1; frame <= last; frame++)
-        frame_link(s, s->frames[frame]);
-    ASSERT(s->frame_count == last - frames);
-}
-
-bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t number,
-                       uint32_t *frame, uint32_t *crc)
-{
-    const struct db_page_sum page = s->pages[number < s->page_cap ? number : 0];
-    const bool is_last = last > 0 && last <= s->frame_count && db_page_sums_page(s, last) == number;
-    uint32_t at = is_last ? last : db_link_get(page.last);
-
-    /* Follow the frames of the page from new to old. Any other order, or page, shows damage. */
-    uint32_t later = s->frame_count + 1;
-    while (at > 0) {
-        if (at >= later || db_page_sums_page(s, at) != number)
-            return false;
-        if (at <= last)
-            break;
-        later = at;
-        at = db_link_get(s->frames[at].previous);
+    for (; s->frame_count > frame_count; s->frame_count--) {
+        const uint32_t block = s->base + s->frame_count;
+        page_of(s, block)->last = s->blocks[block].previous;
     }
-    *frame = at;
-    *crc = at ? s->frames[at].crc : page.crc;
-    return !s->is_damaged;
+}
+
+/* ---- checkpoints ----------------------------------------------------------------------------- */
+
+/* Frees the block to which a link leads, and makes the link lead to the version before. */
+static void block_free(struct db_page_sums *s, uint32_t *link)
+{
+    struct db_block *b = &s->blocks[db_link_get(*link)];
+
+    *link = b->previous;
+    *b = (struct db_block){.page = 0};
+    s->kept--;
+}
+
+/* Frees the versions of a page from `link` on, except for the one that the state `held` has. later: the
+ * position of the version that has the link. */
+static void older_versions_free(struct db_page_sums *s, uint32_t *link, uint32_t number,
+                                uint64_t later, uint64_t held)
+{
+    while (*link != 0) {
+        const struct db_block *b = block_at(s, *link, number, later);
+        s->is_damaged |= !b;
+        if (!b || (position_of(b) <= held && held < later))
+            return;
+        later = position_of(b);
+        block_free(s, link);
+    }
+}
+
+/* The main file has the version of the page in the state `copied`, which is still in a block. */
+static void copied_versions_free(struct db_page_sums *s, uint32_t number, uint64_t copied)
+{
+    uint32_t *link = link_find(s, &s->pages[number].last, number, copied);
+
+    if (!link || *link == 0) {
+        s->is_damaged = true;
+        return;
+    }
+    s->pages[number].crc = s->blocks[db_link_get(*link)].crc;
+    s->pages[number].serial = s->blocks[db_link_get(*link)].serial;
+    older_versions_free(s, link, number, UINT64_MAX, 0);
+}
+
+void db_page_sums_sweep(struct db_page_sums *s, uint32_t frames, uint64_t copied, uint64_t held)
+{
+    ASSERT(frames <= s->frame_count);
+    ASSERT(held == 0 || copied <= held);
+    s->base += frames;
+    s->kept += frames;
+    s->dropped += frames;
+    s->frame_count -= frames;
+    for (uint32_t block = 1; block <= s->base; block++) {
+        struct db_block *b = &s->blocks[block];
+        const uint64_t position = position_of(b);
+        const uint32_t number = db_link_get(b->page);
+        s->is_damaged |= number >= s->page_cap || position == UINT64_MAX;
+        if (s->is_damaged)
+            return;
+        if (number != 0 && position <= copied)
+            copied_versions_free(s, number, copied);
+        else if (number != 0)
+            older_versions_free(s, &b->previous, number, position, held);
+    }
+}
+
+void db_page_sums_move(struct db_page_sums *s, uint32_t from, uint32_t to)
+{
+    const struct db_block b = s->blocks[from];
+    uint32_t *link = link_find(s, &page_of(s, from)->last, db_link_get(b.page), position_of(&b));
+
+    ASSERT(to > 0);
+    ASSERT(to < from);
+    s->is_damaged |= !link || db_link_get(*link) != from;
+    if (s->is_damaged)
+        return;
+    *link = db_link_put(to);
+    s->blocks[to] = b;
+    s->blocks[from] = (struct db_block){.page = 0};
+}
+
+void db_page_sums_rebase(struct db_page_sums *s, uint32_t base)
+{
+    ASSERT(base < s->base);
+    for (uint32_t frame = 1; frame <= s->frame_count; frame++)
+        db_page_sums_move(s, s->base + frame, base + frame);
+    s->base = base;
 }
 
 int db_page_sums_damaged(const struct db_files *f)

@@ -61,7 +61,7 @@ static struct db_page_place place_of(const struct db_retained *r, uint32_t i, ui
     return (struct db_page_place){.slot = in_memory ? DB_SLOT_RETAINED : DB_SLOT_RETAINED_FILE,
                                   .offset = (uint64_t)(in_memory ? i : i - r->memory_pages) *
                                             DB_PAGE_BYTES,
-                                  .crc = crc};
+                                  .version.crc = crc};
 }
 
 int db_retained_damaged(const struct db_files *f)
@@ -316,21 +316,20 @@ static int version_store_making_room(struct db_files *f, const struct db_retaine
     }
 }
 
-/* Keeps the version that the page has as of frame `last`, for the pins before state `until`. */
-static int version_retain(struct db_files *f, uint32_t number, uint32_t last, uint64_t until)
+/* Keeps the version that the page has in the state `view`, for the pins before state `until`. */
+static int version_retain(struct db_files *f, uint32_t number, uint64_t view, uint64_t until)
 {
     struct db_retained *r = &f->wal.retained;
     struct db_retained_page version = {.until = until, .number = number};
     uint8_t page[DB_PAGE_BYTES];
-    uint32_t frame = 0;
+    struct db_version found;
 
     sqlite3_mutex_enter(f->mutex);
-    if (last > 0)
-        (void)db_page_sums_find(&f->wal.sums, last, number, &frame, &version.crc);
+    (void)db_page_sums_find(&f->wal.sums, view, number, &found);
     version.from = retained_until(r, number);
-    if (frame && f->wal.dropped + frame > version.from)
-        version.from = f->wal.dropped + frame;
-    const struct db_pin before = {.files = f, .at = {version.from, number}};
+    if (found.position > version.from)
+        version.from = found.position;
+    const struct db_pin before = {.files = f, .at = {version.from, number}, .is_bulk = true};
     bool needed = number != DB_LOCK_PAGE && pin_of(f, &version);
     sqlite3_mutex_leave(f->mutex);
     int rc = needed ? db_pin_read(&before, number, page, &version.crc) : 0;
@@ -343,19 +342,23 @@ static int version_retain(struct db_files *f, uint32_t number, uint32_t last, ui
 
 /* ---- checkpoints ----------------------------------------------------------------------------- */
 
-/* Returns the page of a frame; 0: the table is damaged, so it is unknown what the pins lose. */
-static uint32_t frame_get(struct db_files *f, uint32_t frame, uint32_t *previous)
+/* Returns the page of the frame at this position, and in *previous the position of the version that it
+ * replaces. Returns 0 if the tables are damaged, so that it is unknown what the pins lose. */
+static uint32_t frame_get(struct db_files *f, uint64_t position, uint64_t *previous)
 {
+    const struct db_page_sums *s = &f->wal.sums;
+
     sqlite3_mutex_enter(f->mutex);
-    const uint32_t number = db_page_sums_page(&f->wal.sums, frame);
-    *previous = db_link_get(f->wal.sums.frames[frame].previous);
-    const bool damaged = number > DB_LINK_MAX || *previous >= frame;
+    const uint32_t frame = (uint32_t)(position - s->dropped), number = db_page_sums_page(s, frame);
+    const bool damaged = !db_page_sums_previous(s, frame, previous);
     while (damaged && oldest_pin(f))
         pin_expire(oldest_pin(f));
     sqlite3_mutex_leave(f->mutex);
     return damaged ? 0 : number;
 }
 
+/* A restart of the WAL begins with this call, so it cannot remove the frames that another lane is
+ * visiting here. */
 int db_retained_advance(struct db_files *f, struct db_position to)
 {
     struct db_retained *r = &f->wal.retained;
@@ -364,9 +367,9 @@ int db_retained_advance(struct db_files *f, struct db_position to)
     sqlite3_mutex_enter(r->changing);
     sqlite3_mutex_enter(f->mutex);
     const struct db_position from = r->through;
-    const uint64_t dropped = f->wal.dropped;
-    ASSERT(dropped <= from.frames);
-    ASSERT(from.frames <= to.frames);
+    ASSERT(f->wal.sums.dropped <= from.frames);
+    if (to.frames <= from.frames)
+        to = from;
     r->through = to;
     const bool pinned = oldest_pin(f) != NULL;
     sqlite3_mutex_leave(f->mutex);
@@ -374,12 +377,13 @@ int db_retained_advance(struct db_files *f, struct db_position to)
         (void)sweep(f);
     uint32_t highest = from.page_count;
     for (uint64_t at = from.frames + 1; pinned && rc == 0 && at <= to.frames; at++) {
-        uint32_t previous, number = frame_get(f, (uint32_t)(at - dropped), &previous);
+        uint64_t previous;
+        const uint32_t number = frame_get(f, at, &previous);
         highest = number > highest ? number : highest;
         rc = number ? version_retain(f, number, previous, at) : 0;
     }
     for (; pinned && rc == 0 && highest > to.page_count; highest--) /* the file has shrunk */
-        rc = version_retain(f, highest, (uint32_t)(to.frames - dropped), to.frames);
+        rc = version_retain(f, highest, to.frames, to.frames);
     sqlite3_mutex_leave(r->changing);
     return rc;
 }
@@ -400,12 +404,12 @@ void db_retained_trim(struct db_files *f)
 
 int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_config *config)
 {
-    enum { MEMORY_SHARE = 32, LIMIT_SHARE = 8 };
+    enum { LIMIT_SHARE = 8 };
     uint64_t memory_bytes = config->limits.retained_bytes / LIMIT_SHARE;
 
     ASSERT(!f->wal.retained.changing);
-    if (config->memory_bytes && memory_bytes > config->memory_bytes / MEMORY_SHARE)
-        memory_bytes = config->memory_bytes / MEMORY_SHARE;
+    if (memory_bytes > config->memory.older_pages)
+        memory_bytes = config->memory.older_pages;
     if (config->share_bytes && memory_bytes > config->share_bytes)
         memory_bytes = config->share_bytes;
     f->wal.retained = (struct db_retained){

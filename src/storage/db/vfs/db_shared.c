@@ -11,13 +11,16 @@
  *                               it unlocked takes the WAL index for a leftover, and truncates it
  *
  * Only other processes read with the locks 123 … 127. This process takes them exclusively, for a
- * moment, before a checkpoint or a restart of the WAL (db_wal.c).
+ * moment, before it writes to the main file, and while it moves blocks of the WAL.
+ *
+ * The index lists each published block as a frame, and any other as a frame of page 0. No frame ever
+ * counts as copied. This process only writes the index, so damage to it affects only the others.
  *
  * The file mode allows no process to write, except while this process opens the file. SQLite in
  * other processes therefore opens it read-only, and does not recover or checkpoint it after this
  * process has ended. Root can write nevertheless.
  *
- * The header of the WAL stays zero (db_vfs.c). Concurrent readers use the WAL index and never read
+ * The header of the WAL stays zero (db_wal.c). Concurrent readers use the WAL index and never read
  * the header. After a crash, another process would use the header to recover the WAL, and would
  * copy pages into the main file that the snapshot does not contain. Without a header it finds an
  * empty WAL, and the database as of the last snapshot. If the crash interrupted the copy of a
@@ -42,35 +45,121 @@ enum {
 
 /* ---- the WAL index --------------------------------------------------------------------------- */
 
-bool db_shared_lock(struct db_files *f, unsigned first, unsigned count)
+static struct wal_index_start *start_of(const struct db_files *f)
+{
+    return (struct wal_index_start *)(void *)f->shared.regions[0];
+}
+
+/* Locks other processes out of `count` read locks. Returns false if one of them is in use. */
+static bool marks_lock(struct db_files *f, unsigned first, unsigned count)
 {
     ASSERT(DB_SHM_LOCK_READ + first + count <= DB_SHM_LOCKS);
-    return !f->shared.on || env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE,
-                                          LOCKS_AT + DB_SHM_LOCK_READ + first, count) == 0;
+    return env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE, LOCKS_AT + DB_SHM_LOCK_READ + first,
+                         count) == 0;
 }
 
 /* If the call fails, the locks stay until the next one. */
-void db_shared_unlock(struct db_files *f, unsigned first, unsigned count)
+static void marks_unlock(struct db_files *f, unsigned first, unsigned count)
 {
-    if (f->shared.on)
-        (void)!env_file_lock(f->shared.index, ENV_UNLOCKED, LOCKS_AT + DB_SHM_LOCK_READ + first,
-                             count);
+    (void)!env_file_lock(f->shared.index, ENV_UNLOCKED, LOCKS_AT + DB_SHM_LOCK_READ + first, count);
 }
 
-/* The zeros allocate the disk space. Without them, a full disk would raise SIGBUS. */
-int db_shared_map(struct db_files *f, uint32_t region, uint8_t **out)
+/* Maps the next region. The zeros allocate the disk space. Without them, a full disk would raise
+ * SIGBUS. */
+static int region_add(struct db_shared *s)
 {
     static const uint8_t zeros[WAL_REGION_BYTES];
-    uint64_t offset = (uint64_t)region * WAL_REGION_BYTES;
+    const uint64_t offset = (uint64_t)s->region_count * WAL_REGION_BYTES;
     void *mapped = NULL;
 
-    ASSERT(f->shared.index);
-    ASSERT(!db_shm_region(f, region));
-    int rc = env_file_write(f->shared.index, zeros, sizeof(zeros), offset);
+    ASSERT(s->index);
+    if (s->region_count == DB_SHM_REGIONS_MAX)
+        return ERR_NOSPC;
+    int rc = env_file_write(s->index, zeros, sizeof(zeros), offset);
     if (rc == 0)
-        rc = env_file_map(f->shared.index, offset, sizeof(zeros), &mapped);
-    *out = mapped;
+        rc = env_file_map(s->index, offset, sizeof(zeros), &mapped);
+    if (rc == 0)
+        s->regions[s->region_count++] = mapped;
     return rc;
+}
+
+int db_shared_reserve(struct db_files *f, uint32_t block)
+{
+    if (!f->shared.on || wal_region_of(block) < f->shared.region_count)
+        return 0;
+    ASSERT(wal_region_of(block) == f->shared.region_count);
+    return region_add(&f->shared);
+}
+
+void db_shared_add(struct db_files *f, uint32_t block, uint32_t number)
+{
+    const uint32_t region = wal_region_of(block);
+
+    if (f->shared.on)
+        wal_segment_add(wal_segment_of(f->shared.regions[region], region), block, number);
+}
+
+void db_shared_publish(struct db_files *f, uint32_t last_block, struct db_position at)
+{
+    if (f->shared.on)
+        db_wal_header_write(f->shared.regions[0], last_block, at);
+}
+
+/* A reader with the first lock does not use the WAL. */
+bool db_shared_exclude_readers(struct db_files *f)
+{
+    return !f->shared.on || marks_lock(f, 1, WAL_READ_MARKS - 1);
+}
+
+/* Returns true if the block has a page of the published state. A version that only the snapshot needs
+ * can lie behind the one that has replaced it, so a reader must not find it. */
+static bool is_published(const struct db_files *f, uint32_t block)
+{
+    const uint32_t number = db_link_get(f->wal.sums.blocks[block].page);
+    struct db_version v;
+
+    if (number == 0 || !f->wal.snapshot)
+        return number != 0;
+    return db_page_sums_find(&f->wal.sums, db_wal_published(f).frames, number, &v) &&
+           v.block == block;
+}
+
+void db_shared_admit_readers(struct db_files *f)
+{
+    const struct db_page_sums *s = &f->wal.sums;
+    const uint32_t last = s->base + db_wal_frames(f);
+
+    if (!f->shared.on)
+        return;
+    for (uint32_t region = 0; last > 0 && region <= wal_region_of(last); region++)
+        wal_segment_clear(wal_segment_of(f->shared.regions[region], region));
+    for (uint32_t block = 1; block <= last; block++)
+        if (is_published(f, block))
+            db_shared_add(f, block, db_link_get(s->blocks[block].page));
+    for (int i = 1; i < WAL_READ_MARKS; i++)
+        __atomic_store_n(&start_of(f)->read_mark[i], i == 1 ? 0 : UINT32_MAX, __ATOMIC_RELAXED);
+    db_shared_publish(f, last, db_wal_published(f));
+    marks_unlock(f, 1, WAL_READ_MARKS - 1);
+}
+
+/* It does what a checkpoint of SQLite does (walformat.html §3.2). */
+bool db_shared_readers_see(struct db_files *f, uint32_t block)
+{
+    bool all_see = true;
+
+    for (unsigned i = f->shared.on ? WAL_READ_MARKS : 0; i-- > 0;) {
+        uint32_t *mark = &start_of(f)->read_mark[i];
+        if (i > 0 && __atomic_load_n(mark, __ATOMIC_RELAXED) >= block)
+            continue;
+        if (!marks_lock(f, i, 1)) {
+            all_see = false;
+            continue;
+        }
+        if (i > 0)
+            __atomic_store_n(mark, block, __ATOMIC_RELAXED);
+        marks_unlock(f, i, 1);
+    }
+    return all_see;
 }
 
 /* ---- open and close -------------------------------------------------------------------------- */
@@ -129,7 +218,8 @@ static int sidecar_remove(struct db_files *f, const char *suffix)
 }
 
 /* The new file is empty, and can be read by the processes that can read the main file. */
-static int sidecar_create(struct db_files *f, const char *suffix, struct env_file **out)
+static int sidecar_create(struct db_files *f, const char *suffix, unsigned flags,
+                          struct env_file **out)
 {
     char path[DB_PATH_MAX + 8];
 
@@ -137,7 +227,7 @@ static int sidecar_create(struct db_files *f, const char *suffix, struct env_fil
     int rc = sidecar_remove(f, suffix);
     (void)snprintf(path, sizeof(path), "%s%s", f->path, suffix);
     if (rc == 0)
-        rc = env_file_open(f->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, out);
+        rc = env_file_open(f->env, path, flags | ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, out);
     return rc ? rc : env_file_copy_mode(*out, f->stores[DB_SLOT_MAIN].file);
 }
 
@@ -147,7 +237,7 @@ static int index_begin(struct db_files *f)
 
     if (rc == 0)
         rc = env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE, LOCKS_AT, LOCK_PERMANENT_COUNT);
-    return rc ? rc : db_shared_map(f, 0, &f->shm[0]);
+    return rc ? rc : region_add(&f->shared);
 }
 
 /* On a full disk, the WAL index takes the space of the spare file. The spare file is renamed,
@@ -175,12 +265,12 @@ static int index_from_spare(struct db_files *f)
 static int sidecars_create(struct db_files *f)
 {
     struct db_backing *wal = &f->stores[DB_SLOT_WAL];
-    int rc = sidecar_create(f, "-wal", &wal->file);
+    int rc = sidecar_create(f, "-wal", ENV_FILE_SCRATCH, &wal->file);
 
     wal->exists = wal->file != NULL;
     if (rc)
         return rc;
-    rc = sidecar_create(f, "-shm", &f->shared.index);
+    rc = sidecar_create(f, "-shm", 0, &f->shared.index);
     rc = rc ? rc : index_begin(f);
     return rc == ERR_NOSPC ? index_from_spare(f) : rc;
 }
@@ -191,7 +281,8 @@ int db_shared_open(struct db_files *f, bool create, struct err_text *why)
     ASSERT(f->live);
     ASSERT(f->on_disk);
     ASSERT(!f->shared.index);
-    int rc = main_open(f, create);
+    f->shared.regions = mem_zalloc(DB_SHM_REGIONS_MAX * sizeof(uint8_t *));
+    int rc = f->shared.regions ? main_open(f, create) : ERR_NOMEM;
     if (rc)
         return err_set(why, rc, "%s: cannot be opened: %s", f->path, err_text_of(rc));
     rc = main_lock_exclusive(f);
@@ -221,8 +312,6 @@ void db_shared_close(struct db_files *f)
     if (f->shared.index)
         (void)sidecar_remove(f, "-shm");
     env_file_close(f->shared.index);
-    memset(f->shm, 0, sizeof(f->shm));
-    mem_free(f->more_shm);
-    f->more_shm = NULL;
+    mem_free(f->shared.regions);
     f->shared = (struct db_shared){.on = false};
 }

@@ -2,7 +2,7 @@
  * (sqlite.org/lockingv3.html).
  *
  * The locks of the WAL index exclude nobody. The writer and the readers of a replicated file have
- * separate first regions, and their lock requests only tell db_wal.c when a transaction begins and
+ * separate indexes, and their lock requests only tell db_wal.c when a transaction begins and
  * ends. Any other file has a single connection. */
 #include "db_int.h"
 
@@ -13,10 +13,8 @@ static struct db_file *self(sqlite3_file *f)
 
 int db_shm_region_create(struct db_files *s, uint32_t region)
 {
-    int rc = 0;
-
     if (region >= DB_SHM_REGIONS_MAX)
-        return s->shared.on ? ERR_NOSPC : ERR_NOMEM;
+        return ERR_NOMEM;
     if (db_shm_region(s, region)) /* only one lane creates regions */
         return 0;
     if (region >= DB_SHM_REGIONS_FIRST && !s->more_shm) {
@@ -24,26 +22,12 @@ int db_shm_region_create(struct db_files *s, uint32_t region)
         if (!s->more_shm)
             return ERR_NOMEM;
     }
-    uint8_t *created = NULL;
-    if (s->shared.on) {
-        rc = db_shared_map(s, region, &created);
-    } else {
-        created = mem_zalloc(WAL_REGION_BYTES);
-        rc = created ? 0 : ERR_NOMEM;
-    }
+    uint8_t *created = mem_zalloc(WAL_REGION_BYTES);
     if (region < DB_SHM_REGIONS_FIRST)
         s->shm[region] = created;
     else
         s->more_shm[region] = created;
-    return rc;
-}
-
-/* Returns the region that this connection uses in place of the shared one; NULL: it has none. */
-static uint8_t *private_region(const struct db_file *f, int region)
-{
-    if (!f->writes)
-        return f->files->wal.readers;
-    return region == 0 ? f->files->wal.tip : NULL;
+    return created ? 0 : ERR_NOMEM;
 }
 
 int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile **out)
@@ -54,7 +38,7 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
     ASSERT(s);
     ASSERT(region >= 0);
     ASSERT(bytes == WAL_REGION_BYTES);
-    *out = private_region(self(f), region);
+    *out = self(f)->writes ? NULL : s->wal.readers;
     if (*out)
         return SQLITE_OK;
     const int rc = db_shm_region_create(s, (uint32_t)region);
@@ -73,7 +57,7 @@ int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)
     ASSERT(offset >= 0);
     ASSERT(n >= 1);
     ASSERT(offset + n <= DB_SHM_LOCKS);
-    if (!f->files->wal.tip)
+    if (!db_files_are_replicated(f->files))
         return SQLITE_OK;
     if (!f->writes)
         db_exec_context()->lock_env = f->files->env;
@@ -100,7 +84,6 @@ int db_shm_unmap(sqlite3_file *file, int delete_flag)
 
 void db_shm_free(struct db_files *s)
 {
-    ASSERT(!s->shared.on); /* its regions are mapped, not allocated */
     for (size_t i = 0; i < (s->more_shm ? DB_SHM_REGIONS_MAX : DB_SHM_REGIONS_FIRST); i++)
         mem_free(db_shm_region(s, i));
     memset(s->shm, 0, sizeof(s->shm));

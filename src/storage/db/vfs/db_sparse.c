@@ -67,27 +67,28 @@ void db_sparse_truncate(struct db_backing *s, uint64_t size)
     s->size = size;
 }
 
-/* Frees nothing during a snapshot, which may be copying a frame for a pin that has just ended
- * (db_retained.c). */
+/* Frees nothing during a snapshot: its pin is not in the list, and it may be copying a frame for a pin
+ * that has just ended (db_retained.c). */
 void db_sparse_free_frames(struct db_files *f)
 {
     struct db_backing *s = &f->stores[DB_SLOT_WAL];
     struct db_wal *w = &f->wal;
     uint64_t oldest = db_wal_published(f).frames;
 
-    if (!f->lazy || w->in_snapshot || w->freed == oldest)
+    if (!f->lazy || w->snapshot || w->freed == oldest)
         return;
     sqlite3_mutex_enter(f->mutex);
     for (struct list *l = w->pins.next; l != &w->pins; l = l->next) {
         const uint64_t frames = LIST_ENTRY(l, struct db_pin, link)->at.frames;
         oldest = frames < oldest ? frames : oldest;
     }
-    if (w->freed < w->dropped)
-        w->freed = w->dropped;
+    if (w->freed < w->sums.dropped)
+        w->freed = w->sums.dropped;
     /* Once every view contains a frame, no view needs the previous frame of the same page. */
     while (s->sparse && w->freed < oldest) {
         w->freed++;
-        const uint32_t previous = db_link_get(w->sums.frames[w->freed - w->dropped].previous);
+        const uint32_t block = w->sums.base + (uint32_t)(w->freed - w->sums.dropped);
+        const uint32_t previous = db_link_get(w->sums.blocks[block].previous);
         if (previous != 0)
             chunk_free(s, previous);
     }

@@ -59,11 +59,11 @@ static int file_close(sqlite3_file *file)
 
 static bool is_replicated(const struct db_file *f, enum db_slot slot)
 {
-    return f->files && f->files->wal.tip && f->store == &f->files->stores[slot];
+    return f->files && db_files_are_replicated(f->files) && f->store == &f->files->stores[slot];
 }
 
 /* Whole pages of a replicated file are verified. SQLite also reads parts, which cannot be. From a frame
- * it only computes a checksum that nothing uses. From the header of the main file it only takes the
+ * it only computes a checksum that nothing uses, so it gets zeros. From the header of the main file it only takes the
  * page size, and then reads the whole first page; so it gets a header with nothing but that size. */
 static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
 {
@@ -73,6 +73,11 @@ static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset,
         int rc = db_wal_sqlite_read(f, dst, offset);
         *got = rc ? 0 : len;
         return rc == ERR_EOF ? 0 : rc;
+    }
+    if (is_replicated(f, DB_SLOT_WAL)) {
+        memset(dst, 0, len);
+        *got = len;
+        return 0;
     }
     if (offset == 0 && is_replicated(f, DB_SLOT_MAIN)) {
         static const uint8_t header[100] = {[16] = DB_PAGE_BYTES >> 8};
@@ -161,7 +166,8 @@ static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t 
     if (offset == 0)
         return 0;
     const uint32_t page = len == WAL_FRAME_HEADER_BYTES ? get_be32(src) : 0;
-    int rc = db_vfs_room_check(f->files, offset + len, page);
+    const uint64_t kept_bytes = (uint64_t)f->files->wal.sums.base * WAL_FRAME_BYTES;
+    int rc = db_vfs_room_check(f->files, kept_bytes + offset + len, page);
     return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);
 }
 

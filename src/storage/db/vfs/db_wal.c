@@ -2,26 +2,26 @@
  * (docs/decisions/0026). The format is that of https://sqlite.org/walformat.html §2.3.
  * docs/internals/sqlite-assumptions.md lists the behaviour of SQLite that this file relies on.
  *
- *   WAL   | frames of applied entries | frames that Raft has not committed |
- *                                     ▲ published                          ▲ tip
+ *   WAL   | kept blocks | frames of applied entries | frames that Raft has not committed |
+ *                                                   ▲ published                          ▲ tip
  *
- * A view is a header of the WAL index. The header is in the first region, together with the index
- * of the first frames, so the writer has a first region of its own. All other regions are shared:
- * other processes ignore frames after their header, as they do during any transaction of SQLite.
- *
- *   publish   add the frames to the shared first region, then write the shared header
+ *   publish   write the header that readers see
  *   rewind    write the writer's header
  *   append    what SQLite does for a frame, on a follower
- *   restart   move the unpublished frames to the start of the WAL
+ *   restart   make the published frames kept blocks (db_checkpoint.c)
  *
- * Readers of this process have a third header, without frames. So SQLite asks the main file for
- * each page, and db_pin.c returns the version of their transaction.
+ * The writer has a WAL index with the frames alone. It asks the main file for all other pages, and
+ * gets them from there or from a kept block. In its index no frame ever counts as copied, so SQLite
+ * never restarts the WAL itself.
  *
- * In the writer's region no frame ever counts as copied, so SQLite never restarts the WAL itself.
- * The WAL is never recovered, so its header and the checksums of its frames are not maintained.
+ * Readers of this process have an index without frames. So SQLite asks the main file for each page,
+ * and db_pin.c returns the version of their transaction. Other processes have an index of all
+ * published blocks (db_shared.c).
  *
- * The WAL index has no checksums except for its header, so it only tells where to look for a page.
- * db_page_sums.c decides whether that is the right version (docs/decisions/0038). */
+ * The WAL is never recovered, so neither its header nor those of its frames are stored.
+ *
+ * A WAL index has no checksums except for its header. db_page_sums.c decides whether it has led to
+ * the right version (docs/decisions/0038). */
 #include "db_int.h"
 
 #include <rq/util/crc.h>
@@ -41,79 +41,23 @@ static int index_damaged(const struct db_files *f, const char *part)
 
 /* ---- headers --------------------------------------------------------------------------------- */
 
-enum { HEADER_WORDS = sizeof(struct wal_index_header) / sizeof(uint32_t) };
-
-/* copy: 0 or 1. The result is torn if another thread writes the header meanwhile. */
-static struct wal_index_header header_load(const uint8_t *region, size_t copy)
-{
-    const uint32_t *from = (const uint32_t *)(const void *)region + copy * HEADER_WORDS;
-    uint32_t words[HEADER_WORDS];
-    struct wal_index_header h;
-
-    for (size_t i = 0; i < HEADER_WORDS; i++)
-        words[i] = __atomic_load_n(&from[i], __ATOMIC_RELAXED);
-    memcpy(&h, words, sizeof(h));
-    return h;
-}
-
-static void header_store(uint8_t *region, size_t copy, const struct wal_index_header *h)
-{
-    uint32_t words[HEADER_WORDS], *to = (uint32_t *)(void *)region + copy * HEADER_WORDS;
-
-    memcpy(words, h, sizeof(words));
-    db_memory_barrier();
-    for (size_t i = 0; i < HEADER_WORDS; i++)
-        __atomic_store_n(&to[i], words[i], __ATOMIC_RELAXED);
-}
-
-static bool header_is_valid(const struct wal_index_header *h)
-{
-    uint32_t sum[2] = {0};
-
-    wal_checksum(h, offsetof(struct wal_index_header, checksum), sum);
-    return h->is_initialized && sum[0] == h->checksum[0] && sum[1] == h->checksum[1];
-}
-
-static bool headers_are_valid(const uint8_t *region)
-{
-    const struct wal_index_header first = header_load(region, 0), second = header_load(region, 1);
-
-    return memcmp(&first, &second, sizeof(first)) == 0 && header_is_valid(&first);
-}
-
-/* Readers compare the two copies, and read the first one first. A connection that finds another
- * header than before empties its cache. Frames are never verified by their salt, so that field
- * carries the position, for db_wal_reader_lock. */
-static void header_write(uint8_t *region, uint32_t change, uint32_t frames, struct db_position at)
-{
-    struct wal_index_header h = {.change = change,
-                                 .frames = frames,
-                                 .page_count = at.page_count,
-                                 .salt = {(uint32_t)at.frames, (uint32_t)(at.frames >> 32)}};
-
-    wal_index_header_seal(&h);
-    header_store(region, 1, &h);
-    header_store(region, 0, &h);
-}
-
 static void tip_write(struct db_files *f, uint32_t frames, uint32_t page_count)
 {
     f->wal.tip_frames = frames;
     f->wal.tip_page_count = page_count;
-    header_write(f->wal.tip, header_load(f->wal.tip, 0).change + 1, frames, db_wal_tip(f));
+    db_wal_header_write(f->shm[0], frames, db_wal_tip(f));
 }
 
-static void published_write(struct db_files *f, uint32_t frames, uint32_t page_count)
+static void published_set(struct db_files *f, uint32_t frames, uint32_t page_count)
 {
     atomic_store(&f->wal.published, (uint64_t)frames << 32 | page_count);
-    header_write(f->shm[0], header_load(f->shm[0], 0).change + 1, frames, db_wal_published(f));
 }
 
 static void readers_write(struct db_files *f)
 {
     ASSERT(atomic_load(&f->wal.header_writes) % 2 == 0); /* one thread publishes at a time */
-    header_write(f->wal.readers, atomic_fetch_add(&f->wal.header_writes, 1), 0,
-                 db_wal_published(f));
+    atomic_fetch_add(&f->wal.header_writes, 1);
+    db_wal_header_write(f->wal.readers, 0, db_wal_published(f));
     atomic_fetch_add(&f->wal.header_writes, 1);
 }
 
@@ -121,7 +65,7 @@ static void readers_write(struct db_files *f)
 static int readers_check(const struct db_files *f)
 {
     const unsigned writes = atomic_load(&f->wal.header_writes);
-    const bool valid = headers_are_valid(f->wal.readers);
+    const bool valid = db_wal_headers_are_valid(f->wal.readers);
 
     db_memory_barrier();
     const bool was_being_written = writes % 2 != 0 || writes != atomic_load(&f->wal.header_writes);
@@ -130,29 +74,21 @@ static int readers_check(const struct db_files *f)
     return index_damaged(f, "the header");
 }
 
-static void read_marks_reset(struct wal_index_start *s)
-{
-    __atomic_store_n(&s->copied, 0, __ATOMIC_RELAXED);
-    s->copy_attempted = 0;
-    for (int i = 1; i < WAL_READ_MARKS; i++)
-        __atomic_store_n(&s->read_mark[i], i == 1 ? 0 : UINT32_MAX, __ATOMIC_RELAXED);
-}
+/* ---- the writer's index of the frames -------------------------------------------------------- */
 
-/* ---- the index of the frames ----------------------------------------------------------------- */
-
-/* first: the first region of a view. The region of the frame exists. */
-static struct wal_segment segment_of(const struct db_files *f, uint8_t *first, uint32_t frame)
+/* The region of the frame exists. */
+static struct wal_segment segment_of(const struct db_files *f, uint32_t frame)
 {
-    uint32_t region = wal_region_of(frame);
+    const uint32_t region = wal_region_of(frame);
 
     ASSERT(frame > 0);
-    return wal_segment_of(region ? db_shm_region(f, region) : first, region);
+    return wal_segment_of(db_shm_region(f, region), region);
 }
 
 /* Returns true if a search of the writer for the page of this frame passes the frame's slot. */
 static bool has_slot(const struct db_files *f, uint32_t frame)
 {
-    const struct wal_segment s = segment_of(f, f->wal.tip, frame);
+    const struct wal_segment s = segment_of(f, frame);
     ASSERT(frame <= f->wal.sums.frame_count);
     const uint32_t page = db_page_sums_page(&f->wal.sums, frame);
 
@@ -178,27 +114,22 @@ static void segment_truncate(struct wal_segment s, uint32_t frame)
 
 static uint32_t frame_of(const struct db_files *f, struct db_position at)
 {
-    ASSERT(at.frames >= f->wal.dropped);
-    return (uint32_t)(at.frames - f->wal.dropped);
-}
-
-static uint32_t page_of(const struct db_files *f, uint8_t *first, uint32_t frame)
-{
-    const struct wal_segment s = segment_of(f, first, frame);
-
-    return s.pages[frame - s.before - 1];
+    ASSERT(at.frames >= f->wal.sums.dropped);
+    return (uint32_t)(at.frames - f->wal.sums.dropped);
 }
 
 uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame)
 {
-    return page_of(f, f->wal.tip, frame);
+    const struct wal_segment s = segment_of(f, frame);
+
+    return s.pages[frame - s.before - 1];
 }
 
-int db_wal_index_check(const struct db_files *f, bool tip, uint32_t first, uint32_t last)
+int db_wal_index_check(const struct db_files *f, uint32_t first, uint32_t last)
 {
     for (uint32_t frame = first; frame <= last; frame++)
-        if (frame > f->wal.sums.frame_count || page_of(f, tip ? f->wal.tip : f->shm[0], frame) !=
-                                                   db_page_sums_page(&f->wal.sums, frame))
+        if (frame > f->wal.sums.frame_count ||
+            db_wal_page_of(f, frame) != db_page_sums_page(&f->wal.sums, frame))
             return index_damaged(f, "a page number");
     return 0;
 }
@@ -209,7 +140,7 @@ static uint32_t frame_find(const struct db_files *f, uint32_t last, uint32_t num
     uint32_t found = 0;
 
     while (last > 0 && found == 0) {
-        const struct wal_segment s = segment_of(f, f->wal.tip, last);
+        const struct wal_segment s = segment_of(f, last);
         for (uint32_t step = 0; step < WAL_HASH_SLOTS; step++) {
             const uint32_t i = __atomic_load_n(wal_slot_of(s, number, step), __ATOMIC_ACQUIRE);
             if (i == 0)
@@ -227,12 +158,14 @@ static uint32_t frame_find(const struct db_files *f, uint32_t last, uint32_t num
 int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint8_t *page,
                 uint32_t *crc)
 {
-    const uint32_t last = frame_of(f, at);
-    const bool is_last = last > 0 && db_wal_page_of(f, last) == number;
-    const uint32_t frame = is_last ? last : frame_find(f, last, number);
+    struct db_version v;
 
-    int rc = db_page_read(f, last, number, frame, page, crc);
-    return rc;
+    ASSERT(at.frames >= f->wal.sums.dropped);
+    if (!db_page_sums_find(&f->wal.sums, at.frames, number, &v))
+        return db_page_sums_damaged(f);
+    if (crc)
+        *crc = v.crc;
+    return db_page_read(f, number, &v, page);
 }
 
 int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
@@ -272,11 +205,11 @@ static int share_from_tables(struct db_files *f, struct db_position at, uint64_t
     uint64_t sum = 0;
 
     for (uint32_t number = at.page_count; number > 0; number--) {
-        uint32_t frame, crc = 0;
-        (void)db_page_sums_find(&f->wal.sums, frame_of(f, at), number, &frame, &crc);
-        sum += wire_page_share(number, crc);
+        struct db_version v;
+        (void)db_page_sums_find(&f->wal.sums, at.frames, number, &v);
+        sum += wire_page_share(number, v.crc);
         if (number > page_count)
-            *share += wire_page_share(number, crc);
+            *share += wire_page_share(number, v.crc);
     }
     return sum == file_sum ? 0 : db_page_sums_damaged(f);
 }
@@ -294,16 +227,16 @@ int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, 
     return share_from_tables(f, at, sum, page_count, share);
 }
 
-static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint8_t *bytes)
+static int frame_write(struct db_files *f, uint32_t frame, const uint8_t *page)
 {
+    const uint32_t block = f->wal.sums.base + frame;
+
     ASSERT(frame > 0);
-    memset(bytes, 0, WAL_FRAME_HEADER_BYTES);
-    put_be32(bytes, number);
-    int rc = db_files_write(f, DB_SLOT_WAL, bytes, WAL_FRAME_BYTES, wal_frame_offset(frame));
-    return rc;
+    const int rc = db_shared_reserve(f, block);
+    return rc ? rc : db_files_write(f, DB_SLOT_WAL, page, DB_PAGE_BYTES, db_page_offset(0, block));
 }
 
-int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t crc)
+int db_wal_append(struct db_files *f, uint32_t number, const uint8_t *page, uint32_t crc)
 {
     const uint32_t next = f->wal.tip_frames + 1;
 
@@ -311,14 +244,16 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
     int rc = db_shm_region_create(f, wal_region_of(next));
     if (rc)
         return rc;
-    rc = frame_write(f, next, number, frame);
+    rc = frame_write(f, next, page);
     sqlite3_mutex_enter(f->mutex);
     if (rc == 0)
         rc = db_page_sums_append(&f->wal.sums, number, crc);
     sqlite3_mutex_leave(f->mutex);
     if (rc)
         return rc;
-    wal_segment_add(segment_of(f, f->wal.tip, next), next, number);
+    db_page_cache(f, number, &(struct db_version){.block = next, .serial = f->wal.sums.serial},
+                  page);
+    wal_segment_add(segment_of(f, next), next, number);
     tip_write(f, next, f->wal.tip_page_count);
     return 0;
 }
@@ -332,24 +267,32 @@ static bool is_rolled_back(const struct db_files *f, uint32_t frame, uint32_t nu
 {
     if (!db_shm_region(f, wal_region_of(frame)))
         return true; /* SQLite has failed to add it */
-    if (start_of(f->wal.tip)->copied != 0)
+    if (start_of(f->shm[0])->copied != 0)
         return false;
     return db_wal_page_of(f, frame) == 0 ? !has_slot(f, frame)
                                          : frame_find(f, frame, number) == frame;
 }
 
-/* Reads a page for the writer from the frame that SQLite has chosen, or from the main file if frame is
- * 0. The page must have the checksum of its newest version that was not rolled back. */
-static int writer_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page)
+/* Reads a page for the writer. SQLite has chosen a frame, or 0 if it has found none. That must be the
+ * newest version that was not rolled back. */
+static int writer_read(struct db_files *f, uint32_t number, uint32_t chosen, uint8_t *page)
 {
-    uint32_t last = f->wal.sums.frame_count, version = last, crc;
+    const struct db_page_sums *s = &f->wal.sums;
+    uint64_t view = s->dropped + s->frame_count;
+    struct db_version v;
+    uint32_t frame;
 
-    while (db_page_sums_find(&f->wal.sums, last, number, &version, &crc) &&
-           version > f->wal.tip_frames && version != frame && is_rolled_back(f, version, number))
-        last = version - 1;
-    if (frame == 0 && version == 0 && number > db_wal_published(f).page_count)
+    do {
+        if (!db_page_sums_find(s, view, number, &v))
+            return db_page_sums_damaged(f);
+        frame = v.block > s->base ? v.block - s->base : 0;
+        view = v.position - 1;
+    } while (frame > f->wal.tip_frames && frame != chosen && is_rolled_back(f, frame, number));
+    if (frame != chosen)
+        return index_damaged(f, "an entry");
+    if (frame == 0 && number > db_wal_published(f).page_count)
         return ERR_EOF;
-    return db_page_read(f, last, number, frame, page, NULL);
+    return db_page_read(f, number, &v, page);
 }
 
 int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset)
@@ -376,7 +319,7 @@ static void frames_forget(struct db_files *f, uint32_t frame)
     db_page_sums_truncate(&f->wal.sums, frame - 1);
     if (!db_shm_region(f, wal_region_of(frame)))
         return;
-    const struct wal_segment s = segment_of(f, f->wal.tip, frame);
+    const struct wal_segment s = segment_of(f, frame);
     if (frame - 1 == s.before)
         wal_segment_clear(s);
     else
@@ -427,7 +370,7 @@ static int page_written(struct db_files *f, uint32_t frame, uint32_t crc,
     const bool overwrites = may_be_overwritten(f, frame);
     if (overwrites) {
         sqlite3_mutex_enter(f->mutex);
-        w->sums.frames[frame].crc = crc;
+        db_page_sums_overwrite(&w->sums, frame, crc);
         sqlite3_mutex_leave(f->mutex);
     }
     if (w->page_first) /* only the next write shows whether the frame is new */
@@ -460,23 +403,21 @@ int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint
         return index_damaged(f, "an entry");
     if (previous.frame == 0 && w->sums.frame_count == w->tip_frames)
         w->page_first = is_page;
-    const int rc = db_files_write(f, DB_SLOT_WAL, src, len, offset);
-    if (rc)
-        return rc;
     if (is_header)
         return header_written(f, frame, get_be32(src), &previous);
-    return page_written(f, frame, crc32c(0, src, len), &previous);
+    const int rc = frame_write(f, frame, src);
+    return rc ? rc : page_written(f, frame, crc32c(0, src, len), &previous);
 }
 
 /* If frames were rolled back, SQLite has removed their pages from its cache by the numbers in the
  * index, which are not verified. The rewind makes it empty the cache. */
 static void writer_transaction_ended(struct db_files *f)
 {
-    const struct wal_index_header *both = start_of(f->wal.tip)->header;
-    const struct wal_index_header *h = header_is_valid(&both[0]) ? &both[0] : &both[1];
+    const struct wal_index_header *both = start_of(f->shm[0])->header;
+    const struct wal_index_header *h = db_wal_header_is_valid(&both[0]) ? &both[0] : &both[1];
 
     f->wal.last_write = (struct db_frame_write){.frame = 0};
-    if (header_is_valid(h)) {
+    if (db_wal_header_is_valid(h)) {
         f->wal.tip_frames = h->frames;
         f->wal.tip_page_count = h->page_count;
     }
@@ -497,10 +438,10 @@ int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags)
         return index_damaged(f, "the writer's header");
     if (offset == DB_SHM_LOCK_CHECKPOINT)
         return ERR_BUSY;
-    if (offset == DB_SHM_LOCK_WRITE && !headers_are_valid(f->wal.tip))
+    if (offset == DB_SHM_LOCK_WRITE && !db_wal_headers_are_valid(f->shm[0]))
         return index_damaged(f, "the writer's header");
     /* Before the first frame of the WAL, SQLite changes its read lock until the header matches. */
-    if (offset > DB_SHM_LOCK_READ && !header_is_valid(start_of(f->wal.tip)->header))
+    if (offset > DB_SHM_LOCK_READ && !db_wal_header_is_valid(start_of(f->shm[0])->header))
         return index_damaged(f, "the writer's header");
     return 0;
 }
@@ -521,8 +462,8 @@ int db_wal_reader_lock(struct db_file *reader, int offset, int flags)
         return 0;
     ASSERT(!reader->pin.files);
     sqlite3_mutex_enter(f->mutex);
-    const struct wal_index_header h = header_load(f->wal.readers, 0);
-    const bool valid = header_is_valid(&h);
+    const struct wal_index_header h = db_wal_header_load(f->wal.readers, 0);
+    const bool valid = db_wal_header_is_valid(&h);
     if (valid)
         db_pin_begin_at(&reader->pin, f,
                         (struct db_position){(uint64_t)h.salt[1] << 32 | h.salt[0], h.page_count});
@@ -534,14 +475,12 @@ int db_wal_reader_lock(struct db_file *reader, int offset, int flags)
 
 struct db_position db_wal_tip(const struct db_files *f)
 {
-    return (struct db_position){f->wal.dropped + f->wal.tip_frames, f->wal.tip_page_count};
+    return (struct db_position){f->wal.sums.dropped + f->wal.tip_frames, f->wal.tip_page_count};
 }
 
-uint32_t db_wal_frames(const struct db_files *f, uint32_t *copied)
+uint64_t db_wal_tip_end(const struct db_files *f)
 {
-    if (copied)
-        *copied = atomic_load(&f->wal.copied);
-    return (uint32_t)(atomic_load(&f->wal.published) >> 32);
+    return wal_frame_offset(f->wal.sums.base + f->wal.tip_frames + 1);
 }
 
 void db_wal_rewind(struct db_files *f, struct db_position to)
@@ -558,177 +497,75 @@ void db_wal_rewind(struct db_files *f, struct db_position to)
     ASSERT(f->wal.sums.frame_count <= f->wal.tip_frames);
 }
 
-/* A damaged page number reaches the published index, where db_wal_index_check finds it before a
- * snapshot uses the record of changed pages. */
+/* The tables belong to lane APPLY, so the page numbers come from the writer's index. If one is damaged,
+ * db_wal_index_check finds it before a snapshot uses the record of changed pages. */
 void db_wal_publish(struct db_files *f, struct db_position to)
 {
-    uint32_t from = db_wal_frames(f, NULL), last = frame_of(f, to);
+    const uint32_t from = db_wal_frames(f), last = frame_of(f, to), base = f->wal.sums.base;
 
     ASSERT(last >= from);
     if (last == from && to.page_count == db_wal_published(f).page_count)
         return; /* readers keep their caches */
     for (uint32_t frame = from + 1; frame <= last; frame++) {
-        uint32_t number = db_wal_page_of(f, frame);
-        if (wal_region_of(frame) == 0)
-            wal_segment_add(segment_of(f, f->shm[0], frame), frame, number);
+        const uint32_t number = db_wal_page_of(f, frame);
+        db_shared_add(f, base + frame, number);
         db_dirty_note(&f->dirty, number <= to.page_count ? number : 0);
     }
-    published_write(f, last, to.page_count);
+    published_set(f, last, to.page_count);
+    db_shared_publish(f, base + last, to);
     readers_write(f);
 }
 
-/* ---- checkpoints and restarts ---------------------------------------------------------------- */
-
-/* Returns true if no other process reads a state before this frame. It does what a checkpoint of
- * SQLite does (walformat.html §3.2). A later reader gets at least that state. */
-static bool other_readers_are_after(struct db_files *f, uint32_t frame)
+int db_wal_restart(struct db_files *f)
 {
-    struct wal_index_start *s = start_of(f->shm[0]);
-    bool after = true;
+    struct db_wal *w = &f->wal;
+    const uint32_t published = db_wal_frames(f);
 
-    for (unsigned i = WAL_READ_MARKS; i-- > 0;) {
-        if (i > 0 && __atomic_load_n(&s->read_mark[i], __ATOMIC_RELAXED) >= frame)
-            continue;
-        if (!db_shared_lock(f, i, 1)) {
-            after = false;
-            continue;
-        }
-        if (i > 0)
-            __atomic_store_n(&s->read_mark[i], frame, __ATOMIC_RELAXED);
-        db_shared_unlock(f, i, 1);
-    }
-    if (after)
-        s->copy_attempted = frame;
-    return after;
-}
-
-/* Returns the last frame of the state `to`, or 0 if the main file contains that state already. The
- * number stays valid, because the WAL cannot restart before its frames are copied. */
-static uint32_t frame_to_copy(struct db_files *f, struct db_position to)
-{
+    ASSERT(w->sums.frame_count == w->tip_frames); /* the writer has no transaction */
+    ASSERT(w->retained.through.frames == db_wal_published(f).frames);
+    if (db_wal_index_check(f, 1, w->tip_frames))
+        return ERR_CORRUPT;
     sqlite3_mutex_enter(f->mutex);
-    const uint32_t frame = frame_of(f, to), copied = atomic_load(&f->wal.copied);
+    db_page_sums_sweep(&w->sums, published, w->copied, w->snapshot ? w->snapshot->at.frames : 0);
+    published_set(f, 0, db_wal_published(f).page_count);
     sqlite3_mutex_leave(f->mutex);
-    ASSERT(frame >= copied);
-    return frame > copied ? frame : 0;
+    w->has_copied_blocks = false;
+    PROBE(SNAPSHOT_OVERTAKEN, w->snapshot && w->snapshot->at.frames < w->sums.dropped);
+    for (uint32_t frame = 1; frame <= w->sums.frame_count; frame++)
+        wal_segment_add(segment_of(f, frame), frame, db_page_sums_page(&w->sums, frame));
+    tip_write(f, w->sums.frame_count, w->tip_page_count);
+    return w->sums.is_damaged ? db_page_sums_damaged(f) : 0;
 }
 
-int db_wal_checkpoint_begin(struct db_files *f, struct db_position to)
-{
-    const uint32_t frame = frame_to_copy(f, to);
-
-    if (frame == 0)
-        return 0;
-    if (f->shared.on && !other_readers_are_after(f, frame))
-        return ERR_BUSY;
-    return db_retained_advance(f, to);
-}
-
-int db_wal_checkpoint_end(struct db_files *f, struct db_position to)
-{
-    const uint32_t frame = frame_to_copy(f, to);
-    const uint64_t size = (uint64_t)to.page_count * DB_PAGE_BYTES;
-
-    if (frame == 0)
-        return 0;
-    sqlite3_mutex_enter(f->mutex);
-    ASSERT(f->wal.retained.through.frames == to.frames);
-    __atomic_store_n(&start_of(f->shm[0])->copied, frame, __ATOMIC_RELEASE);
-    atomic_store(&f->wal.copied, frame);
-    const bool longer = f->stores[DB_SLOT_MAIN].size > size;
-    sqlite3_mutex_leave(f->mutex);
-    return longer ? db_files_truncate(f, DB_SLOT_MAIN, size) : 0;
-}
-
-/* The caller holds the mutex of the files: readers of the main file use the checksums meanwhile,
- * and another lane truncates the WAL after wal_end (db_wal_truncate). */
-static void views_restart(struct db_files *f, uint32_t dropped, uint32_t count)
-{
-    ASSERT(dropped == db_wal_frames(f, NULL));
-    ASSERT(dropped + count == f->wal.tip_frames);
-    ASSERT(f->wal.sums.frame_count == f->wal.tip_frames); /* the writer has no transaction */
-    published_write(f, 0, db_wal_published(f).page_count);
-    read_marks_reset(start_of(f->shm[0]));
-    atomic_store(&f->wal.copied, 0);
-    f->wal.dropped += dropped;
-    db_page_sums_drop(&f->wal.sums, dropped);
-    for (uint32_t frame = 1; frame <= count; frame++)
-        wal_segment_add(segment_of(f, f->wal.tip, frame), frame,
-                        db_page_sums_page(&f->wal.sums, frame));
-    tip_write(f, count, f->wal.tip_page_count);
-    f->wal_end = wal_frame_offset(count + 1);
-    if (f->stores[DB_SLOT_WAL].sparse)
-        db_sparse_truncate(&f->stores[DB_SLOT_WAL], f->wal_end);
-}
-
-/* The frames after `dropped` move to the start. They do not overlap their new places. */
-static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
-{
-    uint8_t bytes[WAL_FRAME_BYTES];
-
-    ASSERT(dropped > 0);
-    ASSERT(count <= dropped);
-    ASSERT(dropped == atomic_load(&f->wal.copied)); /* so no pin reads these frames */
-    int rc = 0;
-    for (uint32_t i = 1; rc == 0 && i <= count; i++) {
-        const struct db_position at = {.frames = f->wal.dropped + dropped + i};
-        const uint32_t number = db_wal_page_of(f, dropped + i);
-        rc = db_wal_read(f, at, number, bytes + WAL_FRAME_HEADER_BYTES, NULL);
-        rc = rc ? rc : frame_write(f, i, number, bytes);
-    }
-    sqlite3_mutex_enter(f->mutex);
-    if (rc == 0)
-        rc = db_wal_index_check(f, true, dropped + 1, dropped + count);
-    if (rc == 0)
-        views_restart(f, dropped, count);
-    sqlite3_mutex_leave(f->mutex);
-    return rc == 0 || rc == ERR_CORRUPT ? rc : ERR_IO;
-}
-
-int db_wal_drop_copied(struct db_files *f, bool *done)
-{
-    uint32_t copied, published = db_wal_frames(f, &copied);
-    uint32_t unpublished = frame_of(f, db_wal_tip(f)) - published;
-
-    ASSERT(copied <= published);
-    *done = published == 0;
-    if (*done || copied != published || unpublished > published ||
-        !db_shared_lock(f, 1, WAL_READ_MARKS - 1))
-        return 0;
-    int rc = frames_move(f, published, unpublished);
-    db_shared_unlock(f, 1, WAL_READ_MARKS - 1);
-    *done = rc == 0;
-    return rc;
-}
+/* ---- open and close -------------------------------------------------------------------------- */
 
 int db_wal_open(struct db_files *f, uint32_t page_count)
 {
-    ASSERT(f->wal.tip);
+    ASSERT(db_files_are_replicated(f));
     ASSERT(page_count > 0);
     ASSERT(f->wal.sums.frame_count == 0);
     ASSERT(page_count < f->wal.sums.page_cap);
     int rc = db_shm_region_create(f, 0);
     if (rc)
         return rc;
-    published_write(f, 0, page_count);
-    read_marks_reset(start_of(f->shm[0]));
+    published_set(f, 0, page_count);
     tip_write(f, 0, page_count);
     readers_write(f);
+    db_shared_admit_readers(f);
     f->wal.retained.through = db_wal_published(f);
     return db_files_create(f, DB_SLOT_WAL, 0);
 }
 
 int db_wal_init(struct db_files *f)
 {
-    ASSERT(!f->wal.tip);
-    f->wal = (struct db_wal){.tip = mem_zalloc(WAL_REGION_BYTES),
-                             .readers = mem_zalloc(sizeof(struct wal_index_start)),
-                             .room.dir = ""};
+    ASSERT(!db_files_are_replicated(f));
+    f->wal = (struct db_wal){.readers = mem_zalloc(sizeof(struct wal_index_start)), .room.dir = ""};
     list_init(&f->wal.pins);
     list_init(&f->wal.leases.by_use);
+    f->cache_id = f->cache ? page_cache_new_file(f->cache) : 0;
     f->writing[DB_SLOT_MAIN] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     f->writing[DB_SLOT_WAL] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
-    if (!f->wal.tip || !f->wal.readers || !f->writing[DB_SLOT_MAIN] || !f->writing[DB_SLOT_WAL])
+    if (!f->wal.readers || !f->writing[DB_SLOT_MAIN] || !f->writing[DB_SLOT_WAL])
         return ERR_NOMEM;
     return 0;
 }
@@ -739,9 +576,10 @@ void db_wal_fini(struct db_files *f)
         sqlite3_mutex_free(f->writing[i]);
         f->writing[i] = NULL;
     }
+    if (f->cache)
+        page_cache_remove_file(f->cache, f->cache_id, f->wal.sums.page_cap);
     mem_free(f->wal.readers);
-    mem_free(f->wal.tip);
     mem_free(f->wal.sums.pages);
-    mem_free(f->wal.sums.frames);
-    f->wal = (struct db_wal){.tip = NULL};
+    mem_free(f->wal.sums.blocks);
+    f->wal = (struct db_wal){.readers = NULL};
 }

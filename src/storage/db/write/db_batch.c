@@ -257,7 +257,7 @@ static bool schema_must_be_freed(const struct db *d)
 
     return a && mem_budget_frees_schema(a->budget, d->writer.schema_bytes) &&
            !mem_budget_keeps_two_schemas(a->budget, d->writer.schema_bytes) &&
-           (mem_budget_is_short(a->budget) || a->bytes > (int64_t)(a->budget->total / 5));
+           (mem_budget_is_short(a->budget) || a->bytes > (int64_t)a->budget->plan.idle_connections);
 }
 
 /* ---- waiting requests ------------------------------------------------------------------------ */
@@ -413,7 +413,7 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
             if (effect != EFFECT_ROWS)
                 rc = schema_growth_check(d, first, why);
             if (rc == 0 && d->capture)
-                rc = db_capture_room_check(d, db_limit_wal_end(d));
+                rc = db_capture_room_check(d, db_wal_tip_end(&d->files));
             if (rc)
                 b->done--; /* it counts as a failure of the last write */
         }
@@ -612,7 +612,7 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
         rc = step_execute(d, b, why);
     b->pages_exceed = rc == ERR_SQL && req->of_program && d->files.wal.room.exceeded;
     if (rc == 0 && req->step != WIRE_STEP_ROLLBACK && d->capture)
-        rc = db_capture_room_check(d, db_limit_wal_end(d));
+        rc = db_capture_room_check(d, db_wal_tip_end(&d->files));
     b->done = 1;
     b->in_transaction =
         rc == 0 && req->step != WIRE_STEP_ROLLBACK && db_writer_in_transaction(writer);

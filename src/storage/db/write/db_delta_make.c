@@ -35,10 +35,10 @@ static int compare(const void *a, const void *b)
 static int frames_list(struct db_files *f, struct db_position base, struct db_changed *c)
 {
     const struct db_position tip = db_wal_tip(f);
-    uint32_t first = (uint32_t)(base.frames - f->wal.dropped) + 1;
+    uint32_t first = (uint32_t)(base.frames - f->wal.sums.dropped) + 1;
     uint32_t count = (uint32_t)(tip.frames - base.frames);
 
-    ASSERT(f->wal.dropped <= base.frames);
+    ASSERT(f->wal.sums.dropped <= base.frames);
     ASSERT(base.frames <= tip.frames);
     db_changed_reset(c);
     if (count == 0)
@@ -53,7 +53,7 @@ static int frames_list(struct db_files *f, struct db_position base, struct db_ch
     for (uint32_t i = 0; i < count && c->pages[i] >> 32 <= tip.page_count; i++)
         if (i + 1 == count || c->pages[i + 1] >> 32 != c->pages[i] >> 32)
             c->pages[c->count++] = c->pages[i];
-    return db_wal_index_check(f, true, first, first + count - 1);
+    return db_wal_index_check(f, first, first + count - 1);
 }
 
 /* SQLite can extend a file by a free page that it never writes. Older content at that place differs
@@ -62,7 +62,7 @@ static int gaps_fill(struct db_files *f, struct db_position base, const struct d
                      bool *appended)
 {
     uint32_t page_count = db_wal_tip(f).page_count, i = c->count;
-    uint8_t frame[WAL_FRAME_BYTES];
+    static const uint8_t zeros[DB_PAGE_BYTES];
     int rc = 0;
 
     *appended = false;
@@ -70,8 +70,7 @@ static int gaps_fill(struct db_files *f, struct db_position base, const struct d
         if (i > 0 && c->pages[i - 1] >> 32 == number) {
             i--;
         } else if (number != DB_LOCK_PAGE) {
-            memset(frame, 0, sizeof(frame));
-            rc = db_wal_append(f, number, frame, crc32c(0, frame, DB_PAGE_BYTES));
+            rc = db_wal_append(f, number, zeros, crc32c(0, zeros, sizeof(zeros)));
             *appended = true;
         }
     }
@@ -111,14 +110,17 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
     uint8_t old[WIRE_BASE_BYTES], now[DB_PAGE_BYTES];
     struct wire_page p = {.file = (uint8_t)set, .number = (uint32_t)(listed >> 32)};
     bool existed = p.number <= writer->base.at[set].page_count;
-    const struct db_position written = {.frames = f->wal.dropped + (uint32_t)listed};
+    const struct db_position written = {.frames = f->wal.sums.dropped + (uint32_t)listed};
     uint32_t old_crc = 0;
-    int rc = db_wal_read(f, written, p.number, now, &p.crc);
+    int rc = 0;
 
-    if (rc == 0 && existed)
+    /* The old version comes first, because the new one takes its place in the page cache. */
+    if (existed)
         rc = db_wal_read(f, writer->base.at[set], p.number, old, &old_crc);
     else
         memset(old, 0, DB_PAGE_BYTES);
+    if (rc == 0)
+        rc = db_wal_read(f, written, p.number, now, &p.crc);
     if (rc == 0)
         rc = db_neighbors_find(f, writer->base.at[set], &writer->changed, old, now, &p);
     if (rc == 0)

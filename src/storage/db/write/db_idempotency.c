@@ -17,16 +17,10 @@ struct pending {
 };
 
 /* Returns how many bytes the stored outcomes may have: a quarter of the working space, because the
- * keys themselves need space too, and a snapshot stores all of it again. In memory, the keys of one
- * tenant also take room from the pages of all others. */
+ * keys themselves need space too, and a snapshot stores all of it again. */
 static uint64_t share_bytes(const struct db *d)
 {
-    const struct db_config *c = &d->config;
-    const uint64_t bytes = db_temp_working_bytes(&d->temp) / 4;
-
-    if (c->id == 0 || c->on_disk || !c->budget || bytes < c->budget->limit / 32)
-        return bytes;
-    return c->budget->limit / 32;
+    return db_temp_working_bytes(&d->temp) / 4;
 }
 
 static uint64_t fingerprint_of(const struct db_write *req, const struct wire_cmd *c)

@@ -27,7 +27,7 @@ static bool has_written_page(const struct db *d, const char *digits)
     for (; *digits; digits++)
         number = number * 10 + (uint32_t)(*digits - '0');
     for (uint64_t at = d->writer.held.at[DB_SET_MAIN].frames; at < db_wal_tip(f).frames; at++)
-        if (db_wal_page_of(f, (uint32_t)(at - f->wal.dropped) + 1) == number)
+        if (db_wal_page_of(f, (uint32_t)(at - f->wal.sums.dropped) + 1) == number)
             return true;
     return false;
 }

@@ -2,6 +2,7 @@
  * pages (struct db_wal_room), the allocator its memory (db_heap_limit). */
 #include "db_int.h"
 #include <rq/db/pause.h>
+#include <rq/util/clamp.h>
 
 enum { MEMORY_MIN_BYTES = 16 * 1024 * 1024 };
 
@@ -9,19 +10,14 @@ enum { MEMORY_MIN_BYTES = 16 * 1024 * 1024 };
  * third part is for SQLite's own needs and for the entries. */
 static uint64_t memory_max(struct db *d)
 {
-    uint64_t all = d->config.memory_bytes;
-    uint64_t stored = d->view.reported.main_bytes + d->view.reported.wal_bytes;
-    uint64_t unused = stored < all ? all - stored : 0;
-    uint64_t part = d->config.on_disk ? all / 2 : unused / 3;
+    const uint64_t all = d->config.memory.limit;
+    const uint64_t stored = d->view.reported.main_bytes + d->view.reported.wal_bytes;
 
     if (all == 0)
         return 0; /* no limit */
-    return part < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : part;
-}
-
-uint64_t db_limit_wal_end(const struct db *d)
-{
-    return wal_frame_offset((uint32_t)(db_wal_tip(&d->files).frames - d->files.wal.dropped) + 1);
+    if (d->config.on_disk)
+        return d->config.memory.write;
+    return max_u64((all - min_u64(all, stored)) / 3, MEMORY_MIN_BYTES);
 }
 
 void db_limit_wal_release(struct db *d)
@@ -31,7 +27,7 @@ void db_limit_wal_release(struct db *d)
     if (!f->on_disk && !f->memory.budget)
         return;
     sqlite3_mutex_enter(f->mutex);
-    f->wal_end = db_limit_wal_end(d);
+    f->wal_end = db_wal_tip_end(&d->files);
     sqlite3_mutex_leave(f->mutex);
     (void)db_files_wal_shorten(f, d->view.reported.wal_bytes);
     db_memory_count(f, db_wal_tip(f).page_count);
@@ -39,7 +35,7 @@ void db_limit_wal_release(struct db *d)
 
 void db_limit_room(struct db *d, const struct db_batch *b)
 {
-    uint64_t from = db_limit_wal_end(d);
+    uint64_t from = db_wal_tip_end(&d->files);
     uint32_t page_count = db_wal_tip(&d->files).page_count;
 
     d->files.wal.room = (struct db_wal_room){.from = from,

@@ -84,7 +84,7 @@ static int room_check(struct db *d, uint32_t last)
     const uint32_t before = d->writer.held.at[DB_SET_MAIN].page_count;
     const uint64_t unsent = last > before ? last - before - d->writer.parts.new_pages : 0;
 
-    return db_vfs_room_check(&d->files, db_limit_wal_end(d) + unsent * WAL_FRAME_BYTES, last);
+    return db_vfs_room_check(&d->files, db_wal_tip_end(&d->files) + unsent * WAL_FRAME_BYTES, last);
 }
 
 /* Collects the rows whose index entries must be verified. The pages of indexes count too, because
@@ -100,7 +100,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
                        uint32_t page_count, struct db_page_parts *c, struct err_text *why)
 {
     static const uint8_t zeros[DB_PAGE_BYTES];
-    uint8_t old[DB_PAGE_BYTES], frame[WAL_FRAME_BYTES], *now = frame + WAL_FRAME_HEADER_BYTES;
+    uint8_t old[DB_PAGE_BYTES], now[DB_PAGE_BYTES];
     const bool from_base = p->file == WIRE_PAGE_FROM_BASE;
 
     if (p->number == DB_LOCK_PAGE || (from_base && p->number > base.page_count))
@@ -126,7 +126,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
     }
     if (rc == 0)
         rc = room_check(d, p->number);
-    return rc ? rc : db_wal_append(&d->files, p->number, frame, p->crc);
+    return rc ? rc : db_wal_append(&d->files, p->number, now, p->crc);
 }
 
 static int part_append(struct db *d, const struct wire_pages_request *q, struct err_text *why)
