@@ -463,6 +463,7 @@ struct db_state { /* of the published view */
     uint64_t load_bytes_since_snapshot; /* part of both that is from a load */
     bool load_dropped;                  /* a snapshot would free the space of an abandoned load */
     uint64_t wal_used_bytes;            /* the published versions of pages that the WAL has */
+    bool wal_awaits_checkpoint;         /* db_checkpoint_after_snapshot has something to do */
     bool wal_has_free_tail;             /* db_wal_truncate has something to do */
     uint64_t statements_prepared, statements_cached; /* totals since db_open */
     uint64_t batches, batches_redone;
@@ -608,8 +609,8 @@ int db_snapshot_copy(struct db_snapshot *c) MUST_USE;
 /* kept: the caller has stored the pages durably. run() of APPLY. */
 void db_snapshot_end(struct db_snapshot *c, bool kept);
 /* Frees the part of the WAL that a snapshot has made unnecessary. If a transaction or a series is open,
- * or another process reads the WAL for more than 20 ms, a later write does that instead. Returns 0;
- * ERR_IO; ERR_CORRUPT, which db_apply and db_write then return too. run() of APPLY. */
+ * or another process reads the WAL for more than 20 ms, that is left to a later call or write. Returns
+ * 0; ERR_IO; ERR_CORRUPT, which db_apply and db_write then return too. run() of APPLY. */
 int db_checkpoint_after_snapshot(struct db *d) MUST_USE;
 /* Live: after a checkpoint, truncate the file of the WAL in steps. Returns DB_MORE: call again; 0;
  * ERR_IO. Any lane. */

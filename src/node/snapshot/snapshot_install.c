@@ -50,6 +50,7 @@ static void installed(struct database *d)
     d->db_settings = install->settings;
     d->snapshot.stored.index = install->index;
     d->snapshot.stored.term = install->term;
+    snapshot_take_end_postponement(d);
     catalog_save_note(d);
     d->node->counters.installs++;
     d->node->counters.snapshot_receive.in_place += install->in_place;

@@ -129,6 +129,8 @@ bool snapshot_take_has_failed(const struct database *d, uint64_t index);
 /* The node is about to stop: snapshots make no more pauses. */
 void snapshot_take_hurry(struct database *d);
 bool snapshot_take_hurries(const struct database *d);
+void snapshot_take_end_postponement(
+    struct database *d); /* a snapshot has begun, or was installed */
 const char *snapshot_take_step_name(const struct database *d); /* for /status */
 
 /* Keeps fewer entries than usual if the disk is near its reserve. */

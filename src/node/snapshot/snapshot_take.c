@@ -101,6 +101,11 @@ bool snapshot_take_possible(const struct database *d)
            database_access_allows(d, USE_SNAPSHOT);
 }
 
+void snapshot_take_end_postponement(struct database *d)
+{
+    d->snapshot.taking->policy.postponed = (struct snapshot_postponement){.end_ns = 0};
+}
+
 void snapshot_take_begin(struct database *d)
 {
     struct snapshot_take *take = &d->snapshot.taking->take;
@@ -111,7 +116,7 @@ void snapshot_take_begin(struct database *d)
     take->journal = JOURNAL_NONE;
     take->result = SNAPSHOT_FAILED;
     take->blocked_ns = 0;
-    d->snapshot.taking->policy.postponed = (struct snapshot_postponement){.end_ns = 0};
+    snapshot_take_end_postponement(d);
     d->write.snapshot_bytes = d->apply.state.changed_bytes;
     take->obstacle.text[0] = '\0';
     take->manual.started = take->manual.done != NULL;
@@ -318,9 +323,7 @@ static void released(struct snapshot_take *take)
         s->bytes_since_snapshot = take->released_state.bytes_since_snapshot;
         s->changed_bytes = take->released_state.changed_bytes;
     }
-    s->wal_used_bytes = take->released_state.wal_used_bytes;
-    if (take->released_state.wal_has_free_tail)
-        wal_truncate_begin(d);
+    wal_truncate_on_checkpoint(d, &take->released_state);
     if (take->task.rc == ERR_CORRUPT && !d->events->damaged(d, take->task.why.text))
         env_halt(d->env, "the database is damaged");
     if (take->journal < JOURNAL_SEALED || d->phase != NODE_OPEN)
@@ -461,7 +464,9 @@ bool snapshot_take_hurries(const struct database *d)
 
 const char *snapshot_take_step_name(const struct database *d)
 {
-    return steps[d->snapshot.taking->take.step].name;
+    const struct snapshot_taking *s = d->snapshot.taking;
+
+    return s->policy.postponed.end_ns ? "postponed" : steps[s->take.step].name;
 }
 
 void snapshot_take_cancel(struct database *d)

@@ -81,8 +81,6 @@ struct wal_pace {
     uint64_t last_bytes, growth_bytes;
 };
 
-/* Returns the size of the WAL, in bytes, above which writes are slowed down. */
-uint64_t wal_pace_limit(const struct database *d);
 /* A snapshot has written so many bytes, to the journal or to the files. */
 void wal_pace_on_progress(struct database *d, uint64_t bytes);
 /* Returns true if the WAL may only grow after further progress of a snapshot. */
@@ -97,10 +95,16 @@ struct wal_truncate {
     struct io_throttle throttle;
     bool active;
     bool more; /* result of the job */
+
+    struct env_timer retry; /* of the checkpoint */
+    struct snapshot_task checkpoint;
+    struct db_state state; /* its result */
 };
 
 void wal_truncate_init(struct database *d);
-void wal_truncate_begin(struct database *d); /* no effect if it is running, or not possible now */
+/* db_checkpoint_after_snapshot has run, and left the state `after`. Begins the truncation, or schedules
+ * another checkpoint. */
+void wal_truncate_on_checkpoint(struct database *d, const struct db_state *after);
 
 struct snapshot_taking {
     struct snapshot_take take;

@@ -241,6 +241,18 @@ def test_snapshot_vacuum_backup_and_stop_beside_a_reader(cluster):
     assert node.rows("SELECT a FROM t") == [[1], [2], [3]], "rows"
 
 
+def test_the_wal_shrinks_after_a_snapshot_that_could_not_checkpoint(cluster):
+    """No further write is needed. A full disk would refuse it."""
+    node = on_disk(cluster)
+    node.execute("CREATE TABLE large AS SELECT zeroblob(30000000)")
+    begun = node.request("POST", "/db/transaction?mode=write").json()["transaction"]
+    assert node.request("POST", f"/db/transaction/{begun}", ["DELETE FROM t WHERE 0"]).status == 200
+    assert node.request("POST", "/snapshot").status == 200
+    assert os.path.getsize(path_of(node) + "-wal") > 30e6
+    assert node.request("POST", f"/db/transaction/{begun}/rollback").status == 200
+    until(lambda: os.path.getsize(path_of(node) + "-wal") < 10e6, "a short WAL")
+
+
 def test_load_and_boot_beside_a_reader(cluster):
     node = on_disk(cluster)
     empty = node.request("GET", "/db/backup").body

@@ -236,6 +236,7 @@ static void state_fill(struct db *d, struct db_state *out)
         out->load_bytes_since_snapshot;
     out->wal_used_bytes =
         ((uint64_t)d->files.wal.sums.kept + db_wal_frames(&d->files)) * DB_PAGE_BYTES;
+    out->wal_awaits_checkpoint = d->files.wal.has_copied_blocks && !v->damaged;
     out->page_count = v->state.files[DB_SET_MAIN].page_count;
     /* A client has written this number, and nothing has compared it with the list. */
     out->freelist_count = v->state.freelist_count < out->page_count ? v->state.freelist_count : 0;
