@@ -409,7 +409,9 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (req->args.f.kind == WIRE_LOAD && load_exceeds_memory(req->database, e))
         return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
                "less";
-    const bool lacks_memory = memory_is_low(req->database);
+    /* A new database is on disk. */
+    const bool lacks_memory =
+        request_command(req) != WIRE_CMD_CATALOG && memory_is_low(req->database);
     /* While space is reclaimed, a write is queued, and the writer asks again before it executes the
      * write. A change of the catalog does not pass through a writer. */
     const bool decides_now = s->reclaim == RECLAIM_IDLE || request_command(req) == WIRE_CMD_CATALOG;

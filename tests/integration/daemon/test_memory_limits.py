@@ -16,7 +16,7 @@ from harness import eventually, sanitized, until
 from harness.slowness import Disk
 from harness.websocket import WebSocket, frame, handshake
 from integration.databases.test_databases_backup import ARCHIVE, archived, backed_up, configure
-from integration.programs.test_pages_parts import commit_file, forge_free_pages
+from integration.programs.test_pages_parts import commit_file
 
 
 def index_in_little_memory(cluster, rows, megabytes, node_count):
@@ -576,12 +576,13 @@ def test_a_write_that_can_never_fit_is_not_retried(cluster, statement):
 def test_a_queued_write_is_dropped_if_its_own_database_has_the_memory(cluster):
     node = small_node(cluster, "1", [])
     create(node, "a")
-    for _ in range(28):
-        sql(node, "a", f"INSERT INTO t SELECT zeroblob(3900) FROM {series(1000)}").result()
-    assert sql(node, "a", f"INSERT INTO t SELECT zeroblob(3900) FROM {series(10000)}", "execute?queue").status == 200
+    node.execute("CREATE TABLE t(v)")
+    for _ in range(43):
+        node.execute(f"INSERT INTO t SELECT zeroblob(3900) FROM {series(1000)}")
+    assert sql(node, "default", f"INSERT INTO t SELECT zeroblob(3900) FROM {series(5800)}", "execute?queue").status == 200
     eventually(lambda: "trying again every second" in node.log(), "the first refusal")
-    assert node.request("POST", "/databases/a/db/execute?queue&wait&timeout=110s", ["DELETE FROM t WHERE rowid=1"], 120).status == 200
-    assert sql(node, "a", "SELECT count(*) FROM t").rows() == [[27999]]
+    assert node.request("POST", "/db/execute?queue&wait&timeout=110s", ["DELETE FROM t WHERE rowid=1"], 120).status == 200
+    assert node.rows("SELECT count(*) FROM t") == [[42999]]
 
 
 @pytest.mark.slow
@@ -627,6 +628,13 @@ def test_forwarded_results_leave_memory(cluster, flags):
         refusal = sql(follower, "hostile", ROW, "query")
     assert refusal.status == 503
     assert 'the database "hostile" would exceed its share' in refusal.text
+
+
+def test_a_database_is_created_although_the_default_one_fills_the_memory(cluster):
+    node = small_node(cluster, "1", [])
+    node.execute("CREATE TABLE t(v)")
+    until(lambda: "no memory left" in sql(node, "default", "INSERT INTO t VALUES(zeroblob(1000000))").text, "a refusal")
+    create(node, "a")
 
 
 @pytest.mark.real_disk
@@ -783,42 +791,42 @@ def test_reads_that_wait_for_an_entry_do_not_keep_the_memory(cluster):
 @pytest.mark.slow
 @pytest.mark.real_disk
 def test_a_backlog_of_small_changes_to_many_pages_fits(cluster):
-    """Each entry has a few kilobytes, and adds 2 MB to the WAL."""
+    """Each entry has a few kilobytes, and changes 2 MB of pages."""
     skip_with_sanitizers(cluster)
     leader = cluster.start("1")
-    create(leader, "tenant")
+    leader.execute("CREATE TABLE t(v)")
     node = small_node(cluster, "2", replica_of(leader))
     for _ in range(130):
-        sql(leader, "tenant", f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
+        sql(leader, "default", f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
     wait_applied([leader, node])
     node.pause()
     for i in range(600):
-        sql(leader, "tenant", f"UPDATE t SET v = CAST('{i % 10}' || zeroblob(1999) AS BLOB) WHERE rowid < 1000 AND rowid % 2").result()
+        sql(leader, "default", f"UPDATE t SET v = CAST('{i % 10}' || zeroblob(1999) AS BLOB) WHERE rowid < 1000 AND rowid % 2").result()
     node.resume()
     patient = "query?level=linearizable&linearizable_timeout=1m&timeout=1m"
-    assert sql(node, "tenant", "SELECT hex(substr(v, 1, 1)) FROM t LIMIT 1", patient).rows() == [["39"]]
+    assert sql(node, "default", "SELECT hex(substr(v, 1, 1)) FROM t LIMIT 1", patient).rows() == [["39"]]
     print(f"peak: {node.memory_kb('VmHWM') // 1024} MB")
 
 
 @pytest.mark.slow
 @pytest.mark.real_disk
 def test_the_wal_fits_during_a_slow_snapshot(cluster):
-    """The WAL cannot restart while a snapshot reads it."""
+    """The pages of the WAL cannot go to the database in memory while a snapshot reads it."""
     skip_with_sanitizers(cluster)
     leader = cluster.start("1")
-    create(leader, "tenant")
+    leader.execute("CREATE TABLE t(v)")
     limit = with_memory(cluster, "2", MEMORY_MB)
     node = cluster.node("2", flags=replica_of(leader))
     disk = Disk(cluster, node, "sync")
     node.wrapper += limit  # the helper of the disk outlives the node, so it stays outside of the control group
     start_small(node)
-    for _ in range(130):
-        sql(leader, "tenant", f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
+    for _ in range(180):
+        sql(leader, "default", f"INSERT INTO t SELECT zeroblob(2000) FROM {series(512)}").result()  # 1 MB
     wait_applied([leader, node])
     disk.delay(sync=0.5)
     for i in range(660):
         rows = f"rowid BETWEEN {i % 66 * 1000} AND {i % 66 * 1000 + 999} AND rowid % 2"
-        sql(leader, "tenant", f"UPDATE t SET v = CAST('{i // 66}' || zeroblob(1999) AS BLOB) WHERE {rows}").result()
+        sql(leader, "default", f"UPDATE t SET v = CAST('{i // 66}' || zeroblob(1999) AS BLOB) WHERE {rows}").result()
         time.sleep(0.05)
     disk.delay(sync=0)
     wait_applied([leader, node])
