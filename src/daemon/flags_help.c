@@ -94,7 +94,7 @@ static const struct help help_table[] = {
     {NULL, "Raft"},
     {"raft-log-level", "lowest level of Raft's log lines: ERROR, WARN, INFO, DEBUG"},
     {"raft-non-voter", "join as a read replica: it has all data, never votes, never leads"},
-    {"raft-snap", "log entries between two snapshots"},
+    {"raft-snap", "log entries between two snapshots; if not given, a large one can wait longer"},
     {"raft-snap-wal-size", "size of SQLite's WAL that causes a snapshot, bytes; 0: off"},
     {"raft-snap-int", "how often both are looked at"},
     {"scrub-interval", "verify all stored pages within this time; 0: never"},
