@@ -610,6 +610,7 @@ static void test_a_truncation_during_a_restart_keeps_the_unpublished_frames(void
     apply(&node, 'e', "INSERT INTO t(y) VALUES(zeroblob(4 * 1024 * 1024))");
     write_ahead(&node, "INSERT INTO t(y) VALUES('unpublished')");
     snapshot_whole();
+    (void)page_cache_resize(budget->cache, 0); /* so that the frames are read from the file */
     ops.file_read = read_after_truncation;
     node.env->ops = &ops;
     int rc = db_checkpoint_after_snapshot(node.db);
