@@ -615,6 +615,9 @@ int db_checkpoint_after_snapshot(struct db *d) MUST_USE;
 /* Live: after a checkpoint, truncate the file of the WAL in steps. Returns DB_MORE: call again; 0;
  * ERR_IO. Any lane. */
 int db_wal_truncate(struct db *d) MUST_USE;
+/* Live: send the kept blocks of the WAL that have changed to the disk, in steps (env_file_write_back).
+ * *offset is 0 for the first step, and is advanced. Returns DB_MORE: call again; 0; ERR_IO. Any lane. */
+int db_wal_write_back(struct db *d, uint64_t *offset) MUST_USE;
 
 /* Live: direct access to the main file, for the code that takes snapshots. One call at a time, any
  * lane. */

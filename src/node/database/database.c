@@ -206,6 +206,7 @@ void database_stop(struct database *d)
     snapshot_policy_stop(d);
     auto_maintenance_stop(d);
     wal_truncate_stop(d);
+    wal_write_back_stop(d);
     snapshot_take_cancel(d);
     snapshot_receive_stop(d);
     if (d->capture.cdc) {

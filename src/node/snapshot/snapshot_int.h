@@ -205,6 +205,11 @@ void lease_expiry_check(struct database *d); /* at intervals */
 
 void wal_truncate_stop(struct database *d);
 
+/* ---- wal_write_back.c ------------------------------------------------------------------------ */
+
+void wal_write_back_check(struct database *d); /* after entries were applied */
+void wal_write_back_stop(struct database *d);
+
 /* ---- snapshot_send.c, snapshot_receive.c ----------------------------------------------------- */
 
 enum { NODE_SNAPSHOT_WINDOW = 4 }; /* chunks of a transfer that may be in flight */

@@ -291,6 +291,7 @@ void snapshot_policy_init(struct database *d)
     env_timer_init(&d->snapshot.taking->policy.timer, d->env, check_fired, d);
     snapshot_take_init(d);
     wal_truncate_init(d);
+    wal_write_back_init(d);
 }
 
 void snapshot_policy_fini(struct database *d)

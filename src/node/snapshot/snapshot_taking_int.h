@@ -106,11 +106,25 @@ void wal_truncate_init(struct database *d);
  * another checkpoint. */
 void wal_truncate_on_checkpoint(struct database *d, const struct db_state *after);
 
+/* ---- wal_write_back.c ------------------------------------------------------------------------ */
+
+struct wal_write_back {
+    struct snapshot_task task;
+    struct env_timer timer; /* starts the task */
+    uint64_t index;         /* applied when the last pass was scheduled */
+    /* Written by the task. */
+    uint64_t offset;  /* in the file; 0: the next task begins a pass */
+    uint64_t took_ns; /* of the last task */
+};
+
+void wal_write_back_init(struct database *d);
+
 struct snapshot_taking {
     struct snapshot_take take;
     struct snapshot_policy policy;
     struct wal_pace wal_pace;
     struct wal_truncate wal_truncate;
+    struct wal_write_back wal_write_back;
 };
 
 #endif

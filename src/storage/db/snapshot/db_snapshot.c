@@ -13,6 +13,7 @@
  *     u64        u64     u64           u64       u32      u32 */
 #include "db_int.h"
 #include <rq/db/salvage.h>
+#include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/newer.h>
@@ -302,6 +303,23 @@ int db_wal_truncate(struct db *d)
     int rc = db_files_wal_shorten(
         &d->files, size - keep > DB_WAL_CHUNK_BYTES ? size - DB_WAL_CHUNK_BYTES : keep);
     return rc == 0 && db_wal_has_free_tail(d) ? DB_MORE : rc;
+}
+
+/* The frames after the kept blocks are left out, because they are overwritten all the time. */
+int db_wal_write_back(struct db *d, uint64_t *offset)
+{
+    enum { STEP_BYTES = 2 * 1024 * 1024 };
+    const uint64_t from = *offset;
+
+    sqlite3_mutex_enter(d->files.mutex);
+    struct env_file *file = d->files.stores[DB_SLOT_WAL].file;
+    const uint64_t end = wal_frame_offset(d->files.wal.sums.base + 1);
+    sqlite3_mutex_leave(d->files.mutex);
+    if (!file || from >= end)
+        return 0;
+    *offset = min_u64(from + STEP_BYTES, end);
+    const int rc = env_file_write_back(file, from, *offset - from);
+    return rc ? rc : DB_MORE;
 }
 
 /* ---- restoring a snapshot -------------------------------------------------------------------- */
