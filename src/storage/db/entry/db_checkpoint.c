@@ -9,17 +9,19 @@
  * Readers of this process prevent no checkpoint (db_pin.c). */
 #include "db_int.h"
 
-enum { OTHER_READERS_WAIT_MS = 20 };
+enum { OTHER_READERS_WAIT_MS = 20, KEPT_BLOCKS_PER_FRAME = 32 };
 
 static bool may_write_main(const struct db_files *f)
 {
     return !f->live && !f->wal.snapshot;
 }
 
+/* A checkpoint visits each kept block, so the more there are, the rarer it must be. */
 static bool is_due(const struct db *d, const struct db_files *f)
 {
-    const bool has_many_frames =
-        (uint64_t)db_wal_frames(f) * DB_PAGE_BYTES >= d->config.wal_limit_bytes;
+    const uint32_t frames = db_wal_frames(f);
+    const bool has_many_frames = (uint64_t)frames * DB_PAGE_BYTES >= d->config.wal_limit_bytes &&
+                                 frames >= f->wal.sums.kept / KEPT_BLOCKS_PER_FRAME;
 
     return has_many_frames || f->wal.has_copied_blocks ||
            (may_write_main(f) && f->wal.sums.kept > 0);
