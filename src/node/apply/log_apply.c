@@ -70,8 +70,6 @@ void log_apply_abandon(struct database *d, int rc, const char *why)
         request_write_fail_through(d, a->entries[a->count - 1].index, rc, why);
         batch_drop(a, a->count);
     }
-    if (database_gate_has(d, USER_APPLY))
-        database_gate_leave(d, USER_APPLY);
 }
 
 /* Reports the first entries of the batch. It stays in the gate meanwhile: a reply may cause a Raft step,
@@ -128,7 +126,7 @@ static void obstacle_met(struct database *d)
         env_timer_arm(&a->retry, OBSTACLE_RETRY_MS * ENV_MS_NS);
 }
 
-void log_apply_finished(struct database *d)
+static void batch_finished(struct database *d)
 {
     struct log_apply *a = &d->apply;
     const uint64_t applied = a->run_state.applied_index;
@@ -139,12 +137,12 @@ void log_apply_finished(struct database *d)
     const bool lacks_room = (a->rc == ERR_NOMEM || a->rc == ERR_NOSPC) &&
                             applied >= d->applied_index && done < a->count &&
                             !a->entries[done].prepared;
-    if (!database_gate_has(d, USER_APPLY)) /* the caller has used log_apply_run */
-        database_gate_enter(d, USER_APPLY);
+    ASSERT(database_gate_has(d, USER_APPLY));
     if ((database_slot_is_dropped(d->slot) && a->rc != ERR_IO) ||
         (a->rc == ERR_CORRUPT && d->events->damaged(d, a->why.text))) {
         /* The repair copies a database that contains these entries, or they follow. */
         log_apply_abandon(d, ERR_NOT_READY, "the database of this node is damaged");
+        database_gate_leave(d, USER_APPLY);
         d->events->database_job_ended(d);
         return;
     }
@@ -178,6 +176,12 @@ void log_apply_finished(struct database *d)
     d->events->database_job_ended(d);
 }
 
+void log_apply_finished(struct database *d)
+{
+    database_gate_enter(d, USER_APPLY);
+    batch_finished(d);
+}
+
 void log_apply_run(struct database *d)
 {
     struct log_apply *a = &d->apply;
@@ -197,7 +201,7 @@ static void apply_run(struct env_job *job)
 
 static void apply_done(struct env_job *job)
 {
-    log_apply_finished(LIST_ENTRY(job, struct database, apply.job));
+    batch_finished(LIST_ENTRY(job, struct database, apply.job));
 }
 
 /* ---- start of a batch ------------------------------------------------------------------------ */
@@ -219,8 +223,8 @@ static struct log_entry *entry_find(struct database *d, const struct queued_entr
 static uint64_t delta_bytes_max(const struct database *d)
 {
     enum { WAL_SHARE = 1024 };
-    const uint64_t wal_bytes = min_u64(d->node->config.limits.wal_bytes,
-                                       d->on_disk ? UINT64_MAX : d->node->config.db.memory.wal);
+    const uint64_t wal_bytes =
+        min_u64(d->node->config.limits.wal_bytes, database_wal_memory_limit(d));
     const bool in_series = d->apply.state.complete_index != d->applied_index;
 
     return in_series ? 0 : wal_bytes / WAL_SHARE;

@@ -278,3 +278,15 @@ void database_job_submit(struct database *d, enum env_lane lane, struct env_job 
     jobs->job.done = jobs_done;
     jobs_start_next(d);
 }
+
+/* The WAL can reach twice its limit, and must then still fit beside the database. */
+uint64_t database_wal_memory_limit(const struct database *d)
+{
+    const struct db_config *c = &d->node->config.db;
+    const uint64_t used = (uint64_t)d->apply.state.page_count * WIRE_PAGE_BYTES;
+    const uint64_t spare = c->memory.budget - min_u64(used, c->memory.budget);
+
+    if (d->on_disk)
+        return UINT64_MAX;
+    return min_u64(c->memory.wal, max_u64(spare / 2, 2 * c->wal_limit_bytes));
+}

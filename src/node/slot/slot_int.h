@@ -97,6 +97,8 @@ struct database *database_find_open(const struct node *n, uint64_t id);
 bool database_admits_requests(const struct database *d);
 /* Returns the index up to which the log has no entry that the database still has to apply. */
 uint64_t database_current_index(const struct database *d);
+/* Returns the size of the WAL, in bytes, that the memory allows; UINT64_MAX: it is on disk. */
+uint64_t database_wal_memory_limit(const struct database *d);
 /* The same for all databases. If there are several, those that are damaged, stalled or cannot be
  * opened do not count. */
 uint64_t database_applied_index(const struct node *n);

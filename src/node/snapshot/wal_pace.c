@@ -20,22 +20,11 @@ static uint64_t node_limit(const struct node *n)
     return configured > n->config.limits.wal_bytes ? configured : n->config.limits.wal_bytes;
 }
 
-/* The WAL can reach twice its limit, and must then still fit beside the database. */
-static uint64_t memory_limit(const struct database *d)
-{
-    const struct db_config *c = &d->node->config.db;
-    const uint64_t used = (uint64_t)d->apply.state.page_count * WIRE_PAGE_BYTES;
-    const uint64_t spare = c->memory.budget - min_u64(used, c->memory.budget);
-
-    return min_u64(c->memory.wal, max_u64(spare / 2, 2 * c->wal_limit_bytes));
-}
-
 /* Returns the size of the WAL, in bytes, above which writes are slowed down. */
 static uint64_t wal_pace_limit(const struct database *d)
 {
     const uint64_t own = atomic_load(&d->space.working_bytes);
-    const uint64_t of_node =
-        min_u64(node_limit(d->node), d->on_disk ? UINT64_MAX : memory_limit(d));
+    const uint64_t of_node = min_u64(node_limit(d->node), database_wal_memory_limit(d));
 
     return own && own < of_node ? own : of_node;
 }

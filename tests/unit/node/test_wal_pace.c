@@ -181,7 +181,9 @@ static void test_a_large_snapshot_waits_while_writes_continue(void **state)
     run_ms(1000);
     c->snapshot.postpones = true;
     assert_int_equal(snapshots_beside_writes(100), 0);
+    assert_string_equal(snapshot_take_step_name(t.a.node->default_db), "postponed");
     run_ms(1000); /* the writes have ended */
+    assert_string_equal(snapshot_take_step_name(t.a.node->default_db), "idle");
     assert_int_equal(t.a.node->default_db->apply.state.wal_used_bytes, 0);
     c->limits.replay_bytes = 100 * ROWS * 4096; /* the work of a restart stays limited */
     assert_in_range(snapshots_beside_writes(300), 2, 6);
