@@ -73,9 +73,9 @@ class Rqlited:
     def __init__(self, stack, given, build, path):
         limits = [memory_limit(stack, name, given.memory_mb) for name in "123"]
         self.given, self.cluster = given, stack.enter_context(Cluster(os.path.join(build, "rqlited")))
-        first = self.cluster.start("1", flags=["-on-disk"], wrapper=limits[0])
+        first = self.cluster.start("1", flags=["-on-disk"])
         joining = ["-on-disk", "-join", f"localhost:{first.raft}"]
-        self.nodes = [first, *start_all([self.cluster.node(name, flags=joining, wrapper=limit) for name, limit in zip("23", limits[1:], strict=True)])]
+        self.nodes = [first, *start_all([self.cluster.node(name, flags=joining) for name in "23"])]
         size, begun = os.path.getsize(path), time.monotonic()
         with open(path, "rb") as f:
             headers = {"Content-Type": "application/octet-stream", "Content-Length": str(size)}
@@ -84,6 +84,20 @@ class Rqlited:
         self.settle()
         reads = [number_in(f"/proc/{node.process.pid}/io", "rchar") / size for node in self.nodes]
         self.loaded = {"seconds": time.monotonic() - begun, "times its size read by the leader": reads[0], "by all nodes": sum(reads)}
+        if given.memory_mb:
+            self.restart_with(limits)
+
+    def restart_with(self, limits):
+        """Pages that the kernel has cached before would not count for the limit, so they are dropped."""
+        for node in self.nodes:
+            node.terminate(LIMIT_S)
+        os.sync()
+        for node, limit in zip(self.nodes, limits, strict=True):
+            node.wrapper = limit
+            for path in filter(pathlib.Path.is_file, pathlib.Path(node.folder).rglob("*")):
+                with path.open("rb") as f:
+                    os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        start_all(self.nodes)
 
     @staticmethod
     def index(node, name):
@@ -184,7 +198,7 @@ def measure(system, row, given):
     os.sync()
     written_kb, begun = number_in("/proc/vmstat", "pgpgout"), time.monotonic()
     if row == "delete":
-        system.execute(f"DELETE FROM event WHERE id <= {given.rows // 3}")
+        system.execute(f"DELETE FROM event WHERE id <= {given.deleted or given.rows // 3}")
         return {"seconds": time.monotonic() - begun}
     count, rate, p99_ms = system.steady(row)
     os.sync()
@@ -221,8 +235,10 @@ def arguments():
     parser.add_argument("--before", metavar="BUILD", help="an earlier build")
     parser.add_argument("--only", metavar="REGEX", default="", help=f"rows whose names match, of {', '.join(ROWS)}")
     parser.add_argument("--rows", type=int, default=2000000, help="of the table, with 310 bytes each")
+    parser.add_argument("--deleted", type=int, metavar="ROWS", help="instead of a third")
+    parser.add_argument("--file", help="keeps the table as a SQLite file, for further runs with the same --rows")
     parser.add_argument("--seconds", type=int, default=300, help="of each steady row")
-    parser.add_argument("--memory-mb", type=int, default=0, help="limit of each server, including the kernel's cache")
+    parser.add_argument("--memory-mb", type=int, default=0, help="limit of each server, including the kernel's cache; a node gets it after the load")
     parser.add_argument("--sync-s", type=int, default=0, help="call sync(2) at this interval")
     parser.add_argument("--no-postgres", action="store_true")
     return parser.parse_args()
@@ -232,8 +248,9 @@ def main():
     given, results = arguments(), {}
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the servers are stopped
     with contextlib.ExitStack() as outer:
-        path = os.path.join(outer.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("RQ_TEST_FOLDER") or None)), "event.db")
-        file_create(path, given.rows)
+        path = given.file or os.path.join(outer.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("RQ_TEST_FOLDER") or None)), "event.db")
+        if not os.path.exists(path):
+            file_create(path, given.rows)
         print("vm.dirty_expire_centisecs:", pathlib.Path("/proc/sys/vm/dirty_expire_centisecs").read_text(encoding="ascii").strip())
         if given.sync_s:
             sync_at_intervals(outer, given.sync_s)
