@@ -26,7 +26,8 @@ struct shard {
     uint32_t *buckets;
     uint32_t bucket_count;
     uint32_t count;
-    uint32_t hand; /* the entry that was last considered for eviction */
+    uint32_t hand;   /* the entry that was last considered for eviction */
+    uint32_t offers; /* while it was full */
     uint64_t hits, misses, evictions;
 };
 
@@ -168,6 +169,21 @@ static uint32_t entry_take(struct shard *s, uint32_t count_max)
     return s->count > 0 ? entry_evict(s) : 0;
 }
 
+static void page_store(struct shard *s, uint32_t count_max, struct page_cache_key key,
+                       const void *page)
+{
+    uint32_t i = entry_find(s, key);
+
+    if (i == 0 && (i = entry_take(s, count_max)) != 0) {
+        *entry_at(s, i) = (struct entry){.key = key};
+        entry_link(s, i);
+    }
+    if (i != 0) {
+        entry_at(s, i)->key.version = key.version;
+        memcpy(page_at(s, i), page, PAGE_CACHE_PAGE_BYTES);
+    }
+}
+
 /* ---- the cache ------------------------------------------------------------------------------- */
 
 static struct shard *shard_lock(struct page_cache *c, struct page_cache_key key)
@@ -248,16 +264,18 @@ bool page_cache_get(struct page_cache *c, struct page_cache_key key, uint32_t cr
 void page_cache_put(struct page_cache *c, struct page_cache_key key, const void *page)
 {
     struct shard *s = shard_lock(c, key);
-    uint32_t i = entry_find(s, key);
 
-    if (i == 0 && (i = entry_take(s, c->shard_pages)) != 0) {
-        *entry_at(s, i) = (struct entry){.key = key};
-        entry_link(s, i);
-    }
-    if (i != 0) {
-        entry_at(s, i)->key.version = key.version;
-        memcpy(page_at(s, i), page, PAGE_CACHE_PAGE_BYTES);
-    }
+    page_store(s, c->shard_pages, key, page);
+    (void)pthread_mutex_unlock(&s->mutex);
+}
+
+void page_cache_offer(struct page_cache *c, struct page_cache_key key, const void *page)
+{
+    struct shard *s = shard_lock(c, key);
+    const uint32_t count_max = c->shard_pages;
+
+    if (s->count < count_max || ++s->offers % PAGE_CACHE_OFFERS_PER_EVICTION == 0)
+        page_store(s, count_max, key, page);
     (void)pthread_mutex_unlock(&s->mutex);
 }
 

@@ -82,6 +82,36 @@ static void test_a_scan_leaves_the_pages_that_are_read(void **state)
     page_cache_destroy(c);
 }
 
+/* Returns true if the cache had the page; otherwise offers it, as a query does. */
+static bool read_through(struct page_cache *c, uint32_t number)
+{
+    const struct page_cache_key key = {1, number, 0};
+    uint8_t page[PAGE];
+
+    if (has(c, key))
+        return true;
+    (void)content_make(key, page);
+    page_cache_offer(c, key, page);
+    return false;
+}
+
+static void test_a_full_cache_takes_only_pages_that_are_read_often(void **state)
+{
+    struct page_cache *c = page_cache_create(40 * PAGE);
+    unsigned kept = 0, misses = 0;
+
+    (void)state;
+    for (uint32_t number = 1; number < 1000; number++)
+        assert_false(read_through(c, number));
+    for (uint32_t number = 1; number <= 40; number++)
+        kept += has(c, (struct page_cache_key){1, number, 0});
+    assert_in_range(kept, 30, 39);
+    for (unsigned i = 0; i < 1000; i++)
+        misses += !read_through(c, 5000);
+    assert_in_range(misses, 1, PAGE_CACHE_OFFERS_PER_EVICTION);
+    page_cache_destroy(c);
+}
+
 static void test_random_calls_keep_the_limit_and_the_contents(void **state)
 {
     enum { FILES = 3, NUMBERS = 1500, PAGES_MAX = 3000 };
@@ -118,6 +148,7 @@ int main(void)
         cmocka_unit_test(test_the_checksum_alone_identifies_no_version),
         cmocka_unit_test(test_a_page_with_a_flipped_bit_is_dropped),
         cmocka_unit_test(test_a_scan_leaves_the_pages_that_are_read),
+        cmocka_unit_test(test_a_full_cache_takes_only_pages_that_are_read_often),
         cmocka_unit_test(test_random_calls_keep_the_limit_and_the_contents),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

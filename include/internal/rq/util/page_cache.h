@@ -44,6 +44,11 @@ bool page_cache_get(struct page_cache *c, struct page_cache_key key, uint32_t cr
 /* Stores a copy, in place of any other version of that page. A full cache evicts a page that was not
  * read lately (CLOCK: Corbató, 1968). No effect if memory is short. */
 void page_cache_put(struct page_cache *c, struct page_cache_key key, const void *page);
+/* The same for a page that a query has read. A full cache takes only one of so many. Otherwise it would
+ * hold the pages that were read last, which the operating system has too; a page that is read often gets
+ * in nevertheless (bimodal insertion: Qureshi et al., ISCA 2007). */
+enum { PAGE_CACHE_OFFERS_PER_EVICTION = 127 };
+void page_cache_offer(struct page_cache *c, struct page_cache_key key, const void *page);
 
 /* Changes the limit, up to that of page_cache_create. Returns the bytes that this has freed. */
 uint64_t page_cache_resize(struct page_cache *c, uint64_t bytes_max);

@@ -242,7 +242,7 @@ int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t
             again = rc == ERR_CORRUPT && has_moved(p, number, &place); /* during the wait */
         }
         if (!again && rc == 0 && fills_cache && !is_cached)
-            page_cache_put(f->cache, cache_key(f, number, &place.version), page);
+            page_cache_offer(f->cache, cache_key(f, number, &place.version), page);
     }
     if (crc)
         *crc = place.version.crc;
