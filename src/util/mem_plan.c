@@ -32,7 +32,7 @@ struct mem_plan mem_plan_of(uint64_t limit)
 
         /* The operating system caches the files too, and needs the larger part. */
         .page_cache = limit / 8,
-        .disk_wal = clamp_u64(limit / 8, LIMIT_WAL_BYTES, 4 * (uint64_t)LIMIT_WAL_BYTES),
+        .disk_wal = limit ? clamp_u64(limit / 4, 64 * MB, 2048 * MB) : LIMIT_WAL_BYTES,
         .connection_cache = clamp_u64(part(limit, 64), 2000 * KB, 8000 * KB),
         .write_cache = min_u64(limit / 32, 1024 * MB),
         .pooled_caches = limit / 16,

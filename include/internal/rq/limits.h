@@ -77,8 +77,9 @@ enum {
      * if that is more. An eighth of this value is in memory, the rest in a temporary file. Beyond: the
      * oldest read or backup ends with an error. */
     LIMIT_RETAINED_BYTES = 256 * 1024 * 1024,
-    /* The WAL; mem_plan.disk_wal or twice -raft-snap-wal-size can be more. At half of it a snapshot starts at once.
-     * Beyond: writes get half the speed of the snapshots, so the WAL does not double. */
+    /* The WAL, if the memory is unknown (mem_plan.disk_wal); twice -raft-snap-wal-size can be more. At half
+     * of it a snapshot starts at once. Beyond: writes get half the speed of the snapshots, so the WAL
+     * does not double. */
     LIMIT_WAL_BYTES = 512 * 1024 * 1024,
     /* A snapshot is postponed until so many bytes were written to the WALs, which a restart must write
      * again, or for so long. Each time, the node draws values between half of these and all. */
