@@ -15,8 +15,8 @@ workload's invariants and contain exactly the acknowledged transactions.
     long_pause              500 single writes per second, alone and beside three transactions that pause for 3 s
 
 The table has the medians of the rounds. "concurrent / this" is the ratio of the rates. pgbench does not repeat a transaction
-after the end of a run; such a transaction does not count as failed. The pauses of rqbench end at whole milliseconds, so they
-are up to 1 ms longer than those of pgbench. Needs the targets rqlited, rqbench and delay_relay."""
+after the end of a run; such a transaction does not count as failed. The pauses of rqbench end at whole milliseconds; it shortens
+the next one by up to 1 ms, so that they have the given length on average. Needs the targets rqlited, rqbench and delay_relay."""
 import argparse
 import collections
 import concurrent.futures

@@ -26,9 +26,11 @@ struct sender { /* a connection and its request */
     struct http_client *client;
     struct buf request, body, path, line;
     struct env_timer pause; /* sends `request` */
-    uint64_t delay_ns;      /* before the next request, because the cluster has failed */
-    uint64_t successes;     /* counted ones */
-    uint64_t turns;         /* entries that it has sent */
+    uint64_t pause_end_ns;
+    uint64_t late_ns;   /* by which the last pause was too long */
+    uint64_t delay_ns;  /* before the next request, because the cluster has failed */
+    uint64_t successes; /* counted ones */
+    uint64_t turns;     /* entries that it has sent */
     uint32_t database;
     uint64_t planned_ns;
     const struct workload_entry *entry;
@@ -138,12 +140,17 @@ static void request_send(struct sender *s, enum step step, struct slice path, st
         return;
     }
     s->delay_ns = 0;
-    env_timer_arm(&s->pause, pause_ns);
+    s->pause_end_ns = env_now_ns(s->pause.env) + pause_ns - min_u64(s->late_ns, pause_ns);
+    env_timer_arm_at(&s->pause, s->pause_end_ns);
 }
 
+/* Timers have a resolution of a millisecond, which would nearly double a pause of that length. So the
+ * next pause is shorter by as much. A longer delay comes from load, and counts. */
 static void on_pause_over(struct env_timer *t)
 {
     struct sender *s = t->ctx;
+
+    s->late_ns = min_u64(env_now_ns(t->env) - s->pause_end_ns, ENV_MS_NS);
     http_client_send(s->client, buf_slice(&s->request));
 }
 
