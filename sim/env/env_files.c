@@ -131,6 +131,15 @@ int env_files_write(struct env_file *file, const void *src, size_t len, uint64_t
     return report_result(e, rc, e->disk->write_crc);
 }
 
+/* It is only counted: any unsynced write may have reached this disk anyway. */
+int env_files_write_back(struct env_file *file, uint64_t offset, uint64_t len)
+{
+    (void)offset;
+    (void)len;
+    env_of(file->env)->disk->stat.write_backs++;
+    return 0;
+}
+
 int env_files_sync(struct env_file *file)
 {
     struct sim_env *e = env_of(file->env);

@@ -190,6 +190,36 @@ static void test_a_large_snapshot_waits_while_writes_continue(void **state)
     world_destroy(t.world);
 }
 
+static uint64_t write_backs(void)
+{
+    struct sim_disk_stat stat;
+
+    sim_disk_stat(host_disk(t.a.host), &stat);
+    return stat.write_backs;
+}
+
+static void test_a_large_wal_is_written_back_while_it_changes(void **state)
+{
+    (void)state;
+    begin();
+    struct node_config *c = &t.a.node->config;
+    c->snapshot.interval_ms = 3600 * 1000; /* the WAL stays */
+    c->limits.wal_bytes = 100 * WAL_BYTES;
+    const uint64_t before = write_backs();
+    execute_at(&t.a, update_of(0, ""));
+    run_ms(3000);
+    assert_int_equal(write_backs(), before);
+    for (unsigned i = 1; i < 10; i++)
+        execute_at(&t.a, update_of(i, ""));
+    run_ms(3000);
+    const uint64_t after = write_backs();
+    assert_true(after > before);
+    run_ms(10000);
+    assert_true(t.a.node->default_db->apply.state.wal_used_bytes > WAL_BYTES);
+    assert_int_equal(write_backs(), after); /* an idle node does nothing */
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -198,6 +228,7 @@ int main(void)
         cmocka_unit_test(test_a_follower_catches_up_with_small_entries_of_many_pages),
         cmocka_unit_test(test_a_new_leader_applies_its_backlog),
         cmocka_unit_test(test_a_large_snapshot_waits_while_writes_continue),
+        cmocka_unit_test(test_a_large_wal_is_written_back_while_it_changes),
         cmocka_unit_test(test_the_status_says_why_a_write_waits),
         cmocka_unit_test(test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log),
     };
