@@ -284,6 +284,27 @@ static void test_frames_stay_if_their_places_would_overlap(void **state)
     expect_all_rows_commit();
 }
 
+/* Returns the number of checkpoints beside writes that change one page each. */
+static uint64_t checkpoints_beside(unsigned writes)
+{
+    const uint64_t before = state_of(&a).counters.checkpoints;
+
+    for (unsigned i = 0; i < writes; i++)
+        apply(&a, 'e', "UPDATE other SET v = v + 1");
+    return state_of(&a).counters.checkpoints - before;
+}
+
+static void test_checkpoints_become_rarer_as_the_kept_blocks_grow(void **state)
+{
+    (void)state;
+    a.db->files.live = true; /* so that checkpoints do not write to the main file */
+    apply(&a, 'e', "INSERT INTO other VALUES(0)");
+    assert_in_range(checkpoints_beside(160), 9, 11);
+    apply(&a, 'e', "INSERT INTO t VALUES(1, zeroblob(2048 * 4096))");
+    assert_in_range(checkpoints_beside(160), 2, 4);
+    a.db->files.live = false;
+}
+
 static void test_a_reader_keeps_its_view_across_a_restart(void **state)
 {
     struct payload p = payload_make('q', ARRAY("SELECT count(*), sum(length(hex(v))) FROM t"));
@@ -532,6 +553,7 @@ int main(void)
         TEST(test_a_restart_of_the_wal_keeps_unpublished_frames),
         TEST(test_moved_frames_can_be_taken_back),
         TEST(test_frames_stay_if_their_places_would_overlap),
+        TEST(test_checkpoints_become_rarer_as_the_kept_blocks_grow),
         TEST(test_a_reader_keeps_its_view_across_a_restart),
         TEST(test_an_entry_is_refused_if_its_page_differs),
         TEST(test_an_entry_is_refused_if_another_page_differs),

@@ -190,6 +190,28 @@ static void test_a_large_snapshot_waits_while_writes_continue(void **state)
     world_destroy(t.world);
 }
 
+static void test_an_installed_snapshot_ends_the_wait(void **state)
+{
+    (void)state;
+    begin();
+    t.a.node->config.snapshot.trailing = t.b.node->config.snapshot.trailing = 1;
+    t.c.node->config.snapshot.interval_ms = 100;
+    t.c.node->config.snapshot.postpones = true;
+    (void)snapshots_beside_writes(100);
+    t.c.node->config.snapshot.interval_ms = 3600 * 1000; /* the next check is the last one */
+    (void)snapshots_beside_writes(30);
+    links_set(&t.c, false);
+    for (unsigned i = 0; i < WRITES; i++)
+        execute_at(&t.a, update_of(i, ", x = randomblob(3900)"));
+    run_ms(10000);
+    const uint64_t installs = t.c.node->counters.installs;
+    assert_string_equal(snapshot_take_step_name(t.c.node->default_db), "postponed");
+    links_set(&t.c, true);
+    RUN_UNTIL(t.c.node->counters.installs > installs);
+    assert_string_equal(snapshot_take_step_name(t.c.node->default_db), "idle");
+    world_destroy(t.world);
+}
+
 static uint64_t write_backs(void)
 {
     struct sim_disk_stat stat;
@@ -228,6 +250,7 @@ int main(void)
         cmocka_unit_test(test_a_follower_catches_up_with_small_entries_of_many_pages),
         cmocka_unit_test(test_a_new_leader_applies_its_backlog),
         cmocka_unit_test(test_a_large_snapshot_waits_while_writes_continue),
+        cmocka_unit_test(test_an_installed_snapshot_ends_the_wait),
         cmocka_unit_test(test_a_large_wal_is_written_back_while_it_changes),
         cmocka_unit_test(test_the_status_says_why_a_write_waits),
         cmocka_unit_test(test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log),
