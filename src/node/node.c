@@ -151,6 +151,7 @@ static void init_state(struct node *n)
     cluster_conflict_init(n);
     member_change_init(n);
     succession_init(n);
+    snapshot_module_create(n);
     n->membership.bootstrap.set.version = n->config.replication.versions.max;
     n->id = wire_member_id(slice_str(n->name));
     do
@@ -195,6 +196,7 @@ int node_create(struct env *e, const struct node_config *config,
         if (n->default_db)
             database_free(n->default_db);
         database_pool_fini(n);
+        snapshot_module_destroy(n);
         mem_free(n->write.propose_bytes);
         mem_free(n->replication.incoming.confs);
         mem_free(n);
@@ -220,6 +222,7 @@ void node_destroy(struct node *n)
     database_free(n->default_db);
     statement_tables_fini(&n->request.statements);
     database_pool_fini(n);
+    snapshot_module_destroy(n);
     log_writer_fini(n);
     entry_cache_fini(&n->replication.cache);
     ASSERT(n->request.table.live_count == 0);
@@ -273,9 +276,6 @@ static void database_check(const struct database *d)
     const struct list *proposed = &d->write.proposed;
     uint64_t index = 0;
 
-    ASSERT(!d->snapshot.receiver.active || d->snapshot.install.step == INSTALL_IDLE);
-    ASSERT(list_empty(&d->snapshot.senders) == (d->snapshot.sender_count == 0));
-    ASSERT(d->access == access_state(d));
     ASSERT(d->node->view.role == RAFT_LEADER || d->write.holder.transaction == 0);
     for (const struct list *l = proposed->next; l != proposed; l = l->next) {
         const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
@@ -283,6 +283,7 @@ static void database_check(const struct database *d)
         index = w->index;
     }
     read_index_check(d);
+    snapshot_module_check(d);
 }
 
 void node_check(const struct node *n)

@@ -138,8 +138,7 @@ static void job_ended(struct node *n)
 
 static void database_job_ended(struct database *d)
 {
-    if (env_timer_armed(&d->snapshot.stored.write_timer)) /* before the next write begins */
-        snapshot_tasks_start_next(d);
+    snapshot_tasks_on_job_ended(d);
     catalog_save_note(d);
     disk_reserve_count(d);
     wal_pace_update(d);
@@ -154,7 +153,7 @@ static void database_job_ended(struct database *d)
 
 static void repaired(struct database *d)
 {
-    if (!d->snapshot.repair.active)
+    if (!repair_is_active(d))
         return;
     repair_finish(d);
     page_repair_check(d);

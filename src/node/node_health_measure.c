@@ -223,7 +223,7 @@ static void catch_up_note(const struct node *n)
     const struct wire_speed *leader = node_speed(n, n->view.leader);
     const uint64_t leaderless_ms = progress_note(&past->election, !n->view.leader, 0);
 
-    if (n->snapshot.fetch.step != FETCH_IDLE || leaderless_ms >= STALL_MS)
+    if (n->fetch_step != FETCH_IDLE || leaderless_ms >= STALL_MS)
         past->has_caught_up = false;
     else if (leader && n->route.term == leader->term &&
              database_applied_index(n) >= leader->commit_index)
@@ -273,7 +273,7 @@ static void measure_apply(const struct node *n, struct health *h)
 
     EACH_DATABASE (n, d)
         waits |= should_apply(d);
-    waits = waits && applied < n->view.commit_index && n->snapshot.fetch.step == FETCH_IDLE;
+    waits = waits && applied < n->view.commit_index && n->fetch_step == FETCH_IDLE;
     const uint64_t ms =
         progress_note(&n->health->history.apply, waits, applied + n->counters.applies);
     if (ms >= STALL_MS)
@@ -537,7 +537,7 @@ static void measure_pauses(const struct node *n, struct health *h)
 static void measure_database(const struct database *d, struct health *h)
 {
     measure_holder(d, h);
-    if (d->snapshot.repair.text.text[0])
+    if (repair_damage(d)[0])
         health_raise(h, HEALTH_DATABASE_DAMAGED, NULL,
                      "its copy of the database with id %" PRIu64 " has damaged pages", d->id);
     if (d->apply.obstacle.text[0])

@@ -164,6 +164,7 @@ struct database {
     struct db *db;
     uint64_t applied_index; /* of db; see database_current_index */
     uint64_t opened_index;  /* reads wait for the entries that were queued when it was opened */
+    struct wire_position stored; /* of the stored snapshot, for the LOOP thread; zeros: none */
 
     enum database_access access; /* set by access_state.c, like the next */
     const char *write_refusal;   /* the response to writes while `access` does not allow them */
@@ -174,7 +175,7 @@ struct database {
     struct database_reads read;
     struct database_writes write;
     struct log_apply apply;
-    struct database_snapshots snapshot;
+    struct database_snapshots *snapshot;
     struct node_capture capture;
     struct database_opening opening;
     struct db_settings db_settings; /* for /status, which reads those of `default` */
@@ -210,6 +211,7 @@ struct node {
     struct database *default_db; /* for requests that name none */
     struct catalog catalog;
     struct catalog_position saved; /* of the stored catalog, which is Raft's snapshot */
+    enum fetch_step fetch_step;    /* set by catalog_fetch.c */
     atomic_bool is_shared;         /* node_is_shared, for jobs */
     struct database_pool databases;
     struct node_counters counters;
@@ -225,7 +227,7 @@ struct node {
     struct disk_reserve space;
     struct log_route route;
     struct dispatch_module dispatch;
-    struct snapshot_module snapshot;
+    struct snapshot_module *snapshot;
     struct cdc_common capture;
 
     struct env_lock *lock;      /* of the data directory */
@@ -264,7 +266,7 @@ static inline bool database_is_sole(const struct database *d)
 /* Returns true while a catch-up deletes the log. Entries cannot be read or added meanwhile. */
 static inline bool node_resets_log(const struct node *n)
 {
-    return n->snapshot.fetch.step == FETCH_RESET_LOG;
+    return n->fetch_step == FETCH_RESET_LOG;
 }
 
 static inline uint64_t node_now_ms(const struct node *n)
@@ -287,8 +289,8 @@ static inline const struct wire_member *node_member(const struct node *n, raft_i
 /* A node without entries and without a snapshot belongs to no cluster, whatever id it has stored. */
 static inline bool node_has_cluster(const struct node *n)
 {
-    return n->view.last_index > 0 || n->catalog.index > 0 || n->snapshot.fetch.step != FETCH_IDLE ||
-           n->default_db->snapshot.stored.index > 0;
+    return n->view.last_index > 0 || n->catalog.index > 0 || n->fetch_step != FETCH_IDLE ||
+           n->default_db->stored.index > 0;
 }
 
 /* A cluster that is created to restore a backup has a LOAD_AWAIT entry at this index. */

@@ -10,6 +10,7 @@
  * the entries that this contains. If the saved index is beyond the log, a catch-up ended just before a
  * crash: the log is then deleted, as it would have been without the crash. */
 #include "node_int.h"
+#include <rq/snapshot_store.h>
 
 static int entry_refuse_newer(struct node *n, uint64_t index)
 {
@@ -138,56 +139,10 @@ static int open_snapshot(struct node *n)
 
     ASSERT(n->lock);
     d->opening.least_index = d->slot->record->database.local.stored_index;
-    int rc = database_open_snapshot(d, &n->start.why);
-    if (rc == 0 && d->snapshot.stored.index > 0)
+    int rc = snapshot_tasks_open_store(d, &n->start.why);
+    if (rc == 0 && d->stored.index > 0)
         rc = snapshot_tasks_decode_state(d, &state, &n->start.why);
     return rc;
-}
-
-/* A catch-up fetches the catalog first, so it can be ahead of the log. That prevents a recovery
- * (database_recovery.c). But a catalog that no entry has ever changed is valid at the saved index too. */
-static void catalog_rewind(struct node *n)
-{
-    struct wire_database *d = &n->catalog.by_id[0]->database;
-
-    ASSERT(n->catalog.count == 1);
-    n->catalog.index = n->saved.index;
-    catalog_lineage_rewind(&n->catalog.lineage, n->saved.index);
-    d->last_index = min_u64(d->last_index, min_u64(d->local.stored_index, n->saved.index));
-    n->snapshot.catalog.files.origin = (struct catalog_origin){0};
-}
-
-static int open_catalog(struct node *n)
-{
-    struct catalog_save *s = &n->snapshot.catalog;
-
-    s->files = (struct catalog_files){.env = n->env, .data_dir = n->dir};
-    s->has_dropped = true;
-    int rc = catalog_files_load(&s->files, &n->catalog, &n->saved, &n->start.why);
-    if (rc == 0 && n->saved.conf.version != 0)
-        rc = cluster_version_check_stored(n, n->saved.conf.version, &n->start.why);
-    if (rc)
-        return rc;
-    if (n->catalog.first_index == 0)
-        catalog_rewind(n);
-    s->origin = s->files.origin;
-    atomic_store(&n->is_shared, node_is_shared(n));
-    return 0;
-}
-
-static int catalog_store(struct node *n)
-{
-    struct buf encoded;
-
-    buf_init(&encoded, CATALOG_BYTES_MAX);
-    int rc = catalog_encode(&n->catalog, 0, &encoded);
-    if (rc == 0)
-        rc = catalog_files_store(&n->snapshot.catalog.files, buf_slice(&encoded), &n->saved);
-    buf_fini(&encoded);
-    if (rc)
-        return err_set(&n->start.why, rc, "%.300s/databases: the catalog cannot be written: %s",
-                       n->dir, err_text_of(rc));
-    return 0;
 }
 
 /* The log must continue at the saved index. */
@@ -206,7 +161,7 @@ static int fit_log(struct node *n)
     const bool agrees = log_term == term;
     PROBE(INSTALL_INTERRUPTED, !agrees);
     /* The last sync of the catalog may have failed, so it is stored again before the log is deleted. */
-    int rc = agrees ? 0 : catalog_store(n);
+    int rc = agrees ? 0 : catalog_save_store_again(n, &n->start.why);
     if (rc)
         return rc;
     /* The node knew this term, but crashed before it was durable. So it has sent no vote in it. */
@@ -238,7 +193,7 @@ static int fit_log(struct node *n)
 static int log_check_length(struct node *n)
 {
     const struct log_store_recovered *recovered = &n->start.recovered;
-    const uint64_t stored = n->default_db->snapshot.stored.index;
+    const uint64_t stored = n->default_db->stored.index;
     const struct wire_member *self = node_member(n, n->id);
     const bool is_member = self && self->store_id == recovered->identity.store_id;
     const bool is_alone = recovered->identity.cluster_id == 0 || (is_member && !repair_possible(n));
@@ -342,7 +297,7 @@ static int open_log(struct node *n)
     if (rc)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_load_remove_leftovers(n);
-    rc = open_catalog(n);
+    rc = catalog_save_load(n, &n->start.why);
     if (rc == 0)
         rc = open_snapshot(n);
     if (rc)
@@ -370,7 +325,7 @@ static int open_log(struct node *n)
     if (rc)
         return rc;
     const bool empty = n->start.recovered.last_index == 0 && n->catalog.index == 0 &&
-                       n->default_db->snapshot.stored.index == 0;
+                       n->default_db->stored.index == 0;
     if (empty && n->config.bootstrap) {
         n->start.bootstrapped = true;
         return bootstrap(n);
@@ -385,7 +340,7 @@ static int main_file_keep(struct node *n)
 {
     const struct database *d = n->default_db;
     const bool is_damaged = d->opening.damage.text[0] != '\0';
-    const bool holds_snapshot = d->live && d->snapshot.stored.index > 0;
+    const bool holds_snapshot = d->live && d->stored.index > 0;
     const bool is_replaced = is_damaged ? repair_possible(n) : !holds_snapshot;
     char path[DB_PATH_MAX + 32];
 
@@ -520,7 +475,7 @@ static void open_log_done(struct env_job *job)
     }
     ASSERT(n->phase == NODE_OPENING);
     env_log(n->env, "store", "%d preexisting snapshots present",
-            n->default_db->snapshot.stored.index ? 1 : 0);
+            n->default_db->stored.index ? 1 : 0);
     if (n->start.recovered.torn_tail_removed)
         env_warn(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)

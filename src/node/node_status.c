@@ -67,9 +67,9 @@ static void status_behind(const struct node *n, struct node_status *out)
 /* Returns 0 if the database is intact and can apply entries. */
 static int database_obstacle(const struct database *d, struct err_text *why)
 {
-    if (d->snapshot.repair.exclusive)
+    if (repair_is_exclusive(d))
         return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
-                       d->snapshot.repair.text.text);
+                       repair_damage(d));
     if (d->applied_index < d->apply.former_index)
         return err_set(why, ERR_NOT_READY, "the database is being repaired from the log");
     if (d->apply.obstacle.text[0])
@@ -91,7 +91,7 @@ static int obstacle_of(const struct node *n, bool needs_leader, struct err_text 
         return rc;
     if (needs_leader && n->view.leader == 0)
         return err_set(why, ERR_NO_LEADER, "no leader is known");
-    if (n->snapshot.fetch.step != FETCH_IDLE)
+    if (n->fetch_step != FETCH_IDLE)
         return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
     const uint64_t applied = database_applied_index(n);
     if (applied < n->start.recovered.last_index &&
@@ -197,8 +197,7 @@ const struct node_times *node_times_get(const struct node *n)
 /* The fields of /status that describe one database. As in rqlite, they are those of `default`. */
 static void status_database(const struct database *d, struct node_status *out)
 {
-    out->snapshot_index = d->snapshot.stored.index;
-    out->snapshot_term = d->snapshot.stored.term;
+    snapshot_module_status(d, out);
     out->db = d->apply.state;
     out->checksum_index =
         database_slot_is_empty(d->slot) ? database_current_index(d) : d->applied_index;
@@ -207,9 +206,6 @@ static void status_database(const struct database *d, struct node_status *out)
     out->writer_busy = database_gate_has(d, USER_APPLY) || d->write.writer.state != WRITER_IDLE ||
                        d->write.holder.transaction != 0;
     out->database_access = database_access_name(d);
-    out->snapshot_step = snapshot_take_step_name(d);
-    out->transfers.receiving = d->snapshot.receiver.active;
-    out->transfers.sending = d->snapshot.sender_count;
     out->readers.max = d->node->config.reader_count;
     for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
         out->readers.open += d->read.readers[i].open;
@@ -262,11 +258,9 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->disk.reserve_bytes = n->space.reserve_bytes;
     out->disk.low = n->space.low;
 
-    const struct repair *r = &n->default_db->snapshot.repair;
-    out->repair.state = r->text.text[0] || n->databases.watch.damaged ? NODE_DAMAGED : NODE_WHOLE;
-    out->repair.held = r->exclusive;
-    out->repair.text = r->text.text[0] ? r->text.text : n->databases.watch.trouble.text;
-    out->repair.since_ns = r->since_ns;
+    const char *damage = repair_damage(n->default_db);
+    out->repair.state = damage[0] || n->databases.watch.damaged ? NODE_DAMAGED : NODE_WHOLE;
+    out->repair.text = damage[0] ? damage : n->databases.watch.trouble.text;
     out->transfers.write_pause_ms = n->write.pause_ms;
     out->write_delay = write_admission_status(n);
 

@@ -13,12 +13,10 @@ enum { STOP_SNAPSHOT_MS = 20 * 1000, SUCCESSOR_MS = 5000, POLL_MS = 5 };
 static bool lanes_idle(const struct node *n)
 {
     if (n->start.busy || n->replication.log.busy || n->speed.machine.is_probing ||
-        n->route.reader.busy || n->snapshot.catalog.busy || n->membership.adopt_id ||
+        n->route.reader.busy || snapshot_module_has_jobs(n) || n->membership.adopt_id ||
         n->space.in_lane || n->loads.count || n->membership.address_check_count)
         return false;
     if (n->membership.succession.busy || n->databases.search.state == SEARCH_RUNNING)
-        return false;
-    if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
         return false;
     for (uint32_t i = 0; i < n->replication.link_count; i++)
         if (n->replication.links[i].load.busy)
@@ -31,7 +29,6 @@ static void close_log_run(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
     ASSERT(!n->default_db->db);
-    ASSERT(!n->default_db->snapshot.stored.store);
     ASSERT(!n->replication.log.busy);
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);

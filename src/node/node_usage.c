@@ -38,7 +38,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     EACH_DATABASE (n, d) {
         const struct read_short *s = &d->read.short_reads;
         busy += database_gate_count(d, USER_READER);
-        jobs += !list_empty(&s->batch) + s->prefetch_jobs + d->snapshot.pages.lookups;
+        jobs += !list_empty(&s->batch) + s->prefetch_jobs + page_repair_job_count(d);
         visit(ctx, "vacuumed backups", d->read.client_backups.vacuumed,
               database_gate_has(d, USER_BACKUP));
     }

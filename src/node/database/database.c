@@ -15,19 +15,13 @@ static void modules_init(struct database *d)
     list_init(&d->read.blocked);
     list_init(&d->cpu.read_queue);
     list_init(&d->cpu.turn_link);
-    list_init(&d->snapshot.senders);
     read_short_init(d);
     log_apply_init(d);
     writer_init(d);
     writer_holder_init(d);
-    snapshot_tasks_init(d);
-    snapshot_policy_init(d);
     auto_maintenance_init(d);
     load_pace_init(d);
-    snapshot_receive_init(d);
-    snapshot_install_init(d);
-    main_file_replace_init(d);
-    repair_init(d);
+    snapshot_module_add(d);
 }
 
 struct database *database_new(struct database_slot *s)
@@ -68,17 +62,14 @@ struct database *database_new(struct database_slot *s)
 
 void database_free(struct database *d)
 {
-    ASSERT(!d->db && !d->snapshot.stored.store);
+    ASSERT(!d->db);
     ASSERT(!database_gate_has(d, USERS_IN_FLIGHT | USER_CLIENT));
     writer_fini(d);
     log_apply_fini(d);
     node_capture_note(d);
     if (d->capture.cdc)
         cdc_destroy(d->capture.cdc);
-    snapshot_receive_free_buffers(d);
-    snapshot_send_fini(d);
-    snapshot_policy_fini(d);
-    snapshot_tasks_fini(d);
+    snapshot_module_remove(d);
     list_remove(&d->link);
     list_remove(&d->due_link);
     list_remove(&d->cpu.turn_link);
@@ -89,54 +80,14 @@ void database_free(struct database *d)
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-/* A database in memory writes its stored snapshot again instead (repair.c). */
-static bool page_fetch(void *database, enum snapshot_set set, uint32_t number, uint32_t crc,
-                       void *dst)
-{
-    struct database *d = database;
-
-    return d->on_disk &&
-           page_repair_fetch(d, (struct db_page_id){.set = set, .number = number, .crc = crc}, dst);
-}
-
-int database_open_snapshot(struct database *d, struct err_text *why)
-{
-    char path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
-    const struct snapshot_place place = {.main_path = main_path,
-                                         .live = d->live,
-                                         .keeps =
-                                             d->id == WIRE_DEFAULT_ID && d->node->config.db.shared,
-                                         .fetch = page_fetch,
-                                         .fetch_ctx = d,
-                                         .lazy = d->is_pooled,
-                                         .durable_index = d->opening.least_index,
-                                         .clean = d->clean};
-
-    (void)snprintf(path, sizeof(path), "%s/snapshot", d->dir);
-    (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", d->dir);
-    const int rc = snapshot_store_open_placed(d->env, path, &place, &d->snapshot.stored.store, why);
-    if (!d->snapshot.stored.store)
-        return rc;
-    if (rc) /* the record of the snapshot is valid, so its index is known */
-        d->opening.damage = *why;
-    d->snapshot.stored.index = snapshot_store_now(d->snapshot.stored.store)->index;
-    d->snapshot.stored.term = snapshot_store_now(d->snapshot.stored.store)->term;
-    if (d->snapshot.stored.index < d->opening.least_index)
-        (void)err_set(&d->opening.damage, 0,
-                      "%.400s: the files are missing, or older than this node left them", d->dir);
-    if (!d->clean)
-        request_backup_remove_leftovers(d);
-    return 0;
-}
-
 int database_open_files(struct database *d, struct err_text *why)
 {
     struct database_opening *o = &d->opening;
-    const uint64_t stored = d->snapshot.stored.index,
+    const uint64_t stored = d->stored.index,
                    index = stored > o->least_index ? stored : o->least_index;
     int rc = d->capture.cdc ? cdc_open(d->capture.cdc, d->node->store_id, why) : 0;
 
-    ASSERT(!d->db && d->snapshot.stored.store);
+    ASSERT(!d->db);
     if (rc)
         return rc;
     if (!o->damage.text[0]) {
@@ -170,13 +121,8 @@ void database_start(struct database *d)
     database_slot_trim(d->slot, d->applied_index);
     d->opened_index = d->slot->routed_index;
     d->phase = NODE_OPEN;
-    if (d->opening.damage.text[0])
-        (void)repair_on_damaged_database(d, d->opening.damage.text);
-    snapshot_policy_start(d);
-    catalog_save_note(d);
+    snapshot_module_start(d);
     disk_reserve_count(d);
-    scrub_start(d);
-    snapshot_receive_clean_later(d);
     auto_maintenance_start(d);
     node_capture_start(d);
     page_repair_check(d);
@@ -202,24 +148,12 @@ void database_stop(struct database *d)
     d->phase = NODE_STOPPING;
     d->node->databases.closing += d->is_pooled;
     list_remove(&d->idle_link);
-    access_state_update(d);
-    snapshot_policy_stop(d);
+    snapshot_module_stop(d);
     auto_maintenance_stop(d);
-    wal_truncate_stop(d);
-    wal_write_back_stop(d);
-    snapshot_take_cancel(d);
-    snapshot_receive_stop(d);
     if (d->capture.cdc) {
         cdc_stop(d->capture.cdc);
         cdc_readers_take(d->capture.cdc, &d->node->databases.capture.readers);
     }
-    snapshot_send_stop(d);
-    node_export_stop(d);
-    repair_stop(d);
-    scrub_stop(d);
-    atomic_store(&d->snapshot.stored.stopping, true);
-    snapshot_install_stop(d);
-    main_file_replace_stop(d);
     env_timer_disarm(&d->apply.retry);
     env_timer_disarm(&d->write.pace.timer);
     writer_on_step_down(d);
@@ -236,14 +170,7 @@ void database_close_files(struct database *d)
 {
     ASSERT(!database_gate_has(d, USER_TASK | USER_BACKUP));
     request_read_close_connections(d);
-    snapshot_take_close(d);
-    snapshot_tasks_close_database(d);
+    snapshot_module_close(d);
     if (d->capture.cdc)
         cdc_close(d->capture.cdc);
-    snapshot_receive_close(d);
-    snapshot_send_close(d);
-    node_export_close(d);
-    d->clean = snapshot_store_is_clean(d->snapshot.stored.store);
-    snapshot_store_close(d->snapshot.stored.store);
-    d->snapshot.stored.store = NULL;
 }

@@ -38,9 +38,7 @@ static void writer_counters_add(const struct database *d, struct node_writer_cou
 void node_counters_add(const struct database *d, struct node_counters *out)
 {
     writer_counters_add(d, &out->writers);
-    out->scrub.pages += d->snapshot.scrub.pages;
-    out->scrub.passes += d->snapshot.scrub.passes;
-    out->scrub.damaged += d->snapshot.scrub.damaged;
+    snapshot_module_counters_add(d, out);
     for (uint32_t i = 0; i < d->node->config.reader_count; i++)
         counts_add(&out->queries, &d->read.readers[i].counts);
 }

@@ -94,8 +94,8 @@ struct database_pool {
 
 struct database *database_new(struct database_slot *s); /* NULL: memory is short */
 void database_free(struct database *d);
-/* In a job, in this order. Damage that can be repaired is no error: opening.damage has it. */
-int database_open_snapshot(struct database *d, struct err_text *why);
+/* In a job, after snapshot_tasks_open_store. Damage that can be repaired is no error: opening.damage
+ * has it. */
 int database_open_files(struct database *d, struct err_text *why);
 /* After database_open_files: makes d OPEN, and starts its timers and any repair. */
 void database_start(struct database *d);

@@ -43,7 +43,8 @@ static void close_done(struct env_job *job)
     n->databases.count--;
     n->databases.closing--;
     n->counters.databases.closed++;
-    n->snapshot.catalog.has_dropped |= !s->record;
+    if (!s->record)
+        catalog_save_on_dropped(n);
     s->for_transfer = s->for_load = false;
     /* It could not be opened, it had an extra place, or its turn has ended. */
     if (s->record && (s->unsaved_index || !list_empty(&s->requests)))
@@ -83,21 +84,20 @@ void database_pool_close_if_stopped(struct database *d)
 static bool is_in_use(const struct database *d)
 {
     const struct writer *writer = &d->write.writer;
-    const struct database_snapshots *s = &d->snapshot;
 
     /* Damage stays visible in /status until the place is needed. */
-    if (s->repair.text.text[0] &&
-        (list_empty(&d->node->route.wanted) ||
-         d->node->databases.count < d->node->config.limits.open_databases))
+    if (repair_damage(d)[0] && (list_empty(&d->node->route.wanted) ||
+                                d->node->databases.count < d->node->config.limits.open_databases))
+        return true;
+    if (database_gate_has(d, USER_CLIENT) || snapshot_module_has_transfers(d))
         return true;
     if (repair_may_pause(d))
-        return database_gate_has(d, USER_CLIENT) || s->receiver.active || s->sender_count > 0;
-    if (database_gate_has(d, USER_CLIENT | USER_MAINTENANCE) || scrub_keeps_open(d))
+        return false;
+    if (database_gate_has(d, USER_MAINTENANCE) || scrub_keeps_open(d))
         return true;
     return d->write.holder.transaction || writer->state != WRITER_IDLE || writer->needs_entry ||
            writer->unpublished_count > 0 || writer->barrier_index > d->applied_index ||
-           d->access != ACCESS_SERVING || s->repair.active || s->receiver.active ||
-           s->sender_count > 0 || node_export_uses(d);
+           d->access != ACCESS_SERVING || repair_is_active(d) || node_export_uses(d);
 }
 
 /* Closes d unless it is in use, or starts the snapshot that must come first. Returns true if its place
@@ -181,7 +181,7 @@ static void on_dropped(struct catalog *c, struct catalog_record *record)
     struct database_slot *s = record->ctx;
 
     node_statements_reset(n, record);
-    n->snapshot.catalog.has_dropped = true;
+    catalog_save_on_dropped(n);
     if (!s)
         return;
     s->record = NULL;
@@ -234,11 +234,11 @@ static void open_run(struct env_job *job)
     struct database *d = LIST_ENTRY(job, struct database, opening.job);
     struct database_opening *o = &d->opening;
 
-    o->rc = database_open_snapshot(d, &o->why);
+    o->rc = snapshot_tasks_open_store(d, &o->why);
     if (o->rc == ERR_CORRUPT && o->may_repair) {
         o->rc = records_discard(d);
         if (o->rc == 0)
-            o->rc = database_open_snapshot(d, &o->why);
+            o->rc = snapshot_tasks_open_store(d, &o->why);
     }
     if (o->rc == 0)
         o->rc = database_open_files(d, &o->why);
@@ -393,8 +393,7 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
     if (record)
         database_slot_want(n, record)->for_transfer = true;
     /* A damaged database cannot take the newer snapshot, so waiting for that would be in vain. */
-    if (record && may_wait &&
-        (!d || (d->snapshot.stored.index < w->index && !d->snapshot.repair.exclusive))) {
+    if (record && may_wait && (!d || (d->stored.index < w->index && !repair_is_exclusive(d)))) {
         if (d && d->apply.state.complete_index < w->index)
             log_route_skip(d);
         else if (d)

@@ -58,8 +58,8 @@ static void position_raise(struct wire_position *p, uint64_t index, uint64_t ter
 bool database_recovery_newest(struct node *n, struct wire_position *out)
 {
     struct snapshot_search *s = &n->databases.search;
-    const struct snapshot_tasks *stored = &n->default_db->snapshot.stored; /* it is elsewhere */
-    const struct catalog_origin *origin = &n->snapshot.catalog.origin;
+    const struct wire_position stored = n->default_db->stored; /* it is elsewhere */
+    const struct wire_position origin = catalog_save_origin(n);
 
     if (s->state == SEARCH_NOT_DONE) {
         *s = (struct snapshot_search){.state = SEARCH_RUNNING,
@@ -67,8 +67,8 @@ bool database_recovery_newest(struct node *n, struct wire_position *out)
         env_job_submit(n->env, ENV_LANE_READ, &s->job);
     }
     *out = s->state == SEARCH_DONE ? s->newest : (struct wire_position){0, 0};
-    position_raise(out, stored->index, stored->term);
-    position_raise(out, origin->index, origin->term); /* it covers the catch-ups since the start */
+    position_raise(out, stored.index, stored.term);
+    position_raise(out, origin.index, origin.term); /* it covers the catch-ups since the start */
     position_raise(out, n->catalog.index, raft_term_at(n->replication.raft, n->catalog.index));
     return s->state == SEARCH_DONE;
 }

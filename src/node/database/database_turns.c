@@ -57,10 +57,8 @@ static void state_set(struct database *d, enum database_turn_state state)
 /* Returns false if d would stay open without its clients too. */
 static bool may_end(const struct database *d)
 {
-    const struct database_snapshots *s = &d->snapshot;
-
     return d->is_pooled && d->phase == NODE_OPEN && database_admits_requests(d) &&
-           !database_gate_has(d, USER_MAINTENANCE) && !s->receiver.active && s->sender_count == 0 &&
+           !database_gate_has(d, USER_MAINTENANCE) && !snapshot_module_has_transfers(d) &&
            !node_export_uses(d) && !node_load_needs_place(d);
 }
 

@@ -45,7 +45,7 @@ void database_watch_check(struct node *n)
         if (!s->record)
             continue;
         w->refuses_entries |= d && wal_pace_refuses_entries(d);
-        if (d && d->snapshot.repair.text.text[0]) {
+        if (d && repair_damage(d)[0]) {
             if (w->damaged < IDS_MAX)
                 (void)snprintf(ids + strlen(ids), ID_BYTES, " %llu", (unsigned long long)s->id);
             w->damaged++;

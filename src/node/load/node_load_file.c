@@ -4,6 +4,7 @@
  * The next start removes the files of a crashed process. */
 #include "node_load_int.h"
 #include <rq/db/erase.h>
+#include <rq/snapshot_store.h>
 #include <rq/util/crc.h>
 
 enum { SPACE_CHECK_BYTES = 16 * 1024 * 1024, GUNZIP_BYTES = 256 * 1024 };

@@ -16,7 +16,7 @@
  *
  * The list has the databases whose stored snapshot is older than both their last entry and the target.
  * It still has all their entries up to the target, so the sender need not take another one. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 #include <rq/util/endian.h>
 
 enum { ASK_MS = 2000, AGAIN_MS = 200, LOG_MS = 10 * 1000 };
@@ -25,15 +25,15 @@ enum { PAIR_BYTES = 2 * sizeof(uint64_t) };
 
 void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct catalog_fetch *f = &n->snapshot->fetch;
 
-    PROBE(OFFER_DURING_INSTALL, f->step >= FETCH_STORE);
+    PROBE(OFFER_DURING_INSTALL, n->fetch_step >= FETCH_STORE);
     /* A new leader may need this node for a quorum before it can reach the target of the old one. */
-    const bool has_new_leader = f->step < FETCH_STORE && from != f->from;
-    if (f->step != FETCH_IDLE && !has_new_leader)
+    const bool has_new_leader = n->fetch_step < FETCH_STORE && from != f->from;
+    if (n->fetch_step != FETCH_IDLE && !has_new_leader)
         return;
-    *f = (struct catalog_fetch){.step = FETCH_CATALOG,
-                                .from = from,
+    n->fetch_step = FETCH_CATALOG;
+    *f = (struct catalog_fetch){.from = from,
                                 .installs = n->counters.installs,
                                 .offered_index = index,
                                 .logged_ns = env_now_ns(n->env)};
@@ -42,9 +42,9 @@ void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index)
 
 bool catalog_fetch_is_reversible(const struct node *n)
 {
-    const struct catalog_fetch *f = &n->snapshot.fetch;
+    const struct catalog_fetch *f = &n->snapshot->fetch;
 
-    return (f->step == FETCH_CATALOG || f->step == FETCH_DATABASES) &&
+    return (n->fetch_step == FETCH_CATALOG || n->fetch_step == FETCH_DATABASES) &&
            f->installs == n->counters.installs;
 }
 
@@ -97,8 +97,8 @@ static void catalog_send(struct node *n, const struct peer_conns_entry *to, uint
     const size_t before = buf_len(out);
     if (reply_encode(n, since, target, out) == 0)
         n->counters.snapshot_send.bytes += buf_len(out) - before;
-    n->snapshot.catch_up.receiver = to->id;
-    n->snapshot.catch_up.sent_index = target;
+    n->snapshot->catch_up.receiver = to->id;
+    n->snapshot->catch_up.sent_index = target;
     (void)peer_frame_send(n->peers, to->conn);
 }
 
@@ -108,10 +108,10 @@ static void catalog_send(struct node *n, const struct peer_conns_entry *to, uint
  * than was asked for, and the leader may then offer a snapshot again. */
 static uint64_t preferred_target(const struct node *n)
 {
-    const struct catalog_fetch *f = &n->snapshot.fetch;
+    const struct catalog_fetch *f = &n->snapshot->fetch;
     uint64_t index = 0;
 
-    if (f->step == FETCH_DATABASES)
+    if (n->fetch_step == FETCH_DATABASES)
         return f->target.index;
     for (uint32_t i = 0; i < n->catalog.count; i++)
         index = max_u64(index, n->catalog.by_id[i]->database.local.stored_index);
@@ -121,10 +121,10 @@ static uint64_t preferred_target(const struct node *n)
 /* Also after a failed transfer, because its database may have been dropped. */
 static void catalog_ask(struct node *n)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct catalog_fetch *f = &n->snapshot->fetch;
     const uint64_t now_ns = env_now_ns(n->env);
     const bool is_needed =
-        f->step == FETCH_CATALOG || f->failures != n->counters.snapshot_receive.failed;
+        n->fetch_step == FETCH_CATALOG || f->failures != n->counters.snapshot_receive.failed;
     uint8_t body[PAIR_BYTES];
 
     if (!is_needed || now_ns < f->ask_ns)
@@ -176,7 +176,7 @@ static void fetch_indexes_set(struct catalog *c, const struct reply *reply)
 
 static int catalog_receive(struct node *n, struct slice body)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct catalog_fetch *f = &n->snapshot->fetch;
     struct reply reply;
 
     /* Shortly after a recovery, its configuration is still that of the former cluster. */
@@ -192,14 +192,14 @@ static int catalog_receive(struct node *n, struct slice body)
         return ERR_PROTOCOL;
     PROBE(CATALOG_FETCHED, true);
     fetch_indexes_set(&n->catalog, &reply);
-    f->step = FETCH_DATABASES;
+    n->fetch_step = FETCH_DATABASES;
     f->target = reply.target;
     f->next_id = 0;
     f->failures = n->counters.snapshot_receive.failed;
-    if (f->target.index > n->snapshot.catalog.origin.index)
-        n->snapshot.catalog.origin = (struct catalog_origin){f->target.index, f->target.term};
+    if (f->target.index > n->snapshot->catalog.origin.index)
+        n->snapshot->catalog.origin = (struct catalog_origin){f->target.index, f->target.term};
     /* Before a crash, this node may have opened a database that neither catalog has. */
-    n->snapshot.catalog.has_dropped = true;
+    n->snapshot->catalog.has_dropped = true;
     n->route.changed = true;
     return 0;
 }
@@ -207,13 +207,14 @@ static int catalog_receive(struct node *n, struct slice body)
 void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
                             const struct wire_frame *frame)
 {
-    const struct catalog_fetch *f = &n->snapshot.fetch;
+    const struct catalog_fetch *f = &n->snapshot->fetch;
     const struct slice body = frame->body;
 
     if (frame->kind == WIRE_CATALOG_REQ) {
         if (body.len == PAIR_BYTES)
             catalog_send(n, from, get_u64(body.data), get_u64(body.data + sizeof(uint64_t)));
-    } else if ((f->step == FETCH_CATALOG || f->step == FETCH_DATABASES) && from->id == f->from) {
+    } else if ((n->fetch_step == FETCH_CATALOG || n->fetch_step == FETCH_DATABASES) &&
+               from->id == f->from) {
         n->counters.snapshot_receive.bytes += body.len;
         const int rc = catalog_receive(n, body);
         if (rc)
@@ -230,14 +231,14 @@ static void database_give_up(struct database *d, uint64_t index)
 {
     struct database_slot *s = d->slot;
 
-    if (d->snapshot.receiver.active || database_gate_has(d, USER_APPLY | USER_LOG_READ) ||
-        d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE ||
+    if (d->snapshot->receiver.active || database_gate_has(d, USER_APPLY | USER_LOG_READ) ||
+        d->snapshot->install.step != INSTALL_IDLE || d->snapshot->replace.step != REPLACE_IDLE ||
         repair_must_stop_node(d))
         return;
     d->node->counters.databases.postponed++;
     probe_repair(PROBE_REPAIR_POSTPONED, d->id);
     (void)d->events->damaged(d, "it is out of date, and no member has sent an intact copy");
-    d->snapshot.repair.sender_damaged = false;
+    d->snapshot->repair.sender_damaged = false;
     s->record->database.local.stored_index = d->opening.least_index = index;
     s->unsaved_index = s->routed_index > index ? index + 1 : 0;
     database_slot_trim(s, index);
@@ -249,9 +250,9 @@ static raft_id source_choose(const struct database *d)
 {
     struct node *n = d->node;
     const struct wire_conf *conf = node_conf(n);
-    const raft_id leader = n->snapshot.fetch.from;
+    const raft_id leader = n->snapshot->fetch.from;
 
-    if (!d->snapshot.receiver.over || d->snapshot.receiver.from != leader || !conf)
+    if (!d->snapshot->receiver.over || d->snapshot->receiver.from != leader || !conf)
         return leader;
     const uint64_t first = (uint32_t)env_random_u64(n->env);
     for (uint32_t i = 0; i < conf->count; i++) {
@@ -266,9 +267,9 @@ static raft_id source_choose(const struct database *d)
 static void database_fetch(struct database *d, uint64_t index)
 {
     const struct log_apply *a = &d->apply;
-    const bool is_usable = !d->snapshot.repair.exclusive;
-    const struct snapshot_receiver *receiver = &d->snapshot.receiver;
-    struct catalog_fetch *f = &d->node->snapshot.fetch;
+    const bool is_usable = !d->snapshot->repair.exclusive;
+    const struct snapshot_receiver *receiver = &d->snapshot->receiver;
+    struct catalog_fetch *f = &d->node->snapshot->fetch;
     const uint64_t now_ns = env_now_ns(d->env);
     const uint64_t again_ms = receiver->met_damage ? DAMAGE_AGAIN_MS : AGAIN_MS;
 
@@ -293,7 +294,7 @@ static void database_fetch(struct database *d, uint64_t index)
 /* Returns true if all have their entries. */
 static bool databases_fetch(struct node *n)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct catalog_fetch *f = &n->snapshot->fetch;
     const uint32_t first = catalog_seek_id(&n->catalog, f->next_id);
     const uint32_t parallel = catalog_fetch_is_reversible(n) ? 1 : NODE_PARALLEL_DATABASES;
     uint32_t lacking = 0;
@@ -324,7 +325,7 @@ static bool databases_fetch(struct node *n)
 
 static void raft_notify(struct node *n)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct catalog_fetch *f = &n->snapshot->fetch;
     const struct catalog_position *target = &f->target;
     struct raft_conf conf;
     struct raft_in in = {
@@ -332,7 +333,7 @@ static void raft_notify(struct node *n)
         .u.snapshot = {
             .index = target->index, .term = target->term, .conf = &conf, .installed = true}};
 
-    f->step = FETCH_IDLE;
+    n->fetch_step = FETCH_IDLE;
     if (n->replication.stopped) /* the next start finds the catalog */
         return;
     wire_conf_to_raft(&target->conf, n->id, n->store_id, &conf);
@@ -343,9 +344,9 @@ static void raft_notify(struct node *n)
 
 void catalog_fetch_on_log_reset(struct node *n)
 {
-    const struct catalog_position *target = &n->snapshot.fetch.target;
+    const struct catalog_position *target = &n->snapshot->fetch.target;
 
-    ASSERT(n->snapshot.fetch.step == FETCH_RESET_LOG);
+    ASSERT(n->fetch_step == FETCH_RESET_LOG);
     if (n->phase != NODE_OPEN || n->replication.stopped) /* Raft takes no further step */
         return;
     entry_cache_reset(&n->replication.cache, target->index + 1);
@@ -359,39 +360,39 @@ void catalog_fetch_on_log_reset(struct node *n)
 /* Raft paper, figure 13: entries after an entry that log and snapshot have in common are kept. */
 static void log_replace(struct node *n)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct catalog_fetch *f = &n->snapshot->fetch;
 
     if (f->target.index <= n->route.target ||
         raft_term_at(n->replication.raft, f->target.index) == f->target.term) {
         raft_notify(n);
         return;
     }
-    f->step = FETCH_RESET_LOG;
+    n->fetch_step = FETCH_RESET_LOG;
     log_writer_reset(n, f->target.index, f->target.term);
 }
 
 /* Returns true if another leader has sent the missing entries from its log. */
 static bool is_needless(const struct node *n)
 {
-    const struct catalog_fetch *f = &n->snapshot.fetch;
+    const struct catalog_fetch *f = &n->snapshot->fetch;
 
-    return n->route.target >= (f->step == FETCH_CATALOG ? f->offered_index : f->target.index);
+    return n->route.target >= (n->fetch_step == FETCH_CATALOG ? f->offered_index : f->target.index);
 }
 
 void catalog_fetch_progress(struct node *n)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct catalog_fetch *f = &n->snapshot->fetch;
 
-    if (f->step == FETCH_CATALOG || f->step == FETCH_DATABASES) {
+    if (n->fetch_step == FETCH_CATALOG || n->fetch_step == FETCH_DATABASES) {
         if (is_needless(n))
-            f->step = FETCH_IDLE;
+            n->fetch_step = FETCH_IDLE;
         else
             catalog_ask(n);
     }
-    if (f->step == FETCH_DATABASES && databases_fetch(n)) {
-        f->step = FETCH_STORE;
+    if (n->fetch_step == FETCH_DATABASES && databases_fetch(n)) {
+        n->fetch_step = FETCH_STORE;
         catalog_save_demand(n, f->target.index);
     }
-    if (f->step == FETCH_STORE && n->snapshot.catalog.durable_index >= f->target.index)
+    if (n->fetch_step == FETCH_STORE && n->snapshot->catalog.durable_index >= f->target.index)
         log_replace(n);
 }

@@ -1,12 +1,12 @@
 /* catalog_note.c — copies the state of an open database to its record in the catalog, and finds its
  * first entry that is in no snapshot. catalog_save.c derives the saved index from that. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 void catalog_save_note(struct database *d)
 {
     struct database_slot *s = d->slot;
     const struct db_state *state = &d->apply.state;
-    const uint64_t stored = d->snapshot.stored.index;
+    const uint64_t stored = d->stored.index;
 
     if (!s->record || d->phase != NODE_OPEN)
         return;
@@ -17,7 +17,7 @@ void catalog_save_note(struct database *d)
         local->stored_index = stored;
         d->node->route.changed = true;
     }
-    if (d->snapshot.repair.exclusive)
+    if (d->snapshot->repair.exclusive)
         return;
     if (s->unsaved_index && stored >= s->unsaved_index)
         s->unsaved_index = stored >= s->routed_index ? 0 : stored + 1;

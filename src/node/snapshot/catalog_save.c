@@ -5,7 +5,7 @@
  * after it again. A database takes a snapshot for its own reasons, or before it is closed. Only when
  * they keep much of the log from deletion are all made to take one. The files of a dropped database are
  * removed after a catalog without it is durable. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 enum { PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
 enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
@@ -29,8 +29,8 @@ void catalog_save_position(const struct node *n, uint64_t index, struct catalog_
 
 void catalog_save_demand(struct node *n, uint64_t index)
 {
-    n->snapshot.catalog.demanded_index = max_u64(n->snapshot.catalog.demanded_index, index);
-    n->snapshot.catalog.is_blocked = false;
+    n->snapshot->catalog.demanded_index = max_u64(n->snapshot->catalog.demanded_index, index);
+    n->snapshot->catalog.is_blocked = false;
     n->route.bytes = 0;
     n->events->databases_changed(n);
 }
@@ -39,7 +39,7 @@ static bool store_is_postponed(const struct node *n)
 {
     const bool needs_space = disk_reserve_is_near(n) || n->replication.log.full;
 
-    if (needs_space || n->snapshot.catalog.manual.done)
+    if (needs_space || n->snapshot->catalog.manual.done)
         return false;
     return catalog_fetch_is_reversible(n);
 }
@@ -52,14 +52,14 @@ const char *catalog_save_obstacle(const struct database_slot *s)
         return "it cannot be opened";
     if (!d || d->phase != NODE_OPEN)
         return NULL;
-    if (d->snapshot.repair.exclusive)
+    if (d->snapshot->repair.exclusive)
         return "it is damaged";
     if (d->access == ACCESS_STALLED)
-        return d->snapshot.replace.stall.text;
+        return d->snapshot->replace.stall.text;
     if (d->apply.obstacle.text[0])
         return d->apply.obstacle.text;
     if (snapshot_take_hurries(d) && d->apply.state.complete_index != d->applied_index &&
-        d->apply.state.complete_index <= d->snapshot.stored.index)
+        d->apply.state.complete_index <= d->stored.index)
         return "the node stops within a large write";
     return snapshot_take_obstacle(d)[0] ? snapshot_take_obstacle(d) : NULL;
 }
@@ -75,30 +75,30 @@ static uint64_t saved_index_max(const struct node *n)
         if (s->record && s->unsaved_index != 0)
             index = min_u64(index, s->unsaved_index - 1);
     }
-    if (n->snapshot.fetch.step == FETCH_STORE)
-        index = max_u64(index, n->snapshot.fetch.target.index);
+    if (n->fetch_step == FETCH_STORE)
+        index = max_u64(index, n->snapshot->fetch.target.index);
     return max_u64(index, n->saved.index);
 }
 
 bool catalog_save_is_pending(const struct node *n)
 {
-    const struct catalog_save *s = &n->snapshot.catalog;
+    const struct catalog_save *s = &n->snapshot->catalog;
 
     if (s->demanded_index <= s->durable_index || s->is_blocked || s->has_failed)
         return false;
     if (!store_is_postponed(n))
         return true;
     /* A recovery postpones only the catalog. After a stop, each db.sqlite must be complete. */
-    return n->snapshot.fetch.step == FETCH_IDLE && saved_index_max(n) < s->demanded_index;
+    return n->fetch_step == FETCH_IDLE && saved_index_max(n) < s->demanded_index;
 }
 
 /* ---- a snapshot of all databases ------------------------------------------------------------- */
 
 static void manual_reply(struct node *n, int rc, const char *why)
 {
-    const struct catalog_manual m = n->snapshot.catalog.manual;
+    const struct catalog_manual m = n->snapshot->catalog.manual;
 
-    n->snapshot.catalog.manual = (struct catalog_manual){0};
+    n->snapshot->catalog.manual = (struct catalog_manual){0};
     if (m.done)
         m.done(m.ctx, rc, why);
 }
@@ -112,7 +112,7 @@ static void manual_continue(void *node, int rc, const char *why)
         return;
     }
     /* Later entries of a sole database would make it take a second snapshot. */
-    struct catalog_manual *m = &n->snapshot.catalog.manual;
+    struct catalog_manual *m = &n->snapshot->catalog.manual;
     m->index = node_is_shared(n) ? n->routed_index : saved_index_max(n);
     if (m->index == 0) /* no entry was applied yet */
         manual_reply(n, ERR_EXISTS, "");
@@ -122,7 +122,7 @@ static void manual_continue(void *node, int rc, const char *why)
 
 static void manual_check(struct node *n)
 {
-    const struct catalog_save *s = &n->snapshot.catalog;
+    const struct catalog_save *s = &n->snapshot->catalog;
     const struct catalog_manual *m = &s->manual;
 
     if (m->index == 0)
@@ -141,7 +141,7 @@ static void manual_check(struct node *n)
 /* rqlite's API reports the outcome for `default`, so that one comes first. */
 int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
 {
-    struct catalog_save *s = &n->snapshot.catalog;
+    struct catalog_save *s = &n->snapshot->catalog;
 
     if (s->manual.done)
         return ERR_BUSY;
@@ -163,7 +163,7 @@ void catalog_save_cancel_manual(struct node *n)
  * because a snapshot may be behind a long write. */
 bool catalog_save_reclaim(struct node *n)
 {
-    struct catalog_save *s = &n->snapshot.catalog;
+    struct catalog_save *s = &n->snapshot->catalog;
     const uint64_t now_ns = env_now_ns(n->env);
 
     if (n->phase != NODE_OPEN)
@@ -203,8 +203,8 @@ static void store_run(struct env_job *job)
 
 static void store_done(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, snapshot.catalog.job);
-    struct catalog_save *s = &n->snapshot.catalog;
+    struct catalog_save *s = LIST_ENTRY(job, struct catalog_save, job);
+    struct node *n = s->node;
 
     ASSERT(s->busy && s->run_saved.index >= n->saved.index);
     if (s->rc == ERR_IO)
@@ -240,7 +240,7 @@ static void store_done(struct env_job *job)
  * it is closed, so run_index stays below its id. */
 static void ids_collect(struct node *n)
 {
-    struct catalog_save *s = &n->snapshot.catalog;
+    struct catalog_save *s = &n->snapshot->catalog;
 
     s->run_index = n->catalog.index;
     EACH_DATABASE (n, d)
@@ -255,7 +255,7 @@ static void ids_collect(struct node *n)
 
 static void store_start(struct node *n, uint64_t saved_index)
 {
-    struct catalog_save *s = &n->snapshot.catalog;
+    struct catalog_save *s = &n->snapshot->catalog;
 
     ASSERT(!s->busy && saved_index <= n->catalog.index);
     buf_init(&s->encoded, CATALOG_BYTES_MAX);
@@ -272,7 +272,7 @@ static void store_start(struct node *n, uint64_t saved_index)
     if (saved_index == n->saved.index)
         s->run_saved = n->saved;
     else if (saved_index > n->routed_index)
-        s->run_saved = n->snapshot.fetch.target;
+        s->run_saved = n->snapshot->fetch.target;
     else
         catalog_save_position(n, saved_index, &s->run_saved);
     ASSERT(s->run_saved.index == saved_index);
@@ -288,7 +288,7 @@ static void store_start(struct node *n, uint64_t saved_index)
 /* Starts the snapshots that the demanded index needs. */
 static void snapshots_start(struct node *n)
 {
-    struct catalog_save *save = &n->snapshot.catalog;
+    struct catalog_save *save = &n->snapshot->catalog;
     const struct list *slots = &n->route.slots;
     uint32_t running = 0, demanded = 0, blocked = 0;
 
@@ -318,7 +318,7 @@ static bool log_is_long(const struct node *n)
 /* Returns true if something waits for a stored catalog with this saved index. */
 static bool is_awaited(const struct node *n, uint64_t index)
 {
-    const struct catalog_save *s = &n->snapshot.catalog;
+    const struct catalog_save *s = &n->snapshot->catalog;
     const uint64_t awaited[] = {s->demanded_index, s->manual.index, s->reclaim_index};
 
     for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++)
@@ -331,7 +331,7 @@ static bool is_awaited(const struct node *n, uint64_t index)
  * it changes often, so there are pauses, which grow with its size. */
 static bool store_is_due(const struct node *n, uint64_t index)
 {
-    const struct catalog_save *s = &n->snapshot.catalog;
+    const struct catalog_save *s = &n->snapshot->catalog;
     const uint64_t count = n->catalog.count;
     const uint64_t passed_ms = (env_now_ns(n->env) - s->stored_ns) / ENV_MS_NS;
     const bool is_useful =
@@ -347,7 +347,7 @@ static bool store_is_due(const struct node *n, uint64_t index)
 
 void catalog_save_progress(struct node *n)
 {
-    struct catalog_save *s = &n->snapshot.catalog;
+    struct catalog_save *s = &n->snapshot->catalog;
 
     if (s->reclaim_index == 0 && log_is_long(n)) {
         catalog_save_demand(n, n->routed_index);
@@ -362,4 +362,64 @@ void catalog_save_progress(struct node *n)
     if (index > 0 &&
         store_is_due(n, index)) /* a new member can have the catalog before any entry */
         store_start(n, index);
+}
+
+struct wire_position catalog_save_origin(const struct node *n)
+{
+    const struct catalog_origin *origin = &n->snapshot->catalog.origin;
+
+    return (struct wire_position){origin->index, origin->term};
+}
+
+void catalog_save_on_dropped(struct node *n)
+{
+    n->snapshot->catalog.has_dropped = true;
+}
+
+/* ---- at the start of the node ---------------------------------------------------------------- */
+
+/* A catch-up fetches the catalog first, so it can be ahead of the log. That prevents a recovery
+ * (database_recovery.c). But a catalog that no entry has ever changed is valid at the saved index too. */
+static void catalog_rewind(struct node *n)
+{
+    struct wire_database *d = &n->catalog.by_id[0]->database;
+
+    ASSERT(n->catalog.count == 1);
+    n->catalog.index = n->saved.index;
+    catalog_lineage_rewind(&n->catalog.lineage, n->saved.index);
+    d->last_index = min_u64(d->last_index, min_u64(d->local.stored_index, n->saved.index));
+    n->snapshot->catalog.files.origin = (struct catalog_origin){0};
+}
+
+int catalog_save_load(struct node *n, struct err_text *why)
+{
+    struct catalog_save *s = &n->snapshot->catalog;
+
+    s->files = (struct catalog_files){.env = n->env, .data_dir = n->dir};
+    s->has_dropped = true;
+    int rc = catalog_files_load(&s->files, &n->catalog, &n->saved, why);
+    if (rc == 0 && n->saved.conf.version != 0)
+        rc = cluster_version_check_stored(n, n->saved.conf.version, why);
+    if (rc)
+        return rc;
+    if (n->catalog.first_index == 0)
+        catalog_rewind(n);
+    s->origin = s->files.origin;
+    atomic_store(&n->is_shared, node_is_shared(n));
+    return 0;
+}
+
+int catalog_save_store_again(struct node *n, struct err_text *why)
+{
+    struct buf encoded;
+
+    buf_init(&encoded, CATALOG_BYTES_MAX);
+    int rc = catalog_encode(&n->catalog, 0, &encoded);
+    if (rc == 0)
+        rc = catalog_files_store(&n->snapshot->catalog.files, buf_slice(&encoded), &n->saved);
+    buf_fini(&encoded);
+    if (rc)
+        return err_set(why, rc, "%.300s/databases: the catalog cannot be written: %s", n->dir,
+                       err_text_of(rc));
+    return 0;
 }

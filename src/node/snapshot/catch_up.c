@@ -7,7 +7,7 @@
  *   - It starts no automatic VACUUM while a voter joins or a member needs a snapshot.
  *
  * All end with the leadership, or when the member is silent. Called by node_events.c at intervals. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 #include <rq/wire/delta.h>
 
 enum { CHECK_MS = 500, SILENT_MS = 10 * 1000, GIVE_UP_MS = 60 * 1000 };
@@ -39,7 +39,7 @@ static bool needs_snapshot(const struct node *n, const struct raft_peer_view *p)
 static bool log_may_grow(const struct node *n)
 {
     uint64_t bytes_max =
-        max_u64(n->config.limits.snapshot_postponed_bytes, n->snapshot.catalog.total_bytes);
+        max_u64(n->config.limits.snapshot_postponed_bytes, n->snapshot->catalog.total_bytes);
 
     if (node_is_shared(n))
         bytes_max += n->config.limits.databases_log_bytes;
@@ -52,21 +52,21 @@ static bool log_may_grow(const struct node *n)
 void catch_up_on_chunk(const struct database *d)
 {
     const struct catalog *catalog = &d->node->catalog;
-    struct catch_up *c = &d->node->snapshot.catch_up;
+    struct catch_up *c = &d->node->snapshot->catch_up;
 
-    if (d->snapshot.stored.index <= c->sent_index)
+    if (d->stored.index <= c->sent_index)
         return;
     for (uint32_t i = 0; i < catalog->count; i++) {
         const struct wire_database *other = &catalog->by_id[i]->database;
         if (other->id != d->id && other->last_index > c->sent_index)
             return;
     }
-    c->sent_index = d->snapshot.stored.index;
+    c->sent_index = d->stored.index;
 }
 
 void catch_up_compact(struct node *n, uint64_t index)
 {
-    struct catch_up *c = &n->snapshot.catch_up;
+    struct catch_up *c = &n->snapshot->catch_up;
 
     ASSERT(index <= n->saved.index);
     c->compact_index = index;
@@ -123,7 +123,7 @@ static void trial_update(struct catch_up_learner *l, uint32_t pause_ms, uint64_t
  * speed at which the learner p receives it. p is NULL if no learner replies. */
 static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint32_t pause_ms)
 {
-    struct catch_up_learner *l = &n->snapshot.catch_up.learner;
+    struct catch_up_learner *l = &n->snapshot->catch_up.learner;
     uint64_t now_ms = node_now_ms(n);
 
     if (!p) {
@@ -160,7 +160,7 @@ static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint3
 
 void catch_up_tick(struct node *n)
 {
-    struct catch_up *c = &n->snapshot.catch_up;
+    struct catch_up *c = &n->snapshot->catch_up;
 
     if (n->phase != NODE_OPEN || node_now_ms(n) - c->checked_ms < CHECK_MS)
         return;

@@ -3,7 +3,7 @@
  * within some milliseconds, with a pause after each. The size of a chunk is adapted to the speed of
  * the last ones. If even the smallest chunk takes long, the time is that of the sync itself, which
  * the log needs too. Then a chunk may take twice that time, so that the work still advances. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 enum { PAUSE_FACTOR = 2 }; /* background work uses at most a third of the disk's time */
 enum { SIZE_RANGE = 8 };   /* chunks differ from io_chunk_bytes by at most this factor */

@@ -1,6 +1,6 @@
 /* lease_expiry.c — frees the pages that were kept for snapshots of librqlite, also if the database is
  * idle. It is a task of the stored snapshot, so it does not run while the database is replaced. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 static void expire_run(struct snapshot_task *t)
 {
@@ -13,13 +13,13 @@ static void expired(struct snapshot_task *t)
     struct database *d = t->database;
 
     /* Only a task that began after the end of the last lease has freed all pages. */
-    if (d->snapshot.lease_expiry.began_ns >= d->leased_until_ns)
+    if (d->snapshot->lease_expiry.began_ns >= d->leased_until_ns)
         d->leased_until_ns = 0;
 }
 
 void lease_expiry_check(struct database *d)
 {
-    struct lease_expiry *e = &d->snapshot.lease_expiry;
+    struct lease_expiry *e = &d->snapshot->lease_expiry;
 
     if (d->leased_until_ns == 0 || e->task.queued || d->phase != NODE_OPEN ||
         !database_access_allows(d, USE_SNAPSHOT) ||

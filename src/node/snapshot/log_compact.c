@@ -1,6 +1,6 @@
 /* log_compact.c — deletes log entries up to the saved index (thesis §5.1). Some entries
  * before that index are kept, so that a follower that is slightly behind needs no snapshot. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 /* The size of entries that the cache does not know is estimated by the average. */
 static uint64_t trailing_start(const struct node *n, uint64_t stored_index, uint64_t bytes_max)
@@ -29,7 +29,7 @@ uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
  * The size of entries is estimated by the average. If it is far too low, nothing is kept. */
 static uint64_t files_limit(const struct node *n, uint64_t index)
 {
-    const struct node_export *x = &n->snapshot.segment;
+    const struct node_export *x = &n->snapshot->segment;
     const struct log_store_stat *s = &n->replication.log.stat;
 
     if (x->keep_index >= index || s->disk_bytes / 2 >= x->keep_bytes)
@@ -40,7 +40,7 @@ static uint64_t files_limit(const struct node *n, uint64_t index)
 
 void log_compact(struct node *n, uint64_t index)
 {
-    index = min_u64(index, min_u64(n->snapshot.catalog.durable_index, n->routed_index));
+    index = min_u64(index, min_u64(n->snapshot->catalog.durable_index, n->routed_index));
     if (index <= n->view.snapshot_index || n->replication.stopped || node_resets_log(n))
         return;
     uint64_t term = raft_term_at(n->replication.raft, index);
@@ -58,7 +58,7 @@ void log_compact(struct node *n, uint64_t index)
 void log_compact_for_space(struct node *n)
 {
     enum { PROGRESS_MS = 10000 };
-    struct catch_up *c = &n->snapshot.catch_up;
+    struct catch_up *c = &n->snapshot->catch_up;
 
     if (n->phase != NODE_OPEN || !disk_reserve_is_near(n))
         return;

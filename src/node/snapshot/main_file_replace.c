@@ -15,15 +15,15 @@
  *
  * If another snapshot is about to be installed, or the database is damaged, the entries are
  * returned: the new snapshot contains them, or they are applied afterwards. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 #include <rq/db/space.h>
 
 enum { READS_TIMEOUT_MS = 2000, AGAIN_MS = 1000, TRANSFER_PAUSE_MS = 10000 };
 
 static void step_set(struct database *d, enum replace_step step)
 {
-    ASSERT((step == REPLACE_WAIT_READERS) == (d->snapshot.replace.step == REPLACE_IDLE));
-    d->snapshot.replace.step = step;
+    ASSERT((step == REPLACE_WAIT_READERS) == (d->snapshot->replace.step == REPLACE_IDLE));
+    d->snapshot->replace.step = step;
     access_state_update(d);
 }
 
@@ -31,9 +31,9 @@ static void step_set(struct database *d, enum replace_step step)
  * if it has done so; the requests of the entries then fail with `why`. */
 static bool given_back(struct database *d, const char *why)
 {
-    struct main_file_replace *r = &d->snapshot.replace;
-    bool other = d->phase != NODE_OPEN || d->snapshot.repair.exclusive ||
-                 d->snapshot.install.step != INSTALL_IDLE;
+    struct main_file_replace *r = &d->snapshot->replace;
+    bool other = d->phase != NODE_OPEN || d->snapshot->repair.exclusive ||
+                 d->snapshot->install.step != INSTALL_IDLE;
 
     if (other) {
         env_timer_disarm(&r->timer);
@@ -71,7 +71,7 @@ static void space_probe(struct snapshot_task *t)
 
 static void space_probed(struct snapshot_task *t)
 {
-    t->database->snapshot.replace.lacks_space = t->rc != 0;
+    t->database->snapshot->replace.lacks_space = t->rc != 0;
 }
 
 static void stall(struct database *d);
@@ -80,7 +80,7 @@ static void stall(struct database *d);
 static void replaced(struct snapshot_task *t)
 {
     struct database *d = t->database;
-    struct main_file_replace *r = &d->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot->replace;
 
     ASSERT(r->step == REPLACE_APPLY);
     space_probed(t);
@@ -90,9 +90,9 @@ static void replaced(struct snapshot_task *t)
         return;
     }
     if (r->done) {
-        ASSERT(r->index > d->snapshot.stored.index);
-        d->snapshot.stored.index = r->index;
-        d->snapshot.stored.term = r->term;
+        ASSERT(r->index > d->stored.index);
+        d->stored.index = r->index;
+        d->stored.term = r->term;
         d->db_settings = r->settings;
     }
     step_set(d, REPLACE_IDLE);
@@ -111,18 +111,18 @@ static void replace_run(struct snapshot_task *t)
         return;
     d->apply.entries[0].prepared = true;
     /* snapshot_tasks.c sets it when the stored snapshot was replaced. */
-    d->snapshot.replace.done = false;
+    d->snapshot->replace.done = false;
     log_apply_run(d);
     (void)snapshot_tasks_remove_spare(d);
-    if (d->snapshot.replace.done && d->apply.run_state.applied_index != 0)
-        db_settings(d->db, &d->snapshot.replace.settings);
+    if (d->snapshot->replace.done && d->apply.run_state.applied_index != 0)
+        db_settings(d->db, &d->snapshot->replace.settings);
 }
 
 static void readers_closed(struct snapshot_task *t)
 {
     struct database *d = t->database;
 
-    ASSERT(d->snapshot.replace.step == REPLACE_APPLY);
+    ASSERT(d->snapshot->replace.step == REPLACE_APPLY);
     if (!given_back(d, "the entry was not applied here yet"))
         snapshot_tasks_submit(d, t, ENV_LANE_APPLY, replace_run, replaced);
 }
@@ -136,12 +136,12 @@ static void readers_close(struct snapshot_task *t)
  * between them. */
 static bool snapshot_is_current(const struct database *d)
 {
-    return !database_gate_has(d, USER_SNAPSHOT) && d->snapshot.stored.index == d->applied_index;
+    return !database_gate_has(d, USER_SNAPSHOT) && d->stored.index == d->applied_index;
 }
 
 static void stall(struct database *d)
 {
-    struct main_file_replace *r = &d->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot->replace;
     const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : snapshot_take_obstacle(d);
     struct err_text why;
 
@@ -163,7 +163,7 @@ static void stall(struct database *d)
 /* If all nodes are stalled, each transfers leadership at most once in TRANSFER_PAUSE_MS. */
 static void stalled_retry(struct database *d)
 {
-    struct main_file_replace *r = &d->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot->replace;
     uint64_t now_ns = env_now_ns(d->env);
 
     ASSERT(r->step == REPLACE_STALLED);
@@ -180,7 +180,7 @@ static void stalled_retry(struct database *d)
 
 void main_file_replace_progress(struct database *d)
 {
-    struct main_file_replace *r = &d->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot->replace;
 
     if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || database_gate_has(d, USER_APPLY) ||
         r->task.queued || given_back(d, "the database of this node is being replaced"))
@@ -221,16 +221,16 @@ static void timer_fired(struct env_timer *timer)
 {
     struct database *d = timer->ctx;
 
-    if (d->snapshot.replace.step == REPLACE_WAIT_READERS)
+    if (d->snapshot->replace.step == REPLACE_WAIT_READERS)
         request_read_cancel_all(d, true);
-    if (d->snapshot.replace.step == REPLACE_STALLED)
+    if (d->snapshot->replace.step == REPLACE_STALLED)
         stalled_retry(d);
     main_file_replace_progress(d);
 }
 
 void main_file_replace_begin(struct database *d)
 {
-    struct main_file_replace *r = &d->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot->replace;
 
     ASSERT(r->step == REPLACE_IDLE);
     ASSERT(!database_gate_has(d, USER_APPLY));
@@ -244,9 +244,9 @@ void main_file_replace_begin(struct database *d)
 
 void main_file_replace_stop(struct database *d)
 {
-    struct main_file_replace *r = &d->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot->replace;
     /* The task will not be started any more. */
-    bool waits = r->task.queued && d->snapshot.stored.running != &r->task;
+    bool waits = r->task.queued && d->snapshot->stored.running != &r->task;
 
     ASSERT(d->phase == NODE_STOPPING);
     env_timer_disarm(&r->timer);
@@ -260,6 +260,6 @@ void main_file_replace_stop(struct database *d)
 
 void main_file_replace_init(struct database *d)
 {
-    d->snapshot.replace.task.database = d;
-    env_timer_init(&d->snapshot.replace.timer, d->env, timer_fired, d);
+    d->snapshot->replace.task.database = d;
+    env_timer_init(&d->snapshot->replace.timer, d->env, timer_fired, d);
 }

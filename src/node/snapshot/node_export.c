@@ -1,7 +1,7 @@
 /* node_export.c — passes committed log entries and stored snapshots to the backup, in parts.
  * Neither delays the node: entries are read as for a follower that is behind, and the snapshot as
  * for a transfer to another member. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 #include <rq/node/identity.h>
 #include <rq/util/endian.h>
 
@@ -14,7 +14,7 @@ bool node_export_is_current(const struct node *n, uint64_t database_id)
 {
     const struct database *d = database_find_open(n, database_id);
 
-    return d && !d->snapshot.repair.active && d->applied_index >= n->view.term_start_index;
+    return d && !d->snapshot->repair.active && d->applied_index >= n->view.term_start_index;
 }
 
 uint64_t node_export_applied(const struct node *n, uint64_t database_id)
@@ -30,7 +30,7 @@ uint64_t node_export_applied(const struct node *n, uint64_t database_id)
 static bool may_await_restore(const struct node *n)
 {
     const struct database *d = n->default_db;
-    const bool is_stuck = d->snapshot.repair.active || catalog_save_obstacle(d->slot);
+    const bool is_stuck = d->snapshot->repair.active || catalog_save_obstacle(d->slot);
 
     return node_awaits_restore(n) || (d->applied_index < n->view.term_start_index && !is_stuck);
 }
@@ -166,19 +166,19 @@ static void entries_get(struct node *n, struct node_export *x, uint64_t first, u
 void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
                          void *ctx)
 {
-    entries_get(n, part_begin(&n->snapshot.segment, done, ctx), first, last);
+    entries_get(n, part_begin(&n->snapshot->segment, done, ctx), first, last);
 }
 
 void node_export_history(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
                          void *ctx)
 {
-    n->snapshot.history.reader.optional = true;
-    entries_get(n, part_begin(&n->snapshot.history, done, ctx), first, last);
+    n->snapshot->history.reader.optional = true;
+    entries_get(n, part_begin(&n->snapshot->history, done, ctx), first, last);
 }
 
 void node_export_history_cancel(struct node *n)
 {
-    n->snapshot.history.done = NULL;
+    n->snapshot->history.done = NULL;
 }
 
 uint64_t node_export_first_index(const struct node *n)
@@ -194,23 +194,23 @@ void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(voi
 
     ASSERT(archived_bytes <= pace->proposed_bytes);
     pace->archived_bytes = archived_bytes;
-    pace->keep_bytes = n->snapshot.segment.keep_bytes;
+    pace->keep_bytes = n->snapshot->segment.keep_bytes;
     pace->hurry = hurry;
     pace->hurry_ctx = ctx;
 }
 
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max)
 {
-    n->snapshot.segment.keep_index = index;
-    n->snapshot.segment.keep_bytes = bytes_max;
+    n->snapshot->segment.keep_index = index;
+    n->snapshot->segment.keep_bytes = bytes_max;
 }
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
 
 void node_export_close(struct database *d)
 {
-    snapshot_source_end(d->snapshot.export);
-    d->snapshot.export = NULL;
+    snapshot_source_end(d->snapshot->export);
+    d->snapshot->export = NULL;
 }
 
 static uint64_t parent_choose(const struct snapshot_store *stored,
@@ -230,7 +230,7 @@ static uint64_t parent_choose(const struct snapshot_store *stored,
 static int source_begin(struct node_export *x, struct database *d)
 {
     const struct node_export_passed *p = &x->source.passed;
-    struct snapshot_store *stored = d->snapshot.stored.store;
+    struct snapshot_store *stored = d->snapshot->stored.store;
 
     node_export_close(d);
     x->read_bytes = 0;
@@ -239,8 +239,8 @@ static int source_begin(struct node_export *x, struct database *d)
         (p->is_required || snapshot_bytes_since(stored, p->start_index) <= x->all_bytes / 2)) {
         x->parent_index = p->parent_index;
         x->is_resumed = true;
-        const int rc = snapshot_source_begin_since(stored, p->parent_index, &d->snapshot.export);
-        if (rc != 0 || snapshot_source_resume(d->snapshot.export, p->start_index, p->page_count))
+        const int rc = snapshot_source_begin_since(stored, p->parent_index, &d->snapshot->export);
+        if (rc != 0 || snapshot_source_resume(d->snapshot->export, p->start_index, p->page_count))
             return rc;
         node_export_close(d);
     }
@@ -248,13 +248,13 @@ static int source_begin(struct node_export *x, struct database *d)
         return ERR_CANCELED;
     x->parent_index = parent_choose(stored, &x->source);
     x->is_resumed = false;
-    return snapshot_source_begin_since(stored, x->parent_index, &d->snapshot.export);
+    return snapshot_source_begin_since(stored, x->parent_index, &d->snapshot->export);
 }
 
 static void chunk_run(struct snapshot_task *t)
 {
     struct node_export *x = LIST_ENTRY(t, struct node_export, task);
-    struct database_snapshots *s = &t->database->snapshot;
+    struct database_snapshots *s = t->database->snapshot;
 
     if (x->source.restart)
         t->rc = source_begin(x, t->database);
@@ -288,9 +288,9 @@ static void chunk_done(struct snapshot_task *t)
 /* Returns 0 if the stored snapshot can be read and includes the index. Otherwise works towards that. */
 static int snapshot_prepare(struct database *d, uint64_t index)
 {
-    const uint64_t wait_ns = d->snapshot.stored.write_wait_ns;
+    const uint64_t wait_ns = d->snapshot->stored.write_wait_ns;
 
-    if (d->snapshot.repair.active)
+    if (d->snapshot->repair.active)
         return ERR_CORRUPT;
     if (wait_ns != 0)
         return env_now_ns(d->env) - wait_ns < WRITE_WAIT_MS * ENV_MS_NS ? ERR_BUSY : ERR_TIMEOUT;
@@ -298,7 +298,7 @@ static int snapshot_prepare(struct database *d, uint64_t index)
         log_route_skip(d);
     if (d->apply.state.complete_index < index)
         return d->apply.obstacle.text[0] ? ERR_NOT_READY : ERR_BUSY;
-    if (d->snapshot.stored.index >= index)
+    if (d->stored.index >= index)
         return 0;
     /* A snapshot that would have been recent enough has ended without being stored. */
     const bool failed = snapshot_take_has_failed(d, index);
@@ -309,7 +309,7 @@ static int snapshot_prepare(struct database *d, uint64_t index)
 void node_export_database(struct node *n, const struct node_export_source *source,
                           node_export_fn *done, void *ctx)
 {
-    struct node_export *x = part_begin(&n->snapshot.image, done, ctx);
+    struct node_export *x = part_begin(&n->snapshot->image, done, ctx);
     struct catalog_record *record = catalog_find_id(&n->catalog, source->database_id);
     const uint64_t now_ns = env_now_ns(n->env);
 
@@ -345,28 +345,28 @@ int node_export_db_state(struct slice state, struct slice *db_state)
 
 void node_export_cancel(struct node *n)
 {
-    n->snapshot.image.done = n->snapshot.segment.done = NULL;
+    n->snapshot->image.done = n->snapshot->segment.done = NULL;
     node_export_pace(n, 0, NULL, NULL);
 }
 
 bool node_export_uses(const struct database *d)
 {
-    const struct node_export *x = &d->node->snapshot.image;
+    const struct node_export *x = &d->node->snapshot->image;
 
     return x->source.database_id == d->id && env_now_ns(d->env) < x->until_ns;
 }
 
 uint64_t node_export_rounds(const struct database *d)
 {
-    return node_export_uses(d) ? d->node->snapshot.image.rounds : 0;
+    return node_export_uses(d) ? d->node->snapshot->image.rounds : 0;
 }
 
 /* A task that has not begun would never end. */
 void node_export_stop(struct database *d)
 {
-    struct node_export *x = &d->node->snapshot.image;
+    struct node_export *x = &d->node->snapshot->image;
 
-    if (!x->task.queued || x->task.database != d || d->snapshot.stored.running == &x->task)
+    if (!x->task.queued || x->task.database != d || d->snapshot->stored.running == &x->task)
         return;
     list_remove(&x->task.link);
     x->task.queued = false;

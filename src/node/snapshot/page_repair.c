@@ -8,7 +8,7 @@
  * After its timeout the job also frees WANTED and ASKED. A job cannot wake the LOOP, so the LOOP
  * looks at least once per heartbeat. After a page has arrived
  * it polls for a while, because damage often covers several pages. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -41,9 +41,9 @@ static struct db_page_id page_of(uint64_t id)
  * no page has arrived for any job. */
 static bool waits_longer(struct database *d, uint64_t began_ns)
 {
-    const uint64_t found_ns = atomic_load(&d->snapshot.pages.found_ns);
+    const uint64_t found_ns = atomic_load(&d->snapshot->pages.found_ns);
 
-    return env_job_sleep(d->env, POLL_MS * ENV_MS_NS, &d->snapshot.stored.stopping) &&
+    return env_job_sleep(d->env, POLL_MS * ENV_MS_NS, &d->snapshot->stored.stopping) &&
            env_now_ns(d->env) < (found_ns > began_ns ? found_ns : began_ns) +
                                     d->node->config.heartbeat_timeout_ms * ENV_MS_NS;
 }
@@ -51,7 +51,7 @@ static bool waits_longer(struct database *d, uint64_t began_ns)
 bool page_repair_fetch(void *database, struct db_page_id page, void *dst)
 {
     struct database *d = database;
-    struct page_repair *r = &d->snapshot.pages;
+    struct page_repair *r = &d->snapshot->pages;
     const uint64_t began_ns = env_now_ns(d->env);
     int state;
 
@@ -78,7 +78,7 @@ bool page_repair_fetch(void *database, struct db_page_id page, void *dst)
  * serves, so there is no limit while another member is damaged too. */
 static bool budget_take(struct database *d)
 {
-    struct page_repair *r = &d->snapshot.pages;
+    struct page_repair *r = &d->snapshot->pages;
     const uint64_t now_ns = env_now_ns(d->env);
 
     if (now_ns >= r->period_end_ns) {
@@ -91,12 +91,12 @@ static bool budget_take(struct database *d)
 
 void page_repair_check(struct database *d)
 {
-    struct page_repair *r = &d->snapshot.pages;
+    struct page_repair *r = &d->snapshot->pages;
     uint8_t body[REQUEST_BYTES];
 
     const struct wire_conf *members = node_conf(d->node);
     const bool has_others = d->node->replication.conn_count > 0 || (members && members->count > 1);
-    atomic_store_explicit(&r->possible, has_others && !d->snapshot.repair.exclusive,
+    atomic_store_explicit(&r->possible, has_others && !d->snapshot->repair.exclusive,
                           memory_order_relaxed);
     if (atomic_load(&r->state) != WANTED || !move(r, WANTED, ASKED))
         return;
@@ -123,13 +123,13 @@ static void polled(struct env_timer *timer)
     struct database *d = timer->ctx;
 
     page_repair_check(d);
-    if (env_now_ns(d->env) < atomic_load(&d->snapshot.pages.found_ns) + POLL_FOR_MS * ENV_MS_NS)
+    if (env_now_ns(d->env) < atomic_load(&d->snapshot->pages.found_ns) + POLL_FOR_MS * ENV_MS_NS)
         env_timer_arm(timer, POLL_MS * ENV_MS_NS);
 }
 
 void page_repair_init(struct database *d)
 {
-    env_timer_init(&d->snapshot.pages.poll, d->env, polled, d);
+    env_timer_init(&d->snapshot->pages.poll, d->env, polled, d);
 }
 
 static bool is_member(const struct node *n, const struct peer_conns_entry *from)
@@ -140,7 +140,7 @@ static bool is_member(const struct node *n, const struct peer_conns_entry *from)
 void page_repair_on_reply(struct database *d, const struct peer_conns_entry *from,
                           const struct wire_frame *f)
 {
-    struct page_repair *r = &d->snapshot.pages;
+    struct page_repair *r = &d->snapshot->pages;
 
     if (f->stream != r->stream || r->unanswered == 0 || !is_member(d->node, from))
         return;
@@ -185,12 +185,12 @@ static void lookup_done(struct env_job *job)
     struct lookup *l = LIST_ENTRY(job, struct lookup, job);
     struct database *d = l->database;
 
-    ASSERT(d->snapshot.pages.lookups > 0);
+    ASSERT(d->snapshot->pages.lookups > 0);
     if (d->phase == NODE_OPEN)
         (void)!peer_send(d->node->peers, l->conn, WIRE_PAGE_RES, l->stream,
                          slice_of(l->page, l->found ? sizeof(l->page) : 0));
     mem_free(l);
-    d->snapshot.pages.lookups--;
+    d->snapshot->pages.lookups--;
     database_gate_leave(d, USER_READER);
     d->events->database_job_ended(d);
 }
@@ -199,7 +199,7 @@ static void lookup_done(struct env_job *job)
 static bool has_pages(const struct database *d)
 {
     return database_access_allows(d, USE_SNAPSHOT) ||
-           (d->access == ACCESS_REPAIRING && d->snapshot.replace.step == REPLACE_IDLE && d->db);
+           (d->access == ACCESS_REPAIRING && d->snapshot->replace.step == REPLACE_IDLE && d->db);
 }
 
 uint64_t page_repair_database(const struct wire_frame *request)
@@ -215,10 +215,10 @@ void page_repair_on_request(struct node *n, struct database *d, const struct pee
     if (!is_member(n, from))
         return;
     const bool possible = d && f->body.len == REQUEST_BYTES &&
-                          d->snapshot.pages.lookups < RAFT_NODES_MAX && has_pages(d);
+                          d->snapshot->pages.lookups < RAFT_NODES_MAX && has_pages(d);
     struct lookup *l = possible ? mem_alloc(sizeof(*l)) : NULL;
     if (d)
-        d->snapshot.pages.other_damaged_ns = env_now_ns(d->env);
+        d->snapshot->pages.other_damaged_ns = env_now_ns(d->env);
     if (!l) {
         (void)!peer_send(n->peers, c, WIRE_PAGE_RES, f->stream, slice_str(""));
         return;
@@ -229,7 +229,12 @@ void page_repair_on_request(struct node *n, struct database *d, const struct pee
                          .conn = c,
                          .stream = f->stream,
                          .wanted = page_of(get_u64(f->body.data))};
-    d->snapshot.pages.lookups++;
+    d->snapshot->pages.lookups++;
     database_gate_enter(d, USER_READER); /* the database stays open */
     env_job_submit(d->env, ENV_LANE_READ, &l->job);
+}
+
+uint32_t page_repair_job_count(const struct database *d)
+{
+    return d->snapshot->pages.lookups;
 }

@@ -14,7 +14,7 @@
  *
  * A transfer of leadership interrupts the writes of all databases. So if there are several, a leader
  * repairs one by itself: it stops that writer, and receives a snapshot that contains all its proposals. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 enum { REPAIR_TRY_MS = 500, FOLLOWER_TRIES = 6 };
 enum { YIELD_PAUSE_MS = 10 * 1000, YIELD_PAUSE_MAX_MS = 3600 * 1000, YIELD_PAUSE_FACTOR = 4 };
@@ -24,7 +24,7 @@ enum { YIELD_PAUSE_MS = 10 * 1000, YIELD_PAUSE_MAX_MS = 3600 * 1000, YIELD_PAUSE
 /* Returns the leader at first, then also each other node in turn; 0: none now. */
 static raft_id source_choose(struct database *d)
 {
-    struct repair *r = &d->snapshot.repair;
+    struct repair *r = &d->snapshot->repair;
     const struct wire_conf *conf = node_conf(d->node);
     raft_id leader = d->node->view.leader;
 
@@ -47,24 +47,24 @@ static raft_id source_choose(struct database *d)
  * only node that can, so they change places. */
 bool repair_refuses_leadership(const struct database *d)
 {
-    const struct repair *r = &d->snapshot.repair;
+    const struct repair *r = &d->snapshot->repair;
 
     return r->exclusive &&
-           (r->tries < r->led_tries + FOLLOWER_TRIES || d->snapshot.receiver.active ||
-            d->snapshot.install.step != INSTALL_IDLE);
+           (r->tries < r->led_tries + FOLLOWER_TRIES || d->snapshot->receiver.active ||
+            d->snapshot->install.step != INSTALL_IDLE);
 }
 
 void repair_on_elected(struct database *d)
 {
-    d->snapshot.repair.offers = 0;
-    if (d->snapshot.repair.exclusive)
-        env_timer_arm(&d->snapshot.repair.timer, REPAIR_TRY_MS * ENV_MS_NS);
+    d->snapshot->repair.offers = 0;
+    if (d->snapshot->repair.exclusive)
+        env_timer_arm(&d->snapshot->repair.timer, REPAIR_TRY_MS * ENV_MS_NS);
 }
 
 /* Raft chooses first. That voter may be damaged too, so then each one is asked in turn. */
 static void leadership_offer(struct database *d)
 {
-    struct repair *r = &d->snapshot.repair;
+    struct repair *r = &d->snapshot->repair;
 
     r->led_tries = r->tries;
     for (uint32_t i = 0; i < d->node->view.peer_count && !d->node->view.transferring; i++) {
@@ -80,16 +80,16 @@ static void leadership_offer(struct database *d)
 
 void repair_yield_leadership(struct database *d)
 {
-    struct repair *r = &d->snapshot.repair;
+    struct repair *r = &d->snapshot->repair;
     struct node *n = d->node;
     const uint64_t now_ns = env_now_ns(d->env);
 
     const bool pauses =
         now_ns < r->yield_ns + r->yield_pause_ms * ENV_MS_NS ||
-        (n->snapshot.yield_ns && now_ns < n->snapshot.yield_ns + YIELD_PAUSE_MS * ENV_MS_NS);
+        (n->snapshot->yield_ns && now_ns < n->snapshot->yield_ns + YIELD_PAUSE_MS * ENV_MS_NS);
     if (n->view.role != RAFT_LEADER || n->view.transferring || (pauses && node_is_shared(n)))
         return;
-    n->snapshot.yield_ns = r->yield_ns = now_ns;
+    n->snapshot->yield_ns = r->yield_ns = now_ns;
     if (node_is_shared(n) && r->yield_pause_ms < YIELD_PAUSE_MAX_MS)
         r->yield_pause_ms = YIELD_PAUSE_FACTOR * (r->yield_pause_ms + YIELD_PAUSE_MS);
     if (raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
@@ -101,7 +101,7 @@ void repair_yield_leadership(struct database *d)
  * unfinished, which only a new term can end. */
 static bool writer_silence(struct database *d)
 {
-    struct repair *r = &d->snapshot.repair;
+    struct repair *r = &d->snapshot->repair;
     const bool in_series = d->write.writer.needs_entry;
 
     r->quiet_term = d->node->view.hard.term;
@@ -118,7 +118,7 @@ static bool writer_silence(struct database *d)
 static uint64_t index_needed(const struct database *d)
 {
     const uint64_t proposed =
-        d->node->view.role == RAFT_LEADER ? d->snapshot.repair.quiet_index : 0;
+        d->node->view.role == RAFT_LEADER ? d->snapshot->repair.quiet_index : 0;
     const uint64_t index =
         d->applied_index > d->opening.least_index ? d->applied_index : d->opening.least_index;
 
@@ -128,10 +128,10 @@ static uint64_t index_needed(const struct database *d)
 /* One attempt of a leader with several databases to repair d without giving up its leadership. */
 static void leader_try(struct database *d)
 {
-    struct repair *r = &d->snapshot.repair;
+    struct repair *r = &d->snapshot->repair;
     const bool in_series = r->quiet_term != d->node->view.hard.term && writer_silence(d);
 
-    if (d->snapshot.receiver.active || d->snapshot.install.step != INSTALL_IDLE)
+    if (d->snapshot->receiver.active || d->snapshot->install.step != INSTALL_IDLE)
         return;
     const raft_id from = source_choose(d);
     /* Only a new term ends the series; or the repair as leader has failed too often. */
@@ -145,11 +145,11 @@ static void leader_try(struct database *d)
 
 bool repair_may_pause(const struct database *d)
 {
-    const struct repair *r = &d->snapshot.repair;
+    const struct repair *r = &d->snapshot->repair;
     const struct node *n = d->node;
 
     return r->exclusive && (r->tries > REPAIR_LEADER_TRIES + 1 || !repair_possible(n)) &&
-           d->snapshot.install.step == INSTALL_IDLE &&
+           d->snapshot->install.step == INSTALL_IDLE &&
            (n->view.role != RAFT_LEADER ||
             repair_is_quiet_after(r, n->view.hard.term, n->routed_index));
 }
@@ -158,34 +158,34 @@ bool repair_may_pause(const struct database *d)
 static void attempt_due(struct env_timer *timer)
 {
     struct database *d = timer->ctx;
-    uint32_t slower = d->snapshot.repair.tries < 6 ? d->snapshot.repair.tries : 6;
+    uint32_t slower = d->snapshot->repair.tries < 6 ? d->snapshot->repair.tries : 6;
 
-    ASSERT(d->snapshot.repair.active);
+    ASSERT(d->snapshot->repair.active);
     ASSERT(d->phase == NODE_OPEN);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
     /* Committed writes have no timeout, and this leader does not step down to end them. */
-    if (node_is_shared(d->node) && d->snapshot.repair.exclusive)
+    if (node_is_shared(d->node) && d->snapshot->repair.exclusive)
         request_write_fail_through(d, d->node->route.target, ERR_LEADERSHIP_LOST,
                                    "the database of this node is damaged");
-    if (!d->snapshot.repair.exclusive) {
-        d->snapshot.repair.tries++;
+    if (!d->snapshot->repair.exclusive) {
+        d->snapshot->repair.tries++;
         snapshot_take_rewrite_all(d);
     } else if (d->node->view.role == RAFT_LEADER && node_is_shared(d->node)) {
         leader_try(d);
     } else if (d->node->view.role == RAFT_LEADER) {
         env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
         leadership_offer(d);
-    } else if (!d->snapshot.receiver.active && d->snapshot.install.step == INSTALL_IDLE) {
+    } else if (!d->snapshot->receiver.active && d->snapshot->install.step == INSTALL_IDLE) {
         raft_id from = source_choose(d);
         if (from == 0)
             return;
-        d->snapshot.repair.tries++;
+        d->snapshot->repair.tries++;
         const bool goes_back =
-            repair_is_last_resort(&d->snapshot.repair) && d->snapshot.repair.sender_damaged;
-        if (goes_back && d->snapshot.stored.index == 0)
+            repair_is_last_resort(&d->snapshot->repair) && d->snapshot->repair.sender_damaged;
+        if (goes_back && d->stored.index == 0)
             snapshot_install_empty(d);
         else
-            snapshot_receive_start(d, from, goes_back ? d->snapshot.stored.index : index_needed(d));
+            snapshot_receive_start(d, from, goes_back ? d->stored.index : index_needed(d));
     }
 }
 
@@ -193,7 +193,7 @@ static void attempt_due(struct env_timer *timer)
 
 static void repair_begin(struct database *d, bool exclusive, const char *text)
 {
-    struct repair *r = &d->snapshot.repair;
+    struct repair *r = &d->snapshot->repair;
 
     ASSERT(d->phase == NODE_OPEN);
     ASSERT(exclusive || !d->on_disk);
@@ -234,12 +234,12 @@ bool repair_possible(const struct node *n)
 
 void repair_on_damage(struct database *d, const char *text)
 {
-    if (d->snapshot.repair.active || d->phase != NODE_OPEN)
+    if (d->snapshot->repair.active || d->phase != NODE_OPEN)
         return;
     if (d->on_disk && !repair_possible(d->node)) {
-        if (!d->snapshot.repair.text.text[0]) /* log it once */
+        if (!d->snapshot->repair.text.text[0]) /* log it once */
             env_error(d->env, "repair", "%s; there is no other node to fetch it from", text);
-        (void)err_set(&d->snapshot.repair.text, ERR_CORRUPT, "%s", text);
+        (void)err_set(&d->snapshot->repair.text, ERR_CORRUPT, "%s", text);
         return;
     }
     repair_begin(d, d->on_disk, text);
@@ -261,12 +261,11 @@ bool repair_on_damaged_database(struct database *d, const char *text)
 
 void repair_finish(struct database *d)
 {
-    struct repair *r = &d->snapshot.repair;
+    struct repair *r = &d->snapshot->repair;
 
     ASSERT(r->active);
     env_log(d->env, "repair", "repaired: the %s is valid again, at index %llu",
-            r->exclusive ? "database" : "stored snapshot",
-            (unsigned long long)d->snapshot.stored.index);
+            r->exclusive ? "database" : "stored snapshot", (unsigned long long)d->stored.index);
     d->node->counters.repairs++;
     probe_repair(PROBE_REPAIR_ENDED, d->id);
     env_timer_disarm(&r->timer);
@@ -278,12 +277,27 @@ void repair_finish(struct database *d)
 
 void repair_init(struct database *d)
 {
-    env_timer_init(&d->snapshot.repair.timer, d->env, attempt_due, d);
+    env_timer_init(&d->snapshot->repair.timer, d->env, attempt_due, d);
     page_repair_init(d);
 }
 
 void repair_stop(struct database *d)
 {
-    env_timer_disarm(&d->snapshot.repair.timer);
-    env_timer_disarm(&d->snapshot.pages.poll);
+    env_timer_disarm(&d->snapshot->repair.timer);
+    env_timer_disarm(&d->snapshot->pages.poll);
+}
+
+const char *repair_damage(const struct database *d)
+{
+    return d->snapshot->repair.text.text;
+}
+
+bool repair_is_active(const struct database *d)
+{
+    return d->snapshot->repair.active;
+}
+
+bool repair_is_exclusive(const struct database *d)
+{
+    return d->snapshot->repair.exclusive;
 }

@@ -8,7 +8,7 @@
  * than a pass takes still reads all pages.
  *
  * The other databases may be closed, so a round opens them one at a time, each for one pass. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 enum { STEP_PAGES = 64, STEP_PAGES_MAX = 1024, STEP_MIN_MS = 10, PAUSE_MAX_S = 3600 };
 enum { VISIT_MIN_MS = 500, FEW_PLACES = 8 };
@@ -16,7 +16,7 @@ enum { VISIT_MIN_MS = 500, FEW_PLACES = 8 };
 static void scrub_run(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
-    struct snapshot_store *store = t->database->snapshot.stored.store;
+    struct snapshot_store *store = t->database->snapshot->stored.store;
     const struct snapshot_metadata *m = snapshot_store_now(store);
     const uint64_t main_pages = m->set[SNAPSHOT_MAIN].page_count,
                    all = main_pages + m->set[SNAPSHOT_KEYS].page_count;
@@ -91,7 +91,7 @@ static void scrub_due(struct env_timer *timer)
         if (s->pages == 0)
             first_pass_begin(s, d->node->config.snapshot.scrub_ms);
     }
-    if (d->snapshot.repair.active || !database_access_allows(d, USE_SCRUB))
+    if (d->snapshot->repair.active || !database_access_allows(d, USE_SCRUB))
         env_timer_arm(timer, ENV_S_NS);
     else
         snapshot_tasks_submit(d, &s->task, ENV_LANE_READ, scrub_run, scrubbed);
@@ -99,7 +99,7 @@ static void scrub_due(struct env_timer *timer)
 
 void scrub_start(struct database *d)
 {
-    struct scrub *s = &d->snapshot.scrub;
+    struct scrub *s = &d->snapshot->scrub;
 
     ASSERT(!s->task.database);
     s->task.database = d;
@@ -112,8 +112,8 @@ void scrub_start(struct database *d)
 void scrub_stop(struct database *d)
 {
     /* The timer is not initialized if the database stops before scrub_start. */
-    if (d->snapshot.scrub.task.database)
-        env_timer_disarm(&d->snapshot.scrub.timer);
+    if (d->snapshot->scrub.task.database)
+        env_timer_disarm(&d->snapshot->scrub.timer);
 }
 
 /* ---- closed databases ------------------------------------------------------------------------ */
@@ -123,14 +123,14 @@ bool scrub_keeps_open(const struct database *d)
     const struct node *n = d->node;
 
     /* With few places, a visit gives way to the databases that wait for one. */
-    return n->snapshot.scrub.step != VISIT_NONE && n->snapshot.scrub.id == d->id &&
+    return n->snapshot->scrub.step != VISIT_NONE && n->snapshot->scrub.id == d->id &&
            (n->config.limits.open_databases > FEW_PLACES || list_empty(&n->route.wanted));
 }
 
 /* Half of the interval is shared equally, the other half by size. */
 static void visit_begin(struct node *n)
 {
-    struct scrub_round *r = &n->snapshot.scrub;
+    struct scrub_round *r = &n->snapshot->scrub;
     const struct catalog *c = &n->catalog;
     const uint64_t share_ms =
         min_u64(n->config.snapshot.scrub_ms / 2 / c->count, PAUSE_MAX_S * UINT64_C(1000));
@@ -158,10 +158,10 @@ static void visit_begin(struct node *n)
 /* The visited database is open: gives its pass a time by its size, unless it has completed one. */
 static void visit_read(struct database *d)
 {
-    struct scrub_round *r = &d->node->snapshot.scrub;
-    struct scrub *s = &d->snapshot.scrub;
+    struct scrub_round *r = &d->node->snapshot->scrub;
+    struct scrub *s = &d->snapshot->scrub;
     const double bytes = (double)d->slot->record->database.local.bytes;
-    const double share = bytes / (2 * (double)d->node->snapshot.catalog.total_bytes + bytes + 1);
+    const double share = bytes / (2 * (double)d->node->snapshot->catalog.total_bytes + bytes + 1);
 
     r->step = VISIT_READING;
     if (r->used_ns)
@@ -176,7 +176,7 @@ static void visit_read(struct database *d)
 
 void scrub_round_check(struct node *n)
 {
-    struct scrub_round *r = &n->snapshot.scrub;
+    struct scrub_round *r = &n->snapshot->scrub;
 
     if (r->step == VISIT_NONE) {
         if (n->config.snapshot.scrub_ms && node_is_shared(n))
@@ -191,8 +191,8 @@ void scrub_round_check(struct node *n)
         r->step = VISIT_NONE;
     } else if (d && r->step == VISIT_OPENING) {
         visit_read(d);
-    } else if (d && (d->snapshot.scrub.end_ns == 0 || d->snapshot.scrub.passes > 0 ||
-                     d->snapshot.repair.active)) {
+    } else if (d && (d->snapshot->scrub.end_ns == 0 || d->snapshot->scrub.passes > 0 ||
+                     d->snapshot->repair.active)) {
         r->step = VISIT_NONE;
         if (d->used_ns != r->used_ns)
             return;

@@ -4,23 +4,23 @@
  *   ─► APPLY: patch or switch the stored snapshot, open the database from it ─► continue
  *
  * The log does not change. If the database is now ahead of it, it skips the entries that it contains. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 enum { READS_TIMEOUT_MS = 2000 };
 
 static void step_set(struct database *d, enum install_step step)
 {
-    ASSERT((step == INSTALL_WAIT) == (d->snapshot.install.step == INSTALL_IDLE));
-    d->snapshot.install.step = step;
+    ASSERT((step == INSTALL_WAIT) == (d->snapshot->install.step == INSTALL_IDLE));
+    d->snapshot->install.step = step;
     access_state_update(d);
 }
 
 static void install_over(struct database *d)
 {
-    ASSERT(d->snapshot.install.step != INSTALL_IDLE);
-    ASSERT(!d->snapshot.install.receive);
-    ASSERT(!d->snapshot.install.task.queued);
-    env_timer_disarm(&d->snapshot.install.timeout);
+    ASSERT(d->snapshot->install.step != INSTALL_IDLE);
+    ASSERT(!d->snapshot->install.receive);
+    ASSERT(!d->snapshot->install.task.queued);
+    env_timer_disarm(&d->snapshot->install.timeout);
     step_set(d, INSTALL_IDLE);
     log_apply_start_next(d);
     d->events->databases_changed(d->node);
@@ -32,13 +32,13 @@ static void install_over(struct database *d)
 
 static void installed(struct database *d)
 {
-    struct snapshot_install *install = &d->snapshot.install;
+    struct snapshot_install *install = &d->snapshot->install;
 
     ASSERT(install->step == INSTALL_SWITCH);
     ASSERT(!database_gate_has(d, USER_APPLY));
     ASSERT(!install->receive);
     uint64_t before = d->applied_index;
-    if (d->snapshot.repair.exclusive && before > d->apply.former_index)
+    if (d->snapshot->repair.exclusive && before > d->apply.former_index)
         d->apply.former_index = before;
     d->applied_index = install->index;
     if (install->index < before)
@@ -48,8 +48,8 @@ static void installed(struct database *d)
     log_route_skip(d);
     d->apply.state = install->state;
     d->db_settings = install->settings;
-    d->snapshot.stored.index = install->index;
-    d->snapshot.stored.term = install->term;
+    d->stored.index = install->index;
+    d->stored.term = install->term;
     snapshot_take_end_postponement(d);
     catalog_save_note(d);
     d->node->counters.installs++;
@@ -73,20 +73,20 @@ static void installed(struct database *d)
 /* Keeps the received files, so that the next transfer need not send their pages again. */
 static void drop_run(struct snapshot_task *t)
 {
-    snapshot_sink_suspend(t->database->snapshot.install.receive);
-    t->database->snapshot.install.receive = NULL;
+    snapshot_sink_suspend(t->database->snapshot->install.receive);
+    t->database->snapshot->install.receive = NULL;
 }
 
 /* Also removes the received files, because the disk is full. */
 static void discard_run(struct snapshot_task *t)
 {
     drop_run(t);
-    snapshot_incoming_remove(t->database->snapshot.stored.store);
+    snapshot_incoming_remove(t->database->snapshot->stored.store);
 }
 
 static void dropped(struct snapshot_task *t)
 {
-    ASSERT(t->database->snapshot.install.step == INSTALL_SWITCH);
+    ASSERT(t->database->snapshot->install.step == INSTALL_SWITCH);
     install_over(t->database);
 }
 
@@ -94,11 +94,11 @@ static void switched(struct snapshot_task *t)
 {
     struct database *d = t->database;
 
-    ASSERT(d->snapshot.install.step == INSTALL_SWITCH);
-    if (d->snapshot.install.receive) { /* nothing has changed */
+    ASSERT(d->snapshot->install.step == INSTALL_SWITCH);
+    if (d->snapshot->install.receive) { /* nothing has changed */
         env_warn(d->env, "snapshot", "%sthe received pages cannot be written in place: %s",
                  d->label, t->why.text);
-        d->snapshot.receiver.needs_new_files = t->rc == ERR_BUSY;
+        d->snapshot->receiver.needs_new_files = t->rc == ERR_BUSY;
         if (d->phase == NODE_OPEN)
             snapshot_tasks_submit(d, t, ENV_LANE_READ, t->rc == ERR_NOSPC ? discard_run : drop_run,
                                   dropped);
@@ -122,7 +122,7 @@ static int patch_seal(struct database *d, struct err_text *why)
     if (rc)
         return err_set(why, rc, "%s: %s", d->db_path,
                        rc == ERR_BUSY ? "it is open in another process" : err_text_of(rc));
-    rc = snapshot_sink_seal(d->snapshot.install.receive, why);
+    rc = snapshot_sink_seal(d->snapshot->install.receive, why);
     /* After a failure the old database stays in use, so other processes may open it again. */
     if (rc && d->db && db_main_exclude_others(d->db, false) != 0)
         return ERR_IO;
@@ -136,12 +136,12 @@ static bool repeats(struct database *d, int rc)
     if (rc != ERR_BUSY)
         return snapshot_tasks_await_space(d, rc);
     env_error(d->env, "store", "%s is open in another process, which must end first", d->db_path);
-    return env_job_sleep(d->env, ENV_S_NS, &d->snapshot.stored.stopping);
+    return env_job_sleep(d->env, ENV_S_NS, &d->snapshot->stored.stopping);
 }
 
 static int files_switch(struct database *d, struct err_text *why)
 {
-    struct snapshot_install *install = &d->snapshot.install;
+    struct snapshot_install *install = &d->snapshot->install;
     int rc = install->in_place ? patch_seal(d, why) : snapshot_sink_install(install->receive);
 
     if (rc && install->in_place)
@@ -150,7 +150,7 @@ static int files_switch(struct database *d, struct err_text *why)
     if (rc == 0) {
         snapshot_tasks_close_database(d);
         do
-            rc = install->in_place ? snapshot_patch_apply(d->snapshot.stored.store) : 0;
+            rc = install->in_place ? snapshot_patch_apply(d->snapshot->stored.store) : 0;
         while (repeats(d, rc));
     }
     return rc ? err_set(why, rc, "the stored snapshot cannot be installed: %s", err_text_of(rc))
@@ -160,9 +160,9 @@ static int files_switch(struct database *d, struct err_text *why)
 static void switch_run(struct snapshot_task *t)
 {
     struct database *d = t->database;
-    const bool is_empty = !d->snapshot.install.receive;
+    const bool is_empty = !d->snapshot->install.receive;
 
-    ASSERT(!is_empty || snapshot_store_now(d->snapshot.stored.store)->index == 0);
+    ASSERT(!is_empty || snapshot_store_now(d->snapshot->stored.store)->index == 0);
     ASSERT(!database_gate_has(d, USER_READER | USER_BACKUP));
     PROBE(INSTALL_BEGUN, true);
     if (is_empty)
@@ -173,19 +173,19 @@ static void switch_run(struct snapshot_task *t)
         return;
     do {
         t->rc =
-            d->live && !is_empty ? snapshot_place_finalize(d->snapshot.stored.store, &t->why) : 0;
+            d->live && !is_empty ? snapshot_place_finalize(d->snapshot->stored.store, &t->why) : 0;
         if (t->rc == 0)
             t->rc = snapshot_tasks_open_database(d, &t->why);
     } while (repeats(d, t->rc));
     if (t->rc == 0) {
-        db_state(d->db, &d->snapshot.install.state);
-        db_settings(d->db, &d->snapshot.install.settings);
+        db_state(d->db, &d->snapshot->install.state);
+        db_settings(d->db, &d->snapshot->install.settings);
     }
 }
 
 static void readers_closed(struct snapshot_task *t)
 {
-    ASSERT(t->database->snapshot.install.step == INSTALL_SWITCH);
+    ASSERT(t->database->snapshot->install.step == INSTALL_SWITCH);
     snapshot_tasks_submit(t->database, t, ENV_LANE_APPLY, switch_run, switched);
 }
 
@@ -199,8 +199,7 @@ static void readers_close(struct snapshot_task *t)
 /* Returns the index of the oldest snapshot that may replace a damaged database (repair.c). */
 static uint64_t repair_index_min(const struct database *d)
 {
-    const uint64_t index =
-        d->snapshot.repair.sender_damaged ? d->snapshot.stored.index : d->applied_index;
+    const uint64_t index = d->snapshot->repair.sender_damaged ? d->stored.index : d->applied_index;
 
     return index > d->opening.least_index ? index : d->opening.least_index;
 }
@@ -209,24 +208,24 @@ static uint64_t repair_index_min(const struct database *d)
  * one is dropped, so that reads continue. */
 void snapshot_install_progress(struct database *d)
 {
-    struct snapshot_install *install = &d->snapshot.install;
+    struct snapshot_install *install = &d->snapshot->install;
     bool stalled = snapshot_take_stalled(d);
-    bool late = d->snapshot.repair.exclusive ? install->index < repair_index_min(d)
-                                             : install->index <= d->applied_index;
+    bool late = d->snapshot->repair.exclusive ? install->index < repair_index_min(d)
+                                              : install->index <= d->applied_index;
     /* The sender follows a leader that this node has not had contact with. It will send again
      * afterwards. */
     bool early = install->term > d->node->view.hard.term;
     /* The damage may be in a page that was intact when it was compared. */
     bool unverified =
-        install->in_place && d->snapshot.receiver.repairs_begun != d->node->counters.repairs_begun;
+        install->in_place && d->snapshot->receiver.repairs_begun != d->node->counters.repairs_begun;
     bool leads =
         d->node->view.role == RAFT_LEADER &&
-        !repair_is_quiet_after(&d->snapshot.repair, d->node->view.hard.term, install->index);
+        !repair_is_quiet_after(&d->snapshot->repair, d->node->view.hard.term, install->index);
     /* A stalled snapshot is not awaited: the received one is dropped instead. */
     const unsigned awaited = stalled ? USERS_OF_CONTENT & ~USER_SNAPSHOT : USERS_OF_CONTENT;
 
     if (install->step != INSTALL_WAIT || d->phase != NODE_OPEN ||
-        d->snapshot.replace.step != REPLACE_IDLE || database_gate_has(d, awaited))
+        d->snapshot->replace.step != REPLACE_IDLE || database_gate_has(d, awaited))
         return;
     ASSERT(install->receive || install->index == 0);
     step_set(d, INSTALL_SWITCH);
@@ -262,14 +261,14 @@ static bool has_checksums_of_log(const struct snapshot_sink *receive, struct sli
 
 void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
 {
-    struct snapshot_install *install = &d->snapshot.install;
+    struct snapshot_install *install = &d->snapshot->install;
     const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
     struct snapshot_state state;
 
     ASSERT(install->step == INSTALL_IDLE);
     ASSERT(!install->task.queued);
     ASSERT(!install->receive);
-    ASSERT(!d->snapshot.receiver.active);
+    ASSERT(!d->snapshot->receiver.active);
     step_set(d, INSTALL_WAIT);
     install->receive = receive;
     install->in_place = snapshot_sink_is_patch(receive);
@@ -294,9 +293,9 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
 
 void snapshot_install_empty(struct database *d)
 {
-    struct snapshot_install *install = &d->snapshot.install;
+    struct snapshot_install *install = &d->snapshot->install;
 
-    ASSERT(d->snapshot.repair.exclusive); /* so the reads are canceled */
+    ASSERT(d->snapshot->repair.exclusive); /* so the reads are canceled */
     ASSERT(!install->receive);
     step_set(d, INSTALL_WAIT);
     install->in_place = false;
@@ -311,10 +310,10 @@ static void timed_out(struct env_timer *timer)
 
 void snapshot_install_init(struct database *d)
 {
-    env_timer_init(&d->snapshot.install.timeout, d->env, timed_out, d);
+    env_timer_init(&d->snapshot->install.timeout, d->env, timed_out, d);
 }
 
 void snapshot_install_stop(struct database *d)
 {
-    env_timer_disarm(&d->snapshot.install.timeout);
+    env_timer_disarm(&d->snapshot->install.timeout);
 }

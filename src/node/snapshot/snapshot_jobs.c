@@ -8,7 +8,7 @@ static int chunk_flush(struct snapshot_take *take, uint64_t started_ns)
     struct database *d = take->task.database;
 
     ASSERT(take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY);
-    int rc = snapshot_update_flush(d->snapshot.stored.store);
+    int rc = snapshot_update_flush(d->snapshot->stored.store);
     io_throttle_measured(&take->throttle, env_now_ns(d->env) - started_ns);
     return rc;
 }
@@ -16,7 +16,7 @@ static int chunk_flush(struct snapshot_take *take, uint64_t started_ns)
 static int write_page(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
     struct snapshot_take *take = ctx;
-    int rc = snapshot_update_page(take->task.database->snapshot.stored.store,
+    int rc = snapshot_update_page(take->task.database->snapshot->stored.store,
                                   (enum snapshot_set)set, number, bytes);
 
     /* A load is limited by the disk anyway, so it is written in larger steps. */
@@ -31,7 +31,7 @@ static int growth_check(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
-    const struct snapshot_metadata *now = snapshot_store_now(d->snapshot.stored.store);
+    const struct snapshot_metadata *now = snapshot_store_now(d->snapshot->stored.store);
     uint64_t bytes = 0, free_bytes = 0;
 
     for (unsigned i = 0; i < DB_SET_LOAD; i++) /* the file of a load has grown already */
@@ -59,7 +59,7 @@ static int write_chunk(struct snapshot_take *take, const uint32_t known[DB_SET_C
     if (rc == 0)
         rc = growth_check(take);
     if (rc == 0)
-        rc = snapshot_update_seal(d->snapshot.stored.store);
+        rc = snapshot_update_seal(d->snapshot->stored.store);
     io_throttle_measured(&take->throttle, env_now_ns(d->env) - started_ns);
     return rc;
 }
@@ -67,12 +67,12 @@ static int write_chunk(struct snapshot_take *take, const uint32_t known[DB_SET_C
 static int write_journal(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
-    struct snapshot_store *store = d->snapshot.stored.store;
+    struct snapshot_store *store = d->snapshot->stored.store;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     const struct snapshot_metadata *now = snapshot_store_now(store);
     uint32_t known[DB_SET_COUNT] = {0};
     struct snapshot_metadata next = {
-        .index = m->index, .term = m->term, .state = buf_slice(&d->snapshot.stored.state)};
+        .index = m->index, .term = m->term, .state = buf_slice(&d->snapshot->stored.state)};
 
     ASSERT(take->journal < JOURNAL_SEALED);
     ASSERT(m->index == take->index);
@@ -106,7 +106,7 @@ static int copy_chunk(struct snapshot_take *take)
 
     ASSERT(take->journal == JOURNAL_SEALED);
     ASSERT((take->pinned != NULL) == d->live);
-    int rc = snapshot_update_write(d->snapshot.stored.store, bytes, &complete);
+    int rc = snapshot_update_write(d->snapshot->stored.store, bytes, &complete);
     take->chunk_bytes = complete || rc ? 0 : bytes;
     if (complete)
         take->journal = JOURNAL_COPIED;
@@ -130,11 +130,11 @@ static int finish(struct database *d)
 {
     bool complete = false;
 
-    ASSERT(d->snapshot.taking->take.journal == JOURNAL_COPIED);
-    int rc = snapshot_update_apply(d->snapshot.stored.store, UINT64_MAX, &complete);
+    ASSERT(d->snapshot->taking->take.journal == JOURNAL_COPIED);
+    int rc = snapshot_update_apply(d->snapshot->stored.store, UINT64_MAX, &complete);
     ASSERT(rc || complete);
     ASSERT(rc ||
-           snapshot_store_now(d->snapshot.stored.store)->index == d->snapshot.taking->take.index);
+           snapshot_store_now(d->snapshot->stored.store)->index == d->snapshot->taking->take.index);
     return rc;
 }
 

@@ -12,7 +12,7 @@ enum { EXPORT_POLL_MS = 20 };
 
 static bool has_just_failed(const struct database *d)
 {
-    const uint64_t failed_ns = d->snapshot.taking->take.failed_ns;
+    const uint64_t failed_ns = d->snapshot->taking->take.failed_ns;
 
     return failed_ns && env_now_ns(d->env) - failed_ns < FAILURE_PAUSE_MS * ENV_MS_NS;
 }
@@ -21,9 +21,8 @@ static bool has_just_failed(const struct database *d)
  * every check. The entries belong to all open databases, so the threshold grows with their number. */
 static bool due_by_entries(const struct database *d, uint64_t index)
 {
-    const struct snapshot_taking *s = d->snapshot.taking;
-    const uint64_t since =
-        max_u64(max_u64(s->take.index, d->snapshot.stored.index), s->policy.opened_index);
+    const struct snapshot_taking *s = d->snapshot->taking;
+    const uint64_t since = max_u64(max_u64(s->take.index, d->stored.index), s->policy.opened_index);
     const uint64_t open_count = 1 + (uint64_t)d->node->databases.count;
 
     return d->slot->unsaved_index != 0 && index > since &&
@@ -33,8 +32,8 @@ static bool due_by_entries(const struct database *d, uint64_t index)
 /* After a failed snapshot only newer bytes count, as in due_by_entries. */
 static bool due_by_bytes(const struct database *d)
 {
-    bool given_up = d->snapshot.taking->take.index > d->snapshot.stored.index;
-    uint64_t before = given_up ? d->snapshot.taking->policy.started_bytes : 0;
+    bool given_up = d->snapshot->taking->take.index > d->stored.index;
+    uint64_t before = given_up ? d->snapshot->taking->policy.started_bytes : 0;
     uint64_t waiting = d->apply.state.bytes_since_snapshot;
 
     return d->node->config.snapshot.wal_bytes && waiting > before &&
@@ -45,8 +44,8 @@ static bool due_by_bytes(const struct database *d)
  * them. */
 static bool due_by_load(const struct database *d)
 {
-    bool given_up = d->snapshot.taking->take.index > d->snapshot.stored.index;
-    uint64_t before = given_up ? d->snapshot.taking->policy.started_load_bytes : 0;
+    bool given_up = d->snapshot->taking->take.index > d->stored.index;
+    uint64_t before = given_up ? d->snapshot->taking->policy.started_load_bytes : 0;
     uint64_t waiting = d->apply.state.load_bytes_since_snapshot;
 
     return (d->apply.state.load_dropped && !given_up) ||
@@ -56,7 +55,7 @@ static bool due_by_load(const struct database *d)
 
 static bool may_begin(const struct database *d)
 {
-    return snapshot_take_possible(d) && d->apply.state.complete_index > d->snapshot.stored.index;
+    return snapshot_take_possible(d) && d->apply.state.complete_index > d->stored.index;
 }
 
 /* A backup that snapshots keep from ending gets a time without them: at first only while that costs
@@ -72,7 +71,7 @@ static bool waits_for_export(struct database *d)
         d->apply.state.bytes_since_snapshot >= d->node->config.limits.snapshot_postponed_bytes;
     if (rounds == 1 && is_urgent)
         return false;
-    env_timer_arm(&d->snapshot.taking->policy.timer, EXPORT_POLL_MS * ENV_MS_NS);
+    env_timer_arm(&d->snapshot->taking->policy.timer, EXPORT_POLL_MS * ENV_MS_NS);
     return true;
 }
 
@@ -81,14 +80,14 @@ static bool waits_for_export(struct database *d)
  * snapshots, if the disk has room for the longer log. */
 static bool waits_for_receiver(struct database *d)
 {
-    struct snapshot_policy *p = &d->snapshot.taking->policy;
+    struct snapshot_policy *p = &d->snapshot->taking->policy;
 
     if (p->late_receiver == 0)
         return false;
     ASSERT(p->late_receiver != d->node->id);
     raft_view_get(d->node->replication.raft, &d->node->view);
     if (!snapshot_send_is_active(d, p->late_receiver) &&
-        !member_is_catching_up(d->node, p->late_receiver, d->snapshot.stored.index)) {
+        !member_is_catching_up(d->node, p->late_receiver, d->stored.index)) {
         p->late_receiver = 0;
         return false;
     }
@@ -105,7 +104,7 @@ static bool waits_for_receiver(struct database *d)
 /* Returns true if a postponed snapshot must begin now. The limits are shared by the open databases. */
 static bool postponement_is_over(const struct database *d)
 {
-    const struct snapshot_postponement *p = &d->snapshot.taking->policy.postponed;
+    const struct snapshot_postponement *p = &d->snapshot->taking->policy.postponed;
     const struct db_state *db = &d->apply.state;
     const uint64_t open_count = 1 + (uint64_t)d->node->databases.count;
 
@@ -124,7 +123,7 @@ static void check_schedule(struct database *d)
 {
     const uint64_t interval_ms = d->node->config.snapshot.interval_ms;
 
-    env_timer_arm(&d->snapshot.taking->policy.timer,
+    env_timer_arm(&d->snapshot->taking->policy.timer,
                   (interval_ms + env_random_u64(d->env) % interval_ms) * ENV_MS_NS);
 }
 
@@ -132,7 +131,7 @@ static void check_schedule(struct database *d)
  * and neither the WAL nor the work of a restart has reached its limit. */
 static bool waits_for_writes(struct database *d)
 {
-    struct snapshot_postponement *p = &d->snapshot.taking->policy.postponed;
+    struct snapshot_postponement *p = &d->snapshot->taking->policy.postponed;
     const struct node_config *c = &d->node->config;
     const struct db_state *db = &d->apply.state;
 
@@ -160,10 +159,10 @@ static void check_now(struct database *d)
                 !waits_for_writes(d) && !waits_for_receiver(d));
     if (!due || waits_for_export(d))
         return;
-    d->snapshot.taking->policy.log_bytes_max = 0;
+    d->snapshot->taking->policy.log_bytes_max = 0;
     d->node->counters.snapshots_wal += due_by_bytes(d);
-    d->snapshot.taking->policy.started_bytes = d->apply.state.bytes_since_snapshot;
-    d->snapshot.taking->policy.started_load_bytes = d->apply.state.load_bytes_since_snapshot;
+    d->snapshot->taking->policy.started_bytes = d->apply.state.bytes_since_snapshot;
+    d->snapshot->taking->policy.started_load_bytes = d->apply.state.load_bytes_since_snapshot;
     snapshot_take_begin(d);
 }
 
@@ -179,16 +178,15 @@ void snapshot_policy_check(struct database *d)
         return;
     /* By the next interval the WAL may reach its limit, which delays writes. A failed snapshot and
      * a late receiver are reasons to wait nevertheless. */
-    const bool is_near_limit = d->snapshot.taking->policy.postponed.end_ns
+    const bool is_near_limit = d->snapshot->taking->policy.postponed.end_ns
                                    ? postponement_is_over(d)
                                    : d->live && wal_pace_is_half_used(d);
-    const bool cannot_wait = is_near_limit &&
-                             d->snapshot.taking->take.index <= d->snapshot.stored.index &&
-                             !d->snapshot.taking->policy.late_receiver && due_by_bytes(d);
+    const bool cannot_wait = is_near_limit && d->snapshot->taking->take.index <= d->stored.index &&
+                             !d->snapshot->taking->policy.late_receiver && due_by_bytes(d);
     if (d->node->config.snapshot.interval_ms == 0 || cannot_wait || wal_pace_is_exceeded(d) ||
         due_by_load(d))
         check_now(d);
-    else if (!env_timer_armed(&d->snapshot.taking->policy.timer))
+    else if (!env_timer_armed(&d->snapshot->taking->policy.timer))
         check_schedule(d);
 }
 
@@ -199,7 +197,7 @@ static bool due_by_space(const struct database *d)
     const struct disk_reserve *s = &d->node->space;
     const struct db_state *db = &d->apply.state;
 
-    return db->complete_index > d->snapshot.stored.index &&
+    return db->complete_index > d->stored.index &&
            (d->node->replication.log.full || d->apply.obstacle.text[0] ||
             db->bytes_since_snapshot >
                 (s->low || s->reclaim == RECLAIM_RUNNING ? 0 : s->reserve_bytes / 4));
@@ -208,13 +206,13 @@ static bool due_by_space(const struct database *d)
 /* Returns true if writes would wait too long for a snapshot, or in vain. */
 static bool is_hindered(const struct database *d, uint64_t now_ns)
 {
-    const struct snapshot_take *take = &d->snapshot.taking->take;
+    const struct snapshot_take *take = &d->snapshot->taking->take;
 
     if (has_just_failed(d)) /* the next attempt may be running already */
         return true;
     if (take->step == SNAPSHOT_IDLE)
-        return take->result == SNAPSHOT_FAILED && d->snapshot.taking->policy.running_ns &&
-               now_ns - d->snapshot.taking->policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
+        return take->result == SNAPSHOT_FAILED && d->snapshot->taking->policy.running_ns &&
+               now_ns - d->snapshot->taking->policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
     return snapshot_take_stalled(d) || (take->step == SNAPSHOT_WAIT_READERS && take->blocked_ns &&
                                         now_ns - take->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
 }
@@ -223,20 +221,20 @@ static bool is_hindered(const struct database *d, uint64_t now_ns)
 static bool sole_reclaim(struct database *d)
 {
     const uint64_t now_ns = env_now_ns(d->env);
-    const bool is_running = d->snapshot.taking->take.step != SNAPSHOT_IDLE;
+    const bool is_running = d->snapshot->taking->take.step != SNAPSHOT_IDLE;
     const bool hindered = is_hindered(d, now_ns);
 
     if (is_running)
-        d->snapshot.taking->policy.running_ns = now_ns;
+        d->snapshot->taking->policy.running_ns = now_ns;
     if (hindered)
         return false;
     if (due_by_space(d) && (is_running || may_begin(d))) {
         d->node->space.reclaim = RECLAIM_RUNNING;
-        d->snapshot.taking->policy.running_ns = now_ns;
+        d->snapshot->taking->policy.running_ns = now_ns;
         snapshot_take_request(d);
         return true;
     }
-    return is_running || d->snapshot.taking->wal_truncate.active;
+    return is_running || d->snapshot->taking->wal_truncate.active;
 }
 
 void snapshot_policy_reclaim(struct node *n)
@@ -250,20 +248,20 @@ void snapshot_policy_reclaim(struct node *n)
         return;
     if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) && !log_writer_is_compacting(n)) {
         s->reclaim = RECLAIM_ENDED;
-        n->snapshot.catalog.reclaim_index = 0;
+        n->snapshot->catalog.reclaim_index = 0;
     }
 }
 
 void snapshot_policy_check_idle(struct database *d)
 {
-    if (database_slot_is_empty(d->slot) && !env_timer_armed(&d->snapshot.taking->policy.timer) &&
+    if (database_slot_is_empty(d->slot) && !env_timer_armed(&d->snapshot->taking->policy.timer) &&
         may_begin(d) && due_by_entries(d, d->node->routed_index))
         log_route_skip(d); /* snapshot_policy_check follows */
 }
 
 void snapshot_policy_on_transfer(struct database *d, raft_id to)
 {
-    struct snapshot_policy *p = &d->snapshot.taking->policy;
+    struct snapshot_policy *p = &d->snapshot->taking->policy;
 
     if (p->last_receiver == to) /* the last one may not have been enough */
         p->late_receiver = to;
@@ -272,23 +270,23 @@ void snapshot_policy_on_transfer(struct database *d, raft_id to)
 
 void snapshot_policy_on_outrun(struct database *d, raft_id to)
 {
-    d->snapshot.taking->policy.late_receiver = to;
+    d->snapshot->taking->policy.late_receiver = to;
 }
 
 void snapshot_policy_start(struct database *d)
 {
-    d->snapshot.taking->policy.opened_index = d->node->routed_index;
+    d->snapshot->taking->policy.opened_index = d->node->routed_index;
 }
 
 void snapshot_policy_stop(struct database *d)
 {
-    env_timer_disarm(&d->snapshot.taking->policy.timer);
+    env_timer_disarm(&d->snapshot->taking->policy.timer);
 }
 
 void snapshot_policy_init(struct database *d)
 {
-    d->snapshot.taking = mem_must_zalloc(sizeof(*d->snapshot.taking));
-    env_timer_init(&d->snapshot.taking->policy.timer, d->env, check_fired, d);
+    d->snapshot->taking = mem_must_zalloc(sizeof(*d->snapshot->taking));
+    env_timer_init(&d->snapshot->taking->policy.timer, d->env, check_fired, d);
     snapshot_take_init(d);
     wal_truncate_init(d);
     wal_write_back_init(d);
@@ -296,6 +294,6 @@ void snapshot_policy_init(struct database *d)
 
 void snapshot_policy_fini(struct database *d)
 {
-    ASSERT(!d->snapshot.taking->take.pinned);
-    mem_free(d->snapshot.taking);
+    ASSERT(!d->snapshot->taking->take.pinned);
+    mem_free(d->snapshot->taking);
 }

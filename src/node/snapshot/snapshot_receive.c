@@ -9,7 +9,7 @@
  * A lost connection is opened again, and the transfer continues with the first chunk that was not
  * stored, as long as the sender keeps the transfer. After a restart of either node, or with another
  * sender, the pages are compared again, including those that have arrived. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 #include <rq/wire/delta.h>
 
 enum { POLL_MS = 200, TIMEOUT_MS = 20 * 1000, CLEANUP_MS = 10 * 1000, LOG_MS = 10 * 1000 };
@@ -24,9 +24,9 @@ static struct snapshot_receiver *receiver_of(struct snapshot_task *t)
 
 static void disconnect(struct database *d)
 {
-    if (d->snapshot.receiver.conn)
-        peer_conn_close(d->node->peers, d->snapshot.receiver.conn);
-    d->snapshot.receiver.conn = 0;
+    if (d->snapshot->receiver.conn)
+        peer_conn_close(d->node->peers, d->snapshot->receiver.conn);
+    d->snapshot->receiver.conn = 0;
 }
 
 static void drop_run(struct snapshot_task *t)
@@ -51,7 +51,7 @@ static void dropped(struct snapshot_task *t)
 
 static void receiver_drop(struct database *d)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
     bool full = receiver->task.rc == ERR_NOSPC;
 
     ASSERT(receiver->over);
@@ -68,7 +68,7 @@ static void receiver_drop(struct database *d)
 
 static void cleanup_run(struct snapshot_task *t)
 {
-    snapshot_incoming_remove(t->database->snapshot.stored.store);
+    snapshot_incoming_remove(t->database->snapshot->stored.store);
 }
 
 static void cleaned(struct snapshot_task *t)
@@ -80,10 +80,10 @@ static void cleaned(struct snapshot_task *t)
 static void cleanup_due(struct env_timer *timer)
 {
     struct database *d = timer->ctx;
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
-    if (receiver->active || receiver->task.queued || d->snapshot.install.step != INSTALL_IDLE ||
-        d->snapshot.repair.active || d->node->view.leader == 0 || !receiver->had_leader) {
+    if (receiver->active || receiver->task.queued || d->snapshot->install.step != INSTALL_IDLE ||
+        d->snapshot->repair.active || d->node->view.leader == 0 || !receiver->had_leader) {
         snapshot_receive_clean_later(d);
         receiver->had_leader = d->node->view.leader != 0;
     } else {
@@ -93,13 +93,13 @@ static void cleanup_due(struct env_timer *timer)
 
 void snapshot_receive_clean_later(struct database *d)
 {
-    d->snapshot.receiver.had_leader = false;
-    env_timer_arm(&d->snapshot.receiver.cleanup, CLEANUP_MS * ENV_MS_NS);
+    d->snapshot->receiver.had_leader = false;
+    env_timer_arm(&d->snapshot->receiver.cleanup, CLEANUP_MS * ENV_MS_NS);
 }
 
 static void receiver_end(struct database *d, const char *why)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     ASSERT(receiver->active);
     ASSERT(!receiver->over);
@@ -117,7 +117,7 @@ static void receiver_end(struct database *d, const char *why)
 
 static void request_send(struct database *d)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     ASSERT(receiver->connected);
     ASSERT(!receiver->over);
@@ -147,7 +147,7 @@ static void describe_run(struct snapshot_task *t)
 
     buf_reset(summary, NODE_CHUNK_MAX);
     if (!receiver->receive)
-        t->rc = snapshot_sink_resume(t->database->snapshot.stored.store, WIRE_PAGE_BYTES,
+        t->rc = snapshot_sink_resume(t->database->snapshot->stored.store, WIRE_PAGE_BYTES,
                                      !receiver->needs_new_files, &receiver->receive);
     if (t->rc == 0)
         t->rc = snapshot_sink_describe(
@@ -227,12 +227,12 @@ static bool job_succeeded(struct snapshot_task *t)
 /* Pauses only help a node that serves and appends to its log meanwhile. */
 static bool is_urgent(const struct database *d)
 {
-    return !d->snapshot.repair.active || d->snapshot.repair.exclusive;
+    return !d->snapshot->repair.active || d->snapshot->repair.exclusive;
 }
 
 static void progress_log(struct database *d, const char *phase, uint64_t bytes)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
     const uint64_t now_ns = env_now_ns(d->env);
 
     receiver->phase_bytes += bytes;
@@ -249,7 +249,7 @@ static void chunk_done(struct snapshot_task *t);
 /* The next summary is made while the sender compares the previous one. */
 static void job_start_next(struct database *d)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     ASSERT(receiver->arrived - receiver->next <= NODE_SNAPSHOT_WINDOW);
     if (receiver->task.queued || receiver->storing)
@@ -279,7 +279,7 @@ static void describe_done(struct snapshot_task *t)
 
 static void receiver_complete(struct database *d)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
     struct snapshot_sink *receive = receiver->receive;
 
     ASSERT(receiver->active && receiver->ready);
@@ -339,7 +339,7 @@ static void chunk_done(struct snapshot_task *t)
 
 void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wire_frame *frame)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
     struct wire_snapshot_res res;
 
     if (!receiver->active || receiver->over || c != receiver->conn ||
@@ -353,8 +353,8 @@ void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wir
         char text[WIRE_TEXT_MAX + 1];
         (void)snprintf(text, sizeof(text), "%.*s", (int)res.text.len, (const char *)res.text.data);
         /* The log does not reach back to a stored snapshot that is older than it should be. */
-        d->snapshot.repair.sender_damaged |=
-            res.rc == ERR_CORRUPT && d->snapshot.stored.index >= d->opening.least_index;
+        d->snapshot->repair.sender_damaged |=
+            res.rc == ERR_CORRUPT && d->stored.index >= d->opening.least_index;
         receiver->met_damage = res.rc == ERR_CORRUPT;
         receiver_end(d, text);
         return;
@@ -399,7 +399,7 @@ static const char *addr_of(struct node *n, raft_id id)
 
 static void receiver_dial(struct database *d)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
     const char *addr = addr_of(d->node, receiver->from);
 
     ASSERT(receiver->active);
@@ -412,7 +412,7 @@ static void receiver_dial(struct database *d)
 
 void snapshot_receive_on_connect(struct database *d, peer_conn c)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     if (!receiver->active || receiver->over || c != receiver->conn)
         return;
@@ -435,7 +435,7 @@ void snapshot_receive_on_connect(struct database *d, peer_conn c)
 /* Stored chunks are kept. Chunks that were received but not stored are sent again. */
 void snapshot_receive_on_disconnect(struct database *d, peer_conn c)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     if (d->phase != NODE_OPEN || !receiver->active || receiver->over || receiver->conn != c)
         return;
@@ -447,7 +447,7 @@ void snapshot_receive_on_disconnect(struct database *d, peer_conn c)
 static void polled(struct env_timer *timer)
 {
     struct database *d = timer->ctx;
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
     uint64_t silent_ns = env_now_ns(d->env) - receiver->contact_ns;
 
     ASSERT(receiver->active);
@@ -467,7 +467,7 @@ static void polled(struct env_timer *timer)
 
 void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     /* A transfer that has lost its sender must not delay another sender until its timeout. */
     if (env_timer_armed(&receiver->timer) && receiver->conn == 0 && receiver->from != from)
@@ -475,7 +475,7 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
     if (d->phase == NODE_OPEN)
         snapshot_receive_clean_later(d);
     /* Beside a stalled snapshot, the received one could not be installed. */
-    if (receiver->active || d->snapshot.install.step != INSTALL_IDLE || d->phase != NODE_OPEN ||
+    if (receiver->active || d->snapshot->install.step != INSTALL_IDLE || d->phase != NODE_OPEN ||
         snapshot_take_stalled(d) || receiver->task.queued ||
         env_now_ns(d->env) < receiver->not_before_ns)
         return;
@@ -486,8 +486,8 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
     receiver->active = true;
     receiver->met_damage = false;
     receiver->complete = receiver->over = receiver->storing = receiver->described = false;
-    receiver->last_resort = repair_is_last_resort(&d->snapshot.repair);
-    receiver->may_revert = receiver->last_resort && index == d->snapshot.stored.index;
+    receiver->last_resort = repair_is_last_resort(&d->snapshot->repair);
+    receiver->may_revert = receiver->last_resort && index == d->stored.index;
     receiver->repairs_begun = d->node->counters.repairs_begun;
     receiver->from = from;
     receiver->index = index;
@@ -503,7 +503,7 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
 
 void snapshot_receive_init(struct database *d)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     io_throttle_init(&receiver->throttle, d, &receiver->task);
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
@@ -518,33 +518,33 @@ void snapshot_receive_init(struct database *d)
 /* An idle database can be closed before its cleanup is due. The files may be from before a crash. */
 void snapshot_receive_stop(struct database *d)
 {
-    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     receiver->is_obsolete = env_timer_armed(&receiver->cleanup) && d->node->phase == NODE_OPEN &&
                             (receiver->began_ns || (d->slot->record && !d->slot->record->clean));
     disconnect(d);
-    env_timer_disarm(&d->snapshot.receiver.timer);
-    env_timer_disarm(&d->snapshot.receiver.cleanup);
-    io_throttle_stop(&d->snapshot.receiver.throttle);
+    env_timer_disarm(&d->snapshot->receiver.timer);
+    env_timer_disarm(&d->snapshot->receiver.cleanup);
+    io_throttle_stop(&d->snapshot->receiver.throttle);
 }
 
 /* Closes what keeps the stored snapshot open. Called in a lane when nothing else runs. */
 void snapshot_receive_close(struct database *d)
 {
-    snapshot_sink_suspend(d->snapshot.receiver.receive);
-    snapshot_sink_suspend(d->snapshot.install.receive);
-    d->snapshot.receiver.receive = d->snapshot.install.receive = NULL;
-    if (d->snapshot.receiver.is_obsolete)
-        snapshot_incoming_remove(d->snapshot.stored.store);
+    snapshot_sink_suspend(d->snapshot->receiver.receive);
+    snapshot_sink_suspend(d->snapshot->install.receive);
+    d->snapshot->receiver.receive = d->snapshot->install.receive = NULL;
+    if (d->snapshot->receiver.is_obsolete)
+        snapshot_incoming_remove(d->snapshot->stored.store);
 }
 
 void snapshot_receive_free_buffers(struct database *d)
 {
-    ASSERT(!d->snapshot.receiver.receive);
-    ASSERT(!env_timer_armed(&d->snapshot.receiver.timer));
+    ASSERT(!d->snapshot->receiver.receive);
+    ASSERT(!env_timer_armed(&d->snapshot->receiver.timer));
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
-        buf_fini(&d->snapshot.receiver.ring[i].bytes);
-    buf_fini(&d->snapshot.receiver.raw);
-    buf_fini(&d->snapshot.receiver.summaries[0]);
-    buf_fini(&d->snapshot.receiver.summaries[1]);
+        buf_fini(&d->snapshot->receiver.ring[i].bytes);
+    buf_fini(&d->snapshot->receiver.raw);
+    buf_fini(&d->snapshot->receiver.summaries[0]);
+    buf_fini(&d->snapshot->receiver.summaries[1]);
 }

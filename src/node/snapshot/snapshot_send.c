@@ -9,7 +9,7 @@
  * connection is lost, the transfer waits for ACK_TIMEOUT_MS and continues on another one with the
  * requested chunk. The transfer fails if no request arrives for as long, or if the receiver is
  * slower than the pages change. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 enum { SENDERS_MAX = 4, ACK_TIMEOUT_MS = 20 * 1000, PAUSE_MS = 20, LATE_MS = 5 * 1000 };
 
@@ -56,11 +56,11 @@ static struct snapshot_sent_chunk *chunk_of(struct snapshot_sender *sender, uint
 static void sender_free(struct snapshot_sender *sender)
 {
     ASSERT(!sender->send);
-    ASSERT(sender->task.database->snapshot.sender_count > 0);
+    ASSERT(sender->task.database->snapshot->sender_count > 0);
     env_timer_disarm(&sender->timeout);
     env_timer_disarm(&sender->pause);
     list_remove(&sender->link);
-    sender->task.database->snapshot.sender_count--;
+    sender->task.database->snapshot->sender_count--;
     for (uint32_t i = 0; i < NODE_SNAPSHOT_WINDOW; i++)
         buf_fini(&sender->ring[i].bytes);
     buf_fini(&sender->raw);
@@ -149,7 +149,7 @@ static void sender_progress(struct snapshot_sender *sender);
 static void make_run(struct snapshot_task *t)
 {
     struct snapshot_sender *sender = sender_of(t);
-    struct snapshot_store *store = t->database->snapshot.stored.store;
+    struct snapshot_store *store = t->database->snapshot->stored.store;
 
     ASSERT(!sender->last);
     if (!sender->send)
@@ -192,8 +192,8 @@ static void made(struct snapshot_task *t)
         env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
         catch_up_on_chunk(d);
-        d->node->snapshot.catch_up.learner.outrun |=
-            sender->outrun && sender->to == d->node->snapshot.catch_up.learner.id;
+        d->node->snapshot->catch_up.learner.outrun |=
+            sender->outrun && sender->to == d->node->snapshot->catch_up.learner.id;
         if (sender->outrun)
             snapshot_policy_on_outrun(d, sender->to);
         ASSERT(sender->made - sender->acked < sender->window);
@@ -245,7 +245,7 @@ static void sender_progress(struct snapshot_sender *sender)
 static struct snapshot_sender *sender_new(struct database *d, raft_id to)
 {
     struct snapshot_sender *sender =
-        d->snapshot.sender_count < SENDERS_MAX ? mem_zalloc(sizeof(*sender)) : NULL;
+        d->snapshot->sender_count < SENDERS_MAX ? mem_zalloc(sizeof(*sender)) : NULL;
 
     if (!sender)
         return NULL;
@@ -260,14 +260,14 @@ static struct snapshot_sender *sender_new(struct database *d, raft_id to)
     buf_init(&sender->summary, NODE_CHUNK_MAX);
     env_timer_init(&sender->timeout, d->env, timed_out, sender);
     env_timer_init(&sender->pause, d->env, pause_ended, sender);
-    list_push_back(&d->snapshot.senders, &sender->link);
-    d->snapshot.sender_count++;
+    list_push_back(&d->snapshot->senders, &sender->link);
+    d->snapshot->sender_count++;
     return sender;
 }
 
 static struct snapshot_sender *sender_find(struct database *d, raft_id to, uint64_t transfer)
 {
-    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next) {
+    for (struct list *at = d->snapshot->senders.next; at != &d->snapshot->senders; at = at->next) {
         struct snapshot_sender *sender = LIST_ENTRY(at, struct snapshot_sender, link);
         if (!sender->over && sender->to == to && (transfer == 0 || sender->transfer == transfer))
             return sender;
@@ -286,10 +286,10 @@ static struct snapshot_sender *sender_begin(struct database *d, const struct pee
 {
     struct snapshot_sender *sender;
 
-    if (d->snapshot.stored.index == 0 || d->snapshot.stored.index < q->index) {
+    if (d->stored.index == 0 || d->stored.index < q->index) {
         snapshot_take_request(d);
         snapshot_send_refuse(d->node, from->conn, stream,
-                             d->snapshot.repair.exclusive ? ERR_CORRUPT : ERR_BUSY,
+                             d->snapshot->repair.exclusive ? ERR_CORRUPT : ERR_BUSY,
                              "the stored snapshot is older than what is asked for");
         return NULL;
     }
@@ -305,7 +305,7 @@ static struct snapshot_sender *sender_begin(struct database *d, const struct pee
         return NULL;
     }
     snapshot_policy_on_transfer(d, from->id);
-    sender->omits_damage = q->last_resort && d->snapshot.repair.exclusive;
+    sender->omits_damage = q->last_resort && d->snapshot->repair.exclusive;
     sender->zstd = q->zstd && d->node->config.compress_snapshots;
     sender->window = q->window < NODE_SNAPSHOT_WINDOW ? q->window : NODE_SNAPSHOT_WINDOW;
     return sender;
@@ -319,7 +319,7 @@ void snapshot_send_on_request(struct database *d, peer_conn c, const struct wire
     if (!from || wire_snapshot_req_get(frame->body, &q))
         return;
     if (q.last_resort)
-        d->snapshot.pages.other_damaged_ns = env_now_ns(d->env);
+        d->snapshot->pages.other_damaged_ns = env_now_ns(d->env);
     struct snapshot_sender *sender = q.transfer ? sender_find(d, from->id, q.transfer)
                                                 : sender_begin(d, from, frame->stream, &q);
     if (!sender) {
@@ -359,14 +359,14 @@ void snapshot_send_on_request(struct database *d, peer_conn c, const struct wire
 
 void snapshot_send_on_drained(struct database *d, peer_conn c)
 {
-    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next)
+    for (struct list *at = d->snapshot->senders.next; at != &d->snapshot->senders; at = at->next)
         if (LIST_ENTRY(at, struct snapshot_sender, link)->conn == c)
             sender_progress(LIST_ENTRY(at, struct snapshot_sender, link));
 }
 
 void snapshot_send_on_disconnect(struct database *d, peer_conn c)
 {
-    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next)
+    for (struct list *at = d->snapshot->senders.next; at != &d->snapshot->senders; at = at->next)
         if (LIST_ENTRY(at, struct snapshot_sender, link)->conn == c)
             LIST_ENTRY(at, struct snapshot_sender, link)->conn = 0;
 }
@@ -376,7 +376,7 @@ void snapshot_send_on_disconnect(struct database *d, peer_conn c)
 /* Stops the timers. */
 void snapshot_send_stop(struct database *d)
 {
-    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next) {
+    for (struct list *at = d->snapshot->senders.next; at != &d->snapshot->senders; at = at->next) {
         env_timer_disarm(&LIST_ENTRY(at, struct snapshot_sender, link)->timeout);
         env_timer_disarm(&LIST_ENTRY(at, struct snapshot_sender, link)->pause);
     }
@@ -385,7 +385,7 @@ void snapshot_send_stop(struct database *d)
 /* Closes what keeps the stored snapshot open. Called in a lane when nothing else runs. */
 void snapshot_send_close(struct database *d)
 {
-    for (struct list *at = d->snapshot.senders.next; at != &d->snapshot.senders; at = at->next) {
+    for (struct list *at = d->snapshot->senders.next; at != &d->snapshot->senders; at = at->next) {
         snapshot_source_end(LIST_ENTRY(at, struct snapshot_sender, link)->send);
         LIST_ENTRY(at, struct snapshot_sender, link)->send = NULL;
     }
@@ -393,7 +393,7 @@ void snapshot_send_close(struct database *d)
 
 void snapshot_send_fini(struct database *d)
 {
-    while (!list_empty(&d->snapshot.senders))
-        sender_free(LIST_ENTRY(d->snapshot.senders.next, struct snapshot_sender, link));
-    ASSERT(d->snapshot.sender_count == 0);
+    while (!list_empty(&d->snapshot->senders))
+        sender_free(LIST_ENTRY(d->snapshot->senders.next, struct snapshot_sender, link));
+    ASSERT(d->snapshot->sender_count == 0);
 }

@@ -8,7 +8,7 @@
  *
  *   | 'RQS1' | conf index or database id | conf bytes | conf … | db state … |
  *   | 'RQS2' | conf index                | conf bytes | conf … | db state … | first database index | */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 #include <rq/util/endian.h>
 
 enum { MAGIC_1 = 0x31535152, MAGIC_2 = 0x32535152, MAGIC = 0x33535152 };

@@ -67,10 +67,10 @@ static bool is_awaited(const struct snapshot_take *take)
 {
     const struct database *d = take->task.database;
 
-    if (take->final || d->snapshot.replace.step != REPLACE_IDLE ||
-        d->snapshot.install.step != INSTALL_IDLE || d->node->space.reclaim != RECLAIM_IDLE)
+    if (take->final || d->snapshot->replace.step != REPLACE_IDLE ||
+        d->snapshot->install.step != INSTALL_IDLE || d->node->space.reclaim != RECLAIM_IDLE)
         return true;
-    if (take->step == SNAPSHOT_COPY && d->snapshot.sender_count > 0) /* transfers wait for it */
+    if (take->step == SNAPSHOT_COPY && d->snapshot->sender_count > 0) /* transfers wait for it */
         return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
      * contains them. */
@@ -97,18 +97,18 @@ static void step_start_throttled(struct snapshot_take *take, enum snapshot_step 
 
 bool snapshot_take_possible(const struct database *d)
 {
-    return d->phase == NODE_OPEN && d->snapshot.taking->take.step == SNAPSHOT_IDLE &&
+    return d->phase == NODE_OPEN && d->snapshot->taking->take.step == SNAPSHOT_IDLE &&
            database_access_allows(d, USE_SNAPSHOT);
 }
 
 void snapshot_take_end_postponement(struct database *d)
 {
-    d->snapshot.taking->policy.postponed = (struct snapshot_postponement){.end_ns = 0};
+    d->snapshot->taking->policy.postponed = (struct snapshot_postponement){.end_ns = 0};
 }
 
 void snapshot_take_begin(struct database *d)
 {
-    struct snapshot_take *take = &d->snapshot.taking->take;
+    struct snapshot_take *take = &d->snapshot->taking->take;
 
     ASSERT(d->db);
     ASSERT(!take->pinned);
@@ -186,7 +186,7 @@ static void stall(struct snapshot_take *take, const struct err_text *obstacle)
 
 bool snapshot_take_stalled(const struct database *d)
 {
-    const struct snapshot_take *take = &d->snapshot.taking->take;
+    const struct snapshot_take *take = &d->snapshot->taking->take;
 
     return take->step != SNAPSHOT_IDLE && take->step != SNAPSHOT_RELEASE &&
            take->obstacle.text[0] != '\0';
@@ -269,10 +269,10 @@ static void captured(struct snapshot_take *take)
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     take->index = m->index;
     take->term = m->term;
-    if (take->index == d->snapshot.stored.index && !take->rewrite_all)
+    if (take->index == d->stored.index && !take->rewrite_all)
         take->result = SNAPSHOT_NOTHING_NEW;
     bool useful = d->phase == NODE_OPEN && take->result != SNAPSHOT_NOTHING_NEW &&
-                  m->index >= d->snapshot.stored.index;
+                  m->index >= d->stored.index;
     int rc = useful ? snapshot_tasks_encode_state(d, m->state) : 0;
     if (rc) {
         take->task.rc = err_set(&take->task.why, rc, "a snapshot at index %llu failed: %s",
@@ -338,11 +338,11 @@ static void finished(struct snapshot_take *take)
 
     ASSERT(take->journal == JOURNAL_COPIED);
     ASSERT(!take->pinned);
-    ASSERT(take->index >= d->snapshot.stored.index);
+    ASSERT(take->index >= d->stored.index);
     take->result = SNAPSHOT_DONE;
     take->failed_ns = 0;
-    d->snapshot.stored.index = take->index;
-    d->snapshot.stored.term = take->term;
+    d->stored.index = take->index;
+    d->stored.term = take->term;
     d->node->counters.snapshots++;
     d->node->counters.snapshots_asked += take->manual.started;
     catalog_save_note(d);
@@ -392,13 +392,13 @@ static void step_done(struct snapshot_task *t)
 
 int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx)
 {
-    struct snapshot_take *take = &d->snapshot.taking->take;
+    struct snapshot_take *take = &d->snapshot->taking->take;
 
     if (d->node->phase != NODE_OPEN || !database_access_allows(d, USE_SNAPSHOT_QUEUE))
         return ERR_NOT_READY;
     if (take->manual.done)
         return ERR_BUSY;
-    if (d->apply.state.complete_index == d->snapshot.stored.index && snapshot_take_possible(d))
+    if (d->apply.state.complete_index == d->stored.index && snapshot_take_possible(d))
         return ERR_EXISTS;
     take->manual = (struct snapshot_manual){.done = done, .ctx = ctx};
     snapshot_take_resume(d);
@@ -407,19 +407,19 @@ int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx)
 
 void snapshot_take_resume(struct database *d)
 {
-    if (d->snapshot.taking->take.manual.done && snapshot_take_possible(d))
+    if (d->snapshot->taking->take.manual.done && snapshot_take_possible(d))
         snapshot_take_begin(d);
 }
 
 void snapshot_take_request(struct database *d)
 {
-    if (snapshot_take_possible(d) && d->apply.state.complete_index > d->snapshot.stored.index)
+    if (snapshot_take_possible(d) && d->apply.state.complete_index > d->stored.index)
         snapshot_take_begin(d);
 }
 
 bool snapshot_take_demand(struct database *d)
 {
-    struct snapshot_take *take = &d->snapshot.taking->take;
+    struct snapshot_take *take = &d->snapshot->taking->take;
     const uint64_t now_ns = env_now_ns(d->env);
 
     if (take->step == SNAPSHOT_IDLE &&
@@ -436,35 +436,35 @@ void snapshot_take_rewrite_all(struct database *d)
 {
     if (!snapshot_take_possible(d))
         return;
-    d->snapshot.taking->take.rewrite_all = true;
+    d->snapshot->taking->take.rewrite_all = true;
     snapshot_take_begin(d);
 }
 
 const char *snapshot_take_obstacle(const struct database *d)
 {
-    return d->snapshot.taking->take.obstacle.text;
+    return d->snapshot->taking->take.obstacle.text;
 }
 
 bool snapshot_take_has_failed(const struct database *d, uint64_t index)
 {
-    const struct snapshot_take *take = &d->snapshot.taking->take;
+    const struct snapshot_take *take = &d->snapshot->taking->take;
 
-    return take->step == SNAPSHOT_IDLE && take->index >= index && d->snapshot.stored.index < index;
+    return take->step == SNAPSHOT_IDLE && take->index >= index && d->stored.index < index;
 }
 
 void snapshot_take_hurry(struct database *d)
 {
-    d->snapshot.taking->take.final = true;
+    d->snapshot->taking->take.final = true;
 }
 
 bool snapshot_take_hurries(const struct database *d)
 {
-    return d->snapshot.taking->take.final;
+    return d->snapshot->taking->take.final;
 }
 
 const char *snapshot_take_step_name(const struct database *d)
 {
-    const struct snapshot_taking *s = d->snapshot.taking;
+    const struct snapshot_taking *s = d->snapshot->taking;
 
     return s->policy.postponed.end_ns ? "postponed" : steps[s->take.step].name;
 }
@@ -472,14 +472,14 @@ const char *snapshot_take_step_name(const struct database *d)
 void snapshot_take_cancel(struct database *d)
 {
     ASSERT(d->phase == NODE_STOPPING);
-    env_timer_disarm(&d->snapshot.taking->take.retry);
-    io_throttle_stop(&d->snapshot.taking->take.throttle);
-    manual_reply(&d->snapshot.taking->take, ERR_CANCELED, "the node is stopping");
+    env_timer_disarm(&d->snapshot->taking->take.retry);
+    io_throttle_stop(&d->snapshot->taking->take.throttle);
+    manual_reply(&d->snapshot->taking->take, ERR_CANCELED, "the node is stopping");
 }
 
 void snapshot_take_close(struct database *d)
 {
-    struct snapshot_take *take = &d->snapshot.taking->take;
+    struct snapshot_take *take = &d->snapshot->taking->take;
 
     if (take->pinned)
         db_snapshot_end(take->pinned, false);
@@ -488,7 +488,7 @@ void snapshot_take_close(struct database *d)
 
 void snapshot_take_init(struct database *d)
 {
-    struct snapshot_take *take = &d->snapshot.taking->take;
+    struct snapshot_take *take = &d->snapshot->taking->take;
 
     take->task.may_pause_write = true;
     io_throttle_init(&take->throttle, d, &take->task);

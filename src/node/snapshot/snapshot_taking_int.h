@@ -1,9 +1,9 @@
 /* snapshot_taking_int.h — the state of the files that decide on a snapshot and take it. All other files
- * use their functions in snapshot_int.h. */
+ * use their functions in snapshot_int.h and snapshot_module_int.h. */
 #ifndef RQ_SNAPSHOT_TAKING_INT_H
 #define RQ_SNAPSHOT_TAKING_INT_H
 
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 /* ---- snapshot_take.c, snapshot_jobs.c -------------------------------------------------------- */
 

@@ -1,6 +1,6 @@
 /* snapshot_tasks.c — executes the tasks that use the stored snapshot, one at a time, each in its
  * lane. Also opens the database from that snapshot. */
-#include "node_int.h"
+#include "snapshot_module_int.h"
 #include <rq/db/pause.h>
 #include <rq/db/space.h>
 #include <rq/util/newer.h>
@@ -9,7 +9,7 @@ enum { LONG_WRITE_MS = 500, PAUSE_POLL_MS = 5 };
 
 static void write_resume(struct database *d)
 {
-    struct snapshot_tasks *tasks = &d->snapshot.stored;
+    struct snapshot_tasks *tasks = &d->snapshot->stored;
 
     env_timer_disarm(&tasks->write_timer);
     if (tasks->pauses_write)
@@ -29,7 +29,7 @@ static bool is_behind_write(const struct database *d, const struct snapshot_task
  * cannot restart during a pause. */
 static bool write_pause(struct database *d)
 {
-    struct snapshot_tasks *tasks = &d->snapshot.stored;
+    struct snapshot_tasks *tasks = &d->snapshot->stored;
     const uint64_t long_ns = d->write.writer.started_ns + LONG_WRITE_MS * ENV_MS_NS;
 
     if (tasks->write_wait_ns == 0)
@@ -83,7 +83,7 @@ static void task_done(struct env_job *job)
  * stored snapshot continues: a member may need it to catch up. */
 static struct snapshot_task *task_choose(struct database *d)
 {
-    struct snapshot_tasks *tasks = &d->snapshot.stored;
+    struct snapshot_tasks *tasks = &d->snapshot->stored;
     struct snapshot_task *first = LIST_ENTRY(tasks->tasks.next, struct snapshot_task, link);
     const bool needs_pause = is_behind_write(d, first);
 
@@ -103,7 +103,7 @@ static struct snapshot_task *task_choose(struct database *d)
 
 void snapshot_tasks_start_next(struct database *d)
 {
-    struct snapshot_tasks *tasks = &d->snapshot.stored;
+    struct snapshot_tasks *tasks = &d->snapshot->stored;
 
     if (tasks->running)
         return;
@@ -136,7 +136,7 @@ void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env
     t->queued = true;
     t->rc = 0;
     t->why.text[0] = '\0';
-    list_push_back(&d->snapshot.stored.tasks, &t->link);
+    list_push_back(&d->snapshot->stored.tasks, &t->link);
     snapshot_tasks_start_next(d);
 }
 
@@ -157,21 +157,70 @@ bool snapshot_tasks_await_space(void *database, int rc)
     if (snapshot_tasks_remove_spare(d))
         return true;
     env_error(d->env, "store", "no space left in %s to open the new database: free some", d->dir);
-    return env_job_sleep(d->env, ENV_S_NS, &d->snapshot.stored.stopping);
+    return env_job_sleep(d->env, ENV_S_NS, &d->snapshot->stored.stopping);
 }
 
 void snapshot_tasks_init(struct database *d)
 {
-    list_init(&d->snapshot.stored.tasks);
-    env_timer_init(&d->snapshot.stored.write_timer, d->env, write_timer_fired, d);
-    buf_init(&d->snapshot.stored.state, SNAPSHOT_STATE_MAX);
+    list_init(&d->snapshot->stored.tasks);
+    env_timer_init(&d->snapshot->stored.write_timer, d->env, write_timer_fired, d);
+    buf_init(&d->snapshot->stored.state, SNAPSHOT_STATE_MAX);
 }
 
 void snapshot_tasks_fini(struct database *d)
 {
-    ASSERT(!d->snapshot.stored.running);
-    ASSERT(!env_timer_armed(&d->snapshot.stored.write_timer));
-    buf_fini(&d->snapshot.stored.state);
+    ASSERT(!d->snapshot->stored.running);
+    ASSERT(!env_timer_armed(&d->snapshot->stored.write_timer));
+    buf_fini(&d->snapshot->stored.state);
+}
+
+void snapshot_tasks_on_job_ended(struct database *d)
+{
+    if (env_timer_armed(&d->snapshot->stored.write_timer))
+        snapshot_tasks_start_next(d);
+}
+
+/* ---- the store ------------------------------------------------------------------------------- */
+
+/* A database in memory writes its stored snapshot again instead (repair.c). */
+static bool page_fetch(void *database, enum snapshot_set set, uint32_t number, uint32_t crc,
+                       void *dst)
+{
+    struct database *d = database;
+
+    return d->on_disk &&
+           page_repair_fetch(d, (struct db_page_id){.set = set, .number = number, .crc = crc}, dst);
+}
+
+int snapshot_tasks_open_store(struct database *d, struct err_text *why)
+{
+    char path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
+    const struct snapshot_place place = {.main_path = main_path,
+                                         .live = d->live,
+                                         .keeps =
+                                             d->id == WIRE_DEFAULT_ID && d->node->config.db.shared,
+                                         .fetch = page_fetch,
+                                         .fetch_ctx = d,
+                                         .lazy = d->is_pooled,
+                                         .durable_index = d->opening.least_index,
+                                         .clean = d->clean};
+
+    (void)snprintf(path, sizeof(path), "%s/snapshot", d->dir);
+    (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", d->dir);
+    const int rc =
+        snapshot_store_open_placed(d->env, path, &place, &d->snapshot->stored.store, why);
+    if (!d->snapshot->stored.store)
+        return rc;
+    if (rc) /* the record of the snapshot is valid, so its index is known */
+        d->opening.damage = *why;
+    d->stored.index = snapshot_store_now(d->snapshot->stored.store)->index;
+    d->stored.term = snapshot_store_now(d->snapshot->stored.store)->term;
+    if (d->stored.index < d->opening.least_index)
+        (void)err_set(&d->opening.damage, 0,
+                      "%.400s: the files are missing, or older than this node left them", d->dir);
+    if (!d->clean)
+        request_backup_remove_leftovers(d);
+    return 0;
 }
 
 /* ---- state ----------------------------------------------------------------------------------- */
@@ -180,13 +229,13 @@ int snapshot_tasks_encode_state(struct database *d, struct slice db_state)
 {
     const struct snapshot_state state = {.database_id = d->id, .db_state = db_state};
 
-    return snapshot_state_encode(&state, &d->snapshot.stored.state);
+    return snapshot_state_encode(&state, &d->snapshot->stored.state);
 }
 
 int snapshot_tasks_decode_state(struct database *d, struct snapshot_state *out,
                                 struct err_text *why)
 {
-    const int rc = snapshot_state_decode(snapshot_store_now(d->snapshot.stored.store)->state, out);
+    const int rc = snapshot_state_decode(snapshot_store_now(d->snapshot->stored.store)->state, out);
 
     if (rc == ERR_VERSION)
         return err_set(why, rc, "%.400s/snapshot " NEWER_TEXT, d->dir);
@@ -203,8 +252,8 @@ int snapshot_tasks_decode_state(struct database *d, struct snapshot_state *out,
 static int source_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
     struct database *d = ctx;
-    return snapshot_page_read(d->snapshot.stored.store, (enum snapshot_set)set, number, dst,
-                              &d->snapshot.stored.why);
+    return snapshot_page_read(d->snapshot->stored.store, (enum snapshot_set)set, number, dst,
+                              &d->snapshot->stored.why);
 }
 
 static int live_read(void *ctx, void *dst, size_t len, uint64_t offset, size_t *got)
@@ -237,14 +286,14 @@ static void live_begin(struct database *d)
                                        .ctx = d->db};
 
     if (d->live)
-        snapshot_live_begin(d->snapshot.stored.store, &live);
+        snapshot_live_begin(d->snapshot->stored.store, &live);
 }
 
 void snapshot_tasks_close_database(struct database *d)
 {
     if (!d->db)
         return;
-    snapshot_live_end(d->snapshot.stored.store);
+    snapshot_live_end(d->snapshot->stored.store);
     db_close(d->db);
     d->db = NULL;
 }
@@ -253,7 +302,7 @@ void snapshot_tasks_close_database(struct database *d)
  * changes. */
 static int source_fill(struct database *d, struct db_source *source, struct err_text *why)
 {
-    const struct snapshot_metadata *m = snapshot_store_now(d->snapshot.stored.store);
+    const struct snapshot_metadata *m = snapshot_store_now(d->snapshot->stored.store);
     struct snapshot_state state;
 
     ASSERT(m->index > 0);
@@ -265,7 +314,7 @@ static int source_fill(struct database *d, struct db_source *source, struct err_
         source->metadata.page_count[i] = m->set[i].page_count;
     }
     if (d->live)
-        source->main_sums = snapshot_sums(d->snapshot.stored.store, SNAPSHOT_MAIN);
+        source->main_sums = snapshot_sums(d->snapshot->stored.store, SNAPSHOT_MAIN);
     const int rc = snapshot_tasks_decode_state(d, &state, why);
     source->metadata.state = state.db_state;
     return rc;
@@ -276,12 +325,12 @@ static int source_fill(struct database *d, struct db_source *source, struct err_
 static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why)
 {
     struct database *d = ctx;
-    int rc = snapshot_page_read(d->snapshot.stored.store, SNAPSHOT_LOAD, number, dst,
-                                &d->snapshot.stored.why);
+    int rc = snapshot_page_read(d->snapshot->stored.store, SNAPSHOT_LOAD, number, dst,
+                                &d->snapshot->stored.why);
 
     if (rc)
-        env_error(d->env, "store", "%s%s", d->label, d->snapshot.stored.why.text);
-    return rc ? err_set(why, rc, "%s", d->snapshot.stored.why.text) : 0;
+        env_error(d->env, "store", "%s%s", d->label, d->snapshot->stored.why.text);
+    return rc ? err_set(why, rc, "%s", d->snapshot->stored.why.text) : 0;
 }
 
 /* Chunks that were damaged in memory must not replace an intact database. */
@@ -304,21 +353,22 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     struct database *d = ctx;
     struct snapshot_metadata next = {.index = m->index, .term = m->term};
 
-    ASSERT(snapshot_store_now(d->snapshot.stored.store)->index < m->index);
-    snapshot_live_end(d->snapshot.stored.store);
-    int rc = load_is_intact(d->snapshot.stored.store, *m) ? snapshot_tasks_encode_state(d, m->state)
-                                                          : ERR_CORRUPT;
-    next.state = buf_slice(&d->snapshot.stored.state);
+    ASSERT(snapshot_store_now(d->snapshot->stored.store)->index < m->index);
+    snapshot_live_end(d->snapshot->stored.store);
+    int rc = load_is_intact(d->snapshot->stored.store, *m)
+                 ? snapshot_tasks_encode_state(d, m->state)
+                 : ERR_CORRUPT;
+    next.state = buf_slice(&d->snapshot->stored.state);
     if (rc == 0)
-        rc = snapshot_replace(d->snapshot.stored.store, &next);
+        rc = snapshot_replace(d->snapshot->stored.store, &next);
     while (snapshot_tasks_await_space(d, rc))
-        rc = snapshot_replace(d->snapshot.stored.store, &next);
+        rc = snapshot_replace(d->snapshot->stored.store, &next);
     if (rc)
         return err_set(why, rc, "%s/snapshot: another database cannot take its place: %s", d->dir,
                        err_text_of(rc));
-    d->snapshot.replace.done = true;
+    d->snapshot->replace.done = true;
     do
-        rc = d->live ? snapshot_place_finalize(d->snapshot.stored.store, why) : 0;
+        rc = d->live ? snapshot_place_finalize(d->snapshot->stored.store, why) : 0;
     while (snapshot_tasks_await_space(d, rc));
     if (rc == 0)
         rc = source_fill(d, source, why);
@@ -348,7 +398,7 @@ static int open_from(struct database *d, struct err_text *why)
     config.tag = d->id == WIRE_DEFAULT_ID ? config.tag : 0;
     config.shared = d->id == WIRE_DEFAULT_ID && d->live && d->node->config.db.shared;
 
-    struct main_file_replace *r = &d->snapshot.replace;
+    struct main_file_replace *r = &d->snapshot->replace;
     r->replacer = (struct db_replacer){.ctx = d,
                                        .load_page = load_page,
                                        .replace = replace,
@@ -357,7 +407,7 @@ static int open_from(struct database *d, struct err_text *why)
     if (!config.repairer.fetch)
         config.repairer = (struct db_repairer){.fetch = page_repair_fetch, .ctx = d};
 
-    if (snapshot_store_now(d->snapshot.stored.store)->index == 0)
+    if (snapshot_store_now(d->snapshot->stored.store)->index == 0)
         return db_open(d->env, &config, NULL, &d->db, why);
     int rc = source_fill(d, &source, why);
     return rc ? rc : db_open(d->env, &config, &source, &d->db, why);
@@ -400,14 +450,14 @@ static int path_claim(struct database *d, struct err_text *why)
 int snapshot_tasks_open_database(struct database *d, struct err_text *why)
 {
     ASSERT(!d->db);
-    ASSERT(d->snapshot.stored.store);
+    ASSERT(d->snapshot->stored.store);
     int rc = d->id == WIRE_DEFAULT_ID && d->node->config.db.path ? path_claim(d, why) : 0;
     if (rc)
         return rc;
-    d->snapshot.stored.why.text[0] = '\0';
+    d->snapshot->stored.why.text[0] = '\0';
     rc = open_from(d, why);
-    if (rc && d->snapshot.stored.why.text[0] != '\0')
-        *why = d->snapshot.stored.why; /* names the damaged page */
+    if (rc && d->snapshot->stored.why.text[0] != '\0')
+        *why = d->snapshot->stored.why; /* names the damaged page */
     if (rc == 0)
         live_begin(d);
     return rc;

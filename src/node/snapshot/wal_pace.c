@@ -33,20 +33,20 @@ static uint64_t wal_pace_limit(const struct database *d)
  * from the main file. */
 static bool snapshots_proceed(const struct database *d)
 {
-    const struct snapshot_take *take = &d->snapshot.taking->take;
+    const struct snapshot_take *take = &d->snapshot->taking->take;
 
     if (!d->live)
         return take->step == SNAPSHOT_WRITE;
     if (take->obstacle.text[0])
         return false;
     if (take->step == SNAPSHOT_IDLE)
-        return database_access_allows(d, USE_SNAPSHOT) && take->index <= d->snapshot.stored.index;
+        return database_access_allows(d, USE_SNAPSHOT) && take->index <= d->stored.index;
     return take->step != SNAPSHOT_WAIT_READERS || take->blocked_ns == 0;
 }
 
 void wal_pace_update(struct database *d)
 {
-    struct wal_pace *p = &d->snapshot.taking->wal_pace;
+    struct wal_pace *p = &d->snapshot->taking->wal_pace;
     const uint64_t bytes = d->apply.state.wal_used_bytes;
 
     if (bytes <= wal_pace_limit(d) || !snapshots_proceed(d))
@@ -59,7 +59,7 @@ void wal_pace_update(struct database *d)
     p->last_bytes = bytes;
     const bool was_full = d->write.wal_is_full;
     d->write.wal_is_full =
-        wal_pace_is_exceeded(d) && d->snapshot.taking->take.step != SNAPSHOT_IDLE;
+        wal_pace_is_exceeded(d) && d->snapshot->taking->take.step != SNAPSHOT_IDLE;
     PROBE(WAL_DELAYS_WRITES, d->write.wal_is_full);
     if (was_full && !d->write.wal_is_full && d->phase == NODE_OPEN) {
         log_apply_start_next(d);
@@ -69,7 +69,7 @@ void wal_pace_update(struct database *d)
 
 void wal_pace_on_progress(struct database *d, uint64_t bytes)
 {
-    struct wal_pace *p = &d->snapshot.taking->wal_pace;
+    struct wal_pace *p = &d->snapshot->taking->wal_pace;
 
     ASSERT(p->start_bytes <= p->allowed_bytes);
     p->allowed_bytes += bytes / PROGRESS_SHARE;
@@ -79,7 +79,7 @@ void wal_pace_on_progress(struct database *d, uint64_t bytes)
 
 bool wal_pace_is_exceeded(const struct database *d)
 {
-    const struct wal_pace *p = &d->snapshot.taking->wal_pace;
+    const struct wal_pace *p = &d->snapshot->taking->wal_pace;
 
     return p->start_bytes && d->apply.state.wal_used_bytes > p->allowed_bytes &&
            snapshots_proceed(d);
@@ -111,7 +111,7 @@ bool wal_pace_refuses_entries(const struct database *d)
 void wal_pace_usage(const struct database *d, limit_usage_fn *visit, void *ctx)
 {
     enum { WRITES_UNDER_WAY = 16 };
-    const struct wal_pace *p = &d->snapshot.taking->wal_pace;
+    const struct wal_pace *p = &d->snapshot->taking->wal_pace;
 
     if (p->start_bytes)
         visit(ctx, "bytes of the WAL", d->apply.state.wal_used_bytes,

@@ -34,7 +34,7 @@ static void truncated(struct snapshot_task *t)
 
 void wal_truncate_on_checkpoint(struct database *d, const struct db_state *after)
 {
-    struct wal_truncate *s = &d->snapshot.taking->wal_truncate;
+    struct wal_truncate *s = &d->snapshot->taking->wal_truncate;
 
     d->apply.state.wal_used_bytes = after->wal_used_bytes;
     if (d->phase != NODE_OPEN)
@@ -76,7 +76,7 @@ static void checkpointed(struct snapshot_task *t)
 static void retry_fired(struct env_timer *timer)
 {
     struct database *d = timer->ctx;
-    struct wal_truncate *s = &d->snapshot.taking->wal_truncate;
+    struct wal_truncate *s = &d->snapshot->taking->wal_truncate;
 
     if (s->checkpoint.queued || !database_access_allows(d, USE_SNAPSHOT))
         env_timer_arm(timer, RETRY_MS * ENV_MS_NS);
@@ -86,7 +86,7 @@ static void retry_fired(struct env_timer *timer)
 
 void wal_truncate_init(struct database *d)
 {
-    struct wal_truncate *s = &d->snapshot.taking->wal_truncate;
+    struct wal_truncate *s = &d->snapshot->taking->wal_truncate;
 
     s->checkpoint.may_pause_write = true;
     env_timer_init(&s->retry, d->env, retry_fired, d);
@@ -95,6 +95,6 @@ void wal_truncate_init(struct database *d)
 
 void wal_truncate_stop(struct database *d)
 {
-    env_timer_disarm(&d->snapshot.taking->wal_truncate.retry);
-    io_throttle_stop(&d->snapshot.taking->wal_truncate.throttle);
+    env_timer_disarm(&d->snapshot->taking->wal_truncate.retry);
+    io_throttle_stop(&d->snapshot->taking->wal_truncate.throttle);
 }

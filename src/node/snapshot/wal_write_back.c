@@ -40,13 +40,13 @@ static void timer_fired(struct env_timer *timer)
     struct database *d = timer->ctx;
 
     if (d->phase == NODE_OPEN && database_access_allows(d, USE_SNAPSHOT))
-        snapshot_tasks_submit(d, &d->snapshot.taking->wal_write_back.task, ENV_LANE_READ, task_run,
+        snapshot_tasks_submit(d, &d->snapshot->taking->wal_write_back.task, ENV_LANE_READ, task_run,
                               task_done);
 }
 
 void wal_write_back_check(struct database *d)
 {
-    struct wal_write_back *w = &d->snapshot.taking->wal_write_back;
+    struct wal_write_back *w = &d->snapshot->taking->wal_write_back;
     /* The frames alone can take wal_limit_bytes. */
     const bool is_large = d->apply.state.wal_used_bytes > 2 * d->node->config.db.wal_limit_bytes;
     const bool is_running = w->task.queued || env_timer_armed(&w->timer);
@@ -60,10 +60,10 @@ void wal_write_back_check(struct database *d)
 
 void wal_write_back_init(struct database *d)
 {
-    env_timer_init(&d->snapshot.taking->wal_write_back.timer, d->env, timer_fired, d);
+    env_timer_init(&d->snapshot->taking->wal_write_back.timer, d->env, timer_fired, d);
 }
 
 void wal_write_back_stop(struct database *d)
 {
-    env_timer_disarm(&d->snapshot.taking->wal_write_back.timer);
+    env_timer_disarm(&d->snapshot->taking->wal_write_back.timer);
 }

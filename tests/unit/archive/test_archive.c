@@ -5,7 +5,7 @@
  *
  *   archive_test_archive [RESTORES [FIRST_SEED [TESTS]]] */
 #include "archive_int.h"
-#include "node_int.h"
+#include "snapshot_module_int.h"
 
 #include <env/world.h>
 #include <rq/api.h>
@@ -760,7 +760,7 @@ static void load_large(uint64_t ns_per_byte, unsigned failure_percent, uint64_t 
     struct member *m = leader();
     (void)host_call(m->host, load_begin, m);
     for (uint64_t ms = 0; ms < 1000 * limit_s && t.loads == 0; ms++) {
-        m->node->snapshot.segment.keep_bytes = m->node->space.archive.keep_bytes = KEEP_BYTES;
+        m->node->snapshot->segment.keep_bytes = m->node->space.archive.keep_bytes = KEEP_BYTES;
         run_ms(1);
     }
     assert_int_equal(t.loads, 1);

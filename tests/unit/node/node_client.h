@@ -207,7 +207,7 @@ static bool caught_up(const struct server *s)
            database_current_index(s->node->default_db) == s->node->view.last_index &&
            database_slot_is_empty(s->node->default_db->slot) &&
            s->node->routed_index == t.a.node->routed_index &&
-           !s->node->default_db->snapshot.repair.active;
+           !s->node->default_db->snapshot->repair.active;
 }
 
 /* Waits until the three nodes have applied the same log. Then they must have the same pages, and

@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node_int.h"
+#include "snapshot_module_int.h" /* and node_int.h: tests look at private state */
 #include <cmocka.h>
 #include <env/world.h>
 #include <stdlib.h>

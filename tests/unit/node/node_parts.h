@@ -16,6 +16,7 @@ static void node_parts_init(struct node *n)
     database_pool_init(n);
     log_route_init(n);
     request_stall_init(n);
+    snapshot_module_create(n);
     statement_tables_init(&n->request.statements, mem_plan_of(0).statement_tables);
     n->default_db = database_new(database_slot_new(n, catalog_add_default(&n->catalog)));
     n->default_db->phase = NODE_OPEN;

@@ -458,7 +458,7 @@ static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
     run_ms(20);
     host_start(t.c.host, boot, &t.c);
     run_ms(20 * 1000);
-    assert_true(t.c.node->snapshot.fetch.step == FETCH_IDLE);
+    assert_true(t.c.node->fetch_step == FETCH_IDLE);
     assert_int_equal(t.c.node->counters.databases.postponed, 0);
     assert_true(t.c.node->counters.installs > 0);
     rows_add("two", 1);
@@ -478,7 +478,7 @@ static void test_a_damaged_leader_tells_the_index_of_its_snapshot(void **state)
     assert_true(host_call(t.a.host, damage_now, d));
     d->slot->record->database.local.stored_index = 0;
     catalog_save_note(d);
-    assert_int_equal(record_of(&t.a, "one")->local.stored_index, d->snapshot.stored.index);
+    assert_int_equal(record_of(&t.a, "one")->local.stored_index, d->stored.index);
     run_ms(5000);
     expect_rows("one", 2);
 }
@@ -580,7 +580,7 @@ static void test_a_stale_log_does_not_hide_a_fetched_catalog(void **state)
     links_set(&t.c, true);
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.step == FETCH_DATABASES);
+    RUN_UNTIL(t.c.open && t.c.node->fetch_step == FETCH_DATABASES);
     links_set(&t.c, false);
     t.c.node->counters.installs++; /* as if another database had arrived */
     run_ms(3000);                  /* it stores the catalog, but cannot fetch `one` */

@@ -254,16 +254,16 @@ static void test_default_sees_nothing_of_the_entries_of_others(void **state)
 
     (void)state;
     log_delete();
-    const uint64_t applied = d->applied_index, stored = d->snapshot.stored.index;
+    const uint64_t applied = d->applied_index, stored = d->stored.index;
     rows_add("one", 5);
     log_delete();
     assert_int_equal(d->applied_index, applied);
-    assert_int_equal(d->snapshot.stored.index, stored);
+    assert_int_equal(d->stored.index, stored);
     static struct node_status status;
     assert_true(host_call(t.b.host, status_of_b, &status));
     assert_int_equal(status.db.applied_index, applied); /* change streams wait for this one */
     assert_int_equal(status.checksum_index, t.b.node->routed_index);
-    assert_true(t.a.node->view.snapshot_index > t.a.node->default_db->snapshot.stored.index);
+    assert_true(t.a.node->view.snapshot_index > t.a.node->default_db->stored.index);
     all_restart();
     expect_rows("one", 6);
 }
@@ -378,7 +378,7 @@ static void test_a_catch_up_begins_again_with_a_new_leader(void **state)
     run_ms(2000);
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.step == FETCH_DATABASES);
+    RUN_UNTIL(t.c.open && t.c.node->fetch_step == FETCH_DATABASES);
     host_crash(t.b.host, HOST_CRASH_POWER);
     host_crash(t.a.host, HOST_CRASH_POWER);
     host_start(t.a.host, boot, &t.a);
@@ -402,7 +402,7 @@ static void test_uncommitted_writes_leave_a_place_for_transfers(void **state)
     log_delete();
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.step == FETCH_DATABASES);
+    RUN_UNTIL(t.c.open && t.c.node->fetch_step == FETCH_DATABASES);
     host_crash(t.b.host, HOST_CRASH_POWER);
     for (int i = COUNT - 1; i >= 0; i--) {
         writes[i] = (struct call){.database = names[i], .waits_while_connected = true};
@@ -587,7 +587,7 @@ static void catch_up_during_a_long_write(bool pauses)
     run_ms(1);
     RUN_UNTIL(caught_up(&t.c));
     assert_int_equal(t.c.node->counters.snapshot_receive.failed, 0);
-    assert_int_equal(t.a.node->snapshot.catalog.manual.done == NULL, pauses);
+    assert_int_equal(t.a.node->snapshot->catalog.manual.done == NULL, pauses);
     run_ms(5000);
     int rc = 1;
     assert_true(host_call(t.a.host, export_one, &rc));
@@ -595,7 +595,7 @@ static void catch_up_during_a_long_write(bool pauses)
     assert_int_equal(rc, pauses ? 0 : ERR_TIMEOUT);
     assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
     assert_int_equal(await(&endless), ERR_NO_DATABASE);
-    RUN_UNTIL(!t.a.node->snapshot.catalog.manual.done);
+    RUN_UNTIL(!t.a.node->snapshot->catalog.manual.done);
 }
 
 static void test_a_catch_up_does_not_wait_for_a_long_instruction(void **state)

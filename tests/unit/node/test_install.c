@@ -42,7 +42,7 @@ static void open_run(struct env_job *j)
 
     (void)j;
     assert_int_equal(snapshot_store_open(t.node.env, "n1/snapshot",
-                                         &t.node.default_db->snapshot.stored.store, &why),
+                                         &t.node.default_db->snapshot->stored.store, &why),
                      0);
 }
 
@@ -87,14 +87,14 @@ static int set_up(void **state)
     t.host = world_host_add(t.world, "n", NULL);
     host_start(t.host, boot, NULL);
     run_ms(1000);
-    return t.node.default_db->snapshot.stored.store ? 0 : -1;
+    return t.node.default_db->snapshot->stored.store ? 0 : -1;
 }
 
 static void close_run(struct env_job *j)
 {
     (void)j;
-    snapshot_sink_end(t.node.default_db->snapshot.install.receive);
-    snapshot_store_close(t.node.default_db->snapshot.stored.store);
+    snapshot_sink_end(t.node.default_db->snapshot->install.receive);
+    snapshot_store_close(t.node.default_db->snapshot->stored.store);
 }
 
 static void fini_now(struct env *e, void *ctx)
@@ -147,7 +147,7 @@ static void receive_run(struct env_job *j)
         assert_int_equal(snapshot_update_apply(from, UINT64_MAX, &done), 0);
     }
     assert_int_equal(snapshot_source_begin(from, &s), 0);
-    assert_int_equal(snapshot_sink_begin(t.node.default_db->snapshot.stored.store, &t.receive),
+    assert_int_equal(snapshot_sink_begin(t.node.default_db->snapshot->stored.store, &t.receive),
                      0); /* ASSERTs: only one */
     buf_init(&t.chunk, 1 << 20);
     while (!last) {
@@ -171,9 +171,9 @@ static void snapshot_waits(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    t.node.default_db->snapshot.taking->take.step =
+    t.node.default_db->snapshot->taking->take.step =
         SNAPSHOT_COPY; /* sealed, and without space to continue */
-    (void)err_set(&t.node.default_db->snapshot.taking->take.obstacle, ERR_NOSPC,
+    (void)err_set(&t.node.default_db->snapshot->taking->take.obstacle, ERR_NOSPC,
                   "no space left on device");
 }
 
@@ -186,21 +186,22 @@ static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(vo
         assert_true(host_call(t.host, install_now, NULL));
         run_ms(1000);
         assert_int_equal(t.node.default_db->access, ACCESS_SERVING);
-        assert_null(t.node.default_db->snapshot.install.receive);
+        assert_null(t.node.default_db->snapshot->install.receive);
     }
-    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
+    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot->stored.store)->index, 0);
 }
 
 /* A repair accepts a snapshot of the applied index, which is 0 before the first entry. */
 static void test_a_repair_does_not_install_a_malformed_snapshot(void **state)
 {
     (void)state;
-    t.node.default_db->snapshot.repair.active = t.node.default_db->snapshot.repair.exclusive = true;
+    t.node.default_db->snapshot->repair.active = t.node.default_db->snapshot->repair.exclusive =
+        true;
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
     run_ms(1000);
-    assert_int_equal(t.node.default_db->snapshot.install.step, INSTALL_IDLE);
-    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
+    assert_int_equal(t.node.default_db->snapshot->install.step, INSTALL_IDLE);
+    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot->stored.store)->index, 0);
 }
 
 static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
@@ -224,7 +225,7 @@ static void test_nothing_is_switched_during_a_read(void **state)
     assert_true(host_call(t.host, install_now, NULL));
     run_ms(60000);
     assert_int_equal(t.node.default_db->access, ACCESS_INSTALLING);
-    assert_int_equal(t.node.default_db->snapshot.install.step, INSTALL_WAIT);
+    assert_int_equal(t.node.default_db->snapshot->install.step, INSTALL_WAIT);
     database_gate_leave(t.node.default_db, USER_READER);
 }
 
@@ -233,7 +234,7 @@ static void look_again(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     database_gate_leave(t.node.default_db, USER_READER);
-    t.node.default_db->snapshot.install.index = 10;
+    t.node.default_db->snapshot->install.index = 10;
     snapshot_install_progress(t.node.default_db);
 }
 
@@ -250,8 +251,8 @@ static void test_a_snapshot_of_a_later_term_is_dropped(void **state)
     assert_true(host_call(t.host, look_again, NULL));
     run_ms(1000);
     assert_int_equal(t.node.default_db->access, ACCESS_SERVING);
-    assert_null(t.node.default_db->snapshot.install.receive);
-    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
+    assert_null(t.node.default_db->snapshot->install.receive);
+    assert_int_equal(snapshot_store_now(t.node.default_db->snapshot->stored.store)->index, 0);
 }
 
 int main(void)

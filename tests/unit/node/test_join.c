@@ -88,7 +88,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
         assert_true(world_step(t.world) && world_now_ns(t.world) < 120 * ENV_S_NS);
     world_link_set(t.world, t.a.host, t.b.host, false);
     run_ms(1000);
-    assert_in_range(t.b.node->default_db->snapshot.stored.index, 1, former_index);
+    assert_in_range(t.b.node->default_db->stored.index, 1, former_index);
     world_links_heal(t.world);
     run_ms(5000);
     execute("INSERT INTO t VALUES(2)");
@@ -165,7 +165,7 @@ static void test_members_come_from_the_log_if_a_snapshot_has_none(void **state)
     }
     host_start(t.b.host, boot, &t.b);
     run_ms(1);
-    while (t.b.node->snapshot.fetch.step != FETCH_RESET_LOG)
+    while (t.b.node->fetch_step != FETCH_RESET_LOG)
         assert_true(world_step(t.world) && world_now_ns(t.world) < 300 * ENV_S_NS);
     assert_int_equal(t.b.node->saved.conf.count, 0);
 

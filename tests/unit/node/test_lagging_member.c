@@ -14,7 +14,7 @@ static void frequent_snapshots(struct node_config *c)
 /* Node c replies to the leader, but stores no more entries. */
 static void fill_the_disk_of_c(void)
 {
-    t.a.node->default_db->snapshot.taking->policy.last_receiver =
+    t.a.node->default_db->snapshot->taking->policy.last_receiver =
         0; /* or the log would be kept for c */
     sim_disk_config(host_disk(t.c.host))->quota_bytes = 1;
     for (int i = 0; i < 20; i++)
@@ -101,11 +101,10 @@ static void expect_a_postponed_snapshot(const char *sql)
     run_ms(1000);
     fill_the_disk_of_c();
     struct node *n = t.a.node;
-    uint64_t index = n->default_db->snapshot.stored.index,
-             log_bytes = n->replication.log.stat.disk_bytes;
+    uint64_t index = n->default_db->stored.index, log_bytes = n->replication.log.stat.disk_bytes;
     uint64_t waiting = 0; /* bytes of changed pages, or of new log */
-    n->default_db->snapshot.taking->policy.late_receiver = t.c.node->id;
-    while (waiting <= 2 * POSTPONED_BYTES && n->default_db->snapshot.stored.index == index) {
+    n->default_db->snapshot->taking->policy.late_receiver = t.c.node->id;
+    while (waiting <= 2 * POSTPONED_BYTES && n->default_db->stored.index == index) {
         log_bytes = min_u64(log_bytes, n->replication.log.stat.disk_bytes); /* by a compaction */
         uint64_t grown = n->replication.log.stat.disk_bytes - log_bytes;
         uint64_t changed = n->default_db->apply.state.bytes_since_snapshot;
@@ -139,7 +138,7 @@ static void test_a_postponed_snapshot_does_not_fill_the_disk(void **state)
     fill_the_disk_of_c();
     struct sim_disk *disk = host_disk(t.a.host);
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + POSTPONED_BYTES * 3 / 4;
-    t.a.node->default_db->snapshot.taking->policy.late_receiver = t.c.node->id;
+    t.a.node->default_db->snapshot->taking->policy.late_receiver = t.c.node->id;
     for (int i = 0; i < 100; i++) {
         execute("REPLACE INTO t VALUES(1, randomblob(9000))");
         run_ms(300);
@@ -365,11 +364,11 @@ static void test_entries_are_kept_for_a_learner_until_it_is_silent(void **state)
     struct node *n = t.a.node;
     n->config.snapshot.entries = n->config.snapshot.trailing = 1;
     execute("INSERT INTO t(x) VALUES(1)");
-    RUN_UNTIL(n->default_db->snapshot.stored.index > 100);
+    RUN_UNTIL(n->default_db->stored.index > 100);
     assert_true(n->view.snapshot_index <= t.b.node->view.last_index);
     host_crash(t.b.host, HOST_CRASH_POWER);
     run_ms(20000);
-    assert_int_equal(n->view.snapshot_index + 1, n->default_db->snapshot.stored.index);
+    assert_int_equal(n->view.snapshot_index + 1, n->default_db->stored.index);
     world_destroy(t.world);
 }
 
@@ -380,14 +379,14 @@ static void test_writes_are_not_slowed_down_forever(void **state)
     (void)state;
     join_over_a_slow_link();
     const struct write_module *writer = &t.a.node->write;
-    for (int i = 0; i < 3000 && !t.a.node->snapshot.catch_up.learner.given_up; i++) {
+    for (int i = 0; i < 3000 && !t.a.node->snapshot->catch_up.learner.given_up; i++) {
         execute_at(&t.a, "REPLACE INTO t VALUES(1, randomblob(12000))");
         run_ms(50);
         longest_ms = writer->pause_ms > longest_ms ? writer->pause_ms : longest_ms;
     }
     assert_true(was_logged("writes are slowed down so that node b can catch up"));
     assert_int_equal(longest_ms, 128);
-    assert_true(t.a.node->snapshot.catch_up.learner.given_up);
+    assert_true(t.a.node->snapshot->catch_up.learner.given_up);
     assert_true(writer->pause_ms == 0);
     world_destroy(t.world);
 }

@@ -78,7 +78,7 @@ static void expect_healed(struct server *s)
     execute("UPDATE t SET v = v || '.'");
     run_ms(10000);
     assert_true(s->open);
-    assert_false(s->node->default_db->snapshot.repair.active);
+    assert_false(s->node->default_db->snapshot->repair.active);
     assert_int_equal(s->node->default_db->applied_index, t.a.node->default_db->applied_index);
     assert_int_equal(s->node->default_db->apply.state.checksum,
                      t.a.node->default_db->apply.state.checksum);
@@ -103,7 +103,7 @@ static void damaged_at(const char *path, uint64_t at, const char *logged, bool o
     flip(path, at);
     restart();
     if (on_disk) { /* found when it is first read */
-        assert_false(t.c.node->default_db->snapshot.repair.active);
+        assert_false(t.c.node->default_db->snapshot->repair.active);
         struct call read = {.is_query = true};
         t.statements_may_fail = true;
         submit(&read, &t.c, UNCHANGED);
@@ -145,8 +145,7 @@ static void test_the_snapshot_of_a_repair_shortens_the_log(void **state)
     submit(&read, &t.c, UNCHANGED);
     run_ms(10000);
     assert_int_equal(t.c.node->counters.installs, 1);
-    assert_int_equal(t.c.node->view.snapshot_index + 1,
-                     t.c.node->default_db->snapshot.stored.index);
+    assert_int_equal(t.c.node->view.snapshot_index + 1, t.c.node->default_db->stored.index);
     expect_healed(&t.c);
     end();
 }
@@ -186,14 +185,14 @@ static void test_a_damaged_node_serves_nothing_but_still_votes(void **state)
     host_crash(t.b.host, HOST_CRASH_PROCESS);
     restart();
     assert_true(t.c.open);
-    assert_true(t.c.node->default_db->snapshot.repair.exclusive);
+    assert_true(t.c.node->default_db->snapshot->repair.exclusive);
     assert_false(t.c.node->default_db->db);
     RUN_UNTIL(has_condition(&t.c, HEALTH_DATABASE_DAMAGED));
     RUN_UNTIL(has_condition(&t.c, HEALTH_NOT_READY));
     uint64_t last = t.c.node->view.last_index;
     host_start(t.a.host, boot, &t.a); /* two of three are a quorum: the damaged one votes */
     run_ms(20000);
-    assert_false(t.c.node->default_db->snapshot.repair.active);
+    assert_false(t.c.node->default_db->snapshot->repair.active);
     assert_true(t.c.node->view.last_index > last);
     host_start(t.b.host, boot, &t.b);
     run_ms(5000);
@@ -228,18 +227,18 @@ static void test_damage_found_at_rest_is_rewritten_from_memory(void **state)
     host_crash(t.c.host, HOST_CRASH_PROCESS);
     t.c.config.snapshot.scrub_ms = 10;
     restart();
-    assert_true(t.c.node->default_db->snapshot.scrub.passes > 10);
+    assert_true(t.c.node->default_db->snapshot->scrub.passes > 10);
     flip(MAIN, 4096 + 100);
     run_ms(5000);
     assert_true(was_logged("offset 4096: page 2 is damaged"));
     assert_true(was_logged("repaired: the stored snapshot is valid again"));
     assert_int_equal(t.c.node->counters.installs, 0);
-    assert_false(t.c.node->default_db->snapshot.repair.active);
-    uint64_t damaged = t.c.node->default_db->snapshot.scrub.damaged,
-             pages = t.c.node->default_db->snapshot.scrub.pages;
+    assert_false(t.c.node->default_db->snapshot->repair.active);
+    uint64_t damaged = t.c.node->default_db->snapshot->scrub.damaged,
+             pages = t.c.node->default_db->snapshot->scrub.pages;
     run_ms(5000);
-    assert_int_equal(t.c.node->default_db->snapshot.scrub.damaged, damaged);
-    assert_true(t.c.node->default_db->snapshot.scrub.pages > pages + 100);
+    assert_int_equal(t.c.node->default_db->snapshot->scrub.damaged, damaged);
+    assert_true(t.c.node->default_db->snapshot->scrub.pages > pages + 100);
     expect_healed(&t.c);
     end();
 }
@@ -502,7 +501,7 @@ static void test_the_scrub_ends_in_time_and_fetches_single_pages(void **state)
     host_crash(t.c.host, HOST_CRASH_PROCESS);
     t.c.config.snapshot.scrub_ms = 4000;
     restart();
-    assert_int_equal(t.c.node->default_db->snapshot.scrub.passes, 2);
+    assert_int_equal(t.c.node->default_db->snapshot->scrub.passes, 2);
     flip(LIVE, 1400 * 4096);
     run_ms(4500);
     assert_int_equal(t.c.node->counters.repaired_pages, 1);
@@ -524,7 +523,7 @@ static void test_the_scrub_reaches_the_last_pages_despite_restarts(void **state)
     for (int i = 0; i < 8 && t.c.node->counters.repaired_pages == 0; i++) {
         host_crash(t.c.host, HOST_CRASH_PROCESS);
         restart();
-        assert_int_equal(t.c.node->default_db->snapshot.scrub.passes, 0);
+        assert_int_equal(t.c.node->default_db->snapshot->scrub.passes, 0);
     }
     assert_int_equal(t.c.node->counters.repaired_pages, 1);
     end();
@@ -719,7 +718,7 @@ static void test_a_node_completes_its_own_snapshot_from_a_damaged_one(void **sta
         }
         run_ms(120000);
         for (int i = 0; i < 3; i++)
-            assert_false(all[i]->node->default_db->snapshot.repair.active);
+            assert_false(all[i]->node->default_db->snapshot->repair.active);
         expect_everywhere("SELECT count(*) FROM t WHERE v = 'changed by hand..'", 1);
         end();
     }
@@ -740,8 +739,8 @@ static void test_a_repair_does_not_rely_on_an_earlier_comparison(void **state)
     run_ms(2000);
     world_link_tune(t.world, t.a.host, t.c.host, 20 * ENV_MS_NS, 0);
     assert_true(host_call(t.c.host, receive_now, NULL));
-    RUN_UNTIL(t.c.node->default_db->snapshot.receiver.described);
-    assert_true(t.c.node->default_db->snapshot.receiver.active);
+    RUN_UNTIL(t.c.node->default_db->snapshot->receiver.described);
+    assert_true(t.c.node->default_db->snapshot->receiver.active);
     flip(LIVE, 2 * 4096 + 100);
     assert_true(host_call(t.c.host, damage_report, &t.c));
     expect_only_repaired(&t.c);

@@ -28,7 +28,7 @@ static void test_a_failed_capture_waits_for_new_entries(void **state)
     assert_in_range(n->counters.snapshots_failed, 1, 3);
     n->default_db->capture.sink.sync = NULL;
     execute("INSERT INTO t(x) VALUES(2)");
-    RUN_UNTIL(n->default_db->snapshot.stored.index == n->default_db->applied_index);
+    RUN_UNTIL(n->default_db->stored.index == n->default_db->applied_index);
     world_destroy(t.world);
 }
 
@@ -37,7 +37,7 @@ static void test_a_state_that_cannot_be_encoded_is_a_failure(void **state)
     struct node *n = begin(1);
 
     (void)state;
-    buf_init(&n->default_db->snapshot.stored.state, 1);
+    buf_init(&n->default_db->snapshot->stored.state, 1);
     execute("INSERT INTO t(x) VALUES(1)");
     run_ms(100);
     assert_in_range(n->counters.snapshots_failed, 1, 3);

@@ -1,5 +1,6 @@
 /* test_snapshot_state.c — the state beside the pages of a snapshot, in all its layouts. */
 #include "node_int.h"
+#include <rq/snapshot_store.h>
 #include <rq/util/endian.h>
 
 #include <setjmp.h>

@@ -79,8 +79,7 @@ static void test_writes_are_refused_before_the_disk_is_full(void **state)
     assert_int_equal(attempt("/* one */ DELETE FROM t WHERE id=1; delete from t WHERE id=2"), 0);
     run_ms(5000);
     assert_true(was_logged("writes are refused"));
-    assert_int_equal(t.a.node->default_db->snapshot.stored.index,
-                     t.a.node->default_db->applied_index);
+    assert_int_equal(t.a.node->default_db->stored.index, t.a.node->default_db->applied_index);
     assert_int_equal(attempt("INSERT INTO t(b) VALUES(zeroblob(10000))"), 0); /* free pages */
     free_set(0);
     assert_int_equal(attempt("INSERT INTO t(b) VALUES(4)"), 0);
@@ -174,11 +173,11 @@ static void test_a_full_follower_keeps_no_entries_before_its_snapshot(void **sta
         run_ms(100);
     }
     run_ms(3000);
-    assert_true(n->view.snapshot_index < n->default_db->snapshot.stored.index);
+    assert_true(n->view.snapshot_index < n->default_db->stored.index);
     execute("INSERT INTO t VALUES(randomblob(1000000))");
     run_ms(5000);
     assert_true(n->default_db->applied_index < t.a.node->default_db->applied_index);
-    assert_int_equal(n->view.snapshot_index, n->default_db->snapshot.stored.index);
+    assert_int_equal(n->view.snapshot_index, n->default_db->stored.index);
     sim_disk_config(disk)->quota_bytes = 0;
     run_ms(5000);
     assert_int_equal(n->default_db->applied_index, t.a.node->default_db->applied_index);

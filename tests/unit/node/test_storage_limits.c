@@ -168,8 +168,7 @@ static void test_vacuum_needs_five_times_the_database(void **state)
     execute("VACUUM");
     assert_int_equal(t.a.node->default_db->apply.state.counters.vacuums.failed, 0);
     run_ms(10000);
-    assert_int_equal(t.a.node->default_db->snapshot.stored.index,
-                     t.a.node->default_db->applied_index);
+    assert_int_equal(t.a.node->default_db->stored.index, t.a.node->default_db->applied_index);
     assert_in_range(wal_bytes(), 0, 2 * WAL_LIMIT_BYTES);
     world_destroy(t.world);
 }

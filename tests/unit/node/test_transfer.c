@@ -97,7 +97,7 @@ static void test_an_interrupted_transfer_resumes(void **state)
 /* Delivers a chunk that skips a sequence number. */
 static void skip_now(struct env *e, void *ctx)
 {
-    struct snapshot_receiver *f = &t.b.node->default_db->snapshot.receiver;
+    struct snapshot_receiver *f = &t.b.node->default_db->snapshot->receiver;
     struct wire_snapshot_res res = {
         .transfer = f->transfer, .seq = f->arrived + 1, .chunk = slice_str("page")};
     struct buf body;
@@ -181,17 +181,17 @@ static void test_a_transfer_outlasts_a_long_snapshot_of_the_sender(void **state)
     run_to_chunk(2);
     host_pause(t.b.host);
     t.a.node->config.limits.io_chunk_bytes =
-        t.a.node->default_db->snapshot.taking->take.throttle.chunk_bytes = 512;
+        t.a.node->default_db->snapshot->taking->take.throttle.chunk_bytes = 512;
     execute("INSERT INTO t(v) VALUES(zeroblob(1200000))");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
-    for (int i = 0; i < 10000 && t.a.node->default_db->snapshot.taking->take.step != SNAPSHOT_COPY;
+    for (int i = 0; i < 10000 && t.a.node->default_db->snapshot->taking->take.step != SNAPSHOT_COPY;
          i++)
         run_ms(1);
     slow_syncs(&t.a, 200);
     run_ms(500);
     host_resume(t.b.host);
     run_ms(30000);
-    assert_int_equal(t.a.node->default_db->snapshot.taking->take.step, SNAPSHOT_COPY);
+    assert_int_equal(t.a.node->default_db->snapshot->taking->take.step, SNAPSHOT_COPY);
     assert_int_equal(t.b.node->counters.snapshot_receive.failed, 0);
     slow_syncs(&t.a, 1);
     expect_equal();
@@ -207,8 +207,8 @@ static void test_a_receiver_gives_up_a_sender_whose_snapshot_is_stalled(void **s
     host_pause(t.b.host);
     execute("INSERT INTO t(v) VALUES(zeroblob(1200000))");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
-    RUN_UNTIL(t.a.node->default_db->snapshot.taking->take.step == SNAPSHOT_COPY);
-    t.a.node->default_db->snapshot.taking->take.manual.done =
+    RUN_UNTIL(t.a.node->default_db->snapshot->taking->take.step == SNAPSHOT_COPY);
+    t.a.node->default_db->snapshot->taking->take.manual.done =
         NULL; /* the fixture expects no error */
     sim_disk_config(host_disk(t.a.host))->quota_bytes = 1;
     RUN_UNTIL(snapshot_take_stalled(t.a.node->default_db));
@@ -216,7 +216,7 @@ static void test_a_receiver_gives_up_a_sender_whose_snapshot_is_stalled(void **s
     run_ms(27000);
     assert_true(was_logged("no answer came in time"));
     run_ms(100000);
-    assert_in_range(t.a.node->default_db->snapshot.sender_count, 0, 2);
+    assert_in_range(t.a.node->default_db->snapshot->sender_count, 0, 2);
     sim_disk_config(host_disk(t.a.host))->quota_bytes = 0;
     expect_equal();
     world_destroy(t.world);

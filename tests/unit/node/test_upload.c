@@ -264,11 +264,11 @@ static void test_without_space_nothing_changes(void **state)
 static bool before_step(void *step)
 {
     if (*(enum snapshot_step *)step == SNAPSHOT_IDLE)
-        return t.a.node->default_db->snapshot.replace.step != REPLACE_APPLY;
+        return t.a.node->default_db->snapshot->replace.step != REPLACE_APPLY;
     const struct node *n = t.a.node;
 
-    return n->default_db->snapshot.replace.step == REPLACE_IDLE ||
-           n->default_db->snapshot.taking->take.step != *(enum snapshot_step *)step;
+    return n->default_db->snapshot->replace.step == REPLACE_IDLE ||
+           n->default_db->snapshot->taking->take.step != *(enum snapshot_step *)step;
 }
 
 static void read_now(struct env *e, void *ctx)
@@ -408,8 +408,8 @@ static void costs_measure(void)
             const struct node *n = servers[i]->node;
             uint64_t used = sim_disk_used_bytes(host_disk(servers[i]->host));
             cost[i].used_most = used > cost[i].used_most ? used : cost[i].used_most;
-            done += n->default_db->snapshot.replace.index > before &&
-                    n->default_db->applied_index >= n->default_db->snapshot.replace.index;
+            done += n->default_db->snapshot->replace.index > before &&
+                    n->default_db->applied_index >= n->default_db->snapshot->replace.index;
             assert_int_equal(n->counters.installs, 0);
         }
     }
@@ -571,7 +571,7 @@ static void test_an_interrupted_vacuum_frees_its_space(void **state)
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     run_ms(10000);
     assert_int_equal(t.b.node->default_db->apply.state.checksum, checksum);
-    assert_int_equal(snapshot_store_now(t.b.node->default_db->snapshot.stored.store)
+    assert_int_equal(snapshot_store_now(t.b.node->default_db->snapshot->stored.store)
                          ->set[SNAPSHOT_LOAD]
                          .page_count,
                      0);

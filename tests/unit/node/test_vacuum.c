@@ -30,9 +30,10 @@ static void end(bool vacuumed, bool as_file)
     run_ms(5000);
     const struct node *n = t.c.node;
     assert_int_equal(n->default_db->apply.state.page_count < 300, vacuumed);
-    assert_int_equal(n->default_db->snapshot.replace.index != 0, as_file);
+    assert_int_equal(n->default_db->snapshot->replace.index != 0, as_file);
     assert_int_equal(
-        snapshot_store_now(n->default_db->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count, 0);
+        snapshot_store_now(n->default_db->snapshot->stored.store)->set[SNAPSHOT_LOAD].page_count,
+        0);
     assert_int_equal(repairs_begun(), 0);
     world_destroy(t.world);
 }
@@ -117,7 +118,7 @@ static void test_only_the_readers_of_its_database_count(void **state)
         assert_int_equal(await(&c), 0);
         execute_at(&t.a, "VACUUM");
         run_ms(2000);
-        assert_int_equal(database_find_open(t.c.node, id)->snapshot.replace.index == 0, own);
+        assert_int_equal(database_find_open(t.c.node, id)->snapshot->replace.index == 0, own);
         reader.step = WIRE_STEP_READ;
         submit(&reader, &t.c, "SELECT count(*) FROM t");
         assert_int_equal(await(&reader), 0);
@@ -160,7 +161,7 @@ static void test_without_space_for_a_series_it_succeeds_only_after_the_backup(vo
         begin(true);
         spare_set(&t.c, 3500000);
         assert_int_equal(vacuum_beside_reader(&t.b, true, late), ERR_NOSPC);
-        assert_int_equal(snapshot_store_now(t.c.node->default_db->snapshot.stored.store)
+        assert_int_equal(snapshot_store_now(t.c.node->default_db->snapshot->stored.store)
                              ->set[SNAPSHOT_LOAD]
                              .page_count,
                          0);
@@ -213,10 +214,10 @@ static void switch_on_a_full_disk(bool again)
     submit(&keyed, &t.a, ENDLESS "INSERT INTO t(x) SELECT randomblob(4000) FROM c LIMIT 200");
     assert_int_equal(await(&keyed), 0);
     submit(&vacuum, &t.a, "VACUUM");
-    RUN_UNTIL(t.a.node->default_db->snapshot.replace.step == REPLACE_APPLY);
+    RUN_UNTIL(t.a.node->default_db->snapshot->replace.step == REPLACE_APPLY);
     t.world->config.switch_every = 1;
     RUN_UNTIL(was_logged("replaces the database"));
-    while (t.a.node->default_db->snapshot.replace.step != REPLACE_IDLE) {
+    while (t.a.node->default_db->snapshot->replace.step != REPLACE_IDLE) {
         if (again || sim_disk_cache_size(disk, "data/" DB_SPARE_NAME, &size) == 0)
             sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + again;
         assert_true(world_step(t.world));

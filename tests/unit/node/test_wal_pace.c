@@ -58,7 +58,7 @@ static void catch_up_with(const char *more)
     sim_disk_config(host_disk(t.c.host))->sync_ns = 20 * ENV_MS_NS;
     links_set(&t.c, true);
     RUN_UNTIL(measure(&t.c, caught_up(&t.c)));
-    assert_int_equal(t.c.node->default_db->snapshot.replace.index, 0); /* it has used the log */
+    assert_int_equal(t.c.node->default_db->snapshot->replace.index, 0); /* it has used the log */
     end();
 }
 

@@ -240,8 +240,7 @@ static void test_a_snapshot_has_no_unpublished_write(void **state)
         RUN_UNTIL(is_unpublished());
         host_post(t.a.host, 0, snapshot_now, NULL);
         RUN_UNTIL(t.snapshot_taken);
-        assert_int_equal(t.a.node->default_db->snapshot.stored.index,
-                         t.a.node->view.last_index - 1);
+        assert_int_equal(t.a.node->default_db->stored.index, t.a.node->view.last_index - 1);
         host_crash(t.a.host, HOST_CRASH_POWER);
         execute_at(successor(), "INSERT INTO t(x) VALUES(4)");
         links_set(&t.a, true);
@@ -486,7 +485,7 @@ static void test_a_snapshot_within_a_series_survives_a_restart(void **state)
         host_post(t.a.host, 0, snapshot_now, NULL);
         assert_int_equal(await(&large), 0);
         RUN_UNTIL(t.snapshot_taken);
-        assert_true(t.a.node->default_db->snapshot.stored.index < large.reply.index - 30);
+        assert_true(t.a.node->default_db->stored.index < large.reply.index - 30);
         host_crash(t.a.host, HOST_CRASH_POWER);
         host_start(t.a.host, boot, &t.a);
         expect_everywhere(ROWS, 100);
