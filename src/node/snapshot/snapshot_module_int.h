@@ -455,7 +455,8 @@ struct database_snapshots {
 struct snapshot_module {
     struct catch_up catch_up;
     struct scrub_round scrub;
-    uint64_t yield_ns; /* of any database, see struct repair */
+    uint64_t yield_ns;      /* of any database, see struct repair */
+    uint64_t write_back_ns; /* end of the pause after the last tasks of wal_write_back.c */
     struct catalog_save catalog;
     struct catalog_fetch fetch;
     struct node_export image, segment; /* for the backup; `segment` also has what the log keeps */

@@ -70,9 +70,7 @@ static void task_done(struct env_job *job)
         write_resume(d);
     if (t->rc == ERR_IO) {
         env_error(d->env, "snapshot", "%s%s", d->label, t->why.text);
-        env_halt(
-            d->env,
-            "the stored snapshot of the database cannot be written or read: the machine failed");
+        env_halt(d->env, "a file of the database cannot be written or read: the machine failed");
     }
     t->done(t);
     snapshot_tasks_start_next(d);

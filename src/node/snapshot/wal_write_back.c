@@ -3,11 +3,11 @@
  *
  * Nothing needs them there. But the operating system writes all changed pages of a file together when
  * the first has expired, and syncs of the log wait meanwhile. So passes over the file leave it little to
- * write. They take a small, fixed share of the disk's time: when writes are so fast that the blocks change
- * again at once, little is wasted. */
+ * write. Those of all databases together take a small, fixed share of the disk's time: when writes are so
+ * fast that the blocks change again at once, little is wasted. */
 #include "snapshot_taking_int.h"
 
-enum { PASS_DELAY_MS = 1000, TASK_MS = 1, PAUSE_FACTOR = 32 };
+enum { PASS_DELAY_MS = 1000, TASK_MS = 1, PAUSE_FACTOR = 32, PAUSE_MAX_MS = 30 * 1000 };
 
 static void task_run(struct snapshot_task *t)
 {
@@ -30,9 +30,13 @@ static void task_run(struct snapshot_task *t)
 static void task_done(struct snapshot_task *t)
 {
     struct wal_write_back *w = LIST_ENTRY(t, struct wal_write_back, task);
+    struct database *d = t->database;
+    uint64_t *next_ns = &d->node->snapshot->write_back_ns;
+    const uint64_t pause_ns = min_u64(w->took_ns * PAUSE_FACTOR, PAUSE_MAX_MS * ENV_MS_NS);
 
-    if (w->offset != 0 && t->database->phase == NODE_OPEN)
-        env_timer_arm(&w->timer, min_u64(w->took_ns * PAUSE_FACTOR, PASS_DELAY_MS * ENV_MS_NS));
+    *next_ns = max_u64(*next_ns, env_now_ns(d->env)) + pause_ns;
+    if (w->offset != 0 && d->phase == NODE_OPEN)
+        env_timer_arm_at(&w->timer, *next_ns);
 }
 
 static void timer_fired(struct env_timer *timer)
@@ -55,7 +59,8 @@ void wal_write_back_check(struct database *d)
         d->apply.state.complete_index == w->index)
         return;
     w->index = d->apply.state.complete_index;
-    env_timer_arm(&w->timer, PASS_DELAY_MS * ENV_MS_NS);
+    const uint64_t delayed_ns = env_now_ns(d->env) + PASS_DELAY_MS * ENV_MS_NS;
+    env_timer_arm_at(&w->timer, max_u64(delayed_ns, d->node->snapshot->write_back_ns));
 }
 
 void wal_write_back_init(struct database *d)

@@ -51,7 +51,7 @@ static UNUSED void create(const char *name, int rows)
 static bool on_disk;
 static void configure(struct node_config *c); /* each test file defines it */
 
-static int set_up(void **state)
+static UNUSED int set_up(void **state)
 {
     (void)state;
     cluster_begin(3, on_disk, configure);

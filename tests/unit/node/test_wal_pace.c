@@ -1,5 +1,5 @@
 /* test_wal_pace.c — tests that the WAL stays bounded when snapshots are slower than the writes. */
-#include "node_client.h"
+#include "node_databases.h"
 
 enum { WAL_BYTES = 512 * 1024, ROWS = 16, WRITES = 100 };
 
@@ -242,6 +242,27 @@ static void test_a_large_wal_is_written_back_while_it_changes(void **state)
     world_destroy(t.world);
 }
 
+static void test_all_databases_share_the_time_for_writing_back(void **state)
+{
+    enum { DATABASES = 3, WRITE_BACK_MS = 50 };
+    static const char *const names[DATABASES] = {"one", "two", "three"};
+
+    (void)state;
+    begin();
+    t.a.node->config.snapshot.interval_ms = 3600 * 1000;
+    t.a.node->config.limits.wal_bytes = 100 * WAL_BYTES;
+    for (unsigned i = 0; i < DATABASES; i++)
+        create(names[i], 30);
+    sim_disk_config(host_disk(t.a.host))->sync_ns = WRITE_BACK_MS * ENV_MS_NS;
+    const uint64_t before = write_backs(), began_ns = world_now_ns(t.world);
+    for (unsigned i = 0; i < 100; i++, run_ms(300))
+        rows_add(names[i % DATABASES], 1);
+    const uint64_t elapsed_ms = (world_now_ns(t.world) - began_ns) / ENV_MS_NS;
+    const uint64_t percent = 100 * (write_backs() - before) * WRITE_BACK_MS / elapsed_ms;
+    assert_in_range(percent, 1, 3); /* the time of a task includes its wait for the disk */
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -252,6 +273,7 @@ int main(void)
         cmocka_unit_test(test_a_large_snapshot_waits_while_writes_continue),
         cmocka_unit_test(test_an_installed_snapshot_ends_the_wait),
         cmocka_unit_test(test_a_large_wal_is_written_back_while_it_changes),
+        cmocka_unit_test(test_all_databases_share_the_time_for_writing_back),
         cmocka_unit_test(test_the_status_says_why_a_write_waits),
         cmocka_unit_test(test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log),
     };
