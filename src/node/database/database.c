@@ -148,12 +148,13 @@ void database_stop(struct database *d)
     d->phase = NODE_STOPPING;
     d->node->databases.closing += d->is_pooled;
     list_remove(&d->idle_link);
-    snapshot_module_stop(d);
+    access_state_update(d);
     auto_maintenance_stop(d);
     if (d->capture.cdc) {
         cdc_stop(d->capture.cdc);
         cdc_readers_take(d->capture.cdc, &d->node->databases.capture.readers);
     }
+    snapshot_module_stop(d); /* it can let the pool close d, which needs a stopped capture */
     env_timer_disarm(&d->apply.retry);
     env_timer_disarm(&d->write.pace.timer);
     writer_on_step_down(d);

@@ -57,6 +57,8 @@ void snapshot_tasks_on_job_ended(struct database *d);
 /* ---- access_state.c -------------------------------------------------------------------------- */
 
 enum database_access access_state(const struct database *d);
+/* Called when d begins to stop, and after each change of install.step, replace.step or repair.exclusive. */
+void access_state_update(struct database *d);
 
 /* ---- snapshot_take.c, snapshot_policy.c, log_compact.c --------------------------------------- */
 

@@ -57,7 +57,6 @@ void snapshot_module_start(struct database *d)
 void snapshot_module_stop(struct database *d)
 {
     ASSERT(d->phase == NODE_STOPPING);
-    access_state_update(d);
     snapshot_policy_stop(d);
     wal_truncate_stop(d);
     wal_write_back_stop(d);

@@ -71,11 +71,6 @@ void io_throttle_submit(struct io_throttle *throttle, bool hurry,
 void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns);
 void io_throttle_stop(struct io_throttle *throttle);
 
-/* ---- access_state.c -------------------------------------------------------------------------- */
-
-/* Called after each change of install.step, replace.step or repair.exclusive. */
-void access_state_update(struct database *d);
-
 /* ---- snapshot_take.c, snapshot_jobs.c, log_compact.c ----------------------------------------- */
 
 void snapshot_take_close(
