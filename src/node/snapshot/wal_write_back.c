@@ -32,9 +32,10 @@ static void task_done(struct snapshot_task *t)
     struct wal_write_back *w = LIST_ENTRY(t, struct wal_write_back, task);
     struct database *d = t->database;
     uint64_t *next_ns = &d->node->snapshot->write_back_ns;
-    const uint64_t pause_ns = min_u64(w->took_ns * PAUSE_FACTOR, PAUSE_MAX_MS * ENV_MS_NS);
+    const uint64_t now_ns = env_now_ns(d->env);
 
-    *next_ns = max_u64(*next_ns, env_now_ns(d->env)) + pause_ns;
+    *next_ns = min_u64(max_u64(*next_ns, now_ns) + w->took_ns * PAUSE_FACTOR,
+                       now_ns + PAUSE_MAX_MS * ENV_MS_NS);
     if (w->offset != 0 && d->phase == NODE_OPEN)
         env_timer_arm_at(&w->timer, *next_ns);
 }
