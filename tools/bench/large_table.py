@@ -14,9 +14,10 @@ servers, uses prepared statements, and has shared_buffers of the size of a node'
     restart   a follower is killed during `insert`, after 20 to 50 s; the time until it has applied what the leader has
     delete    a third of the rows, in one statement
 
-Bytes written are those of the whole machine, so nothing else may run. What a system defers until its next checkpoint counts for
-the following row. Linux writes changed pages back after vm.dirty_expire_centisecs, by default 30 s. If that is much longer on
-this machine, --sync-s 30 shows what it costs; sync(2) disturbs more than the kernel's own write-back.
+Bytes written are those of the whole machine, so nothing else may run. The rows use one table, so the inserts enlarge it
+for the later rows, and what a system defers until its next checkpoint counts for the following one. --only avoids both.
+Linux writes changed pages back after vm.dirty_expire_centisecs, by default 30 s. If that is much longer on this machine,
+--sync-s 30 shows what it costs; sync(2) disturbs more than the kernel's own write-back.
 Needs the targets rqlited and rqbench."""
 import argparse
 import concurrent.futures

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws docs/speed.svg, the chart in the README, from the table of docs/performance.md, "Single requests".
+"""Draws docs/speed.svg, the chart in the README, from the first table of docs/performance.md, "A large table".
 
 usage: tools/site/speed_chart.py [--check]        --check: write nothing, and fail if the chart differs from the table
 """
@@ -21,7 +21,7 @@ text { font: 14px system-ui, sans-serif; fill: #1f2328 }
 
 def read_table():
     """The cells of the header and of each row, as text for XML."""
-    section = (DOCS / "performance.md").read_text(encoding="utf-8").split("\n## Single requests\n")[1]
+    section = (DOCS / "performance.md").read_text(encoding="utf-8").split("\n## A large table\n")[1]
     header, _, *rows = re.search(r"(?:^\|.*\n)+", section, re.M)[0].splitlines()
     return [[html.escape(cell.strip()) for cell in line.strip("|").split("|")] for line in (header, *rows)]
 
