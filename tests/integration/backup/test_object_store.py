@@ -500,6 +500,7 @@ def test_gcs(cluster):
     fill(node, 1, 2)
     last = node.status("store.db_applied_index")
     eventually(lambda: node.status("auto_backups")["last_index"] == str(last), lambda: node.tail())
+    eventually(lambda: Tokens.given >= 4, lambda: node.tail())  # the archive can begin after the export
     assert Tokens.given == 4, f"{Tokens.given} tokens for the start, the export, the rounds and the snapshots, {Tokens.problems}"
     assert not Tokens.problems, f"{Tokens.given} tokens, {Tokens.problems}"
     node.terminate()
