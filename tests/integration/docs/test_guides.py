@@ -284,5 +284,6 @@ def test_disaster_of_lost_nodes(site, guide, check, recover, lost):
     until(lambda: all(node.ready() for node in site.nodes), "the new nodes are ready", 120)
     assert state(one) == expected
     write(one, "shop", "again")
+    until(lambda: "auto_backups" in one.request("GET", "/status").text, "a node that has joined starts its backups")
     check_backup = commands("disaster", "Before a disaster")
     site.shell.run(check_backup)

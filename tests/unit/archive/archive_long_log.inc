@@ -4,7 +4,7 @@
  * Returns the size of the leader's log before that. */
 static uint64_t long_log_release(void)
 {
-    begin(1, 3600, 10);
+    begin(3, 3600, 10);
     t.failure_percent = 100;
     run_ms(20000);
     for (const struct member *m = t.members; m < t.members + NODES; m++)
