@@ -115,7 +115,7 @@ rq_module(auth_queue DIR src/auth/queue DEPS rq_env rq_auth rq_util)
 # Storage, and the node.
 rq_module(log_store DIR src/storage/log_store DEPS rq_env rq_wire rq_util)
 rq_module(snapshot_store DIR src/storage/snapshot_store DEPS rq_env rq_util PkgConfig::ZSTD PkgConfig::OPENSSL)
-rq_module(db DIR src/storage/db SUBDIRS vfs sql snapshot entry write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::OPENSSL PkgConfig::PCRE2 m)
+rq_module(db DIR src/storage/db SUBDIRS btree vfs sql snapshot entry write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::OPENSSL PkgConfig::PCRE2 m)
 rq_module(catalog DIR src/storage/catalog DEPS rq_env rq_wire rq_util)
 rq_module(cdc DIR src/storage/cdc DEPS rq_env rq_json rq_util)
 rq_module(health DIR src/node/health DEPS rq_env rq_util)
@@ -292,7 +292,7 @@ if(BUILD_TESTING)
   rq_tests(snapshot_store LINK rq_env_sim LONG crash crash_live)
   rq_tests(catalog LINK rq_env_sim LONG catalog)
   rq_tests(cdc LINK rq_env_sim LONG crash)
-  rq_tests(db LINK rq_env_sim LONG corpus live load machine_failure random_mix temp)
+  rq_tests(db LINK rq_cdc rq_env_sim LONG corpus live load machine_failure page_rows random_mix temp)
   target_link_options(db_test_self_test PRIVATE LINKER:-wrap,sqlite3_libversion_number) # the spelling that zig accepts too
   rq_tests(peer LINK rq_env_sim)
   rq_tests(node LINK rq_env_sim LONG crash_store database_faults databases fork join repair series storage_limits upload vacuum

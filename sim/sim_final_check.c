@@ -327,7 +327,6 @@ static void check_order(struct sim *s, const char *answer)
             d->committed_ns = sim_raft_committed_ns(s, d->raft_index);
     }
     struct sim_epoch_row *last = ledger_read(answer, &rows);
-    sim_changes_expect(s, all, last, rows);
     sim_service_check_final(s, rows ? last[rows - 1].row : 0);
     if (!s->result->violated)
         orders_check(s, last, rows);

@@ -76,11 +76,11 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     struct sim_range r;
 
     if (has_event && x->sink != SIM_SINK_STREAM_ONLY &&
-        !sim_changes_has(s, &s->changes->delivered, row))
+        !sim_changes_has(&s->changes->delivered, row))
         return endpoint_name;
     if (undelivered_tenant(s))
         return tenant_endpoint_name;
-    if (has_event && s->change_client && !sim_changes_has(s, &s->changes->streamed, row))
+    if (has_event && s->change_client && !sim_changes_has(&s->changes->streamed, row))
         return "the change stream";
     if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->timestamp &&
         (x->refuses_conditions ? !store->has_backup : store->last_row != row))

@@ -86,7 +86,6 @@ void sim_page_copy_begin(struct sim_page_copy *c, struct prng *r, bool writes)
     c->op =
         (struct sim_client_op){.kind = writes ? SIM_CLIENT_OP_TRANSACTION : SIM_CLIENT_OP_SNAPSHOT,
                                .level = SIM_LINEARIZABLE,
-                               .as_pages = true,
                                .number = sim_clients_number(s),
                                .invoke_ns = world_now_ns(s->world),
                                .value = sim_clients_value(s)};

@@ -443,9 +443,6 @@ void sim_changes_create(struct sim *s);
 void sim_changes_destroy(struct sim *s);
 struct sim_epochs;
 struct sim_epoch_row;
-/* Notes the last row of the final ledger that consumers must receive as an event (L6). */
-void sim_changes_expect(struct sim *s, const struct sim_client_ops *ops,
-                        const struct sim_epoch_row *ledger, size_t rows);
 /* Check all delivered changes against the complete ledger, at the end of the run. */
 void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs);
 

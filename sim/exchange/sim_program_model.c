@@ -133,7 +133,8 @@ static const struct commit {
     {"ALTER TABLE p ADD w; UPDATE p SET w=printf('%30000d',v)",
      .then = "{read SELECT sum(w+0) FROM p}\n{rows [10]}\nsettle\n"
              "GET /db/history?limit=1\n200\nhas \"index\":<int:index>\n"
-             "GET /db/changes?nofollow&tables=x&after={index-1}\n200\nhas \"op\":\"GAP\""},
+             "GET /db/changes?nofollow&tables=p&after={index-1}\n200\nhas \"op\":\"SCHEMA\"\n"
+             "has \"op\":\"INSERT\",\"table\":\"p\""},
     {"UPDATE p SET w=printf('%30000d',2*v)", .before_last_part = "elect leader",
      .then = "{read SELECT sum(w+0) FROM p}\n{rows [20]}"},
     {"UPDATE p SET w=printf('%30000d',3*v)", .result = ERR_ABORTED,

@@ -5,40 +5,17 @@
 
 #define ULL unsigned long long
 
-/* number: of a write; 0: the writer of the row is not known. */
-static bool may_be_of_program(const struct sim_order *o, uint64_t number)
-{
-    for (size_t i = 0; i < o->count; i++)
-        if (o->client_ops[i].number == number && o->client_ops[i].as_pages)
-            return true;
-    return number == 0;
-}
-
-/* c is at `place` in the whole ledger, and the consumer has nothing between `highest` and c. Returns
- * a row since the last load that the gap does not excuse; 0: none. */
-static uint64_t missing_row(const struct sim_order *o, const struct change *c, uint64_t place,
-                            uint64_t highest, enum sim_gap gap)
-{
-    if (gap == SIM_GAP_LOSS)
-        return 0;
-    for (uint64_t back = 1; back < c->row % SIM_EPOCH_ROWS && place - back > highest; back++)
-        if (gap == SIM_GAP_NONE || !may_be_of_program(o, o->ledger[place - back - 1]))
-            return c->row - back;
-    return 0;
-}
-
 static void consumer_check(struct sim *s, const struct sim_consumer *consumer,
                            const struct sim_order *o, const struct sim_epochs *epochs)
 {
     uint64_t highest = 0; /* place in the whole ledger */
-    enum sim_gap gap = SIM_GAP_NONE;
+    bool has_gap = false;
 
     for (size_t i = 0; i < consumer->count && !s->result->violated; i++) {
         const struct change *c = &consumer->at[i];
         const struct sim_epoch *x = sim_epoch_of(epochs, c->row);
         uint64_t in_epoch = c->row % SIM_EPOCH_ROWS + (c->row >= SIM_EPOCH_ROWS);
-        if (c->gap > gap)
-            gap = c->gap;
+        has_gap |= c->follows_gap;
         if (o->forgets && (!x || in_epoch > x->rows))
             continue; /* a load has removed it before any response showed it */
         uint64_t place = x ? x->base + in_epoch : UINT64_MAX;
@@ -51,24 +28,13 @@ static void consumer_check(struct sim *s, const struct sim_consumer *consumer,
             sim_violate(s, SIM_S8, "%s got row %llu again or late", consumer->name, (ULL)c->row);
         if (place <= highest || s->result->violated)
             continue;
-        const uint64_t missing = missing_row(o, c, place, highest, gap);
-        if (missing)
+        /* The first row after a load has no predecessor with an event. */
+        if (!has_gap && place > highest + 1 && c->row % SIM_EPOCH_ROWS > 1)
             sim_violate(s, SIM_S8, "%s did not get row %llu before row %llu", consumer->name,
-                        (ULL)missing, (ULL)c->row);
+                        (ULL)c->row - 1, (ULL)c->row);
         highest = place;
-        gap = SIM_GAP_NONE;
+        has_gap = false;
     }
-}
-
-void sim_changes_expect(struct sim *s, const struct sim_client_ops *ops,
-                        const struct sim_epoch_row *ledger, size_t rows)
-{
-    const struct sim_order o = {.client_ops = ops->at, .count = ops->count};
-
-    while (rows > 0 && may_be_of_program(&o, ledger[rows - 1].op))
-        rows--;
-    if (rows > 0 && ledger[rows - 1].row % SIM_EPOCH_ROWS != 0) /* not the row of a load */
-        s->changes->last_sql_row = ledger[rows - 1].row;
 }
 
 void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs)

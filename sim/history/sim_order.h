@@ -66,7 +66,6 @@ struct sim_client_op {
     int64_t value, expected; /* OK reads: the returned value */
     uint32_t read_key;       /* TRANSACTION: it has read `expected` there */
     bool forwarded;          /* another node has executed it */
-    bool as_pages;           /* a program has executed it, so no row changes are captured */
     bool is_blind;           /* a write that does not ask for its position */
     bool was_executed;       /* a write without a result: an error has had the outcome `executed` */
     bool swapped;            /* SWAP, CONDITION, UNCHANGED that are OK: it took effect */

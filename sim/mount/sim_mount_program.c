@@ -135,7 +135,6 @@ static struct sim_client_op op_begin(struct program *p, enum sim_client_op_kind 
 {
     return (struct sim_client_op){.kind = kind,
                                   .mount = p->mount->number,
-                                  .as_pages = true,
                                   .number = sim_clients_number(p->sim),
                                   .invoke_ns = now_of(p),
                                   .key = key,

@@ -53,29 +53,15 @@ static void loss_check(struct sim *s, const char *consumer, uint64_t index)
 
 void sim_changes_gap(struct sim *s, struct sim_consumer *c, uint64_t index, bool deleted)
 {
-    c->gap = SIM_GAP_LOSS;
-    c->had_loss = true;
+    c->has_gap = true;
     if (!sim_skipped(s, SIM_SKIP_GAP_DELETED, deleted))
         loss_check(s, c->name, index);
 }
 
-/* The event only claims this. sim_changes_check.c verifies that programs wrote the missing rows. */
-static bool is_gap_of_pages(struct sim *s, const cJSON *event)
-{
-    const char *reason = cJSON_GetStringValue(cJSON_GetObjectItem(event, "error"));
-    const bool has_programs = s->page_client || s->plan.mount_count || s->plan.application_count;
-
-    return sim_skipped(s, SIM_SKIP_GAP_PAGES,
-                       has_programs && reason && strstr(reason, "a program has written pages"));
-}
-
-static void gap_take(struct sim *s, struct sim_consumer *c, const cJSON *event, uint64_t index)
+static void gap_take(struct sim *s, struct sim_consumer *c, uint64_t index)
 {
     c->highest_gap_index = max_u64(c->highest_gap_index, index);
-    if (!is_gap_of_pages(s, event))
-        sim_changes_gap(s, c, index, c == &s->changes->streamed && s->plan.services.short_history);
-    else if (c->gap == SIM_GAP_NONE)
-        c->gap = SIM_GAP_PAGES;
+    sim_changes_gap(s, c, index, c == &s->changes->streamed && s->plan.services.short_history);
 }
 
 /* ---- the ledger ------------------------------------------------------------------------------ */
@@ -83,13 +69,14 @@ static void gap_take(struct sim *s, struct sim_consumer *c, const cJSON *event, 
 static void row_take(struct sim *s, struct sim_consumer *c, const cJSON *event, uint64_t index)
 {
     const cJSON *after = cJSON_GetObjectItem(event, "after");
-    const struct change row = {
-        .row = number_of(event, "new_row_id"), .op = number_of(after, "op"), .gap = c->gap};
+    const struct change row = {.row = number_of(event, "new_row_id"),
+                               .op = number_of(after, "op"),
+                               .follows_gap = c->has_gap};
 
     if (c->count % 256 == 0)
         c->at = realloc(c->at, (c->count + 256) * sizeof(*c->at));
     c->at[c->count++] = row;
-    c->gap = SIM_GAP_NONE;
+    c->has_gap = false;
     c->highest_row_index = max_u64(c->highest_row_index, index);
     sim_evaluated(s, SIM_S7);
     if (sim_raft_committed_ns(s, index) == 0)
@@ -107,10 +94,11 @@ void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group)
     cJSON_ArrayForEach(event, cJSON_GetObjectItem(group, "events"))
     {
         if (text_is(event, "op", "GAP")) {
-            gap_take(s, c, event, index);
-        } else if (text_is(event, "table", "ledger")) {
+            gap_take(s, c, index);
+        } else if (text_is(event, "table", "ledger") && !text_is(event, "op", "SCHEMA")) {
             row_take(s, c, event, index);
-        } else if (cJSON_GetObjectItem(event, "table") && !s->plan.services.all_tables) {
+        } else if (cJSON_GetObjectItem(event, "table") && !text_is(event, "table", "ledger") &&
+                   !s->plan.services.all_tables) {
             sim_violate(s, SIM_S8, "%s got an event of a table that is not captured", c->name);
         }
     }
@@ -124,14 +112,10 @@ static bool has_row(const struct sim_consumer *c, uint64_t row)
     return false;
 }
 
-bool sim_changes_has(const struct sim *s, const struct sim_consumer *c, uint64_t last_row)
+bool sim_changes_has(const struct sim_consumer *c, uint64_t last_row)
 {
-    const uint64_t sql_row = s->changes->last_sql_row;
-
     /* A delayed request of a former leader can repeat earlier rows after the last gap. */
-    if (c->gap == SIM_GAP_NONE && c->highest_gap_index <= c->highest_row_index)
-        return has_row(c, last_row);
-    return c->had_loss || sql_row == 0 || has_row(c, sql_row);
+    return c->has_gap || c->highest_gap_index > c->highest_row_index || has_row(c, last_row);
 }
 
 /* ---- the databases of tenants ---------------------------------------------------------------- */
@@ -207,8 +191,6 @@ void sim_changes_take_of_tenant(struct sim *s, const char *name, uint64_t id, co
     cJSON_ArrayForEach(event, cJSON_GetObjectItem(group, "events"))
     {
         if (text_is(event, "op", "GAP")) {
-            if (is_gap_of_pages(s, event))
-                continue; /* applications insert no rows here, so none may be missing */
             t->has_gap = true;
             loss_check(s, consumer, index);
         } else if (sim_raft_committed_ns(s, index) == 0) {

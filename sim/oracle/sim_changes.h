@@ -5,24 +5,16 @@
 #include "sim_tenant_model.h"
 #include <rq/json/tree.h>
 
-/* What reported gaps excuse; a later value includes the earlier ones. */
-enum sim_gap {
-    SIM_GAP_NONE,
-    SIM_GAP_PAGES, /* the rows that programs have committed as pages */
-    SIM_GAP_LOSS,  /* any rows */
-};
-
 struct change {
     uint64_t row, op; /* op 0: not reported */
-    enum sim_gap gap; /* reported since the previous change */
+    bool follows_gap; /* one was reported since the previous change */
 };
 
 struct sim_consumer {
     const char *name;
     struct change *at; /* in the order of arrival */
     size_t count;
-    enum sim_gap gap; /* reported after the last change */
-    bool had_loss;    /* any gap so far was SIM_GAP_LOSS */
+    bool has_gap; /* one was reported after the last change */
     uint64_t highest_row_index, highest_gap_index;
     bool repeats; /* it may receive a change again */
 };
@@ -39,7 +31,6 @@ struct sim_tenant_changes {
 struct sim_changes {
     struct sim_tenant_changes *tenants;
     size_t tenant_count;
-    uint64_t last_sql_row;         /* the last row of the final ledger that has an event; 0: none */
     struct sim_consumer delivered; /* by the leader, to the webhook or stdout */
     struct sim_consumer streamed;  /* read from /db/changes */
 };
@@ -53,6 +44,6 @@ bool sim_changes_has_tenant(struct sim *s, const struct sim_database *d, uint64_
 /* c was told that changes after this index are missing. deleted: nodes may delete old changes. */
 void sim_changes_gap(struct sim *s, struct sim_consumer *c, uint64_t index, bool deleted);
 /* True if c has received the ledger up to its last row, or gaps that explain the missing end. */
-bool sim_changes_has(const struct sim *s, const struct sim_consumer *c, uint64_t last_row);
+bool sim_changes_has(const struct sim_consumer *c, uint64_t last_row);
 
 #endif

@@ -21,6 +21,7 @@ from .wait import until
 
 MNT_DETACH = 2
 APSW = "apsw==3.55.0.0"
+PACKAGES = {"apsw": APSW, "older-apsw": "apsw==3.50.4.0"}
 
 
 @functools.cache
@@ -122,12 +123,12 @@ LOCK_LOSSES = {"open": "os.close(os.open(link, os.O_RDONLY))", "dup": "os.close(
 
 class Program:
     """One connection in a process of its own, because a killed mount can end a process that maps its files.
-    sqlite: "system" (that of Python), "pinned" or "apsw". Results can be integers, texts and NULL."""
+    sqlite: "system" (that of Python), "pinned", or one of PACKAGES. Results can be integers, texts and NULL."""
 
     def __init__(self, path, sqlite="system", wrapper=()):
         python = [sys.executable, "-S", "-c", PYTHON_PROGRAM]
-        command = {"system": [*python, "sqlite3"], "apsw": [*python, "apsw"], "pinned": [program("plain_sqlite")]}[sqlite]
-        env = {**os.environ, "PYTHONPATH": packages.pip("apsw", [APSW]) if sqlite == "apsw" else ""}
+        command = {"system": [*python, "sqlite3"], "pinned": [program("plain_sqlite")]}.get(sqlite, [*python, "apsw"])
+        env = {**os.environ, "PYTHONPATH": packages.pip(sqlite, [PACKAGES[sqlite]]) if sqlite in PACKAGES else ""}
         self.process = subprocess.Popen([*wrapper, *command, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env)
         self("PRAGMA busy_timeout=60000")
 

@@ -26,7 +26,7 @@ struct cdc;
 struct cdc_config {
     const char *service_id; /* NULL: none */
     const char *sink_name;  /* for /status */
-    bool row_ids_only;
+    bool row_ids_only, shadow_tables;
     /* As db_capture_sink.wanted, in APPLY. NULL: all tables. */
     int (*wanted)(void *ctx, const char *table, bool *out);
     /* Delivers one envelope. READ; may block until *cancel is set. Returns 0, or ERR_* and why.

@@ -26,10 +26,11 @@ enum {
 
 enum { DB_PATH_MAX = 1024 };
 
-/* Receives the rows that committed entries changed (operations.md §3). The first two fields select
+/* Receives the rows that committed entries changed (operations.md §3). The first three fields select
  * what the leader puts into its entries. Called in APPLY. */
 struct db_capture_sink {
     bool row_ids_only;
+    bool shadow_tables; /* those in which virtual tables store their data are captured too */
     /* Sets *out to true if the table is captured. Returns 0, or ERR_NOMEM: the entry gets a GAP. */
     int (*wanted)(void *ctx, const char *table, bool *out);
     /* Entries after+1 .. through are applied. lines: borrowed; for each entry with changes
@@ -471,8 +472,8 @@ struct db_state { /* of the published view */
     int64_t entry_wall_ns; /* clock of the leader when it proposed the last applied command */
     struct wire_settings settings; /* for the next write, if this node executes it; none is AUTO */
     uint64_t settings_index;       /* last entry that changed them; 0: none */
-    /* Another build of SQLite wrote last. The next db_write, also one without requests, recreates
-     * the indexes on expressions, unless the setting maintenance is off. */
+    /* Another build of SQLite wrote last, or a loaded file has other values. The next db_write, also one
+     * without requests, renews the indexes and stored columns that differ. */
     bool needs_reindex;
     struct db_counters counters;
 };
@@ -518,7 +519,7 @@ struct db_import {
     /* Its header specified WAL mode: newer rows may be in a -wal file that was not sent. */
     bool wal;
     bool unused; /* no table was ever stored in it; with `wal`, all may be in the -wal file */
-    struct wire_settings settings; /* those of a backup, and the digits that its indexes need */
+    struct wire_settings settings; /* those of a backup, and the digits that its values need */
     uint16_t index_build;          /* as in struct wire_load */
 };
 enum db_import_checks {
@@ -532,6 +533,7 @@ struct db_import_limits {
     /* For SQLite, which gets further time for the size of the file; more gives ERR_INVALID; 0: none. */
     uint64_t timeout_ns;
     uint64_t copy_bytes;         /* of the file that db_import_rewrite writes; 0: no limit */
+    uint8_t real_digits;         /* of the database, which keeps them if the file fits; 0: 17 */
     const atomic_bool *canceled; /* any thread may set it, which gives ERR_CANCELED; NULL: never */
 };
 int db_import_check(struct env *e, const char *path, enum db_import_checks checks,

@@ -171,6 +171,7 @@ void node_capture_create(struct database *d)
                                     .ctx = d};
     d->capture.cdc = cdc_create(d->env, common, &owner);
     d->capture.sink = (struct db_capture_sink){.row_ids_only = common->config->row_ids_only,
+                                               .shadow_tables = common->config->shadow_tables,
                                                .wanted = sink_wanted,
                                                .append = sink_append,
                                                .sync = sink_sync,

@@ -457,6 +457,8 @@ static void load_step(struct node_load *u)
             return;
         }
         u->state = LOAD_CHECKING;
+        if (u->database)
+            u->file_facts.settings.real_digits = u->database->apply.state.settings.real_digits;
         node_load_job_submit(u, node_load_check_run);
         return;
     case LOAD_CHECKING:

@@ -229,6 +229,7 @@ static struct db_import_limits limits_of(const struct node_load *u)
         .cache_bytes = mem_budget_cache_max(c->budget, c->memory.check_cache),
         .timeout_ns = u->long_job.statement_ns,
         .copy_bytes = room < u->space.bytes_max ? room : u->space.bytes_max,
+        .real_digits = u->file_facts.settings.real_digits,
         .canceled = &u->canceled};
 }
 

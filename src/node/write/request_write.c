@@ -149,7 +149,7 @@ bool request_write_is_due(const struct database *d)
 
     return writer->needs_entry ||
            (d->node->view.role == RAFT_LEADER && d->apply.state.needs_reindex &&
-            writer->batch.term != d->node->view.hard.term);
+            writer->renewed_term != d->node->view.hard.term);
 }
 
 void request_write_resume(struct database *d)

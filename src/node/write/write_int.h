@@ -194,12 +194,14 @@ enum writer_state {
 };
 struct writer {
     enum writer_state state;
-    bool stopping;           /* writer_stop */
-    bool needs_entry;        /* also without writes: to end a series, or for a checkpoint */
-    bool repeats;            /* a write has lacked space, and is executed again after a snapshot */
-    bool had_requests;       /* the last batch was one of requests, so a transaction is next */
-    uint64_t proposed_index; /* see struct db_batch */
-    uint64_t barrier_index;  /* nothing is executed before this entry is applied */
+    bool stopping; /* writer_stop */
+    uint64_t
+        renewed_term;  /* in it, a batch has followed the last load; see db_state.needs_reindex */
+    bool needs_entry;  /* also without writes: to end a series, or for a checkpoint */
+    bool repeats;      /* a write has lacked space, and is executed again after a snapshot */
+    bool had_requests; /* the last batch was one of requests, so a transaction is next */
+    uint64_t proposed_index;    /* see struct db_batch */
+    uint64_t barrier_index;     /* nothing is executed before this entry is applied */
     uint32_t unpublished_count; /* its entries that are proposed and not applied */
     uint64_t unpublished_bytes;
     struct {

@@ -366,6 +366,7 @@ static void batch_submit(struct database *d, uint32_t count)
     ASSERT(count <= WRITER_BATCH_MAX);
     writer->batch = (struct db_batch){
         .term = d->node->view.hard.term, .writes = writer->writes, .count = count};
+    writer->renewed_term = writer->batch.term;
     writer->started_wall_ns = env_wall_ns(d->env);
     writer->batch.proposed_index = writer->proposed_index;
     writer->batch.pages_max = request_quota_pages(d);
@@ -435,6 +436,7 @@ static void install_propose(struct database *d)
 {
     ASSERT(d->write.writer.state == WRITER_IDLE && !d->write.writer.needs_entry);
     list_push_front(&d->write.entry_queue, list_pop_front(&d->write.queue));
+    d->write.writer.renewed_term = 0;
     request_write_propose(d, true);
     if (d->node->view.role == RAFT_LEADER)
         d->write.writer.barrier_index = d->node->view.last_index;

@@ -99,7 +99,7 @@ bool restore_files_are_of_a_cluster(const struct restore_files *r)
 
 /* A backup loses its mark when it is copied or changed. Without a checksum it cannot be trusted then.
  * One without settings is from an earlier build, with 15 digits, if other databases are stored beside
- * it; but if its indexes are valid with 17, an operator may have put it there. */
+ * it; but if its values fit only 17, an operator may have put it there. */
 static bool is_backup_without_mark(const struct restore_files *r)
 {
     const struct db_import_limits none = {0};
@@ -113,7 +113,8 @@ static bool is_backup_without_mark(const struct restore_files *r)
         return true;
     if (r->others.count == 0)
         return false;
-    return db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, &ignored) != 0 ||
+    const struct db_import_limits earlier = {.real_digits = FILE_DIGITS_SHORT};
+    return db_import_check(r->env, r->path, DB_IMPORT_ALL, earlier, &facts, &ignored) != 0 ||
            facts.settings.real_digits != FILE_DIGITS_EXACT;
 }
 

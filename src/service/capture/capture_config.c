@@ -145,6 +145,7 @@ static int keys_read(struct capture *c, struct slice text, struct err_text *why)
         {top, "endpoint", TEXT, &c->endpoint},
         {top, "service_id", TEXT, &k->service_id},
         {top, "row_ids_only", BOOL, &k->row_ids_only},
+        {top, "shadow_tables", BOOL, &k->shadow_tables},
         {top, "table_filter", TEXT, &filter},
         {top, "max_batch_size", COUNT, &k->batch_size},
         {top, "max_batch_delay", DURATION, &k->batch_delay_ns},

@@ -1,5 +1,6 @@
 /* db_int.h — private declarations of src/storage/db. Its folders, from the lowest layer:
  *
+ *   btree/      reads b-trees without SQLite, and finds the records that a commit has changed
  *   vfs/        the files below SQLite: content, checksums, the WAL with its two views
  *   sql/        connections and the execution of SQL; reads; capture of changed rows
  *   snapshot/   the pages of one point in time: snapshots, backups, chunks of a load
@@ -316,20 +317,6 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
 /* Apply an entry with WIRE_DELTA_FILE. Returns as db_apply. */
 int db_replace_vacuumed(struct db *d, const struct db_entry *e, const struct wire_delta *delta,
                         struct err_text *why);
-
-/* Reads a number of SQLite's file format at *at, which advances, but not beyond the page. */
-static inline uint64_t db_varint_take(const uint8_t *page, size_t *at)
-{
-    uint64_t value = 0;
-
-    for (int i = 0; i < 9 && *at < DB_PAGE_BYTES; i++) {
-        const uint8_t byte = page[(*at)++];
-        value = i == 8 ? value << 8 | byte : value << 7 | (byte & 0x7FU);
-        if (byte < 0x80)
-            break;
-    }
-    return value;
-}
 
 /* ---- a file beside the database (db_import.c) ------------------------------------------------ */
 

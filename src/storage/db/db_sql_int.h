@@ -171,39 +171,13 @@ void db_digits_set(sqlite3 *conn, uint8_t digits); /* 0: no change */
 
 /* ---- comparing indexes with their tables (db_index.c) ---------------------------------------- */
 
-/* Selects the names of the indexes whose content SQL computes. cid -2 is an expression of an index;
- * hidden 2 is a virtual generated column. */
-#define DB_COMPUTED_INDEXES_SQL                                                                    \
-    "SELECT DISTINCT i.name FROM sqlite_schema t, pragma_index_list(t.name) i,"                    \
-    " pragma_index_xinfo(i.name) x LEFT JOIN pragma_table_xinfo(t.name) c ON c.cid=x.cid"          \
-    " WHERE t.type='table' AND t.rootpage>0 AND (x.cid=-2 OR i.partial OR c.hidden=2)"
-/* Selects a row for each stored generated column. */
-#define DB_STORED_COLUMNS_SQL                                                                      \
-    "SELECT 1 FROM sqlite_schema t, pragma_table_xinfo(t.name) c"                                  \
-    " WHERE t.type='table' AND t.rootpage>0 AND c.hidden=3"
-/* Selects the indexes whose order depends on a collation. A program can replace NOCASE and RTRIM. */
-#define DB_COLLATED_INDEXES_SQL                                                                    \
-    "SELECT i.name FROM sqlite_schema t, pragma_index_list(t.name) i, pragma_index_xinfo(i.name) " \
-    "x"                                                                                            \
-    " WHERE t.type='table' AND t.rootpage>0 AND upper(x.coll)<>'BINARY'"
+/* In place of a db_build_id: indexes or stored columns of a loaded file differ. */
+enum { DB_BUILD_UNVERIFIED = UINT16_MAX };
 
-struct db_index { /* borrowed from its list */
-    const char *name, *root_page;
-    const char *rowid; /* its name; empty: none */
-    const char *keys_sql, *lookup_sql;
-};
-/* Appends the indexes that the query `names_sql` selects. table: only its indexes; may be NULL.
- * Returns 0 or a system error. */
-int db_index_list(sqlite3 *conn, const char *names_sql, const char *table, struct buf *list);
-bool db_index_next(struct slice *list, struct db_index *out); /* false at the end */
-/* Returns false if a row is not found through the index, or is found although it does not belong to
- * it. rowids: u64 each; NULL: all rows. After an interrupt or a system error it returns true. */
-bool db_index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids);
-/* The same for all rows, but stops and returns true once a lookup has to scan the index. */
-bool db_index_seems_to_agree(sqlite3 *conn, const struct db_index *index);
-/* Precedes a statement that rebuilds the listed indexes as a side effect. Returns 0; ERR_SQL with why,
- * which begins with `statement`: an index would change; a system error. */
-int db_index_guard(sqlite3 *conn, const char *names_sql, const char *table, const char *statement,
+enum db_indexes { DB_INDEXES_ALL, DB_INDEXES_COLLATED /* whose order is not binary */ };
+/* Precedes a statement that rebuilds indexes as a side effect. table: only its indexes; may be NULL.
+ * Returns 0; ERR_SQL with why, which begins with `statement`: an index would change; a system error. */
+int db_index_guard(sqlite3 *conn, enum db_indexes which, const char *table, const char *statement,
                    struct err_text *why) MUST_USE;
 
 /* ---- authorizer (db_authorizer.c) ------------------------------------------------------------ */
@@ -257,7 +231,7 @@ bool db_pragma_reads(const struct sql_pragma *p, bool own_settings);
 
 /* ---- state of a connection (db_session.c) --------------------------------------------------- */
 
-enum { DB_SETTING_FOREIGN_KEYS = WIRE_SETTING_FOREIGN_KEYS };
+enum { DB_SETTING_FOREIGN_KEYS = WIRE_SETTING_FOREIGN_KEYS, DB_SETTING_IGNORE_CHECKS = 1 << 2 };
 struct db_session {
     struct db_authorizer *authorizer;
     uint32_t settings; /* those of the connection now */
@@ -537,19 +511,24 @@ void db_results_unrepeatable(struct db_results *r);             /* the step gets
 
 struct db_capture *db_capture_create(struct db *d); /* NULL: out of memory */
 void db_capture_destroy(struct db_capture *c);
-void db_capture_install(struct db_capture *c); /* on a new connection of the writer */
+void db_capture_install(struct db_capture *c);   /* on a new connection of the writer */
+void db_capture_uninstall(struct db_capture *c); /* before that is closed */
 /* Returns the events since the last entry, each followed by a comma; borrowed until the next call
  * of this file. *failed: memory was short, so some are missing. */
 struct slice db_capture_events(const struct db_capture *c, bool *failed);
 /* Keeps only the first len bytes of the events, as committed. The writer has no transaction. */
 void db_capture_truncate(struct db_capture *c, size_t len);
-/* The rows that change from now on are ignored, until db_capture_install. */
-void db_capture_suspend(struct db_capture *c);
+/* While it is suspended, changes of rows are ignored. */
+void db_capture_suspend(struct db_capture *c, bool is_suspended);
+/* Call it before the first statement of sql is prepared, which executes some changes of the schema. */
+void db_capture_prepare(struct db_capture *c, struct slice sql, bool of_dump);
 /* Call them before and after a statement of a client is stepped. */
 void db_capture_statement_begin(struct db_capture *c);
 void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, bool ok);
 /* Call it after a successful statement that may have changed transactions or savepoints. */
 void db_capture_control(struct db_capture *c, sqlite3_stmt *s);
+void db_capture_committed(
+    struct db_capture *c); /* the same after internal SQL in autocommit mode */
 /* Tells whether the virtual table T with this CREATE statement stores data in the table T_suffix.
  */
 enum db_shadow { DB_SHADOW_NO, DB_SHADOW_YES, DB_SHADOW_UNKNOWN /* module of an extension */ };

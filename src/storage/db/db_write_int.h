@@ -220,7 +220,6 @@ struct db_page_checks {
     bool known;
     uint32_t cookie;         /* of that schema */
     struct buf schema_pages; /* u32 numbers */
-    struct buf indexes;      /* of db_index_check.c */
 };
 
 /* What db_page_commit.c has appended for the open transaction of a program. */
@@ -229,8 +228,7 @@ struct db_page_parts {
     uint32_t page_count;           /* of the database afterwards */
     uint32_t last_page, new_pages; /* the highest number; how many are beyond the former end */
     bool has_header, changes_schema;
-    bool lacks_rowids; /* `rowids` is incomplete: an entry of an index was too long to read */
-    struct buf rowids; /* only if there are computed indexes; ERR_TOO_BIG: too many to list */
+    struct buf history; /* the commands that describe the commit, each with a NUL */
 };
 
 struct db_writer {
@@ -279,6 +277,8 @@ struct db_writer {
     struct db_changed changed;
     struct db_page_checks checks;
     struct db_page_parts parts;
+    struct db_page_rows *rows; /* db_page_rows.c; it ends with `checks`. May be NULL */
+    struct db_trees *trees;    /* db_trees.c, for the pages of `base`; NULL: not needed lately */
 };
 
 /* Between two calls of db_write, only the transaction of a client can be open. */
@@ -325,21 +325,21 @@ void db_limit_room(struct db *d, const struct db_batch *b);
 void db_limit_wal_release(struct db *d); /* frees the disk space of writes that were taken back */
 void db_limit_set(struct db *d, const struct db_limit *limit); /* also limits memory; NULL: none */
 bool db_limit_reached(struct db *d); /* d->writer.limit_rc has the reason */
+/* Returns a deadline for work on all pages, which would otherwise have to end at this time. */
+uint64_t db_limit_for_file(const struct db *d, uint64_t deadline_ns);
 
-/* db_btree.c: appends the u32 numbers of all pages of sqlite_schema at the tip, and of the tables with
- * these u32 roots. Returns 0; ERR_INVALID: they are malformed; a system error. */
-int db_btree_schema_pages(struct db *d, struct slice roots, struct buf *out);
-/* If `now` is a leaf of a table, appends the u64 rowids of the cells that `old` does not have. */
-void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf *out);
-/* If `page` is of an index, appends the u64 rowids of the entries that `other` does not have. Returns
- * false if one of these entries is too long for that. */
-bool db_btree_entry_rowids(const uint8_t *page, const uint8_t *other, struct buf *out);
+/* db_schema_pages.c: appends the u32 numbers of all pages of sqlite_schema, and of the tables with these
+ * u32 roots. Returns 0; ERR_INVALID: they are malformed; a system error. */
+struct db_pages;
+int db_schema_pages(const struct db_pages *file, struct slice roots, struct buf *out);
 
-/* db_index_check.c: fills writer.checks.indexes. Returns 0 or a system error. */
-int db_index_check_prepare(struct db *d);
-/* Verifies computed indexes after all of writer.parts were appended. Returns 0; ERR_SQL
- * with why; a system error, or that of the writer's limit. */
-int db_index_check(struct db *d, struct err_text *why);
+/* db_page_rows.c: after all of writer.parts were appended, verifies the indexes and stored columns of the
+ * changed rows, captures them, and sets parts.history. Returns 0; ERR_SQL with why: the pages are refused; a
+ * system error, or that of the writer's limit. */
+int db_page_rows(struct db *d, struct err_text *why);
+void db_page_rows_forget(struct db *d); /* frees writer.rows */
+/* Call it for each last entry, once writer.state has the checksum of the tip. Updates writer.trees. */
+void db_page_rows_follow(struct db *d);
 
 /* db_program_syntax.c: returns ERR_SQL with why if the SQLite of a program could not read the
  * schema after this command; else 0 or a system error. */
@@ -351,17 +351,24 @@ bool db_settings_change_is(struct wire_cmd cmd, struct slice *text);
 /* The writer has no transaction. Returns 0; ERR_INVALID with why: nothing has changed; an error of
  * db_write. */
 int db_settings_change(struct db *d, struct slice text, struct err_text *why);
-/* Call it after a program has appended pages to the tip. Turns maintenance from AUTO to OFF, and
- * may adopt the real_digits of the program's SQLite. Returns 0, a system error, or writer.limit_rc.
- * had_indexes: there were computed indexes before them. */
-int db_settings_note_program(struct db *d, bool had_indexes);
+/* Call it after a program has appended pages to the tip. Turns maintenance from AUTO to OFF, and gives a new
+ * database the real_digits of the program's SQLite. Returns 0 or a system error. */
+int db_settings_note_program(struct db *d);
+/* Call it after those pages were refused. Returns true if it has changed real_digits, so that they may be
+ * accepted now. */
+bool db_settings_adopt_digits(struct db *d);
 /* *allowed: the node may change pages without a request of a client. Turns maintenance from AUTO to
  * OFF if a program has written the file. Returns 0 or a system error. */
 int db_settings_allow_maintenance(struct db *d, bool *allowed);
 
-/* db_reindex.c: rebuild the indexes whose content depends on the build of SQLite. If the setting
- * maintenance is off, it only logs a warning. Returns 0 or a system error. */
-int db_reindex(struct db *d, struct err_text *why);
+/* db_recompute.c: renews the indexes and stored columns that differ with these real_digits, in one
+ * transaction. keeps_collated: except for indexes whose order is not binary.
+ *   why      NULL: each change is a transaction, and an object that cannot be renewed is only logged
+ *   returns  0; ERR_INVALID with why: nothing has changed; a system error, or that of the limit */
+int db_recompute(struct db *d, uint8_t digits, bool keeps_collated, struct err_text *why);
+/* The same before the first write after another build of SQLite. Returns 0, ERR_IO, ERR_CORRUPT, or as
+ * db_writer_open. */
+int db_recompute_for_build(struct db *d, struct err_text *why);
 
 /* ---- one write (db_request.c, db_cond.c, db_maintenance.c) ---------------------------------- */
 

@@ -52,9 +52,11 @@ class Receiver:
         self.failing = serve(self.forward)
         self.url = serve(lambda _: ((301, 302, 303, 307, 308)[self.requests % 5], {"Location": self.failing}))
 
+    has_schema = False  # otherwise it drops the groups that create tables
+
     def store(self, body):
         envelope = json.loads(body)
-        self.groups += [{**envelope, **group} for group in envelope.pop("payload")]
+        self.groups += [{**envelope, **group} for group in envelope.pop("payload") if self.has_schema or "name" not in group["events"][0]]
         return 202, {}
 
     def forward(self, body):
@@ -184,11 +186,15 @@ def test_options(cluster):
     context.load_cert_chain(cert, key)
     context.verify_mode = ssl.CERT_REQUIRED
     r = Receiver()
+    r.has_schema = True
     url = serve(r.forward, context)
     tls = {"ca_cert_file": cert, "cert_file": cert, "key_file": key}
     node = start(cluster, "options", {"endpoint": url, "row_ids_only": True, "table_filter": r"(?i)\A(?:A|\.[\pL\w\-]+?\d)$",
                                     "max_batch_size": 1, "transmit_max_retries": 2, "transmit_retry_policy": 1,
                                     "tls": {**tls, "server_name": "hooks.test"}})
+    until(lambda: r.groups, "the event for the new table")
+    r.groups.clear()
+    r.has_schema = False
     r.faults = [500, 500]
     insert(node)
     node.execute("INSERT INTO b VALUES(1)")

@@ -30,9 +30,9 @@ from integration.databases.test_databases_backup import (
 )
 from integration.databases.test_databases_load import rows
 
-# The index keeps the entries of its former definition.
+# The index keeps the entries of the column that had that name. The leader does not notice that, because no row changes.
 STALE_INDEX = """CREATE TABLE s(a, b); CREATE INDEX i ON s(a); INSERT INTO s VALUES(1, 2); PRAGMA writable_schema=ON;
-                 UPDATE sqlite_schema SET sql='CREATE INDEX i ON s(b)' WHERE name='i';"""
+                 UPDATE sqlite_schema SET sql='CREATE TABLE s(b, a)' WHERE name='s';"""
 
 
 def damage(node, name):

@@ -319,14 +319,32 @@ def test_a_reindex_of_a_program_is_checked(cluster, index, length):
     assert node.rows("PRAGMA integrity_check") == [["ok"]]
 
 
-@pytest.mark.parametrize("table", ["(a COLLATE NOCASE UNIQUE, b)", "(a COLLATE NOCASE PRIMARY KEY, b) WITHOUT ROWID"], ids=["index", "table"])
-def test_the_node_does_not_sort_an_index_with_the_collation_of_a_program(cluster, table):
+def test_a_load_renews_the_stored_columns_that_differ(cluster, tmp_path):
     node = cluster.start()
-    db = connect(cluster, node)
-    db.create_collation("NOCASE", lambda a, b: (a.lower() > b.lower()) - (a.lower() < b.lower()))
-    db.executescript(f"CREATE TABLE t{table}; INSERT INTO t(a) VALUES('a'), ('B')")
+    with contextlib.closing(sqlite3.connect(tmp_path / "file.db")) as db:
+        db.create_function("lower", 1, str.lower, deterministic=True)
+        db.executescript("CREATE TABLE t(a, b, s AS (lower(a)) STORED); CREATE INDEX i ON t(s); INSERT INTO t(a) VALUES('Ä')")
+    assert node.request("POST", "/db/load", (tmp_path / "file.db").read_bytes()).status == 200
+    eventually(lambda: node.rows("SELECT s FROM t") == [["Ä"]], "the new value, without a write")
+    node.execute("UPDATE t SET b = 1")
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
+
+
+@pytest.mark.parametrize("table", ["(a COLLATE NOCASE UNIQUE, b)", "(a COLLATE NOCASE PRIMARY KEY, b) WITHOUT ROWID"], ids=["index", "table"])
+def test_the_node_does_not_sort_an_index_with_the_collation_of_a_program(cluster, table, tmp_path):
+    node = cluster.start()
+    db, local = connect(cluster, node), sqlite3.connect(tmp_path / "local.db", isolation_level=None)
+    for each in db, local:
+        each.create_collation("NOCASE", lambda a, b: (a.lower() > b.lower()) - (a.lower() < b.lower()))
+        each.executescript(f"CREATE TABLE t{table}; INSERT INTO t(a) VALUES('a'), ('B')")
     node.execute("VACUUM")
-    db.execute("INSERT INTO t(a) VALUES('äa'), ('Äb'), ('äc'), ('Äd')")
+    in_another_order = "INSERT INTO t(a) VALUES('äa'), ('Äb'), ('äc'), ('Äd')"
+    with pytest.raises(sqlite3.OperationalError):
+        db.execute(in_another_order)
+    local.execute(in_another_order)
+    local.close()
+    assert node.request("POST", "/db/load?no_integrity_check", (tmp_path / "local.db").read_bytes()).status == 200
+    eventually(lambda: "It is not rebuilt, because a program may have its own collation" in node.log(), "the leader's check")
     for sql in "VACUUM", "ALTER TABLE t ALTER COLUMN b TO b TEXT":
         assert "would rebuild the index sqlite_autoindex_t_1" in failure(node, "default", sql)
     assert "would rebuild" in node.request("GET", "/db/backup?vacuum").text

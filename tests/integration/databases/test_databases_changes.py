@@ -21,7 +21,7 @@ def groups(lines):
 
 
 def values(some):
-    return [(group.get("database"), event["after"]["v"]) for group in some for event in group["events"]]
+    return [(group.get("database"), event["after"]["v"]) for group in some for event in group["events"] if event["op"] != "SCHEMA"]
 
 
 def test_a_stream_has_the_changes_of_one_database(cluster):

@@ -200,10 +200,10 @@ def test_rebuilding_an_index_has_the_memory_limit_of_a_write(cluster, tmp_path):
     assert node.request("POST", "/db/load?no_integrity_check", file_with_a_costly_index(node, tmp_path, size=120000000)).status == 200
     node.execute("CREATE TABLE other(v)")
     node.kill()
-    node.flags = []  # other functions, so the node rebuilds the index
+    node.flags = []  # other functions, so the node verifies the index
     node.start().wait_ready()
     node.execute("INSERT INTO other VALUES(1)")
-    assert "the index i cannot be rebuilt" in node.log()
+    assert "the index i cannot be verified" in node.log()
 
 
 def test_a_dump_that_computes_ends_with_its_client(cluster):

@@ -418,8 +418,8 @@ def test_a_schema_with_the_functions_of_the_program(cluster):
     db.create_collation("backwards", lambda a, b: (a < b) - (a > b))
     db.executescript("CREATE TABLE own(n CHECK(twice(n) > 0), g AS (twice(n)), s COLLATE backwards UNIQUE); CREATE INDEX i ON own(twice(n));"
                      "INSERT INTO own VALUES(1, 'a'), (2, 'b'); CREATE TABLE plain(n)")
-    assert "librqlite" in node.request("GET", "/db/history").text
-    eventually(lambda: "a program has written pages" in node.log(), "an event")
+    assert "-- pages from a program, for the tables own" in node.request("GET", "/db/history").text
+    eventually(lambda: '"after":{"n":2,"s":"b"}' in node.log(), "an event")
     node.execute("INSERT INTO plain VALUES(1)")
     backup = node.request("GET", "/db/backup").body
     assert "INSERT INTO" in node.request("GET", "/db/backup?fmt=sql&tables=plain").text

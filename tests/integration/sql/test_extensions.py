@@ -132,7 +132,7 @@ def test_every_connection(cluster, rot13, rot1):
         node.kill()
     fails(start(node, ""), "INSERT INTO t VALUES('a')", "unknown function: rot13")
     node.execute("CREATE TABLE other(a)")
-    assert "the index i cannot be rebuilt" in node.log(), node.tail()
+    assert "the index i cannot be verified" in node.log(), node.tail()
     node.kill()
     start(node, rot13).execute("VACUUM")
     assert b"'hello'" in node.request("GET", "/db/backup?fmt=sql").body, "dump"

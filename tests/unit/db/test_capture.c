@@ -1,5 +1,6 @@
 /* Tests the captured rows (docs/reference/operations.md §3.2) against the content of the database. */
 #include "db_fixture.h"
+#include <rq/cdc.h>
 #include <rq/util/prng.h>
 
 static struct buf captured;
@@ -30,11 +31,25 @@ static void begin(struct node_db *n, bool captures)
     node_db_init(n, 1, &config);
 }
 
-/* Returns the events of one entry, with single quotes. */
+static bool is_row_event(void *ctx, struct slice op, struct slice table)
+{
+    (void)ctx, (void)table;
+    return !slice_equal_str(op, "\"SCHEMA\"");
+}
+
+/* Returns the events of one entry, with single quotes. test_page_rows.c has those for the schema. */
 static const char *events_of(struct node_db *n, const char *sql)
 {
+    struct buf line;
+
     buf_reset(&captured, 0);
     (void)apply(n, 'e', sql);
+    line = captured;
+    buf_init(&captured, line.max_bytes);
+    if (buf_len(&line) > 0 &&
+        cdc_line_filter(slice_of(line.data, buf_len(&line) - 1), is_row_event, NULL, &captured))
+        assert_int_equal(buf_append_byte(&captured, '\n'), 0);
+    buf_fini(&line);
     if (buf_len(&captured) == 0)
         return "";
     char *text = (char *)captured.data;
@@ -82,7 +97,8 @@ static void test_events_have_the_specified_form(void **state)
         {"CREATE TABLE u_data(x); INSERT INTO u_data VALUES('')",
          "{'op':'INSERT','table':'u_data','new_row_id':1,'after':{'x':''}}"},
         {"INSERT INTO u VALUES(zeroblob(26000000)),(1)",
-         "{'op':'GAP','error':'further changes of this entry are missing: they are larger than 32 "
+         "{'op':'GAP','table':'u','error':'further changes of this entry are missing: they are "
+         "larger than 32 "
          "MiB'}"},
     };
     struct node_db n;

@@ -197,19 +197,16 @@ static void test_an_index_that_cannot_be_rebuilt_blocks_no_write(void **state)
     assert_false(state_of(&node).needs_reindex);
 }
 
-static void test_another_build_changes_no_index_without_maintenance(void **state)
+static void test_another_build_changes_no_index_that_agrees(void **state)
 {
     (void)state;
     (void)apply(&node, 'e', "CREATE TABLE u(x); CREATE INDEX i ON u(-x)");
     (void)apply(&node, 'e', "INSERT INTO u VALUES(1), (3), (2)"); /* REINDEX would sort the cells */
-    (void)apply(&node, 'e', "PRAGMA rqlite_settings='maintenance=off'");
     const uint64_t sum = state_of(&node).main_sum;
     node.db->build++;
-    (void)apply(&node, 'e', "PRAGMA rqlite_settings='maintenance=on'");
-    assert_int_equal(state_of(&node).main_sum, sum);
-    node.db->build++;
     (void)apply(&node, 'e', "SELECT 1");
-    assert_int_not_equal(state_of(&node).main_sum, sum);
+    assert_int_equal(state_of(&node).main_sum, sum);
+    assert_false(state_of(&node).needs_reindex);
 }
 
 /* The pages of a write must also fit into the log and into the next snapshot. */
@@ -260,7 +257,7 @@ int main(void)
         TEST(test_a_write_has_a_limit_of_memory),
         TEST(test_the_steps_of_a_transaction_share_the_limit),
         TEST(test_an_index_that_cannot_be_rebuilt_blocks_no_write),
-        TEST(test_another_build_changes_no_index_without_maintenance),
+        TEST(test_another_build_changes_no_index_that_agrees),
         TEST(test_cached_statements_have_a_limit_of_memory),
         TEST(test_a_write_has_a_limit_of_disk_space),
         TEST(test_a_client_cannot_release_the_internal_savepoint),

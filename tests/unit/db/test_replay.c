@@ -173,6 +173,7 @@ static int set_up(void **state)
     (void)apply(&node, 'e',
                 "CREATE TABLE first(n); CREATE TABLE t(id INTEGER PRIMARY KEY, n UNIQUE);"
                 "CREATE TABLE a(id INTEGER PRIMARY KEY AUTOINCREMENT, n)");
+    on_reset(&events.sink);
     return 0;
 }
 

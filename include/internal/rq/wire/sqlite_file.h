@@ -11,8 +11,10 @@ enum {
     FILE_PAGE_SIZE_AT = 16,
     FILE_WRITE_VERSION_AT = 18, /* 1: rollback journal; 2: WAL */
     FILE_READ_VERSION_AT = 19,
+    FILE_RESERVED_BYTES_AT = 20, /* at the end of each page */
     FILE_CHANGE_COUNTER_AT = 24,
     FILE_PAGE_COUNT_AT = 28,
+    FILE_FREELIST_AT = 32, /* its first trunk page */
     FILE_FREELIST_COUNT_AT = 36,
     FILE_SCHEMA_COOKIE_AT = 40,
     FILE_SCHEMA_FORMAT_AT = 44,

@@ -7,12 +7,10 @@
  * page with a malformed cell keeps all its bytes, so that queries have the same results as before.
  *
  * Source: https://sqlite.org/fileformat2.html §1.5 to §1.8 */
+#include "db_btree_int.h"
 #include "db_erase_int.h"
 
-enum { INDEX_INTERIOR = 2, TABLE_INTERIOR = 5, INDEX_LEAF = 10, TABLE_LEAF = 13 };
-enum { FREEBLOCK_AT = 1, COUNT_AT = 3, RIGHT_CHILD_AT = 8 }; /* in the header of a page */
-enum { RESERVED_BYTES_AT = 20, FREELIST_AT = 32 };           /* in the header of the file */
-enum { CELL_HEAD_MAX = 4 + 9 + 9 };
+enum { FREEBLOCK_AT = 1 }; /* in the header of a page */
 
 struct page_use {
     uint16_t first_bytes; /* so many are in use as an overflow page, a trunk or a pointer map */
@@ -23,22 +21,10 @@ struct walk {
     struct env_file *file;
     const atomic_bool *canceled;
     uint32_t page_count;
-    size_t usable;                               /* bytes of a page */
-    struct page_use *uses;                       /* by page number */
-    uint64_t overflow_pages;                     /* that were followed */
-    uint8_t page[DB_PAGE_BYTES + CELL_HEAD_MAX]; /* a malformed cell may begin at its end */
-};
-
-struct btree_page {
-    uint8_t type;
-    size_t head, pointers; /* offsets */
-    size_t cell_count;
-};
-
-struct cell {
-    size_t from, to;          /* offsets; malformed if `to` is beyond the usable bytes */
-    uint32_t child, overflow; /* pages; 0: none */
-    uint64_t overflow_bytes;
+    size_t usable;           /* bytes of a page */
+    struct page_use *uses;   /* by page number */
+    uint64_t overflow_pages; /* that were followed */
+    uint8_t page[DB_PAGE_BYTES];
 };
 
 static bool exists(const struct walk *w, uint32_t number)
@@ -59,54 +45,12 @@ static int page_read(const struct walk *w, uint32_t number, uint8_t *to, size_t 
 
 /* ---- a page of a b-tree ---------------------------------------------------------------------- */
 
-static bool is_interior(const struct btree_page *p)
-{
-    return p->type == INDEX_INTERIOR || p->type == TABLE_INTERIOR;
-}
-
-/* Returns false if SQLite would read nothing from w->page. */
-static bool btree_page_get(const struct walk *w, uint32_t number, struct btree_page *p)
-{
-    p->head = number == 1 ? FILE_HEADER_BYTES : 0;
-    p->type = w->page[p->head];
-    p->pointers = p->head + (is_interior(p) ? 12 : 8);
-    p->cell_count = get_be16(w->page + p->head + COUNT_AT);
-    return (is_interior(p) || p->type == INDEX_LEAF || p->type == TABLE_LEAF) &&
-           p->pointers + 2 * p->cell_count <= w->usable;
-}
-
-/* Locates cell i of w->page. The formulas for the part of the payload that stays on the page are
- * those of "B-tree Pages" in sqlite.org/fileformat2.html. */
-static struct cell cell_get(const struct walk *w, const struct btree_page *p, size_t i)
-{
-    const size_t local_min = (w->usable - 12) * 32 / 255 - 23;
-    const size_t local_max =
-        p->type == TABLE_LEAF ? w->usable - 35 : (w->usable - 12) * 64 / 255 - 23;
-    struct cell c = {.from = get_be16(w->page + p->pointers + 2 * i) % DB_PAGE_BYTES};
-
-    c.child = is_interior(p) ? get_be32(w->page + c.from) : 0;
-    c.to = c.from + (is_interior(p) ? 4 : 0);
-    const uint64_t payload = p->type == TABLE_INTERIOR ? 0 : db_varint_take(w->page, &c.to);
-    if (p->type == TABLE_INTERIOR || p->type == TABLE_LEAF)
-        (void)db_varint_take(w->page, &c.to);
-    if (payload <= local_max) {
-        c.to += (size_t)payload;
-        return c;
-    }
-    const size_t surplus = local_min + (size_t)((payload - local_min) % (w->usable - 4));
-    const size_t local = surplus <= local_max ? surplus : local_min;
-    c.to += local + 4;
-    c.overflow = c.to <= DB_PAGE_BYTES ? get_be32(w->page + c.to - 4) : 0;
-    c.overflow_bytes = payload - local;
-    return c;
-}
-
 /* Copies the bytes that are in use. Returns false if the page is malformed. */
-static bool btree_page_copy(const struct walk *w, const struct btree_page *p, uint8_t *to)
+static bool btree_page_copy(const struct walk *w, const struct db_btree_page *p, uint8_t *to)
 {
     memcpy(to, w->page, p->pointers + 2 * p->cell_count);
     for (size_t i = 0; i < p->cell_count; i++) {
-        const struct cell c = cell_get(w, p, i);
+        const struct db_btree_cell c = db_btree_cell_get(p, i);
         if (c.to > w->usable)
             return false;
         memcpy(to + c.from, w->page + c.from, c.to - c.from);
@@ -153,7 +97,7 @@ static int overflow_follow(struct walk *w, uint32_t number, uint64_t bytes, stru
  * be visited, at first the roots. */
 static int btrees_follow(struct walk *w, struct buf *stack, struct err_text *why)
 {
-    struct btree_page p;
+    struct db_btree_page p;
     int rc = 0;
 
     while (rc == 0 && !stack->failed && buf_len(stack) > 0) {
@@ -163,12 +107,12 @@ static int btrees_follow(struct walk *w, struct buf *stack, struct err_text *why
             continue;
         w->uses[number].in_btree = true;
         rc = page_read(w, number, w->page, DB_PAGE_BYTES);
-        if (rc || !btree_page_get(w, number, &p))
+        if (rc || !db_btree_page_get(&p, w->page, number, w->usable))
             continue;
-        if (is_interior(&p))
-            db_append_u32(stack, get_be32(w->page + p.head + RIGHT_CHILD_AT));
+        if (db_btree_is_interior(&p))
+            db_append_u32(stack, db_btree_child(&p, p.cell_count));
         for (size_t i = p.cell_count; rc == 0 && i > 0; i--) { /* the first child is read first */
-            const struct cell c = cell_get(w, &p, i - 1);
+            const struct db_btree_cell c = db_btree_cell_get(&p, i - 1);
             if (c.child)
                 db_append_u32(stack, c.child);
             rc = overflow_follow(w, c.overflow, c.overflow_bytes, why);
@@ -182,7 +126,7 @@ static int header_follow(struct walk *w)
 {
     int rc = page_read(w, 1, w->page, FILE_HEADER_BYTES);
 
-    w->usable = DB_PAGE_BYTES - (size_t)w->page[RESERVED_BYTES_AT];
+    w->usable = DB_PAGE_BYTES - (size_t)w->page[FILE_RESERVED_BYTES_AT];
     first_bytes_note(w, 1, FILE_HEADER_BYTES);
     const bool has_pointer_maps = get_be32(w->page + FILE_AUTO_VACUUM_AT) != 0;
     const size_t pages_per_map = w->usable / 5;
@@ -190,7 +134,7 @@ static int header_follow(struct walk *w)
         const uint64_t number = map == DB_LOCK_PAGE ? map + 1 : map;
         first_bytes_note(w, (uint32_t)number, w->usable);
     }
-    uint32_t trunk = get_be32(w->page + FREELIST_AT);
+    uint32_t trunk = get_be32(w->page + FILE_FREELIST_AT);
     for (uint32_t count = 0; rc == 0 && exists(w, trunk) && count < w->page_count; count++) {
         rc = page_read(w, trunk, w->page, 8);
         first_bytes_note(w, trunk, 8 + 4 * (uint64_t)get_be32(w->page + 4));
@@ -206,12 +150,13 @@ static int page_erase(struct walk *w, uint32_t number)
 {
     const struct page_use use = w->uses[number];
     uint8_t kept[DB_PAGE_BYTES] = {0};
-    struct btree_page p;
+    struct db_btree_page p;
 
     const int rc = page_read(w, number, w->page, DB_PAGE_BYTES);
     if (rc)
         return rc;
-    if (use.in_btree && btree_page_get(w, number, &p) && !btree_page_copy(w, &p, kept))
+    if (use.in_btree && db_btree_page_get(&p, w->page, number, w->usable) &&
+        !btree_page_copy(w, &p, kept))
         return 0;
     memcpy(kept, w->page, use.first_bytes);
     memcpy(kept + w->usable, w->page + w->usable, DB_PAGE_BYTES - w->usable);

@@ -10,7 +10,7 @@
  * The -wal file of a database in WAL mode is not part of the request. If the main file alone is
  * damaged, the error explains how to copy such a database. A main file that is valid but older than
  * its -wal file cannot be detected: the caller decides (struct db_import). */
-#include "db_int.h"
+#include "db_schema_int.h"
 #include <rq/sql/message.h>
 #include <rq/util/clamp.h>
 
@@ -215,62 +215,74 @@ static int check_reading_ahead(struct db_import_file *i, struct err_text *why)
     return rc;
 }
 
-/* Returns true if the file has computed indexes, or if that cannot be determined. A stored
- * generated column counts too: new rows must get the same text as the old ones. */
-static bool has_computed_values(sqlite3 *conn)
-{
-    struct db_authorizer none = {.conn = conn};
-    int some = 0;
+/* ---- real_digits ----------------------------------------------------------------------------- */
 
-    const int rc = db_query_integer(
-        &none, "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL ") OR EXISTS(" DB_STORED_COLUMNS_SQL ")",
-        &some);
-    return rc != 0 || some;
+struct differences {
+    bool of_indexes; /* otherwise only of stored columns */
+    uint32_t count;
+};
+
+static int differences_add(void *ctx, struct db_schema *s, struct db_table *t)
+{
+    struct differences *d = ctx;
+
+    for (uint32_t i = 0; d->of_indexes && i < t->index_count; i++)
+        d->count += db_index_verify(s, &t->indexes[i]) == DB_DIFFERS;
+    d->count += db_stored_difference(s, t, NULL) != NULL;
+    return 0;
 }
 
-/* Returns how many of the listed indexes disagree with their tables under this real_digits. */
-static uint32_t differing_count(sqlite3 *conn, struct slice list, uint8_t digits)
+/* Returns how many indexes and tables have values that these digits do not give. */
+static uint32_t difference_count(sqlite3 *conn, uint8_t digits, bool of_indexes)
 {
-    uint32_t count = 0;
+    struct differences d = {.of_indexes = of_indexes};
 
     db_digits_set(conn, digits);
-    for (struct db_index index; !db_exec_context()->machine_rc && db_index_next(&list, &index);)
-        count += !db_index_seems_to_agree(conn, &index);
-    return count;
+    return db_tables_each(conn, differences_add, &d) ? UINT32_MAX : d.count;
 }
 
-/* The keys of computed indexes can depend on real_digits. The indexes are not rebuilt, so *digits
- * changes if more indexes are valid with the other value. integrity_check cannot decide that,
- * because it also fails for other reasons, such as the collation of a program. */
-static int digits_find(sqlite3 *conn, uint8_t *digits, struct err_text *why)
+/* Indexes and stored columns can depend on real_digits, so *digits changes if more of them fit the other
+ * number. integrity_check cannot decide that, because it also fails for other reasons, such as the
+ * collation of a program. Returns true if all values agree then. */
+static bool digits_find(sqlite3 *conn, bool indexes_agree, uint8_t *digits)
 {
     const uint8_t other = *digits == FILE_DIGITS_SHORT ? FILE_DIGITS_EXACT : FILE_DIGITS_SHORT;
-    struct buf list;
+    uint32_t count = difference_count(conn, *digits, !indexes_agree);
+    const uint32_t other_count = count > 0 ? difference_count(conn, other, true) : 0;
 
-    buf_init(&list, LIMIT_ENTRY_BYTES);
-    int rc = db_index_list(conn, DB_COMPUTED_INDEXES_SQL, NULL, &list);
-    const uint32_t differing = rc ? 0 : differing_count(conn, buf_slice(&list), *digits);
-    if (differing > 0 && differing_count(conn, buf_slice(&list), other) < differing)
+    if (other_count < count) {
         *digits = other;
-    buf_fini(&list);
+        count = other_count;
+    }
     db_digits_set(conn, *digits);
-    rc = rc ? rc : db_exec_context()->machine_rc;
-    return rc ? err_set(why, rc, "the indexes cannot be checked: %s", err_text_of(rc)) : 0;
+    return count == 0;
 }
 
-/* digits_find reads a table once for each index, so it runs only if the expected digits fail. */
-static int check_finding_digits(struct db_import_file *i, uint8_t *digits, struct err_text *why)
+/* Runs integrity_check if `checks` has it, and finds the digits. usual: those of the database. */
+static int values_check(struct db_import_file *i, enum db_import_checks checks, uint8_t usual,
+                        struct db_import *out, struct err_text *why)
 {
-    const uint8_t expected = *digits;
-    const int checked = check_reading_ahead(i, why);
+    const bool checks_all = checks == DB_IMPORT_ALL;
+    const uint8_t given = out->settings.real_digits ? out->settings.real_digits : usual;
+    const uint8_t first = given ? given : FILE_DIGITS_EXACT;
+    uint8_t digits = first;
 
-    if (checked == 0 || db_exec_context()->machine_rc)
-        return checked;
-    const int rc = digits_find(i->conn, digits, why);
-    if (rc)
+    db_digits_set(i->conn, first);
+    const int rc = checks_all ? check_reading_ahead(i, why) : 0;
+    if (db_exec_context()->machine_rc)
         return rc;
-    return *digits == expected ? checked : check_reading_ahead(i, why);
+    if (!digits_find(i->conn, checks_all && rc == 0, &digits))
+        out->index_build = DB_BUILD_UNVERIFIED;
+    if (db_exec_context()->machine_rc)
+        return err_set(why, db_exec_context()->machine_rc, "the indexes cannot be checked: %s",
+                       err_text_of(db_exec_context()->machine_rc));
+    if (digits == first)
+        return rc;
+    out->settings.real_digits = digits;
+    return rc ? check_reading_ahead(i, why) : 0;
 }
+
+/* ---- the content ----------------------------------------------------------------------------- */
 
 /* integrity_check looks each row up in each index. With a small cache it would read a page for each of
  * those lookups. */
@@ -295,20 +307,12 @@ static int content_check(struct env *e, const char *path, const struct db_head *
     int rc = db_import_open(e, path, &i, why);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
-    const bool computed = rc == 0 && has_computed_values(i->conn);
-    if (computed && !out->settings.real_digits)
-        out->settings.real_digits = file_digits_of(h->library_version);
-    if (computed)
-        db_digits_set(i->conn, out->settings.real_digits);
-    if (computed && checks != DB_IMPORT_ALL && !h->settings.real_digits)
-        rc = digits_find(i->conn, &out->settings.real_digits, why);
     if (rc == 0 && checks == DB_IMPORT_ALL)
         rc = cache_enlarge(i->conn, limits.cache_bytes, why);
-    if (rc == 0 && checks == DB_IMPORT_ALL) {
+    if (rc == 0 && checks == DB_IMPORT_ALL)
         (void)sqlite3_drop_modules(i->conn, NULL);
-        rc = computed ? check_finding_digits(i, &out->settings.real_digits, why)
-                      : check_reading_ahead(i, why);
-    }
+    if (rc == 0)
+        rc = values_check(i, checks, limits.real_digits, out, why);
     /* An index with a collation or a function of another program cannot be compared with its table.
      */
     for (int n = 0; rc && i && i->conn && n < SUBSTITUTES_MAX; n++) {
@@ -383,6 +387,19 @@ static uint64_t rewritten_bytes_max(struct db_import_limits limits, uint64_t byt
     return limits.copy_bytes && limits.copy_bytes < max ? limits.copy_bytes : max;
 }
 
+/* VACUUM sorts the keys of these indexes again. The guard computes them, with either real_digits. */
+static int order_guard(sqlite3 *conn, struct err_text *why)
+{
+    const char *statement = "changing the page size to 4096";
+
+    db_digits_set(conn, FILE_DIGITS_EXACT);
+    const int rc = db_index_guard(conn, DB_INDEXES_COLLATED, NULL, statement, why);
+    if (rc != ERR_SQL)
+        return rc;
+    db_digits_set(conn, FILE_DIGITS_SHORT);
+    return db_index_guard(conn, DB_INDEXES_COLLATED, NULL, statement, why);
+}
+
 int db_import_rewrite(struct env *e, const char *path, const char *into,
                       struct db_import_limits limits, uint64_t *bytes, struct err_text *why)
 {
@@ -393,15 +410,8 @@ int db_import_rewrite(struct env *e, const char *path, const char *into,
     db_import_work_begin(e, limits, *bytes);
     int rc =
         sql ? db_import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
-    uint8_t digits = FILE_DIGITS_EXACT;
-    rc = rc ? rc : digits_find(i->conn, &digits, why); /* the guard computes the keys */
-    int guard_rc = 0;
-    if (rc == 0) {
-        guard_rc = db_index_guard(i->conn, DB_COLLATED_INDEXES_SQL, NULL,
-                                  "changing the page size to 4096", why);
-        rc = guard_rc;
-    }
-    rc = rc ? rc : db_exec_context()->machine_rc; /* a system error ends the guard silently */
+    const int guard_rc = rc ? 0 : order_guard(i->conn, why);
+    rc = rc ? rc : guard_rc;
     if (rc == 0) {
         (void)snprintf(i->target.path, sizeof(i->target.path), "%s", into);
         i->target.bytes_max = bytes_max;

@@ -102,7 +102,7 @@ static int vacuum_make(struct db_vacuum *v, struct err_text *why)
     if (rc == 0)
         rc = space_check(v, conn, why);
     if (rc == 0)
-        rc = db_index_guard(conn, DB_COLLATED_INDEXES_SQL, NULL, "VACUUM", why);
+        rc = db_index_guard(conn, DB_INDEXES_COLLATED, NULL, "VACUUM", why);
     if (rc == 0) {
         v->files.bytes_max = 2 * db_files_bytes(&v->db->files) + SLACK_BYTES;
         char *sql = sqlite3_mprintf("VACUUM INTO %Q", v->files.path);

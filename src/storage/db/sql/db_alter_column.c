@@ -282,8 +282,7 @@ static void steps_run(struct db_steps *s, struct slice definition)
                       " FROM pragma_quick_check(?1)"
                       " WHERE quick_check GLOB '" SQL_FINDING_TEXT_VALUE "*'");
     if (s->rc == SQLITE_OK &&
-        db_index_guard(s->conn, DB_COMPUTED_INDEXES_SQL " UNION " DB_COLLATED_INDEXES_SQL, s->table,
-                       "ALTER COLUMN", s->why))
+        db_index_guard(s->conn, DB_INDEXES_ALL, s->table, "ALTER COLUMN", s->why))
         s->rc = SQLITE_ERROR;
     const struct conversion conversion = trial_run(s, create);
     char *checks = dependents_find(s, conversion.any);

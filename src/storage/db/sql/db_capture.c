@@ -1,6 +1,7 @@
-/* db_capture.c — encodes the rows that the writer changes as JSON (operations.md §3.2).
+/* db_capture.c — captures what the SQL of clients changes (operations.md §3.2).
  *
- *   pre-update hook ─► events ─► the next entry of the log ─► the sink of each node (db_view.c)
+ *   rows: SQLite's pre-update hook ───────────────┬─► events ─► the next entry of the log
+ *   schema: compared before and after a statement ┘             ─► the sink of each node (db_view.c)
  *
  * SQLite reports a row before it is known if the change stays. Events are removed again after:
  *
@@ -9,21 +10,17 @@
  *   a failed statement              unless its changes stay (OR FAIL): see struct first_row
  */
 #include "db_capture_int.h"
+#include "db_steps.h"
 #include <rq/db/space.h>
-#include <rq/json/fields.h>
 #include <rq/util/crc.h>
 
-enum {
-    EVENTS_BYTES_MAX = 32 * 1024 * 1024, /* of one entry */
-    SPARE_BYTES = 1024,                  /* for a GAP event */
-    KEEP_BYTES = 256 * 1024,             /* memory that an emptied buffer keeps */
-};
+enum { KEEP_BYTES = 256 * 1024 }; /* memory that an emptied buffer keeps */
 
 /* The first row that the statement changed, in its former state. SQLite does not report if it has
  * rolled back a failed statement, and changes() omits the rows of triggers. So this row is read
  * again after a failure: if it still differs from its former state, the changes have stayed. */
 struct first_row {
-    const struct db_capture_table *table; /* NULL: none yet */
+    const struct db_table *table; /* NULL: none yet */
     bool existed;
     uint64_t hash; /* of its values */
     int64_t rowid;
@@ -37,159 +34,66 @@ struct savepoint {
 
 struct db_capture {
     struct db *db;
-    struct buf events; /* each followed by a comma */
-    void *for_copies;  /* never written: keeps room in the memory budget until the entry is made */
+    struct db_events events;
+    void *for_copies; /* never written: keeps room in the memory budget until the entry is made */
     struct buf savepoints; /* struct savepoint, the newest last */
-    size_t committed_len;  /* length of `events` at the last commit */
-    size_t statement_len;  /* its length before the current statement */
-    size_t gap_len;        /* its length after the GAP event; 0: there is no such event */
-    bool no_memory;        /* an allocation has failed, so events may be missing */
-    bool tables_stale;     /* a rollback may have changed the schema */
-    struct db_capture_table *tables;
+    size_t committed_len;  /* length of the events at the last commit */
+    size_t statement_len;  /* their length before the current statement */
+    bool is_suspended;
+    struct db_schema schema; /* read when it is needed; within a statement, that before it */
+    bool schema_is_uncommitted, schema_is_stale;
+    enum { CHANGES_ROWS, CHANGES_SCHEMA, DROPS_COLUMN } statement;
     struct first_row first_row;
     _Atomic uint64_t free_bytes; /* see db_space_estimate */
 };
 
-/* ---- values ---------------------------------------------------------------------------------- */
-
-/* The current row of a query of db_capture_table_select; or else a row of the pre-update hook. */
-struct row {
-    const struct db_capture_table *table;
-    sqlite3_stmt *query;
-    bool old; /* the values before the change, not those after it */
-};
-
-/* Returns NULL if SQLite is out of memory. */
-static sqlite3_value *value_of(struct db_capture *c, struct row r, uint32_t i)
+static size_t events_len(const struct db_capture *c)
 {
-    sqlite3_value *v = NULL;
-
-    ASSERT(i < r.table->count);
-    if (r.query)
-        return sqlite3_column_value(r.query, (int)i);
-#if RQ_SQLITE_HAS_PREUPDATE
-    if (r.old)
-        (void)sqlite3_preupdate_old(c->db->writer.conn, r.table->columns[i].number, &v);
-    else
-        (void)sqlite3_preupdate_new(c->db->writer.conn, r.table->columns[i].number, &v);
-#else
-    (void)c;
-#endif
-    return v;
+    return buf_len(&c->events.text);
 }
 
-static struct slice bytes_of(sqlite3_value *v, int type)
+/* Lets the writer run internal SQL. Returns the mode that the caller restores afterwards. */
+static enum db_authorizer_mode authorizer_stop(struct db_capture *c)
 {
-    const void *data = type == SQLITE_TEXT ? sqlite3_value_text(v) : sqlite3_value_blob(v);
+    const enum db_authorizer_mode mode = c->db->writer.authorizer.mode;
 
-    return data ? slice_of(data, (size_t)sqlite3_value_bytes(v)) : slice_str("");
+    c->db->writer.authorizer.mode = DB_AUTHORIZER_OFF;
+    return mode;
 }
 
-static uint64_t row_hash(struct db_capture *c, struct row r)
+/* Returns false, after a GAP event, if that fails. */
+static bool schema_read(struct db_capture *c, struct db_schema *s)
+{
+    if (s->conn)
+        return true;
+    const enum db_authorizer_mode mode = authorizer_stop(c);
+    const int rc = db_schema_read(s, c->db->writer.conn);
+    c->db->writer.authorizer.mode = mode;
+    if (rc)
+        db_events_gap(&c->events, NULL, "the leader cannot read the schema");
+    return rc == 0;
+}
+
+static uint64_t row_hash(const struct db_row *r)
 {
     uint64_t hash = 0;
 
-    for (uint32_t i = 0; i < r.table->count; i++) {
-        sqlite3_value *v = value_of(c, r, i);
-        int type = v ? sqlite3_value_type(v) : SQLITE_NULL;
+    for (uint32_t i = 0; i < r->table->column_count; i++) {
+        sqlite3_value *value = db_row_value(r, i);
+        struct db_value v = {.type = DB_NULL};
         uint64_t part = 0;
-        if (type == SQLITE_TEXT || type == SQLITE_BLOB) {
-            struct slice s = bytes_of(v, type);
-            part = (uint64_t)type << 32 | crc32c(0, s.data, s.len);
-        } else if (type != SQLITE_NULL) { /* the hook may report 1.0 as 1 */
-            double real = sqlite3_value_double(v);
-            part = prng_mix(crc32c(0, &real, sizeof(real)), (uint64_t)sqlite3_value_int64(v));
+        if (value)
+            db_value_read(value, &v);
+        if (v.type == DB_TEXT || v.type == DB_BLOB) {
+            part =
+                (uint64_t)v.type << 32 | (v.bytes.data ? crc32c(0, v.bytes.data, v.bytes.len) : 0);
+        } else if (v.type != DB_NULL) { /* the hook may report 1.0 as 1 */
+            double real = sqlite3_value_double(value);
+            part = prng_mix(crc32c(0, &real, sizeof(real)), (uint64_t)sqlite3_value_int64(value));
         }
         hash = prng_mix(hash, part);
     }
     return hash;
-}
-
-static void row_put(struct db_capture *c, struct json_writer *w, struct row r)
-{
-    ASSERT(r.table->wanted);
-    json_key_str(w, r.old ? "before" : "after");
-    json_object_begin(w);
-    for (uint32_t i = 0; i < r.table->count; i++) {
-        sqlite3_value *v = value_of(c, r, i);
-        int type = v ? sqlite3_value_type(v) : SQLITE_NULL;
-        json_key_str(w, r.table->columns[i].name);
-        if (type == SQLITE_INTEGER)
-            json_i64(w, sqlite3_value_int64(v));
-        else if (type == SQLITE_FLOAT)
-            json_real(w, sqlite3_value_double(v));
-        else if (type == SQLITE_TEXT)
-            json_string(w, bytes_of(v, type));
-        else if (type == SQLITE_BLOB)
-            json_base64(w, bytes_of(v, type));
-        else
-            json_null(w);
-    }
-    json_object_end(w);
-}
-
-/* ---- events ---------------------------------------------------------------------------------- */
-
-static void events_truncate(struct db_capture *c, size_t len)
-{
-    c->no_memory |= c->events.failed == ERR_NOMEM;
-    if (len <= buf_len(&c->events))
-        buf_truncate(&c->events, len);
-    if (len < c->gap_len)
-        c->gap_len = 0;
-    ASSERT(c->gap_len <= buf_len(&c->events));
-}
-
-/* Appends a GAP event, which tells consumers that changes are missing. No further event of the
- * entry follows, unless the GAP event is rolled back. */
-static void gap_put(struct db_capture *c, const char *reason)
-{
-    if (c->gap_len)
-        return;
-    (void)buf_printf(
-        &c->events, "{\"op\":\"GAP\",\"error\":\"further changes of this entry are missing: %s\"},",
-        reason);
-    c->gap_len = buf_len(&c->events);
-}
-
-/* Replaces the last event, which begins at len_before, by a GAP event if it did not fit. */
-static void event_limit(struct db_capture *c, size_t len_before)
-{
-    if (!c->events.failed && buf_len(&c->events) <= EVENTS_BYTES_MAX)
-        return;
-    events_truncate(c, len_before);
-    gap_put(c, "they are larger than 32 MiB");
-}
-
-static void event_put(struct db_capture *c, int op, struct row r, int64_t old_rowid,
-                      int64_t new_rowid)
-{
-    bool values = !c->db->config.capture->row_ids_only;
-    size_t len = buf_len(&c->events);
-    struct json_writer w;
-
-    ASSERT(c->gap_len == 0);
-    json_writer_init(&w, &c->events, false, 0);
-    json_object_begin(&w);
-    if (op == SQLITE_INSERT)
-        json_put_text(&w, "op", "INSERT");
-    else if (op == SQLITE_UPDATE)
-        json_put_text(&w, "op", "UPDATE");
-    else
-        json_put_text(&w, "op", "DELETE");
-    json_put_text(&w, "table", r.table->name);
-    if (op != SQLITE_DELETE && new_rowid)
-        json_put_i64(&w, "new_row_id", new_rowid);
-    if (op != SQLITE_INSERT && old_rowid) {
-        json_put_i64(&w, "old_row_id", old_rowid);
-    }
-    if (values && op != SQLITE_INSERT)
-        row_put(c, &w, (struct row){r.table, r.query, true});
-    if (values && op != SQLITE_DELETE)
-        row_put(c, &w, (struct row){r.table, r.query, false});
-    json_object_end(&w);
-    (void)buf_append_byte(&c->events, ',');
-    event_limit(c, len);
 }
 
 /* ---- failed statements ----------------------------------------------------------------------- */
@@ -212,25 +116,35 @@ static void first_row_clear(struct first_row *p)
     p->table = NULL;
 }
 
-static void first_row_set(struct db_capture *c, int op, const struct db_capture_table *t,
-                          int64_t old_rowid, int64_t new_rowid)
+static uint32_t column_position(const struct db_table *t, int number)
+{
+    uint32_t i = 0;
+
+    while (i + 1 < t->column_count && t->columns[i].number != number)
+        i++;
+    return i;
+}
+
+static void first_row_set(struct db_capture *c, const struct db_row *before,
+                          const struct db_row *after)
 {
     struct first_row *p = &c->first_row;
-    const struct row r = {.table = t, .old = op != SQLITE_INSERT};
+    const struct db_row *r = before->table ? before : after;
 
     ASSERT(buf_len(&p->key) == 0);
-    p->hash = r.old ? row_hash(c, r) : 0;
-    if (op == SQLITE_UPDATE && old_rowid == new_rowid &&
-        p->hash == row_hash(c, (struct row){.table = t}))
+    p->hash = before->table ? row_hash(before) : 0;
+    if (before->table && after->table && before->rowid == after->rowid &&
+        p->hash == row_hash(after))
         return; /* this row is the same with and without a rollback */
-    p->table = t;
-    p->existed = r.old;
-    p->rowid = r.old ? old_rowid : new_rowid;
-    for (uint32_t i = 0; !t->rowid && i < t->count; i++) {
-        void *v = t->columns[i].key ? sqlite3_value_dup(value_of(c, r, i)) : NULL;
+    p->table = r->table;
+    p->existed = r == before;
+    p->rowid = r->rowid;
+    for (uint32_t i = 0; !r->table->has_rowid && i < r->table->key_count; i++) {
+        void *v =
+            sqlite3_value_dup(db_row_value(r, column_position(r->table, r->table->key_columns[i])));
         if (v && buf_append(&p->key, &v, sizeof(v))) {
             sqlite3_value_free(v);
-            c->no_memory = true;
+            c->events.no_memory = true;
         }
     }
 }
@@ -239,20 +153,41 @@ static void first_row_set(struct db_capture *c, int op, const struct db_capture_
 static bool first_row_changed(struct db_capture *c)
 {
     const struct first_row *p = &c->first_row;
-    bool has_key = p->table && (p->table->rowid || first_row_key(p, 0));
-    sqlite3_stmt *s = has_key ? db_capture_table_select(c->db, p->table) : NULL;
 
+    if (!p->table)
+        return false;
+    const enum db_authorizer_mode mode = authorizer_stop(c);
+    sqlite3_stmt *s = db_schema_prepare(&c->schema, "%s", p->table->row.sql);
+    c->db->writer.authorizer.mode = mode;
     if (!s)
         return false;
-    if (p->table->rowid)
+    if (p->table->has_rowid)
         (void)sqlite3_bind_int64(s, 1, p->rowid);
     for (size_t i = 0; first_row_key(p, i); i++)
         (void)sqlite3_bind_value(s, (int)i + 1, first_row_key(p, i));
-    bool exists = sqlite3_step(s) == SQLITE_ROW;
-    bool changed = exists != p->existed ||
-                   (exists && row_hash(c, (struct row){.table = p->table, .query = s}) != p->hash);
+    const bool exists = sqlite3_step(s) == SQLITE_ROW;
+    const struct db_row now = {.table = p->table, .query = s};
+    const bool changed = exists != p->existed || (exists && row_hash(&now) != p->hash);
     (void)sqlite3_finalize(s);
     return changed;
+}
+
+/* Returns NULL if the rows of the table get no events here. That includes a table that the running statement
+ * has created: all its rows follow its SCHEMA event. */
+static const struct db_table *captured_table(struct db_capture *c, const char *name)
+{
+    struct db_object *o =
+        schema_read(c, &c->schema) ? db_schema_find(&c->schema, "table", name) : NULL;
+    struct db_table *t = NULL;
+
+    if (!o || !db_object_has_rows(o) || !db_events_include(&c->events, &c->schema, o))
+        return NULL;
+    const enum db_authorizer_mode mode = authorizer_stop(c);
+    const int rc = db_schema_table(&c->schema, o, &t);
+    c->db->writer.authorizer.mode = mode;
+    if (rc)
+        db_events_gap(&c->events, o->name, DB_GAP_UNREADABLE);
+    return rc ? NULL : t;
 }
 
 /* SQLite's pre-update hook. */
@@ -261,17 +196,18 @@ static void on_preupdate(void *ctx, sqlite3 *conn, int op, const char *schema, c
 {
     struct db_capture *c = ctx;
 
-    (void)conn;
-    if (c->gap_len || strcmp(schema, "main") != 0)
+    if (c->is_suspended || strcmp(schema, "main") != 0)
         return;
-    const struct db_capture_table *t = db_capture_table_get(c->db, &c->tables, table);
+    const struct db_table *t = captured_table(c, table);
     if (!t)
-        gap_put(c, "a table cannot be read");
-    if (!t || !t->wanted)
         return;
+    const struct db_row before = {
+        .table = op == SQLITE_INSERT ? NULL : t, .rowid = old_rowid, .conn = conn, .is_old = true};
+    const struct db_row after = {
+        .table = op == SQLITE_DELETE ? NULL : t, .rowid = new_rowid, .conn = conn};
     if (!c->first_row.table)
-        first_row_set(c, op, t, old_rowid, new_rowid);
-    event_put(c, op, (struct row){.table = t}, old_rowid, new_rowid);
+        first_row_set(c, &before, &after);
+    (void)db_events_row(&c->events, &before, &after);
 }
 
 /* ---- transactions and savepoints ------------------------------------------------------------- */
@@ -280,8 +216,8 @@ static void on_rollback(void *ctx)
 {
     struct db_capture *c = ctx;
 
-    events_truncate(c, c->committed_len);
-    c->tables_stale = true;
+    db_events_truncate(&c->events, c->committed_len);
+    c->schema_is_stale |= c->schema_is_uncommitted;
 }
 
 /* Handles RELEASE or ROLLBACK TO of the newest savepoint whose name has this hash. Both remove all
@@ -297,69 +233,124 @@ static void savepoint_end(struct db_capture *c, uint64_t hash, bool rollback)
             continue;
         buf_truncate(&c->savepoints, rollback ? end : end - sizeof(p));
         if (rollback)
-            events_truncate(c, p.events_len);
-        c->tables_stale |= rollback;
+            db_events_truncate(&c->events, p.events_len);
+        c->schema_is_stale |= rollback && c->schema_is_uncommitted;
         return;
     }
+}
+
+void db_capture_committed(struct db_capture *c)
+{
+    c->committed_len = events_len(c);
+    c->schema_is_uncommitted = false;
+    buf_reset(&c->savepoints, KEEP_BYTES);
 }
 
 void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
 {
     if (sqlite3_get_autocommit(c->db->writer.conn)) {
-        c->committed_len = buf_len(&c->events);
-        buf_reset(&c->savepoints, KEEP_BYTES);
+        db_capture_committed(c);
         return;
     }
     if (!sqlite3_stmt_readonly(s)) /* statements that control transactions count as read-only */
         return;
     const struct sql_control control = sql_control_parse(slice_str(sqlite3_sql(s)));
-    const struct savepoint p = {.name_hash = control.name, .events_len = buf_len(&c->events)};
+    const struct savepoint p = {.name_hash = control.name, .events_len = events_len(c)};
     if (control.kind == SQL_CONTROL_SAVEPOINT)
-        c->no_memory |= buf_append(&c->savepoints, &p, sizeof(p)) != 0;
+        c->events.no_memory |= buf_append(&c->savepoints, &p, sizeof(p)) != 0;
     else if (control.kind == SQL_CONTROL_RELEASE || control.kind == SQL_CONTROL_ROLLBACK_TO)
         savepoint_end(c, control.name, control.kind == SQL_CONTROL_ROLLBACK_TO);
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */
 
+static void schema_forget(struct db_capture *c)
+{
+    first_row_clear(&c->first_row);
+    db_schema_fini(&c->schema);
+    c->schema_is_stale = false;
+    c->statement = CHANGES_ROWS;
+}
+
+static bool drops_column(struct slice sql)
+{
+    struct sql_tokens t;
+
+    sql_tokens_init(&t, sql);
+    if (!sql_token_is(sql_tokens_first(&t), "ALTER") || !sql_tokens_take(&t, "TABLE"))
+        return false;
+    (void)db_main_name_take(&t);
+    return sql_tokens_take(&t, "DROP") && !sql_tokens_take(&t, "CONSTRAINT");
+}
+
+void db_capture_prepare(struct db_capture *c, struct slice sql, bool of_dump)
+{
+    if (c->schema_is_stale)
+        schema_forget(c);
+    if (sql_changes_schema(sql))
+        c->statement = drops_column(sql) ? DROPS_COLUMN : CHANGES_SCHEMA;
+    if (c->statement != CHANGES_ROWS || of_dump) /* a dump can insert into sqlite_schema */
+        (void)schema_read(c, &c->schema);
+}
+
 void db_capture_statement_begin(struct db_capture *c)
 {
     first_row_clear(&c->first_row);
-    if (c->tables_stale)
-        db_capture_tables_free(&c->tables);
-    c->tables_stale = false;
-    c->statement_len = buf_len(&c->events);
+    if (c->schema_is_stale)
+        schema_forget(c);
+    c->statement_len = events_len(c);
+}
+
+/* After a statement that may have changed the schema. */
+static void schema_compare(struct db_capture *c)
+{
+    struct db_schema now = {.conn = NULL};
+
+    if (c->schema.conn && !c->schema_is_stale && schema_read(c, &now)) {
+        const enum db_authorizer_mode mode = authorizer_stop(c);
+        for (uint32_t i = 0; i < now.count; i++)
+            now.objects[i].is_rewritten = c->statement == DROPS_COLUMN;
+        db_events_schema(&c->events, &c->schema, &now, DB_CHANGES_FIRST);
+        db_events_schema(&c->events, &c->schema, &now, DB_CHANGES_LAST);
+        c->db->writer.authorizer.mode = mode;
+    }
+    schema_forget(c);
+    c->schema = now;
+    c->schema_is_uncommitted = true;
 }
 
 void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, bool ok)
 {
     sqlite3 *conn = c->db->writer.conn;
     bool autocommit = sqlite3_get_autocommit(conn);
-    size_t len = buf_len(&c->events);
 
     ASSERT(sqlite3_db_handle(s->stmt) == conn);
-    if (!ok && len > c->statement_len) {
+    if (!ok && events_len(c) > c->statement_len) {
         /* In autocommit mode, on_rollback would have removed the events. */
         bool stays =
             autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || first_row_changed(c);
         if (!stays)
-            events_truncate(c, c->statement_len);
+            db_events_truncate(&c->events, c->statement_len);
     }
-    if (ok && c->db->writer.authorizer.vacuum && !c->gap_len) {
-        (void)buf_append_str(&c->events, "{\"op\":\"VACUUM\"},");
-        event_limit(c, len);
-    }
+    if (ok && c->db->writer.authorizer.vacuum)
+        db_events_vacuum(&c->events);
+    if (c->statement != CHANGES_ROWS || s->defines)
+        schema_compare(c);
     if (ok || autocommit)
         db_capture_control(c, s->stmt);
-    c->tables_stale |= !s->plain;
 }
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
 struct slice db_capture_events(const struct db_capture *c, bool *failed)
 {
-    *failed = c->no_memory || c->events.failed;
-    return buf_slice(&c->events);
+    *failed = c->events.no_memory || c->events.text.failed;
+    return buf_slice(&c->events.text);
+}
+
+struct db_events *db_capture_buffer(struct db_capture *c)
+{
+    return &c->events;
 }
 
 void db_space_estimate(struct db *d, uint64_t free_bytes)
@@ -380,11 +371,11 @@ static void copies_release(struct db_capture *c)
  * the events therefore ensures room for five copies. Returns false if the budget refuses. */
 static bool copies_reserve(struct db_capture *c)
 {
-    if (buf_len(&c->events) < KEEP_BYTES || !mem_scope_account())
+    if (events_len(c) < KEEP_BYTES || !mem_scope_account())
         return true;
     copies_release(c);
     mem_mode_set(MEM_LIMITED);
-    c->for_copies = mem_alloc(2 * buf_len(&c->events));
+    c->for_copies = mem_alloc(2 * events_len(c));
     mem_mode_set(MEM_COUNTED);
     return c->for_copies != NULL;
 }
@@ -399,10 +390,10 @@ int db_capture_room_check(struct db *d, uint64_t end)
 
     if (!copies_reserve(d->capture))
         return ERR_NOMEM;
-    if (buf_len(&d->capture->events) < SMALL_BYTES || r->dir[0] == '\0')
+    if (events_len(d->capture) < SMALL_BYTES || r->dir[0] == '\0')
         return 0;
     uint64_t free_bytes = atomic_load(&d->capture->free_bytes);
-    uint64_t bytes = buf_len(&d->capture->events) + (end > r->from ? end - r->from : 0);
+    uint64_t bytes = events_len(d->capture) + (end > r->from ? end - r->from : 0);
     uint64_t growth = (uint64_t)(r->last_page - r->page_count) * DB_PAGE_BYTES;
     uint64_t needed = r->pending_bytes + 2 * bytes + growth + r->reserve_bytes / 4;
     if (free_bytes >= 2 * (needed + r->reserve_bytes))
@@ -414,19 +405,15 @@ int db_capture_room_check(struct db *d, uint64_t end)
 
 void db_capture_truncate(struct db_capture *c, size_t len)
 {
-    events_truncate(c, len);
-    if (len == 0) {
-        buf_reset(&c->events, KEEP_BYTES);
+    db_events_truncate(&c->events, len);
+    if (len == 0)
         copies_release(c);
-        c->no_memory = false;
-    }
     buf_reset(&c->savepoints, KEEP_BYTES);
-    c->committed_len = buf_len(&c->events);
+    c->committed_len = events_len(c);
 }
 
 void db_capture_install(struct db_capture *c)
 {
-    c->tables_stale = true;
     (void)sqlite3_rollback_hook(c->db->writer.conn, on_rollback, c);
 #if RQ_SQLITE_HAS_PREUPDATE
     (void)sqlite3_preupdate_hook(c->db->writer.conn, on_preupdate, c);
@@ -435,13 +422,14 @@ void db_capture_install(struct db_capture *c)
 #endif
 }
 
-void db_capture_suspend(struct db_capture *c)
+void db_capture_uninstall(struct db_capture *c)
 {
-#if RQ_SQLITE_HAS_PREUPDATE
-    (void)sqlite3_preupdate_hook(c->db->writer.conn, NULL, NULL);
-#else
-    (void)c;
-#endif
+    schema_forget(c);
+}
+
+void db_capture_suspend(struct db_capture *c, bool is_suspended)
+{
+    c->is_suspended = is_suspended;
 }
 
 struct db_capture *db_capture_create(struct db *d)
@@ -451,7 +439,7 @@ struct db_capture *db_capture_create(struct db *d)
     if (!c)
         return NULL;
     c->db = d;
-    buf_init(&c->events, EVENTS_BYTES_MAX + SPARE_BYTES);
+    db_events_init(&c->events, d->config.capture);
     buf_init(&c->savepoints, INT32_MAX); /* SQLite's memory limits their number */
     buf_init(&c->first_row.key, KEEP_BYTES);
     return c;
@@ -459,11 +447,10 @@ struct db_capture *db_capture_create(struct db *d)
 
 void db_capture_destroy(struct db_capture *c)
 {
-    first_row_clear(&c->first_row);
-    db_capture_tables_free(&c->tables);
+    ASSERT(!c->schema.conn);
     buf_fini(&c->first_row.key);
     buf_fini(&c->savepoints);
     copies_release(c);
-    buf_fini(&c->events);
+    db_events_fini(&c->events);
     mem_free(c);
 }

@@ -1,232 +1,341 @@
-/* db_index.c — finds out if this connection computes and orders the entries of an index as their
- * writer did. Unlike PRAGMA integrity_check, it can check one index and single rows. Each index has
- * two queries:
+/* db_index.c — finds out if this connection computes the entries of an index, and the values of stored
+ * generated columns, as their writer did. Unlike PRAGMA integrity_check, it can check one index and
+ * single rows. Each index has these queries:
  *
- *   keys:    SELECT condition, key, …, rowid FROM t NOT INDEXED [WHERE rowid=?]
- *   lookup:  SELECT 1 FROM t INDEXED BY i WHERE (condition) AND key IS ? AND … AND rowid IS ?
+ *   keys     SELECT term, …, key of the row FROM t NOT INDEXED WHERE (condition) [AND key = ?]
+ *   lookup   SELECT 1 FROM t INDEXED BY i WHERE (condition) AND term IS ? AND … AND key IS ?
+ *   count    SELECT count(*) FROM t INDEXED BY i WHERE (condition)
  *
- * An index whose queries cannot be prepared needs a function of a program; then no other client
- * changes it. A list has the strings of struct db_index for each index, each with its NUL. */
-#include "db_int.h"
+ * SQLite does not evaluate the condition again for the entries of a partial index, so the count includes
+ * those that should not exist. */
+#include "db_schema_int.h"
 
-/* The primary key of a table without rowid has no row of its own in sqlite_schema. */
-static const char indexes_sql[] =
-    "SELECT i.name, coalesce(s.rootpage, t.rootpage),"
-    " (SELECT column1 FROM (VALUES('rowid'),('oid'),('_rowid_'))"
-    " WHERE column1 NOT IN (SELECT lower(name) FROM pragma_table_xinfo(t.name))"
-    " AND -1 IN (SELECT cid FROM pragma_index_xinfo(i.name))), t.name, s.sql,"
-    " (SELECT name FROM pragma_index_list(t.name) WHERE origin='pk')"
-    " FROM sqlite_schema t, pragma_index_list(t.name) i"
-    " LEFT JOIN sqlite_schema s ON s.type='index' AND s.name=i.name"
-    " WHERE t.type='table' AND t.name=coalesce(%Q, t.name) COLLATE NOCASE AND i.name IN (%s)";
-enum { NAME, ROOT_PAGE, ROWID, COLUMN_TABLE, COLUMN_SQL, COLUMN_PRIMARY_KEY };
-
-static const char *text_of(sqlite3_stmt *s, int column)
+static bool is_expression(const struct db_schema *s, const struct db_table *t, struct slice text)
 {
-    const char *text = (const char *)sqlite3_column_text(s, column);
+    sqlite3_stmt *stmt =
+        db_schema_prepare(s, "SELECT (%.*s) FROM %s", (int)text.len, text.data, t->from);
 
-    return text ? text : "";
+    (void)sqlite3_finalize(stmt);
+    return stmt != NULL;
 }
 
-/* ---- the queries ----------------------------------------------------------------------------- */
-
-static bool is_expression(sqlite3_stmt *index, struct slice term)
+/* Returns the tokens of a CREATE statement after its first parenthesis. */
+static struct sql_tokens list_of(const char *create)
 {
-    char *sql = sqlite3_mprintf("SELECT (%.*s) FROM \"%w\"", (int)term.len, term.data,
-                                text_of(index, COLUMN_TABLE));
-    sqlite3_stmt *s = NULL;
-    const bool valid =
-        sql && sqlite3_prepare_v2(sqlite3_db_handle(index), sql, -1, &s, NULL) == SQLITE_OK;
+    struct sql_tokens tokens;
 
-    (void)sqlite3_finalize(s);
-    sqlite3_free(sql);
-    return valid;
+    sql_tokens_init(&tokens, slice_str(create));
+    while (!sql_tokens_take(&tokens, "(") && sql_tokens_next(&tokens).kind != SQL_TOKEN_END)
+        continue;
+    return tokens;
 }
 
-/* Takes the next term of CREATE INDEX, and returns it without its order. ASC and DESC can also be
- * names of columns. */
-static struct slice term_take(sqlite3_stmt *index, struct sql_tokens *t)
+/* ---- the queries of an index ----------------------------------------------------------------- */
+
+enum { FIELD_NUMBER = 1, FIELD_NAME = 2, FIELD_COLLATION = 4 }; /* columns of PRAGMA index_xinfo */
+enum { NUMBER_EXPRESSION = -2, NUMBER_ROWID = -1 };
+
+/* Appends the SQL for a field of an entry. term: its text in CREATE INDEX, used for an expression. That
+ * can end with its order, but ASC and DESC can also be names of columns. */
+static void field_put(sqlite3_str *out, const struct db_schema *s, const struct db_table *t,
+                      sqlite3_stmt *field, struct slice term)
 {
-    struct slice term = sql_tokens_until(t, ",");
-    const struct sql_token last = sql_last_token(term);
+    const int number = sqlite3_column_int(field, FIELD_NUMBER);
 
-    (void)sql_tokens_next(t);
-    if (text_is_one_of(last.text, "asc desc") && !is_expression(index, term))
-        term.len -= last.text.len;
-    return term;
-}
-
-/* Appends the SQL for one key of an index. term: its text in CREATE INDEX, used for an
- * expression. */
-static void key_put(sqlite3_str *out, sqlite3_stmt *column, struct slice term, const char *rowid)
-{
-    enum { CID_EXPRESSION = -2, CID_ROWID = -1 }; /* of PRAGMA index_xinfo */
-    const int cid = sqlite3_column_int(column, 0);
-
-    if (cid == CID_EXPRESSION)
+    if (number == NUMBER_EXPRESSION) {
+        const struct sql_token last = sql_last_token(term);
+        if (text_is_one_of(last.text, "asc desc") && !is_expression(s, t, term))
+            term.len -= last.text.len;
         sqlite3_str_appendf(out, "(%.*s)", (int)term.len, (const char *)term.data);
-    else if (cid == CID_ROWID)
-        sqlite3_str_appendall(out, rowid);
-    else
-        sqlite3_str_appendf(out, "\"%w\"", text_of(column, 1));
+    } else if (number == NUMBER_ROWID) {
+        sqlite3_str_appendall(out, text_or(t->rowid, ""));
+    } else {
+        sqlite3_str_appendf(out, "\"%w\"", db_column_text(field, FIELD_NAME));
+    }
 }
 
-static void field_put(struct buf *out, const char *text)
+static void key_field_note(const struct db_table *t, struct db_index *index, uint32_t position,
+                           int number)
 {
-    if (!text)
-        text = "";
-    (void)buf_append(out, text, strlen(text) + 1);
+    for (uint32_t i = 0; i < t->key_count; i++)
+        if (number == (t->has_rowid ? NUMBER_ROWID : t->key_columns[i]))
+            index->key_fields[i] = position;
 }
 
-/* Appends the strings of struct db_index to the list. index: at a row of indexes_sql. columns: the
- * prepared query for the columns of an index. */
-static void index_put(sqlite3_stmt *index, sqlite3_stmt *columns, struct buf *out)
+/* Appends each field to the list `keys`, and a comparison with it to `lookup`. */
+static int fields_read(const struct db_schema *s, const struct db_table *t, struct db_index *index,
+                       sqlite3_str *keys, sqlite3_str *lookup)
 {
-    sqlite3_str *keys = sqlite3_str_new(NULL), *lookup = sqlite3_str_new(NULL);
-    struct sql_tokens terms;
+    sqlite3_stmt *field = db_schema_prepare(s, "PRAGMA main.index_xinfo(%Q)", index->name);
+    struct sql_tokens terms = list_of(index->object ? index->object->sql : "");
+    const uint32_t count_max = index->object ? UINT32_MAX : t->key_count;
 
-    sql_tokens_init(&terms, slice_str(text_of(index, COLUMN_SQL)));
-    while (!sql_tokens_take(&terms, "(") && sql_tokens_next(&terms).kind != SQL_TOKEN_END)
-        ;
-    struct sql_tokens end = terms;
-    (void)sql_tokens_until(&end, NULL);
-    const struct slice condition =
-        sql_tokens_take(&end, ") WHERE") ? sql_tokens_until(&end, NULL) : slice_str("1");
-    sqlite3_str_appendf(keys, "SELECT NOT NOT (%.*s)", (int)condition.len, condition.data);
-    sqlite3_str_appendf(lookup, "SELECT 1 FROM \"%w\" INDEXED BY \"%w\" WHERE (%.*s)",
-                        text_of(index, COLUMN_TABLE), text_of(index, NAME), (int)condition.len,
-                        condition.data);
-    (void)sqlite3_bind_value(columns, 1, sqlite3_column_value(index, NAME));
-    while (sqlite3_step(columns) == SQLITE_ROW) {
-        const struct slice term = term_take(index, &terms);
-        sqlite3_str_appendall(keys, ",");
-        key_put(keys, columns, term, text_of(index, ROWID));
+    for (uint32_t i = 0; i < count_max && field && sqlite3_step(field) == SQLITE_ROW; i++) {
+        const struct slice term = sql_tokens_until(&terms, ",");
+        const char *collation = db_column_text(field, FIELD_COLLATION);
+        (void)sql_tokens_next(&terms);
+        sqlite3_str_appendall(keys, i > 0 ? "," : "");
+        field_put(keys, s, t, field, term);
         sqlite3_str_appendall(lookup, " AND ");
-        key_put(lookup, columns, term, text_of(index, ROWID));
-        sqlite3_str_appendf(lookup, " COLLATE \"%w\" IS ?", text_of(columns, 2));
+        field_put(lookup, s, t, field, term);
+        sqlite3_str_appendf(lookup, " COLLATE \"%w\" IS ?", collation);
+        index->is_collated |= sqlite3_stricmp(collation, "BINARY") != 0;
+        key_field_note(t, index, i, sqlite3_column_int(field, FIELD_NUMBER));
     }
-    (void)sqlite3_reset(columns);
-    sqlite3_str_appendf(keys, " FROM \"%w\" ", text_of(index, COLUMN_TABLE));
-    /* For a table WITHOUT ROWID, SQLite would take the keys from a covering index despite NOT
-     * INDEXED. */
-    sqlite3_str_appendf(keys, text_of(index, ROWID)[0] ? "NOT INDEXED" : "INDEXED BY \"%w\"",
-                        text_of(index, COLUMN_PRIMARY_KEY));
-    for (int i = NAME; i <= ROWID; i++)
-        field_put(out, text_of(index, i));
-    field_put(out, sqlite3_str_value(keys));
-    field_put(out, sqlite3_str_value(lookup));
-    sqlite3_free(sqlite3_str_finish(keys));
-    sqlite3_free(sqlite3_str_finish(lookup));
+    return db_statement_finish(field, true);
 }
 
-int db_index_list(sqlite3 *conn, const char *names_sql, const char *table, struct buf *list)
+static int index_describe(struct db_schema *s, const struct db_table *t, struct db_index *index)
 {
-    char *sql = sqlite3_mprintf(indexes_sql, table, names_sql);
-    sqlite3_stmt *index = NULL, *columns = NULL;
+    struct sql_tokens end = list_of(index->object ? index->object->sql : "");
 
-    if (!sql)
+    (void)sql_tokens_until(&end, NULL);
+    index->is_partial = sql_tokens_take(&end, ") WHERE");
+    const struct slice condition =
+        index->is_partial ? sql_tokens_until(&end, NULL) : slice_str("1");
+    const char *where = db_schema_printf(s, "WHERE (%.*s)", (int)condition.len, condition.data);
+    index->key_fields = arena_alloc(&s->arena, t->key_count * sizeof(*index->key_fields));
+    if (!where || !index->key_fields)
         return ERR_NOMEM;
-    if (sqlite3_prepare_v2(conn, sql, -1, &index, NULL) == SQLITE_OK &&
-        sqlite3_prepare_v2(conn, "SELECT cid, name, coll FROM pragma_index_xinfo(?)", -1, &columns,
-                           NULL) == SQLITE_OK)
-        while (sqlite3_step(index) == SQLITE_ROW)
-            index_put(index, columns, list);
-    (void)sqlite3_finalize(index);
-    (void)sqlite3_finalize(columns);
-    sqlite3_free(sql);
-    return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : list->failed;
+    memset(index->key_fields, 0, t->key_count * sizeof(*index->key_fields));
+
+    sqlite3_str *keys = sqlite3_str_new(s->conn), *lookup = sqlite3_str_new(s->conn);
+    sqlite3_str_appendall(keys, "SELECT ");
+    sqlite3_str_appendf(lookup, "SELECT 1 FROM main.\"%w\" INDEXED BY \"%w\" %s", t->name,
+                        index->name, where);
+    const int rc = fields_read(s, t, index, keys, lookup);
+    sqlite3_str_appendf(keys, " FROM %s %s", t->from, where);
+    index->keys_sql = db_schema_keep(s, keys);
+    index->lookup.sql = db_schema_keep(s, lookup);
+    index->row_keys.sql = db_schema_printf(s, "%s AND %s", index->keys_sql, t->has_key);
+    index->count_sql = db_schema_printf(s, "SELECT count(*) FROM main.\"%w\" INDEXED BY \"%w\" %s",
+                                        t->name, index->name, where);
+    if (rc == 0 &&
+        !(index->keys_sql && index->lookup.sql && index->row_keys.sql && index->count_sql))
+        return ERR_NOMEM;
+    return rc;
 }
 
-bool db_index_next(struct slice *list, struct db_index *out)
+static int indexes_describe(struct db_schema *s, struct db_table *t)
 {
-    const char **const fields[] = {&out->name, &out->root_page, &out->rowid, &out->keys_sql,
-                                   &out->lookup_sql};
+    enum { NAME = 1 };
+    sqlite3_stmt *stmt = db_schema_prepare(s, "PRAGMA main.index_list(%Q)", t->name);
+    struct buf indexes;
+    int rc = 0;
 
-    for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
-        if (list->len == 0)
-            return false;
-        *fields[i] = (const char *)text_cut(list, '\0').data;
+    buf_init(&indexes, INT32_MAX);
+    while (rc == 0 && stmt && sqlite3_step(stmt) == SQLITE_ROW) {
+        struct db_index index = {.name = db_schema_printf(s, "%s", db_column_text(stmt, NAME))};
+        index.object = index.name ? db_schema_find(s, "index", index.name) : NULL;
+        rc = index.name ? index_describe(s, t, &index) : ERR_NOMEM;
+        (void)buf_append(&indexes, &index, sizeof(index));
     }
-    return true;
+    t->index_count = (uint32_t)(buf_len(&indexes) / sizeof(*t->indexes));
+    t->indexes = db_schema_keep_array(s, &indexes);
+    const int ended = db_statement_finish(stmt, t->indexes != NULL);
+    return rc ? rc : ended;
 }
 
-/* ---- the check ------------------------------------------------------------------------------- */
+/* ---- the query for stored columns ------------------------------------------------------------ */
 
-enum verdict { AGREES, DIFFERS, INTERRUPTED };
-
-/* SQLite does not evaluate the condition again for the entries of a partial index, so the lookup
- * also finds an entry that should not exist. steps_max: of one lookup; 0: no limit. */
-static enum verdict rows_compare(sqlite3_stmt *keys, sqlite3_stmt *lookup, int steps_max)
+/* Returns the expression of a generated column. Columns precede the constraints of a table. */
+static struct slice expression_of(const char *create, int number)
 {
-    enum verdict verdict = AGREES;
+    struct sql_tokens items = list_of(create), item;
 
-    while (verdict == AGREES && sqlite3_step(keys) == SQLITE_ROW) {
-        for (int i = 1; i < sqlite3_column_count(keys); i++)
-            (void)sqlite3_bind_value(lookup, i, sqlite3_column_value(keys, i));
-        const bool needs_entry = sqlite3_column_int(keys, 0) != 0;
-        const int step = sqlite3_step(lookup);
-        if ((needs_entry && step == SQLITE_DONE) || (!needs_entry && step == SQLITE_ROW))
-            verdict = DIFFERS;
-        else if (steps_max && sqlite3_stmt_status(lookup, SQLITE_STMTSTATUS_VM_STEP, 1) > steps_max)
-            verdict = INTERRUPTED;
-        if (sqlite3_reset(lookup) == SQLITE_INTERRUPT)
-            verdict = INTERRUPTED;
+    for (int i = 0; i < number; i++) {
+        (void)sql_tokens_until(&items, ",");
+        (void)sql_tokens_next(&items);
     }
-    return sqlite3_reset(keys) == SQLITE_INTERRUPT ? INTERRUPTED : verdict;
+    sql_tokens_init(&item, sql_tokens_until(&items, ","));
+    while (!sql_tokens_take(&item, "AS (") && sql_tokens_next(&item).kind != SQL_TOKEN_END)
+        continue;
+    return sql_tokens_until(&item, NULL);
 }
 
-static bool index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids,
-                         int steps_max)
+/* The unary plus lets the comparison apply the affinity of the column. Only the conversion of a large
+ * integer to REAL is not part of that. */
+static int stored_describe(struct db_schema *s, const struct db_object *o, struct db_table *t)
 {
-    char *sql = sqlite3_mprintf(rowids ? "%s WHERE %s=?" : "%s", index->keys_sql, index->rowid);
-    sqlite3_stmt *keys = NULL, *lookup = NULL;
-    enum verdict verdict = AGREES;
+    sqlite3_str *cases = sqlite3_str_new(s->conn);
 
-    ASSERT(!rowids || index->rowid[0]);
-    if (sql && sqlite3_prepare_v2(conn, sql, -1, &keys, NULL) == SQLITE_OK &&
-        sqlite3_prepare_v2(conn, index->lookup_sql, -1, &lookup, NULL) == SQLITE_OK) {
-        if (!rowids)
-            verdict = rows_compare(keys, lookup, steps_max);
-        for (size_t at = 0; rowids && verdict == AGREES && at < rowids->len; at += 8) {
-            (void)sqlite3_bind_int64(keys, 1, (sqlite3_int64)get_u64(rowids->data + at));
-            verdict = rows_compare(keys, lookup, steps_max);
-        }
+    for (uint32_t i = 0; i < t->column_count; i++) {
+        const struct db_column *c = &t->columns[i];
+        const struct slice e = c->is_generated ? expression_of(o->sql, c->number) : slice_str("");
+        if (c->is_generated && is_expression(s, t, e))
+            sqlite3_str_appendf(
+                cases,
+                " WHEN \"%w\" COLLATE BINARY IS NOT +(%.*s) AND (typeof(\"%w\") <> "
+                "'real' OR typeof(%.*s) <> 'integer' OR \"%w\" <> (%.*s) + 0.0) THEN %u",
+                c->name, (int)e.len, e.data, c->name, (int)e.len, e.data, c->name, (int)e.len,
+                e.data, i);
     }
-    (void)sqlite3_finalize(keys);
-    (void)sqlite3_finalize(lookup);
-    sqlite3_free(sql);
-    return verdict != DIFFERS;
+    const char *all = db_schema_keep(s, cases);
+    if (!all || all[0] == '\0')
+        return all ? 0 : ERR_NOMEM;
+    t->differing_column = db_schema_printf(s, "CASE%s END", all);
+    t->row_difference.sql =
+        db_schema_printf(s, "SELECT CASE%s END FROM %s WHERE %s", all, t->from, t->has_key);
+    return t->differing_column && t->row_difference.sql ? 0 : ERR_NOMEM;
 }
 
-bool db_index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids)
+int db_indexes_read(struct db_schema *s, struct db_object *o, struct db_table **out)
 {
-    return index_agrees(conn, index, rowids, 0);
+    int rc = db_schema_table(s, o, out);
+
+    if (rc || (*out)->has_indexes_read)
+        return rc;
+    rc = indexes_describe(s, *out);
+    rc = rc ? rc : stored_describe(s, o, *out);
+    rc = rc ? rc : db_exec_context()->machine_rc; /* is_expression does not report it */
+    (*out)->has_indexes_read = rc == 0;
+    return rc;
 }
 
-bool db_index_seems_to_agree(sqlite3 *conn, const struct db_index *index)
+/* ---- verifying ------------------------------------------------------------------------------- */
+
+static enum db_verdict verdict_of_error(int sqlite_rc)
 {
-    enum { LOOKUP_STEPS_MAX = 2000 };
+    const bool is_malformed = (sqlite_rc & 0xFF) == SQLITE_CORRUPT;
 
-    return index_agrees(conn, index, NULL, LOOKUP_STEPS_MAX);
+    return is_malformed && !db_exec_context()->machine_rc ? DB_DIFFERS : DB_UNDECIDED;
 }
 
-int db_index_guard(sqlite3 *conn, const char *names_sql, const char *table, const char *statement,
+/* keys: at a row. */
+static enum db_verdict entry_find(struct db_schema *s, struct db_index *index, sqlite3_stmt *keys)
+{
+    enum { SEARCH_STEPS_MAX = 10000 };
+    sqlite3_stmt *lookup = index->needs_scans ? NULL : db_schema_query(s, &index->lookup, NULL, 0);
+
+    if (!lookup)
+        return DB_UNDECIDED;
+    for (int i = 0; i < sqlite3_column_count(keys); i++)
+        (void)sqlite3_bind_value(lookup, i + 1, sqlite3_column_value(keys, i));
+    const int step = sqlite3_step(lookup);
+    index->needs_scans = sqlite3_stmt_status(lookup, SQLITE_STMTSTATUS_VM_STEP, 1) >
+                         SEARCH_STEPS_MAX + 100 * sqlite3_column_count(keys);
+    (void)sqlite3_reset(lookup);
+    db_bindings_clear(lookup);
+    if (step == SQLITE_ROW)
+        return DB_AGREES;
+    return step == SQLITE_DONE ? DB_DIFFERS : verdict_of_error(step);
+}
+
+static enum db_verdict count_verify(const struct db_schema *s, const struct db_index *index,
+                                    int64_t expected)
+{
+    sqlite3_stmt *count = db_schema_prepare(s, "%s", index->count_sql);
+    const int step = count ? sqlite3_step(count) : SQLITE_ERROR;
+    const bool is_equal = step == SQLITE_ROW && sqlite3_column_int64(count, 0) == expected;
+
+    (void)sqlite3_finalize(count);
+    if (step != SQLITE_ROW)
+        return verdict_of_error(step);
+    return is_equal ? DB_AGREES : DB_DIFFERS;
+}
+
+enum db_verdict db_index_verify(struct db_schema *s, struct db_index *index)
+{
+    sqlite3_stmt *keys = db_schema_prepare(s, "%s", index->keys_sql);
+    enum db_verdict verdict = keys ? DB_AGREES : DB_UNDECIDED;
+    int64_t row_count = 0;
+
+    for (; verdict == DB_AGREES && sqlite3_step(keys) == SQLITE_ROW; row_count++)
+        verdict = entry_find(s, index, keys);
+    const int rc = sqlite3_finalize(keys);
+    if (verdict != DB_AGREES)
+        return verdict;
+    return rc == SQLITE_OK ? count_verify(s, index, row_count) : verdict_of_error(rc);
+}
+
+enum db_verdict db_index_verify_row(struct db_schema *s, const struct db_table *t,
+                                    struct db_index *index, const struct db_value *key,
+                                    bool *needs_entry)
+{
+    sqlite3_stmt *keys = db_schema_query(s, &index->row_keys, key, t->key_count);
+    const int step = keys ? sqlite3_step(keys) : SQLITE_ERROR;
+    enum db_verdict verdict = DB_AGREES;
+
+    *needs_entry = step == SQLITE_ROW;
+    if (step == SQLITE_ROW)
+        verdict = entry_find(s, index, keys);
+    else if (step != SQLITE_DONE)
+        verdict = verdict_of_error(step);
+    (void)sqlite3_reset(keys);
+    return verdict;
+}
+
+const char *db_stored_difference(struct db_schema *s, struct db_table *t,
+                                 const struct db_value *key)
+{
+    const char *name = NULL;
+
+    ASSERT(t->has_indexes_read);
+    if (!t->differing_column)
+        return NULL;
+    sqlite3_stmt *stmt =
+        key ? db_schema_query(s, &t->row_difference, key, t->key_count)
+            : db_schema_prepare(s, "SELECT %s FROM %s", t->differing_column, t->from);
+    while (!name && stmt && sqlite3_step(stmt) == SQLITE_ROW)
+        if (sqlite3_column_type(stmt, 0) == SQLITE_INTEGER)
+            name = t->columns[sqlite3_column_int(stmt, 0)].name;
+    (void)(key ? sqlite3_reset(stmt) : sqlite3_finalize(stmt));
+    return name;
+}
+
+/* ---- all tables ------------------------------------------------------------------------------ */
+
+int db_tables_each(sqlite3 *conn, int (*visit)(void *ctx, struct db_schema *s, struct db_table *t),
+                   void *ctx)
+{
+    struct db_schema s = {.conn = NULL};
+    struct db_table *t;
+    int rc = db_schema_read(&s, conn);
+
+    for (uint32_t i = 0; rc == 0 && i < s.count; i++) {
+        if (!db_object_has_rows(&s.objects[i]))
+            continue;
+        rc = db_indexes_read(&s, &s.objects[i], &t);
+        rc = rc ? rc : visit(ctx, &s, t);
+        rc = db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
+        db_schema_trim(&s);
+    }
+    db_schema_fini(&s);
+    return rc == ERR_NOMEM ? db_context_failed(rc) : rc;
+}
+
+struct guard {
+    enum db_indexes which;
+    const char *table, *statement;
+    struct err_text *why;
+    bool refuses;
+};
+
+static int table_guard(void *ctx, struct db_schema *s, struct db_table *t)
+{
+    struct guard *g = ctx;
+
+    if (g->table && sqlite3_stricmp(g->table, t->name) != 0)
+        return 0;
+    for (struct db_index *index = t->indexes; index < t->indexes + t->index_count; index++) {
+        if (g->which == DB_INDEXES_COLLATED && !index->is_collated)
+            continue;
+        g->refuses = db_index_verify(s, index) == DB_DIFFERS;
+        if (g->refuses)
+            return err_set(g->why, ERR_SQL,
+                           "%s would rebuild the index %.100s, which was written with another "
+                           "collation or function than this node has: do it in the program that "
+                           "uses the index, or run REINDEX first if there is no such program",
+                           g->statement, index->name);
+    }
+    return 0;
+}
+
+int db_index_guard(sqlite3 *conn, enum db_indexes which, const char *table, const char *statement,
                    struct err_text *why)
 {
-    struct db_index index;
-    struct buf list;
+    struct guard g = {which, table, statement, why, false};
+    const int rc = db_tables_each(conn, table_guard, &g);
 
-    buf_init(&list, LIMIT_ENTRY_BYTES);
-    int rc = db_index_list(conn, names_sql, table, &list);
-    if (rc)
-        (void)err_set(why, rc, "%s: %s", statement, err_text_of(rc));
-    for (struct slice rest = buf_slice(&list); rc == 0 && db_index_next(&rest, &index);)
-        if (!db_index_agrees(conn, &index, NULL))
-            rc = err_set(why, ERR_SQL,
-                         "%s would rebuild the index %.100s, which was written with another "
-                         "collation or function than this node has: do it in the program that "
-                         "uses the index, or run REINDEX first if there is no such program",
-                         statement, index.name);
-    buf_fini(&list);
-    return rc;
+    return rc && !g.refuses ? err_set(why, rc, "%s: %s", statement, db_context_error_text(rc)) : rc;
 }

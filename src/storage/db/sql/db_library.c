@@ -189,7 +189,7 @@ const char *db_library_identity(struct env *e)
 uint16_t db_build_id(const char *identity)
 {
     uint16_t id = (uint16_t)prng_hash(0, identity, strlen(identity));
-    return id ? id : 1;
+    return id == 0 || id == DB_BUILD_UNVERIFIED ? 1 : id;
 }
 
 bool db_library_reports_rows(void)

@@ -519,10 +519,10 @@ static bool alter_column(const struct db_run *r, struct slice *rest, struct db_s
     ASSERT(!r->at.stmt); /* the cache may be cleared */
     (void)sql_split_next(rest, &statement);
     if (r->capture)
-        db_capture_suspend(r->capture);
+        db_capture_suspend(r->capture, true);
     int rc = db_alter_column(r->authorizer, statement, &why);
     if (r->capture)
-        db_capture_install(r->capture);
+        db_capture_suspend(r->capture, false);
     if (r->session)
         r->session->total_shift -= (uint64_t)(sqlite3_total_changes64(r->conn) - total);
     if (db_exec_context()->machine_rc)
@@ -556,7 +556,7 @@ static bool vacuum_check(const struct db_run *r, struct slice sql)
     if (has_into(sql))
         return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
     /* VACUUM copies the keys of an index, but sorts them again unless their order is binary. */
-    if (db_index_guard(r->conn, DB_COLLATED_INDEXES_SQL, NULL, "VACUUM", &why) == 0)
+    if (db_index_guard(r->conn, DB_INDEXES_COLLATED, NULL, "VACUUM", &why) == 0)
         return true;
     if (db_exec_context()->machine_rc)
         return false;
@@ -590,6 +590,8 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     r->authorizer->vacuum = sql_begins_with(*rest, "VACUUM");
     if ((translated || r->authorizer->vacuum) && r->mode == DB_RUN_QUERY)
         return fail(r, true, SQLITE_READONLY, query_changes_text);
+    if (r->capture && executes)
+        db_capture_prepare(r->capture, *rest, r->dump);
     if (alters)
         return alter_column(r, rest, out);
     if (r->authorizer->vacuum && !vacuum_check(r, *rest))

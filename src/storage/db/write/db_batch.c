@@ -199,6 +199,16 @@ static void commands_note(struct db_writer *writer, const struct db_write *req, 
         command_note(writer, slice_str(""), slice_str("-- this entry has more commands"));
 }
 
+static void program_commands_note(struct db_writer *writer, struct slice user)
+{
+    struct slice rest = buf_slice(&writer->parts.history);
+
+    while (rest.len > 0 && writer->command_count < SCHEMA_COMMANDS_MAX)
+        command_note(writer, user, text_cut(&rest, '\0'));
+    if (rest.len > 0 || writer->parts.history.failed)
+        command_note(writer, slice_str(""), slice_str("-- this entry has more commands"));
+}
+
 /* ---- the memory of the schema ---------------------------------------------------------------- */
 
 static bool may_extend_schema(struct wire_cmd cmd)
@@ -486,10 +496,7 @@ static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
     b->has_entry = b->writes->step == WIRE_STEP_COMMIT;
     int rc = b->has_entry ? db_page_commit(d, b->writes, why) : 0;
     if (d->writer.of_program)
-        command_note(&d->writer, b->writes->user,
-                     slice_str(d->writer.parts.changes_schema
-                                   ? "-- pages from librqlite that change the schema"
-                                   : "-- pages from librqlite"));
+        program_commands_note(&d->writer, b->writes->user);
     return rc;
 }
 
@@ -637,7 +644,7 @@ static void cache_renew(struct db *d)
         db_stmts_clear(&d->writer.stmts);
 }
 
-/* Rebuilds the computed indexes if another build of SQLite has written last. */
+/* Renews indexes and stored columns if another build of SQLite has written last. */
 static int indexes_renew(struct db *d, struct err_text *why)
 {
     struct db_replicated *state = &d->writer.state;
@@ -646,7 +653,7 @@ static int indexes_renew(struct db *d, struct err_text *why)
     if (state->build == d->build)
         return 0;
     db_undo_save(d, &before);
-    int rc = state->build ? db_reindex(d, why) : 0;
+    int rc = state->build ? db_recompute_for_build(d, why) : 0;
     if (rc)
         db_undo_restore(d, &before);
     else
@@ -723,6 +730,16 @@ static int refusal_explain(int rc, struct err_text *why)
     }
 }
 
+/* What indexes_renew has changed must not enter a later entry without its events. */
+static void entry_abandon(struct db *d)
+{
+    const struct db_undo *base = &d->writer.base;
+
+    if (d->writer.term && db_wal_tip(&d->files).frames != base->at[DB_SET_MAIN].frames)
+        db_undo_restore(d, base);
+    db_writer_entry_reset(d);
+}
+
 int db_write(struct db *d, struct db_batch *b, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
@@ -758,7 +775,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     if (b->has_entry)
         writer->next_entry = DB_ENTRY_FIRST;
     else if (!b->in_transaction)
-        db_writer_entry_reset(d);
+        entry_abandon(d);
     if (!b->in_transaction && (writer->authorizer.temporary || schema_must_be_freed(d)))
         db_writer_close(d); /* temporary objects end here */
     ASSERT(b->in_transaction == db_writer_in_transaction(writer));

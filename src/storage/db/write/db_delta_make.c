@@ -169,7 +169,7 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
     bool failed = false;
 
     ASSERT(writer->changed.next == writer->changed.count);
-    const bool rows_are_unknown = writer->of_program && writer->changed.differs;
+    db_page_rows_follow(d);
     writer->state.last_index = DB_THIS_ENTRY;
     /* One request of a batch may have reverted the change that another one has seen. */
     const bool changed = writer->changed.differs || (writer->shared && writer->changed.count > 0);
@@ -186,11 +186,7 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
         rc = file_begin(d, DB_SET_KEYS);
     if (rc == 0)
         rc = pages_put(d, DB_SET_KEYS, SIZE_MAX, out);
-    if (rows_are_unknown) {
-        delta.flags |= WIRE_DELTA_CAPTURED;
-        delta.events = slice_str("{\"op\":\"GAP\",\"error\":\"the changed rows are not known: a "
-                                 "program has written pages with librqlite\"}");
-    } else if (d->capture) {
+    if (d->capture) {
         delta.flags |= WIRE_DELTA_CAPTURED;
         delta.events = db_capture_events(d->capture, &failed);
         if (delta.events.len > 0)

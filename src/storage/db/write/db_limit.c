@@ -49,6 +49,14 @@ void db_limit_room(struct db *d, const struct db_batch *b)
                                              .last_page = page_count};
 }
 
+uint64_t db_limit_for_file(const struct db *d, uint64_t deadline_ns)
+{
+    enum { PAGES_PER_S = 256 }; /* each may be a random read */
+
+    return deadline_ns ? deadline_ns + db_wal_tip(&d->files).page_count / PAGES_PER_S * ENV_S_NS
+                       : 0;
+}
+
 bool db_limit_reached(struct db *d)
 {
     struct db_writer *writer = &d->writer;

@@ -2,13 +2,13 @@
  * connection had committed them (docs/decisions/0036). Called by db_batch.c.
  *
  *   its key ─► is its version the tip? ─► has it the writer? ─► each page, with its checksum
- *           ─► header ─► schema ─► computed indexes
+ *           ─► header ─► schema ─► the changed rows (db_page_rows.c)
  *
  * The parts of a large commit are appended as they arrive, while the transaction holds the writer.
  * Its rollback rewinds the tip, and only its COMMIT makes entries.
  *
- * The content of other pages is not checked: that would mean to read the whole database. */
-#include "db_int.h"
+ * Pages that the commit has not written are not checked: that would mean to read the whole database. */
+#include "db_page_rows_int.h"
 
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -36,12 +36,14 @@ static int header_check(const uint8_t *old, const uint8_t *now, uint32_t page_co
 /* SQLite reads the statistics with the schema, so their pages count as those of the schema. */
 static int schema_pages_list(struct db *d, struct buf *out)
 {
+    struct db_pages files[DB_SIDES];
     struct buf roots;
 
     buf_init(&roots, LIMIT_ENTRY_BYTES);
     int rc = db_statistics_check(d->writer.conn, &roots, NULL);
     rc = rc ? rc : roots.failed;
-    rc = rc ? rc : db_btree_schema_pages(d, buf_slice(&roots), out);
+    rc = rc ? rc : db_former_pages(d, files);
+    rc = rc ? rc : db_schema_pages(&files[DB_AFTER], buf_slice(&roots), out);
     buf_fini(&roots);
     return rc == ERR_SQL ? ERR_INVALID : rc;
 }
@@ -60,8 +62,9 @@ static int checks_renew(struct db *d, struct db_page_parts *c)
         return 0;
     k->cookie = get_be32(first + FILE_SCHEMA_COOKIE_AT);
     buf_reset(&k->schema_pages, 0);
-    rc = known ? 0 : db_index_check_prepare(d);
-    rc = rc ? rc : schema_pages_list(d, &k->schema_pages);
+    if (!known)
+        db_page_rows_forget(d);
+    rc = schema_pages_list(d, &k->schema_pages);
     k->known = rc == 0;
     c->changes_schema |= rc == ERR_INVALID; /* its pages are unknown, so any may be changed */
     return rc == ERR_INVALID ? 0 : rc;
@@ -85,15 +88,6 @@ static int room_check(struct db *d, uint32_t last)
     const uint64_t unsent = last > before ? last - before - d->writer.parts.new_pages : 0;
 
     return db_vfs_room_check(&d->files, db_wal_tip_end(&d->files) + unsent * WAL_FRAME_BYTES, last);
-}
-
-/* Collects the rows whose index entries must be verified. The pages of indexes count too, because
- * REINDEX adds and removes entries without changing a row. */
-static void rowids_note(struct db_page_parts *c, const uint8_t *before, const uint8_t *after)
-{
-    db_btree_changed_rowids(before, after, &c->rowids);
-    c->lacks_rowids |= !db_btree_entry_rowids(after, before, &c->rowids);
-    c->lacks_rowids |= !db_btree_entry_rowids(before, after, &c->rowids);
 }
 
 static int page_append(struct db *d, struct db_position base, const struct wire_page *p,
@@ -121,8 +115,6 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
                                     DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
     } else {
         c->changes_schema = c->changes_schema || schema_has_page(d, p->number, p->number);
-        if (buf_len(&d->writer.checks.indexes) > 0)
-            rowids_note(c, from_base ? old : zeros, now);
     }
     if (rc == 0)
         rc = room_check(d, p->number);
@@ -198,16 +190,21 @@ static int schema_check(struct db *d, struct db_limit limit, struct err_text *wh
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 
-static int indexes_check(struct db *d, const struct db_write *req, bool had_indexes,
-                         struct err_text *why)
+/* The first commit after a change of the leader may have to read all pages. */
+static int rows_check(struct db *d, struct db_limit limit, struct err_text *why)
 {
     struct err_text reason = {""};
 
-    db_limit_set(d, &req->limit);
-    int rc = db_settings_note_program(d, had_indexes);
-    rc = rc ? rc : db_index_check(d, &reason);
+    limit.deadline_ns = db_limit_for_file(d, limit.deadline_ns);
+    db_limit_set(d, &limit);
+    int rc = db_settings_note_program(d);
+    rc = rc ? rc : db_page_rows(d, &reason);
+    if (rc == ERR_SQL && db_settings_adopt_digits(d))
+        rc = db_page_rows(d, &reason);
     db_limit_set(d, NULL);
-    return rc == ERR_SQL ? refuse(why, reason.text) : rc;
+    if (rc != ERR_SQL)
+        return rc;
+    return refuse(why, reason.text[0] ? reason.text : db_context_error_text(rc));
 }
 
 static int pages_commit(struct db *d, const struct db_write *req,
@@ -217,21 +214,22 @@ static int pages_commit(struct db *d, const struct db_write *req,
     int rc = part_append(d, q, why);
 
     rc = rc ? rc : size_set(d, why);
-    const bool had_indexes = buf_len(&d->writer.checks.indexes) > 0;
     if (rc == 0 && c->changes_schema)
         rc = schema_check(d, req->limit, why);
     if (rc == 0 && c->changes_schema)
         rc = checks_renew(d, c);
-    return rc ? rc : indexes_check(d, req, had_indexes, why);
+    return rc ? rc : rows_check(d, req->limit, why);
 }
 
 /* Returns true if the tip still has the pages of this version. The checksum also covers automatic
- * maintenance, which does not set changed_index. */
+ * maintenance, which does not set changed_index. Renewed indexes may not even be in an entry yet. */
 static bool is_tip(const struct db *d, const struct wire_version *v)
 {
     const struct db_replicated *tip = &d->writer.state;
 
     ASSERT(tip->changed_index != DB_THIS_ENTRY);
+    if (d->writer.held.at[DB_SET_MAIN].frames != d->writer.base.at[DB_SET_MAIN].frames)
+        return false;
     return tip->changed_index <= v->index && tip->files[DB_SET_MAIN].sum == v->sum &&
            tip->files[DB_SET_MAIN].page_count == v->page_count;
 }

@@ -3,9 +3,10 @@
  * Within a transaction of SQLite, that is a rollback. After SQLite has committed, it is a rewind of
  * the WAL. The connection is then closed, because it and its virtual tables keep copies of what
  * they have read. */
+#include "db_btree_int.h"
 #include "db_int.h"
 
-enum { KEEP_BYTES = 64 * 1024, ROWIDS_BYTES_MAX = 8 * 1024 * 1024 };
+enum { KEEP_BYTES = 64 * 1024 };
 
 /* ---- the connection -------------------------------------------------------------------------- */
 
@@ -127,6 +128,9 @@ void db_writer_close(struct db *d)
 {
     struct db_writer *writer = &d->writer;
 
+    db_page_rows_forget(d);
+    if (d->capture)
+        db_capture_uninstall(d->capture);
     db_stmts_fini(&writer->stmts);
     for (size_t i = 0; i < DB_CONTROL_COUNT; i++) {
         (void)sqlite3_finalize(writer->control[i]);
@@ -193,8 +197,8 @@ void db_writer_entry_reset(struct db *d)
     buf_reset(&writer->keys, KEEP_BYTES);
     buf_reset(&writer->commands, KEEP_BYTES);
     writer->command_count = 0;
-    buf_reset(&writer->parts.rowids, 0);
-    writer->parts = (struct db_page_parts){.rowids = writer->parts.rowids};
+    buf_reset(&writer->parts.history, KEEP_BYTES);
+    writer->parts = (struct db_page_parts){.history = writer->parts.history};
     writer->file = (struct db_writer_file){.on = false};
     writer->shared = writer->maintenance = writer->of_program = false;
     if (d->capture)
@@ -230,6 +234,8 @@ void db_writer_end(struct db *d)
         db_wal_rewind(db_files_of(d, i), db_wal_published(db_files_of(d, i)));
     db_writer_entry_reset(d);
     db_versions_rewind(d);
+    db_trees_destroy(d->writer.trees);
+    d->writer.trees = NULL;
     d->writer.term = d->view.own_term = d->view.own_count = 0;
     d->view.mark_count = 0;
 }
@@ -240,8 +246,7 @@ void db_writer_init(struct db_writer *writer)
     db_outcome_init(&writer->record);
     db_replay_init(&writer->replay);
     buf_init(&writer->checks.schema_pages, LIMIT_ENTRY_BYTES);
-    buf_init(&writer->checks.indexes, LIMIT_ENTRY_BYTES);
-    buf_init(&writer->parts.rowids, ROWIDS_BYTES_MAX);
+    buf_init(&writer->parts.history, WIRE_COMMANDS_MAX * WIRE_COMMAND_TEXT_MAX);
     buf_init(&writer->texts.failed, LIMIT_ENTRY_BYTES);
     buf_init(&writer->keys, LIMIT_ENTRY_BYTES);
     buf_init(&writer->commands, LIMIT_ENTRY_BYTES);
@@ -253,8 +258,7 @@ void db_writer_fini(struct db_writer *writer)
     db_outcome_fini(&writer->record);
     db_replay_fini(&writer->replay);
     buf_fini(&writer->checks.schema_pages);
-    buf_fini(&writer->checks.indexes);
-    buf_fini(&writer->parts.rowids);
+    buf_fini(&writer->parts.history);
     buf_fini(&writer->texts.failed);
     buf_fini(&writer->keys);
     buf_fini(&writer->commands);
