@@ -179,6 +179,9 @@ enum db_indexes { DB_INDEXES_ALL, DB_INDEXES_COLLATED /* whose order is not bina
  * Returns 0; ERR_SQL with why, which begins with `statement`: an index would change; a system error. */
 int db_index_guard(sqlite3 *conn, enum db_indexes which, const char *table, const char *statement,
                    struct err_text *why) MUST_USE;
+/* Precedes any statement. Returns 0; ERR_SQL with why: it creates an index that would depend on a stored
+ * generated column for which this SQLite computes other values; a system error. */
+int db_index_creation_guard(sqlite3 *conn, struct slice sql, struct err_text *why) MUST_USE;
 
 /* ---- authorizer (db_authorizer.c) ------------------------------------------------------------ */
 

@@ -86,8 +86,15 @@ static void test_a_commit_with_other_values_is_refused(void **state)
         {"CREATE TABLE u(v, other, s as (abs(v)) STORED); CREATE INDEX i ON u(s); INSERT INTO u "
          "VALUES(-1, 0);",
          "UPDATE u SET other = 1", "table u"},
-        {"CREATE TABLE u(v, s TEXT GENERATED ALWAYS AS (abs(v)) STORED);",
+        {"CREATE TABLE u(v, s TEXT GENERATED ALWAYS AS (abs(v)) STORED); CREATE INDEX i ON u(s);",
          "INSERT INTO u VALUES(-1)", "stored column s of the table u"},
+        {"CREATE TABLE u(v, c AS ([s s]), \"S s\" AS (abs(v)) STORED); CREATE INDEX i ON u(v) "
+         "WHERE c;",
+         "INSERT INTO u VALUES(-1)", "stored column S s of the table u"},
+        {"CREATE TABLE u(v NOT NULL); CREATE INDEX i ON u(abs(v)) WHERE v IS NOT NULL;",
+         "INSERT INTO u VALUES(-1)", "index i"},
+        {"CREATE INDEX i ON t(abs(v)) WHERE NOT 0 AND v;", "UPDATE t SET v = -5 WHERE k = 7",
+         "index i"},
     };
 
     (void)state;
@@ -131,6 +138,29 @@ static void test_values_that_agree_are_accepted(void **state)
     expect_intact(&node);
 }
 
+static void test_a_stored_column_matters_only_with_an_index(void **state)
+{
+    (void)state;
+    assert_int_equal(
+        file_commit(
+            &node,
+            foreign_file(
+                "CREATE TABLE t(v, s AS (abs(v)) STORED, r REAL AS ('1700000000123456789') STORED);"
+                "CREATE INDEX i ON t(v, r); INSERT INTO t VALUES(-1)")),
+        0);
+    node.db->build++;
+    assert_null(
+        strstr(apply(&node, 'e', "CREATE INDEX j ON t(v); CREATE INDEX IF NOT EXISTS j ON t(s)"),
+               "error"));
+    assert_string_equal(row_of(&node, "SELECT s FROM t"), "-1");
+
+    assert_int_equal(file_commit(&node, foreign_file("CREATE INDEX k ON t(s)")), ERR_SQL);
+    assert_non_null(
+        strstr(apply(&node, 'e', "CREATE UNIQUE INDEX main.k ON [T](s + 1)"), "first renew them"));
+    assert_null(strstr(apply(&node, 'e', "UPDATE t SET v = v; CREATE INDEX k ON t(s)"), "error"));
+    assert_string_equal(row_of(&node, "SELECT s FROM t"), "1");
+}
+
 /* A lookup that scanned all entries with the same value would make each commit slow. */
 static void test_the_work_does_not_grow_with_equal_keys(void **state)
 {
@@ -140,6 +170,7 @@ static void test_the_work_does_not_grow_with_equal_keys(void **state)
             "DROP TABLE IF EXISTS t; CREATE TABLE t(k INTEGER PRIMARY KEY, big UNIQUE, v) %s;" ROWS
             "CREATE INDEX a ON t(big DESC); CREATE INDEX b ON t(v > 0, 7); CREATE INDEX c ON "
             "t(big) WHERE big IS NULL;"
+            "CREATE INDEX f ON t(v) WHERE k IS NOT NULL;"
             "CREATE INDEX d ON t((big || '') COLLATE NOCASE); CREATE INDEX e ON t(big, big); "
             "ANALYZE",
             i ? "WITHOUT ROWID" : "");
@@ -255,6 +286,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_the_work_does_not_grow_with_equal_keys, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_a_malformed_tree_is_refused_or_harmless, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_a_stored_column_matters_only_with_an_index, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_a_change_of_real_digits_renews_stored_columns, setup,
                                         teardown),

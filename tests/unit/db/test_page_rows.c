@@ -105,6 +105,21 @@ static void test_events_are_the_net_changes(void **state)
     end();
 }
 
+static void test_a_table_whose_values_change_with_its_definition_is_sent_again(void **state)
+{
+    (void)state;
+    begin(false);
+    program_run("CREATE TABLE t(a TEXT); INSERT INTO t VALUES('1'), (printf('x%3000s', '')), "
+                "(printf('y%3000s', ''));"
+                "ALTER TABLE t ADD x DEFAULT 'old'");
+    assert_non_null(strstr(events_of("ALTER TABLE t DROP x; ALTER TABLE t ADD x DEFAULT 'new'"),
+                           "'after':{'a':'1','x':'new'}"));
+    buf_reset(&captured, 0);
+    assert_null(strstr(apply(&node, 'e', "ALTER TABLE t ALTER COLUMN a TO a INTEGER"), "error"));
+    assert_true(text_contains(buf_slice(&captured), "\"after\":{\"a\":1,"));
+    end();
+}
+
 static void test_a_gap_names_each_table_beyond_the_size_limit(void **state)
 {
     (void)state;
@@ -478,6 +493,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_events_are_the_net_changes),
+        cmocka_unit_test(test_a_table_whose_values_change_with_its_definition_is_sent_again),
         cmocka_unit_test(test_a_gap_names_each_table_beyond_the_size_limit),
         cmocka_unit_test(test_a_free_page_that_returns_unchanged_has_new_rows),
         cmocka_unit_test(test_a_table_that_needs_a_collation_of_the_program_gets_a_gap),

@@ -297,9 +297,9 @@ static int cache_enlarge(sqlite3 *conn, uint64_t bytes, struct err_text *why)
     return db_exec(conn, sql, why);
 }
 
-static int content_check(struct env *e, const char *path, const struct db_head *h,
-                         enum db_import_checks checks, struct db_import_limits limits,
-                         struct db_import *out, struct err_text *why)
+static int content_check(struct env *e, const char *path, enum db_import_checks checks,
+                         struct db_import_limits limits, struct db_import *out,
+                         struct err_text *why)
 {
     struct db_import_file *i = NULL;
 
@@ -374,7 +374,7 @@ int db_import_check(struct env *e, const char *path, enum db_import_checks check
     /* A missing -wal file can explain a wrong size or wrong content, but no other wrong header. */
     bool may_lack_wal = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
     if (rc == 0 && checks != DB_IMPORT_HEADER)
-        rc = content_check(e, path, &h, checks, limits, out, why);
+        rc = content_check(e, path, checks, limits, out, why);
     return rc == ERR_INVALID && out->wal && may_lack_wal ? db_import_explain_wal(why) : rc;
 }
 

@@ -42,7 +42,7 @@ struct db_capture {
     bool is_suspended;
     struct db_schema schema; /* read when it is needed; within a statement, that before it */
     bool schema_is_uncommitted, schema_is_stale;
-    enum { CHANGES_ROWS, CHANGES_SCHEMA, DROPS_COLUMN } statement;
+    enum { CHANGES_ROWS, CHANGES_SCHEMA, REWRITES_TABLE } statement;
     struct first_row first_row;
     _Atomic uint64_t free_bytes; /* see db_space_estimate */
 };
@@ -288,7 +288,8 @@ void db_capture_prepare(struct db_capture *c, struct slice sql, bool of_dump)
     if (c->schema_is_stale)
         schema_forget(c);
     if (sql_changes_schema(sql))
-        c->statement = drops_column(sql) ? DROPS_COLUMN : CHANGES_SCHEMA;
+        c->statement =
+            drops_column(sql) || db_alter_column_is(sql) ? REWRITES_TABLE : CHANGES_SCHEMA;
     if (c->statement != CHANGES_ROWS || of_dump) /* a dump can insert into sqlite_schema */
         (void)schema_read(c, &c->schema);
 }
@@ -309,7 +310,7 @@ static void schema_compare(struct db_capture *c)
     if (c->schema.conn && !c->schema_is_stale && schema_read(c, &now)) {
         const enum db_authorizer_mode mode = authorizer_stop(c);
         for (uint32_t i = 0; i < now.count; i++)
-            now.objects[i].is_rewritten = c->statement == DROPS_COLUMN;
+            now.objects[i].is_rewritten = c->statement == REWRITES_TABLE;
         db_events_schema(&c->events, &c->schema, &now, DB_CHANGES_FIRST);
         db_events_schema(&c->events, &c->schema, &now, DB_CHANGES_LAST);
         c->db->writer.authorizer.mode = mode;

@@ -3,12 +3,14 @@
  * single rows. Each index has these queries:
  *
  *   keys     SELECT term, …, key of the row FROM t NOT INDEXED WHERE (condition) [AND key = ?]
- *   lookup   SELECT 1 FROM t INDEXED BY i WHERE (condition) AND term IS ? AND … AND key IS ?
- *   count    SELECT count(*) FROM t INDEXED BY i WHERE (condition)
+ *   lookup   SELECT (condition) AS c FROM t INDEXED BY i WHERE c AND term IS ? AND … AND key IS ?
+ *   count    SELECT count(*), (condition) AS c FROM t INDEXED BY i WHERE c
  *
+ * Without the alias, SQLite would simplify "x IS NOT NULL" for a NOT NULL column, and then refuse the index.
  * SQLite does not evaluate the condition again for the entries of a partial index, so the count includes
  * those that should not exist. */
 #include "db_schema_int.h"
+#include "db_steps.h"
 
 static bool is_expression(const struct db_schema *s, const struct db_table *t, struct slice text)
 {
@@ -94,22 +96,23 @@ static int index_describe(struct db_schema *s, const struct db_table *t, struct 
     const struct slice condition =
         index->is_partial ? sql_tokens_until(&end, NULL) : slice_str("1");
     const char *where = db_schema_printf(s, "WHERE (%.*s)", (int)condition.len, condition.data);
+    const char *entries = db_schema_printf(
+        s, "(%.*s) AS rq_is_indexed FROM main.\"%w\" INDEXED BY \"%w\" WHERE rq_is_indexed",
+        (int)condition.len, condition.data, t->name, index->name);
     index->key_fields = arena_alloc(&s->arena, t->key_count * sizeof(*index->key_fields));
-    if (!where || !index->key_fields)
+    if (!where || !entries || !index->key_fields)
         return ERR_NOMEM;
     memset(index->key_fields, 0, t->key_count * sizeof(*index->key_fields));
 
     sqlite3_str *keys = sqlite3_str_new(s->conn), *lookup = sqlite3_str_new(s->conn);
     sqlite3_str_appendall(keys, "SELECT ");
-    sqlite3_str_appendf(lookup, "SELECT 1 FROM main.\"%w\" INDEXED BY \"%w\" %s", t->name,
-                        index->name, where);
+    sqlite3_str_appendf(lookup, "SELECT %s", entries);
     const int rc = fields_read(s, t, index, keys, lookup);
     sqlite3_str_appendf(keys, " FROM %s %s", t->from, where);
     index->keys_sql = db_schema_keep(s, keys);
     index->lookup.sql = db_schema_keep(s, lookup);
     index->row_keys.sql = db_schema_printf(s, "%s AND %s", index->keys_sql, t->has_key);
-    index->count_sql = db_schema_printf(s, "SELECT count(*) FROM main.\"%w\" INDEXED BY \"%w\" %s",
-                                        t->name, index->name, where);
+    index->count_sql = db_schema_printf(s, "SELECT count(*), %s", entries);
     if (rc == 0 &&
         !(index->keys_sql && index->lookup.sql && index->row_keys.sql && index->count_sql))
         return ERR_NOMEM;
@@ -138,45 +141,108 @@ static int indexes_describe(struct db_schema *s, struct db_table *t)
 
 /* ---- the query for stored columns ------------------------------------------------------------ */
 
-/* Returns the expression of a generated column. Columns precede the constraints of a table. */
-static struct slice expression_of(const char *create, int number)
+struct definition {
+    struct slice name;       /* without its outer quotes */
+    struct slice expression; /* empty unless the column is generated */
+    enum { UNUSED, USED, USED_AND_READ } state;
+};
+
+/* Appends a struct definition for each item of CREATE TABLE. Columns precede the constraints. */
+static void definitions_read(const char *create, struct buf *definitions)
 {
     struct sql_tokens items = list_of(create), item;
 
-    for (int i = 0; i < number; i++) {
-        (void)sql_tokens_until(&items, ",");
-        (void)sql_tokens_next(&items);
+    do {
+        sql_tokens_init(&item, sql_tokens_until(&items, ","));
+        struct definition d = {.name = sql_token_unquoted(sql_tokens_next(&item)).text};
+        while (!sql_tokens_take(&item, "AS (") && sql_tokens_next(&item).kind != SQL_TOKEN_END)
+            continue;
+        d.expression = sql_tokens_until(&item, NULL);
+        (void)buf_append(definitions, &d, sizeof(d));
+    } while (sql_tokens_take(&items, ","));
+}
+
+static bool has_quote(struct slice name)
+{
+    return text_contains(name, "\"") || text_contains(name, "'") || text_contains(name, "`");
+}
+
+/* It may mark too many. A name that contains a quote has several spellings, so it always counts. */
+static void mentioned_mark(struct definition *all, size_t count, struct slice sql)
+{
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, sql);
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;)
+        for (struct definition *d = all; d < all + count; d++)
+            if (d->state == UNUSED && d->expression.len > 0 &&
+                (slice_equal_nocase(sql_token_unquoted(t).text, d->name) || has_quote(d->name)))
+                d->state = USED;
+}
+
+/* Marks the generated columns on which an index depends, also through other generated columns. */
+static void indexed_mark(const struct db_schema *s, const struct db_table *t,
+                         struct definition *all, size_t count)
+{
+    mentioned_mark(all, count, s->new_index);
+    for (uint32_t i = 0; s->new_index.len == 0 && i < t->index_count; i++)
+        mentioned_mark(all, count, slice_str(t->indexes[i].keys_sql));
+    for (struct definition *d = all; d < all + count;) {
+        if (d->state != USED) {
+            d++;
+            continue;
+        }
+        d->state = USED_AND_READ;
+        mentioned_mark(all, count, d->expression);
+        d = all;
     }
-    sql_tokens_init(&item, sql_tokens_until(&items, ","));
-    while (!sql_tokens_take(&item, "AS (") && sql_tokens_next(&item).kind != SQL_TOKEN_END)
-        continue;
-    return sql_tokens_until(&item, NULL);
 }
 
 /* The unary plus lets the comparison apply the affinity of the column. Only the conversion of a large
  * integer to REAL is not part of that. */
+static void difference_put(sqlite3_str *cases, const char *name, struct slice e, uint32_t position)
+{
+    sqlite3_str_appendf(cases,
+                        " WHEN \"%w\" COLLATE BINARY IS NOT +(%.*s) AND"
+                        " (typeof(\"%w\") <> 'real' OR \"%w\" IS NOT CAST((%.*s) AS REAL)) THEN %u",
+                        name, (int)e.len, e.data, name, name, (int)e.len, e.data, position);
+}
+
+/* Without an index, another value does no harm, and may be the one that the application has seen. */
 static int stored_describe(struct db_schema *s, const struct db_object *o, struct db_table *t)
 {
-    sqlite3_str *cases = sqlite3_str_new(s->conn);
+    struct buf definitions;
 
+    buf_init(&definitions, INT32_MAX);
+    definitions_read(o->sql, &definitions);
+    const size_t count = buf_len(&definitions) / sizeof(struct definition);
+    struct definition *all = db_schema_keep_array(s, &definitions);
+    if (!all)
+        return ERR_NOMEM;
+    indexed_mark(s, t, all, count);
+
+    sqlite3_str *cases = sqlite3_str_new(s->conn);
     for (uint32_t i = 0; i < t->column_count; i++) {
         const struct db_column *c = &t->columns[i];
-        const struct slice e = c->is_generated ? expression_of(o->sql, c->number) : slice_str("");
-        if (c->is_generated && is_expression(s, t, e))
-            sqlite3_str_appendf(
-                cases,
-                " WHEN \"%w\" COLLATE BINARY IS NOT +(%.*s) AND (typeof(\"%w\") <> "
-                "'real' OR typeof(%.*s) <> 'integer' OR \"%w\" <> (%.*s) + 0.0) THEN %u",
-                c->name, (int)e.len, e.data, c->name, (int)e.len, e.data, c->name, (int)e.len,
-                e.data, i);
+        const struct definition *d = (size_t)c->number < count ? &all[c->number] : NULL;
+        if (d && d->state != UNUSED && is_expression(s, t, d->expression))
+            difference_put(cases, c->name, d->expression, i);
     }
-    const char *all = db_schema_keep(s, cases);
-    if (!all || all[0] == '\0')
-        return all ? 0 : ERR_NOMEM;
-    t->differing_column = db_schema_printf(s, "CASE%s END", all);
+    const char *whens = db_schema_keep(s, cases);
+    if (!whens || whens[0] == '\0')
+        return whens ? 0 : ERR_NOMEM;
+    t->differing_column = db_schema_printf(s, "CASE%s END", whens);
     t->row_difference.sql =
-        db_schema_printf(s, "SELECT CASE%s END FROM %s WHERE %s", all, t->from, t->has_key);
+        db_schema_printf(s, "SELECT CASE%s END FROM %s WHERE %s", whens, t->from, t->has_key);
     return t->differing_column && t->row_difference.sql ? 0 : ERR_NOMEM;
+}
+
+static bool has_stored_column(const struct db_table *t)
+{
+    for (uint32_t i = 0; i < t->column_count; i++)
+        if (t->columns[i].is_generated)
+            return true;
+    return false;
 }
 
 int db_indexes_read(struct db_schema *s, struct db_object *o, struct db_table **out)
@@ -186,7 +252,8 @@ int db_indexes_read(struct db_schema *s, struct db_object *o, struct db_table **
     if (rc || (*out)->has_indexes_read)
         return rc;
     rc = indexes_describe(s, *out);
-    rc = rc ? rc : stored_describe(s, o, *out);
+    if (rc == 0 && has_stored_column(*out))
+        rc = stored_describe(s, o, *out);
     rc = rc ? rc : db_exec_context()->machine_rc; /* is_expression does not report it */
     (*out)->has_indexes_read = rc == 0;
     return rc;
@@ -234,8 +301,38 @@ static enum db_verdict count_verify(const struct db_schema *s, const struct db_i
     return is_equal ? DB_AGREES : DB_DIFFERS;
 }
 
+/* A finding of integrity_check about an index ends with "index NAME". */
+static bool names_index(const char *finding, const struct db_index *index)
+{
+    const char *words = strstr(finding, " index ");
+
+    return words && strcmp(words + strlen(" index "), index->name) == 0;
+}
+
+/* This reads the whole table and all its indexes. */
+static enum db_verdict integrity_verify(const struct db_schema *s, const struct db_index *index)
+{
+    sqlite3_stmt *check =
+        db_schema_prepare(s, "PRAGMA main.integrity_check(%Q)", index->object->table);
+    bool differs = false;
+
+    while (!differs && check && sqlite3_step(check) == SQLITE_ROW)
+        differs = names_index(db_column_text(check, 0), index);
+    const int rc = check ? sqlite3_finalize(check) : SQLITE_ERROR;
+    if (differs)
+        return DB_DIFFERS;
+    return rc == SQLITE_OK ? DB_AGREES : verdict_of_error(rc);
+}
+
+bool db_index_refuses_queries(struct db_schema *s, struct db_index *index)
+{
+    return index->is_partial && !db_schema_query(s, &index->lookup, NULL, 0);
+}
+
 enum db_verdict db_index_verify(struct db_schema *s, struct db_index *index)
 {
+    if (db_index_refuses_queries(s, index))
+        return integrity_verify(s, index);
     sqlite3_stmt *keys = db_schema_prepare(s, "%s", index->keys_sql);
     enum db_verdict verdict = keys ? DB_AGREES : DB_UNDECIDED;
     int64_t row_count = 0;
@@ -338,4 +435,86 @@ int db_index_guard(sqlite3 *conn, enum db_indexes which, const char *table, cons
     const int rc = db_tables_each(conn, table_guard, &g);
 
     return rc && !g.refuses ? err_set(why, rc, "%s: %s", statement, db_context_error_text(rc)) : rc;
+}
+
+/* ---- a new index ----------------------------------------------------------------------------- */
+
+/* Returns true if sql begins with CREATE INDEX for the main schema. */
+static bool creation_parse(struct slice sql, struct sql_token *index, struct sql_token *table)
+{
+    struct sql_tokens t;
+
+    sql_tokens_init(&t, sql);
+    if (!sql_token_is(sql_tokens_first(&t), "CREATE") ||
+        !(sql_tokens_take(&t, "INDEX") || sql_tokens_take(&t, "UNIQUE INDEX")))
+        return false;
+    (void)sql_tokens_take(&t, "IF NOT EXISTS");
+    *index = db_main_name_take(&t);
+    if (!sql_tokens_take(&t, "ON"))
+        return false;
+    *table = sql_tokens_next(&t);
+    return true;
+}
+
+/* Returns true if a row of the PRAGMA has this value in its column `field`; for NULL, if it has any row. */
+static bool pragma_has(const struct db_schema *s, const char *pragma, struct sql_token name,
+                       int field, const char *value)
+{
+    sqlite3_stmt *stmt =
+        db_schema_prepare(s, "PRAGMA main.%s(%.*s)", pragma, (int)name.text.len, name.text.data);
+    bool has = false;
+
+    while (!has && stmt && sqlite3_step(stmt) == SQLITE_ROW)
+        has = !value || strcmp(db_column_text(stmt, field), value) == 0;
+    (void)sqlite3_finalize(stmt);
+    return has;
+}
+
+/* Sets *column to a stored column that differs, and on which s->new_index would depend. */
+static int new_index_verify(struct db_schema *s, struct sql_token table, const char **column)
+{
+    enum { NAME = 1 };
+    sqlite3_stmt *listed =
+        db_schema_prepare(s, "PRAGMA main.table_list(%.*s)", (int)table.text.len, table.text.data);
+    struct db_object *o = listed && sqlite3_step(listed) == SQLITE_ROW
+                              ? db_schema_find(s, "table", db_column_text(listed, NAME))
+                              : NULL;
+    struct db_table *t;
+
+    (void)sqlite3_finalize(listed);
+    if (!o || !db_object_has_rows(o))
+        return 0;
+    const int rc = db_indexes_read(s, o, &t);
+    *column = rc ? NULL : db_stored_difference(s, t, NULL);
+    return rc;
+}
+
+int db_index_creation_guard(sqlite3 *conn, struct slice sql, struct err_text *why)
+{
+    enum { HIDDEN = 6 };
+    const struct db_schema unread = {.conn = conn};
+    struct db_schema s = {.conn = NULL};
+    struct sql_token index, table;
+    struct slice statement;
+    const char *column = NULL;
+
+    if (!creation_parse(sql, &index, &table) ||
+        !pragma_has(&unread, "table_xinfo", table, HIDDEN, "3" /* stored */) ||
+        pragma_has(&unread, "index_xinfo", index, 0, NULL) || !sql_split_next(&sql, &statement))
+        return 0;
+    int rc = db_schema_read(&s, conn);
+    s.new_index = statement;
+    rc = rc ? rc : new_index_verify(&s, table, &column);
+    if (rc)
+        rc = err_set(why, rc == ERR_NOMEM ? db_context_failed(rc) : rc, "CREATE INDEX: %s",
+                     db_context_error_text(rc));
+    else if (column)
+        rc = err_set(
+            why, ERR_SQL,
+            "the stored column %.100s has other values than SQLite %s computes, so an UPDATE "
+            "would corrupt this index; first renew them by updating all rows, for example "
+            "with UPDATE t SET x = x",
+            column, sqlite3_libversion());
+    db_schema_fini(&s);
+    return rc;
 }

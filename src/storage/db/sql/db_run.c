@@ -598,6 +598,8 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         return false;
     struct err_text why;
     why.text[0] = '\0';
+    if (executes && r->mode != DB_RUN_QUERY && db_index_creation_guard(r->conn, *rest, &why))
+        return !db_exec_context()->machine_rc && fail(r, false, SQLITE_ERROR, why.text);
     const bool drops =
         r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY && sql_begins_with(*rest, "DROP");
     if (drops || translated) /* their internal SQL does not use prepare_plain */

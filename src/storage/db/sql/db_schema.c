@@ -220,6 +220,26 @@ struct db_object *db_schema_former(const struct db_schema *before, const struct 
     return owner && !former_of(before, owner) ? NULL : former_of(before, o);
 }
 
+bool db_schema_columns_differ(const struct db_schema *before, const struct db_schema *after,
+                              const struct db_object *table)
+{
+    enum { TYPE = 2, DEFAULT = 4 };
+    const struct db_object *former = db_schema_find(before, table->type, table->name);
+
+    if (!former || !db_object_has_rows(former) || strcmp(former->sql, table->sql) == 0)
+        return false;
+    sqlite3_stmt *old = db_schema_prepare(before, "PRAGMA main.table_xinfo(%Q)", table->name);
+    sqlite3_stmt *now = db_schema_prepare(after, "PRAGMA main.table_xinfo(%Q)", table->name);
+    bool differs = !old || !now;
+    while (!differs && sqlite3_step(old) == SQLITE_ROW)
+        differs = sqlite3_step(now) != SQLITE_ROW ||
+                  strcmp(db_column_text(old, TYPE), db_column_text(now, TYPE)) != 0 ||
+                  strcmp(db_column_text(old, DEFAULT), db_column_text(now, DEFAULT)) != 0;
+    (void)sqlite3_finalize(old);
+    (void)sqlite3_finalize(now);
+    return differs;
+}
+
 void db_schema_changes(const struct db_schema *before, const struct db_schema *after,
                        enum db_changes part,
                        void (*visit)(void *ctx, struct db_object *old, struct db_object *now),

@@ -51,8 +51,8 @@ struct db_table {
     bool has_indexes_read;
     uint32_t index_count;
     struct db_index *indexes;
-    /* SQL for a row: the position in `columns` of a generated one whose value this SQLite computes
-     * differently, or NULL. Both are NULL if the table has no such columns. */
+    /* SQL for a row: the position in `columns` of a generated one on which an index depends, and whose
+     * value this SQLite computes differently, or NULL. Both are NULL if the table has no such columns. */
     const char *differing_column;
     struct db_query_text row_difference;
 };
@@ -75,6 +75,8 @@ struct db_schema {
     struct db_object *objects; /* in the order of sqlite_schema */
     struct db_object **by_name;
     uint32_t count;
+    struct slice
+        new_index; /* the owner may set a CREATE INDEX; it then replaces the indexes in differing_column */
     struct arena arena;
     struct buf prepared; /* pointers to the struct db_query_text that have a statement */
 };
@@ -96,6 +98,10 @@ int db_schema_table(struct db_schema *s, struct db_object *o, struct db_table **
  * Returns the object of `before` that continues as o of `after`, or NULL. */
 struct db_object *db_schema_former(const struct db_schema *before, const struct db_schema *after,
                                    const struct db_object *o);
+/* Returns true if a column of the table has another type or default than the one at its position had, or is
+ * gone. Rows can then have other values although their records are the same. */
+bool db_schema_columns_differ(const struct db_schema *before, const struct db_schema *after,
+                              const struct db_object *table);
 /* A copy can apply a change in this order, with the changes of rows between the two parts. */
 enum db_changes {
     DB_CHANGES_FIRST, /* the dropped objects; then the created and the altered tables */
@@ -141,11 +147,14 @@ enum db_verdict {
 int db_indexes_read(struct db_schema *s, struct db_object *o, struct db_table **out) MUST_USE;
 /* Verifies that the index has the entry of each row, and no others. */
 enum db_verdict db_index_verify(struct db_schema *s, struct db_index *index);
+/* Returns true if no query can search the index, because SQLite does not recognize its condition. It can then
+ * be verified only as a whole. */
+bool db_index_refuses_queries(struct db_schema *s, struct db_index *index);
 /* Verifies that it has the entry of one row. *needs_entry: the row exists, and belongs to the index. */
 enum db_verdict db_index_verify_row(struct db_schema *s, const struct db_table *t,
                                     struct db_index *index, const struct db_value *key,
                                     bool *needs_entry);
-/* Returns the name of a stored generated column for which this SQLite computes another value, or NULL.
+/* Returns the name of a stored generated column as in db_table.differing_column, or NULL.
  * key: of the row; NULL: any row. */
 const char *db_stored_difference(struct db_schema *s, struct db_table *t,
                                  const struct db_value *key);

@@ -102,7 +102,9 @@ static int trees_compare(struct db_commit *c, const struct db_schema *before, st
     }
     for (uint32_t i = 0; rc == 0 && c->changes_schema && i < c->schema->count; i++) {
         const struct db_tree *tree = &c->comparison.trees[i];
-        c->schema->objects[i].is_rewritten = db_tree_is_changed(tree) && !tree->shares_pages;
+        struct db_object *o = &c->schema->objects[i];
+        o->is_rewritten = (db_tree_is_changed(tree) && !tree->shares_pages) ||
+                          db_schema_columns_differ(before, c->schema, o);
     }
     return rc;
 }

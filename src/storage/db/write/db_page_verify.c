@@ -8,7 +8,7 @@
  *   - Each row whose entry was removed has one again, or is gone. REINDEX changes entries, but no rows.
  *   - The number of entries has changed like the number of rows that belong to the index.
  *
- * An index that is new, or was built again, is verified for all rows. */
+ * An index that is new, or was built again, is verified for all rows, and so are the stored columns then. */
 #include "db_page_rows_int.h"
 
 enum { SMALL_INDEX_PAGES = 8 };
@@ -124,20 +124,25 @@ int db_page_verify(struct db_commit *c, struct db_object *table, struct err_text
     struct db_table *t = table->description;
     const struct check start = {.commit = c, .table = table, .schema = c->schema, .description = t};
     struct check k = start;
+    bool has_new_index = false;
     int rc = 0;
 
     ASSERT(t->has_indexes_read);
     for (struct db_index *i = t->indexes; rc == 0 && i < t->indexes + t->index_count; i++) {
         k = start;
         k.index = i;
-        if (is_built_anew(c, db_commit_tree(c, i->object ? i->object : table)))
+        const bool is_new = is_built_anew(c, db_commit_tree(c, i->object ? i->object : table));
+        has_new_index |= is_new;
+        if (is_new || db_index_refuses_queries(c->schema, i))
             k.verdict = db_index_verify(c->schema, i);
         else
             rc = changes_verify(&k);
         if (rc == 0 && k.verdict == DB_DIFFERS)
             return refuse(&k, "entries for the index", i->name, why);
     }
-    if (rc == 0 && t->differing_column)
+    if (rc == 0 && has_new_index)
+        k.column = db_stored_difference(c->schema, t, NULL);
+    else if (rc == 0 && t->differing_column)
         rc = db_commit_keys(c, table, NULL, DB_AFTER, stored_verify, &k);
     return rc == 0 && k.column ? refuse(&k, "values for the stored column", k.column, why) : rc;
 }

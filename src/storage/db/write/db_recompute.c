@@ -1,4 +1,4 @@
-/* db_recompute.c — brings indexes and stored generated columns into agreement with what this connection
+/* db_recompute.c — brings indexes, and the stored generated columns that they use, into agreement with what this connection
  * computes. Another version of SQLite, an extension or real_digits may have given other values. A DELETE of
  * such a row would fail with "database disk image is malformed", and an UPDATE would store the new value of
  * a column without changing its index.
