@@ -1799,6 +1799,87 @@ paths:
         "4XX": {$ref: "#/components/responses/PagesFailure"}
         "5XX": {$ref: "#/components/responses/PagesFailure"}
 
+  /trash:
+    get:
+      operationId: listTrash
+      tags: [Databases]
+      summary: List the databases that were removed on a mount
+      description: All methods of this path need the permission `databases` for all names.
+      x-permissions: [databases]
+      parameters:
+        - $ref: "#/components/parameters/pretty"
+      responses:
+        "200":
+          description: The databases in the trash.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [databases]
+                properties:
+                  databases:
+                    type: array
+                    items:
+                      type: object
+                      required: [id, name, size, removed]
+                      properties:
+                        id: {type: integer, format: int64}
+                        name: {type: string}
+                        path: {type: string}
+                        size: {type: integer, format: int64}
+                        removed: {type: string, format: date-time}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: undeleteDatabase
+      tags: [Databases]
+      summary: Bring a database back from the trash
+      x-permissions: [databases]
+      parameters:
+        - $ref: "#/components/parameters/timeout"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/TrashEntry"}
+            example: {id: 12}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoDatabase"}
+        "409":
+          description: A database with that name exists.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+          content:
+            text/plain:
+              schema: {type: string}
+        "502": {$ref: "#/components/responses/OutcomeUnknown"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      operationId: dropFromTrash
+      tags: [Databases]
+      summary: Drop a database of the trash now
+      x-permissions: [databases]
+      parameters:
+        - $ref: "#/components/parameters/timeout"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/TrashEntry"}
+            example: {id: 12}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoDatabase"}
+        "502": {$ref: "#/components/responses/OutcomeUnknown"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
   /leases:
     get:
       operationId: listLeases
@@ -2976,6 +3057,18 @@ components:
           $ref: "#/components/schemas/Name"
         limits: {$ref: "#/components/schemas/Limits"}
         settings: {$ref: "#/components/schemas/Settings"}
+        trash:
+          description: Move the database to the trash. The body must have no other field.
+          type: boolean
+    TrashEntry:
+      additionalProperties: false
+      type: object
+      required: [id]
+      properties:
+        id: {type: integer, format: int64, minimum: 1}
+        name:
+          description: Only for `POST`. By default the database gets its former name.
+          $ref: "#/components/schemas/Name"
     Restore:
       additionalProperties: false
       type: object

@@ -860,6 +860,7 @@ void api_leader_get(struct api_request *r); /* api_nodes.c */
 void api_leader(struct api_request *r);     /* api_members.c */
 void api_remove(struct api_request *r);
 void api_cluster_version(struct api_request *r);
+void api_trash(struct api_request *r);
 void api_ready(struct api_request *r);
 #define API_CONSOLE_STATIC "/console/static/"
 void api_console(struct api_request *r); /* api_console.c */

@@ -112,6 +112,8 @@ static const struct api_route route_table[] = {
     {"/version", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
     {"/dump", DATABASE, false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
     {"/databases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_databases},
+    {"/trash", CLUSTER, false, true, GET | POST | DELETE, AUTH_DATABASES, API_COUNT_NONE,
+     api_trash},
     {"/leases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_leases},
     {"/boot", ONLY_DEFAULT, false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
     {"/snapshot", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,

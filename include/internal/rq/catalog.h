@@ -64,6 +64,8 @@ struct catalog_record *catalog_find_id(const struct catalog *c, uint64_t id);
 /* Return the first position in by_name, or by_id, whose key is not lower; count if there is none. */
 uint32_t catalog_seek(const struct catalog *c, struct slice name);
 uint32_t catalog_seek_id(const struct catalog *c, uint64_t id);
+/* Returns the next database in the trash, or NULL at the end. *position: 0 at first. */
+const struct wire_database *catalog_trash_next(const struct catalog *c, uint32_t *position);
 /* Returns the last known entry that has changed the catalog, or a database with at least this id; 0:
  * none has. It visits all these records. */
 uint64_t catalog_last_change(const struct catalog *c, uint64_t least_id);

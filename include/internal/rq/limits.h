@@ -232,6 +232,7 @@ enum {
 
     /* Databases other than `default`; beyond: 413. All members must have the same value. */
     LIMIT_DATABASES = 100 * 1000,
+    LIMIT_TRASH_S = 24 * 60 * 60, /* for which a database stays in the trash; then it is dropped */
     /* Databases that a node keeps open. To open a further one, it closes the one that was idle
      * longest. A database is also closed after LIMIT_DATABASE_IDLE_MS without use. */
     LIMIT_OPEN_DATABASES = 1024,

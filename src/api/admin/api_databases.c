@@ -47,7 +47,7 @@ bool api_database_record(struct api_request *r, const struct node_answer *found,
     return true;
 }
 
-static void time_write(struct json_writer *w, const char *key, int64_t wall_ns)
+void api_database_time_write(struct json_writer *w, const char *key, int64_t wall_ns)
 {
     char text[API_TIME_TEXT_MAX];
 
@@ -108,8 +108,8 @@ static void record_write(struct json_writer *w, const struct wire_database *d,
     }
     json_key_str(w, "size");
     json_u64(w, d->local.bytes);
-    time_write(w, "created", d->created_ns);
-    time_write(w, "last_write", d->local.written_ns);
+    api_database_time_write(w, "created", d->created_ns);
+    api_database_time_write(w, "last_write", d->local.written_ns);
     json_key_str(w, "limits");
     json_object_begin(w);
     for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++) {
@@ -227,7 +227,7 @@ static void listing_write(struct api_request *r, const struct listing *l, struct
     for (uint32_t i = catalog_seek(c, slice_str(l->after)); i < c->count && count <= l->limit;
          i++) {
         const struct catalog_record *record = c->by_name[i];
-        if (!is_listed(l, record->database.name))
+        if (wire_database_is_in_trash(&record->database) || !is_listed(l, record->database.name))
             continue;
         count++; /* one match beyond the limit shows that there is a next page */
         if (count <= l->limit) {
@@ -358,6 +358,11 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
             plan->from = v->text;
         else if (!slice_equal(v->text, plan->change.name))
             plan->change.new_name = v->text;
+    } else if (!creates && slice_equal_str(v->key, "trash")) {
+        plan->to_trash = true;
+        if (v->kind != JSON_VALUE_TRUE)
+            return api_database_bad_field(v, "must be true; POST /trash brings a database back",
+                                          why);
     } else if (creates && slice_equal_str(v->key, "at")) {
         if (v->text.len == 0)
             return api_database_bad_field(v, "must be a time or an index of the log", why);
@@ -366,7 +371,7 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
         return api_database_bad_field(
             v,
             creates ? "is unknown: the fields are limits, settings, from and at"
-                    : "is unknown: the fields are name, limits and settings",
+                    : "is unknown: the fields are name, limits, settings and trash",
             why);
     }
     return rc;
@@ -429,6 +434,10 @@ static int plan_parse(struct api_request *r, struct api_database_plan *plan, str
         (plan->change.given || plan->change.new_name.len > 0 || plan->change.path.len > 0))
         return err_set(why, ERR_INVALID,
                        "send \"settings\" in a PATCH without \"name\" and \"limits\"");
+    if (rc == 0 && plan->to_trash &&
+        (plan->change.given || plan->change.new_name.len > 0 || plan->change.path.len > 0 ||
+         wire_settings_pack(plan->settings)))
+        return err_set(why, ERR_INVALID, "send \"trash\" in a PATCH without other changes");
     if (rc == 0 && plan->at.len > 0 && plan->from.len == 0)
         return err_set(why, ERR_INVALID, "\"at\" requires \"from\"");
     return rc;
@@ -560,7 +569,9 @@ void api_database(struct api_request *r)
     const bool has_settings = wire_settings_pack(plan.settings) != 0;
     if (has_settings && !api_auth_also(r, AUTH_EXECUTE, r->database, api_database))
         return;
-    if (plan.file)
+    if (plan.to_trash)
+        api_trash_put(r);
+    else if (plan.file)
         api_database_create_from(r, &plan);
     else if (plan.from.len > 0)
         api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, fork_begin);

@@ -13,6 +13,9 @@ bool api_database_record(struct api_request *r, const struct node_answer *found,
 /* Responds to a creation, change or drop. Status 502: it may have been executed. */
 void api_database_changed(struct api_request *r, const struct node_answer *a);
 
+void api_database_time_write(struct json_writer *w, const char *key, int64_t wall_ns); /* 0: null */
+void api_trash_put(struct api_request *r); /* api_trash.c: moves r->database there, and responds */
+
 /* Reads a body that is empty or a small JSON object. *first: its first member, or NULL. Returns 0,
  * ERR_INVALID or ERR_NOMEM. */
 int api_database_body(struct api_request *r, const struct json_value **first,
@@ -25,6 +28,7 @@ struct api_database_plan { /* its slices are valid until the response */
     struct slice from; /* a valid name, also "default"; empty: none */
     struct slice at;   /* only with from; not validated; empty: now */
     bool file;         /* the body is the content */
+    bool to_trash;     /* a change only: the database moves to the trash */
     struct wire_settings settings;
     api_catalog_fn *created; /* responds after a creation with content has succeeded; may be NULL */
 };

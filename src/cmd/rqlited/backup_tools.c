@@ -524,7 +524,8 @@ static int all_restore(struct tool *t, struct archive_restore_config config,
         const struct wire_database *d = &all.by_name[i]->database;
         const uint64_t state = d->settings[WIRE_DATABASE_INCOMPLETE];
         archive_restore_path(t->temp_dir, d->id, path, sizeof(path));
-        if (state != WIRE_BEING_CREATED && state != WIRE_DROPPED_MEANWHILE)
+        if (state != WIRE_BEING_CREATED && state != WIRE_DROPPED_MEANWHILE &&
+            state != WIRE_IN_TRASH)
             rc = database_save(t, d, path, list, why);
     }
     catalog_fini(&all);

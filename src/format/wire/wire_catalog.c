@@ -1,10 +1,11 @@
 /* wire_catalog.c — changes and records of the catalog.
  *
  *   change:    u8 operation and REFUSED, text name, u64 id, text new name, settings; for SOURCE
- *              three u64; for GRANT a grant; with HAS_IF_INDEX a u64; text user, unless
- *              that is empty
+ *              three u64; for GRANT a grant; with HAS_IF_INDEX a u64; with HAS_TRASH a u64;
+ *              text user, unless that is empty
  *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
- *              index, last index, stored index, bytes, written, delivered index, bytes of changes
+ *              index, last index, stored index, bytes, written, delivered index, bytes of changes;
+ *              in the trash: u64 since, text former name
  *   lease:     text name, grant, u64 index, u64 granted
  *   grant:     u64 each: token, claim, cluster, owner; text host
  *   settings:  u8 with one bit for each setting that follows as u64; with HAS_PATH, text path */
@@ -53,8 +54,9 @@ struct slice wire_take_database(struct wire_reader *r)
 /* The byte before the settings has a bit for each setting that follows. In a record it also tells
  * whether the record ends with an image_index, and in a DROP whether it has an if_index. */
 enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_PATH = 0x40, HAS_IMAGE = 0x80 };
-enum { HAS_IF_INDEX = HAS_IMAGE };
-_Static_assert((SETTING_FLAGS & (HAS_PATH | HAS_IMAGE)) == 0, "each flag has its own bit");
+enum { HAS_IF_INDEX = HAS_IMAGE, HAS_TRASH = 0x20 /* a change with trash_ns */ };
+_Static_assert((SETTING_FLAGS & (HAS_PATH | HAS_IMAGE | HAS_TRASH)) == 0,
+               "each flag has its own bit");
 
 static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings, struct slice path)
 {
@@ -108,7 +110,8 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
     wire_give_text(b, c->name, WIRE_DATABASE_MAX);
     wire_give_u64(b, c->id);
     wire_give_text(b, c->new_name, WIRE_DATABASE_MAX);
-    settings_give(b, (uint8_t)(c->given | (c->if_index ? HAS_IF_INDEX : 0)), c->settings, c->path);
+    const unsigned flags = (c->if_index ? HAS_IF_INDEX : 0U) | (c->trash_ns ? HAS_TRASH : 0U);
+    settings_give(b, (uint8_t)(c->given | flags), c->settings, c->path);
     if (c->operation == WIRE_CATALOG_SOURCE) {
         wire_give_u64(b, c->source.cluster_id);
         wire_give_u64(b, c->source.backup_id);
@@ -118,6 +121,8 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
         grant_give(b, &c->grant);
     if (c->if_index)
         wire_give_u64(b, c->if_index);
+    if (c->trash_ns)
+        wire_give_u64(b, (uint64_t)c->trash_ns);
     if (c->user.len > 0)
         wire_give_text(b, c->user, WIRE_USER_MAX);
 }
@@ -139,7 +144,8 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     c->name = wire_take_database(&r);
     c->id = wire_take_u64(&r);
     c->new_name = wire_take_database(&r);
-    const uint8_t flags = settings_take(&r, SETTING_FLAGS | HAS_IF_INDEX, c->settings, &c->path);
+    const uint8_t flags =
+        settings_take(&r, SETTING_FLAGS | HAS_IF_INDEX | HAS_TRASH, c->settings, &c->path);
     c->given = flags & SETTING_FLAGS;
     c->source = (struct wire_restore_source){.index = 0};
     if (operation == WIRE_CATALOG_SOURCE) {
@@ -155,6 +161,8 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
         c->if_index = wire_take_u64(&r);
         r.bad |= c->if_index == 0 || operation != WIRE_CATALOG_DROP;
     }
+    c->trash_ns = flags & HAS_TRASH ? (int64_t)wire_take_u64(&r) : 0;
+    r.bad |= (flags & HAS_TRASH) && (c->trash_ns == 0 || c->new_name.len == 0);
     c->user = slice_str("");
     if (r.left > 0) {
         c->user = wire_take_text(&r, WIRE_USER_MAX);
@@ -172,9 +180,14 @@ bool wire_catalog_change_text(const struct wire_catalog_change *c, char out[WIRE
 
     if (c->operation == WIRE_CATALOG_CREATE)
         (void)snprintf(out, WIRE_CATALOG_TEXT_MAX, "create database %.*s", len, name);
+    else if (c->trash_ns)
+        (void)snprintf(out, WIRE_CATALOG_TEXT_MAX, "move database %.*s to the trash as %.*s", len,
+                       name, (int)c->new_name.len, (const char *)c->new_name.data);
     else if (c->operation == WIRE_CATALOG_DROP)
         (void)snprintf(out, WIRE_CATALOG_TEXT_MAX, "drop %sdatabase %.*s",
-                       c->settings[WIRE_DATABASE_INCOMPLETE] ? "incomplete " : "", len, name);
+                       c->settings[WIRE_DATABASE_INCOMPLETE] == WIRE_BEING_CREATED ? "incomplete "
+                                                                                   : "",
+                       len, name);
     else if (c->new_name.len > 0)
         (void)snprintf(out, WIRE_CATALOG_TEXT_MAX, "rename database %.*s to %.*s", len, name,
                        (int)c->new_name.len, (const char *)c->new_name.data);
@@ -194,6 +207,26 @@ void wire_database_limits_inherit(uint64_t *settings, uint8_t given, const uint6
     for (unsigned i = WIRE_DATABASE_MAX_BYTES; i <= WIRE_DATABASE_REQUESTS; i++)
         if (!(given >> i & 1))
             settings[i] = source[i];
+}
+
+struct wire_catalog_change wire_trash_change(enum wire_catalog_operation operation,
+                                             const struct wire_database *d)
+{
+    return (struct wire_catalog_change){.operation = operation,
+                                        .name = slice_str(d->name),
+                                        .id = d->id,
+                                        .given = 1U << WIRE_DATABASE_INCOMPLETE,
+                                        .settings[WIRE_DATABASE_INCOMPLETE] =
+                                            operation == WIRE_CATALOG_DROP ? WIRE_IN_TRASH : 0};
+}
+
+bool wire_catalog_changes_trash(const struct wire_catalog_change *c)
+{
+    const uint64_t state = c->settings[WIRE_DATABASE_INCOMPLETE];
+
+    if (c->operation == WIRE_CATALOG_DROP)
+        return state == WIRE_IN_TRASH;
+    return c->new_name.len > 0 && (c->given & 1U << WIRE_DATABASE_INCOMPLETE) && state == 0;
 }
 
 void wire_database_put(struct buf *out, const struct wire_database *d, bool whole)
@@ -217,6 +250,10 @@ void wire_database_put(struct buf *out, const struct wire_database *d, bool whol
     wire_give_u64(out, d->local.changes_bytes);
     if (d->image_index)
         wire_give_u64(out, d->image_index);
+    if (wire_database_is_in_trash(d)) {
+        wire_give_u64(out, (uint64_t)d->trash.since_ns);
+        wire_give_text(out, slice_str(d->trash.former_name), WIRE_DATABASE_MAX);
+    }
 }
 
 int wire_database_take(struct slice *rest, struct wire_database *d)
@@ -240,6 +277,11 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
         d->local.changes_bytes = wire_take_u64(&r);
         if (given & HAS_IMAGE)
             d->image_index = wire_take_u64(&r);
+        if (wire_database_is_in_trash(d)) {
+            d->trash.since_ns = (int64_t)wire_take_u64(&r);
+            (void)text_copy(d->trash.former_name, sizeof(d->trash.former_name),
+                            wire_take_database(&r));
+        }
     }
     *rest = slice_of(r.at, r.left);
     if (name.len > 0 && slice_equal_str(name, WIRE_DEFAULT_DATABASE) != (d->id == WIRE_DEFAULT_ID))

@@ -421,10 +421,15 @@ int fs_cluster_rename(struct fs *fs, const char *name, const char *path, struct 
                   why);
 }
 
-int fs_cluster_drop(struct fs *fs, const char *name, struct err_text *why)
+/* A node of release 1.2 refuses this body. It would ignore a parameter of DELETE. */
+int fs_cluster_remove(struct fs *fs, const char *name, struct err_text *why)
 {
-    const int rc = change(
-        fs, (struct request){.method = "DELETE", .name = name, .query = "", .is_once = true}, why);
+    const struct request r = {.method = "PATCH",
+                              .name = name,
+                              .query = "",
+                              .content.head = slice_str("{\"trash\":true}"),
+                              .is_once = true};
+    const int rc = change(fs, r, why);
 
     return rc == ERR_NO_DATABASE ? 0 : rc;
 }

@@ -282,7 +282,6 @@ static void stop(struct fs *fs)
         fs_locks_release(fs, h);
         fs_handle_close(fs, h);
     }
-    mem_free(fs->applications.processes);
     fs_tree_fini(fs);
     fs_databases_fini(fs);
     client_http_destroy(fs->identity.link);

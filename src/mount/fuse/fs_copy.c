@@ -1,19 +1,17 @@
 /* fs_copy.c — turns local files into databases (docs/decisions/0092).
  *
- * A copy is a local file until it is complete. One request then creates the database with its content,
- * within a call whose result the tool checks: close(2) for cp and mv, rename(2) for rsync. A file that an
- * application has stored is imported only at SQLite's first lock.
+ * A copy to a declared path is a local file until it is complete. One request then creates the database with
+ * its content, within a call whose result the tool checks: close(2) for cp and mv, rename(2) for rsync. Any
+ * other file is imported at SQLite's first lock.
  *
  * A WAL or journal that has arrived before is applied first. One can also follow, when mv has already
- * removed the source of the main file. So the original is kept until SQLite uses the database. */
+ * removed the source of the main file. So the original stays open until SQLite uses the database. */
 #include "fs_int.h"
 
 #include <dirent.h>
-#include <linux/stat.h>
 #include <rq/util/prng.h>
 #include <rq/wire/settings.h>
 #include <rq/wire/sqlite_file.h>
-#include <sys/syscall.h>
 
 enum { FOLLOW_S = 600, MARKER_BYTES = 40 };
 
@@ -22,22 +20,12 @@ struct import {
     struct fs_node *node; /* the local file; its copy.mutex is held. NULL: none */
     int fd;               /* of that file */
     struct stat facts;
-    enum mount_kind kind;    /* what its name makes it */
-    char path[PATH_MAX];     /* of the main file */
-    const char *loaded_path; /* of its database, if that does not have `path` yet */
-    pid_t thread;            /* of the caller */
-    bool is_adopted;         /* SQLite has locked the file, and would apply any WAL or journal */
-    int64_t began_ns;        /* of the copy of the main file; 0: unknown */
-    uint64_t process;        /* that has written or renamed the file; 0: unknown */
-    struct import *next;     /* in imports.running */
+    enum mount_kind kind;           /* what its name makes it */
+    char path[PATH_MAX];            /* of the main file */
+    char saved_path[PATH_MAX + 32]; /* of the copy that original_save has made, or empty */
+    struct import *next;            /* in imports.running */
     struct err_text why;
 };
-
-static int64_t ns_of(struct timespec t)
-{
-    return (int64_t)((uint64_t)t.tv_sec * ENV_S_NS +
-                     (uint64_t)t.tv_nsec); /* a program can set any time */
-}
 
 /* Returns the link to the running import of this path, or the end of the list. With fs->mutex. */
 static struct import **running_find(const struct import *i)
@@ -162,7 +150,7 @@ void fs_copy_clean(struct fs *fs)
 static struct fs_import entry_of(const struct import *i, struct fs_database *d)
 {
     return (struct fs_import){d, prng_hash(0, i->path, strlen(i->path)),
-                              env_now_ns(i->fs->env) + FOLLOW_S * ENV_S_NS, i->thread};
+                              env_now_ns(i->fs->env) + FOLLOW_S * ENV_S_NS};
 }
 
 /* d: NULL after a refusal. */
@@ -183,6 +171,7 @@ static void import_record(const struct import *i, struct fs_database *d)
         fs_database_settle(oldest);
 }
 
+/* Returns true if a main file was refused at this path before its WAL or journal had arrived. */
 static bool main_was_refused(const struct import *i)
 {
     const struct fs_import wanted = entry_of(i, NULL), *all = i->fs->imports.at;
@@ -190,7 +179,7 @@ static bool main_was_refused(const struct import *i)
 
     pthread_mutex_lock(&i->fs->mutex);
     for (const struct fs_import *e = all; e < all + FS_IMPORTS_MAX; e++)
-        found |= !e->database && e->path_hash == wanted.path_hash && e->thread == wanted.thread;
+        found |= !e->database && e->path_hash == wanted.path_hash;
     pthread_mutex_unlock(&i->fs->mutex);
     return found;
 }
@@ -267,19 +256,32 @@ static void companions_set_aside(const struct import *i)
     companion_set_aside(i, MOUNT_JOURNAL);
 }
 
-static int set_aside_check(struct import *i, enum mount_kind kind)
+/* The file that is being renamed back does not count. */
+static bool companion_is_aside(const struct import *i, enum mount_kind kind)
 {
     char ending[MARKER_BYTES];
+    struct stat st;
 
     (void)snprintf(ending, sizeof(ending), "%s.refused", fs_endings[kind]);
     const int fd = sibling_open(i, ending, O_PATH);
-    if (fd < 0)
+    const bool is_aside = fd >= 0 && (fstat(fd, &st) || st.st_ino != i->facts.st_ino);
+    fs_close(fd);
+    return is_aside;
+}
+
+static bool companion_has_arrived(const struct import *i, enum mount_kind kind)
+{
+    return companion_waits(i, kind) || companion_is_aside(i, kind);
+}
+
+static int set_aside_check(struct import *i, enum mount_kind kind)
+{
+    if (!companion_is_aside(i, kind))
         return 0;
-    (void)close(fd);
     return err_set(&i->why, ERR_INVALID,
-                   "an earlier attempt has left its %s file; rename that back if the source has "
-                   "not been used since, and otherwise remove it",
-                   ending);
+                   "an earlier attempt has left its %s.refused file; rename that back if the "
+                   "source has not been used since, and otherwise remove it",
+                   fs_endings[kind]);
 }
 
 /* Returns a new file without a name, or -1 with errno. */
@@ -295,73 +297,18 @@ static int scratch_open(const struct import *i)
     return fd;
 }
 
-/* Returns when the file was created; 0: unknown. Older C libraries lack statx(2). */
-static int64_t birth_ns_of(int fd)
+/* Another user could change a database by leaving a WAL beside its path. */
+static int owner_check(struct import *i, int file, const struct stat *companion)
 {
-    struct statx st = {0};
-
-    if (syscall(SYS_statx, fd, "", AT_EMPTY_PATH, STATX_BTIME, &st) || !(st.stx_mask & STATX_BTIME))
-        return 0;
-    return ns_of((struct timespec){st.stx_btime.tv_sec, st.stx_btime.tv_nsec});
-}
-
-struct arrival {           /* of a WAL or journal */
-    int64_t ns;            /* when its copy began; 0: unknown */
-    bool has_same_process; /* as the main file */
-};
-
-static struct arrival arrival_of(const struct import *i, enum mount_kind kind, int fd)
-{
-    struct arrival a = {0};
-    char path[PATH_MAX + 16];
-    struct fs_node *n = NULL;
-    struct fs_place p;
     struct stat st;
 
-    (void)snprintf(path, sizeof(path), "%s%s", i->path, fs_endings[kind]);
-    if (fs_place_reach(i->fs, path, false, &p) == 0 && fs_tree_find(i->fs, &p, &n, &st) == 0) {
-        a.ns = n->copy.began_ns;
-        a.has_same_process = i->process != 0 && n->copy.delivered_by == i->process;
-    }
-    fs_node_forget(i->fs, n, 1);
-    fs_place_leave(i->fs, &p);
-    if (a.ns == 0) /* the kernel has forgotten the node, or the mount has restarted */
-        a.ns = birth_ns_of(fd);
-    return a;
-}
-
-/* Nothing in a WAL or journal says to which version of a file it belongs, and an old one undoes commits.
- * a, st: of one that has arrived first. */
-static int early_companion_verify(struct import *i, int file, struct arrival a,
-                                  const struct stat *st)
-{
-    const int64_t touched_ns = ns_of(st->st_ctim); /* also by chmod(2) and rename(2) */
-    const int64_t began_ns = i->began_ns ? i->began_ns : env_wall_ns(i->fs->env);
-    struct stat main_facts;
-
-    if (fstat(file, &main_facts))
+    if (fstat(file, &st))
         return fs_system_error(&i->why, "its local file");
-    /* Some tools of root set the owner of each file only after they have closed it. */
-    const bool awaits_owner = main_facts.st_uid == 0 && a.has_same_process;
-    if (st->st_uid != main_facts.st_uid && st->st_uid != 0 && !awaits_owner)
-        return err_set(&i->why, ERR_DENIED, "its WAL or journal belongs to another user");
-    if (a.ns == 0)
-        return err_set(&i->why, ERR_INVALID,
-                       "it is unknown when its WAL or journal has arrived, so that may be "
-                       "outdated; copy both with one command");
-    /* A time before the copy is that of the source. */
-    const int64_t changed_ns = ns_of(main_facts.st_mtim);
-    if (changed_ns > a.ns && changed_ns < i->began_ns)
-        return err_set(&i->why, ERR_INVALID,
-                       "its source was changed after its WAL or journal had arrived");
-    if (changed_ns > a.ns && !a.has_same_process)
-        return err_set(&i->why, ERR_INVALID,
-                       "another command has copied its WAL or journal, which may be outdated; "
-                       "copy both with one command, or use cp -p");
-    if (began_ns - touched_ns > (int64_t)(FOLLOW_S * ENV_S_NS))
-        return err_set(&i->why, ERR_INVALID,
-                       "its WAL or journal has arrived more than %d minutes earlier",
-                       FOLLOW_S / 60);
+    if (companion->st_uid != st.st_uid && companion->st_uid != 0)
+        return err_set(
+            &i->why, ERR_DENIED,
+            "the file and its WAL or journal belong to different users; copy both without "
+            "their owner, and run chown afterwards");
     return 0;
 }
 
@@ -380,8 +327,8 @@ static int companion_apply(struct import *i, int file, enum mount_kind kind, int
                    : fs_system_error(&i->why, "its WAL or journal");
     const bool is_guard = fstat(fd, &st) == 0 && S_ISDIR(st.st_mode);
     const bool is_needed = !is_guard && fs_replay_is_needed(fd);
-    if (is_needed && kind != i->kind && !i->is_adopted)
-        rc = early_companion_verify(i, file, arrival_of(i, kind, fd), &st);
+    if (is_needed)
+        rc = owner_check(i, file, &st);
     if (is_needed && rc == 0) {
         if (*scratch < 0 && ((*scratch = scratch_open(i)) < 0 || !fs_content_copy(file, *scratch)))
             rc = fs_system_error(&i->why, "a temporary copy");
@@ -409,10 +356,66 @@ static int file_send(struct import *i, int fd, uint64_t if_index)
     if (settings.maintenance != WIRE_SWITCH_ON)
         settings.maintenance = WIRE_SWITCH_OFF;
     put_be32(header + FILE_SETTINGS_AT, wire_settings_pack(settings));
-    const int rc =
-        fs_cluster_load(i->fs, text_or(i->loaded_path, i->path), body, if_index, &i->why);
+    const int rc = fs_cluster_load(i->fs, i->path, body, if_index, &i->why);
     env_file_close(body.file);
     return rc;
+}
+
+/* Writes the new file `fd` durably, or leaves none: a truncated one would be taken for the original. */
+static bool original_write(const struct import *i, int original, int fd, const struct fs_place *p)
+{
+    const int directory = openat(p->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    (void)!fchown(fd, i->facts.st_uid, i->facts.st_gid);
+    const bool is_durable =
+        directory >= 0 && fs_content_copy(original, fd) && fsync(fd) == 0 && fsync(directory) == 0;
+    if (!is_durable)
+        (void)unlinkat(p->fd, p->name, 0);
+    fs_close(directory);
+    return is_durable;
+}
+
+/* Nothing in a WAL or journal says to which version of a file it belongs, and an old one undoes commits. mv
+ * removes its source, so the main file is kept as FILE.imported, or else as FILE.2.imported and so on. */
+static int original_save(struct import *i, int original)
+{
+    enum { NAMES_MAX = 100 };
+    char path[sizeof(i->saved_path)];
+    bool is_taken = true, is_saved = false;
+
+    for (int number = 1; is_taken && number <= NAMES_MAX; number++) {
+        struct fs_place p;
+        if (number == 1)
+            (void)snprintf(path, sizeof(path), "%s.imported", i->path);
+        else
+            (void)snprintf(path, sizeof(path), "%s.%d.imported", i->path, number);
+        const int error = fs_place_reach(i->fs, path, false, &p);
+        const int fd =
+            error ? -1 : openat(p.fd, p.name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+        is_taken = !error && fd < 0 && errno == EEXIST;
+        is_saved = fd >= 0 && original_write(i, original, fd, &p);
+        fs_close(fd);
+        fs_place_leave(i->fs, &p);
+    }
+    if (!is_saved)
+        return err_set(
+            &i->why, ERR_DENIED,
+            "the original cannot be kept as %s; free some space, or open the source with "
+            "SQLite once and copy it without a WAL or journal",
+            path);
+    memcpy(i->saved_path, path, sizeof(path));
+    return 0;
+}
+
+/* After the refusal of a main file, which then stays where it came from. */
+static void original_discard(struct import *i)
+{
+    struct fs_place p;
+
+    if (fs_place_reach(i->fs, i->saved_path, false, &p) == 0)
+        (void)fs_tree_remove(i->fs, &p, 0);
+    fs_place_leave(i->fs, &p);
+    i->saved_path[0] = '\0';
 }
 
 /* Loads a main file with its WAL or journal, and changes none of them. */
@@ -430,8 +433,16 @@ static int files_load(struct import *i, int file, uint64_t if_index)
         return err_set(&i->why, ERR_DENIED, "a program uses it as a local file");
     int rc = companion_apply(i, file, MOUNT_JOURNAL, &scratch);
     rc = rc ? rc : companion_apply(i, file, MOUNT_WAL, &scratch);
+    if (i->kind == MOUNT_MAIN && rc == 0 && scratch >= 0)
+        rc = original_save(i, file);
     if (rc == 0)
         rc = file_send(i, scratch >= 0 ? scratch : file, if_index);
+    if (rc && i->kind == MOUNT_MAIN && i->saved_path[0])
+        original_discard(i);
+    if (rc == 0 && i->saved_path[0])
+        env_warn(i->fs->env, "mount",
+                 "%s has a WAL or journal; in case that is outdated, its original is kept as %s",
+                 i->path, i->saved_path);
     if (rc == 0)
         env_log(i->fs->env, "mount", "%s was imported%s", i->path,
                 scratch >= 0 ? " with its WAL or journal" : "");
@@ -469,10 +480,10 @@ static int main_import(struct import *i, struct fs_node *replaced)
 
     if (fs_default_has_path(i->fs, i->path))
         i->fs->vacant_ns = 0;
-    if (rc) {
-        import_record(i, NULL);
+    if (rc && !companion_has_arrived(i, MOUNT_WAL) && !companion_has_arrived(i, MOUNT_JOURNAL))
+        import_record(i, NULL); /* one of them may follow */
+    if (rc)
         return rc;
-    }
     /* Before the placeholder exists: from then until original_keep, a WAL cannot be created. */
     if (!fs_options_database(&i->fs->options, slice_str(i->path), name) ||
         fs_cluster_find(i->fs, name, &record, &i->why))
@@ -482,48 +493,9 @@ static int main_import(struct import *i, struct fs_node *replaced)
     struct fs_database *d = fs_database_at(i->fs, i->path, true);
     if (!d) /* a later lookup creates the placeholder */
         return 0;
-    original_keep(i, d,
-                  (struct fs_origin){record.id, record.altered_index, i->process, 0, i->began_ns});
+    original_keep(i, d, (struct fs_origin){record.id, record.altered_index});
     fs_database_inherit(d, &i->facts);
-    pthread_mutex_lock(&d->change_mutex);
-    pthread_mutex_lock(&i->fs->mutex);
-    d->original.origin.sum = d->stamp.sum;
-    pthread_mutex_unlock(&i->fs->mutex);
-    pthread_mutex_unlock(&d->change_mutex);
     return 0;
-}
-
-/* Creates the file durably, or leaves none: a truncated one would be taken for the original. */
-static bool original_write(const struct import *i, int original, const struct fs_place *p)
-{
-    const int fd = openat(p->fd, p->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-
-    if (fd < 0)
-        return false;
-    (void)!fchown(fd, i->facts.st_uid, i->facts.st_gid);
-    const int directory = openat(p->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    const bool is_durable =
-        directory >= 0 && fs_content_copy(original, fd) && fsync(fd) == 0 && fsync(directory) == 0;
-    if (!is_durable)
-        (void)unlinkat(p->fd, p->name, 0);
-    fs_close(directory);
-    fs_close(fd);
-    return is_durable;
-}
-
-/* Keeps an imported file as FILE.imported. Returns false if that exists, or cannot be written. */
-static bool original_save(const struct import *i, int original, const char *reason)
-{
-    char path[PATH_MAX + 16];
-    struct fs_place p;
-
-    (void)snprintf(path, sizeof(path), "%s.imported", i->path);
-    const bool is_saved =
-        fs_place_reach(i->fs, path, false, &p) == 0 && original_write(i, original, &p);
-    fs_place_leave(i->fs, &p);
-    if (is_saved)
-        env_warn(i->fs->env, "mount", "%s %s; the original is kept as %s", i->path, reason, path);
-    return is_saved;
 }
 
 /* Without a database, a WAL or journal stays local until its main file arrives. */
@@ -538,6 +510,8 @@ static int early_companion_check(struct import *i)
         return err_set(
             &i->why, ERR_INVALID,
             "its main file was refused; open the source with SQLite once, and copy it again");
+    if (companion_is_aside(i, i->kind))
+        return set_aside_check(i, i->kind);
     if (faccessat(i->fs->root.pinned, i->path, F_OK, 0) == 0 ||
         !fs_options_database(&i->fs->options, slice_str(i->path), name))
         return 0;
@@ -559,24 +533,12 @@ static int original_load(struct import *i, const struct fs_database *d)
     if (o->index == 0 || record.id != o->id)
         return err_set(&i->why, ERR_DENIED,
                        "its database may have been replaced since it was imported");
-    i->began_ns = o->began_ns;
-    i->process = o->process;
     return files_load(i, d->original.fd, o->index);
-}
-
-/* The WAL of another command may be older than the main file, and would then undo commits. mv has
- * removed the source by now, so the original is the only file that has them. */
-static bool original_protect(const struct import *i, const struct fs_original *o)
-{
-    if (i->process != 0 && i->process == o->origin.process)
-        return true;
-    return original_save(i, o->fd, "gets its WAL or journal from another command");
 }
 
 static int companion_import(struct import *i, struct fs_database *d)
 {
     struct wire_version version;
-    struct stat st;
     int rc;
 
     if (!d)
@@ -585,21 +547,15 @@ static int companion_import(struct import *i, struct fs_database *d)
     const int original = d->original.fd;
     if (original < 0)
         rc = err_set(&i->why, ERR_DENIED, "its database has been used since it was imported");
-    else if (fstat(original, &st) || (i->facts.st_uid != st.st_uid && i->facts.st_uid != 0))
-        rc = err_set(&i->why, ERR_DENIED, "its database belongs to another user");
-    else if (!original_protect(i, &d->original))
-        rc = err_set(
-            &i->why, ERR_DENIED,
-            "the original cannot be kept as %s.imported; move that file away, or free some space",
-            i->path);
-    else {
-        rc = original_load(i, d);
-        if (rc) /* the refused file fits only the original */
-            (void)original_save(i, original, "lacks its WAL or journal");
-        else if (fs_cluster_version(i->fs, d->name, &version) ==
-                 0) /* a reader may have opened the replica */
-            mount_complete(i->fs->mount, d->name, &version);
-    }
+    else
+        rc = owner_check(i, original, &i->facts);
+    rc = rc ? rc
+            : original_save(i, original); /* first, because a refused WAL fits only the original */
+    rc = rc ? rc : original_load(i, d);
+    if (rc && i->saved_path[0])
+        env_warn(i->fs->env, "mount", "the original of %s is kept as %s", i->path, i->saved_path);
+    if (rc == 0 && fs_cluster_version(i->fs, d->name, &version) == 0)
+        mount_complete(i->fs->mount, d->name, &version); /* a reader may have opened the replica */
     pthread_mutex_unlock(&d->change_mutex);
     return rc;
 }
@@ -636,21 +592,18 @@ static bool import_is_wanted(const struct import *i)
     if (fs_default_has_path(i->fs, i->path))
         return true;
     /* By its content, an encrypted database is like any other encrypted or compressed file. */
-    return fs_options_is_declared(o, i->path) &&
-           (content == FS_PLACEHOLDER || fs_content_variant(i->fd));
+    return content == FS_PLACEHOLDER || fs_content_variant(i->fd);
 }
 
 /* The path stays locked until import_close. */
 static int import_run(struct import *i, struct fs_node *replaced)
 {
     path_lock(i);
-    i->began_ns = i->node->copy.began_ns;
     if (i->kind == MOUNT_MAIN)
         return main_import(i, replaced);
     if (fs_content_take(fcntl(i->fd, F_DUPFD_CLOEXEC, 0)) == FS_SQLITE)
         return err_set(&i->why, ERR_INVALID, "the name of a database cannot end with %s",
                        fs_endings[i->kind]);
-    i->node->copy.delivered_by = i->process;
     return companion_import(i, fs_database_at(i->fs, i->path, false));
 }
 
@@ -667,28 +620,20 @@ static int import_close(struct import *i, const char *path, int rc)
 
 /* ---- the calls ------------------------------------------------------------------------------- */
 
-/* Returns false if --local keeps the file, or its main file. */
-static bool is_target(const struct fs *fs, const char *path)
+/* Returns true if a copy to this path, or to its main file, is imported at once. A database that was removed
+ * declares its path too, because tools replace a file in two steps. */
+static bool is_target(struct fs *fs, const char *path)
 {
-    char base[PATH_MAX];
+    char base[PATH_MAX], name[FS_NAME_BYTES];
 
     (void)text_copy(base, sizeof(base), slice_str(path));
     (void)fs_ending_cut(base);
-    if (strcmp(text_or(strrchr(base, '.'), ""), ".imported") ==
-        0) /* from a backup of the directory */
-        return false;
-    return fs_options_is_configured(&fs->options, base) || !fs_options_is_local(&fs->options, base);
-}
-
-/* An import changes the bytes of a file, and an application needs those of its users' files. */
-static bool is_kept_for(struct fs *fs, uint64_t process, const char *path)
-{
-    char base[PATH_MAX];
-
-    (void)text_copy(base, sizeof(base), slice_str(path));
-    const bool follows_import = fs_ending_cut(base) != MOUNT_MAIN && fs_placeholder_is_at(fs, base);
-    return !follows_import && !fs_options_is_configured(&fs->options, base) &&
-           fs_process_is_application(fs, process);
+    if (fs_options_is_declared(&fs->options, base) || fs_options_is_configured(&fs->options, base))
+        return true;
+    const struct fs_database *d = fs_options_database(&fs->options, slice_str(base), name)
+                                      ? fs_database_known(fs, name)
+                                      : NULL;
+    return d && strcmp(d->path, base) == 0;
 }
 
 /* At a write to the start of a file. */
@@ -696,34 +641,37 @@ static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
 {
     const bool opens_like_sqlite = (h->flags & (O_ACCMODE | O_TRUNC | O_EXCL)) == O_RDWR;
     const bool is_sqlite = fs_content_of(bytes) == FS_SQLITE;
-    char path[PATH_MAX], base[PATH_MAX];
+    char path[PATH_MAX], base[PATH_MAX], name[FS_NAME_BYTES];
 
-    if (fs_node_path(fs, h->node, NULL, path) || !is_target(fs, path))
+    if (fs_node_path(fs, h->node, NULL, path))
         return 0;
+    const bool is_target_path = is_target(fs, path);
+    if (is_sqlite && (is_target_path || fs_options_database(&fs->options, slice_str(path), name))) {
+        if (opens_like_sqlite)
+            return fs_refuse(
+                fs, EPERM,
+                "%s: a SQLite file that is written without locks would not be replicated; "
+                "copy it with cp, or use --local GLOB",
+                path);
+        if (!is_target_path)
+            (void)fs_refuse(
+                fs, 0,
+                "%s is a local SQLite file until SQLite uses it on this host, or it gets "
+                "a name with a usual suffix",
+                path);
+    }
     (void)text_copy(base, sizeof(base), slice_str(path));
     const enum mount_kind kind = fs_ending_cut(base);
-    const bool is_declared = fs_options_is_declared(&fs->options, path);
-    const bool matches = is_sqlite || (kind != MOUNT_SHM && fs_content_has_magic(bytes, kind));
     const bool is_new = h->found_empty || h->node->copy.is_paused;
-    if (!is_sqlite && kind == MOUNT_MAIN && (opens_like_sqlite || !is_new))
-        return 0;
-    /* The name of a temporary file follows with rename(2). */
-    if (!is_declared && (!matches || (h->is_temporary && kind == MOUNT_MAIN)))
-        return 0;
-    const uint64_t process = fs_process_of(h->opener);
-    const bool is_kept = is_kept_for(fs, process, path);
-    if (opens_like_sqlite && is_sqlite && (is_declared || !is_kept))
-        return fs_refuse(fs, EPERM,
-                         "%s: a SQLite file that is written without locks would not be replicated; "
-                         "copy it with cp, or use --local GLOB",
-                         path);
-    if (is_kept)
+    const bool is_companion =
+        kind != MOUNT_MAIN && kind != MOUNT_SHM && fs_content_has_magic(bytes, kind);
+    const bool is_other_main = kind == MOUNT_MAIN && is_new && !opens_like_sqlite;
+    if (!is_target_path || !(is_sqlite || is_companion || is_other_main))
         return 0;
     /* Only what certainly is a file of SQLite may be removed after a crash. */
-    if (is_new && (is_sqlite || (matches && kind != MOUNT_MAIN && bytes.len >= sizeof(uint32_t))))
+    if (is_new && (is_sqlite || (is_companion && bytes.len >= sizeof(uint32_t))))
         marker_create(fs, h, path);
     h->node->copy.is_new = is_new;
-    h->node->copy.process = process;
     h->node->copy.state = FS_COPY_WRITING;
     return 0;
 }
@@ -731,13 +679,10 @@ static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
 int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset)
 {
     struct fs_copy *c = &h->node->copy;
-    struct stat st;
     int error = 0;
 
     ASSERT(h->fd >= 0);
     pthread_mutex_lock(&c->mutex);
-    if (c->written_bytes == 0 && fstat(h->fd, &st) == 0)
-        c->began_ns = ns_of(st.st_ctim);
     if (c->state == FS_COPY_ENDED || h->node->database)
         error = fs_refuse(fs, EPERM, "a file was written after it had been imported or refused");
     else if (c->state != FS_COPY_NONE || c->is_companion)
@@ -768,9 +713,9 @@ void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes, enum fs
     pthread_mutex_unlock(&n->copy.mutex);
 }
 
-static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
+static void copy_finish(struct fs *fs, struct fs_node *n)
 {
-    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = thread, .process = n->copy.process};
+    struct import i = {.fs = fs, .node = n, .fd = -1};
     char path[PATH_MAX];
     bool is_wanted = false;
     int rc = 0;
@@ -780,8 +725,7 @@ static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
         is_wanted = import_is_wanted(&i);
         if (is_wanted)
             rc = import_run(&i, NULL);
-        else if (i.kind == MOUNT_MAIN && i.facts.st_nlink > 0 &&
-                 fs_options_is_declared(&fs->options, path))
+        else if (i.kind == MOUNT_MAIN && i.facts.st_nlink > 0)
             (void)fs_refuse(fs, 0, "%s stays local: it is not a SQLite file", path);
     }
     n->copy.error = import_close(&i, path, rc);
@@ -830,15 +774,10 @@ int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last
 
     if (h->node->database || (h->flags & O_ACCMODE) == O_RDONLY)
         return 0;
-    /* copy_begin has the mutex while it waits for an execve(2), which may be closing this file. */
-    if (c->state == FS_COPY_NONE) {
-        (void)copy_pause(fs, h);
-        return 0;
-    }
     pthread_mutex_lock(&c->mutex);
     const bool is_paused = copy_pause(fs, h);
     if (c->state == FS_COPY_WRITING && !is_paused)
-        copy_finish(fs, h->node, thread);
+        copy_finish(fs, h->node);
     const int error = c->state == FS_COPY_NONE ? 0 : c->error;
     if (c->state == FS_COPY_REFUSED && (is_last || thread == h->opener) &&
         h->node->plain_writers <= 1)
@@ -847,14 +786,14 @@ int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last
     return error;
 }
 
-bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path, pid_t thread)
+bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path)
 {
     struct import i = {.fs = fs, .node = n, .fd = -1};
     const bool is_import =
         is_target(fs, path) && import_open(&i, path, O_RDONLY) == 0 && import_is_wanted(&i);
 
     fs_close(i.fd);
-    return is_import && !is_kept_for(fs, fs_process_of(thread), path);
+    return is_import;
 }
 
 /* A WAL or journal is still a local file after its import. */
@@ -876,8 +815,7 @@ static int companion_rename(struct fs *fs, const struct fs_change *c)
 
 int fs_copy_rename(struct fs *fs, const struct fs_change *c)
 {
-    struct import i = {
-        .fs = fs, .node = c->node, .thread = c->thread, .process = fs_process_of(c->thread)};
+    struct import i = {.fs = fs, .node = c->node};
 
     pthread_mutex_lock(&c->node->copy.mutex);
     int rc = import_open(&i, c->new_path, O_RDONLY);
@@ -890,65 +828,35 @@ int fs_copy_rename(struct fs *fs, const struct fs_change *c)
     return refusal ? refusal : error;
 }
 
-/* A tool removes its temporary file if it cannot rename it. But another host may have used that. */
-int fs_copy_drop(struct fs_database *d, pid_t thread)
+int fs_copy_check(struct fs *fs, struct fs_node *n, const char *path)
 {
-    const uint64_t process = fs_process_of(thread);
+    const int fd = fs_node_open(fs, n, O_RDONLY | O_NONBLOCK);
+    uint64_t bytes;
+    const char *refusal = fd < 0 ? "it cannot be read" : fs_content_check(fd, &bytes);
 
-    if (fs_default_vacate(d))
+    fs_close(fd);
+    if (!refusal)
         return 0;
-    pthread_mutex_lock(&d->change_mutex);
-    const bool is_own =
-        d->original.fd >= 0 && process != 0 && d->original.origin.process == process;
-    const uint64_t own_sum = is_own ? d->original.origin.sum : 0;
-    pthread_mutex_unlock(&d->change_mutex);
-    if (!d->fs->options.allow_drop)
-        return fs_database_remove(d, NULL, own_sum != 0, own_sum);
-    /* mv to another file system must not drop commits that its copy lacks. */
-    const uint64_t copied_sum = fs_current_take_copied(d, process);
-    const enum fs_tool tool = fs_process_tool(thread);
-    if (tool == FS_TOOL_NONE || (tool == FS_TOOL_MOVES && copied_sum != 0))
-        return fs_database_remove(d, NULL, false, copied_sum);
-    if (own_sum != 0)
-        return fs_database_remove(d, NULL, true, own_sum);
-    fs_database_settle(d); /* the WAL of the other file may follow */
-    return fs_refuse(d->fs, EPERM,
-                     "%s: this program may be replacing the database, which would be lost if the "
-                     "new file were refused; use .restore in the shell, or first remove it with rm "
-                     "in the PID namespace of the mount",
-                     d->path);
+    return fs_refuse(fs, EPERM, "%s was not replaced, because the new file is refused: %s", path,
+                     refusal);
 }
 
-/* The WAL or journal belongs to the final name, so the original moves with its database. */
-int fs_copy_move(struct fs_database *d, const char *path, pid_t thread)
+int fs_copy_move(struct fs_database *d, const char *path)
 {
-    struct import i = {.fs = d->fs, .fd = -1, .thread = thread, .loaded_path = d->path};
-    int rc = 0;
+    struct import i = {.fs = d->fs, .fd = -1};
 
     (void)text_copy(i.path, sizeof(i.path), slice_str(path));
     path_lock(&i);
-    pthread_mutex_lock(&d->change_mutex);
-    const struct fs_origin origin = d->original.origin;
-    if (d->original.fd >= 0)
-        i.fd = fcntl(d->original.fd, F_DUPFD_CLOEXEC, 0);
-    if (is_target(d->fs, path) &&
-        (companion_waits(&i, MOUNT_WAL) || companion_waits(&i, MOUNT_JOURNAL)))
-        rc = i.fd >= 0 && fstat(i.fd, &i.facts) == 0
-                 ? original_load(&i, d)
-                 : err_set(&i.why, ERR_DENIED, "that name has the WAL or journal of another file");
-    pthread_mutex_unlock(&d->change_mutex);
-    if (rc)
-        return import_close(&i, path, rc);
-    const int error = fs_database_remove(d, path, i.fd >= 0, 0);
-    struct fs_database *moved = error ? NULL : fs_database_at(d->fs, path, false);
-    if (moved && i.fd >= 0)
-        original_keep(&i, moved, origin);
+    const bool has_companion = companion_waits(&i, MOUNT_WAL) || companion_waits(&i, MOUNT_JOURNAL);
+    const int error = has_companion ? EPERM : fs_database_remove(d, path);
     path_unlock(&i);
-    fs_close(i.fd);
-    return error;
+    if (!has_companion)
+        return error;
+    return fs_refuse(d->fs, error, "%s was not renamed: %s has the WAL or journal of another file",
+                     d->path, path);
 }
 
-static int file_adopt(struct import *i, const char *path)
+static int file_adopt(struct import *i, const char *path, pid_t thread)
 {
     bool created = false;
     int rc = import_open(i, path, O_RDWR);
@@ -968,14 +876,14 @@ static int file_adopt(struct import *i, const char *path)
     if (errno)
         return fs_system_error(&i->why, "its placeholder");
     if (created)
-        fs_unused_begin(i->node->database, i->thread);
+        fs_unused_begin(i->node->database, thread);
     return 0;
 }
 
 int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ctx *caller)
 {
     struct fs_node *n = h->node;
-    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = caller->pid, .is_adopted = true};
+    struct import i = {.fs = fs, .node = n, .fd = -1};
     char path[PATH_MAX], name[FS_NAME_BYTES];
     const int error = fs_node_path(fs, n, NULL, path);
 
@@ -991,7 +899,7 @@ int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ct
             "%s: only its owner, or a program that can write it, can make this file a database",
             path);
     pthread_mutex_lock(&n->copy.mutex);
-    const int rc = n->database ? 0 : file_adopt(&i, path);
+    const int rc = n->database ? 0 : file_adopt(&i, path, caller->pid);
     path_unlock(&i);
     pthread_mutex_unlock(&n->copy.mutex);
     fs_close(i.fd);

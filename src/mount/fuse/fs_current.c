@@ -6,7 +6,7 @@
  * hold the lock of the inode then, which the cache process needs. */
 #include "fs_int.h"
 
-enum { AHEAD_MAX_S = 5, SQLITE_S = 2 };
+enum { AHEAD_MAX_S = 5 };
 
 /* Gives the file a later time if its version has changed. changed_ns: of the wall clock. */
 static void stamp_update(struct fs_database *d, const struct wire_version *v, int64_t changed_ns)
@@ -32,14 +32,6 @@ static void stamp_update(struct fs_database *d, const struct wire_version *v, in
     }
     s->bytes = (uint64_t)v->page_count * WIRE_PAGE_BYTES;
     pthread_mutex_unlock(&d->fs->mutex);
-}
-
-static struct fs_stamp stamp_get(struct fs_database *d)
-{
-    pthread_mutex_lock(&d->fs->mutex);
-    const struct fs_stamp stamp = d->stamp;
-    pthread_mutex_unlock(&d->fs->mutex);
-    return stamp;
 }
 
 int fs_database_stat(struct fs_node *n, struct stat *st)
@@ -110,73 +102,12 @@ static bool is_reader(const struct fs_handle *h)
 void fs_current_open(struct fs_handle *h)
 {
     struct fs_database *d = h->node->database;
-    struct mount_state state = {0};
     struct wire_version v;
 
     if (!is_reader(h))
         return;
-    /* A program that opens a read-only connection for each query shall not wait for the cluster. */
-    const bool synced = env_now_ns(d->fs->env) >= stamp_get(d).sqlite_until_ns &&
-                        fs_cluster_version(d->fs, d->name, &v) == 0;
-    mount_complete(d->fs->mount, d->name, synced ? &v : NULL);
-    (void)mount_state(d->fs->mount, d->name, &state);
-    h->read_sum = state.is_complete ? state.version.sum : ~state.version.sum;
-    h->reader = fs_process_of(h->opener);
-}
-
-/* With the mutex. Returns the link to the reader of this process, or the end of the list. It also
- * removes the readers that have ended. */
-static struct fs_reader **reader_find(struct fs_database *d, uint64_t process)
-{
-    struct fs_reader **at = &d->readers;
-
-    for (struct fs_reader *r; (r = *at) && r->process != process;) {
-        if (fs_process_has_ended(r->process)) {
-            *at = r->next;
-            mem_free(r);
-        } else {
-            at = &r->next;
-        }
-    }
-    return at;
-}
-
-/* With the mutex. Processes that cannot be told apart keep the oldest version that one has read. */
-static void reader_note(struct fs_database *d, const struct fs_handle *h)
-{
-    struct fs_reader **at = reader_find(d, h->reader);
-
-    if (h->read_sum == 0) /* it was opened as a local file */
-        return;
-    if (!*at) {
-        *at = mem_must_alloc(sizeof(**at));
-        **at = (struct fs_reader){.process = h->reader, .sum = h->read_sum};
-    } else if (h->reader != 0) {
-        (*at)->sum = h->read_sum;
-    }
-}
-
-/* The kernel does not report reads from its cache, so a look at the header counts as a copy too. */
-uint64_t fs_current_take_copied(struct fs_database *d, uint64_t process)
-{
-    pthread_mutex_lock(&d->fs->mutex);
-    struct fs_reader **at = reader_find(d, process), *r = *at;
-    const uint64_t sum = r ? r->sum : 0;
-    if (r)
-        *at = r->next;
-    pthread_mutex_unlock(&d->fs->mutex);
-    mem_free(r);
-    return sum;
-}
-
-void fs_current_forget_readers(struct fs_database *d)
-{
-    pthread_mutex_lock(&d->fs->mutex);
-    for (struct fs_reader *r; (r = d->readers);) {
-        d->readers = r->next;
-        mem_free(r);
-    }
-    pthread_mutex_unlock(&d->fs->mutex);
+    const bool is_synced = fs_cluster_version(d->fs, d->name, &v) == 0;
+    mount_complete(d->fs->mount, d->name, is_synced ? &v : NULL);
 }
 
 void fs_current_flush(const struct fs_handle *h)
@@ -188,12 +119,7 @@ void fs_current_flush(const struct fs_handle *h)
         return;
     const bool is_partial = !h->has_locked && !state.is_complete;
     pthread_mutex_lock(&d->fs->mutex);
-    if (h->has_locked) {
-        d->stamp.sqlite_until_ns = env_now_ns(d->fs->env) + SQLITE_S * ENV_S_NS;
-    } else {
-        d->stamp.was_copied = true;
-        reader_note(d, h);
-    }
+    d->stamp.was_copied |= !h->has_locked;
     if (is_partial) /* the next backup must not skip the file */
         d->stamp.sum = ~state.version.sum;
     pthread_mutex_unlock(&d->fs->mutex);

@@ -139,7 +139,6 @@ static void database_free(void *database)
     fs_database_settle(d);
     if (d->main)
         fs_guards_remove(d->fs, d->path);
-    fs_current_forget_readers(d);
     mem_free(d);
 }
 
@@ -353,7 +352,6 @@ static bool placeholder_remove(struct fs_database *d, const char *reason)
     if (!n)
         return false;
     ASSERT(n->database == d);
-    fs_current_forget_readers(d);
     fs->listing.removals++;
     mount_forget(fs->mount, d->name);
     fs_guards_clear(d); /* no WAL may be left for the next file with this name */
@@ -378,7 +376,7 @@ bool fs_database_await_closed(struct fs_database *d)
     return d->handle_count == 0;
 }
 
-int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy, uint64_t sum)
+int fs_database_remove(struct fs_database *d, const char *new_path)
 {
     const char *action = new_path ? "renamed" : "removed";
     struct fs *fs = d->fs;
@@ -386,11 +384,12 @@ int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_co
     int rc = 0;
 
     fs_database_settle(d);
-    if (!fs->options.allow_drop && !ends_copy)
+    if (!fs->options.allow_drop)
         return fs_refuse(
             fs, EPERM,
-            "%s: a database can be %s only with --allow-drop, or with .database in the shell",
-            d->path, action);
+            "%s: a database can be removed, replaced or renamed only with --allow-drop, or with "
+            ".database or .restore in the shell",
+            d->path);
     pthread_mutex_lock(&fs->mutex);
     const struct stat facts = d->facts;
     pthread_mutex_unlock(&fs->mutex);
@@ -399,12 +398,11 @@ int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_co
         rc = err_set(&why, ERR_BUSY, "a program on this host has it open");
     else if (new_path)
         rc = fs_cluster_rename(fs, d->name, new_path, &why);
-    else if (sum == 0)
-        rc = fs_cluster_drop(fs, d->name, &why);
-    else if (!fs_cluster_drop_unchanged(fs, d->name, sum))
-        rc = err_set(&why, ERR_BUSY,
-                     "this program has copied it, and the cluster has a newer version, or has not "
-                     "confirmed the drop; copy it again, or repeat the removal to drop it anyway");
+    else
+        rc = fs_cluster_remove(fs, d->name, &why);
+    if (rc == 0 && !new_path)
+        env_warn(fs->env, "mount",
+                 "%s is in the trash for a day; .database trash in the shell lists it", d->path);
     if (rc == 0)
         (void)fs_database_dropped(d);
     pthread_mutex_unlock(&d->change_mutex);
@@ -437,7 +435,8 @@ uint64_t fs_default_empty_index(struct fs *fs, const char *path)
     return v.index ? v.index : 1;
 }
 
-bool fs_default_vacate(struct fs_database *d)
+/* Returns true if d is an empty and closed `default`. Its path is then free for a moment. */
+static bool default_vacate(struct fs_database *d)
 {
     struct fs *fs = d->fs;
 
@@ -445,4 +444,9 @@ bool fs_default_vacate(struct fs_database *d)
         return false;
     fs->vacant_ns = env_now_ns(fs->env) + VACANT_S * ENV_S_NS;
     return placeholder_remove(d, "this database is empty, so a copy can replace it");
+}
+
+int fs_database_vacate(struct fs_database *d)
+{
+    return default_vacate(d) ? 0 : fs_database_remove(d, NULL);
 }

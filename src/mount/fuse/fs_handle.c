@@ -86,8 +86,10 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
         return ESTALE;
     if (!h->of_cache && access != O_RDONLY)
         fs_database_settle(d); /* also if it is refused: the WAL of another file may follow */
-    if (fi->flags & O_TRUNC && kind == MOUNT_MAIN && fs_default_vacate(d))
-        return ESTALE; /* the kernel looks the name up again */
+    if (fi->flags & O_TRUNC && kind == MOUNT_MAIN) {
+        const int error = fs_database_vacate(d);
+        return error ? error : ESTALE; /* the kernel looks the name up again */
+    }
     if (fi->flags & O_TRUNC || (fi->flags & O_APPEND && !may_append) ||
         (kind == MOUNT_SHM && fi->flags & O_WRONLY))
         return fs_refuse(d->fs, EPERM,
@@ -111,15 +113,6 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     return 0;
 }
 
-/* fd: of a file that this call has created, or -1. */
-static bool is_like_mkstemp(int fd, int flags)
-{
-    struct stat st;
-
-    return fd >= 0 && (flags & (O_ACCMODE | O_EXCL)) == (O_RDWR | O_EXCL) && fstat(fd, &st) == 0 &&
-           (st.st_mode & 0777) == 0600;
-}
-
 int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_info *fi)
 {
     struct fs *fs = libfuse.req_userdata(req);
@@ -129,7 +122,6 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
     *h = (struct fs_handle){.node = n,
                             .fd = fd,
                             .flags = fi->flags,
-                            .is_temporary = is_like_mkstemp(fd, fi->flags),
                             .opener = libfuse.req_ctx(req)->pid,
                             .watch = {.mutex = PTHREAD_MUTEX_INITIALIZER, .table_fd = -1}};
     fs_node_hold(fs, n);

@@ -1,6 +1,7 @@
 /* fs_int.h — private declarations of the module mount_fuse. It guarantees:
  *   - Each change of a database's file goes to rq/mount_replica.h, or fails with a logged reason.
  *   - SQLite gets no lock on any other file, unless --local names it.
+ *   - The result of an operation does not depend on the program that calls it, or on the times of files.
  *   - The process that holds /dev/fuse never waits for its own mount. So it can always be killed,
  *     and the kernel then fails all pending calls.
  *
@@ -9,8 +10,7 @@
  *   local file          any file that does not belong to a database
  *   placeholder         a text file in the covered directory, at the path of a database
  *   configured path     one of --db, or NAME.db in the top directory: it is never a local SQLite file
- *   declared path       one of --db, or with a usual ending: it gets checks that content cannot decide
- *   application         a process that has taken a lock of SQLite on this mount
+ *   declared path       one of --db, or with a usual ending: a SQLite file is imported when it gets there
  *   companion           the WAL, SHM or JOURNAL of a database
  *   guard               an empty directory in the covered directory, at the path of a companion
  *   cache process       a child that reads and writes the kernel's page cache (fs_cache.c)
@@ -94,10 +94,7 @@ struct fs_copy { /* fs_copy.c: a local file that may become a database when it i
     atomic_bool is_paused; /* it was closed with unwritten reserved space; that holds a reference */
     bool
         is_companion; /* it was accepted as a WAL or journal, so a further write needs an import too */
-    _Atomic int64_t began_ns;      /* its ctime before the first write; 0: unknown */
-    uint64_t process;              /* that has begun the copy */
-    _Atomic uint64_t delivered_by; /* of a WAL or journal: its process; 0: unknown */
-    ino_t marker;                  /* the number of its marker; 0: none */
+    ino_t marker;     /* the number of its marker; 0: none */
 };
 
 /* An inode of the kernel; its address is the number. */
@@ -121,27 +118,17 @@ struct fs_node {
 
 struct
     fs_stamp { /* fs_current.c, with fs->mutex: the version that the modification time stands for */
-    uint64_t sum, bytes;      /* bytes 0: none yet */
-    struct timespec time;     /* that it has got; a program can set an earlier one */
-    bool was_copied;          /* a program other than SQLite has read it */
-    uint64_t sqlite_until_ns; /* until then, a read-only open is probably one of SQLite */
+    uint64_t sum, bytes;  /* bytes 0: none yet */
+    struct timespec time; /* that it has got; a program can set an earlier one */
+    bool was_copied;      /* a program other than SQLite has read it */
 };
 
 struct fs_original { /* an imported file, while its WAL or journal can still follow */
     atomic_int fd;   /* -1: none */
     struct fs_origin {
-        uint64_t id;      /* of its database */
-        uint64_t index;   /* of the log, when the import was complete; 0: unknown */
-        uint64_t process; /* that has written it; 0: unknown */
-        uint64_t sum;     /* of the imported version; 0: unknown */
-        int64_t began_ns; /* as in struct fs_copy */
+        uint64_t id;    /* of its database */
+        uint64_t index; /* of the log, when the import was complete; 0: unknown */
     } origin;
-};
-
-struct fs_reader { /* fs_current.c: a process that has read a main file without SQLite */
-    struct fs_reader *next;
-    uint64_t process; /* 0: all those that /proc does not show */
-    uint64_t sum;     /* of the version that it has read */
 };
 
 struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
@@ -150,8 +137,7 @@ struct fs_unused { /* fs_unused.c: a database that this mount has created, until
         FS_UNUSED_NEW,
         FS_UNUSED_READING,
         FS_UNUSED_READ,
-        FS_UNUSED_MEASURED,
-        FS_UNUSED_CIPHER
+        FS_UNUSED_MEASURED
     } state;
     _Atomic uint64_t sum; /* of its empty version */
     atomic_int thread;    /* that has created it */
@@ -168,7 +154,6 @@ struct fs_database { /* exists until the mount ends */
     atomic_int unopened_wals;       /* the handles of the main file, less those of the WAL */
     atomic_int writing_thread;      /* the last one that has asked for a write lock; 0: unknown */
     struct fs_stamp stamp;
-    struct fs_reader *readers; /* with fs->mutex */
     struct fs_unused unused;
     pthread_mutex_t change_mutex; /* keeps programs from opening it; also for `original` */
     struct fs_original original;
@@ -226,10 +211,7 @@ struct fs_handle { /* an open file or directory */
     atomic_bool has_locked;      /* it has asked for a lock of SQLite */
     int flags;                   /* of open(2) */
     bool found_empty;            /* it was opened for writing, and its local file was empty */
-    uint64_t read_sum; /* of the version that a read-only open has found in the main file */
-    uint64_t reader;   /* the process of a read-only open */
-    bool is_temporary; /* it has created its file as mkstemp(3) does */
-    pid_t opener;      /* the thread */
+    pid_t opener;                /* the thread */
     struct fs_watch watch;
 };
 
@@ -261,13 +243,7 @@ struct fs_imports { /* fs_copy.c, with fs->mutex: the latest ones, in a ring */
     struct fs_import {
         struct fs_database *database; /* NULL: it was refused */
         uint64_t path_hash, until_ns;
-        pid_t thread;
     } at[FS_IMPORTS_MAX];
-};
-
-struct fs_applications { /* fs_processes.c */
-    uint64_t *processes;
-    size_t count, cap;
 };
 
 enum { FS_REASONS_MAX = 64 };
@@ -299,7 +275,6 @@ struct fs {
     void *databases; /* tsearch(3) */
     struct list handles, workers;
     struct fs_retry *retries;
-    struct fs_applications applications;
     unsigned worker_count;
     struct fs_reason reasons[FS_REASONS_MAX];
     struct fs_listing listing;
@@ -363,22 +338,6 @@ extern const char *const fs_endings[FS_KINDS];
 /* Makes the path of a WAL, SHM or JOURNAL that of its main file. Returns which it was. */
 enum mount_kind fs_ending_cut(char *path);
 
-/* ---- fs_processes.c -------------------------------------------------------------------------- */
-
-/* Returns a number for the process of a thread; 0: /proc does not show it. It waits for an execve(2)
- * of that process, so a flush must not call it. */
-uint64_t fs_process_of(pid_t thread);
-void fs_process_note_lock(struct fs *fs, uint64_t process); /* makes it an application */
-bool fs_process_has_ended(uint64_t process);                /* false for 0 */
-bool fs_process_is_application(struct fs *fs, uint64_t process);
-/* The tools that remove their target before they write the new file. */
-enum fs_tool {
-    FS_TOOL_NONE,
-    FS_TOOL_COPIES, /* it removes only its target, which it may have read for a comparison */
-    FS_TOOL_MOVES,  /* it can also remove its source, after it has read that */
-};
-enum fs_tool fs_process_tool(pid_t thread);
-
 /* ---- fs_identity.c --------------------------------------------------------------------------- */
 
 /* Makes the stored cluster the default of --cluster. Call it before the first request. */
@@ -414,7 +373,8 @@ int fs_cluster_load(struct fs *fs, const char *path, struct env_fetch_body file,
                     struct err_text *why) MUST_USE;
 int fs_cluster_rename(struct fs *fs, const char *name, const char *path,
                       struct err_text *why) MUST_USE;
-int fs_cluster_drop(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
+/* Moves it to the trash. */
+int fs_cluster_remove(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
 /* Returns true if it has dropped it: only with this checksum, or if that is 0 with one page. */
 bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum);
 int fs_cluster_errno(int rc);
@@ -506,13 +466,13 @@ int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks_cluster
 /* Removes the placeholder, unless a program has the database open. Returns true if it was removed. */
 bool fs_database_dropped(struct fs_database *d);
 bool fs_database_await_closed(struct fs_database *d); /* false: a program still has it open */
-/* unlink(2), or with a path rename(2). ends_copy: so it needs no --allow-drop. sum: unless it is 0, only the version with that checksum is dropped. */
-int fs_database_remove(struct fs_database *d, const char *new_path, bool ends_copy, uint64_t sum);
+/* Moves it to the trash, or with a path renames it. Both need --allow-drop. */
+int fs_database_remove(struct fs_database *d, const char *new_path);
+/* Frees its path for another file: by fs_database_remove, or because it is an empty `default`. */
+int fs_database_vacate(struct fs_database *d);
 bool fs_default_has_path(const struct fs *fs, const char *path);
 /* Returns an if_index if this is the path of `default`, and that is empty; otherwise 0. */
 uint64_t fs_default_empty_index(struct fs *fs, const char *path);
-/* Returns true if d is an empty and closed `default`. Its path is then free for a moment. */
-bool fs_default_vacate(struct fs_database *d);
 void fs_databases_fini(struct fs *fs);
 
 /* ---- fs_prepare.c ---------------------------------------------------------------------------- */
@@ -541,9 +501,6 @@ int fs_database_stat(struct fs_node *n, struct stat *st);
 bool fs_current_lookup(struct fs_database *d); /* false: the cluster no longer has it */
 void fs_current_open(struct fs_handle *h);
 void fs_current_flush(const struct fs_handle *h);
-/* Returns the checksum of the version that this process has copied, only once; 0: none. */
-uint64_t fs_current_take_copied(struct fs_database *d, uint64_t process);
-void fs_current_forget_readers(struct fs_database *d);
 
 /* ---- fs_copy.c ------------------------------------------------------------------------------- */
 
@@ -555,12 +512,12 @@ void fs_copy_unpause(struct fs *fs, struct fs_node *n); /* at its removal; n may
 /* At close(2) by this thread: imports a copy. is_last: the handle is released. */
 int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last);
 /* Returns true if the local file n must not simply get this path. */
-bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path, pid_t thread);
+bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path);
+/* Refuses the local file n as the new content of the database at this path, unless it is complete. */
+int fs_copy_check(struct fs *fs, struct fs_node *n, const char *path);
 struct fs_change;
 int fs_copy_rename(struct fs *fs, const struct fs_change *c); /* all of rename(2) in that case */
-/* unlink(2) and rename(2) of a database, which may have been imported under a temporary name. */
-int fs_copy_drop(struct fs_database *d, pid_t thread);
-int fs_copy_move(struct fs_database *d, const char *path, pid_t thread);
+int fs_copy_move(struct fs_database *d, const char *path);    /* rename(2) of a database */
 /* At a lock of SQLite on a local file: makes it a database, or allows or refuses the lock. */
 int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ctx *caller);
 void fs_copy_expire(struct fs *fs); /* call it every few seconds */

@@ -169,8 +169,8 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
         error = connection_check(req, fi, range);
     if (!error)
         error = locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
-    if (!error && of_sqlite && !atomic_exchange(&h->has_locked, true))
-        fs_process_note_lock(fs, fs_process_of(libfuse.req_ctx(req)->pid));
+    if (!error && of_sqlite)
+        h->has_locked = true;
     if (error || !f)
         return error;
     if (of_sqlite)

@@ -371,7 +371,7 @@ static int new_name_check(struct fs_node *n, const struct call *to)
             ".backup in the shell",
             n->database->name);
     if (fs_options_is_configured(&to->fs->options, to->place.path) &&
-        fs_copy_is_import(to->fs, n, to->place.path, 0))
+        fs_copy_is_import(to->fs, n, to->place.path))
         return fs_refuse(to->fs, EPERM,
                          "%s: a link or an exchange does not import a SQLite file; use cp or mv",
                          to->place.path);
@@ -426,7 +426,7 @@ static int name_remove(struct call *c, int flags)
         return fs_tree_remove(c->fs, &c->place, flags);
     }
     if (n->kind == MOUNT_MAIN)
-        return fs_copy_drop(n->database, thread);
+        return fs_database_vacate(n->database);
     /* A program that removes a database may begin with its other files. */
     struct mount_state state;
     const bool is_in_use = mount_state(c->fs->mount, n->database->name, &state) && !state.is_quiet;
@@ -487,16 +487,28 @@ static int rename_check(const struct call *from, const struct call *to, unsigned
     return error;
 }
 
-/* Frees the name of an empty `default` for a copy. */
-static void target_vacate(const struct call *from, struct call *to)
+/* If a file shall replace a database, moves that to the trash. What can be refused here is refused first. */
+static int target_vacate(const struct call *from, struct call *to)
 {
-    struct fs_node *n = to->node;
+    struct fs_node *source = from->node, *n = to->node;
 
-    if (!from->node || from->node->database || !S_ISREG(from->st.st_mode) || !n || !n->database ||
-        n->kind != MOUNT_MAIN || !fs_default_vacate(n->database))
-        return;
+    if (!source || source == n || source->kind != MOUNT_MAIN || !n || !n->database ||
+        n->kind != MOUNT_MAIN || (!source->database && !S_ISREG(from->st.st_mode)))
+        return 0;
+    if (source->database && (fs_default_has_path(to->fs, from->place.path) ||
+                             fs_default_has_path(to->fs, to->place.path)))
+        return 0; /* it cannot be renamed */
+    if (source->database && !fs_database_await_closed(source->database))
+        return fs_refuse(to->fs, EBUSY, "%s was not renamed: a program on this host has it open",
+                         from->place.path);
+    fs_database_settle(n->database); /* the WAL of the other file may follow */
+    int error = source->database ? 0 : fs_copy_check(to->fs, source, to->place.path);
+    error = error ? error : fs_database_vacate(n->database);
+    if (error)
+        return error;
     fs_node_forget(to->fs, n, 1);
     to->node = NULL;
+    return 0;
 }
 
 /* For rename(2), EINVAL means that a directory would become a subdirectory of itself, and mv says so. */
@@ -513,18 +525,18 @@ static int name_change(const struct call *from, struct call *to, unsigned flags)
 
     if (fs_retry_result(to->fs, thread, from->place.path, &error))
         return rename_errno(error);
-    if (flags == 0)
-        target_vacate(from, to);
+    if (flags == 0 && (error = target_vacate(from, to)))
+        return rename_errno(error);
     if ((error = rename_check(from, to, flags)))
         return error;
     if (n->database && to->node)
         return database_refuse(from, "moved onto a local file");
     if (n->database)
-        return rename_errno(fs_copy_move(n->database, to->place.path, thread));
+        return rename_errno(fs_copy_move(n->database, to->place.path));
     if (flags & FS_RENAME_EXCHANGE)
         return fs_tree_rename(to->fs, &from->place, &to->place, flags);
     fs_copy_unpause(to->fs, to->node);
-    if (S_ISREG(from->st.st_mode) && fs_copy_is_import(to->fs, n, to->place.path, thread))
+    if (S_ISREG(from->st.st_mode) && fs_copy_is_import(to->fs, n, to->place.path))
         return rename_errno(change_run(from, to, fs_copy_rename));
     return fs_tree_rename(to->fs, &from->place, &to->place, flags);
 }

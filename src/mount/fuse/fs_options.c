@@ -29,7 +29,8 @@ const char fs_usage[] =
     "  --local GLOB             SQLite files that stay local; can be repeated\n"
     "  --import                 first load each existing FILE into a new or empty database, and\n"
     "                           rename it to FILE.imported\n"
-    "  --allow-drop             rm drops a database, and mv renames it\n"
+    "  --allow-drop             rm and cp move a database to the trash, and mv\n"
+    "                           renames it\n"
     "  --max-staleness DURATION refuse reads if the replica may be older (default: no limit)\n"
     "  --timeout DURATION       how long a request is repeated during a failover (default 30s)\n"
     "  --state DIRECTORY        for the replicas (default: DIR/" FS_HIDDEN

@@ -6,43 +6,21 @@
  *
  *   NEW ─ read lock ─► READING ─ unlock ─► READ ─ getattr ─► MEASURED        other steps: NEW
  *
- * SQLCipher, and a VACUUM INTO that cannot set its page size, fail without any call that the mount
- * could refuse. The mount logs the reason, and drops the database again. */
+ * A VACUUM INTO that cannot set its page size fails without any call that the mount could refuse.
+ * The mount logs the reason, and drops the database again. */
 #include "fs_int.h"
 
 enum { CONNECTION_HANDLES = 3 }; /* MAIN, WAL and SHM */
-
-static bool has_sqlcipher(pid_t thread)
-{
-    char text[PATH_MAX];
-    bool found = false;
-
-    (void)snprintf(text, sizeof(text), "/proc/%d/maps", (int)thread);
-    FILE *maps = fopen(text, "re");
-    if (!maps)
-        return false;
-    while (!found && fgets(text, sizeof(text), maps))
-        found = strstr(text, "sqlcipher") != NULL;
-    (void)fclose(maps);
-    return found;
-}
 
 void fs_unused_begin(struct fs_database *d, pid_t thread)
 {
     d->unused.sum = 0;
     d->unused.thread = thread;
-    d->unused.state = has_sqlcipher(thread) ? FS_UNUSED_CIPHER : FS_UNUSED_NEW;
-    if (d->unused.state == FS_UNUSED_CIPHER)
-        (void)fs_refuse(d->fs, 0,
-                        "%s: its program has SQLCipher, and will fail if it sets a key: the nodes "
-                        "cannot read an encrypted database; keep that with --local",
-                        d->path);
+    d->unused.state = FS_UNUSED_NEW;
 }
 
 static unsigned state_after(unsigned state, enum fs_event event)
 {
-    if (state == FS_UNUSED_CIPHER)
-        return state;
     if (event == FS_EVENT_READ_LOCK)
         return FS_UNUSED_READING;
     if (state == FS_UNUSED_MEASURED || (state == FS_UNUSED_READING && event == FS_EVENT_GETATTR))
@@ -83,8 +61,8 @@ void fs_unused_end(struct fs_database *d)
     (void)fs_unused_note(d, FS_EVENT_OTHER, d->unused.thread);
     pthread_mutex_lock(&d->change_mutex);
     const unsigned state = atomic_exchange(&d->unused.state, FS_UNUSED_NO);
-    const bool has_failed = state == FS_UNUSED_MEASURED || state == FS_UNUSED_CIPHER;
-    if (state == FS_UNUSED_MEASURED)
+    const bool has_failed = state == FS_UNUSED_MEASURED;
+    if (has_failed)
         (void)fs_refuse(d->fs, 0,
                         "%s: VACUUM INTO has failed: it needs SQLite 3.51, and a source with pages "
                         "of 4096 bytes; use .backup, or keep the file with --local",

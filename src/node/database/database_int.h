@@ -82,6 +82,7 @@ struct database_pool {
     bool turns_end;          /* some database may not be in TURN_RUNNING */
     uint64_t none_waited_ns; /* like the next, but requests in an extra place also wait */
     uint64_t had_place_ns;   /* when no database last waited for a place */
+    uint64_t trash_check_ns; /* the earliest time of the next database_trash_check */
     bool has_dropped;        /* an open database must be stopped */
     struct list frames;      /* requests of other members that wait for a database */
     atomic_int temp_files;   /* db_space.pooled_files */
@@ -115,6 +116,9 @@ void database_pool_wake(struct node *n);
 void database_pool_close_if_stopped(struct database *d);
 /* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
 void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
+
+/* database_trash.c. On the leader: proposes the drops that are due. May be called at any rate. */
+void database_trash_check(struct node *n);
 
 /* database_turns.c */
 void database_turns_begin(struct database *d); /* it is open, or has got a regular place */

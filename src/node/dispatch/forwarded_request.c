@@ -287,8 +287,11 @@ static int forward_question(const struct wire_forward *f, struct auth_request *q
     if (change.operation == WIRE_CATALOG_SOURCE || wire_catalog_changes_lease(&change))
         return ERR_PROTOCOL; /* the leader makes these itself */
     q->database = change.name;
-    q->new_name = change.new_name;
-    q->perms = wire_catalog_alters_limits(&change) ? AUTH_DATABASES | AUTH_LIMITS : AUTH_DATABASES;
+    if (!change.trash_ns)
+        q->new_name = change.new_name;
+    q->perms = AUTH_DATABASES;
+    if (wire_catalog_alters_limits(&change) || wire_catalog_changes_trash(&change))
+        q->perms |= AUTH_LIMITS;
     if (ends_load(&change))
         q->perms = AUTH_LOAD;
     return 0;

@@ -149,6 +149,8 @@ bool request_database_bind(struct request_pending *req, bool writes)
     const bool by_id = f->step == WIRE_STEP_ROLLBACK && f->database_id && f->kind != WIRE_PAGES;
     struct catalog_record *record = by_id ? catalog_find_id(&n->catalog, f->database_id)
                                           : catalog_find(&n->catalog, f->database);
+    if (record && !by_id && wire_database_is_in_trash(&record->database))
+        record = NULL;
     const bool has_other_id = record && f->database_id && f->database_id != record->database.id;
     /* Such a load is what fills an incomplete database, so it must not be refused. */
     const bool is_of_running_load = f->kind == WIRE_LOAD && f->database_id != 0;
@@ -158,7 +160,8 @@ bool request_database_bind(struct request_pending *req, bool writes)
     } else if (req->args.finds || !record) {
         request_pending_reply(
             req, &(struct node_answer){.database_id = record ? record->database.id : 0});
-    } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] && !is_of_running_load) {
+    } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] && !is_of_running_load &&
+               !by_id) {
         if (catch_up_begin(req, is_local))
             return false;
         if (record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)

@@ -321,7 +321,8 @@ static bool is_left_out(const struct wire_database *d)
 {
     const uint64_t incomplete = d->settings[WIRE_DATABASE_INCOMPLETE];
 
-    return incomplete == WIRE_BEING_CREATED || incomplete == WIRE_DROPPED_MEANWHILE;
+    return incomplete == WIRE_BEING_CREATED || incomplete == WIRE_DROPPED_MEANWHILE ||
+           incomplete == WIRE_IN_TRASH;
 }
 
 /* Starts the next step: drop the databases of an earlier attempt; create, load and limit each

@@ -326,7 +326,8 @@ static void result_judge(struct replay *r)
                        d->shown.index, r->was_stopped ? "are" : "may be");
         if (state.transaction_index == 0)
             d->shown.state = OFFLINE_MISSING;
-    } else if (d->shown.record.settings[WIRE_DATABASE_INCOMPLETE] ||
+    } else if ((d->shown.record.settings[WIRE_DATABASE_INCOMPLETE] &&
+                !wire_database_is_in_trash(&d->shown.record)) ||
                db_state_awaits_restore(&state) || db_state_is_not_restored(&state)) {
         d->shown.state = OFFLINE_UNFILLED;
         offline_report(o, OFFLINE_NOTE, d,

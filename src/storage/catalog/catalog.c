@@ -131,6 +131,20 @@ void catalog_remove(struct catalog *c, struct catalog_record *r)
     mem_free(r);
 }
 
+const struct wire_database *catalog_trash_next(const struct catalog *c, uint32_t *position)
+{
+    if (*position == 0)
+        *position = catalog_seek(c, slice_str(WIRE_TRASH_PREFIX));
+    while (*position < c->count) {
+        const struct wire_database *d = &c->by_name[(*position)++]->database;
+        if (!slice_begins_with(slice_str(d->name), WIRE_TRASH_PREFIX))
+            break;
+        if (wire_database_is_in_trash(d))
+            return d;
+    }
+    return NULL;
+}
+
 /* Returns the number of databases that count for LIMIT_DATABASES. */
 static uint32_t created_count(const struct catalog *c)
 {
@@ -156,12 +170,16 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
     if (!creates && slice_equal_str(change->name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_INVALID,
                        "the database \"default\" cannot be dropped, renamed or given limits");
-    if (!creates && (!r || (change->id && change->id != r->database.id)))
+    if (!creates && (!r || (change->id && change->id != r->database.id) ||
+                     wire_database_is_in_trash(&r->database) != wire_catalog_changes_trash(change)))
         return err_set(why, ERR_NO_DATABASE, "the database \"%.*s\" does not exist",
                        (int)change->name.len, (const char *)change->name.data);
     if (change->operation == WIRE_CATALOG_DROP && change->settings[WIRE_DATABASE_INCOMPLETE] &&
         !r->database.settings[WIRE_DATABASE_INCOMPLETE])
         return err_set(why, ERR_EXISTS, "the database \"%s\" is complete", r->database.name);
+    if (change->trash_ns && r->database.settings[WIRE_DATABASE_INCOMPLETE])
+        return err_set(why, ERR_INVALID, "the database \"%s\" has no content to keep: drop it",
+                       r->database.name);
     /* ERR_EXISTS would tell a client that an interrupted attempt has succeeded, although the leader
      * is going to drop that database. */
     const struct catalog_record *namesake = catalog_find(c, new_name);
@@ -212,6 +230,9 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
         c->dropped_index = index;
         return 0;
     } else if (change.new_name.len > 0) {
+        r->database.trash = (struct wire_trash){.since_ns = change.trash_ns};
+        if (change.trash_ns)
+            (void)text_copy(r->database.trash.former_name, sizeof(r->database.name), change.name);
         record_unlink(c, r);
         record_link(c, r, change.new_name);
     }

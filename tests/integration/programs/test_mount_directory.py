@@ -1,4 +1,5 @@
 """A mount as a directory: copies into it, names, removal, and backups of its files, with the real tools."""
+import concurrent.futures
 import contextlib
 import itertools
 import os
@@ -57,7 +58,6 @@ class Folder:
         return done.stdout + done.stderr
 
     def python(self, code, fails=False):
-        """In a new process, because this one has used SQLite on the mount."""
         return self.sh(f"{sys.executable} -S -c \"import os, shutil, sqlite3, threading; M = '$M'; {code}\"", fails)
 
     def log(self):
@@ -66,6 +66,15 @@ class Folder:
     def databases(self):
         listed = self.node.request("GET", f"/databases?match={self.name}-*").json()["databases"]
         return {d["path"].partition("/")[2]: d["name"] for d in listed}
+
+    def trash(self):
+        return [d for d in self.node.request("GET", "/trash").json()["databases"] if d["name"].startswith(f"{self.name}-")]
+
+    def undelete(self, entry):
+        """Brings a database back under a name of its own, and returns its sum."""
+        name = f"undeleted{entry['id']}"
+        assert self.node.request("POST", "/trash", {"id": entry["id"], "name": name}).status == 200
+        return self.node.request("POST", f"/databases/{name}/db/query", [SUM]).rows()
 
     def http(self, sql, file="a.db"):
         return self.node.request("POST", f"/databases/{self.databases()[file]}/db/request", [sql], timeout_s=60).rows()
@@ -100,43 +109,43 @@ def restic():
 # ---- copies
 
 
-@pytest.mark.parametrize("script", ["cp -a a.data $M", "mv a.data $M", "rsync -a a.data $M; rsync -a a.data $M",
-                                    "rsync -a --inplace --preallocate a.data $M", "rsync -a --delay-updates a.data $M",
-                                    "tar -c a.data | tar -xC $M", "cp -a a.data $M/temporary; mv $M/temporary $M/a.data"])
+@pytest.mark.parametrize("script", ["cp -a a.db $M", "mv a.db $M", "rsync -a a.db $M; rsync -a a.db $M",
+                                    "rsync -a --inplace --preallocate a.db $M",
+                                    "tar -c a.db | tar -xC $M", "cp -a a.db $M/temporary; mv $M/temporary $M/a.db"])
 def test_copy_is_imported(strict, script):
-    run(strict.here / "a.data", TABLE)
-    strict.sh(f"chmod 640 a.data; touch -d @86400 a.data; {script}")
-    assert strict.http(SUM, "a.data") == [[100]]
-    assert (list(strict.databases()), "/.a.data" in strict.log()) == (["a.data"], False)
-    assert strict.sh("ls -A $M; stat -c '%a %Y' $M/a.data").split() == ["a.data", "640", "86400"]
-    assert run(strict.path / "a.data", DOUBLE, SUM) == strict.http(SUM, "a.data") == [[200]]
-    strict.sh("mv $M/a.data $M/b.data", fails=True)
-
-
-def test_tool_can_remove_only_its_own_copy(strict):
-    run(strict.here / "a", TABLE)
-    strict.python("shutil.copy('a', M + '/own'); os.remove(M + '/own'); shutil.copy('a', M)")
-    strict.sh("rm $M/a", fails=True)
-    assert list(strict.databases()) == ["a"]
-
-
-def test_tool_cannot_remove_its_copy_after_a_commit(strict):
     run(strict.here / "a.db", TABLE)
-    with contextlib.closing(Program(":memory:")) as tool:
-        tool(f"!import shutil; shutil.copy('{strict.here}/a.db', '{strict.path}')")
-        strict.http(DOUBLE)
-        tool(f"!try: os.remove('{strict.path}/a.db')\nexcept OSError: pass")
-    assert strict.http(SUM) == [[200]]
+    strict.sh(f"chmod 640 a.db; touch -d @86400 a.db; {script}")
+    assert strict.http(SUM, "a.db") == [[100]]
+    assert (list(strict.databases()), strict.log().count("was imported")) == (["a.db"], 1)
+    assert strict.sh("ls -A $M; stat -c '%a %Y' $M/a.db").split() == ["a.db", "640", "86400"]
+    assert run(strict.path / "a.db", DOUBLE, SUM) == strict.http(SUM, "a.db") == [[200]]
+    strict.sh("mv $M/a.db $M/b.db", fails=True)
 
 
-def test_file_of_an_application_is_imported_by_its_first_use(folder):
+@pytest.mark.parametrize("script", ["cp a.data* $M", "mv a.data* $M", "rsync -a a.data* $M"])
+def test_copy_to_an_undeclared_path_is_imported_by_its_first_use(strict, script):
+    crash(strict.here / "a.data", *CRASHES["wal"])
+    content = (strict.here / "a.data").read_bytes()
+    strict.sh(script)
+    assert ((strict.path / "a.data").read_bytes(), strict.databases()) == (content, {})
+    assert "is a local SQLite file until" in strict.log()
+    assert run(strict.path / "a.data", DOUBLE, SUM) == strict.http(SUM, "a.data") == [[200]]
+
+
+def test_temporary_directory_needs_the_option_to_rename(folder, strict):
+    run(folder.here / "a.db", TABLE)
+    strict.sh("rsync -a --delay-updates a.db $M", fails=True)
+    assert "only with --allow-drop" in strict.log()
+    folder.sh("rsync -a --delay-updates a.db $M")
+    assert (list(folder.databases()), folder.http(SUM)) == (["a.db"], [[100]])
+
+
+def test_use_of_sqlite_does_not_change_what_a_copy_does(folder):
     run(folder.here / "b", "PRAGMA page_size=1024", TABLE)
     folder.python("db = sqlite3.connect(M + '/a.db', 60); db.execute('CREATE TABLE t(n)'); db.close(); "
-                  "t = threading.Thread(target=shutil.copy, args=('b', M)); t.start(); t.join(); os.rename(M + '/b', M + '/b.db'); "
-                  "shutil.copy('b', M + '/c.db'); os.system(f'cp b {M}/of_child')")
-    folder.sh("cmp b $M/b.db; cmp b $M/c.db")
-    assert sorted(folder.databases()) == ["a.db", "of_child"]
-    assert run(folder.path / "b.db", DOUBLE, SUM) == folder.http(SUM, "b.db") == [[200]]
+                  "shutil.copy('b', M + '/upload'); shutil.copy('b', M + '/b.db')")
+    folder.sh("cmp b $M/upload")
+    assert sorted(folder.databases()) == ["a.db", "b.db"]
 
 
 @tools
@@ -146,7 +155,7 @@ def test_other_files_keep_their_bytes(folder, tool):
     for name, content in files.items():
         (folder.here / name).write_bytes(content)
     folder.sh(f"{tool} {' '.join(files)} $M")
-    folder.sh(f"{tool} a $M/a-journal", fails=True)
+    folder.sh(f"{tool} a $M/a.db-journal", fails=True)
     assert ({p.name: p.read_bytes() for p in folder.path.iterdir()}, folder.databases()) == (files, {})
 
 
@@ -166,17 +175,17 @@ def test_import_by_rename_does_not_block_its_directory(folder, node, fails):
     run(folder.here / "a", TABLE)
     content = (folder.here / "a").read_bytes()
     (folder.path / "a.kept").write_bytes(BAD["integrity_check"](content) if fails else content)
-    (folder.path / "a").write_text("former")
+    os.symlink("former", folder.path / "b.db")
     with contextlib.ExitStack() as stack:
         node.pause()
         stack.callback(node.resume)
-        move = subprocess.Popen(["mv", "a.kept", "a"], cwd=folder.path)
+        move = subprocess.Popen(["mv", "a.kept", "b.db"], cwd=folder.path)
         until(lambda: f"/{folder.name}/a.kept" in folder.sh(f"ls -l /proc/{folder.mount.process.pid}/fd || true"), "the import")
-        folder.sh("mv $M/a $M/former.kept")
+        folder.sh("mv $M/b.db $M/former.kept")
         assert move.poll() is None
     assert move.wait(60) == fails
-    assert (folder.path / "former.kept").read_text() == "former"
-    assert (min(os.listdir(folder.path)), list(folder.databases())) == (("a.kept", []) if fails else ("a", ["a"]))
+    assert os.readlink(folder.path / "former.kept") == "former"
+    assert (min(os.listdir(folder.path)), list(folder.databases())) == (("a.kept", []) if fails else ("b.db", ["b.db"]))
 
 
 BAD = {"incomplete": lambda b: b[:-4096], "encrypted": lambda b: random.Random(1).randbytes(len(b)),
@@ -199,15 +208,15 @@ def test_bad_file_leaves_nothing(folder, tool, reason):
 def test_interrupted_copy_into_preallocated_space(folder):
     """No check of SQLite notices that the end of a blob is missing."""
     run(folder.here / "a", "CREATE TABLE t AS SELECT randomblob(20000)")
-    script = "b = open('a', 'rb').read(); fd = os.open(M + '/a', os.O_WRONLY | os.O_CREAT); os.%s; os.write(fd, b[:-4096]); os.close(fd)"
+    script = "b = open('a', 'rb').read(); fd = os.open(M + '/a.db', os.O_WRONLY | os.O_CREAT); os.%s; os.write(fd, b[:-4096]); os.close(fd)"
     assert "Invalid argument" in folder.python(script % "ftruncate(fd, len(b))", fails=True)
     assert (os.listdir(folder.path), folder.databases()) == ([], {})
     folder.python(script % "posix_fallocate(fd, 0, len(b))")  # like restic, which continues after the close
     with pytest.raises(sqlite3.Error):
-        run(folder.path / "a", "SELECT * FROM t")
+        run(folder.path / "a.db", "SELECT * FROM t")
     assert folder.databases() == {}
-    folder.sh("dd if=a of=$M/a bs=4096 skip=5 seek=5 conv=notrunc")
-    assert folder.http("SELECT count(*) FROM t", "a") == [[1]]
+    folder.sh("dd if=a of=$M/a.db bs=4096 skip=5 seek=5 conv=notrunc")
+    assert folder.http("SELECT count(*) FROM t") == [[1]]
 
 
 def test_reserved_space_loses_no_copy(cluster, node, tmp_path):
@@ -224,28 +233,27 @@ def test_reserved_space_loses_no_copy(cluster, node, tmp_path):
 
 @pytest.mark.slow
 def test_restic_restores_into_a_mount(strict):
-    run(strict.here / "a.data", TABLE, "CREATE TABLE large AS SELECT randomblob(20000000)")
-    strict.sh(f"{restic()} init; {restic()} backup a.data; {restic()} restore latest -t $M")
-    assert strict.http(SUM, "a.data") == [[100]]
+    run(strict.here / "a.db", TABLE, "CREATE TABLE large AS SELECT randomblob(20000000)")
+    strict.sh(f"{restic()} init; {restic()} backup a.db; {restic()} restore latest -t $M")
+    assert strict.http(SUM) == [[100]]
 
 
 CRASHES = {"wal": ["PRAGMA journal_mode=WAL", TABLE, "PRAGMA cache_size=2", "BEGIN", "UPDATE t SET n = 0"],
            "journal": [TABLE, "PRAGMA cache_size=2", "BEGIN", "UPDATE t SET n = 0"]}
 
 
-@pytest.mark.parametrize("script, page", [("mv a.data* $M", 4096), ("rsync -a a.data* $M", 8192), ("cp a.data-* a.data $M", 1024),
-                                          ("rsync -aS --inplace a.data* $M", 4096), ("cp a.data $M; cksum $M/a.data; cp a.data-* $M", 4096),
-                                          ("for f in a.data*; do cp $f $M/part; mv $M/part $M/$f; done", 4096),
-                                          ("cp a.data-* $M; cp -p a.data $M/part; mv $M/part $M/a.data", 4096)])
+@pytest.mark.parametrize("script, page", [("mv a.db* $M", 4096), ("rsync -a a.db* $M", 8192), ("cp a.db-* a.db $M", 1024),
+                                          ("rsync -aS --inplace a.db* $M", 4096), ("cp a.db $M; cksum $M/a.db; cp a.db-* $M", 4096),
+                                          ("for f in a.db*; do cp $f $M/part; mv $M/part $M/$f; done", 4096),
+                                          ("cp a.db-* $M; cp -p a.db $M/part; mv $M/part $M/a.db", 4096)])
 @pytest.mark.parametrize("kind", CRASHES)
 def test_wal_or_hot_journal_is_applied(folder, script, page, kind):
-    crash(folder.here / "a.data", f"PRAGMA page_size={page}", *CRASHES[kind])
+    crash(folder.here / "a.db", f"PRAGMA page_size={page}", *CRASHES[kind])
     folder.sh(script)
-    assert folder.http(SUM, "a.data") == [[100]]
-    follows_in_another_command = script.startswith(("cp a.data $M;", "for "))
-    assert sorted(os.listdir(folder.path)) == ["a.data"] + ["a.data.imported"] * follows_in_another_command
-    assert run(folder.path / "a.data", SUM) == [[100]]
-    assert run(folder.path / "a.data", DOUBLE, SUM) == [[200]]
+    assert folder.http(SUM) == [[100]]
+    assert sorted(os.listdir(folder.path)) == ["a.db", "a.db.imported"]
+    assert run(folder.path / "a.db", SUM) == [[100]]
+    assert run(folder.path / "a.db", DOUBLE, SUM) == [[200]]
 
 
 def test_refused_file_is_not_separated_from_its_journal(folder):
@@ -263,64 +271,14 @@ def test_wal_of_a_refused_file_needs_a_decision(folder):
     assert folder.http(SUM) == [[100]]
 
 
-@pytest.mark.parametrize("ending", ["", ".part"])
-def test_early_wal_of_the_same_process_needs_no_times(folder, ending):
+@pytest.mark.parametrize("script", ["cp outdated $M/a.db-wal; mv a.db $M", "mv a.db $M; cp outdated $M/a.db-wal"])
+def test_outdated_wal_leaves_the_original(folder, script):
     crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.python(f"import time; [(os.rename(shutil.copy(f, M + '/' + f + '{ending}'), M + '/' + f), time.sleep(0.03)) for f in ('a.db-wal', 'a.db')]")
-    assert folder.http(SUM) == [[100]]
-
-
-@pytest.mark.parametrize("tool", ["mv", "cp", "rsync"])
-def test_early_wal_does_not_undo_later_commits(folder, tool):
-    crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh("cp a.db-wal $M; sleep 0.03")  # the times of files are coarse
+    folder.sh("cp a.db-wal outdated; echo earlier > $M/a.db.imported")
     run(folder.here / "a.db", DOUBLE)
-    folder.sh(f"sleep 0.03; {tool} a.db $M", fails=True)
-    folder.sh("rm $M/a.db-wal.refused; mv a.db $M")
-    assert folder.http(SUM) == [[200]]
-
-
-@pytest.mark.parametrize("restarts", [False, True])
-def test_chmod_does_not_make_an_early_wal_current(cluster, node, tmp_path, restarts):
-    folder = Folder(node, Mount(cluster, [node]).start(), tmp_path)
-    if restarts and folder.sh(f"stat -c %W {cluster.root}").strip() == "0":
-        pytest.skip("the file system has no creation times")
-    crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh("cp -p a.db-wal $M; sleep 0.03")
-    run(folder.here / "a.db", DOUBLE)
-    if restarts:
-        folder.mount.terminate()
-        folder.mount.start()
-    folder.sh("sleep 0.03; chmod 600 $M/a.db-wal; mv a.db $M", fails=True)
-    assert "its source was changed" in folder.log()
-
-
-@pytest.mark.root
-def test_early_wal_of_unknown_age_is_refused(cluster, node, tmp_path):
-    """ramfs has no creation times."""
-    parent = pathlib.Path(cluster.root, "ramfs")
-    parent.mkdir()
-    subprocess.run(["mount", "-t", "ramfs", "none", parent], check=True)
-    cluster.callback(subprocess.run, ["umount", "-l", parent], check=True)
-    folder = Folder(node, Mount(cluster, [node], "ramfs/mount").start(), tmp_path)
-    crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh("cp -p a.db-wal $M")
-    run(folder.here / "a.db", DOUBLE)
-    folder.mount.terminate()
-    folder.mount.start()
-    folder.sh("chmod 600 $M/a.db-wal; mv a.db $M", fails=True)
-    folder.sh("rm $M/a.db-wal.refused; mv a.db $M")
-    assert folder.http(SUM) == [[200]]
-
-
-def test_late_wal_of_another_command_keeps_the_original(folder):
-    crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh("cp a.db-wal outdated")
-    run(folder.here / "a.db", DOUBLE)
-    folder.sh("mv a.db $M; touch $M/a.db.imported; cp outdated $M/a.db-wal", fails=True)
-    assert folder.http(SUM) == [[200]]
-    folder.sh("rm $M/a.db.imported; cp outdated $M/a.db-wal; cp $M/a.db.imported a.db")
-    assert run(folder.here / "a.db", SUM) == [[200]]
+    folder.sh(f"{script}; cp $M/a.db.2.imported a.db")
+    assert (run(folder.here / "a.db", SUM), folder.sh("cat $M/a.db.imported")) == ([[200]], "earlier\n")
+    assert "its original is kept as" in folder.log()
 
 
 @pytest.mark.root
@@ -340,34 +298,37 @@ def test_full_disk_leaves_no_truncated_original(cluster, node, tmp_path):
     assert folder.http(SUM) == [[100]]
 
 
-@pytest.mark.root
-def test_early_wal_may_get_its_owner_before_the_main_file(folder):
-    crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh("install -o 65534 a.db-wal a.db $M")
-    assert folder.http(SUM) == [[100]]
-
-
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_early_wal_of_another_user_is_not_applied(folder):
     crash(folder.here / "a.db", *CRASHES["wal"])
     folder.sh("cp a.db-wal $M; chown 65534 $M/a.db-wal; cp a.db $M", fails=True)
-    assert "another user" in folder.log()
+    assert "different users" in folder.log()
 
 
 @pytest.mark.parametrize("renames", [False, True])
 def test_wal_that_arrives_during_the_import_is_applied(folder, node, renames):
-    crash(folder.here / "a", *CRASHES["wal"])
-    folder.sh("cp a-wal $M/wal.kept")
-    with contextlib.ExitStack() as stack:
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    main, wal = (os.open(folder.path / name, os.O_WRONLY | os.O_CREAT) for name in ("a.db", "part" if renames else "a.db-wal"))
+    os.write(main, (folder.here / "a.db").read_bytes())
+    os.write(wal, (folder.here / "a.db-wal").read_bytes())
+
+    def main_descriptors():
+        return sum(os.readlink(link).endswith(f"/{folder.name}/a.db") for link in pathlib.Path(f"/proc/{folder.mount.process.pid}/fd").iterdir())
+
+    def wal_finish():
+        os.close(wal)
+        if renames:
+            os.rename(folder.path / "part", folder.path / "a.db-wal")
+
+    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
         node.pause()
         stack.callback(node.resume)
-        main = subprocess.Popen(["cp", "a", folder.path], cwd=folder.here)
-        until(lambda: folder.sh(f"ls -l /proc/{folder.mount.process.pid}/fd || true").count(f"/{folder.name}/a\n") >= 3, "the import")
-        wal = subprocess.Popen(["mv" if renames else "cp", "wal.kept", "a-wal"], cwd=folder.path)
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            wal.wait(0.4)
-    assert (main.wait(60), wal.wait(60)) == (0, 0), folder.log()
-    assert folder.http(SUM, "a") == [[100]]
+        before, steps = main_descriptors(), [pool.submit(os.close, main)]
+        until(lambda: main_descriptors() > before, "the import", ignore=[OSError])
+        steps.append(pool.submit(wal_finish))
+        concurrent.futures.wait(steps, 0.4)
+    assert [step.exception() for step in steps] == [None, None], folder.log()
+    assert folder.http(SUM) == [[100]]
 
 
 def test_wal_that_continues_after_a_close_is_not_ignored(folder):
@@ -381,7 +342,7 @@ def test_wal_does_not_hide_a_truncated_file(folder):
     crash(folder.here / "a.db", "PRAGMA secure_delete=OFF", "BEGIN", DOUBLE, DOUBLE, "DELETE FROM t WHERE rowid > 150", "COMMIT")
     folder.sh("head -c -4096 a.db > part; cp a.db-wal $M; cp -p part $M/a.db", fails=True)
     assert "pages are missing" in folder.log()
-    folder.sh("cp a.db-wal a.db $M")
+    folder.sh("rm $M/a.db-wal.refused; cp a.db-wal a.db $M")
     assert folder.http(SUM) == [[150]]
 
 
@@ -393,8 +354,8 @@ def test_name_of_an_applied_wal_can_be_used_again(folder):
 
 def test_refusal_removes_no_earlier_file(folder):
     run(folder.here / "a", TABLE)
-    folder.sh("seq 1000 > $M/a; dd if=a of=$M/a bs=100 count=1 conv=notrunc", fails=True)
-    assert (folder.path / "a").read_bytes().endswith(b"1000\n")
+    folder.sh("seq 1000 > text; mv text $M/text; ln $M/text $M/a.db; dd if=a of=$M/a.db bs=100 count=1 conv=notrunc", fails=True)
+    assert (folder.path / "a.db").read_bytes().endswith(b"1000\n")
 
 
 def test_late_wal_replaces_no_other_database(folder, node):
@@ -408,42 +369,17 @@ def test_late_wal_replaces_no_other_database(folder, node):
     assert folder.http(SUM) == [[200]]
 
 
-@pytest.mark.parametrize("uses_sqlite", [False, True])
-def test_move_out_drops_only_the_version_that_it_has_copied(folder, uses_sqlite):
-    path = folder.path / "a.db"
-    run(path, TABLE)
-    with contextlib.closing(Program(":memory:")) as tool:
-        if uses_sqlite:
-            tool(f"ATTACH '{path}' AS a", "DETACH a")
-        tool(f"!open('{path}', 'rb').close()")
-        folder.http(DOUBLE)
-        tool(f"!try: os.remove('{path}')\nexcept OSError: pass")
-    folder.sh("mv $M/a.db .")
-    assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
-
-
-@pytest.mark.parametrize("case", ["many readers", "two threads", pytest.param("sidecar", marks=[pytest.mark.root, pytest.mark.needs("unshare")])])
-def test_copied_version_is_known_until_the_removal(cluster, folder, case):
+def test_move_out_leaves_a_later_commit_in_the_trash(folder):
     run(folder.path / "a.db", TABLE)
-    mount = folder.mount
-    if case == "sidecar":
-        mount = Mount(cluster, [folder.node], flags=["--allow-drop"], wrapper=["unshare", "--pid", "--kill-child"]).start()
-        cluster.callback(mount.kill)  # unshare does not pass SIGTERM on
-    path = mount.path / folder.name / "a.db"
-    until(path.exists, "the mount shows the database")
-    with contextlib.closing(Program(":memory:")) as tool:
-        tool(f"!import threading; reader = threading.Thread(target=lambda: open('{path}', 'rb').close())")
-        tool("!reader.start(); reader.join()" if case == "two threads" else "!reader.run()")
-        folder.http(DOUBLE)
-        folder.sh(f"for i in $(seq {10 if case == 'many readers' else 1}); do head -c 1 {path}; done")
-        tool(f"!try: os.remove('{path}')\nexcept OSError: pass")
-    folder.sh(f"mv {path} .")
-    assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[200]], {})
+    folder.sh("cp $M/a.db .")
+    folder.http(DOUBLE)
+    folder.sh("rm $M/a.db")
+    assert (run(folder.here / "a.db", SUM), folder.databases()) == ([[100]], {})
+    assert [folder.undelete(entry) for entry in folder.trash()] == [[[200]]]
 
 
 def relay_start(cluster, node, marker, overtake):
-    """Starts a proxy that calls overtake() before it passes on a request with the marker.
-    Returns its URL, and a list that collects the responses to DELETE."""
+    """Starts a proxy that calls overtake() before it passes on a request with the marker. Returns its URL."""
     class Relay(socketserver.BaseRequestHandler):
         def handle(self):
             with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", node.http)) as server:
@@ -451,23 +387,18 @@ def relay_start(cluster, node, marker, overtake):
                 while data := (source := select.select(list(other), [], [])[0][0]).recv(65536):
                     if source is not server and marker in data:
                         overtake()
-                    if data.startswith(b"DELETE /"):  # its client may have given up by now
-                        server.sendall(data)
-                        responses.append(server.recv(65536))
-                        source, data = server, responses[-1]
                     other[source].sendall(data)
 
-    responses = []
     relay = cluster.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay))
     threading.Thread(target=relay.serve_forever, args=(0.05,)).start()
     cluster.callback(relay.shutdown)
-    return f"http://127.0.0.1:{relay.server_address[1]}", responses
+    return f"http://127.0.0.1:{relay.server_address[1]}"
 
 
 @pytest.mark.parametrize("marker", [b"maintenance=off", b"/db/load"])
 def test_import_option_spares_a_commit_that_overtakes_it(cluster, marker):
     node = cluster.start()
-    url, _ = relay_start(cluster, node, marker, lambda: node.request("POST", "/db/execute", [TABLE, DOUBLE]))
+    url = relay_start(cluster, node, marker, lambda: node.request("POST", "/db/execute", [TABLE, DOUBLE]))
     mount = Mount(cluster, url, flags=["--import", "--", "true"])
     run(mount.path / "default.db", TABLE)
     status = mount.launch().process.wait(60)
@@ -475,55 +406,81 @@ def test_import_option_spares_a_commit_that_overtakes_it(cluster, marker):
     assert run(mount.path / "default.db", SUM) == [[100]]
 
 
-def test_move_out_spares_a_commit_that_overtakes_its_drop(cluster, tmp_path):
-    node = cluster.start(flags=["-tx-lock-idle", "100ms", "-tx-lock-timeout", "1s"])
-    url, responses = relay_start(cluster, node, b"DELETE /", lambda: folder.http(DOUBLE))
-    folder = Folder(node, Mount(cluster, url, flags=["--allow-drop"]).start(), tmp_path)
+REPLACEMENTS = ["cp a.db $M", "mv a.db $M", "tar -c a.db | tar -xC $M", "cp --remove-destination a.db $M", "install a.db $M", "rsync -I a.db $M",
+                "gzip <a.db >$M/a.db.gz; gunzip -f $M/a.db.gz", "rm $M/a.db; cat a.db > $M/a.db"]
+
+
+@pytest.mark.parametrize("script", REPLACEMENTS)
+def test_replaced_database_is_in_the_trash(folder, script):
+    run(folder.path / "a.db", TABLE, DOUBLE)
     run(folder.here / "a.db", TABLE)
-    folder.sh("mv a.db $M")
-    folder.sh("mv $M/a.db .", fails=True)
-    assert until(lambda: responses, "the response to the drop")[0].startswith(b"HTTP/1.1 412")
-    assert folder.http(SUM) == [[200]]
+    folder.sh(script)
+    assert folder.http(SUM) == run(folder.path / "a.db", SUM) == [[100]]
+    assert [folder.undelete(entry) for entry in folder.trash()] == [[[200]]]
 
 
-def test_application_does_not_drop_the_commit_of_another_process(folder):
-    path = folder.path / "a.db"
-    run(path, TABLE)
-    path.read_bytes()
-    with contextlib.closing(Program(path)) as other:
-        other(DOUBLE)
-    with pytest.raises(OSError):
-        path.unlink()
-    assert folder.http(SUM) == [[200]]
-
-
-def test_use_of_sqlite_does_not_make_a_copy_current(folder):
-    path = folder.path / "a.db"
-    run(path, TABLE)
-    shutil.copy(path, folder.here)
-    folder.http(DOUBLE)
-    run(path, SUM)
-    with pytest.raises(OSError, match="busy"):
-        path.unlink()
-    assert folder.http(SUM) == [[200]]
-    path.unlink()
-
-
-@pytest.mark.parametrize("script", ["mv a.db $M", "tar -c a.db | tar -xC $M", "cp -f a.db $M", "cp --remove-destination a.db $M", "install a.db $M",
-                                    "gzip <a.db >$M/a.db.gz; gunzip -f $M/a.db.gz"])
-def test_tool_does_not_drop_a_database_to_replace_it(folder, script):
+@pytest.mark.parametrize("script", REPLACEMENTS)
+def test_truncated_backup_loses_no_database(folder, script):
     run(folder.path / "a.db", TABLE, DOUBLE)
     run(folder.here / "a.db", TABLE)
     folder.sh(f"truncate -s -4096 a.db; {script}", fails=True)
-    assert folder.http(SUM) == [[200]]
+    for entry in folder.trash():
+        assert folder.node.request("POST", "/trash", {"id": entry["id"]}).status == 200
+    until(lambda: "a.db" in os.listdir(folder.path), "the mount shows the database")
+    assert folder.http(SUM) == run(folder.path / "a.db", SUM) == [[200]]
 
 
-def test_comparison_is_no_copy(folder):
-    """install -C reads its target if that has the same size and mode."""
-    run(folder.path / "a.db", TABLE)
-    folder.sh("chmod 644 $M/a.db; cp $M/a.db .; dd if=/dev/zero of=a.db bs=4096 seek=1 count=1 conv=notrunc")
-    folder.sh("install -C -m 644 a.db $M", fails=True)
-    assert folder.http(SUM) == [[100]]
+@pytest.mark.parametrize("script", REPLACEMENTS)
+def test_replacement_needs_the_option(strict, script):
+    run(strict.path / "a.db", TABLE, DOUBLE)
+    run(strict.here / "a.db", TABLE)
+    strict.sh(script, fails=True)
+    assert (strict.http(SUM), strict.trash()) == ([[200]], [])
+
+
+@pytest.mark.root
+def test_oldest_database_leaves_the_trash_when_space_is_short(cluster):
+    def trash():
+        return [d["name"] for d in node.request("GET", "/trash").json()["databases"]]
+
+    node = cluster.node("1")
+    os.makedirs(node.folder, exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200m,mode=700", "none", node.folder], check=True)
+    cluster.callback(subprocess.run, ["umount", "-l", node.folder], check=True)
+    node.start().wait_ready()
+    for name in ("older", "newer"):
+        assert node.request("PUT", f"/databases/{name}").status == 201
+        assert node.request("PATCH", f"/databases/{name}", {"trash": True}).status == 200
+    assert sorted(trash()) == ["newer", "older"]
+    with open(os.path.join(node.folder, "filler"), "wb") as f:
+        os.posix_fallocate(f.fileno(), 0, shutil.disk_usage(node.folder).free - (10 << 20))
+    until(lambda: trash() == ["newer"], "the eviction")
+    assert "dropping the database older from the trash, because little disk space is left" in node.log()
+
+
+def test_only_an_operator_reads_the_trash(cluster, tmp_path):
+    users = [{"username": "*", "perms": ["ready"]}, {"username": "operator", "password": "p", "perms": ["all"]},
+             {"username": "tenant", "password": "p", "databases": {"*": ["all", "databases"]}}]
+    node = cluster.node("1", flags=cluster.credentials("users.json", *users)).start()
+    node.wait_ready()
+    mount = Mount(cluster, [node], flags=["--allow-drop", "--user", "tenant:p"]).start()
+    run(mount.path / "a.db", TABLE)
+    (mount.path / "a.db").unlink()
+
+    def shell(user, line):
+        done = subprocess.run([mount.binary, "-p", str(node.http), "-u", f"{user}:p"], input=line, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    [entry] = node.request("GET", "/trash", user="operator:p").json()["databases"]
+    assert node.request("GET", "/trash", user="tenant:p").status in (401, 403)
+    assert node.request("POST", "/trash", {"id": entry["id"]}, user="tenant:p").status in (401, 403)
+    assert node.request("POST", f"/databases/trash-{entry['id']}/db/query", [SUM], user="tenant:p").status == 404
+    assert entry["removed"] in shell("operator", ".database trash")
+    shell("operator", f".database undelete {entry['id']}")
+    until(lambda: "a.db" in os.listdir(mount.path), "the mount shows the database")
+    assert run(mount.path / "a.db", SUM) == [[100]]
+    assert node.request("DELETE", "/databases/a", user="tenant:p").status == 200
+    assert node.request("GET", "/trash", user="operator:p").json()["databases"] == []
 
 
 def test_compressor_drops_the_database_that_it_has_read(folder):
@@ -592,11 +549,11 @@ def test_late_wal_replaces_no_write(folder):
 
 
 @pytest.mark.parametrize("tool", ["cp", "rsync -I"])
-def test_wal_of_another_file_is_refused(folder, tool):
-    run(folder.here / "first", TABLE, DOUBLE)
-    crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh(f"cp first $M/a.db; {tool} a.db a.db-wal $M", fails=True)
-    assert folder.http(SUM) == [[200]]
+def test_wal_of_another_file_is_refused(strict, tool):
+    run(strict.here / "first", TABLE, DOUBLE)
+    crash(strict.here / "a.db", *CRASHES["wal"])
+    strict.sh(f"cp first $M/a.db; {tool} a.db a.db-wal $M", fails=True)
+    assert strict.http(SUM) == [[200]]
 
 
 def test_standby_changes_nothing(cluster, node, folder):
@@ -692,15 +649,14 @@ def test_checksums_cannot_be_switched_on(folder):
 
 
 @pytest.mark.slow
-def test_sqlcipher_gets_its_reason(folder):
+def test_sqlcipher_is_refused(folder):
     root = packages.debian("sqlcipher", ["sqlcipher", "libsqlcipher0"])
     create = f"LD_LIBRARY_PATH=$(echo {root}/usr/lib/*-linux-*) {root}/usr/bin/sqlcipher %s \"PRAGMA key='k'; {TABLE}\""
     folder.sh(create % "$M/a.db", fails=True)
     folder.sh(create % "b.db")
     folder.sh("cp b.db $M", fails=True)
-    assert "has SQLCipher" in folder.log()
     assert "seems to be encrypted" in folder.log()
-    until(lambda: not folder.databases() and not os.listdir(folder.path), folder.log)
+    assert "b.db" not in folder.databases()
 
 
 # ---- names

@@ -47,6 +47,7 @@ class Run:
         self.history, self.oldest_readable, self.open, self.trace = [{"total": 0}], 0, {}, []
         self.settings = {}
         self.copies, self.folder, self.saved = {}, mount.path / f"Copies {seed}", pathlib.Path(mount.cluster.root, "saved")
+        self.refused = set()  # paths at which a copy has failed
         self.last_backup = None, None
         self.folder.mkdir()
         self.next_sync_fails = set()  # Linux reports a refused write-back once to each open descriptor
@@ -265,7 +266,7 @@ class Run:
             return
         with pytest.raises(OSError, match="not permitted|denied|No such file|busy") as failure:
             refused[name]()
-        assert failure.value.errno != errno.EBUSY or (name, file) == ("remove", self.path)
+        assert failure.value.errno != errno.EBUSY or (name in ("remove", "copy", "replace") and file == self.path)
         if name in ("overwrite", "store"):  # no lock is granted until the kernel has dropped these bytes
             with open(self.path, "rb"), open(f"{self.path}-shm", "rb") as index:
                 fcntl.lockf(index, fcntl.LOCK_SH, 1, INDEX_IN_USE)
@@ -287,9 +288,8 @@ class Run:
     def listed_copies(self):
         return {d["path"].partition("/")[2]: d["name"] for d in self.node.request("GET", "/databases?match=copies-*", timeout_s=60).json()["databases"]}
 
-    def copy_to(self, path, content, tool="dd bs=1M of="):
-        """By other processes, because this one takes the locks of SQLite, and so its files would stay local."""
-        script = self.random.choice([tool + '"$0"', tool + 'part && mv part "$0" || { rm -f part; false; }'])
+    def copy_to(self, path, content):
+        script = self.random.choice(['dd bs=1M of="$0"', 'dd bs=1M of=part && mv part "$0" || { rm -f part; false; }'])
         done = subprocess.run(["sh", "-c", script, path], input=content, cwd=self.folder, capture_output=True, check=False)
         if done.returncode:
             raise OSError(done.stderr.decode())
@@ -299,34 +299,28 @@ class Run:
         with contextlib.closing(sqlite3.connect(self.saved)) as db:
             db.executescript("PRAGMA journal_mode=WAL; UPDATE total SET n = n + 1")
             endings = self.random.sample(["", "-wal", "-shm"], 3)
-            for ending in endings:
-                if not ending and os.path.exists(f"{path}-wal"):  # only its time shows that the earlier WAL is current
-                    self.copy_to(path, b"", f"cp -p '{self.saved}' ")
-                else:
-                    self.copy_to(pathlib.Path(f"{path}{ending}"), pathlib.Path(f"{self.saved}{ending}").read_bytes())
-            if endings.index("") < endings.index("-wal"):  # the mount keeps the original, because that WAL could be outdated
-                original = pathlib.Path(f"{path}.imported")
-                assert original.read_bytes() == self.saved.read_bytes()
-                original.unlink()
+            for ending in sorted(endings) if path in self.refused else endings:  # a WAL cannot follow a refused file
+                self.copy_to(pathlib.Path(f"{path}{ending}"), pathlib.Path(f"{self.saved}{ending}").read_bytes())
+            original = pathlib.Path(f"{path}.imported")
+            assert original.read_bytes() == self.saved.read_bytes()
+            original.unlink()
             return dict(db.execute(STATE))
 
     def copy_operation(self, _):
         """On other databases, whose states are in `copies`."""
-        name, other = self.random.sample(["a.db", "A.b.data"], 2)
+        name, other = self.random.sample(["a.db", "A.b.sqlite"], 2)
         path = self.folder / name
         action = self.random.choice(["drop", "move", "read copy", "copy again"] if name in self.copies else ["import", "with wal", "partial"])
         self.note(action, name)
-        if action == "import":
+        if action in ("import", "copy again"):
             self.copy_to(path, self.whole_file)
             self.copies[name] = self.state_of(self.whole_file)
         elif action == "with wal":
             self.copies[name] = self.copy_with_wal(path)
         elif action == "partial":
-            with pytest.raises(OSError, match="Invalid argument"):
+            self.refused.add(path)
+            with pytest.raises(OSError, match="Invalid argument|not permitted"):
                 self.copy_to(path, self.whole_file[:self.random.randrange(16, len(self.whole_file))])
-        elif action == "copy again":
-            with pytest.raises(OSError, match="not permitted"):
-                self.copy_to(path, self.whole_file)
         elif action == "drop":
             path.unlink()
             del self.copies[name]
@@ -368,3 +362,63 @@ def test_random_operations_match_the_model(cluster, options, tmp_path):
             print(*run.trace, f"to repeat it: --seed={seed} --rounds=1", sep="\n")
             raise
     print(dict(counts))
+
+
+class Caller:
+    """Runs file operations in a directory of its own. tools: a directory with cp, mv and rm under other names; None: by Python."""
+
+    def __init__(self, name, node, mount, tools):
+        self.name, self.node, self.tools, self.folder = name, node, tools, mount.path / name
+        self.folder.mkdir()
+
+    def run(self, operation, *names):
+        """Returns whether it has succeeded."""
+        paths = [self.folder / name for name in names]  # an absolute path stays as it is
+        try:
+            if operation == "use":
+                with contextlib.closing(sqlite3.connect(f"file:{paths[0]}?mode=rw", 60, uri=True, isolation_level=None)) as db:
+                    db.execute("UPDATE total SET n = n + 1")
+            elif self.tools:
+                subprocess.run([self.tools[operation], *paths], capture_output=True, check=True)
+            else:
+                {"cp": shutil.copyfile, "mv": os.rename, "rm": os.unlink}[operation](*paths)
+        except (OSError, sqlite3.Error, subprocess.CalledProcessError):
+            return False
+        return True
+
+    def state(self, listed, trash):
+        names = {d["path"].partition("/")[2]: d["name"] for d in listed if d["path"].startswith(f"{self.name}/")}
+        assert set(names) <= set(os.listdir(self.folder))
+        files = {file: self.node.request("POST", f"/databases/{names[file]}/db/query", ["SELECT n FROM total"]).rows() if file in names else "local"
+                 for file in os.listdir(self.folder)}
+        return files, [d["path"].partition("/")[2] for d in trash if d["path"].startswith(f"{self.name}/")]
+
+
+def test_result_does_not_depend_on_the_caller(cluster, options, tmp_path):
+    """This process is the script. It also uses SQLite on the mount. Each round has 100 operations of each caller."""
+    node, choose = cluster.start(), random.Random(options.seed).choice
+    mount = Mount(cluster, [node], flags=["--allow-drop"]).start()
+    tools = {name: shutil.which(name) for name in ("cp", "mv", "rm")}
+    renamed = {name: shutil.copy(path, tmp_path / f"tool{n}") for n, (name, path) in enumerate(tools.items())}
+    callers = [Caller(name, node, mount, each) for name, each in {"tools": tools, "renamed": renamed, "script": None}.items()]
+    for n in (1000, 2000):
+        with contextlib.closing(sqlite3.connect(tmp_path / f"good{n}")) as db:
+            db.executescript(";".join([*SCHEMA, f"UPDATE total SET n = {n}"]))
+    (tmp_path / "partial").write_bytes((tmp_path / "good1000").read_bytes()[:-PAGE])
+    (tmp_path / "text").write_text("text")
+    names, sources = ["a.db", "b.sqlite", "c.data"], [tmp_path / name for name in ("good1000", "good2000", "partial", "text")]
+    counts = collections.Counter()
+    for _ in range(OPERATIONS * (options.rounds or 1)):
+        name = choose(names)
+        other = choose([each for each in names if each != name])
+        step = choose([("cp", choose(sources), name)] * 3 + [("cp", other, name), ("mv", other, name), ("rm", name), ("use", name)])
+        results = [caller.run(*step) for caller in callers]
+        listed = [d for d in node.request("GET", "/databases").json()["databases"] if "path" in d]
+        trash = node.request("GET", "/trash").json()["databases"]
+        first, *others = [(result, caller.state(listed, trash)) for result, caller in zip(results, callers, strict=True)]
+        assert others == [first, first], (step, sum(counts.values()))
+        counts[step[0], results[0], "trash" if trash else ""] += 1
+        for entry in trash:
+            assert node.request("DELETE", "/trash", {"id": entry["id"]}).status == 200
+    print(dict(counts))
+    assert counts["cp", True, "trash"] > 0

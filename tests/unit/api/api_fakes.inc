@@ -407,6 +407,11 @@ void node_webhook(const struct node *n, struct node_webhook *out)
     *out = (struct node_webhook){.configured = false};
 }
 
+struct node_time node_time(const struct node *n)
+{
+    (void)n;
+    return (struct node_time){0};
+}
 bool node_clock_difference(const struct node *n, raft_id member, int64_t *ahead_ns)
 {
     (void)n;

@@ -26,12 +26,15 @@ enum wire_database_setting {
     WIRE_DATABASE_SETTINGS,
 };
 
-/* Why a database accepts only the load that gives it its first content. */
+/* Why a database accepts no requests, except the load that gives it its first content. */
 enum wire_incomplete {
     WIRE_BEING_CREATED = 1, /* it is dropped if that load fails */
     WIRE_NOT_RESTORED,      /* its backup was unusable; it stays until an operator acts */
     WIRE_DROPPED_MEANWHILE, /* only in a backup or a restore, during which it was dropped */
+    /* It has its content, but only an operator can bring it back. Needs CLUSTER_VERSION_1_3. */
+    WIRE_IN_TRASH,
 };
+#define WIRE_TRASH_PREFIX "trash-" /* with its id, this is the name of such a database */
 
 enum wire_catalog_operation {
     WIRE_CATALOG_CREATE = 1,
@@ -68,6 +71,7 @@ struct wire_catalog_change {
     /* Bit i is set if settings[i] applies. A DROP with INCOMPLETE is refused for a complete database. */
     uint8_t given;
     uint64_t settings[WIRE_DATABASE_SETTINGS];
+    int64_t trash_ns;                  /* ALTER to WIRE_IN_TRASH: the wall clock; else 0 */
     struct wire_restore_source source; /* SOURCE */
     struct wire_grant grant;           /* GRANT */
     /* DROP: the leader proposes it only if no later entry has changed the database or its record, and
@@ -84,8 +88,8 @@ int wire_cmd_catalog(struct buf *b, const struct wire_catalog_change *c) MUST_US
 int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c);
 /* Set `refused` in a valid payload that is not sealed yet. */
 void wire_cmd_catalog_set_refused(uint8_t *payload, bool refused);
-enum { WIRE_CATALOG_TEXT_MAX = 2 * WIRE_DATABASE_MAX + 32 };
-/* Describe a creation, a rename or a drop, as in "drop database acme". Returns false for any other
+enum { WIRE_CATALOG_TEXT_MAX = 2 * WIRE_DATABASE_MAX + 40 };
+/* Describe a creation, a rename, a removal or a drop, as in "drop database acme". Returns false for any other
  * change. */
 bool wire_catalog_change_text(const struct wire_catalog_change *c, char out[WIRE_CATALOG_TEXT_MAX]);
 /* Returns c->user as it is shown to an operator. */
@@ -111,6 +115,10 @@ struct wire_database {
     int64_t created_ns;     /* wall clock */
     uint64_t altered_index; /* of its last change in the catalog */
     uint64_t last_index;    /* of its last entry with pages or chunks; 0: it is empty */
+    struct wire_trash {     /* zeros without WIRE_IN_TRASH */
+        int64_t since_ns;   /* wall clock */
+        char former_name[WIRE_DATABASE_MAX + 1];
+    } trash;
     /* What one node has. */
     struct wire_database_local {
         uint64_t stored_index; /* its stored snapshot has at least this index; 0: there is none */
@@ -123,6 +131,17 @@ struct wire_database {
      * if the leader could not read the database. */
     uint64_t image_index;
 };
+static inline bool wire_database_is_in_trash(const struct wire_database *d)
+{
+    return d->settings[WIRE_DATABASE_INCOMPLETE] == WIRE_IN_TRASH;
+}
+/* Returns the only kind of change that applies to a database in the trash. A DROP is final. An ALTER brings it
+ * back, and needs a new_name. The result borrows from d. */
+struct wire_catalog_change wire_trash_change(enum wire_catalog_operation operation,
+                                             const struct wire_database *d);
+/* Returns true for such a change. */
+bool wire_catalog_changes_trash(const struct wire_catalog_change *c);
+
 /* Append a record; unless `whole`, only its id. Errors are stored in out->failed. */
 void wire_database_put(struct buf *out, const struct wire_database *d, bool whole);
 /* Remove the first record from *rest. The name is empty if it has only an id. Returns 0 or

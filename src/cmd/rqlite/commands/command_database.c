@@ -1,4 +1,4 @@
-/* command_database.c — .databases and .database: list, create, fork, rename, drop and settings. */
+/* command_database.c — .databases and .database: list, create, fork, rename, drop, settings and the trash. */
 #include "command.h"
 
 #include "confirm.h"
@@ -124,6 +124,61 @@ static void settings_run(struct session *s, const struct statement_words *w)
     client_set_database(s->client, chosen);
 }
 
+static void trash_show(struct session *s)
+{
+    static const char *const keys[] = {"id", "name", "path", "size", "removed"};
+    const struct json_value *trash = session_get(s, "trash");
+    struct buf json;
+
+    if (!trash)
+        return;
+    buf_init(&json, LIST_BYTES_MAX);
+    (void)buf_append_str(
+        &json, "{\"columns\":[\"id\",\"name\",\"path\",\"size\",\"removed\"],\"values\":[");
+    for (const struct json_value *d = json_first(json_member(trash, "databases")); d; d = d->next) {
+        for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+            const struct json_value *value = json_member(d, keys[i]);
+            (void)buf_append_byte(&json, i ? ',' : '[');
+            print_json_value(&json, value ? value : &(struct json_value){.kind = JSON_VALUE_NULL});
+        }
+        (void)buf_append_str(&json, d->next ? "]," : "]");
+    }
+    if (buf_append_str(&json, "]}"))
+        session_error(s, "out of memory");
+    else
+        session_write_table(s, buf_slice(&json));
+    buf_fini(&json);
+}
+
+/* name: NULL for the former one. */
+static void undelete(struct session *s, const char *id_text, const char *name)
+{
+    char body[2 * WIRE_DATABASE_MAX];
+    uint64_t id;
+
+    if (!text_number(slice_str(id_text), INT64_MAX, &id)) {
+        session_error(s, "use the id that .database trash shows");
+        return;
+    }
+    if (name && !databases_name_check(s, name))
+        return;
+    if (name)
+        (void)snprintf(body, sizeof(body), "{\"id\":%llu,\"name\":\"%s\"}", (unsigned long long)id,
+                       name);
+    else
+        (void)snprintf(body, sizeof(body), "{\"id\":%llu}", (unsigned long long)id);
+    const struct client_reply *reply =
+        session_send(s, &(struct client_request){.method = "POST",
+                                                 .path = "trash",
+                                                 .body = slice_str(body),
+                                                 .content_type = "application/json",
+                                                 .once = true});
+    if (reply && reply->status / 100 != 2)
+        session_refused(s, "server responded with ", ": ");
+    else if (reply && !s->batch)
+        (void)printf("The database is back.\n");
+}
+
 void command_database(struct session *s, const struct statement_words *w)
 {
     const char *const *words = w->words;
@@ -145,11 +200,16 @@ void command_database(struct session *s, const struct statement_words *w)
     } else if (w->count == 2 && strcmp(words[0], "restore") == 0) {
         if (databases_name_check(s, words[1]))
             command_archive_restore(s, words[1]);
+    } else if (w->count == 1 && strcmp(words[0], "trash") == 0) {
+        trash_show(s);
+    } else if ((w->count == 2 || w->count == 3) && strcmp(words[0], "undelete") == 0) {
+        undelete(s, words[1], words[2]);
     } else if (w->count >= 2 && strcmp(words[0], "settings") == 0) {
         if (databases_name_check(s, words[1]))
             settings_run(s, w);
     } else {
         session_error(s, "use .database create NAME, fork NAME NEW [TIME|INDEX], rename NAME NEW, "
-                         "drop NAME [--yes], restore NAME, or settings NAME [SETTING=VALUE]");
+                         "drop NAME [--yes], restore NAME, settings NAME [SETTING=VALUE], trash, "
+                         "or undelete ID [NAME]");
     }
 }

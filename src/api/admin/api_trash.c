@@ -1,0 +1,141 @@
+/* api_trash.c — moves a database to the trash, and serves /trash for operators
+ * (docs/reference/databases.md#the-trash). LOOP. */
+#include "api_databases.h"
+
+#include <rq/json/fields.h>
+#include <rq/node/clock.h>
+#include <rq/node/version.h>
+#include <stdio.h>
+
+enum { LISTED_MAX = 10000 };
+
+static void removal_propose(struct api_request *r, const struct node_answer *found)
+{
+    const struct node *node = r->conn->api->node;
+    char name[WIRE_DATABASE_MAX + 1];
+    struct wire_database d;
+
+    if (!api_database_record(r, found, &d))
+        return;
+    if (node_cluster_version(node) < CLUSTER_VERSION_1_3) {
+        api_refuse(r, ERR_INVALID,
+                   "the trash needs cluster version 2: confirm the upgrade with POST "
+                   "/cluster-version, or drop the database with DELETE");
+        return;
+    }
+    (void)snprintf(name, sizeof(name), WIRE_TRASH_PREFIX "%llu", (unsigned long long)d.id);
+    const struct wire_catalog_change change = {.operation = WIRE_CATALOG_ALTER,
+                                               .name = slice_str(d.name),
+                                               .id = d.id,
+                                               .new_name = slice_str(name),
+                                               .given = 1U << WIRE_DATABASE_INCOMPLETE,
+                                               .settings[WIRE_DATABASE_INCOMPLETE] = WIRE_IN_TRASH,
+                                               .trash_ns = node_time(node).latest_ns};
+    api_database_change(r, &change, api_database_changed);
+}
+
+void api_trash_put(struct api_request *r)
+{
+    api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, removal_propose);
+}
+
+static void entry_write(struct json_writer *w, const struct wire_database *d)
+{
+    json_object_begin(w);
+    json_put_u64(w, "id", d->id);
+    json_put_text(w, "name", d->trash.former_name);
+    if (d->path[0])
+        json_put_text(w, "path", d->path);
+    json_put_u64(w, "size", d->local.bytes);
+    api_database_time_write(w, "removed", d->trash.since_ns);
+    json_object_end(w);
+}
+
+static void list(struct api_request *r, const struct catalog *c)
+{
+    const struct wire_database *d;
+    uint32_t position = 0;
+    struct json_writer w;
+    struct buf text;
+
+    buf_init(&text, (size_t)LISTED_MAX * 1024);
+    json_writer_init(&w, &text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
+    json_object_begin(&w);
+    json_key_str(&w, "databases");
+    json_array_begin(&w);
+    for (uint32_t i = 0; i < LISTED_MAX && (d = catalog_trash_next(c, &position)); i++)
+        entry_write(&w, d);
+    json_array_end(&w);
+    json_object_end(&w);
+    api_reply_buf(r, API_TYPE_JSON, &text);
+    buf_fini(&text);
+}
+
+/* name: NULL if the request has none. */
+static int body_parse(struct api_request *r, uint64_t *id, struct slice *name, struct err_text *why)
+{
+    const struct json_value *v;
+    int64_t number = 0;
+    int rc = api_database_body(r, &v, why);
+
+    for (; rc == 0 && v; v = v->next) {
+        if (slice_equal_str(v->key, "id")) {
+            if (!json_value_i64(v, &number))
+                rc = api_database_bad_field(v, "must be an integer", why);
+        } else if (name && slice_equal_str(v->key, "name")) {
+            *name = v->text;
+            if (v->kind != JSON_VALUE_STRING || !wire_database_name_is_valid(v->text))
+                rc = api_database_bad_field(v, "is invalid: " API_DATABASE_NAME_RULE, why);
+        } else {
+            rc = api_database_bad_field(v, "is unknown", why);
+        }
+    }
+    if (rc == 0 && number <= 0)
+        return err_set(why, ERR_INVALID, "the body must have the \"id\" that GET /trash shows");
+    *id = (uint64_t)number;
+    return rc;
+}
+
+static void entry_change(struct api_request *r, const struct catalog *c, bool returns)
+{
+    struct slice name = slice_str("");
+    struct err_text why;
+    uint64_t id = 0;
+    const int rc = body_parse(r, &id, returns ? &name : NULL, &why);
+
+    if (rc) {
+        api_database_failed(r, wire_refusal(rc), why.text);
+        return;
+    }
+    const struct catalog_record *record = catalog_find_id(c, id);
+    if (!record || !wire_database_is_in_trash(&record->database)) {
+        api_database_failed(r, wire_refusal(ERR_NO_DATABASE),
+                            "the trash has no database with this id");
+        return;
+    }
+    const struct wire_database *d = &record->database;
+    struct wire_catalog_change change =
+        wire_trash_change(returns ? WIRE_CATALOG_ALTER : WIRE_CATALOG_DROP, d);
+    if (returns)
+        change.new_name = name.len > 0 ? name : slice_str(d->trash.former_name);
+    api_database_change(r, &change, api_database_changed);
+}
+
+static void catalog_found(struct api_request *r, const struct node_answer *found)
+{
+    if (found->rc) {
+        api_database_failed(r, api_failure_of(found), found->text);
+        return;
+    }
+    const struct catalog *c = node_catalog(r->conn->api->node);
+    if (r->message->method == HTTP_METHOD_GET)
+        list(r, c);
+    else
+        entry_change(r, c, r->message->method == HTTP_METHOD_POST);
+}
+
+void api_trash(struct api_request *r)
+{
+    if (api_auth_also(r, AUTH_LIMITS, r->database, api_trash))
+        api_database_find(r, catalog_found);
+}
