@@ -56,7 +56,7 @@ def test_a_stream_has_the_changes_of_one_database(cluster):
 def test_the_next_leader_delivers_for_all_databases(cluster, monkeypatch):
     monkeypatch.setenv("no_proxy", "*")
     receiver = Receiver()
-    receiver.down = True
+    receiver.down = receiver.has_schema = True
     nodes = cluster.three(flags_of(cluster, "cdc", {"endpoint": receiver.failing, "table_filter": "^t$"}))
     leader = wait_leader(nodes)
     names = [f"d{i}" for i in range(6)]
