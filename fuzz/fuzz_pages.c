@@ -61,7 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static const int statuses[] = {
         200, 200, CLIENT_PAGES_NOT_SENT, CLIENT_PAGES_NO_RESPONSE, 400, 401, 409, 410, 423, 503};
     struct client_pages *r = client_pages_create(
-        &(struct client_pages_config){2, CLIENT_PAGES_CACHE_PAGES_MIN, 0, 3, 1}, 1);
+        &(struct client_pages_config){2, CLIENT_PAGES_CACHE_PAGES_MIN, 0, 3, 1, 0}, 1);
     struct wire_pages_request q;
     int rc = 0;
 

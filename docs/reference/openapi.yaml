@@ -1902,6 +1902,73 @@ paths:
         "401": {$ref: "#/components/responses/Unauthorized"}
         "503": {$ref: "#/components/responses/Unavailable"}
 
+  /applications:
+    get:
+      operationId: listApplications
+      tags: [Programs]
+      summary: List applications and their hosts
+      x-permissions: [any]
+      description: A user with the permission `status` sees all applications. Other users see their own, and those whose lease they may list.
+      parameters:
+        - $ref: "#/components/parameters/pretty"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200":
+          description: The applications, by ascending name.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [applications]
+                properties:
+                  applications: {type: array, items: {$ref: "#/components/schemas/Application"}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: reportHost
+      tags: [Programs]
+      summary: Report the state of a host
+      x-permissions: [any]
+      description: >-
+        `rqlite mount` and `rqlite run --single` send this once a second. With `lease`, the user needs the permissions of that lease.
+        Otherwise the user needs `pages` and `query` for `database`. Long texts are truncated, and unknown keys are ignored.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [id, state]
+              properties:
+                id: {type: string, pattern: "^[0-9a-f]{1,16}$", description: A random number other than 0, which identifies the process.}
+                host: {type: string}
+                state: {type: string, enum: [active, unconfirmed, standby, disconnected, stopped]}
+                program: {type: string}
+                lease: {type: string}
+                directory: {type: string, description: The absolute path of the mount. It is required without `lease`.}
+                lag_ms: {type: integer, minimum: 0}
+                commits: {type: integer, minimum: 0}
+                refused: {type: integer, minimum: 0}
+                conflicts: {type: integer, minimum: 0}
+                database: {type: string, description: That of the last refusal, or else one that the mount has opened.}
+                refusal: {type: string}
+                working: {type: array, maxItems: 16, items: {type: string}, description: The databases whose writing program has run since the last report.}
+            example: {id: 5d1c, host: web-1 (pid 412), state: active, directory: /srv/app}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "413":
+          description: The user has too many hosts.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+          content:
+            text/plain:
+              schema: {type: string}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
   /leases/{name}:
     post:
       operationId: updateLease
@@ -3296,6 +3363,34 @@ components:
       properties:
         node: {type: string}
         error: {type: string}
+    Application:
+      type: object
+      required: [name, has_host, hosts]
+      properties:
+        name: {type: string, description: That of its lease, or else its directory.}
+        has_host: {type: boolean}
+        lease: {$ref: "#/components/schemas/Lease"}
+        hosts:
+          type: array
+          items:
+            type: object
+            required: [host, state, reported_s]
+            properties:
+              host: {type: string}
+              state: {type: string, enum: [active, unconfirmed, standby, disconnected, silent]}
+              reported_s: {type: integer, description: The age of its last report in seconds.}
+              user: {type: string}
+              program: {type: string}
+              directory: {type: string}
+              lag_ms: {type: integer}
+              commits: {type: integer}
+              refused: {type: integer}
+              conflicts: {type: integer}
+              last_refusal:
+                type: object
+                properties:
+                  database: {type: string}
+                  reason: {type: string}
     Lease:
       type: object
       required: [name, holder, granted, index, expired]

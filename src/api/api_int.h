@@ -5,6 +5,7 @@
  *   api_snapshot.c       /snapshot
  *   api_running.c        /db/running
  *   api_writers.c        /db/writers
+ *   api_applications.c   /applications
  *   api_leases.c         /leases
  *   api_load.c           /db/load, /boot; api_db.c handles SQL text
  *   api_backup.c         /db/backup
@@ -908,6 +909,9 @@ void api_running_end(struct api_request *r);
 void api_writers(struct api_request *r); /* api_writers.c: GET and DELETE */
 void api_leases(struct api_request *r);  /* api_leases.c: GET */
 void api_lease(struct api_request *r);   /* POST and DELETE */
+/* After a check of AUTH_LIST: returns true if the client may see that lease. */
+bool api_lease_is_shown(struct api_request *r, struct slice name);
+void api_applications(struct api_request *r); /* api_applications.c: GET and POST */
 /* /reap exists for clients of rqlite, and removes nothing. */
 void api_reap(struct api_request *r);
 

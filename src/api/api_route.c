@@ -115,6 +115,8 @@ static const struct api_route route_table[] = {
     {"/trash", CLUSTER, false, true, GET | POST | DELETE, AUTH_DATABASES, API_COUNT_NONE,
      api_trash},
     {"/leases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_leases},
+    {"/applications", CLUSTER, false, true, GET | POST, AUTH_LIST, API_COUNT_NONE,
+     api_applications},
     {"/boot", ONLY_DEFAULT, false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
     {"/snapshot", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
      api_snapshot},

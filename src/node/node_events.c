@@ -31,6 +31,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         }
         request_write_on_step_down(n, &n->write.changes);
         lease_request_wake_all(n);
+        applications_forget(n);
         member_change_on_step_down(n);
         leader_placement_on_step_down(n);
         if (was->term == n->view.hard.term && n->view.am_voter)

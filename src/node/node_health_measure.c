@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <rq/env_watch.h>
+#include <rq/node/applications.h>
 #include <rq/node/clock.h>
 #include <rq/node/identity.h>
 #include <rq/node/speed.h>
@@ -591,6 +592,40 @@ static void measure_output(const struct node *n, struct health *h)
             (uint64_t)(webhook.failing_ns / ENV_S_NS), webhook.cause, webhook.backlog_databases);
 }
 
+/* ---- applications ---------------------------------------------------------------------------- */
+
+struct down_applications {
+    uint32_t count;
+    struct err_text first; /* describes one of them */
+};
+
+static void application_note(void *down_applications, const struct node_application *a)
+{
+    struct down_applications *down = down_applications;
+
+    if (!a->lacks_host || down->count++ > 0)
+        return;
+    const char *last_host =
+        a->lease ? a->lease->stored.grant.host : a->hosts[a->host_count - 1]->report.name;
+    (void)err_set(&down->first, 0, "the application %.100s has no host, because %s is silent",
+                  a->name, last_host);
+}
+
+/* A new leader has the leases of earlier leaders only when it has routed their entries. */
+static void measure_applications(struct node *n, struct health *h)
+{
+    struct down_applications down = {.count = 0};
+
+    if (n->view.role != RAFT_LEADER || n->routed_index < n->view.term_start_index)
+        return;
+    node_applications_visit(n, application_note, &down);
+    if (down.count == 1)
+        health_raise(h, HEALTH_APPLICATION_DOWN, "", "%s", down.first.text);
+    else if (down.count > 1)
+        health_raise(h, HEALTH_APPLICATION_DOWN, "", "%s; other applications without a host: %u",
+                     down.first.text, down.count - 1);
+}
+
 void node_health_measure(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
@@ -604,6 +639,7 @@ void node_health_measure(struct node *n)
         measure_commits(n, conf, h);
         measure_links(n, conf, h);
         measure_clock(n, conf, h);
+        measure_applications(n, h);
         for (uint32_t i = 0; i < conf->count; i++)
             measure_member(n, &conf->members[i], h);
     }

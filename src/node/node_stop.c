@@ -142,6 +142,7 @@ static void stop_now(struct node *n)
     request_pending_cancel_all(&n->write.changes);
     request_pending_cancel_all(&n->write.leases.waiting);
     concurrent_fini(n);
+    applications_forget(n);
     request_pending_cancel_all(&n->request.retrying);
     env_turn_cancel(&n->request.turn);
     peer_set_stop(n->peers, peers_stopped, n);

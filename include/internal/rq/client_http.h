@@ -14,6 +14,7 @@
  * variable of the environment or the default applies. */
 struct client_http_options {
     const char *url, *user, *ca_cert, *cache_mb, *staleness, *timeout, *cluster;
+    uint64_t host_id; /* for struct client_pages_config */
 };
 /* Copies the library's variables, because the program may clear its environment. Call it once, before
  * other threads exist. */
@@ -39,6 +40,13 @@ uint32_t client_http_node(const struct client_http *client);
 /* Returns the URL of that node, without credentials; borrowed until client_http_destroy. */
 const char *client_http_url(const struct client_http *client);
 
+/* Returns whether the user may commit, if the last successful request was a SYNC or WAIT. A node of release 1.2
+ * reports no restriction. */
+enum client_access { CLIENT_ACCESS_UNKNOWN, CLIENT_ACCESS_READ, CLIENT_ACCESS_WRITE };
+enum client_access client_http_access(const struct client_http *client);
+
+/* Returns the process of a thread, which /proc shows; 0: it is not known. Any thread. */
+int client_http_process_of(int thread);
 /* For a mount: the next requests for the writer name the program of this thread, instead of the calling
  * process. thread: 0 if it is not known. */
 void client_http_program_set(struct client_http *client, int thread);
@@ -90,6 +98,12 @@ struct client_lease;
  * purpose; a database in its URLs is ignored. The cluster learns of the end of the process from the
  * client's connections, so a child that does not exec must call client_http_socket_close. */
 void client_http_lease_step(struct client_http *client, struct client_lease *l);
+
+/* Sends the report of a host (rq/wire/host.h) to one node, and returns true if the leader has taken it.
+ * After a failure, the next call uses the next node. It takes as long as client_http_lease_step, and the
+ * client must serve no other purpose either. continues: as for client_http_run_while; not NULL. */
+bool client_http_report(struct client_http *client, struct slice json,
+                        bool (*continues)(void *argument), void *argument);
 
 /* Gives the fencing token to librqlite in a child process, in hexadecimal. */
 #define CLIENT_HTTP_TOKEN_VARIABLE "RQLITE_LEASE_TOKEN"

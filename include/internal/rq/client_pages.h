@@ -24,6 +24,7 @@ struct client_pages_config {
     uint64_t staleness_ns; /* a snapshot is used for new reads for so long; 0: never */
     uint64_t timeout_ns;   /* no attempt of an operation begins later than this after the first */
     uint32_t part_bytes;   /* a larger commit is sent in parts; 0: just below 1 MiB */
+    uint64_t host_id;      /* of the reports of this process (rq/wire/host.h); 0: it sends none */
 };
 struct client_pages;
 /* seed: random; the numbers of transactions follow from it. Returns NULL if memory is short. */

@@ -9,6 +9,7 @@
 
 #include <rq/client_pages.h>
 #include <rq/env.h>
+#include <rq/wire/host.h>
 
 enum mount_kind { MOUNT_MAIN, MOUNT_WAL, MOUNT_SHM, MOUNT_JOURNAL };
 
@@ -99,6 +100,9 @@ void mount_keep(struct mount *m, const char *database);
  * acknowledged before this call, however long that takes. `false` ends that. */
 void mount_require_current(struct mount *m, bool required);
 void mount_metrics(struct mount *m, struct buf *out); /* appends them in the format of Prometheus */
+/* Sets the fields of a mount from lag_ms on. writing: gets the databases on which a program has a write
+ * lock, as far as they fit. */
+void mount_report(struct mount *m, struct wire_host *host, struct wire_host_work *writing);
 
 /* ---- files ----------------------------------------------------------------------------------- */
 

@@ -1,6 +1,6 @@
 /* supervisor.h — runs the program of `rqlite mount` and of `rqlite run --single`: holds its lease,
- * forwards signals, ends its process tree, and serves /health and /metrics (docs/use/single.md,
- * docs/decisions/0091). It is built only for Linux. Only the main thread calls it, in this order:
+ * forwards signals, ends its process tree, reports to the leader, and serves /health and /metrics
+ * (docs/use/single.md, docs/decisions/0091). It is built only for Linux. Only the main thread calls it, in this order:
  *
  *   create ─► start ─► run ─► stop ─► destroy          after an error: stop, destroy */
 #ifndef RQ_SUPERVISOR_H
@@ -8,6 +8,7 @@
 
 #include <rq/client_http.h>
 #include <rq/env.h>
+#include <rq/wire/host.h>
 
 #include <sys/types.h>
 
@@ -21,7 +22,7 @@ struct supervisor_config { /* all pointers are borrowed until supervisor_destroy
     const char *command;   /* "mount" or "run", for messages */
     char **program;        /* ends with NULL, and may be empty */
     struct supervisor_options options;
-    const struct client_http_options *remote; /* the cluster of the lease */
+    const struct client_http_options *remote; /* the cluster of the lease and of the reports */
 
     void *ctx;
     /* Runs in the program's process before exec, with the memory as it was at supervisor_create.
@@ -33,6 +34,8 @@ struct supervisor_config { /* all pointers are borrowed until supervisor_destroy
     /* Each second, and after SIGCHLD. Returns the exit status if the command has to end; else -1. */
     int (*check)(void *ctx);
     void (*metrics)(void *ctx, struct buf *out); /* appends them in the format of Prometheus */
+    /* Adds the fields of a mount to a report. It runs on another thread, and until supervisor_stop. */
+    void (*report)(void *ctx, struct wire_host *host, struct wire_host_work *work);
 };
 
 struct supervisor;
@@ -49,6 +52,8 @@ void supervisor_signals_block(bool blocked);
  * that the supervisor neither kills nor reaps; 0: none. Returns 0, or an error with why. */
 int supervisor_start(struct supervisor *s, struct env *env, pid_t helper,
                      struct err_text *why) MUST_USE;
+/* After supervisor_start: returns the id in the reports of this host. Any thread. */
+uint64_t supervisor_host_id(const struct supervisor *s);
 /* Returns the exit status when the program has exited, or when a signal or check() ends the command.
  * As process 1 it also reaps orphans. */
 int supervisor_run(struct supervisor *s);

@@ -126,7 +126,7 @@ void api_lease(struct api_request *r)
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
-static cJSON *lease_show(struct node *n, struct catalog_lease *l)
+cJSON *api_lease_show(struct node *n, struct catalog_lease *l)
 {
     cJSON *item = cJSON_CreateObject();
     char granted[API_TIME_TEXT_MAX + 1];
@@ -140,6 +140,11 @@ static cJSON *lease_show(struct node *n, struct catalog_lease *l)
     return item;
 }
 
+bool api_lease_is_shown(struct api_request *r, struct slice name)
+{
+    return api_auth_allows(r, NODE_LEASE_PERMS, name) || api_auth_allows(r, AUTH_DATABASES, name);
+}
+
 static void list_reply(struct api_request *r)
 {
     struct node *n = r->conn->api->node;
@@ -147,11 +152,9 @@ static void list_reply(struct api_request *r)
     cJSON *root = json_tree_object();
     cJSON *list = cJSON_AddArrayToObject(root, "leases");
 
-    for (uint32_t i = 0; i < all->count; i++) {
-        const struct slice name = slice_str(all->at[i].stored.name);
-        if (api_auth_allows(r, NODE_LEASE_PERMS, name) || api_auth_allows(r, AUTH_DATABASES, name))
-            api_json_tree_add(list, NULL, lease_show(n, &all->at[i]));
-    }
+    for (uint32_t i = 0; i < all->count; i++)
+        if (api_lease_is_shown(r, slice_str(all->at[i].stored.name)))
+            api_json_tree_add(list, NULL, api_lease_show(n, &all->at[i]));
     api_json_tree_reply(r, root);
 }
 

@@ -31,6 +31,8 @@ void api_json_tree_reply(struct api_request *r, cJSON *root);
 /* Adds "transactions": the open ones of a database (empty: `default`); absent if none of its
  * streams has a transaction, open or failed (api_stream.c). */
 void api_streams_show(const struct api *a, struct slice database, cJSON *parent, bool with_sql);
+/* On the leader: returns a lease as GET /leases lists it; NULL without memory (api_leases.c). */
+cJSON *api_lease_show(struct node *n, struct catalog_lease *l);
 /* Adds store.snapshot (api_status_snapshot.c). */
 void api_status_snapshot(cJSON *store, const struct api *a, const struct node_status *s);
 /* Adds store and all its members (api_status_store.c). */

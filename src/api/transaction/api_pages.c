@@ -72,6 +72,17 @@ static void failure_respond(struct api_request *r, const struct node_answer *a)
                                      .parts = {slice_of(head, sizeof(head)), slice_str(text)}});
 }
 
+/* A mount must know this when a program opens the file, because SQLite takes any refused lock for
+ * "database is locked". */
+static struct slice read_only_header(struct api_request *r, enum wire_pages_operation operation)
+{
+    const bool is_asked = operation == WIRE_PAGES_SYNC || operation == WIRE_PAGES_WAIT;
+
+    if (is_asked && !api_auth_allows(r, AUTH_EXECUTE, r->database))
+        return slice_str(WIRE_PAGES_READ_ONLY_HEADER ": true\r\n");
+    return slice_str("");
+}
+
 /* Sends the HTTP response, and frees p. */
 static void respond(struct api_request *r, struct pages *p, const struct node_answer *a)
 {
@@ -88,6 +99,7 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
     } else if (operation != WIRE_PAGES_UNLOCK) {
         api_reply(r, &(struct api_reply){.status = 200,
                                          .content_type = "application/octet-stream",
+                                         .headers = read_only_header(r, operation),
                                          .parts = {a->body}});
     } else {
         /* The client expects a reply of the page protocol, which the step ROLLBACK does not

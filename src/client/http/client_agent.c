@@ -28,25 +28,34 @@ static struct slice status_value(int thread, const char *key, char bytes[STATUS_
     return slice_str("");
 }
 
+int client_http_process_of(int thread)
+{
+    char bytes[STATUS_BYTES];
+    uint64_t process;
+
+    return text_number(status_value(thread, "Tgid:\t", bytes), INT32_MAX, &process) ? (int)process
+                                                                                    : 0;
+}
+
 const char *client_agent_header(struct client_agent *a)
 {
     const char *product = a->of_mount ? "rqlite mount" : "librqlite";
     const int thread = a->of_mount ? a->thread : getpid();
     char bytes[STATUS_BYTES], name[NAME_BYTES];
-    uint64_t process;
 
     if (a->header[0] != '\0' && thread == a->described_thread)
         return a->header;
     a->described_thread = thread;
-    if (!text_number(status_value(thread, "Tgid:\t", bytes), INT32_MAX, &process)) {
+    const int process = client_http_process_of(thread);
+    if (process == 0) {
         (void)snprintf(a->header, sizeof(a->header), "User-Agent: %s\r\n", product);
         return a->header;
     }
-    (void)text_copy(name, sizeof(name), status_value((int)process, "Name:\t", bytes));
+    (void)text_copy(name, sizeof(name), status_value(process, "Name:\t", bytes));
     for (char *c = name; *c != '\0'; c++)
         if (*c < ' ' || *c > '~')
             *c = '?';
     (void)snprintf(a->header, sizeof(a->header), "User-Agent: %s: %s (pid %d)\r\n", product, name,
-                   (int)process);
+                   process);
     return a->header;
 }

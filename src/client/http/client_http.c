@@ -50,6 +50,7 @@ struct client_http {
     struct buf held;           /* the body of the open request on `hold`; empty: none */
     uint32_t hold_node;        /* the same for `hold` */
     uint64_t hold_again_ns;    /* the same HOLD is not sent again before this time */
+    enum client_access access; /* see client_http_access */
     bool ahead;                /* client_http_settle has a response to receive */
     uint64_t sent_ns, used_ns; /* when the last attempt began, and when it ended */
     uint64_t round_trip_ns;    /* a moving average */
@@ -188,6 +189,11 @@ uint32_t client_http_node(const struct client_http *client)
 const char *client_http_url(const struct client_http *client)
 {
     return client->options.nodes[client->node].url;
+}
+
+enum client_access client_http_access(const struct client_http *client)
+{
+    return client->access;
 }
 
 uint64_t client_http_cluster(const struct client_http *client)
@@ -453,6 +459,18 @@ static void round_trip_note(struct client_http *client, const struct client_page
         client->round_trip_ns = (3 * client->round_trip_ns + client->used_ns - client->sent_ns) / 4;
 }
 
+/* For a successful response. */
+static enum client_access access_of(const struct client_pages_request *q,
+                                    const struct http_message *response)
+{
+    const uint8_t operation = q->method ? 0 : q->body.data[WIRE_PAGES_OPERATION_AT];
+
+    if (operation != WIRE_PAGES_SYNC && operation != WIRE_PAGES_WAIT)
+        return CLIENT_ACCESS_UNKNOWN;
+    return http_header_find(response, WIRE_PAGES_READ_ONLY_HEADER) ? CLIENT_ACCESS_READ
+                                                                   : CLIENT_ACCESS_WRITE;
+}
+
 /* Passes an attempt without a response to the struct client_pages. Returns as attempt_end. */
 static int attempt_unanswered(struct client_http *client, enum attempt attempt)
 {
@@ -488,8 +506,10 @@ static int attempt_end(struct client_http *client, enum attempt attempt,
     client->used_ns = client_http_now_ns();
     const bool answered = attempt == ATTEMPT_ANSWERED;
     const bool succeeded = answered && response->status == 200;
-    if (succeeded)
+    if (succeeded) {
         round_trip_note(client, q);
+        client->access = access_of(q, response);
+    }
     if (answered) {
         client_silent_note(&client->options.nodes[client->node], false);
         const enum wire_outcome outcome =
@@ -603,17 +623,24 @@ static void unanswered_keep(struct client_http *client)
     client->main.socket.fd = -1;
 }
 
+/* Connects for requests that concern the whole cluster, unless there is a connection. */
+static bool cluster_connect(struct client_http *client)
+{
+    char *database = strstr(client->options.nodes[client->node].prefix, "/databases/");
+
+    if (database)
+        *database = '\0';
+    return client->main.parser || connect_now(client, &client->main);
+}
+
 /* Returns the response; NULL: there is none. */
 static const struct http_message *lease_exchange(struct client_http *client, struct client_lease *l)
 {
     struct client_socket *socket = &client->main.socket;
-    char *database = strstr(client->options.nodes[client->node].prefix, "/databases/");
     const struct http_message *response = NULL;
     struct buf body;
 
-    if (database)
-        *database = '\0';
-    if (!client->main.parser && !connect_now(client, &client->main))
+    if (!cluster_connect(client))
         return NULL;
     client_socket_reset_on_close(socket); /* a proxy passes that on at once */
     *socket->condition = attempt_limit();
@@ -653,4 +680,41 @@ void client_http_lease_step(struct client_http *client, struct client_lease *l)
         http_parser_next(client->main.parser);
     else
         disconnect(client);
+}
+
+/* ---- the reports of a host ------------------------------------------------------------------- */
+
+struct report_limit {
+    uint64_t end_ns;
+    bool (*continues)(void *argument);
+    void *argument;
+};
+
+static bool report_continues(void *report_limit)
+{
+    const struct report_limit *l = report_limit;
+
+    return client_http_now_ns() < l->end_ns && l->continues(l->argument);
+}
+
+bool client_http_report(struct client_http *client, struct slice json,
+                        bool (*continues)(void *argument), void *argument)
+{
+    const struct client_pages_request q = {.method = "POST", .path = "/applications", .body = json};
+    struct report_limit limit = {attempt_limit().due_ns, continues, argument};
+    struct client_condition condition = {.continues = report_continues, .argument = &limit};
+    const struct http_message *response = NULL;
+
+    if (client->main.parser && client_socket_is_readable(&client->main.socket, 0))
+        disconnect(client); /* the server has closed the connection */
+    client->main.socket.condition = &condition;
+    const bool is_taken = cluster_connect(client) && request_send(client, &client->main, &q) &&
+                          response_receive(client, false, NULL, &response) == ATTEMPT_ANSWERED &&
+                          response->status == 200;
+    client->main.socket.condition = NULL;
+    if (is_taken && response->keep_alive)
+        http_parser_next(client->main.parser);
+    else
+        next_node_select(client);
+    return is_taken;
 }

@@ -174,6 +174,7 @@ int client_options_parse(const struct client_http_options *o, struct client_opti
     memset(out, 0, sizeof(*out));
     if (*end || cache_mb < 1 || cache_mb > 65536)
         return err_set(why, ERR_INVALID, "the size of the cache must be 1 to 65536 (MB)");
+    out->config.host_id = o->host_id;
     out->config.cache_pages = (uint32_t)cache_mb * (1024 * 1024 / WIRE_PAGE_BYTES);
     if (snprintf(out->ca_cert, sizeof(out->ca_cert), "%s", ca_cert) >= CLIENT_PATH_MAX)
         return err_set(why, ERR_INVALID, "the path of the certificate is too long");

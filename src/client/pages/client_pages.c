@@ -201,7 +201,8 @@ void client_pages_hold_prepare(struct client_pages *r)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
                                          .version.database_id = r->version.database_id,
-                                         .transaction = r->transaction | UINT32_MAX};
+                                         .transaction = r->transaction | UINT32_MAX,
+                                         .host_id = r->config.host_id};
 
     buf_reset(&r->hold.body, BODY_KEEP_BYTES);
     wire_pages_request_put(&r->hold.body, &q);

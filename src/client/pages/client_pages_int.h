@@ -43,9 +43,10 @@ struct client_pages {
     struct client_pages_commit {
         struct client_pages_changes changes; /* zeros: no commit is pending */
         uint32_t page_count;
-        uint32_t part;  /* how many parts the leader has accepted */
-        uint32_t next;  /* the position in `changes` at which the next part begins */
-        uint32_t locks; /* how often this commit has asked for the writer */
+        uint32_t part;        /* how many parts the leader has accepted */
+        uint32_t next;        /* the position in `changes` at which the next part begins */
+        uint32_t locks;       /* how often this commit has asked for the writer */
+        struct err_text loss; /* why the leader has last refused its pages; empty: it has not */
     } commit;
 
     /* Read-ahead. */

@@ -73,11 +73,11 @@ int client_pages_snapshot_replied(struct client_pages *r, uint64_t now_ns,
         !unchanged || base_differs || !wire_version_same_database(&reply->version, &r->version);
 
     if (r->keeps_snapshot && is_outdated) {
+        const char *loss = r->commit.loss.text;
         r->fresh_until_ns = 0;
-        return client_pages_unlock(
-            r, now_ns,
-            err_set(&r->error, ERR_ABORTED,
-                    "another client has written since this transaction began"));
+        (void)err_set(&r->error, 0, "another client has written since this transaction began%s%s",
+                      loss[0] ? "; " : "", loss);
+        return client_pages_unlock(r, now_ns, ERR_ABORTED);
     }
     if (!r->keeps_snapshot && client_pages_reply_add(r, reply))
         return ERR_NOMEM;

@@ -89,8 +89,10 @@ static int operation_refused(struct client_pages *r, uint64_t now_ns, int rc)
 {
     if (r->attempts.in_doubt)
         return outcome_unknown(r);
-    if (rc == ERR_ABORTED && wire_pages_has_changes(r->operation))
+    if (rc == ERR_ABORTED && wire_pages_has_changes(r->operation)) {
+        r->commit.loss = r->error;
         return client_pages_commit_lock(r, now_ns);
+    }
     return rc == ERR_FENCED ? ERR_DENIED : rc;
 }
 

@@ -1,8 +1,6 @@
 /* lease_thread.c — sends the requests for the lease. They block, so they have their own thread. */
 #include "supervisor_int.h"
 
-#include <sys/eventfd.h>
-
 enum { RELEASE_MS = 1500 }; /* enough to skip one silent node */
 
 void lease_give_up(struct client_http *client, struct client_lease *l)

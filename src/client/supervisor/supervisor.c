@@ -11,7 +11,6 @@
 #include <limits.h>
 #include <rq/env_uv.h>
 #include <rq/platform.h>
-#include <sys/eventfd.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 
@@ -100,16 +99,30 @@ void supervisor_forked(const struct supervisor *s)
         (void)close(s->keeper_socket);
 }
 
+static void host_describe(struct supervisor *s)
+{
+    struct wire_host *h = &s->report.constant;
+    const char *program = text_or(s->config.program[0], ""), *slash = strrchr(program, '/');
+    char machine[HOST_NAME_MAX + 1] = "";
+
+    h->id = env_random_u64(s->env) | 1;
+    (void)gethostname(machine, sizeof(machine) - 1);
+    (void)snprintf(h->name, sizeof(h->name), "%.46s (pid %d)", machine, getpid());
+    (void)text_copy(h->program, sizeof(h->program), slice_str(slash ? slash + 1 : program));
+    (void)text_copy(h->lease, sizeof(h->lease), slice_str(text_or(s->config.options.single, "")));
+}
+
+uint64_t supervisor_host_id(const struct supervisor *s)
+{
+    return s->report.constant.id;
+}
+
 /* Makes s->lease a new claim. Until it is granted, this process cannot write. */
 static void claim_create(struct supervisor *s)
 {
-    char host[HOST_NAME_MAX + 1] = "", text[sizeof(host) + 32];
-
     client_http_token_set(WIRE_LEASE_NEVER_GRANTED);
-    (void)gethostname(host, sizeof(host) - 1);
-    (void)snprintf(text, sizeof(text), "%s (pid %d)", host, getpid());
-    const int rc =
-        client_lease_init(&s->lease, s->config.options.single, text, env_random_u64(s->env) | 1);
+    const int rc = client_lease_init(&s->lease, s->config.options.single, s->report.constant.name,
+                                     env_random_u64(s->env) | 1);
     ASSERT(rc == 0); /* options_read has checked the name */
 }
 
@@ -120,6 +133,7 @@ int supervisor_start(struct supervisor *s, struct env *env, pid_t helper, struct
 
     s->env = env;
     s->helper = helper;
+    host_describe(s);
     s->signal_fd = signalfd(-1, &handled, SFD_NONBLOCK | SFD_CLOEXEC);
     s->event_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     if (s->signal_fd < 0 || s->event_fd < 0)
@@ -309,8 +323,11 @@ int supervisor_run(struct supervisor *s)
     int status = CONTINUES;
     struct err_text why;
 
-    if (c->options.single &&
-        lease_thread_start(&s->lease_thread, c->remote, &s->lease, s->event_fd, &why)) {
+    s->report.state = supervisor_report_state(s);
+    int rc = host_report_start(&s->report, c, &why);
+    if (rc == 0 && c->options.single)
+        rc = lease_thread_start(&s->lease_thread, c->remote, &s->lease, s->event_fd, &why);
+    if (rc) {
         env_error(s->env, c->command, "%s", why.text);
         return SUPERVISOR_FAILED;
     }
@@ -319,11 +336,13 @@ int supervisor_run(struct supervisor *s)
         program_start(s, UINT64_MAX);
     while (status == CONTINUES) {
         status = events_handle(s);
+        s->report.state = supervisor_report_state(s);
         if (status == CONTINUES && c->check && client_http_now_ns() >= s->check_ns) {
             s->check_ns = client_http_now_ns() + CHECK_MS * ENV_MS_NS;
             status = c->check(c->ctx);
         }
     }
+    s->has_failed = c->options.single && status != 0 && !s->was_told_to_stop;
     return status;
 }
 
@@ -347,6 +366,7 @@ void supervisor_stop(struct supervisor *s)
         (void)shutdown(s->keeper_socket, SHUT_WR);
     keeper_await(s);
     lease_thread_stop(&s->lease_thread);
+    host_report_stop(&s->report, !s->has_failed);
 }
 
 void supervisor_destroy(struct supervisor *s)

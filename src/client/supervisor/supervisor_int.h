@@ -21,7 +21,9 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
+#include <sys/eventfd.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -55,6 +57,26 @@ void lease_thread_restart(struct lease_thread *t, const struct client_lease *nex
 void lease_thread_stop(struct lease_thread *t); /* releases the lease, and joins any thread */
 /* Tries to release the lease for a short time. After a failure, the lease expires. */
 void lease_give_up(struct client_http *client, struct client_lease *l);
+
+/* ---- host_report.c --------------------------------------------------------------------------- */
+
+struct host_report {
+    /* The owner sets these two before the start, and may change the second one at any time. */
+    struct wire_host constant; /* the fields that never change */
+    const char *_Atomic state; /* static; one of WIRE_HOST_STATES */
+
+    const struct supervisor_config *config;
+    struct client_http *client; /* NULL: there is no thread */
+    pthread_t thread;
+    int stop_fd;
+    _Atomic uint64_t stop_ns; /* 0: it runs */
+    bool is_planned_stop;     /* valid once stop_ns is set */
+};
+/* config: borrowed until the stop. */
+int host_report_start(struct host_report *r, const struct supervisor_config *config,
+                      struct err_text *why) MUST_USE;
+/* Joins any thread. Unless the stop is planned, the leader is not told, and finds the host silent. */
+void host_report_stop(struct host_report *r, bool is_planned);
 
 /* ---- keeper.c -------------------------------------------------------------------------------- */
 
@@ -115,8 +137,11 @@ struct supervisor {
     uint64_t logged_ns;
     struct lease_thread lease_thread;
     struct health_server health;
+    struct host_report report;
+    bool has_failed; /* with --single: the command ends, although its application should run */
 };
 
+const char *supervisor_report_state(const struct supervisor *s); /* as in /health; static */
 /* As `respond` of struct health_server. */
 int supervisor_report_respond(void *supervisor, struct slice path, struct buf *body,
                               const char **type);

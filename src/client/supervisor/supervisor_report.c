@@ -22,6 +22,11 @@ static enum state state_of(const struct supervisor *s)
     return DISCONNECTED;
 }
 
+const char *supervisor_report_state(const struct supervisor *s)
+{
+    return state_names[state_of(s)];
+}
+
 static void metrics_put(const struct supervisor *s, struct buf *out)
 {
     const char *name = text_or(s->config.options.single, "");

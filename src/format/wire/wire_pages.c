@@ -80,9 +80,13 @@ static bool commit_is_valid(const struct wire_pages_request *q)
 
 void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q)
 {
+    struct wire_version version = q->version;
+
+    if (q->operation == WIRE_PAGES_HOLD)
+        version.sum = q->host_id;
     format_give(out, q->format);
     wire_give_u8(out, (uint8_t)q->operation);
-    version_give(out, &q->version);
+    version_give(out, &version);
     switch (q->operation) {
     case WIRE_PAGES_SYNC:
     case WIRE_PAGES_READ:
@@ -142,8 +146,12 @@ static bool request_fields_take(struct wire_reader *r, struct wire_pages_request
         q->new_page_count = wire_take_u32(r);
         q->part = wire_take_u32(r);
         return true;
-    case WIRE_PAGES_UNLOCK:
     case WIRE_PAGES_HOLD:
+        q->host_id = q->version.sum;
+        q->version.sum = 0;
+        q->transaction = wire_take_u64(r);
+        return true;
+    case WIRE_PAGES_UNLOCK:
     case WIRE_PAGES_RESERVE:
         q->transaction = wire_take_u64(r);
         return true;

@@ -215,7 +215,8 @@ static int processes_start(struct fs *fs, struct err_text *why)
                                              .prepare = program_prepare,
                                              .set_active = fs_standby_set_active,
                                              .check = end_check,
-                                             .metrics = metrics_put};
+                                             .metrics = metrics_put,
+                                             .report = fs_host_report};
     struct rlimit files;
 
     int rc = supervisor_create(&config, &fs->supervisor, why);

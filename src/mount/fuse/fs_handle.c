@@ -106,6 +106,12 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     const int error = file_attach(h, req);
     if (error)
         return error;
+    /* SQLite then opens the file read-only, and a write fails at once with SQLITE_READONLY. */
+    if (!h->of_cache && kind == MOUNT_MAIN && access != O_RDONLY && d->is_read_only)
+        return fs_refuse(d->fs, EACCES,
+                         "%s: it can only be read, because the user of the cluster lacks the "
+                         "permission `execute`",
+                         d->name);
     fs_current_open(h);
     /* SQLite does not use O_WRONLY, so those writes will be refused. */
     fi->direct_io = !is_cached || access == O_WRONLY;

@@ -14,7 +14,7 @@ struct fs_host {
 struct mount_link {
     struct fs *fs;
     struct client_http *link;
-    const struct fs_database *database; /* NULL: no program has used it */
+    struct fs_database *database; /* NULL: no program has used it */
 };
 
 static void host_lock(void *ctx)
@@ -84,6 +84,7 @@ static struct mount_link *link_create(void *ctx, const char *database, struct cl
 
     fs_options_urls(&fs->options, database, urls);
     o.url = urls;
+    o.host_id = supervisor_host_id(fs->supervisor);
     if (!l || client_http_create(&o, &l->link, NULL)) {
         mem_free(l);
         return NULL;
@@ -105,9 +106,13 @@ static int link_run(struct mount_link *link, int rc, bool (*continues)(void *arg
 {
     client_http_program_set(link->link, link->database ? link->database->writing_thread : 0);
     rc = client_http_run_while(link->link, rc, continues, argument);
-    if (rc == 0)
-        fs_identity_store(link->fs);
-    return rc;
+    if (rc)
+        return rc;
+    fs_identity_store(link->fs);
+    const enum client_access access = client_http_access(link->link);
+    if (link->database && access != CLIENT_ACCESS_UNKNOWN)
+        link->database->is_read_only = access == CLIENT_ACCESS_READ;
+    return 0;
 }
 
 static struct fs_database *database_of(const struct fs_host *h, const char *name)
@@ -141,6 +146,34 @@ static void cache_close(void *ctx, const char *database)
 
     if (d) /* mount_forget also closes the replicas of earlier mounts */
         fs_cache_close(d);
+}
+
+/* Returns true if the process that has the write lock has used a processor since the last call. */
+static bool writer_has_run(struct fs_database *d)
+{
+    const pid_t process = client_http_process_of(d->writing_thread);
+    const uint64_t former_ns = d->writer_cpu_ns;
+    struct timespec used;
+    clockid_t clock;
+
+    if (process == 0 || clock_getcpuclockid(process, &clock) || clock_gettime(clock, &used))
+        return false;
+    d->writer_cpu_ns = (uint64_t)used.tv_sec * ENV_S_NS + (uint64_t)used.tv_nsec;
+    return d->writer_cpu_ns != former_ns;
+}
+
+void fs_host_report(void *ctx, struct wire_host *host, struct wire_host_work *work)
+{
+    struct fs *fs = ctx;
+    struct wire_host_work writing;
+
+    (void)text_copy(host->directory, sizeof(host->directory), slice_str(fs->path));
+    mount_report(fs->mount, host, &writing);
+    for (uint32_t i = 0; i < writing.count; i++) {
+        struct fs_database *d = fs_database_known(fs, writing.databases[i]);
+        if (d && writer_has_run(d))
+            memcpy(work->databases[work->count++], d->name, sizeof(d->name));
+    }
 }
 
 /* A backup opens each database once. Their replicas must leave descriptors for the programs. */

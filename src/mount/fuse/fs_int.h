@@ -153,6 +153,9 @@ struct fs_database { /* exists until the mount ends */
     atomic_uint handle_count;       /* of programs */
     atomic_int unopened_wals;       /* the handles of the main file, less those of the WAL */
     atomic_int writing_thread;      /* the last one that has asked for a write lock; 0: unknown */
+    uint64_t
+        writer_cpu_ns; /* the processor time of its process at the last report; for fs_host_report */
+    atomic_bool is_read_only; /* the user of the cluster may not commit to it */
     struct fs_stamp stamp;
     struct fs_unused unused;
     pthread_mutex_t change_mutex; /* keeps programs from opening it; also for `original` */
@@ -609,6 +612,8 @@ void fs_retry_await(struct fs *fs, const struct fs_node *directory, pid_t thread
 /* Creates fs->mount. directory: of the replicas, borrowed until fs_host_destroy. */
 int fs_host_create(struct fs *fs, const char *directory, struct err_text *why) MUST_USE;
 void fs_host_destroy(struct fs *fs);
+void fs_host_report(void *fs, struct wire_host *host,
+                    struct wire_host_work *work); /* for the supervisor */
 void fs_host_caller_set(pid_t thread); /* for the next mount_lock of this thread; 0: unknown */
 
 /* ---- fs_session.c ---------------------------------------------------------------------------- */

@@ -210,6 +210,8 @@ void replica_follow(void *replica)
     mount_wake(m, m);
     if (r->refusal == 0) {
         r->phase = REPLICA_OPEN;
+        if (m->commits.failures == 0)
+            (void)text_copy(m->commits.database, sizeof(m->commits.database), slice_str(r->name));
         changes_follow(r, &link);
     }
     r->phase = REPLICA_CLOSING;

@@ -26,6 +26,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 #include <rq/wire/sqlite_file.h>
 
 enum {
@@ -208,9 +209,12 @@ struct mount {
     uint64_t required_ns; /* mount_open waits until fresh_ns has reached this */
     struct {
         uint64_t count, failures, total_ns;
-    } commits;     /* for mount_metrics */
-    bool stopping; /* since mount_stop: opens and new locks fail */
-    bool ending;   /* since mount_destroy: all replicas close */
+        uint64_t conflicts;                   /* see struct wire_host */
+        struct err_text refusal;              /* the reason for the last failure */
+        char database[WIRE_DATABASE_MAX + 1]; /* of that failure; else the last one opened */
+    } commits;                                /* for mount_metrics.c */
+    bool stopping;                            /* since mount_stop: opens and new locks fail */
+    bool ending;                              /* since mount_destroy: all replicas close */
 };
 
 /* These lock and unlock the mutex. */

@@ -358,6 +358,8 @@ static void write_end(struct replica *r, struct lock_owner *o, bool closes)
         replica_mark_published(r);
     if (!tries_again)
         r->writer.kept_until_ns = 0;
+    else if (!o->has_written)
+        r->mount->commits.conflicts++;
     if (r->turn.owner == o->id && (!tries_again || o->has_written))
         r->turn.until_ns = 0;
     if (r->writer.held)
@@ -482,10 +484,12 @@ static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock,
     struct replica *r = f->replica;
     int rc;
 
-    if (lock == ENV_LOCKED_EXCLUSIVE && begins_write(r, id, locks))
+    if (lock == ENV_LOCKED_EXCLUSIVE && begins_write(r, id, locks)) {
         rc = turn_admit(r, id, locks);
-    else
+        r->mount->commits.conflicts += rc == ERR_BUSY;
+    } else {
         rc = lock_admit(r, id, lock, locks);
+    }
     if (rc)
         return rc;
     if (!r->is_complete || conflict_of(r, id, lock, locks))

@@ -286,6 +286,12 @@ static int commit_measure(struct commit *c, uint32_t page_count)
     m->commits.count++;
     m->commits.failures += rc != 0;
     m->commits.total_ns += mount_now_ns(m) - began_ns;
+    if (rc) {
+        (void)err_set(&m->commits.refusal, rc, "%s",
+                      client_pages_error(c->replica->writer.link.remote));
+        (void)text_copy(m->commits.database, sizeof(m->commits.database),
+                        slice_str(c->replica->name));
+    }
     return rc;
 }
 

@@ -358,7 +358,7 @@ void request_pages_read(struct request_pending *req);
 /* Sets the result of a step. index: of its entry, or of the last one if it has none. */
 void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,
                           uint64_t sum);
-enum wire_pages_operation request_pages_operation(const struct request_pending *req);
+struct wire_pages_request request_pages_decode(const struct request_pending *req);
 bool request_pages_grow(const struct request_pending *req); /* the database would become larger */
 /* Returns the id of the database in which its transaction began; 0: `default`, or it begins one. */
 uint64_t request_pages_database_id(const struct request_pending *req);

@@ -3,7 +3,7 @@
  * file makes their results. Their payloads were validated before node_submit. */
 #include "node_int.h"
 
-static struct wire_pages_request decode(const struct request_pending *req)
+struct wire_pages_request request_pages_decode(const struct request_pending *req)
 {
     struct wire_pages_request q;
     int rc = wire_pages_request_get(req->args.f.payload, &q);
@@ -32,7 +32,7 @@ static bool is_readable(const struct database *d)
 bool request_pages_start(struct request_pending *req)
 {
     struct database *d = req->database;
-    const struct wire_pages_request q = decode(req);
+    const struct wire_pages_request q = request_pages_decode(req);
 
     ASSERT(req->args.f.step == WIRE_STEP_NONE);
     req->read.version = version_of(d);
@@ -66,7 +66,7 @@ bool node_attach(struct node *n, uint64_t database_id, struct db_local *r,
 
 uint64_t request_pages_database_id(const struct request_pending *req)
 {
-    const struct wire_pages_request q = decode(req);
+    const struct wire_pages_request q = request_pages_decode(req);
     const bool continues = wire_pages_reads_version(q.operation) ||
                            wire_pages_has_changes(q.operation) || q.operation == WIRE_PAGES_HOLD;
 
@@ -75,7 +75,7 @@ uint64_t request_pages_database_id(const struct request_pending *req)
 
 void request_pages_read(struct request_pending *req)
 {
-    const struct wire_pages_request q = decode(req);
+    const struct wire_pages_request q = request_pages_decode(req);
 
     req->rc = wire_pages_reads_version(q.operation)
                   ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
@@ -91,19 +91,15 @@ void request_pages_result(struct request_pending *req, const struct db_write *do
     ASSERT(done->of_program && buf_len(&req->out) == 0);
     if (done->replayed_index)
         reply.version = (struct wire_version){.index = done->replayed_index};
-    if (done->aborted)
+    if (done->aborted &&
+        !req->cancel_text) /* otherwise it names the reason for losing the writer */
         req->cancel_text = "conflict: another client has written, or the writer was lost";
     wire_pages_reply_put(&req->out, &reply);
 }
 
-enum wire_pages_operation request_pages_operation(const struct request_pending *req)
-{
-    return decode(req).operation;
-}
-
 bool request_pages_grow(const struct request_pending *req)
 {
-    const struct wire_pages_request q = decode(req);
+    const struct wire_pages_request q = request_pages_decode(req);
 
     return wire_pages_has_changes(q.operation) && q.new_page_count > q.version.page_count;
 }

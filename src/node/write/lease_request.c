@@ -331,12 +331,14 @@ static void acquire(const struct lease_call *c)
 
 static void remove_expired(const struct lease_call *c)
 {
-    if (!c->lease)
+    if (!c->lease) {
+        applications_on_lease_removed(c->node, c->name);
         reply_ended(c);
-    else if (node_lease_is_expired(c->node, c->lease))
+    } else if (node_lease_is_expired(c->node, c->lease)) {
         revoke_try(c);
-    else
+    } else {
         request_pending_fail(c->req, ERR_EXISTS, "the lease is in use: stop its holder first");
+    }
 }
 
 void lease_request_dispatch(struct request_pending *req)

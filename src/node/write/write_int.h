@@ -307,6 +307,8 @@ struct writer_holder {
     uint64_t began_ns;         /* start of the holder's first job */
     uint64_t idle_ns;          /* end of the writer's last job */
     uint64_t alive_ns;         /* the last HOLD of its program */
+    uint64_t host_id;          /* of its program, as that HOLD has named it; 0: unknown */
+    uint64_t worked_ns;        /* began_ns, or when its host has last reported that it works */
     uint64_t sending_until_ns; /* not 0: its program has begun to send the pages */
     raft_id node;              /* from which its last request or HOLD has come */
     bool of_program;           /* the holder sends pages (WIRE_PAGES), not SQL */
@@ -357,6 +359,8 @@ void writer_holder_suspend(struct database *d);
 /* Rolls the holder back for an operator. Its COMMIT must not be running. */
 void writer_holder_terminate(struct database *d);
 void writer_holder_fence(struct database *d, uint64_t lease_token); /* ends a holder with it */
+/* A host has reported that the program with its write lock works. */
+void writer_holder_on_work(struct database *d, uint64_t host_id);
 bool writer_holder_has_waiters(const struct database *d);
 void writer_holder_end(struct database *d); /* frees the lock */
 /* Call it while no transaction holds the writer. Returns true if a program has reserved the writer.
@@ -402,6 +406,14 @@ void lease_request_dispatch(struct request_pending *req); /* on any node */
 void lease_request_wake_all(struct node *n);
 void lease_request_on_appended(struct node *n); /* Raft has appended lease_module.proposal */
 void lease_request_on_elected(struct node *n);
+
+/* ---- applications.c: see also rq/node/applications.h ----------------------------------------- */
+
+/* Returns when the host has last reported; 0: it is unknown. */
+uint64_t applications_host_reported_ns(const struct node *n, uint64_t id);
+void applications_on_lease_removed(struct node *n,
+                                   struct slice name); /* forgets its silent hosts */
+void applications_forget(struct node *n); /* all hosts: when the leadership ends, and at the end */
 
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 
@@ -544,7 +556,8 @@ struct write_module {
     struct concurrent_table concurrent;
     struct write_clients clients;
     struct lease_module leases;
-    uint32_t pause_ms;   /* least time between the starts of two batches; set by catch_up.c */
+    struct host_table *hosts; /* NULL: none has reported to this leader */
+    uint32_t pause_ms;        /* least time between the starts of two batches; set by catch_up.c */
     raft_id catching_up; /* a member that joins or needs a snapshot; 0: none. Set by catch_up.c */
     uint64_t strong_read_term; /* of the last strong read */
 };

@@ -9,11 +9,15 @@
  * can be resumed after that, and it usually gives up the writer much earlier (writer_step.c).
  *
  * For a program that is connected, its node sends requests that show that (api_pages_hold.c). Sending
- * its pages has the time limit of a single write instead, and hold_ms then limits each pause.
+ * its pages has the time limit of a single write instead, and hold_ms then limits each pause. If the host of
+ * the program reports to the leader, hold_ms counts only from its last work, and the holder also loses the
+ * writer when that host is silent (docs/decisions/0106).
  *
  * A program can reserve the writer for one further transaction, which it has begun on the pages of the
  * present one (docs/decisions/0059). */
 #include "node_int.h"
+
+#include <rq/wire/host.h>
 
 static const char unknown_text[] = "the transaction has ended, or the leader has changed";
 static const char idle_text[] =
@@ -27,6 +31,8 @@ static const char abandoned_text[] =
     "the transaction was rolled back: it was idle for too long (-tx-timeout of the leader)";
 static const char silent_text[] = "the transaction was rolled back: the leader had no contact with "
                                   "its node while other writes waited";
+static const char silent_host_text[] = "the transaction was rolled back: the leader had no contact "
+                                       "with its host while other writes waited";
 static const char closed_text[] =
     "the transaction was rolled back: other databases waited for too long (-db-max-open)";
 static const char renamed_text[] = "the transaction was rolled back: its database was renamed";
@@ -95,6 +101,15 @@ void writer_holder_fence(struct database *d, uint64_t lease_token)
         ending_set(d, unknown_text);
 }
 
+void writer_holder_on_work(struct database *d, uint64_t host_id)
+{
+    struct writer_holder *holder = &d->write.holder;
+
+    ASSERT(host_id != 0);
+    if (holder->transaction && holder->host_id == host_id)
+        holder->worked_ns = env_now_ns(d->env);
+}
+
 /* ---- requests -------------------------------------------------------------------------------- */
 
 static void queued_step_abort(struct list *queue, uint64_t transaction)
@@ -133,7 +148,7 @@ static bool is_program_report(const struct request_pending *req)
 {
     if (req->args.f.kind != WIRE_PAGES)
         return false;
-    const enum wire_pages_operation operation = request_pages_operation(req);
+    const enum wire_pages_operation operation = request_pages_decode(req).operation;
     return operation == WIRE_PAGES_HOLD || operation == WIRE_PAGES_RESERVE;
 }
 
@@ -143,6 +158,7 @@ static void program_report(struct request_pending *req)
 {
     struct database *d = req->database;
     struct writer_holder *holder = &d->write.holder;
+    const struct wire_pages_request q = request_pages_decode(req);
 
     if (!holder->transaction || !holder->of_program || holder->ending ||
         wire_pages_hold_id(holder->transaction) != wire_pages_hold_id(req->args.f.transaction)) {
@@ -151,7 +167,11 @@ static void program_report(struct request_pending *req)
     }
     holder->alive_ns = env_now_ns(d->env);
     holder->node = origin_of(req);
-    if (request_pages_operation(req) == WIRE_PAGES_RESERVE && holder->reserved_by == 0)
+    if (q.host_id != holder->host_id) {
+        holder->host_id = q.host_id;
+        database_schedule(d); /* the holder may have an earlier limit now */
+    }
+    if (q.operation == WIRE_PAGES_RESERVE && holder->reserved_by == 0)
         holder->reserved_by = holder->transaction;
     if (req->args.f.step == WIRE_STEP_ROLLBACK && d->write.writer.state == WRITER_IDLE)
         ending_set(d, unknown_text);
@@ -319,8 +339,8 @@ void writer_holder_begin(const struct request_pending *req)
     holder->is_resumable = holder->is_concurrent = holder->keeps_writer = false;
     holder->cost_ns = holder->paused_ns = 0;
     holder->idle_limit_ns = d->node->config.transaction.idle_ms * ENV_MS_NS;
-    holder->sending_until_ns = 0;
-    holder->began_ns = holder->idle_ns = env_now_ns(d->env);
+    holder->sending_until_ns = holder->host_id = 0;
+    holder->began_ns = holder->idle_ns = holder->worked_ns = env_now_ns(d->env);
     client_set(&holder->client, req);
 }
 
@@ -391,7 +411,7 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
         return UINT64_MAX; /* the job has its own limit */
     if (idle && holder->idle_ns + hold_ns < sending_ns)
         sending_ns = holder->idle_ns + hold_ns;
-    return sending_ns > holder->began_ns + hold_ns ? sending_ns : holder->began_ns + hold_ns;
+    return max_u64(sending_ns, holder->worked_ns + hold_ns);
 }
 
 /* Describes the holder for the log. */
@@ -439,6 +459,18 @@ struct hold_end {
     const char *reason;
 };
 
+/* Returns when the host of the holder counts as silent; UINT64_MAX: the leader does not know the host. A
+ * request of the transaction is a sign of life too. */
+static uint64_t host_silence_ns(const struct database *d)
+{
+    const struct writer_holder *holder = &d->write.holder;
+    const uint64_t reported_ns = applications_host_reported_ns(d->node, holder->host_id);
+
+    if (reported_ns == 0)
+        return UINT64_MAX;
+    return max_u64(reported_ns, holder->idle_ns) + WIRE_HOST_SILENCE_MS * ENV_MS_NS;
+}
+
 /* seen_ns: since when the holder is idle; 0: it is not. */
 static struct hold_end hold_end_of(const struct database *d, uint64_t seen_ns)
 {
@@ -452,7 +484,17 @@ static struct hold_end hold_end_of(const struct database *d, uint64_t seen_ns)
         end = (struct hold_end){seen_ns + holder->idle_limit_ns, idle_text};
     if (seen_ns && !is_reachable && seen_ns + silence_limit_ns(d) < end.ns)
         end = (struct hold_end){seen_ns + silence_limit_ns(d), silent_text};
+    if (seen_ns && host_silence_ns(d) < end.ns)
+        end = (struct hold_end){host_silence_ns(d), silent_host_text};
     return end;
+}
+
+/* Returns why the holder loses the writer, as a clause for the log. */
+static const char *displacement_text(const char *reason)
+{
+    if (reason == silent_host_text)
+        return "its host was silent";
+    return reason == idle_text || reason == silent_text ? "it was idle" : "it stayed open";
 }
 
 /* Takes the writer from the holder, which has reached a limit. */
@@ -473,8 +515,7 @@ static void holder_displace(struct database *d, bool idle, const char *reason)
         env_warn(d->env, "store",
                  "rolling back a transaction after %llu ms: %s while other writes waited; %s",
                  (unsigned long long)((env_now_ns(d->env) - holder->began_ns) / ENV_MS_NS),
-                 reason == idle_text || reason == silent_text ? "it was idle" : "it stayed open",
-                 holder_text(d, &text));
+                 displacement_text(reason), holder_text(d, &text));
         limit_exceeded(d, reason);
     }
     if (!is_suspended || holder->keeps_writer)

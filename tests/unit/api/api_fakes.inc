@@ -4,7 +4,7 @@
 #include <rq/node/health.h>
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
-#include <rq/node/leases.h>
+#include <rq/node/applications.h>
 #include <rq/node/version.h>
 #include <rq/node/webhook.h>
 #include <rq/node/writers.h>
@@ -339,6 +339,22 @@ bool node_lease_is_expired(struct node *n, struct catalog_lease *l)
 {
     (void)n, (void)l;
     return false;
+}
+int node_host_report(struct node *n, struct slice user, const struct wire_host *report,
+                     const struct wire_host_work *work)
+{
+    (void)n, (void)user, (void)report, (void)work;
+    return ERR_TOO_BIG;
+}
+bool node_host_is_silent(const struct node *n, const struct node_host *h)
+{
+    (void)n, (void)h;
+    return false;
+}
+void node_applications_visit(struct node *n,
+                             void (*visit)(void *ctx, const struct node_application *a), void *ctx)
+{
+    (void)n, (void)visit, (void)ctx;
 }
 bool node_transactions_are_concurrent(struct node *n, uint64_t database_id)
 {

@@ -23,7 +23,8 @@
  *   READ              u32 number and content of each available page
  *   COMPARE           u32 number and digest of pages, ascending
  *
- * The body of the response to a HOLD is no reply, and has no meaning.
+ * A HOLD has the id of its host in the place of the checksum; release 1.2 sends 0 there, and ignores it. The
+ * body of the response to a HOLD is no reply, and has no meaning.
  *
  * A large commit is a series of PARTs and a COMMIT with the same version and page count. Its pages
  * are in ascending order and have no neighbors. */
@@ -48,6 +49,8 @@ enum {
     WIRE_PAGES_COMPARE_MAX = 2048, /* digests in one reply */
     WIRE_PAGE_DIGEST_BYTES = 16,
 };
+/* The response to a SYNC or WAIT has this header if the user lacks the permission to commit. */
+#define WIRE_PAGES_READ_ONLY_HEADER "X-Rqlite-Read-Only"
 enum { WIRE_PAGES_OPERATION_AT = 1 }; /* offset in a request */
 /* wire_page.file in a COMMIT: what the edits of the page change. */
 enum { WIRE_PAGE_FROM_BASE, WIRE_PAGE_FROM_ZEROS };
@@ -111,6 +114,7 @@ struct wire_pages_request {
      * each lease. SYNC moves the lease to the new version, READ uses it, and LOCK releases it. */
     uint32_t lease_id;
     bool only_if_free;    /* LOCK: WRITER_BUSY at once if another client has or awaits the writer */
+    uint64_t host_id;     /* HOLD: as in rq/wire/host.h; 0: the client is no host */
     uint32_t wait_ms;     /* WAIT */
     uint64_t since_index; /* COMPARE; 0: all pages are compared */
     uint32_t first_page;  /* COMPARE */

@@ -1,5 +1,6 @@
 // view_cluster — members, the state of the cluster in words, graphs, and what an operator does.
 import { database, json, located, request, session, signedIn, text } from './api.mjs';
+import { applicationsParts } from './applications.mjs';
 import { isTar, restoreAll, saveAll } from './backup.mjs';
 import { lines } from './chart.mjs';
 import { bytes, count, dialog, download, duration, h, plural, seconds, select, tell, update } from './dom.mjs';
@@ -24,11 +25,12 @@ export class ClusterView {
   constructor() {
     this.summary = h('div', { class: 'summary', role: 'status' });
     this.members = h('div', { class: 'members' });
+    this.applications = h('div', { class: 'applications', hidden: true });
     this.writers = h('div', { class: 'writers', hidden: true });
     this.running = h('div', { class: 'running', hidden: true });
     this.graphs = h('div', { class: 'graphs' });
     this.facts = h('div');
-    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, this.upkeep(), this.writers, this.running, this.graphs, this.facts);
+    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, this.upkeep(), this.applications, this.writers, this.running, this.graphs, this.facts);
     onMonitor(() => this.element.isConnected && this.draw());
   }
 
@@ -52,6 +54,8 @@ export class ClusterView {
     this.headings = headings;
     if (monitor.status) this.drawMembers(); // also after an error: the table has the links to the other nodes
     this.writers.hidden = this.running.hidden = Boolean(monitor.error) || !monitor.running;
+    update(this.applications, ...(monitor.error ? [] : applicationsParts()));
+    this.applications.hidden = !this.applications.firstChild;
     if (monitor.error) return;
     if (monitor.writers) update(this.writers, ...writersParts());
     if (monitor.running) update(this.running, ...runningParts());

@@ -20,6 +20,14 @@ command_fn command_expvar, command_extensions, command_leader, command_nodes, co
     command_sysdump;
 /* command_database.c */
 command_fn command_database, command_databases;
+/* command_applications.c */
+command_fn command_applications;
+/* These take an element of the response to GET /applications. The first returns "held" or "expired" for the
+ * host with its lease, or for NULL if it has one; otherwise "". The second returns false if the holder of the
+ * lease is not among the hosts. */
+const char *command_applications_lease(const struct json_value *application,
+                                       const struct json_value *host);
+bool command_applications_lists_holder(const struct json_value *application);
 /* command_doctor.c */
 command_fn command_doctor;
 /* command_apply.c */

@@ -1,12 +1,12 @@
-/* command_doctor.c — .doctor and `rqlite doctor`: the conditions of the cluster, the holders of
- * writers, and the statements that lack an index (docs/use/health.md). The nodes judge; this file
- * only prints. */
+/* command_doctor.c — .doctor and `rqlite doctor`: the conditions of the cluster, its applications, the
+ * holders of writers, and the statements that lack an index (docs/use/health.md). The nodes judge; this
+ * file only prints. */
 #include "command.h"
 
 #include <rq/shell_text/options.h>
 #include <rq/util/text.h>
 
-enum { HOLDER_SHOWN_MS = 1000 };
+enum { HOLDER_SHOWN_MS = 1000, COMMITS_PER_EXPLAINED_CONFLICT = 10 };
 
 /* Appends the form, with each {key} replaced by that member of v. */
 static void form_fill(struct buf *out, const char *form, const struct json_value *v)
@@ -35,6 +35,62 @@ static void condition_print(struct buf *out, const struct json_value *v)
     form_fill(out, "\n{severity}: {name}", v);
     optional_fill(out, " of node ", v, "node");
     form_fill(out, ", found {age_s} s ago\n  Cause:  {cause}.\n  Remedy: {remedy}\n", v);
+}
+
+static bool application_is_shown(const struct json_value *v)
+{
+    (void)v;
+    return true;
+}
+
+static void host_print(struct buf *out, const struct json_value *application,
+                       const struct json_value *v)
+{
+    const char *lease = command_applications_lease(application, v);
+    const bool is_silent = slice_equal_str(json_member_text(v, "state"), "silent");
+    const struct json_value *refusal = json_member(v, "last_refusal");
+
+    form_fill(out,
+              is_silent ? "  Host:   {host} is silent for {reported_s} s"
+                        : "  Host:   {host} is {state}",
+              v);
+    if (lease[0])
+        (void)buf_printf(out, ", lease %s", lease);
+    optional_fill(out, ", program ", v, "program");
+    optional_fill(out, ", user ", v, "user");
+    if (json_member(v, "directory"))
+        form_fill(
+            out,
+            "; lag {lag_ms} ms, {commits} commits, {refused} refused, {conflicts} lock conflicts",
+            v);
+    if (refusal)
+        form_fill(out, "\n          Last refusal, in the database {database}: {reason}", refusal);
+    (void)buf_append_byte(out, '\n');
+}
+
+static void application_print(struct buf *out, const struct json_value *v)
+{
+    uint64_t commits = 0, conflicts = 0;
+
+    form_fill(out,
+              json_member_is_true(v, "has_host") ? "\napplication: {name}\n"
+                                                 : "\napplication: {name}, without a host\n",
+              v);
+    if (!command_applications_lists_holder(v)) {
+        form_fill(out, "  Host:   {holder} sends no reports", json_member(v, "lease"));
+        (void)buf_printf(out, ", lease %s\n", command_applications_lease(v, NULL));
+    }
+    for (const struct json_value *h = json_first(json_member(v, "hosts")); h; h = h->next) {
+        host_print(out, v, h);
+        commits += json_member_u64(h, "commits");
+        conflicts += json_member_u64(h, "conflicts");
+    }
+    if (conflicts > commits / COMMITS_PER_EXPLAINED_CONFLICT + 1)
+        (void)buf_append_str(
+            out,
+            "  Note:   After a lock conflict, a transaction that has already read gets \"database "
+            "is locked\"; others wait. If the program reports that error, make it use BEGIN "
+            "IMMEDIATE or one connection, or move it nearer to the leader.\n");
 }
 
 static bool holder_is_shown(const struct json_value *v)
@@ -91,6 +147,7 @@ struct part {
 };
 
 static const struct part parts[] = {
+    {"applications", "applications?timeout=2s", application_is_shown, application_print},
     {"holders", "db/writers?timeout=2s", holder_is_shown, holder_print},
     {"statements", "db/statements?order=scan_steps&timeout=2s", scan_is_shown, scan_print},
 };

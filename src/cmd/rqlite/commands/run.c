@@ -110,6 +110,9 @@ static const struct command commands[] = {
     /* Not in rqlite: */
     {".align [on|off]", "Align numbers to the right in modes with a frame",
      TOGGLE(style.layout.align)},
+    {".applications [remove NAME]",
+     "Show the applications and their hosts, or remove one that has ended",
+     .run = command_applications},
     {".apply FILE PATTERN [--jobs N]",
      "Apply a file or folder once to each database that matches PATTERN", .run = command_apply,
      .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
