@@ -22,6 +22,10 @@ from programs import ACCOUNTS, INSERT, SELECT, by_http, by_sql, compare, rate
 
 LARGE = """CREATE TABLE IF NOT EXISTS large(id INTEGER PRIMARY KEY, b);
     INSERT INTO large(b) WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 20000) SELECT randomblob(1000) FROM c"""
+NAME_AND_PRICE = "hex(randomblob(8)), random() / 7.0"
+GOODS = ["CREATE TABLE goods(id INTEGER PRIMARY KEY, name TEXT, price REAL)",
+         f"INSERT INTO goods(name, price) WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 200000) SELECT {NAME_AND_PRICE} FROM c"]
+GOODS_INDEXES = ["CREATE UNIQUE INDEX by_name ON goods(name)", "CREATE INDEX by_price ON goods(price)"]
 
 
 def connect(cluster, folder, script=""):
@@ -118,6 +122,27 @@ def library(cluster, o):
     compare("commits per second, against librqlite", o.rounds, lambda: rate(o.seconds, ours), lambda: rate(o.seconds, theirs))
 
 
+def derived(_, o):
+    """What it costs that the leader derives rows from pages. Each side has its own three nodes, and its own mount."""
+    def writer(stack, rqlited, indexes, sqlite, flags):
+        cluster = stack.enter_context(Cluster(rqlited))
+        cluster.three(["-on-disk", *flags])
+        wait_leader(cluster.nodes).execute(*GOODS, *indexes)
+        mount = Mount(cluster, [wait_leader(cluster.nodes)])
+        mount.binary = os.path.join(os.path.dirname(cluster.binary), "rqlite")
+        sql = mount.start().connect(sqlite=sqlite)
+        return lambda: rate(o.seconds, lambda _: sql(f"INSERT INTO goods(name, price) VALUES({NAME_AND_PRICE})"))
+
+    if not o.before:
+        print("commits against an older release: skipped without --before")
+        return
+    for name, *case in [("no index, the node's SQLite", [], "pinned", []),
+                        ("two indexes, the node's SQLite", GOODS_INDEXES, "pinned", []),
+                        ("two indexes, another SQLite, and capture", GOODS_INDEXES, "system", ["-cdc-config", "stream"])]:
+        with contextlib.ExitStack() as stack:
+            compare(f"commits per second with {name}, against --before", o.rounds, *(writer(stack, binary, *case) for binary in (o.rqlited, o.before)))
+
+
 def elections(cluster, o):
     """ntfy has its default settings. Each leader stays frozen for longer than ntfy's busy timeout of 5 s."""
     def publish(client):
@@ -188,11 +213,12 @@ def copy(cluster, o):
 
 
 def main():
-    rows = {row.__name__: row for row in (counter, reads, page, commits, library, elections, visible, scan, copy)}
+    rows = {row.__name__: row for row in (counter, reads, page, commits, library, derived, elections, visible, scan, copy)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rqlited")
     parser.add_argument("--only", choices=rows, action="append")
     parser.add_argument("--litefs", metavar="PROGRAM")
+    parser.add_argument("--before", metavar="RQLITED", help="of an older release, with rqlite beside it")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=float, default=1)
     parser.add_argument("--mb", type=int, default=1000)
