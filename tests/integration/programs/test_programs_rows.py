@@ -167,3 +167,13 @@ def test_a_node_with_another_version_renews_the_values(cluster, first, second):
     for (number, definition), step in itertools.product(enumerate(DEFINITIONS), CHANGES):
         assert "error" not in node.request("POST", f"/databases/d{number}/db/execute", [step]).text
         expect_intact(node, f"d{number}", (definition, step))
+
+
+@pytest.mark.parametrize("definition", ["(a TEXT COLLATE NOCASE UNIQUE)", "(a TEXT COLLATE NOCASE PRIMARY KEY) WITHOUT ROWID"])
+def test_keys_that_only_the_program_tells_apart_are_refused(cluster, definition):
+    node = cluster.start()
+    sql = Mount(cluster, [node]).start().connect()
+    sql("!db.create_collation('NOCASE', lambda a, b: (a > b) - (a < b))", f"CREATE TABLE t{definition}", "INSERT INTO t VALUES('A')")
+    with pytest.raises(SqlError):
+        sql("INSERT INTO t VALUES('a')")
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]

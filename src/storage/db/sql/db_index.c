@@ -4,6 +4,8 @@
  *
  *   keys     SELECT term, …, key of the row FROM t NOT INDEXED WHERE (condition) [AND key = ?]
  *   lookup   SELECT (condition) AS c FROM t INDEXED BY i WHERE c AND term IS ? AND … AND key IS ?
+ *   equals   the same without the key of the row, and with the last term BETWEEN ? AND ?. For "=", SQLite
+ *            would rely on the uniqueness, and stop at the first entry
  *   count    SELECT count(*), (condition) AS c FROM t INDEXED BY i WHERE c
  *
  * Without the alias, SQLite would simplify "x IS NOT NULL" for a NOT NULL column, and then refuse the index.
@@ -34,7 +36,8 @@ static struct sql_tokens list_of(const char *create)
 
 /* ---- the queries of an index ----------------------------------------------------------------- */
 
-enum { FIELD_NUMBER = 1, FIELD_NAME = 2, FIELD_COLLATION = 4 }; /* columns of PRAGMA index_xinfo */
+/* Columns of PRAGMA index_xinfo. */
+enum { FIELD_NUMBER = 1, FIELD_NAME = 2, FIELD_COLLATION = 4, FIELD_IS_TERM = 5 };
 enum { NUMBER_EXPRESSION = -2, NUMBER_ROWID = -1 };
 
 /* Appends the SQL for a field of an entry. term: its text in CREATE INDEX, used for an expression. That
@@ -64,13 +67,14 @@ static void key_field_note(const struct db_table *t, struct db_index *index, uin
             index->key_fields[i] = position;
 }
 
-/* Appends each field to the list `keys`, and a comparison with it to `lookup`. */
+/* Appends each field to the list `keys`, and a comparison with it to `lookup` and to `equals`. */
 static int fields_read(const struct db_schema *s, const struct db_table *t, struct db_index *index,
-                       sqlite3_str *keys, sqlite3_str *lookup)
+                       sqlite3_str *keys, sqlite3_str *lookup, sqlite3_str *equals)
 {
     sqlite3_stmt *field = db_schema_prepare(s, "PRAGMA main.index_xinfo(%Q)", index->name);
     struct sql_tokens terms = list_of(index->object ? index->object->sql : "");
     const uint32_t count_max = index->object ? UINT32_MAX : t->key_count;
+    uint32_t term_count = 0;
 
     for (uint32_t i = 0; i < count_max && field && sqlite3_step(field) == SQLITE_ROW; i++) {
         const struct slice term = sql_tokens_until(&terms, ",");
@@ -83,11 +87,18 @@ static int fields_read(const struct db_schema *s, const struct db_table *t, stru
         sqlite3_str_appendf(lookup, " COLLATE \"%w\" IS ?", collation);
         index->is_collated |= sqlite3_stricmp(collation, "BINARY") != 0;
         key_field_note(t, index, i, sqlite3_column_int(field, FIELD_NUMBER));
+        if (!sqlite3_column_int(field, FIELD_IS_TERM))
+            continue;
+        sqlite3_str_appendall(equals, term_count++ > 0 ? " = ? AND " : " AND ");
+        field_put(equals, s, t, field, term);
+        sqlite3_str_appendf(equals, " COLLATE \"%w\"", collation);
     }
+    sqlite3_str_appendf(equals, " BETWEEN ?%u AND ?%u", term_count, term_count);
     return db_statement_finish(field, true);
 }
 
-static int index_describe(struct db_schema *s, const struct db_table *t, struct db_index *index)
+static int index_describe(struct db_schema *s, const struct db_table *t, struct db_index *index,
+                          bool is_unique)
 {
     struct sql_tokens end = list_of(index->object ? index->object->sql : "");
 
@@ -107,21 +118,25 @@ static int index_describe(struct db_schema *s, const struct db_table *t, struct 
     sqlite3_str *keys = sqlite3_str_new(s->conn), *lookup = sqlite3_str_new(s->conn);
     sqlite3_str_appendall(keys, "SELECT ");
     sqlite3_str_appendf(lookup, "SELECT %s", entries);
-    const int rc = fields_read(s, t, index, keys, lookup);
+    sqlite3_str *equals = sqlite3_str_new(s->conn);
+    sqlite3_str_appendf(equals, "SELECT %s", entries);
+    const int rc = fields_read(s, t, index, keys, lookup, equals);
+    const char *equals_sql = db_schema_keep(s, equals);
+    index->equals.sql = is_unique && index->is_collated ? equals_sql : NULL;
     sqlite3_str_appendf(keys, " FROM %s %s", t->from, where);
     index->keys_sql = db_schema_keep(s, keys);
     index->lookup.sql = db_schema_keep(s, lookup);
     index->row_keys.sql = db_schema_printf(s, "%s AND %s", index->keys_sql, t->has_key);
     index->count_sql = db_schema_printf(s, "SELECT count(*), %s", entries);
-    if (rc == 0 &&
-        !(index->keys_sql && index->lookup.sql && index->row_keys.sql && index->count_sql))
+    if (rc == 0 && !(index->keys_sql && index->lookup.sql && equals_sql && index->row_keys.sql &&
+                     index->count_sql))
         return ERR_NOMEM;
     return rc;
 }
 
 static int indexes_describe(struct db_schema *s, struct db_table *t)
 {
-    enum { NAME = 1 };
+    enum { NAME = 1, UNIQUE = 2 };
     sqlite3_stmt *stmt = db_schema_prepare(s, "PRAGMA main.index_list(%Q)", t->name);
     struct buf indexes;
     int rc = 0;
@@ -130,7 +145,8 @@ static int indexes_describe(struct db_schema *s, struct db_table *t)
     while (rc == 0 && stmt && sqlite3_step(stmt) == SQLITE_ROW) {
         struct db_index index = {.name = db_schema_printf(s, "%s", db_column_text(stmt, NAME))};
         index.object = index.name ? db_schema_find(s, "index", index.name) : NULL;
-        rc = index.name ? index_describe(s, t, &index) : ERR_NOMEM;
+        rc =
+            index.name ? index_describe(s, t, &index, sqlite3_column_int(stmt, UNIQUE)) : ERR_NOMEM;
         (void)buf_append(&indexes, &index, sizeof(index));
     }
     t->index_count = (uint32_t)(buf_len(&indexes) / sizeof(*t->indexes));
@@ -268,6 +284,26 @@ static enum db_verdict verdict_of_error(int sqlite_rc)
     return is_malformed && !db_exec_context()->machine_rc ? DB_DIFFERS : DB_UNDECIDED;
 }
 
+/* A program with its own NOCASE may have told two keys apart that are equal here. keys: at a row. */
+static enum db_verdict uniqueness_verify(struct db_schema *s, struct db_index *index,
+                                         sqlite3_stmt *keys)
+{
+    sqlite3_stmt *equals = db_schema_query(s, &index->equals, NULL, 0);
+
+    if (!equals)
+        return DB_UNDECIDED;
+    for (int i = 0; i < sqlite3_bind_parameter_count(equals); i++)
+        (void)sqlite3_bind_value(equals, i + 1, sqlite3_column_value(keys, i));
+    int step = sqlite3_step(equals);
+    if (step == SQLITE_ROW)
+        step = sqlite3_step(equals);
+    (void)sqlite3_reset(equals);
+    db_bindings_clear(equals);
+    if (step == SQLITE_DONE)
+        return DB_AGREES;
+    return step == SQLITE_ROW ? DB_DIFFERS : verdict_of_error(step);
+}
+
 /* keys: at a row. */
 static enum db_verdict entry_find(struct db_schema *s, struct db_index *index, sqlite3_stmt *keys)
 {
@@ -284,7 +320,7 @@ static enum db_verdict entry_find(struct db_schema *s, struct db_index *index, s
     (void)sqlite3_reset(lookup);
     db_bindings_clear(lookup);
     if (step == SQLITE_ROW)
-        return DB_AGREES;
+        return index->equals.sql ? uniqueness_verify(s, index, keys) : DB_AGREES;
     return step == SQLITE_DONE ? DB_DIFFERS : verdict_of_error(step);
 }
 

@@ -31,6 +31,7 @@ struct db_index {
     uint32_t *key_fields; /* the fields of an entry that have the key of its row */
     const char *keys_sql, *count_sql;
     struct db_query_text row_keys, lookup;
+    struct db_query_text equals; /* its sql is NULL unless the index is unique and is_collated */
 };
 
 /* The *key* of a row is its rowid, or else the columns of its primary key. */
