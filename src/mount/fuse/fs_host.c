@@ -151,7 +151,7 @@ static void cache_close(void *ctx, const char *database)
 /* Returns true if the process that has the write lock has used a processor since the last call. */
 static bool writer_has_run(struct fs_database *d)
 {
-    const pid_t process = client_http_process_of(d->writing_thread);
+    const pid_t process = d->granted_process;
     const uint64_t former_ns = d->writer_cpu_ns;
     struct timespec used;
     clockid_t clock;

@@ -153,6 +153,7 @@ struct fs_database { /* exists until the mount ends */
     atomic_uint handle_count;       /* of programs */
     atomic_int unopened_wals;       /* the handles of the main file, less those of the WAL */
     atomic_int writing_thread;      /* the last one that has asked for a write lock; 0: unknown */
+    atomic_int granted_thread, granted_process; /* the last ones that have got it */
     uint64_t
         writer_cpu_ns; /* the processor time of its process at the last report; for fs_host_report */
     atomic_bool is_read_only; /* the user of the cluster may not commit to it */

@@ -151,6 +151,27 @@ static int connection_check(fuse_req_t req, const struct fuse_file_info *fi,
 
 /* One attempt to change a lock; EAGAIN means a conflict. The first lock of SQLite on a new local
  * file makes that file a database. */
+/* Locks a file of a database for this thread, and notes who writes. */
+static int database_lock(struct fs_database *d, struct mount_file *f,
+                         const struct fuse_file_info *fi, const struct flock *range, pid_t thread,
+                         bool of_sqlite)
+{
+    const bool writes = range->l_type == F_WRLCK && (of_sqlite || range->l_start == WRITE_LOCK_AT);
+
+    (void)fs_unused_note(d, event_of(range), thread);
+    if (writes)
+        d->writing_thread = thread;
+    fs_host_caller_set(thread);
+    const int rc = mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start,
+                              last_byte_of(range));
+    /* Each connection that closes gets SQLite's PENDING lock, also beside a writer. */
+    const bool is_granted = rc == 0 && writes && range->l_start != FS_SQLITE_LOCKS_AT;
+    /* The thread can end before its transaction does. Finding its process reads a file. */
+    if (is_granted && atomic_exchange(&d->granted_thread, thread) != thread)
+        d->granted_process = client_http_process_of(thread);
+    return fs_errno_of(rc);
+}
+
 static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
 {
     struct fs *fs = libfuse.req_userdata(req);
@@ -175,12 +196,7 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
         return error;
     if (of_sqlite)
         fs_handle_uncount(h);
-    (void)fs_unused_note(h->node->database, event_of(range), libfuse.req_ctx(req)->pid);
-    if (range->l_type == F_WRLCK && (of_sqlite || range->l_start == WRITE_LOCK_AT))
-        h->node->database->writing_thread = libfuse.req_ctx(req)->pid;
-    fs_host_caller_set(libfuse.req_ctx(req)->pid);
-    return fs_errno_of(mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start,
-                                  last_byte_of(range)));
+    return database_lock(h->node->database, f, fi, range, libfuse.req_ctx(req)->pid, of_sqlite);
 }
 
 static int lock_await(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)

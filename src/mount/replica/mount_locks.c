@@ -358,7 +358,7 @@ static void write_end(struct replica *r, struct lock_owner *o, bool closes)
         replica_mark_published(r);
     if (!tries_again)
         r->writer.kept_until_ns = 0;
-    else if (!o->has_written)
+    else if (!o->has_written && o->held & LOCK_READ) /* without a snapshot, it has only recovered */
         r->mount->commits.conflicts++;
     if (r->turn.owner == o->id && (!tries_again || o->has_written))
         r->turn.until_ns = 0;

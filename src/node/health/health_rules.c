@@ -105,9 +105,10 @@ static const struct health_rule rules[HEALTH_KINDS] = {
                                           "one, or give it another place for its backups."},
     [HEALTH_CLUSTER_IS_COPY] = {"cluster_is_copy",
                                 .remedy = "Unless this is a drill, run that command."},
-    [HEALTH_APPLICATION_DOWN] = {"application_down", .may_name_database = true, .delay_s = 2,
-                                 .remedy = "Start it on one of its hosts, which `.applications` "
-                                           "lists. If it has ended for good, remove its lease."},
+    [HEALTH_APPLICATION_DOWN] =
+        {"application_down", .may_name_database = true, .delay_s = 2,
+         .remedy = "Start it on one of its hosts, which `.applications` "
+                   "lists. If it has ended for good, use `.applications remove NAME`."},
 };
 
 const struct health_rule *health_rule(enum health_kind kind)

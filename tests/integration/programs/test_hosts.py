@@ -1,5 +1,6 @@
 """What the cluster knows about the hosts of applications (docs/decisions/0106)."""
 import concurrent.futures
+import contextlib
 import json
 import subprocess
 import time
@@ -76,6 +77,8 @@ def test_a_working_holder_keeps_the_writer_and_an_idle_one_learns_why_it_has_los
     with concurrent.futures.ThreadPoolExecutor() as pool:
         sql("BEGIN IMMEDIATE")
         other = pool.submit(node.execute, "UPDATE t SET n = -n")
+        with contextlib.closing(mount.connect()) as neighbor, pytest.raises(SqlError, match="locked"):
+            neighbor("PRAGMA busy_timeout=0", RAISE)
         for _ in range(25):
             sql(RAISE)
             time.sleep(0.2)
@@ -116,6 +119,9 @@ def test_lag_and_lock_conflicts_are_reported(cluster):
     mount = Mount(cluster, [relay]).start()
     first, second = mount.connect(), mount.connect()
     first(TABLE)
+    for _ in range(3):  # each is the only connection of its database, and so recovers the WAL
+        with contextlib.closing(mount.connect("other.db")) as reader:
+            reader("PRAGMA journal_mode=WAL", "SELECT * FROM sqlite_schema")
     for _ in range(3):
         second("BEGIN", ROWS)
         first(RAISE)
