@@ -61,6 +61,14 @@ static const struct auth_user *client_find(const struct auth *a, const struct au
     return user_find(a, q->user);
 }
 
+/* Like wire_database_name_is_of_trash. */
+static bool is_of_trash(struct slice database)
+{
+    uint64_t id;
+
+    return text_take(&database, "trash-") && text_number(database, UINT64_MAX, &id);
+}
+
 static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, struct slice database)
 {
     const bool is_default = database.len == 0 || slice_equal_str(database, AUTH_DEFAULT_DATABASE);
@@ -69,6 +77,8 @@ static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, str
 
     if (!is_default && !text_copy(name, sizeof(name), database))
         return 0;
+    if (is_of_trash(database)) /* it may have belonged to any tenant */
+        return perms;
     for (uint32_t i = r->first_rule; i < r->first_rule + r->rule_count; i++)
         if (fnmatch(a->rules[i].pattern, name, 0) == 0)
             perms |= a->rules[i].perms;

@@ -6,8 +6,19 @@
 #include <rq/node/clock.h>
 #include <rq/node/version.h>
 #include <stdio.h>
+#include <stdlib.h>
 
-enum { LISTED_MAX = 10000 };
+/* With fewer versions than the cluster has databases, one name cannot displace all others. */
+enum { LISTED_MAX = 10000, VERSIONS_MAX = 2000 };
+
+static uint32_t version_count(const struct catalog *c, const char *name)
+{
+    uint32_t position = 0, count = 0;
+
+    for (const struct wire_database *d; (d = catalog_trash_next(c, &position));)
+        count += strcmp(d->trash.former_name, name) == 0;
+    return count;
+}
 
 static void removal_propose(struct api_request *r, const struct node_answer *found)
 {
@@ -21,6 +32,11 @@ static void removal_propose(struct api_request *r, const struct node_answer *fou
         api_refuse(r, ERR_INVALID,
                    "the trash needs cluster version 2: confirm the upgrade with POST "
                    "/cluster-version, or drop the database with DELETE");
+        return;
+    }
+    if (version_count(node_catalog(node), d.name) >= VERSIONS_MAX) {
+        api_refuse(r, ERR_TOO_BIG,
+                   "the trash has 2000 databases with this name: drop this one with DELETE");
         return;
     }
     (void)snprintf(name, sizeof(name), WIRE_TRASH_PREFIX "%llu", (unsigned long long)d.id);
@@ -51,20 +67,38 @@ static void entry_write(struct json_writer *w, const struct wire_database *d)
     json_object_end(w);
 }
 
+static int removal_compare(const void *a, const void *b)
+{
+    const struct wire_database *const *x = a, *const *y = b;
+
+    if ((*x)->trash.since_ns != (*y)->trash.since_ns)
+        return (*x)->trash.since_ns < (*y)->trash.since_ns ? -1 : 1;
+    return (*x)->id<(*y)->id ? -1 : (*x)->id>(*y)->id;
+}
+
 static void list(struct api_request *r, const struct catalog *c)
 {
-    const struct wire_database *d;
-    uint32_t position = 0;
+    const size_t pointer_bytes = sizeof(struct wire_database *);
+    const struct wire_database **all = mem_alloc(c->count * pointer_bytes);
+    uint32_t position = 0, count = 0;
     struct json_writer w;
     struct buf text;
 
+    if (!all) {
+        api_refuse(r, ERR_NOMEM, NULL);
+        return;
+    }
+    for (const struct wire_database *d; (d = catalog_trash_next(c, &position));)
+        all[count++] = d;
+    qsort(all, count, pointer_bytes, removal_compare);
     buf_init(&text, (size_t)LISTED_MAX * 1024);
     json_writer_init(&w, &text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
     json_object_begin(&w);
     json_key_str(&w, "databases");
     json_array_begin(&w);
-    for (uint32_t i = 0; i < LISTED_MAX && (d = catalog_trash_next(c, &position)); i++)
-        entry_write(&w, d);
+    for (uint32_t i = count > LISTED_MAX ? count - LISTED_MAX : 0; i < count; i++)
+        entry_write(&w, all[i]);
+    mem_free(all);
     json_array_end(&w);
     json_object_end(&w);
     api_reply_buf(r, API_TYPE_JSON, &text);

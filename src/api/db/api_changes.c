@@ -25,11 +25,13 @@ struct stream {
     struct node *node; /* api_changes_set ends the stream before it is destroyed */
     struct cdc_reader reader;
     struct env_timer timer;
-    bool is_sse;        /* text/event-stream */
-    uint64_t end;       /* the response ends at this index or later */
-    size_t unsent;      /* output of the connection when the timer was armed */
-    char cluster[17];   /* its ID, as in /status */
-    bool other_cluster; /* the index of the client is not one of this cluster */
+    bool is_sse;   /* text/event-stream */
+    uint64_t end;  /* the response ends at this index or later */
+    size_t unsent; /* output of the connection when the timer was armed */
+    /* The ID of the cluster, as in /status. For a named database, "-" and its id follow, because its name
+     * can pass to another database. */
+    char cluster[40];
+    bool other_cluster, other_database; /* the client has its index from there */
 
     /* The selected tables, sorted because each event is looked up; none: all. */
     struct slice *tables; /* they point into `names` */
@@ -144,7 +146,7 @@ static void stream_send(struct stream *s, struct slice text)
 {
     struct api_request *r = &s->op.conn->request;
     unsigned long long index = s->reader.after;
-    char position[128], headers[128];
+    char position[128], headers[160];
 
     if (r->in_parts && !api_auth_continues(r, AUTH_QUERY))
         return;
@@ -321,6 +323,14 @@ static int tables_parse(struct stream *s, struct slice list)
     return 0;
 }
 
+static void source_compare(struct stream *s, struct slice given)
+{
+    struct slice own = slice_str(s->cluster);
+
+    s->other_cluster = !slice_equal_nocase(text_cut(&given, '-'), text_cut(&own, '-'));
+    s->other_database = given.len > 0 && !slice_equal(given, own);
+}
+
 /* Returns 0, ERR_INVALID or ERR_NOMEM. */
 static int request_parse(struct api_request *r, struct stream *s, uint64_t applied,
                          struct err_text *why)
@@ -348,7 +358,7 @@ static int request_parse(struct api_request *r, struct stream *s, uint64_t appli
         if (slice_equal_str(p->key, "after") && !index_parse(p->value, &s->reader.after))
             return err_set(why, ERR_INVALID, "after is not a valid index");
         if (slice_equal_str(p->key, "cluster"))
-            s->other_cluster = !slice_equal_str_nocase(p->value, s->cluster);
+            source_compare(s, p->value);
         if (slice_equal_str(p->key, "nofollow"))
             s->end = applied;
     }
@@ -394,8 +404,8 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
     buf_init(&s->names, LIMIT_HTTP_HEADER_BYTES);
     struct node_status status;
     node_status_get(a->node, &status);
-    (void)snprintf(s->cluster, sizeof(s->cluster), "%016llx",
-                   (unsigned long long)status.cluster_id);
+    (void)snprintf(s->cluster, sizeof(s->cluster), "%016llx%s%.0llu",
+                   (unsigned long long)status.cluster_id, id ? "-" : "", (unsigned long long)id);
     /* The leader may not have stored the rows of its last entries yet. */
     applied = record ? node_capture_position(a->node, record) : status.db.applied_index;
     struct err_text why;
@@ -413,6 +423,9 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
         api_reply_error(stream_end(s), 409, wire_refusal(ERR_INVALID),
                         "the index is of another cluster, for example from before a restore: copy "
                         "the tables again");
+    else if (s->other_database)
+        api_reply_error(stream_end(s), 409, wire_refusal(ERR_INVALID),
+                        "the index is of another database with this name: copy the tables again");
     else if (s->reader.after > 0 && s->reader.after < id) /* the id is the index of its creation */
         api_reply_error(
             stream_end(s), 409, wire_refusal(ERR_INVALID),

@@ -28,6 +28,13 @@ bool wire_database_name_is_valid(struct slice name)
     return name.len > 0 && name.len <= WIRE_DATABASE_MAX;
 }
 
+bool wire_database_name_is_of_trash(struct slice name)
+{
+    uint64_t id;
+
+    return text_take(&name, WIRE_TRASH_PREFIX) && text_number(name, UINT64_MAX, &id);
+}
+
 bool wire_database_path_is_valid(struct slice path)
 {
     if (path.len == 0 || path.len > WIRE_DATABASE_PATH_MAX || path.data[path.len - 1] == '/')

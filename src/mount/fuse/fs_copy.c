@@ -912,6 +912,11 @@ int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ct
         return fs_refuse(fs, refusal,
                          "%s is a local SQLite file, and hides the database %s; move it away", path,
                          name);
+    if (has_name)
+        return fs_refuse(fs, refusal,
+                         "%s is a local file that cannot become the database %s: %s; move it away "
+                         "to use that database, or to create it",
+                         path, name, i.why.text);
     return fs_refuse(
         fs, refusal,
         "%s: SQLite may not use this file without --local, because it cannot be replicated: %s",

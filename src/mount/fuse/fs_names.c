@@ -370,8 +370,7 @@ static int new_name_check(struct fs_node *n, const struct call *to)
             "%s: the files of a database cannot be renamed or linked; use .database or "
             ".backup in the shell",
             n->database->name);
-    if (fs_options_is_configured(&to->fs->options, to->place.path) &&
-        fs_copy_is_import(to->fs, n, to->place.path))
+    if (fs_copy_is_import(to->fs, n, to->place.path))
         return fs_refuse(to->fs, EPERM,
                          "%s: a link or an exchange does not import a SQLite file; use cp or mv",
                          to->place.path);

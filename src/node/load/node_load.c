@@ -352,14 +352,17 @@ static void bytes_request(struct node_load *u)
         u->config.taken(u->config.ctx);
 }
 
-/* Only a leader that has applied its log knows that the database of the cluster is empty. */
-static bool may_have_data(const struct database *d)
+/* A node knows that the database of the cluster is empty if it is a leader that has applied its log, or
+ * if it has applied the index after which any change refuses the load. */
+static bool may_have_data(const struct node_load *u)
 {
-    const struct node *n = d->node;
+    const struct database *d = u->database;
+    const struct node *n = u->node;
+    const uint64_t index = database_current_index(d);
+    const bool is_current = (n->view.role == RAFT_LEADER && index >= n->view.term_start_index) ||
+                            (u->copy.index != 0 && index >= u->copy.index);
 
-    return d->apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
-           database_current_index(d) < n->view.term_start_index ||
-           !database_access_allows(d, USE_WRITER);
+    return d->apply.state.page_count > 1 || !is_current || !database_access_allows(d, USE_WRITER);
 }
 
 /* Chooses the next step after the file was checked, rewritten, or made from SQL text. */
@@ -380,8 +383,7 @@ static void load_checked(struct node_load *u)
         return;
     }
     /* Such a file is probably copied without its -wal file, and would remove all data. */
-    if (u->file_facts.wal && u->file_facts.unused && !u->config.creates &&
-        may_have_data(u->database)) {
+    if (u->file_facts.wal && u->file_facts.unused && !u->config.creates && may_have_data(u)) {
         (void)err_set(&u->why, ERR_INVALID, "the database has no tables");
         node_load_fail(u, db_import_explain_wal(&u->why), u->why.text);
         return;

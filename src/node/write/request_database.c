@@ -236,6 +236,15 @@ static bool condition_check(struct request_pending *req)
     return false;
 }
 
+/* The catalog cannot refuse such a name, because the log of release 1.2.0 may have it. */
+static bool takes_name_of_trash(const struct request_pending *req)
+{
+    struct wire_catalog_change c;
+
+    return change_decode(req->payload, &c) && !c.trash_ns && !req->args.restore_term &&
+           wire_database_name_is_of_trash(c.operation == WIRE_CATALOG_CREATE ? c.name : c.new_name);
+}
+
 void request_database_change(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -246,7 +255,9 @@ void request_database_change(struct request_pending *req)
     ASSERT(n->view.role == RAFT_LEADER && !n->write.proposer && !n->write.change);
     if (request_stall_refuse(req) || !condition_check(req))
         return;
-    if (n->replication.log.full || refusal) {
+    if (takes_name_of_trash(req)) {
+        request_pending_fail(req, ERR_INVALID, "names such as trash-12 are reserved for the trash");
+    } else if (n->replication.log.full || refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
     } else {
         n->write.change = req;

@@ -188,8 +188,10 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
                        "the database \"%s\" is still being created: wait, or drop it",
                        namesake->database.name);
     if (namesake || slice_equal_str(new_name, WIRE_DEFAULT_DATABASE))
-        return err_set(why, ERR_EXISTS, "the database \"%.*s\" exists already", (int)new_name.len,
-                       (const char *)new_name.data);
+        return err_set(
+            why, ERR_EXISTS, "the database \"%.*s\" exists already%s", (int)new_name.len,
+            (const char *)new_name.data,
+            wire_catalog_changes_trash(change) ? ": remove it first, or give another name" : "");
     if (creates && created_count(c) == LIMIT_DATABASES)
         return err_set(why, ERR_TOO_BIG, "a cluster can have %d databases: drop one first",
                        LIMIT_DATABASES);

@@ -18,7 +18,7 @@ import time
 
 import pytest
 
-from harness import packages, until
+from harness import packages, until, wait_leader
 from harness.mount import Mount, Program, SqlError
 
 pytestmark = [pytest.mark.fuse, pytest.mark.needs("rsync")]
@@ -451,7 +451,7 @@ def test_oldest_database_leaves_the_trash_when_space_is_short(cluster):
     for name in ("older", "newer"):
         assert node.request("PUT", f"/databases/{name}").status == 201
         assert node.request("PATCH", f"/databases/{name}", {"trash": True}).status == 200
-    assert sorted(trash()) == ["newer", "older"]
+    assert trash() == ["older", "newer"]
     with open(os.path.join(node.folder, "filler"), "wb") as f:
         os.posix_fallocate(f.fileno(), 0, shutil.disk_usage(node.folder).free - (10 << 20))
     until(lambda: trash() == ["newer"], "the eviction")
@@ -474,13 +474,43 @@ def test_only_an_operator_reads_the_trash(cluster, tmp_path):
     [entry] = node.request("GET", "/trash", user="operator:p").json()["databases"]
     assert node.request("GET", "/trash", user="tenant:p").status in (401, 403)
     assert node.request("POST", "/trash", {"id": entry["id"]}, user="tenant:p").status in (401, 403)
-    assert node.request("POST", f"/databases/trash-{entry['id']}/db/query", [SUM], user="tenant:p").status == 404
+    assert node.request("POST", f"/databases/trash-{entry['id']}/db/query", [SUM], user="operator:p").status == 404
+    assert node.request("GET", f"/databases/trash-{entry['id']}/db/statements", user="tenant:p").status in (401, 403)
+    assert node.request("PUT", "/databases/copy", {"from": f"trash-{entry['id']}", "at": "1"}, user="tenant:p").status in (401, 403)
+    assert "reserved" in node.request("PUT", "/databases/trash-99", user="operator:p").text
     assert entry["removed"] in shell("operator", ".database trash")
     shell("operator", f".database undelete {entry['id']}")
     until(lambda: "a.db" in os.listdir(mount.path), "the mount shows the database")
     assert run(mount.path / "a.db", SUM) == [[100]]
     assert node.request("DELETE", "/databases/a", user="tenant:p").status == 200
     assert node.request("GET", "/trash", user="operator:p").json()["databases"] == []
+
+
+def test_consumer_notices_that_another_database_has_taken_the_name(cluster):
+    def changes(query=""):
+        return node.request("GET", f"/databases/a/db/changes?nofollow&{query}")
+
+    node = cluster.start(flags=["-cdc-config", "stream"])
+    for _ in range(2):
+        assert node.request("PUT", "/databases/a").status == 201
+        index = node.request("POST", "/databases/a/db/execute?raft_index", [TABLE]).json()["raft_index"]
+        position = f"after={index}&cluster={changes().headers['X-Rqlite-Cluster']}"
+        assert changes(position).status == 200
+        assert node.request("PATCH", "/databases/a", {"trash": True}).status == 200
+    assert node.request("POST", "/trash", {"id": node.request("GET", "/trash").json()["databases"][0]["id"]}).status == 200
+    assert changes(position).status == 409
+
+
+def test_empty_default_is_restored_through_a_follower(cluster, tmp_path):
+    nodes = cluster.three()
+    mount = Mount(cluster, [next(node for node in nodes if node is not wait_leader(nodes))]).start()
+    subprocess.run(f"tar -C {mount.path} -cf b.tar default.db && tar -C {mount.path} -xf b.tar", shell=True, cwd=tmp_path, check=True)
+
+
+def test_link_leaves_no_local_database_at_a_declared_path(folder):
+    run(folder.here / "a.db", TABLE)
+    folder.sh("cp a.db $M/a.tmp; ln $M/a.tmp $M/a.sqlite", fails=True)
+    assert os.listdir(folder.path) == ["a.tmp"]
 
 
 def test_compressor_drops_the_database_that_it_has_read(folder):

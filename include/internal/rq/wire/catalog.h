@@ -35,6 +35,8 @@ enum wire_incomplete {
     WIRE_IN_TRASH,
 };
 #define WIRE_TRASH_PREFIX "trash-" /* with its id, this is the name of such a database */
+/* Returns true for a name of that form. No request can give it to another database. */
+bool wire_database_name_is_of_trash(struct slice name);
 
 enum wire_catalog_operation {
     WIRE_CATALOG_CREATE = 1,
