@@ -149,8 +149,6 @@ static int connection_check(fuse_req_t req, const struct fuse_file_info *fi,
     return 0;
 }
 
-/* One attempt to change a lock; EAGAIN means a conflict. The first lock of SQLite on a new local
- * file makes that file a database. */
 /* Locks a file of a database for this thread, and notes who writes. */
 static int database_lock(struct fs_database *d, struct mount_file *f,
                          const struct fuse_file_info *fi, const struct flock *range, pid_t thread,
@@ -172,6 +170,8 @@ static int database_lock(struct fs_database *d, struct mount_file *f,
     return fs_errno_of(rc);
 }
 
+/* One attempt to change a lock; EAGAIN means a conflict. The first lock of SQLite on a new local
+ * file makes that file a database. */
 static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
 {
     struct fs *fs = libfuse.req_userdata(req);

@@ -10,6 +10,7 @@
 #define RQ_DB_SQL_INT_H
 
 #include "db_files_int.h"
+#include <math.h>
 #include <openssl/sha.h>
 #include <rq/db.h>
 #include <rq/db/calls.h>
@@ -396,6 +397,17 @@ static inline void db_value_read(sqlite3_value *value, struct db_value *v)
     default:
         return;
     }
+}
+
+/* Returns true if type and content are the same. Unlike in SQL, 0.0 and -0.0 differ. */
+static inline bool db_values_equal(sqlite3_value *a, sqlite3_value *b)
+{
+    struct db_value x, y;
+
+    db_value_read(a, &x);
+    db_value_read(b, &y);
+    return x.type == y.type && x.integer == y.integer && x.real == y.real &&
+           !signbit(x.real) == !signbit(y.real) && slice_equal(x.bytes, y.bytes);
 }
 
 enum db_run_mode { DB_RUN_EXECUTE, DB_RUN_REQUEST, DB_RUN_QUERY };

@@ -64,7 +64,7 @@ sqlite3_stmt *db_schema_query(struct db_schema *s, struct db_query_text *q,
                               const struct db_value *values, uint32_t count)
 {
     if (!q->stmt) {
-        uint8_t *listed = buf_reserve(&s->prepared, sizeof(q));
+        uint8_t *listed = buf_reserve(&s->prepared, sizeof(struct db_query_text *));
         if (!listed)
             (void)db_context_failed(ERR_NOMEM);
         else
@@ -72,7 +72,7 @@ sqlite3_stmt *db_schema_query(struct db_schema *s, struct db_query_text *q,
                                      NULL);
         if (!q->stmt)
             return NULL;
-        (void)buf_append(&s->prepared, &q, sizeof(q));
+        (void)buf_append(&s->prepared, &q, sizeof(struct db_query_text *));
     }
     for (uint32_t i = 0; i < count; i++)
         value_bind(q->stmt, (int)i + 1, &values[i]);
@@ -83,8 +83,8 @@ static void statements_finalize(struct db_schema *s)
 {
     struct db_query_text *q;
 
-    for (size_t at = 0; at < buf_len(&s->prepared); at += sizeof(q)) {
-        memcpy(&q, buf_slice(&s->prepared).data + at, sizeof(q));
+    for (size_t at = 0; at < buf_len(&s->prepared); at += sizeof(struct db_query_text *)) {
+        memcpy(&q, buf_slice(&s->prepared).data + at, sizeof(struct db_query_text *));
         (void)sqlite3_finalize(q->stmt);
         q->stmt = NULL;
     }

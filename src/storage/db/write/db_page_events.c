@@ -13,23 +13,13 @@ struct rows {
     enum db_side side; /* whose records are visited */
 };
 
-static bool values_equal(sqlite3_value *a, sqlite3_value *b)
-{
-    struct db_value x, y;
-
-    db_value_read(a, &x);
-    db_value_read(b, &y);
-    return x.type == y.type && x.integer == y.integer &&
-           memcmp(&x.real, &y.real, sizeof(x.real)) == 0 && slice_equal(x.bytes, y.bytes);
-}
-
 static bool is_unchanged(const struct rows *r, const struct db_row *before,
                          const struct db_row *after)
 {
     if (!before->table || r->is_altered)
         return false;
     for (uint32_t i = 0; i < after->table->column_count; i++)
-        if (!values_equal(db_row_value(before, i), db_row_value(after, i)))
+        if (!db_values_equal(db_row_value(before, i), db_row_value(after, i)))
             return false;
     return true;
 }
