@@ -115,12 +115,12 @@ rq_module(auth_queue DIR src/auth/queue DEPS rq_env rq_auth rq_util)
 # Storage, and the node.
 rq_module(log_store DIR src/storage/log_store DEPS rq_env rq_wire rq_util)
 rq_module(snapshot_store DIR src/storage/snapshot_store DEPS rq_env rq_util PkgConfig::ZSTD PkgConfig::OPENSSL)
-rq_module(db DIR src/storage/db SUBDIRS btree vfs sql snapshot entry write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::OPENSSL PkgConfig::PCRE2 m)
+rq_module(db DIR src/storage/db SUBDIRS btree vfs sql snapshot entry migration write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::OPENSSL PkgConfig::PCRE2 m)
 rq_module(catalog DIR src/storage/catalog DEPS rq_env rq_wire rq_util)
 rq_module(cdc DIR src/storage/cdc DEPS rq_env rq_json rq_util)
 rq_module(health DIR src/node/health DEPS rq_env rq_util)
 rq_module(peer DIR src/node/peer DEPS rq_env rq_wire rq_util PkgConfig::OPENSSL)
-rq_module(node SUBDIRS replication membership slot request forward read write apply dispatch snapshot load database speed DEPS rq_catalog rq_cdc rq_json rq_raft rq_log_store rq_snapshot_store rq_db rq_health rq_peer rq_auth_queue rq_auth rq_wire rq_env rq_util PkgConfig::OPENSSL)
+rq_module(node SUBDIRS replication membership slot request forward read write apply dispatch snapshot load migration database speed DEPS rq_catalog rq_cdc rq_json rq_raft rq_log_store rq_snapshot_store rq_db rq_health rq_peer rq_auth_queue rq_auth rq_wire rq_env rq_util PkgConfig::OPENSSL)
 
 # The HTTP API.
 rq_module(console DIR src/api/console DEPS rq_util)

@@ -44,6 +44,7 @@ NODE_STATE = {
     "dispatch": "dispatch apply read request route",
     "snapshot": "snapshot apply capture databases opening read replication route space write",
     "load": "loads apply replication space",
+    "migration": "migration apply write",
     "database": "databases capture opening apply cpu read replication request route space start write",
     "speed": "speed databases loads membership replication space write",
 }

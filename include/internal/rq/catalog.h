@@ -12,6 +12,7 @@
 
 #include <rq/catalog/leases.h>
 #include <rq/catalog/lineage.h>
+#include <rq/catalog/migrations.h>
 #include <rq/env.h>
 #include <rq/wire/catalog.h>
 
@@ -40,8 +41,9 @@ struct catalog_record {
 
 /* Zeros are a catalog without any database. */
 struct catalog {
-    uint64_t index;         /* it contains the entries up to here; the owner advances it */
-    uint64_t first_index;   /* of the first creation of a database or lease; 0: there was none */
+    uint64_t index; /* it contains the entries up to here; the owner advances it */
+    uint64_t
+        first_index; /* of the first creation of a database, lease or migration; 0: there was none */
     uint64_t dropped_index; /* of the last drop by catalog_apply; it is not encoded */
     uint32_t count, cap;
     struct catalog_record **by_id, **by_name; /* both ascending */
@@ -50,6 +52,7 @@ struct catalog {
     void (*dropped)(struct catalog *c, struct catalog_record *r);
     struct catalog_lineage lineage; /* the owner notes the entries */
     struct catalog_leases leases;
+    struct catalog_migrations migrations;
 };
 
 /* Add the record with which every cluster begins, and return it. c must not have it yet. */
@@ -73,7 +76,8 @@ uint64_t catalog_last_change(const struct catalog *c, uint64_t least_id);
 /* Apply a committed entry of kind WIRE_CMD_CATALOG. index: above c->index, which becomes equal to it.
  *   returns  0; otherwise nothing else has changed, and why has a text for the client: ERR_EXISTS,
  *            ERR_NO_DATABASE, ERR_INVALID (it concerns `default`), ERR_TOO_BIG (LIMIT_DATABASES),
- *            ERR_NOT_READY (a database with the new name is still being created) */
+ *            ERR_NOT_READY (a database with the new name is still being created), or as
+ *            catalog_migrations_check */
 int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
                   struct err_text *why);
 /* Returns what catalog_apply would return for this change. */

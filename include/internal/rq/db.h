@@ -453,6 +453,7 @@ struct db_state { /* of the published view */
      * DB_ORIGIN_UNKNOWN after a LOAD_AWAIT entry; 0: there was no restore. */
     uint64_t origin;
     uint64_t origin_index; /* entry that installed that backup; 0: none */
+    uint64_t migration_id; /* of the last online migration that was installed; 0: none */
     struct db_maintenance maintenance;
     /* Values that the API returns again (http-api.md §6.8). */
     int64_t sticky_last_insert_id, sticky_rows_affected;

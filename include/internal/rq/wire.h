@@ -545,6 +545,8 @@ enum { /* flags */
        WIRE_CMD_SPARSE = 512,
        WIRE_CMD_SETTINGS =
            2048, /* LOAD_INSTALL ends with u32 settings, u16 index_build. Set by the builder. */
+       /* LOAD_CHUNK or LOAD_INSTALL with wire_load.migration. Set by the builder. */
+       WIRE_CMD_MIGRATION = 0x1000,
        WIRE_CMD_STORED = 0x4000, /* see wire_load.was_stored. Set by the builder. */
 };
 enum wire_param_type { WIRE_NULL = 0, WIRE_INTEGER, WIRE_REAL, WIRE_TEXT, WIRE_BLOB };
@@ -615,6 +617,14 @@ struct wire_load {
     struct wire_settings settings; /* the database keeps those that are not given */
     /* With has_settings: the build that has computed indexes which were not checked; else 0. */
     uint16_t index_build;
+    /* CHUNK, INSTALL: the load belongs to an online migration, and needs CLUSTER_VERSION_1_3. Its chunks
+     * have whole pages in any order, and may replace earlier ones. `at` and `digest` then refer to the
+     * bytes of all chunks, not to the file. */
+    struct wire_load_migration {
+        uint64_t id;          /* as in rq/wire/migration.h; 0: any other load */
+        uint32_t page_count;  /* of the file after this entry */
+        struct slice numbers; /* CHUNK: a little-endian u32 for each page in `bytes`; borrowed */
+    } migration;
 };
 /* Returns the size of a chunk in the file. */
 size_t wire_load_chunk_bytes(const struct wire_load *chunk);

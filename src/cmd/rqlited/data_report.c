@@ -60,7 +60,8 @@ static int entry_visit(void *ctx, uint64_t index, const struct wire_entry *e)
                                              [WIRE_CATALOG_DROP] = "(drop the database)",
                                              [WIRE_CATALOG_SOURCE] = "(part of a restore)",
                                              [WIRE_CATALOG_GRANT] = "(grant the lease)",
-                                             [WIRE_CATALOG_REVOKE] = "(end the lease)"};
+                                             [WIRE_CATALOG_REVOKE] = "(end the lease)",
+                                             [WIRE_CATALOG_MIGRATE] = "(change its migration)"};
     struct entry_summary *s = ctx;
     struct wire_catalog_change change;
     struct wire_cmd cmd;

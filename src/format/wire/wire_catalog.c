@@ -1,8 +1,8 @@
 /* wire_catalog.c — changes and records of the catalog.
  *
  *   change:    u8 operation and REFUSED, text name, u64 id, text new name, settings; for SOURCE
- *              three u64; for GRANT a grant; with HAS_IF_INDEX a u64; with HAS_TRASH a u64;
- *              text user, unless that is empty
+ *              three u64; for GRANT a grant; for MIGRATE a record (wire_migration.c); with
+ *              HAS_IF_INDEX a u64; with HAS_TRASH a u64; text user, unless that is empty
  *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
  *              index, last index, stored index, bytes, written, delivered index, bytes of changes;
  *              in the trash: u64 since, text former name
@@ -111,6 +111,14 @@ static void grant_take(struct wire_reader *r, struct wire_grant *g)
     r->bad |= g->token == 0;
 }
 
+static void migration_take(struct wire_reader *r, struct wire_migration *m)
+{
+    struct slice rest = slice_of(r->at, r->left);
+
+    r->bad |= wire_migration_take(&rest, m) != 0;
+    (void)wire_take(r, r->left - rest.len);
+}
+
 void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
 {
     wire_give_u8(b, (uint8_t)(c->operation | (c->refused ? REFUSED : 0U)));
@@ -126,6 +134,8 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
     }
     if (c->operation == WIRE_CATALOG_GRANT)
         grant_give(b, &c->grant);
+    if (c->operation == WIRE_CATALOG_MIGRATE)
+        wire_migration_put(b, &c->migration);
     if (c->if_index)
         wire_give_u64(b, c->if_index);
     if (c->trash_ns)
@@ -163,6 +173,9 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     c->grant = (struct wire_grant){.token = 0};
     if (operation == WIRE_CATALOG_GRANT)
         grant_take(&r, &c->grant);
+    c->migration = (struct wire_migration){.id = 0};
+    if (operation == WIRE_CATALOG_MIGRATE)
+        migration_take(&r, &c->migration);
     c->if_index = 0;
     if (flags & HAS_IF_INDEX) {
         c->if_index = wire_take_u64(&r);
@@ -175,7 +188,7 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
         c->user = wire_take_text(&r, WIRE_USER_MAX);
         r.bad |= c->user.len == 0;
     }
-    r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_REVOKE ||
+    r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_MIGRATE ||
              c->name.len == 0 || (operation != WIRE_CATALOG_ALTER && c->new_name.len > 0);
     return wire_reader_end(&r);
 }

@@ -297,6 +297,8 @@ static uint16_t load_flags(const struct wire_load *l, uint64_t zero_pages)
         flags |= WIRE_CMD_STORED;
     if (l->has_settings)
         flags |= WIRE_CMD_SETTINGS;
+    if (l->migration.id)
+        flags |= WIRE_CMD_MIGRATION;
     return flags;
 }
 
@@ -307,7 +309,7 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     ASSERT((l->origin == 0 && l->if_index == 0 && !l->has_settings) ||
            kind == WIRE_CMD_LOAD_INSTALL);
     uint64_t zero_pages = 0;
-    if (kind == WIRE_CMD_LOAD_CHUNK)
+    if (kind == WIRE_CMD_LOAD_CHUNK && !l->migration.id)
         zero_pages = l->zero_pages ? l->zero_pages : zero_pages_find(l->bytes);
     wire_cmd_head(b, kind, load_flags(l, zero_pages), 0);
     wire_give_u64(b, l->id);
@@ -324,6 +326,12 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     if (l->has_settings) {
         wire_give_u32(b, wire_settings_pack(l->settings));
         wire_give_u16(b, l->index_build);
+    }
+    if (l->migration.id) {
+        wire_give_u64(b, l->migration.id);
+        wire_give_u32(b, l->migration.page_count);
+        wire_give_u32(b, (uint32_t)l->migration.numbers.len);
+        (void)buf_append_slice(b, l->migration.numbers);
     }
     if (kind == WIRE_CMD_LOAD_CHUNK)
         chunk_give(b, l, zero_pages);
@@ -470,10 +478,10 @@ static int head_check(const uint8_t *head, bool sealed)
         (sealed ? head[AT_KIND] < WIRE_CMD_QUERY : head[AT_KIND] == WIRE_CMD_DELTA))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
-        flags &=
-            (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_STORED | WIRE_CMD_IF_INDEX | WIRE_CMD_SETTINGS);
+        flags &= (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_STORED | WIRE_CMD_IF_INDEX |
+                             WIRE_CMD_SETTINGS | WIRE_CMD_MIGRATION);
     if (head[AT_KIND] == WIRE_CMD_LOAD_CHUNK)
-        flags &= (uint16_t)~(WIRE_CMD_SPARSE | WIRE_CMD_STORED);
+        flags &= (uint16_t)~(WIRE_CMD_SPARSE | WIRE_CMD_STORED | WIRE_CMD_MIGRATION);
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         (flags || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
@@ -491,6 +499,15 @@ static int head_check(const uint8_t *head, bool sealed)
     if (get_u32(head + AT_ZEROS) != 0)
         return ERR_PROTOCOL;
     return get_u32(head + AT_COUNT) > LIMIT_STATEMENTS ? ERR_PROTOCOL : 0;
+}
+
+static bool migration_is_valid(const struct wire_load *l)
+{
+    const struct wire_load_migration *m = &l->migration;
+
+    return m->id != 0 && m->page_count > 0 && m->page_count <= LIMIT_LOAD_BYTES / WIRE_PAGE_BYTES &&
+           l->zero_pages == 0 && m->numbers.len % sizeof(uint32_t) == 0 &&
+           l->bytes.len == m->numbers.len / sizeof(uint32_t) * WIRE_PAGE_BYTES;
 }
 
 static int load_open(struct wire_cmd *c)
@@ -515,6 +532,11 @@ static int load_open(struct wire_cmd *c)
     l->index_build = l->has_settings ? wire_take_u16(&r) : 0;
     l->settings = wire_settings_unpack(settings);
     r.bad |= !wire_settings_are_valid(settings);
+    if (c->flags & WIRE_CMD_MIGRATION) {
+        l->migration.id = wire_take_u64(&r);
+        l->migration.page_count = wire_take_u32(&r);
+        l->migration.numbers = wire_take_slice(&r, wire_take_u32(&r));
+    }
     if (c->kind == WIRE_CMD_LOAD_CHUNK) {
         if ((c->flags & WIRE_CMD_SPARSE) && (l->zero_pages = wire_take_u64(&r)) == 0)
             r.bad = true;
@@ -522,6 +544,8 @@ static int load_open(struct wire_cmd *c)
         if (!chunk_is_valid(l))
             r.bad = true;
     }
+    if ((c->flags & WIRE_CMD_MIGRATION) && !migration_is_valid(l))
+        r.bad = true;
     if (l->id == 0 || l->at > LIMIT_LOAD_BYTES)
         r.bad = true;
     return wire_reader_end(&r);

@@ -1,7 +1,8 @@
 /* catalog.c — the catalog in memory: two sorted arrays of the same records.
  *
  *   encoded:  u64 index, u64 first index, u32 count, records by ascending id (rq/wire/catalog.h),
- *             leases if the count has HAS_LEASES (catalog_leases.c), lineage (catalog_lineage.c)
+ *             leases if the count has HAS_LEASES (catalog_leases.c), migrations if it has
+ *             HAS_MIGRATIONS (catalog_migrations.c), lineage (catalog_lineage.c)
  *   position: u64 index, u64 term, u64 conf index, u32 length of the configuration, configuration */
 #include <rq/catalog.h>
 #include <rq/limits.h>
@@ -13,7 +14,7 @@
 #include <stdlib.h>
 
 enum { HEAD_BYTES = 20, FIRST_CAP = 16, POINTER_BYTES = sizeof(struct catalog_record *) };
-enum { HAS_LEASES = 1 << 30 };
+enum { HAS_LEASES = 1 << 30, HAS_MIGRATIONS = 1 << 29 };
 
 void catalog_fini(struct catalog *c)
 {
@@ -22,6 +23,7 @@ void catalog_fini(struct catalog *c)
     mem_free(c->by_id);
     mem_free(c->by_name);
     catalog_leases_fini(&c->leases);
+    catalog_migrations_fini(&c->migrations);
 }
 
 /* ---- searching ------------------------------------------------------------------------------- */
@@ -127,6 +129,7 @@ struct catalog_record *catalog_add_default(struct catalog *c)
 
 void catalog_remove(struct catalog *c, struct catalog_record *r)
 {
+    catalog_migrations_remove(&c->migrations, r->database.id);
     record_unlink(c, r);
     mem_free(r);
 }
@@ -158,6 +161,35 @@ static void record_drop(struct catalog *c, struct catalog_record *r)
     mem_free(r);
 }
 
+/* The end of a migration drops its forks, so they must have no other role. */
+static bool may_be_fork(const struct catalog *c, uint64_t id)
+{
+    const struct catalog_record *r = catalog_find_id(c, id);
+
+    return r && id != WIRE_DEFAULT_ID && !r->database.settings[WIRE_DATABASE_INCOMPLETE] &&
+           !catalog_migrations_has_fork(&c->migrations, id);
+}
+
+static int migration_check(const struct catalog *c, const struct wire_catalog_change *change,
+                           struct err_text *why)
+{
+    const struct catalog_record *r = catalog_find(c, change->name);
+    const struct wire_migration *m = &change->migration;
+
+    if (!r || r->database.id != change->id)
+        return err_set(why, ERR_NO_DATABASE, "the database \"%.*s\" does not exist",
+                       (int)change->name.len, (const char *)change->name.data);
+    const int rc = catalog_migrations_check(&c->migrations, change->id, m, why);
+    if (rc || m->state != WIRE_MIGRATION_OPEN)
+        return rc;
+    if (m->base_id <= change->id || m->fork_id <= m->base_id || !may_be_fork(c, m->base_id) ||
+        !may_be_fork(c, m->fork_id))
+        return err_set(why, ERR_INVALID,
+                       "first fork the base from the database, and then the fork from the base; "
+                       "neither may belong to another migration");
+    return 0;
+}
+
 int catalog_change_check(const struct catalog *c, const struct wire_catalog_change *change,
                          struct err_text *why)
 {
@@ -167,6 +199,8 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
 
     if (change->operation == WIRE_CATALOG_SOURCE || wire_catalog_changes_lease(change))
         return 0;
+    if (change->operation == WIRE_CATALOG_MIGRATE)
+        return migration_check(c, change, why);
     if (!creates && slice_equal_str(change->name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_INVALID,
                        "the database \"default\" cannot be dropped, renamed or given limits");
@@ -177,6 +211,12 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
     if (change->operation == WIRE_CATALOG_DROP && change->settings[WIRE_DATABASE_INCOMPLETE] &&
         !r->database.settings[WIRE_DATABASE_INCOMPLETE])
         return err_set(why, ERR_EXISTS, "the database \"%s\" is complete", r->database.name);
+    if (!creates && new_name.len > 0 && !change->trash_ns && !wire_catalog_changes_trash(change) &&
+        catalog_migrations_has_fork(&c->migrations, r->database.id))
+        return err_set(why, ERR_INVALID,
+                       "the database \"%s\" belongs to a migration, which will drop it: fork it "
+                       "to keep its content",
+                       r->database.name);
     if (change->trash_ns && r->database.settings[WIRE_DATABASE_INCOMPLETE])
         return err_set(why, ERR_INVALID, "the database \"%s\" has no content to keep: drop it",
                        r->database.name);
@@ -213,10 +253,14 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
         c->lineage.source = change.source;
         return 0;
     }
+    /* A start moves a catalog without any change back to its saved index. */
+    c->first_index = c->first_index ? c->first_index : index;
     if (wire_catalog_changes_lease(&change)) {
         catalog_leases_apply(&c->leases, &change, index, cmd->wall_ns);
-        /* A start moves a catalog without any change back to its saved index. */
-        c->first_index = c->first_index ? c->first_index : index;
+        return 0;
+    }
+    if (change.operation == WIRE_CATALOG_MIGRATE) {
+        catalog_migrations_apply(&c->migrations, change.id, &change.migration, index, cmd->wall_ns);
         return 0;
     }
     struct catalog_record *r = catalog_find(c, change.name);
@@ -225,8 +269,8 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
         r->database.id = index;
         r->database.created_ns = cmd->wall_ns;
         record_link(c, r, change.name);
-        c->first_index = c->first_index ? c->first_index : index;
     } else if (change.operation == WIRE_CATALOG_DROP) {
+        catalog_migrations_remove(&c->migrations, r->database.id);
         record_unlink(c, r);
         record_drop(c, r);
         c->dropped_index = index;
@@ -255,7 +299,8 @@ int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out)
 
     put_u64(head, c->index);
     put_u64(head + 8, c->first_index);
-    put_u32(head + 16, c->leases.count > 0 ? c->count | HAS_LEASES : c->count);
+    put_u32(head + 16, c->count | (c->leases.count > 0 ? HAS_LEASES : 0U) |
+                           (c->migrations.count > 0 ? HAS_MIGRATIONS : 0U));
     (void)buf_append(out, head, sizeof(head));
     for (uint32_t i = 0; i < c->count; i++) {
         const struct wire_database *d = &c->by_id[i]->database;
@@ -263,6 +308,8 @@ int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out)
     }
     if (c->leases.count > 0)
         catalog_leases_put(out, &c->leases);
+    if (c->migrations.count > 0)
+        catalog_migrations_put(out, &c->migrations);
     catalog_lineage_put(out, &c->lineage);
     return out->failed;
 }
@@ -274,13 +321,13 @@ static int name_compare(const void *a, const void *b)
     return strcmp((*x)->database.name, (*y)->database.name);
 }
 
-/* Fills `next` with new records, leases and lineage. Records that have only an id are copied from c. */
+/* Fills `next` with new records, leases, migrations and lineage. Records that have only an id are copied from c. */
 static int records_decode(const struct catalog *c, struct slice rest, uint32_t count,
                           struct catalog *next)
 {
-    const bool has_leases = count & HAS_LEASES;
+    const bool has_leases = count & HAS_LEASES, has_migrations = count & HAS_MIGRATIONS;
 
-    count &= ~(uint32_t)HAS_LEASES;
+    count &= ~(uint32_t)(HAS_LEASES | HAS_MIGRATIONS);
     for (uint64_t least_id = 0; next->count < count;) {
         struct wire_database d;
         if (created_count(next) == LIMIT_DATABASES || wire_database_take(&rest, &d) ||
@@ -305,6 +352,11 @@ static int records_decode(const struct catalog *c, struct slice rest, uint32_t c
             return ERR_PROTOCOL;
     if (has_leases && catalog_leases_take(&rest, &next->leases))
         return ERR_PROTOCOL;
+    if (has_migrations && catalog_migrations_take(&rest, &next->migrations))
+        return ERR_PROTOCOL;
+    for (uint32_t i = 0; i < next->migrations.count; i++)
+        if (!catalog_find_id(next, next->migrations.at[i].stored.database_id))
+            return ERR_PROTOCOL;
     return catalog_lineage_get(rest, next->index, &next->lineage);
 }
 

@@ -283,8 +283,11 @@ struct db_files {
     struct db_shared shared;
     char path[DB_PATH_MAX];
     uint64_t bytes_max; /* of a copy: a write of SQLite beyond it gets ERR_TOO_BIG; 0: no limit */
-    bool of_self_test;  /* a wrong page shows an unknown SQLite, and is not logged as damage */
-    bool shows_path;    /* to SQLite, and so in PRAGMA database_list */
+    /* The copy of a migration: `dirty` has the pages that SQLite has written. Its journal can be large, so
+     * it is a temporary file. */
+    bool is_migrated;
+    bool of_self_test; /* a wrong page shows an unknown SQLite, and is not logged as damage */
+    bool shows_path;   /* to SQLite, and so in PRAGMA database_list */
     /* Each is held while the size or the content of its file changes. Readers do not use them.
      * NULL: the file is not replicated. */
     sqlite3_mutex *writing[DB_SLOT_COUNT];

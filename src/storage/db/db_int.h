@@ -5,6 +5,7 @@
  *   sql/        connections and the execution of SQL; reads; capture of changed rows
  *   snapshot/   the pages of one point in time: snapshots, backups, chunks of a load
  *   entry/      committed entries: pages, loads, the published view; files of clients
+ *   migration/  a migrated copy in a file, which follows the changed rows
  *   write/      the writer of the leader, and the entries that it makes
  *   .           open, close, apply, replacement of the main file
  *
@@ -84,6 +85,8 @@ struct db_load_staging_state {
     uint64_t touched; /* index of the entry with the latest chunk */
     uint32_t digest;  /* crc32c of all bytes */
     bool ended;       /* the latest chunk was shorter, so it is the last one */
+    /* Not 0: the chunks are those of a migration, and make a file of this size (db_load_order.c). */
+    uint32_t page_count;
 };
 struct db_load_staging_part {
     uint64_t from, to;              /* byte range of the load in this part; equal: empty */
@@ -91,9 +94,24 @@ struct db_load_staging_part {
     uint64_t file_from;             /* the offset in this part at which `file` begins */
     unsigned slot;                  /* number in the file name */
 };
+/* For the chunks of a migration: the numbers of the pages that the stored snapshot lacks. */
+struct db_load_order {
+    struct buf numbers; /* as in wire_load.migration; in the order of their bytes */
+    uint64_t *sorted;   /* of the running snapshot: number << 32 | position; NULL: none */
+    uint32_t sorted_count;
+    size_t covered_bytes; /* of `numbers`, by that snapshot */
+};
+/* Returns true if the chunk leaves no gap in a file of page_count pages. */
+bool db_load_order_fits(uint32_t page_count, const struct wire_load_migration *chunk);
+/* Sets `sorted` to the last version of each page of the file. Returns 0 or ERR_NOMEM. */
+int db_load_order_sort(struct db_load_order *o, uint32_t page_count) MUST_USE;
+/* The snapshot has ended. is_stored: it has the sorted pages, so they are forgotten. */
+void db_load_order_end(struct db_load_order *o, bool is_stored);
+
 struct db_load_staging {
     struct db_load_staging_state now;
     struct db_load_staging_part older, newest;
+    struct db_load_order order;
     bool in_snapshot;    /* a snapshot uses `older` */
     bool dropped;        /* its load was dropped during the snapshot */
     bool stored;         /* the stored snapshot has chunks */
@@ -125,7 +143,9 @@ void db_load_staging_drop(struct db *d); /* drops all chunks, if there are any *
 /* Drops an abandoned VACUUM, or a client's load whose latest chunk is more than
  * LIMIT_LOAD_IDLE_ENTRIES entries before index. */
 void db_load_staging_age(struct db *d, uint64_t index);
-uint32_t db_load_staging_pages(const struct db *d); /* of all chunks */
+/* The size of the file that the chunks make. */
+uint64_t db_load_staging_bytes(const struct db *d);
+uint32_t db_load_staging_pages(const struct db *d);
 /* Returns how many bytes of the load are not in the stored snapshot yet. */
 uint64_t db_load_staging_since_snapshot(const struct db *d);
 /* Moves the chunks that are not in the stored snapshot to `older`, so that further ones can arrive
@@ -158,8 +178,9 @@ struct db_view {
     struct db_replicated state;
     struct db_origin {
         uint64_t fingerprint, index;
-    } origin;     /* see struct db_state */
-    bool damaged; /* a restart of the WAL has failed */
+    } origin;              /* see struct db_state */
+    uint64_t migration_id; /* see struct db_state */
+    bool damaged;          /* a restart of the WAL has failed */
     struct env_log_limit schema_log;
     /* The next own_count deltas of own_term are on the tip; the complete ones have a mark. */
     uint64_t own_term, own_count;
@@ -210,6 +231,9 @@ void db_versions_note(struct db *d, const struct db_replicated *before, uint32_t
  * system error. */
 int db_versions_note_size(struct db *d, const struct db_replicated *before, struct db_position base,
                           uint32_t page_count);
+/* Returns the first page from `number` to `last` that may have changed after this version, else last + 1.
+ * Any lane. */
+uint32_t db_versions_next_changed(struct db *d, uint64_t version, uint32_t number, uint32_t last);
 void db_versions_rewind(struct db *d); /* forgets the entries that are not applied */
 
 struct db {
@@ -374,8 +398,10 @@ int db_backup_vacuum_step(struct db_vacuum *v, struct buf *out, size_t bytes, st
  * data and of wal_limit_bytes. */
 bool db_wal_has_free_tail(struct db *d);
 /* The replicated state that a snapshot stores in addition to the pages. */
-enum { DB_STATE_BYTES = 4 + DB_REPLICATED_BYTES + 64 };
-void db_state_put(const struct db *d, const struct db_replicated *r, uint8_t out[DB_STATE_BYTES]);
+enum { DB_STATE_BYTES = 4 + DB_REPLICATED_BYTES + 12 + 64 }; /* at most */
+/* Returns the part of `out` that it has filled. */
+struct slice db_state_put(const struct db *d, const struct db_replicated *r,
+                          uint8_t out[DB_STATE_BYTES]);
 /* Create or adopt the main files, and set the published view. source NULL: empty ones. */
 int db_source_fill(struct db *d, const struct db_source *source, struct err_text *why);
 

@@ -11,13 +11,12 @@ static int files_switch(struct db *d, const struct db_entry *e, const struct db_
     uint8_t state[DB_STATE_BYTES] = {0};
     struct db_source source = {.ctx = NULL};
     const struct db_snapshot_metadata m = {
-        .index = e->index, .term = e->term, .state = slice_of(state, sizeof(state))};
+        .index = e->index, .term = e->term, .state = db_state_put(d, next, state)};
 
     ASSERT(e->prepared);
     ASSERT(r);
     ASSERT(!d->stage.in_snapshot);
     ASSERT(d->stage.now.id == 0);
-    db_state_put(d, next, state);
     db_view_advance(d, e, true);
     (void)db_capture_flush(d);
     /* The entry is not applied again after the switch, so its events are synced now. If that fails
@@ -55,9 +54,12 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
         loaded.build = cmd->load.index_build;
     if (cmd->load.origin)
         d->view.origin = (struct db_origin){.fingerprint = cmd->load.origin, .index = e->index};
+    if (cmd->load.migration.id)
+        d->view.migration_id = cmd->load.migration.id;
     d->counters.loads++;
-    env_log(d->env, "load", "%sindex %llu: a loaded file of %u pages replaces the database",
-            text_or(d->config.label, ""), (unsigned long long)e->index, head->page_count);
+    env_log(d->env, "load", "%sindex %llu: a %s file of %u pages replaces the database",
+            text_or(d->config.label, ""), (unsigned long long)e->index,
+            cmd->load.migration.id ? "migrated" : "loaded", head->page_count);
     db_view_capture(d, e->index, slice_str("{\"op\":\"LOAD\"}"));
     return files_switch(d, e, &loaded, why);
 }

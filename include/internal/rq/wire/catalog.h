@@ -3,7 +3,7 @@
 #ifndef RQ_WIRE_CATALOG_H
 #define RQ_WIRE_CATALOG_H
 
-#include <rq/wire.h>
+#include <rq/wire/migration.h>
 
 /* The database that always exists. */
 #define WIRE_DEFAULT_DATABASE "default"
@@ -45,6 +45,7 @@ enum wire_catalog_operation {
     WIRE_CATALOG_SOURCE, /* records what a restore has read; its name is `default` */
     WIRE_CATALOG_GRANT,  /* gives the lease with this name to a holder (docs/decisions/0090) */
     WIRE_CATALOG_REVOKE, /* leaves it without a holder */
+    WIRE_CATALOG_MIGRATE, /* changes the online migration of the database; needs CLUSTER_VERSION_1_3 */
 };
 
 enum { WIRE_LEASE_HOST_MAX = 63 };
@@ -76,6 +77,9 @@ struct wire_catalog_change {
     int64_t trash_ns;                  /* ALTER to WIRE_IN_TRASH: the wall clock; else 0 */
     struct wire_restore_source source; /* SOURCE */
     struct wire_grant grant;           /* GRANT */
+    /* MIGRATE. The catalog sets database_id and changed_ns. `id` counts only for an end, and the ids of the
+     * forks only for OPEN. */
+    struct wire_migration migration;
     /* DROP: the leader proposes it only if no later entry has changed the database or its record, and
      * otherwise replies ERR_ABORTED; 0: no condition. It has no effect when the entry is applied. */
     uint64_t if_index;

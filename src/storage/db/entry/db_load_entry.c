@@ -62,7 +62,7 @@ static const char *install_refused(const struct db_load_staging_state *s, const 
 {
     if (s->id != l->id)
         return "the load was canceled: another load started, or the next chunk arrived too late";
-    if (s->bytes != l->at)
+    if (s->bytes != l->at || s->page_count != l->migration.page_count)
         return "a chunk of the load is missing";
     if (s->digest != l->digest)
         return "a chunk of the load is damaged";
@@ -88,7 +88,7 @@ static int staged_refused(struct db *d, struct db_head *h, const char **refused)
     int rc = page_read(d, 1, page);
     if (rc)
         return rc;
-    *refused = db_head_read(page, d->stage.now.bytes, h);
+    *refused = db_head_read(page, db_load_staging_bytes(d), h);
     if (!*refused &&
         (h->page_bytes != DB_PAGE_BYTES || h->write_version != 2 || h->read_version != 2))
         *refused = "the database file was not prepared for loading";
@@ -102,7 +102,7 @@ static int staged_read(void *ctx, void *dst, size_t len, uint64_t offset)
     struct db *d = ctx;
     uint8_t page[DB_PAGE_BYTES], *to = dst;
 
-    ASSERT(offset + len <= d->stage.now.bytes);
+    ASSERT(offset + len <= db_load_staging_bytes(d));
     while (len > 0) {
         size_t from = (size_t)(offset % sizeof(page));
         size_t part = sizeof(page) - from < len ? sizeof(page) - from : len;
@@ -126,7 +126,7 @@ static int staged_open(struct db *d, const char **refused)
 
     ASSERT(!store->exists);
     *store = (struct db_backing){
-        .exists = true, .size = d->stage.now.bytes, .read = staged_read, .read_ctx = d};
+        .exists = true, .size = db_load_staging_bytes(d), .read = staged_read, .read_ctx = d};
     db_context_statement();
     int rc = db_conn_open(&d->staged, &d->config, DB_CONN_CHECKING, &source, NULL);
     if (rc == ERR_SQL) {

@@ -203,6 +203,17 @@ void db_versions_rewind(struct db *d)
 
 /* ---- what has changed ------------------------------------------------------------------------ */
 
+uint32_t db_versions_next_changed(struct db *d, uint64_t version, uint32_t number, uint32_t last)
+{
+    struct db_versions *v = &d->versions;
+
+    sqlite3_mutex_enter(v->mutex);
+    while (version >= v->from && number <= last && !may_have_changed(v, number, version))
+        number++;
+    sqlite3_mutex_leave(v->mutex);
+    return number;
+}
+
 enum match { MATCH_NO, MATCH_POSSIBLE, MATCH_VERIFIED };
 
 /* Finds out if the client's version is one of this database. Only the checksum verifies that: after

@@ -223,6 +223,7 @@ static void state_fill(struct db *d, struct db_state *out)
     out->changed_index = v->state.changed_index;
     out->origin = v->origin.fingerprint;
     out->origin_index = v->origin.index;
+    out->migration_id = v->migration_id;
     out->maintenance = v->state.maintenance;
     out->sticky_last_insert_id = v->state.last_insert_rowid;
     out->sticky_rows_affected = v->state.changes;

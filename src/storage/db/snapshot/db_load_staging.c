@@ -15,6 +15,9 @@
  *
  * A part starts at a page boundary. If older ends within a page, newest also contains the start of
  * that page.
+ *
+ * The chunks of a migration are stored in the same way. But each of their pages has a number, under which
+ * the snapshot stores it (db_load_order.c).
  */
 #include "db_int.h"
 #include <rq/util/crc.h>
@@ -126,6 +129,7 @@ int db_load_staging_open(struct db *d, const struct db_source *source)
     s->older = (struct db_load_staging_part){.slot = 0};
     s->newest = (struct db_load_staging_part){.slot = 1};
     s->stored = s->now.id != 0;
+    buf_init(&s->order.numbers, INT32_MAX);
     for (unsigned slot = 0; may_use_files(d) && !d->config.clean && slot < 2; slot++) {
         char path[DB_PATH_MAX + 16];
         path_of(d, slot, path);
@@ -149,6 +153,8 @@ void db_load_staging_close(struct db *d)
 {
     part_drop(d, &d->stage.older);
     part_drop(d, &d->stage.newest);
+    db_load_order_end(&d->stage.order, false);
+    buf_fini(&d->stage.order.numbers);
 }
 
 /* ---- applying an entry ----------------------------------------------------------------------- */
@@ -159,6 +165,7 @@ void db_load_staging_drop(struct db *d)
 
     s->now = (struct db_load_staging_state){.id = 0};
     part_drop(d, &s->newest);
+    buf_reset(&s->order.numbers, 0);
     s->dropped = s->in_snapshot; /* the snapshot uses `older` until it ends */
     if (!s->in_snapshot)
         part_drop(d, &s->older);
@@ -197,9 +204,9 @@ static const char *chunk_refused(const struct db_load_staging_state *s,
 {
     if (s->id != chunk->id)
         return "the load was canceled: another load started, or the next chunk arrived too late";
-    if (chunk->at != s->bytes || s->ended)
+    if (chunk->at != s->bytes || s->ended || !chunk->migration.id != !s->page_count)
         return "a chunk of the load is missing";
-    if (wire_load_chunk_bytes(chunk) > s->chunk_bytes)
+    if (!s->page_count && wire_load_chunk_bytes(chunk) > s->chunk_bytes)
         return "the chunks of the load differ in size";
     if (wire_load_chunk_bytes(chunk) > LIMIT_LOAD_BYTES - s->bytes)
         return "the load is larger than the limit";
@@ -235,6 +242,20 @@ static int chunk_write(struct db *d, const struct wire_load *chunk)
     return 0;
 }
 
+/* After an error nothing has changed. */
+static int chunk_store(struct db *d, const struct wire_load *chunk)
+{
+    struct buf *numbers = &d->stage.order.numbers;
+    const struct slice added = chunk->migration.numbers;
+
+    if (added.len > 0 && !buf_reserve(numbers, added.len)) {
+        numbers->failed = 0; /* the entry is applied again */
+        return db_context_failed(ERR_NOMEM);
+    }
+    const int rc = chunk_write(d, chunk);
+    return rc ? rc : buf_append_slice(numbers, added);
+}
+
 int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t index,
                         const char **refused)
 {
@@ -246,6 +267,9 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
     if (s->id == chunk->id && chunk->at > 0 && chunk->at < s->bytes)
         return 0;
     *refused = chunk->at ? chunk_refused(s, chunk) : NULL;
+    if (!*refused && chunk->migration.id &&
+        !db_load_order_fits(chunk->at ? s->page_count : 0, &chunk->migration))
+        *refused = "a page of the load is missing";
     if (*refused)
         return 0;
     if (chunk->at == 0) {
@@ -254,10 +278,11 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
                                             .chunk_bytes = wire_load_chunk_bytes(chunk)};
     }
     ASSERT(s->bytes == chunk->at);
-    int rc = chunk_write(d, chunk);
+    int rc = chunk_store(d, chunk);
     if (rc)
         return rc;
-    s->ended = wire_load_chunk_bytes(chunk) < s->chunk_bytes;
+    s->page_count = chunk->migration.page_count;
+    s->ended = !s->page_count && wire_load_chunk_bytes(chunk) < s->chunk_bytes;
     s->bytes += wire_load_chunk_bytes(chunk);
     s->touched = index;
     ASSERT(d->stage.newest.to == s->bytes);
@@ -266,9 +291,16 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
+uint64_t db_load_staging_bytes(const struct db *d)
+{
+    const struct db_load_staging_state *s = &d->stage.now;
+
+    return s->page_count ? (uint64_t)s->page_count * DB_PAGE_BYTES : s->bytes;
+}
+
 uint32_t db_load_staging_pages(const struct db *d)
 {
-    return (uint32_t)((d->stage.now.bytes + DB_PAGE_BYTES - 1) / DB_PAGE_BYTES);
+    return (uint32_t)((db_load_staging_bytes(d) + DB_PAGE_BYTES - 1) / DB_PAGE_BYTES);
 }
 
 uint64_t db_load_staging_since_snapshot(const struct db *d)
@@ -331,7 +363,8 @@ int db_load_staging_snapshot_begin(struct db *d)
         db_backing_drop(&s->newest.memory);
         return 0;
     }
-    int rc = parts_join(d);
+    int rc = s->now.page_count ? db_load_order_sort(&s->order, s->now.page_count) : 0;
+    rc = rc ? rc : parts_join(d);
     if (rc)
         return rc;
     ASSERT(s->older.to == s->now.bytes);
@@ -345,6 +378,22 @@ int db_load_staging_snapshot_begin(struct db *d)
     return rc;
 }
 
+/* Gets the offset in `older` and the number of the page that follows so many. Returns false at the end. */
+static bool page_next(const struct db_load_staging *s, uint32_t given, uint64_t *at,
+                      uint32_t *number)
+{
+    if (!s->order.sorted) {
+        *at = (uint64_t)given * DB_PAGE_BYTES;
+        *number = (uint32_t)((s->older.from + *at) / DB_PAGE_BYTES) + 1;
+        return s->older.from + *at < s->older.to;
+    }
+    if (given == s->order.sorted_count)
+        return false;
+    *at = (s->order.sorted[given] & UINT32_MAX) * DB_PAGE_BYTES;
+    *number = (uint32_t)(s->order.sorted[given] >> 32);
+    return true;
+}
+
 int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
                                    int (*page)(void *ctx, unsigned set, uint32_t number,
                                                const void *bytes),
@@ -352,12 +401,11 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
 {
     struct db_load_staging_part *p = &d->stage.older;
     uint8_t bytes[DB_PAGE_BYTES];
+    uint64_t at;
     int rc = 0;
 
     ASSERT(d->stage.in_snapshot || p->from == p->to);
-    while (rc == 0 && p->from + (uint64_t)*given * DB_PAGE_BYTES < p->to) {
-        uint64_t at = (uint64_t)*given * DB_PAGE_BYTES;
-        uint32_t number = (uint32_t)((p->from + at) / DB_PAGE_BYTES) + 1;
+    for (uint32_t number; rc == 0 && page_next(&d->stage, *given, &at, &number);) {
         const uint8_t *from = bytes;
         if (p->from + at + DB_PAGE_BYTES <= p->to && in_memory(p, at, DB_PAGE_BYTES)) {
             from = p->memory.chunks[at / STORE_CHUNK_BYTES] + at % STORE_CHUNK_BYTES;
@@ -378,6 +426,7 @@ void db_load_staging_snapshot_end(struct db *d, bool kept)
     struct db_load_staging *s = &d->stage;
 
     ASSERT(!s->dropped || s->in_snapshot);
+    db_load_order_end(&s->order, s->in_snapshot && kept && !s->dropped);
     if (s->dropped || (s->in_snapshot && kept && s->older.file.exists))
         part_drop(d, &s->older);
     else if (s->in_snapshot && kept) /* the next chunks reuse its memory */

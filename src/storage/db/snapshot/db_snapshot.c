@@ -10,7 +10,10 @@
  *   | magic | struct db_replicated | origin | its index | time of the last entry |
  *     u32                            u64      u64         i64
  *   | load: id | bytes | chunk bytes | touched | digest | ended |
- *     u64        u64     u64           u64       u32      u32 */
+ *     u64        u64     u64           u64       u32      u32
+ *
+ * From the first chunk of an online migration on, the magic is another, and the origin is preceded by the u64 id
+ * of the last installed migration and the u32 page count of the load. */
 #include "db_int.h"
 #include <rq/db/salvage.h>
 #include <rq/util/clamp.h>
@@ -20,7 +23,9 @@
 
 enum {
     STATE_MAGIC = 0x37444252 /* "RBD7" */,
-    TAIL_BYTES = DB_STATE_BYTES - 4 - DB_REPLICATED_BYTES
+    MIGRATED_MAGIC = 0x38444252 /* "RBD8" */,
+    MIGRATED_BYTES = 12,
+    TAIL_BYTES = DB_STATE_BYTES - 4 - DB_REPLICATED_BYTES - MIGRATED_BYTES
 };
 
 struct db_snapshot {
@@ -38,13 +43,20 @@ struct db_snapshot {
 
 /* ---- state ----------------------------------------------------------------------------------- */
 
-void db_state_put(const struct db *d, const struct db_replicated *r, uint8_t out[DB_STATE_BYTES])
+struct slice db_state_put(const struct db *d, const struct db_replicated *r,
+                          uint8_t out[DB_STATE_BYTES])
 {
     const struct db_load_staging_state *s = &d->stage.now;
-    uint8_t *tail = out + DB_STATE_BYTES - TAIL_BYTES;
+    const bool is_migrated = d->view.migration_id != 0 || s->page_count != 0;
+    uint8_t *tail = out + 4 + DB_REPLICATED_BYTES;
 
-    put_u32(out, STATE_MAGIC);
+    put_u32(out, is_migrated ? MIGRATED_MAGIC : STATE_MAGIC);
     db_replicated_put(r, out + 4);
+    if (is_migrated) {
+        put_u64(tail, d->view.migration_id);
+        put_u32(tail + 8, s->page_count);
+        tail += MIGRATED_BYTES;
+    }
     put_u64(tail, d->view.origin.fingerprint);
     put_u64(tail + 8, d->view.origin.index);
     put_u64(tail + 16, (uint64_t)d->view.wall_ns);
@@ -54,10 +66,15 @@ void db_state_put(const struct db *d, const struct db_replicated *r, uint8_t out
     put_u64(tail + 48, s->touched);
     put_u32(tail + 56, s->digest);
     put_u32(tail + 60, s->ended);
+    return slice_of(out, (size_t)(tail - out) + TAIL_BYTES);
 }
 
-static void tail_get(struct db *d, const uint8_t *tail)
+static void tail_get(struct db *d, struct slice state)
 {
+    const uint8_t *tail = state.data + state.len - TAIL_BYTES;
+    const bool is_migrated = get_u32(state.data) == MIGRATED_MAGIC;
+
+    d->view.migration_id = is_migrated ? get_u64(tail - MIGRATED_BYTES) : 0;
     d->view.origin = (struct db_origin){.fingerprint = get_u64(tail), .index = get_u64(tail + 8)};
     d->view.wall_ns = (int64_t)get_u64(tail + 16);
     d->stage.now = (struct db_load_staging_state){
@@ -67,6 +84,7 @@ static void tail_get(struct db *d, const uint8_t *tail)
         .touched = get_u64(tail + 48),
         .digest = get_u32(tail + 56),
         .ended = get_u32(tail + 60) != 0,
+        .page_count = is_migrated ? get_u32(tail - MIGRATED_BYTES + 8) : 0,
     };
 }
 
@@ -74,13 +92,15 @@ static void tail_get(struct db *d, const uint8_t *tail)
 static int replicated_of(const struct db_snapshot_metadata *m, struct db_replicated *r,
                          struct err_text *why)
 {
+    const uint32_t magic = m->state.len >= 4 ? get_u32(m->state.data) : 0;
+    const size_t other_bytes = 4 + TAIL_BYTES + (magic == MIGRATED_MAGIC ? MIGRATED_BYTES : 0U);
+
     /* The record around the state has a checksum, so a higher digit is no damage. */
-    if (m->state.len >= 4 && slice_begins_with(m->state, "RBD") &&
-        get_u32(m->state.data) > STATE_MAGIC)
+    if (slice_begins_with(m->state, "RBD") && magic > MIGRATED_MAGIC)
         return err_set(why, ERR_VERSION, "the snapshot of the database " NEWER_TEXT);
-    if (m->state.len < 4 + TAIL_BYTES || get_u32(m->state.data) != STATE_MAGIC)
+    if (m->state.len < other_bytes || (magic != STATE_MAGIC && magic != MIGRATED_MAGIC))
         return ERR_CORRUPT;
-    const struct slice bytes = slice_of(m->state.data + 4, m->state.len - 4 - TAIL_BYTES);
+    const struct slice bytes = slice_of(m->state.data + 4, m->state.len - other_bytes);
     if (db_replicated_format_check(bytes, why))
         return ERR_VERSION;
     if (!db_replicated_get(bytes, m->index, r))
@@ -172,10 +192,9 @@ int db_snapshot_begin(struct db *d, struct db_snapshot **out, struct err_text *w
     db_context_query(0);
     sqlite3_mutex_enter(d->view.mutex);
     db_load_staging_age(d, d->view.complete_index);
-    db_state_put(d, &d->view.state, c->state);
     c->metadata = (struct db_snapshot_metadata){.index = d->view.complete_index,
                                                 .term = d->view.complete_term,
-                                                .state = slice_of(c->state, sizeof(c->state))};
+                                                .state = db_state_put(d, &d->view.state, c->state)};
     int rc = d->view.damaged ? ERR_CORRUPT : db_load_staging_snapshot_begin(d);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
         rc = file_pin(&c->files[i], db_files_of(d, i), why);
@@ -425,7 +444,7 @@ int db_source_fill(struct db *d, const struct db_source *source, struct err_text
         f->dirty.all = !source;
     }
     if (source)
-        tail_get(d, m->state.data + m->state.len - TAIL_BYTES);
+        tail_get(d, m->state);
     v->index = v->complete_index = v->lines_after = m->index;
     v->term = v->complete_term = m->term;
     return 0;

@@ -159,6 +159,8 @@ static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t 
         return db_temp_write(&f->own, src, len, offset);
     if (f->files->bytes_max && offset + len > f->files->bytes_max)
         return ERR_TOO_BIG;
+    if (f->files->is_migrated)
+        db_dirty_note(&f->files->dirty, (uint32_t)(offset / DB_PAGE_BYTES) + 1);
     if (!is_replicated(f, DB_SLOT_WAL))
         return db_files_write(f->files, slot_of(f), src, len, offset);
     ASSERT(f->main->writes); /* no other connection gets the write lock */
@@ -285,13 +287,21 @@ static enum db_slot slot_to_open(int flags)
     return (flags & SQLITE_OPEN_WAL) ? DB_SLOT_WAL : DB_SLOT_JOURNAL;
 }
 
+static bool is_temporary(const char *name, int flags)
+{
+    if (!name || !(flags & (SQLITE_OPEN_MAIN_DB | SQLITE_OPEN_WAL | SQLITE_OPEN_MAIN_JOURNAL)))
+        return true;
+    const struct db_files *files = flags & SQLITE_OPEN_MAIN_JOURNAL ? files_by_name(name) : NULL;
+    return files && files->is_migrated;
+}
+
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags,
                     int *out_flags)
 {
     struct db_file *f = self(file);
 
     memset(f, 0, sizeof(*f));
-    if (!name || !(flags & (SQLITE_OPEN_MAIN_DB | SQLITE_OPEN_WAL | SQLITE_OPEN_MAIN_JOURNAL))) {
+    if (is_temporary(name, flags)) {
         f->store = &f->own.store;
         f->own = (struct db_temp_file){.store = {.exists = true}, .temp = db_exec_context()->temp};
     } else {
