@@ -31,7 +31,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         }
         request_write_on_step_down(n, &n->write.changes);
         lease_request_wake_all(n);
-        applications_forget(n);
+        hosts_forget(n);
         member_change_on_step_down(n);
         leader_placement_on_step_down(n);
         if (was->term == n->view.hard.term && n->view.am_voter)
@@ -125,6 +125,7 @@ static void tick(struct node *n)
     member_copy_check(n);
     cluster_conflict_probe_old_address(n);
     database_memory_check(n);
+    migration_check(n);
 }
 
 /* A job of a lane has ended: these two continue everything that waits for this. */

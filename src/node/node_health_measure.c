@@ -626,6 +626,26 @@ static void measure_applications(struct node *n, struct health *h)
                      down.first.text, down.count - 1);
 }
 
+/* A migration is abandoned if it waits for a person, and its fork has not been written either. */
+static void measure_migrations(struct node *n, struct health *h)
+{
+    enum { ABANDONED_S = 3600 };
+    const struct catalog *c = &n->catalog;
+    const int64_t limit_ns = env_wall_ns(n->env) - ABANDONED_S * (int64_t)ENV_S_NS;
+
+    for (uint32_t i = 0; n->view.role == RAFT_LEADER && i < c->migrations.count; i++) {
+        const struct wire_migration *m = &c->migrations.at[i].stored;
+        const struct catalog_record *fork = catalog_find_id(c, m->fork_id);
+        if (!wire_migration_is_open(m) || m->changed_ns > limit_ns ||
+            (fork && fork->database.local.written_ns > limit_ns))
+            continue;
+        health_raise(h, HEALTH_MIGRATION_ABANDONED, "",
+                     "the migration of the database %s has been left open for more than an hour",
+                     catalog_find_id(c, m->database_id)->database.name);
+        return;
+    }
+}
+
 void node_health_measure(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
@@ -640,6 +660,7 @@ void node_health_measure(struct node *n)
         measure_links(n, conf, h);
         measure_clock(n, conf, h);
         measure_applications(n, h);
+        measure_migrations(n, h);
         for (uint32_t i = 0; i < conf->count; i++)
             measure_member(n, &conf->members[i], h);
     }

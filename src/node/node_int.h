@@ -15,6 +15,7 @@
  *   node_status.c       status and counters
  *   speed/              measures the members, and moves leadership to the right one
  *   database/           opens and closes databases, and decides which are open
+ *   migration/          runs online migrations on the leader
  *   load/               loads a database file that a client sends
  *   snapshot/           snapshots taken, sent, received and installed; repair of a database
  *   dispatch/           accepts requests, and chooses their path
@@ -39,6 +40,7 @@
 #include "forward_int.h"
 #include "load_int.h"
 #include "membership_int.h"
+#include "migration_int.h"
 #include "read_int.h"
 #include "replication_int.h"
 #include "request_int.h"
@@ -230,11 +232,14 @@ struct node {
     struct snapshot_module *snapshot;
     struct cdc_common capture;
 
-    struct env_lock *lock;      /* of the data directory */
-    struct env_lock *path_lock; /* of config.db.path; NULL before that file is first opened */
+    struct {
+        struct env_lock *directory;
+        struct env_lock *path; /* of config.db.path; NULL before that file is first opened */
+    } locks;
     struct node_start start;
     struct node_stop stop;
     struct node_loads loads;
+    struct migration *migration; /* NULL: this node runs none */
     struct node_health *health;
     node_applied_fn *on_applied;
     void *on_applied_ctx;

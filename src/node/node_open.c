@@ -137,7 +137,7 @@ static int open_snapshot(struct node *n)
     struct database *d = n->default_db;
     struct snapshot_state state;
 
-    ASSERT(n->lock);
+    ASSERT(n->locks.directory);
     d->opening.least_index = d->slot->record->database.local.stored_index;
     int rc = snapshot_tasks_open_store(d, &n->start.why);
     if (rc == 0 && d->stored.index > 0)
@@ -286,17 +286,18 @@ static int open_log(struct node *n)
     char path[DB_PATH_MAX + 32];
     struct log_store_config config = {.dir = path};
 
-    ASSERT(!n->lock);
+    ASSERT(!n->locks.directory);
     int rc = env_dir_create(n->env, n->dir);
     if (rc)
         return err_set(&n->start.why, rc, "cannot create %s: %s", n->dir, err_text_of(rc));
     (void)snprintf(path, sizeof(path), "%s/lock", n->dir);
-    rc = env_lock_take(n->env, path, &n->lock);
+    rc = env_lock_take(n->env, path, &n->locks.directory);
     if (rc == ERR_BUSY)
         return err_set(&n->start.why, rc, "%s is in use by another process", n->dir);
     if (rc)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_load_remove_leftovers(n);
+    migration_remove_leftovers(n);
     rc = catalog_save_load(n, &n->start.why);
     if (rc == 0)
         rc = open_snapshot(n);
@@ -365,7 +366,7 @@ static void open_db_run(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, start.job);
     struct database *d = n->default_db;
 
-    ASSERT(n->lock);
+    ASSERT(n->locks.directory);
     ASSERT(n->replication.log_store);
     n->start.rc = database_open_files(d, &n->start.why);
     if (n->start.rc == 0 && d->opening.damage.text[0] && repair_must_stop_node(d))

@@ -14,7 +14,7 @@ static bool lanes_idle(const struct node *n)
 {
     if (n->start.busy || n->replication.log.busy || n->speed.machine.is_probing ||
         n->route.reader.busy || snapshot_module_has_jobs(n) || n->membership.adopt_id ||
-        n->space.in_lane || n->loads.count || n->membership.address_check_count)
+        n->space.in_lane || n->loads.count || n->migration || n->membership.address_check_count)
         return false;
     if (n->membership.succession.busy || n->databases.search.state == SEARCH_RUNNING)
         return false;
@@ -33,10 +33,10 @@ static void close_log_run(struct env_job *job)
     if (n->replication.log_store)
         log_store_close(n->replication.log_store);
     n->replication.log_store = NULL;
-    env_lock_release(n->path_lock);
-    n->path_lock = NULL;
-    env_lock_release(n->lock);
-    n->lock = NULL;
+    env_lock_release(n->locks.path);
+    n->locks.path = NULL;
+    env_lock_release(n->locks.directory);
+    n->locks.directory = NULL;
 }
 
 static void close_log_done(struct env_job *job)
@@ -44,7 +44,7 @@ static void close_log_done(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
     ASSERT(n->phase == NODE_STOPPING);
-    ASSERT(!n->lock);
+    ASSERT(!n->locks.directory);
     n->phase = NODE_STOPPED;
     n->stop.done(n->stop.ctx);
 }
@@ -113,6 +113,7 @@ static void stop_now(struct node *n)
     leader_transfer_cancel(n);
     n->stop.saving = false;
     node_load_stop(n);
+    migration_stop(n);
     database_pool_stop(n);
     node_health_stop(n);
     cluster_conflict_stop(n);
@@ -142,7 +143,7 @@ static void stop_now(struct node *n)
     request_pending_cancel_all(&n->write.changes);
     request_pending_cancel_all(&n->write.leases.waiting);
     concurrent_fini(n);
-    applications_forget(n);
+    hosts_forget(n);
     request_pending_cancel_all(&n->request.retrying);
     env_turn_cancel(&n->request.turn);
     peer_set_stop(n->peers, peers_stopped, n);

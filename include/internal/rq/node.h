@@ -437,6 +437,7 @@ struct node_load_args {
      * database has the same limit. */
     struct {
         bool on;
+        bool is_exact; /* it keeps the remains of deleted rows, and so all pages of its source */
         uint64_t source_limit; /* WIRE_DATABASE_MAX_BYTES */
     } fork;
     bool boot;           /* this node is the complete cluster: a snapshot follows immediately */

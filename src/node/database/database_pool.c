@@ -461,6 +461,7 @@ static void progress(struct env_timer *timer)
     catalog_fetch_progress(n);
     catalog_save_progress(n);
     node_load_check_catalog(n);
+    migration_check(n);
     database_trash_check(n);
     idle_close(n);
     idle_close_for_memory(n);

@@ -59,7 +59,7 @@ static bool may_end(const struct database *d)
 {
     return d->is_pooled && d->phase == NODE_OPEN && database_admits_requests(d) &&
            !database_gate_has(d, USER_MAINTENANCE) && !snapshot_module_has_transfers(d) &&
-           !node_export_uses(d) && !node_load_needs_place(d);
+           !node_export_uses(d) && !node_load_needs_place(d) && !migration_uses(d);
 }
 
 static bool has_lasted(const struct database *d)

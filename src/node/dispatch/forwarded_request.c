@@ -284,9 +284,14 @@ static int forward_question(const struct wire_forward *f, struct auth_request *q
         return 0;
     if (wire_cmd_open(f->payload, false, &cmd) || wire_catalog_change_get(cmd.body, &change))
         return ERR_PROTOCOL;
-    if (change.operation == WIRE_CATALOG_SOURCE || wire_catalog_changes_lease(&change))
+    if (change.operation == WIRE_CATALOG_SOURCE || wire_catalog_changes_lease(&change) ||
+        change.migration.state > WIRE_MIGRATION_CANCELING)
         return ERR_PROTOCOL; /* the leader makes these itself */
     q->database = change.name;
+    if (change.operation == WIRE_CATALOG_MIGRATE) {
+        q->perms = AUTH_EXECUTE | AUTH_QUERY | AUTH_LOAD;
+        return 0;
+    }
     if (!change.trash_ns)
         q->new_name = change.new_name;
     q->perms = AUTH_DATABASES;

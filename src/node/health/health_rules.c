@@ -109,6 +109,10 @@ static const struct health_rule rules[HEALTH_KINDS] = {
         {"application_down", .may_name_database = true, .delay_s = 2,
          .remedy = "Start it on one of its hosts, which `.applications` "
                    "lists. If it has ended for good, use `.applications remove NAME`."},
+    [HEALTH_MIGRATION_ABANDONED] = {"migration_abandoned", .may_name_database = true,
+                                    .remedy =
+                                        "Its two copies of the database use disk space. End it "
+                                        "with `rqlite -D NAME online switch`, or with `cancel`."},
 };
 
 const struct health_rule *health_rule(enum health_kind kind)

@@ -258,7 +258,7 @@ void node_load_check_run(struct env_job *job)
     if (u->rc == 0 && !u->is_text)
         u->rc = db_import_check(u->node->env, u->body_path, u->config.checks, limits_of(u),
                                 &u->file_facts, &u->why);
-    if (u->rc == 0 && u->config.fork.on)
+    if (u->rc == 0 && u->config.fork.on && !u->config.fork.is_exact)
         u->rc = deleted_erase(u);
     (void)mem_leave(outer);
     u->total = u->file_facts.bytes;

@@ -434,10 +434,10 @@ static int path_claim(struct database *d, struct err_text *why)
     int rc = directory_create(d);
     if (rc)
         return err_set(why, rc, "cannot create the folder of %s: %s", d->db_path, err_text_of(rc));
-    if (d->node->path_lock)
+    if (d->node->locks.path)
         return 0;
     (void)snprintf(lock_path, sizeof(lock_path), "%s-lock", d->db_path);
-    rc = env_lock_take(d->env, lock_path, &d->node->path_lock);
+    rc = env_lock_take(d->env, lock_path, &d->node->locks.path);
     if (rc == ERR_BUSY)
         return err_set(why, rc,
                        "%s is in use by another node: give each node its own -on-disk-path",

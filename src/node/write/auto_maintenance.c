@@ -18,10 +18,21 @@ enum {
     SUBMIT_TIMEOUT_MS = 60 * 1000,
 };
 
+/* A VACUUM can change rowids, and a large one would replace the chunks of the migration. */
+static bool is_being_migrated(const struct database *d)
+{
+    const struct catalog_migrations *all = &d->node->catalog.migrations;
+    const struct wire_migration *m = catalog_migrations_find(all, d->id);
+
+    return (m && (wire_migration_is_active(m) || wire_migration_is_open(m))) ||
+           catalog_migrations_has_fork(all, d->id);
+}
+
 static bool may_check(const struct database *d)
 {
-    return database_admits_requests(d) && d->node->view.role == RAFT_LEADER &&
-           !d->node->view.transferring && !database_gate_has(d, USER_MAINTENANCE) &&
+    return !is_being_migrated(d) && database_admits_requests(d) &&
+           d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
+           !database_gate_has(d, USER_MAINTENANCE) &&
            env_now_ns(d->env) >= d->write.maintenance.paused_until_ns;
 }
 

@@ -332,7 +332,7 @@ static void acquire(const struct lease_call *c)
 static void remove_expired(const struct lease_call *c)
 {
     if (!c->lease) {
-        applications_on_lease_removed(c->node, c->name);
+        hosts_on_lease_removed(c->node, c->name);
         reply_ended(c);
     } else if (node_lease_is_expired(c->node, c->lease)) {
         revoke_try(c);

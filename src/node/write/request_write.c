@@ -19,9 +19,14 @@ static struct request_pending *first_of(const struct list *queue)
 /* Returns true if the payload is proposed as it is, without waiting in the queue of the writer. */
 static bool is_entry_itself(const struct request_pending *req)
 {
-    enum wire_cmd_kind kind = request_command(req);
+    const enum wire_cmd_kind kind = request_command(req);
+    struct wire_cmd cmd;
 
-    return kind != WIRE_CMD_EXECUTE && kind != WIRE_CMD_REQUEST && kind != WIRE_CMD_LOAD_INSTALL;
+    /* The switch of a migration precedes the writes that it has held back. */
+    if (kind == WIRE_CMD_LOAD_INSTALL)
+        return req->database->write.is_held &&
+               wire_cmd_open(req->args.f.payload, false, &cmd) == 0 && cmd.load.migration.id != 0;
+    return kind != WIRE_CMD_EXECUTE && kind != WIRE_CMD_REQUEST;
 }
 
 /* Gives a large strong read an empty entry to propose in its place. No node reads the statements in
@@ -218,6 +223,11 @@ void request_write_on_appended(struct database *d, uint64_t first, uint32_t coun
         list_remove(&req->link);
         wire_cmd_set_database(e->payload, d->id);
         wire_cmd_seal(e->payload, e->len, entry_wall_ns(d), d->node->replication.builds.own);
+        /* It replaces the pages on which further writes would be based. */
+        if (request_command(req) == WIRE_CMD_LOAD_INSTALL) {
+            d->write.writer.barrier_index = first + i;
+            d->write.writer.renewed_term = 0;
+        }
         request_write_proposed(req, first + i, &d->write.proposed);
         request_write_cache(d->node, e);
     }

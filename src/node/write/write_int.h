@@ -407,13 +407,17 @@ void lease_request_wake_all(struct node *n);
 void lease_request_on_appended(struct node *n); /* Raft has appended lease_module.proposal */
 void lease_request_on_elected(struct node *n);
 
-/* ---- applications.c: see also rq/node/applications.h ----------------------------------------- */
+/* ---- hosts.c: see also rq/node/applications.h ------------------------------------------------ */
 
+struct node_application;
+
+uint32_t hosts_expire(struct node *n); /* forgets old hosts, and returns how many remain */
+/* Sets *a to the application whose first host is at position i. Returns the position of the next one. */
+uint32_t hosts_application_at(const struct node *n, uint32_t i, struct node_application *a);
 /* Returns when the host has last reported; 0: it is unknown. */
-uint64_t applications_host_reported_ns(const struct node *n, uint64_t id);
-void applications_on_lease_removed(struct node *n,
-                                   struct slice name); /* forgets its silent hosts */
-void applications_forget(struct node *n); /* all hosts: when the leadership ends, and at the end */
+uint64_t hosts_reported_ns(const struct node *n, uint64_t id);
+void hosts_on_lease_removed(struct node *n, struct slice name); /* forgets its silent hosts */
+void hosts_forget(struct node *n); /* all hosts: when the leadership ends, and at the end */
 
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 
@@ -540,6 +544,7 @@ struct database_writes {
     enum write_delay load_delay, chunks_delay, writer_delay;
     struct disk_use counted; /* its part of space.total */
 
+    bool is_held; /* set by migration/: no further write or transaction begins until its switch */
     /* Set by snapshot/. */
     bool wal_is_full;        /* writes wait for the snapshot in progress (wal_pace.c) */
     uint64_t snapshot_bytes; /* what the running snapshot stores */

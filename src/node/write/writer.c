@@ -300,6 +300,30 @@ static void step_reply(struct writer *writer)
     request_pending_reply(req, &a);
 }
 
+/* Only the first write of a batch can take long. */
+static void long_write_log(struct database *d)
+{
+    enum { LONG_MS = 1000 };
+    const struct writer *writer = &d->write.writer;
+    struct request_pending *req = writer->requests[0];
+    const struct slice sql = request_calls_summary(req).last;
+    const bool others_wait =
+        writer->count > 1 || !list_empty(&d->write.queue) || !list_empty(&d->write.holder.waiting);
+    struct write_client client;
+    struct err_text text;
+
+    if (req->cost.write_ns < LONG_MS * ENV_MS_NS || !others_wait)
+        return;
+    write_client_init(&client, req);
+    write_client_statement_set(&client, sql);
+    env_warn(
+        d->env, "store",
+        "%sa write has stopped the others for %llu ms; a migration or a VACUUM can run without "
+        "that (docs/use/online-migrations.md); %s",
+        d->label, (unsigned long long)(req->cost.write_ns / ENV_MS_NS),
+        write_client_text(d->node, &client, &text));
+}
+
 static void job_done(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
@@ -315,8 +339,10 @@ static void job_done(struct env_job *job)
     holder->idle_ns = env_now_ns(d->env);
     for (uint32_t i = 0; writer->executes && i < writer->count; i++)
         writer->requests[i]->cost.write_began_ns = writer->started_ns;
-    if (writer->executes && writer->count > 0) /* only the first write of a batch can take long */
+    if (writer->executes && writer->count > 0) {
         writer->requests[0]->cost.write_ns = holder->idle_ns - writer->started_ns;
+        long_write_log(d);
+    }
     if (writer->count > 0 && writer->rc != ERR_NOSPC) /* a repeated write has had enough space */
         repeats_set(d, false);
     if (executes_sql_step(writer) && !writer->lost)
@@ -430,16 +456,12 @@ static bool next_installs(const struct list *queue)
            WIRE_CMD_LOAD_INSTALL;
 }
 
-/* Proposes the last entry of a load. That entry replaces the pages on which further writes would be
- * based, so the writer waits until it is applied. */
+/* Proposes the last entry of a load. */
 static void install_propose(struct database *d)
 {
     ASSERT(d->write.writer.state == WRITER_IDLE && !d->write.writer.needs_entry);
     list_push_front(&d->write.entry_queue, list_pop_front(&d->write.queue));
-    d->write.writer.renewed_term = 0;
     request_write_propose(d, true);
-    if (d->node->view.role == RAFT_LEADER)
-        d->write.writer.barrier_index = d->node->view.last_index;
 }
 
 static void requests_start(struct database *d)
@@ -527,7 +549,7 @@ static void start_next(struct database *d)
     } else if (write_admission(d, WORK_BATCH) == DELAY_NONE) {
         if (request_write_is_due(d))
             batch_submit(d, 0);
-        else
+        else if (!d->write.is_held)
             waiting_start(d);
     }
 }

@@ -464,7 +464,7 @@ struct hold_end {
 static uint64_t host_silence_ns(const struct database *d)
 {
     const struct writer_holder *holder = &d->write.holder;
-    const uint64_t reported_ns = applications_host_reported_ns(d->node, holder->host_id);
+    const uint64_t reported_ns = hosts_reported_ns(d->node, holder->host_id);
 
     if (reported_ns == 0)
         return UINT64_MAX;
