@@ -75,6 +75,15 @@ paths:
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/transaction"
+        - name: online
+          in: query
+          description: >-
+            Run the statements as an online migration, and respond when it has ended (migrations.md). This also needs the
+            permissions `query` and `load`.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - $ref: "#/components/parameters/dropped"
+        - $ref: "#/components/parameters/renamed"
+        - $ref: "#/components/parameters/rehearse"
         - name: queue
           in: query
           description: >-
@@ -128,6 +137,7 @@ paths:
           content:
             text/plain:
               schema: {type: string}
+        "409": {$ref: "#/components/responses/MigrationRefused"}
         "412": {$ref: "#/components/responses/ConditionNotMet"}
         "422": {$ref: "#/components/responses/KeyReused"}
         "500": {$ref: "#/components/responses/Failed"}
@@ -1799,6 +1809,96 @@ paths:
         "4XX": {$ref: "#/components/responses/PagesFailure"}
         "5XX": {$ref: "#/components/responses/PagesFailure"}
 
+  /db/migration:
+    put:
+      operationId: openMigration
+      tags: [Databases]
+      summary: Open a migration that a tool makes in a fork
+      x-permissions: [execute, query, load]
+      description: For both forks, the user also needs `databases` and `backup` (migrations.md).
+      parameters:
+        - $ref: "#/components/parameters/database"
+        - name: base
+          in: query
+          required: true
+          description: An exact fork of the database, which stays as it is.
+          schema: {$ref: "#/components/schemas/Name"}
+        - name: fork
+          in: query
+          required: true
+          description: An exact fork of the base, which the tool migrates.
+          schema: {$ref: "#/components/schemas/Name"}
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200": {$ref: "#/components/responses/Migration"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoDatabase"}
+        "409": {$ref: "#/components/responses/MigrationRefused"}
+        "502": {$ref: "#/components/responses/OutcomeUnknown"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: switchMigration
+      tags: [Databases]
+      summary: Merge the changed rows into the fork, and switch to it
+      x-permissions: [execute, query, load]
+      description: The response comes when the migration has ended. After a failure it stays open.
+      parameters:
+        - $ref: "#/components/parameters/database"
+        - $ref: "#/components/parameters/migration_id"
+        - $ref: "#/components/parameters/dropped"
+        - $ref: "#/components/parameters/renamed"
+        - $ref: "#/components/parameters/rehearse"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200": {$ref: "#/components/responses/Migration"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoDatabase"}
+        "409": {$ref: "#/components/responses/MigrationRefused"}
+        "502": {$ref: "#/components/responses/OutcomeUnknown"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    delete:
+      operationId: cancelMigration
+      tags: [Databases]
+      summary: Cancel the migration, and drop its forks
+      x-permissions: [execute, query, load]
+      description: If it is too late, the state in the response is `switched`.
+      parameters:
+        - $ref: "#/components/parameters/database"
+        - $ref: "#/components/parameters/migration_id"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200": {$ref: "#/components/responses/Migration"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoDatabase"}
+        "409": {$ref: "#/components/responses/MigrationRefused"}
+        "502": {$ref: "#/components/responses/OutcomeUnknown"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /migrations:
+    get:
+      operationId: listMigrations
+      tags: [Databases]
+      summary: List the last online migration of each database
+      x-permissions: [any]
+      description: A user sees the databases for which it has the permission `query`.
+      parameters:
+        - $ref: "#/components/parameters/pretty"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200":
+          description: The migrations, oldest first.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [migrations]
+                properties:
+                  migrations: {type: array, items: {$ref: "#/components/schemas/Migration"}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /trash:
     get:
       operationId: listTrash
@@ -2424,6 +2524,26 @@ components:
       description: The token of a user, or a JSON Web Token that was signed with a key of `-auth-jwt-key-file`.
 
   parameters:
+    dropped:
+      name: dropped
+      in: query
+      description: The tables and columns that an online migration drops, such as `old_table,users.age`.
+      schema: {type: string, maxLength: 4096}
+    renamed:
+      name: renamed
+      in: query
+      description: The tables and columns that an online migration renames, such as `users=people,users.name=full_name`.
+      schema: {type: string, maxLength: 4096}
+    migration_id:
+      name: id
+      in: query
+      description: Fail with 404 unless the migration has this id.
+      schema: {type: integer}
+    rehearse:
+      name: rehearse
+      in: query
+      description: End an online migration before its switch.
+      schema: {$ref: "#/components/schemas/Flag"}
     database:
       name: X-Namespace
       in: header
@@ -2770,6 +2890,23 @@ components:
       headers:
         X-Rqlite-Error: {$ref: "#/components/headers/Error"}
         X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    Migration:
+      description: The record of the migration.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [migration]
+            properties:
+              migration: {$ref: "#/components/schemas/Migration"}
+    MigrationRefused:
+      description: The database has another migration, or this one has failed. The database is unchanged.
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+      content:
+        text/plain:
+          schema: {type: string}
     RecoveryRefused:
       description: Nothing was changed. The text has the facts, and says what to do.
       headers:
@@ -2925,6 +3062,7 @@ components:
           description: With `timings`, the seconds from the request to the response on the receiving node.
           type: number
         phases: {$ref: "#/components/schemas/Phases"}
+        migration: {$ref: "#/components/schemas/Migration"}
         sequence_number:
           description: The number of a queued write.
           type: integer
@@ -3112,6 +3250,9 @@ components:
         from:
           description: The database to fork. The fork inherits the limits and settings that the request does not give.
           $ref: "#/components/schemas/Name"
+        exact:
+          description: With `from` and without `at`, keep the remains of deleted rows, as an online migration needs.
+          type: boolean
         at:
           description: With `from`, fork this earlier state from the log archive.
           $ref: "#/components/schemas/Moment"
@@ -3127,6 +3268,28 @@ components:
         trash:
           description: Move the database to the trash. The body must have no other field.
           type: boolean
+    Migration:
+      description: migrations.md explains the fields.
+      type: object
+      required: [database, id, state, since]
+      properties:
+        database: {type: string}
+        id: {type: integer, format: int64}
+        state: {type: string, enum: [open, running, canceling, switched, canceled, failed, rehearsed]}
+        since: {type: string, format: date-time}
+        base: {type: string}
+        fork: {type: string}
+        phase: {type: string}
+        done: {type: integer, format: int64}
+        total: {type: integer, format: int64}
+        rounds: {type: integer, format: int64}
+        rows:
+          type: object
+          properties:
+            inserted: {type: integer, format: int64}
+            updated: {type: integer, format: int64}
+            deleted: {type: integer, format: int64}
+        error: {type: string}
     TrashEntry:
       additionalProperties: false
       type: object

@@ -6,6 +6,7 @@
  *   api_running.c        /db/running
  *   api_writers.c        /db/writers
  *   api_applications.c   /applications
+ *   api_migration.c      /db/migration, /db/execute?online, /migrations
  *   api_leases.c         /leases
  *   api_load.c           /db/load, /boot; api_db.c handles SQL text
  *   api_backup.c         /db/backup
@@ -68,6 +69,10 @@
     X(SYNC, "sync")                                                                                \
     X(PHASES, "phases")                                                                            \
     X(NO_INTEGRITY_CHECK, "no_integrity_check")                                                    \
+    X(REHEARSE, "rehearse")                                                                        \
+    X(DROPPED, "dropped")                                                                          \
+    X(RENAMED, "renamed")                                                                          \
+    X(ONLINE, "online")                                                                            \
     X(VACUUM, "vacuum")                                                                            \
     X(COMPRESS, "compress")
 
@@ -912,6 +917,10 @@ void api_lease(struct api_request *r);   /* POST and DELETE */
 /* After a check of AUTH_LIST: returns true if the client may see that lease. */
 bool api_lease_is_shown(struct api_request *r, struct slice name);
 void api_applications(struct api_request *r); /* api_applications.c: GET and POST */
+/* api_migration.c. A migration replaces the file, and its errors can quote rows. */
+enum { API_MIGRATION_PERMS = AUTH_EXECUTE | AUTH_QUERY | AUTH_LOAD };
+void api_migration(struct api_request *r); /* /db/migration, and /db/execute?online */
+void api_migrations(struct api_request *r);
 /* /reap exists for clients of rqlite, and removes nothing. */
 void api_reap(struct api_request *r);
 

@@ -32,6 +32,14 @@ static void root_handle(struct api_request *r)
         api_root(r);
 }
 
+static void execute_handle(struct api_request *r)
+{
+    if (api_params_has(&r->params, API_FLAG_ONLINE))
+        api_migration(r);
+    else
+        api_db_execute(r);
+}
+
 enum route_scope {
     CLUSTER,      /* it is refused after /databases/NAME */
     NEUTRAL,      /* it is the same after /databases/NAME, where clients of libSQL expect it */
@@ -58,7 +66,7 @@ static const struct api_route route_table[] = {
     {"/console", CLUSTER, false, false, ANY, 0, API_COUNT_UI, api_console_slash},
     {API_CONSOLE_STATIC, CLUSTER, true, false, GET | HEAD, 0, API_COUNT_UI, api_console},
     {"/console", CLUSTER, true, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
-    {"/db/execute", CREATES, true, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, api_db_execute},
+    {"/db/execute", CREATES, true, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, execute_handle},
     {"/db/query", CREATES, true, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
     {"/db/request", CREATES, true, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_request},
@@ -76,6 +84,8 @@ static const struct api_route route_table[] = {
      api_restore},
     {"/db/history", DATABASE, false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE,
      api_history},
+    {"/db/migration", DATABASE, false, true, PUT | POST | DELETE, API_MIGRATION_PERMS,
+     API_COUNT_NONE, api_migration},
     {"/db/load", CREATES, true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
     {"/db/sql", DATABASE, true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
     {"/v2/pipeline", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
@@ -114,6 +124,7 @@ static const struct api_route route_table[] = {
     {"/databases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_databases},
     {"/trash", CLUSTER, false, true, GET | POST | DELETE, AUTH_DATABASES, API_COUNT_NONE,
      api_trash},
+    {"/migrations", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_migrations},
     {"/leases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_leases},
     {"/applications", CLUSTER, false, true, GET | POST, AUTH_LIST, API_COUNT_NONE,
      api_applications},
@@ -344,6 +355,15 @@ static bool route_refuses(struct api_request *r)
         api_refuse(r, ERR_INVALID,
                    "this endpoint supports neither an Idempotency-Key nor a condition: use "
                    "/db/execute or /db/request");
+        return true;
+    }
+    if (api_params_has(&r->params, API_FLAG_ONLINE) && route->handle != execute_handle) {
+        api_refuse(r, ERR_INVALID, "only /db/execute supports the parameter online");
+        return true;
+    }
+    if (api_params_has(&r->params, API_FLAG_REHEARSE | API_FLAG_DROPPED | API_FLAG_RENAMED) &&
+        !api_params_has(&r->params, API_FLAG_ONLINE) && route->handle != api_migration) {
+        api_refuse(r, ERR_INVALID, "rehearse, dropped and renamed need /db/execute?online");
         return true;
     }
     if (r->database.len > 0 && route->scope == ONLY_DEFAULT) {

@@ -363,6 +363,10 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
         if (v->kind != JSON_VALUE_TRUE)
             return api_database_bad_field(v, "must be true; POST /trash brings a database back",
                                           why);
+    } else if (creates && slice_equal_str(v->key, "exact")) {
+        plan->is_exact = v->kind == JSON_VALUE_TRUE;
+        if (v->kind != JSON_VALUE_TRUE && v->kind != JSON_VALUE_FALSE)
+            return api_database_bad_field(v, "must be true or false", why);
     } else if (creates && slice_equal_str(v->key, "at")) {
         if (v->text.len == 0)
             return api_database_bad_field(v, "must be a time or an index of the log", why);
@@ -370,7 +374,7 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
     } else {
         return api_database_bad_field(
             v,
-            creates ? "is unknown: the fields are limits, settings, from and at"
+            creates ? "is unknown: the fields are limits, settings, from, at and exact"
                     : "is unknown: the fields are name, limits, settings and trash",
             why);
     }
@@ -440,6 +444,8 @@ static int plan_parse(struct api_request *r, struct api_database_plan *plan, str
         return err_set(why, ERR_INVALID, "send \"trash\" in a PATCH without other changes");
     if (rc == 0 && plan->at.len > 0 && plan->from.len == 0)
         return err_set(why, ERR_INVALID, "\"at\" requires \"from\"");
+    if (rc == 0 && plan->is_exact && (plan->from.len == 0 || plan->at.len > 0))
+        return err_set(why, ERR_INVALID, "\"exact\" requires \"from\" without \"at\"");
     return rc;
 }
 

@@ -28,6 +28,7 @@ struct api_database_plan { /* its slices are valid until the response */
     struct slice from; /* a valid name, also "default"; empty: none */
     struct slice at;   /* only with from; not validated; empty: now */
     bool file;         /* the body is the content */
+    bool is_exact;     /* only with from: see node_load_args.fork */
     bool to_trash;     /* a change only: the database moves to the trash */
     struct wire_settings settings;
     api_catalog_fn *created; /* responds after a creation with content has succeeded; may be NULL */

@@ -6,6 +6,7 @@
 #include "api_health.h"
 #include <rq/env_watch.h>
 #include <rq/node/clock.h>
+#include <rq/node/migration.h>
 #include <rq/node/webhook.h>
 
 enum { METRICS_BYTES_MAX = 256 * 1024 };
@@ -421,6 +422,21 @@ static void metrics_databases(const struct metrics *m)
     GAUGE("databases_saved_index", "Their snapshots have all entries up to here.", d->saved_index);
 }
 
+static void metrics_migration(const struct metrics *m)
+{
+    struct node_migration now = {.phase = "none"};
+    const bool runs = m->a->node && node_migration_get(m->a->node, &now);
+    const struct wire_migration_rows rows = now.progress.rows;
+
+    family(m, "migration_running", "gauge", "1 if this node runs an online migration.");
+    value_of(m, "migration_running", "phase", now.phase, runs);
+    GAUGE("migration_done", "Bytes or statements of its phase that are done.", now.progress.done);
+    GAUGE("migration_planned", "Those that the phase has.", now.progress.total);
+    GAUGE("migration_rounds", "Its rounds of catching up.", now.rounds);
+    GAUGE("migration_rows", "Rows that these have applied.",
+          rows.inserted + rows.updated + rows.deleted);
+}
+
 static void metrics_node(const struct metrics *m)
 {
     const struct node_status *s = &m->s;
@@ -570,6 +586,7 @@ void api_metrics(struct api_request *r)
     metrics_certificates(m);
     metrics_store(m);
     metrics_databases(m);
+    metrics_migration(m);
     metrics_node(m);
     metrics_backups(m);
     metrics_webhook(m);

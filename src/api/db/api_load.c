@@ -466,6 +466,7 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     args.path = op->plan.change.path;
     args.from = op->plan.from;
     args.fork.on = !op->plan.file;
+    args.fork.is_exact = op->plan.is_exact;
     if (args.fork.on) {
         args.checks = DB_IMPORT_HEADER;
         args.bytes = 0;

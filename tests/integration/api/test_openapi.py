@@ -188,7 +188,7 @@ def test_the_examples_work_and_their_responses_are_described(cluster, document, 
     node = start_node(cluster)
     create_pets(node)
     # These need an ID, a moment or a binary message, which no example can give.
-    without_example = re.compile(r".*\{id\}.*|(POST|DELETE) /trash|POST /(recover|db/restore|db/pages/.*|leases/.*)")
+    without_example = re.compile(r".*\{id\}.*|(POST|DELETE) /trash|.* /db/migration|POST /(recover|db/restore|db/pages/.*|leases/.*)")
     wrong = []
     for operation in operations:
         if without_example.fullmatch(f"{operation.method} {operation.path}"):

@@ -5,6 +5,7 @@
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
 #include <rq/node/applications.h>
+#include <rq/node/migration.h>
 #include <rq/node/version.h>
 #include <rq/node/webhook.h>
 #include <rq/node/writers.h>
@@ -345,6 +346,11 @@ int node_host_report(struct node *n, struct slice user, const struct wire_host *
 {
     (void)n, (void)user, (void)report, (void)work;
     return ERR_TOO_BIG;
+}
+bool node_migration_get(const struct node *n, struct node_migration *out)
+{
+    (void)n, (void)out;
+    return false;
 }
 bool node_host_is_silent(const struct node *n, const struct node_host *h)
 {

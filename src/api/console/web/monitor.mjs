@@ -9,7 +9,7 @@ const SAMPLES = 300;
 const SAMPLE_MIN_S = 1; // requests can overlap, and a rate over a few milliseconds would be a spike
 
 export const monitor = {
-  nodes: [], status: null, running: null, writers: null, applications: null, health: null, error: null, samples: [], // {at, commits, reads, p50, p99, log}
+  nodes: [], status: null, running: null, writers: null, applications: null, migrations: null, health: null, error: null, samples: [], // {at, commits, reads, p50, p99, log}
   close: false,
 };
 const listeners = new Set();
@@ -40,14 +40,15 @@ function sample(now, at) {
 
 async function ask() {
   try {
-    const [{ nodes }, status, numbers, running, writers, applications] = await Promise.all([json('/nodes?ver=2&nonvoters&progress&timeout=2s'), json('/status'), text('GET', '/metrics'),
+    const [{ nodes }, status, numbers, running, writers, applications, migrations] = await Promise.all([json('/nodes?ver=2&nonvoters&progress&timeout=2s'), json('/status'), text('GET', '/metrics'),
       monitor.close && session.may.query ? json('/db/running') : null,
       monitor.close && session.may.query ? json('/db/writers?all&timeout=2s').catch((error) => ({ error: error.message })) : null,
-      monitor.close ? json('/applications?timeout=2s').catch(() => null) : null]); // a condition reports a missing leader
+      ...['/applications', '/migrations'].map((path) => (monitor.close ? json(`${path}?timeout=2s`).catch(() => null) : null))]); // a condition reports a missing leader
     monitor.nodes = nodes;
     monitor.running = running;
     monitor.writers = writers;
     monitor.applications = applications;
+    monitor.migrations = migrations;
     monitor.status = status;
     sample(metrics(numbers), Date.now());
     monitor.health = health((await json('/health?noleader')).conditions, nodes);

@@ -1,6 +1,7 @@
 // view_cluster — members, the state of the cluster in words, graphs, and what an operator does.
 import { database, json, located, request, session, signedIn, text } from './api.mjs';
 import { applicationsParts } from './applications.mjs';
+import { migrationsParts } from './migrations.mjs';
 import { isTar, restoreAll, saveAll } from './backup.mjs';
 import { lines } from './chart.mjs';
 import { bytes, count, dialog, download, duration, h, plural, seconds, select, tell, update } from './dom.mjs';
@@ -54,7 +55,7 @@ export class ClusterView {
     this.headings = headings;
     if (monitor.status) this.drawMembers(); // also after an error: the table has the links to the other nodes
     this.writers.hidden = this.running.hidden = Boolean(monitor.error) || !monitor.running;
-    update(this.applications, ...(monitor.error ? [] : applicationsParts()));
+    update(this.applications, ...(monitor.error ? [] : [...migrationsParts(), ...applicationsParts()]));
     this.applications.hidden = !this.applications.firstChild;
     if (monitor.error) return;
     if (monitor.writers) update(this.writers, ...writersParts());
