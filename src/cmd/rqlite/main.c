@@ -1,4 +1,5 @@
 /* main.c — the shell `rqlite`: start, the loop over inputs, exit status (docs/use/shell.md). */
+#include "command.h"
 #include "connect.h"
 #include "input.h"
 #include "interrupt.h"
@@ -203,6 +204,17 @@ static int shell_run(struct session *s, struct options *o)
     return !s->interactive || o->run_count > 0 ? (int)s->outcome : 0;
 }
 
+static int online_run(struct session *s, const struct options *o)
+{
+    s->batch = true;
+    s->errors = stderr;
+    s->style.escape = isatty(STDOUT_FILENO);
+    if (!connect_greet(s, s->client, NULL))
+        return SESSION_NO_CONNECTION;
+    command_online_main(s, o->online, o->online_count);
+    return (int)s->outcome;
+}
+
 #if !RQ_HAS_MOUNT
 int mount_fs_main(int argc, char **argv)
 {
@@ -243,6 +255,8 @@ int main(int argc, char **argv)
         return usage_failure(&o, "ERR! ", why.text);
     if (o.help)
         return show_usage(&o);
+    if (o.online_count == 1 && text_is_one_of(slice_str(o.online[0]), "-h --help"))
+        return fputs(command_online_usage(), stdout) < 0;
     if (o.version) {
         (void)printf("Version %s, commit %s, built on %s\n", RQ_RELEASE, RQ_COMMIT, RQ_BUILD_TIME);
         (void)puts("compatible with rqlite " RQ_VERSION);
@@ -261,7 +275,7 @@ int main(int argc, char **argv)
     } else {
         interrupt_install();
         (void)sqlite3_open(":memory:", &s.parser);
-        status = shell_run(&s, &o);
+        status = o.online ? online_run(&s, &o) : shell_run(&s, &o);
         (void)sqlite3_close(s.parser);
     }
     client_destroy(s.client);

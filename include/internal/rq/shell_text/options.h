@@ -30,6 +30,8 @@ struct options {
     bool batch, interactive, bail, transaction, no_history, no_color, quiet;
     struct options_run run[OPTIONS_RUN_MAX]; /* in the order given */
     size_t run_count;
+    const char *const *online; /* the arguments after the word "online"; NULL if there is none */
+    size_t online_count;
 
     const char *url;     /* first positional argument with "//"; NULL if there is none */
     const char *ignored; /* first other positional argument; NULL if there is none */

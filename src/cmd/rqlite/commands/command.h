@@ -32,6 +32,12 @@ bool command_applications_lists_holder(const struct json_value *application);
 command_fn command_doctor;
 /* command_apply.c */
 command_fn command_apply;
+/* command_online.c */
+command_fn command_online;
+/* `rqlite online`, which can also run a program. words: the arguments after that word. */
+void command_online_main(struct session *s, const char *const *words, size_t count);
+const char *command_online_usage(void); /* static */
+
 /* command_param.c */
 command_fn command_param, command_set;
 /* command_view.c */

@@ -23,7 +23,8 @@ enum { JOBS_DEFAULT = 8, JOBS_MAX = 64, NAME_BYTES = WIRE_DATABASE_MAX + 1, NAME
 struct run {
     struct migration *migrations; /* in their order */
     size_t migration_count;
-    struct buf names; /* NAME_BYTES each */
+    const struct online_options *online; /* NULL: they are ordinary writes */
+    struct buf names;                    /* NAME_BYTES each */
     size_t count;
 
     pthread_mutex_t mutex; /* for the following */
@@ -62,7 +63,7 @@ static bool entry_read(struct run *r, const char *folder, const char *name)
     if (name[0] == '.' ||
         (!is_sql && access(file, F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR)))
         return true;
-    return migration_read(r->session, file, true, &r->migrations[r->migration_count++]);
+    return migration_read(r->session, file, true, r->online, &r->migrations[r->migration_count++]);
 }
 
 /* path: a file or a folder. Returns false after a message. */
@@ -74,7 +75,8 @@ static bool migrations_read(struct run *r, const char *path)
 
     r->migrations = mem_must_zalloc((count > 0 ? (size_t)count : 1) * sizeof(*r->migrations));
     if (count < 0)
-        return migration_read(r->session, path, false, &r->migrations[r->migration_count++]);
+        return migration_read(r->session, path, false, r->online,
+                              &r->migrations[r->migration_count++]);
     for (int i = 0; i < count; i++) {
         ok = ok && entry_read(r, path, entries[i]->d_name);
         free(entries[i]);
@@ -190,6 +192,8 @@ static void apply_all(struct run *r, const char *file, size_t jobs)
     progress_end(&r->progress);
     if (interrupt_pending())
         session_interrupted(r->session, false);
+    if (interrupt_pending() && r->online)
+        (void)puts("A migration that has begun continues: `.online cancel` ends it.");
     const size_t left = r->count - r->applied - r->skipped - r->failed;
     (void)printf("%s: %zu applied, %zu had it already, %zu failed", file, r->applied, r->skipped,
                  r->failed);
@@ -198,15 +202,35 @@ static void apply_all(struct run *r, const char *file, size_t jobs)
     (void)puts(left > 0 || r->failed > 0 ? "; the same command continues" : "");
 }
 
+/* The leader runs one online migration at a time, so further jobs would only wait. */
+static bool options_take(struct run *r, const struct statement_words *w, uint64_t *jobs,
+                         struct online_options *online)
+{
+    if (w->count < 2 || w->words[1][0] == '\0')
+        return false;
+    if (w->count == 4 && strcmp(w->words[2], "--jobs") == 0)
+        return text_number(slice_str(w->words[3]), JOBS_MAX, jobs) && *jobs > 0;
+    if (w->count == 2 || strcmp(w->words[2], "--online") != 0)
+        return w->count == 2;
+    r->online = online;
+    *jobs = 1;
+    for (size_t at = 3; at < w->count;)
+        if (!online_option_take(online, w->words, w->count, &at))
+            return false;
+    return !online->rehearses;
+}
+
 void command_apply(struct session *s, const struct statement_words *w)
 {
     struct run r = {.session = s, .mutex = PTHREAD_MUTEX_INITIALIZER};
     uint64_t jobs = JOBS_DEFAULT;
-    const bool has_jobs = w->count == 4 && strcmp(w->words[2], "--jobs") == 0 &&
-                          text_number(slice_str(w->words[3]), JOBS_MAX, &jobs) && jobs > 0;
+    struct online_options online = {.rehearses = false};
 
-    if ((w->count != 2 && !has_jobs) || w->words[1][0] == '\0') {
-        session_error(s, "use .apply FILE PATTERN [--jobs N], with 1 to %d jobs", JOBS_MAX);
+    if (!options_take(&r, w, &jobs, &online)) {
+        session_error(s,
+                      "use .apply FILE PATTERN [--jobs N], with 1 to %d jobs, or .apply FILE "
+                      "PATTERN --online [--dropped LIST] [--renamed LIST]",
+                      JOBS_MAX);
         return;
     }
     buf_init(&r.names, NAMES_MAX);

@@ -217,11 +217,28 @@ static const char *file_take(struct migration *m, const char *file, struct slice
     return requests_make(m, content, is_of_folder); /* the tools also generate empty files */
 }
 
-bool migration_read(struct session *s, const char *file, bool is_of_folder, struct migration *m)
+static void path_set(struct migration *m, const struct session *s,
+                     const struct online_options *online)
+{
+    if (online) {
+        (void)snprintf(m->path, sizeof(m->path), "db/execute?online%s%s",
+                       m->is_text ? "" : "&transaction", online->query);
+        return;
+    }
+    char *end = stpcpy(m->path, m->is_text ? "db/load?" : "db/execute?transaction&");
+    if (s->requests.timeout_ms > 0)
+        (void)snprintf(end, (size_t)(m->path + sizeof(m->path) - end), "timeout=%lldms",
+                       (long long)s->requests.timeout_ms);
+    else
+        end[-1] = '\0'; /* no parameter follows the '?' or '&' */
+}
+
+bool migration_read(struct session *s, const char *file, bool is_of_folder,
+                    const struct online_options *online, struct migration *m)
 {
     struct buf content;
 
-    *m = (struct migration){.is_text = false};
+    *m = (struct migration){.is_online = online != NULL};
     buf_init(&m->body, SIZE_MAX / 4);
     buf_init(&m->lookup, SIZE_MAX / 4);
     buf_init(&content, SUBMIT_FILE_BYTES_MAX);
@@ -230,12 +247,7 @@ bool migration_read(struct session *s, const char *file, bool is_of_folder, stru
     buf_fini(&content);
     if (refusal)
         session_error(s, "%s was not applied: %s", file, refusal);
-    char *end = stpcpy(m->path, m->is_text ? "db/load?" : "db/execute?transaction&");
-    if (s->requests.timeout_ms > 0)
-        (void)snprintf(end, (size_t)(m->path + sizeof(m->path) - end), "timeout=%lldms",
-                       (long long)s->requests.timeout_ms);
-    else
-        end[-1] = '\0'; /* no parameter follows the '?' or '&' */
+    path_set(m, s, online);
     return loaded && !refusal;
 }
 
@@ -268,6 +280,19 @@ static int error_of(const struct client_reply *reply, struct err_text *why)
     return err_set(why, ERR_SQL, "%.*s", (int)error.len, (const char *)error.data);
 }
 
+/* Returns the hash that the lookup has found, or NULL. */
+static const struct json_value *stored_of(const struct client_reply *reply)
+{
+    const struct json_value *result = json_first(json_member(reply->json, "results"));
+
+    return json_first(json_first(json_member(result, "values")));
+}
+
+static bool is_recorded(const struct migration *m, const struct client_reply *reply)
+{
+    return stored_of(reply) && slice_equal_str(stored_of(reply)->text, m->sha256);
+}
+
 /* The write needs no idempotency key: a second execution fails at its row in rqlite_migrations. */
 int migration_apply(const struct migration *m, struct client *c, struct err_text *why)
 {
@@ -282,11 +307,17 @@ int migration_apply(const struct migration *m, struct client *c, struct err_text
     const struct client_reply *reply = client_reply(c);
     struct err_text other;
 
-    const int send_rc = client_send(c, &write, why);
+    /* An online migration would copy the database before it fails at that row. */
+    if (m->is_online && client_send(c, &lookup, &other) == 0 && is_recorded(m, reply))
+        return ERR_EXISTS;
+    const int send_rc = m->is_online ? online_send(c, &write, why) : client_send(c, &write, why);
     if (send_rc == ERR_CANCELED || send_rc == ERR_UNREACHABLE)
         return send_rc;
-    if (send_rc == 0 && error_of(reply, why) == 0)
+    if (send_rc == 0 && error_of(reply, why) == 0) {
+        if (m->is_online)
+            online_outcome_print(json_member(reply->json, "migration"));
         return 0;
+    }
     /* If an attempt of this call may have written the row, it does not count as applied before. */
     const bool may_be_own = send_rc != 0 || reply->follows_lost_attempt ||
                             (reply->failure.rc != 0 && reply->failure.rc != ERR_SQL &&
@@ -295,11 +326,9 @@ int migration_apply(const struct migration *m, struct client *c, struct err_text
     if (lookup_rc)
         return err_set(why, lookup_rc == ERR_CANCELED ? lookup_rc : ERR_UNREACHABLE, "%s%s",
                        other.text, may_be_own ? MAY_BE_APPLIED : "");
-    const struct json_value *result = json_first(json_member(reply->json, "results"));
-    const struct json_value *stored = json_first(json_first(json_member(result, "values")));
-    if (stored && slice_equal_str(stored->text, m->sha256))
+    if (is_recorded(m, reply))
         return may_be_own ? 0 : ERR_EXISTS;
-    if (stored)
+    if (stored_of(reply))
         return err_set(why, ERR_SQL, "a different file with this name was applied before");
     if (may_be_own && reply->failure.rc != 0) {
         const struct err_text cause = *why;

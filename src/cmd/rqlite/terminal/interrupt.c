@@ -28,6 +28,12 @@ void interrupt_install(void)
     handle(SIGINT, remember);
 }
 
+void interrupt_terminations(void)
+{
+    handle(SIGTERM, remember);
+    handle(SIGHUP, remember);
+}
+
 void interrupt_edit(void)
 {
     handle(SIGWINCH, ignore);

@@ -7,6 +7,8 @@
 
 /* Handles SIGINT from now on. Blocking system calls return EINTR. */
 void interrupt_install(void);
+/* Treats SIGTERM and SIGHUP like SIGINT, for a command that must clean up. */
+void interrupt_terminations(void);
 /* For line editing: system calls also return EINTR when the window size changes. Ctrl-Z and Ctrl-\
  * are ignored, because they would leave the terminal without echo. */
 void interrupt_edit(void);

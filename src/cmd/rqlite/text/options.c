@@ -260,6 +260,10 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
             doctor = &o->run[o->run_count++];
             doctor->text = ".doctor";
             w.at++;
+        } else if (o->run_count == 0 && !only_positions && strcmp(arg, "online") == 0) {
+            o->online = argv + w.at + 1;
+            o->online_count = (size_t)(argc - w.at - 1);
+            break;
         } else if (doctor && strcmp(arg, "--json") == 0) {
             doctor->text = ".doctor --json";
             w.at++;
@@ -312,6 +316,7 @@ void options_usage(struct buf *out, bool color)
              "\nor in the variable RQLITE_HOST as http://host:port.\n"
              "A path that ends with /databases/NAME chooses that database.\n"
              "\nrqlite doctor [--json]: what is wrong with the cluster, and what to do.\n"
+             "rqlite online -h: how to migrate a database while its application keeps writing.\n"
              "rqlite run -h: how to run a SQLite program with its database on a cluster.\n"
              "rqlite mount -h: how to use the databases of a cluster as files.\n");
 }
