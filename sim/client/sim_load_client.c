@@ -12,7 +12,10 @@
  * and sends the rest. Sometimes it alters a byte or the offset, which the node must refuse.
  *
  * Other requests are SQL text that only adds a table of its own. The node executes it on a copy of
- * the database, so the other checks notice if the installation of that copy loses a write. */
+ * the database, so the other checks notice if the installation of that copy loses a write.
+ *
+ * In some seeds, some or all requests are online migrations, or their cancellation. They change nothing that
+ * the other clients see, so the other checks notice if one loses or repeats a row. */
 #include "sim_actor.h"
 #include "sim_epoch.h"
 #include "sim_failure.h"
@@ -33,6 +36,12 @@ struct sim_load_client {
     uint64_t loads;         /* started so far */
     uint32_t process;
     bool busy, bad, boot, adds;
+    struct {
+        struct prng rng;
+        uint32_t percent; /* of the requests */
+        uint64_t count;
+        bool is_pending;
+    } migrations;
     size_t history_at[SIM_KEYS_MAX];
     struct sim_client_op client_op; /* the load as an operation of the order check */
     size_t client_op_at;
@@ -196,6 +205,50 @@ static void text_request_build(struct sim_load_client *l)
     request_build(l, slice_str(texts[at]), true);
 }
 
+/* ---- online migrations ----------------------------------------------------------------------- */
+
+/* Its row in `migrated` makes a second execution fail. */
+static void migration_request_build(struct sim_load_client *l)
+{
+    static const char *const changes[] = {
+        "DROP INDEX IF EXISTS by_value;CREATE INDEX by_value ON kv(v)",
+        "VACUUM",
+        "DROP TABLE IF EXISTS copied;CREATE TABLE copied AS SELECT *, zeroblob(300) FROM ledger "
+        "LIMIT 200",
+        "DROP TABLE IF EXISTS copied;VACUUM",
+    };
+    struct prng *rng = &l->migrations.rng;
+    char sql[300];
+
+    if (prng_chance_ppm(rng, 100000)) {
+        sim_actor_build(&l->actor, "DELETE", "/db/migration", "", slice_str(""));
+        return;
+    }
+    (void)snprintf(
+        sql, sizeof(sql),
+        "[\"CREATE TABLE IF NOT EXISTS migrated(n UNIQUE);INSERT INTO migrated VALUES(%llu);%s\"]",
+        (unsigned long long)++l->migrations.count, changes[prng_below(rng, 4)]);
+    sim_actor_build(&l->actor, "POST", "/db/execute?online", "", slice_str(sql));
+    if (prng_chance_ppm(rng, 200000)) /* so that the next request finds it running */
+        l->actor.timeout_ns = ENV_MS_NS << prng_below(rng, 8);
+}
+
+/* No change of the other clients conflicts with these migrations. */
+static void migration_answered(struct sim_load_client *l, const struct sim_answer *a)
+{
+    struct sim *s = l->actor.sim;
+
+    l->busy = l->migrations.is_pending = false;
+    if (!a)
+        return;
+    sim_evaluated(s, SIM_C8);
+    if (strstr(a->body, "migrated.n") || strstr(a->body, ", row with "))
+        sim_violate(s, SIM_C8, "a migration ran twice, or has found a conflict: %.400s", a->body);
+    sim_probe(s, SIM_PROBE_MIGRATION_MERGED,
+              strstr(a->body, "\"switched\"") && strstr(a->body, "\"inserted\":") &&
+                  !strstr(a->body, "\"inserted\":0"));
+}
+
 /* ---- a load ---------------------------------------------------------------------------------- */
 
 static void load_end(struct sim_load_client *l, enum sim_op_end end)
@@ -263,6 +316,10 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     struct sim_load_client *l = (struct sim_load_client *)actor;
 
     actor->timeout_ns = TIMEOUT_MS * ENV_MS_NS;
+    if (l->migrations.is_pending) {
+        migration_answered(l, a);
+        return prng_range(&l->migrations.rng, 1, THINK_MS) * ENV_MS_NS;
+    }
     if (goes_on(l, a))
         return ENV_MS_NS << prng_below(&actor->rng, 8);
     if (l->step == STEP_ASKS) { /* the first request may have reached its last step */
@@ -318,6 +375,12 @@ static void next(struct sim_actor *a)
         return;
     }
     l->busy = true;
+    l->migrations.is_pending = prng_below(&l->migrations.rng, 100) < l->migrations.percent;
+    if (l->migrations.is_pending) {
+        migration_request_build(l);
+        sim_actor_send(a, NULL);
+        return;
+    }
     l->step = STEP_LAST;
     l->bad = l->boot = false;
     l->adds = prng_chance_ppm(&l->actor.rng, 250000);
@@ -338,6 +401,8 @@ void sim_loader_create(struct sim *s)
     ASSERT(l);
     s->files.loader = l;
     l->process = FIRST_PROCESS;
+    world_stream_init(s->world, &l->migrations.rng, "migrations", 0);
+    l->migrations.percent = (uint32_t)PICK(&l->migrations.rng, 0, 0, 50, 100, 100);
     l->actor = (struct sim_actor){
         .next = next, .answered = answered, .timeout_ns = TIMEOUT_MS * ENV_MS_NS};
     sim_actor_start(&l->actor, s, "loader", 2 * THINK_MS * ENV_MS_NS);

@@ -52,6 +52,7 @@
     X(TENANT_COMMIT, "client: a transaction commits in a further database")                        \
     X(TENANT_SIGN_UP, "client: a sign-up commits in a further database")                           \
     X(TENANT_CONFLICT, "client: a sign-up gets a conflict in a further database")                  \
+    X(MIGRATION_MERGED, "client: an online migration switches after it has merged rows")           \
     X(TENANT_PAST, "sim: further databases are restored to an index before their last row")        \
     X(STREAM_COMMIT, "client: a libSQL stream commits")
 enum sim_probe {
