@@ -28,6 +28,7 @@ nav:
           - use/changes.md
           - use/databases.md
           - use/migrations.md
+          - use/online-migrations.md
 
       - Existing applications:
           - use/libsql.md
@@ -105,6 +106,7 @@ nav:
           - reference/sql.md
           - reference/transactions.md
           - reference/databases.md
+          - reference/migrations.md
           - reference/changes.md
           - reference/libsql.md
           - reference/programs.md

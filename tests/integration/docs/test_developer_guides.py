@@ -15,6 +15,19 @@ NPM = {"libsql": ["@libsql/client@0.18.0"],
        "drizzle": ["drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "@libsql/client@0.18.0"],
        "prisma": ["prisma@7.10.0", "@prisma/client@7.10.0", "@prisma/adapter-libsql@7.10.0"]}
 PIP = {"sqlalchemy": ["sqlalchemy==2.1.10", "alembic==1.20.1"], "django": ["django==5.2.20"]}
+# A further migration adds the column `late`, and the leader is killed before its switch. Each has the commands that
+# write it, that run the application, and that migrate.
+ONLINE = "admin -D bank online run {} -- bash -c '{} && kill_leader'"
+MIGRATIONS = {
+    "django": ("sed -i '/owner =/a\\    late = models.TextField(null=True)' bank/models.py; on_cluster python manage.py makemigrations; "
+               "sed -i /late/d bank/models.py",
+               "on_cluster python manage.py shell -v 0 < demo.py", ONLINE.format("--file db.sqlite3", "python manage.py migrate")),
+    "sqlalchemy": ("sed -i '/owner:/a\\    late: Mapped[str | None]' models.py; on_cluster alembic revision --autogenerate -m late; sed -i /late:/d models.py",
+                   "on_cluster python demo.py", ONLINE.format("--file bank.db", "alembic upgrade head")),
+    "drizzle": ("sed -i '/owner:/a\\  late: text(),' schema.mjs; npx drizzle-kit generate --name late; sed -i /late:/d schema.mjs", "node demo.mjs",
+                "DATABASE_TOKEN=admin:admin-secret " + ONLINE.format("--url-variable DATABASE_URL", "npx drizzle-kit migrate")),
+    "prisma": ("sed -i '/owner /a\\  late String?' prisma/schema.prisma; npx prisma migrate dev --name late", "node demo.mjs",
+               "sleep 1; kill_leader; admin -e '.apply prisma/migrations bank --online'")}
 
 
 @pytest.fixture
@@ -46,7 +59,7 @@ def start_node(terminal):
 
 
 @pytest.mark.parametrize("guide", [
-    "api", "sql", "transactions", "concurrent-transactions", "shell", "import", "programs",
+    "api", "sql", "transactions", "concurrent-transactions", "shell", "import", "online-migrations", "programs",
     pytest.param("mount", marks=pytest.mark.fuse),
     pytest.param("rqbench", marks=pytest.mark.slow),
     pytest.param("libsql", marks=[pytest.mark.slow, pytest.mark.needs("npm")])])
@@ -86,3 +99,11 @@ def test_application_survives_a_failure(guide, setup_commands, terminal):
     terminal.follow("docs/use/app-cluster.md")
     assert terminal.type(setup_commands)[0] == 0
     terminal.follow(f"docs/use/{guide}.md")
+    if guide in MIGRATIONS:
+        prepare, application, migrate = MIGRATIONS[guide]
+        terminal.run(f"{prepare}; export CLUSTER; export -f kill_leader")
+        assert "The database is migrated" in terminal.run(f"{application} > demo.log & pid=$!; {migrate}")
+        assert terminal.type("wait $pid")[0] == 0
+        table = {"django": "bank_transfer", "prisma": "Transfer"}.get(guide, "transfers")
+        counts = f"SELECT count(*), (SELECT count(*) FROM sqlite_schema WHERE sql LIKE '%late%') FROM {table}"
+        assert "300|1" in terminal.run(f'admin -D bank -m list -e "{counts}"')
