@@ -146,7 +146,7 @@ static int tables_apply(struct db_merge *m, const struct db_comparison *c, struc
         if (tree && t->written_owner)
             rc = err_set(why, ERR_SQL,
                          "table %.100s: the migration has written to the virtual table %.100s too; "
-                         "say that it is dropped, so that its triggers fill it",
+                         "if triggers fill it, say that it is dropped",
                          t->source_name, t->written_owner);
         else if (tree)
             rc = db_merge_rows(m, t, c, tree, why);

@@ -231,6 +231,9 @@ static int columns_plan(struct db_merge *m, sqlite3 *source_conn, const struct d
         t->columns[i].is_key = is_key(source_conn, source, c);
         t->has_key |= t->columns[i].is_key;
     }
+    for (const struct db_column *c = t->target->columns;
+         c < t->target->columns + t->target->column_count; c++)
+        t->has_new_column |= !c->is_generated && !db_merge_column_is_old(t, c->name);
     return db_merge_failed(alias_find(m, t), why);
 }
 
@@ -253,11 +256,10 @@ static int table_plan(struct db_merge *m, struct db_schema *source, struct db_ob
     if (old->root == 0 || now->root == 0) {
         if (db_merge_sql_continues(m->names, old->sql, now->sql))
             return 0;
-        return err_set(
-            why, ERR_SQL,
-            "the virtual table %.100s has another definition: say that it is dropped, so "
-            "that its triggers fill the new one",
-            old->name);
+        return err_set(why, ERR_SQL,
+                       "the virtual table %.100s has another definition: if triggers fill it, "
+                       "say that it is dropped",
+                       old->name);
     }
     int rc = db_schema_table(source, old, &description);
     rc = rc ? rc : db_schema_table(&m->target, now, &t->target);
@@ -277,15 +279,29 @@ static const struct db_merge_table *table_by_source(const struct db_merge *m, co
     return NULL;
 }
 
+static bool trigger_names(const struct db_schema *s, const char *table)
+{
+    for (const struct db_object *o = s->objects; o < s->objects + s->count; o++) {
+        struct sql_tokens t;
+        sql_tokens_init(&t, slice_str(strcmp(o->type, "trigger") == 0 ? o->sql : ""));
+        for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
+            if (token_has_name(word, table))
+                return true;
+    }
+    return false;
+}
+
 /* Returns true if the target has this name, and nothing of the source has been renamed to it. A virtual
  * table may be created again, and then be filled by its triggers. */
 static bool dropped_remains(const struct db_merge *m, const struct db_schema *source,
                             const struct db_merge_name *name)
 {
-    if (!name->column)
-        return db_object_has_rows(db_schema_find(source, "table", name->table)) &&
-               db_schema_find(&m->target, "table", name->table) &&
+    if (!name->column) {
+        const bool is_filled = !db_object_has_rows(db_schema_find(source, "table", name->table)) &&
+                               trigger_names(&m->target, name->table);
+        return !is_filled && db_schema_find(&m->target, "table", name->table) &&
                !db_merge_table_of(m, name->table);
+    }
     const struct db_merge_table *t = table_by_source(m, name->table);
     const int position = t && t->target ? position_of(t->target, name->column) : -1;
     return position >= 0 && !db_merge_column_is_old(t, name->column);

@@ -40,7 +40,7 @@ struct visit {
 };
 
 /* Results of write_run beside ERR_*. */
-enum { NOT_UNIQUE = DB_MORE };
+enum { NOT_UNIQUE = DB_MORE, ROWID_TAKEN };
 
 /* ---- the rows of the source ------------------------------------------------------------------ */
 
@@ -190,7 +190,7 @@ static int statement_failed(const struct visit *v, int sqlite_rc, const char *ke
 }
 
 /* Runs the statement that was made, which must change one row. row: that it inserts, or NULL. Returns 0;
- * NOT_UNIQUE, with why, and nothing has changed; an error. */
+ * NOT_UNIQUE or ROWID_TAKEN, with why, and nothing has changed; an error. */
 static int write_run(struct visit *v, const struct row *row)
 {
     struct db_stmt *s = NULL;
@@ -215,9 +215,12 @@ static int write_run(struct visit *v, const struct row *row)
                           "or its rowid");
     if (s)
         db_stmt_release(s);
-    const bool is_not_unique = step == SQLITE_CONSTRAINT_UNIQUE ||
-                               step == SQLITE_CONSTRAINT_PRIMARYKEY ||
-                               step == SQLITE_CONSTRAINT_ROWID;
+    /* OR ROLLBACK in a trigger has ended the transaction. */
+    if (rc == ERR_SQL && step == SQLITE_CONSTRAINT_ROWID && row && row->has_rowid &&
+        !sqlite3_get_autocommit(v->merge->target.conn))
+        return ROWID_TAKEN;
+    const bool is_not_unique =
+        step == SQLITE_CONSTRAINT_UNIQUE || step == SQLITE_CONSTRAINT_PRIMARYKEY;
     return rc == ERR_SQL && is_not_unique && !v->plan->has_new_trigger ? NOT_UNIQUE : rc;
 }
 
@@ -272,7 +275,7 @@ static void rowid_set(const struct visit *v, int64_t rowid)
         v->plan->target->rowid && (alias < 0 || (!v->next->values[alias] && needs_rowid(v)));
 }
 
-static int row_insert(struct visit *v, const struct row *r)
+static int insert_run(struct visit *v, const struct row *r)
 {
     const struct db_table *t = v->plan->target;
     uint32_t count = 0;
@@ -292,15 +295,21 @@ static int row_insert(struct visit *v, const struct row *r)
     return write_run(v, r);
 }
 
+/* Returns as write_run, but not ROWID_TAKEN. The migration may have given the rowid to another row. */
+static int row_insert(struct visit *v, struct row *r)
+{
+    const int rc = insert_run(v, r);
+
+    if (rc != ROWID_TAKEN || needs_rowid(v))
+        return rc == ROWID_TAKEN ? ERR_SQL : rc;
+    r->has_rowid = false;
+    return insert_run(v, r);
+}
+
 static int aside_insert(struct visit *v, struct row *r)
 {
-    int rc = row_insert(v, r);
+    const int rc = row_insert(v, r);
 
-    /* The migration may have given the rowid to another row. */
-    if (rc == NOT_UNIQUE && r->has_rowid && !needs_rowid(v)) {
-        r->has_rowid = false;
-        rc = row_insert(v, r);
-    }
     return rc == NOT_UNIQUE ? ERR_SQL : rc;
 }
 
@@ -327,6 +336,11 @@ static int key_check(const struct visit *v)
     const struct db_merge_table *t = v->plan;
     bool is_kept = t->has_key || t->target->rowid;
 
+    /* Other rowids look like changes of the values. Those would move or drop what only the target has. */
+    if (!t->has_key && v->merge->may_be_vacuumed && (t->has_new_column || t->has_new_trigger))
+        return refuse(v, NULL,
+                      "the table has no primary key, and a VACUUM may have changed its rowid: "
+                      "begin the migration again");
     for (uint32_t i = 0; i < t->column_count; i++)
         is_kept &= !t->columns[i].is_key || t->columns[i].position != DB_MERGE_DROPPED;
     return is_kept ? 0 : refuse(v, NULL, "it has changed, and the migration has removed that key");
@@ -386,10 +400,6 @@ static int update_apply(struct visit *v)
     }
     if (count == 0) /* it has only moved to another page, or has changed in dropped columns */
         return 0;
-    if (!t->has_key && v->merge->may_be_vacuumed)
-        return refuse(v, NULL,
-                      "the table has no primary key, and a VACUUM may have changed its rowid: "
-                      "begin the migration again");
     int rc = key_check(v);
     if (rc)
         return rc;

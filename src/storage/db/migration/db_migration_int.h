@@ -72,6 +72,7 @@ struct db_merge_table {
     bool has_key;         /* a declared one; otherwise rows are found by their rowid */
     int alias_position;   /* of the target's INTEGER PRIMARY KEY; -1: it has none */
     bool has_on_conflict; /* the target may resolve a conflict by itself */
+    bool has_new_column;  /* that is not generated */
     bool has_new_trigger; /* set by db_merge_rules_install */
     /* The virtual table that stores its data here, if the migration has written to it; else NULL. Rows of two
      * full-text indexes or R-trees do not combine. */
