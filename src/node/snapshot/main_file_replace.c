@@ -76,6 +76,16 @@ static void space_probed(struct snapshot_task *t)
 
 static void stall(struct database *d);
 
+static void old_file_close(struct snapshot_task *t)
+{
+    snapshot_tasks_close_old_file(t->database);
+}
+
+static void old_file_closed(struct snapshot_task *t)
+{
+    main_file_replace_progress(t->database); /* a further replacement has waited for this task */
+}
+
 /* The entry was applied, or the remaining entries need the same treatment. */
 static void replaced(struct snapshot_task *t)
 {
@@ -96,6 +106,8 @@ static void replaced(struct snapshot_task *t)
         d->db_settings = r->settings;
     }
     step_set(d, REPLACE_IDLE);
+    if (r->old_file && d->phase == NODE_OPEN)
+        snapshot_tasks_submit(d, t, ENV_LANE_READ, old_file_close, old_file_closed);
     log_apply_finished(d);
     log_apply_start_next(d);
     request_read_resume(d);

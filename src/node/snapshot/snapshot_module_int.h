@@ -49,6 +49,8 @@ void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env
 int snapshot_tasks_encode_state(struct database *d,
                                 struct slice db_state); /* to snapshot_tasks.state */
 void snapshot_tasks_close_database(struct database *d); /* APPLY; it may be closed */
+void snapshot_tasks_close_old_file(
+    struct database *d); /* main_file_replace.old_file, if there is one */
 
 /* ---- io_throttle.c --------------------------------------------------------------------------- */
 
@@ -265,6 +267,9 @@ struct main_file_replace {
     /* Results of the job. */
     bool done; /* the stored snapshot was replaced */
     struct db_settings settings;
+    /* The file that was replaced; NULL: none. Freeing it takes a second for 5 GB, and happens when it is
+     * closed, so that is left to a task for which no write waits. */
+    struct env_file *old_file;
 };
 
 void main_file_replace_init(struct database *d);

@@ -287,8 +287,15 @@ static void live_begin(struct database *d)
         snapshot_live_begin(d->snapshot->stored.store, &live);
 }
 
+void snapshot_tasks_close_old_file(struct database *d)
+{
+    env_file_close(d->snapshot->replace.old_file);
+    d->snapshot->replace.old_file = NULL;
+}
+
 void snapshot_tasks_close_database(struct database *d)
 {
+    snapshot_tasks_close_old_file(d);
     if (!d->db)
         return;
     snapshot_live_end(d->snapshot->stored.store);
@@ -365,9 +372,14 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
         return err_set(why, rc, "%s/snapshot: another database cannot take its place: %s", d->dir,
                        err_text_of(rc));
     d->snapshot->replace.done = true;
-    do
+    if (d->live && !d->snapshot->replace.old_file)
+        (void)!env_file_open(d->env, d->db_path, ENV_FILE_READONLY | ENV_FILE_SHARED,
+                             &d->snapshot->replace.old_file);
+    do {
         rc = d->live ? snapshot_place_finalize(d->snapshot->stored.store, why) : 0;
-    while (snapshot_tasks_await_space(d, rc));
+        if (rc)
+            snapshot_tasks_close_old_file(d); /* its space may be needed */
+    } while (snapshot_tasks_await_space(d, rc));
     if (rc == 0)
         rc = source_fill(d, source, why);
     live_begin(d);
