@@ -18,6 +18,7 @@ PIP = {"sqlalchemy": ["sqlalchemy==2.1.10", "alembic==1.20.1"], "django": ["djan
 # A further migration adds the column `late`, and the leader is killed before its switch. Each has the commands that
 # write it, that run the application, and that migrate.
 ONLINE = "admin -D bank online run {} -- bash -c '{} && kill_leader'"
+HAS_BEGUN = "until [ -s demo.log ]; do sleep 0.05; done"
 MIGRATIONS = {
     "django": ("sed -i '/owner =/a\\    late = models.TextField(null=True)' bank/models.py; on_cluster python manage.py makemigrations; "
                "sed -i /late/d bank/models.py",
@@ -27,7 +28,7 @@ MIGRATIONS = {
     "drizzle": ("sed -i '/owner:/a\\  late: text(),' schema.mjs; npx drizzle-kit generate --name late; sed -i /late:/d schema.mjs", "node demo.mjs",
                 "DATABASE_TOKEN=admin:admin-secret " + ONLINE.format("--url-variable DATABASE_URL", "npx drizzle-kit migrate")),
     "prisma": ("sed -i '/owner /a\\  late String?' prisma/schema.prisma; npx prisma migrate dev --name late", "node demo.mjs",
-               "sleep 1; kill_leader; admin -e '.apply prisma/migrations bank --online'")}
+               "kill_leader; admin -e '.apply prisma/migrations bank --online'")}
 
 
 @pytest.fixture
@@ -51,6 +52,12 @@ def terminal(own_network, tmp_path):
         for name, target in {"python": sys.executable, "python3": sys.executable, "rqbench": program("rqbench")}.items():
             (tmp_path / "bin" / name).symlink_to(target)
         yield created
+
+
+def typed(terminal, commands):
+    status, output = terminal.type(commands)
+    assert status == 0, output
+    return output
 
 
 def start_node(terminal):
@@ -101,9 +108,9 @@ def test_application_survives_a_failure(guide, setup_commands, terminal):
     terminal.follow(f"docs/use/{guide}.md")
     if guide in MIGRATIONS:
         prepare, application, migrate = MIGRATIONS[guide]
-        terminal.run(f"{prepare}; export CLUSTER; export -f kill_leader")
-        assert "The database is migrated" in terminal.run(f"{application} > demo.log & pid=$!; {migrate}")
-        assert terminal.type("wait $pid")[0] == 0
+        typed(terminal, f"{prepare}; export CLUSTER; export -f kill_leader")
+        assert "The database is migrated" in typed(terminal, f"{application} > demo.log 2>&1 & pid=$!; {HAS_BEGUN}; {migrate}")
+        typed(terminal, "wait $pid || { cat demo.log; false; }")
         table = {"django": "bank_transfer", "prisma": "Transfer"}.get(guide, "transfers")
         counts = f"SELECT count(*), (SELECT count(*) FROM sqlite_schema WHERE sql LIKE '%late%') FROM {table}"
-        assert "300|1" in terminal.run(f'admin -D bank -m list -e "{counts}"')
+        assert "300|1" in typed(terminal, f'admin -D bank -m list -e "{counts}"')
