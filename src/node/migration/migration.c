@@ -234,8 +234,7 @@ void migration_remove_leftovers(const struct node *n)
     char path[MIGRATION_PATH_BYTES];
 
     migration_path(n, path);
-    if (env_file_stat(n->env, path, &(struct env_file_facts){0}) == 0)
-        db_migration_remove_files(n->env, path);
+    db_migration_remove_files(n->env, path);
 }
 
 bool node_migration_get(const struct node *n, struct node_migration *out)

@@ -5,6 +5,7 @@ merged. --rounds is the number of random migrations that are compared with a mod
 import concurrent.futures
 import contextlib
 import json
+import pathlib
 import random
 import sqlite3
 import subprocess
@@ -401,6 +402,16 @@ def test_migration_survives_its_leader_and_runs_once(cluster, flags):
     for node in nodes:
         node.wait_ready()
         assert node.request("POST", "/db/query?level=linearizable", ["SELECT sum(price), count(key) FROM t"]).rows() == [[2000000, len(keys)]]
+
+
+def test_a_start_removes_the_file_of_an_interrupted_vacuum(cluster):
+    """After a power failure, it can exist without the file that it was made from."""
+    node = cluster.start()
+    node.kill()
+    leftover = pathlib.Path(node.folder, "rqlite-migration-vacuum")
+    leftover.touch()
+    node.start().wait_ready()
+    assert not leftover.exists()
 
 
 def test_any_moment_can_be_restored(cluster):
