@@ -14,6 +14,20 @@ int env_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel, str
     return e->ops->fetch(e, f, cancel, why);
 }
 
+void env_fetch_all(struct env *e, struct env_fetch *all, size_t count, const atomic_bool *cancel)
+{
+    struct err_text unused;
+
+    ASSERT(count <= ENV_FETCH_ALL_MAX);
+    if (e->ops->fetch_all) {
+        e->ops->fetch_all(e, all, count, cancel);
+        return;
+    }
+    for (size_t i = 0; i < count; i++)
+        if (env_fetch(e, &all[i], cancel, &unused) != 0)
+            all[i].status = 0;
+}
+
 int env_resolve(struct env *e, const struct env_resolve *r, const atomic_bool *cancel,
                 struct err_text *why)
 {

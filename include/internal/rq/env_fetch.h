@@ -1,7 +1,7 @@
 /* env_fetch.h — outbound HTTP and DNS, the part of env that calls other services: object stores,
  * webhooks, collectors, Consul, etcd, name servers.
  *
- * With env_uv, libcurl and c-ares do the work; the simulator has simulated peers. Both functions
+ * With env_uv, libcurl and c-ares do the work; the simulator has simulated peers. The functions
  * block, so call them only in run() of a job of lane READ. They return soon after *cancel is set.
  * They repeat a request only if a kept connection was closed without a response. All arguments are
  * borrowed for the call. */
@@ -74,6 +74,11 @@ struct env_fetch {
  * only. After an error, why contains the cause, without the URL. */
 int env_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
               struct err_text *why) MUST_USE;
+
+/* Send up to ENV_FETCH_ALL_MAX requests at the same time, each on a new connection, and wait until all
+ * have ended. The status of one that fails is 0; env_fetch can tell the reason. */
+enum { ENV_FETCH_ALL_MAX = 16 };
+void env_fetch_all(struct env *e, struct env_fetch *all, size_t count, const atomic_bool *cancel);
 
 /* ---- DNS ------------------------------------------------------------------------------------- */
 

@@ -139,6 +139,8 @@ struct env_ops {
     const char *(*listener_addr)(const struct env_listener *);
     void (*listener_close)(struct env_listener *);
     int (*fetch)(struct env *, struct env_fetch *, const atomic_bool *, struct err_text *);
+    /* NULL: the requests are sent one after another. */
+    void (*fetch_all)(struct env *, struct env_fetch *, size_t, const atomic_bool *);
     int (*resolve)(struct env *, const struct env_resolve *, const atomic_bool *,
                    struct err_text *);
     const char *(*variable)(struct env *, const char *);

@@ -35,9 +35,11 @@ struct fetch_stream {
     char status_text[80]; /* "200 OK" */
 };
 
-/* Both block. Any thread, also several at once. stream may be NULL. */
+/* These block. Any thread, also several at once. stream may be NULL. */
 int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *stream,
                const atomic_bool *cancel, struct err_text *why) MUST_USE;
+void fetch_http_all(struct fetch *client, struct env_fetch *all, size_t count,
+                    const atomic_bool *cancel);
 int fetch_resolve(struct fetch *client, const struct env_resolve *r, const atomic_bool *cancel,
                   struct err_text *why) MUST_USE;
 

@@ -1,4 +1,4 @@
-/* fetch_http.c — sends one HTTP request with libcurl, and waits for the response. */
+/* fetch_http.c — sends HTTP requests with libcurl, and waits for the responses. */
 #include "fetch_int.h"
 
 #include <arpa/inet.h>
@@ -344,28 +344,39 @@ static int code_of(CURLcode result)
     }
 }
 
-/* Returns 0 and *result when the transfer has ended, successfully or not; ERR_CANCELED;
- * ERR_NOMEM. */
-static int perform(struct transfer *t, CURLM *multi, const atomic_bool *cancel, CURLcode *result)
+/* Returns 0 when all transfers have ended, successfully or not; ERR_CANCELED; ERR_NOMEM. */
+static int transfers_await(const struct fetch *client, CURLM *multi, const atomic_bool *cancel)
 {
-    CURLMcode rc = curl_multi_add_handle(multi, t->curl);
-    int running = 1, left = 0;
-    long sent = 0;
+    CURLMcode rc = CURLM_OK;
+    int running = 1;
 
-    while (rc == CURLM_OK && running > 0 && !fetch_is_canceled(t->client, cancel)) {
+    while (rc == CURLM_OK && running > 0 && !fetch_is_canceled(client, cancel)) {
         rc = curl_multi_perform(multi, &running);
         if (rc == CURLM_OK && running > 0)
             rc = curl_multi_poll(multi, NULL, 0, FETCH_CANCEL_CHECK_MS, NULL);
     }
+    if (rc == CURLM_OUT_OF_MEMORY)
+        return ERR_NOMEM;
+    return rc == CURLM_OK && running > 0 ? ERR_CANCELED : 0;
+}
+
+/* Returns 0 and *result when the transfer has ended, successfully or not; ERR_CANCELED;
+ * ERR_NOMEM. */
+static int perform(struct transfer *t, CURLM *multi, const atomic_bool *cancel, CURLcode *result)
+{
+    const int rc = curl_multi_add_handle(multi, t->curl) == CURLM_OK
+                       ? transfers_await(t->client, multi, cancel)
+                       : ERR_NOMEM;
+    int left = 0;
+    long sent = 0;
+
     const CURLMsg *m = curl_multi_info_read(multi, &left);
     *result = m ? m->data.result : CURLE_FAILED_INIT;
     status_update(t);
     if (t->stream)
         t->stream->sent = curl_easy_getinfo(t->curl, CURLINFO_REQUEST_SIZE, &sent) || sent > 0;
     (void)curl_multi_remove_handle(multi, t->curl);
-    if (rc == CURLM_OUT_OF_MEMORY)
-        return ERR_NOMEM;
-    return rc == CURLM_OK && running > 0 ? ERR_CANCELED : t->callback_rc;
+    return rc ? rc : t->callback_rc;
 }
 
 int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *stream,
@@ -390,4 +401,46 @@ int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *s
     curl_slist_free_all(t.headers);
     curl_slist_free_all(t.connect_to);
     return rc;
+}
+
+/* Sets the status of each transfer that has ended with a complete response, and clears the others. */
+static void statuses_set(struct transfer *all, size_t count, CURLM *multi)
+{
+    int left = 0;
+
+    for (size_t i = 0; i < count; i++)
+        all[i].f->status = 0;
+    for (const CURLMsg *m; multi && (m = curl_multi_info_read(multi, &left));)
+        for (size_t i = 0; i < count; i++)
+            if (all[i].curl == m->easy_handle && m->data.result == CURLE_OK)
+                status_update(&all[i]);
+}
+
+void fetch_http_all(struct fetch *client, struct env_fetch *all, size_t count,
+                    const atomic_bool *cancel)
+{
+    struct transfer transfers[ENV_FETCH_ALL_MAX];
+    struct err_text unused;
+    CURLM *multi = fetch_libraries_start(client, &unused) == 0 ? curl_multi_init() : NULL;
+
+    for (size_t i = 0; i < count; i++) {
+        struct transfer *t = &transfers[i];
+        *t = (struct transfer){
+            .client = client, .f = &all[i], .curl = multi ? curl_easy_init() : NULL};
+        if (t->curl && options_set(t) == 0)
+            (void)curl_multi_add_handle(multi, t->curl);
+    }
+    if (multi)
+        (void)transfers_await(client, multi, cancel);
+    statuses_set(transfers, count, multi);
+    for (const struct transfer *t = transfers; t < transfers + count; t++) {
+        if (!t->curl)
+            continue;
+        (void)curl_multi_remove_handle(multi, t->curl);
+        curl_easy_cleanup(t->curl);
+        curl_slist_free_all(t->headers);
+        curl_slist_free_all(t->connect_to);
+    }
+    if (multi)
+        (void)curl_multi_cleanup(multi);
 }

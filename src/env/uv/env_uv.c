@@ -96,6 +96,12 @@ static int fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
     return fetch_http(uv_env_of(e)->fetch, f, NULL, cancel, why);
 }
 
+static void fetch_all(struct env *e, struct env_fetch *all, size_t count, const atomic_bool *cancel)
+{
+    ASSERT(uv_env_of_loop_thread != uv_env_of(e));
+    fetch_http_all(uv_env_of(e)->fetch, all, count, cancel);
+}
+
 static int resolve(struct env *e, const struct env_resolve *r, const atomic_bool *cancel,
                    struct err_text *why)
 {
@@ -157,6 +163,7 @@ static const struct env_ops uv_ops = {
     .listener_addr = uv_env_listener_addr,
     .listener_close = uv_env_listener_close,
     .fetch = fetch,
+    .fetch_all = fetch_all,
     .resolve = resolve,
     .variable = uv_env_variable,
     .file_load = uv_env_file_load,
