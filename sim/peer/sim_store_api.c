@@ -68,11 +68,14 @@ static const char *page_put(struct call *c, const char *after,
                             void (*put)(struct buf *out, const char *name, bool first))
 {
     const char *prefix = param(c, "prefix"), *last = NULL;
+    const char *first = param(c, "startOffset"); /* of Google Cloud Storage */
     size_t count = 0;
 
     for (const struct sim_object *o = c->store->objects; o < c->store->objects + c->store->count;
          o++) {
         if (strncmp(o->name, prefix, strlen(prefix)) != 0 || (after && strcmp(o->name, after) <= 0))
+            continue;
+        if (first && strcmp(o->name, first) < 0)
             continue;
         if (count == PAGE_OBJECTS)
             return last;
@@ -111,7 +114,8 @@ static int s3_list(struct call *c)
     struct buf *body = &c->out->body;
 
     (void)buf_append_str(body, "<ListBucketResult>");
-    const char *next = page_put(c, param(c, "continuation-token"), s3_name_put);
+    const char *token = param(c, "continuation-token");
+    const char *next = page_put(c, token ? token : param(c, "start-after"), s3_name_put);
     xml_put(body, "IsTruncated", next ? "true" : "false");
     if (next)
         xml_put(body, "NextContinuationToken", next);
@@ -259,6 +263,8 @@ static int s3_answer(struct call *c)
                     r->query);
     if (param(c, "list-type"))
         return s3_list(c);
+    if (param(c, "versions"))
+        return s3_error(c, 501, "NotImplemented");
     if (param(c, "uploads"))
         return s3_upload_begin(c);
     if (param(c, "uploadId"))

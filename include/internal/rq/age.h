@@ -28,6 +28,9 @@ int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *o
  * stored with objects, because the header of a file does not show its recipients. Any thread. */
 uint32_t age_keys_tag(const struct age_keys *recipients);
 
+/* Returns true if one of the identities can decrypt what is encrypted for the recipients. */
+bool age_keys_match(const struct age_keys *identities, const struct age_keys *recipients);
+
 struct age_random {
     uint64_t (*next)(struct env *e); /* env_random_u64, except where a test has no env */
     struct env *env;

@@ -42,7 +42,9 @@ struct objstore_config {
     int64_t archive_grace_ns;       /* keeps the objects of a dropped or unreadable database */
     uint64_t archive_piece_bytes;   /* backup: a larger image or segment has several objects */
     uint64_t archive_backlog_bytes; /* backup: of log entries that wait for their upload */
-    int64_t verify_interval_ns;     /* backup; 0: the cluster does not verify it */
+    uint64_t
+        archive_merge_count; /* with archive: of the small segments that become one; 0: none do */
+    int64_t verify_interval_ns; /* backup; 0: the cluster does not verify it */
     uint64_t verify_bytes_per_s;
     /* For the caller, which encrypts and decrypts (operations.md §1.7); count 0: it does not. The
      * identities are read only for the uses that download. */
@@ -66,6 +68,13 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out,
                   struct err_text *why) MUST_USE;
 void objstore_free(struct objstore *s); /* may be NULL */
+/* For OBJSTORE_BACKUP: creates a file in the directory of a store of the type "file". Returns 0, also if the
+ * disk is full or the store has another type; else an error with `why`. run() */
+int objstore_write_test(struct objstore *s, struct err_text *why) MUST_USE;
+/* Read the recipients that the configuration file names now. (The keys of the store itself are read again
+ * when it refuses them.) Returns 0 with at least one; else as objstore_open, and *out is unchanged. run() */
+int objstore_recipients_read(const struct objstore *s, struct age_keys *out,
+                             struct err_text *why) MUST_USE;
 /* *count, which must outlive s, includes each upload or listing of s while it is repeated after a
  * timeout. Other threads may read it. s: may be NULL. */
 void objstore_count_stalls(struct objstore *s, atomic_uint *count);
@@ -169,6 +178,14 @@ int objstore_archive_put(struct objstore *s, const char *name, struct env_file *
 int objstore_archive_get(struct objstore *s, const char *name, struct env_file *into,
                          int64_t timeout_ns, const atomic_bool *cancel,
                          struct err_text *why) MUST_USE;
+/* Download small objects at the same time, so that objstore_archive_get finds them in memory. They replace
+ * those of the previous call. An object that fails or is too large is left to objstore_archive_get. */
+enum { OBJSTORE_PREFETCH_MAX = 16, OBJSTORE_PREFETCH_BYTES = 1024 * 1024 };
+void objstore_archive_prefetch(struct objstore *s, const char *const *names, size_t count,
+                               const atomic_bool *cancel);
+/* Returns false if the previous call had this object and it was not read since, or if a call would do nothing:
+ * for a directory, and with objstore_download_limit. */
+bool objstore_archive_needs_prefetch(const struct objstore *s, const char *name);
 /* Returns 0 also if the object does not exist. */
 int objstore_archive_remove(struct objstore *s, const char *name, const atomic_bool *cancel,
                             struct err_text *why) MUST_USE;
@@ -182,6 +199,20 @@ int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const a
 /* The same for a subfolder, such as "owner/". The names do not include it. */
 int objstore_archive_list_folder(struct objstore *s, const char *folder, struct objstore_visitor v,
                                  const atomic_bool *cancel, struct err_text *why) MUST_USE;
+/* The same for the names that begin with `prefix`, from `first` on in the order of their bytes. `first` is
+ * only the beginning of a name. */
+int objstore_archive_list_from(struct objstore *s, const char *prefix, const char *first,
+                               struct objstore_visitor v, const atomic_bool *cancel,
+                               struct err_text *why) MUST_USE;
+/* From now on, list and read the folder as it was at a time, by the versions of an S3 bucket.
+ *   ms       Unix time, by the clock of the store
+ *   returns  0; ERR_NOT_SUPPORTED: it is another type of store; ERR_TOO_BIG; an error of the store */
+int objstore_archive_as_of(struct objstore *s, uint64_t ms, const atomic_bool *cancel,
+                           struct err_text *why) MUST_USE;
+/* Gets whether an S3 bucket has any version or delete marker of an object directly in the folder. It is false
+ * if the server or the account cannot list versions. */
+int objstore_archive_has_versions(struct objstore *s, bool *has, const atomic_bool *cancel,
+                                  struct err_text *why) MUST_USE;
 /* Returns true if two stores have the same bucket or directory, and the same archive folder. Their
  * servers are not compared. */
 bool objstore_is_same_place(const struct objstore *a, const struct objstore *b);

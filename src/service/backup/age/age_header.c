@@ -183,3 +183,16 @@ int age_header_take(struct slice *rest, const struct age_keys *identities, uint8
     *rest = slice_of(rest->data + PAYLOAD_NONCE_BYTES, rest->len - PAYLOAD_NONCE_BYTES);
     return 0;
 }
+
+bool age_keys_match(const struct age_keys *identities, const struct age_keys *recipients)
+{
+    uint8_t own[AGE_KEY_BYTES], shared[AGE_KEY_BYTES];
+    bool matches = false;
+
+    for (size_t i = 0; i < identities->count; i++)
+        for (size_t k = 0; k < recipients->count; k++)
+            matches |= age_agree(identities->at[i], recipients->at[k], own, shared) &&
+                       memcmp(own, recipients->at[k], AGE_KEY_BYTES) == 0;
+    OPENSSL_cleanse(shared, sizeof(shared));
+    return matches;
+}

@@ -36,6 +36,20 @@ static int duration_get(const struct json_value *root, const char *key, int64_t 
                    v->text.len ? (const char *)v->text.data : "");
 }
 
+static int merge_count_read(const struct json_value *root, struct objstore_config *c,
+                            struct err_text *why)
+{
+    enum { COUNT = 360, COUNT_MAX = 10000 };
+    const struct json_value *given = json_field(root, "archive_merge_count");
+    int64_t count = COUNT;
+
+    if (given && (!json_value_i64(given, &count) || count < 0 || count == 1 || count > COUNT_MAX))
+        return err_set(why, ERR_INVALID, "archive_merge_count must be 0, or from 2 to %d",
+                       COUNT_MAX);
+    c->archive_merge_count = (uint64_t)count;
+    return 0;
+}
+
 static int archive_read(const struct json_value *root, struct objstore_config *c,
                         struct err_text *why)
 {
@@ -62,7 +76,7 @@ static int archive_read(const struct json_value *root, struct objstore_config *c
                        "the archive could exceed %d objects: raise archive_interval or lower "
                        "archive_retention",
                        OBJSTORE_ARCHIVE_OBJECTS_MAX);
-    return 0;
+    return merge_count_read(root, c, why);
 }
 
 /* Without segments, each interval adds a manifest and at least one image. */
@@ -204,6 +218,25 @@ static int keys_read(struct env *e, struct json_fields *f, const struct json_val
     return rc ? err_set(f->why, rc, "%s: %.300s", key, reason.text) : 0;
 }
 
+/* The identity file may be named for restores, but be absent from the nodes. */
+static int keys_compare(struct env *e, struct json_fields *f, const struct json_value *root,
+                        const struct age_keys *recipients)
+{
+    struct err_text unused;
+    struct json_fields optional = {.arena = f->arena, .why = &unused};
+    struct age_keys identities = {.count = 0};
+    const bool differ = keys_read(e, &optional, root, AGE_IDENTITIES, &identities) == 0 &&
+                        !age_keys_match(&identities, recipients);
+
+    mem_wipe(&identities, sizeof(identities));
+    if (!differ)
+        return 0;
+    return err_set(f->why, ERR_INVALID,
+                   "no key of age_identity_file belongs to a key of age_recipients_file, so the "
+                   "backups could not be decrypted: `age-keygen -y FILE` prints the public keys of "
+                   "an identity file");
+}
+
 /* Either key turns encryption on, so that an incomplete configuration never stores plaintext. */
 static int encryption_read(struct env *e, struct json_fields *f, const struct json_value *root,
                            enum objstore_use use, struct objstore_config *c)
@@ -220,7 +253,8 @@ static int encryption_read(struct env *e, struct json_fields *f, const struct js
             return rc;
         c->identities = (struct age_keys){0};
     }
-    return keys_read(e, f, root, AGE_RECIPIENTS, &c->recipients);
+    const int rc = keys_read(e, f, root, AGE_RECIPIENTS, &c->recipients);
+    return rc == 0 && !may_download ? keys_compare(e, f, root, &c->recipients) : rc;
 }
 
 static int part_size_read(struct objstore *s, const struct json_value *sub, struct err_text *why)
@@ -272,7 +306,9 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
         "continue_on_failure age_recipients_file age_identity_file archive "
         "verify_interval verify_bytes_per_second archive_grace_period archive_piece_size "
         "export archive_retention archive_allow_plaintext %s sub %s",
-        config->archive ? "archive_interval archive_snapshot_interval archive_backlog_size" : "",
+        config->archive
+            ? "archive_interval archive_snapshot_interval archive_backlog_size archive_merge_count"
+            : "",
         s->kind->keys);
     (void)json_keys_unused(text, known, false, &config->unused);
     if (has_restore_settings(use))
@@ -305,8 +341,8 @@ int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
     return 0;
 }
 
-int objstore_open(struct env *e, const char *path, enum objstore_use use,
-                  struct objstore_config *config, struct objstore **out, struct err_text *why)
+static int file_parse(struct env *e, const char *path, enum objstore_use use,
+                      struct objstore_config *config, struct objstore **out, struct err_text *why)
 {
     bool backup = use != OBJSTORE_RESTORE;
     struct err_text reason = {""};
@@ -326,6 +362,70 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
     return rc;
 }
 
+/* The arena has room for thousands of changes. Without it, the old text stays. */
+static void text_renew(struct objstore *s, const char **text, const char *now)
+{
+    if (*text && now && strcmp(*text, now) != 0) {
+        const char *copy = arena_dup(&s->arena, now, strlen(now));
+        *text = copy ? copy : *text;
+    }
+}
+
+static void credentials_renew(struct objstore *s)
+{
+    struct objstore_config unused;
+    struct objstore *now = NULL;
+    struct err_text why;
+
+    if (file_parse(s->env, s->config_path, OBJSTORE_INSPECT_OWN_KEYS, &unused, &now, &why) != 0) {
+        env_warn(s->env, "uploader", "the keys of the store cannot be read again: %s", why.text);
+    } else if (strcmp(now->destination, s->destination) == 0) {
+        text_renew(s, &s->s3.id, now->s3.id);
+        text_renew(s, &s->s3.secret, now->s3.secret);
+        text_renew(s, &s->gcs.email, now->gcs.email);
+        text_renew(s, &s->gcs.private_key, now->gcs.private_key);
+    }
+    objstore_free(now);
+}
+
+int objstore_open(struct env *e, const char *path, enum objstore_use use,
+                  struct objstore_config *config, struct objstore **out, struct err_text *why)
+{
+    struct objstore *s = NULL;
+    const int rc = file_parse(e, path, use, config, &s, why);
+
+    if (rc != 0)
+        return rc;
+    s->config_path = arena_dup(&s->arena, path, strlen(path));
+    s->credentials_renew = credentials_renew;
+    if (!s->config_path) {
+        objstore_free(s);
+        return err_set(why, ERR_NOMEM, "failed to read %s: %s", path, err_text_of(ERR_NOMEM));
+    }
+    *out = s;
+    return 0;
+}
+
+int objstore_write_test(struct objstore *s, struct err_text *why)
+{
+    return s->kind == &objstore_dir ? objstore_dir_write_test(s, why) : 0;
+}
+
+int objstore_recipients_read(const struct objstore *s, struct age_keys *out, struct err_text *why)
+{
+    struct objstore_config config;
+    struct objstore *now = NULL;
+    const int rc = file_parse(s->env, s->config_path, OBJSTORE_LIST, &config, &now, why);
+
+    objstore_free(now);
+    if (rc != 0)
+        return rc;
+    if (config.recipients.count == 0)
+        return err_set(why, ERR_INVALID, "only a restart turns the encryption off");
+    *out = config.recipients;
+    return 0;
+}
+
 void objstore_count_stalls(struct objstore *s, atomic_uint *count)
 {
     if (s)
@@ -336,6 +436,8 @@ void objstore_free(struct objstore *s)
 {
     if (!s)
         return;
+    objstore_prefetched_drop(s);
+    objstore_versions_fini(&s->s3.versions);
     arena_fini(&s->s3.keys.arena);
     mem_free(s->gcs.token);
     arena_fini(&s->arena);

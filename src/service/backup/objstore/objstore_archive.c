@@ -2,6 +2,8 @@
  * next to the backup. */
 #include "objstore_int.h"
 
+#include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/date.h>
 #include <stdio.h>
 
@@ -69,7 +71,33 @@ int objstore_archive_get(struct objstore *s, const char *name, struct env_file *
         .limits = {.env = s->env, .cancel = cancel, .timeout_ns = (uint64_t)timeout_ns}};
     char full[NAME_BYTES];
     int rc = name_make(s, name, full, why);
-    return rc ? rc : objstore_download_run(s, full, &d, why);
+    if (rc != 0 || objstore_prefetched_take(s, full, into))
+        return rc;
+    return objstore_download_run(s, full, &d, why);
+}
+
+void objstore_archive_prefetch(struct objstore *s, const char *const *names, size_t count,
+                               const atomic_bool *cancel)
+{
+    char(*texts)[NAME_BYTES] = mem_alloc((size_t)OBJSTORE_PREFETCH_MAX * NAME_BYTES);
+    const char *full[OBJSTORE_PREFETCH_MAX];
+    struct err_text unused;
+    size_t made = 0;
+
+    ASSERT(count <= OBJSTORE_PREFETCH_MAX);
+    for (; texts && made < count && name_make(s, names[made], texts[made], &unused) == 0; made++)
+        full[made] = texts[made];
+    objstore_prefetch(s, full, made, cancel);
+    mem_free(texts);
+}
+
+bool objstore_archive_needs_prefetch(const struct objstore *s, const char *name)
+{
+    char full[NAME_BYTES];
+    struct err_text unused;
+
+    return objstore_may_prefetch(s) && name_make(s, name, full, &unused) == 0 &&
+           objstore_prefetched_find(s, full) < 0;
 }
 
 int objstore_archive_remove(struct objstore *s, const char *name, const atomic_bool *cancel,
@@ -83,32 +111,64 @@ int objstore_archive_remove(struct objstore *s, const char *name, const atomic_b
     return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
-static void visit_last_element(void *ctx, struct slice name)
+struct selector {
+    struct objstore_visitor visitor;
+    const char *prefix, *first; /* without the folder */
+};
+
+static void last_element_select(void *ctx, struct slice name)
 {
-    const struct objstore_visitor *v = ctx;
+    const struct selector *s = ctx;
     size_t at = name.len;
+
     while (at > 0 && name.data[at - 1] != '/')
         at--;
-    if (at < name.len)
-        v->visit(v->ctx, slice_of(name.data + at, name.len - at));
+    if (at == name.len)
+        return;
+    const struct slice last = slice_of(name.data + at, name.len - at);
+    const size_t common = min_u64(last.len, strlen(s->first));
+    if (slice_begins_with(last, s->prefix) && memcmp(last.data, s->first, common) >= 0)
+        s->visitor.visit(s->visitor.ctx, last);
+}
+
+static struct objstore_limits limits_of_list(struct objstore *s, const atomic_bool *cancel)
+{
+    struct objstore_limits l = {
+        .env = s->env, .cancel = cancel, .stalls = s->stalls, .timeout_ns = s->list_timeout_ns};
+
+    objstore_limits_renew(&l);
+    return l;
+}
+
+static int selection_list(struct objstore *s, struct objstore_selection selection,
+                          struct objstore_visitor v, const atomic_bool *cancel,
+                          struct err_text *why)
+{
+    const size_t skipped = strlen(selection.folder);
+    struct selector selector = {v, selection.prefix + skipped,
+                                selection.first[0] != '\0' ? selection.first + skipped : ""};
+    const struct objstore_visitor outer = {last_element_select, &selector};
+    struct buf token;
+    int rc = 0;
+
+    if (s->s3.versions.is_used) {
+        objstore_versions_list(&s->s3.versions, selection.folder, outer);
+        return 0;
+    }
+    buf_init(&token, TOKEN_MAX);
+    for (uint32_t page = 0; rc == 0 && (page == 0 || buf_len(&token) > 0); page++) {
+        const struct objstore_limits l = limits_of_list(s, cancel);
+        rc = page < PAGES_MAX ? s->kind->list(s, selection, &token, outer, &l, why)
+                              : err_set(why, ERR_TOO_BIG, "the list of objects is too long");
+    }
+    buf_fini(&token);
+    return rc;
 }
 
 static int folder_list(struct objstore *s, const char *folder, struct objstore_visitor v,
                        const atomic_bool *cancel, struct err_text *why)
 {
-    struct objstore_limits l = {
-        .env = s->env, .cancel = cancel, .stalls = s->stalls, .timeout_ns = s->list_timeout_ns};
-    const struct objstore_visitor outer = {visit_last_element, &v};
-    struct buf token;
-    buf_init(&token, TOKEN_MAX);
-    int rc = 0;
-    for (uint32_t page = 0; rc == 0 && (page == 0 || buf_len(&token) > 0); page++) {
-        objstore_limits_renew(&l);
-        rc = page < PAGES_MAX ? s->kind->list(s, folder, &token, outer, &l, why)
-                              : err_set(why, ERR_TOO_BIG, "the list of objects is too long");
-    }
-    buf_fini(&token);
-    return rc;
+    return selection_list(s, (struct objstore_selection){folder, folder, ""}, v, cancel, why);
 }
 
 int objstore_archive_list_folder(struct objstore *s, const char *folder, struct objstore_visitor v,
@@ -117,6 +177,44 @@ int objstore_archive_list_folder(struct objstore *s, const char *folder, struct 
     char full[NAME_BYTES];
     const int rc = name_make(s, folder, full, why);
     return rc ? rc : folder_list(s, full, v, cancel, why);
+}
+
+int objstore_archive_list_from(struct objstore *s, const char *prefix, const char *first,
+                               struct objstore_visitor v, const atomic_bool *cancel,
+                               struct err_text *why)
+{
+    char folder[NAME_BYTES], full_prefix[NAME_BYTES], full_first[NAME_BYTES];
+    int rc = name_make(s, "", folder, why);
+
+    rc = rc ? rc : name_make(s, prefix, full_prefix, why);
+    rc = rc ? rc : name_make(s, first, full_first, why);
+    return rc ? rc
+              : selection_list(s, (struct objstore_selection){folder, full_prefix, full_first}, v,
+                               cancel, why);
+}
+
+int objstore_archive_as_of(struct objstore *s, uint64_t ms, const atomic_bool *cancel,
+                           struct err_text *why)
+{
+    const struct objstore_limits l = limits_of_list(s, cancel);
+    char folder[NAME_BYTES];
+
+    if (s->kind != &objstore_s3)
+        return err_set(why, ERR_NOT_SUPPORTED,
+                       "not supported: only a store of the type s3 can be read as of a time");
+    const int rc = name_make(s, "", folder, why);
+    return rc ? rc : objstore_versions_read(s, folder, (int64_t)ms, &l, why);
+}
+
+int objstore_archive_has_versions(struct objstore *s, bool *has, const atomic_bool *cancel,
+                                  struct err_text *why)
+{
+    const struct objstore_limits l = limits_of_list(s, cancel);
+    char folder[NAME_BYTES];
+    const int rc = name_make(s, "", folder, why);
+
+    *has = false;
+    return rc || s->kind != &objstore_s3 ? rc : objstore_versions_exist(s, folder, has, &l, why);
 }
 
 int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,

@@ -438,13 +438,13 @@ static void name_listed(void *ctx, const char *name)
     v->visit(v->ctx, slice_str(name));
 }
 
-static int dir_list(struct objstore *s, const char *folder, struct buf *token,
+static int dir_list(struct objstore *s, struct objstore_selection selection, struct buf *token,
                     struct objstore_visitor v, const struct objstore_limits *l,
                     struct err_text *why)
 {
     char path[PATH_BYTES];
     (void)token;
-    int rc = path_make(path, s->dir.dir, folder, "");
+    int rc = path_make(path, s->dir.dir, selection.folder, "");
     if (rc == 0)
         rc = names_sync(s, path);
     if (rc == 0)
@@ -456,9 +456,8 @@ static int dir_list(struct objstore *s, const char *folder, struct buf *token,
     return rc && rc != ERR_NOT_FOUND ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }
 
-/* For a backup the directory must be writable now, not only at the first upload. A full disk is no
- * error of the configuration, and must not keep the node from starting. */
-static int try_writing(struct objstore *s, struct err_text *why)
+/* A full disk is no error of the configuration. */
+int objstore_dir_write_test(struct objstore *s, struct err_text *why)
 {
     char path[PATH_BYTES] = "";
     struct env_file *f = NULL;
@@ -500,8 +499,18 @@ static int dir_open(struct objstore *s, const struct json_value *sub, enum objst
                    s->dir.name);
     s->name = s->dir.name;
     s->dir.writes = use == OBJSTORE_BACKUP || use == OBJSTORE_LIST;
-    return use == OBJSTORE_BACKUP ? try_writing(s, why) : 0;
+    if (use == OBJSTORE_BACKUP) /* otherwise the first upload tries again, and reports why */
+        s->dir.needs_creation = env_dir_create(s->env, s->dir.dir) != 0;
+    return 0;
 }
 
-const struct objstore_kind objstore_dir = {"file",  "sub.dir sub.name", dir_open, dir_put, dir_stat,
-                                           dir_get, dir_remove,         dir_list};
+const struct objstore_kind objstore_dir = {
+    .type = "file",
+    .keys = "sub.dir sub.name",
+    .open = dir_open,
+    .put = dir_put,
+    .stat = dir_stat,
+    .get = dir_get,
+    .remove = dir_remove,
+    .list = dir_list,
+};

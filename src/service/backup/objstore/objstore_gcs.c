@@ -154,8 +154,6 @@ static int token_get(struct objstore *s, const struct objstore_limits *l, struct
     int64_t now_s = env_wall_ns(l->env) / (int64_t)ENV_S_NS;
     struct objstore_exchange x = {.method = "POST", .url = s->gcs.token_url};
     struct buf form;
-    if (s->gcs.token && now_s < s->gcs.token_until_s)
-        return 0;
     buf_init(&form, TEXT_MAX);
     buf_init(&x.answer, OBJSTORE_ANSWER_MAX);
     int rc = form_make(s, now_s, &form);
@@ -208,10 +206,20 @@ static int call_end(struct call *c, int rc)
     return rc;
 }
 
+/* The key of the account may have been replaced since the last token. */
+static int token_renew(struct objstore *s, const struct objstore_limits *l, struct err_text *why)
+{
+    if (s->gcs.token && env_wall_ns(l->env) / (int64_t)ENV_S_NS < s->gcs.token_until_s)
+        return 0;
+    if (s->credentials_renew)
+        s->credentials_renew(s);
+    return token_get(s, l, why);
+}
+
 static int call_once(void *ctx)
 {
     struct call *c = ctx;
-    int rc = token_get(c->s, c->l, c->why);
+    int rc = token_renew(c->s, c->l, c->why);
     if (rc != 0)
         return rc;
     c->x.header_count = 0;
@@ -421,6 +429,22 @@ static int gcs_get(struct objstore *s, const char *name, struct objstore_downloa
     return call_end(&c, call_run(&c));
 }
 
+static int gcs_get_prepare(struct objstore *s, const char *name, struct objstore_exchange *x,
+                           struct arena *a, const struct objstore_limits *l, struct err_text *why)
+{
+    struct call c;
+    call_init(&c, s, "GET", name, l, why);
+    (void)buf_append_str(&c.url, "?alt=media");
+    const int rc = c.url.failed ? c.url.failed : token_renew(s, l, why);
+    if (rc != 0)
+        return call_end(&c, rc);
+    const char *token = arena_dup(a, s->gcs.token, strlen(s->gcs.token));
+    *x = (struct objstore_exchange){.method = "GET",
+                                    .url = arena_dup(a, buf_slice(&c.url).data, buf_len(&c.url))};
+    objstore_header_add(x, "authorization", token);
+    return call_end(&c, token && x->url ? 0 : ERR_NOMEM);
+}
+
 static int gcs_remove(struct objstore *s, const char *name, const struct objstore_limits *l,
                       struct err_text *why)
 {
@@ -444,7 +468,7 @@ static int page_read(struct slice json, struct buf *token, struct objstore_visit
     return rc;
 }
 
-static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
+static int gcs_list(struct objstore *s, struct objstore_selection selection, struct buf *token,
                     struct objstore_visitor v, const struct objstore_limits *l,
                     struct err_text *why)
 {
@@ -452,7 +476,11 @@ static int gcs_list(struct objstore *s, const char *folder, struct buf *token,
     call_init(&c, s, "GET", NULL, l, why);
     (void)buf_append_str(&c.url,
                          "?fields=items(name),nextPageToken&maxResults=500&delimiter=%2F&prefix=");
-    http_percent_encode(&c.url, slice_str(folder), false);
+    http_percent_encode(&c.url, slice_str(selection.prefix), false);
+    if (selection.first[0] != '\0') {
+        (void)buf_append_str(&c.url, "&startOffset=");
+        http_percent_encode(&c.url, slice_str(selection.first), false);
+    }
     if (buf_len(token) > 0) {
         (void)buf_append_str(&c.url, "&pageToken=");
         http_percent_encode(&c.url, buf_slice(token), false);
@@ -520,6 +548,7 @@ const struct objstore_kind objstore_gcs = {
     .put = gcs_put,
     .stat = gcs_stat,
     .get = gcs_get,
+    .get_prepare = gcs_get_prepare,
     .remove = gcs_remove,
     .list = gcs_list,
 };

@@ -57,12 +57,11 @@ static void silence_limit(struct env_fetch *f, const struct objstore_limits *l)
     f->connect_ms = ms < CONNECT_MS ? ms : CONNECT_MS;
 }
 
-int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
-                  struct err_text *why)
+struct env_fetch objstore_request_of(struct objstore_exchange *x, const struct objstore_limits *l)
 {
     const uint64_t now_ns = env_now_ns(l->env);
-    struct err_text reason;
-    struct env_fetch f = {
+
+    return (struct env_fetch){
         .method = x->method,
         .url = x->url,
         .headers = x->headers,
@@ -75,9 +74,18 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
         .http1 = true,
         .on_header = on_header,
         .ctx = x,
-        .answer = &x->answer,
-        .on_body = x->download ? objstore_download_receive : NULL,
     };
+}
+
+int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
+                  struct err_text *why)
+{
+    const uint64_t now_ns = env_now_ns(l->env);
+    struct env_fetch f = objstore_request_of(x, l);
+    struct err_text reason;
+
+    f.answer = &x->answer;
+    f.on_body = x->download ? objstore_download_receive : NULL;
     if (x->download) /* it takes any time */
         f.timeout_ms = 0;
     if (x->download || l->timeout_ns != 0)

@@ -1,7 +1,8 @@
 /* objstore_int.h — private functions of the objstore module. A file calls only files below it:
  *
- *   objstore.c objstore_archive.c objstore_conflict.c  public functions
- *   objstore_marks.c                                   for S3 servers that lose metadata
+ *   objstore.c objstore_archive.c                      public functions
+ *   objstore_prefetch.c                                small objects, several at a time
+ *   objstore_marks.c objstore_versions.c               for S3: lost metadata; a bucket as of a time
  *   objstore_s3.c objstore_gcs.c objstore_dir.c        the three kinds of stores
  *   objstore_keys.c                                    keys for S3, found as AWS programs do
  *   objstore_http.c                                    one request
@@ -19,7 +20,10 @@
 
 /* ---- texts ----------------------------------------------------------------------------------- */
 
-enum { OBJSTORE_CONFIG_MAX = 1024 * 1024, OBJSTORE_ANSWER_MAX = 1024 * 1024 };
+enum { OBJSTORE_CONFIG_MAX = 1024 * 1024 };
+enum {
+    OBJSTORE_ANSWER_MAX = 4 * 1024 * 1024
+}; /* a list of 500 keys, each of 1,024 escaped bytes */
 
 /* RFC 9110 §15 */
 enum {
@@ -28,6 +32,7 @@ enum {
     STATUS_NO_CONTENT = 204,
     STATUS_PARTIAL_CONTENT = 206,
     STATUS_RESUME_INCOMPLETE = 308, /* its meaning in Google Cloud Storage */
+    STATUS_BAD_REQUEST = 400,
     STATUS_UNAUTHORIZED = 401,
     STATUS_FORBIDDEN = 403,
     STATUS_NOT_FOUND = 404,
@@ -40,9 +45,12 @@ enum {
     STATUS_INSUFFICIENT_STORAGE = 507, /* RFC 4918 §11.5 */
 };
 
-/* Call visit() with the text of each element `name` that has no child elements. Entities are
- * decoded; the text is borrowed for the call. Returns false if the document is not well-formed, has
+/* Call visit() at the end of each element, with its text, which is empty if it has child elements. Entities are
+ * decoded; the texts are borrowed for the call. Returns false if the document is not well-formed, has
  * a DOCTYPE, or memory is short; visit() may have been called before. */
+bool objstore_xml_all(struct slice xml,
+                      void (*visit)(void *ctx, const char *name, struct slice text), void *ctx);
+/* The same for the elements with this name. */
 bool objstore_xml_each(struct slice xml, const char *name,
                        void (*visit)(void *ctx, struct slice text), void *ctx);
 /* Returns the text of the first such element, in memory of the arena; "": there is none. */
@@ -76,9 +84,10 @@ struct objstore_signed {
 int objstore_sign(const struct objstore_signed *r, const struct objstore_keys *keys,
                   struct buf *out) MUST_USE;
 void objstore_hash(struct slice bytes, char hex[OBJSTORE_HASH_HEX]);
-/* Hash of a part of a file. 0, ERR_IO. run() */
+/* Hashes of a part of a file: SHA-256, and the value of Content-MD5 (RFC 1864). 0, ERR_IO. run() */
+enum { OBJSTORE_MD5_TEXT = 25 };
 int objstore_hash_file(struct env_file *f, uint64_t offset, uint64_t len,
-                       char hex[OBJSTORE_HASH_HEX]) MUST_USE;
+                       char hex[OBJSTORE_HASH_HEX], char md5[OBJSTORE_MD5_TEXT]) MUST_USE;
 
 /* ---- one HTTP request ------------------------------------------------------------------------ */
 
@@ -136,6 +145,9 @@ struct objstore_exchange {
 };
 /* The strings are borrowed. */
 void objstore_header_add(struct objstore_exchange *x, const char *name, const char *value);
+/* Returns the request of x with the usual limits, but without a place for the body of the response.
+ * It borrows x, and its ctx is x, which gets the headers of the response. */
+struct env_fetch objstore_request_of(struct objstore_exchange *x, const struct objstore_limits *l);
 /* Send once. Returns 0: there is a response with any status; otherwise an error with `why`. */
 int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
                   struct err_text *why) MUST_USE;
@@ -204,6 +216,12 @@ static inline bool objstore_is_unchanged(const struct objstore_found *a,
 {
     return a->exists == b->exists && strcmp(a->version, b->version) == 0;
 }
+/* The objects directly in a folder whose full names begin with `prefix`. A store may leave out those before
+ * `first`, which may be empty. */
+struct objstore_selection {
+    const char *folder; /* empty, or ends with '/' */
+    const char *prefix, *first;
+};
 struct objstore_kind {
     const char *type, *keys; /* in the configuration; the keys are those for json_keys_unused */
     int (*open)(struct objstore *s, const struct json_value *sub, enum objstore_use use,
@@ -215,11 +233,14 @@ struct objstore_kind {
                 const struct objstore_limits *l, struct err_text *why);
     int (*get)(struct objstore *s, const char *name, struct objstore_download *d,
                struct err_text *why);
+    /* Sets the URL and the headers of x for a GET, with texts in a. NULL: the store has no server. */
+    int (*get_prepare)(struct objstore *s, const char *name, struct objstore_exchange *x,
+                       struct arena *a, const struct objstore_limits *l, struct err_text *why);
     int (*remove)(struct objstore *s, const char *name, const struct objstore_limits *l,
                   struct err_text *why);
-    /* Visit one page of the names in folder, which is empty or ends with '/'. They may include it.
+    /* Visit one page of names. They may include the folder, and others than the selected ones.
      * token: empty for the first page; replaced by that of the next one, empty after the last. */
-    int (*list)(struct objstore *s, const char *folder, struct buf *token,
+    int (*list)(struct objstore *s, struct objstore_selection selection, struct buf *token,
                 struct objstore_visitor v, const struct objstore_limits *l, struct err_text *why);
 };
 extern const struct objstore_kind objstore_s3, objstore_gcs, objstore_dir;
@@ -231,6 +252,17 @@ int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32
  * conditions; ERR_STALE: it checks them; ERR_NOT_SUPPORTED: it refuses them; other errors. run() */
 int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct objstore_limits *l,
                             struct err_text *why) MUST_USE;
+/* Get one page of ListObjectVersions as XML, which replaces the content of out. Empty markers: the first
+ * page. run() */
+struct objstore_versions_query {
+    const char *prefix, *key_marker, *version_marker;
+    bool omits_subfolders;
+};
+int objstore_s3_versions(struct objstore *s, const struct objstore_versions_query *q,
+                         struct buf *out, const struct objstore_limits *l,
+                         struct err_text *why) MUST_USE;
+/* Returns 0, or the error of a file in the directory. run() */
+int objstore_dir_write_test(struct objstore *s, struct err_text *why) MUST_USE;
 /* Copy a file, and continue the CRC32C in *sum. Both to and sum may be NULL. run() */
 int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, uint32_t *sum,
                        const struct objstore_limits *l) MUST_USE;
@@ -252,6 +284,48 @@ void objstore_marks_remove(struct objstore *s, struct slice old, const struct ob
 int objstore_marks_find(struct objstore *s, struct objstore_found *backup,
                         const struct objstore_limits *l, struct err_text *why) MUST_USE;
 
+/* ---- a bucket as of a time; all run() -------------------------------------------------------- */
+
+struct objstore_version {
+    char *key; /* one allocation, which also has the id */
+    const char *id;
+    int64_t ms;
+    uint64_t position; /* in the list of the server */
+    bool is_delete_marker;
+};
+struct objstore_versions { /* zeros: the present objects are used */
+    bool is_used;
+    struct objstore_version *at; /* one for each object, sorted by key */
+    size_t count, cap;
+};
+/* These two have the errors of objstore_archive_as_of and objstore_archive_has_versions. */
+int objstore_versions_read(struct objstore *s, const char *folder, int64_t ms,
+                           const struct objstore_limits *l, struct err_text *why) MUST_USE;
+int objstore_versions_exist(struct objstore *s, const char *folder, bool *exist,
+                            const struct objstore_limits *l, struct err_text *why) MUST_USE;
+void objstore_versions_list(const struct objstore_versions *all, const char *folder,
+                            struct objstore_visitor v);
+/* Returns the id of the version that the object had; "" if it is not among them. */
+const char *objstore_versions_id(const struct objstore_versions *all, const char *name);
+void objstore_versions_fini(struct objstore_versions *all);
+
+/* ---- small objects in memory; all run() ------------------------------------------------------ */
+
+struct objstore_prefetched {
+    char *name; /* full; NULL: the slot is free */
+    bool is_complete;
+    struct buf content;
+};
+bool objstore_may_prefetch(const struct objstore *s);
+/* Drops the objects in memory, and downloads these, whose names are full. */
+void objstore_prefetch(struct objstore *s, const char *const *names, size_t count,
+                       const atomic_bool *cancel);
+int objstore_prefetched_find(const struct objstore *s, const char *name); /* its slot; -1: none */
+/* If the object is in memory: replaces the content of the file by it, and returns true. The slot is free
+ * afterwards. */
+bool objstore_prefetched_take(struct objstore *s, const char *name, struct env_file *into);
+void objstore_prefetched_drop(struct objstore *s);
+
 /* objstore_open for the text of a configuration file; why is only the reason. run() */
 int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
                    struct objstore_config *config, struct objstore **out,
@@ -264,6 +338,10 @@ struct objstore {
     struct arena arena; /* texts of the configuration */
     const char *name;   /* of the backup */
     char destination[OBJSTORE_DESTINATION_MAX];
+    const char *config_path; /* NULL: it has no file */
+    /* After a refusal: takes the keys of the store that this file has now. May be NULL. */
+    void (*credentials_renew)(struct objstore *s);
+    struct objstore_prefetched prefetched[OBJSTORE_PREFETCH_MAX];
     uint64_t part_bytes;       /* a larger object is sent to a server in parts */
     struct objstore_pace pace; /* of downloads */
     uint64_t list_timeout_ns;  /* for each page; 0: only the limits of each request */
@@ -277,6 +355,7 @@ struct objstore {
         struct objstore_found summed; /* the last object whose checksum was computed */
         uint32_t sum;
         bool marks_warned;
+        struct objstore_versions versions;
     } s3;
     struct {
         const char *bucket, *name, *endpoint, *email, *private_key, *token_url;
@@ -288,7 +367,7 @@ struct objstore {
         struct env_file_facts summed; /* the last file whose checksum was computed */
         uint32_t sum;
         bool writes; /* opened for OBJSTORE_BACKUP or OBJSTORE_LIST */
-        /* The disk was full at the start. A directory that vanishes later is not created
+        /* It could not be created at the start. A directory that vanishes later is not created
          * again, because its disk may have been unmounted. */
         bool needs_creation;
         bool has_archive; /* its folder was created; it is created again only if the directory

@@ -99,8 +99,9 @@ static int marks_list(struct objstore *s, struct buf *marks, const struct objsto
     int rc = 0;
     buf_init(&token, TOKEN_MAX);
     buf_init(marks, OBJSTORE_MARKS_BYTES_MAX);
+    (void)objstore_marks_name(s, "", folder);
     for (int page = 0; rc == 0 && page < PAGES_MAX && (page == 0 || buf_len(&token) > 0); page++)
-        rc = s->kind->list(s, objstore_marks_name(s, "", folder), &token,
+        rc = s->kind->list(s, (struct objstore_selection){folder, folder, ""}, &token,
                            (struct objstore_visitor){listed_add, marks}, l, why);
     buf_fini(&token);
     return rc;

@@ -11,6 +11,7 @@
 
 #include <arpa/inet.h>
 #include <rq/util/crc.h>
+#include <rq/util/prng.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -84,6 +85,8 @@ struct call {
     const struct objstore_found *expected; /* the condition; NULL: none */
     const char *range;                     /* RFC 9110 §14.2; NULL: the whole object */
     char hash[OBJSTORE_HASH_HEX];
+    char md5[OBJSTORE_MD5_TEXT]; /* of an upload, which Object Lock requires; "": none */
+    uint64_t keys_hash;          /* of the keys that have signed the last attempt */
     struct objstore_exchange x;
 };
 
@@ -106,14 +109,20 @@ static struct call call_of(struct objstore *s, const char *method, const char *k
     return c;
 }
 
-static int sign_and_send(struct call *c, struct address *a, const struct objstore_keys *keys)
+/* Returns a copy in the arena, or NULL. */
+static const char *text_keep(struct arena *arena, const struct buf *text)
 {
-    char time[OBJSTORE_TIME_MAX];
-    struct buf authorization;
+    return text->failed ? NULL : arena_dup(arena, buf_slice(text).data, buf_len(text));
+}
+
+static void headers_set(struct call *c, const char *host, const char *time, const char *token)
+{
     struct objstore_exchange *x = &c->x;
-    objstore_time_text(env_wall_ns(c->l->env), time);
+
     x->header_count = 0;
-    objstore_header_add(x, "host", text_terminate(&a->host));
+    if (c->md5[0] != '\0')
+        objstore_header_add(x, "content-md5", c->md5);
+    objstore_header_add(x, "host", host);
     if (c->expected && !c->expected->exists)
         objstore_header_add(x, "if-none-match", "*");
     else if (c->expected && c->expected->version[0] != '\0')
@@ -127,8 +136,24 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
         objstore_header_add(x, "x-amz-meta-x-rqlite-auto-backup-cluster", c->mark->cluster);
         objstore_header_add(x, "x-amz-meta-x-rqlite-auto-backup-id", c->mark->id);
     }
-    if (keys->token[0] != '\0')
-        objstore_header_add(x, "x-amz-security-token", keys->token);
+    if (token[0] != '\0')
+        objstore_header_add(x, "x-amz-security-token", token);
+}
+
+/* Sets the URL and the headers of c->x. Their texts are in c and in the arena. */
+static int call_sign(struct call *c, struct address *a, const struct objstore_keys *keys,
+                     struct arena *arena)
+{
+    struct objstore_exchange *x = &c->x;
+    const char *host = text_keep(arena, &a->host);
+    const char *token = arena_dup(arena, keys->token, strlen(keys->token));
+    char *time = arena_alloc(arena, OBJSTORE_TIME_MAX);
+    struct buf text;
+
+    if (!host || !token || !time)
+        return ERR_NOMEM;
+    objstore_time_text(env_wall_ns(c->l->env), time);
+    headers_set(c, host, time, token);
     const struct objstore_signed request = {
         .method = x->method,
         .path = a->path,
@@ -140,17 +165,53 @@ static int sign_and_send(struct call *c, struct address *a, const struct objstor
         .region = c->s->s3.region,
         .service = "s3",
     };
-    buf_init(&authorization, URL_MAX);
-    int rc = objstore_sign(&request, keys, &authorization);
-    objstore_header_add(x, "authorization", text_terminate(&authorization));
+    buf_init(&text, URL_MAX);
+    const int rc = objstore_sign(&request, keys, &text);
+    const char *authorization = text_keep(arena, &text);
+    buf_fini(&text);
+    objstore_header_add(x, "authorization", authorization);
     (void)buf_append_str(&a->url, buf_len(&c->query) > 0 ? "?" : "");
     (void)buf_append_slice(&a->url, buf_slice(&c->query));
-    x->url = text_terminate(&a->url);
+    x->url = text_keep(arena, &a->url);
+    if (rc != 0 || a->url.failed)
+        return rc ? rc : a->url.failed;
+    return authorization && x->url ? 0 : ERR_NOMEM;
+}
+
+static int keys_get(struct call *c, struct objstore_keys *keys)
+{
+    struct objstore *s = c->s;
+
+    *keys = (struct objstore_keys){s->s3.id, s->s3.secret, ""};
+    if (keys->id[0] != '\0' && keys->secret[0] != '\0')
+        return 0;
+    const int rc = objstore_keys_find(&s->s3.keys, s->s3.region, c->l, c->why);
+    *keys = s->s3.keys.keys;
+    return rc == ERR_NOT_FOUND ? ERR_DENIED : rc; /* callers would take it for a missing object */
+}
+
+static uint64_t keys_hash(const struct objstore_keys *keys)
+{
+    const uint64_t hash = prng_hash(0, keys->id, strlen(keys->id));
+
+    return prng_hash(prng_hash(hash, keys->secret, strlen(keys->secret)), keys->token,
+                     strlen(keys->token));
+}
+
+static int call_prepare(struct call *c, struct arena *arena)
+{
+    struct objstore_keys keys;
+    struct address a;
+    int rc = address_of(c->s, c->key, &a);
+
     if (rc == 0)
-        rc = authorization.failed ? authorization.failed : a->url.failed;
-    if (rc == 0)
-        rc = objstore_http(x, c->l, c->why);
-    buf_fini(&authorization);
+        rc = keys_get(c, &keys);
+    if (rc == 0) {
+        c->keys_hash = keys_hash(&keys);
+        rc = call_sign(c, &a, &keys, arena);
+    }
+    buf_fini(&a.url);
+    buf_fini(&a.host);
     return rc;
 }
 
@@ -167,28 +228,41 @@ static void status_correct(struct objstore_exchange *x)
         x->status = STATUS_SERVER_ERROR;
 }
 
+static int call_send(struct call *c)
+{
+    struct arena arena;
+
+    arena_init(&arena, OBJSTORE_CONFIG_MAX);
+    int rc = call_prepare(c, &arena);
+    if (rc == 0)
+        rc = objstore_http(&c->x, c->l, c->why);
+    arena_fini(&arena);
+    if (rc == 0)
+        status_correct(&c->x);
+    return rc;
+}
+
+/* Looks for keys again, and returns true if it finds others than those of the last attempt. */
+static bool keys_renew(struct call *c)
+{
+    struct objstore_keys keys;
+
+    c->s->s3.keys.known = false;
+    if (c->s->credentials_renew)
+        c->s->credentials_renew(c->s);
+    return keys_get(c, &keys) == 0 && keys_hash(&keys) != c->keys_hash;
+}
+
+/* An expired token gets the status 400, and a response to HEAD has no body that would say so. */
 static int call_once(void *ctx)
 {
     struct call *c = ctx;
-    struct objstore *s = c->s;
-    struct objstore_keys keys = {s->s3.id, s->s3.secret, ""};
-    struct address a;
-    int rc = address_of(s, c->key, &a);
-    if (rc == 0 && (keys.id[0] == '\0' || keys.secret[0] == '\0')) {
-        rc = objstore_keys_find(&s->s3.keys, s->s3.region, c->l, c->why);
-        if (rc == ERR_NOT_FOUND) /* callers would take it for a missing object */
-            rc = ERR_DENIED;
-        keys = s->s3.keys.keys;
-    }
-    if (rc == 0)
-        rc = sign_and_send(c, &a, &keys);
-    buf_fini(&a.url);
-    buf_fini(&a.host);
-    if (rc == 0)
-        status_correct(&c->x);
-    if (rc == 0 && (c->x.status == STATUS_UNAUTHORIZED || c->x.status == STATUS_FORBIDDEN))
-        s->s3.keys.known = false; /* they may have been replaced */
-    return rc;
+    const int rc = call_send(c);
+    const bool may_have_old_keys = c->x.status == STATUS_BAD_REQUEST ||
+                                   c->x.status == STATUS_UNAUTHORIZED ||
+                                   c->x.status == STATUS_FORBIDDEN;
+
+    return rc == 0 && may_have_old_keys && keys_renew(c) ? call_send(c) : rc;
 }
 
 /* AWS has no quotas, so other servers have their own codes: Ceph, NooBaa, and two of MinIO. */
@@ -301,7 +375,7 @@ static int put_range(struct call *c, struct env_file *f, uint64_t offset, uint64
     c->x.body.file = f;
     c->x.body.offset = offset;
     c->x.body.len = len;
-    int rc = objstore_hash_file(f, offset, len, c->hash);
+    int rc = objstore_hash_file(f, offset, len, c->hash, c->md5);
     return rc ? err_set(c->why, rc, "the backup cannot be read: %s", err_text_of(rc)) : call_run(c);
 }
 
@@ -443,12 +517,43 @@ static int s3_put(struct objstore *s, const struct objstore_put *p, const struct
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
+/* name: with its '=', and after a '&' unless it is the first. An empty value adds nothing. */
+static void parameter_add(struct call *c, const char *name, const char *value)
+{
+    if (value[0] == '\0')
+        return;
+    (void)buf_append_str(&c->query, name);
+    http_percent_encode(&c->query, slice_str(value), false);
+}
+
+static struct call get_of(struct objstore *s, const char *name, const struct objstore_limits *l,
+                          struct err_text *why)
+{
+    struct call c = call_of(s, "GET", name, l, why);
+
+    parameter_add(&c, "versionId=", objstore_versions_id(&s->s3.versions, name));
+    return c;
+}
+
 static int s3_get(struct objstore *s, const char *name, struct objstore_download *d,
                   struct err_text *why)
 {
-    struct call c = call_of(s, "GET", name, &d->limits, why);
+    struct call c = get_of(s, name, &d->limits, why);
     c.x.download = d;
     return call_end(&c, call_run(&c));
+}
+
+static int s3_get_prepare(struct objstore *s, const char *name, struct objstore_exchange *x,
+                          struct arena *a, const struct objstore_limits *l, struct err_text *why)
+{
+    struct call *c = arena_alloc(a, sizeof(*c)); /* a header refers to its hash */
+
+    if (!c)
+        return ERR_NOMEM;
+    *c = get_of(s, name, l, why);
+    const int rc = call_end(c, c->query.failed ? c->query.failed : call_prepare(c, a));
+    *x = c->x;
+    return rc;
 }
 
 /* Ranges need no temporary file. */
@@ -515,7 +620,7 @@ int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct o
 }
 
 /* ListObjectsV2. 500 long keys fit into OBJSTORE_ANSWER_MAX. */
-static int s3_list(struct objstore *s, const char *folder, struct buf *token,
+static int s3_list(struct objstore *s, struct objstore_selection selection, struct buf *token,
                    struct objstore_visitor v, const struct objstore_limits *l, struct err_text *why)
 {
     struct call c = call_of(s, "GET", "", l, why);
@@ -526,7 +631,8 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
         (void)buf_append_byte(&c.query, '&');
     }
     (void)buf_append_str(&c.query, "delimiter=%2F&list-type=2&max-keys=500&prefix=");
-    http_percent_encode(&c.query, slice_str(folder), false);
+    http_percent_encode(&c.query, slice_str(selection.prefix), false);
+    parameter_add(&c, "&start-after=", buf_len(token) == 0 ? selection.first : "");
     int rc = call_run(&c);
     const struct slice xml = buf_slice(&c.x.answer);
     bool is_last = false;
@@ -541,6 +647,24 @@ static int s3_list(struct objstore *s, const char *folder, struct buf *token,
         rc = err_set(why, text_contains(xml, "<ListBucketResult") ? ERR_EOF : ERR_PROTOCOL,
                      "the server sent an incomplete list of objects, or memory is short");
     return call_end(&c, rc);
+}
+
+/* XML cannot carry all characters, so without the encoding one such key would hide all versions for ever. */
+int objstore_s3_versions(struct objstore *s, const struct objstore_versions_query *q,
+                         struct buf *out, const struct objstore_limits *l, struct err_text *why)
+{
+    struct call c = call_of(s, "GET", "", l, why);
+
+    (void)buf_append_str(&c.query, q->omits_subfolders ? "delimiter=%2F&" : "");
+    (void)buf_append_str(&c.query, "encoding-type=url");
+    parameter_add(&c, "&key-marker=", q->key_marker);
+    (void)buf_append_str(&c.query, "&max-keys=500");
+    parameter_add(&c, "&prefix=", q->prefix);
+    parameter_add(&c, "&version-id-marker=", q->version_marker);
+    (void)buf_append_str(&c.query, "&versions=");
+    const int rc = call_run(&c);
+    buf_truncate(out, 0);
+    return call_end(&c, rc ? rc : buf_append_slice(out, buf_slice(&c.x.answer)));
 }
 
 /* ---- configuration --------------------------------------------------------------------------- */
@@ -602,6 +726,7 @@ const struct objstore_kind objstore_s3 = {
     .put = s3_put,
     .stat = s3_stat,
     .get = s3_get,
+    .get_prepare = s3_get_prepare,
     .remove = s3_remove,
     .list = s3_list,
 };

@@ -7,12 +7,13 @@
  *   signature         = HMAC(HMAC(HMAC(HMAC(HMAC("AWS4" + secret, day), region), service),
  *                       "aws4_request"), text to sign)
  */
-/* For SHA256_CTX: a digest that holds no memory while a file is read. */
+/* For SHA256_CTX and MD5_CTX: digests that hold no memory while a file is read. */
 #define OPENSSL_API_COMPAT 10101
 #include "objstore_int.h"
 
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+#include <openssl/md5.h>
 #include <openssl/sha.h>
 #include <rq/util/assert.h>
 #include <rq/util/hex.h>
@@ -37,23 +38,26 @@ void objstore_hash(struct slice bytes, char hex[OBJSTORE_HASH_HEX])
 }
 
 int objstore_hash_file(struct env_file *f, uint64_t offset, uint64_t len,
-                       char hex[OBJSTORE_HASH_HEX])
+                       char hex[OBJSTORE_HASH_HEX], char md5[OBJSTORE_MD5_TEXT])
 {
-    uint8_t hash[HASH_BYTES] = {0};
+    uint8_t hash[HASH_BYTES] = {0}, checksum[MD5_DIGEST_LENGTH] = {0};
     uint8_t *step = mem_alloc(FILE_STEP);
     SHA256_CTX md;
-    int rc = SHA256_Init(&md) == 1 && step ? 0 : ERR_NOMEM;
+    MD5_CTX sum;
+    int rc = SHA256_Init(&md) == 1 && MD5_Init(&sum) == 1 && step ? 0 : ERR_NOMEM;
     while (rc == 0 && len > 0) {
         size_t got = 0;
         rc = env_file_read(f, step, len < FILE_STEP ? (size_t)len : FILE_STEP, offset, &got);
-        if (rc == 0 && (got == 0 || SHA256_Update(&md, step, got) != 1))
+        if (rc == 0 &&
+            (got == 0 || SHA256_Update(&md, step, got) != 1 || MD5_Update(&sum, step, got) != 1))
             rc = ERR_IO;
         offset += got;
         len -= got;
     }
-    if (rc == 0 && SHA256_Final(hash, &md) != 1)
+    if (rc == 0 && (SHA256_Final(hash, &md) != 1 || MD5_Final(checksum, &sum) != 1))
         rc = ERR_NOMEM;
     hex_of(hash, hex);
+    (void)EVP_EncodeBlock((uint8_t *)md5, checksum, sizeof(checksum));
     mem_free(step);
     return rc;
 }

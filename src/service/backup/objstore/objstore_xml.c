@@ -8,10 +8,9 @@
 
 struct search {
     XML_Parser parser;
-    const char *name;
-    void (*visit)(void *ctx, struct slice text);
+    void (*visit)(void *ctx, const char *name, struct slice text);
     void *ctx;
-    bool inside; /* the last tag was the start of such an element */
+    bool inside; /* the last tag was a start tag */
     struct buf text;
 };
 
@@ -19,8 +18,8 @@ static void on_start(void *ctx, const char *name, const char **attributes)
 {
     struct search *s = ctx;
 
-    (void)attributes;
-    s->inside = strcmp(name, s->name) == 0;
+    (void)name, (void)attributes;
+    s->inside = true;
     buf_truncate(&s->text, 0);
 }
 
@@ -36,9 +35,8 @@ static void on_end(void *ctx, const char *name)
 {
     struct search *s = ctx;
 
-    (void)name;
-    if (s->inside && !s->text.failed)
-        s->visit(s->ctx, buf_slice(&s->text));
+    if (!s->text.failed)
+        s->visit(s->ctx, name, s->inside ? buf_slice(&s->text) : slice_str(""));
     s->inside = false;
 }
 
@@ -52,11 +50,11 @@ static void on_doctype(void *ctx, const char *name, const char *system, const ch
     (void)XML_StopParser(s->parser, XML_FALSE);
 }
 
-bool objstore_xml_each(struct slice xml, const char *name,
-                       void (*visit)(void *ctx, struct slice text), void *ctx)
+bool objstore_xml_all(struct slice xml,
+                      void (*visit)(void *ctx, const char *name, struct slice text), void *ctx)
 {
     static const XML_Memory_Handling_Suite memory = {mem_alloc, mem_realloc, mem_free};
-    struct search s = {.name = name, .visit = visit, .ctx = ctx};
+    struct search s = {.visit = visit, .ctx = ctx};
 
     /* Expat would refuse white space before the declaration. */
     while (xml.len > 0 && xml.data[0] <= ' ')
@@ -81,14 +79,33 @@ bool objstore_xml_each(struct slice xml, const char *name,
 #include <rq/util/assert.h>
 
 /* objstore_parse refuses the stores that answer in XML. */
-bool objstore_xml_each(struct slice xml, const char *name,
-                       void (*visit)(void *ctx, struct slice text), void *ctx)
+bool objstore_xml_all(struct slice xml,
+                      void (*visit)(void *ctx, const char *name, struct slice text), void *ctx)
 {
-    (void)xml, (void)name, (void)visit, (void)ctx;
+    (void)xml, (void)visit, (void)ctx;
     UNREACHABLE();
 }
 
 #endif
+
+struct filter {
+    const char *name;
+    struct objstore_visitor visitor;
+};
+
+static void element_filter(void *ctx, const char *name, struct slice text)
+{
+    const struct filter *f = ctx;
+
+    if (strcmp(name, f->name) == 0)
+        f->visitor.visit(f->visitor.ctx, text);
+}
+
+bool objstore_xml_each(struct slice xml, const char *name,
+                       void (*visit)(void *ctx, struct slice text), void *ctx)
+{
+    return objstore_xml_all(xml, element_filter, &(struct filter){name, {visit, ctx}});
+}
 
 struct first {
     struct arena *arena;
