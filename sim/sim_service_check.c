@@ -321,7 +321,7 @@ static void check_restore(struct sim *s, uint64_t last_row)
         copy.index = target_draw(s, &rng, target, cluster, &before);
         (void)sim_skipped(s, SIM_SKIP_RESTORE_INDEX, copy.index == 0); /* api_history has one */
         copy.may_be_empty = true;
-        v->more_flags = flags;
+        v->more.flags = flags;
     } else if (sim_skipped(s, SIM_SKIP_RESTORE,
                            x->timestamp || x->stored == SIM_STORED_FOREIGN ||
                                export_is_of_former_cluster(s, leader))) {
@@ -351,7 +351,7 @@ static void check_restore(struct sim *s, uint64_t last_row)
         sim_tenants_check_past(v, copy.index);
     if (!s->result->violated)
         check_restored_tenants(v, leader, &before);
-    v->more_flags = NULL;
+    v->more.flags = NULL;
 }
 
 /* In half of the seeds the uploads of the last writes fail. No later write causes another one. */

@@ -322,6 +322,8 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
              bool_text(!x->omits_export));
     if (x->part_bytes != 0)
         text_add(p, "\"archive_piece_size\":%u,", 2 * x->part_bytes);
+    if (x->merge_count != 0)
+        text_add(p, "\"archive_merge_count\":%u,", x->merge_count);
     if (x->grace_ms != 0)
         text_add(p, "\"archive_grace_period\":\"%ums\",", x->grace_ms);
     if (x->verify_ms != 0)
@@ -406,9 +408,13 @@ void sim_operator_configure(struct sim_server *v)
     }
     if (v->role == SIM_ROLE_RESTORED)
         flag(p, "-auto-restore=/etc/backup.json");
-    for (const char *const *more = v->more_flags; more && *more; more++)
+    for (const char *const *more = v->more.flags; more && *more; more++)
         flag(p, "%s", *more);
+    if (v->more.secret) {
+        flag(p, "-node-secret-file=/etc/secret");
+        file(p, "/etc/secret", v->more.secret);
+    }
     flag(p, "data");
-    if (v->more_file)
-        file(p, "x", v->more_file);
+    if (v->more.file)
+        file(p, "x", v->more.file);
 }

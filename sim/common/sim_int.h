@@ -146,18 +146,21 @@ struct sim_server {
     const struct sim_node_plan *plan;
     char name[16], raft_addr[32], api_addr[32], api_url[48];
     enum sim_role role;
-    bool bootstrap;  /* it creates the cluster alone, if the others start with -join */
-    bool was_member; /* it has joined or created a cluster with its current disk */
-    const char *const *more_flags; /* NULL, or a NULL-terminated list */
-    const char *more_file;         /* NULL, or the content of the file "x" */
-    char failure[ERR_TEXT_MAX];    /* the reason of its last exit with status 1; "": none */
-    const char *successor;         /* target of a leadership transfer; NULL: any node */
-    uint32_t moves;                /* how often its address has changed */
-    bool moving;                   /* its new address is not in the configuration yet */
-    uint32_t replaced;             /* how often a node with an empty disk replaced it */
-    raft_id old_id;                /* member id before the replacement; 0: none */
-    const char *build;             /* reported as the build of its SQLite; NULL: the real one */
-    bool rejoins;                  /* it starts with -join until it has joined */
+    bool bootstrap;               /* it creates the cluster alone, if the others start with -join */
+    bool was_member;              /* it has joined or created a cluster with its current disk */
+    struct sim_more_settings {    /* beside those of the plan; each may be NULL */
+        const char *const *flags; /* a NULL-terminated list */
+        const char *file;         /* the content of the file "x" */
+        const char *secret;       /* its node secret, in a run without -auth */
+    } more;
+    char failure[ERR_TEXT_MAX]; /* the reason of its last exit with status 1; "": none */
+    const char *successor;      /* target of a leadership transfer; NULL: any node */
+    uint32_t moves;             /* how often its address has changed */
+    bool moving;                /* its new address is not in the configuration yet */
+    uint32_t replaced;          /* how often a node with an empty disk replaced it */
+    raft_id old_id;             /* member id before the replacement; 0: none */
+    const char *build;          /* reported as the build of its SQLite; NULL: the real one */
+    bool rejoins;               /* it starts with -join until it has joined */
     bool stays_down; /* damaged beyond its own repair: stays down, within the fault budget */
     bool wiped;      /* its disk was replaced by an empty one; false again when it can vote */
     bool damaged;    /* bits of its durable log were flipped: recovery may refuse to start */

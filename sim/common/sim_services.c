@@ -34,6 +34,7 @@ static void draw_store(struct sim_services *x, struct prng *r)
         x->stored = stored_draw(r);
     x->encrypts = prng_mix(prng_below(&copy, UINT32_MAX), 0) % 2;
     x->verify_ms = (uint32_t)PICK(&copy, 0, 0, 3000);
+    x->merge_count = (uint32_t)PICK(&copy, 0, 2, 3, 10);
 }
 
 void sim_services_draw(struct sim_plan *p)

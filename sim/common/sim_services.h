@@ -60,10 +60,11 @@ struct sim_services {
     bool omits_export;       /* only for scripts whose database lacks the tables that B1 checks */
     bool vacuum, compress, timestamp, archive, encrypts;
     uint32_t backup_ms, archive_ms, archive_snapshot_ms, retention_ms;
-    uint32_t grace_ms;   /* 0: the default */
-    uint32_t verify_ms;  /* 0: the default */
-    bool lacks_identity; /* with encrypts: the nodes have no private key */
-    uint32_t part_bytes; /* of uploads to S3; 0: the default */
+    uint32_t merge_count; /* 0: the default */
+    uint32_t grace_ms;    /* 0: the default */
+    uint32_t verify_ms;   /* 0: the default */
+    bool lacks_identity;  /* with encrypts: the nodes have no private key */
+    uint32_t part_bytes;  /* of uploads to S3; 0: the default */
 
     /* With sim_plan.captures. */
     enum sim_sink sink;

@@ -312,10 +312,10 @@ static void stranger_start(struct sim_player *p, const char *flags)
     sim_text_put(&p->flags, slice_str(flags));
     for (char *at = p->flags.data; (p->flag_list[count++] = strtok_r(at, " ", &rest)); at = NULL)
         ASSERT(count < sizeof(p->flag_list) / sizeof(p->flag_list[0]));
-    v->more_flags = p->flag_list;
+    v->more.flags = p->flag_list;
     v->stays_down = false;
     sim_server_start(v);
-    v->more_flags = NULL;
+    v->more.flags = NULL;
     (void)sim_go(p->sim, SETTLE_S * ENV_S_NS, has_started_or_failed);
 }
 

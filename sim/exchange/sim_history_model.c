@@ -185,6 +185,9 @@ static void restores_check(struct sim_player *p, const struct write *all)
         restore_check(p, i % 3 == 0 ? "index" : "to", target, w);
     }
     restore_check(p, "to", "latest", &all[WRITES - 1]);
+    /* An idle cluster records ever more seldom that nothing has changed, unless it is asked to. */
+    restore_check(p, "to", time_text(all[WRITES - 1].ms + 1000, false, target), &all[WRITES - 1]);
+    sim_player_run(p, "to leader\nPOST /auto-backup\n200");
     restore_check(p, "to", time_text(wall_ms(p) - 2000, false, target), &all[WRITES - 1]);
     sim_player_run(p,
                    "launch -auto-restore=/etc/backup.json -restore-to=%s\n"

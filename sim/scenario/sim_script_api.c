@@ -74,7 +74,7 @@ static void configuration_write(struct sim *s)
 static void prepare(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        s->servers[i].more_flags = stage_of(&s->plan)->flags;
+        s->servers[i].more.flags = stage_of(&s->plan)->flags;
     sim_peers_add_recorder(s);
     configuration_write(s);
 }

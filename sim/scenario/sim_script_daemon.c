@@ -15,7 +15,7 @@ static bool has_ended_or_joined(struct sim *s)
 static void stranger_start(struct sim *s, struct sim_server *v, const char *const *flags)
 {
     s->watched = v;
-    v->more_flags = flags;
+    v->more.flags = flags;
     sim_server_start(v);
     (void)sim_go(s, START_S * ENV_S_NS, has_ended_or_joined);
 }
@@ -113,7 +113,7 @@ static void start_check(struct sim *s, struct sim_server *v, const struct start 
     sim_disk_wipe(disk);
     if (row->foreign)
         sim_disk_file_put(disk, row->foreign, content, strlen(content));
-    v->more_file = row->config;
+    v->more.file = row->config;
     stranger_start(s, v, row->flags);
     if (v->clustered) /* some failures follow the start */
         (void)sim_go(s, 5 * ENV_S_NS, NULL);
@@ -271,7 +271,7 @@ static void play_storage(struct sim_script *g, struct sim_server *leader)
         sim_script_pass(g, 3);
         sim_script_kill(g, v);
         s->plan.nodes[v->at].on_disk = mode == 0;
-        v->more_flags = mode == 1 ? elsewhere : NULL;
+        v->more.flags = mode == 1 ? elsewhere : NULL;
         sim_script_restart(g, v);
         sim_script_pass(g, 3);
         sim_script_met(g);

@@ -289,7 +289,7 @@ static void play(struct sim_script *g, struct sim_server *leader)
     struct sim *s = g->sim;
 
     (void)leader;
-    site_begin(&x, g);
+    site_begin(&x, g, false);
     all_start(&x, x.nodes);
     site_check(&x);
     for (uint64_t i = 0; i < EPISODES && !s->result->violated; i++) {
@@ -315,4 +315,58 @@ static const struct sim_scenario mistakes = {
     .play = play,
 };
 
-const struct sim_scenario *const sim_scripts_of_operators[] = {&mistakes, NULL};
+static void backups_stop_unnoticed(struct site *x)
+{
+    enum { LIMIT_MINUTES = 22 };
+    struct machine *m = node_draw(x);
+    uint32_t minutes = 0;
+
+    site_end_process(x, m);
+    m->flags[3] = "-raft-priority=1"; /* in place of -auto-backup and -auto-restore */
+    m->flags[4] = NULL;
+    site_write(x, m);
+    site_wait(x, 60); /* it becomes the leader */
+    site_write(x, m);
+    for (; minutes < LIMIT_MINUTES && !site_answers(x, m, "/health", NULL, "backup_old"); minutes++)
+        site_wait(x, 60);
+    if (minutes == LIMIT_MINUTES)
+        sim_violate(x->sim, SIM_L6, "no condition says that backups have stopped");
+    site_end_process(x, m);
+    site_configure(x, m, x->nodes);
+}
+
+static void all_nodes_stop(struct site *x)
+{
+    struct site_rows none = {{false}};
+
+    site_write(x, node_draw(x));
+    for (struct machine *m = x->nodes; m < x->nodes + SITE_NODES; m++)
+        sim_server_stop(m->server);
+    site_wait(x, 2 * SETTLE_S);
+    x->backed_up = x->kept;
+    site_check_restore(x, &none, false);
+}
+
+static void carelessness_play(struct sim_script *g, struct sim_server *leader)
+{
+    static struct site x;
+
+    (void)leader;
+    site_begin(&x, g, true);
+    site_check(&x);
+    backups_stop_unnoticed(&x);
+    site_check(&x);
+    all_nodes_stop(&x);
+    sim_script_met(g);
+    site_end(&x);
+}
+
+static const struct sim_scenario carelessness = {
+    .name = "leader_has_no_backup_flag",
+    .text = "the leader lacks -auto-backup, and later all nodes are stopped right after a write",
+    .nodes = 1,
+    .plan = plan,
+    .play = carelessness_play,
+};
+
+const struct sim_scenario *const sim_scripts_of_operators[] = {&mistakes, &carelessness, NULL};

@@ -39,8 +39,9 @@ void site_configure(struct site *x, struct machine *m, const struct machine *clu
     const char *const flags[] = {
         m->id, m->join, "-bootstrap-expect=3", "-auto-backup=x", "-auto-restore=x", NULL};
     memcpy(m->flags, flags, sizeof(flags));
-    m->server->more_flags = m->flags;
-    m->server->more_file = x->config;
+    m->server->more.flags = m->flags;
+    m->server->more.file = x->config;
+    m->server->more.secret = "the secret of the site";
 }
 
 void site_start(struct machine *m)
@@ -366,7 +367,7 @@ void site_store_set(struct site *x, bool is_up)
     x->sim->peers->all[0]->faults.refused_ppm = is_up ? 0 : 1000000;
 }
 
-void site_begin(struct site *x, struct sim_script *g)
+void site_begin(struct site *x, struct sim_script *g, bool needs_segments)
 {
     *x = (struct site){.sim = g->sim, .rng = &g->rng};
     x->nodes = x->machines;
@@ -374,10 +375,12 @@ void site_begin(struct site *x, struct sim_script *g)
     (void)snprintf(x->config, sizeof(x->config),
                    "{\"type\":\"s3\",\"interval\":\"%s\",\"timeout\":\"10s\",\"archive\":%s,"
                    "\"archive_interval\":\"500ms\",\"archive_retention\":\"%s\",\"export\":%s,"
+                   "\"archive_merge_count\":3,"
                    "\"archive_grace_period\":\"10s\",\"sub\":{\"endpoint\":\"" SIM_STORE_URL
                    "\",\"force_path_style\":true,\"bucket\":\"b\",\"path\":\"" SIM_SITE_FOLDER
                    "db\",\"access_key_id\":\"" SIM_STORE_KEY "\",\"secret_access_key\":\"s\"}}",
-                   prng_below(x->rng, 2) ? "2s" : "1h", prng_below(x->rng, 2) ? "true" : "false",
+                   prng_below(x->rng, 2) ? "2s" : "1h",
+                   prng_below(x->rng, 2) || needs_segments ? "true" : "false",
                    prng_below(x->rng, 2) ? "20s" : "24h", prng_below(x->rng, 2) ? "true" : "false");
     sim_peers_add_s3(x->sim);
     for (uint32_t i = 0; i < SITE_MACHINES; i++)
@@ -390,7 +393,8 @@ void site_end(struct site *x)
 {
     for (uint32_t i = 0; i < SITE_MACHINES; i++) {
         site_end_process(x, &x->machines[i]);
-        x->machines[i].server->more_flags = NULL;
-        x->machines[i].server->more_file = NULL;
+        x->machines[i].server->more.flags = NULL;
+        x->machines[i].server->more.file = NULL;
+        x->machines[i].server->more.secret = NULL;
     }
 }

@@ -31,7 +31,7 @@ struct site {
 };
 
 /* Adds the machines and the store. site_end stops the machines. */
-void site_begin(struct site *x, struct sim_script *g);
+void site_begin(struct site *x, struct sim_script *g, bool needs_segments);
 void site_end(struct site *x);
 void site_store_set(struct site *x, bool is_up);
 void site_wait(struct site *x, uint32_t seconds);

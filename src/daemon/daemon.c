@@ -10,6 +10,7 @@
  *
  * A failure leads to the same shutdown, with exit status 1. */
 #include <rq/daemon.h>
+#include <rq/node/export.h>
 #include <rq/node/speed.h>
 #include <rq/util/text.h>
 
@@ -173,6 +174,24 @@ static void daemon_finish(void *ctx)
     part_stopped(d); /* the count that daemon_stop_node has added for this function */
 }
 
+static void last_upload_done(void *ctx)
+{
+    const struct daemon *d = ctx;
+    node_export_last_end(d->node);
+}
+
+static bool last_upload_begin(void *ctx)
+{
+    struct daemon *d = ctx;
+    return auto_backup_finish(d->backup, last_upload_done, d);
+}
+
+static void backup_stop(void *ctx)
+{
+    struct daemon *d = ctx;
+    auto_backup_stop(d->backup, part_stopped, d);
+}
+
 /* Stops the parts that use the node, and the node. */
 static void daemon_stop_node(struct daemon *d)
 {
@@ -202,7 +221,8 @@ static void daemon_stop_node(struct daemon *d)
     }
     if (d->backup) {
         d->stop_waits++;
-        auto_backup_stop(d->backup, part_stopped, d);
+        node_export_last_offer(d->node,
+                               (struct node_last_export){last_upload_begin, backup_stop, d});
     }
     if (d->node)
         node_stop(d->node, daemon_finish, d);
@@ -690,6 +710,8 @@ static int restore_begin(struct daemon *d)
     int rc = archive_target_parse(f->restore_to, f->restore_index, f->restore_cluster,
                                   &config.target, &why);
     if (rc == 0)
+        rc = archive_target_as_of_parse(f->restore_as_of, &config.target, &why);
+    if (rc == 0)
         rc = auto_restore_start(d->env, &config, &d->restore);
     if (rc != 0)
         restore_failed(d, err_text_of(rc));
@@ -709,8 +731,10 @@ static int backup_config_check(struct daemon *d)
     d->takes_over =
         d->flags->auto_restore[0] != '\0' &&
         store_check_is_same_place(d->env, d->flags->auto_restore, d->flags->auto_backup);
-    /* A missing directory that may have the backup to restore can be on a volume that is not mounted. */
-    const int rc = auto_backup_check_config(d->env, d->flags->auto_backup, !d->takes_over, &why);
+    /* A missing directory that may have the backup to restore can be on a volume that is not mounted. And a
+     * member must start without its store. */
+    const bool writes = !d->takes_over && !d->found.has_state;
+    const int rc = auto_backup_check_config(d->env, d->flags->auto_backup, writes, &why);
     if (rc != 0)
         err_set(&d->state_error, rc, "failed to start auto-backups: %.400s",
                 text_or(why.text, err_text_of(rc)));

@@ -208,6 +208,10 @@ static int check_cluster(struct flags *f, struct err_text *why)
         REFUSE(why, "CDC cannot be enabled on non-voting nodes");
     struct archive_target target;
     rc = archive_target_parse(f->restore_to, f->restore_index, f->restore_cluster, &target, why);
+    if (rc == 0)
+        rc = archive_target_as_of_parse(f->restore_as_of, &target, why);
+    if (rc == 0 && target.as_of_ms != 0 && !given(f->auto_restore))
+        REFUSE(why, "-restore-as-of needs -auto-restore, which names the bucket");
     if (rc == 0 && target.kind != ARCHIVE_TARGET_NONE && !given(f->auto_restore))
         REFUSE(why, "-restore-to and -restore-index need -auto-restore, which names the archive");
     if (rc == 0 && target.kind == ARCHIVE_TARGET_NONE && target.cluster_id &&

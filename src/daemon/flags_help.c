@@ -141,6 +141,8 @@ static const struct help help_table[] = {
     {"restore-index", "with -auto-restore: restore the log archive to this log index"},
     {"restore-database", "restore only the database with this name, as the database default"},
     {"restore-cluster", "id of the cluster to restore, if the log archive contains several"},
+    {"restore-as-of",
+     "with -auto-restore: read a versioned S3 bucket as it was at this time (RFC 3339)"},
     {"auto-restore", "configuration file of the backup that a new cluster starts with"},
     {"cdc-config",
      "capture row changes: a URL, stdout, stream (only /db/changes), or a configuration file"},

@@ -50,6 +50,7 @@
 #include <rq/auth_queue.h>
 #include <rq/cdc.h>
 #include <rq/limits.h>
+#include <rq/node/export.h>
 #include <rq/util/assert.h>
 #include <rq/util/clamp.h>
 #include <rq/util/mem.h>
@@ -137,6 +138,8 @@ struct node_stop {
     bool closing;    /* the jobs that close `default` and the log have started */
     void (*done)(void *ctx);
     void *ctx;
+    struct node_last_export export; /* its functions are NULL if there is none */
+    bool is_exporting;
 };
 
 /* One open database. */

@@ -1,6 +1,6 @@
 /* node_stop.c — stops a node in a fixed order.
  *
- *   transfer leadership ─► answer forwarded requests ─► snapshots, catalog (each for a limited time)
+ *   transfer leadership ─► answer forwarded requests ─► last export ─► snapshots, catalog (each for a limited time)
  *   ─► fail pending requests
  *   ─► peers get BYE and the connections close ─► jobs of all lanes end
  *   ─► `default` and the log are closed in their lanes ─► stopped() */
@@ -158,6 +158,8 @@ static void stop_timer_fired(struct env_timer *t)
  * shutdown by at most STOP_SNAPSHOT_MS. */
 static void stop_snapshot(struct node *n)
 {
+    if (n->stop.export.end)
+        n->stop.export.end(n->stop.export.ctx);
     env_timer_init(&n->stop.timer, n->env, stop_timer_fired, n);
     env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
     EACH_DATABASE (n, d) {
@@ -192,6 +194,34 @@ static bool others_need_node(struct node *n)
     return now_ns < n->stop.quiet_ns && waited_ms < SUCCESSOR_MS;
 }
 
+static void last_export_ended(struct env_timer *t)
+{
+    struct node *n = t->ctx;
+
+    n->stop.is_exporting = false;
+    node_export_last_cancel(n);
+    stop_snapshot(n);
+}
+
+/* Returns true if last_export_ended will follow. A leader that could not hand over is paused, because it
+ * would go on acknowledging writes, or else keep the others from electing a successor. */
+static bool last_export_begin(struct node *n)
+{
+    if (!n->stop.export.begin || n->stop.skips_waits || n->phase != NODE_OPEN ||
+        !node_export_last_begin(n))
+        return false;
+    if (n->view.role == RAFT_LEADER)
+        raft_driver_pause(n);
+    if (!n->stop.export.begin(n->stop.export.ctx)) {
+        node_export_last_cancel(n);
+        return false;
+    }
+    n->stop.is_exporting = true;
+    env_timer_init(&n->stop.timer, n->env, last_export_ended, n);
+    env_timer_arm(&n->stop.timer, n->config.shutdown_timeout_ms * ENV_MS_NS);
+    return true;
+}
+
 static void stop_when_unused(struct env_timer *t)
 {
     struct node *n = t->ctx;
@@ -200,14 +230,27 @@ static void stop_when_unused(struct env_timer *t)
         leader_transfer_skip_wait(n);
     if (n->phase == NODE_OPEN && others_need_node(n))
         env_timer_arm(t, POLL_MS * ENV_MS_NS);
-    else
+    else if (!last_export_begin(n))
         stop_snapshot(n);
+}
+
+void node_export_last_offer(struct node *n, struct node_last_export last)
+{
+    ASSERT(!n->stop.done);
+    n->stop.export = last;
+}
+
+void node_export_last_end(struct node *n)
+{
+    if (n->stop.is_exporting)
+        env_timer_arm(&n->stop.timer, 0);
 }
 
 void node_stop_skip_waits(struct node *n)
 {
     n->stop.skips_waits = true;
     leader_transfer_skip_wait(n);
+    node_export_last_end(n);
 }
 
 void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)

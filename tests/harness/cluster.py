@@ -78,6 +78,10 @@ class Cluster(contextlib.ExitStack):
         """Writes a credentials file and returns the flag for it."""
         return ["-auth", self.write_json(name, users)]
 
+    def secret(self):
+        """Writes a secret for the nodes and returns the flag for it."""
+        return ["-node-secret-file", self.write_json("secret", "a" * 32)]
+
     def run(self, *arguments, timeout_s=10):
         """Runs the program until it exits. Returns status, stdout and stderr."""
         done = subprocess.run([self.binary, *arguments], capture_output=True, text=True, timeout=timeout_s, check=False)

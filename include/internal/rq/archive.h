@@ -69,6 +69,10 @@ struct archive_object {
             uint64_t duration_ms;   /* of the upload of its snapshot */
             uint64_t retention_s;   /* that its leader was configured with */
         };
+        struct {                   /* SEGMENT */
+            uint64_t entry_bytes;  /* before compression; 0: unknown */
+            uint64_t merged_count; /* of the segments that it replaces; 0: none */
+        };
         struct { /* END: the bases of manifests. Neither ever decreases. */
             uint64_t newest_base;
             uint64_t kept_base; /* the retention removes only manifests before it */
@@ -116,6 +120,7 @@ struct archive_claim {
     uint64_t parent_id;         /* the branch that was the owner before; 0: none */
     uint64_t parent_index;      /* up to which the data comes from the parent; 0: it does not */
     uint64_t ms;                /* when the epoch began */
+    uint64_t tag;               /* node_export_tag of the other fields; 0: none */
 };
 enum { ARCHIVE_CLAIMS_MAX = 64 };
 struct archive_claims { /* the newest, ascending by epoch, term, index and start id */
@@ -135,6 +140,9 @@ struct archive_listing {
 #define ARCHIVE_OLD_FORMAT_TEXT                                                                    \
     "the folder .archive has objects of rqlited 1.1, which this program does not read: restore "   \
     "them with rqlited 1.1, and then run that node with release 1.2 first"
+#define ARCHIVE_DELETED_TEXT                                                                       \
+    "had a backup, whose objects were deleted: -restore-as-of TIME reads the bucket as it was "    \
+    "before"
 /* Replace the content by the list of the store. After an error it is empty. ERR_VERSION: it has an
  * object of a newer release. That object may depend on any other, so none may be used or removed. run() */
 int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
@@ -242,6 +250,10 @@ struct node;
  *   returns    0, or ERR_NOMEM if nothing was started */
 int archive_start(struct env *e, struct node *n, const char *path, const char *dir,
                   const struct objstore_config *settings, struct archive **out) MUST_USE;
+/* During the last export of a node (node_export_last_offer): upload the changes that the store lacks.
+ * Returns false if there are none. Otherwise done() is called in a later turn, but not after archive_stop,
+ * and a failure is logged. The caller limits the time. */
+bool archive_finish(struct archive *a, void (*done)(void *ctx), void *ctx);
 /* The node may stop after this call. stopped() is called once, in a later turn. */
 void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx);
 void archive_destroy(struct archive *a); /* after stopped(); a may be NULL */
@@ -270,12 +282,15 @@ struct archive_counters {
     bool is_owner;
     struct archive_parents parents; /* zeros unless is_owner */
     uint64_t rival_id;
-    uint64_t branch_id;  /* the cluster_id of its objects; 0: the store was not listed yet */
-    uint64_t index;      /* last archived entry */
-    uint64_t lag;        /* leader: entries after newest_index, and 1 for missing images; else 0 */
-    uint64_t gaps;       /* in the archive of this cluster */
-    uint64_t failures;   /* since the start */
-    uint64_t success_ms; /* of the last complete round as leader; 0: none */
+    uint64_t branch_id; /* the cluster_id of its objects; 0: the store was not listed yet */
+    uint64_t index;     /* last archived entry */
+    uint64_t lag;       /* leader: entries after newest_index, and 1 for missing images; else 0 */
+    /* A follower has seen the store lack a change for so long; 0: it has not. */
+    uint64_t stopped_ns;
+    uint64_t vanished_ms; /* when the store was last found to have lost all snapshots; 0: never */
+    uint64_t gaps;        /* in the archive of this cluster */
+    uint64_t failures;    /* since the start */
+    uint64_t success_ms;  /* of the last complete round as leader; 0: none */
     /* The newest moment: all databases have their changes up to it. As of the last listing; 0: none. */
     uint64_t newest_index, newest_ms;
     uint64_t snapshot_index, snapshot_ms; /* `base` and time of the newest manifest; 0: none */
@@ -287,6 +302,9 @@ struct archive_counters {
 struct archive_counters archive_counters(const struct archive *a);
 /* Returns the error of the last round or snapshot; "": none. Borrowed until the next turn. */
 const char *archive_error(const struct archive *a);
+/* Returns the recipients of the last upload, which follow their file. Call it only in done() of
+ * archive_update. */
+struct age_keys archive_recipients(const struct archive *a);
 bool archive_is_stalled(const struct archive *a); /* see objstore_count_stalls */
 /* Writes the object `auto_backups.archive` of /status. */
 void archive_status(const struct archive *a, struct json_writer *w);
@@ -343,11 +361,16 @@ struct archive_target {
     uint64_t index;      /* INDEX */
     uint64_t ms;         /* TIME, SNAPSHOT */
     uint64_t cluster_id; /* 0: see archive_lineage_choose */
+    uint64_t as_of_ms;   /* for objstore_archive_as_of, which the caller applies; 0: none */
 };
 /* Parse the values of -restore-to, -restore-index and -restore-cluster; "": not given. Returns 0 or
  * ERR_INVALID. */
 int archive_target_parse(const char *time, const char *index, const char *cluster,
                          struct archive_target *out, struct err_text *why) MUST_USE;
+
+/* Add the value of -restore-as-of to a target; "": not given. Returns 0 or ERR_INVALID. */
+int archive_target_as_of_parse(const char *time, struct archive_target *target,
+                               struct err_text *why) MUST_USE;
 
 /* What a target needs: the manifest, and the segments from its `base` to `index`. If `index` is below
  * its `last`, some databases are newer than `index`. */

@@ -75,6 +75,9 @@ struct peer_secrets {
  * Returns 0 with count >= 1, or ERR_INVALID with `why`. Pure. */
 int peer_secrets_parse(struct slice text, struct peer_secrets *out, struct err_text *why) MUST_USE;
 
+/* Returns 64 bits of the HMAC-SHA256 of a printable text; 0 if memory is short. Pure. */
+uint64_t peer_secret_tag(const struct peer_secret *secret, struct slice text);
+
 struct peer_config {
     /* Borrowed until peer_set_destroy; the owner may replace the content. NULL: no secret. */
     const struct peer_secrets *secrets;

@@ -17,8 +17,9 @@
 enum { KEY_FILE_BYTES_MAX = 1024 * 1024, MB = 1000 * 1000 };
 
 struct options {
-    const char *identity, *cluster, *time, *index, *database;
+    const char *identity, *cluster, *time, *index, *database, *as_of;
     bool no_restore;
+    int64_t max_age_ns;
 };
 
 struct tool {
@@ -34,6 +35,7 @@ struct tool {
     uint64_t bytes;          /* that were read */
     int64_t stamp_s;         /* in the name of the export that the file names; 0: none */
     uint64_t restored_index; /* by the verification of the current cluster; 0: none */
+    uint64_t newest_ms;      /* of the intact moments of all clusters */
 
     uint64_t problems;
     struct err_text first_problem;
@@ -99,6 +101,8 @@ static int tool_open(struct tool *t, struct subcommand_call *call, struct err_te
     int rc = archive_target_parse(text_or(o->time, ""), text_or(o->index, ""),
                                   text_or(o->cluster, ""), &t->target, why);
     if (rc == 0)
+        rc = archive_target_as_of_parse(text_or(o->as_of, ""), &t->target, why);
+    if (rc == 0)
         rc = objstore_open(a->env, call->operands[0],
                            o->identity ? OBJSTORE_INSPECT_OWN_KEYS : OBJSTORE_INSPECT, &t->settings,
                            &a->store, why);
@@ -117,7 +121,11 @@ static int tool_open(struct tool *t, struct subcommand_call *call, struct err_te
     a->allow_plaintext = t->settings.archive_allow_plaintext;
     a->timeout_ns = t->settings.timeout_ns;
     stamp_apply(t);
-    return 0;
+    if (t->target.as_of_ms == 0)
+        return 0;
+    t->settings.exports = false; /* only the archive is read by its versions */
+    subcommand_progress(call, "listing the versions of the objects", 0, 0);
+    return objstore_archive_as_of(a->store, t->target.as_of_ms, a->cancel, why);
 }
 
 static void problems_add(struct tool *t, uint64_t count, const char *text)
@@ -127,9 +135,26 @@ static void problems_add(struct tool *t, uint64_t count, const char *text)
     t->problems += count;
 }
 
+/* Explains a store without objects, if it has their earlier versions. */
+static void deletion_report(struct tool *t)
+{
+    const struct archive_access *a = &t->access;
+    struct err_text unused;
+    bool has_versions = false;
+
+    if (t->target.as_of_ms == 0 &&
+        archive_listing_read(&t->listing, a->store, a->cancel, &unused) == 0 &&
+        t->listing.count == 0 &&
+        objstore_archive_has_versions(a->store, &has_versions, a->cancel, &unused) == 0 &&
+        has_versions)
+        env_warn(a->env, "archive", "%s " ARCHIVE_DELETED_TEXT, objstore_destination(a->store));
+}
+
 /* Returns rc, or an error if there were problems. */
 static int tool_close(struct tool *t, int rc, struct err_text *why)
 {
+    if (rc == ERR_NOT_FOUND && t->access.store)
+        deletion_report(t);
     objstore_free(t->access.store);
     mem_free(t->listing.at);
     if (rc == ERR_NOSPC && t->temp_dir) { /* the error of a download names only the store */
@@ -281,8 +306,10 @@ static void advice_print(struct tool *t, const struct archive_report *r)
         "A moment is listed only if it has all databases: `restore` still saves the others.\n");
     if (r->lacks_newest)
         subcommand_print(
-            t->call, "A running cluster repairs this at its next verification. To repair it now,\n"
-                     "move damaged images out of the folder .archive, and run `.backup --now`.\n");
+            t->call,
+            "An object that is encrypted for another key may be intact: check -identity.\n"
+            "A running cluster repairs damage at its next verification. To repair it now,\n"
+            "move damaged images out of the folder .archive, and run `.backup --now`.\n");
 }
 
 static void cluster_show(struct tool *t, const struct archive_report *r)
@@ -291,6 +318,8 @@ static void cluster_show(struct tool *t, const struct archive_report *r)
 
     report_print(t, r);
     advice_print(t, r);
+    for (const struct archive_range *g = r->ranges; g < r->ranges + r->range_count; g++)
+        t->newest_ms = max_u64(t->newest_ms, max_u64(g->first_ms, g->last_ms));
     if (r->problems > 0)
         problems_add(t, r->problems, r->findings[0].text.text);
     if (w) {
@@ -419,9 +448,26 @@ static int clusters_examine(struct tool *t, bool only_manifests, struct err_text
         env_warn(t->access.env, "archive", ARCHIVE_OLD_FORMAT_TEXT);
     if (rc != 0 || v->cluster_id != 0)
         return rc;
-    return err_set(why, ERR_NOT_FOUND, "%s has no backup%s in its folder .archive",
+    return err_set(why, ERR_NOT_FOUND, "%s has no backup%s in its folder .archive%s",
                    objstore_destination(t->access.store),
-                   t->target.cluster_id ? " of this cluster" : "");
+                   t->target.cluster_id ? " of this cluster" : "",
+                   t->target.as_of_ms ? " at the time of -restore-as-of" : "");
+}
+
+static void age_check(struct tool *t)
+{
+    const int64_t age_ns = env_wall_ns(t->access.env) - (int64_t)(t->newest_ms * ENV_MS_NS);
+    char time[ARCHIVE_TIME_MAX];
+    struct err_text text;
+
+    if (t->options->max_age_ns == 0 || t->newest_ms == 0 || age_ns <= t->options->max_age_ns)
+        return;
+    (void)err_set(&text, 0,
+                  "the newest moment, %s, is older than -max-age: check that all nodes have "
+                  "-auto-backup, and run `rqlite doctor`",
+                  archive_time_text(t->newest_ms, time));
+    subcommand_print(t->call, "Problem: %s\n", text.text);
+    problems_add(t, 1, text.text);
 }
 
 static int examine(struct subcommand_call *call, bool only_manifests, struct err_text *why)
@@ -437,6 +483,8 @@ static int examine(struct subcommand_call *call, bool only_manifests, struct err
         rc = clusters_examine(&t, only_manifests, why);
     if (call->json)
         json_array_end(call->json);
+    if (rc == 0)
+        age_check(&t);
     if (rc == 0 && !only_manifests && t.settings.exports)
         rc = export_examine(&t, why);
     return tool_close(&t, rc, why);
@@ -648,7 +696,9 @@ static int restore_run(struct subcommand_call *call, struct err_text *why)
 #define STORE_OPTIONS                                                                              \
     OPTION("identity", identity, "PATH",                                                           \
            "the private keys of age, instead of FILE's age_identity_file"),                        \
-        OPTION("restore-cluster", cluster, "ID", "the cluster, if the store has several")
+        OPTION("restore-cluster", cluster, "ID", "the cluster, if the store has several"),         \
+        OPTION("restore-as-of", as_of, "TIME",                                                     \
+               "read a versioned S3 bucket as it was at this time")
 #define FILE_DETAILS "FILE is the configuration of -auto-backup or -auto-restore.\n"
 
 static const struct subcommand tools[] = {
@@ -672,6 +722,9 @@ static const struct subcommand tools[] = {
         .options = {{{"no-restore", CLI_BOOL, offsetof(struct options, no_restore)},
                      NULL,
                      "only read the objects, which needs space for the largest one"},
+                    {{"max-age", CLI_TIME, offsetof(struct options, max_age_ns)},
+                     "DURATION",
+                     "fail if the newest moment is older, such as 1h"},
                     STORE_OPTIONS},
         .options_bytes = sizeof(struct options),
         .run = verify_run,

@@ -9,9 +9,10 @@
 /* ---- log_route.c ----------------------------------------------------------------------------- */
 
 struct log_route {
-    uint64_t target;          /* last committed entry */
-    uint64_t term;            /* of node.routed_index; 0: unknown */
-    struct log_reader reader; /* entries that are no longer in the cache */
+    uint64_t target;              /* last committed entry */
+    uint64_t term;                /* of node.routed_index; 0: unknown */
+    uint64_t led_index, led_term; /* the last entry that this node has routed as its leader */
+    struct log_reader reader;     /* entries that are no longer in the cache */
     bool running;
     uint64_t held_bytes; /* of all slots */
     uint64_t paused_ns;  /* since when held_bytes has paused the routing; 0: it has not */

@@ -25,6 +25,10 @@ static void advance(struct node *n, uint64_t index, uint64_t term)
     ASSERT(index > n->routed_index && term >= n->route.term);
     n->routed_index = index;
     n->route.term = term;
+    if (n->view.role == RAFT_LEADER && term == n->view.hard.term) {
+        n->route.led_index = index;
+        n->route.led_term = term;
+    }
     n->route.paused_ns = 0;
     if (n->catalog.index < index)
         n->catalog.index = index;

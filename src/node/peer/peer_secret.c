@@ -73,6 +73,17 @@ static bool proof_make(const struct peer_conn_state *conn, const struct peer_sec
     return HMAC(EVP_sha256(), secret->bytes, (int)secret->len, text, head + body.len, out, NULL);
 }
 
+/* The text of a proof begins with the byte 0 or 1, so no tag is a part of a proof. */
+uint64_t peer_secret_tag(const struct peer_secret *secret, struct slice text)
+{
+    uint8_t mac[PROOF_BYTES];
+
+    ASSERT(text.len > 0 && text.data[0] > 1);
+    return HMAC(EVP_sha256(), secret->bytes, (int)secret->len, text.data, text.len, mac, NULL)
+               ? get_u64(mac)
+               : 0;
+}
+
 int peer_secret_commit(struct peer_conn_state *conn)
 {
     const size_t body_at = conn->out_ready + WIRE_FRAME_HEADER;

@@ -35,8 +35,30 @@ static bool may_await_restore(const struct node *n)
     return node_awaits_restore(n) || (d->applied_index < n->view.term_start_index && !is_stuck);
 }
 
+/* A successor that has changed nothing may be stopping too, and then exports nothing. */
+static bool has_led_last_change(const struct node *n)
+{
+    return n->route.led_term != 0 && catalog_last_change(&n->catalog, 0) <= n->route.led_index;
+}
+
+bool node_export_last_begin(struct node *n)
+{
+    if (!has_led_last_change(n) || node_data_refusal(n) || member_copy_is_unchecked(n) ||
+        node_awaits_restore(n))
+        return false;
+    n->snapshot->last_export_term = n->route.led_term;
+    return true;
+}
+
+void node_export_last_cancel(struct node *n)
+{
+    n->snapshot->last_export_term = 0;
+}
+
 bool node_export_leads(const struct node *n, uint64_t term)
 {
+    if (n->snapshot->last_export_term != 0)
+        return term == n->snapshot->last_export_term && has_led_last_change(n);
     if (n->phase != NODE_OPEN || n->view.role != RAFT_LEADER || n->view.hard.term != term)
         return false;
     return n->routed_index >= n->view.term_start_index && !node_data_refusal(n) &&
@@ -45,8 +67,10 @@ bool node_export_leads(const struct node *n, uint64_t term)
 
 struct node_export_position node_export_position(const struct node *n)
 {
+    const uint64_t last_term = n->snapshot->last_export_term;
+    const uint64_t term = last_term != 0 ? last_term : n->view.hard.term;
     struct node_export_position p = {
-        .leads = node_export_leads(n, n->view.hard.term) && !may_await_restore(n),
+        .leads = node_export_leads(n, term) && !may_await_restore(n),
         .index = n->routed_index,
         .term_start_index = n->view.term_start_index,
         .proposed_bytes = n->space.archive.proposed_bytes,
@@ -54,7 +78,7 @@ struct node_export_position node_export_position(const struct node *n)
         .start_id = n->replication.start_id,
         .conf_index = n->view.conf_index,
         .idle = n->read.index.idle,
-        .term = n->view.hard.term,
+        .term = term,
     };
     if (p.leads)
         memcpy(p.former, node_conf(n)->former, sizeof(p.former));
@@ -68,9 +92,28 @@ void node_export_members(const struct node *n, struct wire_conf *out)
 
 bool node_export_confirm(struct node *n, uint64_t since_ns)
 {
+    if (n->snapshot->last_export_term != 0)
+        return true;
     if (n->read.index.leader_confirmed_ns < since_ns)
         read_index_confirm_leader(n);
     return n->read.index.leader_confirmed_ns >= since_ns;
+}
+
+uint64_t node_export_tag(const struct node *n, struct slice text)
+{
+    const struct peer_secrets *secrets = n->config.peers.secrets;
+
+    return secrets && secrets->count > 0 ? peer_secret_tag(&secrets->at[0], text) : 0;
+}
+
+bool node_export_tag_is_valid(const struct node *n, struct slice text, uint64_t tag)
+{
+    const struct peer_secrets *secrets = n->config.peers.secrets;
+
+    for (uint32_t i = 0; tag != 0 && secrets && i < secrets->count; i++)
+        if (peer_secret_tag(&secrets->at[i], text) == tag)
+            return true;
+    return false;
 }
 
 static struct node_export *part_begin(struct node_export *x, node_export_fn *done, void *ctx)

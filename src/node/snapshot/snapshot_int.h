@@ -150,6 +150,9 @@ bool scrub_keeps_open(const struct database *d);
 
 /* Returns true if d must stay open for the next chunk of an export. */
 bool node_export_uses(const struct database *d);
+/* For node_export_last_offer: returns true if this node counts as the leader from now on. */
+bool node_export_last_begin(struct node *n);
+void node_export_last_cancel(struct node *n);
 
 /* ---- catalog_save.c, catalog_fetch.c --------------------------------------------------------- */
 

@@ -453,6 +453,7 @@ struct database_snapshots {
 };
 
 struct snapshot_module {
+    uint64_t last_export_term; /* see node_export_last_offer; 0: it does not run */
     struct catch_up catch_up;
     struct scrub_round scrub;
     uint64_t yield_ns;      /* of any database, see struct repair */

@@ -28,6 +28,7 @@ enum {
     INTERVAL_MIN_MS = 10,
     WATCH_MS = 500, /* between two checks for a new term */
     REQUESTS_MAX = 16,
+    SLACK_S = 15 * 60, /* by which a backup may be late */
 };
 
 /* For /status and /metrics. */
@@ -60,7 +61,7 @@ struct auto_backup {
     struct objstore_config settings;
 
     atomic_uint stalls; /* of the store */
-    bool is_waiting;
+    bool is_waiting, is_finishing;
     bool repairs_export;   /* the next backup begins at once */
     uint64_t term, due_ns; /* of the schedule; 0: none */
     struct backup_attempt attempt;
@@ -200,6 +201,7 @@ static void archived(void *ctx, int rc)
     struct backup_attempt *t = &b->attempt;
     const struct archive_counters c = archive_counters(b->archive);
 
+    b->settings.recipients = archive_recipients(b->archive);
     if (rc == 0)
         b->stored_index = c.newest_index;
     else
@@ -278,6 +280,8 @@ static void check(void *ctx)
     const struct node_export_position now = node_export_position(b->node);
 
     b->is_waiting = false;
+    if (b->is_finishing)
+        return;
     if (!now.leads) {
         b->term = 0;
         b->health.needs_backup = false;
@@ -383,13 +387,15 @@ static void opened(void *ctx)
     env_task_run(&b->task, ENV_LANE_READ, conditions_run, check);
 }
 
-int auto_backup_check_config(struct env *e, const char *path, bool creates, struct err_text *why)
+int auto_backup_check_config(struct env *e, const char *path, bool writes, struct err_text *why)
 {
     struct objstore_config settings;
     struct objstore *store = NULL;
 
-    const int rc =
-        objstore_open(e, path, creates ? OBJSTORE_BACKUP : OBJSTORE_LIST, &settings, &store, why);
+    int rc =
+        objstore_open(e, path, writes ? OBJSTORE_BACKUP : OBJSTORE_LIST, &settings, &store, why);
+    if (rc == 0 && writes)
+        rc = objstore_write_test(store, why);
     objstore_free(store);
     return rc;
 }
@@ -407,6 +413,12 @@ int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_co
     env_task_run(&b->task, ENV_LANE_READ, open_run, opened);
     *out = b;
     return 0;
+}
+
+bool auto_backup_finish(struct auto_backup *b, void (*done)(void *ctx), void *ctx)
+{
+    b->is_finishing = b->opened && archive_finish(b->archive, done, ctx);
+    return b->is_finishing;
 }
 
 void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx)
@@ -464,13 +476,31 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
     json_object_end(&w);
 }
 
+/* The leader may have no -auto-backup, or another store, and then sees nothing wrong. */
+static void follower_health(const struct auto_backup *b, struct health *h)
+{
+    const uint64_t stopped_s = archive_counters(b->archive).stopped_ns / ENV_S_NS;
+    const int64_t interval_ns =
+        b->settings.archive ? b->settings.archive_interval_ns : b->settings.interval_ns;
+
+    if (stopped_s > 2 * ((uint64_t)interval_ns / ENV_S_NS) + SLACK_S)
+        health_raise(h, HEALTH_BACKUP_OLD, NULL,
+                     "%s lacks the changes of %llu minutes: check that the leader has the same "
+                     "-auto-backup",
+                     objstore_destination(b->store), (unsigned long long)(stopped_s / 60));
+}
+
 void auto_backup_health(const struct auto_backup *b, struct health *h)
 {
-    enum { SLACK_S = 15 * 60, HUNG_S = 30 };
+    enum { HUNG_S = 30, LOSS_SHOWN_MS = 6 * 3600 * 1000 };
     struct api_transfers t;
 
-    if (!b->opened || !b->node || !is_leader(b)) /* the errors of a former leader are out of date */
+    if (!b->opened || !b->node)
         return;
+    if (!is_leader(b)) { /* the errors of a former leader are out of date */
+        follower_health(b, h);
+        return;
+    }
     const struct archive_counters stored = archive_counters(b->archive);
     if (stored.rival_id != 0)
         health_raise(h, HEALTH_BACKUP_DISPUTED, NULL,
@@ -507,6 +537,11 @@ void auto_backup_health(const struct auto_backup *b, struct health *h)
     if (stored.gaps > 0)
         health_raise(h, HEALTH_BACKUP_DAMAGED, NULL,
                      "the log archive has a gap, so some moments cannot be restored");
+    if (stored.vanished_ms != 0 &&
+        stored.vanished_ms + LOSS_SHOWN_MS > (uint64_t)env_wall_ns(b->env) / ENV_MS_NS)
+        health_raise(h, HEALTH_BACKUP_DAMAGED, NULL,
+                     "all snapshots have vanished from the store, so the earlier moments cannot be "
+                     "restored: find out who has deleted them");
 }
 
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out)

@@ -358,6 +358,10 @@ static void step_next(struct auto_restore *r, const struct node_status *status)
 static void fetch(struct auto_restore *r)
 {
     env_log(r->env, "rqlited", "auto-restore requested, initiating download");
+    if (r->config.target.as_of_ms != 0)
+        env_warn(r->env, "rqlited",
+                 "-restore-as-of hides all that was uploaded after its time: remove the flag when "
+                 "the cluster is restored");
     r->began_ns = env_now_ns(r->env);
     env_task_run(&r->task, ENV_LANE_READ, fetch_run, fetched);
 }
@@ -488,7 +492,9 @@ static void fetched(void *ctx)
     const bool awaits_store = r->files.outcome == RESTORE_CANNOT_DOWNLOAD && !continues &&
                               (r->config.takes_over || r->files.settings.continue_on_failure);
     if (awaits_store) {
-        env_warn(r->env, "rqlited", "%s, trying again", r->task.why.text);
+        const bool is_missing = r->has_backup && r->task.rc == ERR_NOT_FOUND;
+        env_warn(r->env, "rqlited", "%s, trying again%s", r->task.why.text,
+                 is_missing ? ". If the backup was deleted, see -restore-as-of" : "");
         check_after(r, FETCH_RETRY_MS);
         return;
     }

@@ -27,6 +27,7 @@ struct past_restore {
     struct env_task task; /* its job owns the fields from here to `given` while it runs */
     struct archive_restore_config rebuild;
     struct archive_lineage lineage;
+    uint64_t last_change, begun_ms; /* of any database, when the request began; that time */
     struct archive_dropped dropped; /* if `rebuild` has no target */
     struct wire_database record;
     struct env_file *file;
@@ -72,6 +73,25 @@ static int dropped_rebuild(struct archive_restore_config *c, struct archive_drop
     return archive_restore(c, why);
 }
 
+/* The end marker of an idle cluster can be minutes old. But this node knows that nothing has changed since,
+ * because its request has waited for a linearizable read. */
+static void idle_time_resolve(const struct past_restore *p, const struct archive_listing *listing,
+                              struct archive_target *target)
+{
+    struct archive_range g;
+
+    if (target->kind != ARCHIVE_TARGET_TIME || target->ms > p->begun_ms)
+        return;
+    for (size_t at = 0; archive_listing_range(listing, &at, &g);) {
+        if (g.cluster_id != target->cluster_id || g.is_standalone || g.last < p->last_change ||
+            target->ms <= g.last_ms || target->ms < g.first_ms)
+            continue;
+        target->kind = ARCHIVE_TARGET_INDEX;
+        target->index = g.last;
+        return;
+    }
+}
+
 static int branch_find(struct past_restore *p, struct archive_restore_config *c,
                        struct err_text *why)
 {
@@ -79,6 +99,7 @@ static int branch_find(struct past_restore *p, struct archive_restore_config *c,
     const int rc = archive_listing_read(&listing, c->access.store, c->access.cancel, why);
 
     c->target.cluster_id = p->dropped.cluster_id = archive_lineage_branch(&listing, &p->lineage);
+    idle_time_resolve(p, &listing, &c->target);
     mem_free(listing.at);
     return rc;
 }
@@ -288,6 +309,8 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
     const struct catalog *catalog = node_catalog(p->node);
     const struct catalog_record *now = catalog_find(catalog, p->past.from);
     archive_lineage_get(p->node, &p->lineage);
+    p->last_change = catalog_last_change(catalog, 0);
+    p->begun_ms = (uint64_t)env_wall_ns(p->env) / ENV_MS_NS;
     p->rebuild = (struct archive_restore_config){
         .target = target,
         .dir = p->dir,

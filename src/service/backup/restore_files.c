@@ -15,7 +15,7 @@
 
 static bool has_target(const struct restore_files *r)
 {
-    return r->config->target.kind != ARCHIVE_TARGET_NONE;
+    return r->config->target.kind != ARCHIVE_TARGET_NONE || r->config->target.as_of_ms != 0;
 }
 
 /* Returns true if archive_restore() creates the file of `default`, false if it is downloaded. */

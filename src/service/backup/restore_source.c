@@ -115,7 +115,8 @@ int restore_source_choose(const struct archive_access *a, const struct auto_rest
                           const struct objstore_found *export, struct restore_source *out,
                           struct err_text *why)
 {
-    const bool has_target = config->target.kind != ARCHIVE_TARGET_NONE;
+    const uint64_t as_of_ms = config->target.as_of_ms;
+    const bool has_target = config->target.kind != ARCHIVE_TARGET_NONE || as_of_ms != 0;
     struct archive_listing c = {.count = 0};
 
     *out = (struct restore_source){.uses_archive = true, .target = config->target};
@@ -126,7 +127,9 @@ int restore_source_choose(const struct archive_access *a, const struct auto_rest
         out->target.kind = ARCHIVE_TARGET_SNAPSHOT;
         out->target.ms = (uint64_t)(stamp_s + 1) * 1000;
     }
-    int rc = archive_listing_read(&c, a->store, a->cancel, why);
+    int rc = as_of_ms != 0 ? objstore_archive_as_of(a->store, as_of_ms, a->cancel, why) : 0;
+    if (rc == 0)
+        rc = archive_listing_read(&c, a->store, a->cancel, why);
     if (rc != 0 && can_do_without_listing(export, rc)) {
         env_warn(a->env, "archive", "cannot list the folder .archive: %s", why->text);
         rc = 0;

@@ -27,6 +27,7 @@ struct store_check {
     struct env_task task; /* its job owns the remaining fields while it runs */
     char destination[OBJSTORE_DESTINATION_MAX];
     bool has_backup;
+    bool is_deleted;        /* that backup is only in earlier versions of the objects */
     struct wire_conf owner; /* without members: none */
 };
 
@@ -49,7 +50,12 @@ static int content_read(struct store_check *c, struct objstore *store,
     c->has_backup = listing->count + listing->old_count > 0 ||
                     (export.exists && export.fingerprint != settings->replace) ||
                     (settings->timestamp && objstore_oldest_stamp(store, &c->task.cancel) != 0);
-    return 0;
+    c->is_deleted = false;
+    if (c->has_backup || rc != 0)
+        return 0;
+    rc = objstore_archive_has_versions(store, &c->is_deleted, &c->task.cancel, &c->task.why);
+    c->has_backup = c->is_deleted;
+    return rc;
 }
 
 static int look_run(void *ctx)
@@ -101,6 +107,9 @@ static void check_end(struct store_check *c)
     if (waits && c->node)
         env_log_limited(c->env, &c->log_limit, ENV_LOG_WARN, "cluster",
                         "creating no cluster yet: %s", c->obstacle.text);
+    if (!waits && c->is_deleted)
+        env_log_limited(c->env, &c->log_limit, ENV_LOG_WARN, "cluster",
+                        "%.200s " ARCHIVE_DELETED_TEXT, c->destination);
     if (!waits)
         c->result = c->has_backup ? STORE_HAS_BACKUP : STORE_EMPTY;
     c->next_ns = env_now_ns(c->env) + (waits ? RETRY_MS : VALID_MS) * ENV_MS_NS;
@@ -134,7 +143,8 @@ static void looked(void *ctx)
     if (c->task.rc != 0 || !c->node) {
         (void)err_set(&c->obstacle, 0,
                       "the store of -auto-backup may have a backup, but cannot be read (%.300s). "
-                      "To create a cluster anyway, add that flag only afterwards",
+                      "Create the bucket or directory, or correct the access to it. To create a "
+                      "cluster anyway, add that flag only afterwards",
                       text_or(c->task.why.text, err_text_of(c->task.rc)));
         check_end(c);
         return;

@@ -495,7 +495,7 @@ def test_gcs_in_parts(cluster):
 def test_gcs(cluster):
     """Token, upload with identifier, skipped upload after a restart, restore; then only the restored cluster uploads"""
     _, sub = gcs(cluster)
-    node = started(cluster, "1", "-auto-backup", config(cluster, "b", type="gcs", interval="200ms", sub=sub))
+    node = started(cluster, "1", "-auto-backup", config(cluster, "b", type="gcs", interval="200ms", sub=sub), *cluster.secret())
     node.wait_ready()
     fill(node, 1, 2)
     last = node.status("store.db_applied_index")

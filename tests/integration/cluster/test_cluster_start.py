@@ -477,7 +477,7 @@ def tls_flags(certificates, name):
 def test_refused_nodes_create_no_second_cluster(cluster, mismatch):
     """The new nodes do not learn that the first address is a member of a cluster. They also wait while it restarts."""
     if mismatch == "secret":
-        of_member, of_added = ["-node-secret-file", cluster.write_json("secret", "a" * 32)], []
+        of_member, of_added = cluster.secret(), []
     else:
         certificates = Certificates(cluster.root)
         of_member, of_added = tls_flags(certificates, "member"), tls_flags(certificates, "added")

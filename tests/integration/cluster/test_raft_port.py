@@ -281,7 +281,7 @@ def test_other_versions(cluster):
 
 
 def test_a_refused_connection_gets_no_memory(cluster):
-    node = cluster.start(flags=["-node-secret-file", cluster.write_json("secret", "a" * 32)])
+    node = cluster.start(flags=cluster.secret())
     before = node.memory_kb()
     connections = [cluster.enter_context(socket.create_connection(("127.0.0.1", node.raft))) for _ in range(4)]
     for connection in connections:

@@ -211,15 +211,20 @@ def test_two_commands_recover_a_survivor_and_the_lost_nodes_stop(cluster):
     assert "has replaced its cluster" in recover(lost[0])[1]
 
 
-def test_lost_nodes_that_reach_only_the_store_stop(cluster):
+@pytest.mark.parametrize("changes_secret", [False, True])
+def test_lost_nodes_that_reach_only_the_store_stop(cluster, changes_secret):
     path = configure(cluster)
-    *lost, survivor = filled(cluster, ["-auto-backup", path])
+    *lost, survivor = filled(cluster, ["-auto-backup", path, *cluster.secret()])
     back_up(survivor)
     for node in lost:
         node.kill()
     follow_plan(survivor)
     back_up(survivor)
     survivor.kill()
+    if changes_secret:
+        cluster.write_json("secret", "b" * 32)
+        back_up(start_all([survivor])[0])
+        survivor.kill()
     for node in lost:
         node.start()
     for node in lost:
@@ -364,7 +369,7 @@ def run_from(node, folder):
 @pytest.mark.parametrize("chosen, rows", [(0, ["production"]), (1, ["production", "staging"])])
 def test_a_clone_of_a_machine_stops_restores_until_one_is_chosen(cluster, chosen, rows):
     path = configure(cluster, **ARCHIVE)
-    node = cluster.start(flags=["-auto-backup", path])
+    node = cluster.start(flags=["-auto-backup", path, *cluster.secret()])
     folders = cloned(cluster, node, path)
     follow_plan(run_from(node, folders[chosen]), loses=True)
     back_up(node)
@@ -394,7 +399,7 @@ def test_the_chosen_history_disputes_a_later_clone_of_itself(cluster):
 
 def test_the_chosen_history_ignores_that_the_other_has_stopped(cluster):
     path = configure(cluster, **ARCHIVE)
-    nodes = filled(cluster, ["-auto-backup", path])
+    nodes = filled(cluster, ["-auto-backup", path, *cluster.secret()])
     back_up(nodes[0])
     for node in nodes:
         node.kill()

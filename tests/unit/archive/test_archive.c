@@ -41,6 +41,7 @@ static bool has_tenants;                        /* databases other than `default
 static bool has_segments = true;
 static int64_t grace_s;
 static uint64_t piece_bytes = UINT64_MAX, backlog_bytes = UINT32_MAX;
+static uint64_t merge_count;
 static bool listings_wait; /* those of a leader */
 static bool store_is_directory;
 static unsigned char *load_bytes;
@@ -111,6 +112,7 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                                        .omits_retention = t.omits_retention,
                                        .archive_backlog_bytes = backlog_bytes,
                                        .archive_piece_bytes = piece_bytes,
+                                       .archive_merge_count = merge_count,
                                        .archive_grace_ns = grace_s * (int64_t)ENV_S_NS,
                                        .interval_ns = (int64_t)ENV_S_NS,
                                        .archive_interval_ns = (int64_t)(interval_ms * ENV_MS_NS),
@@ -256,6 +258,45 @@ int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const a
         o->delayed = false;
     }
     return chance(t.failure_percent) ? ERR_TIMEOUT : 0;
+}
+
+struct selection {
+    const char *prefix, *first;
+    struct objstore_visitor visitor;
+};
+
+static void name_select(void *ctx, struct slice name)
+{
+    const struct selection *x = ctx;
+
+    if (slice_begins_with(name, x->prefix) &&
+        strncmp((const char *)name.data, x->first, strlen(x->first)) >= 0)
+        x->visitor.visit(x->visitor.ctx, name);
+}
+
+int objstore_archive_list_from(struct objstore *s, const char *prefix, const char *first,
+                               struct objstore_visitor v, const atomic_bool *cancel,
+                               struct err_text *why)
+{
+    const struct objstore_visitor selector = {name_select, &(struct selection){prefix, first, v}};
+
+    return objstore_archive_list(s, selector, cancel, why);
+}
+
+bool objstore_archive_needs_prefetch(const struct objstore *s, const char *name)
+{
+    return false;
+}
+
+void objstore_archive_prefetch(struct objstore *s, const char *const *names, size_t count,
+                               const atomic_bool *cancel)
+{
+    fail();
+}
+
+int objstore_recipients_read(const struct objstore *s, struct age_keys *out, struct err_text *why)
+{
+    return ERR_NOT_SUPPORTED;
 }
 
 /* ---- the cluster and the model --------------------------------------------------------------- */
@@ -661,6 +702,28 @@ static void test_restores_equal_the_model_after_faults(void **state)
     }
 }
 
+static void test_merged_segments_restore_each_index_after_faults(void **state)
+{
+    size_t merged = 0, removed = 0;
+
+    merge_count = 3;
+    begin(first_seed, 3600, 10);
+    t.failure_percent = 5;
+    for (int i = 0; i < 3; i++)
+        disturb_leader();
+    const struct archive_range g = settle(1);
+    for (const struct object *o = t.objects; o < t.objects + t.object_count; o++) {
+        merged += strstr(o->name, ".log") && fields_of(o).merged_count != 0;
+        removed += strstr(o->name, ".log") && !o->visible;
+    }
+    assert_true(merged >= 5 && removed >= 2 * merged);
+    for (uint64_t index = g.first; index <= g.last; index += 1 + prng_below(&t.rng, 20))
+        check_restore(at_index(index), index);
+    check_time(prng_range(&t.rng, g.first_ms, g.last_ms));
+    end();
+    merge_count = 0;
+}
+
 static void test_followers_keep_entries_while_the_store_fails(void **state)
 {
     begin(1, 3600, 10);
@@ -831,6 +894,8 @@ static void test_retention_keeps_its_period(void **state)
 static void test_a_time_after_the_last_write_is_restored(void **state)
 {
     begin(3, 3600, 10);
+    t.writes = false;
+    run_ms(5000); /* the pauses between the markers of an idle cluster double */
     const struct archive_range g = settle(1);
     check_time(t.ms[t.last] + 4000);
     check_refused((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .ms = g.last_ms + 1},
@@ -942,6 +1007,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_the_newest_stretches_survive_encoding),
         cmocka_unit_test(test_upgraded_nodes_with_different_snapshots_share_a_branch),
         cmocka_unit_test(test_restores_equal_the_model_after_faults),
+        cmocka_unit_test(test_merged_segments_restore_each_index_after_faults),
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),
         cmocka_unit_test(test_a_leader_stays_while_it_removes_a_long_log),

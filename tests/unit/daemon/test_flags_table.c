@@ -104,6 +104,7 @@
     X("restore-index", TEXT, "")                                                                   \
     X("restore-database", TEXT, "")                                                                \
     X("restore-cluster", TEXT, "")                                                                 \
+    X("restore-as-of", TEXT, "")                                                                   \
     X("on-disk", BOOL, "false")                                                                    \
     X("on-disk-path", TEXT, "")                                                                    \
     X("on-disk-startup", BOOL, "false")                                                            \

@@ -24,8 +24,8 @@ struct auto_backup_config {
 
 /* Checks that the configuration file at path is usable, without a request to its store. It blocks,
  * so call it in a job. Returns 0, or an error of objstore_open with a text.
- * creates: the directory of a store of the type `file` is created, and must be writable. */
-int auto_backup_check_config(struct env *e, const char *path, bool creates,
+ * writes: the directory of a store of the type `file` is created, and must be writable. */
+int auto_backup_check_config(struct env *e, const char *path, bool writes,
                              struct err_text *why) MUST_USE;
 
 /* Reads the configuration, then uploads backups of n until auto_backup_stop. n is borrowed until
@@ -33,6 +33,8 @@ int auto_backup_check_config(struct env *e, const char *path, bool creates,
  * started. */
 int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_config *config,
                       struct auto_backup **out) MUST_USE;
+/* As archive_finish. After true, no further backup begins. */
+bool auto_backup_finish(struct auto_backup *b, void (*done)(void *ctx), void *ctx);
 /* Stops the backups. The node may stop after this call. stopped() is called once, in a later turn,
  * when no job is running; then call auto_backup_destroy. */
 void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx);
@@ -51,7 +53,7 @@ void auto_backup_take_over(struct auto_backup *b, uint64_t rival_id);
 
 /* Writes the object `auto_backups` of /status. */
 void auto_backup_status(const struct auto_backup *b, struct buf *out);
-/* On the leader: raises the conditions of the backup and of the log archive. */
+/* Raises the conditions of the backup and of the log archive; on a follower, only that uploads have stopped. */
 void auto_backup_health(const struct auto_backup *b, struct health *h);
 /* Sets the counters of uploads and of the archive, and clears the others. */
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out);

@@ -96,6 +96,7 @@
     X(TEXT, restore_index, "restore-index", "")                                                    \
     X(TEXT, restore_database, "restore-database", "")                                              \
     X(TEXT, restore_cluster, "restore-cluster", "")                                                \
+    X(TEXT, restore_as_of, "restore-as-of", "")                                                    \
     X(TEXT, auto_backup, "auto-backup", "")                                                        \
     X(TEXT, auto_restore, "auto-restore", "")                                                      \
     X(TEXT, cdc_config, "cdc-config", "")                                                          \

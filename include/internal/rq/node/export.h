@@ -38,6 +38,25 @@ void node_export_members(const struct node *n, struct wire_conf *out);
  * read (thesis §6.4). Otherwise it asks for that: call it again later. If no write is in progress, the
  * confirmation also renews `idle`. */
 bool node_export_confirm(struct node *n, uint64_t since_ns);
+/* Returns a tag that only a node with the node secret can make of this printable text; 0: it has no secret. */
+uint64_t node_export_tag(const struct node *n, struct slice text);
+/* Returns true if a secret that this node accepts has made that tag. */
+bool node_export_tag_is_valid(const struct node *n, struct slice text, uint64_t tag);
+
+/* The last export of a planned stop. */
+struct node_last_export {
+    /* Called if this node has been the leader, and knows of no later change. If it returns true, the node commits
+     * nothing more as a leader, and stays open until node_export_last_end, at most for config.shutdown_timeout_ms.
+     * Until a successor changes something, it counts as the leader of its term for the functions of this header,
+     * although no quorum can confirm that. */
+    bool (*begin)(void *ctx);
+    void (*end)(void *ctx); /* always called, once: all exports must stop now */
+    void *ctx;
+};
+/* Call it before node_stop. The functions are called in later turns. */
+void node_export_last_offer(struct node *n, struct node_last_export last);
+void node_export_last_end(struct node *n);
+
 /* Returns the index up to which an open database has applied its entries; 0: it is not open. */
 uint64_t node_export_applied(const struct node *n, uint64_t database_id);
 /* On the leader: returns true if the database is open and intact, and has the entries of earlier terms. */

@@ -66,6 +66,8 @@
     X(UNPUBLISHED_DROPPED, "db: a former leader drops writes that it has not published")           \
     X(KEY_REPLAYED, "db: a repeated write gets its stored outcome")                                \
     X(BACKUP_RENAMED, "backup: a file gets its name in the backup directory")                      \
+    X(SEGMENT_MERGED, "backup: a segment is removed, because a merged one has its entries")        \
+    X(LAST_UPLOAD, "backup: a node that stops has uploaded its last changes")                      \
     X(CATALOG_STORED, "node: the catalog is written")                                              \
     X(CATALOG_FETCHED, "node: the catalog of another member is received")                          \
     X(STEP_FORWARDED, "transaction: the leader executes a step for another node")                  \

@@ -1,6 +1,6 @@
 /* archive_claim.c — the stored form of claims (docs/reference/operations.md §12.7).
  *
- *   owner/epoch-term-index-start-stretch-branch-cluster-parent-parent_index-time.kind
+ *   owner/epoch-term-index-start-stretch-branch-cluster-parent-parent_index-time-tag.kind
  *
  * A claim is never overwritten, and its name orders it among the others. So two writers need no condition
  * to learn which of them has won: each lists the folder after its own write. The content is the
@@ -19,12 +19,12 @@ static const char extensions[ARCHIVE_CLAIM_KINDS][12] = {[ARCHIVE_CLAIM_OWNER] =
 
 static const char *name_of(const struct archive_claim *x, char out[ARCHIVE_NAME_MAX])
 {
-    (void)snprintf(out, ARCHIVE_NAME_MAX,
-                   FOLDER "%06" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%016" PRIx64 "-%016" PRIx64
-                          "-%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64 "-%" PRIu64 "-%" PRIu64
-                          ".%.11s",
-                   x->epoch, x->term, x->index, x->start_id, x->stretch_id, x->branch_id,
-                   x->cluster_id, x->parent_id, x->parent_index, x->ms, extensions[x->kind]);
+    (void)snprintf(
+        out, ARCHIVE_NAME_MAX,
+        FOLDER "%06" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
+               "-%016" PRIx64 "-%016" PRIx64 "-%" PRIu64 "-%" PRIu64 "-%016" PRIx64 ".%.11s",
+        x->epoch, x->term, x->index, x->start_id, x->stretch_id, x->branch_id, x->cluster_id,
+        x->parent_id, x->parent_index, x->ms, x->tag, extensions[x->kind]);
     return out;
 }
 
@@ -45,7 +45,8 @@ static bool name_parse(struct slice name, struct archive_claim *x)
 
     for (size_t i = 0; ok && i < sizeof(ids) / sizeof(ids[0]); i++)
         ok = hex_parse(text_cut(&rest, '-'), ids[i]);
-    ok = ok && decimal_take(&rest, '-', &x->parent_index) && decimal_take(&rest, '.', &x->ms);
+    ok = ok && decimal_take(&rest, '-', &x->parent_index) && decimal_take(&rest, '-', &x->ms) &&
+         hex_parse(text_cut(&rest, '.'), &x->tag);
     for (x->kind = 0; ok && x->kind < ARCHIVE_CLAIM_KINDS; x->kind++)
         if (slice_equal_str(name, name_of(x, written) + strlen(FOLDER)))
             return x->epoch != 0 && archive_is_branch_of(x->branch_id, x->cluster_id);
@@ -85,6 +86,30 @@ int archive_claims_read(struct archive_claims *out, struct objstore *s, const at
     out->count = 0;
     return objstore_archive_list_folder(s, FOLDER, (struct objstore_visitor){listed, out}, cancel,
                                         why);
+}
+
+static struct slice tagged_text(struct archive_claim claim, char out[ARCHIVE_NAME_MAX])
+{
+    claim.tag = 0;
+    return slice_str(name_of(&claim, out));
+}
+
+uint64_t archive_claim_tag(const struct node *n, const struct archive_claim *claim)
+{
+    char text[ARCHIVE_NAME_MAX];
+
+    return node_export_tag(n, tagged_text(*claim, text));
+}
+
+void archive_claims_authenticate(const struct node *n, const struct archive_claims *all,
+                                 struct archive_claims *out)
+{
+    char text[ARCHIVE_NAME_MAX];
+
+    out->count = 0;
+    for (const struct archive_claim *x = all->at; x < all->at + all->count; x++)
+        if (node_export_tag_is_valid(n, tagged_text(*x, text), x->tag))
+            out->at[out->count++] = *x;
 }
 
 const struct archive_claim *archive_claims_owner(const struct archive_claims *claims)

@@ -4,7 +4,7 @@
  *   archive_writer.c     archive_restore.c    rounds of uploads; the databases of one moment
  *   archive_snapshot.c   archive_plan.c       images and their manifest; the objects for a target
  *   archive_retention.c  archive_reader.c     what is removed; single segments, for the history
- *   archive_summary.c                         what the store has, for the uploader and /status
+ *   archive_summary.c    archive_merge.c      what the store has; which small segments become one
  *   archive_owner.c                           whether a leader may upload
  *   archive_lineage.c                         the branch of a node, and of a restore
  *   archive_upload.c     archive_read.c       one object to the store, and from it
@@ -36,6 +36,10 @@ uint64_t archive_ms(int64_t wall_ns); /* rounded up */
 /* The name in its last record. It does not depend on the encryption, so that the program age can
  * convert objects. */
 const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
+/* The names of segments and end markers begin with `prefix`, and sort by their `last`. Those with this one
+ * begin with `first`. */
+void archive_log_names(uint64_t cluster_id, uint64_t last, char prefix[ARCHIVE_NAME_MAX],
+                       char first[ARCHIVE_NAME_MAX]);
 /* Returns the cluster version in a name, whatever the form of its other parts. */
 uint16_t archive_name_version(struct slice name);
 bool archive_name_is_old(struct slice name); /* of release 1.1 */
@@ -69,6 +73,12 @@ int archive_claims_read(struct archive_claims *out, struct objstore *s, const at
 /* members: copied into its content. It uses the file a->download_path. */
 int archive_claim_store(const struct archive_access *a, const struct archive_claim *claim,
                         const struct wire_conf *members, struct err_text *why) MUST_USE;
+/* LOOP. Returns the tag for a claim of this node. */
+uint64_t archive_claim_tag(const struct node *n, const struct archive_claim *claim);
+/* LOOP. Copies the claims that were stored with a secret of this node. Anyone with the keys of the store can
+ * have made the others. */
+void archive_claims_authenticate(const struct node *n, const struct archive_claims *all,
+                                 struct archive_claims *out);
 /* Returns the oldest claim of an owner in the present epoch. The store must have an owner. */
 const struct archive_claim *archive_claims_first_of_epoch(const struct archive_claims *claims);
 struct archive_parents archive_claims_parents(const struct archive_claims *claims);
@@ -92,6 +102,7 @@ struct archive_claimant { /* what a confirmed leader knows besides its lineage *
     uint64_t
         ordered_id; /* the rival from which the operator has told it to take the store; 0: none */
     uint64_t now_ms;
+    const struct archive_claims *authentic; /* only these can stop the cluster */
 };
 struct archive_decision {
     enum {
@@ -100,8 +111,9 @@ struct archive_decision {
         ARCHIVE_REPLACED, /* by rival_id: the cluster must stop */
     } verdict;
     uint64_t rival_id;
-    struct archive_claim
-        claim; /* must be stored first, and the store listed again; epoch 0: none */
+    /* It must be stored first, and the store listed again; epoch 0: none. */
+    struct archive_claim claim;
+    bool is_unproven; /* it repeats a claim that anyone may have written, so it must get no tag */
 };
 /* l: with term and branch_id. The listing precedes the confirmation of the leader. */
 struct archive_decision archive_owner_decide(const struct archive_listing *c,
@@ -112,6 +124,18 @@ struct archive_decision archive_owner_decide(const struct archive_listing *c,
 
 /* Adds a segment or an end marker, unless the listing has it. Returns 0, ERR_NOMEM or ERR_TOO_BIG. */
 int archive_listing_add(struct archive_listing *c, const struct archive_object *o) MUST_USE;
+/* Lists only the segments and end markers of a cluster that end at `index` or later, and replaces those of
+ * the listing. Errors as for archive_listing_read. run() */
+int archive_listing_extend(struct archive_listing *c, struct objstore *s, uint64_t cluster_id,
+                           uint64_t index, const atomic_bool *cancel,
+                           struct err_text *why) MUST_USE;
+/* Returns true if a reader of consecutive segments passes over o, because the next one begins with the same
+ * entries, and is at least as long. */
+static inline bool archive_segment_is_passed(const struct archive_object *o,
+                                             struct archive_span all)
+{
+    return o + 1 < all.end && o[1].base == o->base;
+}
 /* Returns the object with the name of o; NULL: none. */
 const struct archive_object *archive_listing_find(const struct archive_listing *c,
                                                   const struct archive_object *o);
@@ -144,6 +168,22 @@ uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_
 struct archive_span archive_listing_of_cluster(const struct archive_listing *c,
                                                uint64_t cluster_id);
 
+/* ---- archive_merge.c ------------------------------------------------------------------------- */
+
+/* Small segments with the entries base + 1 .. last. */
+struct archive_run {
+    uint64_t base, last;
+    uint64_t count; /* 0: there are none */
+    bool is_due;    /* else further segments may join them */
+};
+/* Returns the run that is merged next. least_base: earlier entries are not available. Pure. */
+struct archive_run archive_merge_next(const struct archive_listing *c, uint64_t cluster_id,
+                                      uint64_t least_base, const struct objstore_config *settings);
+/* Removes some segments whose entries a merged one has, also from the listing. It ends at the first failure,
+ * which is no error: a store may protect its objects for some time. run() */
+void archive_merge_remove(const struct archive_access *a, struct archive_listing *c,
+                          uint64_t cluster_id);
+
 /* ---- archive_summary.c ----------------------------------------------------------------------- */
 
 enum { ARCHIVE_RANGES_MAX = 64 };
@@ -156,13 +196,14 @@ struct archive_summary {
     uint64_t reach, reach_ms;            /* of the segments after that manifest */
     uint64_t oldest_base;                /* of a manifest */
     struct archive_object complete;      /* see archive_listing_complete; last 0: none */
+    struct archive_run run;              /* the log must keep its entries */
     uint64_t gaps;
     bool needs_other_keys; /* to restore the newest moment */
     uint64_t ms;           /* time of the last listing or upload */
     uint32_t range_count;
     struct archive_range ranges[ARCHIVE_RANGES_MAX]; /* the newest, of all clusters */
 };
-/* id: of the cluster. The caller sets s->ms afterwards. */
+/* id: of the cluster. The caller sets s->ms and s->run afterwards. */
 void archive_summary_make(struct archive_summary *s, const struct archive_listing *c, uint64_t id,
                           const struct objstore_config *settings);
 bool archive_has_other_keys(const struct objstore_config *settings, const struct archive_object *o);
@@ -209,8 +250,18 @@ int archive_retention_of_owners(const struct archive_retention *r,
 int archive_chain_receive(struct archive_access *a, const struct archive_object *image,
                           struct snapshot_sink *sink, const struct archive_object **bad,
                           struct err_text *why) MUST_USE;
+/* Objects that will be read soon. The small ones are downloaded at the same time. */
+struct archive_prefetch {
+    size_t count;
+    const struct archive_object *at[OBJSTORE_PREFETCH_MAX];
+};
+/* Returns true if o is small and has not been downloaded ahead, so that a prefetch should begin with it. */
+bool archive_prefetch_is_due(const struct archive_access *a, const struct archive_object *o);
+/* Adds o if it is small. Returns false if p is full. */
+bool archive_prefetch_add(struct archive_prefetch *p, const struct archive_object *o);
+void archive_prefetch_run(const struct archive_access *a, const struct archive_prefetch *p);
 /* Pass the entries from + 1 .. to to take(), once each and in order, as slices for archive_entry_take.
- * archive_listing_reach must include them. Errors as for archive_object_read. */
+ * archive_listing_reach must include them. The cluster may merge their segments meanwhile. Errors as for archive_object_read. */
 struct archive_replay {
     uint64_t cluster_id, from, to; /* `from` advances */
     archive_part_fn *take;

@@ -314,11 +314,10 @@ static void listed(void *ctx, struct slice name)
     }
 }
 
-int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
-                         struct err_text *why)
+/* rc: of the store. Completes a listing whose objects are in any order. */
+static int listing_complete(struct archive_listing *c, struct objstore *s, int rc,
+                            const atomic_bool *cancel, struct err_text *why)
 {
-    *c = (struct archive_listing){.at = c->at, .cap = c->cap};
-    int rc = objstore_archive_list(s, (struct objstore_visitor){listed, c}, cancel, why);
     if (rc == 0 && c->failed == ERR_TOO_BIG)
         (void)err_set(why, 0, "the archive has too many objects: remove those of former clusters");
     if (rc == 0 && c->failed == ERR_VERSION)
@@ -336,6 +335,43 @@ int archive_listing_read(struct archive_listing *c, struct objstore *s, const at
         qsort(c->at, c->count, sizeof(*c->at), compare);
     images_link(c);
     return rc;
+}
+
+int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
+                         struct err_text *why)
+{
+    *c = (struct archive_listing){.at = c->at, .cap = c->cap};
+    const int rc = objstore_archive_list(s, (struct objstore_visitor){listed, c}, cancel, why);
+    return listing_complete(c, s, rc, cancel, why);
+}
+
+static bool is_of_log(const struct archive_object *o)
+{
+    return o->kind == ARCHIVE_SEGMENT || o->kind == ARCHIVE_END;
+}
+
+/* The images of `default` have names of the same form. */
+static void log_listed(void *ctx, struct slice name)
+{
+    struct archive_object o;
+
+    if (!archive_object_parse(name, &o) || is_of_log(&o))
+        listed(ctx, name);
+}
+
+int archive_listing_extend(struct archive_listing *c, struct objstore *s, uint64_t cluster_id,
+                           uint64_t index, const atomic_bool *cancel, struct err_text *why)
+{
+    char prefix[ARCHIVE_NAME_MAX], first[ARCHIVE_NAME_MAX];
+
+    for (size_t i = 0; i < c->count; i++)
+        if (c->at[i].cluster_id == cluster_id && is_of_log(&c->at[i]) && c->at[i].last >= index)
+            c->at[i].cluster_id = 0;
+    archive_listing_compact(c);
+    archive_log_names(cluster_id, index, prefix, first);
+    const int rc = objstore_archive_list_from(
+        s, prefix, first, (struct objstore_visitor){log_listed, c}, cancel, why);
+    return listing_complete(c, s, rc, cancel, why);
 }
 
 /* ---- ranges ---------------------------------------------------------------------------------- */

@@ -53,6 +53,13 @@ const char *archive_object_pattern(const struct archive_object *o, char out[ARCH
     return out;
 }
 
+void archive_log_names(uint64_t cluster_id, uint64_t last, char prefix[ARCHIVE_NAME_MAX],
+                       char first[ARCHIVE_NAME_MAX])
+{
+    (void)snprintf(prefix, ARCHIVE_NAME_MAX, "%016" PRIx64 "-0-", cluster_id);
+    (void)snprintf(first, ARCHIVE_NAME_MAX, "%016" PRIx64 "-0-%020" PRIu64, cluster_id, last);
+}
+
 uint16_t archive_name_version(struct slice name)
 {
     const struct slice cluster = text_cut(&name, '-');

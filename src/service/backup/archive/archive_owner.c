@@ -4,7 +4,7 @@
  *   an earlier leader of its own history             claims the store for its term, and uploads
  *   none                                             begins an epoch
  *   what the operator has told it to replace         begins an epoch, and names that branch as its parent
- *   a cluster that replaces its own, or its history  stops serving
+ *   a cluster that replaces its own, or its history  stops serving, if the node secret proves that claim
  *   any other                                        uploads nothing
  *
  * In the last case, it may have writes that belong in this store. It then claims to be a rival, once, and
@@ -106,9 +106,11 @@ static bool has_begun_epoch(const struct archive_claims *claims, const struct ar
 /* Returns true if the operator has replaced this history of a cluster, as the owner or as a rival. The claim
  * of a rival can be from a time when the chosen history had the same log. */
 static bool is_replaced_history(const struct archive_claims *claims,
-                                const struct archive_lineage *l, const struct archive_claim *owner)
+                                const struct archive_lineage *l)
 {
-    if (owner->kind != ARCHIVE_CLAIM_SUCCESSOR || has_begun_epoch(claims, l))
+    const struct archive_claim *owner = archive_claims_owner(claims);
+
+    if (!owner || owner->kind != ARCHIVE_CLAIM_SUCCESSOR || has_begun_epoch(claims, l))
         return false;
     for (const struct archive_claim *x = claims->at; x < owner; x++)
         if (x->kind == ARCHIVE_CLAIM_RIVAL && x->branch_id == owner->parent_id &&
@@ -138,6 +140,15 @@ static bool is_rival(const struct archive_claims *claims, const struct archive_l
 
 /* ---- the decision ---------------------------------------------------------------------------- */
 
+static bool is_authentic(const struct archive_claimant *self, const struct archive_claim *owner)
+{
+    const struct archive_claim *x = archive_claims_owner(self->authentic);
+
+    return x && x->kind == owner->kind && x->epoch == owner->epoch &&
+           x->branch_id == owner->branch_id && x->parent_id == owner->parent_id &&
+           x->parent_index == owner->parent_index && x->ms == owner->ms;
+}
+
 static struct archive_decision owner_continues(const struct archive_listing *c,
                                                const struct archive_lineage *l,
                                                const struct archive_claimant *self,
@@ -159,6 +170,9 @@ static struct archive_decision owner_continues(const struct archive_listing *c,
     if (is_chosen || owner->term != l->term ||
         (owner->index < self->conf_index && self->conf_index <= l->index))
         d.claim = claim_of(l, next);
+    /* After a change of the secret, the configuration still shows which cluster was recovered. */
+    d.is_unproven =
+        !is_chosen && !is_authentic(self, owner) && !replaced_former(l, owner->parent_id);
     return d;
 }
 
@@ -177,7 +191,7 @@ struct archive_decision archive_owner_decide(const struct archive_listing *c,
                                              const struct archive_claimant *self)
 {
     const struct archive_claim *owner = archive_claims_owner(&c->claims);
-    const uint64_t successor_id = archive_owner_successor(&c->claims, l->cluster_id);
+    const uint64_t successor_id = archive_owner_successor(self->authentic, l->cluster_id);
     const uint64_t owner_id = owner ? owner->branch_id : unclaimed_owner(c, l);
     const bool is_own = owner_id == l->branch_id && (!owner || archive_lineage_has_claim(l, owner));
     const bool may_claim = self->version >= CLUSTER_VERSION_1_3 && self->last_change != 0;
@@ -187,9 +201,10 @@ struct archive_decision archive_owner_decide(const struct archive_listing *c,
         return (struct archive_decision){.verdict = ARCHIVE_REPLACED, .rival_id = successor_id};
     if (owner && is_own)
         return owner_continues(c, l, self, owner);
-    if (owner && is_replaced_history(&c->claims, l, owner))
+    if (is_replaced_history(self->authentic, l))
         return (struct archive_decision){.verdict = ARCHIVE_REPLACED,
-                                         .rival_id = owner->cluster_id};
+                                         .rival_id =
+                                             archive_claims_owner(self->authentic)->cluster_id};
     if (is_own) {
         /* A recovered cluster names its parent even so, because the lost nodes may return. */
         const uint64_t parent_id =

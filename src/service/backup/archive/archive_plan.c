@@ -57,11 +57,12 @@ static int refuse_after(const struct planner *p, uint64_t index)
                        "last one before the target has the index %" PRIu64,
                        index);
     if (missing.last <= index)
-        return err_set(p->why, ERR_NOT_FOUND,
-                       "it ends before the target, at index %" PRIu64
-                       ": use the target latest, or, if the cluster still runs, try again after "
-                       "its archive_interval",
-                       index);
+        return err_set(
+            p->why, ERR_NOT_FOUND,
+            "it ends before the target, at index %" PRIu64
+            ": use the target latest, or, if the cluster still runs, run `.backup --now` "
+            "and try again",
+            index);
     for (const struct archive_object *o = p->segments.begin; o < p->segments.end; o++)
         if (o->base > index)
             missing.last = min_u64(missing.last, o->base);

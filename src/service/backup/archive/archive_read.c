@@ -145,6 +145,43 @@ static int content_refuse(const struct archive_object *o, int rc, const char *re
     return err_set(why, rc, "%s: %s", archive_object_name(o, name), reason);
 }
 
+/* ---- several objects at the same time -------------------------------------------------------- */
+
+/* The names have the size before compression. */
+static bool is_small(const struct archive_object *o)
+{
+    enum { BYTES_MAX = 4 * OBJSTORE_PREFETCH_BYTES };
+
+    if (o->kind == ARCHIVE_IMAGE)
+        return o->bytes <= BYTES_MAX;
+    return o->kind != ARCHIVE_SEGMENT || o->entry_bytes <= BYTES_MAX;
+}
+
+bool archive_prefetch_is_due(const struct archive_access *a, const struct archive_object *o)
+{
+    char name[ARCHIVE_NAME_MAX];
+
+    return is_small(o) && objstore_archive_needs_prefetch(a->store, archive_object_name(o, name));
+}
+
+bool archive_prefetch_add(struct archive_prefetch *p, const struct archive_object *o)
+{
+    if (p->count < OBJSTORE_PREFETCH_MAX && is_small(o))
+        p->at[p->count++] = o;
+    return p->count < OBJSTORE_PREFETCH_MAX;
+}
+
+void archive_prefetch_run(const struct archive_access *a, const struct archive_prefetch *p)
+{
+    char texts[OBJSTORE_PREFETCH_MAX][ARCHIVE_NAME_MAX];
+    const char *names[OBJSTORE_PREFETCH_MAX];
+
+    for (size_t i = 0; i < p->count; i++)
+        names[i] = archive_object_name(p->at[i], texts[i]);
+    if (p->count > 1)
+        objstore_archive_prefetch(a->store, names, p->count, a->cancel);
+}
+
 /* ---- manifests ------------------------------------------------------------------------------- */
 
 static int manifest_part(void *encoded, struct slice bytes, struct err_text *why)
@@ -293,23 +330,62 @@ static int segment_part(void *ctx, struct slice rest, struct err_text *why)
     return wanted.len > 0 ? p->take(p->ctx, wanted, why) : 0;
 }
 
+/* Returns the first segment from o on that continues after the index; all.end: none. */
+static const struct archive_object *segment_next(struct archive_span all,
+                                                 const struct archive_object *o, uint64_t index)
+{
+    while (o < all.end && (o->last <= index || archive_segment_is_passed(o, all)))
+        o++;
+    return o;
+}
+
+static void segments_prefetch(const struct archive_access *a, struct archive_span all,
+                              const struct archive_object *o, uint64_t to)
+{
+    struct archive_prefetch p = {.count = 0};
+
+    while (o < all.end && archive_prefetch_add(&p, o) && o->last < to)
+        o = segment_next(all, o, o->last);
+    archive_prefetch_run(a, &p);
+}
+
+static int listed_segments_read(struct archive_access *a, const struct archive_listing *c,
+                                struct archive_replay *replay, struct err_text *why)
+{
+    const struct archive_span all = archive_listing_span(c, replay->cluster_id, ARCHIVE_SEGMENT);
+
+    for (const struct archive_object *o = all.begin; replay->from < replay->to;) {
+        o = segment_next(all, o, replay->from);
+        ASSERT(o < all.end);
+        if (archive_prefetch_is_due(a, o))
+            segments_prefetch(a, all, o, replay->to);
+        const int rc = archive_object_read(a, o, segment_part, replay, why);
+        if (rc != 0)
+            return rc;
+        if (replay->from != min_u64(o->last, replay->to))
+            return content_refuse(o, ERR_CORRUPT, "it does not have the entries of its name", why);
+    }
+    return 0;
+}
+
 int archive_segments_read(struct archive_access *a, const struct archive_listing *c,
                           struct archive_replay replay, struct err_text *why)
 {
-    const struct archive_span all = archive_listing_span(c, replay.cluster_id, ARCHIVE_SEGMENT);
+    struct archive_listing later = {.count = 0};
+    struct err_text unused; /* the missing segment stays the reason */
+    int rc = listed_segments_read(a, c, &replay, why);
 
-    for (const struct archive_object *o = all.begin; o < all.end && replay.from < replay.to; o++) {
-        const bool is_replaced = o + 1 < all.end && o[1].base == o->base && o[1].last == o->last;
-        if (o->last <= replay.from || is_replaced)
-            continue;
-        const int rc = archive_object_read(a, o, segment_part, &replay, why);
-        if (rc != 0)
-            return rc;
-        if (replay.from != min_u64(o->last, replay.to))
-            return content_refuse(o, ERR_CORRUPT, "it does not have the entries of its name", why);
+    /* A segment that has vanished may be within a merged one now. */
+    for (uint64_t tried = UINT64_MAX; rc == ERR_NOT_FOUND && replay.from != tried;) {
+        tried = replay.from;
+        if (archive_listing_read(&later, a->store, a->cancel, &unused) != 0 ||
+            archive_listing_reach(&later, replay.cluster_id, replay.from) < replay.to)
+            break;
+        why->text[0] = '\0';
+        rc = listed_segments_read(a, &later, &replay, why);
     }
-    ASSERT(replay.from >= replay.to);
-    return 0;
+    mem_free(later.at);
+    return rc;
 }
 
 static void catalog_entry_apply(void *ctx, const struct db_entry *e, uint64_t ms)

@@ -76,8 +76,8 @@ static int part_visit(void *ctx, struct slice entries, struct err_text *why)
     return archive_entries_visit(entries, s->visit, s->ctx);
 }
 
-int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
-                           uint64_t *first, const atomic_bool *cancel, struct err_text *why)
+static int segment_read(struct archive_reader *r, const struct archive_search *s, uint64_t *first,
+                        const atomic_bool *cancel, struct err_text *why)
 {
     struct archive_search search = *s;
     int rc = 0;
@@ -104,10 +104,20 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
     rc = archive_object_read(&access, o, part_visit, &search, why);
     if (rc == ERR_DENIED && !access.store_failed) { /* the caller can use the entries that it has */
         *s->unreadable = *why;
+        objstore_free(r->store); /* the next search reads the identities again */
+        r->store = NULL;
         return 0;
     }
-    if (rc != 0) /* the leader may have pruned the segment */
+    if (rc != 0) /* the leader may have removed or merged the segment */
         r->listed_until_ns = 0;
     *first = o->base + 1;
     return rc;
+}
+
+int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
+                           uint64_t *first, const atomic_bool *cancel, struct err_text *why)
+{
+    const int rc = segment_read(r, s, first, cancel, why);
+
+    return rc == ERR_NOT_FOUND ? segment_read(r, s, first, cancel, why) : rc;
 }

@@ -419,7 +419,7 @@ static int manifest_load(struct restore *r)
         rc = archive_plan_make(&r->access, &r->listing, r->config->target, &r->plan, r->why);
         if (rc == 0)
             rc = archive_manifest_read(&r->access, &r->plan.manifest, r->catalog, r->why);
-        else if (!wants_latest(r)) /* else the listing may have missed a new manifest */
+        else if (!wants_latest(r) && i > 0) /* a listing can miss a new manifest, or a merge */
             break;
     }
     if (rc == ERR_DENIED)
@@ -664,6 +664,28 @@ static int database_restore(struct restore *r, struct catalog_record *record)
     return 0;
 }
 
+/* With many small databases, the time of a restore is that of their requests. */
+static void images_prefetch(const struct restore *r, uint32_t position)
+{
+    struct archive_prefetch p = {.count = 0};
+    const uint32_t end = (uint32_t)min_u64(r->catalog->count, position + OBJSTORE_PREFETCH_MAX);
+    struct err_text unused;
+
+    for (uint32_t i = position; i < end; i++) {
+        const struct wire_database *d = &r->catalog->by_id[i]->database;
+        const struct archive_object *o = NULL;
+        if (is_wanted(r, d) && !is_first(r, d->id))
+            (void)!archive_image_find(&r->listing, &r->plan.manifest, d, &o, &unused);
+        if (i == position && !(o && archive_prefetch_is_due(&r->access, o)))
+            return;
+        if (o && i > position && p.count + o->chain_length > OBJSTORE_PREFETCH_MAX)
+            break;
+        while (o && archive_prefetch_add(&p, o))
+            o = archive_image_parent(o);
+    }
+    archive_prefetch_run(&r->access, &p);
+}
+
 static int restore_run(struct restore *r)
 {
     int rc = dir_prepare(r, r->work_dir);
@@ -681,9 +703,11 @@ static int restore_run(struct restore *r)
     struct catalog_record *first = catalog_find_id(r->catalog, r->first.id);
     if (rc == 0 && first)
         rc = database_restore(r, first);
-    for (uint32_t i = 0; rc == 0 && i < r->catalog->count; i++)
+    for (uint32_t i = 0; rc == 0 && i < r->catalog->count; i++) {
+        images_prefetch(r, i);
         if (r->catalog->by_id[i] != first)
             rc = database_restore(r, r->catalog->by_id[i]);
+    }
     return rc;
 }
 

@@ -230,8 +230,8 @@ static bool image_is_used(const struct removal *x, const struct archive_object *
         return true;
     if (archive_keys_equal(o, used))
         return o == used;
-    /* Keys change only with the leader, so other keys in an earlier term are former keys. */
-    return o->term >= x->oldest->term || !x->has_one_set_of_keys;
+    /* Other keys are former keys, unless a later leader has them. */
+    return o->term > x->oldest->term || !x->has_one_set_of_keys;
 }
 
 static void images_remove(struct removal *x)

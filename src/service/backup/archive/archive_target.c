@@ -75,3 +75,12 @@ int archive_target_parse(const char *time, const char *index, const char *cluste
     }
     return 0;
 }
+
+int archive_target_as_of_parse(const char *time, struct archive_target *target,
+                               struct err_text *why)
+{
+    if (*time && (!archive_time_parse(time, &target->as_of_ms) || target->as_of_ms == 0))
+        return err_set(why, ERR_INVALID,
+                       "-restore-as-of must be a time with its zone, such as 2026-12-19T10:15:00Z");
+    return 0;
+}

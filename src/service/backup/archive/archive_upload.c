@@ -173,6 +173,7 @@ static void part_take(struct archive_upload *u, const struct node_export_part *p
         if (earliest_ms != 0 && (o->earliest_ms == 0 || earliest_ms < o->earliest_ms))
             o->earliest_ms = earliest_ms;
         o->ms = max_u64(o->ms, archive_ms(p->latest_ns));
+        o->entry_bytes += buf_len(&u->part);
         u->complete = p->index == u->index || u->file.offset >= u->piece_bytes;
     }
     env_task_run(&u->task, ENV_LANE_READ, append_run, appended);

@@ -190,10 +190,10 @@ static void object_read(struct round *r, const struct archive_object *o)
 /* A restore uses the later of two objects with the same content. */
 static bool is_replaced(const struct archive_object *o, struct archive_span all)
 {
+    if (o->kind == ARCHIVE_SEGMENT)
+        return archive_segment_is_passed(o, all);
     if (o + 1 == all.end || o[1].last != o->last)
         return false;
-    if (o->kind == ARCHIVE_SEGMENT)
-        return o[1].base == o->base;
     if (o->kind == ARCHIVE_MANIFEST)
         return o[1].flags == o->flags;
     for (const struct archive_object *p = o + 1;
@@ -206,11 +206,31 @@ static bool is_replaced(const struct archive_object *o, struct archive_span all)
     return false;
 }
 
+static void objects_prefetch(const struct round *r, const struct archive_object *o,
+                             struct archive_span all)
+{
+    struct archive_prefetch p = {.count = 0};
+
+    for (bool has_room = true; has_room && o < all.end; o++)
+        if (is_unread(r, o) && !is_replaced(o, all))
+            has_room = archive_prefetch_add(&p, o);
+    archive_prefetch_run(r->v->access, &p);
+}
+
+/* The segments within a merged one are about to be removed, and no restore reads them. */
 static void objects_read(struct round *r, struct archive_span all)
 {
-    for (const struct archive_object *o = all.begin; o < all.end; o++)
-        if (!is_replaced(o, all))
-            object_read(r, o);
+    uint64_t merged_last = 0;
+
+    for (const struct archive_object *o = all.begin; r->rc == 0 && o < all.end; o++) {
+        if (is_replaced(o, all) || o->last <= merged_last)
+            continue;
+        if (o->kind == ARCHIVE_SEGMENT && o->merged_count != 0)
+            merged_last = o->last;
+        if (is_unread(r, o) && archive_prefetch_is_due(r->v->access, o))
+            objects_prefetch(r, o, all);
+        object_read(r, o);
+    }
 }
 
 static void space_check(struct round *r, const struct archive_object *image)

@@ -1,30 +1,41 @@
 /* archive_writer.c — the uploader: decides what the leader stores and removes, in rounds
  * (docs/reference/operations.md §12.1).
  *
- *   list ─► a quorum confirms the leader ─► claim ─► segment ─► end marker ─► retention ─► begin a snapshot
+ *   look ─► a quorum confirms the leader ─► claim ─► segment ─► end marker ─► merge ─► retention ─► begin a snapshot
  *
  * With "archive": true there is a round in each archive_interval. Otherwise there are no segments, and
- * rounds run on request, and now and then to notice another owner. A snapshot can take hours, so it is uploaded beside the following rounds,
- * and its end starts another one. A load starts rounds early, and waits for them unless they fail.
+ * rounds run on request, and now and then to notice another owner. While nothing changes, most rounds are left
+ * out. A snapshot can take hours, so it is uploaded beside the following rounds, and its end starts another
+ * one. A load starts rounds early, and waits for them unless they fail.
  *
- * The store is the only durable state: a new leader continues after what it lists. Followers only list
- * the store, to keep the entries that they would have to upload as leader. */
+ * The store is the only durable state: a new leader continues after what it lists. Followers only look at
+ * the store, to keep the entries that they would have to upload as leader, and to notice that uploads have
+ * stopped. */
 #include "archive_int.h"
 
 #include <rq/node.h>
 #include <rq/node/clock.h>
 #include <rq/node/recovery.h>
 #include <rq/node/version.h>
+#include <rq/util/prng.h>
+#include <rq/util/probe.h>
 #include <rq/util/text.h>
 
 enum {
-    LIST_ROUNDS = 60,   /* between two listings, unless something unexpected may be in the store */
-    BACKOFF_MAX = 6,    /* intervals */
-    CONFIRM_MS = 5,     /* between two checks for the confirmation */
-    HURRY_MS = 100,     /* between rounds while a load waits */
-    HURRY_FAILURES = 3, /* after so many in a row, it no longer waits */
+    /* Between two whole listings of a leader, in rounds that are not left out, unless something unexpected may
+     * be in the store. */
+    LIST_ROUNDS = 60,
+    IDLE_FOLLOWER_ROUNDS = 360, /* between two looks of a follower that has nothing new */
+    FOLLOWER_ROUNDS = 60,       /* between two looks of a follower whose changes the store lacks */
+    RECHECK_ROUNDS = 6,         /* the same, once the store has lacked a change at a look */
+    IDLE_ROUNDS = 30,           /* the most from one round of an idle leader to the next */
+    IDLE_S = 5 * 60,        /* the same as a time, and the pause between rounds without segments */
+    IDLE_MARKER_PAUSES = 3, /* of that length, between two end markers */
+    BACKOFF_MAX = 6,        /* intervals */
+    CONFIRM_MS = 5,         /* between two checks for the confirmation */
+    HURRY_MS = 100,         /* between rounds while a load waits */
+    HURRY_FAILURES = 3,     /* after so many in a row, it no longer waits */
     BAD_SEGMENTS_MAX = 16,
-    OWNER_CHECK_S = 30, /* between rounds without segments */
 };
 
 struct snapshots {
@@ -54,10 +65,36 @@ struct ownership {
     struct archive_decision decision; /* of the last round */
     uint64_t term;                    /* of that round; 0: none yet */
     struct archive_parents parents;
+    struct archive_claims authentic;
     uint64_t ordered_id;      /* see archive_take_over */
     uint32_t claims_in_round; /* that were stored */
-    bool was_checked;         /* this process has read the claims */
     struct wire_conf members; /* for the claim that is being stored */
+};
+
+/* How much a round reads of the store. */
+enum look {
+    LOOK_NOTHING,
+    LOOK_CLAIMS,
+    LOOK_NEW, /* the claims, and the recent segments and end markers */
+    LOOK_ALL,
+};
+
+struct schedule {
+    enum look look;          /* of this round */
+    uint32_t rounds_to_list; /* 0: the next look must be at all objects */
+    uint32_t left_out;       /* rounds since the last look */
+    uint32_t idle_pause;     /* a leader leaves out so many if nothing changes; it doubles */
+    uint64_t look_ns;        /* start of the last round with a look */
+    /* A change that the store lacked, and since when this node has it; 0: none. */
+    uint64_t lacking_index, lacking_ns;
+    uint64_t stopped_ns; /* see archive_counters */
+};
+
+struct finish {              /* a call of archive_finish */
+    void (*done)(void *ctx); /* NULL: there is none, or it has ended */
+    void *ctx;
+    bool is_requested;
+    bool has_round; /* the present round has begun after the call */
 };
 
 struct archive {
@@ -74,9 +111,12 @@ struct archive {
     struct node_export_position position; /* of this round, with the id of the branch */
     struct archive_lineage lineage;
     struct ownership owner;
-    uint32_t rounds_to_list;
-    uint64_t checked_term; /* in which this leader has chosen the branch */
-    uint64_t spare_bytes;  /* of the disk, above the reserve of the node */
+    struct schedule schedule;
+    bool may_change_keys;            /* no upload uses settings.recipients */
+    struct err_text found_key_error; /* why those are not the configured ones; "": they are */
+    uint64_t least_merge_base;       /* the log of this leader lacks earlier entries */
+    uint64_t checked_term;           /* in which this leader has chosen the branch */
+    uint64_t spare_bytes;            /* of the disk, above the reserve of the node */
     struct archive_retention retention;
     bool has_expired_objects;
     struct archive_object replaced; /* the segment that is being uploaded again; last 0: none */
@@ -87,8 +127,9 @@ struct archive {
     uint64_t listed_ns;
     bool lacks_entries;      /* the log does not continue the archive */
     uint64_t archived_bytes; /* see node_export_pace */
-    uint64_t failures, failures_in_row, success_ms;
-    struct err_text error; /* of the last round */
+    uint64_t failures, failures_in_row, success_ms, vanished_ms;
+    struct err_text error;     /* of the last round */
+    struct err_text key_error; /* copy of found_key_error */
 
     struct archive_upload upload; /* of segments and end markers */
     struct archive_object bad_segments[BAD_SEGMENTS_MAX];
@@ -96,6 +137,7 @@ struct archive {
     bool has_bad_end;
     struct snapshots snapshot;
     struct update update;
+    struct finish finish;
 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -104,6 +146,8 @@ static void summarize(struct archive *a)
 {
     archive_summary_make(&a->found, &a->listing, a->position.cluster_id, &a->settings);
     a->found.ms = archive_ms(env_wall_ns(a->env));
+    a->found.run =
+        archive_merge_next(&a->listing, a->position.cluster_id, a->least_merge_base, &a->settings);
 }
 
 /* Opening creates the directory of a store. That must happen at the start: later, a missing directory
@@ -150,30 +194,61 @@ static void branch_choose(struct archive *a, bool elected)
     a->position.cluster_id = l->branch_id;
 }
 
-static int refresh_run(void *ctx)
+static void recipients_renew(struct archive *a)
 {
-    struct archive *a = ctx;
-    const bool elected = a->position.leads && a->position.term != a->checked_term;
-    int rc = stores_open(a);
+    struct err_text why = {""};
 
-    if (rc != 0)
-        return rc;
-    if (!a->position.leads && !a->settings.archive) {
-        struct err_text unused; /* the leader reports a store that fails */
-        if (!a->owner.was_checked)
-            (void)!archive_claims_read(&a->listing.claims, a->store, &a->task.cancel, &unused);
-        a->owner.was_checked = true;
-        return 0;
+    if (a->settings.recipients.count == 0 || !a->may_change_keys)
+        return;
+    const uint32_t before = age_keys_tag(&a->settings.recipients);
+    if (objstore_recipients_read(a->store, &a->settings.recipients, &why) != 0) {
+        (void)err_set(&a->found_key_error, 0, "the former recipients are still used: %.400s",
+                      why.text);
+        return;
     }
-    a->spare_bytes = archive_spare_bytes(a->env, a->dir);
-    if (!elected && a->rounds_to_list > 0) {
-        a->rounds_to_list--;
-        return a->position.leads ? archive_claims_read(&a->listing.claims, a->store,
-                                                       &a->task.cancel, &a->task.why)
-                                 : 0;
-    }
-    a->rounds_to_list = LIST_ROUNDS;
-    rc = archive_listing_read(&a->listing, a->store, &a->task.cancel, &a->task.why);
+    a->found_key_error.text[0] = '\0';
+    if (age_keys_tag(&a->settings.recipients) == before)
+        return;
+    env_log(a->env, "archive", "backups are now encrypted for other recipients");
+    a->schedule.look = LOOK_ALL;
+}
+
+/* Returns what differs after another owner, term, snapshot or retention. */
+static uint64_t listing_hash(const struct archive *a)
+{
+    const struct archive_claim *owner = archive_claims_owner(&a->listing.claims);
+    const struct archive_object end = archive_listing_end(&a->listing, a->position.cluster_id);
+    const uint64_t fields[] = {
+        owner ? owner->epoch : 0, owner ? owner->term : 0, owner ? owner->start_id : 0,
+        end.newest_base,          end.kept_base,           end.last != 0};
+
+    return prng_hash(0, fields, sizeof(fields));
+}
+
+/* Reads less than all objects. *is_enough: the rest of the listing can be assumed to be current. */
+static int listing_update(struct archive *a, bool *is_enough)
+{
+    const struct archive_summary *s = &a->found;
+    const uint64_t before = listing_hash(a);
+    const uint64_t index = s->run.count > 0 ? s->run.base : s->end.last;
+    const int rc =
+        a->schedule.look == LOOK_CLAIMS
+            ? archive_claims_read(&a->listing.claims, a->store, &a->task.cancel, &a->task.why)
+            : archive_listing_extend(&a->listing, a->store, a->position.cluster_id, index,
+                                     &a->task.cancel, &a->task.why);
+
+    *is_enough = listing_hash(a) == before;
+    if (rc == 0 && a->schedule.look == LOOK_NEW)
+        summarize(a);
+    return rc;
+}
+
+static int listing_renew(struct archive *a)
+{
+    const bool elected = a->position.leads && a->position.term != a->checked_term;
+
+    a->schedule.rounds_to_list = LIST_ROUNDS;
+    const int rc = archive_listing_read(&a->listing, a->store, &a->task.cancel, &a->task.why);
     if (rc != 0)
         return rc;
     branch_choose(a, elected);
@@ -183,6 +258,22 @@ static int refresh_run(void *ctx)
     if (elected)
         a->checked_term = a->position.term;
     return 0;
+}
+
+static int look_run(void *ctx)
+{
+    struct archive *a = ctx;
+    bool is_enough = false;
+    int rc = stores_open(a);
+
+    if (rc != 0)
+        return rc;
+    a->spare_bytes = archive_spare_bytes(a->env, a->dir);
+    if (a->position.leads)
+        recipients_renew(a);
+    if (a->schedule.look != LOOK_ALL)
+        rc = listing_update(a, &is_enough);
+    return rc || is_enough ? rc : listing_renew(a);
 }
 
 /* A claim of this history as a rival has served its purpose when it becomes the owner. The claim of the rival
@@ -247,6 +338,9 @@ static int add_run(void *ctx)
         count++;
     }
     archive_listing_compact(&a->listing);
+    if (rc == 0 && !a->finish.has_round)
+        archive_merge_remove(&(struct archive_access){.store = a->store, .cancel = &a->task.cancel},
+                             &a->listing, a->position.cluster_id);
     summarize(a);
     return rc;
 }
@@ -311,6 +405,40 @@ static bool is_behind(const struct archive *a)
     return a->settings.archive && a->summary.reach < a->position.index;
 }
 
+static bool lacks_changes(const struct archive *a)
+{
+    return a->summary.reach < catalog_last_change(node_catalog(a->node), 0);
+}
+
+/* Takes the place of the rest of round_end. */
+static void finish_continue(struct archive *a, int rc)
+{
+    struct finish *f = &a->finish;
+    void (*done)(void *ctx) = f->done;
+    const bool has_failed = rc != 0 || a->snapshot.error.text[0] != '\0';
+
+    if (!done)
+        return;
+    if (!f->has_round || (lacks_changes(a) && !has_failed)) {
+        /* The end of a snapshot begins a round. */
+        if (!f->has_round || a->snapshot.state != SNAPSHOT_RUNNING)
+            round_soon(a, 0);
+        return;
+    }
+    PROBE(LAST_UPLOAD, !lacks_changes(a));
+    if (!lacks_changes(a))
+        env_log(a->env, "archive", "the backup has all changes, up to index %" PRIu64,
+                a->summary.reach);
+    else if (rc == ERR_NOT_LEADER)
+        env_log(a->env, "archive", "the changes after index %" PRIu64 " are left to another leader",
+                a->summary.reach);
+    else
+        env_warn(a->env, "archive", "the backup lacks the changes after index %" PRIu64 ": %s",
+                 a->summary.reach, archive_error(a));
+    f->done = NULL;
+    done(f->ctx);
+}
+
 /* rc: 0, ERR_NOT_LEADER, or ERR_IO, ERR_DENIED or ERR_VERSION with a->error. */
 static void round_end(struct archive *a, int rc)
 {
@@ -320,12 +448,16 @@ static void round_end(struct archive *a, int rc)
     const bool has_work = has_reports || a->bad_segment_count > 0 || a->has_expired_objects;
 
     a->round = ROUND_PAUSED;
+    if (a->finish.is_requested) {
+        finish_continue(a, rc);
+        return;
+    }
     if (u->state == UPDATE_QUEUED || s->state == SNAPSHOT_ENDED || (rc == 0 && has_work))
         round_soon(a, 0);
     else if (a->settings.archive)
         env_task_after(&a->task, pause_ns(a, a->failures_in_row), round_begin);
-    else if (rc == 0)
-        env_task_after(&a->task, OWNER_CHECK_S * ENV_S_NS, round_begin);
+    else
+        env_task_after(&a->task, IDLE_S * ENV_S_NS, round_begin);
 
     const bool depends_on_snapshot =
         u->needs_snapshot || u->awaits_snapshot || is_behind(a) || s->state == SNAPSHOT_ENDED;
@@ -341,9 +473,11 @@ static void round_end(struct archive *a, int rc)
 
 static void fail(struct archive *a, const char *why)
 {
-    failure_report(a, &a->error, why);
+    /* Without segments, a follower needs no store, and its account may have no access to the archive. */
+    if (a->position.leads || a->settings.archive)
+        failure_report(a, &a->error, why);
     a->failures_in_row++;
-    a->rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
+    a->schedule.rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
     if (a->listing.failed == ERR_VERSION)
         round_end(a, ERR_VERSION);
     else
@@ -353,7 +487,7 @@ static void fail(struct archive *a, const char *why)
 static void end_as_follower(struct archive *a)
 {
     a->failures_in_row = a->snapshot.failures_in_row = a->snapshot.after_ns = 0;
-    a->error.text[0] = a->snapshot.error.text[0] = '\0';
+    a->error.text[0] = a->snapshot.error.text[0] = a->key_error.text[0] = '\0';
     round_end(a, ERR_NOT_LEADER);
 }
 
@@ -397,6 +531,16 @@ static bool snapshot_is_due(const struct archive *a)
            distance_ms >= (uint64_t)a->settings.archive_snapshot_ns / ENV_MS_NS;
 }
 
+static void snapshot_begin(struct archive *a, enum archive_snapshot_cause cause)
+{
+    struct snapshots *s = &a->snapshot;
+
+    s->state = SNAPSHOT_RUNNING;
+    s->base = node_catalog(a->node)->index;
+    s->reports_taken = s->reports;
+    archive_snapshot_begin(s->uploader, a->snapshot_store, &a->position, cause);
+}
+
 static void snapshot_begin_if_needed(struct archive *a)
 {
     struct snapshots *s = &a->snapshot;
@@ -410,6 +554,11 @@ static void snapshot_begin_if_needed(struct archive *a)
 
     if (s->state != SNAPSHOT_NONE)
         return;
+    if (a->finish.is_requested) { /* segments are enough, unless some are missing */
+        if (lacks_changes(a) && s->error.text[0] == '\0' && (!a->settings.archive || is_behind(a)))
+            snapshot_begin(a, ARCHIVE_ALWAYS);
+        return;
+    }
     if (!is_requested && s->reports == s->reports_taken && !(may_begin && is_needed))
         return;
     if (is_due)
@@ -418,20 +567,26 @@ static void snapshot_begin_if_needed(struct archive *a)
         a->update.needs_snapshot = false;
         a->update.awaits_snapshot = true;
     }
-    s->state = SNAPSHOT_RUNNING;
-    s->base = node_catalog(a->node)->index;
-    s->reports_taken = s->reports;
-    archive_snapshot_begin(s->uploader, a->snapshot_store, &a->position, cause);
+    snapshot_begin(a, cause);
 }
 
 /* ---- a round --------------------------------------------------------------------------------- */
 
 static void summary_publish(struct archive *a)
 {
+    const struct archive_object *known = &a->summary.manifest;
+
+    /* A new snapshot follows at once, and then nothing would show that the earlier moments are lost. */
+    if (known->last != 0 && known->cluster_id == a->found.branch_id &&
+        a->found.manifest.last == 0) {
+        env_warn(a->env, "archive", "all snapshots of this cluster have vanished from the store");
+        a->vanished_ms = a->found.ms;
+    }
     a->summary = a->found;
+    a->key_error = a->found_key_error;
     if (!a->settings.archive)
         return;
-    node_export_keep(a->node, a->summary.index,
+    node_export_keep(a->node, a->summary.run.count > 0 ? a->summary.run.base : a->summary.index,
                      min_u64(a->spare_bytes / 4, a->settings.archive_backlog_bytes));
     if (a->summary.index >= a->position.index)
         a->archived_bytes = a->position.proposed_bytes;
@@ -486,10 +641,13 @@ static void retention_submit(struct archive *a, bool is_store_full, env_task_ste
     a->retention.now_ms =
         min_u64(archive_ms(env_wall_ns(a->env)), archive_ms(node_time(a->node).earliest_ns));
     /* Until a bad object is replaced, an expired snapshot may be the only intact one. */
-    if (a->snapshot.state == SNAPSHOT_NONE && a->snapshot.reports == a->snapshot.reports_served)
+    const bool may_remove =
+        a->snapshot.state == SNAPSHOT_NONE && a->snapshot.reports == a->snapshot.reports_served;
+    if (may_remove && !a->finish.is_requested) { /* no quorum confirms the last rounds */
         env_task_run(&a->task, ENV_LANE_READ, retention_run, then);
-    else
-        then(a);
+        return;
+    }
+    then(a);
 }
 
 static void retention_begin(struct archive *a)
@@ -512,6 +670,41 @@ static void object_upload(struct archive *a, struct archive_object o)
     archive_upload_begin(&a->upload, a->store, &o);
 }
 
+/* At most one in each round, after all that is more urgent. A leader of release 1.2 would not keep the entries,
+ * and its restores do not expect segments to vanish. */
+static void merge_begin(struct archive *a)
+{
+    const struct archive_run *run = &a->summary.run;
+
+    if (!run->is_due || !a->settings.archive || a->finish.is_requested ||
+        node_cluster_version(a->node) < CLUSTER_VERSION_1_3) {
+        retention_begin(a);
+        return;
+    }
+    a->upload.piece_bytes = UINT64_MAX;
+    object_upload(a, (struct archive_object){.kind = ARCHIVE_SEGMENT,
+                                             .base = run->base,
+                                             .last = run->last,
+                                             .merged_count = run->count});
+}
+
+static uint64_t idle_pause_max_ns(const struct archive *a)
+{
+    return min_u64(IDLE_ROUNDS * (uint64_t)a->settings.archive_interval_ns, IDLE_S * ENV_S_NS);
+}
+
+/* The longer a cluster has been idle, the more seldom its marker gets a new time. */
+static bool marker_time_is_due(const struct archive *a, uint64_t ms)
+{
+    const struct archive_summary *s = &a->summary;
+    const uint64_t idle_ms = s->end.ms - min_u64(s->end.ms, s->entry_ms);
+    const uint64_t pause_ms =
+        min_u64(idle_ms, IDLE_MARKER_PAUSES * idle_pause_max_ns(a) / ENV_MS_NS);
+    const bool is_requested = a->update.state == UPDATE_RUNNING && a->update.needs_snapshot;
+
+    return ms != s->end.ms && (ms < s->end.ms || ms - s->end.ms >= pause_ms || is_requested);
+}
+
 /* Without the time in the marker, a restore could not tell an idle cluster from writes that were never
  * uploaded. Times of entries are rounded up, so the current millisecond is not covered. */
 static void end_mark(struct archive *a)
@@ -530,20 +723,24 @@ static void end_mark(struct archive *a)
         end.kept_base = max_u64(end.kept_base, a->retention.kept_base);
     const bool has_other_bases =
         end.newest_base != s->end.newest_base || end.kept_base != s->end.kept_base;
-    const bool differs = has_other_bases || end.last != s->end.last || end.ms != s->end.ms ||
-                         a->has_bad_end || archive_has_other_keys(&a->settings, &s->end);
+    const bool differs = has_other_bases || end.last != s->end.last ||
+                         marker_time_is_due(a, end.ms) || a->has_bad_end ||
+                         archive_has_other_keys(&a->settings, &s->end);
     a->has_bad_end = false;
     if (differs && end.last != 0 && end.last >= s->end.last)
         object_upload(a, end);
     else
-        retention_begin(a);
+        merge_begin(a);
 }
 
 static void segment_upload(struct archive *a, uint64_t base, uint64_t last)
 {
     /* A replacement must have the same entries. */
     a->upload.piece_bytes = a->replaced.last != 0 ? UINT64_MAX : a->settings.archive_piece_bytes;
-    object_upload(a, (struct archive_object){.kind = ARCHIVE_SEGMENT, .base = base, .last = last});
+    object_upload(a, (struct archive_object){.kind = ARCHIVE_SEGMENT,
+                                             .base = base,
+                                             .last = last,
+                                             .merged_count = a->replaced.merged_count});
 }
 
 /* The log does not have the entries after this index, so the archive continues at a later snapshot. The
@@ -570,7 +767,7 @@ static void gap_skip(struct archive *a, uint64_t index)
 
 static void segment_next(struct archive *a)
 {
-    a->replaced.last = 0;
+    a->replaced = (struct archive_object){.last = 0};
     if (a->bad_segment_count > 0) {
         a->replaced = a->bad_segments[--a->bad_segment_count];
         segment_upload(a, a->replaced.base, a->replaced.last);
@@ -588,10 +785,25 @@ static void upload_done(void *ctx)
 {
     struct archive *a = ctx;
     const struct archive_upload *u = &a->upload;
+    const bool is_merge =
+        u->object.kind == ARCHIVE_SEGMENT && u->object.merged_count != 0 && a->replaced.last == 0;
 
+    /* A merge that fails must not be the reason why nothing expires and no snapshot begins. */
+    if (is_merge && u->outcome != ARCHIVE_STORED && u->outcome != ARCHIVE_TERM_OVER) {
+        a->least_merge_base = a->summary.run.last;
+        a->schedule.rounds_to_list = 0;
+        if (u->outcome != ARCHIVE_COMPACTED)
+            env_warn(a->env, "archive", "%" PRIu64 " segments are not merged: %s",
+                     u->object.merged_count, u->why.text);
+        retention_begin(a);
+        return;
+    }
     switch (u->outcome) {
     case ARCHIVE_STORED:
-        submit(a, add_run, u->object.kind == ARCHIVE_END ? retention_begin : segment_next);
+        if (u->object.kind == ARCHIVE_END)
+            submit(a, add_run, merge_begin);
+        else
+            submit(a, add_run, is_merge ? retention_begin : segment_next);
         break;
     case ARCHIVE_FAILED:
     case ARCHIVE_UNREADABLE:
@@ -616,14 +828,26 @@ static void upload_done(void *ctx)
 
 static void confirmation_await(void *ctx);
 
+/* Follows the oldest change that the store has lacked at each look. */
+static void lack_measure(struct archive *a)
+{
+    struct schedule *s = &a->schedule;
+
+    if (s->lacking_index <= a->summary.reach)
+        s->lacking_index = 0;
+    s->stopped_ns = s->lacking_index != 0 ? s->look_ns - s->lacking_ns : 0;
+}
+
 static void refreshed(struct archive *a)
 {
+    archive_claims_authenticate(a->node, &a->listing.claims, &a->owner.authentic);
     const uint64_t successor_id =
-        archive_owner_successor(&a->listing.claims, a->lineage.cluster_id);
+        archive_owner_successor(&a->owner.authentic, a->lineage.cluster_id);
 
     if (successor_id != 0 && a->lineage.cluster_id == node_export_position(a->node).cluster_id)
         node_stop_replaced(a->node, successor_id);
     a->listed_ns = env_now_ns(a->env);
+    lack_measure(a);
     confirmation_await(a);
 }
 
@@ -641,6 +865,19 @@ static void yield(struct archive *a, uint64_t rival_id)
         rival_id,
         node_cluster_version(a->node) < CLUSTER_VERSION_1_3 ? "confirm the upgrade and " : "",
         rival_id);
+    fail(a, why.text);
+}
+
+/* Otherwise the archive would seem to have all changes, and nothing would be uploaded. */
+static void index_refuse(struct archive *a)
+{
+    struct err_text why;
+
+    (void)err_set(&why, 0,
+                  "an object in the store names the index %" PRIu64
+                  ", which this cluster has not reached, so nothing is uploaded. Find out who has "
+                  "written it, and remove it",
+                  a->summary.index);
     fail(a, why.text);
 }
 
@@ -667,23 +904,30 @@ static void ownership_decide(struct archive *a)
                                               catalog_last_change(node_catalog(a->node), 0),
                                           .conf_index = a->position.conf_index,
                                           .ordered_id = o->ordered_id,
-                                          .now_ms = archive_ms(env_wall_ns(a->env))};
+                                          .now_ms = archive_ms(env_wall_ns(a->env)),
+                                          .authentic = &o->authentic};
 
     a->lineage.term = a->position.term;
     o->decision = archive_owner_decide(&a->listing, &a->lineage, &self);
     o->term = o->decision.claim.epoch == 0 ? a->position.term : 0;
     o->parents = archive_claims_parents(&a->listing.claims);
     o->ordered_id = 0;
-    if (o->decision.claim.epoch != 0 && o->claims_in_round++ == CLAIMS_MAX) {
+    if (a->finish.is_requested && o->decision.verdict != ARCHIVE_UPLOADS) {
+        end_as_follower(a); /* without a quorum, a successor looks like a rival */
+    } else if (o->decision.claim.epoch != 0 && o->claims_in_round++ == CLAIMS_MAX) {
         fail(a, "the store does not list the claim that was just stored");
     } else if (o->decision.claim.epoch != 0) {
         node_export_members(a->node, &o->members);
+        o->decision.claim.tag =
+            o->decision.is_unproven ? 0 : archive_claim_tag(a->node, &o->decision.claim);
         env_task_run(&a->task, ENV_LANE_READ, claim_run, claim_stored);
     } else if (o->decision.verdict == ARCHIVE_REPLACED) {
         node_stop_replaced(a->node, o->decision.rival_id);
         end_as_follower(a);
     } else if (o->decision.verdict == ARCHIVE_YIELDS) {
         yield(a, o->decision.rival_id);
+    } else if (a->summary.index > a->position.index) {
+        index_refuse(a);
     } else {
         segment_next(a);
     }
@@ -710,31 +954,95 @@ static void confirmation_await(void *ctx)
     ownership_decide(a);
 }
 
+/* ---- the beginning of a round ---------------------------------------------------------------- */
+
+/* Returns true if the last round has left nothing to do, and nothing has happened since. */
+static bool leader_is_idle(const struct archive *a, const struct node_export_position *now)
+{
+    const struct snapshots *s = &a->snapshot;
+
+    return a->settings.archive && a->position.leads && now->term == a->position.term &&
+           now->index == a->position.index && !is_behind(a) && archive_error(a)[0] == '\0' &&
+           s->reports == s->reports_served && !a->summary.run.is_due && a->owner.ordered_id == 0;
+}
+
+static enum look leader_look(struct archive *a, const struct node_export_position *now)
+{
+    struct schedule *s = &a->schedule;
+    const bool is_idle = leader_is_idle(a, now), is_requested = a->round != ROUND_PAUSED;
+
+    if (now->term != a->checked_term || s->rounds_to_list == 0 || a->finish.is_requested)
+        return LOOK_ALL;
+    if (is_idle && !is_requested && s->left_out < s->idle_pause &&
+        env_now_ns(a->env) - s->look_ns < idle_pause_max_ns(a))
+        return LOOK_NOTHING;
+    s->idle_pause = is_idle ? (uint32_t)min_u64(2 * s->idle_pause + 1, IDLE_ROUNDS - 1) : 0;
+    s->rounds_to_list--;
+    return LOOK_CLAIMS;
+}
+
+static enum look follower_look(const struct archive *a, const struct node_export_position *now)
+{
+    const struct schedule *s = &a->schedule;
+    const bool is_ahead = a->settings.archive ? now->index > a->summary.index : lacks_changes(a);
+    const uint32_t rounds_of_log = s->stopped_ns != 0 ? RECHECK_ROUNDS : FOLLOWER_ROUNDS;
+    const uint32_t rounds_if_ahead = a->settings.archive ? rounds_of_log : 1;
+    const uint32_t rounds = is_ahead ? rounds_if_ahead : IDLE_FOLLOWER_ROUNDS;
+
+    if (s->rounds_to_list == 0)
+        return LOOK_ALL;
+    return s->left_out + 1 >= rounds ? LOOK_NEW : LOOK_NOTHING;
+}
+
+static enum look look_choose(struct archive *a, const struct node_export_position *now)
+{
+    struct schedule *s = &a->schedule;
+
+    if (now->cluster_id != a->lineage.cluster_id ||
+        (now->leads && a->snapshot.reports > a->snapshot.reports_taken) ||
+        (a->snapshot.state == SNAPSHOT_ENDED && a->snapshot.has_uploaded))
+        s->rounds_to_list = 0;
+    if (s->lacking_index == 0 && lacks_changes(a)) {
+        s->lacking_index = catalog_last_change(node_catalog(a->node), 0);
+        s->lacking_ns = env_now_ns(a->env);
+    }
+    s->look = now->leads ? leader_look(a, now) : follower_look(a, now);
+    s->left_out = s->look == LOOK_NOTHING ? s->left_out + 1 : 0;
+    if (s->look != LOOK_NOTHING)
+        s->look_ns = env_now_ns(a->env);
+    return s->look;
+}
+
 static void round_begin(void *ctx)
 {
     struct archive *a = ctx;
     const struct node_export_position now = node_export_position(a->node);
 
     ASSERT(a->upload.step == ARCHIVE_UPLOAD_IDLE); /* it uses the same store as the job */
-    if (now.cluster_id != a->lineage.cluster_id ||
-        (now.leads && a->snapshot.reports > a->snapshot.reports_taken))
-        a->rounds_to_list = 0;
-    if (a->snapshot.state == SNAPSHOT_ENDED) {
+    const enum look look = look_choose(a, &now);
+    if (a->snapshot.state == SNAPSHOT_ENDED)
         a->snapshot.state = SNAPSHOT_NONE;
-        if (a->snapshot.has_uploaded)
-            a->rounds_to_list = 0;
-    }
     if (a->update.state == UPDATE_QUEUED)
         a->update.state = UPDATE_RUNNING;
     a->round = ROUND_RUNNING;
+    a->finish.has_round = a->finish.is_requested;
     a->has_expired_objects = false;
+    a->may_change_keys = a->snapshot.state == SNAPSHOT_NONE;
     a->owner.claims_in_round = 0;
     a->position = now;
     if (a->summary.branch_id != 0)
         a->position.cluster_id = a->summary.branch_id;
-    archive_lineage_get(a->node, &a->lineage);
-    a->lineage.branch_id = a->position.cluster_id;
-    submit(a, refresh_run, refreshed);
+    if (look == LOOK_NOTHING && now.leads) {
+        round_end(a, 0);
+    } else if (look == LOOK_NOTHING) {
+        end_as_follower(a);
+    } else {
+        if (!now.leads || now.term != a->checked_term)
+            a->least_merge_base = now.leads ? node_export_first_index(a->node) - 1 : 0;
+        archive_lineage_get(a->node, &a->lineage);
+        a->lineage.branch_id = a->position.cluster_id;
+        submit(a, look_run, refreshed);
+    }
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -745,6 +1053,16 @@ void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, in
     a->update = (struct update){
         .state = UPDATE_QUEUED, .needs_snapshot = snapshot, .done = done, .ctx = ctx};
     round_soon(a, 0);
+}
+
+bool archive_finish(struct archive *a, void (*done)(void *ctx), void *ctx)
+{
+    if (!lacks_changes(a))
+        return false;
+    a->finish = (struct finish){.done = done, .ctx = ctx, .is_requested = true};
+    a->snapshot.error.text[0] = '\0';
+    round_soon(a, 0);
+    return true;
 }
 
 void archive_take_over(struct archive *a, uint64_t rival_id)
@@ -809,6 +1127,11 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
 
 void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx)
 {
+    if (a->finish.done)
+        env_warn(a->env, "archive",
+                 "the backup lacks the changes after index %" PRIu64
+                 ": the node stops before their upload",
+                 a->summary.reach);
     env_task_stop(&a->task, NULL, stopped, ctx);
     archive_upload_stop(&a->upload, &a->task);
     archive_snapshot_stop(a->snapshot.uploader, &a->task);
@@ -838,6 +1161,7 @@ struct archive_counters archive_counters(const struct archive *a)
                                  .gaps = s->gaps,
                                  .failures = a->failures,
                                  .success_ms = a->success_ms,
+                                 .vanished_ms = a->vanished_ms,
                                  .newest_index = s->reach,
                                  .newest_ms =
                                      max_u64(archive_manifest_start_ms(&s->manifest), s->reach_ms),
@@ -863,12 +1187,20 @@ struct archive_counters archive_counters(const struct archive *a)
     }
     if (now.leads)
         c.lag = now.index - min_u64(s->reach, now.index) + c.is_partial;
+    else
+        c.stopped_ns = a->schedule.stopped_ns;
     return c;
 }
 
 const char *archive_error(const struct archive *a)
 {
-    return text_or(a->error.text, a->snapshot.error.text);
+    return text_or(a->error.text, text_or(a->snapshot.error.text, a->key_error.text));
+}
+
+struct age_keys archive_recipients(const struct archive *a)
+{
+    ASSERT(!env_task_is_running(&a->task));
+    return a->settings.recipients;
 }
 
 bool archive_is_stalled(const struct archive *a)
