@@ -69,6 +69,7 @@ nav:
       - Back up and recover:
           - use/backups.md
           - use/backup-tools.md
+          - use/object-lock.md
           - use/manual-backup.md
           - use/disaster.md
           - use/dropped-table.md
@@ -121,6 +122,7 @@ nav:
       - For operators:
           - reference/daemon.md
           - reference/operations.md
+          - reference/backup-costs.md
           - reference/offline-tools.md
           - reference/monitoring.md
           - reference/resources.md

@@ -95,6 +95,15 @@ def test_encrypted_backup_and_recoveries(minio, reader):
 
 @pytest.mark.slow
 @pytest.mark.needs("age-keygen")
+def test_object_lock(minio, reader):
+    secured_cluster_with_bucket(reader, minio)
+    reader.read("object-lock", "Create a locked bucket")
+    reader.read("backups", "Restart the nodes", "Verify the backup")
+    reader.read("object-lock", "To practise, delete everything", "Read the bucket as it was")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("age-keygen")
 def test_private_key_off_the_nodes(minio, reader):
     secured_cluster_with_bucket(reader, minio)
     reader.do("sed -i /age_identity_file/d backup.json")
