@@ -156,7 +156,9 @@ static int node_tls_load(struct env *e, const struct flags *f, struct tls **out,
                          struct err_text *why)
 {
     struct err_text reason = {""};
+    char host[256];
     const struct tls_config config = {
+        .node_host = flags_host_of(f->raft_adv_addr, host, sizeof(host)),
         .cert_path = or_null(f->node_cert),
         .key_path = or_null(f->node_key),
         .ca_path = or_null(f->node_ca_cert),
@@ -183,6 +185,28 @@ static int node_tls_load(struct env *e, const struct flags *f, struct tls **out,
     return 0;
 }
 
+static void exposure_log(struct env *e, const struct flags *f)
+{
+    if (flags_http_is_open(f))
+        env_warn(e, "rqlited",
+                 "this node asks for no credentials: anyone who can reach %s can read and change "
+                 "all data; use -auth",
+                 f->http_addr);
+    if (flags_checks_nodes(f))
+        return;
+    if (given(f->auth) || given(f->auth_jwt_key_file))
+        env_warn(
+            e, "rqlited",
+            "-auth does not protect the traffic between nodes: anyone who can reach %s can read "
+            "and change all data; use -node-secret-file or -node-verify-client",
+            f->raft_addr);
+    else if (!flags_is_loopback(f->raft_addr))
+        env_warn(e, "rqlited",
+                 "the Raft port is not protected: anyone who can reach %s can read and change all "
+                 "data; use -node-secret-file or -node-verify-client",
+                 f->raft_addr);
+}
+
 int secrets_load(struct env *e, const struct flags *f, struct secrets *out, struct err_text *why)
 {
     *out = (struct secrets){.env = e, .flags = f};
@@ -196,17 +220,12 @@ int secrets_load(struct env *e, const struct flags *f, struct secrets *out, stru
         rc = https_load(e, f, &out->tls, why);
     if (rc == 0 && (given(f->node_cert) || given(f->node_ca_cert)))
         rc = node_tls_load(e, f, &out->node_tls, why);
+    if (rc == 0 && given(f->http_cert) && strcmp(f->http_cert, f->node_cert) == 0)
+        tls_share_certificate(out->tls, out->node_tls);
     if (rc == 0 && (given(f->otlp_cert) || given(f->otlp_ca_cert)))
         rc = otlp_check(e, f, why);
-    const bool checks_clients = given(f->auth) || given(f->auth_jwt_key_file);
-    const bool checks_nodes =
-        given(f->node_secret_file) || (out->node_tls && f->node_verify_client);
-    if (rc == 0 && checks_clients && !checks_nodes)
-        env_warn(
-            e, "rqlited",
-            "-auth does not protect the traffic between nodes: anyone who can reach %s can read "
-            "and change all data; use -node-secret-file or -node-verify-client",
-            f->raft_addr);
+    if (rc == 0)
+        exposure_log(e, f);
     if (rc != 0)
         secrets_destroy(out);
     return rc;

@@ -15,13 +15,17 @@ class Certificates:
     def path(self, name):
         return os.path.join(self.folder, name + ".pem"), os.path.join(self.folder, name + ".key")
 
-    def make(self, name, issuer=None, common_name=None, names="DNS:localhost,IP:127.0.0.1"):
+    def make(self, name, issuer=None, common_name=None, names="DNS:localhost,IP:127.0.0.1", usage=None, days=2):
+        """Without an issuer or without names, it is a CA."""
         cert, key = self.path(name)
-        command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
+        command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", str(days),
                    "-keyout", key, "-out", cert, "-subj", f"/CN={common_name or name}"]
         if issuer:
-            command += ["-CA", issuer[0], "-CAkey", issuer[1], "-addext", f"subjectAltName={names}",
-                        "-addext", "basicConstraints=critical,CA:FALSE"]
+            command += ["-CA", issuer[0], "-CAkey", issuer[1]]
+        if issuer and names:
+            command += ["-addext", f"subjectAltName={names}", "-addext", "basicConstraints=critical,CA:FALSE"]
+        if usage:
+            command += ["-addext", f"extendedKeyUsage={usage}"]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         assert done.returncode == 0, f"openssl: {done.stderr}"
         return cert, key

@@ -30,6 +30,9 @@ struct tls_config {                   /* strings and slices are copied */
     bool no_verify;          /* connecting: accept any certificate */
     /* connecting: required name in the certificate; NULL: the host of the address. */
     const char *server_name;
+    /* For connections between nodes: the host by which the others reach this one. A new certificate
+     * that they would refuse is then not loaded. NULL: it is checked only for its dates. */
+    const char *node_host;
     /* ALPN http/1.1; a client that uses HTTP without TLS gets an explanation. */
     bool http;
     const char *component; /* component in log lines */
@@ -44,9 +47,17 @@ int tls_load(struct env *e, struct tls_config config, struct tls **out,
 /* Environment for env_listen (needs a certificate) and env_stream_connect. Other functions do not
  * exist. */
 struct env *tls_net(struct tls *t);
+/* t has the same certificate file as `node`, which has a node_host. From now on, t too keeps its certificate if
+ * other nodes would refuse the new one. `node` is borrowed until t has stopped. */
+void tls_share_certificate(struct tls *t, const struct tls *node);
 /* Returns the Unix time at which the certificate in use, or one of its chain, expires; 0: none.
  * Also starts a check of the files, so that a later call reports a renewed certificate. */
 uint64_t tls_expiry(struct tls *t);
+/* Returns the Unix time at which the CA of that certificate expires; 0: it is not in `ca`. */
+uint64_t tls_ca_expiry(const struct tls *t);
+/* Returns why the present content of the files is not in use, borrowed until the next turn; NULL: it
+ * is in use. After a refusal it also starts a check, so that a later call reports a correction. */
+const char *tls_refusal(struct tls *t);
 /* Starts a check of the files now, or after the running one. Otherwise the next handshake does. */
 void tls_reload(struct tls *t);
 /* Call it when all listeners are closed and all streams are closing. stopped() is called exactly

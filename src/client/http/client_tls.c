@@ -21,6 +21,8 @@
     X(SSL_free)                                                                                    \
     X(SSL_ctrl)                                                                                    \
     X(SSL_set_verify)                                                                              \
+    X(SSL_get0_param)                                                                              \
+    X(X509_VERIFY_PARAM_set_flags)                                                                 \
     X(SSL_set1_host)                                                                               \
     X(SSL_set_bio)                                                                                 \
     X(SSL_connect)                                                                                 \
@@ -119,6 +121,10 @@ static bool session_create(struct client_socket *s, const char *host, const char
     t->out = openssl.BIO_new(openssl.BIO_s_mem());
     openssl.SSL_set_bio(t->ssl, t->in, t->out);
     openssl.SSL_set_verify(t->ssl, SSL_VERIFY_PEER, NULL);
+    /* As for the nodes and the shell, the file may have only an intermediate CA. */
+    if (ca_cert[0])
+        (void)openssl.X509_VERIFY_PARAM_set_flags(openssl.SSL_get0_param(t->ssl),
+                                                  X509_V_FLAG_PARTIAL_CHAIN);
     (void)openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_2_VERSION, NULL);
     /* The server name may not be an IP address (RFC 6066 §3). */
     if (inet_pton(AF_INET, host, &address) != 1 && inet_pton(AF_INET6, host, &address) != 1)

@@ -94,6 +94,7 @@ static int config_copy(struct tls *t, const struct tls_config *c)
     t->component = copy_string(&t->arena, c->component ? c->component : "tls", &failed);
     t->rules.common_name = copy_string(&t->arena, c->common_name, &failed);
     t->rules.server_name = copy_string(&t->arena, c->server_name, &failed);
+    t->rules.node_host = copy_string(&t->arena, c->node_host, &failed);
     t->rules.verify_client = c->verify_client;
     t->rules.no_verify = c->no_verify;
     t->rules.http = c->http;
@@ -138,6 +139,12 @@ int tls_create(struct env *e, const struct tls_config *config, struct tls **out,
         tls_destroy(t);
         return rc;
     }
+    tls_check(&t->rules, &t->contexts);
+    /* No error, because the other nodes may have other rules than this one. */
+    if (t->contexts.peer_fault.text[0] != '\0')
+        env_warn(e, t->component,
+                 "nodes with the same CA and flags will refuse the certificate of this node: %s",
+                 t->contexts.peer_fault.text);
     *out = t;
     return 0;
 }

@@ -57,9 +57,15 @@ static int use_certificates(SSL_CTX *ctx, BIO *bio, struct err_text *why)
 static int use_key(SSL_CTX *ctx, BIO *bio, struct err_text *why)
 {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, no_passphrase, NULL);
-    int used = key ? SSL_CTX_use_PrivateKey(ctx, key) : 0;
+    const bool is_foreign = key && X509_check_private_key(SSL_CTX_get0_certificate(ctx), key) != 1;
+    const int used = key && !is_foreign ? SSL_CTX_use_PrivateKey(ctx, key) : 0;
     EVP_PKEY_free(key);
-    if (used != 1 || SSL_CTX_check_private_key(ctx) != 1)
+    if (is_foreign)
+        REFUSE(why,
+               "private key: %s; use the key for which the certificate was issued, or issue a "
+               "certificate for this key",
+               tls_reason());
+    if (used != 1)
         REFUSE(why, "private key: %s", tls_reason());
     return 0;
 }
@@ -104,6 +110,8 @@ static int use_ca(SSL_CTX *ctx, struct slice ca, struct err_text *why)
             REFUSE(why, "the system's CA certificates: %s", tls_reason());
         return 0;
     }
+    /* As in Go, a chain may end at any certificate of the file, not only at a self-signed one. */
+    (void)X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
     BIO *bio = bio_of(ca);
     int rc = bio ? trust_each(ctx, bio, why) : err_set(why, ERR_NOMEM, "out of memory");
     BIO_free(bio);
@@ -112,8 +120,7 @@ static int use_ca(SSL_CTX *ctx, struct slice ca, struct err_text *why)
 
 /* ---- accepted certificates ------------------------------------------------------------------- */
 
-/* Compares the last common name of the subject, as Go does. */
-static bool has_common_name(const X509 *cert, const char *want)
+bool tls_has_common_name(const X509 *cert, const char *want)
 {
     const X509_NAME *subject = X509_get_subject_name(cert);
     int at = -1, last = -1;
@@ -136,7 +143,7 @@ static int verify_name(int chain_is_good, X509_STORE_CTX *store)
     const char *want = s->t->rules.common_name;
     if (!chain_is_good || !want || X509_STORE_CTX_get_error_depth(store) > 0)
         return chain_is_good;
-    if (has_common_name(X509_STORE_CTX_get_current_cert(store), want))
+    if (tls_has_common_name(X509_STORE_CTX_get_current_cert(store), want))
         return 1;
     X509_STORE_CTX_set_error(store, X509_V_ERR_APPLICATION_VERIFICATION);
     return 0;
@@ -215,7 +222,7 @@ int tls_contexts_make(const struct tls_rules *rules, struct slice cert, struct s
 {
     int rc = 0;
     ERR_clear_error();
-    out->server = out->client = NULL;
+    *out = (struct tls_contexts){.server = NULL};
     if (cert.len > LIMIT_PEM_BYTES || key.len > LIMIT_PEM_BYTES || rules->ca.len > LIMIT_PEM_BYTES)
         REFUSE(why, "a certificate file is larger than %d bytes", LIMIT_PEM_BYTES);
     if (cert.len > 0)

@@ -4,6 +4,7 @@
  *      tls_stream.c     one connection
  *      tls_output.c     encrypts output at the speed at which it is sent
  *      tls_reload.c     detects changed certificates                  (lane READ)
+ *      tls_check.c      examines the certificate of this process
  *      tls_context.c    creates OpenSSL contexts; rules for accepted certificates */
 #ifndef RQ_TLS_INT_H
 #define RQ_TLS_INT_H
@@ -22,11 +23,14 @@
 struct tls_rules { /* constant while the process runs */
     struct slice ca;
     bool verify_client, no_verify, http;
-    const char *common_name, *server_name; /* NULL: none */
+    const char *common_name, *server_name, *node_host; /* NULL: none */
 };
 struct tls_contexts {
     SSL_CTX *server; /* NULL: no certificate */
     SSL_CTX *client;
+    /* set by tls_check */
+    uint64_t expiry_s, ca_expiry_s; /* as tls_expiry and tls_ca_expiry */
+    struct err_text peer_fault;     /* why other nodes would refuse the certificate; "": none */
 };
 /* cert.len 0: no certificate. Any thread. Returns 0; ERR_INVALID or ERR_NOMEM with `why`. */
 int tls_contexts_make(const struct tls_rules *rules, struct slice cert, struct slice key,
@@ -34,6 +38,15 @@ int tls_contexts_make(const struct tls_rules *rules, struct slice cert, struct s
 void tls_contexts_free(struct tls_contexts *c);
 /* Returns OpenSSL's text for the last error of this thread, and clears its error queue. */
 const char *tls_reason(void);
+/* Compares the last common name of the subject, as Go does. */
+bool tls_has_common_name(const X509 *cert, const char *want);
+
+/* ---- the own certificate (tls_check.c) ------------------------------------------------------- */
+
+void tls_check(const struct tls_rules *rules, struct tls_contexts *c);
+/* next has passed tls_check. Returns 0, or ERR_IDENTITY with `why` if t should keep its contexts. LOOP. */
+int tls_check_replacement(const struct tls *t, struct tls_contexts *next,
+                          struct err_text *why) MUST_USE;
 
 /* ---- reload (tls_reload.c) ------------------------------------------------------------------- */
 
@@ -51,6 +64,7 @@ struct tls_reload {
     struct list waiters;
     /* Digests of the files in use, and of the last ones that were invalid. */
     uint8_t loaded[TLS_DIGEST_BYTES], refused[TLS_DIGEST_BYTES];
+    struct err_text refusal; /* as tls_refusal; "": none */
     /* owned by the job while busy */
     uint8_t found[TLS_DIGEST_BYTES];
     int rc; /* ERR_EXISTS: unchanged */
@@ -72,6 +86,7 @@ struct tls {
     const char *cert_path, *key_path, *ca_path, *component;
     struct tls_contexts contexts;
     struct tls_reload reload;
+    const struct tls *node; /* see tls_share_certificate; NULL: none */
     uint32_t stream_count, listener_count;
     struct env_log_limit failures;
     struct list postponed; /* streams whose input waits for postponed_turn */

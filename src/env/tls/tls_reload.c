@@ -3,8 +3,8 @@
  *
  * If the last check is more than a second old, a new handshake waits for another one: a READ job
  * reads the files and compares their digest. It does not use modification times, because a file
- * can change without a new time. If the new files are invalid, the old ones stay in use and the
- * error is logged once. Existing connections keep their context. */
+ * can change without a new time. If the new files are invalid, or other nodes would refuse them,
+ * the old ones stay in use and the error is logged once. Existing connections keep their context. */
 #include "tls_int.h"
 
 #include <openssl/evp.h>
@@ -74,14 +74,15 @@ static void look_run(struct env_job *job)
     memset(r->found, 0, sizeof(r->found));
     if (r->rc == 0) {
         digest_of(buf_slice(&f.cert), buf_slice(&f.key), rules.ca, r->found);
-        bool known = memcmp(r->found, r->loaded, sizeof(r->found)) == 0 ||
-                     memcmp(r->found, r->refused, sizeof(r->found)) == 0;
-        if (known)
+        /* Refused files are examined again, because a certificate can become valid with time. */
+        if (memcmp(r->found, r->loaded, sizeof(r->found)) == 0)
             r->rc = ERR_EXISTS;
         else
             r->rc = tls_contexts_make(&rules, buf_slice(&f.cert), buf_slice(&f.key), &r->contexts,
                                       &r->why);
     }
+    if (r->rc == 0)
+        tls_check(&rules, &r->contexts);
     tls_files_fini(&f);
 }
 
@@ -90,6 +91,12 @@ static void look_run(struct env_job *job)
 static void look_take(struct tls *t)
 {
     struct tls_reload *r = &t->reload;
+    if (r->rc == 0)
+        r->rc = tls_check_replacement(t, &r->contexts, &r->why);
+    if (r->rc == 0 || r->rc == ERR_EXISTS) {
+        r->refusal.text[0] = '\0';
+        memset(r->refused, 0xff, sizeof(r->refused));
+    }
     if (r->rc == ERR_EXISTS)
         return;
     if (r->rc == 0) {
@@ -102,9 +109,10 @@ static void look_take(struct tls *t)
         t->contexts = r->contexts;
         memset(&r->contexts, 0, sizeof(r->contexts));
         memcpy(r->loaded, r->found, sizeof(r->loaded));
-        memset(r->refused, 0xff, sizeof(r->refused));
         return;
     }
+    tls_contexts_free(&r->contexts);
+    r->refusal = r->why;
     /* Zeros: the files could not be read. Each digest is logged once. */
     if (memcmp(r->refused, r->found, sizeof(r->refused)) != 0)
         env_warn(t->env, t->component, "failed to reload certificate (%s), returning prior cert",
@@ -176,18 +184,25 @@ void tls_reload(struct tls *t)
 
 uint64_t tls_expiry(struct tls *t)
 {
-    STACK_OF(X509) *chain = NULL;
-    struct tm when;
-    if (!t->contexts.server)
-        return 0;
+    if (t->contexts.server)
+        (void)check_start(t, CHECK_INTERVAL_NS);
+    return t->contexts.expiry_s;
+}
+
+void tls_share_certificate(struct tls *t, const struct tls *node)
+{
+    t->node = node;
+}
+
+uint64_t tls_ca_expiry(const struct tls *t)
+{
+    return t->contexts.ca_expiry_s;
+}
+
+const char *tls_refusal(struct tls *t)
+{
+    if (t->reload.refusal.text[0] == '\0')
+        return NULL;
     (void)check_start(t, CHECK_INTERVAL_NS);
-    const ASN1_TIME *first = X509_get0_notAfter(SSL_CTX_get0_certificate(t->contexts.server));
-    (void)SSL_CTX_get0_chain_certs(t->contexts.server, &chain);
-    for (int i = 0; i < sk_X509_num(chain); i++) {
-        const ASN1_TIME *end = X509_get0_notAfter(sk_X509_value(chain, i));
-        if (ASN1_TIME_compare(end, first) < 0)
-            first = end;
-    }
-    time_t s = ASN1_TIME_to_tm(first, &when) == 1 ? timegm(&when) : 0;
-    return s > 0 ? (uint64_t)s : 1; /* an invalid date counts as expired */
+    return t->reload.refusal.text;
 }

@@ -103,9 +103,16 @@ static void handshake_failed(struct tls_stream *s)
     struct err_text message;
     long verdict = SSL_get_verify_result(s->ssl);
     const char *reason = tls_reason();
+    const bool is_mismatch =
+        verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH;
     if (verdict == X509_V_ERR_APPLICATION_VERIFICATION)
         err_set(&message, 0, "client did not provide any valid certificate that matches CN \"%s\"",
                 s->t->rules.common_name);
+    else if (is_mismatch && !s->t->rules.http && !s->t->rules.server_name)
+        err_set(&message, 0,
+                "%s. Add the host to that node's certificate, or set -node-verify-server-name to a "
+                "name that the certificates of all nodes have",
+                X509_verify_cert_error_string(verdict));
     else if (verdict != X509_V_OK)
         err_set(&message, 0, "%s", X509_verify_cert_error_string(verdict));
     else
@@ -317,7 +324,9 @@ static const char *plain_answer(struct tls_stream *s, struct slice bytes)
         return NULL;
     if (s->t->rules.http)
         return bytes.data[0] >= 'A' && bytes.data[0] <= 'Z' ? http_answer : NULL;
-    failure_log(s, "the other end does not use TLS");
+    if (!slice_begins_with(bytes,
+                           "GET ")) /* each node that joins tests for an HTTP port like this */
+        failure_log(s, "the other end does not use TLS");
     return ENV_TLS_REQUIRED;
 }
 

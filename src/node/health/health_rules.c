@@ -93,7 +93,11 @@ static const struct health_rule rules[HEALTH_KINDS] = {
                                           "until max_queue_bytes is reached."},
     [HEALTH_CERTIFICATE_EXPIRING] =
         {"certificate_expiring",
-         .remedy = "Renew the certificate. The node reads the new file without a restart."},
+         .remedy =
+             "Renew it (docs/use/rotation.md). The node reads the new file without a restart."},
+    [HEALTH_CERTIFICATE_REFUSED] =
+        {"certificate_refused", .delay_s = 3,
+         .remedy = "Correct the files before this node restarts, because it would then use them."},
     [HEALTH_LOG_LINES_DROPPED] =
         {"log_lines_dropped", .linger_s = 10,
          .remedy = "Check the program that reads the standard error of this node."},

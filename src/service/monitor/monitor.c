@@ -148,17 +148,32 @@ static void disk_get(void *ctx, struct api_disk *out)
         monitor_start(m);
 }
 
-static void expiry_check(const struct monitor *m, int64_t expiry_s, const char *flag,
+static void expiry_check(const struct monitor *m, uint64_t expiry_s, bool is_ca, const char *flag,
                          struct health *h)
 {
-    enum { DAY_S = 24 * 3600, WARN_DAYS = 14 };
-    const int64_t left_s = expiry_s - env_wall_ns(m->env) / (int64_t)ENV_S_NS;
+    /* A new CA takes longer, because all clients need it. */
+    enum { DAY_S = 24 * 3600, WARN_DAYS = 14, CA_WARN_DAYS = 28 };
+    const int64_t left_s = (int64_t)expiry_s - env_wall_ns(m->env) / (int64_t)ENV_S_NS;
     char date[DATE_TEXT_MAX];
 
-    if (expiry_s != 0 && left_s < WARN_DAYS * DAY_S)
-        health_raise(h, HEALTH_CERTIFICATE_EXPIRING, NULL, "the certificate of %s %s at %sZ", flag,
-                     left_s < 0 ? "expired" : "expires",
-                     date_text(date_of_seconds(expiry_s), date));
+    if (expiry_s != 0 && left_s < (int64_t)(is_ca ? CA_WARN_DAYS : WARN_DAYS) * DAY_S)
+        health_raise(h, HEALTH_CERTIFICATE_EXPIRING, NULL, "the %s of %s %s at %sZ",
+                     is_ca ? "CA" : "certificate", flag, left_s < 0 ? "expired" : "expires",
+                     date_text(date_of_seconds((int64_t)expiry_s), date));
+}
+
+/* t: may be NULL. flag: the one that names its certificate. */
+static void certificate_check(const struct monitor *m, struct tls *t, uint64_t expiry_s,
+                              const char *flag, struct health *h)
+{
+    if (!t)
+        return;
+    expiry_check(m, expiry_s, false, flag, h);
+    expiry_check(m, tls_ca_expiry(t), true, flag, h);
+    const char *refusal = tls_refusal(t);
+    if (refusal)
+        health_raise(h, HEALTH_CERTIFICATE_REFUSED, NULL,
+                     "it still uses the previous content of %s (%s)", flag, refusal);
 }
 
 void monitor_health(const struct monitor *m, const struct node *n, struct health *h)
@@ -167,8 +182,8 @@ void monitor_health(const struct monitor *m, const struct node *n, struct health
     const uint64_t reserve = limit_disk_reserve(d->size_bytes);
     struct node_status s;
 
-    expiry_check(m, (int64_t)m->node_expiry_s, "-node-cert", h);
-    expiry_check(m, (int64_t)m->http_expiry_s, "-http-cert", h);
+    certificate_check(m, m->node_tls, m->node_expiry_s, "-node-cert", h);
+    certificate_check(m, m->http_tls, m->http_expiry_s, "-http-cert", h);
     node_status_get(n, &s);
     /* The space for a VACUUM on the leader. The second reserve is for its log. */
     const uint64_t vacuum = 2 * (reserve + s.db.page_count * (uint64_t)s.db_settings.page_size);

@@ -162,6 +162,7 @@ def test_encryption(cluster, certs):
     check_join_refused(cluster, "expired", first, flags_of(late, *ca), ["certificate has expired"])
     wrong_host = certs.make("wronghost", certs.ca, "node", "DNS:elsewhere.example")
     check_join_refused(cluster, "wronghost", first, flags_of(wrong_host, *ca), ["ostname mismatch"])
+    assert "set -node-verify-server-name" in first.log()
     check_in_the_clear(first)
     for n in nodes:
         n.terminate()

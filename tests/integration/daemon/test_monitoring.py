@@ -70,8 +70,8 @@ def check_backup(node, folder):
 
 def check_certificate(node, certificates):
     assert abs(metrics(node)[EXPIRY] - time.time() - 2 * 86400) < 3600, "expiry"
-    certificates.expired("node", "node")
-    wait(node, EXPIRY, lambda v: v == 1609459200)
+    certificates.make("node", certificates.ca, days=1)
+    wait(node, EXPIRY, lambda v: abs(v - time.time() - 86400) < 3600)
     until(lambda: ("certificate_expiring", node.name) in node.conditions(), node.conditions)
 
 

@@ -387,6 +387,16 @@ def test_staleness(cluster):
     assert value(db, "SELECT n FROM t") == 20
 
 
+def test_the_ca_file_may_have_only_an_intermediate_ca(cluster):
+    made = Certificates(cluster.root)
+    intermediate = made.make("intermediate", made.ca, names=None)
+    cert, key = made.make("node", intermediate)
+    node = cluster.node("1", flags=["-http-cert", cert, "-http-key", key]).start()
+    eventually(lambda: "is now Leader" in node.log(), "a leader")
+    with contextlib.closing(librqlite.connect(f"https://localhost:{node.http}", ca_cert=intermediate[0])) as db:
+        assert value(db, "SELECT count(*) FROM sqlite_schema") == 0
+
+
 def test_permissions_and_tls(cluster, capfd):
     made = Certificates(cluster.root)
     cert, key = made.make("node", made.ca)

@@ -353,7 +353,7 @@ static void test_a_broken_pair_keeps_the_old_one_and_is_logged_once(void **state
         assert_true(slice_equal_str(common_name_seen(name, sizeof(name)), "server.example"));
     }
     const char *logged =
-        strstr(world.logged, "failed to reload certificate (private key: key values mismatch)");
+        strstr(world.logged, "failed to reload certificate (private key: key values mismatch;");
     assert_non_null(logged);
     assert_null(strstr(logged + 1, "failed to reload"));
     world.files[1].text = NULL;
@@ -417,7 +417,8 @@ static void test_an_invalid_certificate_is_refused_at_start(void **state)
     s = server_config();
     s.key = slice_str(client_cert.key_pem);
     assert_int_equal(tls_create(&world.env, &s, &t, &why), ERR_INVALID);
-    assert_string_equal(why.text, "private key: key values mismatch");
+    assert_string_equal(why.text, "private key: key values mismatch; use the key for which the "
+                                  "certificate was issued, or issue a certificate for this key");
     s = server_config();
     s.ca = slice_str("nonsense");
     assert_int_equal(tls_create(&world.env, &s, &t, &why), ERR_INVALID);

@@ -171,6 +171,9 @@ static inline bool flags_has_http(const struct flags *f)
     return !f->embedded || f->http_addr[0] != '\0';
 }
 
+/* Returns true if only this machine can reach HOST:PORT. It resolves no names. */
+bool flags_is_loopback(const char *addr);
+
 /* Calls line() with each line of the usage text. */
 void flags_usage(void (*line)(void *ctx, const char *text), void *ctx);
 
