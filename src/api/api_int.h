@@ -828,6 +828,8 @@ void api_auth_denied_remote(struct api_request *r, enum wire_outcome outcome);
 /* ---- routes ---------------------------------------------------------------------------------- */
 
 void api_dispatch(struct api_request *r); /* api_route.c */
+/* Responds and returns true if a web page that may not use the node has sent the request. */
+bool api_origin_refuses(struct api_request *r);
 
 void api_db_execute(struct api_request *r);    /* api_db.c */
 void api_queue_execute(struct api_request *r); /* api_queue_request.c */

@@ -549,7 +549,7 @@ void api_dispatch(struct api_request *r)
         api_reply(r, &(struct api_reply){.status = 200, .preflight = preflight});
         return;
     }
-    if (route_parse(r) != 0 || route_is_misdirected(r) || !route_choose(r))
+    if (route_parse(r) != 0 || api_origin_refuses(r) || route_is_misdirected(r) || !route_choose(r))
         return;
     r->conn->api->counters[r->route->counter]++;
     route_authorize(r);

@@ -315,24 +315,6 @@ static bool header_lists(const struct http_message *m, const char *name, const c
     return false;
 }
 
-/* CORS does not apply to WebSockets, so without this check any web page could read the database. */
-static bool origin_is_allowed(const struct api_request *r)
-{
-    const struct slice origin = http_header_value(r->message, "Origin");
-    const uint8_t *slash = origin.len > 0 ? memchr(origin.data, '/', origin.len - 1) : NULL;
-    const char *allowed = r->conn->api->allow_origin;
-
-    if (origin.len == 0) /* the client is not a browser */
-        return true;
-    if (allowed && (strcmp(allowed, "*") == 0 || slice_equal_str(origin, allowed)))
-        return true;
-    if (!slash)
-        return false;
-    /* A page of this server itself has the origin "scheme://" plus the Host header. */
-    const struct slice host = slice_of(slash + 2, (size_t)(origin.data + origin.len - slash - 2));
-    return slice_equal(host, http_header_value(r->message, "Host"));
-}
-
 /* Returns the newest subprotocol that the client offers and this server supports, or NULL. */
 static const char *protocol_choose(const struct http_message *m)
 {
@@ -350,9 +332,6 @@ static int handshake_answer(const struct api_request *r, struct buf *head, const
     const struct http_message *m = r->message;
     const char *protocol = protocol_choose(m);
 
-    *text = "this origin is not allowed: see -http-allow-origin";
-    if (!origin_is_allowed(r))
-        return ERR_DENIED;
     *text = "the subprotocol must be hrana1, hrana2 or hrana3; Protobuf is not supported";
     if (!protocol && http_header_find(m, "Sec-WebSocket-Protocol"))
         return ERR_INVALID;
@@ -393,8 +372,7 @@ bool api_hrana_socket(struct api_request *r)
     if (rc) {
         (void)api_op_end(&s->op);
         socket_free(&s->op);
-        /* No credentials can make up for the origin. */
-        api_reply_error(r, rc == ERR_DENIED ? 403 : err_http_status(rc), wire_refusal(rc), text);
+        api_reply_error(r, err_http_status(rc), wire_refusal(rc), text);
         return true;
     }
     s->op.disconnected = socket_free;

@@ -98,3 +98,25 @@ def test_cors_allows_the_headers_and_methods_of_the_api(cluster):
     sent = {name.lower() for name, _ in write.getheaders() if not re.match("Access-Control-|Content-|Date", name)}
     assert sent - listed(write, "Access-Control-Expose-Headers") == set(), "headers that a page cannot read"
     assert "x-rqlite-cluster" in listed(write, "Access-Control-Expose-Headers"), "a consumer of /db/changes needs it"
+
+
+def test_requests_from_pages_of_other_sites_are_refused(cluster):
+    node = cluster.start(flags=["-http-allow-origin", "https://allowed.example"])
+    node.execute("CREATE TABLE t(a)")
+
+    def insert(headers):
+        return exchange(node, "POST", "/db/execute", {"Content-Type": "text/plain", **headers}, "INSERT INTO t VALUES(1)").status
+
+    own = f"http://127.0.0.1:{node.http}"
+    for origin in ("https://app.example", "null", "http://127.0.0.1", own + "0", own + ".example", "https://allowed.example.org"):
+        assert insert({"Origin": origin}) == 403, origin
+    assert insert({"Sec-Fetch-Site": "same-site"}) == 403
+    assert [exchange(node, "GET", path, {}).status for path in ("/db/query?q=SELECT+1", "/status", "/db/backup", "/nope")] == [403] * 4
+    assert node.rows("SELECT count(*) FROM t") == [[0]]
+    for headers in ({"Origin": own}, {"Origin": "https://allowed.example"}, {"Sec-Fetch-Site": "same-origin"}, {"X-Rqlite-Console": "1"}):
+        assert insert(headers) == 200, headers
+    assert node.rows("SELECT count(*) FROM t") == [[4]]
+    script = re.search(r'static/[^"]*js', node.request("GET", "/console/").text)[0]
+    assert exchange(node, "GET", f"/console/{script}", {}).status == 200
+    preflight = exchange(node, "OPTIONS", "/db/execute", {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "x-rqlite-console"})
+    assert "x-rqlite-console" not in listed(preflight, "Access-Control-Allow-Headers")

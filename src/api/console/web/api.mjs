@@ -33,7 +33,7 @@ export const signOut = () => store.removeItem(KEY);
 export const signedIn = () => store.getItem(KEY) !== null;
 
 export async function request(method, path, { body, type, signal, keepalive, key } = {}) {
-  const headers = {};
+  const headers = { 'X-Rqlite-Console': '1' }; // behind a proxy, the node cannot tell that this origin is its own
   if (signedIn()) headers.Authorization = store.getItem(KEY);
   if (type) headers['Content-Type'] = type;
   if (key) headers['Idempotency-Key'] = key;
