@@ -24,8 +24,8 @@ info:
     `x-permissions`. The value `any` means that any one permission is enough (http-api.md §16).
 
     **Responses of every operation.** `OPTIONS` always gets 200, and a wrong method gets 405. A malformed request gets
-    400, one that is too large gets 413, 414 or 431, and one for another cluster gets 421. An overloaded node responds
-    with 503 (http-api.md §1).
+    400, one that is too large gets 413, 414 or 431, one from a web page of another site gets 403, and one for another
+    cluster gets 421. An overloaded node responds with 503 (http-api.md §1).
 
 servers:
   - url: http://localhost:4001
@@ -3716,6 +3716,17 @@ components:
                 format: int64
               reporter:
                 description: The member that has measured it.
+                type: string
+        checklist:
+          description: What the configuration of this node lacks for production.
+          type: array
+          items:
+            type: object
+            properties:
+              name: {type: string}
+              cause: {type: string}
+              remedy:
+                description: What the operator should do.
                 type: string
         node:
           description: The ID of this node.

@@ -1,6 +1,7 @@
 /* facts.c — copies values of flags for the status reports. */
 #include "facts.h"
 
+#include "flags_int.h"
 #include "raft_timeouts.h"
 
 void facts_of_flags(const struct flags *f, struct api_facts *facts)
@@ -14,6 +15,11 @@ void facts_of_flags(const struct flags *f, struct api_facts *facts)
                                  .key_file = f->http_key,
                                  .ca_file = f->http_ca_cert,
                                  .verify_client = f->http_verify_client};
+    facts->checklist = (struct api_checklist_facts){
+        .lacks_credentials = flags_http_is_open(f),
+        .lacks_https = flags_http_is_public(f) && f->http_cert[0] == '\0',
+        .lacks_node_credentials = !flags_is_loopback(f->raft_addr) && !flags_checks_nodes(f),
+        .lacks_backup = f->auto_backup[0] == '\0' && !f->raft_non_voter};
     facts->node_tls = f->node_cert[0] != '\0';
     facts->captures = f->cdc_config[0] != '\0';
     facts->foreign_keys = f->fk;
@@ -23,8 +29,8 @@ void facts_of_flags(const struct flags *f, struct api_facts *facts)
     facts->log_level = f->raft_log_level;
     facts->compress_snapshots = f->compress_snap_transport;
     facts->remove_shutdown = f->raft_remove_shutdown;
-    facts->reap_timeout_ns = f->raft_reap_node_timeout;
-    facts->reap_read_only_timeout_ns = f->raft_reap_read_only_node_timeout;
+    facts->reap.voter_ns = f->raft_reap_node_timeout;
+    facts->reap.read_only_ns = f->raft_reap_read_only_node_timeout;
     facts->no_freelist_sync = f->raft_no_freelist_sync;
     facts->apply_timeout_ns = f->raft_apply_timeout;
     facts->heartbeat_timeout_ns = timing.heartbeat;

@@ -141,7 +141,7 @@ struct api_config {
     struct env *net; /* Environment for the listener (tls_net); NULL: the environment of the API. */
     /* Borrowed until api_stop has completed. NULL: no credentials file, everything is allowed. */
     struct auth_queue *auth_queue;
-    struct api_facts {       /* for /status and /debug/vars only; strings may be NULL: "unknown" */
+    struct api_facts {       /* only for reports such as /status; strings may be NULL: "unknown" */
         const char *release; /* version of this program; clients get api_config.version */
         const char *dir, *commit, *build_time, *sqlite_version;
         const char *compiler; /* one word */
@@ -150,6 +150,10 @@ struct api_config {
             const char *cert_file, *key_file, *ca_file; /* cert_file NULL: HTTP */
             bool verify_client;
         } https;
+        struct api_checklist_facts { /* the first three are false on a loopback address */
+            bool lacks_credentials, lacks_https, lacks_node_credentials;
+            bool lacks_backup; /* false on a read replica, which uploads nothing */
+        } checklist;
         const char *db_path;     /* path of the SQLite file; NULL: in memory */
         const char *const *args; /* command line, NULL-terminated; borrowed until api_destroy */
         /* Interfaces of the machine; borrowed until api_destroy. */
@@ -171,7 +175,9 @@ struct api_config {
         const char *log_level;   /* -raft-log-level */
         bool compress_snapshots; /* -compress-snap-transport */
         bool remove_shutdown;    /* -raft-remove-shutdown */
-        int64_t reap_timeout_ns, reap_read_only_timeout_ns;
+        struct api_reap_timeouts {
+            int64_t voter_ns, read_only_ns;
+        } reap;
         bool captures; /* -cdc-config */
         bool no_freelist_sync;
         uint32_t pid, ppid, page_size, cpu_count;

@@ -90,6 +90,8 @@ void api_health_reply(struct api_request *r, int status, struct slice checks)
     for (uint32_t i = 0; i < list.count; i++)
         condition_write(&w, &list.items[i], hides_names);
     json_array_end(&w);
+    json_key_str(&w, "checklist");
+    api_checklist_write(a, &node, &w);
     json_put_text(&w, "node", node.name);
     json_put_text(&w, "leader", node.leader_name);
     json_put_slice(&w, "checks", checks);

@@ -395,8 +395,8 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_u64(store, "pending_writes", s->pending_writes);
     status_raft(store, a, s);
     api_json_tree_bool(store, "ready", s->ready);
-    api_json_tree_duration(store, "reap_read_only_timeout", f->reap_read_only_timeout_ns);
-    api_json_tree_duration(store, "reap_timeout", f->reap_timeout_ns);
+    api_json_tree_duration(store, "reap_read_only_timeout", f->reap.read_only_ns);
+    api_json_tree_duration(store, "reap_timeout", f->reap.voter_ns);
     api_imitation_marshaler(store);
     api_status_snapshot(store, a, s);
     api_imitation_snapshot_cas(store);

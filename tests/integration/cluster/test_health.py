@@ -146,6 +146,33 @@ def test_doctor_says_at_once_why_a_node_is_not_ready(cluster):
     assert "not_ready of node 1" in text
 
 
+def test_doctor_runs_the_checklist(cluster):
+    def findings(node):
+        return [each["name"] for each in json.loads(doctor(node, "--json")[1])["checklist"]]
+
+    def public(name, *flags):
+        node = cluster.node(name)
+        node.flags = ["-http-addr", f"0.0.0.0:{node.http}", "-http-adv-addr", f"localhost:{node.http}",
+                      "-raft-addr", f"0.0.0.0:{node.raft}", "-raft-adv-addr", f"localhost:{node.raft}", *flags]
+        return node
+
+    secret = pathlib.Path(cluster.root, "secret")
+    secret.write_text("the secret of the nodes")
+    users = cluster.credentials("users.json", {"username": "*", "perms": ["status", "ready"]})
+    backup = cluster.write_json("backup.json", {"type": "file", "interval": "1h", "sub": {"dir": f"{cluster.root}/store", "name": "db"}})
+    local, exposed, protected = start_all([cluster.node("local"), public("exposed"),
+                                           public("protected", *users, "-node-secret-file", str(secret), "-auto-backup", backup)])
+    assert findings(local) == ["no_backup", "no_redundancy"]
+    assert findings(protected) == ["no_tls", "no_redundancy"]
+    table = (DOCS / "../reference/monitoring.md").read_text().split("\n### The checklist\n")[1].split("\n## ")[0]
+    assert findings(exposed) == re.findall(r"^\| `(\w+)` ", table, re.M)
+    assert [node.log().count("can read and change all data") for node in (local, exposed, protected)] == [0, 2, 0]
+    until(lambda: doctor(exposed)[0] == 0, exposed.tail)
+    status, text = doctor(exposed, "--production")
+    assert (status, "no_credentials: other machines can reach" in text) == (5, True)
+    assert doctor(exposed, "--production", "--json")[0] == 5
+
+
 def test_guide_lists_the_conditions_and_a_new_node_has_none(cluster):
     node = cluster.start()
     exported = re.findall(r'rqlited_condition{name="(\w+)",severity="(\w+)"', node.request("GET", "/metrics").body.decode())

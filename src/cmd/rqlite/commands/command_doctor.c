@@ -1,6 +1,6 @@
-/* command_doctor.c — .doctor and `rqlite doctor`: the conditions of the cluster, its applications, the
- * holders of writers, and the statements that lack an index (docs/use/health.md). The nodes judge; this
- * file only prints. */
+/* command_doctor.c — .doctor and `rqlite doctor`: the conditions of the cluster, the checklist for
+ * production, the applications, the holders of writers, and the statements that lack an index
+ * (docs/use/health.md). The nodes judge; this file only prints. */
 #include "command.h"
 
 #include <rq/shell_text/options.h>
@@ -211,24 +211,50 @@ static void conditions_print(struct buf *out, const struct json_value *root,
         condition_print(out, v);
 }
 
-static enum session_outcome outcome_of(const struct json_value *conditions)
+static void checklist_print(struct buf *out, const struct json_value *root,
+                            const struct json_value *list)
+{
+    if (json_first(list))
+        form_fill(out, "\nNode {node} is not set up for production:\n", root);
+    for (const struct json_value *v = json_first(list); v; v = v->next)
+        form_fill(out, "  {name}: {cause}.\n    {remedy}\n", v);
+}
+
+/* required: the checklist, if its findings count as warnings; else NULL. */
+static enum session_outcome outcome_of(const struct json_value *conditions,
+                                       const struct json_value *required)
 {
     const struct json_value *worst = json_first(conditions);
 
     if (!worst)
-        return SESSION_GOOD;
+        return json_first(required) ? SESSION_WARNING : SESSION_GOOD;
     return slice_equal_str(json_member_text(worst, "severity"), "critical") ? SESSION_CRITICAL
                                                                             : SESSION_WARNING;
 }
 
+/* Returns false after printing the error. */
+static bool options_read(struct session *s, const char *text, bool *as_json, bool *is_production)
+{
+    for (struct slice rest = slice_str(text); rest.len > 0;) {
+        const struct slice word = text_cut(&rest, ' ');
+        if (slice_equal_str(word, "--json")) {
+            *as_json = true;
+        } else if (slice_equal_str(word, "--production")) {
+            *is_production = true;
+        } else if (word.len > 0) {
+            session_error(s, "invalid option '%s'. Use --json, --production, or none", text);
+            return false;
+        }
+    }
+    return true;
+}
+
 void command_doctor(struct session *s, const struct statement_words *w)
 {
-    const bool as_json = w->count > 0;
+    bool as_json = false, is_production = false;
 
-    if (as_json && strcmp(w->all, "--json") != 0) {
-        session_error(s, "invalid option '%s'. Use --json, or none", w->all);
+    if (w->count > 0 && !options_read(s, w->all, &as_json, &is_production))
         return;
-    }
     const struct client_reply *reply =
         session_send(s, &(struct client_request){
                             .method = "GET", .path = "health?timeout=2s", .never_waits = true});
@@ -251,12 +277,21 @@ void command_doctor(struct session *s, const struct statement_words *w)
         session_write(s);
         return;
     }
-    const enum session_outcome outcome = outcome_of(conditions);
+    const struct json_value *checklist = json_member(reply->json, "checklist");
+    if (is_production && !checklist) {
+        session_error(s, "the release of this node is too old for --production");
+        return;
+    }
+    const enum session_outcome outcome = outcome_of(conditions, is_production ? checklist : NULL);
     if (as_json) {
         (void)buf_append_str(&s->text, "{\"conditions\":");
         print_json_value(&s->text, conditions);
+        (void)buf_append_str(&s->text, checklist ? ",\"checklist\":" : ",\"checklist\":null");
+        if (checklist)
+            print_json_value(&s->text, checklist);
     } else {
         conditions_print(&s->text, reply->json, conditions);
+        checklist_print(&s->text, reply->json, checklist);
         session_write(s); /* the other parts may have to wait for a timeout */
     }
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)

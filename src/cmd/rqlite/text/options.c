@@ -246,6 +246,15 @@ static int take_argument(struct options *o, struct words *w, int *bad, struct er
     return 0;
 }
 
+/* Returns the command with one more option, which is --json or --production. */
+static const char *doctor_command(const char *command, const char *option)
+{
+    const char *alone = strcmp(option, "--json") == 0 ? ".doctor --json" : ".doctor --production";
+    const bool has_other = strcmp(command, ".doctor") != 0 && strcmp(command, alone) != 0;
+
+    return has_other ? ".doctor --json --production" : alone;
+}
+
 int options_parse(struct options *o, int argc, const char *const *argv, struct err_text *why)
 {
     struct words w = {argv, argc, 1};
@@ -264,8 +273,8 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
             o->online = argv + w.at + 1;
             o->online_count = (size_t)(argc - w.at - 1);
             break;
-        } else if (doctor && strcmp(arg, "--json") == 0) {
-            doctor->text = ".doctor --json";
+        } else if (doctor && (strcmp(arg, "--json") == 0 || strcmp(arg, "--production") == 0)) {
+            doctor->text = doctor_command(doctor->text, arg);
             w.at++;
         } else if (only_positions || arg[0] != '-') {
             if (!o->url && strstr(arg, "//"))
@@ -312,11 +321,12 @@ void options_usage(struct buf *out, bool color)
     for (size_t i = OPTIONS_OF_RQLITE; i < OPTION_COUNT; i++)
         usage_option(out, &table[i], color);
     (void)buf_append_str(
-        out, "\nAn address can also be given as rqlite://user@host:port,host:port/prefix?level=L, "
-             "\nor in the variable RQLITE_HOST as http://host:port.\n"
-             "A path that ends with /databases/NAME chooses that database.\n"
-             "\nrqlite doctor [--json]: what is wrong with the cluster, and what to do.\n"
-             "rqlite online -h: how to migrate a database while its application keeps writing.\n"
-             "rqlite run -h: how to run a SQLite program with its database on a cluster.\n"
-             "rqlite mount -h: how to use the databases of a cluster as files.\n");
+        out,
+        "\nAn address can also be given as rqlite://user@host:port,host:port/prefix?level=L, "
+        "\nor in the variable RQLITE_HOST as http://host:port.\n"
+        "A path that ends with /databases/NAME chooses that database.\n"
+        "\nrqlite doctor [--json] [--production]: what is wrong with the cluster, and what to do.\n"
+        "rqlite online -h: how to migrate a database while its application keeps writing.\n"
+        "rqlite run -h: how to run a SQLite program with its database on a cluster.\n"
+        "rqlite mount -h: how to use the databases of a cluster as files.\n");
 }
