@@ -123,6 +123,7 @@ nav:
           - reference/daemon.md
           - reference/operations.md
           - reference/backup-costs.md
+          - reference/cluster-folder.md
           - reference/offline-tools.md
           - reference/monitoring.md
           - reference/resources.md

@@ -20,6 +20,8 @@ struct age_keys {
     size_t count;
     uint8_t at[AGE_KEYS_MAX][AGE_KEY_BYTES];
 };
+/* Append a key as age-keygen writes it, and a line feed. Errors are in out->failed. */
+void age_key_append(const uint8_t key[AGE_KEY_BYTES], enum age_key_kind kind, struct buf *out);
 /* Parse a text with one key on each line, and at least one key. Empty lines, comments ('#') and
  * identities other than X25519 are ignored. Returns 0, or ERR_INVALID; `why` quotes no key. */
 int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *out,

@@ -122,8 +122,8 @@ static int run(const struct flags *f, const struct env_uv_log *log, const char *
 
 int main(int argc, char **argv)
 {
-    static const struct subcommand_family *const families[] = {&backup_tools, &data_tools,
-                                                               &recover_tool, NULL};
+    static const struct subcommand_family *const families[] = {&backup_tools, &cluster_tools,
+                                                               &data_tools, &recover_tool, NULL};
     struct flags flags;
     struct env_uv_log log;
     struct err_text why = {""};

@@ -49,6 +49,7 @@ struct subcommand_family {
     size_t count;
 };
 
+extern const struct subcommand_family cluster_tools;
 extern const struct subcommand_family data_tools;
 extern const struct subcommand_family backup_tools;
 extern const struct subcommand_family recover_tool;

@@ -9,7 +9,7 @@ from harness import ROOT, packages
 from harness.documents import Step, Terminal
 from harness.stores import MINIO
 
-pytestmark = [pytest.mark.needs("curl", "sqlite3", "openssl", "mkpasswd", "jq"), pytest.mark.xdist_group("port_4001")]
+pytestmark = [pytest.mark.needs("curl", "sqlite3", "openssl", "jq"), pytest.mark.xdist_group("port_4001")]
 
 
 class Reader(Terminal):
@@ -47,8 +47,8 @@ def test_secured_cluster(reader):
     reader.read("security")
     reader.do("""curl -s --cacert ca.pem -u $RQLITE_USER 'https://localhost:4005/nodes?pretty' | grep -c '"reachable": true'""", "3", "retry")
     reader.do("RQLITE_CA_CERT= RQLITE_USER= rqlite -s https -c ca.pem -u $APP -H localhost -p 4003 -e 'SELECT 1'", "…| 1 |…")
-    reader.do("cp node1.pem node4.pem && cp node1.key node4.key")
-    reader.do("sed -i 's,^-bootstrap.*,-join https://localhost:4001 -http-ca-cert ca.pem,' flags; ./start-node 4 &")
+    reader.do("rqlited cluster add-node . 4=localhost:4007")
+    reader.do("sed -i 's,^-join .*,-join https://localhost:4001 -http-ca-cert ca.pem,' flags; ./start-node 4 &")
     reader.do("curl -fsS --cacert ca.pem https://localhost:4007/readyz", None, "retry")
 
 

@@ -7,23 +7,11 @@ import subprocess
 import pytest
 
 from harness import ROOT, program, until
+from harness.hosts import SUPERVISOR
 from harness.librqlite import urls
 
 pytestmark = [pytest.mark.fuse, pytest.mark.root, pytest.mark.slow, pytest.mark.needs("systemctl", "unshare", "nsenter", "setpriv", "sqlite3")]
 
-# The manager gets a new control group as its root, and the script removes that at the end of its input.
-OUTER = """
-mount -t tmpfs none /run
-mkdir -p /run/systemd/system /run/groups
-mount -t cgroup2 none /run/groups
-own=/run/groups$(sed -n 's/^0:://p' /proc/self/cgroup)
-group=$(mktemp -d "$own/rqlited-test.XXXXXX")
-sh -ec 'echo 0 > "$0/cgroup.procs"; exec unshare --cgroup --pid --kill-child --mount-proc sh -ec "$1"' "$group" "$0" &
-echo $!
-read -r line || kill -9 $! || true
-while grep -q 'populated 1' "$group/cgroup.events"; do sleep 0.05; done
-find "$group" -depth -type d -exec rmdir {} +
-"""
 INNER = "mount -t tmpfs none /sys/fs; mkdir /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup; /lib/systemd/systemd --user >&2; exit"
 
 
@@ -48,7 +36,7 @@ class Manager:
                                                     f'RQLITE_PROGRAM="sh {home}/app"\nRQLITE_PROGRAM_USER=65534\nRQLITE_PROGRAM_GROUP=65534\n')
         self.env = {"PATH": os.environ["PATH"], "HOME": str(home), "XDG_RUNTIME_DIR": f"{home}/run", "ASAN_OPTIONS": "detect_leaks=0",
                     "SYSTEMD_UNIT_PATH": f"{home}/.config/systemd/user:{self.units}", "SYSTEMD_LOG_TARGET": "console"}
-        outer = cluster.enter_context(subprocess.Popen(["unshare", "--mount", "sh", "-ec", OUTER, INNER], env=self.env, text=True,
+        outer = cluster.enter_context(subprocess.Popen(["unshare", "--mount", "sh", "-ec", SUPERVISOR, INNER], env=self.env, text=True,
                                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         self.pid = outer.stdout.readline().strip()
         if not self.pid:

@@ -1,4 +1,4 @@
-/* age_keys.c — parses files of keys. A key is in Bech32 (BIP 173), whose checksum keeps a mistyped
+/* age_keys.c — parses and writes files of keys. A key is in Bech32 (BIP 173), whose checksum keeps a mistyped
  * recipient from getting backups that nobody can decrypt. */
 #include <rq/age.h>
 #include <rq/util/prng.h>
@@ -24,17 +24,43 @@ static uint32_t sum_add(uint32_t sum, uint32_t digit)
     return next;
 }
 
-static bool key_parse(struct slice text, const struct form *form, uint8_t *key)
+static uint32_t sum_begin(const struct form *form)
 {
-    uint32_t sum = 1, bits = 0, bit_count = 0;
+    uint32_t sum = 1;
 
-    if (!text_take(&text, form->prefix) || text.len != KEY_DIGITS + CHECK_DIGITS)
-        return false;
     for (const char *c = form->summed_prefix; *c; c++)
         sum = sum_add(sum, (uint32_t)*c / RADIX);
     sum = sum_add(sum, 0);
     for (const char *c = form->summed_prefix; *c; c++)
         sum = sum_add(sum, (uint32_t)*c % RADIX);
+    return sum;
+}
+
+void age_key_append(const uint8_t key[AGE_KEY_BYTES], enum age_key_kind kind, struct buf *out)
+{
+    const struct form *form = &forms[kind];
+    uint32_t sum = sum_begin(form);
+
+    (void)buf_append_str(out, form->prefix);
+    for (size_t bit = 0; bit < (size_t)KEY_DIGITS * 5; bit += 5) {
+        const uint32_t next = bit / 8 + 1 < AGE_KEY_BYTES ? key[bit / 8 + 1] : 0;
+        const uint32_t digit = (((uint32_t)key[bit / 8] << 8 | next) >> (11 - bit % 8)) % RADIX;
+        sum = sum_add(sum, digit);
+        (void)buf_append_byte(out, (uint8_t)form->digits[digit]);
+    }
+    for (size_t i = 0; i < CHECK_DIGITS; i++)
+        sum = sum_add(sum, 0);
+    for (size_t i = CHECK_DIGITS; i-- > 0;)
+        (void)buf_append_byte(out, (uint8_t)form->digits[((sum ^ 1) >> (5 * i)) % RADIX]);
+    (void)buf_append_byte(out, '\n');
+}
+
+static bool key_parse(struct slice text, const struct form *form, uint8_t *key)
+{
+    uint32_t sum = sum_begin(form), bits = 0, bit_count = 0;
+
+    if (!text_take(&text, form->prefix) || text.len != KEY_DIGITS + CHECK_DIGITS)
+        return false;
     for (size_t i = 0; i < text.len; i++) {
         const char *found = memchr(form->digits, text.data[i], RADIX);
         if (!found)
