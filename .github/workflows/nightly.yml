@@ -14,12 +14,14 @@ permissions:
 
 jobs:
   nightly:
-    runs-on: ubuntu-latest
+    runs-on: ${{ matrix.part == 'kubernetes' && vars.CGROUP_V1_RUNNER || 'ubuntu-latest' }}
     timeout-minutes: 330
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, sanitizers, sqlite, platforms, packages, campaign]
+        part: [tests, sanitizers, sqlite, platforms, packages, kubernetes, campaign]
+        exclude: # it needs cgroup v1, which GitHub's own runners lack
+          - part: ${{ !vars.CGROUP_V1_RUNNER && 'kubernetes' || 'none' }}
     container:
       image: debian:12
       options: --privileged --init --shm-size=10g

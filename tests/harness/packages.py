@@ -12,6 +12,7 @@ import unittest
 from .node import program
 
 LIMIT_S = 600
+HELM = "kubernetes-helm=4.2.0"  # for conda()
 
 
 def install(name, packages, command, reuse=True):

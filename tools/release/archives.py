@@ -206,8 +206,8 @@ def image_files(release, root, files):
     }
 
 
-def image(release, root, files):
-    """An OCI image layout (OCI Image Format 1.0) with one layer. Its manifest.json is for `docker load`."""
+def image(release, arch, entries):
+    """An OCI image layout (OCI Image Format 1.0) with one layer of these entries. Its manifest.json is for `docker load`."""
     blobs = {}
 
     def blob(kind, data):
@@ -220,10 +220,10 @@ def image(release, root, files):
     def encoded(value):
         return json.dumps(value).encode()
 
-    content = tar(image_files(release, root, files), release.time)
+    content = tar(entries, release.time)
     layer = blob("layer.v1.tar+gzip", compressed(content))
     config = blob("config.v1+json", encoded({
-        "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(release.time)), "architecture": root.arch, "os": "linux",
+        "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(release.time)), "architecture": arch, "os": "linux",
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{sha256(content)}"]},
         "config": {
             "User": f"{USER_ID}:{USER_ID}", "Env": ["PATH=/bin", "LANG=C.UTF-8"], "Entrypoint": ["/bin/docker-entrypoint.sh"], "Cmd": ["run"],
@@ -235,7 +235,7 @@ def image(release, root, files):
         {"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": config, "layers": [layer]}))
     tag = f"rqlited:{release.version}"
     names = {"org.opencontainers.image.ref.name": release.version, "io.containerd.image.name": f"docker.io/library/{tag}"}
-    (release.out / f"{release.name}-linux-{root.arch}-image.tar").write_bytes(tar({
+    (release.out / f"{release.name}-linux-{arch}-image.tar").write_bytes(tar({
         **blobs,
         "oci-layout": Entry(encoded({"imageLayoutVersion": "1.0.0"})),
         "index.json": Entry(encoded({"schemaVersion": 2, "manifests": [{**manifest, "annotations": names}]})),

@@ -1,4 +1,4 @@
-# An application that runs in one of two pods, with its databases on the cluster of kubernetes.yaml (../single.md).
+# An application that runs in one of two pods, with its databases on the cluster of kubernetes.md (../single.md).
 apiVersion: v1
 kind: Service
 metadata:
@@ -31,14 +31,15 @@ spec:
         - name: app
           image: app-with-mount # see mount-compose.yaml
           # The mount runs as root, and the program as the user 1000.
-          command: ["rqlite", "mount", "--allow-other", "--url", "http://rqlite-svc:4001",
+          command: ["rqlite", "mount", "--allow-other", "--url", "https://rqlite-svc:4001",
                     "--single", "app", "--health-addr", "0.0.0.0:4010", "/data", "--",
                     "setpriv", "--reuid=1000", "--regid=1000", "--clear-groups", "--no-new-privs"]
           args: ["sleep", "infinity"] # your program
           env:
             - name: RQLITE_USER
               valueFrom:
-                secretKeyRef: {name: rqlite-app, key: user} # from kubernetes.md; give that user the permissions of ../single.md
+                secretKeyRef: {name: rqlite-user-app, key: user} # give that user the permissions of ../single.md
+            - {name: RQLITE_CA_CERT, value: /etc/rqlite/ca.crt}
           readinessProbe:
             httpGet: {path: /health, port: 4010}
             periodSeconds: 1
@@ -47,6 +48,10 @@ spec:
             privileged: true # for /dev/fuse
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: ca, mountPath: /etc/rqlite, readOnly: true}
+      volumes:
+        - name: ca # without the key of the nodes
+          secret: {secretName: rqlite-tls, items: [{key: ca.crt, path: ca.crt}]}
       securityContext:
         fsGroup: 1000
   volumeClaimTemplates: # for the replicas and the local files

@@ -418,7 +418,7 @@ def test_program(cluster, node):
 @pytest.mark.needs("sqlite3", "setpriv")
 def test_commands_of_the_container_examples(cluster, node):
     def commands(name):
-        text = re.sub(r"http://[\w:-]+", mount.urls, pathlib.Path(ROOT, "docs/use/deploy", name).read_text()).replace("/data", mount.folder)
+        text = re.sub(r"https?://[\w:-]+", mount.urls, pathlib.Path(ROOT, "docs/use/deploy", name).read_text()).replace("/data", mount.folder)
         text = text.replace("0.0.0.0:4010", f"127.0.0.1:{free_ports(1)[0]}")
         return [json.loads(words) for words in re.findall(r'(?:entrypoint|command): (\[".*?\])', text, re.S)]
 

@@ -1,5 +1,4 @@
-"""Tests the entry point of the container with a stub for rqlited that prints its arguments. Also makes static checks of the
-Kubernetes manifest; test_shipped_files.py runs the real tools."""
+"""Tests the entry point of the container with a stub for rqlited that prints its arguments."""
 import os
 import subprocess
 
@@ -73,11 +72,3 @@ def test_others(folder):
     code, got, _ = called(folder, CUSTOM_SQLITE_EXTENSIONS_PATH="/a,/b")
     assert code == 0, got
     assert "-extensions-path=/a,/b" in got, got
-
-
-def test_files():
-    with open(os.path.join(ROOT, "docs", "use", "deploy", "kubernetes.yaml"), encoding="utf-8") as f:
-        manifest = f.read()
-    for line in ("publishNotReadyAddresses: true", "podManagementPolicy: Parallel", "terminationGracePeriodSeconds: 90",
-                 "-bootstrap-expect=3"):
-        assert line in manifest, f"the manifest lacks {line}"

@@ -56,7 +56,7 @@ def test_kubectl_parses_the_manifest(cluster):
     template = "{.kind} {..readinessProbe.httpGet.path} {..livenessProbe.httpGet.path};"
     found = output_of("kubectl", "label", "--local", "-f", os.path.join(ROOT, "docs/use/deploy/kubernetes.yaml"), "a=b", "-o",
                       f"jsonpath={template}", env=dict(os.environ, HOME=cluster.root, KUBECONFIG=os.devnull))
-    assert found == "Service  ;Service  ;NetworkPolicy  ;PodDisruptionBudget  ;StatefulSet /readyz /readyz?noleader;", "objects and probes"
+    assert found == "NetworkPolicy  ;PodDisruptionBudget  ;Service  ;Service  ;StatefulSet /readyz /readyz?noleader;", "objects and probes"
 
 
 def test_tools_accept_alerts_unit_manual_pages_and_completion(cluster):
