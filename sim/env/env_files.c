@@ -332,7 +332,7 @@ int env_files_load(struct env *e, const char *path, struct buf *out, struct err_
     struct env_file *f;
     char bytes[4096];
     size_t got = sizeof(bytes);
-    int rc = env_files_open(e, path, ENV_FILE_READONLY, &f);
+    int rc = env_files_open(e, path, ENV_FILE_READONLY | ENV_FILE_SHARED, &f);
 
     if (rc)
         return err_set(why, rc == ERR_NOT_FOUND ? rc : ERR_IO, "open %s: %s", path,
