@@ -165,7 +165,7 @@ static void attempt_due(struct env_timer *timer)
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
     /* Committed writes have no timeout, and this leader does not step down to end them. */
     if (node_is_shared(d->node) && d->snapshot->repair.exclusive)
-        request_write_fail_through(d, d->node->route.target, ERR_LEADERSHIP_LOST,
+        request_write_fail_through(d, d->node->route.target, ERR_NOT_READY,
                                    "the database of this node is damaged");
     if (!d->snapshot->repair.exclusive) {
         d->snapshot->repair.tries++;
