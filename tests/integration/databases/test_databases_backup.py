@@ -94,8 +94,9 @@ def test_backup(cluster):
 
     node.flags = ["-auto-restore", path]  # a cluster has data although `default` has none
     node.start()
-    eventually(lambda: "data already exists" in node.log(), node.tail, 60)
-    assert state(wait_leader([node])) == expected
+    node.wait_ready()
+    assert "data already exists" in node.log(), node.tail()
+    assert state(node) == expected
     shutil.rmtree(os.path.join(cluster.root, "store", "db.archive"))
     failed = cluster.node("failed", flags=["-auto-restore", path]).start()
     assert failed.process.wait(60) == 1, failed.tail()
