@@ -130,6 +130,7 @@ nav:
           - reference/versions.md
 
   - Internals:
+      - internals/maintaining.md
       - architecture.md
 
       - Design:
