@@ -54,6 +54,16 @@ static enum flags_outcome refuse_rest(int argc, const char *const *argv, int at,
     return FLAGS_PLAIN;
 }
 
+/* Adds a line to the error if the argument is no flag, but is close to one. */
+static void nearest_suggest(const char *argument, struct err_text *why)
+{
+    const struct err_text error = *why;
+    const char *nearest = argument[0] == '-' ? flags_nearest(argument) : NULL;
+
+    if (nearest)
+        err_set(why, ERR_INVALID, "%.400s\nDid you mean -%s?", error.text, nearest);
+}
+
 enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct flags *out,
                              struct err_text *why)
 {
@@ -86,8 +96,12 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
         return FLAGS_MISSING;
     }
     enum cli_outcome parsed = flags_store(argc, argv, &at, out, why);
-    if (parsed != CLI_REST)
-        return parsed == CLI_HELP ? FLAGS_HELP : FLAGS_SYNTAX;
+    if (parsed == CLI_HELP)
+        return FLAGS_HELP;
+    if (parsed != CLI_REST) {
+        nearest_suggest(argv[at - 1], why);
+        return FLAGS_SYNTAX;
+    }
     if (out->version)
         return FLAGS_VERSION;
     if (flags_check_reap(out, why) != 0)

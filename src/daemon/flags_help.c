@@ -1,10 +1,11 @@
-/* flags_help.c — prints the usage text of -h (daemon.md §1.2): the meaning of each flag, in groups.
+/* flags_help.c — prints the usage text of -h (daemon.md §1.2), and the meaning of each flag, in groups.
  * Type and default come from the table of flags. A test checks that this file contains every flag
  * exactly once. */
 #include "flags_int.h"
 
 #include <rq/http.h>
 #include <rq/util/assert.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 #include <string.h>
@@ -36,30 +37,34 @@ static const struct help help_table[] = {
     {"database-domain", "the host NAME.DOMAIN chooses the database NAME; unset: no host does"},
     {"database-auto-create", "create a database at its first use, if the user may create it"},
     {"libsql-local-reads", "libSQL's clients read this node's copy, without asking the leader"},
-    {"http-ca-cert", "PEM file of the authorities that sign clients' certificates"},
-    {"http-cert", "PEM certificate; with -http-key the API uses HTTPS"},
-    {"http-key", "PEM private key"},
-    {"http-verify-client", "clients must show a certificate of -http-ca-cert"},
-    {"http-verify-common-name", "… whose subject has this common name"},
-    {"http-no-verify", "accept any certificate of https:// addresses in -join"},
-    {"auth", "JSON file of users, passwords and permissions; reloaded when it changes"},
 
     {NULL, "Between nodes"},
     {"raft-addr", "address this node listens on for other nodes"},
     {"raft-adv-addr", "address that is advertised to other nodes; unset: -raft-addr"},
+    {"cluster-connect-timeout", "limit on connecting to another node"},
+    {"compress-snap-transport", "compress snapshots that are sent to other nodes"},
+
+    {NULL, "Security: users and secrets"},
+    {"auth", "JSON file of users, passwords and permissions; reloaded when it changes"},
     {"auth-jwt-key-file", "file with Ed25519 public keys; accepts the tokens (JWT) that they have "
                           "signed, as libSQL's server does"},
     {"node-secret-file",
      "file with a secret that other nodes must know; during a rotation, several on separate lines"},
-    {"node-ca-cert", "PEM file of the authorities that sign nodes' certificates"},
+
+    {NULL, "Security: TLS"},
+    {"http-cert", "PEM certificate; with -http-key the API uses HTTPS"},
+    {"http-key", "PEM private key"},
+    {"http-ca-cert", "PEM file of the authorities that sign clients' certificates"},
+    {"http-verify-client", "clients must show a certificate of -http-ca-cert"},
+    {"http-verify-common-name", "… whose subject has this common name"},
+    {"http-no-verify", "accept any certificate of https:// addresses in -join"},
     {"node-cert", "PEM certificate; with -node-key nodes use TLS with each other"},
     {"node-key", "PEM private key"},
+    {"node-ca-cert", "PEM file of the authorities that sign nodes' certificates"},
     {"node-no-verify", "accept any certificate of another node"},
     {"node-verify-client", "nodes that call must show a certificate"},
     {"node-verify-server-name", "name that other nodes' certificates must have"},
     {"node-verify-common-name", "common name that certificates of calling nodes must have"},
-    {"cluster-connect-timeout", "limit on connecting to another node"},
-    {"compress-snap-transport", "compress snapshots that are sent to other nodes"},
 
     {NULL, "Forming a cluster"},
     {"join", "become a member through these nodes: http://host:4001 (API) or host:4002 (Raft), "
@@ -133,7 +138,7 @@ static const struct help help_table[] = {
     {"tx-lock-timeout", "while other writes wait, a transaction may hold the writer for so long"},
     {"tx-busy-timeout", "a write waits for transactions at most so long"},
 
-    {NULL, "Services"},
+    {NULL, "Backups"},
     {"auto-backup",
      "configuration file of automatic backups to S3, Google Cloud Storage or a directory"},
     {"restore-to",
@@ -144,6 +149,8 @@ static const struct help help_table[] = {
     {"restore-as-of",
      "with -auto-restore: read a versioned S3 bucket as it was at this time (RFC 3339)"},
     {"auto-restore", "configuration file of the backup that a new cluster starts with"},
+
+    {NULL, "Row changes and monitoring"},
     {"cdc-config",
      "capture row changes: a URL, stdout, stream (only /db/changes), or a configuration file"},
     {"otlp-endpoint", "host:port of an OpenTelemetry collector (gRPC)"},
@@ -157,33 +164,36 @@ static const struct help help_table[] = {
     {"mem-profile", "accepted; the file is created, empty"},
     {"trace-profile", "accepted; the file is created, empty"},
 };
+enum { HELP_COUNT = sizeof(help_table) / sizeof(help_table[0]), TYPOS_MAX = 3 };
 
-static const char *const help_head[] = {
-    "",
-    "rqlited: SQLite replicated by Raft, with an HTTP API.",
-    "",
-    "Usage: rqlited [flags] <data directory>",
-    "       rqlited cluster init|add-user|renew ...    prepare a secured cluster",
-    "       rqlited backup list|verify|restore ...     read an automatic backup",
-    "       rqlited recover ... URL                    recover from a lost quorum",
-    "       rqlited data inspect|verify|export ...     read the directory of a stopped node",
-    "",
-    "One node, on localhost:4001:",
-    "  rqlited -node-id 1 ~/node1",
-    "Two more on the same machine that join it:",
-    "  rqlited -node-id 2 -http-addr localhost:4003 -raft-addr localhost:4004 -join "
-    "http://localhost:4001 ~/node2",
-    "  rqlited -node-id 3 -http-addr localhost:4005 -raft-addr localhost:4006 -join "
-    "http://localhost:4001 ~/node3",
-    "Three at once, each started with the same list (here the first):",
-    "  rqlited -node-id 1 -http-addr h1:4001 -raft-addr h1:4002 -bootstrap-expect 3 -join "
-    "h1:4002,h2:4002,h3:4002 data",
-    "",
-    "-flag value, -flag=value, and the same with two dashes; -flag or -flag=false for those "
-    "without a type.",
-    "Durations: 90s, 1m30s, 500ms. Flags stand before the data directory; the last of a kind "
-    "counts.",
-};
+/* It fits a screen of 24 lines and 80 columns. */
+static const char usage[] =
+    "rqlited: SQLite replicated by Raft, with an HTTP API.\n"
+    "\n"
+    "Usage: rqlited [flags] <data directory>\n"
+    "       rqlited cluster -h   set up a cluster with TLS, users and backups\n"
+    "       rqlited backup -h    list, verify or restore an automatic backup\n"
+    "       rqlited recover -h   recover from a lost quorum\n"
+    "       rqlited data -h      read the directory of a stopped node\n"
+    "\n"
+    "  -node-id NAME         the name of this node, which must never change\n"
+    "  -http-addr HOST:PORT  for clients (default localhost:4001)\n"
+    "  -raft-addr HOST:PORT  for other nodes (default localhost:4002)\n"
+    "  -join ADDRESSES       become a member of the cluster of these nodes\n"
+    "  -bootstrap-expect N   create a cluster when N nodes of -join have started\n"
+    "  -on-disk              for a database that does not fit in memory. Either\n"
+    "                        way, each write is on disk before it is acknowledged\n"
+    "\n"
+    "Start a node, and a second one on the same machine. Then connect with rqlite.\n"
+    "  rqlited -node-id 1 ~/node1\n"
+    "  rqlited -node-id 2 -http-addr localhost:4003 -raft-addr localhost:4004 \\\n"
+    "      -join http://localhost:4001 ~/node2\n"
+    "\n"
+    "`rqlited help flags` lists all flags, `rqlited help WORD` those about a word.\n";
+
+static const char syntax[] =
+    "Write -flag value or -flag=value, with one or two dashes, before the data directory.\n"
+    "For a flag without a type, write -flag or -flag=false. A duration is 90s, 1m30s or 500ms.\n";
 
 /* Formats the default. An empty text, false and 0 are not printed. */
 static void default_text(const struct cli_flag *row, char *dst, size_t cap)
@@ -213,25 +223,63 @@ static void default_text(const struct cli_flag *row, char *dst, size_t cap)
         (void)snprintf(dst, cap, " (default %s)", value);
 }
 
-void flags_usage(void (*line)(void *ctx, const char *text), void *ctx)
+const char *flags_usage(void)
+{
+    return usage;
+}
+
+static void flag_describe(struct buf *out, const struct help *h)
 {
     static const char *const kinds[] = {" string", "", " int", " uint", " duration"};
-    char text[400], value[80];
-    for (size_t i = 0; i < sizeof(help_head) / sizeof(help_head[0]); i++)
-        line(ctx, help_head[i]);
-    for (size_t i = 0; i < sizeof(help_table) / sizeof(help_table[0]); i++) {
-        const struct help *h = &help_table[i];
+    const struct cli_flag *row = flags_row_find(h->name, strlen(h->name));
+    char value[80];
+
+    ASSERT(row != NULL);
+    default_text(row, value, sizeof(value));
+    (void)buf_printf(out, "  -%s%s\n      %s%s\n", h->name, kinds[row->kind], h->meaning, value);
+}
+
+static bool contains_nocase(const char *text, const char *word)
+{
+    for (const size_t len = strlen(word); strlen(text) >= len; text++)
+        if (slice_equal_nocase(slice_of(text, len), slice_str(word)))
+            return true;
+    return false;
+}
+
+bool flags_describe(struct buf *out, const char *word)
+{
+    const char *title = "";
+    bool is_title_shown = false, found = false;
+
+    for (const struct help *h = help_table; h < help_table + HELP_COUNT; h++) {
         if (!h->name) {
-            line(ctx, "");
-            line(ctx, h->meaning);
-            continue;
+            title = h->meaning;
+            is_title_shown = false;
+        } else if (contains_nocase(title, word) || contains_nocase(h->name, word) ||
+                   contains_nocase(h->meaning, word)) {
+            if (!is_title_shown)
+                (void)buf_printf(out, "%s\n%s\n", found ? "" : syntax, title);
+            is_title_shown = found = true;
+            flag_describe(out, h);
         }
-        const struct cli_flag *row = flags_row_find(h->name, strlen(h->name));
-        ASSERT(row != NULL);
-        default_text(row, value, sizeof(value));
-        (void)snprintf(text, sizeof(text), "  -%s%s", h->name, kinds[row->kind]);
-        line(ctx, text);
-        (void)snprintf(text, sizeof(text), "      %s%s", h->meaning, value);
-        line(ctx, text);
     }
+    return found;
+}
+
+const char *flags_nearest(const char *argument)
+{
+    const char *name = argument + strspn(argument, "-");
+    const struct slice typed = slice_of(name, strcspn(name, "="));
+    const char *nearest = NULL;
+    size_t least = TYPOS_MAX + 1;
+
+    for (const struct help *h = help_table; h < help_table + HELP_COUNT; h++) {
+        const size_t distance = h->name ? text_distance(typed, slice_str(h->name)) : SIZE_MAX;
+        if (distance < least && distance < typed.len / 2 + 1) {
+            least = distance;
+            nearest = h->name;
+        }
+    }
+    return least > 0 ? nearest : NULL;
 }

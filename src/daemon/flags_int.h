@@ -32,5 +32,8 @@ bool flags_checks_nodes(const struct flags *f);   /* the Raft port admits only n
 bool flags_join_by_https(const struct flags *f); /* -join has such an address */
 /* Logs a warning for each flag that has no effect, or whose value is replaced. */
 void flags_log_unused(struct env *e, const struct flags *f);
+/* Returns the name of the flag that an argument such as "-nod-id=1" was probably meant to be; NULL if
+ * none is close, or it is a flag. */
+const char *flags_nearest(const char *argument);
 
 #endif

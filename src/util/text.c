@@ -107,3 +107,25 @@ bool text_number(struct slice text, uint64_t max, uint64_t *out)
     *out = number;
     return true;
 }
+
+size_t text_distance(struct slice a, struct slice b)
+{
+    /* row[j]: the distance between the bytes of a that were read and the first j bytes of b. */
+    size_t row[TEXT_DISTANCE_BYTES_MAX + 1];
+
+    if (b.len > TEXT_DISTANCE_BYTES_MAX)
+        return SIZE_MAX;
+    for (size_t j = 0; j <= b.len; j++)
+        row[j] = j;
+    for (size_t i = 0; i < a.len; i++) {
+        size_t without_both = row[0]++;
+        for (size_t j = 1; j <= b.len; j++) {
+            const bool differs = slice_byte_lower(a.data[i]) != slice_byte_lower(b.data[j - 1]);
+            const size_t replaced = without_both + differs;
+            const size_t inserted_or_deleted = (row[j] < row[j - 1] ? row[j] : row[j - 1]) + 1;
+            without_both = row[j];
+            row[j] = replaced < inserted_or_deleted ? replaced : inserted_or_deleted;
+        }
+    }
+    return row[b.len];
+}

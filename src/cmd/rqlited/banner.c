@@ -12,10 +12,10 @@ void banner_print(void)
         "            _ _ _           _\n"
         "           | (_) |         | |\n"
         "  _ __ __ _| |_| |_ ___  __| |    SQLite, replicated by Raft,\n"
-        " | '__/ _` | | | __/ _ \\/ _` |    spoken to over HTTP.\n"
+        " | '__/ _` | | | __/ _ \\/ _` |    with an HTTP API.\n"
         " | | | (_| | | | ||  __/ (_| |\n"
-        " |_|  \\__, |_|_|\\__\\___|\\__,_|    Speaks the API documented at\n"
-        "         | |                      www.rqlite.io\n"
+        " |_|  \\__, |_|_|\\__\\___|\\__,_|    Compatible with rqlite v10,\n"
+        "         | |                      but not affiliated with it.\n"
         "         |_|\n"
         "\n";
     /* After a restart, the pipe of a supervisor may still be full. */

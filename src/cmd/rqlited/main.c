@@ -5,15 +5,32 @@
 
 #include <rq/platform.h>
 #include <rq/process.h>
+#include <rq/util/text.h>
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
-static void usage_line(void *ctx, const char *text)
+/* `rqlited help [WORD]`. word: may be NULL. Returns the exit status. */
+static int help_show(const struct subcommand_family *const *families, const char *word)
 {
-    (void)ctx;
-    fprintf(stderr, "%s\n", text);
+    const char *const asks_tool[] = {"rqlited", word, "-h"};
+    struct buf out;
+    int status = 0;
+
+    if (!word)
+        return fputs(flags_usage(), stdout) < 0;
+    if (subcommand_main(families, 3, asks_tool, &status))
+        return status;
+    buf_init(&out, 1 << 16);
+    const bool found =
+        flags_describe(&out, strcmp(word, "flags") == 0 ? "" : word + strspn(word, "-"));
+    if (found)
+        fputs(text_terminate(&out), stdout);
+    else
+        fprintf(stderr, "No flag is about \"%s\". `rqlited help flags` lists them all.\n", word);
+    buf_fini(&out);
+    return found ? 0 : 2;
 }
 
 /* Logs a line before there is an environment, in the format of env_log. */
@@ -39,11 +56,11 @@ static int outcome_report(enum flags_outcome outcome, const struct err_text *why
         fputs(version, stderr);
         return 0;
     case FLAGS_HELP:
-        flags_usage(usage_line, NULL);
+        fputs(flags_usage(), stderr);
         return 0;
     case FLAGS_SYNTAX:
-        fprintf(stderr, "%s\n", why->text);
-        flags_usage(usage_line, NULL);
+        fprintf(stderr, "%s\n`rqlited -h` shows the usage, and `rqlited help flags` all flags.\n",
+                why->text);
         return 2;
     case FLAGS_REFUSED:
         fprintf(stderr, "fatal: %s\n", why->text);
@@ -131,6 +148,8 @@ int main(int argc, char **argv)
 
     if (subcommand_main(families, argc, (const char *const *)argv, &status))
         return status;
+    if (argc > 1 && strcmp(argv[1], "help") == 0)
+        return help_show(families, argv[2]);
     enum flags_outcome outcome =
         flags_parse(argc - 1, (const char *const *)argv + 1, runner_path_exists, &flags, &why);
     if (outcome != FLAGS_RUN)

@@ -61,8 +61,14 @@ def test_command_line(cluster):
     status, out, err = cluster.run("-h")
     assert status == 0, f"-h: {status}"
     assert not out, f"-h: {status}"
-    assert "-join string" in err, f"-h: {status}"
     assert "Usage:" in err, f"-h: {status}"
+    assert len(err.splitlines()) < 24
+    assert max(map(len, err.splitlines())) <= 80
+    assert cluster.run("help")[1] == err
+    assert "-join string" in cluster.run("help", "join")[1]
+    assert cluster.run("help", "backup") == cluster.run("backup", "-h")
+    assert cluster.run("help", "nonsense")[0] == 2
+    assert cluster.run("--ondisk=true", "d")[2].splitlines()[1:-1] == ["Did you mean -on-disk?"]
 
 
 @pytest.mark.quick
@@ -109,7 +115,7 @@ def test_single_node_lifecycle(cluster):
         assert message in printed, f"stderr lacks {message!r}:\n{printed}"
     assert printed.rstrip().endswith("rqlite server stopped"), f"the last line:\n{printed[-300:]}"
     banner = open(out, encoding="utf-8").read()
-    assert "www.rqlite.io" in banner, "stdout holds the banner alone"
+    assert "replicated by Raft" in banner, "stdout holds the banner alone"
     assert "[rqlited]" not in banner, "stdout holds the banner alone"
     assert os.path.isdir(os.path.join(folder, "raft")), "raft/ exists"
 

@@ -2,6 +2,8 @@
  * specification, not from the program. */
 #include "flags_int.h"
 
+#include <rq/util/text.h>
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -285,21 +287,14 @@ static void test_each_flag_refuses_what_it_cannot_read(void **state)
 
 /* ---- the usage text -------------------------------------------------------------------------- */
 
-static char usage[32 * 1024];
-
-static void usage_line(void *ctx, const char *text)
-{
-    (void)ctx;
-    size_t len = strlen(usage);
-    snprintf(usage + len, sizeof(usage) - len, "%s\n", text);
-}
-
 static void test_usage_explains_each_flag_once(void **state)
 {
     char line[100];
     (void)state;
-    usage[0] = '\0';
-    flags_usage(usage_line, NULL);
+    struct buf out;
+    buf_init(&out, 1 << 16);
+    assert_true(flags_describe(&out, ""));
+    const char *usage = text_terminate(&out);
     for (size_t i = 0; i < CONTRACT_COUNT; i++) {
         const char *name = contract[i].name;
         if (strcmp(name, "raft-timeout") == 0 || strcmp(name, "otlp-metrics-interval") == 0)
@@ -313,6 +308,7 @@ static void test_usage_explains_each_flag_once(void **state)
     }
     assert_non_null(strstr(usage, "(default 2m0s)"));
     assert_non_null(strstr(usage, "(default localhost:4001)"));
+    buf_fini(&out);
 }
 
 /* ---- §1.4 ------------------------------------------------------------------------------------ */

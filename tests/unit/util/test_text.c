@@ -127,11 +127,21 @@ static void test_parts_and_words_are_found_only_within_the_text(void **state)
     assert_false(text_is_one_of(slice_of(NULL, 0), "ONE two"));
 }
 
+static void test_distance(void **state)
+{
+    (void)state;
+    assert_int_equal(text_distance(slice_str("kitten"), slice_str("sitting")), 3);
+    assert_int_equal(text_distance(slice_str("sitting"), slice_str("KITTEN")), 3);
+    assert_int_equal(text_distance(slice_str(""), slice_str("ab")), 2);
+    assert_int_equal(text_distance(slice_str("ab"), slice_str("")), 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hexadecimal_identifiers_are_lower_case),
         cmocka_unit_test(test_parts_and_words_are_found_only_within_the_text),
+        cmocka_unit_test(test_distance),
         cmocka_unit_test(test_wall_times),
         cmocka_unit_test(test_base64_has_the_vectors_of_its_standard),
         cmocka_unit_test(test_base64_refuses_other_texts),

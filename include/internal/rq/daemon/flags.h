@@ -3,6 +3,7 @@
 #define RQ_DAEMON_FLAGS_H
 
 #include <rq/limits.h>
+#include <rq/util/buf.h>
 #include <rq/util/err.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -143,7 +144,7 @@ enum flags_outcome {
     FLAGS_RUN,
     FLAGS_VERSION, /* print the version, exit 0 */
     FLAGS_HELP,    /* usage, exit 0 */
-    FLAGS_SYNTAX,  /* print the error, then usage, exit 2 */
+    FLAGS_SYNTAX,  /* print the error, exit 2 */
     FLAGS_REFUSED, /* print "fatal: " and the error, exit 1 */
     FLAGS_PLAIN,   /* print the error alone, exit 1 */
     FLAGS_MISSING, /* log the error, exit 1 */
@@ -174,8 +175,11 @@ static inline bool flags_has_http(const struct flags *f)
 /* Returns true if only this machine can reach HOST:PORT. It resolves no names. */
 bool flags_is_loopback(const char *addr);
 
-/* Calls line() with each line of the usage text. */
-void flags_usage(void (*line)(void *ctx, const char *text), void *ctx);
+/* Returns the text of -h. It is static. */
+const char *flags_usage(void);
+/* Appends the flags whose name, meaning or group contains word, in any case; for "", all flags.
+ * Returns false if there is none. */
+bool flags_describe(struct buf *out, const char *word);
 
 /* Converts the value of a duration flag to milliseconds. A positive value gives at least 1. */
 static inline uint64_t flags_ms(int64_t ns)

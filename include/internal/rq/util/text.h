@@ -26,4 +26,9 @@ bool text_is_one_of(struct slice text, const char *words);
 /* Returns true and sets *out if text consists of decimal digits whose value is at most max. */
 bool text_number(struct slice text, uint64_t max, uint64_t *out);
 
+enum { TEXT_DISTANCE_BYTES_MAX = 64 };
+/* Returns how many bytes must be inserted, deleted or replaced to make the texts equal (Levenshtein
+ * distance), ignoring ASCII case; SIZE_MAX if b is longer than TEXT_DISTANCE_BYTES_MAX. */
+size_t text_distance(struct slice a, struct slice b);
+
 #endif
