@@ -11,7 +11,8 @@ Terminal types all commands into one bash, so variables, functions, jobs and the
                  in a here-document, and until bash finds it complete. The output of a command that ends with & is ignored.
 
 In shown output, … stands for any text, also of several lines. Times, durations, ids of 16 or more hexadecimal digits and the amount
-of white space may differ. A comment on the line before a block changes the rules, for example <!-- test: retry, numbers -->:
+of white space may differ. Tables are shown as on a terminal; in a pipe, as here, the shell also draws a line between
+their rows. A comment on the line before a block changes the rules, for example <!-- test: retry, numbers -->:
 
     skip      the block is not run
     retry     each command is repeated until it has the shown output
@@ -157,6 +158,14 @@ def commands_of(path, heading=None):
     return "".join(step.command for step in steps_of(path, heading))
 
 
+def as_on_a_terminal(text):
+    """Keeps the first two lines and the last line of each table of the shell, and removes its other lines."""
+    def table(match):
+        lines = match[0].splitlines(keepends=True)
+        return "".join(lines[:3] + [line for line in lines[3:-1] if not line.lstrip().startswith("+")] + lines[3:][-1:])
+    return re.sub(r"^( *\+[-+]+\n)(?: *\|.*\n\1)+", table, text, flags=re.M)
+
+
 def shows(step, printed):
     def normalized(text):
         text = VARYING.sub("0", text)
@@ -195,6 +204,7 @@ class Terminal(Shell):
         end = time.monotonic() + (10 if record else 60)
         while True:
             status, printed = self.type(step.command)
+            printed = as_on_a_terminal(printed)
             succeeded = status == 0 or "fails" in step.options
             if (succeeded and shows(step, printed)) or "retry" not in step.options or time.monotonic() > end:
                 break

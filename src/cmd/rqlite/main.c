@@ -9,6 +9,7 @@
 #include "queue.h"
 #include "run.h"
 #include "settings.h"
+#include "terminal.h"
 
 #include <limits.h>
 #include <openssl/crypto.h>
@@ -31,7 +32,10 @@ enum { NODE_TIMEOUT_MS = 30 * 1000 }; /* the default of the parameter `timeout` 
 #define RQ_BUILD_TIME "unknown"
 #endif
 
-static const char banner[] = "Welcome to the rqlite CLI.\nEnter \".help\" for usage hints.\n";
+/* Scripts may filter the first, which is that of rqlite's shell. */
+static const char pipe_banner[] = "Welcome to the rqlite CLI.\nEnter \".help\" for usage hints.\n";
+static const char screen_banner[] =
+    "Welcome to the shell of rqlited.\nEnter \".help\" for usage hints.\n";
 
 static bool wants_color(const struct options *o, int target)
 {
@@ -43,17 +47,41 @@ static int usage_failure(const struct options *o, const char *lead, const char *
     bool color = lead[0] && wants_color(o, STDOUT_FILENO);
     (void)fprintf(stderr, "%s%s%s%s\n", color ? "\x1b[31m" : "", lead, color ? "\x1b[0m" : "",
                   text);
+    if (isatty(STDERR_FILENO))
+        (void)fputs("rqlite -h shows the usage.\n", stderr);
     return o->run_count > 0 ? SESSION_USAGE : 1;
 }
 
-static int show_usage(const struct options *o)
+/* Returns the exit status. */
+static int help_show(const struct options *o)
 {
+    static char help_option[] = "-h";
+    char *asks_for_help[] = {help_option, NULL};
+    const char *topic = text_or(o->topic, "");
     struct buf out;
+
+    if (strcmp(topic, "run") == 0)
+        return launch_main(asks_for_help);
+    if (strcmp(topic, "mount") == 0)
+        return mount_fs_main(1, asks_for_help);
     buf_init(&out, 1 << 16);
-    options_usage(&out, wants_color(o, STDOUT_FILENO));
-    (void)fputs(text_terminate(&out), stdout);
+    if (topic[0] == '\0')
+        (void)buf_append_str(&out, options_usage());
+    else if (strcmp(topic, "doctor") == 0)
+        (void)buf_append_str(&out, command_doctor_usage());
+    else if (strcmp(topic, "online") == 0)
+        (void)buf_append_str(&out, command_online_usage());
+    else if (strcmp(topic, "options") == 0)
+        options_list(&out, wants_color(o, STDOUT_FILENO));
+    else
+        run_help(&out, strcmp(topic, "commands") == 0 ? "" : topic);
+    const bool is_known = buf_len(&out) > 0;
+    if (is_known)
+        (void)fputs(text_terminate(&out), stdout);
+    else
+        (void)fprintf(stderr, "There is no help about '%s'. Try rqlite -h.\n", topic);
     buf_fini(&out);
-    return 0;
+    return is_known ? 0 : SESSION_USAGE;
 }
 
 /* ---- start ----------------------------------------------------------------------------------- */
@@ -65,6 +93,23 @@ static void option_apply(struct session *s, const char *command, const char *val
 
     if (value && snprintf(line, sizeof(line), "%s %s", command, value) > 0)
         run_text(s, slice_str(line));
+}
+
+/* Runs ~/.rqliterc, if it exists. Its errors are shown, but do not end the shell. */
+static void startup_file_run(struct session *s)
+{
+    const char *home = getenv("HOME");
+    char path[PATH_MAX];
+
+    if (!home || snprintf(path, sizeof(path), "%s/.rqliterc", home) >= (int)sizeof(path))
+        return;
+    FILE *f = fopen(path, "rb");
+    if (!f)
+        return;
+    run_file(s, f, path);
+    (void)fclose(f);
+    s->outcome = SESSION_GOOD;
+    s->input.stopped = false;
 }
 
 /* ---- inputs ---------------------------------------------------------------------------------- */
@@ -179,10 +224,12 @@ static int shell_run(struct session *s, struct options *o)
     s->errors = s->batch ? stderr : stdout;
     s->color = wants_color(o, s->batch ? STDERR_FILENO : STDOUT_FILENO);
     s->interactive = isatty(STDIN_FILENO);
-    s->style.escape = isatty(STDOUT_FILENO);
     s->pager = s->interactive && !s->batch && isatty(STDOUT_FILENO);
+    const char *banner = s->on_screen ? screen_banner : pipe_banner;
     if (!connect_greet(s, s->client, o->quiet ? NULL : banner))
         return o->run_count > 0 ? SESSION_NO_CONNECTION : 1;
+    if (s->interactive && !s->batch)
+        startup_file_run(s);
     option_apply(s, ".mode", o->mode);
     option_apply(s, ".consistency", o->level);
     if (o->timeout_ms > NODE_TIMEOUT_MS) /* otherwise a node would give up before the shell */
@@ -208,7 +255,6 @@ static int online_run(struct session *s, const struct options *o)
 {
     s->batch = true;
     s->errors = stderr;
-    s->style.escape = isatty(STDOUT_FILENO);
     if (!connect_greet(s, s->client, NULL))
         return SESSION_NO_CONNECTION;
     command_online_main(s, o->online, o->online_count);
@@ -253,10 +299,8 @@ int main(int argc, char **argv)
     (void)signal(SIGPIPE, SIG_IGN);
     if (options_parse(&o, argc, (const char *const *)argv, &why) != 0)
         return usage_failure(&o, "ERR! ", why.text);
-    if (o.help)
-        return show_usage(&o);
-    if (o.online_count == 1 && text_is_one_of(slice_str(o.online[0]), "-h --help"))
-        return fputs(command_online_usage(), stdout) < 0;
+    if (o.help || (o.online_count == 1 && text_is_one_of(slice_str(o.online[0]), "-h --help")))
+        return help_show(&o);
     if (o.version) {
         (void)printf("Version %s, commit %s, built on %s\n", RQ_RELEASE, RQ_COMMIT, RQ_BUILD_TIME);
         (void)puts("compatible with rqlite " RQ_VERSION);
@@ -269,6 +313,9 @@ int main(int argc, char **argv)
         return usage_failure(&o, "", why.text);
     session_init(&s);
     s.version = RQ_RELEASE;
+    s.style.escape = isatty(STDOUT_FILENO);
+    s.on_screen = isatty(STDOUT_FILENO) && terminal_is_usable();
+    s.style.mode = s.on_screen ? PRINT_TABLE : PRINT_COLUMN;
     int status = 1;
     if (connect_client(&s.client, &o, &storage, &why) != 0) {
         session_error(&s, "%s", why.text);

@@ -44,6 +44,18 @@ struct slice sql_message_function(struct slice error)
     return slice_of(error.data + start, error.len - start - strlen(function_end));
 }
 
+struct slice sql_message_unknown_name(struct slice error)
+{
+    struct slice name = slice_of(NULL, 0);
+
+    if (!text_take(&error, "no such column: ") && !text_take(&error, "no such table: ") &&
+        !text_take(&error, "no such function: "))
+        return name;
+    while (error.len > 0)
+        name = text_cut(&error, '.');
+    return name;
+}
+
 enum sql_finding sql_finding_of(struct slice line)
 {
     static const char *const constraints[] = {"CHECK constraint failed", "NULL value in",

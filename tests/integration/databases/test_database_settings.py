@@ -12,6 +12,7 @@ import pytest
 
 from harness import eventually, librqlite, program, stores, wait_leader
 from harness.mount import Mount, Program
+from harness.terminal import Terminal
 from integration.databases.test_databases_backup import backed_up, configure
 
 NEW = {"foreign_keys": True, "real_digits": 17, "maintenance": True, "concurrent_transactions": False}
@@ -178,13 +179,20 @@ def test_a_backup_of_default_does_not_switch_foreign_keys_off(cluster):
 
 def test_the_shell_warns_about_foreign_keys_that_are_not_enforced(cluster, tmp_path):
     node, delete = cluster.start(), "DELETE FROM user WHERE id = 2"
-    assert shell(node, "CREATE TABLE t(n)", "DELETE FROM t").stderr == ""
+
+    def warnings_at_the_prompt(*statements):
+        terminal = Terminal([program("rqlite"), "-p", str(node.http)], {"HOME": str(tmp_path)}).shows("> ")
+        terminal.type("".join(f"{each};\n" for each in statements) + ".exit\n").end()
+        return terminal.screen.text().count("foreign keys are not enforced")
+
+    assert warnings_at_the_prompt("CREATE TABLE t(n)", "DELETE FROM t WHERE n") == 0
     run(node, "default", CARDS)
-    assert shell(node, delete, delete).stderr.count("foreign keys are not enforced") == 1
+    assert warnings_at_the_prompt(delete, delete) == 1
+    assert shell(node, delete).stderr == ""
     (tmp_path / "1.sql").write_text(delete)
     assert "not enforced in the database default" in shell(node, f".apply {tmp_path}/1.sql *").stderr
     done = shell(node, ".database settings default foreign_keys=on maintenance=off", delete, ".database settings default")
-    assert done.stderr == ""
+    assert warnings_at_the_prompt(delete) == 0
     assert done.stdout.count("affected") == 1  # of the DELETE
     assert re.search(r"1\|1[57]\|0", done.stdout)
 

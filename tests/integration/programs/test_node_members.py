@@ -21,5 +21,5 @@ def test_a_daemon_discovers_and_uses_a_leader_without_http(cluster):
     member = daemon.members()["app"]
     assert (member["leader"], member["reachable"], member["api_addr"]) == (True, True, "")
     assert "4242" in shell("CREATE TABLE t(n);\nBEGIN;\nINSERT INTO t VALUES(42);\nCOMMIT;\nSELECT n * 101 FROM t;\n")
-    assert "no HTTP API" in shell(".top 0 1\n")
+    assert "no HTTP API" in shell(".hosts\n")
     assert "node app cannot be compared: no HTTP API" in shell(".verify\n")

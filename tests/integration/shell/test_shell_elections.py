@@ -8,6 +8,7 @@ import pytest
 
 from harness import program, until, wait_leader
 from harness.fake_node import FakeNode, Reply
+from harness.terminal import Terminal
 
 LIMIT_S = 300
 STATEMENTS = 300
@@ -125,11 +126,11 @@ def test_an_import_does_not_send_a_failed_batch_again(tmp_path, reply, advice):
 
 
 def test_an_internal_read_does_not_leave_a_node_that_has_queued_writes(tmp_path):
-    (tmp_path / "script.sql").write_text(".queue on\nCREATE TABLE t(a);\nDELETE FROM t;\n.queue flush\n")  # DELETE asks for the foreign keys
     status, queued = Reply(body={"http": {"idempotency_keys": True}, "store": {}}), Reply(body={"results": [], "sequence_number": 1})
     with (FakeNode({"GET /status": status, "POST /db/query": Reply(disconnect=True), "POST /db/execute": queued}) as first,
           FakeNode({"GET /status": status, "POST /": queued}) as second):
-        shell_start([first.port, second.port], "-f", tmp_path / "script.sql").communicate(timeout=LIMIT_S)
+        shell = Terminal([program("rqlite"), "-p", str(first.port), "-a", f"127.0.0.1:{second.port}"], {"HOME": str(tmp_path)}).shows("> ")
+        shell.type(".queue on\nCREATE TABLE t(a);\nDELETE FROM t WHERE a;\n.queue flush\n.exit\n").end()  # DELETE asks for the foreign keys
         assert first.asked("query")
         assert second.asked("execute") == []
 

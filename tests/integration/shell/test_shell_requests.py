@@ -76,9 +76,8 @@ def test_options():
         done = play(None, flags=flags)  # S4.1
         assert re.fullmatch(rb"Version [\d.]+, commit \S+, built on .+\ncompatible with rqlite \S+\n", done.out), done.out
         assert done.status == 0, done.out
-    usage = play(None, flags=["-p=x", "-h"])  # S1.3.9
-    first = usage.out.decode().split("\n\nWithout a prompt")[0]
-    names = re.findall(r"^  -(\w), --([\w-]+)(\[=.*\])?$", first, re.M)
+    assert b"Usage: rqlite" in play(None, flags=["-p=x", "-h"]).out  # S1.3.9
+    names = re.findall(r"^  -(\w), --([\w-]+)(\[=.*\])?$", play(None, flags=["help", "options"]).out.decode(), re.M)[:13]
     assert [n[0] for n in names] == list("hasHpPicdkuvt")  # S4.2 S1.2.1
     assert [n[2] for n in names if n[2]] == ["[=http]", "[=127.0.0.1]", "[=4001]", "[=/]", "[=false]", "[=30s]"]
     for flags, text in ((["--nope"], "ERR! undefined option --nope\n"), (["-p", "70000"], "ERR! value overflow\n"),  # S1.3.7 S1.3.8
@@ -93,7 +92,7 @@ def test_options():
 @pytest.mark.quick
 def test_documents():
     """Manual page and completion list every option."""
-    names = re.findall(r"^  (?:-\w, )?--([\w-]+)", play(None, flags=["-h"]).out.decode(), re.M)
+    names = re.findall(r"^  (?:-\w, )?--([\w-]+)", play(None, flags=["help", "options"]).out.decode(), re.M)
     assert len(names) > 20, names
     for path in ("docs/man/rqlite.1", "tools/completion/rqlite"):
         with open(os.path.join(ROOT, path), encoding="utf-8") as f:
@@ -397,7 +396,7 @@ SYNOPSES = """.backup FILE|.blobarray [on/off]|.boot FILE|.changes [on/off]|.con
 
 def test_request_settings():
     with FakeNode({"POST /db/request": ONE, "GET /licenses": Reply(body=b"MIT\x1b"), "GET /readyz": Reply(hang=True)}) as node:
-        played = play(node, ".freshness 1s strict", "SELECT 1", ".consistency none", ".timeout 9", "SELECT 1", ".licenses", ".timeout 20ms", ".ping")
+        played = play(node, "SELECT 1", ".consistency none 1s strict", ".timeout 9", "SELECT 1", ".licenses", ".timeout 20ms", ".ready")
         assert [r.path for r in node.asked("/db/")] == \
             ["/db/request?level=weak&timings=", "/db/request?level=none&freshness=1000ms&freshness_strict=&timeout=9000ms&timings="]
         assert "MIT\\x1b\n" in after_banner(played)
@@ -426,7 +425,8 @@ def test_members():
     with FakeNode({"GET /status": status(7, "aa")}) as a, FakeNode({"GET /status": status(5, "bb")}) as b:
         nodes = {"a": {"api_addr": f"http://127.0.0.1:{a.port}"}, "b": {"api_addr": f"http://127.0.0.1:{b.port}"}}
         a.replies["GET /nodes"] = lambda request: Reply(body=nodes)
-        assert run(".top 0 2") == ("id|state|version|applied|lag|db_bytes|wal_bytes\na|Follower|v10|7|0|8|0\nb|Follower|v10|5|2|8|0\n" * 2, 0)
+        assert run(".hosts 0 2") == (f"id|address|role|status|version|lag|db_bytes\na|{nodes['a']['api_addr']}|read replica|ok|v10|0|8\n"
+                                     f"b|{nodes['b']['api_addr']}|read replica|ok|v10|2|8\n" * 2, 0)
         states = [status(7, "aa"), status(5, "bb")]
         b.replies["GET /status"] = lambda request: states.pop()
         assert run(".verify") == ("2 of 2 nodes have the checksum aa at index 7\n", 0)
@@ -439,13 +439,25 @@ def test_members():
 
 def test_help():
     with FakeNode() as node:
-        text = after_banner(play(node, ".help"))
-        lines = text[text.index(".backup"):].split("\n\n")[0].split("\n")
-        assert [line[:46].rstrip() for line in lines] == \
-            SYNOPSES.replace("\n", "").replace("/", "~").replace("|", "\n").replace("~", "|").split("\n")  # S4.29 S1.12.1
-        assert all(line[45] == " " and line[46] != " " for line in lines), text
-        assert "Show" in text, text
-        assert "[--limit N] Show" in text, "a long synopsis is separated from its description"
+        text = play(node, flags=["-e", ".help"]).out.decode()
+        assert play(node, flags=["-e", ".help backup"]).out == play(None, flags=["help", "backup"]).out
+    assert text.startswith("Look at the schema\n  .tables ")
+    assert max(map(len, text.splitlines())) <= 80
+    for synopsis in SYNOPSES.replace("\n", "").split("|"):
+        assert re.search(rf"^  {re.escape(synopsis.replace('/', '|'))}\s", text, re.M), synopsis  # S4.29 S1.12.1
+
+
+@pytest.mark.quick
+def test_each_command_has_its_own_help():
+    for flags in (["-h"], ["help"]):
+        lines = play(None, flags=flags).out.decode().splitlines()
+        assert 10 < len(lines) < 24
+        assert max(map(len, lines)) <= 80
+    for name in ("doctor", "online", "run", "mount"):
+        text = play(None, flags=[name, "-h"]).out.decode()
+        assert re.search(rf"^Usage: rqlite (\[OPTIONS\] )?{name} ", text, re.M), text
+        assert play(None, flags=["help", name]).out.decode() == text
+    assert play(None, flags=["help", "nonsense"]).status == 2
 
 
 def test_boot_with_an_empty_file_sends_a_complete_request(tmp_path):
@@ -634,12 +646,12 @@ def transaction_node(step=DONE, commits=()):
 
 def test_commit_is_repeated_with_its_key():
     with transaction_node(commits=[Reply(disconnect=True), Reply(body={"results": []})]) as node:
-        assert type_in(node, "BEGIN", "DELETE FROM t", "COMMIT", flags=["--bail"]).status == 0
+        assert type_in(node, "BEGIN", "DELETE FROM t;", "COMMIT", flags=["--bail"]).status == 0
         first, second = [r.headers["Idempotency-Key"] for r in node.asked("/commit")]
         assert first, (first, second)
         assert first == second, (first, second)
     with transaction_node(commits=[Reply(disconnect=True), Reply(503, b"the outcome is not known"), Reply(410, b"")]) as node:
-        assert b"may or may not have been committed" in type_in(node, "BEGIN", "DELETE FROM t", "COMMIT").out
+        assert b"may or may not have been committed" in type_in(node, "BEGIN", "DELETE FROM t;", "COMMIT").out
         assert len(node.asked("/commit")) == 3
     with transaction_node(commits=[Reply(409, {"error": "conflict: x"})]) as node:
         assert b"ERR! conflict: x\n" in type_in(node, "BEGIN", "COMMIT").out
@@ -648,7 +660,7 @@ def test_commit_is_repeated_with_its_key():
 def test_transaction_follows_sqlite():
     for begin, path in (("BEGIN", "/db/transaction?mode=deferred"), ("BEGIN IMMEDIATE", "/db/transaction?mode=write")):
         with transaction_node(commits=[Reply(body={"error": "FOREIGN KEY constraint failed"}), Reply(body={"results": []})]) as node:
-            assert b"ERR! FOREIGN KEY" in type_in(node, begin, "COMMIT", "DELETE FROM t", "COMMIT").out
+            assert b"ERR! FOREIGN KEY" in type_in(node, begin, "COMMIT", "DELETE FROM t;", "COMMIT").out
             assert node.asked()[0].path == path
             assert [r.path.split("?")[0][18:] for r in node.asked()[1:]] == ["/commit", "", "/commit"]
 
@@ -656,10 +668,10 @@ def test_transaction_follows_sqlite():
 def test_failed_transaction_sends_nothing_more():
     for step in (Reply(409, {"error": "conflict: x"}), Reply(404, b""), Reply(disconnect=True)):
         with transaction_node(step) as node:
-            assert b"!> ERR! the transaction was rolled back" in type_in(node, "BEGIN", "DELETE FROM t", "DELETE FROM u", "COMMIT").out
+            assert b"!> ERR! the transaction was rolled back" in type_in(node, "BEGIN", "DELETE FROM t;", "DELETE FROM u;", "COMMIT").out
             assert [r.method for r in node.asked()] == ["POST", "POST", "DELETE"]
     with FakeNode({"POST /db/transaction": Reply(500, b"")}) as node:
-        type_in(node, "BEGIN", "DELETE FROM t", "COMMIT")
+        type_in(node, "BEGIN", "DELETE FROM t;", "COMMIT")
         assert len(node.asked()) == 1
     with transaction_node() as node:
         assert b"ERR! no COMMIT" in type_in(node, "BEGIN").out

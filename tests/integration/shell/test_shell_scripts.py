@@ -158,7 +158,7 @@ def test_lines_pasted_at_a_terminal(cluster):
     shell = Shell(cluster, ["-fk"])
     for what, keys in (("marked", "\x1b[200~{}\x1b[201~\r.exit\r"), ("not marked", "{}\r.exit\r")):
         shell.reset(f"{ROWS}; {FAMILY}")
-        shell.terminal(keys.format("DELETE FROM t\rWHERE id=1" + ";" * (what != "marked")))
+        shell.terminal(keys.format("DELETE FROM t\rWHERE id=1;"))
         assert shell.ids() == [2, 3], f"rows after a paste that is {what}"
         shell.terminal(keys.format("PRAGMA foreign_keys=OFF;\rBEGIN;\rINSERT INTO c VALUES(7);\rCOMMIT;"))
         assert shell.column("SELECT p FROM c") == [1, 7], "a dump"

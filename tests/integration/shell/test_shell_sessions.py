@@ -19,7 +19,7 @@ PROMPT = re.compile(r"^(127\.0\.0\.1:4001\*?> | +\.\.\.> )(.*)", re.S)
 LIMIT_S = 30
 TIMES = [(re.compile(r"(sequence number) \d+"), r"\1 <N>"), (re.compile(r"(, commit) \S+,"), r"\1 <C>,"),
          (re.compile(r"([Vv]ersion:?|shell|node) \d+\.\d+\.\d+"), r"\1 <R>"),
-         (re.compile(r"(rows imported in) .*"), r"\1 <T>"), (re.compile(r"\d+\.\d{6}( sec| seconds)\b"), r"<T>\1"),
+         (re.compile(r"(\|ok\|)[\d.]+"), r"\1<R>"), (re.compile(r"(rows imported in) .*"), r"\1 <T>"), (re.compile(r"\d+\.\d{6}( sec| seconds)\b"), r"<T>\1"),
          (re.compile(r"(time(?:_s)?): [0-9].*"), r"\1: <T>")]
 
 
@@ -65,7 +65,9 @@ def through_pipe(command, lines, folder):
 
 
 def at_terminal(command, lines, folder, node):
-    """Typed line by line at a terminal that cannot edit: its screen is the file."""
+    """Typed line by line at a terminal that cannot edit: its screen is the file. As in a pipe, the shell asks no questions."""
+    with open(os.path.join(folder, ".rqliterc"), "w", encoding="ascii") as f:
+        f.write(".confirm off\n")
     pid, terminal = pty.fork()
     if pid == 0:
         os.chdir(folder)
@@ -87,7 +89,7 @@ def at_terminal(command, lines, folder, node):
     os.close(terminal)
     status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     assert status == 0, f"status {status}"
-    return screen.replace("\r\n", "\n"), "".join(lines)
+    return screen.replace("\r\n", "\n").replace("  confirm: off\n", ""), "".join(lines)
 
 
 def run_command(command, lines, cluster, node, shell, way):

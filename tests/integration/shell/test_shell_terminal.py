@@ -1,11 +1,14 @@
 """The shell at a terminal: keys, history, completion, colours, Ctrl-C. The node is a fake one (fake_node.py).
 
 S… are the facts of docs/reference/shell-and-tools.md."""
+import contextlib
 import json
 import os
 import signal
+import sqlite3
 import subprocess
 import time
+import types
 
 import pytest
 
@@ -64,7 +67,7 @@ def test_keys(home):
 def test_history(home):
     with FakeNode({"POST /db/request": ONE}) as node:
         s = Session(node, home)
-        for line in ("SELECT 1", "SELECT 1", "  ", "DELETE FROM t", " SELECT 'secret'", ".connect x://me:secret@host",
+        for line in ("SELECT 1", "SELECT 1", "  ", "DELETE FROM t WHERE a;", " SELECT 'secret'", ".connect x://me:secret@host",
                      ".migrate x://me:secret@host", "SELECT 2", ".mode"):
             s.type(line + "\n").until(lambda t: t.screen.text().rstrip().endswith("\n" + s.prompt.rstrip()))
             time.sleep(0.05)
@@ -72,7 +75,7 @@ def test_history(home):
         s.type("\x15\x12DEL").shows("bck:DEL")  # S1.9.3
         s.type("\x07")
         s.leave()
-        assert history_of(home) == ["SELECT 1", "DELETE FROM t", "SELECT 2", ".mode"]  # S4.26 S1.10.1 S1.10.2
+        assert history_of(home) == ["SELECT 1", "DELETE FROM t WHERE a;", "SELECT 2", ".mode"]  # S4.26 S1.10.1 S1.10.2
         assert os.stat(os.path.join(home, ".rqlite_history")).st_mode & 0o777 == 0o600
         s = Session(node, home, {"RQLITE_HISTFILESIZE": "2"})
         s.keys(UP + UP, "SELECT 2").leave()
@@ -148,7 +151,7 @@ def test_long_results(home):
     """What is taller than the terminal goes to a pager."""
     with FakeNode({"POST /db/request": rows(["n"], *[[i] for i in range(10000)])}) as node:
         s = Session(node, home, {"PAGER": "wc -l"})
-        s.type("SELECT 1\n").until(lambda t: "20003" in t.screen.text())
+        s.type("SELECT 1\n").until(lambda t: "10005" in t.screen.text())
         s.type(".pager off\nSELECT 1\n").until(lambda t: "| 9999 |" in t.screen.text())
         s.leave()
         s = Session(node, home, {"PAGER": "nosuchpager"}).type("SELECT 1\n").until(lambda t: "| 9999 |" in t.screen.text())
@@ -196,13 +199,52 @@ def test_programs(home):
 def test_confirm(home):
     with FakeNode({"POST /db/request": ONE}) as node:
         s = Session(node, home)
-        s.type(".prompt '%l%t%% '\n").shows("\nweak%").type(".confirm on\n").shows("on\nweak%")
-        for line in ("SELECT 1; drop TABLE t", "UPDATE t SET a = (SELECT 1 WHERE 1)", "WITH c AS (SELECT 1) DELETE FROM t", ".remove 2"):
+        s.type(".prompt '%l%t%% '\n").shows("\nweak%")
+        for line in ("SELECT 1; drop TABLE t", "UPDATE t SET a = (SELECT 1 WHERE 1);", "WITH c AS (SELECT 1) DELETE FROM t;", ".remove 2",
+                     ".restore file"):
             s.type(line + "\n").shows("[y/N]").type("\n").shows("nothing was sent\nweak%")
-        s.type("DELETE FROM t WHERE a\n").shows("+\nweak%")
-        s.type("DELETE FROM t\n").shows("[y/N]").type("y\n").shows("+\nweak%")
+        s.type("DELETE FROM t WHERE a;\n").shows("+\nweak%")
+        s.type("DELETE FROM t;\n").shows("[y/N]").type("y\n").shows("+\nweak%")
+        s.type(".confirm off\n").shows("off\nweak%").type("DROP TABLE t\n").shows("+\nweak%")
         s.type(".prompt\n").shows(s.prompt).leave()
-        assert [json.loads(r.body)[0] for r in node.asked()] == ["DELETE FROM t WHERE a", "DELETE FROM t"]
+        assert [json.loads(r.body)[0] for r in node.asked("request")] == ["DELETE FROM t WHERE a;", "DELETE FROM t;", "DROP TABLE t"]
+
+
+def test_a_condition_on_the_next_line_belongs_to_its_statement(home):
+    statements = [("DELETE FROM t", "WHERE id = 1;"), ("DELETE FROM t WHERE a IN (1)", "AND b;"), ("UPDATE t SET a = 1", "WHERE b;"),
+                  ("REPLACE INTO t SELECT * FROM u", "WHERE b;")]
+    with FakeNode({"POST /db/request": ONE}) as node:
+        s = Session(node, home)
+        for first, second in statements:
+            s.type(first + "\n").shows("...>").type(second + "\n").shows("+\n" + s.prompt)
+        s.leave()
+        assert [json.loads(r.body)[0] for r in node.asked()] == ["\n".join(each) for each in statements]
+        assert s.screen.text().count("only after a semicolon") == 1
+
+
+def test_first_session_with_a_node(cluster, home):
+    """It begins with the examples of rqlite's first guides, which have no semicolons and no questions."""
+    node = cluster.start()
+    s = Session(types.SimpleNamespace(port=node.http), home, columns=60)
+
+    def enter(line, *shown):
+        s.type(line + "\n").shows("\n".join([*shown, s.prompt]))
+
+    assert s.screen.text().startswith("Welcome to the shell of rqlited.")
+    with contextlib.closing(sqlite3.connect(os.path.join(home, "mydb.sqlite"))) as db:
+        db.execute("CREATE TABLE owner (id INTEGER PRIMARY KEY)")
+    enter(".restore mydb.sqlite", "Database restored successfully.")
+    enter("CREATE TABLE foo (id INTEGER PRIMARY KEY, name UNIQUE, o REFERENCES owner ON DELETE CASCADE)", "sec)")
+    enter('INSERT INTO foo(name) VALUES("fiona"), ("ann")', "sec)")
+    enter("SELECT id, name FROM foo ORDER BY id", "+----+-------+", "| 1  | fiona |", "| 2  | ann   |", "+----+-------+")
+    enter("SELECT nme FROM foo", "Error: no such column: nme", "  SELECT nme FROM foo", "         ^")
+    enter(".schema foo", "+")
+    assert max(len(line) for line in s.screen.text().splitlines()[-6:]) <= 60
+    enter(".mode list")
+    enter(".describe FOO", "type|definition", "foreign key|(o) REFERENCES owner ON DELETE CASCADE", "unique|(name)")
+    enter(".describe bar", "ERR! there is no table or view 'bar': .describe lists them")
+    enter(".top", "ERR! .top no longer exists: use .hosts SECONDS")
+    s.leave()
 
 
 def test_password(home):

@@ -71,10 +71,10 @@ def test_tools_accept_alerts_unit_manual_pages_and_completion(cluster):
     assert output_of("bash", "-c", complete, cwd=ROOT) == "linearizable\n", "bash"
 
 
-def test_manual_pages_have_all_flags_and_commands(cluster):
-    flag, command = r"^  (-[a-z-]+)", r"^(\.[a-z]+)"
-    for name, arguments, pattern in (("rqlited", ["-h"], flag), ("rqbench", ["-h"], flag), ("rqlite", ["run", "-h"], flag),
-                                     ("rqlite", ["-p", str(cluster.start().http), "-e", ".help"], command)):
+def test_manual_pages_have_all_flags_and_commands():
+    flag, command = r"^  (-[a-z-]+)", r"^  (\.[a-z]+)"
+    for name, arguments, pattern in (("rqlited", ["help", "flags"], flag), ("rqbench", ["-h"], flag), ("rqlite", ["run", "-h"], flag),
+                                     ("rqlite", ["help", "commands"], command)):
         listed = set(re.findall(pattern, output_of(program(name), *arguments), re.M))
         described = set(re.findall(r"^\.TP\n\.BI? (\S+)", pathlib.Path(ROOT, f"docs/man/{name}.1").read_text().replace("\\", ""), re.M))
         assert listed, name

@@ -186,7 +186,7 @@ static void test_usage_lists_the_options_of_rqlite_first(void **state)
     struct buf out;
     (void)state;
     buf_init(&out, 1 << 16);
-    options_usage(&out, false);
+    options_list(&out, false);
     (void)buf_append_byte(&out, '\0');
     const char *text = (const char *)out.data, *at = text;
     static const char *const lines[] = {"Options:\n\n  -h, --help\n      ",

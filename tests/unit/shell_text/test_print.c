@@ -58,9 +58,12 @@ static void test_column(void **state)
           "| word  |\n"
           "+-------+\n"
           "| né    |\n"
+          "+-------+\n"
           "| 日本  |\n"
+          "+-------+\n"
           "| a     |\n"
           "| bcdef |\n"
+          "+-------+\n"
           "| [1 2] |\n"
           "+-------+\n");
 }
@@ -146,10 +149,41 @@ static void test_nested(void **state)
     arena_fini(&arena);
 }
 
+static void test_a_table_fits_the_screen(void **state)
+{
+    static const char wide[] = "{\"columns\":[\"id\",\"text\"],"
+                               "\"values\":[[1,\"one two three four\"],[2,\"five\"]]}";
+    struct print_style style = style_of("table");
+    (void)state;
+
+    style.screen_columns = 27;
+    shows(wide, style,
+          "+----+--------------------+\n"
+          "| id | text               |\n"
+          "+----+--------------------+\n"
+          "| 1  | one two three four |\n"
+          "| 2  | five               |\n"
+          "+----+--------------------+\n");
+    style.screen_columns = 26;
+    shows(wide, style,
+          "+----+----------------+\n"
+          "| id | text           |\n"
+          "+----+----------------+\n"
+          "| 1  | one two three  |\n"
+          "|    | four           |\n"
+          "+----+----------------+\n"
+          "| 2  | five           |\n"
+          "+----+----------------+\n");
+    style.screen_columns = 20;
+    style.layout.rows_max = 1;
+    shows(wide, style, "  id = 1\ntext = one two three four\n(1 of 2 rows)\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_column),
+        cmocka_unit_test(test_a_table_fits_the_screen),
         cmocka_unit_test(test_plain_modes),
         cmocka_unit_test(test_json_keeps_columns_and_numbers),
         cmocka_unit_test(test_no_rows),

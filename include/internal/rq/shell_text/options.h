@@ -25,6 +25,7 @@ struct options {
     const char *user;                               /* "name:password"; "" if not given */
     int64_t timeout_ms;
     bool help, version;
+    const char *topic; /* of the help: the subcommand, or the word after "help"; NULL: none */
 
     const char *database, *mode, *output, *level; /* NULL if not given */
     bool batch, interactive, bail, transaction, no_history, no_color, quiet;
@@ -58,7 +59,9 @@ int options_url_parse(struct options *o, const char *url, char *storage,
  * negative, or longer than 24 days. */
 int options_duration_ms(const char *text, int64_t *ms) MUST_USE;
 
-/* The usage text. color: names in bold, defaults in grey. */
-void options_usage(struct buf *out, bool color);
+/* Returns the text of -h, which fits one screen. It is static. */
+const char *options_usage(void);
+/* Appends all options. color: names in bold, defaults in grey. */
+void options_list(struct buf *out, bool color);
 
 #endif

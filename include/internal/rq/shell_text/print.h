@@ -43,6 +43,9 @@ struct print_style {
     bool headers;          /* names above csv, tsv and list */
     bool escape;           /* show control characters of values as \x1b: for terminals */
     struct print_layout layout;
+    /* The width of the screen that shows the result; 0: none. The modes table and box then wrap
+     * their widest columns, or print one value on each line, and say how many rows a long result has. */
+    size_t screen_columns;
 };
 
 /* Write one result: an object with "columns" and "values" as /db/query returns it. Missing members

@@ -45,6 +45,9 @@ enum statement_kind {
 enum statement_kind statement_kind_of(struct slice text);
 /* True if a statement is a DROP, an ALTER … DROP, or a DELETE or UPDATE without WHERE. */
 bool statement_is_destructive(struct slice text);
+/* True if the last statement is a write that chooses rows: it has UPDATE, DELETE or SELECT outside of
+ * parentheses. It is valid SQL before its WHERE or AND is typed, but changes more rows then. */
+bool statement_needs_semicolon(struct slice text);
 
 enum { STATEMENT_WORDS_MAX = 64 };
 

@@ -22,6 +22,9 @@ enum sql_message {
 enum sql_message sql_message_of(struct slice error);
 /* Returns the name in an error of the kind SQL_MESSAGE_NO_FUNCTION, as a part of that text. */
 struct slice sql_message_function(struct slice error);
+/* Returns the name in an error such as "no such column: t.name", without its qualifiers, as a part of
+ * that text. It is empty for other errors. */
+struct slice sql_message_unknown_name(struct slice error);
 
 enum sql_finding {
     SQL_FINDING_NONE,

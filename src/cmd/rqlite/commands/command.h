@@ -12,8 +12,8 @@ typedef void command_fn(struct session *s, const struct statement_words *w);
 
 /* command_setting.c */
 void command_toggle(struct session *s, const struct statement_words *w, bool *value); /* on, off */
-command_fn command_consistency, command_mode, command_nullvalue, command_output, command_prompt,
-    command_separator, command_show;
+command_fn command_nullvalue, command_output, command_prompt, command_separator, command_show,
+    command_timer;
 /* command_cluster.c */
 command_fn command_expvar, command_extensions, command_leader, command_nodes, command_ready,
     command_reap, command_remove, command_snapshot, command_status, command_stepdown,
@@ -30,6 +30,7 @@ const char *command_applications_lease(const struct json_value *application,
 bool command_applications_lists_holder(const struct json_value *application);
 /* command_doctor.c */
 command_fn command_doctor;
+const char *command_doctor_usage(void); /* static */
 /* command_apply.c */
 command_fn command_apply;
 /* command_online.c */
@@ -39,7 +40,7 @@ void command_online_main(struct session *s, const char *const *words, size_t cou
 const char *command_online_usage(void); /* static */
 
 /* command_param.c */
-command_fn command_param, command_set;
+command_fn command_param;
 /* command_view.c */
 /* The parts of a query. If the command has an argument, `condition` and the quoted argument are
  * inserted between `before` and `after`. */
@@ -80,16 +81,16 @@ command_fn command_migrate;
 command_fn command_cd, command_history, command_log, command_print;
 /* command_program.c */
 command_fn command_edit, command_shell;
-/* command_layout.c */
-command_fn command_maxrows, command_width, command_wrap;
+/* command_mode.c */
+command_fn command_mode, command_width;
 /* command_export.c */
 command_fn command_export;
 /* command_saved.c */
-command_fn command_fav, command_run, command_save;
+command_fn command_run, command_save;
 /* command_request.c */
-command_fn command_freshness, command_queue, command_timeout;
+command_fn command_consistency, command_queue, command_timeout;
 /* command_about.c */
-command_fn command_licenses, command_ping, command_version;
+command_fn command_licenses, command_version;
 /* command_connect.c */
 command_fn command_connect, command_use;
 /* Creates a client for a URL, with the TLS options of the session. storage: borrowed as long as the
@@ -99,6 +100,6 @@ bool command_connect_client(struct session *s, const char *url, const char *user
                             struct connect_storage *storage, struct client **out,
                             const char **level);
 /* command_members.c */
-command_fn command_hosts, command_top, command_verify;
+command_fn command_hosts, command_verify;
 
 #endif

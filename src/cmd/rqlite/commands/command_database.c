@@ -89,7 +89,7 @@ static void drop(struct session *s, const char *name, bool confirmed)
         return;
     if (!confirmed)
         (void)fprintf(stderr, "All data of the database %s will be deleted.\n", name);
-    if (confirmed || confirm_ask_always(s))
+    if (confirmed || confirm_ask(s))
         (void)change_send(s, "DELETE", name, NULL, "dropped");
 }
 

@@ -249,6 +249,25 @@ static bool options_read(struct session *s, const char *text, bool *as_json, boo
     return true;
 }
 
+const char *command_doctor_usage(void)
+{
+    return "Shows what is wrong with the cluster, and what to do. Any node can be asked.\n"
+           "\n"
+           "Usage: rqlite doctor [--json] [--production] [OPTIONS] [URL]\n"
+           "\n"
+           "It lists the conditions of all nodes, the applications, the requests that have\n"
+           "run for more than a second, and the statements that probably lack an index.\n"
+           "OPTIONS and URL choose the cluster, as in rqlite -h.\n"
+           "\n"
+           "  --json        print one JSON object\n"
+           "  --production  count the findings of the checklist for production as warnings\n"
+           "\n"
+           "The exit status is 0 if all is well, 5 for a warning, 6 for a critical\n"
+           "condition, 3 if no node responds, and 4 for a wrong password.\n"
+           "\n"
+           "Example: rqlite doctor -c ca.pem -u admin https://node1:4001\n";
+}
+
 void command_doctor(struct session *s, const struct statement_words *w)
 {
     bool as_json = false, is_production = false;

@@ -4,12 +4,12 @@
 #include "submit.h"
 #include "target.h"
 
-/* Returns the mode that the extension of a file names; csv if it names none. */
+/* Returns the mode that the extension of a file names; PRINT_MODES if it names none. */
 static enum print_mode mode_of_path(const char *path)
 {
     const char *dot = strrchr(path, '.');
-    enum print_mode mode = dot ? print_mode_of(dot + 1) : PRINT_MODES;
-    return mode == PRINT_MODES ? PRINT_CSV : mode;
+
+    return dot ? print_mode_of(dot + 1) : PRINT_MODES;
 }
 
 /* Runs the query with t as the target of results. Returns false after printing a message. */
@@ -51,13 +51,18 @@ void command_export(struct session *s, const struct statement_words *w)
     (void)statement_take_word(&sql);
     if (mode != PRINT_MODES)
         (void)statement_take_word(&sql);
+    else if (w->count > 0)
+        mode = mode_of_path(w->words[0]);
     if (sql.len == 0 || statement_kind_of(sql) != STATEMENT_READ)
         session_error(s, "please specify a file and a query: .export FILE [MODE] SELECT …");
+    else if (mode == PRINT_MODES)
+        session_error(s, "the name of the file does not end with a format that the shell writes, "
+                         "such as .csv, .tsv, .json or .jsonl: rename it, or give a MODE");
     else if (s->transaction.state == SESSION_TRANSACTION_COLLECTING)
         session_error(s, "collected statements have no result yet: COMMIT or ROLLBACK first");
     else if (target_open(&t, w->words[0], &why) != 0)
         session_error(s, "%s", why.text);
-    else if (!rows_write(s, &t, mode == PRINT_MODES ? mode_of_path(w->words[0]) : mode, sql))
+    else if (!rows_write(s, &t, mode, sql))
         target_abort(&t);
     else if (target_commit(&t, &why) != 0)
         session_error(s, "%s", why.text);

@@ -10,86 +10,76 @@
 
 enum { TABLE_BYTES_MAX = 1 << 22, VERIFY_TRIES = 20, VERIFY_PAUSE_MS = 100 };
 
-/* ---- tables ---------------------------------------------------------------------------------- */
+/* ---- .hosts ---------------------------------------------------------------------------------- */
 
-/* Appends the values after the ID as JSON. */
-typedef void row_fn(struct buf *json, const struct members *m, const struct members_node *n);
-
-/* Prints one row per node in the current output mode. columns: JSON strings with commas. */
-static void table_show(struct session *s, const struct members *m, const char *columns, row_fn *row)
+static const char *role_of(const struct members_node *n)
 {
+    if (n->leader)
+        return "leader";
+    return n->voter ? "follower" : "read replica";
+}
+
+/* Appends the values of one node as a JSON array. */
+static void row_put(struct buf *json, const struct members_node *n, uint64_t commit_index)
+{
+    const char *const texts[] = {n->id, n->address, role_of(n), n->has_status ? "ok" : n->state};
+
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        (void)buf_append_byte(json, i == 0 ? '[' : ',');
+        print_json_string(json, slice_str(texts[i]));
+    }
+    if (!n->has_status) {
+        (void)buf_append_str(json, ",null,null,null]");
+        return;
+    }
+    (void)buf_append_byte(json, ',');
+    print_json_string(json, slice_str(n->version));
+    (void)buf_printf(json, ",%" PRIu64 ",%" PRIu64 "]",
+                     commit_index > n->applied_index ? commit_index - n->applied_index : 0,
+                     n->db_bytes);
+}
+
+static void table_write(struct session *s, const struct members *m)
+{
+    uint64_t commit_index = 0;
     struct buf json;
 
+    for (size_t i = 0; i < m->count; i++)
+        if (m->nodes[i].commit_index > commit_index)
+            commit_index = m->nodes[i].commit_index;
     buf_init(&json, TABLE_BYTES_MAX);
-    (void)buf_printf(&json, "{\"columns\":[\"id\",%s],\"values\":[", columns);
+    (void)buf_append_str(&json, "{\"columns\":[\"id\",\"address\",\"role\",\"status\","
+                                "\"version\",\"lag\",\"db_bytes\"],\"values\":[");
     for (size_t i = 0; i < m->count; i++) {
-        (void)buf_append_byte(&json, '[');
-        print_json_string(&json, slice_str(m->nodes[i].id));
-        (void)buf_append_byte(&json, ',');
-        row(&json, m, &m->nodes[i]);
-        (void)buf_append_str(&json, i + 1 < m->count ? "]," : "]]}");
+        row_put(&json, &m->nodes[i], commit_index);
+        (void)buf_append_str(&json, i + 1 < m->count ? "," : "]}");
     }
     session_write_table(s, buf_slice(&json));
     buf_fini(&json);
 }
 
-static void hosts_row(struct buf *json, const struct members *m, const struct members_node *n)
-{
-    const char *role = n->voter ? "follower" : "read replica";
-    (void)m;
-
-    print_json_string(json, slice_str(n->address));
-    (void)buf_printf(json, ",\"%s\",%s", n->leader ? "leader" : role,
-                     n->reachable ? "true" : "false");
-}
-
-void command_hosts(struct session *s, const struct statement_words *w)
-{
-    struct members *m = members_fetch(s, true);
-    (void)w;
-
-    if (m)
-        table_show(s, m, "\"address\",\"role\",\"reachable\"", hosts_row);
-    mem_free(m);
-}
-
-static void top_row(struct buf *json, const struct members *m, const struct members_node *n)
-{
-    uint64_t highest = n->applied_index;
-
-    print_json_string(json, slice_str(n->state));
-    if (!n->has_status) {
-        (void)buf_append_str(json, ",null,null,null,null,null");
-        return;
-    }
-    for (size_t i = 0; i < m->count; i++)
-        highest = m->nodes[i].commit_index > highest ? m->nodes[i].commit_index : highest;
-    (void)buf_append_byte(json, ',');
-    print_json_string(json, slice_str(n->version));
-    (void)buf_printf(json, ",%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",%" PRIu64, n->applied_index,
-                     highest - n->applied_index, n->db_bytes, n->wal_bytes);
-}
-
-static void top_show(struct session *s, struct slice title)
+static void hosts_show(struct session *s, struct slice title)
 {
     struct members *m = members_fetch(s, true);
     (void)title;
 
     if (m && members_fetch_status(s, m))
-        table_show(s, m, "\"state\",\"version\",\"applied\",\"lag\",\"db_bytes\",\"wal_bytes\"",
-                   top_row);
+        table_write(s, m);
     mem_free(m);
 }
 
-void command_top(struct session *s, const struct statement_words *w)
+void command_hosts(struct session *s, const struct statement_words *w)
 {
+    const struct slice title = slice_str("nodes");
     struct slice rest = w->raw;
     const struct repeat r = repeat_take(&rest);
 
     if (rest.len > 0)
-        session_error(s, "invalid option '%s'. Use .top [SECONDS [COUNT]]", w->all);
+        session_error(s, "invalid option '%s'. Use .hosts [SECONDS [COUNT]]", w->all);
+    else if (w->count == 0)
+        hosts_show(s, title);
     else
-        repeat_run(s, r, top_show, slice_str("nodes"));
+        repeat_run(s, r, hosts_show, title);
 }
 
 /* ---- checksums ------------------------------------------------------------------------------- */

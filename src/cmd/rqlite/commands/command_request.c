@@ -23,19 +23,40 @@ void command_timeout(struct session *s, const struct statement_words *w)
         client_set_timeout(s->client, s->requests.timeout_ms);
 }
 
-void command_freshness(struct session *s, const struct statement_words *w)
+static void consistency_show(const struct session *s)
 {
-    struct session_requests *r = &s->requests;
-    bool strict = w->count == 2 && strcmp(w->words[1], "strict") == 0;
+    const struct session_requests *r = &s->requests;
 
-    if (w->count == 0 && r->freshness_ms == 0)
-        (void)printf("off\n");
-    else if (w->count == 0)
-        (void)printf("%lldms%s\n", (long long)r->freshness_ms, r->strict ? " strict" : "");
-    else if (strcmp(w->all, "off") == 0)
-        r->freshness_ms = 0;
-    else if (duration_parse(s, strict ? w->words[0] : w->all, &r->freshness_ms))
-        r->strict = strict;
+    if (r->freshness_ms == 0)
+        (void)puts(s->level);
+    else
+        (void)printf("%s %lldms%s\n", s->level, (long long)r->freshness_ms,
+                     r->strict ? " strict" : "");
+}
+
+void command_consistency(struct session *s, const struct statement_words *w)
+{
+    static const char *const levels[] = {"none", "weak", "linearizable", "strong"};
+    const bool strict = w->count == 3 && strcmp(w->words[2], "strict") == 0;
+    const bool has_age = (w->count == 2 || strict) && strcmp(w->words[0], "none") == 0;
+    const char *level = has_age ? "none" : w->all;
+    int64_t freshness_ms = 0;
+
+    if (w->count == 0) {
+        consistency_show(s);
+        return;
+    }
+    if (has_age && !duration_parse(s, w->words[1], &freshness_ms))
+        return;
+    for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++)
+        if (strcmp(levels[i], level) == 0) {
+            (void)strcpy(s->level, level);
+            s->requests.freshness_ms = freshness_ms;
+            s->requests.strict = strict;
+            return;
+        }
+    session_error(s, "invalid consistency '%s'. Use 'none', 'weak', 'linearizable', or 'strong'",
+                  w->all);
 }
 
 void command_queue(struct session *s, const struct statement_words *w)

@@ -46,11 +46,11 @@ static bool path_of_existing(struct session *s, const char *name, char path[PATH
         return false;
     if (access(path, F_OK) == 0 || errno != ENOENT)
         return true;
-    session_error(s, "there is no saved query '%s': .fav lists them", name);
+    session_error(s, "there is no saved query '%s': .run lists them", name);
     return false;
 }
 
-void command_save(struct session *s, const struct statement_words *w)
+static void save(struct session *s, const struct statement_words *w)
 {
     char folder[PATH_MAX], path[PATH_MAX];
     struct slice sql = w->raw;
@@ -75,6 +75,16 @@ void command_save(struct session *s, const struct statement_words *w)
     } else if (target_commit(&t, &why) != 0) {
         session_error(s, "%s", why.text);
     }
+}
+
+void command_save(struct session *s, const struct statement_words *w)
+{
+    char path[PATH_MAX];
+
+    if (w->count == 0 || strcmp(w->words[0], "-d") != 0)
+        save(s, w);
+    else if (path_of_existing(s, w->words[1], path) && unlink(path) != 0)
+        session_error(s, "remove %s: %s", path, reason_of(errno));
 }
 
 static void list_one(struct session *s, const char *name, struct buf *out)
@@ -109,18 +119,6 @@ static void list(struct session *s)
     session_write(s);
 }
 
-void command_fav(struct session *s, const struct statement_words *w)
-{
-    char path[PATH_MAX];
-
-    if (w->count == 0)
-        list(s);
-    else if (w->count != 2 || strcmp(w->words[0], "-d") != 0)
-        session_error(s, "invalid option '%s'. Use .fav or .fav -d NAME", w->all);
-    else if (path_of_existing(s, w->words[1], path) && unlink(path) != 0)
-        session_error(s, "remove %s: %s", path, reason_of(errno));
-}
-
 /* Adds the words after the name as the parameters 1, 2, …. Returns false after printing a message.
  */
 static bool values_bind(struct session *s, struct slice words)
@@ -144,6 +142,10 @@ void command_run(struct session *s, const struct statement_words *w)
     char path[PATH_MAX];
     struct buf sql;
 
+    if (w->count == 0) {
+        list(s);
+        return;
+    }
     if (!path_of_existing(s, w->words[0], path))
         return;
     buf_init(&sql, SUBMIT_FILE_BYTES_MAX);

@@ -16,6 +16,16 @@ void command_toggle(struct session *s, const struct statement_words *w, bool *va
                       value == &s->bail ? "" : " (default)");
 }
 
+/* Until .timer is used, only writes show their time, as in older releases of rqlite. */
+void command_timer(struct session *s, const struct statement_words *w)
+{
+    const unsigned failures = s->failures;
+
+    command_toggle(s, w, &s->timer);
+    if (w->count > 0 && s->failures == failures)
+        s->writetime = s->timer;
+}
+
 /* ---- texts ----------------------------------------------------------------------------------- */
 
 static void text_setting(struct session *s, const struct statement_words *w, char *value,
@@ -50,45 +60,6 @@ void command_separator(struct session *s, const struct statement_words *w)
     if (strcmp(s->separator, "\\t") == 0)
         (void)strcpy(s->separator, "\t");
     s->style.separator = s->separator[0] ? s->separator : NULL;
-}
-
-void command_consistency(struct session *s, const struct statement_words *w)
-{
-    static const char *const levels[] = {"none", "weak", "linearizable", "strong"};
-
-    if (w->count == 0) {
-        (void)puts(s->level);
-        return;
-    }
-    for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++)
-        if (strcmp(levels[i], w->all) == 0) {
-            (void)strcpy(s->level, levels[i]);
-            return;
-        }
-    session_error(s, "invalid consistency '%s'. Use 'none', 'weak', 'linearizable', or 'strong'",
-                  w->all);
-}
-
-void command_mode(struct session *s, const struct statement_words *w)
-{
-    if (w->count == 0) {
-        (void)puts(print_mode_name(s->style.mode));
-        return;
-    }
-    enum print_mode mode = print_mode_of(w->words[0]);
-    bool named = mode == PRINT_INSERT && w->count == 2;
-    if (mode == PRINT_MODES || (w->count > 1 && !named)) {
-        session_error(s, "invalid mode '%s'. Use 'column', 'csv', 'json', or 'line'", w->all);
-        return;
-    }
-    if (named && strlen(w->words[1]) >= sizeof(s->table)) {
-        session_error(s, "the name of the table is longer than %zu bytes", sizeof(s->table) - 1);
-        return;
-    }
-    s->style.mode = mode;
-    if (named)
-        (void)strcpy(s->table, w->words[1]);
-    s->style.table = s->table[0] ? s->table : NULL;
 }
 
 void command_output(struct session *s, const struct statement_words *w)
@@ -126,8 +97,6 @@ void command_show(struct session *s, const struct statement_words *w)
     if (s->style.separator)
         (void)printf("  separator: %s\n", s->separator);
     (void)printf("  timer: %s\n", on_off(s->timer));
-    if (!s->writetime)
-        (void)puts("  writetime: off");
     if (s->input.echo)
         (void)puts("  echo: on");
     if (s->style.layout.align)
@@ -136,8 +105,8 @@ void command_show(struct session *s, const struct statement_words *w)
         (void)printf("  maxrows: %u\n", s->style.layout.rows_max);
     if (s->style.layout.wrap > 0)
         (void)printf("  wrap: %u\n", s->style.layout.wrap);
-    if (s->input.confirm)
-        (void)puts("  confirm: on");
+    if (!s->input.confirm)
+        (void)puts("  confirm: off");
     if (s->input.multiline)
         (void)puts("  multiline: on");
     if (s->requests.freshness_ms > 0)

@@ -26,44 +26,60 @@ void command_query(struct session *s, const struct statement_words *w,
     buf_fini(&sql);
 }
 
+/* Returns true if the last response has at least one row. */
+static bool has_rows(const struct session *s)
+{
+    const struct json_value *results = json_member(client_reply(s->client)->json, "results");
+
+    return json_first(json_member(json_first(results), "values")) != NULL;
+}
+
 void command_describe(struct session *s, const struct statement_words *w)
 {
+    static const char objects[] =
+        "SELECT name, type, iif(name = tbl_name, '', tbl_name) AS \"on\" FROM sqlite_master "
+        "WHERE sql IS NOT NULL ORDER BY tbl_name, name != tbl_name, name";
     static const struct command_query columns = {
-        "SELECT p.name AS \"column\", p.type, CASE p.\"notnull\" WHEN 1 THEN 'not null' ELSE '' "
-        "END AS \"null\", "
-        "coalesce(p.dflt_value, '') AS \"default\", CASE p.pk WHEN 0 THEN '' ELSE 'primary key' "
-        "END AS \"key\" "
+        "SELECT p.name AS \"column\", p.type, iif(p.\"notnull\", 'not null', '') AS \"null\", "
+        "coalesce(p.dflt_value, '') AS \"default\", iif(p.pk, 'primary key', '') AS \"key\" "
         "FROM sqlite_master m JOIN pragma_table_xinfo(m.name) p WHERE m.type IN ('table', 'view')",
-        " AND m.name = ", ""};
+        " AND m.name = ", " COLLATE NOCASE"};
+    /* An index without SQL belongs to a constraint. */
     static const struct command_query others = {
-        "SELECT type, name, sql FROM sqlite_master WHERE type IN ('index', 'trigger')",
-        " AND tbl_name = ", " ORDER BY type, name"};
+        "WITH t(name) AS (VALUES(", "",
+        ")) SELECT 'foreign key' AS type, '(' || group_concat(f.\"from\", ', ') || ') REFERENCES ' "
+        "|| f.\"table\" || coalesce('(' || group_concat(f.\"to\", ', ') || ')', '') "
+        "|| iif(f.on_delete = 'NO ACTION', '', ' ON DELETE ' || f.on_delete) "
+        "|| iif(f.on_update = 'NO ACTION', '', ' ON UPDATE ' || f.on_update) AS definition "
+        "FROM t, pragma_foreign_key_list(t.name) f GROUP BY f.id "
+        "UNION ALL SELECT 'unique', "
+        "(SELECT '(' || group_concat(name, ', ') || ')' FROM pragma_index_info(i.name)) "
+        "FROM t, pragma_index_list(t.name) i WHERE i.origin = 'u' "
+        "UNION ALL SELECT m.type, m.sql FROM t, sqlite_master m "
+        "WHERE m.tbl_name = t.name COLLATE NOCASE AND m.type != 'table' AND m.sql IS NOT NULL"};
+    const unsigned failures = s->failures;
 
+    if (w->count == 0) {
+        query_show(s, objects);
+        return;
+    }
+    s->omits_empty = true;
     command_query(s, w, &columns);
-    command_query(s, w, &others);
+    if (s->failures == failures && !has_rows(s))
+        session_error(s, "there is no table or view '%s': .describe lists them", w->all);
+    else if (s->failures == failures)
+        command_query(s, w, &others);
+    s->omits_empty = false;
 }
 
 /* ---- plans ----------------------------------------------------------------------------------- */
-
-static void plan_show(struct session *s, struct slice sql)
-{
-    struct buf expanded;
-
-    buf_init(&expanded, SIZE_MAX / 4);
-    variables_expand(&s->variables, sql, &expanded);
-    if (expanded.failed)
-        session_error(s, "out of memory");
-    else
-        query_plan(s, buf_slice(&expanded), true);
-    buf_fini(&expanded);
-}
 
 void command_explain(struct session *s, const struct statement_words *w)
 {
     if (w->count == 0 || strcmp(w->all, "on") == 0 || strcmp(w->all, "off") == 0)
         command_toggle(s, w, &s->explain);
     else
-        plan_show(s, w->raw);
+        query_plan(s, w->raw, true);
 }
 
 /* ---- repetition ------------------------------------------------------------------------------ */
@@ -75,10 +91,8 @@ void command_watch(struct session *s, const struct statement_words *w)
     struct buf sql;
 
     buf_init(&sql, SIZE_MAX / 4);
-    if (rest.len > 0)
-        variables_expand(&s->variables, rest, &sql);
-    else
-        (void)buf_append_slice(&sql, buf_slice(&s->last));
+    /* A copy, because each run replaces s->last. */
+    (void)buf_append_slice(&sql, rest.len > 0 ? rest : buf_slice(&s->last));
     if (sql.failed || buf_len(&sql) == 0 || statement_kind_of(buf_slice(&sql)) != STATEMENT_READ)
         session_error(s, "please specify a query: .watch [SECONDS [COUNT]] SELECT …");
     else

@@ -14,20 +14,21 @@
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
 #include <stddef.h>
-#include <strings.h>
 
 #include <errno.h>
 #include <stdlib.h>
 
 enum {
-    SYNOPSIS_COLUMNS = 46,
+    HELP_COLUMNS = 80,
+    SYNOPSIS_COLUMNS = 30,
+    ABBREVIATION_BYTES_MIN = 4, /* the dot and three letters */
+    BYTES_PER_TYPO = 3,
     READ_DEPTH_MAX = 16,
     WORDS_MAX = 1 << 20,
     TESTED_BYTES_MAX = 1 << 16
 };
 
-static command_fn command_dbconfig, command_exit, command_help, command_unsupported, command_once,
-    command_read;
+static command_fn command_dbconfig, command_exit, command_help, command_once, command_read;
 
 enum trait {
     RAW_TEXT = 1, /* the argument ends with SQL or a command line, which is not split into words */
@@ -39,201 +40,309 @@ enum trait {
 
 struct command {
     const char *synopsis; /* the first word is the name */
-    const char *about;    /* NULL: .help and completion omit it; such commands are last */
+    const char *about;    /* NULL: .help and completion omit it */
     /* What it does: exactly one of these four is set. */
     command_fn *run;
     size_t toggle; /* the offset of a bool in struct session */
     struct command_query query;
-    const char *sql;
+    const char *successor; /* it has been removed; this replaces it */
 
     const char *needs; /* describes the argument, if one is required */
     unsigned traits;
 };
 #define TOGGLE(field) .toggle = offsetof(struct session, field)
 
-enum { COMMANDS_OF_RQLITE = 30 }; /* they are first */
-/* In the order of .help. */
-static const struct command commands[] = {
-    {".backup FILE",
-     "Copy the database to FILE; --all FOLDER [PATTERN]: all; --now: automatic backup",
-     .run = command_backup, .needs = "an output file for the backup"},
-    {".blobarray [on|off]", "Show BLOBs as arrays of integers", TOGGLE(blobarray),
-     .traits = CHANGES_FORM},
-    {".boot FILE", "Replace the database of a single node by an SQLite file", .run = command_boot,
-     .needs = "an input file to boot with", .traits = DESTRUCTIVE | NO_TRANSACTION},
-    {".changes [on|off]", "Show the last insert ID after writes", TOGGLE(changes)},
-    {".consistency [none|weak|linearizable|strong]", "Show or set the read consistency",
-     .run = command_consistency},
-    {".dump FILE [TABLE,TABLE...]", "Write the database as SQL text to FILE", .run = command_dump,
-     .needs = "an output file for the SQL text"},
-    {".exit", "Leave", .run = command_exit},
-    {".expvar", "Show the counters of the node", .run = command_expvar},
-    {".extensions", "Show the loaded SQLite extensions", .run = command_extensions},
-    {".forcewrites [on|off]", "Send all SQL to the endpoint for writes", TOGGLE(forcewrites)},
-    {".help", "Show this list; with a word: the lines that contain it", .run = command_help},
-    {".indexes", "Show the definitions of all indexes",
-     .query = {"SELECT sql FROM sqlite_master WHERE type='index'", " AND tbl_name LIKE ", ""}},
-    {".leader", "Show the leader of the cluster", .run = command_leader},
-    {".mode [column|csv|json|line]",
-     "Show or set the output mode; also box, html, insert [TABLE], jsonl, list, markdown, table, "
-     "tsv",
-     .run = command_mode, .traits = CHANGES_FORM},
-    {".nodes [all]", "Show the nodes of the cluster; all: with read replicas",
-     .run = command_nodes},
-    {".output FILE", "Write results to FILE; without FILE: here again; -a FILE: at its end",
-     .run = command_output},
-    {".quit", "Leave", .run = command_exit},
-    {".read FILE", "Run the statements and commands of FILE", .run = command_read,
-     .needs = "an input file to read from"},
-    {".ready", "Show if the node is ready", .run = command_ready},
-    {".reap", "Remove old snapshots of the node", .run = command_reap},
-    {".remove NODEID", "Remove a node from the cluster", .run = command_remove,
-     .needs = "a node ID to remove", .traits = DESTRUCTIVE},
-    {".restore FILE",
-     "Load a database (--no-integrity-check) or SQL; --all FOLDER [PATTERN]; --list: archive",
-     .run = command_restore, .needs = "an input file to restore from",
-     .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
-    {".schema", "Show the definitions of tables, indexes, views and triggers",
-     .query = {"SELECT sql FROM sqlite_master WHERE sql IS NOT NULL", " AND tbl_name LIKE ",
-               " ORDER BY rowid"}},
-    {".show", "Show the settings", .run = command_show},
-    {".snapshot [TRAILINGLOGS]", "Let the node take a snapshot of its log",
-     .run = command_snapshot},
-    {".status", "Show the status of the node; with a key: this part", .run = command_status},
-    {".stepdown [NODEID]", "Transfer the leadership to another node", .run = command_stepdown},
-    {".sysdump FILE", "Write diagnostics of all nodes to FILE", .run = command_sysdump,
-     .needs = "an output file for the sysdump"},
-    {".tables", "Show the names of all tables",
+static const struct command schema_commands[] = {
+    {".tables", "Show the names of all tables, or of those that match a pattern",
      .query = {"SELECT name FROM sqlite_master WHERE type='table'", " AND name LIKE ",
                " ORDER BY name"}},
-    {".timer [on|off]", "Show how long statements take", TOGGLE(timer)},
-    /* Not in rqlite: */
-    {".align [on|off]", "Align numbers to the right in modes with a frame",
-     TOGGLE(style.layout.align)},
-    {".applications [remove NAME]",
-     "Show the applications and their hosts, or remove one that has ended",
-     .run = command_applications},
-    {".apply FILE PATTERN [--jobs N|--online]",
-     "Apply a file or folder once to each database that matches PATTERN", .run = command_apply,
-     .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
-    {".bail [on|off]", "Stop a script at its first error; on by default", TOGGLE(bail)},
-    {".begin", "Begin a transaction, as BEGIN does; also .commit and .rollback", .sql = "BEGIN"},
-    {".cd DIRECTORY", "Change the working directory", .run = command_cd, .needs = "a directory"},
-    {".columns TABLE", "Show the names and types of the columns",
-     .query = {"SELECT name, type FROM pragma_table_xinfo(", "", ")"}, .needs = "a table or view"},
-    {".commits [TEXT] [--user NAME] [--until TIME] [--before INDEX] [--limit N]",
-     "Show committed commands, newest first", .run = command_commits},
-    {".confirm [on|off]", "Ask on a terminal before data or nodes are removed",
-     TOGGLE(input.confirm)},
-    {".connect URL", "Continue with another node or cluster", .run = command_connect,
-     .traits = NO_TRANSACTION},
-    {".database create|fork|rename|drop|restore|settings DATABASE",
-     "Manage databases; fork and rename need the new name, settings takes NAME=VALUE",
-     .run = command_database, .traits = NO_TRANSACTION},
-    {".database trash|undelete [ID [NAME]]",
-     "List the databases that were removed on a mount, or bring one back", .run = command_database,
-     .traits = NO_TRANSACTION},
-    {".databases [PATTERN]", "Show name, size and last write of the databases",
-     .run = command_databases},
-    {".describe NAME", "Show columns, indexes and triggers of a table", .run = command_describe,
-     .needs = "a table or view"},
-    {".doctor [--json] [--production]", "Show what is wrong with the cluster, and what to do",
-     .run = command_doctor},
-    {".echo [on|off]", "Show each input before it runs", TOGGLE(input.echo)},
-    {".edit", "Change the last statement with $VISUAL or $EDITOR, and run it", .run = command_edit},
-    {".explain [on|off|SQL]", "Show how a statement is run; on: in front of each result",
+    {".describe [NAME]",
+     "Show the columns, keys, indexes and triggers of a table; without NAME: all objects",
+     .run = command_describe},
+    {".d", NULL, .run = command_describe},
+    {".schema", "Show the SQL of all objects, or of the tables that match a pattern",
+     .query = {"SELECT sql FROM sqlite_master WHERE sql IS NOT NULL", " AND tbl_name LIKE ",
+               " ORDER BY rowid"}},
+    {".indexes", "The same for indexes",
+     .query = {"SELECT sql FROM sqlite_master WHERE type='index' AND sql IS NOT NULL",
+               " AND tbl_name LIKE ", ""}},
+    {".extensions", "Show the loaded SQLite extensions", .run = command_extensions},
+    {0}};
+
+static const struct command query_commands[] = {
+    {".explain [on|off|SQL]", "Show the query plan; on: before each result",
      .run = command_explain},
-    {".export FILE [MODE] SQL", "Write the result of a query to FILE", .run = command_export,
-     .traits = RAW_TEXT},
-    {".fav [-d NAME]", "List the saved queries, or delete one", .run = command_fav},
-    {".freshness [DURATION|off] [strict]", "Limit the age of reads with the consistency none",
-     .run = command_freshness},
-    {".headers [on|off]", "Show column names in the modes csv, list and tsv", TOGGLE(style.headers),
+    {".watch [SECONDS [COUNT]] [SQL]", "Repeat a query, by default the last one",
+     .run = command_watch},
+    {".edit", "Change the last statement with $VISUAL or $EDITOR, and run it", .run = command_edit},
+    {".history [TEXT]", "Show the earlier inputs that contain TEXT", .run = command_history},
+    {".param [set|unset|list|clear] [NAME] [VALUE]", "Values for :NAME, @NAME, $NAME and ?NUMBER",
+     .run = command_param},
+    {".save NAME [SQL]", "Save a query, by default the last one; -d NAME deletes one",
+     .run = command_save, .traits = RAW_TEXT},
+    {".run [NAME [VALUE...]]", "Run a saved query with values for ?1, ?2 and so on, or list them",
+     .run = command_run},
+    {0}};
+
+static const struct command result_commands[] = {
+    {".mode [column|csv|json|line]",
+     "Show or set the output mode; also table, box, markdown, html, tsv, list, jsonl and insert "
+     "[TABLE]. A table takes --align, --wrap N and --maxrows N",
+     .run = command_mode, .traits = CHANGES_FORM},
+    {".width [N...]", "Set the widths of the first columns", .run = command_width,
      .traits = CHANGES_FORM},
-    {".history [TEXT]", "Show the earlier inputs; with TEXT: those that contain it",
-     .run = command_history},
-    {".hosts", "Show address, role and reachability of each node", .run = command_hosts},
+    {".headers [on|off]", "Show column names in csv, list and tsv", TOGGLE(style.headers),
+     .traits = CHANGES_FORM},
+    {".separator [TEXT]", "Show or set the separator of csv and list", .run = command_separator,
+     .traits = CHANGES_FORM},
+    {".nullvalue [TEXT]", "Show or set what stands for NULL", .run = command_nullvalue,
+     .traits = CHANGES_FORM},
+    {".blobarray [on|off]", "Show BLOBs as arrays of integers", TOGGLE(blobarray),
+     .traits = CHANGES_FORM},
+    {".timer [on|off]", "Show how long statements take", .run = command_timer},
+    {".changes [on|off]", "Show the last insert ID after writes", TOGGLE(changes)},
+    {".pager [on|off]", "Show long results with $PAGER, or less", TOGGLE(pager)},
+    {".output FILE", "Write results to FILE; -a FILE appends; without FILE: to the screen again",
+     .run = command_output},
+    {".once FILE", "Write the next result to FILE", .run = command_once,
+     .needs = "an output file for the next result"},
+    {0}};
+
+static const struct command copy_commands[] = {
     {".import FILE TABLE [--create] [--skip N]",
      "Insert the rows of a CSV, TSV or JSON lines file; also --csv, --tsv, --jsonl, --columns A,B, "
      "--batch N",
      .run = command_import, .traits = NO_TRANSACTION | NO_SETTINGS},
-    {".licenses", "Show the licenses of the server and its libraries", .run = command_licenses},
-    {".log FILE|off", "Append error messages to FILE as well", .run = command_log,
-     .needs = "a file for error messages, or 'off'"},
-    {".maxrows [N]", "Show at most N rows in modes with a frame; 0: all", .run = command_maxrows,
-     .traits = CHANGES_FORM},
+    {".export FILE [MODE] SQL", "Write the result of a query to FILE", .run = command_export,
+     .traits = RAW_TEXT},
+    {".backup FILE",
+     "Copy the database to FILE; --all FOLDER [PATTERN] copies many; --now makes the automatic "
+     "backup",
+     .run = command_backup, .needs = "an output file for the backup"},
+    {".dump FILE [TABLE,TABLE...]", "Write the database as SQL text to FILE", .run = command_dump,
+     .needs = "an output file for the SQL text"},
+    {".restore FILE",
+     "Load a database (--no-integrity-check) or SQL; --all FOLDER [PATTERN] loads many; --list "
+     "shows "
+     "the restorable moments",
+     .run = command_restore, .needs = "an input file to restore from",
+     .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
+    {".boot FILE", "Replace the database of a single node", .run = command_boot,
+     .needs = "an input file to boot with", .traits = DESTRUCTIVE | NO_TRANSACTION},
     {".migrate URL|DIRECTORY", "Copy the database of rqlite into this empty cluster",
      .run = command_migrate},
-    {".multiline [on|off]", "Run SQL only after a semicolon", TOGGLE(input.multiline)},
-    {".nullvalue [TEXT]", "Show or set what stands for NULL", .run = command_nullvalue,
-     .traits = CHANGES_FORM},
-    {".once FILE", "Write the next result to FILE", .run = command_once,
-     .needs = "an output file for the next result"},
+    {0}};
+
+static const struct command database_commands[] = {
+    {".databases [PATTERN]", "Show their names, sizes and last writes", .run = command_databases},
+    {".use [database|node] DATABASE|leader|NODEID", "Continue with another database or node",
+     .run = command_use, .needs = "a database, 'leader' or a node ID", .traits = NO_TRANSACTION},
+    {".database create|fork|rename|drop|restore|settings DATABASE",
+     "Manage a database; fork and rename need the new name, settings takes NAME=VALUE",
+     .run = command_database, .traits = NO_TRANSACTION},
+    {".database trash|undelete [ID [NAME]]",
+     "List the databases that were removed on a mount, or bring one back", .run = command_database,
+     .traits = NO_TRANSACTION},
+    {".apply FILE PATTERN [--jobs N|--online]",
+     "Apply a file or folder of migrations once to each database that matches PATTERN",
+     .run = command_apply, .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
     {".online [begin|switch|cancel]",
      "Show the online migrations, or migrate the database on a fork", .run = command_online,
      .traits = NO_TRANSACTION},
-    {".pager [on|off]", "Show results that are taller than the terminal with $PAGER, or less",
-     TOGGLE(pager)},
-    {".param [set|unset|list|clear] [NAME] [VALUE]", "Values for :NAME, @NAME, $NAME and ?NUMBER",
-     .run = command_param},
-    {".ping", "Show the time of one request to the node", .run = command_ping},
+    {0}};
+
+static const struct command problem_commands[] = {
+    {".doctor [--json] [--production]", "Show what is wrong, and what to do",
+     .run = command_doctor},
+    {".writers [end ID]", "Show the holders of writers and the waiting writes, or end one",
+     .run = command_writers},
+    {".statements [--all] [--order KEY] [--limit N] [--reset]",
+     "Show the costliest statements, with their plans", .run = command_statements},
+    {".commits [TEXT] [--user NAME] [--until TIME] [--before INDEX] [--limit N]",
+     "Show committed commands, newest first", .run = command_commits},
+    {".applications [remove NAME]",
+     "Show the applications and their hosts, or remove one that has ended",
+     .run = command_applications},
+    {".verify", "Compare the checksums of all nodes", .run = command_verify},
+    {".status", "Show the status of the node, or the part with a key", .run = command_status},
+    {".expvar", "Show the counters of the node", .run = command_expvar},
+    {".sysdump FILE", "Write diagnostics of all nodes to FILE", .run = command_sysdump,
+     .needs = "an output file for the sysdump"},
+    {0}};
+
+static const struct command cluster_commands[] = {
+    {".hosts [SECONDS [COUNT]]", "Show role, version and lag of each node, once or repeatedly",
+     .run = command_hosts},
+    {".nodes [all]", "Show their details; all: with read replicas", .run = command_nodes},
+    {".leader", "Show the leader", .run = command_leader},
+    {".ready", "Show if the node is ready", .run = command_ready},
+    {".stepdown [NODEID]", "Transfer the leadership to another node", .run = command_stepdown},
+    {".remove NODEID", "Remove a node from the cluster", .run = command_remove,
+     .needs = "a node ID to remove", .traits = DESTRUCTIVE},
+    {".upgrade [VERSION]", "Show the cluster version, or raise it, which ends rollbacks",
+     .run = command_upgrade},
+    {".snapshot [TRAILINGLOGS]", "Let the node take a snapshot of its log",
+     .run = command_snapshot},
+    {".reap", "Remove old snapshots of the node", .run = command_reap},
+    {0}};
+
+static const struct command request_commands[] = {
+    {".connect URL", "Continue with another node or cluster", .run = command_connect,
+     .traits = NO_TRANSACTION},
+    {".consistency [none|weak|linearizable|strong]",
+     "Show or set the read consistency; none DURATION [strict] limits the age of reads",
+     .run = command_consistency},
+    {".timeout [DURATION]", "Show or set the time limit of a request", .run = command_timeout},
+    {".queue [on|off|flush]", "Send writes to the queue of the node, or wait for it",
+     .run = command_queue},
+    {".forcewrites [on|off]", "Send all SQL to the endpoint for writes", TOGGLE(forcewrites)},
+    {0}};
+
+static const struct command script_commands[] = {
+    {".read FILE", "Run the statements and commands of FILE", .run = command_read,
+     .needs = "an input file to read from"},
+    {".bail [on|off]", "Stop at the first error; on by default", TOGGLE(bail)},
+    {".echo [on|off]", "Show each input before it runs", TOGGLE(input.echo)},
     {".print [TEXT]", "Write TEXT where results are written", .run = command_print,
      .traits = CHANGES_FORM},
+    {".log FILE|off", "Append error messages to FILE as well", .run = command_log,
+     .needs = "a file for error messages, or 'off'"},
+    {".cd DIRECTORY", "Change the working directory", .run = command_cd, .needs = "a directory"},
+    {".shell COMMAND", "Run COMMAND with sh; not in a file or pipe", .run = command_shell,
+     .traits = RAW_TEXT},
+    {".dbconfig", NULL, .run = command_dbconfig},
+    {0}};
+
+static const struct command shell_commands[] = {
+    {".confirm [on|off]", "Ask before data is removed; on by default", TOGGLE(input.confirm)},
+    {".multiline [on|off]", "Run SQL only after a semicolon", TOGGLE(input.multiline)},
     {".prompt [FORMAT]",
      "Set the prompt: %h host, %d database, %l level, %t transaction, %n collected statements",
      .run = command_prompt},
-    {".queue [on|off|flush]",
-     "Send writes to the queue of the node; flush: wait until it is written", .run = command_queue},
-    {".run NAME [VALUE...]", "Run a saved query with values for ?1, ?2 and so on",
-     .run = command_run},
-    {".save NAME [SQL]", "Save a query; without SQL the last one", .run = command_save,
-     .traits = RAW_TEXT},
-    {".separator [TEXT]", "Show or set the separator of the modes csv and list",
-     .run = command_separator, .traits = CHANGES_FORM},
-    {".set [NAME VALUE|-d NAME]",
-     "List, set or delete texts that replace :NAME, :'NAME' and :\"NAME\"", .run = command_set},
-    {".shell COMMAND", "Run COMMAND with sh; only on a terminal or with -e", .run = command_shell,
-     .traits = RAW_TEXT},
-    {".statements [--all] [--order KEY] [--limit N] [--reset]",
-     "Show the costliest statements of the cluster, with their plans", .run = command_statements},
-    {".timeout [DURATION]", "Show or set the time limit of a request", .run = command_timeout},
-    {".top [SECONDS [COUNT]]", "Show state, lag and size of each node until Ctrl-C",
-     .run = command_top},
-    {".triggers [TABLE]", "Show the names of all triggers",
-     .query = {"SELECT name, tbl_name AS \"on\" FROM sqlite_master WHERE type='trigger'",
-               " AND tbl_name LIKE ", " ORDER BY name"}},
-    {".upgrade [VERSION]", "Show the cluster version; with VERSION: raise it, which ends rollbacks",
-     .run = command_upgrade},
-    {".use [database|node] DATABASE|leader|NODEID",
-     "Continue with another database or node of this cluster", .run = command_use,
-     .needs = "a database, 'leader' or a node ID", .traits = NO_TRANSACTION},
-    {".verify", "Compare the checksums of all nodes at the same index", .run = command_verify},
+    {".show", "Show the settings; ~/.rqliterc can set them", .run = command_show},
     {".version", "Show the versions of the shell and the node", .run = command_version},
-    {".views", "Show the names of all views",
-     .query = {"SELECT name FROM sqlite_master WHERE type='view'", " AND name LIKE ",
-               " ORDER BY name"}},
-    {".watch [SECONDS [COUNT]] [SQL]", "Repeat a query until Ctrl-C; without SQL the last one",
-     .run = command_watch},
-    {".width [N...]", "Show or set the widths of the first columns; 0: automatic",
-     .run = command_width, .traits = CHANGES_FORM},
-    {".wrap [N]", "Continue values wider than N on the next line; 0: never", .run = command_wrap},
-    {".writers [end ID]", "Show the holders of writers and the waiting writes, or end one",
-     .run = command_writers},
-    {".writetime [on|off]", "Show how long writes take", TOGGLE(writetime)},
-    /* Other names, and planned commands: */
+    {".licenses", "Show the licenses of the server", .run = command_licenses},
+    {".help", "Show this list, or the part about a word", .run = command_help},
+    {".quit", "Leave", .run = command_exit},
+    {".exit", "Leave", .run = command_exit},
     {"quit", NULL, .run = command_exit},
     {"exit", NULL, .run = command_exit},
-    {".commit", NULL, .sql = "COMMIT"},
-    {".rollback", NULL, .sql = "ROLLBACK"},
-    {".d", NULL, .run = command_describe, .needs = "a table or view"},
-    {".dbconfig", NULL, .run = command_dbconfig},
-    {".analyze", NULL, .run = command_unsupported},
+    {0}};
+
+/* Commands of release 1.2. */
+static const struct command removed_commands[] = {
+    {".align", .successor = ".mode table --align"},
+    {".begin", .successor = "BEGIN"},
+    {".columns", .successor = ".describe NAME"},
+    {".commit", .successor = "COMMIT"},
+    {".fav", .successor = ".run, or .save -d NAME"},
+    {".freshness", .successor = ".consistency none DURATION"},
+    {".maxrows", .successor = ".mode table --maxrows N"},
+    {".ping", .successor = ".ready"},
+    {".rollback", .successor = "ROLLBACK"},
+    {".set", .successor = ".param set NAME VALUE"},
+    {".top", .successor = ".hosts SECONDS"},
+    {".triggers", .successor = ".describe"},
+    {".views", .successor = ".describe"},
+    {".wrap", .successor = ".mode table --wrap N"},
+    {".writetime", .successor = ".timer"},
+    {0}};
+
+/* The commands for one task, in the order of .help. Each list ends with an empty entry. */
+static const struct group {
+    const char *title;
+    const struct command *commands;
+} groups[] = {
+    {"Look at the schema", schema_commands},
+    {"Work with queries", query_commands},
+    {"Format results", result_commands},
+    {"Import, export and back up", copy_commands},
+    {"Manage and migrate databases", database_commands},
+    {"Find a problem", problem_commands},
+    {"Operate the cluster", cluster_commands},
+    {"Choose how requests are sent", request_commands},
+    {"Write scripts", script_commands},
+    {"The shell itself", shell_commands},
+    {"", removed_commands},
 };
-enum { COMMAND_COUNT = sizeof(commands) / sizeof(commands[0]) };
+enum { GROUP_COUNT = sizeof(groups) / sizeof(groups[0]) };
+
+/* Returns the command with this position among all groups; NULL after the last. */
+static const struct command *command_at(size_t n)
+{
+    for (const struct group *g = groups; g < groups + GROUP_COUNT; g++)
+        for (const struct command *c = g->commands; c->synopsis; c++)
+            if (n-- == 0)
+                return c;
+    return NULL;
+}
+
+static struct slice command_name(const struct command *c)
+{
+    return slice_of(c->synopsis, strcspn(c->synopsis, " "));
+}
 
 const char *run_command_synopsis(size_t n)
 {
-    return n < COMMAND_COUNT && commands[n].about ? commands[n].synopsis : NULL;
+    for (size_t i = 0; command_at(i); i++)
+        if (command_at(i)->about && n-- == 0)
+            return command_at(i)->synopsis;
+    return NULL;
+}
+
+/* ---- help ------------------------------------------------------------------------------------ */
+
+/* Appends the synopsis, and the description in a second column. */
+static void help_put(struct buf *out, const struct command *c)
+{
+    size_t column = strlen("  ") + strlen(c->synopsis);
+
+    (void)buf_printf(out, "  %s", c->synopsis);
+    if (column >= SYNOPSIS_COLUMNS)
+        column = HELP_COLUMNS; /* the description begins on the next line */
+    else
+        (void)buf_printf(out, "%*s", (int)(SYNOPSIS_COLUMNS - column), "");
+    column = column < SYNOPSIS_COLUMNS ? SYNOPSIS_COLUMNS : column;
+    for (struct slice rest = slice_str(c->about); rest.len > 0;) {
+        const struct slice word = text_cut(&rest, ' ');
+        if (column + 1 + word.len >= HELP_COLUMNS) {
+            (void)buf_printf(out, "\n%*s", SYNOPSIS_COLUMNS, "");
+            column = SYNOPSIS_COLUMNS;
+        }
+        (void)buf_printf(out, " %.*s", (int)word.len, (const char *)word.data);
+        column += 1 + word.len;
+    }
+    (void)buf_append_byte(out, '\n');
+}
+
+void run_help(struct buf *out, const char *word)
+{
+    const char *separator = "";
+
+    for (const struct group *g = groups; g < groups + GROUP_COUNT; g++) {
+        const char *title = g->title;
+        for (const struct command *c = g->commands; c->synopsis; c++) {
+            if (!c->about ||
+                !(strstr(g->title, word) || strstr(c->synopsis, word) || strstr(c->about, word)))
+                continue;
+            if (title)
+                (void)buf_printf(out, "%s%s\n", separator, title);
+            title = NULL;
+            separator = "\n";
+            help_put(out, c);
+        }
+    }
+}
+
+static void command_help(struct session *s, const struct statement_words *w)
+{
+    run_help(&s->text, w->all);
+    if (buf_len(&s->text) == 0)
+        session_error(s, "no command is about '%s': .help lists them all", w->all);
+    else if (s->out == stdout)
+        session_write(s); /* with the pager */
+    else
+        session_say(s);
 }
 
 /* ---- commands that need the table or run SQL ------------------------------------------------- */
@@ -242,17 +351,6 @@ static void command_exit(struct session *s, const struct statement_words *w)
 {
     (void)w;
     s->leaving = true;
-}
-
-static void command_help(struct session *s, const struct statement_words *w)
-{
-    (void)s;
-    for (const struct command *c = commands; c->about; c++) {
-        if (w->count == 0 && c == commands + COMMANDS_OF_RQLITE)
-            (void)printf("\nNot in rqlite:\n");
-        if (w->count == 0 || strstr(c->synopsis, w->words[0]) || strstr(c->about, w->words[0]))
-            (void)printf("%-*s %s\n", SYNOPSIS_COLUMNS - 1, c->synopsis, c->about);
-    }
 }
 
 static void command_once(struct session *s, const struct statement_words *w)
@@ -268,16 +366,8 @@ static void command_dbconfig(struct session *s, const struct statement_words *w)
         session_error(s, "the configuration of SQLite cannot be changed");
 }
 
-/* Commands of the specification that are not implemented yet. */
-static void command_unsupported(struct session *s, const struct statement_words *w)
-{
-    (void)w;
-    session_error(s, "this command is not supported yet");
-}
-
 static void command_read(struct session *s, const struct statement_words *w)
 {
-
     if (s->read_depth == READ_DEPTH_MAX) {
         session_error(s, "%s: .read is nested more than %d times", w->all, READ_DEPTH_MAX);
         return;
@@ -295,41 +385,42 @@ static void command_read(struct session *s, const struct statement_words *w)
 
 static const struct command *command_find(struct slice word)
 {
-    for (const struct command *c = commands; word.len > 0 && c < commands + COMMAND_COUNT; c++)
-        if (slice_equal_nocase(word, slice_of(c->synopsis, strcspn(c->synopsis, " "))))
-            return c;
+    for (const struct group *g = groups; g < groups + GROUP_COUNT; g++)
+        for (const struct command *c = g->commands; c->synopsis; c++)
+            if (slice_equal_nocase(word, command_name(c)))
+                return c;
     return NULL;
 }
 
-/* Ignores case. */
-static size_t common_prefix_len(struct slice word, const char *text)
+/* Returns the command that word abbreviates or is closest to; NULL if none is close. */
+static const struct command *command_nearest(struct slice word)
 {
-    size_t len = 0;
+    const struct command *nearest = NULL;
+    size_t least = word.len / BYTES_PER_TYPO + 1;
 
-    while (len < word.len && text[len] != '\0' &&
-           strncasecmp(text, (const char *)word.data, len + 1) == 0)
-        len++;
-    return len;
-}
-
-/* Suggests the command with the longest common prefix, unless that is too short. */
-static void unknown_command(struct session *s, struct slice word)
-{
-    const struct command *near = NULL;
-    size_t longest = 3; /* the dot and two letters */
-    int len = (int)(word.len > 100 ? 100 : word.len);
-
-    for (const struct command *c = commands; c->about; c++) {
-        const size_t common = common_prefix_len(word, c->synopsis);
-        if (common > longest) {
-            longest = common;
-            near = c;
+    for (size_t i = 0; command_at(i); i++) {
+        const struct command *c = command_at(i);
+        const struct slice name = command_name(c);
+        const bool abbreviates = word.len >= ABBREVIATION_BYTES_MIN && word.len < name.len &&
+                                 slice_equal_nocase(word, slice_of(name.data, word.len));
+        const size_t distance = abbreviates ? 0 : text_distance(word, name);
+        if (c->about && distance < least) {
+            least = distance;
+            nearest = c;
         }
     }
+    return nearest;
+}
+
+static void unknown_command(struct session *s, struct slice word)
+{
+    const struct command *near = command_nearest(word);
+    int len = (int)(word.len > 100 ? 100 : word.len);
+
     if (near)
         session_error(
             s, "unknown command '%.*s', did you mean '%.*s'? Enter \".help\" for usage hints.", len,
-            (const char *)word.data, (int)strcspn(near->synopsis, " "), near->synopsis);
+            (const char *)word.data, (int)command_name(near).len, near->synopsis);
     else
         session_error(s, "unknown command '%.*s'. Enter \".help\" for usage hints.", len,
                       (const char *)word.data);
@@ -361,20 +452,29 @@ static const char *refusal_of(const struct session *s, const struct command *c)
     return NULL;
 }
 
+/* Returns true if the user must be asked first. A restore into an empty database replaces nothing. */
+static bool needs_confirmation(struct session *s, const struct command *c,
+                               const struct statement_words *w)
+{
+    if (!(c->traits & DESTRUCTIVE) || !confirm_applies(s))
+        return false;
+    if (c->run != command_restore || strcmp(w->words[0], "--all") == 0)
+        return true;
+    return strcmp(w->all, "--list") != 0 && query_has_objects(s);
+}
+
 static void command_execute(struct session *s, const struct command *c,
                             const struct statement_words *w)
 {
-    const bool only_lists = c->run == command_restore && strcmp(w->all, "--list") == 0;
-
-    if (c->needs && w->count == 0)
+    if (c->successor)
+        session_error(s, "%s no longer exists: use %s", c->synopsis, c->successor);
+    else if (c->needs && w->count == 0)
         session_error(s, "please specify %s", c->needs);
     else if (c->toggle)
         command_toggle(s, w, (bool *)((char *)s + c->toggle));
     else if (c->query.before)
         command_query(s, w, &c->query);
-    else if (c->sql)
-        query_run(s, slice_str(c->sql));
-    else if (!(c->traits & DESTRUCTIVE) || only_lists || confirm_ask(s))
+    else if (!needs_confirmation(s, c, w) || confirm_ask(s))
         c->run(s, w);
 }
 
@@ -485,21 +585,28 @@ static void lines_add(struct session *s, struct run_lines *l, struct slice line)
     }
 }
 
-/* Returns true if Enter runs a text that has no semicolon at its end. */
-static bool ends_with_line(const struct session *s, struct slice sql)
+/* Says once why Enter has not run a statement. */
+static void semicolon_hint(struct session *s)
 {
-    struct buf expanded;
+    if (s->input.hinted || s->input.waiting)
+        return;
+    (void)puts("A condition may follow, so this statement runs only after a semicolon.");
+    s->input.hinted = true;
+}
 
+/* Returns true if Enter runs a text that has no semicolon at its end. */
+static bool ends_with_line(struct session *s, struct slice sql)
+{
     if (s->input.multiline)
         return statement_is_terminated(sql);
-    buf_init(&expanded, SIZE_MAX / 4);
-    variables_expand(&s->variables, sql, &expanded);
-    sql = buf_slice(&expanded);
+    if (statement_is_open(s->parser, sql))
+        return false;
+    if (statement_needs_semicolon(sql)) {
+        semicolon_hint(s);
+        return false;
+    }
     /* Not every terminal marks a paste, so the waiting input may be the rest of a write. */
-    bool ends = !expanded.failed && !statement_is_open(s->parser, sql) &&
-                (!s->input.waiting || statement_kind_of(sql) != STATEMENT_WRITE);
-    buf_fini(&expanded);
-    return ends;
+    return !s->input.waiting || statement_kind_of(sql) != STATEMENT_WRITE;
 }
 
 /* Removes the first line, with its end, from text and returns it. */

@@ -30,5 +30,7 @@ void run_file(struct session *s, FILE *f, const char *name);
 
 /* Returns the synopsis of the n-th dot-command, for completion; NULL after the last. */
 const char *run_command_synopsis(size_t n);
+/* Appends the text of .help for the commands that word occurs in; for "", all. */
+void run_help(struct buf *out, const char *word);
 
 #endif

@@ -61,7 +61,7 @@ static bool batch_check(struct session *s, const struct session_batch *b)
         session_error(s, "out of memory: nothing was sent");
     else if (b->load && b->has_params)
         session_error(s, "values of .param cannot be sent with PRAGMA settings, invalid UTF-8 or a "
-                         "transaction of more than 16 MB: use .set");
+                         "transaction of more than 16 MB: write them into the SQL");
     else if (b->load && b->has_reads)
         session_error(
             s,

@@ -9,7 +9,7 @@
 #include <termios.h>
 #include <unistd.h>
 
-bool confirm_ask_always(struct session *s)
+bool confirm_ask(struct session *s)
 {
     char answer[8] = "";
     size_t len = 0;
@@ -33,7 +33,7 @@ bool confirm_ask_always(struct session *s)
     return false;
 }
 
-bool confirm_ask(struct session *s)
+bool confirm_applies(const struct session *s)
 {
-    return !s->input.confirm || !s->interactive || confirm_ask_always(s);
+    return s->input.confirm && s->input.typed && s->transaction.state == SESSION_TRANSACTION_NONE;
 }

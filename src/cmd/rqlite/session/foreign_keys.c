@@ -42,9 +42,11 @@ void foreign_keys_check(struct session *s, struct slice sql)
         k->state == SESSION_FOREIGN_KEYS_CHECKED && sql_begins_with(sql, "CREATE ALTER PRAGMA");
     if (outdates_check || strcmp(k->database, database) != 0)
         k->state = SESSION_FOREIGN_KEYS_UNKNOWN;
-    /* A script with its own settings has chosen how foreign keys are treated. A server without
-     * idempotency keys is rqlite, which lacks the PRAGMA that the warning recommends. */
-    if (k->state != SESSION_FOREIGN_KEYS_UNKNOWN || s->settings.given || !s->supports_keys)
+    /* A script would repeat the warning at each run. A paste with its own settings has chosen how
+     * foreign keys are treated. A server without idempotency keys is rqlite, which lacks the PRAGMA
+     * that the warning recommends. */
+    if (k->state != SESSION_FOREIGN_KEYS_UNKNOWN || s->scripted || s->settings.given ||
+        !s->supports_keys)
         return;
     if (!statement_changes_rows(sql) && !sql_begins_with(sql, "DROP"))
         return;

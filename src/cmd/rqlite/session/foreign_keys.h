@@ -9,7 +9,8 @@
  * if the query fails. Call it on the thread that uses c. */
 bool foreign_keys_are_ignored(struct client *c);
 void foreign_keys_warn(const char *database); /* on standard error; "": the user's default */
-/* Call it before each statement. It warns before the first change of rows in a database. */
+/* Call it before each statement. At the prompt, it warns before the first change of rows in a
+ * database. */
 void foreign_keys_check(struct session *s, struct slice sql);
 
 #endif

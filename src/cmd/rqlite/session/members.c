@@ -58,7 +58,6 @@ static void status_store(struct members_node *n, const struct json_value *root, 
     n->applied_index = json_member_u64(raft, "applied_index");
     n->commit_index = json_member_u64(raft, "commit_index");
     n->db_bytes = json_member_u64(sqlite, "db_size");
-    n->wal_bytes = json_member_u64(sqlite, "wal_size");
 }
 
 bool members_fetch_status(struct session *s, struct members *m)

@@ -14,7 +14,7 @@ struct members_node {                                     /* longer texts are tr
     bool has_status; /* false: state contains the reason, and the other fields are empty */
     char state[80], version[40];          /* of Raft; of the server */
     uint64_t applied_index, commit_index; /* of Raft */
-    uint64_t db_bytes, wal_bytes;         /* file sizes */
+    uint64_t db_bytes;                    /* of the database `default` */
     char checksum[72];                    /* "": the server has none */
     uint64_t checksum_index;              /* last entry that the checksum covers */
 };

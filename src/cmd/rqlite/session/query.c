@@ -5,10 +5,12 @@
 #include "foreign_keys.h"
 #include "queue.h"
 #include "settings.h"
+#include "terminal.h"
 #include "transaction.h"
 
 #include <rq/http.h>
 #include <rq/json.h>
+#include <rq/shell_text/mark.h>
 #include <rq/shell_text/plan.h>
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
@@ -32,7 +34,7 @@ static void put_write(struct session *s, const struct json_value *result, bool c
 
     (void)json_value_i64(json_member(result, "last_insert_id"), &id);
     (void)buf_printf(&s->text, "%llu row%s affected", rows, rows > 1 ? "s" : "");
-    if (s->timer || s->writetime)
+    if (s->writetime)
         (void)buf_printf(&s->text, " (%.6f sec)", seconds_of(result));
     (void)buf_append_byte(&s->text, '\n');
     if (s->changes)
@@ -40,8 +42,8 @@ static void put_write(struct session *s, const struct json_value *result, bool c
 }
 
 /* Prints "Error: …" for a statement. With --batch it goes to standard error, because it is not a
- * result. */
-static void put_failure(struct session *s, struct slice message)
+ * result. sql: the statement, in which the screen shows the place of the error; may be empty. */
+static void put_failure(struct session *s, struct slice message, struct slice sql)
 {
     const bool apart = s->batch || s->exporting;
 
@@ -50,6 +52,8 @@ static void put_failure(struct session *s, struct slice message)
     (void)buf_append_str(&s->text, "Error: ");
     print_escaped(&s->text, message);
     (void)buf_append_byte(&s->text, '\n');
+    if (s->on_screen && s->out == stdout)
+        mark_error(&s->text, s->parser, sql, message, terminal_columns());
     if (apart) {
         (void)fputs(text_terminate(&s->text), s->errors);
         buf_truncate(&s->text, 0);
@@ -58,20 +62,15 @@ static void put_failure(struct session *s, struct slice message)
     session_fail(s, SESSION_FAILED);
 }
 
+/* result: has no error. */
 static void put_result(struct session *s, const struct json_value *result, bool counts)
 {
-    const struct json_value *error = json_member(result, "error");
-
-    if (error) {
-        put_failure(s, error->text);
-        return;
-    }
     if (!json_member(result, "columns") && !json_member(result, "types") &&
         !json_member(result, "values")) {
         put_write(s, result, counts);
         return;
     }
-    if (!print_result(&s->text, result, &s->style))
+    if (!session_put_rows(s, result))
         session_error(s, "the response is not one of rqlite's: its rows do not fit its columns");
     if (s->timer && !s->exporting)
         (void)buf_printf(&s->text, "Run Time: %.6f seconds\n", seconds_of(result));
@@ -116,7 +115,7 @@ static void put_transaction(struct session *s, const struct json_value *results)
     for (const struct json_value *item = results->child; item; item = item->next) {
         if (!json_member(item, "error"))
             continue;
-        put_result(s, item, false);
+        put_failure(s, json_member_text(item, "error"), slice_of(NULL, 0));
         session_write(s);
         session_error(s, "%s", rolled_back_text);
         return;
@@ -139,7 +138,10 @@ static void put_results(struct session *s, const struct json_value *results, enu
         session_error(s, "unexpected results length: %u", results->count);
     else if (kind == REQUEST_OWN && error)
         session_error(s, "%.*s", (int)error->text.len, (const char *)error->text.data);
-    else if (kind != REQUEST_QUIET || error)
+    else if (error)
+        put_failure(s, error->text,
+                    kind == REQUEST_QUIET ? slice_of(NULL, 0) : buf_slice(&s->last));
+    else if (kind != REQUEST_QUIET)
         put_result(s, results->child, kind == REQUEST_ROWS);
 }
 
@@ -182,12 +184,12 @@ static void put_flags(const struct session *s, struct buf *path)
 {
     const struct session_requests *r = &s->requests;
 
-    if (r->freshness_ms > 0 && strcmp(s->level, "none") == 0)
+    if (r->freshness_ms > 0)
         (void)buf_printf(path, "&freshness=%lldms%s", (long long)r->freshness_ms,
                          r->strict ? "&freshness_strict=" : "");
     if (r->timeout_ms > 0)
         (void)buf_printf(path, "&timeout=%lldms", (long long)r->timeout_ms);
-    if (s->timer || s->writetime)
+    if (s->writetime)
         (void)buf_append_str(path, "&timings=");
     if (s->blobarray || s->style.mode == PRINT_INSERT)
         (void)buf_append_str(path, "&blob_array=");
@@ -331,7 +333,9 @@ static bool syntax_check(struct session *s, struct slice sql)
     (void)sqlite3_finalize(prepared);
     if (rc == SQLITE_OK)
         return true;
-    put_failure(s, slice_str(sqlite3_errmsg(s->parser)));
+    char message[512]; /* a copy, because put_failure uses the parser again */
+    (void)text_copy(message, sizeof(message), slice_str(sqlite3_errmsg(s->parser)));
+    put_failure(s, slice_str(message), sql);
     session_write(s);
     return false;
 }
@@ -572,7 +576,7 @@ void query_plan(struct session *s, struct slice sql, bool complain)
     if (results && !error && !plan_print(&s->text, results->child))
         session_error(s, "the response is no query plan");
     else if (error && complain)
-        put_failure(s, error->text);
+        put_failure(s, error->text, sql);
     session_write(s);
     buf_fini(&body);
     buf_fini(&text);
@@ -594,6 +598,21 @@ void query_show(struct session *s, const char *sql)
     const struct client_request r = {.method = "GET", .path = text_terminate(&path)};
     (void)run_request(s, &r, REQUEST_OWN);
     buf_fini(&path);
+}
+
+bool query_has_objects(struct session *s)
+{
+    const struct client_request r = {.method = "POST",
+                                     .path = "db/query",
+                                     .body = slice_str("[\"SELECT count(*) FROM sqlite_master\"]")};
+    struct err_text ignored;
+
+    if (client_send(s->client, &r, &ignored) != 0)
+        return true;
+    const struct json_value *result =
+        json_first(json_member(client_reply(s->client)->json, "results"));
+    const struct json_value *count = json_first(json_first(json_member(result, "values")));
+    return !count || !slice_equal_str(count->text, "0");
 }
 
 void query_change(struct session *s, struct slice sql)

@@ -26,5 +26,8 @@ void query_plan(struct session *s, struct slice sql, bool complain);
 
 /* Discards a transaction that was begun and never committed, and prints a message. */
 void query_abandon(struct session *s);
+/* Returns false if the database has no tables or other objects; true also if that is unknown. It
+ * prints nothing. */
+bool query_has_objects(struct session *s);
 
 #endif

@@ -1,16 +1,14 @@
-/* repeat.c — the loop of .watch and .top. */
+/* repeat.c — the loop of .watch and .hosts. */
 #include "repeat.h"
 
 #include "interrupt.h"
 #include "progress.h"
-#include "terminal.h"
 
 #include <rq/shell_text/statement.h>
 #include <rq/util/text.h>
 
 #include <stdlib.h>
 #include <time.h>
-#include <unistd.h>
 
 enum { SECONDS_DEFAULT = 2, SECONDS_MAX = 1000000000 };
 
@@ -49,9 +47,8 @@ static void heading_print(struct session *s, struct slice title, double seconds)
     if (s->out != stdout || s->batch)
         return;
     (void)strftime(stamp, sizeof(stamp), "%H:%M:%S", localtime_r(&now, &parts));
-    (void)printf("%s%s, every %g s: %.*s\n",
-                 isatty(STDOUT_FILENO) && terminal_is_usable() ? "\x1b[H\x1b[2J" : "", stamp,
-                 seconds, (int)(title.len > 200 ? 200 : title.len), (const char *)title.data);
+    (void)printf("%s%s, every %g s: %.*s\n", s->on_screen ? "\x1b[H\x1b[2J" : "", stamp, seconds,
+                 (int)(title.len > 200 ? 200 : title.len), (const char *)title.data);
 }
 
 struct repeat repeat_take(struct slice *text)

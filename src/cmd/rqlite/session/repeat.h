@@ -1,4 +1,4 @@
-/* repeat.h — repeats an action at an interval, for .watch and .top. */
+/* repeat.h — repeats an action at an interval, for .watch and .hosts. */
 #ifndef RQ_SHELL_REPEAT_H
 #define RQ_SHELL_REPEAT_H
 

@@ -7,6 +7,7 @@
 #include "interrupt.h"
 #include "pager.h"
 #include "reason.h"
+#include "terminal.h"
 
 #include <rq/shell_text/statement.h>
 #include <rq/util/hex.h>
@@ -17,6 +18,7 @@
 void session_init(struct session *s)
 {
     *s = (struct session){.writetime = true, .out = stdout, .errors = stdout, .level = "weak"};
+    s->input.confirm = true;
     (void)strcpy(s->null_text, "NULL");
     s->style =
         (struct print_style){.mode = PRINT_COLUMN, .null_text = s->null_text, .headers = true};
@@ -44,7 +46,6 @@ void session_fini(struct session *s)
     buf_fini(&s->text);
     mem_free(s->storage);
     params_fini(&s->params);
-    variables_fini(&s->variables);
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -123,13 +124,24 @@ void session_write(struct session *s)
     clearerr(s->out);
 }
 
+bool session_put_rows(struct session *s, const struct json_value *result)
+{
+    struct print_style style = s->style;
+
+    if (s->omits_empty && !json_first(json_member(result, "values")))
+        return true;
+    if (s->on_screen && s->out == stdout)
+        style.screen_columns = terminal_columns();
+    return print_result(&s->text, result, &style);
+}
+
 void session_write_table(struct session *s, struct slice json)
 {
     struct arena arena;
 
     arena_init(&arena, SIZE_MAX / 4);
     const struct json_value *table = json_value_parse(json, &arena);
-    if (table && print_result(&s->text, table, &s->style))
+    if (table && session_put_rows(s, table))
         session_write(s);
     else
         session_error(s, "out of memory");

@@ -15,7 +15,6 @@
 
 #include <rq/shell_text/params.h>
 #include <rq/shell_text/print.h>
-#include <rq/shell_text/variables.h>
 
 /* Exit status of a script (docs/reference/shell-and-tools.md §1.18). */
 enum session_outcome {
@@ -91,6 +90,7 @@ struct session_input {
     bool stopped;            /* the rest of the script is not run */
     bool echo;               /* print each input */
     bool confirm;            /* see confirm.h */
+    bool hinted;             /* the user was told that a statement needs its semicolon */
     bool multiline;          /* only a semicolon ends a statement */
     char prompt[64];         /* format, see prompt.h; "": the default */
 };
@@ -117,15 +117,15 @@ struct session {
     const char *permission_hint;
 
     /* settings of dot-commands */
-    bool blobarray, changes, forcewrites, timer, writetime, bail;
-    char level[16]; /* read consistency */
+    bool blobarray, changes, forcewrites, bail;
+    bool timer, writetime; /* show the time of queries; of writes */
+    char level[16];        /* read consistency */
     struct print_style style;
     char null_text[64], separator[16], table[128]; /* style borrows them */
 
-    struct params params;       /* .param */
-    struct variables variables; /* .set */
-    bool explain;               /* show the plan of each statement */
-    bool pager;                 /* for results taller than the terminal */
+    struct params params; /* .param */
+    bool explain;         /* show the plan of each statement */
+    bool pager;           /* for results taller than the terminal */
     struct session_input input;
     struct session_requests requests;
 
@@ -137,6 +137,7 @@ struct session {
     FILE *log;        /* the file of .log; owned; NULL: none */
     bool color;       /* errors is a terminal that may show colours */
     bool interactive; /* standard input is a terminal */
+    bool on_screen;   /* standard output is a terminal that can move its cursor */
     bool batch;       /* --batch: no banner, prompts or notes are printed */
 
     enum session_outcome outcome; /* result of the first failure */
@@ -147,6 +148,7 @@ struct session {
 
     struct buf last;  /* the last SQL input, for .watch */
     bool exporting;   /* out receives rows only: no errors, plans or times */
+    bool omits_empty; /* a result without rows is not printed */
     bool once;        /* .once: after the next result, `out` is stdout again */
     bool interrupted; /* by Ctrl-C, during the last request */
 
@@ -172,6 +174,9 @@ bool session_continues(const struct session *s);
 /* Both write s->text and empty it: to the output file of results, or to standard output. */
 void session_write(struct session *s);
 void session_say(struct session *s);
+/* Appends a result to s->text, fitted to the screen if it is written there. Returns like
+ * print_result. */
+bool session_put_rows(struct session *s, const struct json_value *result) MUST_USE;
 /* Writes a result that the shell has composed: JSON with "columns" and "values". */
 void session_write_table(struct session *s, struct slice json);
 

@@ -36,23 +36,13 @@ static void run_statements(struct session *s, struct slice sql)
 
 void submit_sql(struct session *s, struct slice sql)
 {
-    struct buf expanded;
-
-    buf_init(&expanded, SIZE_MAX / 4);
-    variables_expand(&s->variables, sql, &expanded);
-    sql = buf_slice(&expanded);
-    if (expanded.failed)
-        session_error(s, "out of memory");
-    else if (sql.len > 0 && memchr(sql.data, '\0', sql.len))
+    if (sql.len > 0 && memchr(sql.data, '\0', sql.len))
         session_error(s, "the statement contains a NUL byte and was not sent");
     else if (!s->input.typed && statement_is_cut(sql))
         session_error(s, "the input ends inside a quote, a comment or a trigger: its last "
                          "statement was not sent");
-    else if (s->exporting && statement_kind_of(sql) != STATEMENT_READ)
-        session_error(s, "a variable makes the query a write: nothing was sent");
-    else if (!s->input.confirm || !statement_is_destructive(sql) || confirm_ask(s))
+    else if (!confirm_applies(s) || !statement_is_destructive(sql) || confirm_ask(s))
         run_statements(s, sql);
-    buf_fini(&expanded);
 }
 
 bool submit_load(struct session *s, const char *path, struct buf *sql)

@@ -7,7 +7,7 @@
 
 #include <stdlib.h>
 
-enum { MINUTE_MS = 60 * 1000, TIMEOUT_MAX_MS = INT32_MAX, OPTIONS_OF_RQLITE = 13 };
+enum { MINUTE_MS = 60 * 1000, TIMEOUT_MAX_MS = INT32_MAX };
 
 enum kind { KIND_BOOL, KIND_TEXT, KIND_PORT, KIND_TIME, KIND_SQL, KIND_FILE };
 
@@ -22,7 +22,7 @@ struct option {
 
 #define FIELD(name) offsetof(struct options, name)
 static const struct option table[] = {
-    {'h', "help", KIND_BOOL, FIELD(help), NULL, "Show this text"},
+    {'h', "help", KIND_BOOL, FIELD(help), NULL, "Show the usage"},
     {'a', "alternatives", KIND_TEXT, FIELD(alternatives), NULL,
      "Other nodes, as host:port,host:port: used if the first one does not respond"},
     {'s', "scheme", KIND_TEXT, FIELD(scheme), "http", "Protocol: http or https"},
@@ -268,8 +268,14 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
         if (o->run_count == 0 && strcmp(arg, "doctor") == 0) {
             doctor = &o->run[o->run_count++];
             doctor->text = ".doctor";
+            o->topic = "doctor";
             w.at++;
+        } else if (o->run_count == 0 && !only_positions && strcmp(arg, "help") == 0) {
+            o->help = true;
+            o->topic = w.at + 1 < argc ? argv[w.at + 1] : NULL;
+            break;
         } else if (o->run_count == 0 && !only_positions && strcmp(arg, "online") == 0) {
+            o->topic = "online";
             o->online = argv + w.at + 1;
             o->online_count = (size_t)(argc - w.at - 1);
             break;
@@ -310,23 +316,36 @@ static void usage_option(struct buf *out, const struct option *option, bool colo
     (void)buf_printf(out, "\n      %s\n", option->about);
 }
 
-void options_usage(struct buf *out, bool color)
+void options_list(struct buf *out, bool color)
 {
-    const char *bold = color ? "\x1b[1m" : "", *normal = color ? "\x1b[0m" : "";
+    (void)buf_append_str(out, color ? "\x1b[1mOptions\x1b[0m:\n" : "Options:\n");
+    for (size_t i = 0; i < OPTION_COUNT; i++)
+        usage_option(out, &table[i], color);
+    (void)buf_append_str(out, "\nThe variables RQLITE_HOST, RQLITE_USER and RQLITE_CA_CERT replace "
+                              "the URL, -u and -c.\n");
+}
 
-    (void)buf_printf(out, "%sOptions%s:\n", bold, normal);
-    for (size_t i = 0; i < OPTIONS_OF_RQLITE; i++)
-        usage_option(out, &table[i], color);
-    (void)buf_printf(out, "\n%sWithout a prompt, and more%s:\n", bold, normal);
-    for (size_t i = OPTIONS_OF_RQLITE; i < OPTION_COUNT; i++)
-        usage_option(out, &table[i], color);
-    (void)buf_append_str(
-        out,
-        "\nAn address can also be given as rqlite://user@host:port,host:port/prefix?level=L, "
-        "\nor in the variable RQLITE_HOST as http://host:port.\n"
-        "A path that ends with /databases/NAME chooses that database.\n"
-        "\nrqlite doctor [--json] [--production]: what is wrong with the cluster, and what to do.\n"
-        "rqlite online -h: how to migrate a database while its application keeps writing.\n"
-        "rqlite run -h: how to run a SQLite program with its database on a cluster.\n"
-        "rqlite mount -h: how to use the databases of a cluster as files.\n");
+const char *options_usage(void)
+{
+    return "The shell of rqlited. Without a URL, it connects to http://127.0.0.1:4001.\n"
+           "\n"
+           "Usage: rqlite [OPTIONS] [URL]   type SQL, or .help for the commands\n"
+           "       rqlite doctor            what is wrong with the cluster, and what to do\n"
+           "       rqlite online            migrate a database while it is being written\n"
+           "       rqlite run               run a SQLite program on a cluster's database\n"
+           "       rqlite mount             show the databases of a cluster as files\n"
+           "\n"
+           "  -H HOST, -p PORT    the node, instead of a URL\n"
+           "  -D NAME             the database, if the cluster has several\n"
+           "  -u NAME[:PASSWORD]  the user; a missing password is asked for\n"
+           "  -c FILE             the certificate authority of an https:// node\n"
+           "  -e SQL, -f FILE     run SQL, a dot-command or a file, and leave\n"
+           "  -m MODE             table, csv, json, line and others\n"
+           "\n"
+           "Examples:\n"
+           "  rqlite -m csv -e 'SELECT * FROM pets' > pets.csv\n"
+           "  rqlite --transaction -f schema.sql\n"
+           "  rqlite -c ca.pem -D shop rqlites://ann@node1:4001,node2:4001,node3:4001\n"
+           "\n"
+           "More: rqlite help options|commands|doctor|online|run|mount\n";
 }

@@ -5,6 +5,12 @@
 #include <rq/shell_text/width.h>
 #include <rq/util/text.h>
 
+enum {
+    CELL_FRAME_COLUMNS = 3,   /* two spaces and a bar */
+    WRAPPED_COLUMNS_MIN = 12, /* narrower text is hard to read */
+    UNCOUNTED_ROWS_MAX = 10,
+};
+
 struct frame_line { /* texts of a horizontal line; left NULL: there is none */
     const char *left, *fill, *joint, *right;
 };
@@ -12,6 +18,7 @@ struct frame {
     struct frame_line top, middle, bottom;
     const char *bar;      /* between the cells of a row, and at both ends */
     bool line_after_each; /* middle is written after every data row */
+    bool fits_screen;     /* see print_style.screen_columns */
     bool flat;            /* a line break is written as <br> */
 };
 
@@ -23,41 +30,37 @@ static const struct frame frames[] = {
     [PRINT_TABLE] = {.top = {"+", "-", "+", "+"},
                      .middle = {"+", "-", "+", "+"},
                      .bottom = {"+", "-", "+", "+"},
-                     .bar = "|"},
+                     .bar = "|",
+                     .fits_screen = true},
     [PRINT_BOX] = {.top = {"┌", "─", "┬", "┐"},
                    .middle = {"├", "─", "┼", "┤"},
                    .bottom = {"└", "─", "┴", "┘"},
-                   .bar = "│"},
+                   .bar = "│",
+                   .fits_screen = true},
     [PRINT_MARKDOWN] = {.middle = {"|", "-", "|", "|"}, .bar = "|", .flat = true},
 };
 
 /* Removes and returns the first line, but at most limit display columns, and at least one
- * character. 0: no limit. */
+ * character. A longer line is divided after its last space that fits, if it has one. 0: no limit. */
 static struct slice take_part(struct slice *text, size_t limit)
 {
-    struct slice rest = *text;
+    struct slice rest = *text, after_space = *text;
 
     for (size_t used = 0; limit > 0 && rest.len > 0 && rest.data[0] != '\n';) {
         const struct slice before = rest;
-        size_t columns = width_of_char(width_next_char(&rest));
+        const uint32_t c = width_next_char(&rest);
+        const size_t columns = width_of_char(c);
         if (used > 0 && columns > 0 && used + columns > limit) {
-            const struct slice part = slice_of(text->data, text->len - before.len);
-            *text = before;
+            const struct slice next = after_space.len < text->len ? after_space : before;
+            const struct slice part = slice_of(text->data, text->len - next.len);
+            *text = next;
             return part;
         }
         used += columns;
+        if (c == ' ')
+            after_space = rest;
     }
     return text_cut(text, '\n');
-}
-
-static size_t widest_line(struct slice text, size_t limit)
-{
-    size_t widest = 0;
-    do {
-        size_t columns = width_of(take_part(&text, limit));
-        widest = columns > widest ? columns : widest;
-    } while (text.len > 0);
-    return widest;
 }
 
 static void put_line(struct buf *out, struct frame_line line, const size_t *widths, size_t count)
@@ -111,6 +114,8 @@ struct table {
     const struct print_style *style;
     size_t count; /* columns */
     size_t *widths;
+    size_t wrap;        /* limit of a column without a width; 0: none */
+    bool has_tall_row;  /* a row takes several lines */
     struct buf *cells;  /* one per column */
     struct slice *rest; /* the rest of each cell that was not written yet */
 };
@@ -122,7 +127,7 @@ static size_t limit_of(const struct table *t, size_t column)
 
     if (t->frame->flat)
         return 0;
-    return column < PRINT_WIDTHS_MAX && l->widths[column] > 0 ? l->widths[column] : l->wrap;
+    return column < PRINT_WIDTHS_MAX && l->widths[column] > 0 ? l->widths[column] : t->wrap;
 }
 
 static void put_row(struct buf *out, struct table *t, const struct json_value *row)
@@ -146,47 +151,101 @@ static void put_row(struct buf *out, struct table *t, const struct json_value *r
     }
 }
 
-static void measure(struct table *t, const struct json_value *row)
+static void measure_row(struct table *t, const struct json_value *row)
 {
     size_t i = 0;
+
     for (const struct json_value *v = row->child; v; v = v->next, i++) {
-        size_t width =
-            widest_line(cell_text(&t->cells[i], v, t->style, t->frame->flat), limit_of(t, i));
-        t->widths[i] = width > t->widths[i] ? width : t->widths[i];
+        struct slice text = cell_text(&t->cells[i], v, t->style, t->frame->flat);
+        do {
+            const size_t width = width_of(take_part(&text, limit_of(t, i)));
+            t->widths[i] = width > t->widths[i] ? width : t->widths[i];
+            t->has_tall_row = t->has_tall_row || text.len > 0;
+        } while (text.len > 0);
     }
+}
+
+/* Sets widths and has_tall_row for the names and the rows before end. */
+static void measure(struct table *t, const struct print_parts *p, const struct json_value *end)
+{
+    for (size_t i = 0; i < t->count; i++)
+        t->widths[i] = i < PRINT_WIDTHS_MAX ? t->style->layout.widths[i] : 0;
+    t->has_tall_row = false;
+    measure_row(t, p->columns);
+    for (const struct json_value *row = json_first(p->rows); row != end; row = row->next)
+        measure_row(t, row);
+}
+
+/* Returns the width of the measured table if its columns were at most `wrap` wide. */
+static size_t total_width(const struct table *t, size_t wrap)
+{
+    size_t total = 1; /* the first bar */
+
+    for (size_t i = 0; i < t->count; i++)
+        total += (t->widths[i] < wrap ? t->widths[i] : wrap) + CELL_FRAME_COLUMNS;
+    return total;
+}
+
+/* Wraps the widest columns of the measured table until it fits on the screen. Returns false if they
+ * would become too narrow. */
+static bool fit(struct table *t, const struct print_parts *p, const struct json_value *end)
+{
+    const size_t screen = t->style->screen_columns;
+    size_t wrap = screen;
+
+    if (total_width(t, SIZE_MAX) <= screen)
+        return true;
+    while (wrap >= WRAPPED_COLUMNS_MIN && total_width(t, wrap) > screen)
+        wrap--;
+    if (wrap < WRAPPED_COLUMNS_MIN)
+        return false;
+    t->wrap = wrap;
+    measure(t, p, end);
+    return true;
+}
+
+/* Writes the measured table, with the rows before end. */
+static void put_frame(struct buf *out, struct table *t, const struct print_parts *p,
+                      const struct json_value *end)
+{
+    const struct frame *f = t->frame;
+    const struct json_value *first = json_first(p->rows);
+
+    put_line(out, f->top, t->widths, t->count);
+    put_row(out, t, p->columns);
+    put_line(out, first || !f->bottom.left ? f->middle : f->bottom, t->widths, t->count);
+    for (const struct json_value *row = first; row != end; row = row->next) {
+        put_row(out, t, row);
+        if (f->line_after_each || (t->has_tall_row && row->next != end))
+            put_line(out, f->middle, t->widths, t->count);
+    }
+    if (first)
+        put_line(out, f->bottom, t->widths, t->count);
 }
 
 static void put_table(struct buf *out, struct table *t, const struct print_parts *p)
 {
-    const struct json_value *first = json_first(p->rows);
     const struct print_layout *l = &t->style->layout;
-    const struct json_value *end = l->rows_max > 0 ? first : NULL;
+    const bool on_screen = t->frame->fits_screen && t->style->screen_columns > 0;
+    const uint32_t rows = p->rows ? p->rows->count : 0;
+    const struct json_value *end = l->rows_max > 0 ? json_first(p->rows) : NULL;
 
     for (uint32_t n = 0; end && n < l->rows_max; n++)
         end = end->next;
-    for (size_t i = 0; i < t->count && i < PRINT_WIDTHS_MAX; i++)
-        t->widths[i] = l->widths[i];
-    measure(t, p->columns);
-    for (const struct json_value *row = first; row != end; row = row->next)
-        measure(t, row);
-    put_line(out, t->frame->top, t->widths, t->count);
-    put_row(out, t, p->columns);
-    put_line(out, first || !t->frame->bottom.left ? t->frame->middle : t->frame->bottom, t->widths,
-             t->count);
-    for (const struct json_value *row = first; row != end; row = row->next) {
-        put_row(out, t, row);
-        if (t->frame->line_after_each)
-            put_line(out, t->frame->middle, t->widths, t->count);
-    }
-    if (first)
-        put_line(out, t->frame->bottom, t->widths, t->count);
+    measure(t, p, end);
+    if (!on_screen || fit(t, p, end) || rows == 0)
+        put_frame(out, t, p, end);
+    else
+        print_lines_until(out, *p, end, t->style);
     if (end)
-        (void)buf_printf(out, "(%u of %u rows)\n", l->rows_max, p->rows->count);
+        (void)buf_printf(out, "(%u of %u rows)\n", l->rows_max, rows);
+    else if (on_screen && rows > UNCOUNTED_ROWS_MAX)
+        (void)buf_printf(out, "(%u rows)\n", rows);
 }
 
 void print_framed(struct buf *out, struct print_parts p, const struct print_style *style)
 {
-    struct table t = {.frame = &frames[style->mode], .style = style};
+    struct table t = {.frame = &frames[style->mode], .style = style, .wrap = style->layout.wrap};
 
     if (!p.columns || p.columns->count == 0)
         return;

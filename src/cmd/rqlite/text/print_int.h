@@ -17,6 +17,9 @@ struct print_parts {
 void print_framed(struct buf *out, struct print_parts p, const struct print_style *style);
 void print_separated(struct buf *out, struct print_parts p, const struct print_style *style);
 void print_lines(struct buf *out, struct print_parts p, const struct print_style *style);
+/* The same for the rows before end; NULL: all. */
+void print_lines_until(struct buf *out, struct print_parts p, const struct json_value *end,
+                       const struct print_style *style);
 void print_html(struct buf *out, struct print_parts p, const struct print_style *style);
 void print_insert(struct buf *out, struct print_parts p, const struct print_style *style);
 void print_objects(struct buf *out, struct print_parts p, const struct print_style *style);

@@ -70,7 +70,8 @@ void print_separated(struct buf *out, struct print_parts p, const struct print_s
 
 /* ---- line ------------------------------------------------------------------------------------ */
 
-void print_lines(struct buf *out, struct print_parts p, const struct print_style *style)
+void print_lines_until(struct buf *out, struct print_parts p, const struct json_value *end,
+                       const struct print_style *style)
 {
     size_t widest = 0;
 
@@ -78,19 +79,24 @@ void print_lines(struct buf *out, struct print_parts p, const struct print_style
         size_t columns = width_of(c->text);
         widest = columns > widest ? columns : widest;
     }
-    for (const struct json_value *row = json_first(p.rows); row; row = row->next) {
+    for (const struct json_value *row = json_first(p.rows); row != end; row = row->next) {
         const struct json_value *name = json_first(p.columns);
         if (row != p.rows->child)
             (void)buf_append_byte(out, '\n');
         for (const struct json_value *v = row->child; v && name; v = v->next, name = name->next) {
             for (size_t used = width_of(name->text); used < widest; used++)
                 (void)buf_append_byte(out, ' ');
-            (void)buf_append_slice(out, name->text);
+            print_plain(out, name, style);
             (void)buf_append_str(out, " = ");
             print_plain(out, v, style);
             (void)buf_append_byte(out, '\n');
         }
     }
+}
+
+void print_lines(struct buf *out, struct print_parts p, const struct print_style *style)
+{
+    print_lines_until(out, p, NULL, style);
 }
 
 /* ---- html ------------------------------------------------------------------------------------ */

@@ -223,6 +223,26 @@ bool statement_is_destructive(struct slice text)
     return false;
 }
 
+bool statement_needs_semicolon(struct slice text)
+{
+    struct slice statement, last = slice_of(NULL, 0);
+    struct sql_tokens tokens;
+    int64_t depth = 0;
+
+    while (sql_split_next(&text, &statement))
+        last = statement;
+    if (kind_of_one(last) != STATEMENT_WRITE)
+        return false;
+    sql_tokens_init(&tokens, last);
+    for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
+         t = sql_tokens_next(&tokens)) {
+        depth += slice_equal_str(t.text, "(") - slice_equal_str(t.text, ")");
+        if (depth == 0 && text_is_one_of(t.text, "UPDATE DELETE SELECT"))
+            return true;
+    }
+    return false;
+}
+
 /* ---- words ----------------------------------------------------------------------------------- */
 
 static bool is_blank(uint8_t c)
