@@ -21,7 +21,7 @@ SERVER_ERRORS = [
 REFUSALS = [
     # Rules about several parameters or fields.
     "freshness_strict requires freshness", "is requires if", "a queued write cannot have", "^no statements", "^no value for",
-    "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
+    "a migration does not support the parameter", "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
     '"at" requires "from"', 'send "settings" in a PATCH without', 'the body must have "name"',
     # In Hrana, the type of an object decides which fields it needs.
     "one of sql and sql_id is required", "stmt is missing", "a batch needs steps", "store_sql needs sql_id", "a value is malformed",
@@ -48,6 +48,8 @@ HRANA_FIELDS = {"stmt": ["execute"], "batch": ["batch"], "sql": ["sequence", "de
 
 # schemathesis fills parameters with "" or 0 while it varies another one. With these, the request would be refused before it does anything.
 RESTRICTING = {"X-Namespace", "Idempotency-Key", "Repr-Digest", "Upload-Offset", "if", "is", "if_index", "path", "cluster"}
+# These turn a write into a migration, which refuses most other parameters.
+OF_MIGRATIONS = {"online", "dropped", "renamed", "rehearse"}
 
 
 def varied_parameters(case):
@@ -70,6 +72,8 @@ def before_call(context, case, kwargs):
         for name in RESTRICTING - varied_parameters(case):
             if name in values and str(values[name]) in ("", "0"):
                 del values[name]
+    for name in OF_MIGRATIONS - varied_parameters(case):
+        case.query.pop(name, None)
     if "sql_id" in repr(case.body):
         case.body = prefer_sql_text(case.body)
     # These requests would wait for writes that never come.
