@@ -1072,11 +1072,20 @@ paths:
     get:
       operationId: listRunning
       tags: [Activity]
-      summary: List the running requests of this node
+      summary: List the running requests of this node or of all members
       x-permissions: [status, query]
       description: Backups, loads of database files and the node's own statements are not listed.
       parameters:
         - $ref: "#/components/parameters/database"
+        - name: all
+          in: query
+          description: Also list the requests of every other database for which the user has the permissions.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - name: cluster
+          in: query
+          description: Ask all members, and wait 2 s for them by default. This needs no leader.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/pretty"
       responses:
         "200":
@@ -1084,17 +1093,17 @@ paths:
           content:
             application/json:
               schema:
-                type: object
-                required: [requests]
-                properties:
-                  requests:
-                    description: The 100 oldest SQL requests that have no complete response yet.
-                    type: array
-                    items: {$ref: "#/components/schemas/RunningRequest"}
-                  transactions:
-                    description: Present if transactions are open.
-                    type: array
-                    items: {$ref: "#/components/schemas/OpenTransaction"}
+                anyOf:
+                  - $ref: "#/components/schemas/Running"
+                  - type: object
+                    description: With `cluster`.
+                    required: [nodes, unanswered]
+                    properties:
+                      nodes:
+                        description: The lists of each member that has answered, by its ID.
+                        type: object
+                        additionalProperties: {$ref: "#/components/schemas/Running"}
+                      unanswered: {type: array, items: {$ref: "#/components/schemas/Unanswered"}}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "503": {$ref: "#/components/responses/Unavailable"}
@@ -1110,6 +1119,10 @@ paths:
       parameters:
         - $ref: "#/components/parameters/listed_id"
         - $ref: "#/components/parameters/database"
+        - name: node
+          in: query
+          description: The ID of the member that has listed the request. The default is the receiving node.
+          schema: {type: string}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/BadRequest"}
@@ -1233,7 +1246,7 @@ paths:
           description: The largest number of statements in the response.
           schema: {type: integer, minimum: 1, maximum: 512, default: 50}
         - $ref: "#/components/parameters/all_statements"
-        - $ref: "#/components/parameters/local_statements"
+        - $ref: "#/components/parameters/local"
         - $ref: "#/components/parameters/pretty"
         - $ref: "#/components/parameters/timeout"
       responses:
@@ -1266,7 +1279,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/all_statements"
-        - $ref: "#/components/parameters/local_statements"
+        - $ref: "#/components/parameters/local"
         - $ref: "#/components/parameters/pretty"
         - $ref: "#/components/parameters/timeout"
       responses:
@@ -1284,6 +1297,36 @@ paths:
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "404": {$ref: "#/components/responses/NoDatabase"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
+  /activity:
+    get:
+      operationId: getActivity
+      tags: [Activity]
+      summary: Get the load of the last hour, the latest events and the running jobs of each member
+      x-permissions: [status]
+      description: The node asks all members, and waits 2 s for them by default. This needs no leader.
+      parameters:
+        - $ref: "#/components/parameters/local"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200":
+          description: The reports.
+          content:
+            application/json:
+              schema:
+                anyOf:
+                  - type: object
+                    required: [nodes, unanswered]
+                    properties:
+                      nodes:
+                        description: The report of each member that has answered, by its ID.
+                        type: object
+                        additionalProperties: {$ref: "#/components/schemas/Activity"}
+                      unanswered: {type: array, items: {$ref: "#/components/schemas/Unanswered"}}
+                  - $ref: "#/components/schemas/Activity"
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
         "503": {$ref: "#/components/responses/Unavailable"}
 
   /nodes:
@@ -2728,7 +2771,7 @@ components:
         Include all databases, with up to 512 statements from each member. The user needs `status` and `databases` in
         `perms`.
       schema: {$ref: "#/components/schemas/Flag"}
-    local_statements:
+    local:
       name: local
       in: query
       description: Include only the receiving node.
@@ -3336,12 +3379,94 @@ components:
         unreadable:
           description: The reason, if the keys of this node cannot open the older part of the archive.
           type: string
+    Activity:
+      description: What one node has recorded since its start. With `local`, this is the whole response.
+      type: object
+      required: [samples, events, jobs]
+      properties:
+        samples:
+          description: Up to 720 samples of about 5 s each, the oldest first. Each array has one number for each sample.
+          type: object
+          properties:
+            age_ms:
+              description: The time since the end of the sample.
+              type: array
+              items: {type: integer, format: int64}
+            duration_ms:
+              description: Its length.
+              type: array
+              items: {type: integer, format: int64}
+            writes:
+              description: The write requests of the clients of this node.
+              type: array
+              items: {type: integer, format: int64}
+            reads:
+              description: Their read requests.
+              type: array
+              items: {type: integer, format: int64}
+            failed:
+              description: Their requests that failed because of the cluster.
+              type: array
+              items: {type: integer, format: int64}
+            write_p99_us:
+              description: The time within which 99 % of those writes were answered; 0 without writes.
+              type: array
+              items: {type: integer, format: int64}
+            read_p99_us:
+              description: The same for the reads.
+              type: array
+              items: {type: integer, format: int64}
+            cpu_ms:
+              description: The CPU time of the process.
+              type: array
+              items: {type: integer, format: int64}
+            memory_bytes:
+              description: Its resident memory.
+              type: array
+              items: {type: integer, format: int64}
+            log_bytes:
+              description: The disk space of the Raft log.
+              type: array
+              items: {type: integer, format: int64}
+        events:
+          description: Up to 100 events, the oldest first.
+          type: array
+          items:
+            type: object
+            required: [age_ms, kind, severity, text, cause]
+            properties:
+              age_ms: {type: integer, format: int64}
+              kind: {type: string, enum: [start, leader, member, version, condition]}
+              severity: {type: string, enum: [info, warning, critical]}
+              text: {type: string}
+              cause:
+                description: The cause of a condition that has begun, unless it can name a database.
+                type: string
+        jobs:
+          description: What the node is doing now.
+          type: array
+          items: {type: string, enum: [snapshot, snapshot_send, snapshot_receive, repair, restore, backup, backup_verification]}
+    Running:
+      type: object
+      required: [requests]
+      properties:
+        requests:
+          description: The 100 oldest SQL requests that have no complete response yet.
+          type: array
+          items: {$ref: "#/components/schemas/RunningRequest"}
+        transactions:
+          description: Present if transactions of the chosen database are open.
+          type: array
+          items: {$ref: "#/components/schemas/OpenTransaction"}
     RunningRequest:
       type: object
       required: [id, age, sql, statements, state, can_end]
       properties:
         id:
           description: 16 hexadecimal digits, which are valid only on this node.
+          type: string
+        database:
+          description: With `all`, its database, unless that is the chosen one.
           type: string
         age:
           description: The time since the request arrived on this node.

@@ -58,6 +58,7 @@ static const struct endpoint {
     {"GET", "/db/statements", AUTH_STATUS | AUTH_QUERY, 0, "", ""},
     {"DELETE", "/db/statements", AUTH_STATUS | AUTH_QUERY | AUTH_EXECUTE, 0, "", ""},
     {"GET", "/db/history", AUTH_BACKUP, 0, "", ""},
+    {"GET", "/activity?timeout=500ms", AUTH_STATUS, 0, "", ""},
     {"GET", "/db/running", AUTH_STATUS | AUTH_QUERY, 0, "", ""},
     {"DELETE", "/db/running/0", AUTH_STATUS | AUTH_QUERY | AUTH_EXECUTE, 0, "", ""},
     {"GET", "/readyz", AUTH_READY, 0, "", ""},

@@ -126,11 +126,6 @@ static void start_check(struct sim *s, struct sim_server *v, const struct start 
         sim_violate(s, SIM_N4, "a start that failed has changed %s", row->foreign);
 }
 
-static void usage_line(void *ctx, const char *text)
-{
-    *(bool *)ctx |= strstr(text, "-raft-addr") != NULL;
-}
-
 static void play_refused(struct sim_script *g, struct sim_server *leader)
 {
     struct sim *s = g->sim;
@@ -141,9 +136,7 @@ static void play_refused(struct sim_script *g, struct sim_server *leader)
     sim_script_watch(g, sim_script_all(g), QUICK, 0);
     for (size_t i = 0; i < sizeof(starts) / sizeof(starts[0]) && !s->result->violated; i++)
         start_check(s, v, &starts[i]);
-    bool explained = false; /* main() prints the usage after a wrong flag */
-    flags_usage(usage_line, &explained);
-    if (!explained)
+    if (!strstr(flags_usage(), "-raft-addr"))
         sim_violate(s, SIM_N4, "the usage text lacks a flag");
     sim_script_pass(g, QUICK);
     sim_script_met(g);

@@ -90,6 +90,7 @@ static void api_free(struct api *a)
     arena_fini(&a->arena);
     api_queue_destroy(a);
     api_streams_destroy(a);
+    mem_free(a->activity);
     api_conn_buffers_free_all(a);
     mem_free(a);
 }
@@ -165,6 +166,8 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
         rc = api_streams_create(a);
     if (rc == 0)
         rc = api_strings_copy(a, config);
+    if (rc == 0)
+        rc = api_activity_create(a);
     if (rc == 0)
         rc = api_common_headers(a, a->allow_origin && a->allow_origin[0] != '\0',
                                 &a->headers.common);

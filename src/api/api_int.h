@@ -4,6 +4,7 @@
  *   api_route.c          order of the checks, table of endpoints
  *   api_snapshot.c       /snapshot
  *   api_running.c        /db/running
+ *   api_activity.c       /activity
  *   api_writers.c        /db/writers
  *   api_applications.c   /applications
  *   api_migration.c      /db/migration, /db/execute?online, /migrations
@@ -64,6 +65,7 @@
     X(NOLEADER, "noleader")                                                                        \
     X(READS, "reads")                                                                              \
     X(LOCAL, "local")                                                                              \
+    X(CLUSTER, "cluster")                                                                          \
     X(NONVOTERS, "nonvoters")                                                                      \
     X(PROGRESS, "progress")                                                                        \
     X(SYNC, "sync")                                                                                \
@@ -92,7 +94,7 @@ struct api_params { /* slices point into the query or the arena */
     bool has_q, has_key, has_timeout, has_linearizable_timeout;
     /* A condition (docs/use/api.md); parsed by api_write_options.c. */
     bool has_if_index, has_if, has_is;
-    struct slice q, key, ver, fmt, tables, mode, if_index, if_query, is_rows;
+    struct slice q, key, ver, fmt, tables, mode, node, if_index, if_query, is_rows;
     enum wire_level level;
     int64_t timeout_ns; /* default 30 s */
     int64_t freshness_ns, db_timeout_ns, linearizable_timeout_ns;
@@ -414,8 +416,9 @@ struct api {
         uint64_t last_sequence; /* the highest one of the queues that were freed */
         struct api_turns forks, restores, searches;
     } databases;
-    struct api_streams *streams; /* api_stream.c */
-    uint32_t transaction_count;  /* until api_transaction_end, also failed ones */
+    struct api_activity *activity; /* api_activity.c */
+    struct api_streams *streams;   /* api_stream.c */
+    uint32_t transaction_count;    /* until api_transaction_end, also failed ones */
     struct api_transaction_config transactions;
     /* Nanoseconds from request to response, for requests that src/node handled. */
     struct {
@@ -863,6 +866,8 @@ void api_transaction_defaults(struct api_transaction_config *c); /* replaces zer
 void api_status(struct api_request *r);
 void api_vars(struct api_request *r);
 void api_metrics(struct api_request *r);
+void api_activity(struct api_request *r);
+int api_activity_create(struct api *a) MUST_USE; /* 0 or ERR_NOMEM; api_free frees it */
 void api_nodes(struct api_request *r);
 void api_leader_get(struct api_request *r); /* api_nodes.c */
 void api_leader(struct api_request *r);     /* api_members.c */

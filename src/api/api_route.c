@@ -144,6 +144,7 @@ static const struct api_route route_table[] = {
     {"/readyz", CLUSTER, true, false, GET, AUTH_READY, API_COUNT_NUM_READYZ, api_ready},
     {"/licenses", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_licenses},
     {"/openapi.yaml", CLUSTER, false, false, GET | HEAD, 0, API_COUNT_NONE, api_openapi},
+    {"/activity", CLUSTER, false, true, GET, AUTH_STATUS, API_COUNT_NONE, api_activity},
     {"/metrics", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},
     {"/debug/vars", CLUSTER, false, true, ANY, AUTH_STATUS, API_COUNT_NONE, api_vars},
     {"/debug/pprof", CLUSTER, true, false, ANY, AUTH_STATUS, API_COUNT_NONE, api_pprof},

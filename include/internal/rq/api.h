@@ -26,6 +26,7 @@ struct api_verification {
     /* Of the last verification: its newest intact moment, its end, and what it has found. */
     uint64_t verified_index, verified_ms, problems;
     bool lacks_newest;
+    bool running;                     /* a verification is in progress */
     uint64_t intact, damaged, failed; /* numbers of verifications */
 };
 
@@ -39,7 +40,8 @@ struct api_transfers {
     uint64_t backup_age_ns;
     uint64_t downloads, downloads_failed, download_bytes;
     uint64_t restores, restores_failed, restores_skipped;
-    bool archives; /* the log archive is configured */
+    bool uploading; /* an automatic backup is being made now */
+    bool archives;  /* the log archive is configured */
     uint64_t archive_index, archive_lag, archive_failures, archive_gaps, archive_success_s;
     struct api_verification verification;
 };
@@ -52,7 +54,6 @@ struct api_disk {
 };
 
 struct api_process_usage { /* 0: unknown */
-    uint64_t cpu_ns;       /* of all threads, in user and kernel mode */
     uint64_t descriptors, descriptors_max;
 };
 
@@ -162,7 +163,9 @@ struct api_config {
         struct api_process_facts {
             /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
             void (*memory)(uint64_t *resident, uint64_t *mapped);
-            void (*usage)(struct api_process_usage *out); /* likewise */
+            void (*usage)(
+                struct api_process_usage *out); /* likewise; it may scan all descriptors */
+            uint64_t (*cpu_ns)(void); /* likewise; of all threads, in user and kernel mode */
         } process;
         /* Append the JSON object `disco` of /status, or nothing. NULL: none. */
         void (*disco)(void *ctx, struct buf *out);
@@ -217,6 +220,9 @@ bool api_drain_for_removal(struct api *a, uint64_t limit_ms);
  * until then. */
 void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void *ctx);
 void api_destroy(struct api *a);
+/* Add what has happened since the last call to the history of GET /activity. Call it about twice a
+ * second. It neither waits nor allocates, and has no effect without a node. a: may be NULL. */
+void api_activity_record(struct api *a);
 /* For oracles and tests: as node_usage, for the queues and buffers of this module. */
 void api_usage(const struct api *a, limit_usage_fn *visit, void *ctx);
 /* Call visit for each counter of /debug/vars, except those of memstats. map, key: borrowed. */

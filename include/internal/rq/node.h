@@ -342,16 +342,19 @@ void node_cancel(struct node *n, uint64_t ticket);
 
 /* An SQL request that has no reply yet (http-api.md §22.8). */
 struct node_running {
-    uint64_t id;       /* for node_running_end */
-    uint64_t age_ns;   /* since it arrived at this node */
-    const char *state; /* static text */
-    struct slice sql;  /* its first statement; borrowed until the next call of this module */
+    uint64_t id;          /* for node_running_end */
+    const char *database; /* its name; NULL: it is the one that was asked for. Borrowed like sql. */
+    uint64_t age_ns;      /* since it arrived at this node */
+    const char *state;    /* static text */
+    struct slice sql;     /* its first statement; borrowed until the next call of this module */
     uint32_t statement_count;
     bool can_end;
 };
 /* Stores the oldest requests of a database in out, oldest first. Returns their number, at most max
- * (> 0). database: a name; empty: `default`. LOOP. */
-uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
+ * (> 0). database: a name; empty: `default`. others: further databases; may be NULL. LOOP. */
+struct node_writers_scope;
+uint32_t node_running_list(struct node *n, struct slice database,
+                           const struct node_writers_scope *others, struct node_running *out,
                            uint32_t max);
 /* End a listed request. Must not be called inside of a reply. LOOP.
  * Returns 0: its reply runs with ERR_SQL, within this call or later, and nothing is changed. A

@@ -2,12 +2,13 @@
 #include "api_gather.h"
 #include "api_choice.h"
 
+#include <rq/catalog.h>
 #include <rq/json/fields.h>
 #include <rq/node/leader.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 
-enum { TIMEOUT_MS = 2000 };
+enum { TIMEOUT_MS = 2000, DOCUMENT_DEPTH_MAX = 8 };
 
 static int response_take(struct api_gather_member *member, struct slice bytes)
 {
@@ -26,7 +27,7 @@ static int response_take(struct api_gather_member *member, struct slice bytes)
     else if (m->status != 200)
         (void)snprintf(member->error, sizeof(member->error), "HTTP status %d", m->status);
     else
-        rc = member->gather->answered(member->gather, m->body);
+        rc = member->gather->answered(member->gather, member->name, m->body);
     http_parser_destroy(parser);
     return rc;
 }
@@ -155,4 +156,79 @@ void api_gather_unanswered_put(const struct api_gather *g, struct json_writer *w
         json_object_end(w);
     }
     json_array_end(w);
+}
+
+/* ---- one document of each member ------------------------------------------------------------- */
+
+struct documents {
+    struct api_gather gather; /* must be the first field */
+    struct buf body;
+    struct json_writer writer; /* within the object "nodes" */
+};
+
+static bool is_json_object(struct slice text)
+{
+    struct json_reader reader;
+    struct arena strings;
+
+    arena_init(&strings, LIMIT_RESULT_BYTES);
+    json_reader_init(&reader, text, DOCUMENT_DEPTH_MAX, &strings);
+    const bool is_object =
+        json_next(&reader) == JSON_OBJECT_BEGIN && json_skip(&reader) == JSON_OBJECT_END;
+    arena_fini(&strings);
+    return is_object && slice_trim(slice_of(text.data + reader.at, text.len - reader.at)).len == 0;
+}
+
+static int document_add(struct api_gather *g, const char *member, struct slice document)
+{
+    struct documents *d = LIST_ENTRY(g, struct documents, gather);
+
+    if (!is_json_object(document))
+        return ERR_INVALID;
+    /* A client can have many such requests, which all wait for one member. */
+    const struct mem_scope outer =
+        mem_enter(node_memory_account(g->op.conn->api->node, g->database_id, NODE_MEMORY_EXECUTION),
+                  MEM_LIMITED);
+    json_key_str(&d->writer, member);
+    json_raw(&d->writer, document);
+    (void)mem_leave(outer);
+    return 0;
+}
+
+static void documents_done(struct api_gather *g, struct api_request *r)
+{
+    struct documents *d = LIST_ENTRY(g, struct documents, gather);
+
+    if (r) {
+        json_object_end(&d->writer);
+        api_gather_unanswered_put(g, &d->writer);
+        json_object_end(&d->writer);
+        api_reply_buf(r, API_TYPE_JSON, &d->body);
+    }
+    buf_fini(&d->body);
+    mem_free(d);
+}
+
+void api_gather_documents(struct api_request *r, const char *target, const struct buf *own)
+{
+    const struct api *a = r->conn->api;
+    const struct catalog_record *record = catalog_find(node_catalog(a->node), api_database_name(r));
+    struct documents *d = api_op_begin(r, sizeof(*d));
+    struct node_status status;
+
+    if (!d)
+        return;
+    d->gather.answered = document_add;
+    d->gather.done = documents_done;
+    d->gather.database_id = record ? record->database.id : WIRE_DEFAULT_ID;
+    buf_init(&d->body, LIMIT_RESULT_BYTES);
+    json_writer_init(&d->writer, &d->body, false, 0);
+    json_object_begin(&d->writer);
+    json_key_str(&d->writer, "nodes");
+    json_object_begin(&d->writer);
+    node_status_get(a->node, &status);
+    const int rc =
+        own->failed ? own->failed : document_add(&d->gather, status.name, buf_slice(own));
+    d->body.failed = rc ? rc : d->body.failed;
+    api_gather_start(&d->gather, r, d->body.failed ? NULL : target);
 }

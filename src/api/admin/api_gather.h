@@ -7,8 +7,9 @@
 
 struct api_gather {
     struct api_op op; /* must be the first field */
-    /* Receives the body of a response with status 200, borrowed. Returns 0, or why it is not used. */
-    int (*answered)(struct api_gather *g, struct slice body);
+    /* Receives the body of a member's response with status 200, borrowed. Returns 0, or why it is not
+     * used. */
+    int (*answered)(struct api_gather *g, const char *member, struct slice body);
     /* Called once, at the end. Responds to r, unless it is NULL, and frees g. */
     void (*done)(struct api_gather *g, struct api_request *r);
     uint64_t database_id; /* its memory account has the responses */
@@ -28,5 +29,9 @@ struct api_gather {
 void api_gather_start(struct api_gather *g, const struct api_request *r, const char *target);
 void api_gather_unanswered_put(const struct api_gather *g,
                                struct json_writer *w); /* with its key */
+
+/* Responds with {"nodes": {NAME: DOCUMENT, …}, "unanswered": […]}: the JSON document of this node,
+ * and those with which the other members respond to target. own: borrowed. The api must have a node. */
+void api_gather_documents(struct api_request *r, const char *target, const struct buf *own);
 
 #endif

@@ -109,13 +109,13 @@ static void metrics_transactions(const struct metrics *m, const struct node_tran
 
 static void metrics_usage(const struct metrics *m)
 {
-    struct api_process_usage u = {.cpu_ns = 0};
-    if (!m->a->facts.process.usage)
+    struct api_process_usage u = {.descriptors = 0};
+    if (!m->a->facts.process.usage || !m->a->facts.process.cpu_ns)
         return;
     m->a->facts.process.usage(&u);
     family(m, "cpu_seconds_total", "counter", "CPU time of the process, in user and kernel mode.");
     buf_append_str(m->text, "rqlited_cpu_seconds_total ");
-    seconds(m->text, u.cpu_ns);
+    seconds(m->text, m->a->facts.process.cpu_ns());
     buf_append_byte(m->text, '\n');
     if (u.descriptors == 0)
         return;

@@ -1,13 +1,14 @@
-/* api_running.c — /db/running: the SQL requests and open transactions of this node (http-api.md
- * §22.8). Called by api_route.c. LOOP. */
-#include "api_int.h"
+/* api_running.c — /db/running: the SQL requests and open transactions of this node, or of all
+ * members (http-api.md §22.8). Called by api_route.c. LOOP. */
+#include "api_gather.h"
 #include "api_json_tree.h"
 
+#include <rq/node/leader.h>
 #include <rq/node/writers.h>
 #include <rq/util/hex.h>
 #include <stdio.h>
 
-enum { LISTED_MAX = 100, SQL_BYTES_MAX = 1000, ID_DIGITS = 16 };
+enum { LISTED_MAX = 100, SQL_BYTES_MAX = 1000, ID_DIGITS = 16, RELAY_MS = 3000 };
 
 static void request_show(cJSON *list, const struct node_running *r, struct node_wait wait)
 {
@@ -20,6 +21,8 @@ static void request_show(cJSON *list, const struct node_running *r, struct node_
     if (wait.blocker)
         api_json_tree_hex(item, "blocker", wait.blocker);
     api_json_tree_bool(item, "can_end", r->can_end);
+    if (r->database)
+        api_json_tree_text(item, "database", r->database);
     api_json_tree_hex(item, "id", r->id);
     if (wait.reason)
         api_json_tree_text(item, "reason", wait.reason);
@@ -29,23 +32,90 @@ static void request_show(cJSON *list, const struct node_running *r, struct node_
     api_json_tree_add(list, NULL, item);
 }
 
-void api_running(struct api_request *r)
+/* The router has checked the permissions only for the database of the request. */
+static bool database_is_allowed(void *request, const char *database)
+{
+    return api_auth_allows(request, AUTH_RUNNING | AUTH_QUERY, slice_str(database));
+}
+
+/* Returns the lists of this node; NULL if memory is short. */
+static cJSON *own_lists(struct api_request *r)
 {
     const struct api *a = r->conn->api;
+    const struct node_writers_scope allowed = {database_is_allowed, r};
+    const bool of_all = api_params_has(&r->params, API_FLAG_ALL);
     struct node_running found[LISTED_MAX];
+    uint32_t count = 0;
 
     cJSON *root = json_tree_object();
     cJSON *list = cJSON_AddArrayToObject(root, "requests");
     if (!list) {
         cJSON_Delete(root);
-        api_refuse(r, ERR_NOMEM, NULL);
-        return;
+        return NULL;
     }
-    uint32_t count = a->node ? node_running_list(a->node, r->database, found, LISTED_MAX) : 0;
+    if (a->node)
+        count =
+            node_running_list(a->node, r->database, of_all ? &allowed : NULL, found, LISTED_MAX);
     for (uint32_t i = 0; i < count; i++)
         request_show(list, &found[i], node_writers_wait_of(a->node, found[i].id));
     api_streams_show(a, r->database, root, true);
-    api_json_tree_reply(r, root);
+    return root;
+}
+
+/* own: transferred. */
+static void cluster_reply(struct api_request *r, cJSON *own)
+{
+    const bool of_all = api_params_has(&r->params, API_FLAG_ALL);
+    struct buf text;
+
+    buf_init(&text, LIMIT_RESULT_BYTES);
+    api_json_tree_write(&text, own);
+    cJSON_Delete(own);
+    api_gather_documents(r, of_all ? "/db/running?all" : "/db/running", &text);
+    buf_fini(&text);
+}
+
+/* The answer does not matter: with a wrong password, no further database is allowed. */
+static void password_checked(struct api_request *r, enum auth_queue_result answer)
+{
+    cJSON *own = own_lists(r);
+    (void)answer;
+
+    if (!own) {
+        api_refuse(r, ERR_NOMEM, NULL);
+    } else if (!api_params_has(&r->params, API_FLAG_CLUSTER)) {
+        api_json_tree_reply(r, own);
+    } else if (!r->conn->api->node) {
+        cJSON_Delete(own);
+        api_refuse(r, ERR_NOT_READY, NULL);
+    } else {
+        cluster_reply(r, own);
+    }
+}
+
+void api_running(struct api_request *r)
+{
+    api_auth_optional(r, AUTH_LIST, password_checked);
+}
+
+/* ---- DELETE ---------------------------------------------------------------------------------- */
+
+static void relay_failed(struct api_request *r, int rc)
+{
+    api_reply_error(r, 503, api_relay_failure(rc),
+                    "that node has not responded, or is not a member: list the requests again");
+}
+
+/* Returns the address of the member that the parameter `node` names; 0 if it is absent or this node. */
+static uint32_t other_node_address(const struct api_request *r)
+{
+    struct node_status status;
+
+    if (r->params.node.len == 0)
+        return 0;
+    node_status_get(r->conn->api->node, &status);
+    const uint32_t named = node_http_address_of(wire_member_id(r->params.node));
+    return named == node_http_address_of(wire_member_id(slice_str(status.name))) ? 0 : named;
 }
 
 static bool id_parse(struct slice path, uint64_t *id)
@@ -67,6 +137,11 @@ void api_running_end(struct api_request *r)
     }
     if (!n) {
         api_refuse(r, ERR_NOT_READY, NULL);
+        return;
+    }
+    const uint32_t address = other_node_address(r);
+    if (address) {
+        api_relay_within(r, address, RELAY_MS, relay_failed);
         return;
     }
     int rc = node_running_end(n, r->database, id, &why);

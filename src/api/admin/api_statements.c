@@ -76,8 +76,9 @@ static struct mem_scope memory_enter(const struct statements_op *op, const struc
                      MEM_LIMITED);
 }
 
-static int answered(struct api_gather *g, struct slice body)
+static int answered(struct api_gather *g, const char *member, struct slice body)
 {
+    (void)member;
     struct statements_op *op = LIST_ENTRY(g, struct statements_op, gather);
     const struct mem_scope outer = memory_enter(op, g->op.conn->api);
     const int rc = api_statement_list_add_raw(&op->list, body);

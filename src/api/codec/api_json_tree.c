@@ -167,6 +167,14 @@ static const cJSON *tree_find(const cJSON *item, struct slice key)
     return item;
 }
 
+void api_json_tree_write(struct buf *out, const cJSON *root)
+{
+    struct json_writer w;
+
+    json_writer_init(&w, out, false, 0);
+    tree_write(&w, root, false);
+}
+
 void api_json_tree_reply(struct api_request *r, cJSON *root)
 {
     const struct api_params *p = &r->params;

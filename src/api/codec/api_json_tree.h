@@ -24,6 +24,8 @@ void api_json_tree_hex(cJSON *parent, const char *key, uint64_t value);
 /* "4.1 kB": decimal units. */
 void api_json_tree_bytes(cJSON *parent, const char *key, uint64_t bytes);
 
+/* Appends the document without white space. Errors are in out->failed. */
+void api_json_tree_write(struct buf *out, const cJSON *root);
 /* Responds with the document, or with the part that the parameter `key` selects: compact, sorted,
  * with numbers converted to doubles (§15.1). root: transferred. */
 void api_json_tree_reply(struct api_request *r, cJSON *root);

@@ -164,6 +164,8 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
         out->mode = p->value;
     if ((p = param_find(list, "tables")) != NULL)
         out->tables = p->value;
+    if ((p = param_find(list, "node")) != NULL)
+        out->node = p->value;
     condition_take(list, out);
     out->has_timeout = param_find(list, "timeout") != NULL;
     out->has_linearizable_timeout = param_find(list, "linearizable_timeout") != NULL;

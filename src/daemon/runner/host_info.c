@@ -132,14 +132,18 @@ static uint64_t ns_of(struct timeval t)
     return (uint64_t)t.tv_sec * ENV_S_NS + (uint64_t)t.tv_usec * 1000;
 }
 
-void host_info_usage(struct api_process_usage *out)
+uint64_t host_info_cpu_ns(void)
 {
     struct rusage used;
+
+    return getrusage(RUSAGE_SELF, &used) == 0 ? ns_of(used.ru_utime) + ns_of(used.ru_stime) : 0;
+}
+
+void host_info_usage(struct api_process_usage *out)
+{
     struct rlimit files;
 
     *out = (struct api_process_usage){.descriptors = platform_descriptor_count()};
-    if (getrusage(RUSAGE_SELF, &used) == 0)
-        out->cpu_ns = ns_of(used.ru_utime) + ns_of(used.ru_stime);
     if (getrlimit(RLIMIT_NOFILE, &files) == 0)
         out->descriptors_max = (uint64_t)files.rlim_cur;
 }

@@ -8,6 +8,7 @@
 uint32_t host_info_interfaces(struct api_interface *out, uint32_t max);
 /* Returns the current use of CPU and descriptors. */
 void host_info_usage(struct api_process_usage *out);
+uint64_t host_info_cpu_ns(void); /* of all threads; 0: unknown */
 /* Returns the memory that this process may use, in bytes: that of the machine, or the limit of the
  * control group (cgroups(7)) or RLIMIT_DATA. 0: unknown. */
 uint64_t host_info_memory_max(void);

@@ -3,6 +3,8 @@
  * requests when it is called; requests store nothing for it. LOOP. */
 #include "node_int.h"
 
+#include <rq/node/writers.h>
+
 static const char ended_text[] = "the request was ended by an operator";
 
 /* Tickets repeat after a restart. With the time, an old id does not select a new request. */
@@ -108,7 +110,18 @@ const char *request_running_refusal(const struct request_pending *req)
     return refusal;
 }
 
-uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
+/* Returns the name of the request's database if the scope has it; otherwise NULL. */
+static const char *name_in_scope(const struct request_pending *req,
+                                 const struct node_writers_scope *scope)
+{
+    const struct catalog_record *record = scope ? request_running_database(req) : NULL;
+
+    return record && scope->allows(scope->ctx, record->database.name) ? record->database.name
+                                                                      : NULL;
+}
+
+uint32_t node_running_list(struct node *n, struct slice database,
+                           const struct node_writers_scope *others, struct node_running *out,
                            uint32_t max)
 {
     uint64_t now_ns = env_now_ns(n->env);
@@ -122,9 +135,12 @@ uint32_t node_running_list(struct node *n, struct slice database, struct node_ru
         /* Such a request is listed for `default`, whose users may not see its SQL. */
         const bool is_dropped =
             is_stopping(req) && req->database && database_slot_is_dropped(req->database->slot);
-        if (is_dropped ? database.len > 0 : !is_for(req, database))
+        const bool is_asked_for = is_dropped ? database.len == 0 : is_for(req, database);
+        const char *other = is_asked_for || is_dropped ? NULL : name_in_scope(req, others);
+        if (!is_asked_for && !other)
             continue;
         struct node_running r = {.id = request_running_id(req),
+                                 .database = other,
                                  .age_ns = now_ns - req->submitted_ns,
                                  .state = state_text(req),
                                  .can_end = !is_stopping(req) && !request_running_refusal(req)};

@@ -153,6 +153,7 @@ static void attempt_end(struct auto_backup *b, int rc, const char *why)
     }
     if (rc == ERR_NOT_LEADER)
         b->term = 0;
+    b->counters.uploading = false;
     b->due_ns = env_now_ns(b->env) + interval_ns(b);
     requests_answer(b, b->attempt.request_count, rc, why);
     check_later(b);
@@ -236,6 +237,7 @@ static void attempt_begin(struct auto_backup *b)
 
     b->health.needs_backup = has_data;
     b->repairs_export = false;
+    b->counters.uploading = true;
     b->attempt = (struct backup_attempt){.began_ns = env_now_ns(b->env),
                                          .before = archive_counters(b->archive),
                                          .request_count = b->request_count};

@@ -445,6 +445,7 @@ struct api_verification backup_verify_counters(const struct backup_verify *v)
         .verified_ms = verified_ms(v),
         .problems = r->problems,
         .lacks_newest = r->lacks_newest,
+        .running = env_task_is_running(&v->task),
         .intact = v->intact,
         .damaged = v->damaged,
         .failed = v->failed};

@@ -298,9 +298,11 @@ void node_abandon(struct node *n, uint64_t ticket)
     fake.forgotten++;
     fake.reply = NULL;
 }
-uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
+uint32_t node_running_list(struct node *n, struct slice database,
+                           const struct node_writers_scope *others, struct node_running *out,
                            uint32_t max)
 {
+    (void)others;
     (void)database;
     (void)n;
     (void)max;

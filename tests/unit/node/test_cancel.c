@@ -151,7 +151,7 @@ static void end_all_now(struct env *e, void *ctx)
     struct err_text why;
 
     (void)e;
-    uint32_t count = node_running_list(s->node, slice_str(""), list, 4);
+    uint32_t count = node_running_list(s->node, slice_str(""), NULL, list, 4);
     for (uint32_t i = 0; i < count; i++) {
         assert_int_equal(
             node_running_end(s->node, slice_str(""), list[i].id ^ (UINT64_C(1) << 40), &why),
@@ -238,7 +238,7 @@ static void expect_oldest_now(struct env *e, void *ctx)
 
     (void)e;
     (void)ctx;
-    assert_int_equal(node_running_list(t.b.node, slice_str(""), list, 2), 2);
+    assert_int_equal(node_running_list(t.b.node, slice_str(""), NULL, list, 2), 2);
     assert_true(slice_equal_str(list[0].sql, "SELECT 1"));
     assert_true(slice_equal_str(list[1].sql, "SELECT 2"));
     assert_string_equal(list[0].state, "forwarded");

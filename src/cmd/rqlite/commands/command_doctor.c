@@ -1,12 +1,13 @@
 /* command_doctor.c — .doctor and `rqlite doctor`: the conditions of the cluster, the checklist for
- * production, the applications, the holders of writers, and the statements that lack an index
+ * production, the applications, the holders of writers, long reads, and the statements that lack an index
  * (docs/use/health.md). The nodes judge; this file only prints. */
 #include "command.h"
 
+#include <rq/http.h>
 #include <rq/shell_text/options.h>
 #include <rq/util/text.h>
 
-enum { HOLDER_SHOWN_MS = 1000, COMMITS_PER_EXPLAINED_CONFLICT = 10 };
+enum { SHOWN_AGE_MS = 1000, COMMITS_PER_EXPLAINED_CONFLICT = 10 };
 
 /* Appends the form, with each {key} replaced by that member of v. */
 static void form_fill(struct buf *out, const char *form, const struct json_value *v)
@@ -93,14 +94,18 @@ static void application_print(struct buf *out, const struct json_value *v)
             "IMMEDIATE or one connection, or move it nearer to the leader.\n");
 }
 
-static bool holder_is_shown(const struct json_value *v)
+static bool is_old(const struct json_value *v)
 {
     char age[32];
     int64_t age_ms = 0;
 
     text_copy(age, sizeof(age), json_member_text(v, "age"));
-    return options_duration_ms(age, &age_ms) == 0 && age_ms >= HOLDER_SHOWN_MS &&
-           !text_is_one_of(json_member_text(v, "state"), "suspended sending");
+    return options_duration_ms(age, &age_ms) == 0 && age_ms >= SHOWN_AGE_MS;
+}
+
+static bool holder_is_shown(const struct json_value *v)
+{
+    return is_old(v) && !text_is_one_of(json_member_text(v, "state"), "suspended sending");
 }
 
 static void holder_print(struct buf *out, const struct json_value *v)
@@ -196,6 +201,60 @@ static void part_print(struct session *s, const struct part *p, bool as_json)
         }
     }
     if (as_json && list)
+        (void)buf_append_byte(&s->text, ']');
+}
+
+/* A long write is listed as the holder of its writer, and a forwarded read by the leader. */
+static bool read_is_shown(const struct json_value *v)
+{
+    return is_old(v) && statement_kind_of(json_member_text(v, "sql")) == STATEMENT_READ &&
+           text_is_one_of(json_member_text(v, "state"), "running sending stopping");
+}
+
+static void read_print(struct buf *out, struct slice node, const struct json_value *v)
+{
+    form_fill(out, "\nnote: a read has been {state} for {age} on node ", v);
+    print_escaped(out, node);
+    optional_fill(out, ", in the database ", v, "database");
+    form_fill(out, "\n  SQL:    {sql}\n", v);
+    if (!json_member_is_true(v, "can_end"))
+        return;
+    (void)buf_append_str(out, "  Remedy: End it in the console, or with DELETE ");
+    optional_fill(out, "/databases/", v, "database");
+    form_fill(out, "/db/running/{id}?node=", v);
+    http_percent_encode(out, node, false);
+    (void)buf_append_byte(out, '\n');
+}
+
+/* Like part_print, for the lists of all nodes. */
+static void reads_print(struct session *s, bool as_json)
+{
+    static const struct part running = {.key = "nodes", .path = "db/running?cluster&timeout=2s"};
+    struct err_text why;
+    const struct json_value *nodes = part_fetch(s, &running, &why);
+    const char *separator = "";
+
+    if (as_json)
+        (void)buf_printf(&s->text, ",\"reads\":%s", nodes ? "[" : "null");
+    else if (!nodes)
+        (void)buf_printf(&s->text, "\nThe reads could not be checked: %s\n", why.text);
+    for (const struct json_value *n = json_first(nodes); n; n = n->next) {
+        for (const struct json_value *v = json_first(json_member(n, "requests")); v; v = v->next) {
+            if (!read_is_shown(v))
+                continue;
+            if (!as_json) {
+                read_print(&s->text, n->key, v);
+                continue;
+            }
+            (void)buf_printf(&s->text, "%s{\"node\":", separator);
+            print_json_string(&s->text, n->key);
+            (void)buf_append_str(&s->text, ",\"request\":");
+            print_json_value(&s->text, v);
+            (void)buf_append_byte(&s->text, '}');
+            separator = ",";
+        }
+    }
+    if (as_json && nodes)
         (void)buf_append_byte(&s->text, ']');
 }
 
@@ -315,6 +374,7 @@ void command_doctor(struct session *s, const struct statement_words *w)
     }
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
         part_print(s, &parts[i], as_json);
+    reads_print(s, as_json);
     if (as_json)
         (void)buf_append_str(&s->text, "}\n");
     session_write(s);

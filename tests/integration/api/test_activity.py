@@ -1,0 +1,60 @@
+"""GET /activity and /db/running?cluster: any node knows what the others do."""
+import concurrent.futures
+import json
+import subprocess
+
+from harness import eventually, program, wait_leader
+
+ENDLESS = "WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c) SELECT count(*) FROM c"
+USERS = [{"username": "root", "password": "r", "perms": ["all"]}, {"username": "*", "perms": ["ready", "join"]},
+         {"username": "ann", "password": "a", "perms": ["status"], "default_database": "ann", "databases": {"ann": ["all"]}}]
+
+
+def test_history_of_a_failover(cluster):
+    nodes = cluster.three()
+    old = wait_leader(nodes)
+    home, other = (n for n in nodes if n is not old)
+    other.execute("CREATE TABLE t(n)")
+    for _ in range(7):
+        other.rows("SELECT * FROM t")
+    old.kill()
+    new = wait_leader([home, other])
+
+    def report():
+        whole = home.request("GET", "/activity").json()
+        texts = [event["text"] for each in whole["nodes"].values() for event in each["events"]]
+        is_complete = f"The condition member_unreachable of node {old.name} has begun" in texts and sum(whole["nodes"][other.name]["samples"]["reads"]) >= 7
+        return is_complete and (whole, texts)
+
+    whole, texts = eventually(report, home.tail, 60)
+    assert [each["node"] for each in whole["unanswered"]] == [old.name]
+    assert any(text.startswith(f"Node {new.name} is the leader of term") for text in texts), texts
+    samples = whole["nodes"][other.name]["samples"]
+    assert (sum(samples["writes"]), sum(samples["reads"])) == (1, 7)
+    assert [bool(each) for each in samples["read_p99_us"]] == [bool(each) for each in samples["reads"]]
+    assert all(samples["memory_bytes"])
+
+
+def test_a_long_read_on_another_node_and_in_another_database(cluster):
+    nodes = cluster.three(cluster.credentials("users.json", *USERS))
+    here, there, _ = nodes
+    for name in ("ann", "shop"):
+        assert here.request("PUT", f"/databases/{name}", user="root:r").status == 201
+
+    def doctor(user, *flags):
+        return subprocess.run([program("rqlite"), "doctor", "-p", str(here.http), "-u", user, *flags], capture_output=True, text=True, check=False).stdout
+
+    eventually(lambda: there.request("GET", "/databases/shop?level=none", user="root:r").status == 200, there.tail)
+    with concurrent.futures.ThreadPoolExecutor() as clients:
+        answer = clients.submit(there.request, "POST", "/databases/shop/db/query?level=none&db_timeout=60s", [ENDLESS], 90, user="root:r")
+        [read] = eventually(lambda: json.loads(doctor("root:r", "--json"))["reads"], here.tail, 30)
+        assert (read["node"], read["request"]["database"]) == (there.name, "shop")
+        path = f"/databases/shop/db/running/{read['request']['id']}?node={there.name}"
+        assert f"DELETE {path}\n" in doctor("root:r")
+        assert "RECURSIVE" not in doctor("ann:a")
+        assert here.request("GET", "/db/running?cluster&all", user="ann:a").json() == {"nodes": {n.name: {"requests": []} for n in nodes}, "unanswered": []}
+        assert here.request("GET", "/activity", user="ann:a").json()["unanswered"] == []
+        assert here.request("DELETE", path, user="ann:a").status == 401
+        assert here.request("DELETE", path.replace("node=", "node=no"), user="root:r").status == 503
+        assert here.request("DELETE", path, user="root:r").status == 200
+        assert "ended by an operator" in answer.result().text
