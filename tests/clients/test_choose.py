@@ -1,9 +1,12 @@
-"""Runs each line of the table of drivers in docs/use/choose.md, with the command that the page gives for its way.
+"""Runs each line of the table of drivers in docs/use/choose.md, with the command that the page gives for its way, and the lines of the
+console's view Connect.
 
 The function for a language installs the driver, puts the line into a program that runs SQL, and returns its command."""
+import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -91,3 +94,47 @@ def test_driver(cluster, monkeypatch, language, driver, way, line):
             command = program("rqlite"), *map(here, words), *command
     subprocess.run(command, env={**os.environ, "LD_LIBRARY_PATH": os.path.dirname(librqlite.library())}, timeout=120, check=True)
     assert node.rows("SELECT n FROM t", "linearizable") == [[1], [2]]
+
+
+def connection(**given):
+    """What the console shows."""
+    script = f"import {{ connection }} from '{ROOT}/src/api/console/web/drivers.mjs'; console.log(JSON.stringify(connection({json.dumps(given)})))"
+    return json.loads(subprocess.run(["node", "--input-type=module", "-e", script], capture_output=True, check=True).stdout)
+
+
+@pytest.mark.needs("node")
+def test_the_console_has_the_lines_of_the_page():
+    shown = connection(origins=["http://localhost:4001"], database=None, user="")
+    assert [list(each.values()) for each in shown["drivers"]] == [row for row in ROWS if row[2] != "extension"]
+    assert [shown["commands"][way] for way in ("run", "mount")] == examples_of("A line for each driver")[0].splitlines()
+
+
+@pytest.mark.slow
+@pytest.mark.fuse
+@pytest.mark.needs("node", "npm", "go", "curl")
+@pytest.mark.parametrize("database", [None, "shop"])
+def test_lines_of_the_console_with_a_user(cluster, monkeypatch, database):
+    """On a mount or with `rqlite run`, only the command differs from the page, so one language stands for all."""
+    node, prefix = cluster.start(flags=cluster.credentials("users.json", {"username": "ann", "password": "secret", "perms": ["all"]},
+                                                           {"username": "*", "perms": ["ready"]})), ""
+    if database:
+        prefix = f"/databases/{database}"
+        node.request("PUT", prefix, user="ann:secret")
+    monkeypatch.chdir(cluster.root)
+    os.mkdir("data")
+    shown = json.loads(json.dumps(connection(origins=[f"http://localhost:{node.http}"], database=database, user="ann"))
+                       .replace("PASSWORD", "secret").replace("-u ann", "-u ann:secret")
+                       .replace("/data/", f"{cluster.root}/data/").replace(" /data ", f" {cluster.root}/data "))
+
+    def run(command):
+        env = {**os.environ, "PATH": f"{os.path.dirname(program('rqlite'))}:{os.environ['PATH']}"}
+        return subprocess.run(command, shell=True, env=env, stdout=subprocess.PIPE, text=True, timeout=120, check=True).stdout
+
+    assert '"values":[[1]]' in run(shown["commands"]["curl"])
+    run(shown["commands"]["shell"] + " -e 'CREATE TABLE t(n)'")
+    for each in shown["drivers"]:
+        if each["way"] in ("HTTP", "libSQL") or each["language"] == "Python":
+            node.request("POST", f"{prefix}/db/execute", ["DELETE FROM t", "INSERT INTO t VALUES(1)"], user="ann:secret")
+            command = shlex.join(LANGUAGES[each["language"]][0](each["driver"], each["line"]))
+            run(shown["commands"].get(each["way"], "PROGRAM").replace("PROGRAM", command))
+            assert node.request("POST", f"{prefix}/db/query", ["SELECT n FROM t"], user="ann:secret").rows() == [[1], [2]], each

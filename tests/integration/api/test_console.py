@@ -105,9 +105,9 @@ class Stage:
         self.browser.wait(".editor textarea")
         self.sql(text)
 
-    def begin(self, node, sql):
+    def begin(self, node, sql, query=""):
         """Opens a transaction with one statement, and returns its path."""
-        path = "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
+        path = "/db/transaction/" + node.request("POST", "/db/transaction" + query).json()["transaction"]
         assert node.request("POST", path, [sql]).status == 200, sql
         return path
 
@@ -382,16 +382,22 @@ def test_chart(stage):
         stage.quiet()  # the browser reports coordinates that are not numbers
 
 
-def test_graphs_after_simultaneous_responses(stage):
-    """Two requests for the metrics can end in the same millisecond of the browser's clock."""
-    page = stage.browser
-    stage.open("cluster", ready=".members td")
-    page.run("const now = Date.now(); Date.now = () => now;")
+def test_graphs_and_events_exist_before_the_page_is_opened(stage):
+    page, leader = stage.browser, wait_leader(stage.nodes)
+    follower = next(n for n in stage.nodes if n is not leader)
+    until(lambda: all(len(each["samples"]["writes"]) > 1 for each in leader.request("GET", "/activity").json()["nodes"].values()), "two samples", 30)
+    stage.open("cluster", follower, ".events li")
+    assert page.run("return [...document.querySelector('svg.chart').querySelectorAll('path')].map((each) => each.getAttribute('d').includes('L'))") == [True] * 3
+    assert f"Node {leader.name} is the leader of term" in page.text(".events")
+    assert all(f"Node {each.name} has started" in page.text(".events") for each in stage.nodes)
+    stage.quiet()
 
-    def has_three_points():
-        return page.run("document.dispatchEvent(new Event('visibilitychange'));"  # asks again
-                        "return document.querySelector('svg.chart path')?.getAttribute('d').split('L').length >= 3")
-    page.until(has_three_points, "a graph", 30)
+
+def test_connect(stage):
+    stage.open("connect", ready=".connect .code")
+    for node in stage.nodes:
+        stage.browser.wait_text(".connect", f"http://localhost:{node.http}")
+    assert f'libsql.connect("http://localhost:{stage.nodes[0].http}")' in stage.browser.text(".connect")
     stage.quiet()
 
 
@@ -575,14 +581,14 @@ def test_accessible(stage):
     problems = []
     for colours in ("light", "dark"):
         page.colours(colours)
-        for view, ready in (("data/orders", ".grid td[data-column]"), ("sql", ".editor textarea"), ("cluster", "svg.chart")):
+        for view, ready in (("data/orders", ".grid td[data-column]"), ("sql", ".editor textarea"), ("cluster", "svg.chart"), ("connect", ".code")):
             stage.open(view, ready=ready)
             if view == "cluster":
                 transaction = stage.begin(stage.nodes[0], "SELECT 1")
                 page.wait(".running li")
             if view == "sql":
                 stage.sql("SELECT * FROM customers; SELECT 1")
-            for step in (None, {"data/orders": "=Add row", "sql": "=History", "cluster": "=Restore…"}[view]):
+            for step in (None, *{"data/orders": ["=Add row"], "sql": ["=History"], "cluster": ["=Restore…"], "connect": []}[view]):
                 if step:
                     page.click(step)
                     page.wait("dialog")
@@ -599,7 +605,7 @@ def test_phone(stage):
     page = stage.browser
     page.size(390, 800)
     for view, ready in (("data/orders", ".grid td[data-column]"), ("sql", ".editor textarea"), ("cluster", ".members td"),
-                        ("statements", ".statements td")):
+                        ("statements", ".statements td"), ("connect", ".code")):
         stage.open(view, ready=ready)
         assert page.run("return document.documentElement.scrollWidth") <= 390, \
             f"{view} is {page.run('return document.documentElement.scrollWidth')} pixels wide"
@@ -625,13 +631,22 @@ def test_speed(stage):
 def test_foreign_keys_that_are_not_enforced(stage):
     page, node = stage.browser, stage.cluster.start("unenforced")
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, parent REFERENCES t)")
-    stage.open("databases", node, ".databases")
+
+    def wait_hidden():
+        page.until(lambda: page.run("return document.querySelector('.unenforced').hidden"), "no warning", 30)
+
+    stage.open("sql", node, ".editor textarea")
+    page.click("=Dismiss")
+    wait_hidden()
+    page.run("localStorage.clear()")
+    stage.open("sql", node, ".editor textarea")
     page.wait_text(".unenforced", "Foreign keys are not enforced")
-    page.click("[aria-label='Settings default']")
-    page.wait("dialog select")
-    page.run("document.querySelector('dialog [name=foreign_keys]').value = 'true'")
-    page.click("=Save")
-    page.until(lambda: page.run("return document.querySelector('.unenforced').hidden"), "no warning", 30)
+    page.click("=Cluster")
+    wait_hidden()
+    page.click("=SQL")
+    page.click("=Enforce them…")
+    page.click("=Enforce")
+    wait_hidden()
     assert node.rows("PRAGMA foreign_keys") == [[1]]
 
 
@@ -714,7 +729,7 @@ def test_permissions(stage):
         page.keys("Enter")
         page.wait("=Sign out")
         views = page.run("return [...document.querySelectorAll('header nav a')].map((e) => e.innerText)")
-        assert views == ["Data", "SQL"], f"offered to a reader: {views}"
+        assert views == ["Data", "SQL", "Connect"], f"offered to a reader: {views}"
         assert "CSV" not in page.text("main"), "import is offered to a reader"
         page.click("=Sign out")
         page.type("dialog input[name=username]", "root")
@@ -747,10 +762,10 @@ def test_writers(stage):
 
 @pytest.mark.slow
 def test_running(stage):
-    """A read, a write and a transaction of other clients are listed and ended."""
+    """A follower lists and ends a read, a write and a transaction of the clients of other nodes."""
     page, leader = stage.browser, wait_leader(stage.nodes)
-    follower = next(n for n in stage.nodes if n is not leader)
-    stage.open("cluster", leader, ".running p")
+    follower, watched = (n for n in stage.nodes if n is not leader)
+    stage.open("cluster", watched, ".running p")
     with concurrent.futures.ThreadPoolExecutor() as clients:
         for node, endpoint, sql in ((leader, "query", f"{SLOW} -- <b>"), (follower, "execute", f"UPDATE customers SET city = 'ended' || ({SLOW})")):
             answer = clients.submit(node.request, "POST", f"/db/{endpoint}?db_timeout=30s", [sql], 60)
@@ -877,10 +892,10 @@ def test_cluster(stage):
     page.wait_text(".summary", "All 3 nodes are up to date")
     page.wait("svg.chart", 15)
 
-    def shows_commits():
+    def shows_writes():
         stage.leader.execute("UPDATE customers SET name = name WHERE id = 1")
-        return re.search(r"[1-9]\d* commits", page.text("main"))
-    page.until(shows_commits, "the commits of the leader at a follower")
+        return re.search(rf"\b{stage.leader.name}: [1-9]", page.text(".graphs figure"))
+    page.until(shows_writes, "the writes of the leader at a follower", 20)
     page.click(f"button[aria-label='Make leader: node {follower.name}']")
     page.click("=Make leader")
     page.until(lambda: wait_leader(nodes) is follower, "the new leader")
@@ -893,6 +908,7 @@ def test_cluster(stage):
     follower.kill()
     page.wait_text(".summary", f"Member unreachable: node {follower.name}", 20)
     page.wait_text(".summary", "a quorum needs 2 of 3 voters, and 2 are connected")
+    page.wait_text(".events", f"member_unreachable of node {follower.name} has begun")
     stage.leader = wait_leader([n for n in nodes if n is not follower])
     stage.sql_view("INSERT INTO customers(name) VALUES('meanwhile')")
     page.wait_text(".results", "1 row changed")
@@ -930,14 +946,18 @@ def test_pictures(stage, options, tmp_path):
         stage.sql("SELECT day, revenue FROM revenue")
         page.click("=Chart")
         page.picture(f"{folder}/chart-{colours}.png")
-    page.size(1100, 1030)
+    page.colours("light")
+    stage.open("connect", ready=".connect .code")
+    page.picture(f"{folder}/connect-light.png")
+    page.size(1100, 1650)
     node = stage.nodes[0]
     stage.open("cluster", ready=".members td")
-    for _ in range(90):
-        node.execute("UPDATE orders SET total = 20 WHERE id = 1")
-        node.rows("SELECT count(*) FROM orders")
-        time.sleep(0.15)
-    stage.begin(node, "UPDATE products SET stock = stock - 1 WHERE sku = 'SKU-101'")
+    for step in range(3000):
+        some = stage.nodes[step % 7 % 3]
+        some.execute("UPDATE orders SET total = 20 WHERE id = 1")
+        stage.nodes[step % 5 % 3].rows("SELECT count(*) FROM orders")
+        time.sleep(0.002 + step % 1000 / 100000)
+    stage.begin(node, "UPDATE products SET stock = stock - 1 WHERE sku = 'SKU-101'", "?mode=concurrent")
     with concurrent.futures.ThreadPoolExecutor() as clients:
         answer = clients.submit(node.request, "POST", "/db/query?level=none&db_timeout=6s", [SLOW], 60)
         while not answer.done() and not page.find("=End…"):

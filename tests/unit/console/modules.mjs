@@ -6,7 +6,7 @@ import { delimiter, line, parse as parseCsv } from '../../../src/api/console/web
 import { columnType, plan } from '../../../src/api/console/web/import.mjs';
 import { deleteSql, insertSql, typedLiteral, updateSql } from '../../../src/api/console/web/edit.mjs';
 import { health } from '../../../src/api/console/web/health.mjs';
-import { metrics, quantile } from '../../../src/api/console/web/metrics.mjs';
+import { events, remember, running, series } from '../../../src/api/console/web/activity.mjs';
 import { condition, literal, name, selected, statementAt, statements, tokens } from '../../../src/api/console/web/sql.mjs';
 
 const tests = {
@@ -130,10 +130,23 @@ const tests = {
     assert.deepEqual([level, notes[0].heading], ['bad', 'No leader']);
   },
 
-  histogramsBecomeQuantiles() {
-    const text = (counts) => metrics(counts.map((n, i) => `rqlited_t_bucket{le="${['0.001', '0.002', '+Inf'][i]}"} ${n}`).join('\n') + `\nrqlited_t_count ${counts[2]}\n`);
-    assert.equal(quantile('t', text([10, 30, 30]), text([10, 10, 10]), 0.5), 0.0015);
-    assert.equal(quantile('t', text([1, 1, 1]), text([1, 1, 1]), 0.5), null);
+  reportsOfMembersAreMerged() {
+    const event = (age, kind, text) => ({ age_ms: age, kind, text });
+    const report = (...list) => ({ samples: { age_ms: [30000, 0], duration_ms: [5000, 30000], writes: [7, 9] }, events: list, jobs: ['backup'] });
+    const first = remember(new Map(), {
+      a: report(event(90000, 'leader', 'L'), event(60000, 'condition', 'C'), event(55000, 'condition', 'C')),
+      b: report(event(59000, 'condition', 'C'), event(20000, 'leader', 'L'), event(1000, 'condition', 'C')), removed: report(),
+    }, ['a', 'b', 'removed'], 100000);
+    const known = remember(first, { b: first.get('b').report }, ['a', 'b', 'new'], 100000);
+    assert.deepEqual([...known].map(([id, each]) => [id, each.report.jobs]), [['a', []], ['b', ['backup']]]);
+    assert.deepEqual(events(known).map(({ at, text }) => `${at} ${text}`), ['99000 C', '45000 C', '40000 C', '10000 L']);
+    assert.deepEqual(series(known, (field) => field('writes'))[0], { name: 'a', points: [[70000, 7], [100000, null]] });
+  },
+
+  aForwardedRequestIsListedOnce() {
+    const nodes = { a: { requests: [{ age: 2, state: 'forwarded' }, { age: 0.01, state: 'running' }] }, b: { requests: [{ age: 1, state: 'running' }] } };
+    assert.deepEqual(running(nodes, 'b', Number).map((each) => each.node), ['b']);
+    assert.deepEqual(running(nodes, 'c', Number).map((each) => each.node), ['a', 'b']);
   },
 
   anAxisHasFewTicks() {

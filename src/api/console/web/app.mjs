@@ -1,10 +1,12 @@
 // app — starts the page: signs in, divides it into views, and follows the address.
-import { database, json, learnPermissions, request, session, signedIn, signIn, signOut } from './api.mjs';
+import { database, json, learnPermissions, request, run, session, signedIn, signIn, signOut } from './api.mjs';
+import { code } from './code.mjs';
 import { dialog, h } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
 import { onSchema, readSchema, schema } from './schema.mjs';
 import { transactionBar } from './transaction.mjs';
 import { ClusterView } from './view_cluster.mjs';
+import { ConnectView } from './view_connect.mjs';
 import { DataView } from './view_data.mjs';
 import { DatabasesView } from './view_databases.mjs';
 import { HistoryView } from './view_history.mjs';
@@ -18,7 +20,9 @@ const VIEWS = [
   { id: 'history', title: 'History', may: 'backup', Type: HistoryView },
   { id: 'databases', title: 'Databases', may: 'databases', or: 'choose', Type: DatabasesView },
   { id: 'cluster', title: 'Cluster', may: 'status', Type: ClusterView },
+  { id: 'connect', title: 'Connect', may: 'query', or: 'execute', Type: ConnectView },
 ];
+const ENFORCE = "PRAGMA rqlite_settings='foreign_keys=on'";
 const main = document.getElementById('main');
 
 // ---- colours
@@ -98,7 +102,7 @@ function open() {
   view.made ??= new view.Type();
   for (const each of views) each.link.toggleAttribute('aria-current', each === view);
   view.link.setAttribute('aria-current', 'page');
-  document.title = `${view.title} · ${database ? `${database} · ` : ''}rqlite console`;
+  document.title = `${view.title} · ${database ? `${database} · ` : ''}rqlited console`;
   if (main.firstChild !== view.made.element) {
     views.find((each) => each.made?.element === main.firstChild)?.made.hide?.();
     main.replaceChildren(view.made.element);
@@ -113,20 +117,32 @@ function leaveDatabase(error) {
   main.before(h('p', { class: 'error', role: 'alert' }, error.message));
 }
 
-// An application may rely on them: libSQL's clients and many programs switch them on for their own connections.
+async function enforceForeignKeys() {
+  const done = await dialog('Enforce foreign keys?', [h('p', {}, 'From now on, writes of all clients that violate a foreign key fail, and ON DELETE actions run. Existing rows are not checked.'),
+    code(ENFORCE)], [['', 'Cancel', ''], ['yes', 'Enforce', 'primary']], async () => (await run('execute', [ENFORCE])).results[0].error ?? '');
+  if (done) await readSchema().catch(() => {});
+}
+
+// An application may rely on them: libSQL's clients and many programs switch them on for their own connections. The warning appears only in the
+// views that change rows, and the browser remembers for each database that it was dismissed.
 function foreignKeysWarning() {
+  const key = `rqlite-unenforced-${database ?? ''}`;
+  const update = () => { warning.hidden = !schema.ignoresLinks || localStorage.getItem(key) !== null || !main.querySelector(':scope > :is(.data, .sql)'); };
   const warning = h('aside', { class: 'unenforced', 'aria-label': 'Foreign keys', hidden: true },
-    'Foreign keys are not enforced in this database, so ON DELETE actions do not run. To enforce them: ',
-    h('code', {}, "PRAGMA rqlite_settings='foreign_keys=on'"));
-  onSchema(() => { warning.hidden = !schema.ignoresLinks; });
+    h('p', {}, 'Foreign keys are not enforced in this database, so ON DELETE actions do not run.'),
+    session.may.execute && h('button', { onclick: enforceForeignKeys }, 'Enforce them…'),
+    h('button', { onclick: () => { localStorage.setItem(key, '1'); update(); } }, 'Dismiss'));
+  onSchema(update);
+  new MutationObserver(update).observe(main, { childList: true });
   return warning;
 }
 
 async function start() {
   document.querySelector('.tools').append(themeButton());
-  main.before(foreignKeysWarning(), transactionBar());
+  main.before(transactionBar());
   const early = readSchema().then(() => true, () => false); // most clusters ask for no password
   await authorize();
+  main.before(foreignKeysWarning());
   if (session.may.query && !(await early)) await readSchema().catch(leaveDatabase);
   views = VIEWS.filter((view) => session.may[view.may] || session.may[view.or]);
   const tools = document.querySelector('.tools');

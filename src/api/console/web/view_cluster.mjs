@@ -3,11 +3,11 @@ import { database, json, located, request, session, signedIn, text } from './api
 import { applicationsParts } from './applications.mjs';
 import { migrationsParts } from './migrations.mjs';
 import { isTar, restoreAll, saveAll } from './backup.mjs';
-import { lines } from './chart.mjs';
 import { bytes, count, dialog, download, duration, h, plural, seconds, select, tell, update } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
 import { runningParts } from './running.mjs';
 import { readSchema } from './schema.mjs';
+import { eventsParts, graphsParts, jobsParts } from './timeline.mjs';
 import { writersParts } from './writers.mjs';
 
 const ICONS = { good: '✓', warn: '!', bad: '✕' };
@@ -30,8 +30,11 @@ export class ClusterView {
     this.writers = h('div', { class: 'writers', hidden: true });
     this.running = h('div', { class: 'running', hidden: true });
     this.graphs = h('div', { class: 'graphs' });
+    this.jobs = h('div', { class: 'jobs' });
+    this.events = h('div', { class: 'events' });
     this.facts = h('div');
-    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, this.upkeep(), this.applications, this.writers, this.running, this.graphs, this.facts);
+    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, this.upkeep(), this.applications, this.running, this.writers,
+      this.jobs, this.graphs, this.events, this.facts);
     onMonitor(() => this.element.isConnected && this.draw());
   }
 
@@ -57,10 +60,13 @@ export class ClusterView {
     this.writers.hidden = this.running.hidden = Boolean(monitor.error) || !monitor.running;
     update(this.applications, ...(monitor.error ? [] : [...migrationsParts(), ...applicationsParts()]));
     this.applications.hidden = !this.applications.firstChild;
+    this.jobs.hidden = Boolean(monitor.error);
     if (monitor.error) return;
     if (monitor.writers) update(this.writers, ...writersParts());
     if (monitor.running) update(this.running, ...runningParts());
-    this.drawGraphs();
+    update(this.jobs, ...jobsParts());
+    this.graphs.replaceChildren(...graphsParts(this.graphs.clientWidth));
+    update(this.events, ...eventsParts());
     this.drawFacts();
   }
 
@@ -116,30 +122,6 @@ export class ClusterView {
 
   // ---- numbers
 
-  drawGraphs() {
-    const { samples } = monitor;
-    if (samples.length < 2) {
-      this.graphs.replaceChildren(h('p', { class: 'muted' }, 'Graphs appear after a few seconds.'));
-      return;
-    }
-    const now = samples.at(-1).at;
-    const room = this.graphs.clientWidth;
-    const width = Math.max(280, room >= 956 ? (room - 36) / 2 : room); // one or two beside each other, as in console.css
-    const series = (...names) => names.map((name) => ({ name, points: samples.map((each) => [each.at, each[name]]) }));
-    const ago = (at) => (at === now ? 'now' : `${seconds((now - at) / 1000).replace(/\.\d+/, '')} ago`);
-    const last = (name) => samples.at(-1)[name];
-    const within = (kind) => (last(`${kind}50`) === null ? [] : [`half within ${seconds(last(`${kind}50`))}`, `99% within ${seconds(last(`${kind}99`))}`]);
-    const graph = (title, legend, names, options) => h('figure', {}, h('figcaption', {}, h('h2', {}, title), h('p', { class: 'legend' }, legend.map((each, n) => h('span', { class: `line-${n}` }, each)))),
-      samples.some((each) => each[names[0]] !== null) ? lines(`${title}: ${legend.join(', ')}`, series(...names), { formatX: ago, width, height: 130, ...options })
-        : h('p', { class: 'muted' }, 'None went through this node since the page was opened.'));
-    this.graphs.replaceChildren(
-      graph('Per second', [`${count(Math.round(last('commits')))} commits`, `${count(Math.round(last('reads')))} reads at this node`], ['commits', 'reads'], { minimum: 10 }),
-      graph('Time of writes', within('write'), ['write50', 'write99'], { minimum: 0.001, format: (value) => (value ? seconds(value) : '0') }),
-      graph('Time of reads', within('read'), ['read50', 'read99'], { minimum: 0.001, format: (value) => (value ? seconds(value) : '0') }),
-      graph('Log', [bytes(last('log'))], ['log'], { minimum: 1e6, format: (value) => (value ? bytes(value) : '0') }),
-    );
-  }
-
   drawFacts() {
     const { status: { store, node, build, auto_backups: backups }, metrics } = monitor;
     const ago = (time) => (Date.parse(time) > 0 ? `${seconds(Math.max(1, (Date.now() - Date.parse(time)) / 1000))} ago` : 'never');
@@ -161,7 +143,7 @@ export class ClusterView {
       ['Backup verified', backups && (backups.verification ? uploaded(backups.verification.time) : 'turned off')],
       ['HTTP certificate', expiry('http')], ['Node certificate', expiry('node')],
     ];
-    update(this.facts, h('h2', {}, `Node ${store.node_id}`), h('dl', { class: 'facts' }, facts.filter(([, value]) => value).map(([title, value]) => h('div', {}, h('dt', {}, title), h('dd', {}, value)))));
+    update(this.facts, h('h2', {}, `Node ${store.node_id}, which serves this page`), h('dl', { class: 'facts' }, facts.filter(([, value]) => value).map(([title, value]) => h('div', {}, h('dt', {}, title), h('dd', {}, value)))));
   }
 
   // ---- upkeep

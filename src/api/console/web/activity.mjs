@@ -1,0 +1,47 @@
+// activity — merges what the members report in /activity and /db/running. It needs no browser.
+
+const SAME_EVENT_MS = 10000; // the members notice an event at slightly different times
+const GAP_MS = 15000; // a sample that took longer is of a paused process
+const AGE_MIN_S = 0.1; // most shorter requests are complete before the page is drawn
+
+// known   name → {at, report}: the last report of each member, and the time of the browser at which it arrived
+// nodes   the member "nodes" of /activity
+// names   of the present members
+// Returns the new `known`. A member that has not answered keeps its last report, without its jobs.
+export function remember(known, nodes, names, now) {
+  const entryOf = (name) => {
+    if (Object.hasOwn(nodes, name)) return { at: now, report: nodes[name] };
+    return known.has(name) && { ...known.get(name), report: { ...known.get(name).report, jobs: [] } };
+  };
+  return new Map(names.map((name) => [name, entryOf(name)]).filter(([, entry]) => entry));
+}
+
+// Returns a line for each member: [{name, points: [[time, value], ...]}]. valueOf(field) computes a value from the fields of a sample.
+export function series(known, valueOf) {
+  return [...known].map(([name, { at, report: { samples } }]) => ({
+    name,
+    points: samples.age_ms.map((age, i) => [at - age, samples.duration_ms[i] > GAP_MS ? null : valueOf((field) => samples[field][i])]),
+  }));
+}
+
+// Returns the events of all members, the newest first: [{at, severity, text, cause}]. An event that several have recorded is listed once.
+export function events(known) {
+  const all = [...known].flatMap(([reporter, { at, report }]) => report.events.map((each) => ({ ...each, reporter, at: at - each.age_ms })));
+  const listed = [];
+  for (const event of all.sort((a, b) => a.at - b.at)) {
+    // A node that starts later records the leader of the present term then.
+    const isRepeated = (other) => other.text === event.text && other.reporter !== event.reporter && (event.kind === 'leader' || event.at - other.at < SAME_EVENT_MS);
+    if (!listed.some(isRepeated)) listed.push(event);
+  }
+  return listed.reverse();
+}
+
+// Returns the requests and transactions in the member "nodes" of /db/running?cluster, each with its node, the oldest first. A forwarded request is
+// left out if the leader has answered, because that lists it too. secondsOf converts a duration.
+export function running(nodes, leader, secondsOf) {
+  const isListed = (each) => secondsOf(each.age) >= AGE_MIN_S && !(each.state === 'forwarded' && Object.hasOwn(nodes, leader));
+  return Object.entries(nodes).flatMap(([node, { requests = [], transactions = [] }]) => [
+    ...requests.filter(isListed).map((each) => ({ ...each, node, kind: 'request' })),
+    ...transactions.map((each) => ({ ...each, node, kind: 'transaction' })),
+  ]).sort((a, b) => secondsOf(b.age) - secondsOf(a.age));
+}
