@@ -126,3 +126,22 @@ def test_a_rollback_after_a_failed_alter_table_removes_new_objects(cluster):
     found = errors(node, "/db/request", ["BEGIN", create, "ALTER TABLE t ADD x VARCHAR(20)", "SELECT * FROM t", "ROLLBACK", create])
     assert len(found) == 1, found
     assert node.rows("SELECT name FROM sqlite_schema WHERE type='trigger'") == [["g"]]
+
+
+def test_the_documented_pitfalls_of_sqlite(cluster):
+    """The section "Pitfalls of SQLite" in docs/reference/sql.md, with its remedies."""
+    node = cluster.start()
+    node.execute("CREATE TABLE plain(a); CREATE TABLE named(a, oid); CREATE TABLE keyed(a PRIMARY KEY) WITHOUT ROWID")
+    changes = ["ALTER TABLE plain ADD oid", "ALTER TABLE named RENAME oid TO b", "ALTER TABLE named DROP oid", "ALTER TABLE keyed ADD oid"]
+    assert errors(node, "/db/execute", changes) == [f"cannot {verb} rowid alias: oid" for verb in ("add", "rename from", "drop")]
+
+    node.execute("CREATE TABLE days(d); ALTER TABLE days ADD CONSTRAINT past CHECK(d <= date('now'))")
+    inserts = ["INSERT INTO days VALUES('2020-01-01')", "INSERT INTO days VALUES('9999-01-01')"]
+    assert errors(node, "/db/execute", inserts) == ["non-deterministic use of date() in a CHECK constraint"] * 2
+    node.execute("ALTER TABLE days DROP CONSTRAINT past; ALTER TABLE days ADD CONSTRAINT past CHECK(d <= CURRENT_DATE)")
+    assert errors(node, "/db/execute", inserts) == ["CHECK constraint failed: past"]
+
+    node.execute(f"PRAGMA ignore_check_constraints=ON; {inserts[1]}")
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
+    results = node.request("POST", "/db/request", ["BEGIN IMMEDIATE", "PRAGMA integrity_check", "ROLLBACK"]).json()["results"]
+    assert results[1]["values"] == [["CHECK constraint failed in days"]]
