@@ -36,12 +36,14 @@ nav:
           - use/mount.md
           - use/mount-service.md
           - use/single.md
+          - use/workflows.md
           - use/library.md
           - use/from-rqlite.md
 
       - Tools:
           - use/shell.md
           - use/import.md
+          - use/analysis.md
           - use/console.md
           - use/rqbench.md
 

@@ -1,5 +1,6 @@
 """Follows the guides for developers in docs/use, and compares the output that they show."""
 import os
+import subprocess
 import sys
 
 import pytest
@@ -14,7 +15,11 @@ pytestmark = [pytest.mark.needs("curl", "jq", "sqlite3", "openssl"), pytest.mark
 NPM = {"libsql": ["@libsql/client@0.18.0"],
        "drizzle": ["drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "@libsql/client@0.18.0"],
        "prisma": ["prisma@7.10.0", "@prisma/client@7.10.0", "@prisma/adapter-libsql@7.10.0"]}
-PIP = {"sqlalchemy": ["sqlalchemy==2.1.10", "alembic==1.20.1"], "django": ["django==5.2.20"]}
+PIP = {"sqlalchemy": ["sqlalchemy==2.1.10", "alembic==1.20.1"], "django": ["django==5.2.20"],
+       "Temporal": ["temporalio==1.35.0"], "DBOS": ["dbos==3.4.0"], "MLflow": ["mlflow==3.18.0"],
+       "LangGraph": ["langgraph==1.2.22", "langgraph-checkpoint-sqlite==3.1.2"],
+       "analysis": ["duckdb==1.5.5", "pandas==3.1.1", "toolbox-server==1.15.0", "mcp==2.4.1"]}
+CLUSTER_STEPS = ["Create the certificates", "Create the users", "Start three nodes", "Create the database", "Prepare a failure"]
 # A further migration adds the column `late`, and the leader is killed before its switch. Each has the commands that
 # write it, that run the application, and that migrate.
 ONLINE = "admin -D bank online run {} -- bash -c '{} && kill_leader'"
@@ -39,8 +44,9 @@ def setup_commands(guide):
         folder = packages.install(f"guide_{guide}", NPM[guide], lambda to: ["npm", "install", "--no-audit", "--prefix", to, *NPM[guide]])
         return f"mkdir project && cd project && ln -s {folder}/node_modules && npm init -y"
     if guide in PIP:
-        folder = packages.pip(f"guide_{guide}", PIP[guide], dependencies=True)
-        return f"mkdir project && cd project && export PYTHONPATH={folder} PATH=$PATH:{folder}/bin"
+        folder = packages.pip(f"guide_{guide.lower()}", PIP[guide], dependencies=True)
+        programs = f":{packages.conda('temporal', ['temporalio-cli=1.7.0'])}" if guide == "Temporal" else ""
+        return f"mkdir project && cd project && export PYTHONPATH={folder} PATH=$PATH:{folder}/bin{programs}"
     if guide == "single":
         return f"export PATH=$PATH:{packages.conda('gitea', ['gitea=1.25.5'])} GITEA_I_AM_BEING_UNSAFE_RUNNING_AS_ROOT=true"
     return f"export LD_LIBRARY_PATH={os.path.dirname(librqlite.library())}"
@@ -52,6 +58,8 @@ def terminal(own_network, tmp_path):
         for name, target in {"python": sys.executable, "python3": sys.executable, "rqbench": program("rqbench")}.items():
             (tmp_path / "bin" / name).symlink_to(target)
         yield created
+    for killed_mount in tmp_path.glob("*/host[12]"):  # a guide that has failed leaves them behind
+        subprocess.run(["fusermount3", "-uzq", killed_mount / "db"], check=False)
 
 
 def typed(terminal, commands):
@@ -114,3 +122,31 @@ def test_application_survives_a_failure(guide, setup_commands, terminal):
         table = {"django": "bank_transfer", "prisma": "Transfer"}.get(guide, "transfers")
         counts = f"SELECT count(*), (SELECT count(*) FROM sqlite_schema WHERE sql LIKE '%late%') FROM {table}"
         assert "300|1" in typed(terminal, f'admin -D bank -m list -e "{counts}"')
+
+
+@pytest.mark.slow
+@pytest.mark.fuse
+@pytest.mark.needs("fusermount3")
+@pytest.mark.parametrize("guide", ["Temporal", "DBOS", "LangGraph", "MLflow"])
+def test_work_continues_on_another_host(guide, setup_commands, terminal):
+    terminal.follow("docs/use/app-cluster.md", *CLUSTER_STEPS)
+    typed(terminal, setup_commands)
+    terminal.follow("docs/use/workflows.md", "Prepare two hosts", guide)
+
+
+@pytest.fixture
+def duckdb_extension():
+    """DuckDB cannot download its extension here, so a package supplies the file. DuckDB verifies its signature."""
+    return packages.pip("duckdb_extension", ["duckdb-extension-sqlite-scanner==1.5.5"]) + "/duckdb_extension_sqlite_scanner/extensions/v1.5.5"
+
+
+@pytest.mark.slow
+@pytest.mark.fuse
+@pytest.mark.parametrize("guide", ["analysis"])
+def test_a_read_only_user_gets_data_out(guide, setup_commands, duckdb_extension, terminal):
+    terminal.follow("docs/use/app-cluster.md", *CLUSTER_STEPS)
+    typed(terminal, setup_commands)
+    # The MCP client does not pass PYTHONPATH to its server.
+    typed(terminal, 'site=$(python -m site --user-site) && mkdir -p "$site" && echo "$PYTHONPATH" > "$site/guide.pth"')
+    typed(terminal, f"""python -c 'import duckdb; duckdb.install_extension("{duckdb_extension}/sqlite_scanner.duckdb_extension")'""")
+    terminal.follow(f"docs/use/{guide}.md")
