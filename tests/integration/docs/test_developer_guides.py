@@ -125,6 +125,19 @@ def test_application_survives_a_failure(guide, setup_commands, terminal):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("guide", ["sqlalchemy"])
+def test_alembic_keeps_collations_when_it_drops_a_column(guide, setup_commands, terminal):
+    terminal.follow("docs/use/app-cluster.md", *CLUSTER_STEPS)
+    typed(terminal, setup_commands)
+    terminal.follow(f"docs/use/{guide}.md", "Create the project", "Create the tables")
+    typed(terminal, "admin -D bank -e 'ALTER TABLE accounts ADD owner VARCHAR COLLATE NOCASE; ALTER TABLE accounts ADD obsolete INTEGER'")
+    terminal.follow(f"docs/use/{guide}.md", "Change the schema")
+    schema = typed(terminal, "admin -D bank -m list -e '.schema accounts'")
+    assert "COLLATE NOCASE" in schema
+    assert "obsolete" not in schema
+
+
+@pytest.mark.slow
 @pytest.mark.fuse
 @pytest.mark.needs("fusermount3")
 @pytest.mark.parametrize("guide", ["Temporal", "DBOS", "LangGraph", "MLflow"])
