@@ -18,14 +18,15 @@ def releases():
 
 
 def unpack(cluster, release):
-    """Creates the data directory `node`, the backup `store` and `mount` with its `replicas` in cluster.root. Returns their content."""
+    """Creates the data directory `node`, the backup `store` and `mount` with its `replicas` in cluster.root; from release 1.3 on also
+    the folders of recording.succession. Returns their content."""
     with tarfile.open(release / "files.tar.xz") as archive:
         archive.extractall(cluster.root)
     return json.loads((release / "content.json").read_text())
 
 
-def backup_config(cluster, **keys):
-    return stores.config(cluster, "db", type="file", sub={"dir": f"{cluster.root}/store", "name": "db"}, **keys)
+def backup_config(cluster, store="store", **keys):
+    return stores.config(cluster, f"{store}-config", type="file", sub={"dir": f"{cluster.root}/{store}", "name": "db"}, **keys)
 
 
 def databases(node):
@@ -43,6 +44,20 @@ def changes(node):
 
 def leases(node):
     return [[lease[key] for key in ("name", "holder", "index")] for lease in node.request("GET", "/leases").json()["leases"]]
+
+
+def trash(node):
+    return [[database[key] for key in ("id", "name", "removed")] for database in node.request("GET", "/trash").json()["databases"]]
+
+
+def migrations(node):
+    keys = "database", "id", "state", "base", "fork", "rows", "error"
+    return [[migration.get(key) for key in keys] for migration in node.request("GET", "/migrations").json()["migrations"]]
+
+
+def merged_segments(root):
+    """The field `b` of their names has the number of their parts (docs/reference/operations.md §12.2)."""
+    return [path for path in pathlib.Path(root).glob("store/db.archive/[!.]*.log*") if path.name.split("-")[8] != "0"]
 
 
 def keyed_write(node):
@@ -66,6 +81,8 @@ def layout(root):
             found.add((name, data.find(b'{"index"') in (16, -1)))  # a checksum can contain a brace
         elif {".image", ".manifest", ".log"} & set(path.suffixes) and not path.name.startswith("."):
             found.add((name, data[8:10]))
+        elif path.parent.name == "owner":
+            found.add((name, data[:2]))
         elif path.stem == "format" or path.suffix == ".sums":
             found.add((name, len(data)))
     return found
@@ -77,8 +94,10 @@ NUMBERS = {
     "include/internal/rq/wire/*.h": r"^enum wire_|WIRE_DELTA_|_FORMAT_MIN|CLUSTER_VERSION_|WIRE_PAGES_ALL_CHANGED|WIRE_PAGE_FROM",
     "include/internal/rq/raft.h": r"^enum raft_(msg|entry)_",
     "include/internal/rq/archive.h": r"^enum archive_(kind|manifest_flag)",
-    "src/format/wire/*.c": r"VERSION|\bFLAG_|\bHAS_",
+    "include/internal/rq/health.h": r"^enum health_kind",
+    "src/format/wire/*.c": r"VERSION|\b(FORMER_)?FLAG_|\bHAS_|\bREFUSED",
     "src/storage/*/*_format.h": r"VERSION|^enum \w+_(type|kind)",
+    "src/storage/catalog/catalog.c": r"\bHAS_",
     "src/storage/catalog/catalog_files.c": "MAGIC",
     "src/storage/cdc/cdc_store.c": "AT_LEN",
     "src/storage/db/snapshot/db_snapshot.c": "MAGIC",
@@ -102,9 +121,17 @@ def numbers():
     return found
 
 
+def frame_kinds():
+    """Returns {name: number} from the sources."""
+    source = re.sub(r"/\*.*?\*/", "", pathlib.Path(ROOT, "include/internal/rq/wire.h").read_text(), flags=re.S)
+    return {name: value for name, value in _members(re.search(r"enum wire_kind \{(.*?)\}", source, re.S)[1]) if not name.endswith("_")}
+
+
 def _members(body):
     value = -1
     for name, given in re.findall(r"(\w+)\s*(?:=\s*([^,]*[^,\s]))?\s*(?:,|$)", body):
+        if shift := re.fullmatch(r"1 << (\d+)", given):
+            given = str(1 << int(shift[1]))
         if re.fullmatch(r"|\d\w*", given):
             value = int(given, 0) if given else value + 1
             yield name, value

@@ -9,12 +9,20 @@ import time
 
 import pytest
 
-from harness import ROOT, Cluster, fixtures, recording
+from harness import ROOT, Cluster, eventually, fixtures, recording
 from harness.mount import Mount
 
-EACH_RELEASE = pytest.mark.parametrize("release", fixtures.releases(), ids=lambda path: path.name)
 NEWEST = fixtures.releases()[-1]
 CLUSTER_VERSION = "version.h CLUSTER_VERSION_MAX"
+
+
+@pytest.fixture(scope="module", params=[*(path.name for path in fixtures.releases()), pytest.param("today", marks=[pytest.mark.slow, pytest.mark.fuse])])
+def release(request, tmp_path_factory):
+    """The folder of each release, and a new recording, so that tools/fixtures still works when the next release is made."""
+    if request.param != "today":
+        return fixtures.FOLDER / request.param
+    recording.record(folder := tmp_path_factory.mktemp("fixtures"))
+    return folder
 
 
 def tool(cluster, *arguments):
@@ -31,7 +39,8 @@ def check_folder(folder, databases):
 
 def check_directory(cluster, content):
     tool(cluster, "data", "export", f"{cluster.root}/node", f"{cluster.root}/exported")
-    check_folder(f"{cluster.root}/exported", content["databases"])
+    trash = {f"trash-{number}": {"rows": [name]} for number, name, _ in content.get("trash", [])}
+    check_folder(f"{cluster.root}/exported", content["databases"] | trash)
     # An idempotency key expires after a day, so the node runs a minute after the recording.
     ahead_s = content["changes"][-1]["commit_timestamp"] // 1000 + 60 - int(time.time())
     node = cluster.node("node", flags=fixtures.NODE_FLAGS).preload("wrong_clock", AHEAD_S=str(ahead_s))
@@ -44,6 +53,22 @@ def check_directory(cluster, content):
     node.kill()
     node.start().wait_ready()
     assert fixtures.databases(node) == content["databases"]
+    if "trash" in content:
+        check_trash_and_migrations(node, content)
+
+
+def check_trash_and_migrations(node, content):
+    """One half of them was recorded in a snapshot, and the other half in the log."""
+    assert fixtures.trash(node) == content["trash"] != []
+    assert fixtures.migrations(node) == content["migrations"] != []
+    for number, *_ in content["trash"]:
+        recording.call(node, "POST", "/trash", {"id": number})
+    for place in "snapshot", "log":
+        recording.write(node, f"{place}-migrating", "meanwhile")
+        recording.call(node, "POST", f"/databases/{place}-migrating/db/migration")
+        databases = fixtures.databases(node)
+        assert databases[f"{place}-removed"]["rows"] == [f"{place}-removed"]
+        assert databases[f"{place}-migrating"]["rows"] == [f"{place}-migrating".upper(), "meanwhile"]
 
 
 def check_backup(cluster, content):
@@ -56,13 +81,31 @@ def check_backup(cluster, content):
     assert fixtures.databases(cluster.start("restored", flags=["-auto-restore", config])) == content["databases"]
 
 
-@EACH_RELEASE
 @pytest.mark.parametrize("check", [check_directory, check_backup])
 def test_stored_data_is_read(cluster, release, check):
     check(cluster, fixtures.unpack(cluster, release))
 
 
-@EACH_RELEASE
+def test_a_recovery_and_a_dispute_are_read(cluster, release):
+    content = fixtures.unpack(cluster, release).get("succession")
+    if not content:
+        assert json.loads((release / "numbers.json").read_text())[CLUSTER_VERSION] == 1
+        return
+    config = fixtures.backup_config(cluster, "disputed")
+    survivor = cluster.start("survivor")
+    replaced = cluster.node("replaced", flags=["-raft-adv-addr", content["replaced_address"]]).start()
+    assert survivor.status("store.cluster_id") == content["cluster_id"]
+    assert fixtures.databases(survivor)["default"]["rows"] == ["before", "recovered"]
+    eventually(lambda: f"cluster {content['cluster_id']} has replaced its cluster" in replaced.log(), replaced.tail)
+
+    status, _, error = cluster.run("backup", "restore", config, f"{cluster.root}/refused", timeout_s=120)
+    assert (status, "-restore-cluster" in error) == (1, True), error
+    for branch, target, rows in [(content["cluster_id"], "-restore-to=latest", ["before", "recovered", "from the clone"]),
+                                 (content["former_id"], f"-restore-index={content['former_index']}", ["before"])]:
+        tool(cluster, "backup", "restore", target, f"-restore-cluster={branch}", config, f"{cluster.root}/{branch}")
+        check_folder(f"{cluster.root}/{branch}", {"default": {"rows": rows}})
+
+
 def test_recorded_clients_get_the_recorded_responses(cluster, release):
     def stable_part(path, body):
         """Without the mark of a lease or the index of a version, which depend on the entries that this start adds."""
@@ -79,7 +122,6 @@ def test_recorded_clients_get_the_recorded_responses(cluster, release):
     assert fixtures.databases(node)["idle"]["rows"] == ["idle 1", "from librqlite"]
 
 
-@EACH_RELEASE
 @pytest.mark.fuse
 def test_a_mount_reads_the_replicas_without_the_cluster(cluster, release):
     content = fixtures.unpack(cluster, release)
@@ -91,11 +133,11 @@ def test_the_current_release_has_fixtures():
     assert NEWEST.name == pathlib.Path(ROOT, "VERSION").read_text().strip(), "run tools/fixtures"
 
 
-@EACH_RELEASE
 def test_kinds_and_flags_change_only_with_a_cluster_version(release):
     recorded, now = json.loads((release / "numbers.json").read_text()), fixtures.numbers()
     if now[CLUSTER_VERSION] == recorded[CLUSTER_VERSION]:
-        assert now == recorded, "a new kind, flag or format needs a new cluster version"
+        added = {name for name in now.keys() - recorded.keys() if not name.startswith("health.h")}  # a receiver skips unknown conditions
+        assert (added, {name: now.get(name) for name in recorded}) == (set(), recorded), "a new kind, flag or format needs a new cluster version"
     permanent = {name: value for name, value in recorded.items() if not re.search("MAGIC|VERSION|FORMAT_MAX|_BYTES|FORCED_", name)}
     assert {name: now.get(name) for name in permanent} == permanent, "a released number never changes"
 
