@@ -1,22 +1,27 @@
 """Clusters of two releases (docs/reference/versions.md): this build, and rqlited_next, which has a new frame, a new kind of entry
 and a new snapshot field (tests/next/next_release.patch). With RQ_PREVIOUS, the folder of an earlier release's programs, the
 upgrade under load also runs from that release to this build."""
+import collections
 import concurrent.futures
 import contextlib
+import datetime
 import json
 import os
 import pathlib
 import re
+import sqlite3
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
 import pytest
 
-from harness import ROOT, Client, eventually, fixtures, packages, program, proxy, start_all, until, wait_equal_bytes, wait_leader
+from harness import ROOT, Client, eventually, fixtures, packages, program, proxy, recording, start_all, until, wait_equal_bytes, wait_leader
 from harness.documents import Terminal
 from harness.mount import Mount
+from integration.formats.test_fixtures import tool
 
 SQLALCHEMY = ["sqlalchemy==2.0.59", "typing-extensions==4.16.0", "sqlalchemy-libsql==0.2.0", "libsql-experimental==0.0.55"]
 OLD = fixtures.numbers()["version.h CLUSTER_VERSION_MAX"]
@@ -172,14 +177,19 @@ def test_guide(cluster, tmp_path):
 
 # ---- under load ------------------------------------------------------------------------------------------------------
 
+# Each sale raises a counter and stores a purchase with its value, in one transaction. So these three numbers are always equal.
+SALES = "SELECT count(purchase.id), coalesce(max(serial), 0), sold FROM product LEFT JOIN purchase"
+SALE = ["BEGIN IMMEDIATE", "UPDATE product SET sold = sold + 1", "INSERT INTO purchase(serial) SELECT sold FROM product", "COMMIT"]
+CLIENTS = "SELECT client FROM t ORDER BY rowid"
+
 
 @contextlib.contextmanager
-def repeated(write, seconds):
+def repeated(write, seconds, pause_s=0.02):
     """Calls write() in a thread until the end of the block, and appends each duration. An error of any call fails the test."""
     done = threading.Event()
 
     def run():
-        while not done.wait(0.02):
+        while not done.wait(pause_s):
             began = time.monotonic()
             write()
             seconds.append(time.monotonic() - began)
@@ -218,6 +228,64 @@ def orm_client(port, seconds):
     seconds += json.loads(output)
 
 
+def content_of(image):
+    """Checks a SQLite file. Returns its number of sales, and the rows of t."""
+    with contextlib.closing(sqlite3.connect(":memory:")) as db:
+        db.deserialize(image[:18] + b"\1\1" + image[20:])  # a copy in memory cannot be in WAL mode
+        assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+        count, highest, sold = db.execute(SALES).fetchone()
+        assert count == highest == sold
+        return sold, [client for client, in db.execute(CLIENTS)]
+
+
+@contextlib.contextmanager
+def backup_client(port, seconds):
+    def download():
+        response = client.request("GET", "/db/backup")
+        assert response.status == 200, response
+        content_of(response.body)
+
+    with contextlib.closing(Client(port, 30)) as client, repeated(download, seconds, pause_s=0.25):
+        yield
+
+
+Mark = collections.namedtuple("Mark", "index rowid sold")
+
+
+class Moments:
+    """Marks moments with a row in t while other clients write, and restores them from the log archive."""
+
+    def __init__(self, cluster):
+        self.cluster, self.marked = cluster, []
+        self.config = fixtures.backup_config(cluster, interval="1h", archive=True, archive_interval="200ms", archive_retention="1h",
+                                             archive_snapshot_interval="7s")
+
+    def mark(self, nodes):
+        """Concurrent requests can share an entry of the log, so a second write limits what the moment may contain. Returns when
+        the archive has both."""
+        def write(client):
+            statements = [["INSERT INTO t(client) VALUES(?)", client], "SELECT sold FROM product"]
+            response = recording.call(nodes[0], "POST", "/db/request?transaction&raft_index", statements).json()
+            return Mark(response["raft_index"], response["results"][0]["last_insert_id"], response["results"][1]["values"][0][0])
+
+        mark, later = write(f"moment {len(self.marked)}"), write("later")
+        self.marked.append((mark, later))
+        eventually(lambda: wait_leader(nodes).status("auto_backups.archive.last_index") >= later.index, "the moment in the archive")
+
+    def restore(self, binary, flag):
+        with tempfile.TemporaryDirectory(dir=self.cluster.root) as folder:
+            subprocess.run([binary, "backup", "restore", flag, self.config, f"{folder}/files"], stdout=subprocess.DEVNULL, timeout=120, check=True)
+            return content_of(pathlib.Path(folder, "files/default.sqlite").read_bytes())
+
+    def check(self, binary, node):
+        rows = [client for client, in node.rows(CLIENTS, "linearizable")]
+        for mark, later in self.marked:
+            sold, restored = self.restore(binary, f"-restore-index={mark.index}")
+            assert mark.sold <= sold <= later.sold
+            assert mark.rowid <= len(restored) < later.rowid
+            assert restored == rows[:len(restored)]
+
+
 def wait_balanced(node):
     """Until the balancer uses the node, and the node knows the interval of its checks."""
     checks = node.counter("http.num_readyz")
@@ -229,19 +297,21 @@ def wait_balanced(node):
 @pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("target", ["rqlited_next", *(["rqlited"] if os.environ.get("RQ_PREVIOUS") else [])])
 def test_no_request_fails_under_load(cluster, options, target):
-    """Neither the clients nor the balancer repeat a request. The mount keeps the old release throughout."""
+    """Neither the clients nor the balancer repeat a request. The mount keeps the old release throughout. The archive has a moment
+    from before the upgrade, and one after each restart."""
     adds_formats = target == "rqlited_next"
     old_folder = os.path.dirname(cluster.binary) if adds_formats else os.path.abspath(os.environ["RQ_PREVIOUS"])
     old, new = f"{old_folder}/rqlited", program(target)
     cluster.binary = old
-    nodes = cluster.three(["-on-disk"])
+    moments = Moments(cluster)
+    nodes = cluster.three(["-on-disk", "-auto-backup", moments.config])
     nodes[0].execute("CREATE TABLE t(client); CREATE TABLE purchase(id INTEGER PRIMARY KEY, serial UNIQUE);"
                      "CREATE TABLE product(id INTEGER PRIMARY KEY, sold); INSERT INTO product VALUES(1, 0)")
     port = proxy.with_health_checks(cluster, nodes, "300ms")
     mount = Mount(cluster, nodes)
     mount.binary = f"{old_folder}/rqlite"
     sql = mount.start().connect()
-    seconds, stopped_leaders = {"http": [], "orm": [], "mount": []}, []
+    seconds, stopped_leaders = {"http": [], "orm": [], "mount": [], "backup": []}, []
 
     def install_on_all(binary):
         for node in nodes:
@@ -249,30 +319,45 @@ def test_no_request_fails_under_load(cluster, options, target):
             install(node, binary)
             wait_balanced(node)
             take_snapshots(nodes)
+            moments.mark(nodes)
 
     with contextlib.ExitStack() as clients:
         for _ in range(4):
             clients.enter_context(http_client(port, seconds["http"]))
         for _ in range(2):
             clients.enter_context(orm_client(port, seconds["orm"]))
-        clients.enter_context(repeated(lambda: sql("INSERT INTO t(client) VALUES('mount')"), seconds["mount"]))
+        clients.enter_context(repeated(lambda: sql(*SALE), seconds["mount"]))
+        clients.enter_context(backup_client(port, seconds["backup"]))
         wait_balanced(nodes[0])
-        for binary in [new, old] * (options.rounds or 1) + [new]:
-            install_on_all(binary)
+        moments.mark(nodes)
+        time_before = datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
+        for _ in range(options.rounds or 1):
+            install_on_all(new)
+            install_on_all(old)
+        moments.check(old, nodes[0])  # it reads what the new release has archived
+        install_on_all(new)
         if adds_formats:
             check_new_formats(nodes, {"frame"})
         response = confirm(nodes[0], nodes[0].status("store.cluster_version.max"))
         assert response.status == 200, response
         take_snapshots(nodes)
+        moments.mark(nodes)
         install_on_all(new)  # each node starts from the new formats
         if adds_formats:
             check_new_formats(nodes, {"frame", "entry", "snapshot"})
 
     print(f"{len(stopped_leaders)} restarts, {sum(stopped_leaders)} of the leader")
     for name, each in seconds.items():
-        print(f"{name}: {len(each)} writes, none failed; the longest took {max(each):.3f} s")
-    for name in ("http", "mount"):
-        assert nodes[0].rows(f"SELECT count(*) FROM t WHERE client = '{name}'", "strong") == [[len(seconds[name])]]
-    assert nodes[0].rows("SELECT count(*), max(serial), sold FROM purchase, product", "strong") == [[len(seconds["orm"])] * 3]
+        print(f"{name}: {len(each)} operations, none failed; the longest took {max(each):.3f} s")
+    assert nodes[0].rows("SELECT count(*) FROM t WHERE client = 'http'", "strong") == [[len(seconds["http"])]]
+    assert nodes[0].rows(SALES, "strong") == [[len(seconds["orm"]) + len(seconds["mount"])] * 3]
     wait_equal_bytes(nodes)
+
+    moments.check(new, nodes[0])
+    print(f"{len(moments.marked)} moments restored")
+    cluster.binary = new
+    tool(cluster, "backup", "verify", moments.config)
+    restored = cluster.start("restored", flags=["-auto-restore", moments.config, f"-restore-to={time_before}"])
+    _, rows = content_of(restored.request("GET", "/db/backup").body)
+    assert [client for client in rows if client != "http"] == ["moment 0", "later"]
     assert max(max(each) for each in seconds.values()) < 2
