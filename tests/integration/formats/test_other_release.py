@@ -87,6 +87,15 @@ def test_the_data_of_the_next_release_is_refused_from_the_confirmation_on(cluste
     check_folder(root / "after", {"default": {"rows": ["before", "after"]}})
 
 
+def test_sqlite_computes_indexed_values_as_in_earlier_releases(cluster):
+    """SQLite 3.55 fails this. Before you pin it, solve what docs/decisions/0009 describes."""
+    node = cluster.start()
+    node.execute("PRAGMA rqlite_settings='real_digits=15'")
+    node.execute("CREATE TABLE t(lat); INSERT INTO t VALUES(1.0 / 3);"
+                 "ALTER TABLE t ADD price TEXT DEFAULT 0.00; ALTER TABLE t ADD flag TEXT DEFAULT TRUE")
+    assert node.rows("SELECT 'lat ' || lat, price, flag FROM t") == [["lat 0.333333333333333", "0.00", "1"]]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["run", pytest.param("mount", marks=pytest.mark.fuse)])
 @pytest.mark.parametrize("client, server", [(previous, program), (program, previous)], ids=["old client", "old nodes"])
