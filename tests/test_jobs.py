@@ -33,3 +33,9 @@ def test_the_workflow_runs_each_part_of_the_night():
     parts = found_in(".ci/nightly", r"^part_(\w+)\(\)")
     assert found_in(".ci/nightly", r"\|\| parts=\((.*)\)") == [" ".join(parts)]
     assert found_in(".github/workflows/nightly.yml", r"part: \[(.*)\]") == [", ".join(parts)]
+
+
+def test_a_release_is_checked_and_built_before_it_is_published():
+    assert found_in(".github/workflows/release.yml", r"run: (tools/\w+(?: [a-z]+)?|gh release create)") == [
+        "tools/publish check", "tools/package", "tools/publish push", "gh release create"]
+    assert found_in(".github/workflows/release.yml", r"^  (\w+):\n    needs: (\w+)") == [("publish", "package")]

@@ -243,6 +243,6 @@ def image(release, arch, entries):
     }, release.time))
 
 
-def checksums(release):
-    lines = [f"{sha256(path.read_bytes())}  {path.name}\n" for path in sorted(release.out.iterdir())]
-    (release.out / "SHA256SUMS").write_text("".join(lines))
+def write_checksums(folder):
+    lines = [f"{sha256(path.read_bytes())}  {path.name}\n" for path in sorted(folder.iterdir()) if path.name != "SHA256SUMS"]
+    (folder / "SHA256SUMS").write_text("".join(lines))
