@@ -357,7 +357,7 @@ static void http_addresses_log(struct daemon *d)
     env_log(d->env, "rqlited", "node HTTP API available at %s", d->api_url);
     env_log(d->env, "rqlited", "connect using the command-line tool via 'rqlite -H %s -p %s%s'",
             host, f->http_adv_port, strncmp(d->api_url, "https:", 6) == 0 ? " -s https" : "");
-    env_log(d->env, "rqlited", "visit the rqlite console for this node at %s/console/", d->api_url);
+    env_log(d->env, "rqlited", "visit the console at %s/console/", d->api_url);
 }
 
 static void backup_failed(void *ctx, const char *why)

@@ -325,7 +325,16 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32
     if (rc == ERR_PERMISSION || rc == ERR_IO) /* it may be missing, but must not look empty */
         return err_set(why, rc, "failed to open store: %s: %s", path, err_text_of(rc));
     buf_init(&c.owned, OWNED_BYTES_MAX);
-    bool listed = env_file_load(e, path_of(&c, "owned", path), &c.owned, &ignored) == 0;
+    rc = env_file_load(e, path_of(&c, "owned", path), &c.owned, &ignored);
+    if (rc ==
+        ERR_PERMISSION) { /* without the list, its own files would look like those of others */
+        buf_fini(&c.owned);
+        return err_set(why, rc,
+                       "failed to open store: %.200s: %s. Start the node as the user that owns its "
+                       "directory",
+                       path, err_text_of(rc));
+    }
+    const bool listed = rc == 0;
     size_t listed_bytes = buf_len(&c.owned);
     rc = others_check(&c);
     bool live = f->on_disk_path[0] == '\0';

@@ -1,6 +1,6 @@
 /* snapshot_policy.c — decides when to take a snapshot. It checks at intervals after entries were
  * applied, so an idle node does nothing. Reasons are: the number of entries since the last
- * snapshot, the number of changed bytes, and little disk space. catalog_save.c has those that concern
+ * snapshot, the number of changed bytes, a database that has shrunk, and little disk space. catalog_save.c has those that concern
  * all databases.
  *
  * A large snapshot is postponed while writes continue, because they would change most of its pages
@@ -8,7 +8,7 @@
 #include "snapshot_taking_int.h"
 
 enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000, FAILURE_PAUSE_MS = 1000 };
-enum { EXPORT_POLL_MS = 20 };
+enum { EXPORT_POLL_MS = 20, SURPLUS_BYTES_MAX = 16 * 1024 * 1024 };
 
 static bool has_just_failed(const struct database *d)
 {
@@ -51,6 +51,15 @@ static bool due_by_load(const struct database *d)
     return (d->apply.state.load_dropped && !given_up) ||
            (waiting > before &&
             waiting - before >= d->node->config.limits.load_bytes_since_snapshot);
+}
+
+/* Only a snapshot truncates the main file, and a VACUUM that leaves little writes little. */
+static bool due_by_surplus(const struct database *d)
+{
+    const bool given_up = d->snapshot->taking->take.index > d->stored.index;
+    const struct db_state *db = &d->apply.state;
+
+    return !given_up && db->main_bytes > db->page_count * WIRE_PAGE_BYTES + SURPLUS_BYTES_MAX;
 }
 
 static bool may_begin(const struct database *d)
@@ -155,7 +164,8 @@ static void check_now(struct database *d)
     if (!may_begin(d))
         return;
     bool due = wal_pace_is_exceeded(d) || due_by_load(d) ||
-               ((due_by_bytes(d) || due_by_entries(d, d->apply.state.complete_index)) &&
+               ((due_by_bytes(d) || due_by_entries(d, d->apply.state.complete_index) ||
+                 due_by_surplus(d)) &&
                 !waits_for_writes(d) && !waits_for_receiver(d));
     if (!due || waits_for_export(d))
         return;

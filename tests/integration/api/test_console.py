@@ -387,7 +387,8 @@ def test_graphs_and_events_exist_before_the_page_is_opened(stage):
     follower = next(n for n in stage.nodes if n is not leader)
     until(lambda: all(len(each["samples"]["writes"]) > 1 for each in leader.request("GET", "/activity").json()["nodes"].values()), "two samples", 30)
     stage.open("cluster", follower, ".events li")
-    assert page.run("return [...document.querySelector('svg.chart').querySelectorAll('path')].map((each) => each.getAttribute('d').includes('L'))") == [True] * 3
+    lines = page.run("return [...document.querySelector('svg.chart').querySelectorAll('path')].map((each) => each.getAttribute('d'))")
+    assert ["L" in each for each in lines] == [True] * 3
     assert f"Node {leader.name} is the leader of term" in page.text(".events")
     assert all(f"Node {each.name} has started" in page.text(".events") for each in stage.nodes)
     stage.quiet()

@@ -110,7 +110,7 @@ def test_single_node_lifecycle(cluster):
                     "0 preexisting snapshots present", "bootstrapping single new node", "is now Leader",
                     f"node HTTP API available at http://localhost:{ports[0]}",
                     f"connect using the command-line tool via 'rqlite -H localhost -p {ports[0]}'",
-                    f"visit the rqlite console for this node at http://localhost:{ports[0]}/console/",
+                    f"visit the console at http://localhost:{ports[0]}/console/",
                     'received signal "terminated"']:
         assert message in printed, f"stderr lacks {message!r}:\n{printed}"
     assert printed.rstrip().endswith("rqlite server stopped"), f"the last line:\n{printed[-300:]}"

@@ -45,6 +45,15 @@ def test_unusable_data_directory(cluster):
         check_refusal(node.folder[len(cluster.root):][:30], node, node.folder[:100], reason)
 
 
+def test_directory_of_another_user(cluster):
+    node = cluster.start(flags=["-on-disk"])
+    node.terminate()
+    os.chmod(os.path.join(node.folder, "owned"), 0)
+    node.wrapper = UNPRIVILEGED
+    check_refusal("owned", node, node.folder, "permission denied")
+    assert "Move it away" not in node.log_since_start()
+
+
 def test_data_directory_on_a_read_only_file_system(cluster):
     closed = os.path.join(cluster.root, "closed")
     os.mkdir(closed, 0o555)

@@ -1,4 +1,6 @@
 """Tests automatic VACUUM and ANALYZE on real nodes: they run through the log, on all nodes, and only after writes."""
+import os
+import re
 import time
 
 from common import BOTH_MODES
@@ -96,3 +98,26 @@ def test_a_large_vacuum_replaces_the_file(cluster):
     node.wait_ready()
     assert keyed("first", "INSERT INTO t VALUES(1)", "VACUUM") == 2
     assert node.rows("SELECT count(*) FROM t", "strong") == [[11]]
+
+
+def test_a_vacuum_that_leaves_little_frees_the_disk(cluster):
+    node = cluster.start(flags=["-on-disk", "-raft-snap-int", "50ms"])
+    node.execute("CREATE TABLE t(v); INSERT INTO t VALUES(zeroblob(20000000))")
+    node.execute("DELETE FROM t")
+    until(lambda: node.request("POST", "/snapshot").status in (200, 204), node.tail)
+    path = os.path.join(node.folder, "db.sqlite")
+    assert os.path.getsize(path) > 20000000
+    node.execute("VACUUM")
+    until(lambda: os.path.getsize(path) < 100000, "a smaller file")
+
+
+def test_a_change_of_the_schema_is_reported_truly(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(a); INSERT INTO t WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 50000) SELECT n FROM c")
+    [altered] = node.request("POST", "/db/execute?timings", ["ALTER TABLE t ALTER COLUMN a TO a NOT NULL"]).json()["results"]
+    assert altered["time"] > 0.001, "no machine converts that many rows faster"
+    node.request("POST", "/db/execute?transaction", ["CREATE TABLE undone(a)", "INSERT INTO missing VALUES(1)", "DROP TABLE t"],
+                 headers={"Idempotency-Key": "k"})
+    node.execute("CREATE TABLE last(a)")
+    until(lambda: "CREATE TABLE last" in node.log(), node.tail)
+    assert not re.search(r"\[schema\].*(undone|DROP)", node.log())

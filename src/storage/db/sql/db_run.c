@@ -307,7 +307,6 @@ static bool statement_begin(struct db_run *r)
 
     ASSERT(!sqlite3_stmt_busy(at->stmt->stmt));
     ASSERT(sqlite3_db_handle(at->stmt->stmt) == r->conn);
-    at->began_ns = clock_of(r);
     at->rows = gives_rows(r, at->stmt);
     at->report = at->rows && at->last && r->sink;
     at->reported = false;
@@ -705,6 +704,7 @@ static bool run_next(struct db_run *r)
     at->was_in_transaction = !sqlite3_get_autocommit(r->conn);
     db_context_statement();
     at->sql = at->rest;
+    at->began_ns = clock_of(r); /* take_statement does the work of ALTER COLUMN */
     if (r->calls)
         db_call_begin(r);
     bool ok = take_statement(r, &at->rest, &at->stmt, true);

@@ -21,7 +21,8 @@ SERVER_ERRORS = [
 REFUSALS = [
     # Rules about several parameters or fields.
     "freshness_strict requires freshness", "is requires if", "a queued write cannot have", "^no statements", "^no value for",
-    "a migration does not support the parameter", "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
+    "a migration does not support the parameter", "dropped and renamed need",
+    "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
     '"at" requires "from"', 'send "settings" in a PATCH without', 'the body must have "name"',
     # In Hrana, the type of an object decides which fields it needs.
     "one of sql and sql_id is required", "stmt is missing", "a batch needs steps", "store_sql needs sql_id", "a value is malformed",
