@@ -112,7 +112,7 @@ static void api_conn_removed(struct api *a)
         return;
     a->stopped_reported = true;
     api_streams_close_all(a); /* frees the leader's writer while the node still runs */
-    env_timer_disarm(&a->grace);
+    env_timer_disarm(&a->stopped.grace);
     env_turn_schedule(&a->stopped.turn);
 }
 
@@ -159,7 +159,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     list_init(&a->jobs[0].waiting);
     list_init(&a->jobs[1].waiting);
     list_init(&a->spare.stores);
-    env_timer_init(&a->grace, e, api_grace_over, a);
+    env_timer_init(&a->stopped.grace, e, api_grace_over, a);
     env_turn_init(&a->stopped.turn, e, api_stopped_run, a);
     int rc = api_queue_create(a, &config->queue);
     if (rc == 0)
@@ -216,7 +216,7 @@ void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void
         api_conn_retire(LIST_ENTRY(l, struct api_conn, link));
     }
     api_queue_stop(a);
-    env_timer_arm(&a->grace, grace_ms * ENV_MS_NS);
+    env_timer_arm(&a->stopped.grace, grace_ms * ENV_MS_NS);
     api_conn_removed(a); /* there may have been no connections */
 }
 
@@ -228,7 +228,7 @@ void api_destroy(struct api *a)
     ASSERT(!a->stopping || api_queue_idle(a));
     if (a->listener)
         env_listener_close(a->listener);
-    env_timer_disarm(&a->grace);
+    env_timer_disarm(&a->stopped.grace);
     env_timer_disarm(&a->handlers.timer);
     env_turn_cancel(&a->stopped.turn);
     a->node = NULL; /* it may have been destroyed */

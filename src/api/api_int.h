@@ -428,8 +428,8 @@ struct api {
     int64_t backup_wall_ns; /* end of the last backup through this node; 0: none */
     struct api_drain drain;
     bool stopping, stopped_reported;
-    struct env_timer grace;
     struct {
+        struct env_timer grace; /* of api_stop */
         struct env_turn turn;
         void (*done)(void *ctx);
         void *ctx;
