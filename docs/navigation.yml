@@ -6,6 +6,7 @@ nav:
   - Tutorial:
       - tutorial/README.md
       - tutorial/cluster.md
+      - tutorial/failover.md
       - tutorial/application.md
       - tutorial/backup.md
 

@@ -173,8 +173,8 @@ def fail_over(node, active, standby, users, fault):
     return started - began, users.served_after(started) - began
 
 
-def measure(cluster, kind, count):
-    """Returns true if all checks pass."""
+def deploy(cluster, kind):
+    """Starts three nodes, the application on two hosts, HAProxy and the users. Returns the first node, the hosts and the users."""
     assert ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0, "this needs root"
     ip("link set lo up", f"addr add {NODES} dev lo")
     node, *others = (cluster.node(name) for name in "123")
@@ -190,9 +190,16 @@ def measure(cluster, kind, count):
     hosts[0].compete()
     balanced = copy.copy(hosts[0].application)
     balanced.address, balanced.port = "127.0.0.1", haproxy(cluster, hosts)
-    users, times = Users(cluster, balanced), collections.defaultdict(list)
+    users = Users(cluster, balanced)
     users.served_after(0)
     hosts[1].compete()
+    return node, hosts, users
+
+
+def measure(cluster, kind, count):
+    """Returns true if all checks pass."""
+    node, hosts, users = deploy(cluster, kind)
+    times = collections.defaultdict(list)
     faults = [*itertools.islice(itertools.cycle(["kill", "pause", "partition"]), count), *["stop"] * 3]
     for fault in faults:
         times[fault].append(fail_over(node, *hosts, users, fault))
@@ -208,7 +215,7 @@ def measure(cluster, kind, count):
     for fault, pairs in times.items():
         started, served = (f"{statistics.median(each):.2f} s (at most {max(each):.2f})" for each in zip(*pairs, strict=True))
         print(f"  {len(pairs):2} x {fault:9}  started after {started}, served after {served}", flush=True)
-    return (lost, late, extra, integrity) == (0, 0, 0, "ok") and balanced.has(keys[0])
+    return (lost, late, extra, integrity) == (0, 0, 0, "ok") and users.application.has(keys[0])
 
 
 def run(binary, name, count):

@@ -2,7 +2,7 @@
 INHERIT: ../../docs/navigation.yml
 
 site_name: rqlited
-site_description: SQLite that stays available when a machine fails
+site_description: SQLite that survives the loss of a machine
 copyright: MIT licence. This project is not affiliated with rqlite or its authors.
 docs_dir: ../../docs
 site_dir: ../../build/site

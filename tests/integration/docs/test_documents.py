@@ -69,7 +69,7 @@ def test_readme_survives_the_loss_of_a_node(shell, signal):
             shell.wait_for(f"curl -sf -o /dev/null localhost:{port}/readyz && echo ready", lambda seen: "ready" in seen)
 
     with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as f:
-        first, others, before, after, with_sqlite = re.findall(r"^```\w+\n(.*?)^```", f.read(), re.M | re.S)
+        first, others, before, after, with_sqlite = re.findall(r"^```\w+\n(.*?)^```", f.read().split("## Quick start")[1], re.M | re.S)
     shell.start(first.strip().replace("tools/run", "rqlited -node-id node1") + " & echo $! >first.pid\n" + others)
     wait_until_ready()
     check(before)

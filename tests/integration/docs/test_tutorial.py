@@ -4,17 +4,20 @@ import re
 
 import pytest
 
-from harness import ROOT
+from harness import ROOT, packages
 from harness.documents import Terminal
 
 pytestmark = [pytest.mark.needs("curl", "python3"), pytest.mark.xdist_group("port_4001")]
 
 
-def test_tutorial(own_network, tmp_path):
+@pytest.mark.parametrize("with_ntfy", [False, pytest.param(True, marks=[pytest.mark.slow, pytest.mark.fuse])], ids=["without_part_3", "whole"])
+def test_tutorial(own_network, tmp_path, with_ntfy):
     docs = pathlib.Path(ROOT, "docs")
     with Terminal(tmp_path) as terminal:
-        for page in ("README.md", "cluster.md", "application.md", "backup.md"):
+        if with_ntfy:
+            (tmp_path / "bin/ntfy").symlink_to(packages.conda("ntfy", ["ntfy=2.21.0"]) + "/ntfy")
+        for page in ("README.md", "cluster.md", *["failover.md"] * with_ntfy, "application.md", "backup.md"):
             text = (docs / "tutorial" / page).read_text(encoding="utf-8")
             for name, content in re.findall(r"Save \w+ as `([\w.]+)`:\n\n```\w+\n(.*?)^```", text, re.M | re.S):
-                (tmp_path / "rqlite-tutorial" / name).write_text(content)
+                (tmp_path / "rqlited-tutorial" / name).write_text(content)
             terminal.follow(f"docs/tutorial/{page}")
