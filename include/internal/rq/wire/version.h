@@ -13,7 +13,7 @@
 enum {
     CLUSTER_VERSION_FIRST = 1, /* the formats of release 1.2 */
     CLUSTER_VERSION_MIN = 1,
-    CLUSTER_VERSION_1_3 = 2, /* the formats of release 1.3; they may change until it is made */
+    CLUSTER_VERSION_1_3 = 2, /* the formats of release 1.3 */
     CLUSTER_VERSION_MAX = 2,
 };
 
