@@ -166,7 +166,7 @@ static void facts_collect(const struct api *a, const struct node_status *s, stru
     struct health_list own;
 
     out->count = 0;
-    if (s->has_leader)
+    if (s->leader_name[0] != '\0') /* a joining node learns the name after the id */
         fact_add(out, (struct fact){.kind = FACT_LEADER, .number = s->term}, s->leader_name);
     fact_add(out, (struct fact){.kind = FACT_VERSION, .number = s->versions.current}, "");
     for (uint32_t i = 0; i < s->member_count; i++)

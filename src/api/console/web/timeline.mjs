@@ -48,7 +48,7 @@ export function graphsParts(room) {
 }
 
 export function eventsParts() {
-  const row = ({ at, severity, text, cause }) => h('li', {}, h('span', { class: 'muted' }, new Date(at).toLocaleString('en-GB')),
+  const row = ({ at, severity, text, cause }) => h('li', {}, h('span', { class: 'muted' }, new Date(at).toLocaleString('sv-SE')),
     h('div', {}, h('span', { class: LEVELS[severity] }, text), cause && h('small', { class: 'muted' }, cause)));
   return [h('h2', {}, 'Events'), h('ul', { tabindex: '0' }, events(monitor.activity).slice(0, EVENTS_SHOWN).map(row))];
 }
