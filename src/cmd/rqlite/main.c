@@ -57,7 +57,7 @@ static int help_show(const struct options *o)
 {
     static char help_option[] = "-h";
     char *asks_for_help[] = {help_option, NULL};
-    const char *topic = text_or(o->topic, "");
+    const char *topic = text_or(o->topic, text_or(o->ignored, ""));
     struct buf out;
 
     if (strcmp(topic, "run") == 0)
@@ -106,7 +106,9 @@ static void startup_file_run(struct session *s)
     FILE *f = fopen(path, "rb");
     if (!f)
         return;
+    s->input.starting = true;
     run_file(s, f, path);
+    s->input.starting = false;
     (void)fclose(f);
     s->outcome = SESSION_GOOD;
     s->input.stopped = false;

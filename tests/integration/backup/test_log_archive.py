@@ -83,7 +83,8 @@ def test_restores(cluster, options, kind):
     assert len(last["ranges"]) == 1, last
     assert last["gaps"] == 0, last
     assert f"\nrqlited_archive_index {last['last_index']}\n" in leader.request("GET", "/metrics").body.decode(), "no metric"
-    listed = subprocess.run([program("rqlite"), "-p", str(leader.http), "-e", ".restore --list"], capture_output=True, text=True, check=False)
+    listed = subprocess.run([program("rqlite"), "-p", str(next(n for n in cluster.nodes if n.running() and n is not leader).http),
+                             "-e", ".restore --list"], capture_output=True, text=True, check=False)
     print(listed.stdout, end="")
     assert f" to {last['last_index']}, time " in listed.stdout, listed
     for node in nodes:

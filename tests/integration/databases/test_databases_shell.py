@@ -87,7 +87,7 @@ def test_prompt_completion_and_confirmation(cluster):
     t.type("BEGIN\r").shows("/acme*>")
     t.type("COMMIT\r").shows("/acme>")
     for answer, left in (("n", ["acme", "default"]), ("y", ["default"])):
-        t.type(".database drop acme\r").shows("[y/N]")
+        t.type(".database drop acme\r").shows("[y/n]")
         t.type(answer + "\r").shows("/acme>")
         assert names_of(node) == left
     assert t.type(".quit\r").end() == 0

@@ -92,6 +92,7 @@ def test_completion(home):
         s.keys(".tab\t", ".tables").keys("\x15.mo\tma\t", ".mode markdown")  # S4.28
         open(os.path.join(home, "some.sql"), "w", encoding="ascii").close()
         s.keys("\x15.read so\t", ".read some.sql").keys("\x15sel\t", "select").keys("\x15SELECT * FROM pet\t", "SELECT * FROM pets")
+        s.keys("\x15select 1 from peo\t", "select 1 from people").keys("\x15SELECT * FROM p\t", "SELECT * FROM pe").keys("t\t", "SELECT * FROM pets")
         s.keys(" WHERE na\t", "SELECT * FROM pets  WHERE na").keys("m\t", "SELECT * FROM pets  WHERE name")
         s.type("\x15SELECT * FROM pe\t").until(lambda t: "pets    people" in t.screen.text())
         s.leave()
@@ -202,9 +203,10 @@ def test_confirm(home):
         s.type(".prompt '%l%t%% '\n").shows("\nweak%")
         for line in ("SELECT 1; drop TABLE t", "UPDATE t SET a = (SELECT 1 WHERE 1);", "WITH c AS (SELECT 1) DELETE FROM t;", ".remove 2",
                      ".restore file"):
-            s.type(line + "\n").shows("[y/N]").type("\n").shows("nothing was sent\nweak%")
+            s.type(line + "\n").shows("[y/n]").type("n\n").shows("nothing was sent\nweak%")
+        s.type("DROP TABLE t;\n").shows("[y/n]").type("BEGIN;\n\nDELETE FROM u WHERE a;\nn\n").shows("nothing was sent\nweak%")  # a slow paste
         s.type("DELETE FROM t WHERE a;\n").shows("+\nweak%")
-        s.type("DELETE FROM t;\n").shows("[y/N]").type("y\n").shows("+\nweak%")
+        s.type("DELETE FROM t;\n").shows("[y/n]").type("y\n").shows("+\nweak%")
         s.type(".confirm off\n").shows("off\nweak%").type("DROP TABLE t\n").shows("+\nweak%")
         s.type(".prompt\n").shows(s.prompt).leave()
         assert [json.loads(r.body)[0] for r in node.asked("request")] == ["DELETE FROM t WHERE a;", "DELETE FROM t;", "DROP TABLE t"]
@@ -217,7 +219,10 @@ def test_a_condition_on_the_next_line_belongs_to_its_statement(home):
         s = Session(node, home)
         for first, second in statements:
             s.type(first + "\n").shows("...>").type(second + "\n").shows("+\n" + s.prompt)
-        s.leave()
+        s.type("INSERT INTO t SELECT * FROM u\n").shows("...>")
+        for line in ("ROLLBACK;", ".quit"):
+            s.type(line + "\n").until(lambda t, line=line: f"{line}\nERR! the statement above has not run" in t.screen.text())
+        s.type("\x03").shows(s.prompt).leave()
         assert [json.loads(r.body)[0] for r in node.asked()] == ["\n".join(each) for each in statements]
         assert s.screen.text().count("only after a semicolon") == 1
 
@@ -225,12 +230,15 @@ def test_a_condition_on_the_next_line_belongs_to_its_statement(home):
 def test_first_session_with_a_node(cluster, home):
     """It begins with the examples of rqlite's first guides, which have no semicolons and no questions."""
     node = cluster.start()
+    with open(os.path.join(home, ".rqliterc"), "w", encoding="ascii") as f:
+        f.write(".use default\n")
     s = Session(types.SimpleNamespace(port=node.http), home, columns=60)
 
     def enter(line, *shown):
         s.type(line + "\n").shows("\n".join([*shown, s.prompt]))
 
     assert s.screen.text().startswith("Welcome to the shell of rqlited.")
+    assert ".rqliterc cannot choose" in s.screen.text()
     with contextlib.closing(sqlite3.connect(os.path.join(home, "mydb.sqlite"))) as db:
         db.execute("CREATE TABLE owner (id INTEGER PRIMARY KEY)")
     enter(".restore mydb.sqlite", "Database restored successfully.")
@@ -243,7 +251,12 @@ def test_first_session_with_a_node(cluster, home):
     enter(".mode list")
     enter(".describe FOO", "type|definition", "foreign key|(o) REFERENCES owner ON DELETE CASCADE", "unique|(name)")
     enter(".describe bar", "ERR! there is no table or view 'bar': .describe lists them")
-    enter(".top", "ERR! .top no longer exists: use .hosts SECONDS")
+    s.type("BEGIN\n").shows("*>").type("DELETE FROM foo;\n").shows("sec)\n" + s.prompt.replace(">", "*>"))
+    s.type("ROLLBACK; DELETE FROM foo;\n").shows("[y/n]").type("n\n").shows("*>")
+    enter("ROLLBACK")
+    enter(".top", "ERR! this shell has no .top: use .hosts SECONDS")
+    s.type(".dump foo\n").until(lambda t: "foo is a table" in t.screen.text())
+    assert not os.path.exists(os.path.join(home, "foo"))
     s.leave()
 
 

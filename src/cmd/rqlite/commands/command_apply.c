@@ -206,7 +206,7 @@ static void apply_all(struct run *r, const char *file, size_t jobs)
 static bool options_take(struct run *r, const struct statement_words *w, uint64_t *jobs,
                          struct online_options *online)
 {
-    if (w->count < 2 || w->words[1][0] == '\0')
+    if (w->count < 2 || w->words[1][0] == '\0' || w->words[1][0] == '-')
         return false;
     if (w->count == 4 && strcmp(w->words[2], "--jobs") == 0)
         return text_number(slice_str(w->words[3]), JOBS_MAX, jobs) && *jobs > 0;
@@ -229,7 +229,8 @@ void command_apply(struct session *s, const struct statement_words *w)
     if (!options_take(&r, w, &jobs, &online)) {
         session_error(s,
                       "use .apply FILE PATTERN [--jobs N], with 1 to %d jobs, or .apply FILE "
-                      "PATTERN --online [--dropped LIST] [--renamed LIST]",
+                      "PATTERN --online [--dropped LIST] [--renamed LIST]. PATTERN names "
+                      "the databases, such as default. To rehearse, use rqlite online",
                       JOBS_MAX);
         return;
     }

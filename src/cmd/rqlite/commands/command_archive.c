@@ -2,6 +2,8 @@
  * (docs/reference/operations.md §12.4), make it now, and restore a dropped database from it. */
 #include "command.h"
 
+#include "members.h"
+
 #include <rq/json/value.h>
 
 static void member_put(struct buf *out, const char *before, const struct json_value *v,
@@ -11,9 +13,32 @@ static void member_put(struct buf *out, const char *before, const struct json_va
     (void)buf_append_slice(out, json_member_text(v, key));
 }
 
+/* Only the leader has the current list. Returns its status, or else that of the current node, like
+ * session_get. */
+static const struct json_value *leader_status_get(struct session *s)
+{
+    struct members *m = members_fetch(s, false);
+    bool has_answered = false;
+    struct err_text ignored;
+
+    if (!m)
+        return NULL;
+    for (const struct members_node *n = m->nodes; n < m->nodes + m->count; n++) {
+        const struct client_request r = {.method = "GET", .path = "status", .address = n->address};
+        if (n->leader && members_host(s, n))
+            has_answered =
+                client_send(s->client, &r, &ignored) == 0 && client_reply(s->client)->status == 200;
+    }
+    mem_free(m);
+    if (has_answered)
+        return client_reply(s->client)->json;
+    (void)fputs("No leader has responded, so this list may be out of date.\n", stderr);
+    return session_get(s, "status");
+}
+
 void command_archive_list(struct session *s)
 {
-    const struct json_value *root = session_get(s, "status");
+    const struct json_value *root = leader_status_get(s);
     const struct json_value *archive = json_member(json_member(root, "auto_backups"), "archive");
 
     if (root && !archive)
@@ -33,8 +58,7 @@ void command_archive_list(struct session *s)
         (void)buf_append_byte(&s->text, '\n');
     }
     if (buf_len(&s->text) == 0)
-        (void)buf_append_str(
-            &s->text, "This node knows nothing to restore yet. The leader has the current list.\n");
+        (void)buf_append_str(&s->text, "No restorable moment is known yet.\n");
     member_put(&s->text, "This cluster: ", archive, "cluster");
     if (json_member(archive, "ranges_time"))
         member_put(&s->text, "\nAs of: ", archive, "ranges_time");

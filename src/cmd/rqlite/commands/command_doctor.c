@@ -174,7 +174,8 @@ static const struct json_value *part_fetch(struct session *s, const struct part 
             &(struct client_request){.method = "GET", .path = p->path, .never_waits = true}, why);
     if (rc != 0)
         return NULL;
-    (void)err_set(why, 0, "%s%s", reply->status_text,
+    (void)err_set(why, 0, "%s%s",
+                  reply->status == 200 ? "the release of this node is too old" : reply->status_text,
                   reply->status == 401 ? " (this needs the permissions status and query)" : "");
     return json_member(reply->json, p->key);
 }
@@ -211,7 +212,9 @@ static bool read_is_shown(const struct json_value *v)
            text_is_one_of(json_member_text(v, "state"), "running sending stopping");
 }
 
-static void read_print(struct buf *out, struct slice node, const struct json_value *v)
+/* chosen: the database of the session; "": none. */
+static void read_print(struct buf *out, struct slice node, const char *chosen,
+                       const struct json_value *v)
 {
     form_fill(out, "\nnote: a read has been {state} for {age} on node ", v);
     print_escaped(out, node);
@@ -221,6 +224,8 @@ static void read_print(struct buf *out, struct slice node, const struct json_val
         return;
     (void)buf_append_str(out, "  Remedy: End it in the console, or with DELETE ");
     optional_fill(out, "/databases/", v, "database");
+    if (!json_member(v, "database") && chosen[0] != '\0')
+        (void)buf_printf(out, "/databases/%s", chosen);
     form_fill(out, "/db/running/{id}?node=", v);
     http_percent_encode(out, node, false);
     (void)buf_append_byte(out, '\n');
@@ -243,7 +248,7 @@ static void reads_print(struct session *s, bool as_json)
             if (!read_is_shown(v))
                 continue;
             if (!as_json) {
-                read_print(&s->text, n->key, v);
+                read_print(&s->text, n->key, client_database(s->client), v);
                 continue;
             }
             (void)buf_printf(&s->text, "%s{\"node\":", separator);

@@ -3,6 +3,7 @@
 
 #include "interrupt.h"
 #include "progress.h"
+#include "query.h"
 #include "reason.h"
 #include "target.h"
 
@@ -133,6 +134,15 @@ void command_dump(struct session *s, const struct statement_words *w)
     const bool names_tables = w->count > 1;
     struct buf path;
 
+    /* In the sqlite3 program, the first argument is a table. */
+    if (s->input.typed && query_has_table(s, w->words[0])) {
+        session_error(
+            s,
+            "%s is a table, but .dump takes a file first: enter .dump FILE %s, or ./%s for a "
+            "file of that name",
+            w->words[0], w->words[0], w->words[0]);
+        return;
+    }
     buf_init(&path, 1 << 20);
     (void)buf_append_str(&path, "db/backup?fmt=sql");
     put_tables(&path, w);

@@ -36,6 +36,8 @@ enum trait {
     CHANGES_FORM = 4,   /* of results, including those that a transaction prints at its COMMIT */
     NO_TRANSACTION = 8, /* it is refused in a transaction */
     NO_SETTINGS = 16,   /* it is refused after a PRAGMA setting of a script */
+    CHOOSES_TARGET =
+        32, /* it is refused in ~/.rqliterc, where it would override the command line */
 };
 
 struct command {
@@ -45,7 +47,7 @@ struct command {
     command_fn *run;
     size_t toggle; /* the offset of a bool in struct session */
     struct command_query query;
-    const char *successor; /* it has been removed; this replaces it */
+    const char *successor; /* the shell lacks it; this does the same */
 
     const char *needs; /* describes the argument, if one is required */
     unsigned traits;
@@ -136,7 +138,8 @@ static const struct command copy_commands[] = {
 static const struct command database_commands[] = {
     {".databases [PATTERN]", "Show their names, sizes and last writes", .run = command_databases},
     {".use [database|node] DATABASE|leader|NODEID", "Continue with another database or node",
-     .run = command_use, .needs = "a database, 'leader' or a node ID", .traits = NO_TRANSACTION},
+     .run = command_use, .needs = "a database, 'leader' or a node ID",
+     .traits = NO_TRANSACTION | CHOOSES_TARGET},
     {".database create|fork|rename|drop|restore|settings DATABASE",
      "Manage a database; fork and rename need the new name, settings takes NAME=VALUE",
      .run = command_database, .traits = NO_TRANSACTION},
@@ -144,7 +147,9 @@ static const struct command database_commands[] = {
      "List the databases that were removed on a mount, or bring one back", .run = command_database,
      .traits = NO_TRANSACTION},
     {".apply FILE PATTERN [--jobs N|--online]",
-     "Apply a file or folder of migrations once to each database that matches PATTERN",
+     "Apply a file or folder of migrations once to each database that matches PATTERN; --online "
+     "takes "
+     "--dropped LIST and --renamed LIST",
      .run = command_apply, .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
     {".online [begin|switch|cancel]",
      "Show the online migrations, or migrate the database on a fork", .run = command_online,
@@ -188,7 +193,7 @@ static const struct command cluster_commands[] = {
 
 static const struct command request_commands[] = {
     {".connect URL", "Continue with another node or cluster", .run = command_connect,
-     .traits = NO_TRANSACTION},
+     .traits = NO_TRANSACTION | CHOOSES_TARGET},
     {".consistency [none|weak|linearizable|strong]",
      "Show or set the read consistency; none DURATION [strict] limits the age of reads",
      .run = command_consistency},
@@ -225,12 +230,13 @@ static const struct command shell_commands[] = {
     {".help", "Show this list, or the part about a word", .run = command_help},
     {".quit", "Leave", .run = command_exit},
     {".exit", "Leave", .run = command_exit},
+    {"help", NULL, .run = command_help},
     {"quit", NULL, .run = command_exit},
     {"exit", NULL, .run = command_exit},
     {0}};
 
-/* Commands of release 1.2. */
-static const struct command removed_commands[] = {
+/* Commands of release 1.2, and of psql. */
+static const struct command absent_commands[] = {
     {".align", .successor = ".mode table --align"},
     {".begin", .successor = "BEGIN"},
     {".columns", .successor = ".describe NAME"},
@@ -246,6 +252,11 @@ static const struct command removed_commands[] = {
     {".views", .successor = ".describe"},
     {".wrap", .successor = ".mode table --wrap N"},
     {".writetime", .successor = ".timer"},
+    {"\\?", .successor = ".help"},
+    {"\\d", .successor = ".describe"},
+    {"\\dt", .successor = ".tables"},
+    {"\\l", .successor = ".databases"},
+    {"\\q", .successor = ".quit"},
     {0}};
 
 /* The commands for one task, in the order of .help. Each list ends with an empty entry. */
@@ -263,7 +274,7 @@ static const struct group {
     {"Choose how requests are sent", request_commands},
     {"Write scripts", script_commands},
     {"The shell itself", shell_commands},
-    {"", removed_commands},
+    {"", absent_commands},
 };
 enum { GROUP_COUNT = sizeof(groups) / sizeof(groups[0]) };
 
@@ -447,6 +458,8 @@ static const char *refusal_of(const struct session *s, const struct command *c)
     if (disturbs_results && t->state == SESSION_TRANSACTION_COLLECTING)
         return "the results of this transaction are written at its COMMIT: put this command "
                "before BEGIN or after COMMIT";
+    if (c->traits & CHOOSES_TARGET && s->input.starting)
+        return "~/.rqliterc cannot choose the cluster or the database: set RQLITE_HOST instead";
     if (c->traits & NO_SETTINGS && s->settings.given)
         return "this command cannot use the PRAGMA settings of a script: run it before them";
     return NULL;
@@ -467,7 +480,7 @@ static void command_execute(struct session *s, const struct command *c,
                             const struct statement_words *w)
 {
     if (c->successor)
-        session_error(s, "%s no longer exists: use %s", c->synopsis, c->successor);
+        session_error(s, "this shell has no %s: use %s", c->synopsis, c->successor);
     else if (c->needs && w->count == 0)
         session_error(s, "please specify %s", c->needs);
     else if (c->toggle)
@@ -619,6 +632,20 @@ static struct slice take_line(struct slice *text)
     return line;
 }
 
+/* Returns true if a typed line was meant to follow a statement that only lacks its semicolon. SQLite
+ * could take a word such as ROLLBACK for an alias of its last table. */
+static bool begins_another_input(const struct session *s, const struct run_lines *l,
+                                 struct slice line)
+{
+    const enum statement_kind kind = statement_kind_of(line);
+    const bool is_control =
+        kind == STATEMENT_BEGIN || kind == STATEMENT_COMMIT || kind == STATEMENT_ROLLBACK;
+
+    return s->input.typed && buf_len(&l->text) > 0 &&
+           (is_control || command_find(first_word(line))) &&
+           !statement_is_open(s->parser, buf_slice(&l->text));
+}
+
 void run_block(struct session *s, struct run_lines *l, struct slice block)
 {
     const struct slice trimmed = slice_trim(block);
@@ -631,6 +658,10 @@ void run_block(struct session *s, struct run_lines *l, struct slice block)
         s->leaving = c && c->run == command_exit;
         if (!s->leaving && trimmed.len > 0)
             session_error(s, "not run, because an earlier line of the paste has failed");
+        return;
+    }
+    if (begins_another_input(s, l, trimmed)) {
+        session_error(s, "the statement above has not run: end it with ; or drop it with Ctrl-C");
         return;
     }
     /* A typed line that ends with a backslash continues on the next one. */

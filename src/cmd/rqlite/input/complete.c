@@ -9,6 +9,7 @@
 #include <rq/wire/catalog.h>
 #include <strings.h>
 
+#include <rq/sql.h>
 #include <sqlite3.h>
 
 enum { NAMES_MAX = 1 << 24 };
@@ -232,6 +233,8 @@ size_t complete_word(struct complete *c, struct slice text, struct buf *out)
     if (!c->known)
         fetch_names(c);
     add_names(c, text, word, out);
-    add_keywords(word, out);
+    const struct slice previous = sql_last_token(slice_of(text.data, begin)).text;
+    if (buf_len(out) == 0 || !text_is_one_of(previous, "FROM JOIN INTO UPDATE"))
+        add_keywords(word, out);
     return word.len;
 }

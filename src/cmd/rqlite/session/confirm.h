@@ -4,8 +4,8 @@
 
 #include "session.h"
 
-/* Returns true if a destructive input needs a confirmation now. Only a typed one does, and only
- * outside of a transaction. The question would discard the rest of a paste. */
+/* Returns true if a destructive input needs a confirmation now. Only a typed one does: the
+ * question would discard the rest of a paste. */
 bool confirm_applies(const struct session *s);
 /* Asks on the terminal, which standard input must be. Returns true if the input may run; otherwise
  * prints a message. */

@@ -136,7 +136,10 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
                       "check its names, its dates, and the CA of -c or RQLITE_CA_CERT",
                       client_address(c));
     else if (rc == ERR_UNREACHABLE)
-        session_error(s, "Unable to connect to rqlited at %s - is it running?", client_address(c));
+        session_error(s, "Unable to connect to rqlited at %s - is it running?%s", client_address(c),
+                      uses_https(slice_str(client_address(c)))
+                          ? " If it has no certificate, use -s http."
+                          : "");
     else if (rc == ERR_CANCELED && c != s->client) /* during .connect or .use */
         session_interrupted(s, false);
     else if (rc != 0)

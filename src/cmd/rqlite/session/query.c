@@ -600,19 +600,35 @@ void query_show(struct session *s, const char *sql)
     buf_fini(&path);
 }
 
+/* Returns 1 or 0 as a query with one parameter has a row or none; -1 if it has failed. */
+static int row_find(struct session *s, const char *sql, const char *parameter)
+{
+    struct err_text ignored;
+    struct buf body;
+
+    buf_init(&body, 1 << 20);
+    (void)buf_printf(&body, "[[\"%s\",", sql);
+    print_json_string(&body, slice_str(parameter));
+    (void)buf_append_str(&body, "]]");
+    const struct client_request r = {
+        .method = "POST", .path = "db/query", .body = buf_slice(&body)};
+    const int rc = body.failed ? body.failed : client_send(s->client, &r, &ignored);
+    buf_fini(&body);
+    const struct json_value *result =
+        rc == 0 ? json_first(json_member(client_reply(s->client)->json, "results")) : NULL;
+    if (!json_member(result, "columns"))
+        return -1;
+    return json_first(json_member(result, "values")) != NULL;
+}
+
 bool query_has_objects(struct session *s)
 {
-    const struct client_request r = {.method = "POST",
-                                     .path = "db/query",
-                                     .body = slice_str("[\"SELECT count(*) FROM sqlite_master\"]")};
-    struct err_text ignored;
+    return row_find(s, "SELECT 1 FROM sqlite_master WHERE ? NOTNULL LIMIT 1", "") != 0;
+}
 
-    if (client_send(s->client, &r, &ignored) != 0)
-        return true;
-    const struct json_value *result =
-        json_first(json_member(client_reply(s->client)->json, "results"));
-    const struct json_value *count = json_first(json_first(json_member(result, "values")));
-    return !count || !slice_equal_str(count->text, "0");
+bool query_has_table(struct session *s, const char *name)
+{
+    return row_find(s, "SELECT 1 FROM sqlite_master WHERE tbl_name = ? COLLATE NOCASE", name) == 1;
 }
 
 void query_change(struct session *s, struct slice sql)

@@ -29,5 +29,7 @@ void query_abandon(struct session *s);
 /* Returns false if the database has no tables or other objects; true also if that is unknown. It
  * prints nothing. */
 bool query_has_objects(struct session *s);
+/* The same for one table or view, but false if that is unknown. */
+bool query_has_table(struct session *s, const char *name);
 
 #endif

@@ -90,6 +90,7 @@ struct session_input {
     bool stopped;            /* the rest of the script is not run */
     bool echo;               /* print each input */
     bool confirm;            /* see confirm.h */
+    bool starting;           /* the input is ~/.rqliterc */
     bool hinted;             /* the user was told that a statement needs its semicolon */
     bool multiline;          /* only a semicolon ends a statement */
     char prompt[64];         /* format, see prompt.h; "": the default */

@@ -34,6 +34,15 @@ static void run_statements(struct session *s, struct slice sql)
     }
 }
 
+/* A further statement on the line could follow the end of the transaction. */
+static bool can_be_rolled_back(const struct session *s, struct slice sql)
+{
+    struct slice first;
+
+    return s->transaction.state != SESSION_TRANSACTION_NONE && statement_next(&sql, &first) &&
+           sql_classify(sql) == SQL_CLASS_EMPTY;
+}
+
 void submit_sql(struct session *s, struct slice sql)
 {
     if (sql.len > 0 && memchr(sql.data, '\0', sql.len))
@@ -41,7 +50,8 @@ void submit_sql(struct session *s, struct slice sql)
     else if (!s->input.typed && statement_is_cut(sql))
         session_error(s, "the input ends inside a quote, a comment or a trigger: its last "
                          "statement was not sent");
-    else if (!confirm_applies(s) || !statement_is_destructive(sql) || confirm_ask(s))
+    else if (!confirm_applies(s) || !statement_is_destructive(sql) || can_be_rolled_back(s, sql) ||
+             confirm_ask(s))
         run_statements(s, sql);
 }
 
