@@ -220,6 +220,7 @@ struct node_request {
     bool forwarded;   /* from another node: do not forward it again (ERR_NOT_LEADER) */
     raft_id origin;   /* the member that has forwarded it; 0: none, or unknown */
     uint32_t address; /* f.kind HTTP: node_http_address of the member that executes it */
+    bool is_optional; /* its client is served without the reply, so a failure is not counted */
     /* Do not forward; ERR_NOT_LEADER if the leader is known: the caller redirects the client. */
     bool redirect;
     int64_t freshness_ns; /* level none; 0: off */

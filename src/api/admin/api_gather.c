@@ -109,7 +109,8 @@ static void member_ask(struct api_gather *g, const struct api_request *r, const 
               .database = r->database,
               .timeout_ms = r->params.has_timeout ? api_params_timeout_ms(&r->params) : TIMEOUT_MS,
               .payload = buf_slice(payload)},
-        .address = node_http_address_of(wire_member_id(slice_str(name)))};
+        .address = node_http_address_of(wire_member_id(slice_str(name))),
+        .is_optional = true};
     int rc = payload->failed;
 
     member->gather = g;

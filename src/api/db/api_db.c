@@ -301,9 +301,7 @@ static void db_replied(void *ctx, const struct node_answer *answer)
     ASSERT(r->ticket != 0);
     if (!answer->more) {
         r->ticket = 0;
-        if (answer->rc == 0)
-            histogram_add(answer->raft_index ? &c->api->latency.write : &c->api->latency.read,
-                          env_now_ns(c->api->env) - r->started_ns);
+        api_latency_add(r, answer);
     }
     if (r->in_parts)
         part_reply(r, answer);

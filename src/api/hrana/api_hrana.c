@@ -383,6 +383,7 @@ static void replied(void *ctx, const struct node_answer *a)
     else if (a->rc == 0 && a->session.own)
         h->stream->session = a->session;
     r->ticket = 0;
+    api_latency_add(r, a);
     if (a->rc == ERR_CANCELED) {
         canceled(h, a);
         return;

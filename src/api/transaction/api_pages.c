@@ -232,6 +232,8 @@ static void replied(void *ctx, const struct node_answer *a)
     struct pages *p = LIST_ENTRY(r->op, struct pages, op);
 
     r->ticket = 0;
+    if (a->raft_index && wire_pages_has_changes(p->request.operation))
+        api_latency_add(r, a); /* programs execute their reads themselves */
     if (a->rc == 0 && p->request.operation == WIRE_PAGES_WAIT && watch_begin(p, a))
         return;
     if (a->rc || p->request.operation != WIRE_PAGES_LOCK)

@@ -536,7 +536,8 @@ NOINLINE static bool is_fault_of_cluster(const struct request_pending *req, int 
 {
     enum { FAIR_TIMEOUT_MS = 500 };
 
-    if (req->args.forwarded || req->args.health || req->client != CLIENT_WAITING)
+    if (req->args.forwarded || req->args.health || req->args.is_optional ||
+        req->client != CLIENT_WAITING)
         return false;
     /* Such a request needs one particular member, and member_unreachable reports its absence. */
     if (req->args.f.kind == WIRE_HTTP && rc == ERR_UNREACHABLE)

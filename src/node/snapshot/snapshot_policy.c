@@ -53,13 +53,14 @@ static bool due_by_load(const struct database *d)
             waiting - before >= d->node->config.limits.load_bytes_since_snapshot);
 }
 
-/* Only a snapshot truncates the main file, and a VACUUM that leaves little writes little. */
+/* Only a snapshot truncates a live main file, and a VACUUM that leaves little writes little. */
 static bool due_by_surplus(const struct database *d)
 {
     const bool given_up = d->snapshot->taking->take.index > d->stored.index;
     const struct db_state *db = &d->apply.state;
 
-    return !given_up && db->main_bytes > db->page_count * WIRE_PAGE_BYTES + SURPLUS_BYTES_MAX;
+    return d->live && !given_up &&
+           db->main_bytes > db->page_count * WIRE_PAGE_BYTES + SURPLUS_BYTES_MAX;
 }
 
 static bool may_begin(const struct database *d)

@@ -2,6 +2,7 @@
 import concurrent.futures
 import json
 import subprocess
+import sys
 
 from harness import eventually, program, wait_leader
 
@@ -33,6 +34,30 @@ def test_history_of_a_failover(cluster):
     assert (sum(samples["writes"]), sum(samples["reads"])) == (1, 7)
     assert [bool(each) for each in samples["read_p99_us"]] == [bool(each) for each in samples["reads"]]
     assert all(samples["memory_bytes"])
+
+
+def test_each_way_to_write_is_counted(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(n)")
+    node.request("POST", "/v2/pipeline", {"requests": [{"type": "execute", "stmt": {"sql": sql}} for sql in (
+        "INSERT INTO t VALUES(1)", "BEGIN", "INSERT INTO t VALUES(2)", "COMMIT")]})
+    path = "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
+    node.request("POST", path, ["INSERT INTO t VALUES(3)"])
+    node.request("POST", f"{path}/commit")
+    subprocess.run([program("rqlite"), "run", f"--db=app.db=http://localhost:{node.http}", "--", sys.executable, "-c",
+                    "import sqlite3; sqlite3.connect('app.db', isolation_level=None).execute('INSERT INTO t VALUES(4)')"], cwd=cluster.root, check=True)
+    assert node.rows("SELECT sum(n) FROM t") == [[10]]
+    assert "rqlited_write_total_seconds_count 5\n" in node.request("GET", "/metrics").text
+
+
+def test_a_member_that_does_not_answer_is_no_failed_request(cluster):
+    leader = wait_leader(nodes := cluster.three())
+    paused = next(n for n in nodes if n is not leader)
+    paused.pause()
+    eventually(lambda: "member_unreachable" in leader.request("GET", "/health").text, leader.tail, 60)
+    assert leader.request("GET", "/activity?timeout=600ms").json()["unanswered"][0]["node"] == paused.name
+    assert "rqlited_requests_failed_total 0\n" in leader.request("GET", "/metrics").text
+    paused.resume()
 
 
 def test_a_long_read_on_another_node_and_in_another_database(cluster):

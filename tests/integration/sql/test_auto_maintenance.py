@@ -121,3 +121,16 @@ def test_a_change_of_the_schema_is_reported_truly(cluster):
     node.execute("CREATE TABLE last(a)")
     until(lambda: "CREATE TABLE last" in node.log(), node.tail)
     assert not re.search(r"\[schema\].*(undone|DROP)", node.log())
+
+
+def test_a_database_in_memory_that_has_shrunk_causes_no_series_of_snapshots(cluster):
+    node = cluster.start(flags=["-raft-snap-int", "20ms"])
+    node.execute("CREATE TABLE t(v); INSERT INTO t VALUES(zeroblob(20000000))")
+    for sql in ("DELETE FROM t", "VACUUM"):
+        node.execute(sql)
+        until(lambda: node.request("POST", "/snapshot").status in (200, 204), node.tail)
+    before = counters(node)["num_snapshots"]
+    for _ in range(5):
+        node.execute("INSERT INTO t VALUES(1)")
+        time.sleep(0.06)
+    assert counters(node)["num_snapshots"] == before

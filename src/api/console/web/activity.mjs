@@ -4,14 +4,14 @@ const SAME_EVENT_MS = 10000; // the members notice an event at slightly differen
 const GAP_MS = 15000; // a sample that took longer is of a paused process
 const AGE_MIN_S = 0.1; // most shorter requests are complete before the page is drawn
 
-// known   name → {at, report}: the last report of each member, and the time of the browser at which it arrived
+// known   name → {at, report, isOld}: the last report of each member, the time of the browser at which it arrived, and whether it has missed a later one
 // nodes   the member "nodes" of /activity
 // names   of the present members
 // Returns the new `known`. A member that has not answered keeps its last report, without its jobs.
 export function remember(known, nodes, names, now) {
   const entryOf = (name) => {
     if (Object.hasOwn(nodes, name)) return { at: now, report: nodes[name] };
-    return known.has(name) && { ...known.get(name), report: { ...known.get(name).report, jobs: [] } };
+    return known.has(name) && { ...known.get(name), isOld: true, report: { ...known.get(name).report, jobs: [] } };
   };
   return new Map(names.map((name) => [name, entryOf(name)]).filter(([, entry]) => entry));
 }

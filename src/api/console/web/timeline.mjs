@@ -31,10 +31,9 @@ const clock = (at) => new Date(at).toLocaleTimeString('en-GB');
 
 function graph({ title, valueOf, format, minimum }, width) {
   const all = series(monitor.activity, valueOf);
-  const newest = Math.max(...all.map(({ points }) => points.at(-1)?.[0] ?? 0));
   const legend = all.map(({ name, points }) => {
-    const [at, value] = points.at(-1) ?? [];
-    return `node ${name}: ${Number.isFinite(value) && newest - at < 15000 ? format(value) : '–'}`;
+    const value = points.at(-1)?.[1];
+    return `node ${name}: ${Number.isFinite(value) && !monitor.activity.get(name).isOld ? format(value) : '–'}`;
   });
   return h('figure', {}, h('figcaption', {}, h('h2', {}, title), h('p', { class: 'legend' }, legend.map((each, n) => h('span', { class: `line-${n}` }, each)))),
     lines(`${title}. ${legend.join(', ')}`, all, { format: (value) => (value ? format(value) : '0'), formatX: clock, minimum, width, height: 130 }));
@@ -59,5 +58,7 @@ export function jobsParts() {
     .map(({ kind, database }) => `The leader ${WRITER_JOBS[kind]} the database ${database}.`);
   const ofMigrations = (monitor.migrations?.migrations ?? []).filter(({ state }) => state === 'running').map(({ database }) => `The leader migrates the database ${database}.`);
   const all = [...ofNodes, ...ofWriters, ...ofMigrations];
-  return [h('h2', {}, 'Jobs'), all.length === 0 ? h('p', { class: 'muted' }, 'None is running.') : h('ul', {}, all.map((each) => h('li', {}, each)))];
+  const silent = monitor.nodes.map((each) => each.id).filter((id) => !monitor.activity.has(id) || monitor.activity.get(id).isOld).join(', ');
+  return [h('h2', {}, 'Jobs'), all.length === 0 ? h('p', { class: 'muted' }, silent ? 'None on the nodes that have answered.' : 'None.') : h('ul', {}, all.map((each) => h('li', {}, each))),
+    silent && h('p', { class: 'muted' }, `No report from: node ${silent}.`)].filter(Boolean);
 }

@@ -80,6 +80,7 @@ export class ClusterView {
       if (!each.reachable) return h('span', { class: 'bad' }, 'cannot be reached');
       const note = monitor.health.notes.find(({ node }) => node === each.id);
       if (note) return h('span', { class: note.level }, note.label);
+      if (!led) return h('span', { class: 'warn' }, 'has no leader');
       if (each.behind) return h('span', { class: 'warn' }, `${plural(each.behind, 'entry', 'entries')} behind`);
       return h('span', { class: 'good' }, 'up to date');
     };
@@ -98,7 +99,7 @@ export class ClusterView {
         columns.map(([, content, kind]) => h('td', { class: kind }, content(each))),
         h('td', { class: 'actions' },
           session.may.leader && led && each.voter && !each.leader && each.reachable && h('button', { 'aria-label': `Make leader: node ${each.id}`, onclick: () => this.lead(each) }, 'Make leader'),
-          session.may.remove && monitor.nodes.length > 1 && h('button', { 'aria-label': `Remove node ${each.id}`, onclick: () => this.remove(each.id) }, 'Remove…')))))));
+          session.may.remove && led && monitor.nodes.length > 1 && h('button', { 'aria-label': `Remove node ${each.id}`, onclick: () => this.remove(each.id) }, 'Remove…')))))));
   }
 
   async lead(member) {

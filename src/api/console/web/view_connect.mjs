@@ -29,7 +29,8 @@ export class ConnectView {
 
   show() {
     const user = session.user;
-    const { url, commands, drivers } = connection({ origins: origins(), database, user });
+    // The name comes from the address of the page, and must not add anything to a command.
+    const { url, commands, drivers } = connection({ origins: origins(), database: database?.replace(/[^\w-]/g, '_') ?? null, user });
     const languages = [...new Set(drivers.map((each) => each.language))].map((each) => [each, each]);
     const choose = ({ target }) => {
       this.language = target.value;
