@@ -129,9 +129,9 @@ static int shell_settings_add(struct tool *t, const struct nodes *nodes, struct 
                               "cluster_folder='");
     for (const char *c = path; *c; c++)
         (void)(*c == '\'' ? buf_append_str(out, "'\\''") : buf_append_byte(out, (uint8_t)*c));
-    (void)buf_append_str(out, "'\nexport RQLITE_HOST='rqlites://");
+    (void)buf_append_str(out, "'\nexport RQLITE_HOST='");
     for (size_t i = 0; i < nodes->count; i++)
-        (void)buf_printf(out, "%s%s", i ? "," : "", nodes->at[i].http_addr);
+        (void)buf_printf(out, "%shttps://%s", i ? "," : "", nodes->at[i].http_addr);
     (void)buf_append_str(
         out, "'\n"
              "export RQLITE_CA_CERT=\"$cluster_folder/ca.pem\"\n"

@@ -47,6 +47,9 @@ static int request_send(struct subcommand_call *call, struct slice order, struct
         .http1 = true,
         .answer = answer};
 
+    if (strchr(node, ',') || strstr(node, "rqlite://") || strstr(node, "rqlites://"))
+        return err_set(why, ERR_INVALID,
+                       "give the URL of one node that has survived, such as https://node1:4001");
     (void)text_copy(user, sizeof(user), text_cut(&password, ':'));
     f.password = login + strlen(login) - password.len;
     (void)snprintf(url, sizeof(url), "%s%s%srecover", strstr(node, "://") ? "" : "http://", node,

@@ -426,6 +426,13 @@ static void finish(struct auto_restore *r, const struct node_status *status)
     } else if (skips) {
         r->counters.restores_skipped++;
         env_log(r->env, "store", "different node became leader, not performing auto-restore");
+        /* With -auto-backup for the same place, the flag is meant for every start. */
+        if (!r->config.takes_over && status->db.origin == 0)
+            env_warn(
+                r->env, "rqlited",
+                "the backup was NOT restored: this node is now a member of a running cluster, "
+                "and its writes change that cluster. For a drill, remove it from that cluster, "
+                "and start it without -join and without discovery");
     }
     r->files.keeps_download = false;
     env_task_run(&r->task, ENV_LANE_READ, clean_run, release);

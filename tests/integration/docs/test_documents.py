@@ -9,7 +9,7 @@ import pytest
 
 from common import output_of
 from harness import ROOT
-from harness.documents import Shell
+from harness.documents import Shell, as_on_a_terminal
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 
@@ -62,7 +62,7 @@ def test_readme_survives_the_loss_of_a_node(shell, signal):
     """The first node is started as by tools/run, but without a build. That script turns Ctrl-C into SIGTERM."""
     def check(session):
         for command, shown in re.findall(r"^\$ (.*)\n([^$]*)", session, re.M):
-            assert shell.run(command).strip() == shown.strip(), command
+            assert as_on_a_terminal(shell.run(command)).strip() == shown.strip(), command
 
     def wait_until_ready():
         for port in (4003, 4005):

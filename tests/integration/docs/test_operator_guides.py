@@ -157,6 +157,7 @@ def test_lost_nodes(reader, guide):
     reader.do("alias rqlited='rqlited -auto-backup backup.json'")
     reader.read("clustering")
     reader.do("unalias rqlited; rqlite -e 'CREATE TABLE t AS SELECT 7' -e '.backup --now' && rqlite -p 4003 -l linearizable -e 'SELECT 1'")
+    reader.read("restore-cluster", "Practise a restore")
     reader.signal("KILL", "-node-id 3", "-node-id 1")
     if guide == "lost-quorum":
         reader.read(guide)

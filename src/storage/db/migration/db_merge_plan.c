@@ -220,7 +220,7 @@ static int columns_plan(struct db_merge *m, sqlite3 *source_conn, const struct d
             return err_set(
                 why, ERR_SQL,
                 "after the migration, %.100s has no column %.100s: say that %.100s.%.100s "
-                "is dropped or renamed",
+                "is dropped or renamed, with the option of that name",
                 t->target_name, name, source->name, c->name);
         for (uint32_t other = 0; position >= 0 && other < i; other++)
             if (t->columns[other].position == position)
