@@ -220,7 +220,8 @@ int env_dir_create_unsynced(struct env *e, const char *path) MUST_USE;
 int env_dir_remove(struct env *e, const char *path) MUST_USE;
 int env_dir_sync(struct env *e, const char *path) MUST_USE;
 /* Call entry() for each regular file, in unspecified order (shuffled in the simulator). name:
- * borrowed. */
+ * borrowed. entry() may remove the file that it is given; all others are still listed. ERR_NOT_FOUND: there
+ * is no such directory. */
 int env_dir_list(struct env *e, const char *path, void (*entry)(void *ctx, const char *name),
                  void *ctx) MUST_USE;
 /* The same for all names except "." and "..", with their attributes. Unlike env_file_stat, it does

@@ -54,20 +54,28 @@ void archive_restore_path(const char *dir, uint64_t id, char *out, size_t cap)
 struct folder {
     struct env *env;
     const char *path;
+    int rc; /* of the first removal that has failed */
 };
 
 static void file_remove(void *ctx, const char *name)
 {
-    const struct folder *f = ctx;
+    struct folder *f = ctx;
     char path[PATH_BYTES];
 
     (void)snprintf(path, sizeof(path), "%s/%s", f->path, name);
-    (void)!env_file_remove(f->env, path);
+    const int rc = env_file_remove(f->env, path);
+    if (f->rc == 0 && rc != ERR_NOT_FOUND)
+        f->rc = rc;
 }
 
+/* Removes as many files as it can. Returns 0 if none is left; ERR_NOT_FOUND: there is no such directory;
+ * otherwise the first error. */
 static int dir_clear(struct env *e, const char *path)
 {
-    return env_dir_list(e, path, file_remove, &(struct folder){e, path});
+    struct folder f = {.env = e, .path = path};
+    const int rc = env_dir_list(e, path, file_remove, &f);
+
+    return f.rc ? f.rc : rc;
 }
 
 static int dir_prepare(const struct restore *r, const char *path)
@@ -85,8 +93,9 @@ void archive_restore_remove_leftovers(struct env *e, const char *dir)
 
     (void)snprintf(work_dir, sizeof(work_dir), WORK_DIR, dir);
     (void)snprintf(files_dir, sizeof(files_dir), FILES_DIR, dir);
-    if (dir_clear(e, work_dir) != 0) /* usually it does not exist */
+    if (dir_clear(e, work_dir) == ERR_NOT_FOUND) /* the usual case */
         return;
+    /* What stays only takes space: the next restore clears both directories, or fails. */
     if (dir_clear(e, files_dir) == 0)
         (void)!env_dir_remove(e, files_dir);
     (void)!env_dir_remove(e, work_dir);
