@@ -11,7 +11,8 @@ static const char *copy_string(struct arena *a, const char *s)
     return s ? arena_dup(a, s, strlen(s)) : NULL;
 }
 
-static int api_strings_copy(struct api *a, const struct api_config *config)
+/* Copies the texts of config, and its facts, monitor and history. Returns 0 or ERR_NOMEM. */
+static int api_config_copy(struct api *a, const struct api_config *config)
 {
     a->bind_addr = copy_string(&a->arena, config->bind_addr);
     a->adv_addr = copy_string(&a->arena, config->adv_addr);
@@ -19,12 +20,14 @@ static int api_strings_copy(struct api *a, const struct api_config *config)
     a->version = copy_string(&a->arena, config->version);
     if (!a->bind_addr || !a->adv_addr || !a->raft_addr || !a->version)
         return ERR_NOMEM;
-    a->allow_origin = copy_string(&a->arena, config->allow_origin);
+    a->allow_origin = config->allow_origin;
     a->databases.domain = text_or(config->database_domain, NULL);
     a->facts = config->facts;
     a->monitor = config->monitor;
     a->history = config->history;
-    const char **facts[] = {&a->databases.domain,
+    /* These still point to memory of the caller. Each may be NULL. */
+    const char **texts[] = {&a->allow_origin,
+                            &a->databases.domain,
                             &a->facts.release,
                             &a->facts.dir,
                             &a->facts.commit,
@@ -40,10 +43,10 @@ static int api_strings_copy(struct api *a, const struct api_config *config)
                             &a->facts.https.cert_file,
                             &a->facts.https.key_file,
                             &a->facts.https.ca_file};
-    for (size_t i = 0; i < sizeof(facts) / sizeof(facts[0]); i++) {
-        bool given = *facts[i] != NULL;
-        *facts[i] = copy_string(&a->arena, *facts[i]);
-        if (given && !*facts[i])
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        bool given = *texts[i] != NULL;
+        *texts[i] = copy_string(&a->arena, *texts[i]);
+        if (given && !*texts[i])
             return ERR_NOMEM;
     }
     return 0;
@@ -165,7 +168,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     if (rc == 0)
         rc = api_streams_create(a);
     if (rc == 0)
-        rc = api_strings_copy(a, config);
+        rc = api_config_copy(a, config);
     if (rc == 0)
         rc = api_activity_create(a);
     if (rc == 0)
