@@ -370,15 +370,19 @@ void fs_tree_discard(struct fs *fs, struct fs_node *n)
 
 /* ---- paths ----------------------------------------------------------------------------------- */
 
-/* It gets the owner, group and mode of its parent. */
-static void directory_create(struct fs *fs, const struct fs_place *p)
+/* Returns 0, also if the name exists, or an errno value. The directory gets the mode of its parent, because
+ * fs_command.c has set the umask to 0. It also gets the owner and group, if this process may set them. */
+static int directory_create(struct fs *fs, const struct fs_place *p)
 {
     struct stat st;
 
     pthread_mutex_lock(&fs->tree_mutex);
-    if (fstat(p->fd, &st) == 0 && mkdirat(p->fd, p->name, st.st_mode & 07777) == 0)
+    int error = fs_errno_if(fstat(p->fd, &st) != 0);
+    error = error ? error : fs_errno_if(mkdirat(p->fd, p->name, st.st_mode & 07777) != 0);
+    if (!error)
         (void)!fchownat(p->fd, p->name, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW);
     pthread_mutex_unlock(&fs->tree_mutex);
+    return error == EEXIST ? 0 : error;
 }
 
 int fs_place_reach(struct fs *fs, const char *path, bool creates, struct fs_place *p)
@@ -390,9 +394,10 @@ int fs_place_reach(struct fs *fs, const char *path, bool creates, struct fs_plac
     for (const char *slash; (slash = strchr(path, '/')); path = slash + 1) {
         (void)text_copy(name, sizeof(name), slice_of(path, (size_t)(slash - path)));
         int error = fs_place_open(fs, parent, name, p);
-        if (!error && creates)
-            directory_create(fs, p);
+        const int create_error = !error && creates ? directory_create(fs, p) : 0;
         error = error ? error : fs_tree_find(fs, p, &parent, &st);
+        if (error == ENOENT && create_error) /* it matters only if the directory is missing */
+            error = create_error;
         p->name = NULL;
         if (error)
             return error;
