@@ -388,7 +388,9 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         peer_rpc_on_reply(n, c, f);
     if (!from || n->phase != NODE_OPEN || from->id == n->id || member_copy_refuse_own(n, from))
         return;
-    if (from->cluster_id && from->cluster_id != n->cluster_id && node_has_cluster(n)) {
+    const bool is_of_other_cluster =
+        from->cluster_id && from->cluster_id != n->cluster_id && node_has_cluster(n);
+    if (is_of_other_cluster) {
         peer_conn_close(n->peers, c); /* it was opened before this node had entries */
         return;
     }

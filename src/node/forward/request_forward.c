@@ -262,15 +262,17 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
             (void)pull_send(n, c, f->stream, (struct wire_forward_pull){.stop = true});
         return;
     }
-    if (from && rc == 0 && got.rc && req->client == CLIENT_READING_PART) {
+    const bool is_valid = from && rc == 0;
+    if (is_valid && got.rc && req->client == CLIENT_READING_PART) {
         answer_unusable(req, got.rc,
                         "the leader has ended the request while the client read a part");
         return;
     }
     /* No reply is due before the next FORWARD_PULL. ERR_NOT_LEADER would repeat a request of which
      * the client already has parts. */
-    if (!from || rc || req->client == CLIENT_READING_PART ||
-        (got.rc == ERR_NOT_LEADER && req->parts_end_ns)) {
+    const bool is_expected = is_valid && req->client != CLIENT_READING_PART &&
+                             !(got.rc == ERR_NOT_LEADER && req->parts_end_ns);
+    if (!is_expected) {
         answer_malformed(req);
         return;
     }

@@ -225,8 +225,9 @@ static void start_join(struct node *n, struct member_change *c)
         return;
     }
     /* Another data directory may take over the name of a lost member, but not of a running one. */
-    if (same_name && same_name->store_id && same_name->store_id != c->store_id &&
-        member_has_recent_contact(n, same_name->id)) {
+    const bool has_other_directory =
+        same_name && same_name->store_id && same_name->store_id != c->store_id;
+    if (has_other_directory && member_has_recent_contact(n, same_name->id)) {
         change_answer(n, c, ERR_IDENTITY, "a node with this ID is alive and in the cluster");
         return;
     }

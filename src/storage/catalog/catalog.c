@@ -204,15 +204,18 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
     if (!creates && slice_equal_str(change->name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_INVALID,
                        "the database \"default\" cannot be dropped, renamed or given limits");
-    if (!creates && (!r || (change->id && change->id != r->database.id) ||
-                     wire_database_is_in_trash(&r->database) != wire_catalog_changes_trash(change)))
+    const bool is_found =
+        r && (!change->id || change->id == r->database.id) &&
+        wire_database_is_in_trash(&r->database) == wire_catalog_changes_trash(change);
+    if (!creates && !is_found)
         return err_set(why, ERR_NO_DATABASE, "the database \"%.*s\" does not exist",
                        (int)change->name.len, (const char *)change->name.data);
     if (change->operation == WIRE_CATALOG_DROP && change->settings[WIRE_DATABASE_INCOMPLETE] &&
         !r->database.settings[WIRE_DATABASE_INCOMPLETE])
         return err_set(why, ERR_EXISTS, "the database \"%s\" is complete", r->database.name);
-    if (!creates && new_name.len > 0 && !change->trash_ns && !wire_catalog_changes_trash(change) &&
-        catalog_migrations_has_fork(&c->migrations, r->database.id))
+    const bool is_plain_rename =
+        !creates && new_name.len > 0 && !change->trash_ns && !wire_catalog_changes_trash(change);
+    if (is_plain_rename && catalog_migrations_has_fork(&c->migrations, r->database.id))
         return err_set(why, ERR_INVALID,
                        "the database \"%s\" belongs to a migration, which will drop it: fork it "
                        "to keep its content",
@@ -244,7 +247,7 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     struct wire_catalog_change change;
 
     ASSERT(cmd->kind == WIRE_CMD_CATALOG && index > c->index);
-    (void)wire_catalog_change_get(cmd->body, &change);
+    (void)wire_catalog_change_get(cmd->body, &change); /* wire_cmd_open has checked it */
     c->index = index;
     const int rc = catalog_change_check(c, &change, why);
     if (rc)

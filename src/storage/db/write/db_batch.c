@@ -434,7 +434,8 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
         db_undo_restore(d, &before);
         buf_truncate(&d->writer.commands, 0);
         d->writer.command_count = 0;
-        if (rc == ERR_IO || rc == ERR_CORRUPT || (rc && b->done == 0))
+        const bool first_has_failed = rc && b->done == 0;
+        if (rc == ERR_IO || rc == ERR_CORRUPT || first_has_failed)
             return rc;
         d->batches_redone++;
         for (uint32_t i = 0; i <= b->done; i++) {
