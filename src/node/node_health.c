@@ -25,6 +25,7 @@ static void reports_send(struct node *n, bool changed)
     health_report_put(&h->own, &report);
     if (!report.failed && (changed || buf_len(&report) > 0)) {
         h->sent_ms = node_now_ms(n);
+        /* A lost report is repeated. If it was empty, the one before it expires at the receiver. */
         for (uint32_t i = 0; i < conf->count; i++)
             if (conf->members[i].id != n->id)
                 (void)!peer_send(n->peers, peer_conns_other(n, conf->members[i].id), WIRE_HEALTH, 0,

@@ -163,7 +163,9 @@ void peer_conn_close(struct peer_set *s, peer_conn c);
 
 /* Queue one frame; body is copied. The frames of one turn are sent with one write at its end.
  * Returns 0; ERR_NOT_FOUND: no such connection, or the handshake is incomplete; ERR_FULL: over
- * output_bytes_max; ERR_TOO_BIG, ERR_NOMEM. After an error nothing was queued. */
+ * output_bytes_max; ERR_TOO_BIG, ERR_NOMEM. After an error nothing was queued.
+ * A queued frame is lost too if the connection ends. A sender may therefore ignore the result if the frame
+ * is repeated, or if the node that waits for it has a timeout. */
 int peer_send(struct peer_set *s, peer_conn c, enum wire_kind kind, uint32_t stream,
               struct slice body) MUST_USE;
 /* Like peer_send, without a copy: starts a frame in the output of the connection. The caller

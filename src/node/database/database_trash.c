@@ -29,7 +29,7 @@ static void drop(struct node *n, const struct wire_database *d, const char *reas
     buf_init(&payload, 1024);
     if (wire_cmd_catalog(&payload, &change) == 0) {
         r.f.payload = buf_slice(&payload);
-        (void)!node_submit(n, &r, answered, NULL, NULL);
+        (void)!node_submit(n, &r, answered, NULL, NULL); /* or a later check does */
     }
     buf_fini(&payload);
 }

@@ -65,7 +65,7 @@ void node_load_drop_chunks(const struct node_load *u)
     buf_init(&payload, 1024);
     if (wire_cmd_load(&payload, WIRE_CMD_LOAD_DROP, &load) == 0) {
         r.f.payload = buf_slice(&payload);
-        (void)!node_submit(u->node, &r, dropped, NULL, NULL);
+        (void)!node_submit(u->node, &r, dropped, NULL, NULL); /* or the chunks expire */
     }
     buf_fini(&payload);
 }

@@ -372,6 +372,7 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
         return err_set(why, rc, "%s/snapshot: another database cannot take its place: %s", d->dir,
                        err_text_of(rc));
     d->snapshot->replace.done = true;
+    /* If this fails, the old file is freed at once, which only takes time. */
     if (d->live && !d->snapshot->replace.old_file)
         (void)!env_file_open(d->env, d->db_path, ENV_FILE_READONLY | ENV_FILE_SHARED,
                              &d->snapshot->replace.old_file);

@@ -43,7 +43,7 @@ static inline size_t buf_room(const struct buf *b)
 /* The part of buf_reserve that is not inline. */
 uint8_t *buf_grow(struct buf *b, size_t len) MUST_USE;
 /* Reserve space for len more bytes and return its address; then call buf_commit. NULL: b->failed is
- * set. */
+ * set. Later appends then fail too, so a caller that only allocates in advance may ignore the result. */
 MUST_USE static inline uint8_t *buf_reserve(struct buf *b, size_t len)
 {
     if (len < b->cap - b->end && b->end + len <= b->max_bytes && !b->failed)

@@ -395,6 +395,7 @@ static int pages_put(const struct version_read *r, struct buf *out)
         return 0;
     size_t count = q->list.len / 4, room = (out->max_bytes - buf_len(out)) / ELEMENT_BYTES;
     count = count < room ? count : room;
+    /* One allocation instead of repeated growth. */
     (void)!buf_reserve(out, count * ELEMENT_BYTES);
     for (size_t i = 0; i < count; i++) {
         const uint32_t number = get_u32(q->list.data + 4 * i);

@@ -306,6 +306,7 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
     mem_free(bytes);
     if (rc) {
         env_file_close(file);
+        /* The content of a leftover is never read. */
         (void)!env_file_remove(f->env, db_backing_path(f, s, path));
         return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
     }

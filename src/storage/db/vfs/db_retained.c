@@ -175,7 +175,7 @@ static void file_shrink(struct db_files *f)
     sqlite3_mutex_leave(f->mutex);
     if (removes)
         db_temp_remove(r->temp, r->file_number, file);
-    else if (store->size / 2 > bytes)
+    else if (store->size / 2 > bytes) /* after a failure the file only keeps its space */
         (void)db_files_truncate(f, DB_SLOT_RETAINED_FILE, bytes);
 }
 

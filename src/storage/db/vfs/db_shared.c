@@ -299,7 +299,8 @@ int db_shared_open(struct db_files *f, bool create, struct err_text *why)
 }
 
 /* A process that still reads keeps its descriptors. It finds a truncated WAL, so its reads fail,
- * and it copies nothing into the main file when it closes. The caller closes the main file. */
+ * and it copies nothing into the main file when it closes. The caller closes the main file. A file
+ * that cannot be removed now is removed by sidecar_create. */
 void db_shared_close(struct db_files *f)
 {
     struct db_backing *wal = &f->stores[DB_SLOT_WAL];

@@ -29,6 +29,7 @@ void db_limit_wal_release(struct db *d)
     sqlite3_mutex_enter(f->mutex);
     f->wal_end = db_wal_tip_end(&d->files);
     sqlite3_mutex_leave(f->mutex);
+    /* After a failure the WAL only keeps its space. */
     (void)db_files_wal_shorten(f, d->view.reported.wal_bytes);
     db_memory_count(f, db_wal_tip(f).page_count);
 }
