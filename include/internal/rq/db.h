@@ -713,7 +713,8 @@ struct db_query {
     struct db_calls *calls;
 };
 /* Execute read-only statements. Afterwards the connection has its initial state: autocommit mode,
- * nothing attached, no PRAGMA set. If a rollback is not sufficient, it is opened again. Returns 0,
+ * nothing attached, no PRAGMA set. If a rollback is not sufficient, it is opened again. The exception
+ * is db_query.step, whose snapshot can stay open until db_query_end. Returns 0,
  * also after SQL errors, which the sink gets; ERR_IO, ERR_NOMEM, ERR_CORRUPT: system error;
  * ERR_SQL: an internal statement has failed, or a statement is nested too deeply; ERR_CANCELED: a
  * statement was interrupted because *canceled was set, and the results are incomplete. READ. */
@@ -723,7 +724,7 @@ int db_query(struct db_reader *r, const struct db_query *q, struct err_text *why
  * true: the statement, its SQLite snapshot and the connection stay in use. Its pages are kept
  * within LIMIT_RETAINED_BYTES; beyond that, it fails with ERR_CANCELED. payload, sink and canceled stay
  * borrowed. Each call is a separate run() of READ, on any thread. Any other return value: the query
- * has ended, and the connection has its initial state. */
+ * has ended, and the connection is as after db_query. */
 int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_text *why) MUST_USE;
 int db_query_resume(struct db_reader *r, struct err_text *why) MUST_USE; /* only after DB_MORE */
 /* End a paused query, whose sink is not called any more, or the snapshot of db_query.step. The

@@ -537,10 +537,17 @@ struct node_member_request {
     uint32_t version; /* for node_upgrade, which uses no name */
 };
 /* Remove a member by name, through the leader. If it is unknown, done gets ERR_NOT_FOUND and a
- * text that lists the members. o: borrowed for the call. */
+ * text that lists the members. o: borrowed for the call. If it returns an error, nothing has begun and
+ * done is not called. The member may be removed although done gets one of these errors:
+ *   ERR_LEADERSHIP_LOST      the leader has stepped down or stopped after it proposed the change
+ *   ERR_TIMEOUT              the change, or the reply of the leader, took too long
+ *   ERR_RESET, ERR_PROTOCOL  that reply was lost, or is malformed
+ *   ERR_CANCELED             this node stops
+ * With any other error the change was not proposed. */
 int node_remove(struct node *n, const struct node_member_request *o,
                 void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
-/* The same as node_transfer, through the leader. May also return ERR_NO_LEADER, ERR_REFUSED. */
+/* The same as node_transfer, through the leader. May also return ERR_NO_LEADER, ERR_REFUSED,
+ * ERR_NOT_READY, ERR_FULL. The errors that leave the outcome unknown are among those of node_remove. */
 int node_stepdown(struct node *n, const struct node_member_request *o,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 /* Transfer leadership to a member, or (len 0) to any. Returns ERR_NOT_LEADER, ERR_NOT_FOUND,

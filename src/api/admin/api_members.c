@@ -34,7 +34,7 @@ static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32
     return root->kind == JSON_VALUE_OBJECT ? 0 : ERR_PROTOCOL;
 }
 
-/* The leader refuses a change before it proposes it. Only these errors can come afterwards. */
+/* Only these errors can follow the proposal of a change: see node_remove. */
 static enum wire_outcome outcome_of(int rc)
 {
     const bool is_interruption = rc == ERR_LEADERSHIP_LOST || rc == ERR_TIMEOUT ||
@@ -49,6 +49,7 @@ static void reply_failed(struct api_request *r, bool stepdown, int rc, const cha
     struct err_text text;
     if (api_leader_refused(r, f))
         return;
+    /* The node starts or stops, or has too many requests in progress: a later attempt can succeed. */
     const bool is_temporary = rc == ERR_NOT_OPEN || rc == ERR_NOT_READY || rc == ERR_FULL;
     (void)err_set(&text, rc, "%s%s", stepdown ? "stepdown: " : "", text_or(why, err_text_of(rc)));
     api_reply_error(r, is_temporary ? 503 : 500, f, text.text);

@@ -588,7 +588,7 @@ static void step_run(struct hrana *h)
             submit(h, 0);
         break;
     case API_HRANA_DESCRIBE:
-        if (p->kind == WIRE_REQUEST)
+        if (p->by_writer)
             transaction_step(h, false, API_ENCODE_DESCRIBE);
         else
             submit(h, API_ENCODE_DESCRIBE);

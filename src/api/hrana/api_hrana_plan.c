@@ -194,9 +194,8 @@ static void batch_plan(struct api_hrana_plan *p, const struct hrana_request *q)
 /* Only the writer knows the schema of a transaction that holds it. */
 static void describe_plan(struct api_hrana_plan *p, struct slice sql)
 {
-    const bool by_writer = p->holds_writer && sql_classify(sql) != SQL_CLASS_TRANSACTION;
-
-    wire_cmd_statement(payload_begin(p, by_writer ? WIRE_REQUEST : WIRE_QUERY, 0), sql);
+    p->by_writer = p->holds_writer && sql_classify(sql) != SQL_CLASS_TRANSACTION;
+    wire_cmd_statement(payload_begin(p, p->by_writer ? WIRE_REQUEST : WIRE_QUERY, 0), sql);
     payload_finish(p, API_HRANA_DESCRIBE);
 }
 

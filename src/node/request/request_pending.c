@@ -97,7 +97,8 @@ static bool writer_makes_progress(const struct database *d)
 }
 
 /* Returns true if a queued step waits for the transaction of another client. Otherwise it waits for the
- * cluster, as for the first commit of a new leader. */
+ * cluster, as for the first commit of a new leader. req is in `steps`, `waiting` or `blocked` of the holder,
+ * or in request.submitted until it is dispatched again. */
 static bool awaits_other_transaction(const struct request_pending *req)
 {
     const struct writer_holder *holder = &req->database->write.holder;
@@ -113,7 +114,9 @@ static bool awaits_other_transaction(const struct request_pending *req)
         if (!request_has_same_client(req, LIST_ENTRY(l, struct request_pending, link)))
             return true;
     }
-    return !list_empty(&holder->blocked); /* it waits for a claim */
+    /* req is not in `waiting`. In `blocked` it waits for the claim of another transaction. That list is
+     * not searched, so a step that is about to be dispatched again gets the same result. */
+    return !list_empty(&holder->blocked);
 }
 
 /* A write waits as long as the writer works for others, because each of them has a limit. Returns 0

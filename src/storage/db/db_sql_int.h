@@ -177,7 +177,10 @@ enum { DB_BUILD_UNVERIFIED = UINT16_MAX };
 
 enum db_indexes { DB_INDEXES_ALL, DB_INDEXES_COLLATED /* whose order is not binary */ };
 /* Precedes a statement that rebuilds indexes as a side effect. table: only its indexes; may be NULL.
- * Returns 0; ERR_SQL with why, which begins with `statement`: an index would change; a system error. */
+ * Each error sets why, which begins with `statement`.
+ *   returns  0; machine_rc, which a failure of the VFS or of an allocation sets. Without machine_rc:
+ *            ERR_SQL: an index would change, or an internal statement has failed; ERR_CANCELED: such a
+ *            statement was interrupted */
 int db_index_guard(sqlite3 *conn, enum db_indexes which, const char *table, const char *statement,
                    struct err_text *why) MUST_USE;
 /* Precedes any statement. Returns 0; ERR_SQL with why: it creates an index that would depend on a stored

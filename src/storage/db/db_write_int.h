@@ -306,7 +306,8 @@ void db_writer_begin(struct db *d, uint64_t term);
 void db_writer_end(struct db *d);
 void db_writer_entry_reset(struct db *d); /* discards what was kept for the next entry */
 void db_undo_save(struct db *d, struct db_undo *u);
-/* Take back all writes since then, whether or not SQLite has committed them. */
+/* Take back all writes since then, whether or not SQLite has committed them. It may close the
+ * connection, because the WAL is rewound only without one: call db_writer_open before the next statement. */
 void db_undo_restore(struct db *d, const struct db_undo *u);
 /* Run a control statement. Returns 0 if it succeeded, or if SQLite refused it with the code
  * *refused; otherwise a system error. refused NULL: a refusal is also an error. */
@@ -366,8 +367,11 @@ int db_settings_allow_maintenance(struct db *d, bool *allowed);
  *   why      NULL: each change is a transaction, and an object that cannot be renewed is only logged
  *   returns  0; ERR_INVALID with why: nothing has changed; a system error, or that of the limit */
 int db_recompute(struct db *d, uint8_t digits, bool keeps_collated, struct err_text *why);
-/* The same before the first write after another build of SQLite. Returns 0, ERR_IO, ERR_CORRUPT, or as
- * db_writer_open. */
+/* The same before the first write after another build of SQLite, or after a load with DB_BUILD_UNVERIFIED.
+ *   returns  0, with an open connection. Also if the renewal has failed with another error than ERR_IO or
+ *            ERR_CORRUPT: it is logged and taken back here, so that writes remain possible;
+ *            those two, or as db_settings_allow_maintenance or db_writer_open: the caller takes back
+ *            what has changed */
 int db_recompute_for_build(struct db *d, struct err_text *why);
 
 /* ---- one write (db_request.c, db_cond.c, db_maintenance.c) ---------------------------------- */

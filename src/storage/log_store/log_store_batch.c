@@ -165,7 +165,7 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
         s = log_store_tail(l);
     }
     uint32_t chain = l->chain;
-    l->window.of = NULL; /* the window may contain the bytes that are overwritten now */
+    log_store_window_clear(l);
     PROBE(LOG_BATCH, bytes > 2 * LOG_STORE_SECTOR);
     int rc = batch_put(l, s, b, &chain);
     if (rc == 0)

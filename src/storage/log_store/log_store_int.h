@@ -35,7 +35,7 @@ struct segment {
     uint32_t *at; /* offset / 8 of each entry's head; truncated entries are removed */
 };
 
-/* A cached range of one file. */
+/* A cached range of one file. It notices no change of the file: see log_store_window_clear. */
 struct window {
     uint8_t *buf;
     size_t cap, len;
@@ -119,6 +119,12 @@ struct segment *log_store_index_find(const struct log_store *l, uint64_t index, 
  * is shorter). */
 int log_store_window_get(struct log_store *l, const struct segment *s, uint64_t offset, size_t len,
                          const uint8_t **out) MUST_USE;
+/* Call it when a segment that may be in the window gets other bytes, or is freed: a new segment can get the
+ * same address. */
+static inline void log_store_window_clear(struct log_store *l)
+{
+    l->window.of = NULL;
+}
 
 /* ---- log_store_batch.c: the only function that writes batches -------------------------------- */
 

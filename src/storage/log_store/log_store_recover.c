@@ -331,7 +331,7 @@ static int segment_open(struct recovery *r, uint64_t number)
         rc = corrupt(r, number, 24, "head of another segment");
     else if (rc == 0 && s->head.store_id != l->hard.store_id)
         rc = corrupt(r, number, 16, "segment of another store");
-    l->window.of = NULL; /* the window may refer to a segment that is freed now */
+    log_store_window_clear(l); /* s may be freed now */
     if (rc) {
         log_store_segment_free(s);
         return rc;
@@ -645,7 +645,7 @@ static int segments_salvage(struct recovery *r, bool *end_is_lost)
 
     while (l->segment_count > 0)
         log_store_segment_free(l->segments[--l->segment_count]);
-    l->window.of = NULL;
+    log_store_window_clear(l);
     r->salvages = *end_is_lost = true;
     for (size_t i = 0; i < r->number_count; i++) {
         int rc = segment_open(r, r->numbers[i]);

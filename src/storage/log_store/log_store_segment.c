@@ -265,7 +265,7 @@ int log_store_segment_drop(struct log_store *l)
     bool keep = slot < l->spare_max && s->head.file_bytes == l->segment_bytes;
     PROBE(LOG_SEGMENT_DROPPED, true);
     if (l->window.of == s)
-        l->window.of = NULL;
+        log_store_window_clear(l);
     l->segment_count--;
     memmove(l->segments, l->segments + 1, l->segment_count * sizeof(struct segment *));
     log_store_segment_free(s);
@@ -373,7 +373,7 @@ int log_store_window_get(struct log_store *l, const struct segment *s, uint64_t 
         w->buf = mem_must_alloc(want);
         w->cap = want;
     }
-    w->of = NULL;
+    log_store_window_clear(l); /* a read that fails may have changed the buffer */
     /* Appends wait for this read, so its time counts for the speed of the disk. But a large entry
      * takes long even on a fast one. */
     const int rc = want <= LOG_STORE_WINDOW_BYTES

@@ -161,7 +161,9 @@ static int threads_start(struct embed_node *n, const struct rqlite_node_callback
     n->callbacks = callbacks ? callbacks_create(callbacks) : NULL;
     n->log.line = callbacks_log;
     n->log.ctx = n->callbacks;
-    n->calls = 1; /* another thread could guess the handle, and close it */
+    /* Once has_opened is set, another thread could guess the handle and close the node before this
+     * one wakes up. The close waits for this call. */
+    n->calls = 1;
     if ((callbacks && !n->callbacks) || !embed_thread_start(&n->owner, owner_main, n))
         return out_of_memory();
     handles_lock();

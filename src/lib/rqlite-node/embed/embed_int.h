@@ -49,7 +49,7 @@ struct embed_node {
     struct list link;
     uv_cond_t changed;
     enum embed_phase phase;
-    bool has_opened; /* the application has the handle */
+    bool has_opened; /* it has reached EMBED_RUNNING, so its handle finds it; never reset */
     bool closing;    /* the handle is no longer valid */
     bool stop_wanted;
     bool jobs_ended; /* after a halt, they can outlast the LOOP */
@@ -76,7 +76,9 @@ struct embed_node {
 int handles_error(int code, const char *format, ...) PRINTF_LIKE(2, 3);
 void handles_lock(void);
 void handles_unlock(void);
-/* These return a code of rqlite_node.h, and set its text. */
+/* Gives n its handle, and adds it to the table. Lookups skip it until has_opened is set, so no call can
+ * use or close it, and the caller may free it after a failed start. Only handles_at_exit returns it earlier.
+ * This function and the next return a code of rqlite_node.h, and set its text. */
 int handles_add(struct embed_node *n);
 int handles_call_begin(rqlite_node handle, struct embed_node **out); /* the node is running */
 void handles_call_end(struct embed_node *n);

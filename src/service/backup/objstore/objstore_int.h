@@ -261,7 +261,7 @@ struct objstore_versions_query {
 int objstore_s3_versions(struct objstore *s, const struct objstore_versions_query *q,
                          struct buf *out, const struct objstore_limits *l,
                          struct err_text *why) MUST_USE;
-/* Returns 0, or the error of a file in the directory. run() */
+/* objstore_write_test for this kind of store, with the same results: a full disk is no error. run() */
 int objstore_dir_write_test(struct objstore *s, struct err_text *why) MUST_USE;
 /* Copy a file, and continue the CRC32C in *sum. Both to and sum may be NULL. run() */
 int objstore_file_copy(struct env_file *from, uint64_t bytes, struct env_file *to, uint32_t *sum,

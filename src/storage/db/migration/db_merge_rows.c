@@ -265,7 +265,9 @@ static bool needs_rowid(const struct visit *v)
     return !v->plan->has_key || v->merge->has_virtual_table;
 }
 
-/* A row keeps its rowid. If that is a column of the target, a value or SQLite's choice takes precedence. */
+/* Decides whether v->next, whose values must be complete, keeps its rowid. It does, unless the target has an
+ * INTEGER PRIMARY KEY. Then a value for that column is the rowid. Without a value SQLite chooses one,
+ * except if the old rowid is needed. */
 static void rowid_set(const struct visit *v, int64_t rowid)
 {
     const int alias = v->plan->alias_position;

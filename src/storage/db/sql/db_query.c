@@ -336,6 +336,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     int rc = wire_cmd_open(q->payload, false, &r->cmd);
     if (rc)
         return err_set(why, rc, "the request is malformed");
+    /* A late step goes on, because it must still take its snapshot and end its receipt. */
     if (q->deadline_ns && !q->step && env_now_ns(e) >= q->deadline_ns) {
         if (q->sink->ops->note)
             q->sink->ops->note(q->sink, DB_NOTE_EXPIRED, 0);
@@ -353,10 +354,14 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         rc = reader_connect(r, why);
     if (rc == 0)
         rc = session_enter(r, &q->session);
-    if (rc == 0 && !r->holds && (q->transaction || q->step))
+    /* BEGIN alone takes no snapshot, and the statements of a first step may read no table. */
+    const bool begins_transaction = !r->holds && (q->transaction || q->step);
+    if (rc == 0 && begins_transaction)
         rc = db_exec(r->conn, q->step ? "BEGIN;SELECT 1 FROM sqlite_schema LIMIT 1" : "BEGIN", why);
     r->holds = q->step != NULL;
 
+    /* The query begins also after an error, and r->conn may then be NULL. No statement runs, but
+     * query_left needs this state to reset the connection and to explain the error. */
     ASSERT(!r->in_text);
     ASSERT(r->authorizer.mode == DB_AUTHORIZER_READER);
     r->query = *q;

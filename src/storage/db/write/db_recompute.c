@@ -146,7 +146,6 @@ int db_recompute(struct db *d, uint8_t digits, bool keeps_collated, struct err_t
     return restored ? restored : rc;
 }
 
-/* A failure leaves everything as it is, so that writes remain possible. */
 int db_recompute_for_build(struct db *d, struct err_text *why)
 {
     enum { BASE_S = 10 * 60 };
@@ -166,9 +165,12 @@ int db_recompute_for_build(struct db *d, struct err_text *why)
     db_undo_save(d, &before);
     const uint64_t deadline_ns = db_limit_for_file(d, env_now_ns(d->env) + BASE_S * ENV_S_NS);
     db_limit_set(d, &(struct db_limit){.deadline_ns = deadline_ns});
-    mem_mode_set(MEM_COUNTED); /* a passing shortage must not leave an outdated index */
-    rc = db_recompute(d, d->writer.authorizer.database.real_digits, is_loaded || !is_maintained,
-                      NULL);
+    /* A passing shortage must not leave an outdated index. This overrides the MEM_LIMITED of
+     * db_limit_set, and needs no restoring: the end of the limit sets MEM_COUNTED too. */
+    mem_mode_set(MEM_COUNTED);
+    /* A program with its own collation may have written a loaded file, or one without maintenance. */
+    const bool keeps_collated = is_loaded || !is_maintained;
+    rc = db_recompute(d, d->writer.authorizer.database.real_digits, keeps_collated, NULL);
     rc = rc || !d->capture ? rc : db_capture_room_check(d, db_wal_tip_end(&d->files));
     db_limit_set(d, NULL);
     if (rc == 0 || rc == ERR_IO || rc == ERR_CORRUPT)
