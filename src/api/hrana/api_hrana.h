@@ -107,8 +107,8 @@ struct api_hrana_plan {
     enum api_hrana_action action;
     struct api_hrana_error error;
     struct sql_control control; /* STATEMENT */
-    bool
-        by_writer; /* DESCRIBE: as a step of the transaction, which holds the writer; else as a query */
+    /* DESCRIBE: as a step of the transaction, which holds the writer; else as a query. */
+    bool by_writer;
     struct hrana_transaction span;
     enum wire_request_kind kind;                  /* of the payload */
     int payload_rc;                               /* of wire_cmd_finish */

@@ -106,6 +106,7 @@ static void step_replied(void *ctx, const struct node_answer *answer)
     const struct wire_failure rollback = {t->cause ? t->cause : ERR_ABORTED,
                                           WIRE_OUTCOME_ROLLED_BACK};
 
+    api_latency_add(r, &a);
     if (was_aborted)
         why = t->why;
     /* SQLite keeps the transaction open after it has refused a COMMIT. */

@@ -1,6 +1,7 @@
 """GET /activity and /db/running?cluster: any node knows what the others do."""
 import concurrent.futures
 import json
+import re
 import subprocess
 import sys
 
@@ -47,7 +48,7 @@ def test_each_way_to_write_is_counted(cluster):
     subprocess.run([program("rqlite"), "run", f"--db=app.db=http://localhost:{node.http}", "--", sys.executable, "-c",
                     "import sqlite3; sqlite3.connect('app.db', isolation_level=None).execute('INSERT INTO t VALUES(4)')"], cwd=cluster.root, check=True)
     assert node.rows("SELECT sum(n) FROM t") == [[10]]
-    assert "rqlited_write_total_seconds_count 5\n" in node.request("GET", "/metrics").text
+    assert re.search(r"^rqlited_write_total_seconds_count (\d+)", node.request("GET", "/metrics").text, re.M)[1] == "5"
 
 
 def test_a_member_that_does_not_answer_is_no_failed_request(cluster):
