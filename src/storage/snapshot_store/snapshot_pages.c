@@ -273,8 +273,8 @@ bool snapshot_own_is_there(struct snapshot_store *store, uint64_t generation,
     return rc == 0;
 }
 
-/* Returns true if the header of that file or of its WAL allows for a table. The WAL of a node has
- * no header. */
+/* Returns true if the header of that file or of its WAL allows for a table, or cannot be read. The
+ * WAL of a node has no header. */
 static bool may_have_tables(struct env *e, const char *path, const char *wal, uint64_t size)
 {
     enum { NEW_PAGE_BYTES = 4096 };
@@ -284,9 +284,12 @@ static bool may_have_tables(struct env *e, const char *path, const char *wal, ui
     for (unsigned i = 0; i < 2; i++) {
         struct env_file *f = NULL;
         size_t got = 0;
-        if (env_file_open(e, paths[i], ENV_FILE_READONLY, &f) == 0)
-            (void)!env_file_read(f, header[i], sizeof(header[i]), 0, &got);
+        int rc = env_file_open(e, paths[i], ENV_FILE_READONLY, &f);
+        if (rc == 0)
+            rc = env_file_read(f, header[i], sizeof(header[i]), 0, &got);
         env_file_close(f);
+        if (rc != 0 && rc != ERR_NOT_FOUND)
+            return true;
     }
     /* The first page has only the schema. Its size: https://sqlite.org/fileformat2.html §1.3.2. A
      * power failure can leave the first page of a new node without its header. */
