@@ -57,7 +57,7 @@ static int help_show(const struct options *o)
 {
     static char help_option[] = "-h";
     char *asks_for_help[] = {help_option, NULL};
-    const char *topic = text_or(o->topic, text_or(o->ignored, ""));
+    const char *topic = text_or(o->topic, "");
     struct buf out;
 
     if (strcmp(topic, "run") == 0)

@@ -258,8 +258,8 @@ static void start_join(struct node *n, struct member_change *c)
     change_move(n, c, &conf, CHANGE_ADDING);
 }
 
-/* rqlite returns success for an unknown node, and scripts rely on it. The text explains the
- * result. */
+/* Answers ERR_NOT_FOUND, with a text that lists the members. api_members.c turns that into a success,
+ * as rqlite does. */
 static void remove_unknown(struct node *n, struct member_change *c)
 {
     const struct wire_conf *conf = node_conf(n);

@@ -41,7 +41,8 @@ struct raft_driver_incoming {
 
 void raft_driver_start(struct node *n);
 /* Calls raft_step and processes its outputs. Returns the result of raft_step; also 0, without a
- * step, if the node is not open, or Raft has stopped or is paused. An error changes nothing, and only the
+ * step, if the node is not open, or Raft has stopped, or is paused and the input is neither
+ * RAFT_IN_STORED nor RAFT_IN_SNAPSHOT. An error changes nothing, and only the
  * inputs that raft_step lists can get one. */
 int raft_driver_step(struct node *n, struct raft_in *in);
 /* The same for an input that appends the configuration conf, whose members it must have. */

@@ -47,6 +47,7 @@ def test_each_way_to_write_is_counted(cluster):
     node.request("POST", f"{path}/commit")
     subprocess.run([program("rqlite"), "run", f"--db=app.db=http://localhost:{node.http}", "--", sys.executable, "-c",
                     "import sqlite3; sqlite3.connect('app.db', isolation_level=None).execute('INSERT INTO t VALUES(4)')"], cwd=cluster.root, check=True)
+    assert "rqlited_read_total_seconds_count 0\n" in node.request("GET", "/metrics").text
     assert node.rows("SELECT sum(n) FROM t") == [[10]]
     assert re.search(r"^rqlited_write_total_seconds_count (\d+)", node.request("GET", "/metrics").text, re.M)[1] == "5"
 

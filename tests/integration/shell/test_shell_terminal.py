@@ -214,7 +214,7 @@ def test_confirm(home):
 
 def test_a_condition_on_the_next_line_belongs_to_its_statement(home):
     statements = [("DELETE FROM t", "WHERE id = 1;"), ("DELETE FROM t WHERE a IN (1)", "AND b;"), ("UPDATE t SET a = 1", "WHERE b;"),
-                  ("REPLACE INTO t SELECT * FROM u", "WHERE b;")]
+                  ("REPLACE INTO t SELECT * FROM u", "WHERE b;"), ("ALTER TABLE t ADD z CHECK(CASE WHEN a THEN 1 \\", "END);")]
     with FakeNode({"POST /db/request": ONE}) as node:
         s = Session(node, home)
         for first, second in statements:
@@ -223,7 +223,7 @@ def test_a_condition_on_the_next_line_belongs_to_its_statement(home):
         for line in ("ROLLBACK;", ".quit"):
             s.type(line + "\n").until(lambda t, line=line: f"{line}\nERR! the statement above has not run" in t.screen.text())
         s.type("\x03").shows(s.prompt).leave()
-        assert [json.loads(r.body)[0] for r in node.asked()] == ["\n".join(each) for each in statements]
+        assert [json.loads(r.body)[0] for r in node.asked()] == ["\n".join(each).replace("\\", "") for each in statements]
         assert s.screen.text().count("only after a semicolon") == 1
 
 

@@ -314,8 +314,12 @@ static bool path_restore(struct folder *f, struct slice wanted)
 {
     struct buf url;
 
-    if (wanted.len == 0 ||
-        slice_equal(wanted, json_member_text(session_get(f->session, f->url), "path")))
+    if (wanted.len == 0)
+        return true;
+    const struct json_value *present = session_get(f->session, f->url);
+    if (!present)
+        return false;
+    if (slice_equal(wanted, json_member_text(present, "path")))
         return true;
     buf_init(&url, BODY_BYTES_MAX);
     (void)buf_printf(&url, "%s?path=", f->url);

@@ -637,12 +637,11 @@ static struct slice take_line(struct slice *text)
 static bool begins_another_input(const struct session *s, const struct run_lines *l,
                                  struct slice line)
 {
-    const enum statement_kind kind = statement_kind_of(line);
-    const bool is_control =
-        kind == STATEMENT_BEGIN || kind == STATEMENT_COMMIT || kind == STATEMENT_ROLLBACK;
+    const bool is_command = slice_begins_with(line, ".") && command_find(first_word(line));
+    const bool is_word =
+        text_is_one_of(line, "BEGIN BEGIN; COMMIT COMMIT; ROLLBACK ROLLBACK; exit quit");
 
-    return s->input.typed && buf_len(&l->text) > 0 &&
-           (is_control || command_find(first_word(line))) &&
+    return s->input.typed && buf_len(&l->text) > 0 && (is_command || is_word) &&
            !statement_is_open(s->parser, buf_slice(&l->text));
 }
 

@@ -33,11 +33,11 @@ bool confirm_ask(struct session *s)
     (void)tcflush(STDIN_FILENO, TCIFLUSH); /* earlier input is not an answer */
     (void)fputs("This cannot be undone. Continue? [y/n] ", stderr);
     bool is_answered = answer_read(answer);
-    while (is_answered && !text_is_one_of(slice_str(answer), "y yes n no")) {
+    while (is_answered && !text_is_one_of(slice_trim(slice_str(answer)), "y yes n no")) {
         (void)fputs("That line was ignored. Continue? [y/n] ", stderr);
         is_answered = answer_read(answer);
     }
-    if (is_answered && text_is_one_of(slice_str(answer), "y yes"))
+    if (is_answered && text_is_one_of(slice_trim(slice_str(answer)), "y yes"))
         return true;
     if (!is_answered) {
         clearerr(stdin);

@@ -138,7 +138,7 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
     else if (rc == ERR_UNREACHABLE)
         session_error(s, "Unable to connect to rqlited at %s - is it running?%s", client_address(c),
                       uses_https(slice_str(client_address(c)))
-                          ? " If it has no certificate, use -s http."
+                          ? " If it has no certificate, give its URL with http://."
                           : "");
     else if (rc == ERR_CANCELED && c != s->client) /* during .connect or .use */
         session_interrupted(s, false);

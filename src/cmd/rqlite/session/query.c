@@ -596,7 +596,10 @@ void query_show(struct session *s, const char *sql)
     (void)buf_append_str(&path, "&q=");
     http_percent_encode(&path, slice_str(sql), false);
     const struct client_request r = {.method = "GET", .path = text_terminate(&path)};
-    (void)run_request(s, &r, REQUEST_OWN);
+    if (path.failed)
+        session_error(s, "the argument is too long");
+    else
+        (void)run_request(s, &r, REQUEST_OWN);
     buf_fini(&path);
 }
 

@@ -11,7 +11,7 @@ void query_run(struct session *s, struct slice sql);
  * belongs to fails. */
 void query_skip(struct session *s, struct slice sql);
 
-/* Executes an internal read of the shell, for example for .tables. sql is constant text. Errors are
+/* Executes an internal read of the shell, for example for .tables. Errors are
  * printed as "ERR! …". */
 void query_show(struct session *s, const char *sql);
 /* Executes an internal write of the shell, outside of a transaction. Only an error is printed. */

@@ -283,6 +283,8 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
             doctor->text = doctor_command(doctor->text, arg);
             w.at++;
         } else if (only_positions || arg[0] != '-') {
+            if (strcmp(arg, "run") == 0 || strcmp(arg, "mount") == 0)
+                o->topic = arg; /* it is a subcommand only as the first argument */
             if (!o->url && strstr(arg, "//"))
                 o->url = arg;
             else if (!o->ignored)
