@@ -72,6 +72,6 @@ void command_upgrade(struct session *s, const struct statement_words *w)
     else if (!text_number(slice_str(w->all), UINT16_MAX, &version))
         session_error(s, "invalid cluster version '%s'. Use the number that .upgrade shows",
                       w->all);
-    else if (confirm_ask(s))
+    else if (!confirm_applies(s) || confirm_ask(s))
         version_confirm(s, version);
 }
