@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from harness import eventually, free_ports, program, stores, wait_leader
+from harness import eventually, free_ports, program, start_all, stores, wait_leader
 
 ROWS = "SELECT * FROM t ORDER BY id"
 
@@ -68,7 +68,9 @@ def test_restores(cluster, options, kind):
         assert message in node.log(), node.tail()
         return node
 
-    nodes, model = cluster.three(flags=["-auto-backup", path]), {}
+    creator = cluster.start_then_add("1", ["-auto-backup", path])  # a bucket has the objects of store_of
+    joined = start_all([cluster.node(name, flags=["-auto-backup", path, "-join", f"localhost:{creator.raft}"]) for name in "23"])
+    nodes, model = [creator, *joined], {}
     first = wait_leader(nodes)
     archived(first)
     first.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")

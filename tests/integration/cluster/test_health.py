@@ -212,11 +212,14 @@ def test_probes_answer_while_the_only_disk_hangs(cluster, name, sql):
     node = cluster.node("1", flags=["-on-disk"])
     disk = Disk(cluster, node)
     start_all([node])[0].execute(FILL)
+    assert node.request("POST", "/snapshot").status == 200
+    node.terminate()
+    start_all([node])  # so that its own cache lacks the pages
     disk.delay(read=HANG, write=HANG)
     with contextlib.suppress(*NETWORK_ERRORS):
         node.request("POST", "/db/query" if name == "reads_stalled" else "/db/execute", [sql], timeout_s=1)
     wait_for(node, name, "1", 9)
-    assert statuses(node) == [503, 503, 503, 200]
+    assert statuses(node) == [503, 503, 503 if name == "reads_stalled" else 200, 200]  # the probe's own read finds its page in the cache
     disk.delay()
     until(node.ready, node.tail)
 
@@ -243,7 +246,7 @@ def test_failing_webhook(cluster):
 @pytest.mark.slow
 def test_silent_store(cluster):
     port = cluster.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-    node = cluster.start(flags=["-auto-backup", cluster.write_json("backup.json", {"type": "s3", "interval": "1s", "sub": {
+    node = cluster.start_then_add("1", ["-auto-backup", cluster.write_json("backup.json", {"type": "s3", "interval": "1s", "sub": {
         "endpoint": f"http://127.0.0.1:{port}", "region": "x", "force_path_style": True, "access_key_id": "k", "secret_access_key": "s",
         "bucket": "b", "path": "p"}})])
     node.execute("CREATE TABLE t(a)")

@@ -112,15 +112,13 @@ def test_the_preparing_of_many_statements_is_interrupted(cluster):
             becomes_idle(node)
 
 
-def file_with_a_costly_index(node, path, page_size=4096, size=5000000):
+def file_with_a_costly_index(path, page_size=4096, size=5000000):
     with contextlib.closing(sqlite3.connect(path / "slow.db")) as db:
         db.create_function("hex", 1, lambda _: "", deterministic=True)  # so that only the node computes
         db.create_function("zeroblob", 1, lambda _: "", deterministic=True)
         db.executescript(f"PRAGMA page_size={page_size}; CREATE TABLE t AS SELECT {size} v FROM json_each('{[0] * 3000}');"
                          "CREATE INDEX i ON t(typeof(hex(zeroblob(v))) COLLATE NOCASE)")
-    body = (path / "slow.db").read_bytes()
-    # With the settings of a backup, no_integrity_check does not look at the index.
-    return body[:72] + node.request("GET", "/db/backup").body[72:92] + body[92:]
+    return (path / "slow.db").read_bytes()
 
 
 def upload(cluster, node, path, body):
@@ -131,7 +129,7 @@ def upload(cluster, node, path, body):
 
 def test_slow_checks_of_loaded_files_do_not_stop_a_fork(cluster, tmp_path):
     node = limited(cluster)
-    body = file_with_a_costly_index(node, tmp_path)
+    body = file_with_a_costly_index(tmp_path)
     assert node.request("PUT", "/databases/c").status == 201
     clients = [upload(cluster, node, f"/databases/{name}/db/load", body) for name in "ac"]
     computes(node)
@@ -146,7 +144,7 @@ def test_the_time_for_a_loaded_file_allows_for_a_shared_processor(cluster, tmp_p
     node = limited(cluster, statement_timeout="100ms")
     with contextlib.closing(sqlite3.connect(tmp_path / "slow.db")) as db:
         db.execute("CREATE TABLE megabyte AS SELECT zeroblob(1 << 20)")
-    client = upload(cluster, node, "/databases/a/db/load", file_with_a_costly_index(node, tmp_path))
+    client = upload(cluster, node, "/databases/a/db/load", file_with_a_costly_index(tmp_path))
     assert not select.select([client], [], [], 9)[0], "the check still runs"
     client.close()
 
@@ -157,7 +155,7 @@ LOADS = pytest.mark.parametrize("page_size, load", [(4096, "load"), (1024, "load
 @LOADS
 def test_the_work_on_a_loaded_file_ends_with_its_database(cluster, tmp_path, page_size, load):
     node = limited(cluster)
-    upload(cluster, node, f"/databases/a/db/{load}", file_with_a_costly_index(node, tmp_path, page_size))
+    upload(cluster, node, f"/databases/a/db/{load}", file_with_a_costly_index(tmp_path, page_size))
     computes(node)
     with stops_soon(node):
         assert node.request("DELETE", "/databases/a").status == 200
@@ -168,7 +166,7 @@ def test_the_work_on_a_loaded_file_ends_with_its_database(cluster, tmp_path, pag
 @LOADS
 def test_the_work_on_a_loaded_file_has_a_time_limit(cluster, tmp_path, page_size, load):
     node = limited(cluster, statement_timeout="100ms")
-    answer = node.request("POST", f"/databases/a/db/{load}", file_with_a_costly_index(node, tmp_path, page_size))
+    answer = node.request("POST", f"/databases/a/db/{load}", file_with_a_costly_index(tmp_path, page_size))
     assert answer.status == 500, "as for every refused file"
     assert "statement_timeout" in answer.text
 
@@ -177,7 +175,7 @@ def test_the_work_on_a_loaded_file_has_a_time_limit(cluster, tmp_path, page_size
 @pytest.mark.parametrize("kind", ["vacuum", "fmt=sql"])
 def test_a_backup_that_computes_has_a_time_limit(cluster, tmp_path, kind):
     node = limited(cluster)
-    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(node, tmp_path)).status == 200
+    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(tmp_path), 300).status == 200
     sql(node, "a", "ALTER TABLE t ADD g AS (length(hex(zeroblob(v))))").result()
     limit(node, statement_timeout="100ms")
     assert "statement_timeout" in node.request("GET", f"/databases/a/db/backup?{kind}").text
@@ -186,7 +184,8 @@ def test_a_backup_that_computes_has_a_time_limit(cluster, tmp_path, kind):
 @pytest.mark.slow
 def test_automatic_vacuum_has_a_time_limit(cluster, tmp_path):
     node = limited(cluster, ["-auto-vacuum-int=1s"], statement_timeout="100ms")
-    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(node, tmp_path)).status == 200
+    # The load computes the index too, and has some seconds for that.
+    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(tmp_path, size=300000)).status == 200
     until(lambda: "automatic maintenance: execute timeout" in node.log(), "the end of the VACUUM")
     becomes_idle(node)
 
@@ -197,7 +196,7 @@ def test_rebuilding_an_index_has_the_memory_limit_of_a_write(cluster, tmp_path):
     flags = ["-extensions-path", compiled(cluster, "sample.so", 13, "sqlite3_extension_init")]
     node = cluster.node("1", flags=flags, wrapper=with_memory(cluster, "1", 256)).start()
     node.wait_ready()
-    assert node.request("POST", "/db/load?no_integrity_check", file_with_a_costly_index(node, tmp_path, size=120000000)).status == 200
+    assert node.request("POST", "/db/load?no_integrity_check", file_with_a_costly_index(tmp_path, size=120000000)).status == 200
     node.execute("CREATE TABLE other(v)")
     node.kill()
     node.flags = []  # other functions, so the node verifies the index
