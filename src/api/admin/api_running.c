@@ -102,8 +102,11 @@ void api_running(struct api_request *r)
 
 static void relay_failed(struct api_request *r, int rc)
 {
-    api_reply_error(r, 503, api_relay_failure(rc),
-                    "that node has not responded, or is not a member: list the requests again");
+    if (rc == ERR_NOT_FOUND)
+        api_refuse(r, ERR_NOT_FOUND, "that node is not a member of the cluster");
+    else
+        api_reply_error(r, 503, api_relay_failure(rc),
+                        "that node has not responded: list the requests again");
 }
 
 /* Returns the address of the member that the parameter `node` names; 0 if it is absent or this node. */

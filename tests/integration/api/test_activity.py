@@ -82,6 +82,6 @@ def test_a_long_read_on_another_node_and_in_another_database(cluster):
         assert here.request("GET", "/db/running?cluster&all", user="ann:a").json() == {"nodes": {n.name: {"requests": []} for n in nodes}, "unanswered": []}
         assert here.request("GET", "/activity", user="ann:a").json()["unanswered"] == []
         assert here.request("DELETE", path, user="ann:a").status == 401
-        assert here.request("DELETE", path.replace("node=", "node=no"), user="root:r").status == 503
+        assert here.request("DELETE", path.replace("node=", "node=no"), user="root:r").status == 404
         assert here.request("DELETE", path, user="root:r").status == 200
         assert "ended by an operator" in answer.result().text
