@@ -1128,7 +1128,7 @@ paths:
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "404":
-          description: The request has ended, or runs on another node.
+          description: The request has ended or runs on another node, or `node` is no member.
           headers:
             X-Rqlite-Error: {$ref: "#/components/headers/Error"}
             X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
@@ -2088,15 +2088,19 @@ paths:
                 host: {type: string}
                 state: {type: string, enum: [active, unconfirmed, standby, disconnected, stopped]}
                 program: {type: string}
-                lease: {type: string}
+                lease: {$ref: "#/components/schemas/Name"}
                 directory: {type: string, description: The absolute path of the mount. It is required without `lease`.}
                 lag_ms: {type: integer, minimum: 0}
                 commits: {type: integer, minimum: 0}
                 refused: {type: integer, minimum: 0}
                 conflicts: {type: integer, minimum: 0}
-                database: {type: string, description: That of the last refusal, or else one that the mount has opened.}
+                database: {$ref: "#/components/schemas/Name", description: "That of the last refusal, or else one that the mount has opened."}
                 refusal: {type: string}
-                working: {type: array, maxItems: 16, items: {type: string}, description: The databases whose writing program has run since the last report.}
+                working:
+                  description: The databases whose writing program has run since the last report.
+                  type: array
+                  maxItems: 16
+                  items: {$ref: "#/components/schemas/Name"}
             example: {id: 5d1c, host: web-1 (pid 412), state: active, directory: /srv/app}
       responses:
         "200": {$ref: "#/components/responses/Done"}
@@ -2581,7 +2585,7 @@ components:
       name: id
       in: query
       description: Fail with 404 unless the migration has this id.
-      schema: {type: integer}
+      schema: {type: integer, format: int64, minimum: 0}
     rehearse:
       name: rehearse
       in: query
@@ -3311,6 +3315,7 @@ components:
         trash:
           description: Move the database to the trash. The body must have no other field.
           type: boolean
+          const: true
     Migration:
       description: migrations.md explains the fields.
       type: object

@@ -16,6 +16,7 @@ from harness import ROOT, free_ports, program, until, wait_leader
 from harness.certificates import Certificates
 from harness.mount import Mount, SqlError
 from harness.single import Relay, metric, state
+from integration.cluster.test_identity import recover_alone
 
 pytestmark = pytest.mark.fuse
 
@@ -236,9 +237,7 @@ def test_reset_that_the_node_finds_by_writing(cluster, node):
 def test_recovery_restarts_the_program(cluster, node, kind):
     a = Host(cluster, [node], "a", kind, ["--single", "app", "--single-timeout", "0"])
     a.launch().said("read")
-    node.terminate()
-    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{node.raft}"}])
-    node.start().wait_ready()
+    recover_alone(cluster, node)
     assert a.said("read", 2) == [0, 0]
     a.tree_ends()
     assert "the cluster was recovered" in a.log()

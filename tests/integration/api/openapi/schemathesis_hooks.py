@@ -24,6 +24,7 @@ REFUSALS = [
     "a migration does not support the parameter", "dropped and renamed need",
     "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
     '"at" requires "from"', 'send "settings" in a PATCH without', 'the body must have "name"',
+    '"exact" requires "from"', '"name" is unknown', '"trash"',
     # In Hrana, the type of an object decides which fields it needs.
     "one of sql and sql_id is required", "stmt is missing", "a batch needs steps", "store_sql needs sql_id", "a value is malformed",
     "the step of a condition must be", "a condition has an unknown type", "conds must be an array",
@@ -31,8 +32,11 @@ REFUSALS = [
     "^(if|is): ", "SQL_[A-Z_]+|ARGS_INVALID", "this is no request of|the request has format",
     "invalid SQLite data", "contains NUL bytes|has no body|no SQL statement",
     '"at" must be an index', "must be a size like", "must be a duration of at least", "path must be a relative path", "^until must be",
+    "directory must be an absolute path",
     "a parameter is too long",  # the node counts bytes, and the schema counts characters
+    'the body must be ."replace"',  # 0 is no id of a cluster
     # The state of the cluster.
+    "idempotency key was used for a different request", "first fork the base",
     "the namespace already exists", "a restore needs a moment", "archive", "STREAM_EXPIRED", "condition not met",
     "does not hold the lease", "available_after", "has changed after if_index", '"default" cannot be dropped',
     "began in a database with another name", "it began in another database",
@@ -121,6 +125,9 @@ def is_lenient_by_design(case):
         return True
     # Hrana reads only those fields of an object that its type needs.
     if has_unused_field(case.body):
+        return True
+    # In the report of a host, null counts as absent.
+    if case.path == "/applications" and ": None" in repr(case.body):
         return True
     # libSQL's clients send null, and to the administration routes also false, for a field that they do not use.
     unused = "None|False" if case.path.startswith("/v1/namespaces") else "None"
