@@ -55,10 +55,16 @@ def has_condition(node, name):
     eventually(lambda: any(found == name for found, _ in node.conditions()), node.tail, 60)
 
 
+def has_recorded_its_stop(node):
+    """A node stops first, and writes this file a moment later."""
+    return os.path.exists(f"{node.folder}/raft/stopped")
+
+
 def serves_nothing(node):
     eventually(lambda: "serves no data" in node.request("POST", "/db/query?level=none", ["SELECT 1"]).text, node.tail, 60)
     assert "serves no data" in node.request("POST", "/db/execute", ["DELETE FROM t"]).text
     assert not node.ready()
+    eventually(lambda: has_recorded_its_stop(node), node.tail)
 
 
 def filled(cluster, flags=(), count=3):
@@ -414,11 +420,11 @@ def test_the_chosen_history_ignores_that_the_other_has_stopped(cluster):
     stores.fill(wait_leader(run(second)), 3)
     follow_plan(wait_leader(nodes[:2]), loses=True)
     run(first)
-    eventually(lambda: any("another history of its cluster" in node.log_since_start() for node in nodes), nodes[0].tail, 60)
+    stopped = eventually(lambda: next(filter(has_recorded_its_stop, nodes), None), nodes[0].tail, 60)
+    logs(stopped, "another history of its cluster")
     nodes[2].kill()
-    records = [f"{folder}/raft/stopped" for folder in first]
-    if not os.path.exists(records[2]):  # as if it had been the leader that learned it
-        shutil.copy(next(filter(os.path.exists, records)), records[2])
+    if not has_recorded_its_stop(nodes[2]):  # as if it had been the leader that learned it
+        shutil.copy(f"{stopped.folder}/raft/stopped", f"{nodes[2].folder}/raft")
     leader = wait_leader(run([*second, first[2]])[:2])
     logs(leader, "refuses connections of this node")
     stores.fill(leader, 4)
