@@ -429,6 +429,13 @@ static bool skips_print(FILE *out, const struct sim_sums *all)
     return rare;
 }
 
+/* Each transaction of the workload inserts a row before it changes one. With another SQLite than the
+ * pinned one it then keeps the writer, and so never waits for a claim (docs/decisions/0083). */
+static bool probe_can_occur(enum sim_probe probe)
+{
+    return RQ_SQLITE_HAS_ROWID_HOOK || probe != SIM_PROBE_STEP_BLOCKED;
+}
+
 bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
 {
     uint64_t seeds = all->seeds;
@@ -439,10 +446,11 @@ bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
                   "seeds");
     for (int i = 0; i < SIM_PROBE_COUNT; i++) {
         uint64_t count = all->total.probes[i];
+        const bool is_missing = count == 0 && probe_can_occur((enum sim_probe)i);
         (void)fprintf(out, "  %12llu %8llu  %s%s\n", (unsigned long long)count,
                       (unsigned long long)all->probe_seeds[i], sim_probe_text((enum sim_probe)i),
-                      judged && !count ? "  NEVER OCCURRED" : "");
-        enough &= count > 0;
+                      judged && is_missing ? "  NEVER OCCURRED" : "");
+        enough &= !is_missing;
     }
     const bool rarely_skipped = skips_print(out, all);
     if (!judged)
