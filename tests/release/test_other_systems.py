@@ -34,7 +34,7 @@ def test_sources_compile(tmp_path, target):
     for command in commands:
         words = shlex.split(command["command"].replace("-isystem ", "-isystem"))
         flags = [word.replace(f"-isystem{include}", f"-idirafter{include}") for word in words if word.startswith(("-I", "-D", "-W", "-std", "-isystem"))]
-        if command["file"].endswith("auth_hash.c"):  # Debian's <crypt.h> uses macros of glibc
+        if "<crypt.h>" in pathlib.Path(command["file"]).read_text():  # Debian's uses macros of glibc
             flags += ["-D__THROW=", "-U__nonnull", "-D__nonnull(x)=", "-Wno-macro-redefined", "-Wno-builtin-macro-redefined"]
         try:
             run(programs.zig(WORK), "cc", "-target", target, *flags, "-Werror", f"-idirafter{include}", f"-idirafter{include}/x86_64-linux-gnu",
