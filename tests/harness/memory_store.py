@@ -62,14 +62,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 class MemoryStore(http.server.ThreadingHTTPServer):
     """`key_id` is the only access key that has not expired; "": all are valid. `changed` guards the objects, and is notified after
-    each upload. It stops with the cluster."""
+    each upload. With the context `tls` it serves HTTPS for localhost. It stops with the cluster."""
     request_queue_size = 128
 
-    def __init__(self, cluster, needs_md5=True):
+    def __init__(self, cluster, needs_md5=True, tls=None):
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects, self.keys, self.counts, self.changed = {}, [], collections.Counter(), threading.Condition()
         self.delay_s, self.key_id, self.needs_md5 = 0, "", needs_md5
-        self.sub = {"endpoint": f"http://127.0.0.1:{self.server_address[1]}", "bucket": "b", "path": "db", "access_key_id": "k", "secret_access_key": "s"}
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        origin = "https://localhost" if tls else "http://127.0.0.1"
+        self.sub = {"endpoint": f"{origin}:{self.server_address[1]}", "bucket": "b", "path": "db", "access_key_id": "k", "secret_access_key": "s"}
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
         cluster.callback(self.server_close)
         cluster.callback(self.shutdown)

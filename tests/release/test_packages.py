@@ -1,19 +1,18 @@
 """The files of tools/package in build/package/out. docs/internals/testing.md has the command."""
 import contextlib
 import glob
-import http.server
 import os
 import pathlib
 import re
 import shutil
 import ssl
 import subprocess
-import threading
 
 import pytest
 
 from harness import ROOT, Client, Writers, eventually, free_ports, installed, packages, start_all, stores, wait_equal_bytes, wait_leader
 from harness.certificates import Certificates
+from harness.memory_store import MemoryStore
 
 pytestmark = [pytest.mark.slow, pytest.mark.packaged, pytest.mark.root]
 
@@ -152,24 +151,6 @@ def test_rpm():
     assert {"/usr/bin/rqlited", "/usr/lib/librqlite-node.so.1", "/usr/lib/systemd/system/rqlited.service", "/usr/share/man/man1/rqlited.1.gz"} <= set(files)
 
 
-class Store(http.server.BaseHTTPRequestHandler):
-    """An empty bucket that keeps the backups that it receives in server.uploads."""
-
-    def do_HEAD(self):
-        self.send_error(404)
-
-    def do_PUT(self):
-        data = self.rfile.read(int(self.headers["Content-Length"]))
-        if self.path == "/b/db":
-            self.server.uploads.append(data)
-        self.send_response(200)
-        self.send_header("Content-Length", "0")
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
 @pytest.mark.needs("umoci", "openssl")
 def test_image(cluster):
     """It is started as rqlite's Helm chart does it, and uploads a backup over HTTPS."""
@@ -183,12 +164,8 @@ def test_image(cluster):
         assert trusted.read().count("BEGIN CERTIFICATE") > 100
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*made.make("store", made.ca))
-    store = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Store)
-    store.socket, store.uploads = context.wrap_socket(store.socket, server_side=True), []
-    threading.Thread(target=store.serve_forever, daemon=True).start()
-    shutil.copy(stores.config(cluster, "backup", type="s3", interval="200ms", sub={
-        "endpoint": f"https://localhost:{store.server_address[1]}", "force_path_style": True, "region": "lab", "bucket": "b", "path": "db",
-        "access_key_id": "k", "secret_access_key": "s"}), root / "tmp")
+    store = MemoryStore(cluster, tls=context)
+    shutil.copy(stores.config(cluster, "backup", type="s3", interval="200ms", sub={**store.sub, "force_path_style": True, "region": "lab"}), root / "tmp")
     http_port, raft_port = free_ports(2)
     env = {"PATH": "/bin:/usr/sbin", "DATA_DIR": "/rqlite", "HTTP_ADDR": f"127.0.0.1:{http_port}", "HTTP_ADV_ADDR": f"localhost:{http_port}",
            "RAFT_ADDR": f"127.0.0.1:{raft_port}", "RAFT_ADV_ADDR": f"localhost:{raft_port}"}
@@ -199,8 +176,7 @@ def test_image(cluster):
     with contextlib.closing(Client(http_port, 10, "127.0.0.1", None)) as client:
         eventually(lambda: client.request("GET", "/readyz").status == 200, "the node is ready")
     sh(*inside, "rqlite", "-p", http_port, "-e", "CREATE TABLE t AS SELECT 'kept' AS v", env=env)
-    eventually(lambda: store.uploads, "an upload")
-    assert stores.rows_of(store.uploads[-1]) == ["kept"]
+    assert stores.rows_of(eventually(lambda: store.objects.get("db"), "an upload")) == ["kept"]
     node.terminate()
     assert node.wait(30) == 0
 
