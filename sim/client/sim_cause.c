@@ -52,6 +52,15 @@ static bool had_fault(const struct sim *s)
                             p->storage_case != SIM_STORAGE_CASE_NONE);
 }
 
+bool sim_clocks_may_expire_keys(const struct sim *s)
+{
+    uint32_t jumped = 0;
+
+    for (uint32_t i = 0; i < s->plan.voter_count; i++)
+        jumped += host_largest_wall_jump_ns(s->servers[i].host) > DB_KEY_AGE_NS;
+    return jumped > s->plan.voter_count / 2;
+}
+
 static unsigned causes_of_run(const struct sim *s)
 {
     const struct sim_plan *p = &s->plan;
@@ -62,6 +71,7 @@ static unsigned causes_of_run(const struct sim *s)
                       bit_if(SIM_BY_FAULT, had_fault(s)) |
                       bit_if(SIM_BY_MEMORY, sim_was_injected(s, SIM_FAMILY_NO_MEMORY)) |
                       bit_if(SIM_BY_SPACE, sim_disk_was_full(s)) |
+                      bit_if(SIM_BY_CLOCKS, sim_clocks_may_expire_keys(s)) |
                       bit_if(SIM_BY_REPLACEMENT, has_loads || has_installs || s->vacuumed_ns != 0);
 
     for (const struct sim_server *v = s->servers; v < s->servers + p->node_count; v++)
@@ -104,6 +114,7 @@ bool sim_cause_excuses(const struct sim_http_client *client, unsigned causes)
            sim_skipped(s, SIM_SKIP_ERROR_LIMIT, of_plan != 0) ||
            sim_skipped(s, SIM_SKIP_ERROR_WAIT, of_request & SIM_BY_WAIT) ||
            sim_skipped(s, SIM_SKIP_ERROR_REQUEST, of_request != 0) ||
+           sim_skipped(s, SIM_SKIP_KEY_EXPIRED, of_run & SIM_BY_CLOCKS) ||
            sim_skipped(s, SIM_SKIP_ERROR_SPACE, of_run & SIM_BY_SPACE) ||
            sim_skipped(s, SIM_SKIP_ERROR_MEMORY, of_run & SIM_BY_MEMORY) ||
            sim_skipped(s, SIM_SKIP_ERROR_DAMAGE, of_run & SIM_BY_DAMAGE) ||

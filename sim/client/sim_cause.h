@@ -23,23 +23,28 @@ enum sim_cause {
     SIM_BY_SPACE = 1 << 10,       /* a disk was full */
     SIM_BY_DAMAGE = 1 << 11,      /* a database was damaged */
     SIM_BY_REPLACEMENT = 1 << 12, /* a load, a VACUUM or a received snapshot replaces a database */
+    SIM_BY_CLOCKS = 1 << 13,      /* see sim_clocks_may_expire_keys */
     /* Settings of the plan. */
-    SIM_BY_STORE = 1 << 13, /* backups */
-    SIM_BY_CREDENTIALS = 1 << 14,
-    SIM_BY_FEW_KEYS = 1 << 15,
-    SIM_BY_FEW_CONNECTIONS = 1 << 16,
-    SIM_BY_FEW_STREAMS = 1 << 17,
-    SIM_BY_FEW_REQUESTS = 1 << 18,
-    SIM_BY_FEW_BACKUPS = 1 << 19, /* a low limit, or tenants share it */
-    SIM_BY_FEW_READERS = 1 << 20,
-    SIM_BY_FEW_OLD_PAGES = 1 << 21,
-    SIM_BY_SMALL_INPUT = 1 << 22,
-    SIM_BY_SMALL_REQUESTS = 1 << 23,
-    SIM_BY_SMALL_RESULTS = 1 << 24,
+    SIM_BY_STORE = 1 << 14, /* backups */
+    SIM_BY_CREDENTIALS = 1 << 15,
+    SIM_BY_FEW_KEYS = 1 << 16,
+    SIM_BY_FEW_CONNECTIONS = 1 << 17,
+    SIM_BY_FEW_STREAMS = 1 << 18,
+    SIM_BY_FEW_REQUESTS = 1 << 19,
+    SIM_BY_FEW_BACKUPS = 1 << 20, /* a low limit, or tenants share it */
+    SIM_BY_FEW_READERS = 1 << 21,
+    SIM_BY_FEW_OLD_PAGES = 1 << 22,
+    SIM_BY_SMALL_INPUT = 1 << 23,
+    SIM_BY_SMALL_REQUESTS = 1 << 24,
+    SIM_BY_SMALL_RESULTS = 1 << 25,
 };
 
 /* Returns true, and counts that, if one of `causes` applies to the response that the client is
  * processing. */
 bool sim_cause_excuses(const struct sim_http_client *client, unsigned causes);
+
+/* A key can expire early if a majority of the clocks jump, because a node cannot detect a jump from
+ * before its start (docs/internals/clocks.md). */
+bool sim_clocks_may_expire_keys(const struct sim *s);
 
 #endif

@@ -52,7 +52,7 @@ static const struct possible_error possible_errors[] = {
     {ERR_NO_DATABASE, ANY, SIM_BY_TENANT},
     {ERR_NO_TRANSACTION, UNCHANGED, SIM_BY_TRANSACTION},
     {ERR_ABORTED, UNCHANGED, SIM_BY_TRANSACTION | SIM_BY_TENANT | SIM_BY_REPLACEMENT},
-    {ERR_KEY_LOST, UNKNOWN, SIM_BY_FEW_KEYS | SIM_BY_TENANT},
+    {ERR_KEY_LOST, UNKNOWN, SIM_BY_FEW_KEYS | SIM_BY_TENANT | SIM_BY_CLOCKS},
     /* An operator or a time limit has ended the request, or a queue has dropped it. */
     {ERR_SQL, UNCHANGED,
      SIM_BY_WAIT | SIM_BY_TRANSACTION | SIM_BY_TENANT | SIM_BY_QUEUE | SIM_BY_FAULT},

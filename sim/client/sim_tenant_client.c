@@ -2,6 +2,7 @@
  * (sim_tenant_model.h). While one of them changes a database, the others read it and write to its
  * padding, so requests race with each change. All databases use the same idempotency keys. */
 #include "sim_actor.h"
+#include "sim_cause.h"
 #include "sim_failure.h"
 #include "sim_tenant_model.h"
 #include <rq/util/assert.h>
@@ -304,17 +305,11 @@ static bool was_done(const struct sim_tenant *t, const struct sim_answer *a)
     return a->replayed || strstr(a->body, "UNIQUE constraint failed");
 }
 
-/* Other keys can displace a key. It can also expire early if a majority of the clocks jump, because a
- * node cannot detect a jump from before its start (docs/internals/clocks.md). */
+/* Other keys can displace a key, or it can expire early. */
 static bool key_may_be_gone(struct sim *s)
 {
-    uint32_t jumped = 0;
-
-    if (s->plan.limits.keys_count)
-        return true;
-    for (uint32_t i = 0; i < s->plan.voter_count; i++)
-        jumped += host_largest_wall_jump_ns(s->servers[i].host) > DB_KEY_AGE_NS;
-    return sim_skipped(s, SIM_SKIP_KEY_EXPIRED, jumped > s->plan.voter_count / 2);
+    return s->plan.limits.keys_count > 0 ||
+           sim_skipped(s, SIM_SKIP_KEY_EXPIRED, sim_clocks_may_expire_keys(s));
 }
 
 static enum sim_op_end change_outcome(struct sim_tenant *t, const struct sim_answer *a)

@@ -23,7 +23,7 @@
     X(SURVEY, "survey", "L10: writes were slow while a VACUUM had a slow follower")                \
     X(LATE_SYNC, "late_sync", "C17: /readyz?sync timed out with slow syncs and many databases")    \
     X(CATCH_UP, "catch_up", "C17: a node that needed a snapshot or a restore was not ready")       \
-    X(KEY_EXPIRED, "key_expired", "T1: a key expired after most clocks had jumped by days")        \
+    X(KEY_EXPIRED, "key_expired", "T1, C15: a key expired after most clocks had jumped by days")   \
     X(GAP_DELETED, "gap_deleted", "S8: a gap in a stream, with a short history")                   \
     X(GAP_MEMBER, "gap_member", "S8: a gap after voters were removed or replaced")                 \
     X(GAP_DISK, "gap_disk", "S8: a gap after a disk was lost, damaged or full")                    \
