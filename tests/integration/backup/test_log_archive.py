@@ -134,7 +134,8 @@ def test_restore_to_a_time_after_the_last_write(cluster, written):
 
 
 def test_an_end_marker_that_cannot_be_removed_fails_no_round(cluster):
-    path = stores.config(cluster, "b", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
+    """An idle node writes a marker only about every 90 intervals, so they are short here."""
+    path = stores.config(cluster, "b", interval="1h", archive=True, archive_interval="10ms", archive_retention="1h",
                          archive_snapshot_interval="1h", **store_of(cluster, "files"))
     node, markers = cluster.start(flags=["-auto-backup", path]), f"{cluster.root}/store/db.archive/*.end.v?"
     stores.fill(node, 1)
