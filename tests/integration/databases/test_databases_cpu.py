@@ -183,9 +183,12 @@ def test_a_backup_that_computes_has_a_time_limit(cluster, tmp_path, kind):
 
 @pytest.mark.slow
 def test_automatic_vacuum_has_a_time_limit(cluster, tmp_path):
-    node = limited(cluster, ["-auto-vacuum-int=1s"], statement_timeout="100ms")
-    # The load computes the index too, and has some seconds for that.
-    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(tmp_path, size=300000)).status == 200
+    node = limited(cluster, ["-auto-vacuum-int=1s"])
+    assert node.request("PATCH", "/databases/a", {"settings": {"maintenance": False}}).status == 200
+    # The load computes the index too, so the limit comes afterwards.
+    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(tmp_path), 300).status == 200
+    limit(node, statement_timeout="100ms")
+    assert node.request("PATCH", "/databases/a", {"settings": {"maintenance": True}}).status == 200
     until(lambda: "automatic maintenance: execute timeout" in node.log(), "the end of the VACUUM")
     becomes_idle(node)
 
