@@ -39,7 +39,7 @@ REFUSALS = [
     "idempotency key was used for a different request", "first fork the base",
     "the namespace already exists", "a restore needs a moment", "archive", "STREAM_EXPIRED", "condition not met",
     "does not hold the lease", "available_after", "has changed after if_index", '"default" cannot be dropped',
-    "began in a database with another name", "it began in another database",
+    "began in a database with another name", "it began in another database", "this id belongs to a host of another",
 ]
 
 # As in rqlite, these paths ignore the method.
@@ -126,8 +126,8 @@ def is_lenient_by_design(case):
     # Hrana reads only those fields of an object that its type needs.
     if has_unused_field(case.body):
         return True
-    # In the report of a host, null counts as absent.
-    if case.path == "/applications" and ": None" in repr(case.body):
+    # In the report of a host, null and an empty text count as absent.
+    if case.path == "/applications" and re.search(": (None|'')", repr(case.body)):
         return True
     # libSQL's clients send null, and to the administration routes also false, for a field that they do not use.
     unused = "None|False" if case.path.startswith("/v1/namespaces") else "None"
