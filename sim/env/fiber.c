@@ -57,7 +57,8 @@ static struct fiber *current, *spares;
 static struct {
     void *at;
     size_t bytes;
-} locals; /* the thread-local variables of the program, without those of shared libraries */
+    void *saved; /* by fiber_locals_save */
+} locals;        /* the thread-local variables of the program, without those of shared libraries */
 
 static void fiber_main(void);
 
@@ -158,17 +159,36 @@ static int locals_find(struct dl_phdr_info *object, size_t size, void *ctx)
     return 1;
 }
 
+static void outside_init(void)
+{
+    if (locals.at)
+        return;
+    (void)dl_iterate_phdr(locals_find, NULL);
+    locals.saved = malloc(locals.bytes + 1);
+    outside.locals = malloc(locals.bytes + 1);
+    outside.tsan = __tsan_get_current_fiber();
+    ASSERT(locals.saved && outside.locals);
+}
+
+void fiber_locals_save(void)
+{
+    outside_init();
+    memcpy(locals.saved, locals.at, locals.bytes);
+}
+
+void fiber_locals_restore(void)
+{
+    ASSERT(locals.saved);
+    memcpy(locals.at, locals.saved, locals.bytes);
+}
+
 static struct fiber *fiber_create(void)
 {
-    if (!locals.at) {
-        (void)dl_iterate_phdr(locals_find, NULL);
-        outside.locals = malloc(locals.bytes + 1);
-        outside.tsan = __tsan_get_current_fiber();
-    }
+    outside_init();
     struct fiber *f = calloc(1, sizeof(*f) + locals.bytes);
     uint8_t *guard = mmap(NULL, GUARD_BYTES + STACK_BYTES, PROT_READ | PROT_WRITE,
                           MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    ASSERT(f && outside.locals && guard != MAP_FAILED);
+    ASSERT(f && guard != MAP_FAILED);
     (void)mprotect(guard, GUARD_BYTES, PROT_NONE);
     f->context.stack = guard + GUARD_BYTES;
     f->context.stack_bytes = STACK_BYTES;

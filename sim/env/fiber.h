@@ -18,6 +18,11 @@ bool fiber_resume(struct fiber *f);
 /* Discard the stack of a suspended fiber, and release f. None of its code runs. */
 void fiber_abandon(struct fiber *f);
 
+/* For code that is left by longjmp: keep one copy of the caller's thread-local variables, and put
+ * it back. */
+void fiber_locals_save(void);
+void fiber_locals_restore(void);
+
 /* Call these two in a fiber. */
 void fiber_yield(void);
 _Noreturn void fiber_exit(void);

@@ -22,8 +22,11 @@ bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx)
     const struct mem_scope outer = mem_enter(NULL, MEM_COUNTED);
     w->running = h;
     w->out = &here;
+    fiber_locals_save();
     if (setjmp(here) == 0)
         fn(ctx);
+    else /* the thread-local variables of a process end with it */
+        fiber_locals_restore();
     /* Through h: after longjmp local variables may be stale, unchanged parameters are not. */
     h->world->running = NULL;
     h->world->out = NULL;
