@@ -394,6 +394,41 @@ static void test_halt_ends_the_incarnation_and_is_reported(void **state)
     world_destroy(w);
 }
 
+static _Thread_local bool is_in_call;
+
+static void halt_within_a_call(struct env *e, void *ctx)
+{
+    (void)ctx;
+    is_in_call = true;
+    env_halt(e, "within a call");
+}
+
+static void ignore_halt(void *ctx, struct host *h, const char *reason)
+{
+    (void)ctx;
+    (void)h;
+    (void)reason;
+}
+
+static void expect_no_call(struct env *e, void *ctx)
+{
+    (void)e;
+    (void)ctx;
+    assert_false(is_in_call);
+}
+
+/* All hosts share one thread, and real processes share no variables. */
+static void test_thread_local_variables_end_with_their_host(void **state)
+{
+    (void)state;
+    struct world *w = echo_world(1, 1, NULL);
+    world_on_halt(w, ignore_halt, NULL);
+    (void)world_run(w, ENV_S_NS);
+    assert_false(host_call(world_host(w, "n1"), halt_within_a_call, NULL));
+    assert_true(host_call(world_host(w, "c1"), expect_no_call, NULL));
+    world_destroy(w);
+}
+
 static void leak_and_exit(struct env *e, void *ctx)
 {
     void *p = mem_must_alloc(1);
@@ -690,6 +725,7 @@ int main(void)
         cmocka_unit_test(test_tap_sees_bytes_before_they_leave),
         cmocka_unit_test(test_oracle_may_crash_the_host_that_writes),
         cmocka_unit_test(test_halt_ends_the_incarnation_and_is_reported),
+        cmocka_unit_test(test_thread_local_variables_end_with_their_host),
         cmocka_unit_test(test_exit_counts_what_was_left),
         cmocka_unit_test(test_paused_host_does_nothing_and_then_continues),
         cmocka_unit_test(test_timers_never_fire_early_on_a_drifting_clock),
