@@ -9,7 +9,7 @@
 #include <rq/util/mem.h>
 #include <string.h>
 
-enum { PAGE = SIM_PAGE_BYTES, PAGES_MAX = 1024, REGIONS_MAX = 16 };
+enum { PAGE = SIM_PAGE_BYTES, PAGES_MAX = 4096, REGIONS_MAX = 16 };
 
 struct cached {
     struct sim_mutex mutex; /* locked while it is read from the mount */
