@@ -126,8 +126,8 @@ def is_lenient_by_design(case):
     # Hrana reads only those fields of an object that its type needs.
     if has_unused_field(case.body):
         return True
-    # In the report of a host, null and an empty text count as absent.
-    if case.path == "/applications" and re.search(": (None|'')", repr(case.body)):
+    # In the report of a host, null counts as absent, and so does the empty name of a lease or a database.
+    if case.path == "/applications" and re.search(": None|'(lease|database)': ''", repr(case.body)):
         return True
     # libSQL's clients send null, and to the administration routes also false, for a field that they do not use.
     unused = "None|False" if case.path.startswith("/v1/namespaces") else "None"
