@@ -1,0 +1,195 @@
+/* sim_script_migration.c — a tool migrates a fork while the application writes to the original.
+ * The leader crashes around the switch. Random seeds have the other kind of online migration, in
+ * which the leader executes the statements (sim_load_client.c). */
+#include "sim_script_ask.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { USERS = 8, CHANGES = 40, SWITCH_MS = 60000, POLL_MS = 100 };
+
+#define ORIGINAL "/databases/shop"
+#define SWITCH                                                                                     \
+    ORIGINAL "/db/migration?dropped=unused,users.age&renamed=users=people,users.name=full_name"
+
+static const char schema[] =
+    "[\"CREATE TABLE users(id INTEGER PRIMARY KEY, name TEXT UNIQUE, age)\","
+    "\"CREATE TABLE notes(body)\","
+    "\"CREATE TABLE tags(k TEXT PRIMARY KEY, v) WITHOUT ROWID\","
+    "\"CREATE TABLE unused(x)\","
+    "\"CREATE VIRTUAL TABLE search USING fts5(body)\","
+    "\"INSERT INTO users(id, name) SELECT value, 'u'||value FROM json_each('[1,2,3,4,5,6,7,8]')\","
+    "\"INSERT INTO tags VALUES('first', 0)\"]";
+
+static const char migration[] = "[\"ALTER TABLE users RENAME TO people\","
+                                "\"ALTER TABLE people RENAME COLUMN name TO full_name\","
+                                "\"ALTER TABLE people DROP COLUMN age\","
+                                "\"DROP TABLE unused\","
+                                "\"CREATE UNIQUE INDEX by_value ON tags(v)\","
+                                "\"CREATE TABLE audit(body)\","
+                                "\"CREATE TRIGGER audited AFTER INSERT ON notes BEGIN INSERT INTO "
+                                "audit VALUES(new.body); END\"]";
+
+/* Both queries have the same response if the switch has kept each row, and if the new trigger has
+ * fired once for each new note. */
+#define CONTENT(users, name, audit)                                                                \
+    "[\"SELECT id, " name " AS name FROM " users " ORDER BY id\","                                 \
+    "\"SELECT rowid, body FROM notes ORDER BY rowid\","                                            \
+    "\"SELECT k, v FROM tags ORDER BY k\","                                                        \
+    "\"SELECT body FROM search('word') ORDER BY rowid\","                                          \
+    "\"SELECT body FROM " audit " ORDER BY body\"]"
+
+/* The caller frees the response. NULL: there was none in time. */
+static char *ask(struct sim_script *g, struct sim_server *v, const char *method, const char *target,
+                 const char *body, int *status)
+{
+    return sim_single_request(g->sim, v, method, target, body, SWITCH_MS * ENV_MS_NS, status);
+}
+
+static void require_success(struct sim_script *g, struct sim_server *v, const char *method,
+                            const char *target, const char *body)
+{
+    int status = 0;
+    char *answer = ask(g, v, method, target, body, &status);
+
+    sim_evaluated(g->sim, SIM_L1);
+    if (!answer || status / 100 != 2 || strstr(answer, "\"error\""))
+        sim_violate(g->sim, SIM_L1, "%s %s has failed: %.300s", method, target,
+                    answer ? answer : "no response in time");
+    free(answer);
+}
+
+static void fork_migrate(struct sim_script *g, struct sim_server *leader)
+{
+    require_success(g, leader, "PUT", ORIGINAL, "");
+    require_success(g, leader, "POST", ORIGINAL "/db/execute", schema);
+    require_success(g, leader, "PUT", "/databases/base", "{\"from\":\"shop\",\"exact\":true}");
+    require_success(g, leader, "PUT", "/databases/fork", "{\"from\":\"base\",\"exact\":true}");
+    require_success(g, leader, "PUT", ORIGINAL "/db/migration?base=base&fork=fork", "");
+    require_success(g, leader, "POST", "/databases/fork/db/execute", migration);
+}
+
+/* `number` is different in each call, and at least 1. */
+static void original_change(struct sim_script *g, struct sim_server *leader, uint32_t number)
+{
+    const unsigned user = (unsigned)prng_range(&g->rng, 1, USERS);
+    char body[400];
+
+    switch (prng_below(&g->rng, 7)) {
+    case 0: /* two rows exchange a unique value, so neither can be updated first */
+        (void)snprintf(body, sizeof(body),
+                       "[\"UPDATE users SET name='-' WHERE name='u%u'\","
+                       "\"UPDATE users SET name='u%u' WHERE name='u%u'\","
+                       "\"UPDATE users SET name='u%u' WHERE name='-'\"]",
+                       user, user, user % USERS + 1, user % USERS + 1);
+        break;
+    case 1:
+        (void)snprintf(body, sizeof(body), "[\"UPDATE users SET age=%u WHERE id=%u\"]", number,
+                       user);
+        break;
+    case 2: /* the name moves to a new row */
+        (void)snprintf(body, sizeof(body), "[\"REPLACE INTO users VALUES(%u, 'u%u', 1)\"]",
+                       USERS + number, user);
+        break;
+    case 3:
+        (void)snprintf(body, sizeof(body), "[\"INSERT INTO notes VALUES(%u)\"]", number);
+        break;
+    case 4:
+        (void)snprintf(body, sizeof(body), "[\"REPLACE INTO tags VALUES('t%u', %u)\"]", user,
+                       number);
+        break;
+    case 5:
+        (void)snprintf(body, sizeof(body), "[\"INSERT INTO search VALUES('word %u')\"]", number);
+        break;
+    default:
+        (void)snprintf(body, sizeof(body), "[\"INSERT INTO unused VALUES(%u)\"]", number);
+    }
+    require_success(g, leader, "POST", ORIGINAL "/db/execute", body);
+}
+
+/* A row that violates the new index fails the switch, and the migration stays open. */
+static void conflict_play(struct sim_script *g, struct sim_server *leader)
+{
+    int status = 0;
+
+    require_success(g, leader, "POST", ORIGINAL "/db/execute",
+                    "[\"INSERT INTO tags VALUES('second', 0)\"]");
+    sim_require_answer(g, ask(g, leader, "POST", SWITCH, "", &status),
+                       "table tags, row with k = second", "a switch with a conflict");
+    require_success(g, leader, "POST", ORIGINAL "/db/execute",
+                    "[\"DELETE FROM tags WHERE k='second'\"]");
+}
+
+/* Returns true if the record of the migration says that a leader still has work to do. */
+static bool is_running(struct sim_script *g, struct sim_server *v, bool *has_switched)
+{
+    int status = 0;
+    char *answer = ask(g, v, "GET", "/migrations", "", &status);
+    const bool runs = !answer || status != 200 || strstr(answer, "\"running\"");
+
+    *has_switched = !runs && strstr(answer, "\"switched\"");
+    free(answer);
+    return runs;
+}
+
+/* Returns the next leader, or NULL after a violation. */
+static struct sim_server *switch_with_a_crash(struct sim_script *g, struct sim_server *leader)
+{
+    bool has_switched = false;
+    int status = 0;
+
+    sim_ask_long(g->sim, leader, SWITCH, "");
+    (void)sim_go(g->sim, prng_range(&g->rng, 1, ENV_MS_NS << prng_below(&g->rng, 10)),
+                 sim_ask_long_done);
+    if (!sim_ask_long_done(g->sim))
+        sim_script_met(g);
+    sim_script_kill(g, leader);
+    free(sim_ask_long_end(g->sim, &status));
+    sim_script_pass_ms(g, prng_below(&g->rng, 2000));
+    sim_script_restart(g, leader);
+
+    struct sim_server *next = sim_script_leader(g);
+    if (!next)
+        return NULL;
+    for (int ms = 0; ms < SWITCH_MS && is_running(g, next, &has_switched); ms += POLL_MS)
+        sim_script_pass_ms(g, POLL_MS);
+    if (!has_switched) /* the request was lost */
+        sim_require_answer(g, ask(g, next, "POST", SWITCH, "", &status), "\"switched\"",
+                           "the repeated switch");
+    return next;
+}
+
+static void play_fork(struct sim_script *g, struct sim_server *leader)
+{
+    static const char query[] = ORIGINAL "/db/query?level=linearizable";
+    int status = 0;
+
+    fork_migrate(g, leader);
+    for (uint32_t i = 1; i <= CHANGES; i++)
+        original_change(g, leader, i);
+    if (prng_chance_ppm(&g->rng, 500000))
+        conflict_play(g, leader);
+
+    char *before = ask(g, leader, "POST", query, CONTENT("users", "name", "notes"), &status);
+    leader = switch_with_a_crash(g, leader);
+    char *after =
+        leader ? ask(g, leader, "POST", query, CONTENT("people", "full_name", "audit"), &status)
+               : NULL;
+    sim_evaluated(g->sim, SIM_C2);
+    if (!before || !after || strstr(after, "\"error\"") || strcmp(before, after) != 0)
+        sim_violate(g->sim, SIM_C2, "the switch has changed the rows %.300s to %.300s",
+                    before ? before : "(no response)", after ? after : "(no response)");
+    free(before);
+    free(after);
+}
+
+static const struct sim_scenario in_a_fork = {
+    .name = "migration_in_a_fork",
+    .text = "a tool renames and drops in a fork, the original changes, and the leader crashes "
+            "around the switch; no row changes",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_fork,
+};
+
+const struct sim_scenario *const sim_scripts_of_migrations[] = {&in_a_fork, NULL};
