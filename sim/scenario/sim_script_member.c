@@ -148,6 +148,53 @@ static const struct sim_scenario promoted = {
     .play = play_promoted,
 };
 
+/* The watched server has received a configuration in which it is a learner. */
+static bool knows_it_is_a_learner(struct sim *s)
+{
+    struct sim_server *v = watched(s);
+    bool known, committed;
+    const struct raft_member *m = in_log(s, &known, &committed);
+    struct raft_view view;
+
+    if (!m || m->voter || !v->open)
+        return false;
+    raft_view_get(node_raft(v->node), &view);
+    return view.am_member;
+}
+
+/* The join request ends with the leader, and the learner does not send another one. */
+static void play_forgotten(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *learner = sim_script_other(g, leader, 0);
+
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(learner), ELECTION, 3);
+    if (!removed(g, learner))
+        return;
+    sim_server_rejoin(learner);
+    if (!sim_go(s, CHANGE * g->unit_ns, knows_it_is_a_learner) || sim_leader(s) != leader)
+        return;
+    sim_script_kill(g, leader);
+    sim_script_idle(g, 1);
+    sim_script_kill(g, learner);
+    learner->rejoins = false;
+    sim_script_restart(g, leader);
+    sim_script_restart(g, learner);
+    if (!sim_script_leader(g))
+        return;
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(learner), ELECTION, 3);
+    member_again(g, learner);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario forgotten = {
+    .name = "learner_restarts_without_join",
+    .text = "the leader and a learner crash before the promotion, and no join request follows",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_forgotten,
+};
+
 /* ---- reaping --------------------------------------------------------------------------------- */
 
 static void plan_reaping(struct sim_plan *p)
@@ -310,6 +357,7 @@ static const struct sim_scenario needed = {
 static void play_moved(struct sim_script *g, struct sim_server *first)
 {
     struct sim *s = g->sim;
+    int status;
 
     (void)first; /* the leader may have changed */
     for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated; i++) {
@@ -324,6 +372,10 @@ static void play_moved(struct sim_script *g, struct sim_server *first)
         member_again(g, v);
         sim_script_watch(g, sim_script_all(g), ELECTION, 3);
         sim_script_pass(g, 3);
+        /* Writes succeed without this, because the others also use the connections that v opens. */
+        sim_require_answer(
+            g, sim_single_request(s, v, "GET", "/status?key=store.nodes", "", ENV_S_NS, &status),
+            v->raft_addr, "the address in the configuration");
         sim_script_met(g);
     }
 }
@@ -779,6 +831,38 @@ static const struct sim_scenario unanswered = {
     .play = play_unanswered,
 };
 
+/* The next leader may or may not commit the removal, so the response must not report a success. */
+static void play_in_doubt(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *member = sim_script_other(g, leader, 0);
+    char request[128];
+
+    (void)snprintf(
+        request, sizeof(request),
+        "DELETE /remove HTTP/1.1\r\nHost: sim\r\nContent-Length: 11\r\n\r\n{\"id\":\"%s\"}",
+        member->name);
+    s->watched = member;
+    sim_ask_long(s, leader, request, "");
+    (void)sim_go(s, CHANGE * g->unit_ns, is_removed_in_log);
+    sim_script_isolate(g, leader);
+    sim_require_long(g, 2 * PROMPT_MS, "leadership lost", "a removal that is not committed");
+    sim_script_met(g);
+    world_links_heal(s->world);
+    sim_script_idle(g, ELECTION);
+    sim_server_rejoin(member);
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(member), ELECTION, 3);
+    member_again(g, member);
+}
+
+static const struct sim_scenario in_doubt = {
+    .name = "removal_is_in_doubt",
+    .text = "the leader is cut off when it has proposed a removal",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_in_doubt,
+};
+
 /* ---- removed without its knowledge ----------------------------------------------------------- */
 
 static void play_uninformed(struct sim_script *g, struct sim_server *leader)
@@ -808,6 +892,7 @@ static const struct sim_scenario uninformed = {
 };
 
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &retires,        &unanswered,  &uninformed,   &promoted,     &reaped,      &readded,
-    &removed_leader, &moved,       &upgraded,     &leaving,      &older_copy,  &needed,
-    &moved_needed,   &moved_alone, &dead_learner, &slow_learner, &slow_voters, NULL};
+    &retires,      &unanswered,     &uninformed,   &promoted,    &reaped,
+    &readded,      &removed_leader, &moved,        &upgraded,    &leaving,
+    &older_copy,   &needed,         &moved_needed, &moved_alone, &dead_learner,
+    &slow_learner, &slow_voters,    &forgotten,    &in_doubt,    NULL};
