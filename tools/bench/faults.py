@@ -34,7 +34,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from harness import NETWORK_ERRORS, Cluster, Node, eventually, free_ports, leader_of, start_all, wait_leader, wait_members
+from harness import NETWORK_ERRORS, Cluster, Node, eventually, free_ports, leader_of, start_all, wait_equal, wait_leader, wait_members
 from harness.slowness import HANG, Cpu, Disk, Network
 
 INTERVAL_S, TIMEOUT_S, LATE_S, CONDITION_MAX_S = 0.05, 5, 10, 10
@@ -157,7 +157,7 @@ class Fault:
     calls: str = "sync"  # the kinds that Disk intercepts
     value_bytes: int = 100
     timely_s: float = TIMEOUT_S  # a slower response does not end an outage
-    reads: bool = False  # the clients only read, from a database file that exceeds the caches
+    reads: bool = False  # the clients only read, and the nodes have not cached those pages
     etcd: bool = True  # the fault can be injected into etcd
     # The requirements:
     outage_ratio: float | None = 1.2  # to etcd; None: there is no quorum
@@ -219,8 +219,18 @@ class Trial:
             create_table(self.nodes)
         if fault.reads:
             self.nodes[0].execute("WITH RECURSIVE n(i) AS (VALUES(0) UNION ALL SELECT i + 1 FROM n LIMIT 5000) INSERT INTO t SELECT i, zeroblob(3000) FROM n")
+            self.empty_caches()
         for each in self.disks.values():
             each.delay(sync=fault.sync_s)
+
+    def empty_caches(self):
+        """A node caches the pages that it has written, or has applied again after a restart."""
+        wait_equal(self.nodes)
+        for node in self.nodes:
+            node.request("POST", "/snapshot")
+        for node in self.nodes:
+            node.terminate()
+        start_all(self.nodes)
 
     def request(self, node, key):
         try:
