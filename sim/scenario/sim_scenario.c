@@ -7,13 +7,13 @@ enum { HEARTBEAT_MAX_MS = 500 }; /* a script takes many heartbeat timeouts */
 const struct sim_scenario *sim_scenario_at(size_t i)
 {
     const struct sim_scenario *const *lists[] = {
-        sim_scripts_of_links,       sim_scripts_of_time,      sim_scripts_of_members,
-        sim_scripts_of_addresses,   sim_scripts_of_sql,       sim_scripts_of_requests,
-        sim_scripts_of_daemons,     sim_scripts_of_state,     sim_scripts_of_transactions,
-        sim_scripts_of_hostile_sql, sim_scripts_of_excuses,   sim_scripts_of_api,
-        sim_scripts_of_backups,     sim_scripts_of_stops,     sim_scripts_of_slowness,
-        sim_scripts_of_leases,      sim_scripts_of_releases,  sim_scripts_of_exports,
-        sim_scripts_of_operators,   sim_scripts_of_migrations};
+        sim_scripts_of_links,        sim_scripts_of_time,        sim_scripts_of_members,
+        sim_scripts_of_learners,     sim_scripts_of_addresses,   sim_scripts_of_sql,
+        sim_scripts_of_requests,     sim_scripts_of_daemons,     sim_scripts_of_state,
+        sim_scripts_of_transactions, sim_scripts_of_hostile_sql, sim_scripts_of_excuses,
+        sim_scripts_of_api,          sim_scripts_of_backups,     sim_scripts_of_stops,
+        sim_scripts_of_slowness,     sim_scripts_of_leases,      sim_scripts_of_releases,
+        sim_scripts_of_exports,      sim_scripts_of_operators,   sim_scripts_of_migrations};
 
     for (size_t k = 0; k < sizeof(lists) / sizeof(lists[0]); k++)
         for (const struct sim_scenario *const *at = lists[k]; *at; at++)

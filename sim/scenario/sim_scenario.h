@@ -5,7 +5,7 @@
  *
  *      sim_scenario.c                                 the list; the plan of one seed
  *      sim_script_*.c                                 the scripts, by subject
- *      sim_script.c  sim_script_ask.c                 functions for scripts */
+ *      sim_script.c  sim_script_ask.c  sim_member.c   functions for scripts */
 #ifndef SIM_SCENARIO_H
 #define SIM_SCENARIO_H
 
@@ -28,6 +28,7 @@ struct sim_scenario {
 extern const struct sim_scenario *const sim_scripts_of_links[];
 extern const struct sim_scenario *const sim_scripts_of_time[];
 extern const struct sim_scenario *const sim_scripts_of_members[];
+extern const struct sim_scenario *const sim_scripts_of_learners[];
 extern const struct sim_scenario *const sim_scripts_of_addresses[];
 extern const struct sim_scenario *const sim_scripts_of_sql[];
 extern const struct sim_scenario *const sim_scripts_of_requests[];

@@ -1,9 +1,92 @@
-/* sim_script_address.c — scenarios in which the addresses of several members change at once, a name
+/* sim_script_address.c — scenarios in which the addresses of members change, a name
  * resolves to a former address, or a cluster shrinks (docs/internals/identity.md). */
+#include "sim_member.h"
 #include "sim_script_ask.h"
 #include <stdlib.h>
 
-enum { ELECTION = 10, CHANGE = 40 };
+enum { LONG = 60, QUICK = 4, ELECTION = 10, CHANGE = 40 };
+
+/* Each node in turn restarts with another address. */
+static void play_moved(struct sim_script *g, struct sim_server *first)
+{
+    struct sim *s = g->sim;
+    int status;
+
+    (void)first; /* the leader may have changed */
+    for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated; i++) {
+        struct sim_server *v = &s->servers[(i + s->plan.seed) % s->plan.node_count];
+        if (!sim_script_leader(g))
+            return;
+        sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(v), ELECTION, 3);
+        sim_script_kill(g, v);
+        sim_script_pass(g, 3);
+        sim_server_move(v);
+        sim_script_restart(g, v);
+        sim_member_await_return(g, v);
+        sim_script_watch(g, sim_script_all(g), ELECTION, 3);
+        sim_script_pass(g, 3);
+        /* Writes succeed without this, because the others also use the connections that v opens. */
+        sim_require_answer(
+            g, sim_single_request(s, v, "GET", "/status?key=store.nodes", "", ENV_S_NS, &status),
+            v->raft_addr, "the address in the configuration");
+        sim_script_met(g);
+    }
+}
+
+static const struct sim_scenario moved = {
+    .name = "all_addresses_change",
+    .text = "each node in turn restarts with another address",
+    .nodes = 3,
+    .play = play_moved,
+};
+
+static void play_moved_needed(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *down = sim_script_other(g, leader, 0);
+    struct sim_server *v = sim_script_other(g, leader, 1);
+
+    sim_script_kill(g, down);
+    sim_script_kill(g, v);
+    sim_server_move(v);
+    sim_script_restart(g, v);
+    sim_script_idle(g, LONG / 2);
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(down), QUICK, 0);
+    sim_script_pass(g, LONG / 6);
+    if (!v->clustered && !g->sim->result->violated)
+        sim_violate(g->sim, SIM_L1, "%s has not joined with its new address", v->name);
+    sim_script_restart(g, down);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario moved_needed = {
+    .name = "address_changes_while_a_voter_is_down",
+    .text = "one of three voters is down, and another one restarts with a new address",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_moved_needed,
+};
+
+static void play_moved_alone(struct sim_script *g, struct sim_server *v)
+{
+    int status;
+
+    sim_script_kill(g, v);
+    sim_server_move(v);
+    v->rejoins = false;
+    sim_script_restart(g, v);
+    sim_script_idle(g, ELECTION);
+    sim_require_answer(g, sim_single_request(g->sim, v, "GET", "/leader", "", ENV_S_NS, &status),
+                       v->raft_addr, "the address of the only node");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario moved_alone = {
+    .name = "address_of_the_only_voter_changes",
+    .text = "a single node restarts with a new address, which later members need",
+    .nodes = 1,
+    .plan = sim_plan_alone,
+    .play = play_moved_alone,
+};
 
 static bool all_have_joined(struct sim *s)
 {
@@ -196,5 +279,5 @@ static const struct sim_scenario shrink = {
     .play = play_shrink,
 };
 
-const struct sim_scenario *const sim_scripts_of_addresses[] = {&moves, &stale_name, &stale_names,
-                                                               &shrink, NULL};
+const struct sim_scenario *const sim_scripts_of_addresses[] = {
+    &moved, &moved_needed, &moved_alone, &moves, &stale_name, &stale_names, &shrink, NULL};

@@ -1,199 +1,10 @@
 /* sim_script_member.c — scenarios in which membership changes coincide with crashes and changes of
  * leader. */
+#include "sim_member.h"
 #include "sim_script_ask.h"
 #include <stdio.h>
 
 enum { LONG = 60, QUICK = 4, ELECTION = 10, CHANGE = 40 };
-
-/* The server that the conditions of sim_go check. A run plays only one scenario. */
-static struct sim_server *watched(struct sim *s)
-{
-    return s->watched;
-}
-
-static const struct raft_member *member_in(const struct raft_view *view, const struct sim_server *v)
-{
-    raft_id id = wire_member_id(slice_str(v->name));
-
-    for (uint32_t i = 0; i < view->conf->count; i++)
-        if (view->conf->members[i].id == id)
-            return &view->conf->members[i];
-    return NULL;
-}
-
-/* The member entry of the watched server in the log of the leader, committed or not. NULL: no
- * leader, or not a member. */
-static const struct raft_member *in_log(struct sim *s, bool *known, bool *committed)
-{
-    struct sim_server *leader = sim_leader(s);
-    struct raft_view view;
-
-    *known = leader != NULL;
-    *committed = false;
-    if (!leader)
-        return NULL;
-    raft_view_get(node_raft(leader->node), &view);
-    *committed = view.conf_committed;
-    return member_in(&view, watched(s));
-}
-
-static bool is_removed_in_log(struct sim *s)
-{
-    bool known, committed;
-    return !in_log(s, &known, &committed) && known;
-}
-
-static bool is_removed(struct sim *s)
-{
-    bool known, committed;
-    return !in_log(s, &known, &committed) && known && committed;
-}
-
-static bool is_being_promoted(struct sim *s)
-{
-    bool known, committed;
-    const struct raft_member *m = in_log(s, &known, &committed);
-    return m && m->voter;
-}
-
-/* The configuration with this server is committed, with its present address, and the server has received it. */
-static bool is_back(struct sim *s)
-{
-    struct sim_server *v = watched(s);
-    const struct raft *r = v->node && v->open ? node_raft(v->node) : NULL;
-    bool known, committed;
-    const struct raft_member *m = in_log(s, &known, &committed);
-    struct raft_view view;
-
-    if (!r || !m || !committed || v->moving || m->voter == v->plan->replica)
-        return false;
-    raft_view_get(r, &view);
-    return view.am_member && view.am_voter == m->voter;
-}
-
-static void member_again(struct sim_script *g, struct sim_server *v)
-{
-    g->sim->watched = v;
-    if (!sim_script_until(g, CHANGE, is_back) && !g->sim->result->violated)
-        sim_violate(g->sim, SIM_L1, "%s did not become a member again within %d heartbeat timeouts",
-                    v->name, CHANGE);
-}
-
-/* Removes v through the leader and waits until the removal is committed. */
-static bool removed(struct sim_script *g, struct sim_server *v)
-{
-    struct sim_server *leader = sim_script_leader(g);
-
-    g->sim->watched = v;
-    if (!leader)
-        return false;
-    sim_membership_remove(g->sim, leader, v);
-    if (sim_script_until(g, CHANGE, is_removed))
-        return true;
-    if (!g->sim->result->violated)
-        sim_violate(g->sim, SIM_L1, "%s is not removed within %d heartbeat timeouts", v->name,
-                    CHANGE);
-    return false;
-}
-
-/* ---- promotion ------------------------------------------------------------------------------- */
-
-/* The leader has promoted a learner and crashes before the learner receives that. Without the
- * learner's vote there is no quorum (etcd-io/etcd#10998). */
-static void play_promoted(struct sim_script *g, struct sim_server *leader)
-{
-    struct sim *s = g->sim;
-
-    sim_script_watch(g, sim_script_all(g), ELECTION, 3);
-    if (s->plan.seed % 2) { /* with a new leader */
-        sim_server_transfer(leader);
-        sim_script_pass(g, 4);
-        leader = sim_script_leader(g);
-    }
-    struct sim_server *learner = leader ? sim_script_other(g, leader, 0) : NULL;
-    if (!learner)
-        return;
-    g->through &= ~sim_script_bit(learner);
-    if (!removed(g, learner))
-        return;
-    sim_server_rejoin(learner);
-    bool promoting = sim_go(s, CHANGE * g->unit_ns, is_being_promoted);
-    if (!promoting || sim_leader(s) != leader)
-        return;
-    sim_script_block(g, leader, learner);
-    for (uint32_t i = 0; i < 1000 && !is_back(s) && !s->result->violated;
-         i++) { /* until the other node has the promotion */
-        bool known, committed;
-        (void)in_log(s, &known, &committed);
-        if (committed)
-            break;
-        (void)sim_go(s, ENV_MS_NS / 10, NULL);
-    }
-    struct raft_view view;
-    raft_view_get(node_raft(learner->node), &view);
-    sim_script_kill(g, leader);
-    world_links_heal(s->world);
-    if (!view.am_voter)
-        sim_script_met(g);
-    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), ELECTION, 3);
-    sim_script_pass(g, LONG / 2);
-    sim_script_restart(g, leader);
-}
-
-static const struct sim_scenario promoted = {
-    .name = "leader_crash_during_promotion",
-    .text =
-        "the leader crashes after it promoted a learner that has not received the promotion yet",
-    .nodes = 3,
-    .play = play_promoted,
-};
-
-/* The watched server has received a configuration in which it is a learner. */
-static bool knows_it_is_a_learner(struct sim *s)
-{
-    struct sim_server *v = watched(s);
-    bool known, committed;
-    const struct raft_member *m = in_log(s, &known, &committed);
-    struct raft_view view;
-
-    if (!m || m->voter || !v->open)
-        return false;
-    raft_view_get(node_raft(v->node), &view);
-    return view.am_member;
-}
-
-/* The join request ends with the leader, and the learner does not send another one. */
-static void play_forgotten(struct sim_script *g, struct sim_server *leader)
-{
-    struct sim *s = g->sim;
-    struct sim_server *learner = sim_script_other(g, leader, 0);
-
-    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(learner), ELECTION, 3);
-    if (!removed(g, learner))
-        return;
-    sim_server_rejoin(learner);
-    if (!sim_go(s, CHANGE * g->unit_ns, knows_it_is_a_learner) || sim_leader(s) != leader)
-        return;
-    sim_script_kill(g, leader);
-    sim_script_idle(g, 1);
-    sim_script_kill(g, learner);
-    learner->rejoins = false;
-    sim_script_restart(g, leader);
-    sim_script_restart(g, learner);
-    if (!sim_script_leader(g))
-        return;
-    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(learner), ELECTION, 3);
-    member_again(g, learner);
-    sim_script_met(g);
-}
-
-static const struct sim_scenario forgotten = {
-    .name = "learner_restarts_without_join",
-    .text = "the leader and a learner crash before the promotion, and no join request follows",
-    .nodes = 3,
-    .plan = sim_plan_alone,
-    .play = play_forgotten,
-};
 
 /* ---- reaping --------------------------------------------------------------------------------- */
 
@@ -229,18 +40,19 @@ static void play_reaped(struct sim_script *g, struct sim_server *leader)
         (void)sim_go(s, limit_ms * ENV_MS_NS - prng_below(&g->rng, g->unit_ns / 4), NULL);
     else
         (void)sim_go(s, 3 * limit_ms * ENV_MS_NS,
-                     prng_chance_ppm(&g->rng, 500000) ? is_removed_in_log : is_removed);
-    if (is_removed_in_log(s) &&
+                     prng_chance_ppm(&g->rng, 500000) ? sim_member_is_removed_in_log
+                                                      : sim_member_is_removed);
+    if (sim_member_is_removed_in_log(s) &&
         world_now_ns(s->world) - crashed_ns < limit_ms * ENV_MS_NS * 95 / 100)
         sim_violate(s, SIM_L1, "%s was reaped after %llu ms instead of %llu", dead->name,
                     (unsigned long long)((world_now_ns(s->world) - crashed_ns) / ENV_MS_NS),
                     (unsigned long long)limit_ms);
     sim_script_restart(g, dead);
     sim_script_pass(g, LONG / 3);
-    if (is_removed(s))
+    if (sim_member_is_removed(s))
         sim_script_met(g);
     sim_server_rejoin(dead);
-    member_again(g, dead);
+    sim_member_await_return(g, dead);
     sim_script_watch(g, sim_script_all(g), QUICK, 0);
     sim_script_pass(g, LONG / 3);
 }
@@ -272,14 +84,14 @@ static void play_readded(struct sim_script *g, struct sim_server *leader)
     struct sim_server *member = sim_script_other(g, leader, 0);
     sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(member), QUICK, 0);
     sim_script_kill(g, member);
-    if (!removed(g, member))
+    if (!sim_member_remove(g, member))
         return;
     sim_script_pass(g, 3);
     if (s->plan.seed % 2)
         sim_wipe_server(s, member);
     sim_server_rejoin(member);
     sim_script_restart(g, member);
-    member_again(g, member);
+    sim_member_await_return(g, member);
     sim_script_watch(g, sim_script_all(g), QUICK, 0);
     sim_script_pass(g, LONG / 3);
     sim_script_met(g);
@@ -301,7 +113,7 @@ static void play_removed_leader(struct sim_script *g, struct sim_server *leader)
 
     s->watched = leader;
     sim_membership_remove(s, leader, leader);
-    if (!sim_go(s, CHANGE * g->unit_ns, is_removed_in_log))
+    if (!sim_go(s, CHANGE * g->unit_ns, sim_member_is_removed_in_log))
         return;
     (void)sim_go(s, prng_below(&g->rng, 1000) * 1000, NULL);
     if (sim_leader(s) == leader)
@@ -311,7 +123,7 @@ static void play_removed_leader(struct sim_script *g, struct sim_server *leader)
     sim_script_pass(g, LONG / 2);
     sim_server_rejoin(leader);
     sim_script_restart(g, leader);
-    member_again(g, leader);
+    sim_member_await_return(g, leader);
 }
 
 static const struct sim_scenario removed_leader = {
@@ -349,188 +161,6 @@ static const struct sim_scenario needed = {
     .nodes = 3,
     .plan = sim_plan_alone,
     .play = play_needed,
-};
-
-/* ---- addresses ------------------------------------------------------------------------------- */
-
-/* Each node in turn restarts with another address. */
-static void play_moved(struct sim_script *g, struct sim_server *first)
-{
-    struct sim *s = g->sim;
-    int status;
-
-    (void)first; /* the leader may have changed */
-    for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated; i++) {
-        struct sim_server *v = &s->servers[(i + s->plan.seed) % s->plan.node_count];
-        if (!sim_script_leader(g))
-            return;
-        sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(v), ELECTION, 3);
-        sim_script_kill(g, v);
-        sim_script_pass(g, 3);
-        sim_server_move(v);
-        sim_script_restart(g, v);
-        member_again(g, v);
-        sim_script_watch(g, sim_script_all(g), ELECTION, 3);
-        sim_script_pass(g, 3);
-        /* Writes succeed without this, because the others also use the connections that v opens. */
-        sim_require_answer(
-            g, sim_single_request(s, v, "GET", "/status?key=store.nodes", "", ENV_S_NS, &status),
-            v->raft_addr, "the address in the configuration");
-        sim_script_met(g);
-    }
-}
-
-static const struct sim_scenario moved = {
-    .name = "all_addresses_change",
-    .text = "each node in turn restarts with another address",
-    .nodes = 3,
-    .play = play_moved,
-};
-
-static void play_moved_needed(struct sim_script *g, struct sim_server *leader)
-{
-    struct sim_server *down = sim_script_other(g, leader, 0);
-    struct sim_server *v = sim_script_other(g, leader, 1);
-
-    sim_script_kill(g, down);
-    sim_script_kill(g, v);
-    sim_server_move(v);
-    sim_script_restart(g, v);
-    sim_script_idle(g, LONG / 2);
-    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(down), QUICK, 0);
-    sim_script_pass(g, LONG / 6);
-    if (!v->clustered && !g->sim->result->violated)
-        sim_violate(g->sim, SIM_L1, "%s has not joined with its new address", v->name);
-    sim_script_restart(g, down);
-    sim_script_met(g);
-}
-
-static const struct sim_scenario moved_needed = {
-    .name = "address_changes_while_a_voter_is_down",
-    .text = "one of three voters is down, and another one restarts with a new address",
-    .nodes = 3,
-    .plan = sim_plan_alone,
-    .play = play_moved_needed,
-};
-
-static void play_moved_alone(struct sim_script *g, struct sim_server *v)
-{
-    int status;
-
-    sim_script_kill(g, v);
-    sim_server_move(v);
-    v->rejoins = false;
-    sim_script_restart(g, v);
-    sim_script_idle(g, ELECTION);
-    sim_require_answer(g, sim_single_request(g->sim, v, "GET", "/leader", "", ENV_S_NS, &status),
-                       v->raft_addr, "the address of the only node");
-    sim_script_met(g);
-}
-
-static const struct sim_scenario moved_alone = {
-    .name = "address_of_the_only_voter_changes",
-    .text = "a single node restarts with a new address, which later members need",
-    .nodes = 1,
-    .plan = sim_plan_alone,
-    .play = play_moved_alone,
-};
-
-/* ---- a learner that crashes ------------------------------------------------------------------ */
-
-static bool is_learner(struct sim *s)
-{
-    bool known, committed;
-    const struct raft_member *m = in_log(s, &known, &committed);
-    return m && !m->voter;
-}
-
-/* Its join stays in the queue of the leader for a minute. */
-static void play_dead_learner(struct sim_script *g, struct sim_server *leader)
-{
-    struct sim_server *learner = sim_script_other(g, leader, 0);
-
-    if (!removed(g, learner))
-        return;
-    sim_server_rejoin(learner);
-    if (!sim_go(g->sim, CHANGE * g->unit_ns, is_learner))
-        return;
-    sim_script_kill(g, learner);
-    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(learner), QUICK, 0);
-    if (g->sim->plan.seed % 2)
-        (void)removed(g, learner);
-    else if (!sim_script_until(g, 4 * CHANGE, is_removed) && !g->sim->result->violated)
-        sim_violate(g->sim, SIM_L1, "the learner %s is not reaped", learner->name);
-    sim_script_met(g);
-    sim_server_rejoin(learner);
-    sim_script_restart(g, learner);
-    member_again(g, learner);
-}
-
-static void plan_dead_learner(struct sim_plan *p)
-{
-    sim_plan_alone(p);
-    for (uint32_t i = 0; i < p->node_count && p->seed % 2 == 0; i++)
-        p->nodes[i].reap_voter_ms = 10 * p->heartbeat_timeout_ms;
-}
-
-static const struct sim_scenario dead_learner = {
-    .name = "learner_crashes",
-    .text = "a node crashes in the middle of its join; it is removed by a request, or reaped",
-    .nodes = 3,
-    .plan = plan_dead_learner,
-    .play = play_dead_learner,
-};
-
-/* ---- a learner on a slow link ---------------------------------------------------------------- */
-
-/* With an odd seed the learner first needs a snapshot. */
-static void plan_slow_learner(struct sim_plan *p)
-{
-    sim_plan_alone(p);
-    p->limits.snapshot_postponed_bytes = 0;
-    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
-        n->snapshot_entries = p->seed % 2 ? 50 : 8192;
-        n->snapshot_wal_bytes = 1 << 30;
-        n->snapshot_trailing = 10;
-        n->append_count_max = 16;
-        n->window_msgs = n->delta_bytes = 0;
-    }
-}
-
-/* The link carries about 40 of these writes in a second. */
-static void play_slow_learner(struct sim_script *g, struct sim_server *leader)
-{
-    enum { MISSED_WRITES = 100, WRITES_MAX = 2000, MS_PER_KIB = 10 };
-    struct sim *s = g->sim;
-    struct sim_server *learner = sim_script_other(g, leader, 0);
-    int status = 0;
-
-    if (!removed(g, learner))
-        return;
-    world_link_tune(s->world, leader->host, learner->host, ENV_MS_NS, MS_PER_KIB * ENV_MS_NS);
-    for (uint32_t i = 0; i < WRITES_MAX && !is_being_promoted(s) && !s->result->violated; i++) {
-        if (i == MISSED_WRITES)
-            sim_server_rejoin(learner);
-        sim_require_post(g, leader, "/db/execute",
-                         "[\"REPLACE INTO child VALUES(2,NULL,randomblob(2000))\"]",
-                         "rows_affected", "a write while a learner catches up");
-        sim_script_pass_ms(g, 5);
-    }
-    if (!is_being_promoted(s) && !s->result->violated)
-        sim_violate(s, SIM_L1, "%s has no vote after %d writes", learner->name, WRITES_MAX);
-    world_link_tune(s->world, leader->host, learner->host, ENV_MS_NS, 0);
-    sim_script_pass_ms(g, 3000);
-    sim_require_answer(g, sim_single_request(s, leader, "GET", "/status", "", ENV_S_NS, &status),
-                       "\"write_pause_ms\":0}", "the writer after the join");
-    sim_script_met(g);
-}
-
-static const struct sim_scenario slow_learner = {
-    .name = "learner_on_a_slow_link",
-    .text = "a client writes faster than the link to a joining node can carry",
-    .nodes = 3,
-    .plan = plan_slow_learner,
-    .play = play_slow_learner,
 };
 
 /* ---- voters on slow links -------------------------------------------------------------------- */
@@ -599,11 +229,11 @@ static void look_run(struct env *e, void *ctx)
 
 static bool has_database(struct sim *s)
 {
-    struct sim_server *v = watched(s);
+    struct sim_server *v = s->watched;
     struct look l = {.node = v->node};
 
     /* node_status_get reads the clock, so it must run on the node's own host. */
-    return is_back(s) && host_call(v->host, look_run, &l) && !l.status.repair.held;
+    return sim_member_is_back(s) && host_call(v->host, look_run, &l) && !l.status.repair.held;
 }
 
 /* Each node in turn is killed and restarted with another version. The last leader with the old
@@ -626,7 +256,7 @@ static void play_upgraded(struct sim_script *g, struct sim_server *first)
         sim_script_pass(g, 3);
         v->build = "4.0 simulated";
         sim_script_restart(g, v);
-        member_again(g, v);
+        sim_member_await_return(g, v);
         if (!sim_script_until(g, CHANGE, has_database) && !s->result->violated)
             sim_violate(s, SIM_L1, "%s has no database within %d heartbeat timeouts", v->name,
                         CHANGE);
@@ -653,7 +283,7 @@ static void plan_leaving(struct sim_plan *p)
 
 static bool is_down(struct sim *s)
 {
-    return !host_up(watched(s)->host);
+    return !host_up(s->watched->host);
 }
 
 /* All nodes but one leave at shutdown, including the leader. The remaining node must accept
@@ -677,7 +307,7 @@ static void play_leaving(struct sim_script *g, struct sim_server *first)
         s->watched = v;
         sim_server_stop(v);
         v->stays_down = true;
-        if (!sim_script_until(g, CHANGE, is_removed))
+        if (!sim_script_until(g, CHANGE, sim_member_is_removed))
             return;
         (void)sim_script_until(g, CHANGE, is_down);
         gone[count++] = v;
@@ -687,7 +317,7 @@ static void play_leaving(struct sim_script *g, struct sim_server *first)
     for (uint32_t i = 0; i < count && !s->result->violated; i++) {
         sim_server_rejoin(gone[i]);
         sim_script_restart(g, gone[i]);
-        member_again(g, gone[i]);
+        sim_member_await_return(g, gone[i]);
     }
 }
 
@@ -708,7 +338,7 @@ static const struct raft *raft_of(const struct sim_server *v)
 
 static bool has_missing_index(struct sim *s)
 {
-    const struct raft *r = raft_of(watched(s));
+    const struct raft *r = raft_of(s->watched);
     struct raft_view view;
 
     if (!r)
@@ -719,11 +349,11 @@ static bool has_missing_index(struct sim *s)
 
 static bool has_caught_up(struct sim *s)
 {
-    const struct raft *r = raft_of(watched(s));
+    const struct raft *r = raft_of(s->watched);
     const struct sim_server *leader = sim_leader(s);
     struct raft_view own, of_leader;
 
-    if (!r || !leader || leader == watched(s))
+    if (!r || !leader || leader == s->watched)
         return false;
     raft_view_get(r, &own);
     raft_view_get(node_raft(leader->node), &of_leader);
@@ -791,12 +421,12 @@ static bool another_leads(struct sim *s)
 static void play_retires(struct sim_script *g, struct sim_server *leader)
 {
     sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), ELECTION, 3);
-    if (!removed(g, leader))
+    if (!sim_member_remove(g, leader))
         return;
     if (!sim_script_until(g, ELECTION, another_leads) && !g->sim->result->violated)
         sim_violate(g->sim, SIM_L1, "%s leads although it was removed", leader->name);
     sim_server_rejoin(leader);
-    member_again(g, leader);
+    sim_member_await_return(g, leader);
     sim_script_met(g);
 }
 
@@ -844,7 +474,7 @@ static void play_in_doubt(struct sim_script *g, struct sim_server *leader)
         member->name);
     s->watched = member;
     sim_ask_long(s, leader, request, "");
-    (void)sim_go(s, CHANGE * g->unit_ns, is_removed_in_log);
+    (void)sim_go(s, CHANGE * g->unit_ns, sim_member_is_removed_in_log);
     sim_script_isolate(g, leader);
     sim_require_long(g, 2 * PROMPT_MS, "leadership lost", "a removal that is not committed");
     sim_script_met(g);
@@ -852,7 +482,7 @@ static void play_in_doubt(struct sim_script *g, struct sim_server *leader)
     sim_script_idle(g, ELECTION);
     sim_server_rejoin(member);
     sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(member), ELECTION, 3);
-    member_again(g, member);
+    sim_member_await_return(g, member);
 }
 
 static const struct sim_scenario in_doubt = {
@@ -872,7 +502,7 @@ static void play_uninformed(struct sim_script *g, struct sim_server *leader)
 
     sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(member), QUICK, 0);
     sim_script_kill(g, member);
-    if (!removed(g, member))
+    if (!sim_member_remove(g, member))
         return;
     sim_script_restart(g, member);
     sim_script_pass(g, LONG / 3);
@@ -880,7 +510,7 @@ static void play_uninformed(struct sim_script *g, struct sim_server *leader)
                        sim_single_request(g->sim, member, "GET", "/metrics", "", ENV_S_NS, &status),
                        "\nrqlited_removed 1", "the metrics of a removed node");
     sim_server_rejoin(member);
-    member_again(g, member);
+    sim_member_await_return(g, member);
     sim_script_met(g);
 }
 
@@ -892,7 +522,6 @@ static const struct sim_scenario uninformed = {
 };
 
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &retires,      &unanswered,     &uninformed,   &promoted,    &reaped,
-    &readded,      &removed_leader, &moved,        &upgraded,    &leaving,
-    &older_copy,   &needed,         &moved_needed, &moved_alone, &dead_learner,
-    &slow_learner, &slow_voters,    &forgotten,    &in_doubt,    NULL};
+    &retires,        &unanswered, &uninformed, &reaped,     &readded,
+    &removed_leader, &upgraded,   &leaving,    &older_copy, &needed,
+    &slow_voters,    &in_doubt,   NULL};
