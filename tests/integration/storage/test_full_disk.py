@@ -85,7 +85,7 @@ def test_captured_rows_do_not_keep_a_cluster_full(cluster, flags, first):
     wait_rows(nodes)
     write(nodes[0], first)  # may be refused
     while nodes[0].rows("SELECT count(*) FROM t") != [[0]]:
-        assert write(nodes[0], "DELETE FROM t LIMIT 2")
+        eventually(lambda: write(nodes[0], "DELETE FROM t LIMIT 2"), nodes[0].tail)  # a pending snapshot can need the room first
     eventually(lambda: write(nodes[0], "INSERT INTO t VALUES('last')"), nodes[0].tail)
     wait_rows(nodes)
     assert nodes[0].request("GET", "/db/changes?after=0&nofollow").status == 410
