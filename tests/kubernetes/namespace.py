@@ -180,12 +180,15 @@ class Load:
         return self
 
     def send(self, client, writes):
+        number = next(self.numbers)
+        path, sql = ("/db/execute", f"INSERT INTO t VALUES({number})") if writes else ("/db/query", "SELECT max(number) FROM t")
+        response = client.request("POST", path, [sql], user=self.service.user)
+        try:
+            response.result()
+        except AssertionError:
+            raise AssertionError(f"release {response.headers['X-Rqlite-Version']}: {response.text}") from None
         if writes:
-            number = next(self.numbers)
-            client.request("POST", "/db/execute", [f"INSERT INTO t VALUES({number})"], user=self.service.user).result()
             self.written.append(number)
-        else:
-            client.request("POST", "/db/query", ["SELECT max(number) FROM t"], user=self.service.user).result()
 
     def run(self, writes, keeps_connection):
         with self.service.client() as client:
@@ -211,5 +214,5 @@ class Load:
         print(f"{self.title}: {time.monotonic() - self.began:.0f} s, {len(self.durations)} requests, {len(self.failures)} failed, "
               f"the longest took {max(self.durations):.2f} s", *self.failures[:20], sep="\n")
         if not error:
+            self.check_rows(self.service)  # first, so that a failed request does not hide a lost write
             assert not self.failures
-            self.check_rows(self.service)
