@@ -1,9 +1,14 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 file(STRINGS VERSION release LIMIT_COUNT 1)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS VERSION)
 project(rqlited VERSION ${release} LANGUAGES C)
 
-set(CMAKE_C_STANDARD 11)
+if((CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16) OR
+   (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 22))
+  message(FATAL_ERROR "The build needs GCC 16 or Clang 22, but ${CMAKE_C_COMPILER} has version ${CMAKE_C_COMPILER_VERSION}. "
+                      "Delete the build directory, and see docs/use/build.md.")
+endif()
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
@@ -54,7 +59,7 @@ target_compile_options(rq_flags INTERFACE
   -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wmissing-prototypes -Wstrict-prototypes
   -Wswitch-enum -Wformat=2 -Wvla -Wundef -fno-omit-frame-pointer -fno-strict-aliasing -ffp-contract=off
   -fPIC -fvisibility=hidden) # the same objects serve the programs and a shared library
-target_compile_definitions(rq_flags INTERFACE _DEFAULT_SOURCE) # glibc hides POSIX in strict C11; other systems do not
+target_compile_definitions(rq_flags INTERFACE _DEFAULT_SOURCE) # glibc hides POSIX in strict C23; other systems do not
 if(RQ_WERROR)
   target_compile_options(rq_flags INTERFACE -Werror)
 endif()

@@ -7,6 +7,8 @@ if [[ ${1:-} = -h || ${1:-} = --help ]]; then
     exit 0
 fi
 
+. tools/environment.sh
+
 jobs=$(nproc)
 stage_lines=()
 failed=0

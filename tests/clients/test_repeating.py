@@ -20,6 +20,7 @@ from harness.mount import Mount
 from test_libraries import PACKAGES
 
 HERE = pathlib.Path(__file__).parent
+# libsql-experimental has no build for Python 3.14, so these run with Debian's Python.
 SQLALCHEMY = [*PACKAGES["sqlalchemy20"], "sqlalchemy-libsql==0.2.0", "libsql-experimental==0.0.55"]
 WHOLE = ["first", "second", "committed"]
 slow, fuse = pytest.mark.slow, pytest.mark.fuse
@@ -45,8 +46,8 @@ def go_client(folder):
 
 def sqlalchemy_command(cluster, node, way):
     pathlib.Path(cluster.root, "guide.py").write_text(function_of("SQLAlchemy"))
-    os.environ["PYTHONPATH"] = f"{packages.pip('sqlalchemy_dialects', SQLALCHEMY)}:{cluster.root}"
-    python = [sys.executable, HERE / "repeating/client.py"]
+    os.environ["PYTHONPATH"] = f"{packages.pip('sqlalchemy_dialects', SQLALCHEMY, python=packages.DEBIAN_PYTHON)}:{cluster.root}"
+    python = [packages.DEBIAN_PYTHON, HERE / "repeating/client.py"]
     if way == "run":
         return librqlite.run_command(f"{cluster.root}/app.db", librqlite.urls([node]), "--", *python, f"sqlite:///{cluster.root}/app.db?timeout=30")
     if way == "mount":
@@ -171,7 +172,7 @@ def test_a_pool_gets_no_uncommitted_rows_after_a_conflict(cluster):
     """Like SQLAlchemy's engine.connect(), the program sends no ROLLBACK after its COMMIT has failed."""
     script = """
 import sqlite3, sys
-db = sqlite3.connect('app.db', 20)
+db = sqlite3.connect('app.db', timeout=20)
 db.execute('INSERT INTO seen(n) VALUES(1)')
 input('written\\n')
 try:

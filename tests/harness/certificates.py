@@ -24,6 +24,8 @@ class Certificates:
             command += ["-CA", issuer[0], "-CAkey", issuer[1]]
         if issuer and names:
             command += ["-addext", f"subjectAltName={names}", "-addext", "basicConstraints=critical,CA:FALSE"]
+        else:  # Python refuses a CA without this extension
+            command += ["-addext", "keyUsage=critical,digitalSignature,keyCertSign,cRLSign"]
         if usage:
             command += ["-addext", f"extendedKeyUsage={usage}"]
         done = subprocess.run(command, capture_output=True, text=True, check=False)

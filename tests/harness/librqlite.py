@@ -27,7 +27,7 @@ def connect(url, busy_s=30, **parameters):
     """Returns a connection in autocommit mode."""
     load()
     query = urllib.parse.urlencode({"vfs": "rqlite", "url": url, **parameters})
-    return sqlite3.connect(f"file:app?{query}", busy_s, isolation_level=None, check_same_thread=False, uri=True)
+    return sqlite3.connect(f"file:app?{query}", timeout=busy_s, isolation_level=None, check_same_thread=False, uri=True)
 
 
 def run_command(path, url, *words):

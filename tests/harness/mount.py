@@ -123,10 +123,10 @@ LOCK_LOSSES = {"open": "os.close(os.open(link, os.O_RDONLY))", "dup": "os.close(
 
 class Program:
     """One connection in a process of its own, because a killed mount can end a process that maps its files.
-    sqlite: "system" (that of Python), "pinned", or one of PACKAGES. Results can be integers, texts and NULL."""
+    sqlite: "system", "pinned", or one of PACKAGES. Results can be integers, texts and NULL."""
 
     def __init__(self, path, sqlite="system", wrapper=()):
-        python = [sys.executable, "-S", "-c", PYTHON_PROGRAM]
+        python = [packages.DEBIAN_PYTHON if sqlite == "system" else sys.executable, "-S", "-c", PYTHON_PROGRAM]
         command = {"system": [*python, "sqlite3"], "pinned": [program("plain_sqlite")]}.get(sqlite, [*python, "apsw"])
         env = {**os.environ, "PYTHONPATH": packages.pip(sqlite, [PACKAGES[sqlite]]) if sqlite in PACKAGES else ""}
         self.process = subprocess.Popen([*wrapper, *command, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env)

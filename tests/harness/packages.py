@@ -12,6 +12,7 @@ import unittest
 from .node import program
 
 LIMIT_S = 600
+DEBIAN_PYTHON = "/usr/bin/python3"  # all users may run it, and it has the system's SQLite
 HELM = "kubernetes-helm=4.2.0"  # for conda()
 
 
@@ -35,10 +36,10 @@ def install(name, packages, command, reuse=True):
     raise (AssertionError if os.environ.get("CI") == "true" else unittest.SkipTest)(f"{name} could not be installed: {reason}")
 
 
-def pip(name, packages, dependencies=False):
+def pip(name, packages, dependencies=False, python=sys.executable):
     """Returns the directory for PYTHONPATH."""
     return install(name, packages, lambda folder: [
-        sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target", folder,
+        python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target", folder,
         *([] if dependencies else ["--no-deps"]), *packages])
 
 

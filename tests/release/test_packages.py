@@ -7,6 +7,7 @@ import re
 import shutil
 import ssl
 import subprocess
+import sys
 
 import pytest
 
@@ -217,7 +218,7 @@ def test_manifest_has_the_schema_of_kubernetes():
     folder = packages.pip("kubernetes", "kubernetes-validate==1.37.0 attrs==26.1.0 importlib_resources==7.1.0 jsonschema==4.26.0 packaging==26.4 pyyaml==6.0.5 "
                           "jsonschema_specifications==2025.9.1 referencing==0.37.0 rpds_py==2026.9.1 typing_extensions==4.16.0".split())
     for name in ("kubernetes.yaml", "mount-kubernetes.yaml"):
-        sh("/usr/bin/python3", "-m", "kubernetes_validate", "--strict", f"{ROOT}/docs/use/deploy/{name}", env={**os.environ, "PYTHONPATH": folder})
+        sh(sys.executable, "-m", "kubernetes_validate", "--strict", f"{ROOT}/docs/use/deploy/{name}", env={**os.environ, "PYTHONPATH": folder})
 
 
 def test_compose_accepts_the_example():

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """failover_picture — draws docs/failover.svg, the picture in the README, from a real run.
 
     tools/bench/failover_picture.py build/release/rqlited >docs/failover.svg

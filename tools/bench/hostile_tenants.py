@@ -216,7 +216,7 @@ def measure(given, cluster, name):
         bench.failures.append("the backup was late")
     if not bench.restores():
         bench.failures.append("the restored database lacks rows")
-    reads, writes = map(comparison, zip(*values), zip(*references))
+    reads, writes = map(comparison, zip(*values), zip(*references), strict=True)
     requests = ", ".join(f"{count} {status}" for status, count in statuses.items())
     print(f"| {name} | {reads} | {writes} | {max(first_reads):.0f} ms | {max(ages):.0f} s | {requests} | {len(bench.failures)} |", flush=True)
     return [f"{name}: {failure}" for failure in bench.failures]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """library — C programs with librqlite-node, against a local file in WAL mode and against dqlite.
 
     tools/bench/library.py build/release [--dqlite PREFIX]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """mount — programs on `rqlite mount`, against LiteFS, a local file and one HTTP client of the same three nodes.
 
     tools/bench/mount.py build/release/rqlited --litefs PROGRAM
@@ -29,7 +29,7 @@ GOODS_INDEXES = ["CREATE UNIQUE INDEX by_name ON goods(name)", "CREATE INDEX by_
 
 
 def connect(cluster, folder, script=""):
-    db = cluster.enter_context(contextlib.closing(sqlite3.connect(f"{folder}/default.db", 30, isolation_level=None)))
+    db = cluster.enter_context(contextlib.closing(sqlite3.connect(f"{folder}/default.db", timeout=30, isolation_level=None)))
     db.executescript(f"PRAGMA journal_mode=WAL; {script}")
     return db
 
@@ -92,7 +92,7 @@ def page(cluster, o):
     def visitor(name, folder):
         gitea = applications.Gitea(cluster, name, folder)
         gitea.migrate()
-        with contextlib.closing(sqlite3.connect(f"{folder}/gitea.db", 30)) as db:
+        with contextlib.closing(sqlite3.connect(f"{folder}/gitea.db", timeout=30)) as db:
             db.execute("PRAGMA journal_mode=WAL")
         gitea.serve()
         gitea.request("POST", "/api/v1/user/repos", {"name": "project"})
@@ -115,7 +115,7 @@ def library(cluster, o):
     """Each side has its own database, so that the mount does not follow the commits of librqlite."""
     leader = wait_leader(cluster.nodes)
     assert leader.request("PUT", "/databases/theirs").status == 201
-    sides = [sqlite3.connect(f"{mounted(cluster)}/ours.db", 30, isolation_level=None), librqlite.connect(librqlite.urls([leader], "theirs"))]
+    sides = [sqlite3.connect(f"{mounted(cluster)}/ours.db", timeout=30, isolation_level=None), librqlite.connect(librqlite.urls([leader], "theirs"))]
     for db in sides:
         db.executescript(ACCOUNTS)
     ours, theirs = (by_sql(cluster, db, INSERT) for db in sides)

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """programs — a Python program with librqlite, against one HTTP client of the same three nodes, and against a local file.
 
     tools/bench/programs.py build/release/rqlited
@@ -27,7 +27,7 @@ SCAN = """import resource, sqlite3, time
 db = sqlite3.connect('scan.db'); began = time.monotonic(); db.execute('SELECT sum(length(b)) FROM large').fetchall()
 print(time.monotonic() - began, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024)"""
 TRANSACTION = """import sqlite3, sys, time
-db = sqlite3.connect('long.db', 60, isolation_level=None); began = time.monotonic()
+db = sqlite3.connect('long.db', timeout=60, isolation_level=None); began = time.monotonic()
 db.execute('BEGIN IMMEDIATE'); db.execute(sys.argv[1]); time.sleep(float(sys.argv[2])); db.execute('COMMIT')
 print(time.monotonic() - began, open('/proc/self/status').read().split('VmHWM:')[1].split()[0])"""
 

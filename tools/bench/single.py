@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """single — applications with `rqlite mount --single` on two hosts behind HAProxy, while the active host fails.
 
     tools/bench/single.py build/release/rqlited [--faults 30] [Synapse] [Gitea] [Ntfy]
@@ -39,7 +39,7 @@ CLONE_NEWNET, NODES = 0x40000000, "10.0.0.1"
 START = 'now=$(date +%s.%N); echo "started at $now;"; "$0" -Sc "$1" "$2" $now & shift 2; exec "$@"'
 PROBE = """
 import sqlite3, sys, time
-db = sqlite3.connect(sys.argv[1], 30, isolation_level=None)
+db = sqlite3.connect(sys.argv[1], timeout=30, isolation_level=None)
 [seen] = db.execute("SELECT count(*) FROM probe").fetchone()
 while True:
     try:

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """vectors — vector_top_k on 100,000 random vectors of 384 dimensions, against sqlite-vec and a reference in NumPy.
 
     tools/bench/vectors.py build/release/rqlited [FLAG…]

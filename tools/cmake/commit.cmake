@@ -4,7 +4,7 @@
 #
 # The first of these counts: the environment variable RQ_COMMIT; the commit that `git archive` has put into this file; the commit
 # of the checkout, with "-dirty" if a tracked file was changed.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 set(archived "$Format:%H$")
 set(commit "$ENV{RQ_COMMIT}")
 if(commit STREQUAL "" AND archived MATCHES "^[0-9a-f]+$")

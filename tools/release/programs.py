@@ -5,7 +5,7 @@ import sys
 
 from .common import ARCHITECTURES, PROGRAMS, run
 
-ZIG = "ziglang==0.15.2"
+ZIG = "ziglang==0.17.1"
 GLIBC = "2.17"
 PROCESSORS = {"amd64": "baseline", "arm64": "generic+crc"}
 

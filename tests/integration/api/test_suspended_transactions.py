@@ -454,6 +454,6 @@ def test_beside_a_mount(cluster, nodes, db):
 
 
 def test_beside_rqlite_run(cluster, nodes, db):
-    script = "import sqlite3, sys; sqlite3.connect('app.db', 20).executescript(';'.join(sys.argv[1:]))"
+    script = "import sqlite3, sys; sqlite3.connect('app.db', timeout=20).executescript(';'.join(sys.argv[1:]))"
     command = run_command("app.db", urls(nodes, db.name), sys.executable, "-c", script)
     beside_a_program(db, lambda *sql: subprocess.run([*command, *sql], cwd=cluster.root, timeout=60, check=True))

@@ -11,7 +11,6 @@ import pathlib
 import re
 import sqlite3
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -23,6 +22,7 @@ from harness.documents import Terminal
 from harness.mount import Mount
 from integration.formats.test_fixtures import tool
 
+# libsql-experimental has no build for Python 3.14, so these run with Debian's Python.
 SQLALCHEMY = ["sqlalchemy==2.0.59", "typing-extensions==4.16.0", "sqlalchemy-libsql==0.2.0", "libsql-experimental==0.0.55"]
 OLD = fixtures.numbers()["version.h CLUSTER_VERSION_MAX"]
 NEW = OLD + 1
@@ -215,8 +215,8 @@ def http_client(port, seconds):
 
 @contextlib.contextmanager
 def orm_client(port, seconds):
-    command = [sys.executable, pathlib.Path(__file__).with_name("orm_orders.py"), f"sqlite+libsql://127.0.0.1:{port}"]
-    env = {**os.environ, "PYTHONPATH": packages.pip("sqlalchemy_libsql", SQLALCHEMY)}
+    command = [packages.DEBIAN_PYTHON, pathlib.Path(__file__).with_name("orm_orders.py"), f"sqlite+libsql://127.0.0.1:{port}"]
+    env = {**os.environ, "PYTHONPATH": packages.pip("sqlalchemy_libsql", SQLALCHEMY, python=packages.DEBIAN_PYTHON)}
     with subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout.readline() == "ready\n"

@@ -12,7 +12,7 @@ from harness.mount import Mount
 from integration.formats.test_fixtures import check_backup, check_directory, check_folder, tool
 from integration.formats.test_newer_data import NEWER, NEXT, refuses, state
 
-INSERT = "import sqlite3, sys; sqlite3.connect(sys.argv[1], 60).executescript('INSERT INTO t SELECT count(*) FROM t')"
+INSERT = "import sqlite3, sys; sqlite3.connect(sys.argv[1], timeout=60).executescript('INSERT INTO t SELECT count(*) FROM t')"
 
 
 def previous(name):

@@ -19,7 +19,7 @@ def connect(cluster, url):
 
 
 def program(cluster, url, script):
-    script = f"import os, sqlite3, sys\ndb = sqlite3.connect('db', 30, isolation_level=None)\nif True:{script}"
+    script = f"import os, sqlite3, sys\ndb = sqlite3.connect('db', timeout=30, isolation_level=None)\nif True:{script}"
     process = cluster.enter_context(subprocess.Popen(run_command("db", url, sys.executable, "-uc", script), cwd=cluster.root, text=True,
                                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE))
     cluster.callback(process.kill)

@@ -18,7 +18,7 @@ import sys
 
 import pytest
 
-from harness import ROOT, free_ports, program, until, wait_leader
+from harness import ROOT, free_ports, packages, program, until, wait_leader
 from harness.certificates import Certificates
 from harness.mount import Mount, SqlError
 
@@ -389,7 +389,7 @@ def test_without_root(cluster, node):
     shutil.copy(program("rqlite"), cluster.root)
     command = f"ASAN_OPTIONS=detect_leaks=0 ./rqlite mount --url http://127.0.0.1:{node.http} data --"
     done = sh(f"""mkdir data; {command} sh -c 'kill -9 $(cut -d" " -f4 /proc/$PPID/stat); sleep 60' || grep -c $PWD/data /proc/mounts
-                  {command} {sys.executable} -c "import sqlite3; sqlite3.connect('data/app.db', 60).execute('{TABLE}')"
+                  {command} {packages.DEBIAN_PYTHON} -c "import sqlite3; sqlite3.connect('data/app.db', timeout=60).execute('{TABLE}')"
                   grep -c $PWD/data /proc/mounts""", cluster.root, private)
     assert done.stdout.split() == ["1", "0"], done.stderr
     assert rows(node, "app") == [[1]], done.stderr

@@ -11,7 +11,6 @@ import socket
 import socketserver
 import sqlite3
 import subprocess
-import sys
 import tarfile
 import threading
 import time
@@ -58,7 +57,7 @@ class Folder:
         return done.stdout + done.stderr
 
     def python(self, code, fails=False):
-        return self.sh(f"{sys.executable} -S -c \"import os, shutil, sqlite3, threading; M = '$M'; {code}\"", fails)
+        return self.sh(f"{packages.DEBIAN_PYTHON} -S -c \"import os, shutil, sqlite3, threading; M = '$M'; {code}\"", fails)
 
     def log(self):
         return self.mount.log()[self.logged:]
@@ -92,7 +91,7 @@ def strict(node, second, tmp_path):
 
 
 def run(path, *statements):
-    with contextlib.closing(sqlite3.connect(path, 60, isolation_level=None)) as db:
+    with contextlib.closing(sqlite3.connect(path, timeout=60, isolation_level=None)) as db:
         return [[list(row) for row in db.execute(sql)] for sql in statements][-1]
 
 
@@ -142,7 +141,7 @@ def test_temporary_directory_needs_the_option_to_rename(folder, strict):
 
 def test_use_of_sqlite_does_not_change_what_a_copy_does(folder):
     run(folder.here / "b", "PRAGMA page_size=1024", TABLE)
-    folder.python("db = sqlite3.connect(M + '/a.db', 60); db.execute('CREATE TABLE t(n)'); db.close(); "
+    folder.python("db = sqlite3.connect(M + '/a.db', timeout=60); db.execute('CREATE TABLE t(n)'); db.close(); "
                   "shutil.copy('b', M + '/upload'); shutil.copy('b', M + '/b.db')")
     folder.sh("cmp b $M/upload")
     assert sorted(folder.databases()) == ["a.db", "b.db"]
@@ -525,7 +524,7 @@ def test_compressor_drops_the_database_that_it_has_read(folder):
 def test_other_user_gets_no_database(cluster, node, folder):
     def as_nobody(code):
         script = f"import fcntl, os; os.setuid(65534); {code}"
-        return subprocess.run([sys.executable, "-S", "-c", script], cwd=shared.path, capture_output=True, text=True, check=False)
+        return subprocess.run([packages.DEBIAN_PYTHON, "-S", "-c", script], cwd=shared.path, capture_output=True, text=True, check=False)
 
     run(folder.path / "a.db", TABLE)
     shared = Mount(cluster, [node], flags=["--allow-other"]).start()

@@ -376,7 +376,7 @@ class Caller:
         paths = [self.folder / name for name in names]  # an absolute path stays as it is
         try:
             if operation == "use":
-                with contextlib.closing(sqlite3.connect(f"file:{paths[0]}?mode=rw", 60, uri=True, isolation_level=None)) as db:
+                with contextlib.closing(sqlite3.connect(f"file:{paths[0]}?mode=rw", timeout=60, uri=True, isolation_level=None)) as db:
                     db.execute("UPDATE total SET n = n + 1")
             elif self.tools:
                 subprocess.run([self.tools[operation], *paths], capture_output=True, check=True)

@@ -89,7 +89,7 @@ def test_a_copy_that_is_fed_only_by_the_stream_stays_equal(cluster):
     node, rng = cluster.start(flags=["-cdc-config", "stream"]), random.Random(1)
     mount = Mount(cluster, [node]).start()
     writers = [cluster.enter_context(contextlib.closing(db)) for db in
-               (librqlite.connect(librqlite.urls([node])), sqlite3.connect(mount.path / "default.db", 30, isolation_level=None))]
+               (librqlite.connect(librqlite.urls([node])), sqlite3.connect(mount.path / "default.db", timeout=30, isolation_level=None))]
     writers[0].executescript(f"CREATE TABLE a{ROWID_TABLE}; CREATE TABLE b{CLUSTERED_TABLE}; CREATE TABLE c(k, v, big, n)")
     copy, committed = Copy(node), 0
     while committed < int(os.environ.get("RQ_TRANSACTIONS", "600")):

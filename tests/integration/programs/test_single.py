@@ -7,12 +7,11 @@ import signal
 import socket
 import struct
 import subprocess
-import sys
 import time
 
 import pytest
 
-from harness import ROOT, free_ports, program, until, wait_leader
+from harness import ROOT, free_ports, packages, program, until, wait_leader
 from harness.certificates import Certificates
 from harness.mount import Mount, SqlError
 from harness.single import Relay, metric, state
@@ -55,7 +54,7 @@ class Host(Mount):
     def __init__(self, cluster, nodes, name, kind="mount", flags=("--single", "app"), busy_s=30):
         super().__init__(cluster, nodes, name)
         self.kind, [self.http] = kind, free_ports(1)
-        self.flags = [*flags, "--health-addr", f"127.0.0.1:{self.http}", "--", sys.executable, "-Sc", PROGRAM, f"{self.path}/default.db", str(busy_s)]
+        self.flags = [*flags, "--health-addr", f"127.0.0.1:{self.http}", "--", packages.DEBIAN_PYTHON, "-Sc", PROGRAM, f"{self.path}/default.db", str(busy_s)]
 
     def command(self):
         return super().command() if self.kind == "mount" else [self.binary, "run", "--dir", f"{self.path}={self.urls}", *self.flags]

@@ -456,7 +456,7 @@ def test_programs_continue_after_the_switch(cluster):
     with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
         stack.callback(done.set)
         writers = [pool.submit(with_connection, connect) for connect in
-                   (lambda: sqlite3.connect(mount.path / "default.db", 30, isolation_level=None), lambda: librqlite.connect(librqlite.urls([node])))]
+                   (lambda: sqlite3.connect(mount.path / "default.db", timeout=30, isolation_level=None), lambda: librqlite.connect(librqlite.urls([node])))]
         for number in range(10):
             assert d.online(f"ALTER TABLE p ADD c{number}", "VACUUM")["state"] == "switched"
     assert d.rows("SELECT age FROM p WHERE id = 1") == [[10 + sum(writer.result() for writer in writers)]]

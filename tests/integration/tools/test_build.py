@@ -71,13 +71,13 @@ def test_without_apt_prepare_names_what_is_missing(tmp_path, libraries):
 
 # In a mount namespace, the user nobody gets a password and may use sudo. apt-get only records its user and its arguments.
 WITH_SUDO = r"""
-mount -t tmpfs -o mode=755 tmpfs /run && mkdir /run/tools && cp tools/prepare /run/tools && cd /run
+mount -t tmpfs -o mode=755 tmpfs /run && mkdir /run/tools && cp tools/prepare tools/environment.sh /run/tools && cd /run
 echo absent-package >tools/packages.txt
-ln -s /bin/true tools/sqlite
+ln -s /bin/true tools/sqlite && ln -s /bin/true tools/toolchain && ln -s /bin/true tools/cc
 printf '#!/bin/sh\necho "$(id -un) $*" >>/run/calls\n' >tools/apt-get && chmod -R 755 tools
 echo "nobody:$(openssl passwd -6 secret):20000::::::" >shadow && mount --bind shadow /etc/shadow
 printf 'Defaults !fqdn, secure_path="/run/tools:/usr/bin"\nnobody ALL=(ALL) ALL\n' >sudoers && mount --bind sudoers /etc/sudoers
-setpriv --reuid=nobody --regid=nogroup --clear-groups --reset-env tools/prepare
+setpriv --reuid=nobody --regid=nogroup --clear-groups --reset-env env PATH=/run/tools:/usr/bin tools/prepare
 cat calls
 """
 

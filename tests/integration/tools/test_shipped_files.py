@@ -104,7 +104,8 @@ def test_tools_accept_the_files_of_the_mount(cluster):
 def test_release_preset_compiles_for_arm64(cluster):
     """Builds the modules that need no library but the C library and zlib's header. util has the only code for one processor."""
     build = os.path.join(cluster.root, "arm64")
-    output_of("cmake", "--preset", "release", "-B", build, "-DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc", "-DCMAKE_SYSTEM_NAME=Linux",
-              "-DCMAKE_SYSTEM_PROCESSOR=aarch64", "-DRQ_WERROR=ON", "-DBUILD_TESTING=OFF", "-DWSLAY_LIBRARY=unused", "-DCRYPT_LIBRARY=unused", cwd=ROOT)
+    output_of("cmake", "--preset", "release", "-B", build, "-DCMAKE_C_COMPILER=clang-22", "-DCMAKE_C_COMPILER_TARGET=aarch64-linux-gnu",
+              "-DCMAKE_SYSTEM_NAME=Linux", "-DCMAKE_SYSTEM_PROCESSOR=aarch64", "-DRQ_WERROR=ON", "-DBUILD_TESTING=OFF",
+              "-DWSLAY_LIBRARY=unused", "-DCRYPT_LIBRARY=unused", cwd=ROOT)
     output_of("cmake", "--build", build, "--target", "rq_util", "rq_json", "rq_http", "rq_sql", "-j2")
     assert set(re.findall(r"Machine: +(.*)", output_of("readelf", "-h", os.path.join(build, "librq_util.a")))) == {"AArch64"}, "machine"
