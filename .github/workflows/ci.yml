@@ -19,9 +19,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        debian: ["12", "13"]
+        image: ["debian:12", "debian:13", "gcc:16"] # on plain Debian, the compiler is Clang
     container:
-      image: debian:${{ matrix.debian }}
+      image: ${{ matrix.image }}
       # Tests create network namespaces and control groups, and keep their databases in /dev/shm.
       options: --privileged --init --shm-size=10g
     steps:

@@ -23,7 +23,7 @@ jobs:
         exclude: # it needs cgroup v1, which GitHub's own runners lack
           - part: ${{ !vars.CGROUP_V1_RUNNER && 'kubernetes' || 'none' }}
     container:
-      image: debian:12
+      image: ${{ matrix.part == 'campaign' && 'gcc:16' || 'debian:12' }} # coverage and profiles need GCC
       options: --privileged --init --shm-size=10g
     steps:
       - name: Install git
@@ -36,9 +36,6 @@ jobs:
         with:
           go-version-file: tests/applications/migrations/go.mod
           cache: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
       - uses: dtolnay/rust-toolchain@stable
       - uses: mamba-org/setup-micromamba@v2
         with:

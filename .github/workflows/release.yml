@@ -32,7 +32,7 @@ jobs:
         with:
           go-version-file: tests/applications/migrations/go.mod
           cache: false
-      - run: tools/package
+      - run: tools/prepare && . tools/environment.sh && tools/package
       - uses: actions/upload-artifact@v4
         with:
           name: packages
