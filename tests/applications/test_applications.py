@@ -38,12 +38,12 @@ def run(cluster, options, commands, env, flags=()):
 
 # name: its packages, its commands, and whether it needs a newer Node.js than that of Debian
 JAVASCRIPT = {
-    "payload": (["payload@3.90.2", "@payloadcms/db-sqlite@3.90.2"], ["payload.mjs 1", "payload.mjs 2", "payload.mjs 3"], True),
+    "payload": (["payload@3.97.0", "@payloadcms/db-sqlite@3.97.0"], ["payload.mjs 1", "payload.mjs 2", "payload.mjs 3"], True),
     "drizzle_kit": (["drizzle-kit@0.31.11", "drizzle-orm@0.45.4", CLIENT], ["drizzle_kit.mjs"], False),
-    "astro": (["astro@6.4.8", "@astrojs/db@0.21.3"], ["astro.mjs"], True),
-    "better_auth": (["better-auth@1.7.30", "@libsql/kysely-libsql@0.4.1", CLIENT], ["better_auth.mjs"], True),
+    "astro": (["astro@6.4.8", "@astrojs/db@0.21.3"], ["astro.mjs"], True),  # Astro 7 has no command `db`
+    "better_auth": (["better-auth@1.7.33", "@libsql/kysely-libsql@0.4.1", CLIENT], ["better_auth.mjs"], True),
     "mastra": (["@mastra/libsql@1.31.1", "@mastra/core@1.85.0"], ["mastra.mjs"], True),
-    "langchain": (["--legacy-peer-deps", "@langchain/community@1.1.29", "@langchain/core@1.5.1", CLIENT], ["langchain.mjs"], True),
+    "langchain": (["--legacy-peer-deps", "@langchain/community@1.1.29", "@langchain/core@1.5.7", CLIENT], ["langchain.mjs"], True),
     "serverless": (["@tursodatabase/serverless@1.4.1"], ["websocket.mjs serverless"], False),
     "websocket": ([CLIENT], ["websocket.mjs"], False),
     "mikro_orm": (["@mikro-orm/core@7.2.16", "@mikro-orm/libsql@7.2.16"], ["mikro_orm.mjs"], True),
@@ -69,7 +69,7 @@ def test_javascript(cluster, options, name):
 
 @pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("name, wanted", [
-    ("django", ["django==5.2.20", "django-libsql-backend==0.1.3"]),
+    ("django", ["django==6.1.4", "django-libsql-backend==0.1.3"]),
     pytest.param("libsql_client", ["libsql-client==0.3.1"], marks=slow),
     pytest.param("libsql", ["libsql==0.1.11"], marks=slow)], ids=["django", "libsql_client", "libsql"])
 def test_python(cluster, options, name, wanted):

@@ -13,7 +13,7 @@ import pytest
 from harness import applications, eventually, free_ports, librqlite, packages, wait_equal_bytes, wait_leader
 
 HERE = pathlib.Path(__file__).parent
-DJANGO = "django==5.2.20"
+DJANGO = "django==6.1.4"
 slow = pytest.mark.slow
 
 
@@ -165,7 +165,7 @@ def test_mediawiki(programs):
 
 @slow
 def test_alembic(programs):
-    programs.install("alembic", ["alembic==1.16.5", "sqlalchemy==2.0.59"])
+    programs.install("alembic", ["alembic==1.21.0", "sqlalchemy==2.0.59"])
     root, alembic = pathlib.Path(programs.cluster.root), (sys.executable, "-m", "alembic")
     programs.run(*alembic, "init", "migrations")
     settings = root / "alembic.ini"
@@ -187,7 +187,7 @@ def test_alembic(programs):
 
 @slow
 def test_sqlite_utils_and_datasette(programs):
-    programs.install("datasette", ["datasette==0.65.1", "sqlite-utils==3.38"])
+    programs.install("datasette", ["datasette==0.65.8", "sqlite-utils==4.4"])
     utils, port = (sys.executable, "-m", "sqlite_utils"), free_ports(1)[0]
     programs.run(*utils, "insert", "db.sqlite3", "pets", "-", "--pk=id", given=json.dumps([{"id": i, "name": f"pet {i}"} for i in range(500)]))
     for words in ("enable-wal db.sqlite3", "enable-fts db.sqlite3 pets name --create-triggers", "add-column db.sqlite3 pets age integer", "vacuum db.sqlite3"):

@@ -69,7 +69,8 @@ const libraries = {
   },
 
   Kysely (url) {
-    const { Kysely, Migrator } = require('kysely')
+    const { Kysely } = require('kysely')
+    const { Migrator } = require('kysely/migration')
     const { LibsqlDialect } = require('@libsql/kysely-libsql')
     const db = new Kysely({ dialect: new LibsqlDialect({ url, intMode: 'bigint' }) })
     const insert = (on, row) => on.insertInto('Account').values(row).execute()

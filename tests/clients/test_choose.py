@@ -38,7 +38,7 @@ def ruby(_driver, line):
 
 
 def node_js(driver, line):
-    os.environ["NODE_PATH"] = packages.npm("drivers", ["rqlite-js@2.5.7", "@babel/runtime@7.28.4", "@libsql/client@0.18.0", "better-sqlite3@13.2.0"])
+    os.environ["NODE_PATH"] = packages.npm("drivers", ["rqlite-js@2.5.7", "@babel/runtime@7.28.4", "@libsql/client@0.18.0", "better-sqlite3@13.3.0"])
     name, method = {"rqlite-js": ("{ DataApiClient }", "execute"), "@libsql/client": ("{ createClient }", "execute"),
                     "better-sqlite3": ("Database", "exec"), "node:sqlite": ("{ DatabaseSync }", "exec")}[driver]
     return packages.conda("nodejs", ["nodejs=24.16.0"]) + "/node", "-e", f"const {name} = require('{driver}'); {line}; db.{method}({SQL})"
@@ -49,7 +49,7 @@ def go(driver, line):
     for file in pathlib.Path(ROOT, "tests", module).glob("go.*"):
         shutil.copy(file, ".")
     if "mattn" in driver:
-        subprocess.run(["go", "get", f"{driver}@v1.14.53"], check=True)
+        subprocess.run(["go", "get", f"{driver}@v1.14.58"], check=True)
     pathlib.Path("main.go").write_text(f"""package main; import ("database/sql"; _ "{driver}")
         func main() {{ {line}; if err == nil {{ _, err = db.Exec({SQL}) }}; if err != nil {{ panic(err) }} }}""")
     subprocess.run(["env", f"CGO_ENABLED={'mattn' in driver:d}", "CGO_CFLAGS=-O0", "go", "build", "-o", "main", "main.go"], check=True)
@@ -57,7 +57,7 @@ def go(driver, line):
 
 
 def rust(_driver, line):
-    pathlib.Path("Cargo.toml").write_text("""package = {name = "main", version = "0.0.0", edition = "2021"}
+    pathlib.Path("Cargo.toml").write_text("""package = {name = "main", version = "0.0.0", edition = "2024"}
         bin = [{name = "main", path = "main.rs"}]
         dependencies.rusqlite = {version = "=0.44.0", features = ["bundled"]}""")
     pathlib.Path("main.rs").write_text(f"fn main() -> rusqlite::Result<()> {{ {line} db.execute_batch({SQL}) }}")
@@ -66,7 +66,7 @@ def rust(_driver, line):
 
 
 def java(_driver, line):
-    wanted = "org.xerial:sqlite-jdbc:3.54.1.0"
+    wanted = "org.xerial:sqlite-jdbc:3.55.0.0"
     folder = packages.install("sqlite_jdbc", [wanted], lambda to: ["mvn", "-q", "dependency:copy", f"-Dartifact={wanted}", f"-DoutputDirectory={to}"])
     pathlib.Path("Main.java").write_text(f"""import java.sql.*;
         class Main {{ public static void main(String[] a) throws Exception {{ {line} db.createStatement().execute({SQL}); }} }}""")

@@ -30,12 +30,12 @@ SQLALCHEMY = ["sqlalchemy-rqlite==2.0", "pyrqlite==2.2.3", "typing-extensions==4
 PACKAGES = {
     "python": ["pyrqlite==2.2.3"],
     "sqlalchemy20": ["sqlalchemy==2.0.59", *SQLALCHEMY],
-    "sqlalchemy21": ["sqlalchemy==2.1.10", *SQLALCHEMY],
-    "javascript": ["rqlite-js@2.5.7", "axios@1.21.1", "qs@6.17.1", "@babel/runtime@7.28.4"],
+    "sqlalchemy21": ["sqlalchemy==2.1.11", *SQLALCHEMY],
+    "javascript": ["rqlite-js@2.5.7", "axios@1.23.0", "qs@6.17.2", "@babel/runtime@7.28.4"],
     "libsql_js": ["@libsql/client@0.18.0"],
     "libsql_python": ["libsql==0.1.11"],
-    "libsql_orm": ["@libsql/client@0.18.0", "drizzle-orm@0.45.4", "kysely@0.28.21", "@libsql/kysely-libsql@0.4.1",
-                   "@prisma/adapter-libsql@7.10.0", "@prisma/client@7.10.0", "prisma@7.10.0"],
+    "libsql_orm": ["@libsql/client@0.18.0", "drizzle-orm@0.45.4", "kysely@0.29.10", "@libsql/kysely-libsql@0.4.1",
+                   "@prisma/adapter-libsql@7.10.1", "@prisma/client@7.10.1", "prisma@7.10.1"],
     "libsql_go": ["libsql-client-go 9d5d30a29a60"],  # in libsql_go/go.mod
     "go": ["gorqlite 7224ce2bd419"],  # in go/go.mod
 }

@@ -110,7 +110,7 @@ class Synapse(Application):
     room, mutex = None, threading.Lock()
 
     def configure(self):
-        self.env["PYTHONPATH"] = packages.pip("application_synapse", ["matrix-synapse==1.163.2"], dependencies=True)
+        self.env["PYTHONPATH"] = packages.pip("application_synapse", ["matrix-synapse==1.167.1"], dependencies=True)
         (self.home / "settings.yaml").write_text(json.dumps({
             "server_name": "example.com", "report_stats": False, "trusted_key_servers": [], "media_store_path": f"{self.data}/media",
             "signing_key": "ed25519 a " + "A" * 43, "macaroon_secret_key": PASSWORD, "rc_message": {"per_second": 1000, "burst_count": 1000},
@@ -270,9 +270,10 @@ class Trac(Application):
     stored, health = ("trac", "SELECT name FROM milestone WHERE name GLOB 'key*'"), "/roadmap"
 
     def configure(self):
-        self.env["PYTHONPATH"] = packages.pip("application_trac", ["trac==1.6", "jinja2==3.1.6", "markupsafe==3.0.2", "setuptools==80.9.0"])
-        self.admin = sys.executable, "-m", "trac.admin.console", self.home / "project"
-        return sys.executable, "-m", "trac.web.standalone", "-s", "-b", "127.0.0.1", "-p", str(self.port), self.home / "project"
+        python = packages.DEBIAN_PYTHON  # Trac reads sqlite3.version_info, which Python 3.14 has removed
+        self.env["PYTHONPATH"] = packages.pip("application_trac", ["trac==1.6", "jinja2==3.1.6", "markupsafe==3.0.4", "setuptools==80.9.0"], python=python)
+        self.admin = python, "-m", "trac.admin.console", self.home / "project"
+        return python, "-m", "trac.web.standalone", "-s", "-b", "127.0.0.1", "-p", str(self.port), self.home / "project"
 
     def migrate(self):
         self.run(*self.admin, "initenv", "Project", f"sqlite:{self.data}/trac.db")

@@ -38,7 +38,7 @@ def install(name, packages, command, reuse=True):
 
 def pip(name, packages, dependencies=False, python=sys.executable):
     """Returns the directory for PYTHONPATH."""
-    return install(name, packages, lambda folder: [
+    return install(name, [python, *packages], lambda folder: [
         python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target", folder,
         *([] if dependencies else ["--no-deps"]), *packages])
 

@@ -20,12 +20,12 @@ from .node import free_ports
 from .wait import eventually
 
 PIP = {
-    "moto": "moto==5.2.5 boto3==1.44.5 botocore==1.44.5 s3transfer==0.19.3 jmespath==1.1.0 python-dateutil==2.9.0.post0 six==1.17.0 "
-            "flask==3.1.3 flask-cors==6.0.5 werkzeug==3.1.9 jinja2==3.1.6 markupsafe==3.0.3 itsdangerous==2.2.0 click==8.3.1 "
-            "blinker==1.9.0 requests==2.34.2 urllib3==2.6.3 idna==3.11 certifi==2026.1.4 charset-normalizer==3.4.4 "
-            "responses==0.26.3 pyyaml==6.0.3 xmltodict==1.0.4 py-partiql-parser==0.6.3 cryptography==48.0.0 cffi==2.0.0 "
-            "pycparser==2.23",
-    "gcs": "gcp-storage-emulator==2026.7.19 google-crc32c==1.8.0",
+    "moto": "moto==5.2.7 boto3==1.45.15 botocore==1.45.15 s3transfer==0.19.6 jmespath==1.1.0 python-dateutil==2.9.0.post0 six==1.17.0 "
+            "flask==3.1.3 flask-cors==6.1.0 werkzeug==3.1.9 jinja2==3.1.6 markupsafe==3.0.4 itsdangerous==2.2.0 click==8.5.1 "
+            "blinker==1.9.0 requests==2.34.2 urllib3==2.8.1 idna==3.22 certifi==2026.10.19.post1 charset-normalizer==3.5.3 "
+            "responses==0.26.3 pyyaml==6.0.5 xmltodict==1.1.1 py-partiql-parser==0.6.3 cryptography==51.0.1 cffi==2.1.1 "
+            "pycparser==3.13",
+    "gcs": "gcp-storage-emulator==2026.7.19 google-crc32c==1.9.1",
 }
 MINIO = "minio-server=2025.01.20.14.49.07"
 KEY, SECRET = "backup-user", "a secret/with+signs"

@@ -215,8 +215,8 @@ def test_mixed_architectures(cluster):
 
 
 def test_manifest_has_the_schema_of_kubernetes():
-    folder = packages.pip("kubernetes", "kubernetes-validate==1.37.0 attrs==26.1.0 importlib_resources==7.1.0 jsonschema==4.26.0 packaging==26.4 pyyaml==6.0.5 "
-                          "jsonschema_specifications==2025.9.1 referencing==0.37.0 rpds_py==2026.9.1 typing_extensions==4.16.0".split())
+    folder = packages.pip("kubernetes", "kubernetes-validate==1.37.0 attrs==26.2.0 importlib_resources==7.1.0 jsonschema==4.26.0 packaging==26.4 pyyaml==6.0.5 "
+                          "jsonschema_specifications==2025.9.1 referencing==0.37.0 rpds_py==2026.12.2 typing_extensions==4.16.0".split())
     for name in ("kubernetes.yaml", "mount-kubernetes.yaml"):
         sh(sys.executable, "-m", "kubernetes_validate", "--strict", f"{ROOT}/docs/use/deploy/{name}", env={**os.environ, "PYTHONPATH": folder})
 

@@ -78,7 +78,7 @@ def statements(cluster, leader, o):
 
 
 def django(cluster, leader, o):
-    env = {**os.environ, "PYTHONPATH": packages.pip("application_django_stock", ["django==5.2.20"], dependencies=True), "DJANGO_SUPERUSER_PASSWORD": "password"}
+    env = {**os.environ, "PYTHONPATH": packages.pip("application_django_stock", ["django==6.1.4"], dependencies=True), "DJANGO_SUPERUSER_PASSWORD": "password"}
 
     def manage(folder, *words):
         os.makedirs(f"{cluster.root}/{folder}", exist_ok=True)

@@ -24,7 +24,7 @@ def timed(search):
 
 def main(program, *flags):
     os.environ.setdefault("RQ_BUILD", os.path.dirname(os.path.abspath(program)))
-    sys.path.append(packages.pip("bench_vectors", ["sqlite-vec==0.1.9", "numpy==2.2.6"]))
+    sys.path.append(packages.pip("bench_vectors", ["sqlite-vec==0.1.9", "numpy==2.6.0"]))
     numpy, sqlite_vec = map(importlib.import_module, ("numpy", "sqlite_vec"))
     vectors = numpy.random.default_rng(1).standard_normal((COUNT + QUERIES, DIMENSIONS), dtype="float32")
     stored, queries = vectors[:COUNT], vectors[COUNT:]

@@ -1,6 +1,6 @@
 module rqlited.test/migrations
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/golang-migrate/migrate/v4 v4.20.1

@@ -1,6 +1,6 @@
 module rqlited.test/libsql
 
-go 1.22
+go 1.27.0
 
 require github.com/tursodatabase/libsql-client-go v0.0.0-20260528064733-9d5d30a29a60
 

@@ -21,7 +21,7 @@ from integration.databases.test_databases_shell import shell
 pytestmark = pytest.mark.needs("chromium", "chromedriver")
 
 
-AXE = "axe-core@4.14.1"
+AXE = "axe-core@4.14.2"
 AXE_SHA256 = "29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c"
 AXE_SUMMARY = """(result) => result.violations.map((each) => `${each.id}: ` + each.nodes.slice(0, 3).map((node) =>
     `${node.html.slice(0, 160)} ${node.any.map((check) => check.message).join('; ')}`).join('\\n   '))"""

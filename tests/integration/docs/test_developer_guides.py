@@ -12,13 +12,14 @@ from harness.node import sanitized
 pytestmark = [pytest.mark.needs("curl", "jq", "sqlite3", "openssl"), pytest.mark.xdist_group("port_4001")]
 
 # The guides have no network here, so these packages replace their commands `npm install` and `pip install`.
+PYTHON = os.path.realpath(sys.executable)  # as a user has it: outside of the virtual environment of the tests, and with its own SQLite
 NPM = {"libsql": ["@libsql/client@0.18.0"],
        "drizzle": ["drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "@libsql/client@0.18.0"],
-       "prisma": ["prisma@7.10.0", "@prisma/client@7.10.0", "@prisma/adapter-libsql@7.10.0"]}
-PIP = {"sqlalchemy": ["sqlalchemy==2.1.10", "alembic==1.20.1"], "django": ["django==5.2.20"],
-       "Temporal": ["temporalio==1.35.0"], "DBOS": ["dbos==3.4.0"], "MLflow": ["mlflow==3.18.0"],
-       "LangGraph": ["langgraph==1.2.22", "langgraph-checkpoint-sqlite==3.1.2"],
-       "analysis": ["duckdb==1.5.5", "pandas==3.1.1", "toolbox-server==1.15.0", "mcp==2.4.1"]}
+       "prisma": ["prisma@7.10.1", "@prisma/client@7.10.1", "@prisma/adapter-libsql@7.10.1"]}
+PIP = {"sqlalchemy": ["sqlalchemy==2.1.11", "alembic==1.21.0"], "django": ["django==6.1.4"],
+       "Temporal": ["temporalio==1.39.0"], "DBOS": ["dbos==3.9.0"], "MLflow": ["mlflow==3.19.0"],
+       "LangGraph": ["langgraph==1.3.7", "langgraph-checkpoint-sqlite==3.2.0"],
+       "analysis": ["duckdb==2.0.0", "pandas==3.1.2", "toolbox-server==1.15.0", "mcp==2.4.1"]}
 CLUSTER_STEPS = ["Create the certificates", "Create the users", "Start three nodes", "Create the database", "Prepare a failure"]
 # A further migration adds the column `late`, and the leader is killed before its switch. Each has the commands that
 # write it, that run the application, and that migrate.
@@ -44,7 +45,7 @@ def setup_commands(guide):
         folder = packages.install(f"guide_{guide}", NPM[guide], lambda to: ["npm", "install", "--no-audit", "--prefix", to, *NPM[guide]])
         return f"mkdir project && cd project && ln -s {folder}/node_modules && npm init -y"
     if guide in PIP:
-        folder = packages.pip(f"guide_{guide.lower()}", PIP[guide], dependencies=True)
+        folder = packages.pip(f"guide_{guide.lower()}", PIP[guide], dependencies=True, python=PYTHON)
         programs = f":{packages.conda('temporal', ['temporalio-cli=1.7.0'])}" if guide == "Temporal" else ""
         return f"mkdir project && cd project && export PYTHONPATH={folder} PATH=$PATH:{folder}/bin{programs}"
     if guide == "single":
@@ -55,7 +56,7 @@ def setup_commands(guide):
 @pytest.fixture
 def terminal(own_network, tmp_path):
     with Terminal(tmp_path) as created:
-        for name, target in {"python": sys.executable, "python3": sys.executable, "rqbench": program("rqbench")}.items():
+        for name, target in {"python": PYTHON, "python3": PYTHON, "rqbench": program("rqbench")}.items():
             (tmp_path / "bin" / name).symlink_to(target)
         yield created
     for killed_mount in tmp_path.glob("*/host[12]"):  # a guide that has failed leaves them behind
@@ -150,7 +151,7 @@ def test_work_continues_on_another_host(guide, setup_commands, terminal):
 @pytest.fixture
 def duckdb_extension():
     """DuckDB cannot download its extension here, so a package supplies the file. DuckDB verifies its signature."""
-    return packages.pip("duckdb_extension", ["duckdb-extension-sqlite-scanner==1.5.5"]) + "/duckdb_extension_sqlite_scanner/extensions/v1.5.5"
+    return packages.pip("duckdb_extension", ["duckdb-extension-sqlite-scanner==2.0.0"]) + "/duckdb_extension_sqlite_scanner/extensions/v2.0.0"
 
 
 @pytest.mark.slow
