@@ -100,7 +100,8 @@ static int rest_take(struct options *o, char mark, char *text, const char *url,
  * "http://a,b/path". Returns false if the URLs differ in more than host and port. */
 static bool list_merge(char *text)
 {
-    const char *scheme_end = strstr(text, "://"), *last = strrchr(text, ',');
+    char *scheme_end = strstr(text, "://");
+    const char *last = strrchr(text, ',');
     const char *last_scheme_end = last ? strstr(last, "://") : NULL;
     char separator[2 * OPTIONS_URL_MAX];
 

@@ -216,7 +216,7 @@ static int token_renew(struct objstore *s, const struct objstore_limits *l, stru
     return token_get(s, l, why);
 }
 
-static int call_once(void *ctx)
+static int call_attempt(void *ctx)
 {
     struct call *c = ctx;
     int rc = token_renew(c->s, c->l, c->why);
@@ -242,7 +242,7 @@ static int call_run(struct call *c)
     c->x.url = text_terminate(&c->url);
     if (c->url.failed)
         return c->url.failed;
-    int rc = objstore_http_repeat(call_once, c, &c->x, c->l);
+    int rc = objstore_http_repeat(call_attempt, c, &c->x, c->l);
     return rc == 0 && c->x.status != STATUS_OK ? refused(&c->x, c->why) : rc;
 }
 

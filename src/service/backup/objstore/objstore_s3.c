@@ -254,7 +254,7 @@ static bool keys_renew(struct call *c)
 }
 
 /* An expired token gets the status 400, and a response to HEAD has no body that would say so. */
-static int call_once(void *ctx)
+static int call_attempt(void *ctx)
 {
     struct call *c = ctx;
     const int rc = call_send(c);
@@ -340,7 +340,7 @@ static void is_false(void *found, struct slice text)
 /* Returns 0 if the server executed the request. */
 static int call_run(struct call *c)
 {
-    int rc = c->query.failed ? c->query.failed : objstore_http_repeat(call_once, c, &c->x, c->l);
+    int rc = c->query.failed ? c->query.failed : objstore_http_repeat(call_attempt, c, &c->x, c->l);
     if (rc != 0)
         return rc;
     if (c->range && c->x.status == STATUS_PARTIAL_CONTENT)

@@ -48,7 +48,8 @@ static void note_outcome(struct disco *d, int rc)
 {
     if (rc == 0)
         d->contact_wall_ns = env_wall_ns(d->env);
-    (void)snprintf(d->last_error, sizeof(d->last_error), "%s", rc == 0 ? "" : d->task.why.text);
+    (void)text_copy(d->last_error, sizeof(d->last_error),
+                    slice_str(rc == 0 ? "" : d->task.why.text));
 }
 
 /* Logs the addresses in Go's list format, only if they have changed. */
