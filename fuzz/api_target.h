@@ -9,7 +9,6 @@
 #include <rq/http.h>
 #include <rq/json.h>
 #include <rq/util/mem.h>
-#include <stdbool.h>
 #include <strings.h>
 
 enum { INPUTS_PER_NODE = 400, PIECES_MAX = 60 };

@@ -94,7 +94,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     for (size_t at = 0; at + EDIT_BYTES <= size; at += EDIT_BYTES) {
         const uint32_t number = data[at] % (intact_count + 1);
-        uint8_t(*after)[PAGE] = states[c.files[DB_AFTER].sum % DB_SIDES];
+        uint8_t (*after)[PAGE] = states[c.files[DB_AFTER].sum % DB_SIDES];
         if (number > 0) {
             after[number - 1][get_be16(data + at + 1) % PAGE] = data[at + 3];
             (void)buf_append(&written, &number, sizeof(number));

@@ -73,7 +73,7 @@ static bool plan_of(const struct campaign *x, uint64_t run, struct sim_plan *out
 /* ---- workers --------------------------------------------------------------------------------- */
 
 /* second: changes the addresses of allocations and the environment. */
-static _Noreturn void worker_main(const struct campaign *x, uint64_t run, bool second, FILE *out)
+[[noreturn]] static void worker_main(const struct campaign *x, uint64_t run, bool second, FILE *out)
 {
     void *volatile padding = malloc(second ? 78777 : 1000);
     struct sim_plan plan;

@@ -3,7 +3,6 @@
 #define SIM_OPERATOR_REQUESTS_H
 
 #include <rq/util/prng.h>
-#include <stdbool.h>
 
 /* What sim_operator_client.c does in addition. The responses up to RUNNING are JSON. */
 enum sim_operator_check {

@@ -188,7 +188,7 @@ static void value_put(struct sim_statement *out, const struct value *v)
     sim_text_add(&out->sql, "%cp%u", ":@$"[n % 3], n);
     sim_text_add(&out->params, "\"p%u\":%s", n, v->param);
     sim_text_add(&out->args, "{\"name\":\"%.*sp%u\",\"value\":{\"type\":%s}}", (int)(n % 2),
-                 &":@$"[n % 3], n, v -> arg);
+                 &":@$"[n % 3], n, v->arg);
 }
 
 static void key_put(const struct sim_sql_generator *g, struct sim_statement *out)

@@ -2,8 +2,6 @@
 #ifndef SIM_ORACLE_H
 #define SIM_ORACLE_H
 
-#include <stdbool.h>
-
 #define SIM_ORACLE_TABLE(X)                                                                        \
     X(P1, "a vote is sent only after it is durable")                                               \
     X(P2, "an append is acknowledged only after it is durable")                                    \

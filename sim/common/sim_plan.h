@@ -6,7 +6,6 @@
 #include "env/world.h"
 #include "sim_services.h"
 #include <rq/limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum sim_profile {

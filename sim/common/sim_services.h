@@ -3,7 +3,6 @@
 #ifndef SIM_SERVICES_H
 #define SIM_SERVICES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum sim_start {

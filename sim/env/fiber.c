@@ -131,7 +131,7 @@ static void fiber_main(void)
     }
 }
 
-_Noreturn void fiber_exit(void)
+[[noreturn]] void fiber_exit(void)
 {
     ASSERT(current);
     longjmp(current->base, 1);

@@ -6,8 +6,6 @@
 #ifndef FIBER_H
 #define FIBER_H
 
-#include <stdbool.h>
-
 struct fiber;
 
 /* Prepare fn(ctx); it begins with the first fiber_resume. */
@@ -25,6 +23,6 @@ void fiber_locals_restore(void);
 
 /* Call these two in a fiber. */
 void fiber_yield(void);
-_Noreturn void fiber_exit(void);
+[[noreturn]] void fiber_exit(void);
 
 #endif

@@ -40,7 +40,7 @@ bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx)
     return false;
 }
 
-_Noreturn void host_leave(struct host *h)
+[[noreturn]] void host_leave(struct host *h)
 {
     ASSERT(h->world->running == h && h->ending != END_NONE);
     if (h->job)

@@ -4,7 +4,6 @@
 #include "env/sim_blocks.h"
 #include <malloc.h>
 #include <rq/util/assert.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -29,7 +28,7 @@ enum { LISTS = SMALL_LISTS + 4 * 8 }; /* up to 2 MiB */
  * some unit tests have more threads. Thread-local lists would be copied for each fiber. */
 static void *free_lists[LISTS];
 /* Without volatile, clang 14 turns the assignment below into the initial value for all threads. */
-static _Thread_local volatile bool is_main_thread;
+static thread_local volatile bool is_main_thread;
 
 __attribute__((constructor)) static void main_thread_mark(void)
 {

@@ -17,7 +17,6 @@
 #define SIM_DISK_H
 
 #include <rq/env.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef SIM_MEM_H
 #define SIM_MEM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

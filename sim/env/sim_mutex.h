@@ -8,7 +8,6 @@
 #ifndef SIM_MUTEX_H
 #define SIM_MUTEX_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct host;

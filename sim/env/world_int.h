@@ -169,7 +169,7 @@ void host_dispatch(struct host *h, struct event *ev);
 /* Runs fn(ctx) as production code, with its memory pool and a setjmp for host_leave. Returns false
  * if the incarnation ended. */
 bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx);
-_Noreturn void host_leave(struct host *h);
+[[noreturn]] void host_leave(struct host *h);
 void host_call_later(struct host *h, uint64_t after_ns, const char *kind,
                      void (*fn)(struct env *e, void *ctx), void *ctx);
 

@@ -4,7 +4,7 @@
 
 /* The leader divides the concurrent transactions among 64 lists, so some of these share one. */
 enum { DATABASES = 24 };
-_Static_assert(DATABASES <= 26, "each transaction is named by a letter");
+static_assert(DATABASES <= 26, "each transaction is named by a letter");
 
 void sim_many_databases_run(struct sim_player *p)
 {

@@ -5,7 +5,6 @@
 #define SIM_HISTORY_H
 
 #include <rq/util/err.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

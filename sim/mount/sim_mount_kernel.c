@@ -23,7 +23,7 @@ struct sim_page_cache {
     struct mount_file *index; /* SHM, for cache_store; NULL: closed */
 };
 
-static _Thread_local struct sim_program *self; /* an allowed global: the calling process */
+static thread_local struct sim_program *self; /* an allowed global: the calling process */
 
 /* ---- the page cache -------------------------------------------------------------------------- */
 

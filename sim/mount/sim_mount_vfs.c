@@ -24,7 +24,7 @@ struct file {
     int64_t frame_read;    /* offset of a whole frame that was just read; 0: none */
 };
 
-static _Thread_local struct process { /* an allowed global: the calling process */
+static thread_local struct process { /* an allowed global: the calling process */
     struct sim_program *program;
     struct sim_descriptor *main, *index;
     int level, connections, readers, mappers;

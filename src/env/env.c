@@ -516,7 +516,7 @@ void env_log_at(struct env *e, enum env_log_level level, const char *component, 
     va_end(args);
 }
 
-_Noreturn void env_halt(struct env *e, const char *reason)
+[[noreturn]] void env_halt(struct env *e, const char *reason)
 {
     ops_of(e)->halt(e, reason);
     UNREACHABLE();

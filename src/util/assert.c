@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-_Noreturn void fatal_abort(const char *text)
+[[noreturn]] void fatal_abort(const char *text)
 {
     enum { OUTPUT_WAIT_MS = 2000 };
     struct pollfd output = {.fd = STDERR_FILENO, .events = POLLOUT};
@@ -19,7 +19,7 @@ _Noreturn void fatal_abort(const char *text)
     abort();
 }
 
-_Noreturn void assert_fail(const char *expr, const char *file, int line, const char *func)
+[[noreturn]] void assert_fail(const char *expr, const char *file, int line, const char *func)
 {
     char text[1024];
 

@@ -2,7 +2,6 @@
 #include <rq/util/assert.h>
 #include <rq/util/gzip.h>
 #include <rq/util/mem.h>
-#include <stdbool.h>
 #define ZLIB_CONST 1
 #include <zlib.h>
 

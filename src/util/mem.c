@@ -66,8 +66,8 @@ static void huge_pages_advise(void *p, size_t len)
 
 /* Before each block of libc's allocator. */
 struct header {
-    _Alignas(max_align_t) struct mem_account *account; /* NULL: it is not counted */
-    size_t bytes;                                      /* with the header and MALLOC_BYTES */
+    alignas(max_align_t) struct mem_account *account; /* NULL: it is not counted */
+    size_t bytes;                                     /* with the header and MALLOC_BYTES */
 };
 
 /* What malloc adds to a block, on average. It is a fifth of a parsed schema. */

@@ -10,7 +10,7 @@
 enum { PROBES = 8 };
 
 /* Allowed global: allocations have no context. */
-static _Thread_local struct {
+static thread_local struct {
     struct mem_scope scope;
     int64_t uncounted; /* allocated minus freed, since the account was last updated */
 } current;

@@ -12,11 +12,11 @@ struct mem_region {
 };
 
 struct header {
-    _Alignas(max_align_t) struct list link;
+    alignas(max_align_t) struct list link;
     struct mem_region *region; /* NULL: link is unused */
 };
 
-static _Thread_local struct mem_region *joined; /* allowed global: allocations have no context */
+static thread_local struct mem_region *joined; /* allowed global: allocations have no context */
 
 struct mem_region *mem_region_create(void)
 {

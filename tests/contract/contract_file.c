@@ -62,7 +62,7 @@ static void job_write_read(struct contract *c)
     CHECK(env_file_read(f, bytes, 4, 0, &got) == 0);
     CHECK(got == 0);
     CHECK(env_file_write(f, "hello", 5, 0) == 0);
-    static _Alignas(ENV_DIRECT_ALIGN) uint8_t block[ENV_DIRECT_ALIGN] = "hallo";
+    static alignas(ENV_DIRECT_ALIGN) uint8_t block[ENV_DIRECT_ALIGN] = "hallo";
     CHECK(env_file_write_direct(f, block, sizeof(block), 0) == 0); /* over cached bytes */
     CHECK(env_file_read(f, bytes, 5, 0, &got) == 0);
     CHECK(memcmp(bytes, "hallo", 5) == 0);

@@ -6,13 +6,13 @@
 
 enum { UNTIL_S = 60, LINGER_MS = 30 };
 
-_Noreturn void contract_fail(const char *expr, const char *file, int line)
+[[noreturn]] void contract_fail(const char *expr, const char *file, int line)
 {
     (void)fprintf(stderr, "%s:%d: does not hold: %s\n", file, line, expr);
     exit(1);
 }
 
-_Noreturn void contract_fail_text(const char *got, const char *want, const char *file, int line)
+[[noreturn]] void contract_fail_text(const char *got, const char *want, const char *file, int line)
 {
     (void)fprintf(stderr, "%s:%d:\n  got  \"%s\"\n  want \"%s\"\n", file, line, got, want);
     exit(1);

@@ -7,7 +7,6 @@
 #define ENV_CONTRACT_H
 
 #include <rq/env.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 struct contract;
@@ -66,9 +65,9 @@ bool contract_syscall_faults_end(void);
 /* Runs all cases, or those with `only` in their name. Returns the exit status for main. */
 int contract_main(const struct contract_driver *driver, const char *only);
 
-_Noreturn void contract_fail(const char *expr, const char *file, int line);
+[[noreturn]] void contract_fail(const char *expr, const char *file, int line);
 #define CHECK(expr) ((expr) ? (void)0 : contract_fail(#expr, __FILE__, __LINE__))
-_Noreturn void contract_fail_text(const char *got, const char *want, const char *file, int line);
+[[noreturn]] void contract_fail_text(const char *got, const char *want, const char *file, int line);
 #define CHECK_TEXT(got, want)                                                                      \
     (strcmp((got), (want)) == 0 ? (void)0 : contract_fail_text((got), (want), __FILE__, __LINE__))
 

@@ -34,7 +34,6 @@
 #include "crash_syncs.h"
 
 #include "env/sim_disk.h"
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

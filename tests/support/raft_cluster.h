@@ -15,7 +15,6 @@
 
 #include <rq/raft.h>
 #include <rq/util/buf.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

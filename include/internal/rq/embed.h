@@ -3,7 +3,6 @@
 #define RQ_EMBED_H
 
 #include <rq/util/err.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct local;

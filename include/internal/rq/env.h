@@ -22,7 +22,6 @@
 #include <rq/util/err.h>
 #include <rq/util/slice.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct env;
@@ -364,7 +363,7 @@ void env_log_limited(struct env *e, struct env_log_limit *limit, enum env_log_le
 /* Stop the node after an error that it cannot recover from (untrusted disk, system error while
  * applying). Logs reason and ends the process with status 1; in the simulator or in another program, only
  * the node (docs/decisions/0061). LOOP and run(), without a locked mutex. Never returns. */
-_Noreturn void env_halt(struct env *e, const char *reason);
+[[noreturn]] void env_halt(struct env *e, const char *reason);
 /* Returns true after env_halt on another thread. The result of a job is then never used, and a long
  * computation must end. Any thread. */
 bool env_halted(struct env *e);

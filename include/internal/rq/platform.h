@@ -7,7 +7,6 @@
 #include <rq/util/err.h>
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

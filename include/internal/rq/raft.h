@@ -12,7 +12,6 @@
 #define RQ_RAFT_H
 
 #include <rq/util/err.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -379,7 +379,7 @@ static struct channel *channel_find(struct api_socket *s, const struct hrana_mes
 
 static struct api_hrana_error beyond_stream_limit(void)
 {
-    _Static_assert(LIMIT_SOCKET_STREAMS == 256, "the text has this number");
+    static_assert(LIMIT_SOCKET_STREAMS == 256, "the text has this number");
     return api_hrana_error_of("TOO_MANY_STREAMS",
                               "a WebSocket can have at most 256 open streams: "
                               "lower the concurrency of the client, or use more connections");

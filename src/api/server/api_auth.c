@@ -5,8 +5,8 @@
 
 #include <rq/util/text.h>
 
-_Static_assert((int)AUTH_JWT_MAX <= (int)WIRE_PASSWORD_MAX, "tokens are forwarded as passwords");
-_Static_assert((int)AUTH_DATABASE_MAX == (int)WIRE_DATABASE_MAX, "both limit the same names");
+static_assert((int)AUTH_JWT_MAX <= (int)WIRE_PASSWORD_MAX, "tokens are forwarded as passwords");
+static_assert((int)AUTH_DATABASE_MAX == (int)WIRE_DATABASE_MAX, "both limit the same names");
 
 int api_auth_read(struct api_request *r)
 {

@@ -10,7 +10,7 @@ enum { RELEASES_MAX = 2 }; /* the operation and the connection */
 /* An input of more than so many times loop_decode_bytes can take seconds. It has a queue of its
  * own, so that it does not delay each step of a batch. */
 enum { LARGEST_FACTOR = 32 };
-_Static_assert(LIMIT_DECODE_JOBS == 2, "one job runs for each queue");
+static_assert(LIMIT_DECODE_JOBS == 2, "one job runs for each queue");
 
 struct api_job {
     struct env_job job;

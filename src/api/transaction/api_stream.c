@@ -24,7 +24,7 @@
 #include <stdio.h>
 
 enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_INDEX = 30, AT_DATABASE = 40 };
-_Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
+static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
 
 /* After the end of a transaction, clients still send ROLLBACK or `close`, or use stored texts. */
 enum { ACTIVE_MS = 1000 };

@@ -66,7 +66,7 @@ struct client_http {
 };
 
 /* While a busy handler runs: the socket on which the response will arrive. */
-static _Thread_local const struct client_socket *awaited;
+static thread_local const struct client_socket *awaited;
 
 static _Atomic uint64_t process_token;
 

@@ -39,7 +39,7 @@
 
 static struct {
     bool complete;
-#define FIELD(name) __typeof__(name) *name;
+#define FIELD(name) typeof(name) *name;
     FUNCTIONS(FIELD)
 } openssl;
 

@@ -13,7 +13,7 @@ enum {
     ROUND_MAX_MS = 400,
     TEXT_BYTES_MAX = 300,
 };
-_Static_assert((int)ROUND_MAX_MS < (int)WIRE_LEASE_CLOSED_MS, "one reply is no observation");
+static_assert((int)ROUND_MAX_MS < (int)WIRE_LEASE_CLOSED_MS, "one reply is no observation");
 
 static const char path_start[] = "/leases/";
 

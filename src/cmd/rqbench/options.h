@@ -3,7 +3,6 @@
 #define BENCH_OPTIONS_H
 
 #include <rq/util/err.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct bench_options { /* texts: borrowed from argv or static */

@@ -84,7 +84,7 @@ int platform_cpu_to_spare(void)
 
 int platform_thread_id(void)
 {
-    static _Thread_local int id; /* allowed global: it saves a system call for each job */
+    static thread_local int id; /* allowed global: it saves a system call for each job */
 
     if (id == 0)
         id = (int)syscall(SYS_gettid);

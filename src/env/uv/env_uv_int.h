@@ -213,7 +213,7 @@ static inline struct uv_env *uv_env_of(struct env *e)
 }
 
 /* The environment whose loop the calling thread runs now, or NULL. */
-extern _Thread_local const struct uv_env *uv_env_of_loop_thread;
+extern thread_local const struct uv_env *uv_env_of_loop_thread;
 
 static inline bool uv_env_on_loop(const struct uv_env *u)
 {

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 /* Allowed global: of the callback or job of a guest that this thread runs; NULL: none. */
-static _Thread_local sigjmp_buf *way_back;
+static thread_local sigjmp_buf *way_back;
 
 void uv_env_fail(struct uv_env *u, const char *reason)
 {

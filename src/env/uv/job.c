@@ -11,7 +11,7 @@
 enum { FIRST_THREADS = 10 }; /* further threads start when there are more jobs */
 /* A step of env_job_computed takes 10 to 30 ns. */
 enum { LONG_STEPS = 10 * 1000, YIELD_STEPS = 3 * 1000 };
-static _Thread_local uint64_t steps_to_yield; /* allowed global; 0: a thread of worker.c */
+static thread_local uint64_t steps_to_yield; /* allowed global; 0: a thread of worker.c */
 
 void uv_job_queue_push(struct uv_job_queue *q, struct env_job *j)
 {

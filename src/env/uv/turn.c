@@ -5,7 +5,7 @@
  * the start of a later loop iteration. */
 #include "env_uv_int.h"
 
-_Thread_local const struct uv_env *uv_env_of_loop_thread; /* allowed global: one for each thread */
+thread_local const struct uv_env *uv_env_of_loop_thread; /* allowed global: one for each thread */
 
 void uv_env_turn_end(struct uv_env *u)
 {

@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-_Static_assert(FLT_RADIX == 2 && DBL_MANT_DIG == 53 && sizeof(double) == 8, "IEEE 754 binary64");
+static_assert(FLT_RADIX == 2 && DBL_MANT_DIG == 53 && sizeof(double) == 8, "IEEE 754 binary64");
 
 /* The point half-way between two doubles has at most 768 significant digits. */
 enum { DIGITS_MAX = 800, EXPONENT_BYTES = 24, POW10_EXACT_MAX = 22 };

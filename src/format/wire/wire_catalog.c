@@ -62,8 +62,8 @@ struct slice wire_take_database(struct wire_reader *r)
  * whether the record ends with an image_index, and in a DROP whether it has an if_index. */
 enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_PATH = 0x40, HAS_IMAGE = 0x80 };
 enum { HAS_IF_INDEX = HAS_IMAGE, HAS_TRASH = 0x20 /* a change with trash_ns */ };
-_Static_assert((SETTING_FLAGS & (HAS_PATH | HAS_IMAGE | HAS_TRASH)) == 0,
-               "each flag has its own bit");
+static_assert((SETTING_FLAGS & (HAS_PATH | HAS_IMAGE | HAS_TRASH)) == 0,
+              "each flag has its own bit");
 
 static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings, struct slice path)
 {

@@ -232,7 +232,7 @@ int wire_cmd_finish(struct buf *b)
     return b->failed;
 }
 
-_Static_assert(LIMIT_LOAD_CHUNK_BYTES <= 64 * WIRE_PAGE_BYTES, "wire_load.zero_pages");
+static_assert(LIMIT_LOAD_CHUNK_BYTES <= 64 * WIRE_PAGE_BYTES, "wire_load.zero_pages");
 
 /* Returns a bit for each page of the chunk that has only zeros, from the lowest bit on. */
 static uint64_t zero_pages_find(struct slice chunk)

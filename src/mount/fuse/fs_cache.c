@@ -25,7 +25,7 @@ enum { RESULT_COUNT = 16, LOAD_BYTES_MAX = 32 * 1024 };
 struct fs_result { /* of one fs_cache_load; both processes have it at the same address */
     atomic_bool is_used;
     atomic_size_t len;
-    _Alignas(64) uint8_t bytes[MOUNT_LOADS_MAX * LOAD_BYTES_MAX];
+    alignas(64) uint8_t bytes[MOUNT_LOADS_MAX * LOAD_BYTES_MAX];
 };
 
 struct part {
@@ -45,7 +45,7 @@ struct part {
 
 /* A message of one byte with one descriptor (unix(7)). */
 struct fd_message {
-    _Alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
+    alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
     struct msghdr message;
     struct iovec vector;
     uint8_t byte;

@@ -52,7 +52,7 @@ static int host_spawn(void *ctx, void (*run)(void *argument), void *argument)
     return fs_thread_start(run, argument) ? 0 : ERR_NOMEM;
 }
 
-static _Thread_local pid_t caller;
+static thread_local pid_t caller;
 
 void fs_host_caller_set(pid_t thread)
 {

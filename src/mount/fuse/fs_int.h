@@ -629,7 +629,7 @@ void fs_host_caller_set(pid_t thread); /* for the next mount_lock of this thread
     X(reply_buf) X(reply_statfs) X(reply_lock) X(reply_ioctl) X(lowlevel_notify_inval_inode)
 /* clang-format on */
 extern struct fs_libfuse {
-#define FS_FIELD(name) __typeof__(fuse_##name) *name;
+#define FS_FIELD(name) typeof(fuse_##name) *name;
     FS_LIBFUSE_FUNCTIONS(FS_FIELD)
     /* Newer headers make this name a macro. */
     struct fuse_session *(*session_new)(struct fuse_args *, const struct fuse_lowlevel_ops *,

@@ -218,7 +218,7 @@ static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offs
                        struct fuse_file_info *fi)
 {
     enum { BYTES = 4096 };
-    _Alignas(struct dirent64) char in[BYTES + sizeof(struct dirent64)];
+    alignas(struct dirent64) char in[BYTES + sizeof(struct dirent64)];
     char out[BYTES];
     const int fd = fs_handle_of(fi)->fd;
     size_t len = 0;

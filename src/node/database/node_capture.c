@@ -5,7 +5,7 @@
 
 /* The body of WIRE_CDC. */
 enum { AT_WATERMARK = 1, AT_UNTIL = 9, AT_DATABASE = 17, MESSAGE_BYTES = 25 };
-_Static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
+static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
 
 static int sink_wanted(void *ctx, const char *table, bool *out)
 {

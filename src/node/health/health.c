@@ -8,9 +8,9 @@
 #include <stdio.h>
 
 enum { HEAD_BYTES = 5 };
-_Static_assert((HEAD_BYTES + HEALTH_NODE_BYTES + HEALTH_CAUSE_BYTES) * HEALTH_FINDINGS_MAX <=
-                   HEALTH_REPORT_BYTES_MAX,
-               "a report has room for all findings");
+static_assert((HEAD_BYTES + HEALTH_NODE_BYTES + HEALTH_CAUSE_BYTES) * HEALTH_FINDINGS_MAX <=
+                  HEALTH_REPORT_BYTES_MAX,
+              "a report has room for all findings");
 
 void health_raise(struct health *h, enum health_kind kind, const char *node, const char *fmt, ...)
 {

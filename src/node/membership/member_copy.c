@@ -103,7 +103,7 @@ static bool is_dialled_by_a_member(const struct node *n)
 }
 
 /* A copy that kept running would replace the member at its next restart. */
-static _Noreturn void halt_as_copy(struct node *n, struct slice member_addr)
+[[noreturn]] static void halt_as_copy(struct node *n, struct slice member_addr)
 {
     struct err_text text;
 

@@ -83,7 +83,7 @@ static void rqlite_reply(struct peer_conn_state *conn)
     uint8_t head[10] = {[8] = 0x0a, [9] = sizeof(text) - 1};
     const struct slice parts[] = {slice_of(head, sizeof(head)), slice_str(text)};
 
-    _Static_assert(sizeof(text) <= 128, "the length is one byte");
+    static_assert(sizeof(text) <= 128, "the length is one byte");
     put_u64(head, 2 + parts[1].len);
     conn->replies_to_rqlite = env_stream_write(conn->stream, parts, 2, PEER_HELLO_BYTES_MAX) == 0;
 }

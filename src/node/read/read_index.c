@@ -21,7 +21,7 @@
  * reads of this node that arrive in one turn share. */
 #define PEER_BIT (UINT64_C(1) << 31)
 #define LEADER_TOKEN (UINT64_C(1) << 30)
-_Static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slot");
+static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slot");
 
 void read_index_init(struct node *n)
 {

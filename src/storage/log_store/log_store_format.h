@@ -53,7 +53,6 @@
 
 #include <rq/raft.h>
 #include <rq/util/err.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LOG_STORE_VERSION_TEXT                                                                     \

@@ -8,8 +8,8 @@
 #include <rq/util/endian.h>
 #include <string.h>
 
-static const char *const head_magic[] = {
-    [SNAPSHOT_HEAD_RECORD] = "rqimgrec", [SNAPSHOT_HEAD_JOURNAL] = "rqimgcut"};
+static const char *const head_magic[] = {[SNAPSHOT_HEAD_RECORD] = "rqimgrec",
+                                         [SNAPSHOT_HEAD_JOURNAL] = "rqimgcut"};
 
 static int set_at(int set)
 {

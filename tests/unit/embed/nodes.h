@@ -51,8 +51,8 @@ static inline long heap_bytes(void)
 /* The result stays valid for the next 15 calls. */
 static inline PRINTF_LIKE(1, 2) char *text(const char *format, ...)
 {
-    static _Thread_local char texts[16][1024];
-    static _Thread_local unsigned next;
+    static thread_local char texts[16][1024];
+    static thread_local unsigned next;
     char *out = texts[next++ % 16];
     va_list args;
 

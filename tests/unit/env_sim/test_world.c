@@ -394,7 +394,7 @@ static void test_halt_ends_the_incarnation_and_is_reported(void **state)
     world_destroy(w);
 }
 
-static _Thread_local bool is_in_call;
+static thread_local bool is_in_call;
 
 static void halt_within_a_call(struct env *e, void *ctx)
 {

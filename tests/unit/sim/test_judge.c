@@ -7,7 +7,6 @@
 
 #include <cmocka.h>
 #include <sim_history_file.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,6 @@
 #include <rq/limits.h>
 #include <rq/util/buf.h>
 #include <rq/util/err.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* X(kind, field, "name", default): the table of all flags. Kinds: TEXT, BOOL, INT, UINT, TIME

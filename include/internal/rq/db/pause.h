@@ -3,8 +3,6 @@
 #ifndef RQ_DB_PAUSE_H
 #define RQ_DB_PAUSE_H
 
-#include <stdbool.h>
-
 struct db;
 
 /* Asks the write to pause, and returns true once it has. Until db_write_resume, one job of another

@@ -3,8 +3,6 @@
 #ifndef RQ_NODE_ACCESS_H
 #define RQ_NODE_ACCESS_H
 
-#include <stdbool.h>
-
 struct node;
 
 /* Returns true while a load of `default` waits for a snapshot or for disk space. n: open. */

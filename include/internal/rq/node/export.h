@@ -7,7 +7,6 @@
 #include <rq/util/buf.h>
 #include <rq/wire.h>
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

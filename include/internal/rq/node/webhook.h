@@ -2,7 +2,6 @@
 #ifndef RQ_NODE_WEBHOOK_H
 #define RQ_NODE_WEBHOOK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct node;

@@ -4,7 +4,7 @@
 #define RQ_UTIL_ASSERT_H
 
 /* Prints expression, file, line and function to stderr and aborts the process. */
-_Noreturn void assert_fail(const char *expr, const char *file, int line, const char *func);
+[[noreturn]] void assert_fail(const char *expr, const char *file, int line, const char *func);
 
 #define ASSERT(expr) ((expr) ? (void)0 : assert_fail(#expr, __FILE__, __LINE__, __func__))
 

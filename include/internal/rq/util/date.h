@@ -3,7 +3,6 @@
 #ifndef RQ_UTIL_DATE_H
 #define RQ_UTIL_DATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct date {

@@ -3,6 +3,6 @@
 #define RQ_UTIL_FATAL_H
 
 /* Prints the text to stderr, unless that is a pipe which stays full, and aborts. Any thread. */
-_Noreturn void fatal_abort(const char *text);
+[[noreturn]] void fatal_abort(const char *text);
 
 #endif

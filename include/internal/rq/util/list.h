@@ -2,7 +2,6 @@
 #ifndef RQ_UTIL_LIST_H
 #define RQ_UTIL_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct list {

@@ -14,7 +14,6 @@
 #include <rq/util/mem_plan.h>
 #include <rq/util/page_cache.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

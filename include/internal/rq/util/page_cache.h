@@ -10,7 +10,6 @@
 #define RQ_UTIL_PAGE_CACHE_H
 
 #include <rq/util/mem.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { PAGE_CACHE_PAGE_BYTES = 4096 };

@@ -2,7 +2,6 @@
 #ifndef RQ_UTIL_SEARCH_H
 #define RQ_UTIL_SEARCH_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns the first position in a sorted collection whose item is not below the key; count: none. */

@@ -2,7 +2,6 @@
 #ifndef RQ_UTIL_SLICE_H
 #define RQ_UTIL_SLICE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

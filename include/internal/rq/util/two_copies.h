@@ -14,7 +14,6 @@
 #define RQ_UTIL_TWO_COPIES_H
 
 #include <rq/util/assert.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { COPY_A = 0, COPY_B = 1 };

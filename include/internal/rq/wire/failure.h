@@ -5,7 +5,6 @@
 
 #include <rq/util/err.h>
 #include <rq/util/slice.h>
-#include <stdbool.h>
 
 #define WIRE_CODE_HEADER "X-Rqlite-Error"
 #define WIRE_OUTCOME_HEADER "X-Rqlite-Outcome"

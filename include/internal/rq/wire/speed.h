@@ -6,7 +6,6 @@
 #include <rq/util/buf.h>
 #include <rq/util/err.h>
 #include <rq/util/slice.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* How long something has lately taken. A member is called slow by the first value, and fast by the

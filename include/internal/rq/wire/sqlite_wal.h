@@ -65,7 +65,7 @@ struct wal_index_start {
 };
 /* In the first region, struct wal_index_start replaces so many page numbers. */
 enum { WAL_START_WORDS = sizeof(struct wal_index_start) / sizeof(uint32_t) };
-_Static_assert(sizeof(struct wal_index_start) == 136, "walformat.html §2.1");
+static_assert(sizeof(struct wal_index_start) == 136, "walformat.html §2.1");
 
 /* Sets the constant fields and the checksum. */
 static inline void wal_index_header_seal(struct wal_index_header *h)

@@ -7,7 +7,6 @@
 #ifndef RQ_WIRE_VERSION_H
 #define RQ_WIRE_VERSION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -5,7 +5,7 @@
 
 enum { WIDTH_MAX = 10000, ROWS_MAX = 1000000000 };
 
-_Static_assert((int)STATEMENT_WORDS_MAX <= (int)PRINT_WIDTHS_MAX, "each word can be a width");
+static_assert((int)STATEMENT_WORDS_MAX <= (int)PRINT_WIDTHS_MAX, "each word can be a width");
 
 /* text: may be NULL. Returns false after printing a message; *value is then unchanged. */
 static bool number_parse(struct session *s, const char *text, uint32_t max, uint32_t *value)

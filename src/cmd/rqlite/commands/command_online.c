@@ -259,7 +259,7 @@ static size_t run_words_set(const struct client_settings *c, const char *file, c
 }
 
 /* In the child, so nothing is freed. */
-static _Noreturn void tool_exec(struct session *s, const struct tool *t, const char *fork)
+[[noreturn]] static void tool_exec(struct session *s, const struct tool *t, const char *fork)
 {
     enum { RUN_WORDS_MAX = 7 };
     const char **words = mem_must_zalloc((RUN_WORDS_MAX + t->program_count + 1) * sizeof(char *));

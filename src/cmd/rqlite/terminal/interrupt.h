@@ -3,7 +3,6 @@
 #define RQ_SHELL_INTERRUPT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 /* Handles SIGINT from now on. Blocking system calls return EINTR. */
 void interrupt_install(void);

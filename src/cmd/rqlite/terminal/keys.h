@@ -4,7 +4,6 @@
 #ifndef RQ_SHELL_KEYS_H
 #define RQ_SHELL_KEYS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,7 +3,6 @@
 #ifndef RQ_SHELL_PROGRESS_H
 #define RQ_SHELL_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct progress {

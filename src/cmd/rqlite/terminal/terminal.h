@@ -2,7 +2,6 @@
 #ifndef RQ_SHELL_TERMINAL_H
 #define RQ_SHELL_TERMINAL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns true if the terminal can move its cursor, according to the variable TERM. */

@@ -10,9 +10,9 @@
 
 enum { LINES_MAX = 1024, BUCKETS = 1024 };
 
-_Static_assert((int)ENV_LOG_DEBUG == RQLITE_NODE_LOG_DEBUG &&
-                   (int)ENV_LOG_ERROR == RQLITE_NODE_LOG_ERROR,
-               "levels are passed unchanged");
+static_assert((int)ENV_LOG_DEBUG == RQLITE_NODE_LOG_DEBUG &&
+                  (int)ENV_LOG_ERROR == RQLITE_NODE_LOG_ERROR,
+              "levels are passed unchanged");
 
 enum event_kind {
     /* These exist once, so they need no memory. */
@@ -53,7 +53,7 @@ struct callbacks {
     struct list buckets[BUCKETS]; /* EVENT_CHANGED, by name */
 };
 
-static _Thread_local bool is_callback_thread;
+static thread_local bool is_callback_thread;
 static atomic_bool muted;
 
 bool embed_in_callback(void)

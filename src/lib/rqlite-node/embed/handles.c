@@ -9,7 +9,7 @@ static struct list inherited = {&inherited, &inherited}; /* their threads are in
 static rqlite_node last_handle;
 static bool exiting;
 static atomic_uint forks;
-static _Thread_local struct err_text last_error;
+static thread_local struct err_text last_error;
 
 int handles_error(int code, const char *format, ...)
 {

@@ -176,7 +176,7 @@ int rqlite_node_members(rqlite_node node, struct rqlite_node_member *members, si
     struct operation o = {.until_ns = uv_hrtime() + LOOP_MS * ENV_MS_NS};
     const struct node_status *s = &o.request.status;
 
-    _Static_assert(sizeof(members->raft_addr) > WIRE_ADDR_MAX, "an address is never cut");
+    static_assert(sizeof(members->raft_addr) > WIRE_ADDR_MAX, "an address is never cut");
     if (!count || (!members && capacity > 0) || member_size != sizeof(*members))
         return handles_error(RQLITE_NODE_MISUSE,
                              "members or count is NULL, or member_size is not %zu",

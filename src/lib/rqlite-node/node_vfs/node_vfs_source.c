@@ -14,7 +14,7 @@ struct source {
     unsigned forks; /* embed_forks when it was opened */
 };
 
-static _Thread_local struct local_conn *waiting; /* its busy handler is running */
+static thread_local struct local_conn *waiting; /* its busy handler is running */
 
 static struct local_conn *conn_of(const struct vfs_database *d)
 {

@@ -10,8 +10,8 @@
 
 enum { RESTORE_TIMEOUT_S = 30, CONDITIONS_TEST_S = 5, FINGERPRINT_DIGITS = 16 };
 enum { PART_BYTES = 16 * 1024 * 1024 };
-static const char *const key_files[] = {
-    [AGE_RECIPIENTS] = "age_recipients_file", [AGE_IDENTITIES] = "age_identity_file"};
+static const char *const key_files[] = {[AGE_RECIPIENTS] = "age_recipients_file",
+                                        [AGE_IDENTITIES] = "age_identity_file"};
 
 /* ---- configuration --------------------------------------------------------------------------- */
 

@@ -79,7 +79,7 @@ int objstore_archive_get(struct objstore *s, const char *name, struct env_file *
 void objstore_archive_prefetch(struct objstore *s, const char *const *names, size_t count,
                                const atomic_bool *cancel)
 {
-    char(*texts)[NAME_BYTES] = mem_alloc((size_t)OBJSTORE_PREFETCH_MAX * NAME_BYTES);
+    char (*texts)[NAME_BYTES] = mem_alloc((size_t)OBJSTORE_PREFETCH_MAX * NAME_BYTES);
     const char *full[OBJSTORE_PREFETCH_MAX];
     struct err_text unused;
     size_t made = 0;

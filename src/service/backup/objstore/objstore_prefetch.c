@@ -5,7 +5,7 @@
 
 #include <rq/util/text.h>
 
-_Static_assert((int)OBJSTORE_PREFETCH_MAX <= (int)ENV_FETCH_ALL_MAX, "one call sends them all");
+static_assert((int)OBJSTORE_PREFETCH_MAX <= (int)ENV_FETCH_ALL_MAX, "one call sends them all");
 
 enum { LIMIT_S = 20 };
 

@@ -4,7 +4,7 @@
 
 #include <rq/util/endian.h>
 
-_Static_assert(DB_REPLICATED_BYTES == 28 * 8, "the format of entries and snapshots");
+static_assert(DB_REPLICATED_BYTES == 28 * 8, "the format of entries and snapshots");
 
 void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES])
 {

@@ -9,7 +9,7 @@
 
 /* heap_used: bytes that SQLite allocated in this thread since the limit was set, minus the bytes
  * that it freed. An allowed global: SQLite's allocator has no context. */
-static _Thread_local int64_t heap_used, heap_max = INT64_MAX;
+static thread_local int64_t heap_used, heap_max = INT64_MAX;
 
 int64_t db_heap_used(void)
 {
@@ -170,7 +170,7 @@ const char *db_library_option(uint32_t i)
 
 const char *db_library_identity(struct env *e)
 {
-    static _Thread_local char text[256]; /* allowed global: a thread works for one node */
+    static thread_local char text[256]; /* allowed global: a thread works for one node */
 
     if (text[0])
         return text;

@@ -8,7 +8,7 @@
 #include <float.h>
 #include <math.h>
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "elements are copied as they are stored");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "elements are copied as they are stored");
 
 enum { NUMBER_BYTES_MAX = 1024, LANES = 16 };
 

@@ -3,7 +3,7 @@
  * to its VFS, allocator and SQL functions. */
 #include "db_int.h"
 
-static _Thread_local struct db_exec_context now_of_thread; /* allowed global: see above */
+static thread_local struct db_exec_context now_of_thread; /* allowed global: see above */
 
 struct db_exec_context *db_exec_context(void)
 {

@@ -14,7 +14,7 @@
 const char db_vfs_writer_name[] = "rq-writer";
 const char db_vfs_reader_name[] = "rq-reader";
 
-static _Thread_local struct db_files *opening; /* allowed global: see above */
+static thread_local struct db_files *opening; /* allowed global: see above */
 
 void db_vfs_opening(struct db_files *files)
 {
