@@ -10,6 +10,7 @@
  *   FAILED           nothing: the input was not JSON
  *
  * The input is untrusted. */
+#include <math.h>
 #include <rq/json.h>
 
 #include "json_string.h"
@@ -190,7 +191,7 @@ static enum json_event number_event(struct json_reader *r)
     } else {
         r->integer = 0;
         r->real = json_real_parse(r->text);
-        r->number_kind = r->real - r->real == 0 ? JSON_DOUBLE : JSON_OVERFLOW;
+        r->number_kind = isfinite(r->real) ? JSON_DOUBLE : JSON_OVERFLOW;
     }
     value_done(r);
     return JSON_NUMBER;

@@ -2,6 +2,7 @@
  * `<`, `>`, `&`, U+2028 and U+2029 are escaped, so that a response can be embedded in an HTML page.
  *
  * Errors are stored in the buffer; its owner checks them once at the end. */
+#include <math.h>
 #include <rq/json.h>
 
 #include "json_int.h"
@@ -298,7 +299,7 @@ void json_real(struct json_writer *w, double v)
 {
     char text[32];
 
-    if (v - v != 0) { /* infinite, or not a number: not possible in JSON */
+    if (!isfinite(v)) { /* not possible in JSON */
         w->not_finite = true;
         json_null(w);
         return;
