@@ -14,7 +14,7 @@ from pathlib import Path, PurePosixPath
 from . import debian
 from .common import ARCHITECTURES, PROGRAMS, ROOT, run
 
-NFPM = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2"
+NFPM = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1"
 USER_ID = 1000  # of the image, as in rqlite's
 
 
