@@ -193,8 +193,8 @@ static void text_request_build(struct sim_load_client *l)
 {
     static const char *const texts[] = {
         "CREATE TABLE IF NOT EXISTS added(x); INSERT INTO added VALUES(random());",
-        "BEGIN;CREATE TABLE IF NOT EXISTS added(x);\nINSERT INTO added VALUES(Inf);\n"
-        "CREATE TABLE IF NOT EXISTS sqlite_stat1(tbl,idx,stat);COMMIT;",
+        ("BEGIN;CREATE TABLE IF NOT EXISTS added(x);\nINSERT INTO added VALUES(Inf);\n"
+         "CREATE TABLE IF NOT EXISTS sqlite_stat1(tbl,idx,stat);COMMIT;"),
         "BEGIN;DELETE FROM child;\nINSERT INTO nowhere VALUES(1);",
         "BEGIN;DELETE FROM child;",
         "BEGIN;DELETE FROM child;\nROLLBACK; -- due to errors\n",
@@ -213,8 +213,8 @@ static void migration_request_build(struct sim_load_client *l)
     static const char *const changes[] = {
         "DROP INDEX IF EXISTS by_value;CREATE INDEX by_value ON kv(v)",
         "VACUUM",
-        "DROP TABLE IF EXISTS copied;CREATE TABLE copied AS SELECT *, zeroblob(300) FROM ledger "
-        "LIMIT 200",
+        ("DROP TABLE IF EXISTS copied;CREATE TABLE copied AS SELECT *, zeroblob(300) FROM ledger "
+         "LIMIT 200"),
         "DROP TABLE IF EXISTS copied;VACUUM",
     };
     struct prng *rng = &l->migrations.rng;

@@ -6,7 +6,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { LEFT = 50, WIDTH = 1130, TOP = 44, ROW = 54, BAR = 20, LABEL_WIDTH = 16 }; /* pixels */
+/* In pixels. */
+static constexpr int LEFT = 50;
+static constexpr int WIDTH = 1130;
+static constexpr int TOP = 44;
+static constexpr int ROW = 54;
+static constexpr int BAR = 20;
+static constexpr int LABEL_WIDTH = 16;
 
 static const char head[] =
     "<!DOCTYPE html>\n<html lang=en><meta charset=utf-8><title>rqsim report</title><style>"

@@ -65,7 +65,7 @@ static const struct field plan_fields[] = {
 #define LIMIT_(name, value) PLAN(limits.name),
     LIMITS_TABLE(LIMIT_)
 #undef LIMIT_
-    {NULL},
+    {},
 };
 
 static const struct field node_fields[] = {
@@ -77,7 +77,7 @@ static const struct field node_fields[] = {
     NODE(snapshot_wal_bytes), NODE(snapshot_interval_ms), NODE(vacuum_interval_ms),
     NODE(optimize_interval_ms), NODE(reap_voter_ms), NODE(reap_replica_ms), NODE(leaves),
     NODE(remove_shutdown), NODE(wall_offset_ns), NODE(drift_ppm), NODE(cpu_percent), NODE(priority),
-    {NULL},
+    {},
 };
 /* clang-format on */
 
@@ -241,7 +241,7 @@ static bool fields_read(char **line, const struct field *table, void *base)
 
 static bool fault_read(char **line, struct sim_case *c)
 {
-    enum { SECONDS_MAX = 100000 }; /* a double has their nanoseconds exactly enough */
+    constexpr double SECONDS_MAX = 100000; /* a double has their nanoseconds exactly enough */
     struct sim_faults *all = &c->faults;
     struct sim_fault f;
     int64_t node, stream;

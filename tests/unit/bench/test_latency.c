@@ -21,7 +21,7 @@ static int compare(const void *a, const void *b)
 
 static void test_quantiles_are_within_one_percent(void **state)
 {
-    enum { COUNT = 20000 };
+    constexpr int COUNT = 20000;
     static uint64_t values[COUNT];
     static const double shares[] = {0.001, 0.5, 0.9, 0.99, 0.999, 1};
     struct prng prng;

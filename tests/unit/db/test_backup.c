@@ -419,8 +419,8 @@ static void test_statistics_of_a_text_are_used_at_once(void **state)
 {
     static const char *const sql[] = {
         "CREATE TABLE skew(id INTEGER PRIMARY KEY,a,b,x,y)",
-        "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c WHERE i<400)"
-        " INSERT INTO skew(a,b,x,y) SELECT i%2, i%50, i, -i FROM c",
+        ("WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c WHERE i<400)"
+         " INSERT INTO skew(a,b,x,y) SELECT i%2, i%50, i, -i FROM c"),
         "CREATE INDEX skew_b ON skew(b,y)",
         "CREATE INDEX skew_a ON skew(a,x)",
         "ANALYZE",

@@ -156,8 +156,8 @@ static int bit_flip(void *ctx)
 static void test_a_flipped_bit_in_a_temporary_file_fails_the_write(void **state)
 {
     static const char *const writes[] = {"VACUUM", "CREATE INDEX i ON t(b)",
-                                         "BEGIN; UPDATE t SET b=lower(b); SAVEPOINT s;"
-                                         "UPDATE t SET b=upper(b); ROLLBACK TO s; COMMIT"};
+                                         ("BEGIN; UPDATE t SET b=lower(b); SAVEPOINT s;"
+                                          "UPDATE t SET b=upper(b); ROLLBACK TO s; COMMIT")};
 
     (void)state;
     for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++) {

@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 enum place { NOWHERE, TIMER, TURN, WOKEN, ACCEPTED, OPENED, DATA, ENDED, CLOSED, DONE, JOB };
-enum { PLACE_COUNT = JOB + ENV_LANE_COUNT, WAKES = 2000, FD_MAX = 256 };
+enum { PLACE_COUNT = JOB + (int)ENV_LANE_COUNT, WAKES = 2000, FD_MAX = 256 };
 
 static char dir[] = "/tmp/rq_guest_XXXXXX", lock_path[64], file_path[64];
 static struct fixture {
@@ -309,7 +309,7 @@ static void halt_check(int place)
     char byte;
 
     t.halts_in = place;
-    submit(&t.long_job, place == JOB + ENV_LANE_READ ? ENV_LANE_LOG : ENV_LANE_READ, long_run);
+    submit(&t.long_job, place == JOB + (int)ENV_LANE_READ ? ENV_LANE_LOG : ENV_LANE_READ, long_run);
     uv_sem_wait(&t.signal);
     env_timer_arm(&t.timer, 0);
     env_turn_schedule(&t.turn);
@@ -356,7 +356,7 @@ static void test_running_callback_sends_nothing_after_a_halt(void **state)
     char byte;
 
     (void)state;
-    t.halts_in = JOB + ENV_LANE_READ;
+    t.halts_in = JOB + (int)ENV_LANE_READ;
     env_timer_init(&t.timer, t.env, send_late, NULL);
     env_timer_arm(&t.timer, 0);
     env_uv_run(t.env);
@@ -389,7 +389,7 @@ static void test_halt_cancels_a_request(void **state)
     submit(&t.long_job, ENV_LANE_READ, fetch_run);
     uv_sem_wait(&t.signal);
     env_uv_run(t.env); /* until its connection is accepted */
-    t.halts_in = JOB + ENV_LANE_LOG;
+    t.halts_in = JOB + (int)ENV_LANE_LOG;
     submit(&t.job, ENV_LANE_LOG, on_run);
     uv_sem_wait(&t.signal);
     guest_destroy(client);

@@ -118,8 +118,11 @@ static UNUSED bool answered(const struct call *c)
 
 /* Runs events while the condition is false, for at most two minutes. */
 #define RUN_UNTIL(condition)                                                                       \
-    for (uint64_t until_ns = world_now_ns(t.world) + 120 * ENV_S_NS; !(condition);)                \
-    assert_true(world_step(t.world) && world_now_ns(t.world) < until_ns)
+    do {                                                                                           \
+        const uint64_t until_ns = world_now_ns(t.world) + 120 * ENV_S_NS;                          \
+        while (!(condition))                                                                       \
+            assert_true(world_step(t.world) && world_now_ns(t.world) < until_ns);                  \
+    } while (0)
 
 /* Returns the result code of the reply. */
 static UNUSED int await(const struct call *c)
