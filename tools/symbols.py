@@ -27,7 +27,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 NOT_OURS = re.compile(r"""^(
     __asan_.* | __ubsan_.* | __tsan_.* | __lsan_.* | __sanitizer_.* | __odr_asan.* | __sancov_.* | __start___sancov.*
   | __stop___sancov.* | __gcov.* | gcov_.* | __llvm_.* | __profc_.* | __profd_.* | __covrec.*
-  | __stack_chk_fail | _GLOBAL_OFFSET_TABLE_ | __tls_get_addr
+  | __(start|stop)_asan_globals | __stack_chk_fail | _GLOBAL_OFFSET_TABLE_ | __tls_get_addr
 )$""", re.X)
 
 

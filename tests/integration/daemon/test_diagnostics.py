@@ -343,7 +343,7 @@ def check_licenses(node, binary):
     assert f" {node.status('build.release')}, compatible with rqlite v" in text.splitlines()[0]
     names = {"sqlite3": "SQLite", "uv": "libuv", "uring": "liburing", "cjson": "cJSON", "crypt": "libcrypt", "zstd": "libzstd",
              "ssl": "OpenSSL", "crypto": "OpenSSL", "curl": "libcurl", "cares": "c-ares", "z": "zlib", "c": "GNU C Library",
-             "m": "GNU C Library", "pcre2-8": "PCRE2", "expat": "Expat", "archive": "libarchive", "wslay": "wslay"}
+             "m": "GNU C Library", "resolv": "GNU C Library", "pcre2-8": "PCRE2", "expat": "Expat", "archive": "libarchive", "wslay": "wslay"}
     loaded = re.findall(r"NEEDED.*\[lib([\w.+-]+?)\.so", subprocess.run(["readelf", "-d", binary], capture_output=True, text=True,
                                                                         check=True).stdout)
     for library in loaded:
