@@ -37,5 +37,5 @@ def test_the_workflow_runs_each_part_of_the_night():
 
 def test_a_release_is_checked_and_built_before_it_is_published():
     assert found_in(".github/workflows/release.yml", r"run: (tools/\w+(?: [a-z]+)?|gh release create)") == [
-        "tools/publish check", "tools/package", "tools/publish push", "gh release create"]
+        "tools/publish check", "tools/prepare", "tools/package", "tools/publish push", "gh release create"]
     assert found_in(".github/workflows/release.yml", r"^  (\w+):\n    needs: (\w+)") == [("publish", "package")]

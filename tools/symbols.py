@@ -27,13 +27,13 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 NOT_OURS = re.compile(r"""^(
     __asan_.* | __ubsan_.* | __tsan_.* | __lsan_.* | __sanitizer_.* | __odr_asan.* | __sancov_.* | __start___sancov.*
   | __stop___sancov.* | __gcov.* | gcov_.* | __llvm_.* | __profc_.* | __profd_.* | __covrec.*
-  | __(start|stop)_asan_globals | __stack_chk_fail | _GLOBAL_OFFSET_TABLE_ | __tls_get_addr
+  | __(start|stop)_asan_globals | ___asan_globals_registered | __stack_chk_fail | _GLOBAL_OFFSET_TABLE_ | __tls_get_addr
 )$""", re.X)
 
 
 def plain(symbol):
-    """The name in the source: without version, fortification, or the C99 forms of scanf."""
-    symbol = symbol.split("@")[0]
+    """The name in the source: without version, fortification, or the prefix that glibc gives the C23 form of a function."""
+    symbol = symbol.split("@")[0].removeprefix("__isoc23_")
     fortified = re.match(r"__(\w+)_chk$", symbol)
     return fortified.group(1) if fortified else symbol
 
@@ -75,7 +75,8 @@ def writable(lib):
         if section.startswith(".data.rel.ro") or not re.match(r"(\.data|\.bss|\.tdata|\.tbss|\*COM\*)", section):
             continue
         if not NOT_OURS.match(symbol) and not symbol.startswith(".L"):
-            found.add((member, re.sub(r"\.\d+$", "", symbol)))
+            # A static variable of a function is NAME.NUMBER for GCC, and FUNCTION.NAME for Clang.
+            found.add((member, re.sub(r"\.\d+$", "", symbol).rpartition(".")[2]))
     return found
 
 

@@ -32,7 +32,8 @@ jobs:
         with:
           go-version-file: tests/applications/migrations/go.mod
           cache: false
-      - run: tools/prepare && . tools/environment.sh && tools/package
+      - run: tools/prepare && . tools/environment.sh && echo "$rq_cache/toolchain/bin" >>"$GITHUB_PATH"
+      - run: tools/package
       - uses: actions/upload-artifact@v4
         with:
           name: packages
