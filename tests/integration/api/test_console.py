@@ -22,7 +22,7 @@ pytestmark = pytest.mark.needs("chromium", "chromedriver")
 
 
 AXE = "axe-core@4.14.2"
-AXE_SHA256 = "29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c"
+AXE_SHA256 = "4f9b0b180ddb9182920e95d5ae9cf1c4d55b71b9ceacf1d1cf42b06b13de7e34"
 AXE_SUMMARY = """(result) => result.violations.map((each) => `${each.id}: ` + each.nodes.slice(0, 3).map((node) =>
     `${node.html.slice(0, 160)} ${node.any.map((check) => check.message).join('; ')}`).join('\\n   '))"""
 USERS = [{"username": "root", "password": "tiger", "perms": ["all"]}, {"username": "reader", "password": "mouse", "perms": ["query", "ui"]},
