@@ -3,12 +3,13 @@ import os
 import pathlib
 import pty
 import shutil
+import sqlite3
 import subprocess
 
 import pytest
 
 from common import output_of
-from harness import ROOT
+from harness import ROOT, packages
 
 
 @pytest.fixture
@@ -67,6 +68,11 @@ def test_without_apt_prepare_names_what_is_missing(tmp_path, libraries):
     status, output = run(f"{ROOT}/tools/prepare", env={**os.environ, "PATH": str(tmp_path)})
     assert status == 1
     assert [line.split()[2].rstrip(",") for line in output.splitlines()[1:]] == ["cmake", "ninja", "libuv", "liburing>=2.2"], output
+
+
+def test_the_tests_have_the_sqlite_of_the_system():
+    """With the SQLite of a newer Python, the tests of programs with an older SQLite would skip cases without failing."""
+    assert sqlite3.sqlite_version == output_of(packages.DEBIAN_PYTHON, "-c", "import sqlite3; print(sqlite3.sqlite_version)").strip()
 
 
 # In a mount namespace, the user nobody gets a password and may use sudo. apt-get only records its user and its arguments.
