@@ -13,7 +13,8 @@ enum {
     CLUSTER_VERSION_FIRST = 1, /* the formats of release 1.2 */
     CLUSTER_VERSION_MIN = 1,
     CLUSTER_VERSION_1_3 = 2, /* the formats of release 1.3 */
-    CLUSTER_VERSION_MAX = 2,
+    CLUSTER_VERSION_1_4 = 3, /* the formats of release 1.4 */
+    CLUSTER_VERSION_MAX = 3,
 };
 
 /* WIRE_HELLO has the supported range as versions of the protocol between nodes. Those are higher by
