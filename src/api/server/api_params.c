@@ -48,8 +48,7 @@ static int integer_parse(struct slice text, int64_t *out)
     return 0;
 }
 
-/* An unknown or empty value means weak. */
-static enum wire_level level_parse(struct slice text)
+static int level_parse(struct slice text, enum wire_level *out, struct err_text *why)
 {
     static const struct {
         const char *name;
@@ -60,10 +59,13 @@ static enum wire_level level_parse(struct slice text)
                   {"strong", WIRE_LEVEL_STRONG},
                   {"auto", WIRE_LEVEL_AUTO}};
     UNROLL
-    for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++)
-        if (slice_equal_str_nocase(text, levels[i].name))
-            return levels[i].level;
-    return WIRE_LEVEL_WEAK;
+    for (size_t i = 0; i < sizeof(levels) / sizeof(levels[0]); i++) {
+        if (slice_equal_str_nocase(text, levels[i].name)) {
+            *out = levels[i].level;
+            return 0;
+        }
+    }
+    return err_set(why, ERR_INVALID, "level must be none, weak, linearizable, strong or auto");
 }
 
 /* Checks the rules of §2.2 in their order; the first error is reported. */
@@ -127,7 +129,7 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
     ASSERT(out != NULL);
     struct param_list parsed, *list = &parsed;
     memset(out, 0, sizeof(*out));
-    out->level = WIRE_LEVEL_WEAK;
+    out->level = WIRE_LEVEL_LINEARIZABLE;
     out->timeout_ns = default_timeout_ns;
     if (query.len == 0)
         return 0;
@@ -146,8 +148,8 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
     if (rc != 0)
         return rc;
     const struct http_param *p = param_find(list, "level");
-    if (p)
-        out->level = level_parse(p->value);
+    if (p && p->value.len > 0 && (rc = level_parse(p->value, &out->level, why)) != 0)
+        return rc;
     if ((p = param_find(list, "q")) != NULL) {
         out->has_q = true;
         out->q = p->value;
