@@ -19,3 +19,17 @@ python_with() (
     fi
     echo "$folder/bin/python3"
 )
+
+# link_node_modules <folder>: makes its node_modules a link to exactly the packages of its package-lock.json. The first call installs them.
+link_node_modules() (
+    command -v npm >/dev/null || { echo "npm is not installed: run tools/prepare lint" >&2 && exit 1; }
+    folder=$rq_cache/npm-$(cat "$1/package.json" "$1/package-lock.json" | cksum | cut -d ' ' -f 1)
+    mkdir -p "$folder" && exec 9>"$folder.lock" && flock 9 || exit
+    if [ ! -e "$folder/installed" ]; then
+        echo "installing $1/package-lock.json in $folder" >&2
+        cp "$1/package.json" "$1/package-lock.json" "$folder" &&
+            npm ci --prefix "$folder" --include=dev --loglevel=error --ignore-scripts --no-audit --no-fund >&2 &&
+            touch "$folder/installed" || exit
+    fi
+    rm -rf "$1/node_modules" && ln -s "$folder/node_modules" "$1/node_modules"
+)
