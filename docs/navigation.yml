@@ -152,5 +152,4 @@ nav:
           - internals/testing.md
           - internals/simulator.md
           - reference/simulation.md
-          - internals/bugs.md
           - internals/defects.md

@@ -1,5 +1,6 @@
 // rqlite-jdbc as an application uses it. Run manually against a node without these tables (docs/internals/testing.md):
 //     java -cp DRIVER tests/clients/Jdbc.java 4001
+// It is written for commit ab20d06 of rqlite-jdbc.
 import java.sql.*;
 import java.util.*;
 

@@ -1,5 +1,6 @@
 // knex with knex-rqlite, as an application uses it. Run manually against a node without these tables (docs/internals/testing.md):
 //     NODE_PATH=DIALECT/node_modules node tests/clients/knex.cjs DIALECT/dist/main.js 4001
+// It is written for commit 8cbe60c of knex-rqlite.
 const assert = require('node:assert/strict')
 const path = require('node:path')
 const { knex } = require('knex')
