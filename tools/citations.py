@@ -12,7 +12,7 @@ link. Checked are, in every text file:
   - numbers of exchanges ([6.5-f], [20.13-a]): http-api.md has this section, or this row of §20;
   - links of Markdown and `docs/NAME.md, "Title"`: file and heading exist;
   - the oracles of the simulator and the facts of simulation.md have the same names;
-  - pages for users cite no seed, commit or test. Those belong in docs/internals.
+  - no page names a commit or the seed of a past run, which belong in commit messages. Pages for users name no test either.
 Exit status 1, with file:line and the reason, if a citation is wrong.
 """
 import os
@@ -29,6 +29,7 @@ SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml",
 ABOUT_RAFT = ("src/raft/", "include/internal/rq/raft.h", "tests/golden/raft/", "tests/unit/raft/", "tests/contract/raft")
 FOR_USERS = ("README.md", "docs/README.md", "docs/performance.md", "docs/man/", "docs/reference/", "docs/tutorial/", "docs/use/")
 ABOUT_SIMULATOR = ("docs/man/rqsim.1", "docs/reference/simulation.md")
+PAGE = re.compile(r"README\.md|docs/.*\.(?:md|1|3)")
 
 NUMBER = r"\d+(?:\.\d+)*"
 BETWEEN = r"[\s,:;()\"'`*\]]*"
@@ -41,7 +42,11 @@ FACT = re.compile(r"(?<![\w.\\-])(?:[DOS]\d+(?:\.\d+)+|[PQ]-\d{1,2})(?![\w-])")
 EXCHANGE = re.compile(r"^\[((?:\d+\.)*\d+)(-\w+)?\]", re.M)
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 TITLE = re.compile(r"(?<![\w/-])((?:\w+/)*[\w-]+\.md),\s+\"([^\"]+)\"")
-SEED_COMMIT_OR_TEST = re.compile(r"\b(?:[Ss]eeds?\s+\d+|[Cc]ommits?\s+`?[0-9a-f]{7,40}\b|test_\w+|tools/pytest)")
+CODE = re.compile(r"^ *```.*?^ *```|`[^`\n]*`", re.M | re.S)
+TEST = re.compile(r"\b(?:test_\w+|tools/pytest)")
+# Examples of commands have small seeds, and their output has hashes and ids. So more is refused outside of code than within it.
+SEED_OR_COMMIT = re.compile(r"\b(?:[Ss]eeds?[\s=`]+\d{5,}|[Cc]ommits?\s+`?[0-9a-f]{7,40}\b)")
+SEED_OR_COMMIT_IN_PROSE = re.compile(r"\b(?:[Ss]eeds?\s+\d+\b(?!\.\.)|(?=\d*[a-f])(?=[a-f]*\d)(?:[0-9a-f]{40}|[0-9a-f]{8,12})\b)")
 FOLDED = re.compile(r"\n[ \t]*(?:/?\*+(?!/)|//|#|[|+])?[ \t]*")  # the line's end, and what begins the next in a comment
 
 
@@ -156,8 +161,14 @@ class Tree:
             self.want(path, m.start(), there, f"the link {m[1]} leads nowhere")
 
     def user_page(self, path, text):
-        for m in SEED_COMMIT_OR_TEST.finditer(text):
+        for m in TEST.finditer(text):
             self.fail(path, m.start(), f"\"{m[0]}\" does not belong on a page for users")
+
+    def history(self, path, text):
+        prose = CODE.sub(lambda m: " " * len(m[0]), text)
+        found = {m.end(): m for m in [*SEED_OR_COMMIT_IN_PROSE.finditer(prose), *SEED_OR_COMMIT.finditer(text)]}  # each place once
+        for m in found.values():
+            self.fail(path, m.start(), f"\"{' '.join(m[0].split())}\" belongs in a commit message, not on a page")
 
     def oracles(self):
         path, spec = "sim/common/sim_oracle.h", self.specs.get("simulation.md")
@@ -177,6 +188,8 @@ class Tree:
             self.titles(path, flat)
             if path.endswith(".md"):
                 self.links(path, re.sub(r"`[^`\n]*`", lambda m: " " * len(m[0]), text))
+            if PAGE.fullmatch(path):
+                self.history(path, text)
             if path.startswith(FOR_USERS) and path not in ABOUT_SIMULATOR:
                 self.user_page(path, flat)
         self.oracles()
@@ -188,7 +201,8 @@ class Tree:
 SAMPLE = {
     SPEC + "/http-api.md": "# API\n\n## 1. One\n\n### 1.1 First\n\n- **D1.1** A fact.\n\n| 7 | row |\n\nSee §1.1 and [one](#1-one).\n",
     "src/good.c": "/* good (http-api.md\n * §1, §1.1), D1.1; RFC 9112 §6. */\n/* then §1.1; docs/guide.md, \"Use\" */\n",
-    "docs/guide.md": "# Guide\n\n## Use\n\n[API](reference/http-api.md#11-first)\n\nSeed 7 fails in test_a.\n",
+    "docs/guide.md": "# Guide\n\n## Use\n\n[API](reference/http-api.md#11-first)\n\nRun test_a, and `rqsim run --seed 7`.\n",
+    "docs/man/b.1": "The default is seeds 1..3. The key is of type ed25519, and has 10000000 bytes.\n",
     "tests/exchanges/a.txt": "[20.7-a] row\n[1.1-a] section\n",
 }
 BAD = {  # file: (text, expected message)
@@ -201,8 +215,10 @@ BAD = {  # file: (text, expected message)
     "src/title.c": ("/* docs/guide.md, \"Misuse\" */", "src/title.c:1: docs/guide.md has no heading \"Misuse\""),
     "docs/link.md": ("[x](guide.md#misuse)", "docs/link.md:1: the link guide.md#misuse leads nowhere"),
     "tests/exchanges/b.txt": ("[20.8-a] row", "tests/exchanges/b.txt:1: http-api.md §20 has no row 8"),
-    "docs/use/seed.md": ("Seed 7 shows it.", "docs/use/seed.md:1: \"Seed 7\" does not belong on a page for users"),
-    "docs/man/a.1": ("on commit\n0a1b2c3d", "docs/man/a.1:1: \"commit 0a1b2c3d\" does not belong on a page for users"),
+    "docs/internals/a.md": ("Seed 7 shows it.", "docs/internals/a.md:1: \"Seed 7\" belongs in a commit message, not on a page"),
+    "docs/internals/b.md": ("`run --seed 9900403`", "docs/internals/b.md:1: \"seed 9900403\" belongs in a commit message, not on a page"),
+    "docs/decisions/c.md": ("| 0a1b2c3d | passed |", "docs/decisions/c.md:1: \"0a1b2c3d\" belongs in a commit message, not on a page"),
+    "docs/man/a.1": ("on commit\n0a1b2c3d", "docs/man/a.1:1: \"commit 0a1b2c3d\" belongs in a commit message, not on a page"),
     "README.md": ("See `test_a.py`.", "README.md:1: \"test_a\" does not belong on a page for users"),
 }
 
