@@ -91,7 +91,7 @@ enum api_flag {
 
 struct api_params { /* slices point into the query or the arena */
     uint32_t flags; /* enum api_flag: the key is present, with any value */
-    bool has_q, has_key, has_timeout, has_linearizable_timeout;
+    bool has_q, has_key, has_level, has_timeout, has_linearizable_timeout;
     /* A condition (docs/use/api.md); parsed by api_write_options.c. */
     bool has_if_index, has_if, has_is;
     struct slice q, key, ver, fmt, tables, mode, node, if_index, if_query, is_rows;

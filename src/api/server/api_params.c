@@ -148,7 +148,8 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
     if (rc != 0)
         return rc;
     const struct http_param *p = param_find(list, "level");
-    if (p && p->value.len > 0 && (rc = level_parse(p->value, &out->level, why)) != 0)
+    out->has_level = p && p->value.len > 0;
+    if (out->has_level && (rc = level_parse(p->value, &out->level, why)) != 0)
         return rc;
     if ((p = param_find(list, "q")) != NULL) {
         out->has_q = true;
