@@ -656,6 +656,7 @@ struct db_backup_config {
     /* VACUUM, SQL: set to cancel it; NULL: never; borrowed until db_backup_end. */
     const atomic_bool *canceled;
     uint64_t timeout_ns; /* VACUUM, SQL: of each step, as in db_import_limits; gives ERR_SQL */
+    bool is_for_fork;    /* it also gets a setting that would end at a restart */
 };
 /* Begin a backup of the current state. Several are possible at the same time. Its pages are kept
  * within LIMIT_RETAINED_BYTES; beyond that, a step fails with ERR_CANCELED. run() of READ.

@@ -448,6 +448,7 @@ struct wire_backup {
     enum wire_backup_format format;
     enum wire_backup_reader reader;
     bool compress;
+    bool is_exact; /* for a fork that can be the base of a migration; needs CLUSTER_VERSION_1_4 */
     uint32_t table_count;
     struct slice tables; /* borrowed */
 };
@@ -624,6 +625,9 @@ struct wire_load {
         uint64_t id;          /* as in rq/wire/migration.h; 0: any other load */
         uint32_t page_count;  /* of the file after this entry */
         struct slice numbers; /* CHUNK: a little-endian u32 for each page in `bytes`; borrowed */
+        /* INSTALL: what the migration has done, as in wire_delta.commands; borrowed. Unless it is
+         * empty, it needs CLUSTER_VERSION_1_4. */
+        struct slice commands;
     } migration;
 };
 /* Returns the size of a chunk in the file. */

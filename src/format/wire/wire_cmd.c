@@ -332,6 +332,7 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
         wire_give_u32(b, l->migration.page_count);
         wire_give_u32(b, (uint32_t)l->migration.numbers.len);
         (void)buf_append_slice(b, l->migration.numbers);
+        (void)buf_append_slice(b, l->migration.commands);
     }
     if (kind == WIRE_CMD_LOAD_CHUNK)
         chunk_give(b, l, zero_pages);
@@ -505,6 +506,8 @@ static bool migration_is_valid(const struct wire_load *l)
 {
     const struct wire_load_migration *m = &l->migration;
 
+    if (!wire_commands_are_valid(m->commands))
+        return false;
     return m->id != 0 && m->page_count > 0 && m->page_count <= LIMIT_LOAD_BYTES / WIRE_PAGE_BYTES &&
            l->zero_pages == 0 && m->numbers.len % sizeof(uint32_t) == 0 &&
            l->bytes.len == m->numbers.len / sizeof(uint32_t) * WIRE_PAGE_BYTES;
@@ -536,6 +539,8 @@ static int load_open(struct wire_cmd *c)
         l->migration.id = wire_take_u64(&r);
         l->migration.page_count = wire_take_u32(&r);
         l->migration.numbers = wire_take_slice(&r, wire_take_u32(&r));
+        if (c->kind == WIRE_CMD_LOAD_INSTALL)
+            l->migration.commands = wire_take_slice(&r, r.left);
     }
     if (c->kind == WIRE_CMD_LOAD_CHUNK) {
         if ((c->flags & WIRE_CMD_SPARSE) && (l->zero_pages = wire_take_u64(&r)) == 0)

@@ -247,19 +247,23 @@ bool wire_delta_next_command(struct slice *commands, struct slice *user, struct 
     return !r.bad;
 }
 
+bool wire_commands_are_valid(struct slice commands)
+{
+    for (struct slice user, sql; wire_delta_next_command(&commands, &user, &sql);)
+        if (user.len > WIRE_USER_MAX || sql.len > WIRE_COMMAND_TEXT_MAX)
+            return false;
+    return commands.len == 0;
+}
+
 int wire_delta_check(struct slice body)
 {
     struct wire_delta d;
     struct wire_page p;
-    struct slice user, sql;
 
     if (delta_take(body, &d) || (d.events.len && memchr(d.events.data, '\n', d.events.len)))
         return ERR_PROTOCOL;
     while (wire_delta_next_page(&d.pages, &p))
         if (p.file >= WIRE_DELTA_FILES || p.number == 0 || !wire_page_edits_are_valid(&p))
             return ERR_PROTOCOL;
-    while (wire_delta_next_command(&d.commands, &user, &sql))
-        if (user.len > WIRE_USER_MAX || sql.len > WIRE_COMMAND_TEXT_MAX)
-            return ERR_PROTOCOL;
-    return d.pages.len || d.commands.len ? ERR_PROTOCOL : 0;
+    return d.pages.len == 0 && wire_commands_are_valid(d.commands) ? 0 : ERR_PROTOCOL;
 }

@@ -168,6 +168,7 @@ struct slice wire_take_database(struct wire_reader *r);
 void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c);
 /* wire_delta.c: returns 0 if the body of a DELTA is valid, else ERR_PROTOCOL. */
 int wire_delta_check(struct slice body);
+bool wire_commands_are_valid(struct slice commands); /* as in wire_delta.commands */
 enum { NEIGHBOR = 16 /* in the field of the file */, EDIT_HEAD = 4, EDIT_COPY = 0x8000 };
 
 #endif

@@ -198,7 +198,7 @@ struct db_undo {
     struct db_position at[DB_SET_LOAD];
     struct db_replicated state;
     struct db_counters counters;
-    size_t keys_len, events_len;
+    size_t keys_len, events_len, journal_len;
 };
 /* What db_write_entry must make next. */
 enum db_next_entry { DB_ENTRY_NONE, DB_ENTRY_FIRST, DB_ENTRY_FURTHER };
@@ -229,6 +229,14 @@ struct db_page_parts {
     uint32_t last_page, new_pages; /* the highest number; how many are beyond the former end */
     bool has_header, changes_schema;
     struct buf history; /* the commands that describe the commit, each with a NUL */
+};
+
+/* The changed rows for an online migration (rq/db/journal.h). */
+struct db_journal {
+    bool records;
+    bool is_removed;    /* the tip is known to have no stored journal */
+    uint64_t log_index; /* the last one when the current write began */
+    struct buf changes; /* for the next entry; it has failed if they are too many */
 };
 
 struct db_writer {
@@ -277,6 +285,7 @@ struct db_writer {
     struct db_changed changed;
     struct db_page_checks checks;
     struct db_page_parts parts;
+    struct db_journal journal;
     struct db_page_rows *rows; /* db_page_rows.c; it ends with `checks`. May be NULL */
     struct db_trees *trees;    /* db_trees.c, for the pages of `base`; NULL: not needed lately */
 };
