@@ -455,8 +455,6 @@ struct db_state { /* of the published view */
     uint64_t origin_index; /* entry that installed that backup; 0: none */
     uint64_t migration_id; /* of the last online migration that was installed; 0: none */
     struct db_maintenance maintenance;
-    /* Values that the API returns again (http-api.md §6.8). */
-    int64_t sticky_last_insert_id, sticky_rows_affected;
     uint64_t main_bytes, wal_bytes;
     uint64_t retained_bytes; /* space for the older versions of pages that readers need */
     /* Bytes written to the WALs, and by a load, since the last completed snapshot. */

@@ -117,6 +117,8 @@ enum sql_effect { SQL_EFFECT_UNKNOWN, SQL_EFFECT_READS, SQL_EFFECT_WRITES };
 enum sql_effect sql_effect_of(struct slice sql);
 /* Returns true if the first statement begins with CREATE, ALTER or DROP. */
 bool sql_changes_schema(struct slice statement);
+/* Returns true if the statement is an INSERT or a REPLACE, also after WITH. */
+bool sql_is_insert(struct slice statement);
 /* Returns true if the first statement is CREATE TEMP …, or creates an object named temp.…. */
 bool sql_creates_temporary(struct slice statement);
 #define SQL_TEMPORARY_TEXT "a temporary object would end with this statement: create it after BEGIN"

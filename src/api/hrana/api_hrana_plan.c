@@ -5,12 +5,6 @@
 
 /* ---- texts and arguments --------------------------------------------------------------------- */
 
-static bool is_insert(struct slice sql)
-{
-    return sql_begins_with(sql, "INSERT REPLACE") ||
-           (sql_begins_with(sql, "WITH") && sql_has_word(sql, "INTO"));
-}
-
 /* Finds the text of a request. must_be_single: the text must have exactly one statement. Returns
  * false and sets *e if there is none. */
 static bool text_find(struct api_hrana_plan *p, struct hrana_text *t, bool must_be_single,
@@ -46,7 +40,7 @@ static bool statement_find(struct api_hrana_plan *p, struct hrana_statement *s,
 
     if (!text_find(p, &s->text, true, e))
         return false;
-    s->inserts = is_insert(s->text.sql);
+    s->inserts = sql_is_insert(s->text.sql);
     int rc = hrana_bind(s, arena, &why);
     if (rc == ERR_INVALID)
         s->refusal = arena_dup(arena, why.text, strlen(why.text));

@@ -133,6 +133,12 @@ bool sql_creates_temporary(struct slice statement)
            slice_equal_str(sql_tokens_next(&tokens).text, ".");
 }
 
+bool sql_is_insert(struct slice statement)
+{
+    return sql_begins_with(statement, "INSERT REPLACE") ||
+           (sql_begins_with(statement, "WITH") && sql_has_word(statement, "INTO"));
+}
+
 bool sql_changes_schema(struct slice statement)
 {
     return sql_begins_with(statement, "CREATE ALTER DROP");

@@ -36,7 +36,7 @@ struct db_replicated {
     /* The connection that clients without one of their own share. */
     uint64_t pragmas, foreign_keys_index; /* only while the setting foreign_keys is AUTO */
     uint64_t auto_vacuum;                 /* as in struct db_authorizer */
-    int64_t last_insert_rowid, changes, total_changes;
+    uint64_t unused[3];
     struct db_keys_sum {
         uint64_t count, bytes; /* of idempotency keys; of their outcomes */
         int64_t wall_ns;       /* no later key gets an earlier time */

@@ -138,6 +138,8 @@ enum db_conn_kind {
 int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
                  sqlite3 **out, struct err_text *why);
 void db_conn_close(sqlite3 *conn); /* rolls back; conn may be NULL */
+bool db_foreign_keys_are_on(sqlite3 *conn);
+void db_foreign_keys_set(sqlite3 *conn, bool on); /* unlike the PRAGMA, also in a transaction */
 /* Returns the memory of the schema that conn has read. The time is linear in the result. */
 uint64_t db_schema_bytes(sqlite3 *conn);
 /* Returns ERR_SQL if a schema with that much memory is too large for the budget in which this thread
@@ -194,6 +196,13 @@ enum db_authorizer_mode {
     DB_AUTHORIZER_READER, /* no changes */
     DB_AUTHORIZER_OFF,    /* internal SQL */
 };
+struct db_open_transaction { /* see db_open_transaction.c; all false without a transaction */
+    bool has_half_statement;
+    bool suspends_foreign_keys; /* they are on again after it */
+    /* A PRAGMA has switched them on since. Its DROP TABLE still ignores them, as in SQLite: Drizzle's
+     * migrations rely on that. */
+    bool began_without_foreign_keys;
+};
 struct db_authorizer {
     sqlite3 *conn;
     enum db_authorizer_mode mode;
@@ -201,6 +210,9 @@ struct db_authorizer {
     bool own_settings;             /* READER: PRAGMAs of struct db_session take effect */
     bool transaction;              /* as in struct wire_session */
     bool vacuum;                   /* the statement being prepared or run is VACUUM */
+    bool ends_session;             /* no statement could use a setting of the one being prepared */
+    struct db_open_transaction open;
+    struct db_drop *drop; /* collects what the statement being prepared drops; may be NULL */
     /* The mode that PRAGMA auto_vacuum set for the next VACUUM, plus one; 0: not set. SQLite stores
      * it in the connection and does not report it. */
     uint8_t auto_vacuum;
@@ -211,7 +223,10 @@ struct db_authorizer {
     bool statistics;     /* it changes sqlite_stat1 */
     bool triggers;       /* it uses triggers or views */
     bool changes;        /* it calls changes() */
+    bool rowid;          /* it calls last_insert_rowid() */
     bool collects_names; /* it has double quotes */
+    /* It is PRAGMA foreign_keys with this value, which SQLite does not apply; 0: it is not. */
+    uint8_t foreign_keys;
     struct sql_names names;
 };
 void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
@@ -229,6 +244,8 @@ int db_statistics_check(sqlite3 *conn, struct buf *roots, struct err_text *why) 
 /* db_pragma.c: SQLITE_OK: SQLite executes it. SQLITE_IGNORE: no effect, no rows. SQLITE_DENY: an
  * error, *refusal is its text (static). value: NULL: none. */
 int db_pragma(struct db_authorizer *g, const char *name, const char *value, const char **refusal);
+/* Executes the PRAGMA that has set g->foreign_keys. Returns a SQLite code; an error sets why. */
+int db_pragma_foreign_keys_apply(struct db_authorizer *g, struct err_text *why);
 /* Returns true if the result of this PRAGMA follows from the content of the database. */
 bool db_pragma_shows_content(const struct sql_pragma *p);
 /* Returns true if the text contains the lower-case word in any case, also within other tokens. */
@@ -236,13 +253,41 @@ bool db_text_contains(struct slice text, const char *word);
 /* Returns true if this PRAGMA has the same result on a read connection as on the writer. */
 bool db_pragma_reads(const struct sql_pragma *p, bool own_settings);
 
+/* ---- the transaction of a client (db_open_transaction.c) ------------------------------------- */
+
+#define DB_HALF_STATEMENT_TEXT                                                                     \
+    "an earlier statement of the transaction has failed, and may have been half done"
+void db_open_transaction_install(struct db_authorizer *g);
+/* Call it whenever the transaction of the connection may have ended. */
+void db_open_transaction_update(struct db_authorizer *g);
+/* Returns NULL, or why the first statement of sql cannot be executed; static. */
+const char *db_open_transaction_refusal(const struct db_authorizer *g, struct slice sql);
+void db_open_transaction_foreign_keys_set(struct db_authorizer *g, bool on);
+
+/* ---- DROP TABLE (db_drop.c) ------------------------------------------------------------------ */
+
+struct db_drop {
+    char *table; /* of sqlite3_mprintf; NULL: the statement drops no ordinary table */
+    bool is_temporary;
+    struct buf changed; /* the names of other tables that it may change, each with its NUL */
+};
+void db_drop_note(struct db_drop *drop, int action, const char *table, const char *schema);
+/* Precedes a statement that begins with DROP. prefix: db_config.rebuild_prefix.
+ *   returns  SQLITE_OK    the caller executes it
+ *            SQLITE_DONE  it was executed, and has kept all child rows
+ *            otherwise    nothing was changed; the error is in why, or else in the connection */
+int db_drop_guard(struct db_authorizer *g, const char *prefix, struct slice statement,
+                  struct err_text *why);
+
 /* ---- state of a connection (db_session.c) --------------------------------------------------- */
 
 enum { DB_SETTING_FOREIGN_KEYS = WIRE_SETTING_FOREIGN_KEYS, DB_SETTING_IGNORE_CHECKS = 1 << 2 };
+struct db_stmt;
 struct db_session {
     struct db_authorizer *authorizer;
     uint32_t settings; /* those of the connection now */
-    int64_t changes;
+    int64_t changes;   /* negative: unknown */
+    bool has_total;
     uint64_t total_shift; /* from the total of SQLite to that of the client */
     bool triggers;        /* the running statement has triggers */
 };
@@ -255,9 +300,11 @@ static inline uint32_t db_session_initial(struct wire_settings effective)
 }
 /* Give the connection the settings and counters of a client. */
 int db_session_enter(struct db_session *s, const struct wire_session *client);
-/* Give SQLite itself the client's changes(), which a trigger reads until one of its statements has
- * ended. Takes as long as to update that many rows. Returns SQLite's result code. */
-int db_session_changes_restore(struct db_session *s);
+/* Precedes a statement that calls last_insert_rowid() or changes(), so that it gets the client's values.
+ * That can take as long as to update changes() rows. Returns SQLite's result code. */
+int db_session_counters_restore(struct db_session *s, const struct db_stmt *stmt);
+/* Returns the client's last_insert_rowid(); 0 if it has none. */
+int64_t db_session_rowid(sqlite3 *conn);
 /* Store its counters in *client, and its settings if a PRAGMA may have changed them. */
 int db_session_leave(struct db_session *s, struct wire_session *client);
 /* Set the PRAGMAs of a connection that differ between `from` and `to`; 0 is SQLite's default. */
@@ -273,11 +320,11 @@ struct db_stmt {
     struct db_stmt *bucket_next;
     uint64_t hash;
     sqlite3_stmt *stmt;
-    bool read_only, is_explain, is_dml, is_pragma;
+    bool read_only, is_explain, is_dml, is_insert, is_pragma;
     bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
     bool statistics; /* changes rows of sqlite_stat1 */
     bool defines;    /* may create or rename a view or a virtual table */
-    bool triggers, calls_changes;
+    bool triggers, calls_changes, calls_rowid;
     uint64_t written_table;     /* a hash of its name, cached by db_stmt_writes_to; 0: not yet */
     bool calls_volatile;        /* cached result of db_extensions_volatile_in */
     unsigned examined_prepares; /* how often SQLite had prepared it then; 0: there is no result */
@@ -323,15 +370,22 @@ void db_stmt_release(struct db_stmt *s); /* reset and unbind; finalised unless c
 
 /* ---- parameters (db_bind.c) ------------------------------------------------------------------ */
 
-struct db_params {
-    struct wire_param *at;
+struct db_params {         /* of one text */
+    struct wire_param *at; /* the owner frees it with mem_free */
     uint32_t count, cap;
+    uint32_t positional_end;         /* at[positional_end - 1] is the last one without a name */
+    const struct wire_param **named; /* sorted by name */
+    uint32_t named_count;
+    const struct wire_param *invalid; /* its name is repeated or malformed; NULL: none is */
 };
 /* Returns 0, ERR_NOMEM, ERR_PROTOCOL. */
 int db_params_read(struct db_params *p, struct wire_cmd *c, uint32_t count);
-/* Bind the parameters starting at `from`. Returns false with the error in text. */
-bool db_bind(struct db_stmt *s, const struct db_params *p, uint32_t from, char *text,
-             size_t text_cap);
+/* These three return 0, or an error with why. The first finds the mistakes that are evident before the
+ * text is prepared. The second fails if a text with `used` slots leaves a positional value unused. */
+int db_params_check(const struct db_params *p, struct slice sql, struct err_text *why);
+int db_params_check_used(const struct db_params *p, uint32_t used, struct err_text *why);
+struct db_run_at;
+int db_bind(const struct db_run_at *at, const struct db_params *p, struct err_text *why);
 
 /* ---- statements of dumps (db_dump_statement.c) ----------------------------------------------- */
 
@@ -367,10 +421,6 @@ bool db_alter_column_is(struct slice sql);
 /* Executes such a statement on the writer. Returns a SQLite code; after an error, why has the text
  * and nothing was changed. */
 int db_alter_column(struct db_authorizer *g, struct slice statement, struct err_text *why);
-/* db_rebuild.c: if the first statement drops a table T while foreign keys are on, and a table with
- * the name prefix + T exists, executes it and keeps the child rows. Returns SQLITE_DONE after that;
- * SQLITE_OK for any other statement; else an error with why, and nothing was changed. */
-int db_rebuild_drop(sqlite3 *conn, const char *prefix, struct slice sql, struct err_text *why);
 
 /* ---- one SQL text (db_run.c) ----------------------------------------------------------------- */
 
@@ -425,9 +475,10 @@ struct db_run_at { /* position in the text */
     bool last, sink_stopped;
     bool paused;
     bool was_in_transaction;
-    bool half_done;       /* a failed statement may have left some of its changes */
     int rc;               /* SQLite code of its last step */
     int64_t total_before; /* total_changes() when the statement began */
+    int64_t rowid_before; /* the same for last_insert_rowid() */
+    bool changed_rows;    /* an INSERT, UPDATE or DELETE of the text has changed some */
     uint64_t began_ns;
     struct slice sql; /* of the statement */
     uint64_t rows_returned;
@@ -455,6 +506,8 @@ struct db_run {
     bool as_autocommit;       /* also stop if a failed statement may not have been undone */
     bool dump;                /* statements that only dumps contain are accepted */
     struct err_text *failure; /* receives the first error, if it is empty; may be NULL */
+    /* From here on, the SQL of a request without a session only sets PRAGMAs. May be NULL. */
+    const uint8_t *last_settings;
     struct db_params params;
     bool (*pause)(void *ctx); /* reads only: see struct db_query */
     void *pause_ctx;

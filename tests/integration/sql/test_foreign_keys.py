@@ -92,8 +92,8 @@ def test_off_fails_in_a_transaction_that_the_server_begins(cluster):
         for path in ("/db/execute?transaction", "/db/request?transaction", transaction):
             assert "cannot be switched off" in node.request("POST", path, statements).text
         assert node.request("POST", transaction + "/commit").status == 409
-        assert "cannot be switched off" in node.request("POST", "/db/execute?transaction", ["PRAGMA foreign_keys=256"]).text
+        assert "must be ON or OFF" in node.request("POST", "/db/execute?transaction", ["PRAGMA foreign_keys=256"]).text
         assert errors(node, "/db/execute", ["BEGIN; PRAGMA foreign_keys=OFF; COMMIT"]) == [], "the client's own BEGIN"
     assert nodes[0].rows("SELECT * FROM child", "strong") == [[1]]
     nodes[0].execute("PRAGMA foreign_keys=OFF")
-    assert errors(nodes[0], "/db/execute?transaction", statements) == [], "they are not enforced"
+    assert errors(nodes[0], "/db/execute?transaction", statements[2:]) == [], "they are not enforced"

@@ -20,7 +20,7 @@ static int close_node(void **state)
     return 0;
 }
 
-static void test_writes_report_sticky_counters(void **state)
+static void test_writes_report_their_own_counters(void **state)
 {
     (void)state;
     assert_string_equal(
@@ -29,10 +29,10 @@ static void test_writes_report_sticky_counters(void **state)
     assert_string_equal(apply(&node, 'e', "INSERT INTO pet(name) VALUES('rex')"), "write 1 1\n");
     assert_string_equal(apply(&node, 'e', "INSERT INTO pet(name) VALUES(?)" US "ttom"),
                         "write 2 1\n");
-    assert_string_equal(apply(&node, 'e', "UPDATE pet SET name=name||'x'"), "write 2 2\n");
-    assert_string_equal(apply(&node, 'e', "SELECT 1"), "write 2 2\n");
-    assert_string_equal(apply(&node, 'e', "CREATE TABLE other(x)"), "write 2 2\n");
-    assert_string_equal(apply(&node, 'e', "DELETE FROM pet WHERE id=99"), "write 2 0\n");
+    assert_string_equal(apply(&node, 'e', "UPDATE pet SET name=name||'x'"), "write 0 2\n");
+    assert_string_equal(apply(&node, 'e', "SELECT 1"), "write 0 0\n");
+    assert_string_equal(apply(&node, 'e', "CREATE TABLE other(x)"), "write 0 0\n");
+    assert_string_equal(apply(&node, 'e', "DELETE FROM pet WHERE id=99"), "write 0 0\n");
     assert_string_equal(apply(&node, 'e', "INSERT INTO zoo VALUES(1)"),
                         "error no such table: zoo\n");
 }
@@ -403,7 +403,7 @@ int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, open_node, close_node)
     const struct CMUnitTest tests[] = {
-        T(test_writes_report_sticky_counters),
+        T(test_writes_report_their_own_counters),
         T(test_failing_statement_leaves_the_next_to_run),
         T(test_transaction_control_statements_take_effect),
         T(test_several_statements_in_a_text),

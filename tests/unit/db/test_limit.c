@@ -49,7 +49,6 @@ static void expect_refused(int rc, struct payload p, struct db_limit limit)
     const struct db_state after = state_of(&node);
     assert_int_equal(after.checksum, before.checksum);
     assert_int_equal(wire_settings_pack(after.settings), wire_settings_pack(before.settings));
-    assert_int_equal(after.sticky_last_insert_id, before.sticky_last_insert_id);
 }
 
 static void test_no_form_of_an_endless_write_passes(void **state)

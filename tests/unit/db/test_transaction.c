@@ -81,7 +81,6 @@ static void test_a_client_sees_its_writes_and_others_do_not(void **state)
     assert_string_equal(row_of(&node, "SELECT sum(n) FROM t"), "1");
     assert_string_equal(commit(""), "");
     assert_string_equal(values(), "1,2");
-    assert_int_equal(state_of(&node).sticky_last_insert_id, 7);
 }
 
 static void test_schemas_savepoints_and_temporary_tables(void **state)

@@ -2,8 +2,7 @@
  * complete file (db_load_staging.c). The file replaces the main file (db_replace.c), so no reader
  * sees a mixture of both, and nothing is copied.
  *
- * Counters that SQL can read (last_insert_rowid() …) and settings of connections do not change,
- * because a load is not a statement.
+ * The settings of connections do not change, because a load is not a statement.
  *
  * The leader has validated the whole file before the proposal (db_import.c). Here the number and
  * the checksum of the chunks are checked, and a file that SQLite could not read is refused. The

@@ -236,8 +236,6 @@ static void state_fill(struct db *d, struct db_state *out)
     out->origin_index = v->origin.index;
     out->migration_id = v->migration_id;
     out->maintenance = v->state.maintenance;
-    out->sticky_last_insert_id = v->state.last_insert_rowid;
-    out->sticky_rows_affected = v->state.changes;
     out->load_bytes_since_snapshot = db_load_staging_since_snapshot(d);
     out->load_dropped =
         d->stage.stored && (d->stage.now.id == 0 || db_load_staging_is_abandoned(d));

@@ -35,6 +35,8 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
         return SQLITE_OK;
     if (g->collects_names)
         db_names_note(g, action, a, b);
+    if (g->drop)
+        db_drop_note(g->drop, action, a, schema);
     g->triggers |= trigger != NULL;
     /* Every new object is a row that is inserted into its schema table. */
     g->temporary |= (action == SQLITE_INSERT || (action == SQLITE_PRAGMA && b)) && schema &&
@@ -58,6 +60,7 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
                    : SQLITE_OK;
     case SQLITE_FUNCTION:
         g->changes |= b && same_word(b, "changes");
+        g->rowid |= b && same_word(b, "last_insert_rowid");
         return b && (same_word(b, "load_extension") || same_word(b, "fts3_tokenizer"))
                    ? refuse("this function is not supported")
                    : SQLITE_OK;
@@ -70,4 +73,5 @@ void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g)
 {
     g->conn = conn;
     (void)sqlite3_set_authorizer(conn, authorize, g);
+    db_open_transaction_install(g);
 }

@@ -209,6 +209,19 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
 }
 
+bool db_foreign_keys_are_on(sqlite3 *conn)
+{
+    int on = 0;
+
+    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &on);
+    return on;
+}
+
+void db_foreign_keys_set(sqlite3 *conn, bool on)
+{
+    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_ENABLE_FKEY, (int)on, NULL);
+}
+
 uint64_t db_schema_bytes(sqlite3 *conn)
 {
     int bytes = 0, most = 0;

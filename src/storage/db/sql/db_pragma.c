@@ -3,9 +3,9 @@
  * requests (db_query.c).
  *
  * The table covers the PRAGMAs of SQLite 3.40 to 3.55 (https://sqlite.org/pragma.html). A name that
- * is not in the table has no effect and returns no rows, as in SQLite. Otherwise a PRAGMA of a
- * newer SQLite could change the connection that all clients share. */
-#include "db_int.h"
+ * is not in the table never reaches SQLite, where a newer PRAGMA could change the connection that all
+ * clients share. A setting that changes results takes effect or fails; only tuning is ignored. */
+#include "db_steps.h"
 
 /* PRAGMA name, without a value. */
 enum plain {
@@ -16,114 +16,125 @@ enum plain {
 };
 /* PRAGMA name = value, or name(value); SQLite does not distinguish them. */
 enum value {
-    VALUE_IGNORED = 0, /* a setting of one connection: accepted without effect */
+    VALUE_IGNORED = 0, /* it tunes one connection: accepted without effect */
     VALUE_ARGUMENT,    /* selects what to return */
-    /* In a write: a setting of the session (db_session.c). In a query: ignored, unless the client
-     * has a session of its own. */
+    /* A switch of the session (db_session.c). A query has none, unless its client has its own. */
     VALUE_OF_SESSION,
     /* In a write: stored in the file. In a query: an error, because the client would lose
      * it silently. */
     VALUE_CHANGE,
     VALUE_OPTIMIZE, /* like CHANGE, but a query ignores it */
-    VALUE_REFUSED,  /* in a write: an error for every value. In a query: ignored */
-    /* Like VALUE_REFUSED, but switching it off is accepted, because it is never on. */
-    VALUE_REFUSED_IF_ON
+    VALUE_FIXED,    /* an error, unless it is the value that is always in effect */
 };
 
 struct pragma_rule {
     const char *name;
     enum plain plain;
     enum value value;
-    const char *refusal; /* error text; contains the next step */
+    const char *refusal; /* FIXED: error text; contains the next step */
+    const char *fixed;   /* FIXED: the spellings of that value; NULL: none is accepted */
 };
 
+#define ON "1 on yes true"
+#define OFF "0 off no false"
+#define COLUMN_NAMES " cannot be changed: name the columns with AS"
 #define MANAGED " is managed by the node: leave this statement out"
 
 static const struct pragma_rule pragma_rules[] = {
-    {"analysis_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"application_id", PLAIN_SHOW, VALUE_CHANGE, NULL},
-    {"auto_vacuum", PLAIN_SHOW, VALUE_CHANGE, NULL},
-    {"automatic_index", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"busy_timeout", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"cache_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"cache_spill", PLAIN_SHOW, VALUE_IGNORED, NULL},
+    {"analysis_limit", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"application_id", PLAIN_SHOW, VALUE_CHANGE, NULL, NULL},
+    {"auto_vacuum", PLAIN_SHOW, VALUE_CHANGE, NULL, NULL},
+    {"automatic_index", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"busy_timeout", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"cache_size", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"cache_spill", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     /* With any value, SQLite replaces like() by a function that is not marked as deterministic,
        until the connection closes. A schema with LIKE in an index is then "malformed". */
-    {"case_sensitive_like", PLAIN_NOTHING, VALUE_REFUSED_IF_ON,
-     "case_sensitive_like cannot be set: it invalidates indexes that use LIKE; use GLOB"},
-    {"cell_size_check", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"checkpoint_fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"collation_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"compile_options", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"count_changes", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"data_version", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"database_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"default_cache_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"defer_foreign_keys", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
-    {"empty_result_callbacks", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"encoding", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"foreign_key_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"foreign_key_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"foreign_keys", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
-    {"freelist_count", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"full_column_names", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"function_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"hard_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"ignore_check_constraints", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
-    {"incremental_vacuum", PLAIN_CHANGE, VALUE_CHANGE, NULL},
-    {"index_info", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"index_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"index_xinfo", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"integrity_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"journal_mode", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"journal_size_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"legacy_alter_table", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
-    {"locking_mode", PLAIN_SHOW, VALUE_REFUSED_IF_ON, "locking_mode" MANAGED},
-    {"max_page_count", PLAIN_SHOW, VALUE_REFUSED,
+    {"case_sensitive_like", PLAIN_NOTHING, VALUE_FIXED,
+     "case_sensitive_like cannot be set: it invalidates indexes that use LIKE; use GLOB", OFF},
+    {"cell_size_check", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"checkpoint_fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"collation_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"compile_options", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"count_changes", PLAIN_SHOW, VALUE_FIXED,
+     "count_changes cannot be set: the result of each write has its count", OFF},
+    {"data_version", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"database_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"default_cache_size", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"defer_foreign_keys", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
+    {"empty_result_callbacks", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"encoding", PLAIN_SHOW, VALUE_FIXED, "encoding is always UTF-8: leave this statement out",
+     "utf-8 utf8"},
+    {"foreign_key_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"foreign_key_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"foreign_keys", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
+    {"freelist_count", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"full_column_names", PLAIN_SHOW, VALUE_FIXED, "full_column_names" COLUMN_NAMES, OFF},
+    {"fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"function_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"hard_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"ignore_check_constraints", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
+    {"incremental_vacuum", PLAIN_CHANGE, VALUE_CHANGE, NULL, NULL},
+    {"index_info", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"index_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"index_xinfo", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"integrity_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"journal_mode", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"journal_size_limit", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"legacy_alter_table", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
+    {"legacy_file_format", PLAIN_NOTHING, VALUE_IGNORED, NULL, NULL},
+    {"locking_mode", PLAIN_SHOW, VALUE_FIXED, "locking_mode" MANAGED, "normal"},
+    {"max_page_count", PLAIN_SHOW, VALUE_FIXED,
      "max_page_count cannot be set: it would limit all clients; delete rows and run VACUUM to free "
-     "space"},
-    {"mmap_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"module_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"optimize", PLAIN_OPTIMIZE, VALUE_OPTIMIZE, NULL},
-    {"page_count", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"page_size", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"pragma_list", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"query_only", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
-     "query_only cannot be set: use a transaction of mode read, or credentials that may only read"},
-    {"quick_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"read_uncommitted", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"recursive_triggers", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
-    {"reverse_unordered_selects", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
-    {WIRE_SETTINGS_PRAGMA, PLAIN_SHOW, VALUE_CHANGE, NULL},
-    {"schema_version", PLAIN_SHOW, VALUE_REFUSED,
-     "schema_version is counted by SQLite; use PRAGMA user_version for a version of your own"},
-    {"secure_delete", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
+     "space",
+     NULL},
+    {"mmap_size", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"module_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"optimize", PLAIN_OPTIMIZE, VALUE_OPTIMIZE, NULL, NULL},
+    {"page_count", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"page_size", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"pragma_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"query_only", PLAIN_SHOW, VALUE_FIXED,
+     "query_only cannot be set: use a transaction of mode read, or credentials that may only read",
+     OFF},
+    {"quick_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"read_uncommitted", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"recursive_triggers", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
+    {"reverse_unordered_selects", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
+    {WIRE_SETTINGS_PRAGMA, PLAIN_SHOW, VALUE_CHANGE, NULL, NULL},
+    {"schema_version", PLAIN_SHOW, VALUE_FIXED,
+     "schema_version is counted by SQLite; use PRAGMA user_version for a version of your own",
+     NULL},
+    {"secure_delete", PLAIN_SHOW, VALUE_FIXED,
      "secure_delete cannot be set: the log and snapshots keep deleted rows for a while; "
-     "encrypt the disk instead"},
-    {"short_column_names", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"shrink_memory", PLAIN_NOTHING, VALUE_IGNORED, NULL},
-    {"soft_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"synchronous", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"table_info", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"table_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"table_xinfo", PLAIN_SHOW, VALUE_ARGUMENT, NULL},
-    {"temp_store", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"temp_store_directory", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"threads", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"trusted_schema", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"user_version", PLAIN_SHOW, VALUE_CHANGE, NULL},
-    {"wal_autocheckpoint", PLAIN_SHOW, VALUE_IGNORED, NULL},
-    {"wal_checkpoint", PLAIN_CHANGE, VALUE_REFUSED,
-     "wal_checkpoint" MANAGED ", or send POST /snapshot"},
-    {"writable_schema", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
+     "encrypt the disk instead",
+     OFF},
+    {"short_column_names", PLAIN_SHOW, VALUE_FIXED, "short_column_names" COLUMN_NAMES, ON},
+    {"shrink_memory", PLAIN_NOTHING, VALUE_IGNORED, NULL, NULL},
+    {"soft_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"synchronous", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"table_info", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"table_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"table_xinfo", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
+    {"temp_store", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"temp_store_directory", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"threads", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"trusted_schema", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"user_version", PLAIN_SHOW, VALUE_CHANGE, NULL, NULL},
+    {"wal_autocheckpoint", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"wal_checkpoint", PLAIN_CHANGE, VALUE_FIXED,
+     "wal_checkpoint" MANAGED ", or send POST /snapshot", NULL},
+    {"writable_schema", PLAIN_SHOW, VALUE_FIXED,
      "writable_schema cannot be set: a mistake would damage the database on all nodes; use ALTER "
-     "TABLE, or change a copy and send it to /db/load"},
+     "TABLE, or change a copy and send it to /db/load",
+     OFF},
 };
 
 static const struct pragma_rule *rule_find(const char *name)
 {
-    static const struct pragma_rule unknown = {"", PLAIN_NOTHING, VALUE_IGNORED, NULL};
+    static const struct pragma_rule unknown = {
+        "", PLAIN_NOTHING, VALUE_FIXED,
+        "no such PRAGMA: check its spelling, or leave this statement out", NULL};
 
     for (size_t i = 0; i < sizeof(pragma_rules) / sizeof(pragma_rules[0]); i++)
         if (sqlite3_stricmp(pragma_rules[i].name, name) == 0)
@@ -131,19 +142,39 @@ static const struct pragma_rule *rule_find(const char *name)
     return &unknown;
 }
 
-/* Returns true only for values that are certainly true. Not every number other than 0 is: SQLite
- * interprets 256 and 0x0 as false. */
-static bool is_true(const char *value)
+static int refuse(const char **refusal, const char *text)
 {
-    return text_is_one_of(slice_str(value), "1 on yes true");
+    *refusal = text;
+    return SQLITE_DENY;
 }
 
-/* Returns true for every value that may switch on a setting, secure_delete or locking_mode. */
-static bool turns_on(const char *value)
+static bool is_named(const struct pragma_rule *rule, const char *name)
 {
-    if (value[0] >= '0' && value[0] <= '9')
-        return value[strspn(value, "0")] != '\0';
-    return is_true(value) || text_is_one_of(slice_str(value), "fast exclusive");
+    return strcmp(rule->name, name) == 0;
+}
+
+static int fixed_check(const struct pragma_rule *rule, const char *value, const char **refusal)
+{
+    ASSERT(rule->refusal);
+    if (rule->fixed && text_is_one_of(slice_str(value), rule->fixed))
+        return SQLITE_IGNORE;
+    return refuse(refusal, rule->refusal);
+}
+
+/* ---- values that are stored in the file ------------------------------------------------------ */
+
+/* SQLite would store 0 for any other value. */
+static bool is_32_bit_integer(const char *value)
+{
+    struct slice text = slice_str(value);
+    uint64_t number;
+
+    if (text_take(&text, "0x") || text_take(&text, "0X")) {
+        const size_t digits = strspn(value + 2, "0123456789abcdefABCDEF");
+        return digits == text.len && digits > 0 && (digits < 8 || (digits == 8 && value[2] < '8'));
+    }
+    const bool is_negative = text_take(&text, "-");
+    return text_number(text, (uint64_t)INT32_MAX + is_negative, &number);
 }
 
 /* The value takes effect at the next VACUUM, so it is recorded. SQLite would interpret every
@@ -158,101 +189,143 @@ static int note_auto_vacuum(struct db_authorizer *g, const char *value, const ch
         g->auto_vacuum = (uint8_t)(i + 1);
         return SQLITE_OK;
     }
-    *refusal = "auto_vacuum is NONE, FULL or INCREMENTAL";
-    return SQLITE_DENY;
+    return refuse(refusal, "auto_vacuum is NONE, FULL or INCREMENTAL");
 }
 
-/* Returns true for PRAGMA foreign_keys=OFF while foreign keys are enforced. The PRAGMA must not be
- * ignored: a migration that relies on it would delete the child rows of the tables that it
- * drops. */
-static bool ends_enforcement(const struct db_authorizer *g, const struct pragma_rule *rule,
-                             const char *value)
+static int change_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
+                        const char **refusal)
 {
-    int enforced = 0;
-
-    (void)sqlite3_db_config(g->conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &enforced);
-    return value && enforced && !is_true(value) && strcmp(rule->name, "foreign_keys") == 0;
+    if (is_named(rule, WIRE_SETTINGS_PRAGMA)) /* see db_settings_change_is */
+        return refuse(refusal, "send PRAGMA " WIRE_SETTINGS_PRAGMA
+                               "='NAME=VALUE, ...' as a request of its own, outside a transaction");
+    if (is_named(rule, "auto_vacuum"))
+        return note_auto_vacuum(g, value, refusal);
+    if (!is_32_bit_integer(value))
+        return refuse(refusal, "the value of this PRAGMA must be a signed integer of 32 bits");
+    return SQLITE_OK;
 }
 
-/* Decides about a PRAGMA on the writer. value: NULL if it has none. Returns SQLITE_OK to execute
- * it, SQLITE_IGNORE to accept it without effect, or SQLITE_DENY with *refusal. */
-static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
-                       const char **refusal)
-{
-    ASSERT((rule->value >= VALUE_REFUSED) == (rule->refusal != NULL));
-    if (!value) {
-        if (rule->plain == PLAIN_CHANGE && rule->refusal) {
-            *refusal = rule->refusal;
-            return SQLITE_DENY;
-        }
-        return rule->plain == PLAIN_NOTHING ? SQLITE_IGNORE : SQLITE_OK;
-    }
-    /* After its own BEGIN a client gets the behaviour of SQLite, which ignores this PRAGMA. */
-    if (g->transaction && ends_enforcement(g, rule, value)) {
-        *refusal = "foreign keys cannot be switched off in a transaction: first send this PRAGMA "
-                   "to /db/execute, without the parameter transaction";
-        /* The transaction ends, because its next statement may be the DROP TABLE. */
-        db_exec_context()->sql_error = *refusal;
-        (void)db_context_failed(ERR_SQL);
-        return SQLITE_DENY;
-    }
-    switch (rule->value) {
-    case VALUE_OF_SESSION:
-        g->settings = true;
-        return SQLITE_OK;
-    case VALUE_ARGUMENT:
-    case VALUE_OPTIMIZE:
-        return SQLITE_OK;
-    case VALUE_CHANGE:
-        if (strcmp(rule->name, WIRE_SETTINGS_PRAGMA) == 0) { /* see db_settings_change_is */
-            *refusal = "send PRAGMA " WIRE_SETTINGS_PRAGMA
-                       "='NAME=VALUE, ...' as a request of its own, outside a transaction";
-            return SQLITE_DENY;
-        }
-        if (strcmp(rule->name, "auto_vacuum") == 0)
-            return note_auto_vacuum(g, value, refusal);
-        return SQLITE_OK;
-    case VALUE_REFUSED_IF_ON:
-        if (!turns_on(value))
-            return SQLITE_IGNORE;
-        *refusal = rule->refusal;
-        return SQLITE_DENY;
-    case VALUE_REFUSED:
-        *refusal = rule->refusal;
-        return SQLITE_DENY;
-    case VALUE_IGNORED:
-        break;
-    }
-    return SQLITE_IGNORE;
-}
+/* ---- settings of the session ----------------------------------------------------------------- */
 
 /* Returns true for the settings of a session, except defer_foreign_keys, which SQLite resets at the
  * end of each transaction. */
 static bool outlasts_transaction(const struct pragma_rule *rule)
 {
-    return rule->value == VALUE_OF_SESSION && strcmp(rule->name, "defer_foreign_keys") != 0;
+    return rule->value == VALUE_OF_SESSION && !is_named(rule, "defer_foreign_keys");
 }
 
-/* Decides about a PRAGMA on a read connection. Arguments and result are those of write_check. */
-static int query_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
-                       const char **refusal)
+static bool has_session(const struct db_authorizer *g)
 {
-    if (value && g->own_settings && outlasts_transaction(rule)) {
+    return g->mode == DB_AUTHORIZER_WRITER || g->own_settings;
+}
+
+/* The authorizer must not use its connection, so db_pragma_foreign_keys_apply does what SQLite cannot. */
+static int foreign_keys_check(struct db_authorizer *g, bool on, const char **refusal)
+{
+    if (on == db_foreign_keys_are_on(g->conn) && !has_session(g))
+        return SQLITE_IGNORE;
+    if (!on && !has_session(g))
+        return refuse(refusal,
+                      "a query cannot switch foreign keys off: send this PRAGMA to /db/execute");
+    /* OFF would end with this transaction, which the client has not begun itself. */
+    if (!on && g->transaction && db_foreign_keys_are_on(g->conn)) {
+        /* The transaction ends, because its next statement may rely on the PRAGMA. */
+        db_exec_context()->sql_error =
+            "foreign keys cannot be switched off in a transaction: first send this PRAGMA to "
+            "/db/execute, without the parameter transaction";
+        (void)db_context_failed(ERR_SQL);
+        return refuse(refusal, db_exec_context()->sql_error);
+    }
+    if (has_session(g) && sqlite3_get_autocommit(g->conn)) {
         g->settings = true;
         return SQLITE_OK;
     }
-    if (ends_enforcement(g, rule, value)) {
-        *refusal = "a query cannot switch foreign keys off: send this PRAGMA to /db/execute";
-        return SQLITE_DENY;
+    g->foreign_keys = on ? WIRE_SWITCH_ON : WIRE_SWITCH_OFF;
+    return SQLITE_IGNORE;
+}
+
+int db_pragma_foreign_keys_apply(struct db_authorizer *g, struct err_text *why)
+{
+    struct db_steps s = {.conn = g->conn, .why = why};
+
+    ASSERT(g->foreign_keys != 0);
+    if (has_session(g)) {
+        db_open_transaction_foreign_keys_set(g, g->foreign_keys == WIRE_SWITCH_ON);
+        return SQLITE_OK;
     }
-    const bool changes_file = value ? rule->value == VALUE_CHANGE : rule->plain == PLAIN_CHANGE;
-    if (changes_file) {
-        *refusal = "attempt to change database via query operation";
-        return SQLITE_DENY;
+    /* Many programs send ON when they connect. A query must not change the setting for all clients. */
+    db_steps_check(&s, "SELECT 'foreign keys are not enforced, and a query cannot switch them on:"
+                       " send this PRAGMA to /db/execute, or start all nodes with -fk'"
+                       " FROM sqlite_schema t, pragma_foreign_key_list(t.name, 'main')"
+                       " WHERE t.type = 'table' AND t.sql LIKE '%%references%%'");
+    return db_steps_end(&s);
+}
+
+static int session_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
+                         const char **refusal)
+{
+    const bool on = text_is_one_of(slice_str(value), ON);
+
+    /* SQLite would take an unknown word for OFF. */
+    if (!on && !text_is_one_of(slice_str(value), OFF))
+        return refuse(refusal, "the value of this PRAGMA must be ON or OFF");
+    if (is_named(rule, "foreign_keys"))
+        return foreign_keys_check(g, on, refusal);
+    if (on && outlasts_transaction(rule) && (!has_session(g) || g->ends_session))
+        return refuse(refusal, "this setting would end with its request: send it to /db/execute or "
+                               "/db/request, followed by the statements that need it");
+    if (g->mode != DB_AUTHORIZER_WRITER && !(g->own_settings && outlasts_transaction(rule)))
+        return SQLITE_IGNORE;
+    g->settings = true;
+    return SQLITE_OK;
+}
+
+/* ---- the decision ---------------------------------------------------------------------------- */
+
+static const char query_changes_text[] = "attempt to change database via query operation";
+
+static int plain_check(const struct db_authorizer *g, const struct pragma_rule *rule,
+                       const char **refusal)
+{
+    const bool writes = g->mode == DB_AUTHORIZER_WRITER;
+
+    switch (rule->plain) {
+    case PLAIN_SHOW:
+        return SQLITE_OK;
+    case PLAIN_CHANGE:
+        if (!writes)
+            return refuse(refusal, query_changes_text);
+        return rule->refusal ? refuse(refusal, rule->refusal) : SQLITE_OK;
+    case PLAIN_OPTIMIZE:
+        return writes ? SQLITE_OK : SQLITE_IGNORE;
+    case PLAIN_NOTHING:
+        break;
     }
-    if (value)
-        return rule->value == VALUE_ARGUMENT ? SQLITE_OK : SQLITE_IGNORE;
-    return rule->plain == PLAIN_SHOW ? SQLITE_OK : SQLITE_IGNORE;
+    return SQLITE_IGNORE;
+}
+
+static int value_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
+                       const char **refusal)
+{
+    const bool writes = g->mode == DB_AUTHORIZER_WRITER;
+
+    switch (rule->value) {
+    case VALUE_ARGUMENT:
+        return SQLITE_OK;
+    case VALUE_OF_SESSION:
+        return session_check(g, rule, value, refusal);
+    case VALUE_CHANGE:
+        return writes ? change_check(g, rule, value, refusal) : refuse(refusal, query_changes_text);
+    case VALUE_OPTIMIZE:
+        return writes ? SQLITE_OK : SQLITE_IGNORE;
+    case VALUE_FIXED:
+        if (!writes && is_named(rule, "query_only")) /* it is in effect */
+            return SQLITE_IGNORE;
+        return fixed_check(rule, value, refusal);
+    case VALUE_IGNORED:
+        break;
+    }
+    return SQLITE_IGNORE;
 }
 
 int db_pragma(struct db_authorizer *g, const char *name, const char *value, const char **refusal)
@@ -260,8 +333,7 @@ int db_pragma(struct db_authorizer *g, const char *name, const char *value, cons
     const struct pragma_rule *rule = rule_find(name);
 
     ASSERT(g->mode != DB_AUTHORIZER_OFF);
-    return g->mode == DB_AUTHORIZER_WRITER ? write_check(g, rule, value, refusal)
-                                           : query_check(g, rule, value, refusal);
+    return value ? value_check(g, rule, value, refusal) : plain_check(g, rule, refusal);
 }
 
 static const struct pragma_rule *rule_of(const struct sql_pragma *p)
@@ -289,6 +361,8 @@ bool db_pragma_reads(const struct sql_pragma *p, bool own_settings)
         return rule->plain == PLAIN_SHOW || rule->plain == PLAIN_NOTHING;
     if (own_settings && outlasts_transaction(rule))
         return true;
+    if (rule->value == VALUE_FIXED)
+        return !is_named(rule, "query_only");
     return rule->value == VALUE_ARGUMENT || rule->value == VALUE_IGNORED;
 }
 

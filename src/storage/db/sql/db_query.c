@@ -10,7 +10,9 @@
  *
  * The queries of a transaction (db_query.step) leave their read transaction open. */
 #include "db_int.h"
+
 #include <rq/sql/message.h>
+#include <rq/wire/session.h>
 
 static bool must_stop(void *ctx)
 {
@@ -44,7 +46,7 @@ static void reader_disconnect(struct db_reader *r)
 
 static int session_enter(struct db_reader *r, const struct wire_session *client)
 {
-    struct wire_session s = *client;
+    struct wire_session s = client->own ? *client : wire_session_of_request();
 
     ASSERT(!r->under_way);
     if (!s.has_settings)

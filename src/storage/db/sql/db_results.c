@@ -106,8 +106,9 @@ static void on_write(struct db_sink *s, int64_t last_insert_id, int64_t rows_aff
 {
     struct db_results *r = results_of(s);
 
-    fold(r, ITEM_WRITE, (uint64_t)last_insert_id);
-    fold(r, ITEM_NUMBER, (uint64_t)rows_affected);
+    /* The arguments are either these two counters, or zeros. */
+    fold(r, ITEM_WRITE, (uint64_t)db_session_rowid(r->run->conn));
+    fold(r, ITEM_NUMBER, (uint64_t)r->run->session->changes);
     if (r->client)
         r->client->ops->write(r->client, last_insert_id, rows_affected, elapsed_ns);
 }

@@ -14,6 +14,7 @@
  *   QUERY      (a change is an error)        all statements */
 #include "db_int.h"
 #include <rq/sql/message.h>
+#include <rq/sql/variables.h>
 
 enum { RUN_COLUMNS_SMALL = 32 };
 enum { EXPLAIN_OPCODE = 1, EXPLAIN_P4 = 5 }; /* columns; https://sqlite.org/opcode.html */
@@ -230,6 +231,8 @@ static const char *error_message(const struct db_run *r, int rc)
         return now->refused;
     if ((rc & 0xFF) == SQLITE_READONLY)
         return query_changes_text;
+    if (rc == SQLITE_CONSTRAINT_COMMITHOOK)
+        return "the transaction was rolled back, and nothing was changed: " DB_HALF_STATEMENT_TEXT;
     return sqlite3_errmsg(r->conn);
 }
 
@@ -241,7 +244,7 @@ void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, b
                                  .error_offset =
                                      sqlite_rc == SQLITE_ERROR ? sqlite3_error_offset(conn) : -1,
                                  .changes = counts ? sqlite3_changes64(conn) : 0,
-                                 .last_insert_rowid = sqlite3_last_insert_rowid(conn)};
+                                 .last_insert_rowid = db_session_rowid(conn)};
     sink->ops->outcome(sink, &o);
 }
 
@@ -303,7 +306,7 @@ static void volatile_check(const struct db_run *r)
 static bool statement_begin(struct db_run *r)
 {
     struct db_run_at *at = &r->at;
-    char text[400];
+    struct err_text why;
 
     ASSERT(!sqlite3_stmt_busy(at->stmt->stmt));
     ASSERT(sqlite3_db_handle(at->stmt->stmt) == r->conn);
@@ -319,33 +322,51 @@ static bool statement_begin(struct db_run *r)
     if (may_not_begin(r))
         return fail(r, as_query(r, at->stmt), SQLITE_INTERRUPT, r->timeout_text);
     volatile_check(r);
-    if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
-        return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);
-    int rc = r->session && at->stmt->triggers && at->stmt->calls_changes
-                 ? db_session_changes_restore(r->session)
-                 : SQLITE_OK;
+    if (db_bind(at, &r->params, &why))
+        return !db_exec_context()->machine_rc &&
+               fail(r, as_query(r, at->stmt), SQLITE_RANGE, why.text);
+    const bool uses_counters =
+        at->stmt->calls_rowid || (at->stmt->triggers && at->stmt->calls_changes);
+    const int rc =
+        r->session && uses_counters ? db_session_counters_restore(r->session, at->stmt) : SQLITE_OK;
     if (rc != SQLITE_OK)
         return fail(r, false, rc, error_message(r, rc));
     at->total_before = sqlite3_total_changes64(r->conn);
     return true;
 }
 
-/* Returns changes() of the client. SQLite's own value may be that of another client, until a
- * statement sets it. */
-static int64_t changes_update(const struct db_run *r)
+/* SQLite's own changes() may be that of another client, until a statement sets it. Its
+ * last_insert_rowid() also shows the rows that a virtual table inserts for itself. */
+static void counters_update(struct db_run *r)
 {
-    int64_t changes = sqlite3_changes64(r->conn);
+    struct db_run_at *at = &r->at;
+    const int64_t changes = sqlite3_changes64(r->conn);
 
-    if (!r->session)
-        return changes;
-    if (r->at.stmt->is_dml || sqlite3_total_changes64(r->conn) != r->at.total_before)
+    if (!at->stmt->is_insert || (at->rc == SQLITE_DONE && changes == 0))
+        sqlite3_set_last_insert_rowid(r->conn, at->rowid_before);
+    at->changed_rows |= at->stmt->is_dml && changes > 0;
+    if (r->session && (at->stmt->is_dml || sqlite3_total_changes64(r->conn) != at->total_before)) {
         r->session->changes = changes;
-    return r->session->changes;
+        r->session->has_total = true;
+    }
+}
+
+/* A text that has changed no row does not repeat the id and the count of an earlier one. */
+static void write_report(const struct db_run *r)
+{
+    const uint64_t elapsed_ns = clock_of(r) - r->at.began_ns;
+
+    if (!r->at.changed_rows) {
+        r->sink->ops->write(r->sink, 0, 0, elapsed_ns);
+        return;
+    }
+    const int64_t changes = r->session ? r->session->changes : sqlite3_changes64(r->conn);
+    r->sink->ops->write(r->sink, db_session_rowid(r->conn), changes, elapsed_ns);
 }
 
 /* Sends the outcome of a statement that was stepped to its end. Returns false if the statement or
  * the machine failed. */
-static bool statement_end(const struct db_run *r)
+static bool statement_end(struct db_run *r)
 {
     const struct db_run_at *at = &r->at;
 
@@ -353,7 +374,7 @@ static bool statement_end(const struct db_run *r)
         (void)db_context_failed(ERR_NOMEM);
     if (db_exec_context()->machine_rc)
         return false;
-    int64_t changes = changes_update(r);
+    counters_update(r);
     if (at->rc != SQLITE_DONE && at->rc != SQLITE_ROW)
         return fail(r, as_query(r, at->stmt), at->rc, error_message(r, at->rc));
     ASSERT(at->rc == SQLITE_DONE || at->sink_stopped);
@@ -364,8 +385,7 @@ static bool statement_end(const struct db_run *r)
     if (at->rows)
         r->sink->ops->end(r->sink, clock_of(r) - at->began_ns);
     else
-        r->sink->ops->write(r->sink, sqlite3_last_insert_rowid(r->conn), changes,
-                            clock_of(r) - at->began_ns);
+        write_report(r);
     return true;
 }
 
@@ -391,7 +411,8 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     struct db_authorizer *g = r->authorizer;
 
     ASSERT(g->conn == r->conn);
-    g->statistics = g->triggers = g->changes = false;
+    g->statistics = g->triggers = g->changes = g->rowid = false;
+    g->foreign_keys = 0;
     db_names_begin(g, sql);
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_CORRUPT && schema_read_again(g))
@@ -400,6 +421,7 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
         (*out)->statistics = g->statistics;
         (*out)->triggers = g->triggers && (*out)->is_dml;
         (*out)->calls_changes = g->changes;
+        (*out)->calls_rowid = g->rowid;
     }
     return rc;
 }
@@ -421,14 +443,17 @@ static int prepare_settings(const struct db_run *r, struct db_stmt **out)
 /* Setting the journal mode has no effect, but clients read the resulting mode from the statement.
  */
 static int prepare_pragma(const struct db_run *r, struct slice sql, struct db_stmt **out,
-                          struct slice *tail)
+                          struct slice *tail, struct err_text *why)
 {
     struct sql_pragma p;
     struct slice ignored;
-    int rc = prepare_plain(r, sql, out, tail);
 
+    r->authorizer->ends_session = r->last_settings && sql.data >= r->last_settings;
+    const int rc = prepare_plain(r, sql, out, tail);
     if (rc != SQLITE_OK || !*out || !sql_pragma_parse(sql, &p))
         return rc;
+    if (r->authorizer->foreign_keys)
+        return db_pragma_foreign_keys_apply(r->authorizer, why);
     if (slice_equal_str_nocase(p.name, WIRE_SETTINGS_PRAGMA)) {
         db_stmt_release(*out);
         return prepare_settings(r, out);
@@ -454,7 +479,7 @@ static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **ou
     struct slice rest = sql, statement, ignored;
 
     if (sql_begins_with(sql, "PRAGMA"))
-        return prepare_pragma(r, sql, out, tail);
+        return prepare_pragma(r, sql, out, tail, why);
     if (is_begin_concurrent(sql) && sql_split_next(&rest, &statement)) {
         *tail = rest;
         return prepare_plain(r, slice_str("BEGIN"), out, &ignored);
@@ -599,14 +624,15 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     why.text[0] = '\0';
     if (executes && r->mode != DB_RUN_QUERY && db_index_creation_guard(r->conn, *rest, &why))
         return !db_exec_context()->machine_rc && fail(r, false, SQLITE_ERROR, why.text);
-    const bool drops =
-        r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY && sql_begins_with(*rest, "DROP");
+    const bool drops = executes && r->mode != DB_RUN_QUERY && sql_begins_with(*rest, "DROP");
     if (drops || translated) /* their internal SQL does not use prepare_plain */
         (void)schema_read_again(r->authorizer);
-    int rc = drops ? db_rebuild_drop(r->conn, r->rebuild_prefix, *rest, &why) : SQLITE_OK;
+    struct slice after = *rest, statement;
+    int rc = drops && sql_split_next(&after, &statement)
+                 ? db_drop_guard(r->authorizer, r->rebuild_prefix, statement, &why)
+                 : SQLITE_OK;
     if (rc == SQLITE_DONE) {
-        tail = *rest;
-        (void)sql_split_next(&tail, &(struct slice){0});
+        tail = after;
         rc = prepare_substitute(r, out);
     } else if (rc == SQLITE_OK && r->dump) {
         rc = prepare_of_dump(r, *rest, out, &tail, &why);
@@ -660,9 +686,21 @@ static bool failure_is_undone(const struct db_run *r)
 {
     const struct db_run_at *at = &r->at;
 
-    return at->stmt->read_only ||
+    return at->stmt->read_only || r->authorizer->vacuum ||
+           sql_classify(at->sql) == SQL_CLASS_TRANSACTION ||
            ((at->rc & 0xFF) == SQLITE_CONSTRAINT && at->rc != SQLITE_CONSTRAINT_DATATYPE &&
             sql_message_of(slice_str(sqlite3_errmsg(r->conn))) != SQL_MESSAGE_BARE_CONSTRAINT);
+}
+
+static void half_statement_follow(const struct db_run *r, bool ok)
+{
+    bool *has_half = &r->authorizer->open.has_half_statement;
+
+    if (!ok && !sqlite3_get_autocommit(r->conn) && !failure_is_undone(r))
+        *has_half = true;
+    /* Each savepoint is from before the failure, because none can be created after it. */
+    else if (ok && *has_half && sql_control_parse(r->at.sql).kind == SQL_CONTROL_ROLLBACK_TO)
+        *has_half = false;
 }
 
 static int schemas_check(const struct db_run *r)
@@ -683,7 +721,7 @@ static bool run_on(struct db_run *r)
     if (r->at.paused)
         return true;
     bool ok = statement_end(r);
-    r->at.half_done = !ok && !failure_is_undone(r);
+    half_statement_follow(r, ok);
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
     volatile_check(r); /* SQLite may have prepared it again, with other triggers */
@@ -707,7 +745,10 @@ static bool run_next(struct db_run *r)
     at->began_ns = clock_of(r); /* take_statement does the work of ALTER COLUMN */
     if (r->calls)
         db_call_begin(r);
-    bool ok = take_statement(r, &at->rest, &at->stmt, true);
+    at->rowid_before = sqlite3_last_insert_rowid(r->conn);
+    const char *refusal = db_open_transaction_refusal(r->authorizer, at->rest);
+    bool ok = refusal ? fail(r, false, SQLITE_ERROR, refusal)
+                      : take_statement(r, &at->rest, &at->stmt, true);
     at->last = at->rest.len == 0 || sql_classify(at->rest) == SQL_CLASS_EMPTY;
     if (!ok)
         at->stmt = NULL;
@@ -722,6 +763,18 @@ static bool run_next(struct db_run *r)
     return statement_begin(r) ? run_on(r) : statement_over(r, false);
 }
 
+/* Ends a text that has only comments. Returns false if it has values. */
+static bool blank_report(const struct db_run *r)
+{
+    struct err_text why;
+
+    if (db_params_check_used(&r->params, 0, &why))
+        return fail(r, r->mode == DB_RUN_QUERY, SQLITE_RANGE, why.text);
+    if (r->sink)
+        r->sink->ops->blank(r->sink, r->mode == DB_RUN_QUERY);
+    return true;
+}
+
 /* Executes statements until the text is finished, a statement fails, or the text is stopped or
  * paused. ok: success of the last statement that ran. */
 static int run_text(struct db_run *r, bool *ok)
@@ -732,24 +785,29 @@ static int run_text(struct db_run *r, bool *ok)
         if (at->paused)
             return DB_MORE;
         ASSERT(!at->stmt);
-        r->stopped = r->in_transaction &&
-                     (sqlite3_get_autocommit(r->conn) || (r->as_autocommit && at->half_done));
+        db_open_transaction_update(r->authorizer);
+        r->stopped =
+            r->in_transaction && (sqlite3_get_autocommit(r->conn) ||
+                                  (r->as_autocommit && r->authorizer->open.has_half_statement));
         if (!*ok || at->last || r->stopped || db_exec_context()->machine_rc)
             break;
         *ok = run_next(r);
     }
     if (db_exec_context()->machine_rc)
         return db_exec_context()->machine_rc;
-    if (!at->ran && *ok && r->sink)
-        r->sink->ops->blank(r->sink, r->mode == DB_RUN_QUERY);
+    if (!at->ran && *ok)
+        *ok = blank_report(r);
     return 0;
 }
 
 int db_run_text(struct db_run *r, struct slice sql, bool *ok)
 {
+    struct err_text why;
+
     ASSERT(!r->at.stmt); /* one text at a time */
-    *ok = true;
-    if (sql.len == 0)
+    *ok = db_params_check(&r->params, sql, &why) == 0 ||
+          fail(r, r->mode == DB_RUN_QUERY, SQLITE_RANGE, why.text);
+    if (!*ok || sql.len == 0)
         return 0; /* an empty text has no result */
     memset(&r->at, 0, sizeof(r->at));
     r->at.rest = sql;
@@ -757,10 +815,34 @@ int db_run_text(struct db_run *r, struct slice sql, bool *ok)
     return run_text(r, ok);
 }
 
+/* Returns 0 or ERR_NOMEM. */
+static int description_report(const struct db_run *r, const struct db_stmt *s, struct slice sql,
+                              struct arena *arena)
+{
+    const uint32_t count = (uint32_t)s->param_count;
+    struct slice *names = arena_alloc(arena, (count + 1) * sizeof(*names));
+    struct sql_variables variables;
+
+    if (!names || sql_variables_read(sql, arena, &variables))
+        return ERR_NOMEM;
+    memset(names, 0, count * sizeof(*names));
+    for (size_t i = variables.names.count; i-- > 0;) { /* a slot has its first name */
+        const struct names_entry *variable = &variables.names.at[i];
+        if (variable->number >= 1 && variable->number <= count)
+            names[variable->number - 1] = variable->text;
+    }
+    struct db_description d = {.param_count = count,
+                               .params = names,
+                               .is_explain = s->is_explain,
+                               .is_read_only = s->read_only};
+    return report_columns(r, s->stmt, s->column_count, &d);
+}
+
 int db_run_describe(struct db_run *r, struct slice sql, bool *ok)
 {
     struct db_run_at *at = &r->at;
     struct db_stmt *s;
+    struct arena arena;
 
     ASSERT(!at->stmt);
     ASSERT(r->sink);
@@ -771,18 +853,9 @@ int db_run_describe(struct db_run *r, struct slice sql, bool *ok)
     *ok = take_statement(r, &at->rest, &s, false);
     if (!*ok || !s)
         return db_exec_context()->machine_rc;
-    int count = s->param_count;
-    struct slice *names = mem_zalloc(((size_t)count + 1) * sizeof(*names));
-    struct db_description d = {.param_count = (uint32_t)count,
-                               .params = names,
-                               .is_explain = s->is_explain,
-                               .is_read_only = s->read_only};
-    for (int i = 0; names && i < count; i++) {
-        const char *name = sqlite3_bind_parameter_name(s->stmt, i + 1);
-        names[i] = name ? slice_str(name) : slice_of(NULL, 0);
-    }
-    int rc = names ? report_columns(r, s->stmt, s->column_count, &d) : ERR_NOMEM;
-    mem_free(names);
+    arena_init(&arena, SIZE_MAX);
+    const int rc = description_report(r, s, slice_of(sql.data, sql.len - at->rest.len), &arena);
+    arena_fini(&arena);
     db_stmt_release(s);
     return rc;
 }

@@ -4,6 +4,7 @@
  * (db_run.c), so that a statement that the schema no longer allows fails while it is prepared, as
  * it would without a cache. */
 #include "db_int.h"
+#include <rq/sql/variables.h>
 #include <rq/util/crc.h>
 
 int db_stmts_init(struct db_stmts *c, uint32_t max)
@@ -135,6 +136,7 @@ static void stmt_describe(struct db_stmt *s, struct slice sql)
     s->read_only = sqlite3_stmt_readonly(s->stmt) && !text_is_one_of(first.text, "CREATE DROP");
     s->is_dml = !s->read_only && !s->is_explain &&
                 text_is_one_of(first.text, "INSERT REPLACE UPDATE DELETE WITH");
+    s->is_insert = s->is_dml && sql_is_insert(slice_str(sqlite3_sql(s->stmt)));
     const bool creates = sql_token_is(first, "CREATE");
     if (creates && !sql_tokens_take(&t, "TEMP"))
         (void)sql_tokens_take(&t, "TEMPORARY");
@@ -181,6 +183,52 @@ static int prepare_with_current_schema(sqlite3 *conn, struct slice text, unsigne
     return sqlite3_prepare_v3(conn, sql, (int)text.len, flags, stmt, rest);
 }
 
+static bool has_variable_as_column_name(sqlite3_stmt *stmt)
+{
+    for (int i = 0; i < sqlite3_column_count(stmt); i++)
+        if (strchr(text_or(sqlite3_column_name(stmt, i), "?"), '?'))
+            return true;
+    return false;
+}
+
+/* SQLite compares the name of each variable with all earlier ones. So a statement with many names is
+ * prepared without them. Returns NULL if it has few, or if that fails or shows in its result. */
+static sqlite3_stmt *prepare_without_names(sqlite3 *conn, struct slice statement, unsigned flags)
+{
+    enum { FEW_NAMES = 256 };
+    struct sql_variables variables;
+    sqlite3_stmt *stmt = NULL;
+    struct arena arena;
+    struct buf text;
+
+    arena_init(&arena, SIZE_MAX);
+    buf_init(&text, LIMIT_DUMP_STATEMENT_BYTES);
+    if (sql_variables_read(statement, &arena, &variables) == 0 &&
+        variables.names.count > FEW_NAMES && variables.slot_count <= LIMIT_PARAMS_PER_STATEMENT &&
+        sql_variables_unname(statement, &variables, &text) == 0)
+        (void)sqlite3_prepare_v3(conn, (const char *)buf_slice(&text).data, (int)buf_len(&text),
+                                 flags, &stmt, NULL);
+    buf_fini(&text);
+    arena_fini(&arena);
+    if (!stmt || !has_variable_as_column_name(stmt))
+        return stmt;
+    (void)sqlite3_finalize(stmt);
+    return NULL;
+}
+
+/* Like sqlite3_prepare_v3, for the result of text_to_prepare. */
+static int text_prepare(sqlite3 *conn, struct slice text, unsigned flags, sqlite3_stmt **stmt,
+                        const char **rest)
+{
+    if (text.len > DB_SHORT_TEXT_BYTES && sql_classify(text) == SQL_CLASS_ORDINARY &&
+        !sql_changes_schema(text))
+        *stmt = prepare_without_names(conn, text, flags);
+    if (!*stmt)
+        return prepare_with_current_schema(conn, text, flags, stmt, rest);
+    *rest = (const char *)text.data + text.len;
+    return SQLITE_OK;
+}
+
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail)
 {
@@ -199,8 +247,8 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
     }
     memset(s, 0, sizeof(*s));
     list_init(&s->link);
-    int rc = prepare_with_current_schema(
-        conn, text, c->prepare_flags | (keep ? SQLITE_PREPARE_PERSISTENT : 0), &s->stmt, &rest);
+    int rc = text_prepare(conn, text, c->prepare_flags | (keep ? SQLITE_PREPARE_PERSISTENT : 0),
+                          &s->stmt, &rest);
     c->prepared++;
     if (rest) {
         ASSERT((const uint8_t *)rest >= sql.data && (const uint8_t *)rest <= sql.data + sql.len);

@@ -568,6 +568,8 @@ static int commit_run(struct db *d, struct db_batch *b, struct err_text *why)
     struct wire_cmd cmd;
     int rc = 0;
 
+    if (open && d->writer.authorizer.open.has_half_statement)
+        return err_set(why, ERR_SQL, DB_HALF_STATEMENT_TEXT);
     cmd_open(req, &cmd);
     if (open && req->of_transaction)
         rc = db_idempotency_may_commit(d, req, why);

@@ -3,6 +3,8 @@
  *   its key ─► its session ─► its condition ─► its statements */
 #include "db_int.h"
 
+#include <rq/wire/session.h>
+
 struct request {
     struct db *d;
     struct db_write *req;
@@ -25,15 +27,12 @@ static struct db_query_counts *counts_of(struct db *d, const struct wire_cmd *c)
 
 static int session_enter(struct db *d, struct db_write *req, uint16_t flags)
 {
-    const struct db_replicated *shared = &d->writer.state;
     struct wire_session s = req->session;
 
-    if (!s.own)
-        s = (struct wire_session){.transaction = (flags & WIRE_CMD_TRANSACTION) &&
-                                                 !(flags & WIRE_CMD_LOAD_TEXT),
-                                  .last_insert_rowid = shared->last_insert_rowid,
-                                  .changes = shared->changes,
-                                  .total_changes = shared->total_changes};
+    if (!s.own) {
+        s = wire_session_of_request();
+        s.transaction = (flags & WIRE_CMD_TRANSACTION) && !(flags & WIRE_CMD_LOAD_TEXT);
+    }
     s.settings = db_writer_settings(d, &s);
     return db_session_enter(&d->writer.session, &s);
 }
@@ -87,9 +86,6 @@ static int session_leave(struct db *d, struct db_write *req, bool keeps_settings
         req->session_after = s;
         return rc;
     }
-    shared->last_insert_rowid = s.last_insert_rowid;
-    shared->changes = s.changes;
-    shared->total_changes = s.total_changes;
     /* rqlite's clients send this PRAGMA as a request of its own. The others end with the request.
      */
     shared_settings_store(d, db_writer_settings(d, &s) & DB_SETTING_FOREIGN_KEYS);
@@ -176,14 +172,6 @@ static int text_run(struct request *exec, struct slice sql, uint32_t param_count
     return rc == 0 && writer->replay.step ? db_replay_text_end(exec->d, sql) : rc;
 }
 
-static bool enforces_foreign_keys(sqlite3 *conn)
-{
-    int on = 0;
-
-    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &on);
-    return on;
-}
-
 static void text_count(struct request *exec, bool ok)
 {
     struct db_texts *texts = &exec->d->writer.texts;
@@ -201,7 +189,7 @@ static int statements_run(struct request *exec, bool stop_at_failure)
     uint32_t params;
 
     while (!(exec->failed && stop_at_failure) && wire_cmd_next(&exec->cmd, &sql, &params) == 0) {
-        const bool enforced = enforces_foreign_keys(exec->run.conn);
+        const bool enforced = db_foreign_keys_are_on(exec->run.conn);
         bool ok;
         int rc = text_run(exec, sql, params, &ok);
         if (rc || exec->run.stopped)
@@ -210,7 +198,7 @@ static int statements_run(struct request *exec, bool stop_at_failure)
         counts->statements++;
         counts->errors += !ok;
         exec->failed |= !ok;
-        if (!ok && enforced && !enforces_foreign_keys(exec->run.conn))
+        if (!ok && enforced && !db_foreign_keys_are_on(exec->run.conn))
             exec->pragma_failed = true;
         else if (ok && exec->pragma_failed && db_text_contains(sql, "foreign_keys"))
             exec->pragma_failed = false; /* it may have repeated the PRAGMA */
@@ -264,6 +252,7 @@ static void report_unended(struct request *exec, const char *text)
 static int savepoint_run(struct request *exec)
 {
     struct db *d = exec->d;
+    const bool had_half_statement = d->writer.authorizer.open.has_half_statement;
     int refused = SQLITE_OK;
     int rc = db_control(d, DB_SAVEPOINT, &refused);
 
@@ -275,8 +264,10 @@ static int savepoint_run(struct request *exec)
         db_stmts_clear(&d->writer.stmts);
     if (exec->failed)
         rc = db_control(d, DB_ROLLBACK_TO, &refused);
-    if (rc == 0 && !refused)
+    if (rc == 0 && !refused) {
+        d->writer.authorizer.open.has_half_statement = had_half_statement;
         rc = db_control(d, DB_RELEASE, &refused);
+    }
     if (rc || !refused)
         return rc;
     commit_refused(d, exec->run.sink, refused);
@@ -315,6 +306,21 @@ static int settings_run(struct request *exec, struct slice text)
     return 0;
 }
 
+/* Returns the position in the payload from which its statements only set PRAGMAs. */
+static const uint8_t *last_settings_find(struct wire_cmd cmd)
+{
+    const uint8_t *position = cmd.body.data;
+    struct slice sql, statement;
+    struct sql_pragma pragma;
+    uint32_t params;
+
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        while (sql_split_next(&sql, &statement))
+            if (!sql_pragma_parse(statement, &pragma) || !pragma.has_value)
+                position = statement.data + statement.len;
+    return position;
+}
+
 /* A transaction ends with its request. A truncated dump has a BEGIN without COMMIT. With the flag
  * `transaction` a dump begins and ends its transaction itself, and ends at its first failure. */
 static int alone_run(struct request *exec)
@@ -324,6 +330,8 @@ static int alone_run(struct request *exec)
 
     if (!exec->req->describe && db_settings_change_is(exec->cmd, &settings))
         return settings_run(exec, settings);
+    if (!exec->req->session.own && !exec->run.dump && db_text_contains(exec->cmd.body, "pragma"))
+        exec->run.last_settings = last_settings_find(exec->cmd);
     int rc =
         transaction && !exec->run.dump ? transaction_run(exec) : statements_run(exec, transaction);
 

@@ -15,7 +15,9 @@ int db_control(struct db *d, enum db_control which, int *refused)
     sqlite3_stmt *s = d->writer.control[which];
 
     db_context_statement();
+    db_open_transaction_update(&d->writer.authorizer); /* SQLite may have rolled one back */
     int step = sqlite3_step(s), sqlite_rc = sqlite3_reset(s);
+    db_open_transaction_update(&d->writer.authorizer);
     if (d->capture && step == SQLITE_DONE)
         db_capture_control(d->capture, s);
     if (refused)
