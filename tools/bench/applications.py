@@ -4,11 +4,13 @@
     tools/bench/applications.py before=OTHER/rqlited now=build/release/rqlited --postgres       about ten minutes
     tools/bench/applications.py now=build/release/rqlited disk=build/release/rqlited,-on-disk --rows 'tx_.*/32$'
     tools/bench/applications.py now=build/release/rqlited --rows insert/64 --rate 5000
+    tools/bench/applications.py before=OTHER/rqlited now=build/release/rqlited --rows 'point_read/(1|32)'      about a minute
 
 A server is NAME=PROGRAM[,FLAG…]. Each round starts new clusters, and the servers take turns in each row. The table has the
 medians of the rounds, and in parentheses the median, lowest and highest ratio to the first server. A row is named
-WORKLOAD/CLIENTS, or WORKLOAD/CLIENTS/10ms with that round-trip time between the nodes. Clients send to the leader; they
-do not repeat a failed request or transaction.
+WORKLOAD/CLIENTS, or WORKLOAD/CLIENTS/10ms with that round-trip time between the nodes. Clients send to the leader, unless
+the name ends with /follower. They do not repeat a failed request or transaction. Reads have no `level`, so each server
+uses its default.
 
     of the bound          the rate divided by that of one client times the number of clients
     log bytes per row     what a follower receives, including the headers of messages
@@ -35,9 +37,10 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 DELAY_MS, WARM_UP_S, LIMIT_S = 10, 0.2, 600
 
 
-class Row(collections.namedtuple("Row", "workload clients delay_ms", defaults=(0,))):
+class Row(collections.namedtuple("Row", "workload clients delay_ms on_follower", defaults=(0, False))):
     def __str__(self):
-        return self.workload + (f"/{self.clients}" if self.clients else "") + (f"/{self.delay_ms}ms" if self.delay_ms else "")
+        return (self.workload + (f"/{self.clients}" if self.clients else "") + (f"/{self.delay_ms}ms" if self.delay_ms else "")
+                + ("/follower" if self.on_follower else ""))
 
 
 TRANSACTIONS = ("tx_sign_up", "tx_bank")
@@ -48,6 +51,7 @@ GROUPS = [
     [*(Row("insert", n) for n in (1, 16, 64, 256)), Row("point_read", 64), Row("insert_random_key", 32),
      *(Row(w, n) for w in TRANSACTIONS for n in (2, 4, 32)), SHORT, LONG],
     [*(Row(w, 64, DELAY_MS) for w in TRANSACTIONS), *(Row(w, n, DELAY_MS) for w in PIPELINED for n in (1, 64))],
+    [Row("point_read", n, on_follower=on_follower) for n in (32, 1) for on_follower in (False, True)],
     [INDEX],
 ]
 ON_REQUEST = [Row(w, 32) for w in ("upsert", "update_by_index", "mix_9_to_1", "claim_job", "bank_one_request", "insert_with_fts",
@@ -94,11 +98,13 @@ class Servers:
         until(lambda: all(raft(n)["applied_index"] >= index for n in self.nodes), lambda: "the followers apply the log", LIMIT_S)
         return leader, [n for n in self.nodes if n is not leader]
 
-    def rqbench(self, workload, *flags, text=None):
+    def rqbench(self, workload, *flags, text=None, on_follower=False):
         path = os.path.join(self.cluster.root, workload)
         with open(path, "w", encoding="ascii") as f:
             f.write(text or WORKLOADS[workload])
-        done = subprocess.run([os.path.join(self.given.build, "rqbench"), "-a", f"127.0.0.1:{self.settle()[0].http}", "-json", "-k",
+        leader, followers = self.settle()
+        node = followers[0] if on_follower else leader
+        done = subprocess.run([os.path.join(self.given.build, "rqbench"), "-a", f"127.0.0.1:{node.http}", "-json", "-k",
                                "-timeout", f"{LIMIT_S}s", "-workload", path, *flags], capture_output=True, text=True, check=False)
         assert done.stdout.startswith("{"), f"rqbench, {workload}: {done.stdout}{done.stderr}"
         self.settle()  # the other servers get an idle machine
@@ -119,7 +125,7 @@ class Servers:
         if counted:
             self.rqbench(row.workload, "-n", "0")
             before = self.rows_and_bytes()
-        result = self.rqbench(row.workload, *flags)
+        result = self.rqbench(row.workload, *flags, on_follower=row.on_follower)
         measures = {"per second": result["requests_per_second"]}
         if result["failed"] or row.workload in TRANSACTIONS:
             measures["% failed"] = 100 * result["failed"] / max(1, result["failed"] + result["requests"])
@@ -201,7 +207,8 @@ def run_group(given, rows, number, table, reference):
         clusters = {name: Servers(stack, given, given.servers[name], rows[0].delay_ms) for name in names}
         measured = {name: {} for name in names}
         for row in rows:
-            compared = reference and row.workload in postgres.SCRIPTS and row.clients in (32, 64) and not row.delay_ms
+            compared = (reference and row.workload in postgres.SCRIPTS and row.clients in (32, 64) and not row.delay_ms
+                        and not row.on_follower)
             rate = reference.rate(row.workload, row.clients, given.seconds) if compared else 0
             for name, cluster in clusters.items():
                 measures, failures = cluster.create_index() if row == INDEX else cluster.load(row)
