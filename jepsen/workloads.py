@@ -16,6 +16,7 @@ other unsuccessful operation is "info", and its client continues under a new nam
 import itertools
 import json
 import random
+import random
 import threading
 
 import checkers
@@ -31,6 +32,11 @@ class Refused(Exception):
 
 class Unknown(Exception):
     """May have had an effect."""
+
+
+def read_path(rng: random.Random, level: str) -> str:
+    """Half of the linearizable reads rely on the default level."""
+    return "/db/query" if level == "linearizable" and rng.random() < 0.5 else f"/db/query?level={level}"
 
 
 class Requester:
@@ -149,7 +155,7 @@ class Register(Workload):
         kind = rng.random()
         if kind < 0.5:
             level = rng.choice(["linearizable", "strong"])
-            return self.do(requester, f"/db/query?level={level}", [["SELECT v FROM register WHERE k=?", key]], self.seen,
+            return self.do(requester, read_path(rng, level), [["SELECT v FROM register WHERE k=?", key]], self.seen,
                            process=process, f="read", key=key, level=level)
         if kind < 0.8:
             return self.do(requester, "/db/execute",
@@ -191,7 +197,7 @@ class Append(Workload):
                            lambda r: {"row": r[2]["values"][0][0]},
                            process=process, f="append", key=key, number=number, value=number)
         level = rng.choice(["none", "weak", "linearizable", "strong"])
-        return self.do(requester, f"/db/query?level={level}",
+        return self.do(requester, read_path(rng, level),
                        [[f"SELECT ({LAST}), COALESCE((SELECT v FROM kv WHERE k=?),0)", key]],
                        lambda r: {"row": r[0]["values"][0][0], "value": r[0]["values"][0][1]},
                        process=process, f="look", key=key, level=level)

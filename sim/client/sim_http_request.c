@@ -103,9 +103,10 @@ static void read_put(struct sim_text *q, const struct sim_http_client *t,
     bool request = !get && prng_chance_ppm(rng, 500000);
     struct sim_text target = {0}, sql = {0}, body = {0};
 
-    sim_text_add(&target, "/db/%s?level=%s&linearizable_timeout=3s&timeout=%ums",
-                 request && !leave_open ? "request" : "query", level_names[d->level],
-                 plan->answer_ms);
+    sim_text_add(&target, "/db/%s?linearizable_timeout=3s&timeout=%ums",
+                 request && !leave_open ? "request" : "query", plan->answer_ms);
+    if (d->level != SIM_LINEARIZABLE || d->number % 2) /* the others rely on the default */
+        sim_text_add(&target, "&level=%s", level_names[d->level]);
     if (d->kind == SIM_CLIENT_OP_FRESH)
         sim_text_add(&target, "&freshness=%llums%s", (ULL)plan->heartbeat_timeout_ms,
                      prng_chance_ppm(rng, 500000) ? "&freshness_strict" : "");

@@ -164,8 +164,10 @@ static void read_build(struct sim_tenant *t)
     const uint64_t level = prng_below(&t->actor.rng, SIM_LEVEL_COUNT);
     const bool waits = level == SIM_NONE && t->database->index && sim_actor_chance(&t->actor, 50);
 
-    sim_text_add(&t->target, "/db/%s?level=%s&timeout=2s",
-                 sim_actor_chance(&t->actor, 30) ? "request" : "query", names[level]);
+    sim_text_add(&t->target, "/db/%s?timeout=2s",
+                 sim_actor_chance(&t->actor, 30) ? "request" : "query");
+    if (level != SIM_LINEARIZABLE || t->database->index % 2) /* the others rely on the default */
+        sim_text_add(&t->target, "&level=%s", names[level]);
     if (waits)
         sim_text_add(&t->target, "&wait_index=%llu", (unsigned long long)t->database->index);
     t->visit.may_be_stale = level <= SIM_WEAK && !waits;

@@ -46,6 +46,7 @@ extern const struct sim_scenario *const sim_scripts_of_releases[];
 extern const struct sim_scenario *const sim_scripts_of_exports[];
 extern const struct sim_scenario *const sim_scripts_of_operators[];
 extern const struct sim_scenario *const sim_scripts_of_migrations[];
+extern const struct sim_scenario *const sim_scripts_of_reads[];
 
 /* ---- sim_script_hostile.c, also for fuzz/fuzz_schema.c --------------------------------------- */
 

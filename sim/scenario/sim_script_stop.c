@@ -27,14 +27,14 @@ static void prepare(struct sim *s)
 /* Sends overlapping writes and reads through the other nodes. Returns the number of writes. */
 static uint32_t burst(struct sim_script *g, const struct sim_server *stopping)
 {
-    static const char *const reads[] = {"/db/query?level=weak", "/db/query?level=linearizable",
-                                        "/db/query?level=strong",
+    static const char *const reads[] = {"/db/query", "/db/query?level=weak",
+                                        "/db/query?level=linearizable", "/db/query?level=strong",
                                         "/db/query?level=none&freshness=5s"};
 
     for (uint32_t i = 0; i < BURST; i++) {
         struct sim_server *v = sim_script_other(g, stopping, (uint32_t)prng_below(&g->rng, 2));
         if (i % 2)
-            sim_ask_long(g->sim, v, reads[prng_below(&g->rng, 4)], COUNT);
+            sim_ask_long(g->sim, v, reads[prng_below(&g->rng, 5)], COUNT);
         else
             sim_ask_long(g->sim, v, "/db/execute", INSERT);
         (void)sim_go(g->sim, prng_below(&g->rng, GAP_NS), NULL);

@@ -223,6 +223,9 @@ struct node_request {
     bool is_optional; /* its client is served without the reply, so a failure is not counted */
     /* Do not forward; ERR_NOT_LEADER if the leader is known: the caller redirects the client. */
     bool redirect;
+    /* A linearizable QUERY or REQUEST whose client has not asked that this node executes it. A
+     * follower leaves it to the leader if it cannot serve it soon, and with `redirect`. */
+    bool leader_may_read;
     int64_t freshness_ns; /* level none; 0: off */
     bool freshness_strict;
     uint32_t retries; /* further attempts if the leader cannot be reached; < UINT32_MAX */

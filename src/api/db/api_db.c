@@ -316,7 +316,6 @@ struct endpoint {
     enum wire_request_kind kind;
     enum wire_cmd_kind cmd;
     enum api_counter statements;
-    uint64_t linearizable_ms; /* the default of linearizable_timeout */
 };
 
 static uint32_t encode_options(const struct api_params *p, enum wire_request_kind kind)
@@ -333,11 +332,12 @@ static uint32_t encode_options(const struct api_params *p, enum wire_request_kin
     return options;
 }
 
-/* Returns the timeout of a linearizable read; an explicit 0 means 1 s (§2.3). */
-static uint64_t linearizable_ms(const struct api_params *p, const struct endpoint *endpoint)
+/* Returns the timeout of a linearizable read; an explicit 0 means 1 s (§2.3). A client that names no
+ * level may not know linearizable_timeout, so its `timeout` limits this wait too. */
+static uint64_t linearizable_ms(const struct api_params *p, uint64_t default_ms)
 {
     if (!p->has_linearizable_timeout)
-        return endpoint->linearizable_ms;
+        return p->has_timeout && !p->has_level ? api_params_timeout_ms(p) : default_ms;
     if (p->linearizable_timeout_ns == 0)
         return 1000;
     if (p->linearizable_timeout_ns < 1000000)
@@ -359,12 +359,13 @@ static void db_submit(struct api_request *r, const struct endpoint *endpoint)
         request.f.client = api_auth_client(r);
     request.f.level = p->level;
     request.f.encode_options = encode_options(p, endpoint->kind);
-    request.f.linearizable_timeout_ms = linearizable_ms(p, endpoint);
+    request.f.linearizable_timeout_ms = linearizable_ms(p, request.f.linearizable_timeout_ms);
     request.f.db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0;
     request.f.wait_index = (uint64_t)p->wait_index;
     request.f.in_parts = true;
     request.divides_parts = true;
     request.redirect = api_params_has(p, API_FLAG_REDIRECT);
+    request.leader_may_read = !p->has_level;
     request.freshness_ns = p->freshness_ns > 0 ? p->freshness_ns : 0;
     request.freshness_strict = api_params_has(p, API_FLAG_FRESHNESS_STRICT);
     request.retries = api_params_retries(p);
@@ -494,14 +495,14 @@ static void db_start_body(struct api_request *r, const struct endpoint *endpoint
 void api_db_load_text(struct api_request *r, struct slice sql,
                       const char *(*refused)(struct slice sql))
 {
-    static const struct endpoint endpoint = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE, 1000};
+    static const struct endpoint endpoint = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE};
     db_start(r, &(struct decoding){.endpoint = &endpoint, .sql = sql, .load_refused = refused});
 }
 
 void api_db_execute(struct api_request *r)
 {
     static const struct endpoint endpoint = {WIRE_EXECUTE, WIRE_CMD_EXECUTE,
-                                             API_COUNT_EXECUTE_STMTS_RX, 1000};
+                                             API_COUNT_EXECUTE_STMTS_RX};
     bool queued = api_params_has(&r->params, API_FLAG_QUEUE);
     const char *refused = queued ? api_write_options_refused(r) : NULL;
     if (refused)
@@ -514,8 +515,7 @@ void api_db_execute(struct api_request *r)
 
 void api_db_query(struct api_request *r)
 {
-    static const struct endpoint endpoint = {WIRE_QUERY, WIRE_CMD_QUERY, API_COUNT_QUERY_STMTS_RX,
-                                             10000};
+    static const struct endpoint endpoint = {WIRE_QUERY, WIRE_CMD_QUERY, API_COUNT_QUERY_STMTS_RX};
     if (r->message->method == HTTP_METHOD_POST)
         db_start_body(r, &endpoint);
     else if (r->params.has_q)
@@ -527,6 +527,6 @@ void api_db_query(struct api_request *r)
 void api_db_request(struct api_request *r)
 {
     static const struct endpoint endpoint = {WIRE_REQUEST, WIRE_CMD_REQUEST,
-                                             API_COUNT_REQUEST_STMTS_RX, 1000};
+                                             API_COUNT_REQUEST_STMTS_RX};
     db_start(r, &(struct decoding){.endpoint = &endpoint, .json = true});
 }

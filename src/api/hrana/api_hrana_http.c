@@ -298,7 +298,7 @@ static void parsed(struct api_request *r, void *state)
     b->claimed_id = r->database_id;
     r->database_id = 0;
     if (doubtful)
-        api_database_find_at(r, WIRE_LEVEL_WEAK, id_compare);
+        api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, id_compare);
     else
         api_choice_prepare(r, true, bound);
 }

@@ -4,8 +4,8 @@
  *                 on the leader                       on a follower
  *   EXECUTE, LOAD log                                 forward
  *   none          read                                read
- *   weak          read                                forward
- *   linearizable  index, read                         index (from the leader), read
+ *   weak          read; after an election: index      forward
+ *   linearizable  index, read                         index (from the leader), read; or forward
  *   strong        log, read                           forward
  *   BACKUP        index, backup                       forward (level none: backup)
  *   PAGES         as a read of its level, or as a step
@@ -104,12 +104,26 @@ static void dispatch_backup(struct request_pending *req, bool leader)
         request_forward(req);
 }
 
-/* Returns true if a follower leaves a linearizable read to the leader, because its own disk hangs. */
-static bool avoids_own_disk(const struct request_pending *req)
+/* A follower would have to open the database and prepare the statements of a write, only to forward
+ * it. The text of a large request is not examined on the LOOP. */
+static bool may_be_write(const struct request_pending *req)
+{
+    return req->args.f.kind == WIRE_REQUEST && req->class == CLASS_UNKNOWN &&
+           (req->payload->len > LIMIT_SHORT_REQUEST_BYTES || !request_read_only_selects(req));
+}
+
+/* Returns true if a follower leaves a linearizable read to the leader. */
+static bool is_left_to_leader(const struct request_pending *req)
 {
     const bool is_sql = req->args.f.kind == WIRE_QUERY || req->args.f.kind == WIRE_REQUEST;
 
-    return request_stall_disk_hangs(req->node) && is_sql && !req->args.finds;
+    if (request_stall_disk_hangs(req->node) && is_sql && !req->args.finds)
+        return true;
+    if (!req->args.leader_may_read)
+        return false;
+    const bool is_damaged = req->database && !database_access_allows(req->database, USE_READ_QUEUE);
+    return req->args.redirect || req->read_index.is_left_to_leader || is_damaged ||
+           may_be_write(req);
 }
 
 /* Returns true if this node executes a read of this level itself, instead of forwarding it. */
@@ -119,7 +133,7 @@ static bool answered_here(const struct request_pending *req, bool leader)
     case WIRE_LEVEL_NONE:
         return true;
     case WIRE_LEVEL_LINEARIZABLE:
-        return leader || (!req->args.forwarded && !avoids_own_disk(req));
+        return leader || (!req->args.forwarded && !is_left_to_leader(req));
     case WIRE_LEVEL_WEAK:
     case WIRE_LEVEL_AUTO:
     case WIRE_LEVEL_STRONG:
@@ -137,14 +151,24 @@ static void dispatch_stale(struct request_pending *req)
         request_pending_fail(req, ERR_STALE, NULL);
 }
 
+/* A new leader lacks acknowledged writes until it has applied the first entry of its term. Until then a
+ * weak read needs an index, like a linearizable one. */
+static bool is_weak_after_election(const struct request_pending *req, bool leader)
+{
+    return leader && req->args.f.level == WIRE_LEVEL_WEAK &&
+           database_current_index(req->database) < req->node->view.term_start_index;
+}
+
 static void dispatch_reads(struct request_pending *req, bool leader)
 {
     bool classify = req->args.f.kind == WIRE_REQUEST && req->class == CLASS_UNKNOWN;
     uint64_t index = req->args.f.wait_index;
 
     ASSERT(req->class != CLASS_WRITES);
-    /* A read of a weaker level has the leader's index if it had to catch up to find its database.
-     * It must then see the data of that index too. */
+    if (is_weak_after_election(req, leader) && read_index_awaits_confirmation(req))
+        return;
+    /* A read of a weaker level can have the leader's index too: after an election, or if it had to
+     * catch up to find its database. It must then see the data of that index. */
     if (req->args.f.level != WIRE_LEVEL_LINEARIZABLE && req->read_index.index > index)
         index = req->read_index.index;
     if (!answered_here(req, leader))
@@ -292,6 +316,8 @@ void request_route_dispatch(struct request_pending *req)
 
     ASSERT(req->client == CLIENT_WAITING);
     ASSERT(req->state != REQUEST_FREE && !req->in_lane);
+    if (req->read_index.limits_catch_up)
+        read_index_end_catch_up(req);
     if (req->node->phase != NODE_OPEN) { /* it was in a job when the queues were emptied */
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
         return;

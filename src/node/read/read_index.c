@@ -18,7 +18,7 @@
 /* The token of a RAFT_IN_READ tells who waits for the result. With PEER_BIT it is a member: the low
  * bits are its slot in peer_requests, and the upper half is the `token` of that slot. LEADER_TOKEN is
  * for read_index_confirm_leader. Otherwise the upper half is the number of a confirmation, which the
- * reads of this node that arrive in one turn share. */
+ * reads of this node that arrive together share. */
 #define PEER_BIT (UINT64_C(1) << 31)
 #define LEADER_TOKEN (UINT64_C(1) << 30)
 static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slot");
@@ -56,11 +56,38 @@ static void dispatch_all(struct node *n, struct list *from)
 
 /* ---- waiting until the index is applied ------------------------------------------------------ */
 
+static uint64_t deadline_ns(const struct request_pending *req)
+{
+    return req->read_index.until_ns ? req->read_index.until_ns : req->until_ns;
+}
+
+void read_index_limit_catch_up(struct request_pending *req)
+{
+    enum { CATCH_UP_MS = 250 }; /* far more than a follower needs that keeps up with the leader */
+    const struct node *n = req->node;
+
+    if (!req->args.leader_may_read || n->view.role == RAFT_LEADER)
+        return;
+    const uint64_t at_ns = env_now_ns(n->env) + CATCH_UP_MS * ENV_MS_NS;
+    if (at_ns >= deadline_ns(req))
+        return;
+    req->read_index.limits_catch_up = true;
+    request_pending_set_timeout(req, at_ns);
+}
+
+void read_index_end_catch_up(struct request_pending *req)
+{
+    ASSERT(req->read_index.limits_catch_up);
+    req->read_index.limits_catch_up = false;
+    request_pending_set_timeout(req, deadline_ns(req));
+}
+
 /* Inserts the request into a queue that is ordered by the awaited index. */
 static void wait_in(struct list *queue, struct request_pending *req, uint64_t index)
 {
     struct list *after = queue->prev;
 
+    read_index_limit_catch_up(req);
     req->state = REQUEST_INDEX;
     req->read_index.awaited = index;
     list_remove(&req->link);
@@ -115,7 +142,7 @@ void read_index_on_routed(struct node *n)
 
 /* ---- determining the index ------------------------------------------------------------------- */
 
-/* On the leader: the read waits for the confirmation that starts at the end of this turn. */
+/* On the leader: the read waits for the next confirmation. */
 static void confirmation_await(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -138,6 +165,25 @@ static struct request_pending *read_awaiting(struct node *n, struct list *l, uin
     return req && req->read_index.confirmation == confirmation ? req : NULL;
 }
 
+/* A round of heartbeats costs as much as several reads. So if reads overlap, the node first takes
+ * the requests that have reached its sockets meanwhile, without waiting for any. Returns true while
+ * it does so. */
+static bool gathers_reads(struct node *n)
+{
+    enum { GATHER_TURNS = 6 }; /* two iterations of the event loop */
+    struct read_index_state *reads = &n->read.index;
+    const bool overlap = n->read.confirming.next != n->read.confirming.prev;
+    const bool is_alone = n->view.peer_count == 0; /* it needs no round */
+
+    if (!overlap || is_alone || reads->gather_turns == GATHER_TURNS) {
+        reads->gather_turns = 0;
+        return false;
+    }
+    reads->gather_turns++;
+    env_turn_schedule(&n->request.turn);
+    return true;
+}
+
 /* On the leader: passes all reads that have arrived since the last call to Raft as one. */
 static void confirmation_start(struct node *n)
 {
@@ -146,7 +192,7 @@ static void confirmation_start(struct node *n)
     uint32_t confirmation = reads->confirmation;
     struct list refused;
 
-    if (!read_awaiting(n, n->read.confirming.prev, confirmation))
+    if (!read_awaiting(n, n->read.confirming.prev, confirmation) || gathers_reads(n))
         return;
     reads->confirmation++;
     int rc = raft_driver_step(n, &in); /* may call read_index_on_confirmed before it returns */

@@ -32,6 +32,8 @@ void request_read_start(struct request_pending *req, bool classify);
 /* Starts the jobs of queued reads, as long as places are free. */
 void request_read_start_next(struct node *n);
 void request_read_resume(struct database *d); /* it allows USE_READ_START again */
+/* Returns true if the text alone shows that all statements only read. Also within jobs. */
+bool request_read_only_selects(const struct request_pending *req);
 /* Starts a request of step SNAPSHOT or READ. */
 void request_read_step(struct request_pending *req);
 /* Replies with rc, why and out of a read that has ended. */
@@ -115,6 +117,7 @@ struct read_index_state {
     } peer_requests[RAFT_NODES_MAX];
     uint32_t next_token;
     uint32_t confirmation; /* number of the next confirmation of this node's own reads */
+    uint32_t gather_turns; /* for which that confirmation has been put off */
 };
 
 void read_index_init(struct node *n);
@@ -125,6 +128,11 @@ void read_index_request(struct request_pending *req);
 bool read_index_awaits_confirmation(struct request_pending *req);
 /* Dispatches the request when the index is applied. */
 void read_index_wait(struct request_pending *req, uint64_t index);
+/* Call when a request begins to wait for a database of this node. If the leader may execute it
+ * instead, it is dispatched again after a short time, with is_left_to_leader. */
+void read_index_limit_catch_up(struct request_pending *req);
+/* Gives such a request its own timeout again, when it is dispatched. */
+void read_index_end_catch_up(struct request_pending *req);
 /* Asks a quorum to confirm the leader, for node_export_confirm. One confirmation runs at a time. */
 void read_index_confirm_leader(struct node *n);
 /* Starts one confirmation, or one request to the leader, for all reads that wait for one. */

@@ -64,6 +64,8 @@ struct request_read_index {
     uint64_t index, term;  /* confirmed commit index; 0: none. Term 0: confirmed on this node */
     uint64_t confirm_ns;   /* start of CONFIRM */
     uint32_t confirmation; /* CONFIRM: equal for the reads that Raft confirms together */
+    /* INDEX and OPEN: the timer is that of read_index_limit_catch_up; it has fired. */
+    bool limits_catch_up, is_left_to_leader;
 };
 
 /* The part of a request for request_forward.c and request_retry.c. */

@@ -192,6 +192,12 @@ static void timed_out(struct env_timer *timer)
         request_pending_abort(req, ERR_SQL, "query " QUOTA_TIMEOUT_TEXT);
         return;
     }
+    if (req->read_index.limits_catch_up) {
+        req->read_index.is_left_to_leader = true;
+        list_remove(&req->link);
+        n->events->dispatch(req);
+        return;
+    }
     if (req->state == REQUEST_LEADER_INDEX) {
         n->read.index.late = true; /* the reply may never arrive: the other reads request again */
         env_turn_schedule(&n->request.turn);

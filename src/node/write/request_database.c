@@ -105,6 +105,7 @@ static bool record_bind(struct request_pending *req, struct catalog_record *reco
         list_remove(&req->link);
         list_push_back(&s->requests, &req->link);
         request_pending_set_timeout(req, req->until_ns);
+        read_index_limit_catch_up(req);
         return false;
     }
     req->database = d;
