@@ -4,6 +4,7 @@
  * The next chunk is read when the last one was sent, so a slow client occupies one chunk. */
 #include "api_int.h"
 #include <rq/node/health.h>
+#include <rq/util/clamp.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -408,6 +409,8 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
                    (unsigned long long)status.cluster_id, id ? "-" : "", (unsigned long long)id);
     /* The leader may not have stored the rows of its last entries yet. */
     applied = record ? node_capture_position(a->node, record) : status.db.applied_index;
+    if (is_confirmed) /* the stream waits for the entries that are not applied yet */
+        applied = max_u64(applied, catalog_find_id(node_catalog(a->node), id)->database.last_index);
     struct err_text why;
     const int rc = request_parse(r, s, applied, &why);
     if (record && record->database.last_index < applied) { /* the rest is of other databases */
@@ -419,6 +422,8 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
         env_timer_arm(&s->timer, POSITION_MS * ENV_MS_NS);
     if (rc != 0)
         api_refuse(stream_end(s), rc, why.text);
+    else if (s->end != UINT64_MAX && r->params.level != WIRE_LEVEL_NONE && !is_confirmed)
+        database_find(stream_end(s), WIRE_LEVEL_LINEARIZABLE); /* a response that ends is a read */
     else if (s->other_cluster)
         api_reply_error(stream_end(s), 409, wire_refusal(ERR_INVALID),
                         "the index is of another cluster, for example from before a restore: copy "
