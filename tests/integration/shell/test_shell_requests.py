@@ -398,7 +398,7 @@ def test_request_settings():
     with FakeNode({"POST /db/request": ONE, "GET /licenses": Reply(body=b"MIT\x1b"), "GET /readyz": Reply(hang=True)}) as node:
         played = play(node, "SELECT 1", ".consistency none 1s strict", ".timeout 9", "SELECT 1", ".licenses", ".timeout 20ms", ".ready")
         assert [r.path for r in node.asked("/db/")] == \
-            ["/db/request?level=weak&timings=", "/db/request?level=none&freshness=1000ms&freshness_strict=&timeout=9000ms&timings="]
+            ["/db/request?level=linearizable&timings=", "/db/request?level=none&freshness=1000ms&freshness_strict=&timeout=9000ms&timings="]
         assert "MIT\\x1b\n" in after_banner(played)
         assert "ERR!" in after_banner(played)
 
@@ -410,7 +410,7 @@ def test_connect():
         assert "ERR! Unable to connect" in after_banner(played)
         assert b"s3cret" not in played.out, "the password is shown"
         assert [(r.path, r.headers.get("Authorization")) for r in second.asked()] == \
-            [("/db/request?level=weak&timings=", None), ("/db/request?level=strong&timings=", "Basic bWU6czNjcmV0")]
+            [("/db/request?level=linearizable&timings=", None), ("/db/request?level=strong&timings=", "Basic bWU6czNjcmV0")]
 
 
 def test_members():

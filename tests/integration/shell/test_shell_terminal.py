@@ -200,14 +200,14 @@ def test_programs(home):
 def test_confirm(home):
     with FakeNode({"POST /db/request": ONE}) as node:
         s = Session(node, home)
-        s.type(".prompt '%l%t%% '\n").shows("\nweak%")
+        s.type(".prompt '%l%t%% '\n").shows("\nlinearizable%")
         for line in ("SELECT 1; drop TABLE t", "UPDATE t SET a = (SELECT 1 WHERE 1);", "WITH c AS (SELECT 1) DELETE FROM t;", ".remove 2",
                      ".restore file"):
-            s.type(line + "\n").shows("[y/n]").type("n\n").shows("nothing was sent\nweak%")
-        s.type("DROP TABLE t;\n").shows("[y/n]").type("BEGIN;\n\nDELETE FROM u WHERE a;\nn\n").shows("nothing was sent\nweak%")  # a slow paste
-        s.type("DELETE FROM t WHERE a;\n").shows("+\nweak%")
-        s.type("DELETE FROM t;\n").shows("[y/n]").type("y\n").shows("+\nweak%")
-        s.type(".confirm off\n").shows("off\nweak%").type("DROP TABLE t\n").shows("+\nweak%")
+            s.type(line + "\n").shows("[y/n]").type("n\n").shows("nothing was sent\nlinearizable%")
+        s.type("DROP TABLE t;\n").shows("[y/n]").type("BEGIN;\n\nDELETE FROM u WHERE a;\nn\n").shows("nothing was sent\nlinearizable%")  # a slow paste
+        s.type("DELETE FROM t WHERE a;\n").shows("+\nlinearizable%")
+        s.type("DELETE FROM t;\n").shows("[y/n]").type("y\n").shows("+\nlinearizable%")
+        s.type(".confirm off\n").shows("off\nlinearizable%").type("DROP TABLE t\n").shows("+\nweak%")
         s.type(".prompt\n").shows(s.prompt).leave()
         assert [json.loads(r.body)[0] for r in node.asked("request")] == ["DELETE FROM t WHERE a;", "DELETE FROM t;", "DROP TABLE t"]
 

@@ -120,16 +120,9 @@ export async function run(endpoint, list, { level, transaction, signal, key, lim
   return { ...answer, served: response.headers.get('X-Rqlite-Served-By') };
 }
 
-// Rows of queries that this page needs itself. Without a leader: what this node has. {optional: text} may fail, and then has no rows.
-export async function query(...queries) {
-  const list = queries.map((each) => each.optional ?? each);
-  let answer;
-  try {
-    answer = await run('query', list, { level: 'weak' });
-  } catch (error) {
-    if (error.status !== 503) throw error;
-    answer = await run('query', list, { level: 'none' });
-  }
+// Rows of queries that this page needs itself. {optional: text} may fail, and then has no rows. options: those of run().
+export async function query(queries, options) {
+  const answer = await run('query', queries.map((each) => each.optional ?? each), options);
   answer.results.forEach((result, i) => { if (result.error && !queries[i].optional) throw new ApiError(200, result.error); });
   return answer.results.map((result) => result.rows);
 }

@@ -8,15 +8,21 @@ export const onSchema = (listener) => listeners.add(listener);
 const COLUMNS = (type) => `SELECT m.name, c.name, c.type, c."notnull", c.dflt_value, c.pk, c.hidden FROM sqlite_schema m, pragma_table_xinfo(m.name) c
   WHERE m.type = '${type}' ORDER BY m.name, c.cid`;
 
+// The console must open without a leader too, so it then takes the schema that this node has.
+const querySchema = (queries) => query(queries).catch((error) => {
+  if (error.status !== 503) throw error;
+  return query(queries, { level: 'none' });
+});
+
 export async function readSchema() {
-  const [objects, kinds, columns, links, [[enforced]], views] = await query(
+  const [objects, kinds, columns, links, [[enforced]], views] = await querySchema([
     'SELECT type, name, tbl_name, sql FROM sqlite_schema ORDER BY name COLLATE NOCASE',
     "SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main'",
     COLUMNS('table'),
     'SELECT m.name, f.id, f."from", f."table", f."to" FROM sqlite_schema m, pragma_foreign_key_list(m.name) f WHERE m.type = \'table\' ORDER BY f.id, f.seq',
     'SELECT foreign_keys FROM pragma_foreign_keys',
     { optional: COLUMNS('view') }, // fails if there is a view whose table is gone
-  );
+  ]);
   const found = new Map();
   for (const [type, name, , sql] of objects) {
     if ((type === 'table' || type === 'view') && !name.startsWith('sqlite_')) {

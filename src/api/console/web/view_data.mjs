@@ -118,7 +118,7 @@ export class DataView {
   async wholeRow(r) {
     const { table, keys, rows, complete } = this;
     if (complete[r] || !table.key.length) return rows[r];
-    const [[row]] = await query(`SELECT ${selection(table.columns, 1e9).join(', ')} FROM ${sqlName(table.name)} WHERE ${matches(table.key, keys[r])}`);
+    const [[row]] = await query([`SELECT ${selection(table.columns, 1e9).join(', ')} FROM ${sqlName(table.name)} WHERE ${matches(table.key, keys[r])}`]);
     return row ? received(row).values : rows[r];
   }
 
@@ -170,7 +170,7 @@ export class DataView {
     const from = ` FROM ${sqlName(table.name)}${this.conditions}`;
     const keys = table.key.map(sqlName);
     try {
-      const [rows] = await query(`SELECT ${[...keys, ...selection(table.columns, VALUE_MAX)].join(', ')}${from}${order} LIMIT ${PAGE + 1} OFFSET ${page * PAGE}`);
+      const [rows] = await query([`SELECT ${[...keys, ...selection(table.columns, VALUE_MAX)].join(', ')}${from}${order} LIMIT ${PAGE + 1} OFFSET ${page * PAGE}`]);
       if (this.started !== started) return;
       this.keys = rows.map((row) => row.splice(0, keys.length));
       const all = rows.map(received);

@@ -16,7 +16,7 @@ import { showValue } from './value.mjs';
 const ROWS_MAX = 100000; // read into the page; a download has no limit
 const HISTORY_MAX = 200;
 const LEVELS = [
-  ['weak', 'Read: leader'], ['linearizable', 'Read: linearizable'], ['strong', 'Read: strong'], ['none', 'Read: this node'],
+  ['', 'Read: linearizable'], ['weak', 'Read: leader'], ['strong', 'Read: strong'], ['none', 'Read: this node'],
 ];
 // A longer text is not stored at all: its first part could end with half of a statement.
 const HISTORY_TEXT_MAX = 10000;
@@ -91,7 +91,7 @@ export class SqlView {
     this.editor = new Editor({
       label: 'SQL', value: load('rqlite-sql', 'SELECT name, type, sql\nFROM sqlite_schema\nORDER BY name;'), onchange: (text) => this.changed(text),
     });
-    this.level = select('Read level', LEVELS, { value: 'weak' });
+    this.level = select('Read level', LEVELS, { value: '' });
     this.atomic = h('input', { type: 'checkbox', checked: true });
     this.atomicLabel = h('label', { title: 'All statements take effect, or none' }, this.atomic, ' All or nothing');
     this.runButton = h('button', { class: 'primary', title: 'Ctrl+Enter; with Shift: only the statement at the caret', onclick: () => this.run() }, 'Run');

@@ -80,7 +80,7 @@ bool command_file_save(struct session *s, const char *file, const char *path)
 static bool sole_database_check(struct session *s, const char *file)
 {
     const struct client_request r = {
-        .method = "GET", .path = "databases?limit=1&level=none", .never_waits = true};
+        .method = "GET", .path = "databases?limit=1", .never_waits = true};
 
     /* A server without idempotency keys is rqlite, which has one database. */
     if (client_database(s->client)[0] || !s->supports_keys)

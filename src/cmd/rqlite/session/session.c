@@ -17,7 +17,8 @@
 
 void session_init(struct session *s)
 {
-    *s = (struct session){.writetime = true, .out = stdout, .errors = stdout, .level = "weak"};
+    *s = (struct session){
+        .writetime = true, .out = stdout, .errors = stdout, .level = "linearizable"};
     s->input.confirm = true;
     (void)strcpy(s->null_text, "NULL");
     s->style =
