@@ -83,7 +83,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
 {
     static const char *const permanent[] = {"data/lock",
                                             "data/owned",
-                                            "data/format.2",
+                                            "data/format.[23]",
                                             "data/databases/catalog.[ab]",
                                             "data/db.sqlite",
                                             "data/db.sqlite-wal",
