@@ -86,6 +86,16 @@ static void row_take(struct sim *s, struct sim_consumer *c, const cJSON *event, 
         sim_violate(s, SIM_S8, "%s got a wrong event for row %llu", c->name, (ULL)row.row);
 }
 
+/* A load, or a VACUUM that changes the rowids of a table, is no loss of changes. */
+static bool is_loss(const cJSON *event)
+{
+    return text_is(event, "op", "GAP") &&
+           !text_is(event, "error", "a file has replaced the database") &&
+           !text_is(event, "error",
+                    "further changes of this entry are missing: VACUUM has given its rows other "
+                    "rowids");
+}
+
 void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group)
 {
     uint64_t index = number_of(group, "index");
@@ -93,7 +103,7 @@ void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group)
 
     cJSON_ArrayForEach(event, cJSON_GetObjectItem(group, "events"))
     {
-        if (text_is(event, "op", "GAP")) {
+        if (is_loss(event)) {
             gap_take(s, c, index);
         } else if (text_is(event, "table", "ledger") && !text_is(event, "op", "SCHEMA")) {
             row_take(s, c, event, index);
@@ -190,7 +200,7 @@ void sim_changes_take_of_tenant(struct sim *s, const char *name, uint64_t id, co
     sim_evaluated(s, SIM_S7);
     cJSON_ArrayForEach(event, cJSON_GetObjectItem(group, "events"))
     {
-        if (text_is(event, "op", "GAP")) {
+        if (is_loss(event)) {
             t->has_gap = true;
             loss_check(s, consumer, index);
         } else if (sim_raft_committed_ns(s, index) == 0) {

@@ -30,8 +30,9 @@ struct cdc_config {
     /* As db_capture_sink.wanted, in APPLY. NULL: all tables. */
     int (*wanted)(void *ctx, const char *table, bool *out);
     /* Delivers one envelope. READ; may block until *cancel is set. Returns 0, or ERR_* and why.
-     * NULL: groups are only stored. */
-    int (*post)(void *ctx, struct slice body, const atomic_bool *cancel, struct err_text *why);
+     * cluster_id: of the cluster to which its indexes belong. NULL: groups are only stored. */
+    int (*post)(void *ctx, uint64_t cluster_id, struct slice body, const atomic_bool *cancel,
+                struct err_text *why);
     void *ctx;
     uint64_t batch_size;   /* groups in one envelope, >= 1 */
     uint64_t attempts_max; /* for one envelope; 0: no limit */
@@ -96,6 +97,7 @@ struct cdc_owner {
     bool is_pooled;
     uint64_t watermark;
     const char *(*database_name)(void *ctx);
+    uint64_t (*cluster_id)(void *ctx);
     void (*submit)(void *ctx, struct env_job *job); /* to the lane APPLY of the database */
     /* Fills the ids of the other voters and returns their number. */
     uint32_t (*voters)(void *ctx, uint64_t ids[CDC_VOTERS_MAX]);

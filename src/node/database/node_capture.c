@@ -149,6 +149,12 @@ static const char *name_get(void *database)
     return database_name(database);
 }
 
+static uint64_t cluster_id_get(void *ctx)
+{
+    const struct database *d = ctx;
+    return d->node->cluster_id;
+}
+
 void node_capture_create(struct database *d)
 {
     struct cdc_common *common = &d->node->capture;
@@ -164,6 +170,7 @@ void node_capture_create(struct database *d)
                                     .watermark =
                                         record ? record->database.local.delivered_index : 0,
                                     .database_name = name_get,
+                                    .cluster_id = cluster_id_get,
                                     .submit = job_submit,
                                     .voters = voters,
                                     .send = owner_send,

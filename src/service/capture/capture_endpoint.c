@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <strings.h>
 
-static int stdout_post(void *ctx, struct slice body, const atomic_bool *cancel,
-                       struct err_text *why)
+static int stdout_post(void *ctx, [[maybe_unused]] uint64_t cluster_id, struct slice body,
+                       const atomic_bool *cancel, struct err_text *why)
 {
     const struct capture *c = ctx;
     int rc = env_stdout_write(c->env, body, cancel, why);
@@ -19,15 +19,20 @@ static int stdout_post(void *ctx, struct slice body, const atomic_bool *cancel,
     return rc ? rc : env_stdout_write(c->env, slice_str("\n"), cancel, why);
 }
 
-static int http_post(void *ctx, struct slice body, const atomic_bool *cancel, struct err_text *why)
+static int http_post(void *ctx, uint64_t cluster_id, struct slice body, const atomic_bool *cancel,
+                     struct err_text *why)
 {
     const struct capture *c = ctx;
-    const struct env_fetch_header type = {"Content-Type", "application/json"};
+    char cluster[17];
+
+    (void)snprintf(cluster, sizeof(cluster), "%016llx", (unsigned long long)cluster_id);
+    const struct env_fetch_header headers[] = {{"Content-Type", "application/json"},
+                                               {"X-Rqlite-Cluster", cluster}};
     struct env_fetch f = {
         .method = "POST",
         .url = c->endpoint,
-        .headers = &type,
-        .header_count = 1,
+        .headers = headers,
+        .header_count = sizeof(headers) / sizeof(headers[0]),
         .body.head = body,
         .tls = {.ca_file = c->ca_file,
                 .cert_file = c->cert_file,

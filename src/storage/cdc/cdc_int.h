@@ -114,6 +114,7 @@ struct cdc_sender {
     /* The envelope and its job. */
     struct env_job job;
     struct buf body;
+    uint64_t cluster_id;
     uint64_t body_through, body_groups, attempts, backoff_ns;
     atomic_bool cancel;
     int rc;

@@ -40,11 +40,25 @@ static bool may_send(const struct cdc *c)
 
 /* ---- envelopes ------------------------------------------------------------------------------- */
 
-/* Endpoints that were written for rqlite do not expect LOAD and VACUUM. */
+/* Endpoints that were written for rqlite do not expect VACUUM. A table whose rowids it changes has a GAP. */
 static bool is_for_endpoint(void *ctx, struct slice op, struct slice table)
 {
     (void)ctx;
     return table.len > 0 || slice_equal_str(op, "\"GAP\"");
+}
+
+/* Returns false if the group has nothing for an endpoint. A load arrives as a GAP, so that an endpoint needs
+ * to know only one reason for starting over. */
+static bool group_put(struct slice line, struct buf *body)
+{
+    static const char load[] = "{\"op\":\"LOAD\"}]}"; /* it is the only event of its group */
+    const size_t start = line.len - min_u64(line.len, strlen(load));
+
+    if (!slice_equal_str(slice_of(line.data + start, line.len - start), load))
+        return cdc_line_filter(line, is_for_endpoint, NULL, body);
+    (void)buf_append(body, line.data, start);
+    (void)buf_append_str(body, "{\"op\":\"GAP\",\"error\":\"a file has replaced the database\"}]}");
+    return true;
 }
 
 static void envelope_build(struct cdc *c)
@@ -65,7 +79,7 @@ static void envelope_build(struct cdc *c)
     }
     (void)buf_append_str(&s->body, ",\"payload\":[");
     for (s->body_groups = 0; lines.len > 0 && s->body_groups < c->config->batch_size;) {
-        if (cdc_line_filter(text_cut(&lines, '\n'), is_for_endpoint, NULL, &s->body)) {
+        if (group_put(text_cut(&lines, '\n'), &s->body)) {
             (void)buf_append_byte(&s->body, ',');
             s->body_groups++;
         }
@@ -81,7 +95,8 @@ static void post_run(struct env_job *job)
     struct cdc *c = LIST_ENTRY(job, struct cdc, sender.job);
     struct cdc_sender *s = &c->sender;
 
-    s->rc = c->config->post(c->config->ctx, buf_slice(&s->body), &s->cancel, &s->why);
+    s->rc =
+        c->config->post(c->config->ctx, s->cluster_id, buf_slice(&s->body), &s->cancel, &s->why);
 }
 
 static void post_start(struct cdc *c)
@@ -94,6 +109,7 @@ static void post_start(struct cdc *c)
         return;
     }
     c->common->posting = true;
+    c->sender.cluster_id = c->owner.cluster_id(c->owner.ctx);
     c->sender.state = CDC_SENDER_POSTING;
     env_job_submit(c->env, ENV_LANE_READ, &c->sender.job);
 }

@@ -152,7 +152,7 @@ def test_delivery(cluster):
     node.request("DELETE", transaction)
     insert(node)
     r.wait(55)
-    assert len(r.groups) == count + 3, r.groups[count:]  # O3.8
+    assert len(r.groups) == count + 5, r.groups[count:]  # O3.8; each load is a GAP
     ops = [e["op"] for g in changes(node, f"after={index}") for e in g["events"]]
     assert ops == ["LOAD", "INSERT", "LOAD", "INSERT", "VACUUM", "INSERT"], ops
     stop(node)

@@ -66,7 +66,8 @@ static void receive(struct slice body)
     k.last_seen |= strstr(text, "last") != NULL;
 }
 
-static int post(void *ctx, struct slice body, const atomic_bool *cancel, struct err_text *why)
+static int post(void *ctx, [[maybe_unused]] uint64_t cluster_id, struct slice body,
+                const atomic_bool *cancel, struct err_text *why)
 {
     struct env *e = host_env(((struct server *)ctx)->host);
 

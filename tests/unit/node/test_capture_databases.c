@@ -33,7 +33,8 @@ static void rows_receive(struct slice body, int database, uint64_t *rows)
     }
 }
 
-static int post(void *ctx, struct slice body, const atomic_bool *cancel, struct err_text *why)
+static int post(void *ctx, [[maybe_unused]] uint64_t cluster_id, struct slice body,
+                const atomic_bool *cancel, struct err_text *why)
 {
     const int database = body.data[strlen("{\"node_id\":\"a\",\"database\":\"db")] - '0';
 
