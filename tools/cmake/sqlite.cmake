@@ -146,6 +146,10 @@ function(sqlite_insert_hook from to)
     "  struct db_sqlite_hook *const pFollowingHook = rqFollowingHook(db);\n  RqFollower follower = {0, 0};\n")
   sqlite_insert("" "    nVmStep++;\n" "    if( __builtin_expect(pFollowingHook!=0, 0) ) rqFollow(p, pFollowingHook, &follower, pOp);\n")
   sqlite_insert("" "      assert( v>0 );  /* EV: R-40812-03570 */\n    }\n" "${text_of_sqlite_rowid_hook}")
+  # A merge of FTS5 segments keeps the delete flag of a hidden entry, on which programs with SQLite before 3.44 rely
+  # (src/storage/db/sql/db_fts5_flags.h). With secure-delete, that flag would keep a deleted term in the file.
+  sqlite_insert("" "      pRes->bTermEq = 1;\n      if( p1->iRowid==p2->iRowid ){\n"
+    "        if( pIter->pIndex->pConfig->bSecureDelete==0 ) p1->bDel |= p2->bDel;\n")
   file(WRITE ${to}.new "${source}")
   configure_file(${to}.new ${to} COPYONLY) # keeps the time of an unchanged file
 endfunction()

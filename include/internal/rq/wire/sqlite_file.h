@@ -20,8 +20,9 @@ enum {
     FILE_SCHEMA_FORMAT_AT = 44,
     FILE_AUTO_VACUUM_AT = 52, /* 0: off */
     FILE_ENCODING_AT = 56,
-    /* Reserved bytes, which SQLite ignores and VACUUM clears: the oldest SQLITE_VERSION_NUMBER that
-     * has written with librqlite; 0: none. */
+    /* Reserved bytes, which SQLite ignores and VACUUM clears: the last and the oldest
+     * SQLITE_VERSION_NUMBER that has written with librqlite or on a mount; 0: none. */
+    FILE_LAST_PROGRAM_VERSION_AT = 76,
     FILE_PROGRAM_VERSION_AT = 80,
     FILE_SETTINGS_AT = 84,    /* also reserved; only in a backup: wire_settings_pack */
     FILE_INDEX_BUILD_AT = 88, /* the same: the build of SQLite that has computed the indexes */
@@ -41,6 +42,12 @@ static inline uint8_t file_digits_of(uint32_t version)
     return version < 3052000 ? FILE_DIGITS_SHORT : FILE_DIGITS_EXACT;
 }
 
+static inline void file_header_copy_programs(uint8_t *header, const uint8_t *from)
+{
+    memcpy(header + FILE_LAST_PROGRAM_VERSION_AT, from + FILE_LAST_PROGRAM_VERSION_AT, 4);
+    memcpy(header + FILE_PROGRAM_VERSION_AT, from + FILE_PROGRAM_VERSION_AT, 4);
+}
+
 /* Programs get a header with their own journal mode and change counter, and with cookie_shift added
  * to the schema cookie. This gives such a header the values of `stored`, that of the cluster. */
 static inline void file_header_restore(uint8_t *header, const uint8_t *stored,
@@ -50,7 +57,7 @@ static inline void file_header_restore(uint8_t *header, const uint8_t *stored,
              get_be32(header + FILE_SCHEMA_COOKIE_AT) - cookie_shift);
     memcpy(header + FILE_WRITE_VERSION_AT, stored + FILE_WRITE_VERSION_AT, 2);
     memcpy(header + FILE_CHANGE_COUNTER_AT, stored + FILE_CHANGE_COUNTER_AT, 4);
-    memcpy(header + FILE_PROGRAM_VERSION_AT, stored + FILE_PROGRAM_VERSION_AT, 4);
+    file_header_copy_programs(header, stored);
     memcpy(header + FILE_VALID_FOR_AT, stored + FILE_VALID_FOR_AT,
            FILE_HEADER_BYTES - FILE_VALID_FOR_AT);
 }
@@ -60,6 +67,7 @@ static inline void file_header_note_program(uint8_t *header, uint32_t version)
 {
     const uint32_t oldest = get_be32(header + FILE_PROGRAM_VERSION_AT);
 
+    put_be32(header + FILE_LAST_PROGRAM_VERSION_AT, version);
     put_be32(header + FILE_PROGRAM_VERSION_AT, oldest && oldest < version ? oldest : version);
 }
 

@@ -4,8 +4,7 @@
 enum { COUNT_AT = 3, RIGHT_CHILD_AT = 8 }; /* in the header of a page */
 enum { PAGE_NUMBER_BYTES = 4, VARINT_BYTES_MAX = 9 };
 
-/* Reads a number at *at, which advances, but not beyond the bytes. */
-static uint64_t varint_take(struct slice bytes, size_t *at)
+uint64_t db_varint_take(struct slice bytes, size_t *at)
 {
     uint64_t value = 0;
 
@@ -76,9 +75,9 @@ struct db_btree_cell db_btree_cell_get(const struct db_btree_page *p, size_t i)
     }
     c.payload = c.content;
     if (p->type != DB_TABLE_INTERIOR)
-        c.payload_bytes = varint_take(page, &c.payload);
+        c.payload_bytes = db_varint_take(page, &c.payload);
     if (p->type == DB_TABLE_INTERIOR || p->type == DB_TABLE_LEAF)
-        c.rowid = (int64_t)varint_take(page, &c.payload);
+        c.rowid = (int64_t)db_varint_take(page, &c.payload);
     const size_t local = local_bytes(p, c.payload_bytes);
     c.to = c.payload + local;
     c.overflow_bytes = c.payload_bytes - local;
@@ -136,12 +135,12 @@ static bool field_find(struct slice header, uint32_t number, struct field *f)
 {
     size_t at = 0;
 
-    (void)varint_take(header, &at);
+    (void)db_varint_take(header, &at);
     f->to = header.len;
     for (uint32_t i = 0; i <= number; i++) {
         if (at == header.len || f->to > UINT32_MAX)
             return false;
-        f->type = varint_take(header, &at);
+        f->type = db_varint_take(header, &at);
         f->from = f->to;
         f->to += type_bytes(f->type);
     }
@@ -185,7 +184,7 @@ int db_record_fields(const struct db_record *r, const uint32_t *numbers, uint32_
     buf_truncate(scratch, 0);
     (void)buf_append(scratch, r->page->bytes + c->payload,
                      (size_t)(c->payload_bytes - c->overflow_bytes));
-    const uint64_t header_bytes = varint_take(buf_slice(scratch), &at);
+    const uint64_t header_bytes = db_varint_take(buf_slice(scratch), &at);
     int rc = payload_extend(&p, header_bytes);
     if (rc)
         return rc;

@@ -61,6 +61,9 @@ static inline bool db_pages_have(const struct db_pages *file, uint32_t number)
     return number >= 1 && number <= file->count && number != FILE_LOCK_PAGE;
 }
 
+/* Reads one of SQLite's varints at *at, which advances, but not beyond the bytes. */
+uint64_t db_varint_take(struct slice bytes, size_t *at);
+
 /* A row of a table, or an entry of an index. */
 struct db_record {
     const struct db_pages *file;

@@ -10,6 +10,7 @@
  * The -wal file of a database in WAL mode is not part of the request. If the main file alone is
  * damaged, the error explains how to copy such a database. A main file that is valid but older than
  * its -wal file cannot be detected: the caller decides (struct db_import). */
+#include "db_fts5_flags.h"
 #include "db_schema_int.h"
 #include <rq/sql/message.h>
 #include <rq/util/clamp.h>
@@ -258,6 +259,13 @@ static bool digits_find(sqlite3 *conn, bool indexes_agree, uint8_t *digits)
     return count == 0;
 }
 
+static int unflagged_stop(void *unused, const char *table)
+{
+    (void)unused;
+    (void)table;
+    return DB_MORE;
+}
+
 /* Runs integrity_check if `checks` has it, and finds the digits. usual: those of the database. */
 static int values_check(struct db_import_file *i, enum db_import_checks checks, uint8_t usual,
                         struct db_import *out, struct err_text *why)
@@ -271,7 +279,8 @@ static int values_check(struct db_import_file *i, enum db_import_checks checks, 
     const int rc = checks_all ? check_reading_ahead(i, why) : 0;
     if (db_exec_context()->machine_rc)
         return rc;
-    if (!digits_find(i->conn, checks_all && rc == 0, &digits))
+    if (!digits_find(i->conn, checks_all && rc == 0, &digits) ||
+        db_fts5_each_unflagged(i->conn, unflagged_stop, NULL) == DB_MORE)
         out->index_build = DB_BUILD_UNVERIFIED;
     if (db_exec_context()->machine_rc)
         return err_set(why, db_exec_context()->machine_rc, "the indexes cannot be checked: %s",

@@ -3,10 +3,12 @@
  * such a row would fail with "database disk image is malformed", and an UPDATE would store the new value of
  * a column without changing its index.
  *
- * No list says which values can differ, so all are verified, and only those that differ are written.
+ * No list says which values can differ, so all are verified, and only those that differ are written. After
+ * another build, that includes the full-text indexes that an old SQLite could damage (db_fts5_flags.h).
  *
  * Source: https://sqlite.org/lang_reindex.html, https://sqlite.org/gencol.html */
 #include "db_capture_int.h"
+#include "db_fts5_flags.h"
 
 struct recomputation {
     struct db *db;
@@ -110,6 +112,21 @@ static int table_recompute(void *ctx, struct db_schema *s, struct db_table *t)
     return rc ? rc : r->db->writer.limit_rc;
 }
 
+static int fulltext_merge(void *ctx, const char *table)
+{
+    return change_run(
+        ctx, sqlite3_mprintf("INSERT INTO main.\"%w\"(\"%w\") VALUES('optimize')", table, table),
+        "full-text index", table);
+}
+
+static int objects_run(struct recomputation *r)
+{
+    sqlite3 *conn = r->db->writer.conn;
+    const int rc = db_tables_each(conn, table_recompute, r);
+
+    return rc ? rc : db_fts5_each_unflagged(conn, fulltext_merge, r);
+}
+
 static int transaction_run(struct recomputation *r)
 {
     struct db *d = r->db;
@@ -137,7 +154,7 @@ int db_recompute(struct db *d, uint8_t digits, bool keeps_collated, struct err_t
     if (d->capture)
         db_capture_statement_begin(d->capture);
     if (rc == 0)
-        rc = why ? transaction_run(&r) : db_tables_each(writer->conn, table_recompute, &r);
+        rc = why ? transaction_run(&r) : objects_run(&r);
     const int restored = db_settings_apply(writer->conn, unchecked, usual);
     (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_ENABLE_TRIGGER, 1, NULL);
     db_digits_set(writer->conn, writer->authorizer.database.real_digits);
