@@ -110,6 +110,8 @@ paths:
         - $ref: "#/components/parameters/phases"
         - $ref: "#/components/parameters/pretty"
         - $ref: "#/components/parameters/db_timeout"
+        - $ref: "#/components/parameters/last_insert_id"
+        - $ref: "#/components/parameters/rows_affected"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/retries"
         - $ref: "#/components/parameters/redirect"
@@ -168,6 +170,8 @@ paths:
         - $ref: "#/components/parameters/phases"
         - $ref: "#/components/parameters/pretty"
         - $ref: "#/components/parameters/db_timeout"
+        - $ref: "#/components/parameters/last_insert_id"
+        - $ref: "#/components/parameters/rows_affected"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/retries"
         - $ref: "#/components/parameters/redirect"
@@ -208,6 +212,8 @@ paths:
         - $ref: "#/components/parameters/phases"
         - $ref: "#/components/parameters/pretty"
         - $ref: "#/components/parameters/db_timeout"
+        - $ref: "#/components/parameters/last_insert_id"
+        - $ref: "#/components/parameters/rows_affected"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/retries"
         - $ref: "#/components/parameters/redirect"
@@ -261,6 +267,8 @@ paths:
         - $ref: "#/components/parameters/phases"
         - $ref: "#/components/parameters/pretty"
         - $ref: "#/components/parameters/db_timeout"
+        - $ref: "#/components/parameters/last_insert_id"
+        - $ref: "#/components/parameters/rows_affected"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/retries"
         - $ref: "#/components/parameters/redirect"
@@ -333,6 +341,8 @@ paths:
         The later requests of the transaction can go to any node. They must have the same credentials and database.
       parameters:
         - $ref: "#/components/parameters/database"
+        - $ref: "#/components/parameters/last_insert_id"
+        - $ref: "#/components/parameters/rows_affected"
         - name: mode
           in: query
           description: >-
@@ -788,6 +798,8 @@ paths:
           description: The position in the file at which this body resumes the upload.
           schema: {type: integer, format: int64, minimum: 0}
         - $ref: "#/components/parameters/lease"
+        - $ref: "#/components/parameters/last_insert_id"
+        - $ref: "#/components/parameters/rows_affected"
         - $ref: "#/components/parameters/timings"
         - $ref: "#/components/parameters/pretty"
         - $ref: "#/components/parameters/timeout"
@@ -2659,6 +2671,18 @@ components:
       in: query
       description: The longest wait of a linearizable read. The default is 10s, or 1s on `/db/request`. `0` means 1s.
       schema: {$ref: "#/components/schemas/Duration"}
+    last_insert_id:
+      name: last_insert_id
+      in: query
+      description: The first value of `last_insert_rowid()`, from an earlier response (http-api.md §6.8).
+      allowEmptyValue: true
+      schema: {type: integer, format: int64}
+    rows_affected:
+      name: rows_affected
+      in: query
+      description: The first value of `changes()`, from an earlier response (http-api.md §6.8).
+      allowEmptyValue: true
+      schema: {type: integer, format: int64, minimum: 0}
     wait_index:
       name: wait_index
       in: query
@@ -3123,7 +3147,7 @@ components:
       type: object
       properties:
         last_insert_id:
-          description: SQLite's `last_insert_rowid()` after a write. It is omitted if it is 0 (http-api.md §6.8).
+          description: SQLite's `last_insert_rowid()` after a write that has changed rows. It is omitted if it is 0 or unknown (http-api.md §6.8).
           type: integer
           format: int64
         rows_affected:
