@@ -201,10 +201,11 @@ static int first_page_get(struct commit *c, struct client_pages_change *out)
     struct replica *r = c->replica;
     int rc = page_read(r, 1, true, c->first);
     const uint32_t version = get_be32(c->first + FILE_LIBRARY_VERSION_AT);
+    const bool has_other_pages = buf_len(&c->numbers) > sizeof(uint32_t);
 
     c->change_counter = get_be32(c->first + FILE_CHANGE_COUNTER_AT);
     header_for_cluster(r, c->first);
-    if (memcmp(c->first, r->first, PAGE) != 0)
+    if (has_other_pages || memcmp(c->first, r->first, PAGE) != 0)
         file_header_note_program(c->first, version);
     *out = (struct client_pages_change){1, r->first, c->first};
     const char *refusal = rc ? NULL : wire_variant_refusal(slice_of(c->first, PAGE), PAGE);

@@ -10,6 +10,7 @@
 #define RQ_DB_SQL_INT_H
 
 #include "db_files_int.h"
+#include "sql/db_commands.h"
 #include <math.h>
 #include <openssl/sha.h>
 #include <rq/db.h>
@@ -495,10 +496,11 @@ struct db_run {
     struct db_calls *calls; /* NULL: the statements are not measured */
     uint64_t deadline_ns;
     const char *timeout_text;
-    const char *rebuild_prefix;  /* see db_config */
-    struct db_session *session;  /* NULL: SQLite's own counters are used */
-    struct db_capture *capture;  /* NULL: a read, or changes are not captured */
-    bool *schema_touched;        /* set after a statement that is not plain; may be NULL */
+    const char *rebuild_prefix;   /* see db_config */
+    struct db_session *session;   /* NULL: SQLite's own counters are used */
+    struct db_capture *capture;   /* NULL: a read, or changes are not captured */
+    struct db_commands *commands; /* NULL: the statements are not recorded */
+    bool *schema_touched;         /* set after a statement that is not plain; may be NULL */
     bool *plans_changed;         /* set after a change of anything but rows of users; may be NULL */
     struct db_results *recorded; /* made unrepeatable by a volatile function; may be NULL */
     bool in_transaction;         /* stop if the enclosing transaction ends */

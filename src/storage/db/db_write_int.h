@@ -198,7 +198,7 @@ struct db_undo {
     struct db_position at[DB_SET_LOAD];
     struct db_replicated state;
     struct db_counters counters;
-    size_t keys_len, events_len, journal_len;
+    size_t keys_len, commands_len, events_len, journal_len;
 };
 /* What db_write_entry must make next. */
 enum db_next_entry { DB_ENTRY_NONE, DB_ENTRY_FIRST, DB_ENTRY_FURTHER };
@@ -276,12 +276,8 @@ struct db_writer {
         uint32_t pages; /* that entries have so far */
         uint64_t sum;   /* checksum of those pages */
     } file;
-    struct buf keys, commands;
-    uint32_t command_count;
-    struct db_texts {      /* what became of the texts of the last request */
-        uint32_t executed; /* the others were skipped */
-        struct buf failed; /* their positions, as ascending u32 */
-    } texts;
+    struct buf keys;
+    struct db_commands commands;
     struct db_changed changed;
     struct db_page_checks checks;
     struct db_page_parts parts;

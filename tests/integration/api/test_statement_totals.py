@@ -110,15 +110,6 @@ def test_shell_shows_a_missing_index(db, node):
     assert db.totals() == {}
 
 
-def test_history_marks_failures(db):
-    db.post("/db/execute", ["INSERT INTO t VALUES(1,1)", "INSERT INTO t VALUES(1,2)", "DELETE FROM big; oops", "/* outcome: failed */ DELETE FROM t"])
-    db.post("/db/execute?transaction", ["INSERT INTO t VALUES(3,3)", "oops", "UPDATE t SET v=4"])
-    assert {each["sql"] for each in db.request("GET", "/db/history?limit=7").json()["commands"]} == {
-        "INSERT INTO t VALUES(1,1)", "/* outcome: failed */ INSERT INTO t VALUES(1,2)", "/* outcome: one statement failed */ DELETE FROM big; oops",
-        "/* outcome: succeeded */ /* outcome: failed */ DELETE FROM t", "/* outcome: rolled back */ INSERT INTO t VALUES(3,3)",
-        "/* outcome: failed */ oops", "/* outcome: not executed */ UPDATE t SET v=4"}
-
-
 def test_slow_statements_and_waits(cluster):
     node = cluster.start(flags=["-log-slow=100ms", "-tx-lock-idle=60s", "-tx-busy-timeout=1s"])
     db = Database(node, "a")

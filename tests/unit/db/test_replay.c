@@ -748,7 +748,7 @@ static void test_only_the_execution_that_commits_leaves_a_trace(void **state)
     assert_non_null(strstr(step(&ann, own[2]), "row 2|1|2\n"));
     assert_int_equal(step_try(&bob, NULL), ERR_ABORTED);
     commit(&ann);
-    expect_history(own, 3);
+    expect_history(own, 2);
     expect_events(3);
     assert_int_equal(state_of(&node).counters.requests.statements, 4);
     assert_int_equal(state_of(&node).counters.requests.transactions, 1);

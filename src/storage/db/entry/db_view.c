@@ -62,14 +62,6 @@ void db_view_advance(struct db *d, const struct db_entry *e, bool complete)
     }
 }
 
-/* The outcome of a text that has not succeeded is a comment before it (db_batch.c). */
-static bool has_had_no_effect(struct slice text)
-{
-    return slice_begins_with(text, "/* outcome: not executed */") ||
-           slice_begins_with(text, "/* outcome: rolled back */") ||
-           slice_begins_with(text, "/* outcome: failed */");
-}
-
 /* Not for the entries that are applied again after a start, or by a restore. */
 static void schema_changes_log(struct db *d, uint64_t index, struct slice commands)
 {
@@ -78,8 +70,6 @@ static void schema_changes_log(struct db *d, uint64_t index, struct slice comman
     if (!d->config.start_index || index <= *d->config.start_index)
         return;
     while (wire_delta_next_command(&commands, &user, &text)) {
-        if (has_had_no_effect(text))
-            continue;
         while (sql_split_next(&text, &statement))
             if (sql_changes_schema(statement))
                 env_log_limited(d->env, &d->view.schema_log, ENV_LOG_INFO, "schema",

@@ -6,10 +6,11 @@
  * SQLite reports a row before it is known if the change stays. Events are removed again after:
  *
  *   a rollback of the transaction   SQLite's rollback hook reports it
- *   ROLLBACK TO                     this file has the length of the events at each savepoint
+ *   ROLLBACK TO                     db_savepoints.c has the length of the events at each savepoint
  *   a failed statement              unless its changes stay (OR FAIL): see struct first_row
  */
 #include "db_capture_int.h"
+#include "db_renumbering.h"
 #include "db_steps.h"
 #include <rq/db/space.h>
 #include <rq/util/crc.h>
@@ -27,23 +28,18 @@ struct first_row {
     struct buf key; /* without rowid: sqlite3_value pointers */
 };
 
-struct savepoint {
-    uint64_t name_hash;
-    size_t events_len;
-};
-
 struct db_capture {
     struct db *db;
     struct db_events events;
     void *for_copies; /* never written: keeps room in the memory budget until the entry is made */
-    struct buf savepoints; /* struct savepoint, the newest last */
-    size_t committed_len;  /* length of the events at the last commit */
-    size_t statement_len;  /* their length before the current statement */
+    struct db_savepoints savepoints;
+    size_t statement_len; /* of the events before the current statement */
     bool is_suspended;
     struct db_schema schema; /* read when it is needed; within a statement, that before it */
     bool schema_is_uncommitted, schema_is_stale;
     enum { CHANGES_ROWS, CHANGES_SCHEMA, REWRITES_TABLE } statement;
     struct first_row first_row;
+    struct buf rowid_ranges;     /* before a VACUUM */
     _Atomic uint64_t free_bytes; /* see db_space_estimate */
 };
 
@@ -212,54 +208,29 @@ static void on_preupdate(void *ctx, sqlite3 *conn, int op, const char *schema, c
 
 /* ---- transactions and savepoints ------------------------------------------------------------- */
 
-static void on_rollback(void *ctx)
+void db_capture_roll_back(struct db_capture *c)
 {
-    struct db_capture *c = ctx;
-
-    db_events_truncate(&c->events, c->committed_len);
+    db_events_truncate(&c->events, c->savepoints.committed_len);
     c->schema_is_stale |= c->schema_is_uncommitted;
-}
-
-/* Handles RELEASE or ROLLBACK TO of the newest savepoint whose name has this hash. Both remove all
- * later savepoints, but ROLLBACK TO keeps the named one. */
-static void savepoint_end(struct db_capture *c, uint64_t hash, bool rollback)
-{
-    struct savepoint p;
-
-    ASSERT(buf_len(&c->savepoints) % sizeof(p) == 0);
-    for (size_t end = buf_len(&c->savepoints); end > 0; end -= sizeof(p)) {
-        memcpy(&p, buf_slice(&c->savepoints).data + end - sizeof(p), sizeof(p));
-        if (p.name_hash != hash)
-            continue;
-        buf_truncate(&c->savepoints, rollback ? end : end - sizeof(p));
-        if (rollback)
-            db_events_truncate(&c->events, p.events_len);
-        c->schema_is_stale |= rollback && c->schema_is_uncommitted;
-        return;
-    }
 }
 
 void db_capture_committed(struct db_capture *c)
 {
-    c->committed_len = events_len(c);
+    db_savepoints_commit(&c->savepoints, events_len(c));
     c->schema_is_uncommitted = false;
-    buf_reset(&c->savepoints, KEEP_BYTES);
 }
 
 void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
 {
+    size_t len = events_len(c);
+
     if (sqlite3_get_autocommit(c->db->writer.conn)) {
         db_capture_committed(c);
-        return;
+    } else if (db_savepoints_follow(&c->savepoints, s, &len)) {
+        db_events_truncate(&c->events, len);
+        c->schema_is_stale |= c->schema_is_uncommitted;
     }
-    if (!sqlite3_stmt_readonly(s)) /* statements that control transactions count as read-only */
-        return;
-    const struct sql_control control = sql_control_parse(slice_str(sqlite3_sql(s)));
-    const struct savepoint p = {.name_hash = control.name, .events_len = events_len(c)};
-    if (control.kind == SQL_CONTROL_SAVEPOINT)
-        c->events.no_memory |= buf_append(&c->savepoints, &p, sizeof(p)) != 0;
-    else if (control.kind == SQL_CONTROL_RELEASE || control.kind == SQL_CONTROL_ROLLBACK_TO)
-        savepoint_end(c, control.name, control.kind == SQL_CONTROL_ROLLBACK_TO);
+    c->events.no_memory |= c->savepoints.stack.failed != 0;
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */
@@ -292,6 +263,11 @@ void db_capture_prepare(struct db_capture *c, struct slice sql, bool of_dump)
             drops_column(sql) || db_alter_column_is(sql) ? REWRITES_TABLE : CHANGES_SCHEMA;
     if (c->statement != CHANGES_ROWS || of_dump) /* a dump can insert into sqlite_schema */
         (void)schema_read(c, &c->schema);
+    if (c->db->writer.authorizer.vacuum && schema_read(c, &c->schema)) {
+        const enum db_authorizer_mode mode = authorizer_stop(c);
+        db_renumbering_begin(&c->events, &c->schema, &c->rowid_ranges);
+        c->db->writer.authorizer.mode = mode;
+    }
 }
 
 void db_capture_statement_begin(struct db_capture *c)
@@ -320,6 +296,15 @@ static void schema_compare(struct db_capture *c)
     c->schema_is_uncommitted = true;
 }
 
+static void vacuum_report(struct db_capture *c)
+{
+    const enum db_authorizer_mode mode = authorizer_stop(c);
+
+    db_events_vacuum(&c->events);
+    db_renumbering_end(&c->events, &c->schema, &c->rowid_ranges);
+    c->db->writer.authorizer.mode = mode;
+}
+
 void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, bool ok)
 {
     sqlite3 *conn = c->db->writer.conn;
@@ -327,14 +312,14 @@ void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, boo
 
     ASSERT(sqlite3_db_handle(s->stmt) == conn);
     if (!ok && events_len(c) > c->statement_len) {
-        /* In autocommit mode, on_rollback would have removed the events. */
+        /* In autocommit mode, db_capture_roll_back would have removed the events. */
         bool stays =
             autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || first_row_changed(c);
         if (!stays)
             db_events_truncate(&c->events, c->statement_len);
     }
     if (ok && c->db->writer.authorizer.vacuum)
-        db_events_vacuum(&c->events);
+        vacuum_report(c);
     if (c->statement != CHANGES_ROWS || s->defines)
         schema_compare(c);
     if (ok || autocommit)
@@ -409,16 +394,15 @@ void db_capture_truncate(struct db_capture *c, size_t len)
     db_events_truncate(&c->events, len);
     if (len == 0)
         copies_release(c);
-    buf_reset(&c->savepoints, KEEP_BYTES);
-    c->committed_len = events_len(c);
+    db_savepoints_commit(&c->savepoints, events_len(c));
 }
 
 void db_capture_install(struct db_capture *c)
 {
-    (void)sqlite3_rollback_hook(c->db->writer.conn, on_rollback, c);
 #if RQ_SQLITE_HAS_PREUPDATE
     (void)sqlite3_preupdate_hook(c->db->writer.conn, on_preupdate, c);
 #else
+    (void)c;
     (void)on_preupdate;
 #endif
 }
@@ -441,8 +425,9 @@ struct db_capture *db_capture_create(struct db *d)
         return NULL;
     c->db = d;
     db_events_init(&c->events, d->config.capture);
-    buf_init(&c->savepoints, INT32_MAX); /* SQLite's memory limits their number */
+    db_savepoints_init(&c->savepoints);
     buf_init(&c->first_row.key, KEEP_BYTES);
+    buf_init(&c->rowid_ranges, INT32_MAX);
     return c;
 }
 
@@ -450,7 +435,8 @@ void db_capture_destroy(struct db_capture *c)
 {
     ASSERT(!c->schema.conn);
     buf_fini(&c->first_row.key);
-    buf_fini(&c->savepoints);
+    buf_fini(&c->rowid_ranges);
+    db_savepoints_fini(&c->savepoints);
     copies_release(c);
     db_events_fini(&c->events);
     mem_free(c);

@@ -50,6 +50,7 @@ void db_events_schema(struct db_events *e, struct db_schema *before, struct db_s
 
 /* db_capture.c */
 struct db_events *db_capture_buffer(struct db_capture *c);
+void db_capture_roll_back(struct db_capture *c); /* for SQLite's rollback hook */
 /* Returns ERR_NOSPC if the current writes and their events do not fit on the disk; ERR_NOMEM if no
  * memory can be reserved for copies of the events; else 0. end: of the WAL. */
 int db_capture_room_check(struct db *d, uint64_t end) MUST_USE;

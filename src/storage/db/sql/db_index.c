@@ -122,7 +122,7 @@ static int index_describe(struct db_schema *s, const struct db_table *t, struct 
     sqlite3_str_appendf(equals, "SELECT %s", entries);
     const int rc = fields_read(s, t, index, keys, lookup, equals);
     const char *equals_sql = db_schema_keep(s, equals);
-    index->equals.sql = is_unique && index->is_collated ? equals_sql : NULL;
+    index->equals.sql = is_unique ? equals_sql : NULL;
     sqlite3_str_appendf(keys, " FROM %s %s", t->from, where);
     index->keys_sql = db_schema_keep(s, keys);
     index->lookup.sql = db_schema_keep(s, lookup);
@@ -136,7 +136,7 @@ static int index_describe(struct db_schema *s, const struct db_table *t, struct 
 
 static int indexes_describe(struct db_schema *s, struct db_table *t)
 {
-    enum { NAME = 1, UNIQUE = 2 };
+    enum { NAME = 1, UNIQUE = 2, ORIGIN = 3 };
     sqlite3_stmt *stmt = db_schema_prepare(s, "PRAGMA main.index_list(%Q)", t->name);
     struct buf indexes;
     int rc = 0;
@@ -144,6 +144,7 @@ static int indexes_describe(struct db_schema *s, struct db_table *t)
     buf_init(&indexes, INT32_MAX);
     while (rc == 0 && stmt && sqlite3_step(stmt) == SQLITE_ROW) {
         struct db_index index = {.name = db_schema_printf(s, "%s", db_column_text(stmt, NAME))};
+        index.is_primary_key = strcmp(db_column_text(stmt, ORIGIN), "pk") == 0;
         index.object = index.name ? db_schema_find(s, "index", index.name) : NULL;
         rc =
             index.name ? index_describe(s, t, &index, sqlite3_column_int(stmt, UNIQUE)) : ERR_NOMEM;
@@ -284,21 +285,37 @@ static enum db_verdict verdict_of_error(int sqlite_rc)
     return is_malformed && !db_exec_context()->machine_rc ? DB_DIFFERS : DB_UNDECIDED;
 }
 
+/* Searches a unique index for entries with the terms of `keys`, which is at a row. Returns SQLITE_ROW if it
+ * has at least `count` of them, SQLITE_DONE if it has fewer, or an error. */
+static int equals_find(struct db_schema *s, struct db_index *index, sqlite3_stmt *keys, int count)
+{
+    sqlite3_stmt *equals = db_schema_query(s, &index->equals, NULL, 0);
+    int step = SQLITE_ROW;
+
+    if (!equals)
+        return SQLITE_ERROR;
+    for (int i = 0; i < sqlite3_bind_parameter_count(equals); i++)
+        (void)sqlite3_bind_value(equals, i + 1, sqlite3_column_value(keys, i));
+    for (int i = 0; step == SQLITE_ROW && i < count; i++)
+        step = sqlite3_step(equals);
+    (void)sqlite3_reset(equals);
+    db_bindings_clear(equals);
+    return step;
+}
+
+bool db_index_may_have(struct db_schema *s, struct db_index *index, sqlite3_stmt *entry)
+{
+    ASSERT(index->equals.sql);
+    return index->needs_scans || equals_find(s, index, entry, 1) != SQLITE_DONE;
+}
+
 /* A program with its own NOCASE may have told two keys apart that are equal here. keys: at a row. */
 static enum db_verdict uniqueness_verify(struct db_schema *s, struct db_index *index,
                                          sqlite3_stmt *keys)
 {
-    sqlite3_stmt *equals = db_schema_query(s, &index->equals, NULL, 0);
-
-    if (!equals)
-        return DB_UNDECIDED;
-    for (int i = 0; i < sqlite3_bind_parameter_count(equals); i++)
-        (void)sqlite3_bind_value(equals, i + 1, sqlite3_column_value(keys, i));
-    int step = sqlite3_step(equals);
-    if (step == SQLITE_ROW)
-        step = sqlite3_step(equals);
-    (void)sqlite3_reset(equals);
-    db_bindings_clear(equals);
+    if (!index->equals.sql || !index->is_collated)
+        return DB_AGREES;
+    const int step = equals_find(s, index, keys, 2);
     if (step == SQLITE_DONE)
         return DB_AGREES;
     return step == SQLITE_ROW ? DB_DIFFERS : verdict_of_error(step);
@@ -320,7 +337,7 @@ static enum db_verdict entry_find(struct db_schema *s, struct db_index *index, s
     (void)sqlite3_reset(lookup);
     db_bindings_clear(lookup);
     if (step == SQLITE_ROW)
-        return index->equals.sql ? uniqueness_verify(s, index, keys) : DB_AGREES;
+        return uniqueness_verify(s, index, keys);
     return step == SQLITE_DONE ? DB_DIFFERS : verdict_of_error(step);
 }
 

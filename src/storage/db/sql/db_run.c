@@ -710,6 +710,21 @@ static int schemas_check(const struct db_run *r)
     return rc == 0 && r->authorizer->temporary ? db_fulltext_check(r->conn, "temp", NULL) : rc;
 }
 
+/* A statement that has failed counts if it keeps some rows, as with OR FAIL. */
+static void command_note(const struct db_run *r, bool ok)
+{
+    const struct db_run_at *at = &r->at;
+    const struct db_stmt *s = at->stmt;
+    bool has_effect = s->is_dml && (ok || sqlite3_changes64(r->conn) > 0);
+
+    if (ok && !s->plain && !s->is_explain && !sql_controls_transaction(at->sql))
+        has_effect = !s->read_only || is_changing_pragma(at->sql);
+    if (has_effect)
+        db_commands_add(r->commands, db_exec_context()->running.user, at->sql);
+    if (ok || sqlite3_get_autocommit(r->conn))
+        db_commands_follow(r->commands, s->stmt);
+}
+
 /* Steps r->at.stmt to its end or to a pause. Returns false if it failed. */
 static bool run_on(struct db_run *r)
 {
@@ -724,6 +739,8 @@ static bool run_on(struct db_run *r)
     half_statement_follow(r, ok);
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
+    if (r->commands)
+        command_note(r, ok);
     volatile_check(r); /* SQLite may have prepared it again, with other triggers */
     int refused = ok && r->at.stmt->defines ? schemas_check(r) : 0;
     if (refused) { /* the whole write is taken back */

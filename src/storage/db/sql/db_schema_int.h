@@ -23,7 +23,7 @@ struct db_query_text {
 struct db_index {
     const char *name;
     const struct db_object *object; /* NULL: it is the primary key of a table without rowid */
-    bool is_partial;
+    bool is_partial, is_primary_key;
     bool is_collated; /* its order is not binary. A program can replace NOCASE and RTRIM */
     /* A lookup has passed many entries, because SQLite does not search by a term that is constant. The
      * index is not verified then. */
@@ -31,7 +31,7 @@ struct db_index {
     uint32_t *key_fields; /* the fields of an entry that have the key of its row */
     const char *keys_sql, *count_sql;
     struct db_query_text row_keys, lookup;
-    struct db_query_text equals; /* its sql is NULL unless the index is unique and is_collated */
+    struct db_query_text equals; /* its sql is NULL unless the index is unique */
 };
 
 /* The *key* of a row is its rowid, or else the columns of its primary key. */
@@ -155,6 +155,9 @@ bool db_index_refuses_queries(struct db_schema *s, struct db_index *index);
 enum db_verdict db_index_verify_row(struct db_schema *s, const struct db_table *t,
                                     struct db_index *index, const struct db_value *key,
                                     bool *needs_entry);
+/* Returns false if a unique index has no entry with these terms. entry: a row_keys query at a row, of the
+ * same index in any state of the database. */
+bool db_index_may_have(struct db_schema *s, struct db_index *index, sqlite3_stmt *entry);
 /* Returns the name of a stored generated column as in db_table.differing_column, or NULL.
  * key: of the row; NULL: any row. */
 const char *db_stored_difference(struct db_schema *s, struct db_table *t,

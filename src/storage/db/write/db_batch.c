@@ -14,11 +14,8 @@
 enum {
     JOIN_NS = 20 * 1000 * 1000, /* for the batch, and then for the write that joins it last */
     DELETE_EXTRA_PAGES = 256,
-    OUTCOME_BYTES_MAX = 40,               /* of the comment that marks a command */
-    JOIN_BYTES_MAX = 64 * 1024,           /* of a write that joins */
-    EXTRAS_BYTES_MAX = 1024 * 1024,       /* of keys, and of captured rows; then no write joins */
-    COMMANDS_MAX = WIRE_COMMANDS_MAX / 2, /* in an entry; the rest is for changes of the schema */
-    SCHEMA_COMMANDS_MAX = WIRE_COMMANDS_MAX - 1, /* the last one says that some are missing */
+    JOIN_BYTES_MAX = 64 * 1024,     /* of a write that joins */
+    EXTRAS_BYTES_MAX = 1024 * 1024, /* of keys, and of captured rows; then no write joins */
 };
 
 /* ---- what may run together ------------------------------------------------------------------- */
@@ -96,117 +93,6 @@ static bool may_join(struct db *d, const struct db_write *req, const struct wire
     if (effect_of(d, cmd) != EFFECT_ROWS)
         return false;
     return !together || !has_deferred_keys(d, req);
-}
-
-/* ---- the commands of the entry --------------------------------------------------------------- */
-
-static void command_note(struct db_writer *writer, struct slice user, struct slice sql)
-{
-    struct slice known = buf_slice(&writer->commands), known_user, known_sql;
-
-    if (slice_equal_str(user, ":")) /* see auth_basic_parse */
-        user = slice_str("(a token)");
-    sql.len = sql.len < WIRE_COMMAND_TEXT_MAX ? sql.len : WIRE_COMMAND_TEXT_MAX;
-    while (wire_delta_next_command(&known, &known_user, &known_sql))
-        if (slice_equal(sql, known_sql) && slice_equal(user, known_user))
-            return;
-    wire_delta_command(&writer->commands, user, sql);
-    writer->command_count++;
-}
-
-/* Like command_note. outcome: becomes a comment before the text; NULL: it has succeeded. */
-static void marked_command_note(struct db_writer *writer, struct slice user, struct slice sql,
-                                const char *outcome)
-{
-    char text[WIRE_COMMAND_TEXT_MAX + 1];
-
-    /* A client must not make a change look as if it had failed. */
-    if (!outcome && sql.len > 0 && slice_byte_lower(sql.data[0]) < 'a' &&
-        text_contains(
-            slice_of(sql.data, sql.len < WIRE_COMMAND_TEXT_MAX ? sql.len : WIRE_COMMAND_TEXT_MAX),
-            "/* outcome:"))
-        outcome = "succeeded";
-    if (outcome && sql.len > 0) {
-        const size_t len = (size_t)snprintf(text, sizeof(text), "/* outcome: %s */ ", outcome);
-        (void)text_copy(text + len, sizeof(text) - len, sql);
-        sql = slice_str(text);
-    }
-    command_note(writer, user, sql);
-}
-
-/* Returns the outcome of the text at this position, or NULL. Call it for each text, in order. */
-static const char *outcome_take(struct db_texts *texts, uint32_t position, struct slice sql,
-                                bool rolled_back)
-{
-    struct slice first;
-
-    if (position >= texts->executed)
-        return "not executed";
-    if (buf_len(&texts->failed) == 0 || get_u32(buf_slice(&texts->failed).data) != position)
-        return rolled_back ? "rolled back" : NULL;
-    buf_consume(&texts->failed, sizeof(uint32_t));
-    if (!rolled_back && sql_split_next(&sql, &first) && sql_classify(sql) != SQL_CLASS_EMPTY)
-        return "one statement failed";
-    return "failed";
-}
-
-/* Returns false if there was no room for all of them. */
-static bool schema_changes_note(struct db_writer *writer, struct slice user, struct slice text,
-                                const char *outcome)
-{
-    for (struct slice statement; sql_split_next(&text, &statement);) {
-        if (!sql_changes_schema(statement))
-            continue;
-        if (writer->command_count >= SCHEMA_COMMANDS_MAX)
-            return false;
-        marked_command_note(writer, user, statement, outcome);
-    }
-    return true;
-}
-
-static bool is_one_schema_change(struct slice sql)
-{
-    struct slice statement;
-
-    return sql_split_next(&sql, &statement) && sql_changes_schema(statement) &&
-           sql_classify(sql) == SQL_CLASS_EMPTY;
-}
-
-/* Records the SQL of a request in the entry, for /db/history. Changes of the schema get extra room.
- * An operator must find a DROP TABLE, also if it follows many statements or ends a long text. */
-static void commands_note(struct db_writer *writer, const struct db_write *req, struct wire_cmd cmd)
-{
-    const bool schema_changed = writer->state.plans_index == DB_THIS_ENTRY;
-    const bool rolled_back =
-        req->failed && (cmd.flags & WIRE_CMD_TRANSACTION) && !(cmd.flags & WIRE_CMD_LOAD_TEXT);
-    bool complete = true;
-    struct slice sql;
-    uint32_t params, position = 0;
-
-    while ((complete || schema_changed) && wire_cmd_next(&cmd, &sql, &params) == 0) {
-        const char *outcome = outcome_take(&writer->texts, position++, sql, rolled_back);
-        const size_t len = sql.len + (outcome ? OUTCOME_BYTES_MAX : 0);
-        bool has_room = writer->command_count < COMMANDS_MAX;
-        if (req->failed && cmd.statement_count == 1 && is_one_schema_change(sql))
-            continue;
-        if (has_room)
-            marked_command_note(writer, req->user, sql, outcome);
-        complete &= has_room;
-        if (schema_changed && (!has_room || len > WIRE_COMMAND_TEXT_MAX))
-            complete &= schema_changes_note(writer, req->user, sql, outcome);
-    }
-    if (!complete)
-        command_note(writer, slice_str(""), slice_str("-- this entry has more commands"));
-}
-
-static void program_commands_note(struct db_writer *writer, struct slice user)
-{
-    struct slice rest = buf_slice(&writer->parts.history);
-
-    while (rest.len > 0 && writer->command_count < SCHEMA_COMMANDS_MAX)
-        command_note(writer, user, text_cut(&rest, '\0'));
-    if (rest.len > 0 || writer->parts.history.failed)
-        command_note(writer, slice_str(""), slice_str("-- this entry has more commands"));
 }
 
 /* ---- the memory of the schema ---------------------------------------------------------------- */
@@ -316,7 +202,6 @@ static int writes_run(struct db *d, const struct attempt *a, bool *stopped)
         db_limit_set(d, NULL);
         if (rc || *stopped)
             break;
-        commands_note(&d->writer, req, cmd);
     }
     return rc;
 }
@@ -432,8 +317,6 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
         if (rc == 0 && !stopped)
             return 0;
         db_undo_restore(d, &before);
-        buf_truncate(&d->writer.commands, 0);
-        d->writer.command_count = 0;
         const bool first_has_failed = rc && b->done == 0;
         if (rc == ERR_IO || rc == ERR_CORRUPT || first_has_failed)
             return rc;
@@ -495,10 +378,7 @@ static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
     if (b->writes->step == WIRE_STEP_CONTINUE)
         return db_page_commit_part(d, b->writes, why);
     b->has_entry = b->writes->step == WIRE_STEP_COMMIT;
-    int rc = b->has_entry ? db_page_commit(d, b->writes, why) : 0;
-    if (d->writer.of_program)
-        program_commands_note(&d->writer, b->writes->user);
-    return rc;
+    return b->has_entry ? db_page_commit(d, b->writes, why) : 0;
 }
 
 /* Executes statements in the open transaction. receipt: they are replayed; NULL: they are new. */
@@ -525,8 +405,6 @@ static int statements_run(struct db *d, struct db_write *req, const struct wire_
     req->sink = client;
     if (is_followed)
         rc = db_replay_step_end(d, &cmd, rc, why);
-    if (!receipt || !receipt->on_snapshot)
-        commands_note(&d->writer, req, cmd);
     return rc ? rc : schema_growth_check(d, cmd, why);
 }
 
@@ -680,7 +558,7 @@ static int writer_open_for(struct db *d, const struct db_batch *b, struct err_te
 static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *why)
 {
     ASSERT(buf_len(&d->writer.keys) == 0);
-    ASSERT(d->writer.command_count == 0);
+    ASSERT(buf_len(&d->writer.commands.list) == 0);
     if (d->writer.term == 0)
         db_writer_begin(d, b->term);
     ASSERT(d->writer.term == b->term);

@@ -165,7 +165,7 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
     uint8_t state[DB_REPLICATED_BYTES] = {0};
     struct wire_delta delta = {.flags = flags | WIRE_DELTA_LAST,
                                .state = slice_of(state, sizeof(state)),
-                               .commands = buf_slice(&writer->commands)};
+                               .commands = buf_slice(&writer->commands.list)};
     bool failed = false;
 
     ASSERT(writer->changed.next == writer->changed.count);
@@ -193,7 +193,7 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
             delta.events.len--; /* the last comma */
     }
     db_replicated_put(&writer->state, state);
-    if (rc == 0 && (failed || writer->commands.failed))
+    if (rc == 0 && (failed || db_commands_failed(&writer->commands)))
         rc = ERR_NOMEM;
     return rc ? rc : wire_delta_finish(out, &delta);
 }

@@ -8,6 +8,7 @@
  * Its rollback rewinds the tip, and only its COMMIT makes entries.
  *
  * Pages that the commit has not written are not checked: that would mean to read the whole database. */
+#include "db_fts5_flags.h"
 #include "db_page_rows_int.h"
 
 #include <rq/util/crc.h>
@@ -109,8 +110,8 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
         return refuse(why, "a page has a wrong checksum");
     if (p->number == 1) {
         rc = header_check(old, now, page_count, why);
-        /* Any change from the schema cookie on counts, except one of the program's version. */
-        memcpy(old + FILE_PROGRAM_VERSION_AT, now + FILE_PROGRAM_VERSION_AT, 4);
+        /* Any change from the schema cookie on counts, except one of the programs' versions. */
+        file_header_copy_programs(old, now);
         c->changes_schema |= memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
                                     DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
     } else {
@@ -190,6 +191,44 @@ static int schema_check(struct db *d, struct db_limit limit, struct err_text *wh
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 
+static int fulltext_refuse(void *why, const char *table)
+{
+    return err_set(why, ERR_SQL,
+                   "SQLite before 3.44 could damage the full-text index %.40s, which a later "
+                   "version has written; first send INSERT INTO %.40s(%.40s) VALUES('optimize') to "
+                   "a node, and then let all programs use SQLite 3.44 or later",
+                   table, table, table);
+}
+
+/* Sets *follows if a program with an old FTS5 has made the commit, and one with a new FTS5 the one before. */
+static int old_follows_new(struct db *d, bool *follows)
+{
+    uint8_t before[DB_PAGE_BYTES], after[DB_PAGE_BYTES];
+    int rc = db_wal_read(&d->files, d->writer.held.at[DB_SET_MAIN], 1, before, NULL);
+
+    rc = rc ? rc : db_wal_read(&d->files, db_wal_tip(&d->files), 1, after, NULL);
+    const uint32_t version = rc ? 0 : get_be32(after + FILE_LAST_PROGRAM_VERSION_AT);
+    *follows = version != 0 && version < DB_FTS5_IGNORES_FLAGS_VERSION &&
+               get_be32(before + FILE_LAST_PROGRAM_VERSION_AT) >= DB_FTS5_IGNORES_FLAGS_VERSION;
+    return rc;
+}
+
+/* It checks the state before the commit, because a damaged index cannot be told from an intact one. */
+static int fulltext_check(struct db *d, struct err_text *why)
+{
+    struct db_former *former = NULL;
+    struct db_schema *schema;
+    bool follows = false;
+    int rc = d->writer.parts.has_header ? old_follows_new(d, &follows) : 0;
+
+    if (rc || !follows)
+        return rc;
+    rc = db_former_schema(d, &former, &schema);
+    rc = rc ? rc : db_fts5_each_unflagged(schema->conn, fulltext_refuse, why);
+    db_former_close(former);
+    return d->writer.limit_rc ? d->writer.limit_rc : rc;
+}
+
 /* The first commit after a change of the leader may have to read all pages. */
 static int rows_check(struct db *d, struct db_limit limit, struct err_text *why)
 {
@@ -201,6 +240,7 @@ static int rows_check(struct db *d, struct db_limit limit, struct err_text *why)
     rc = rc ? rc : db_page_rows(d, &reason);
     if (rc == ERR_SQL && db_settings_adopt_digits(d))
         rc = db_page_rows(d, &reason);
+    rc = rc ? rc : fulltext_check(d, &reason);
     db_limit_set(d, NULL);
     if (rc != ERR_SQL)
         return rc;
@@ -219,6 +259,17 @@ static int pages_commit(struct db *d, const struct db_write *req,
     if (rc == 0 && c->changes_schema)
         rc = checks_renew(d, c);
     return rc ? rc : rows_check(d, req->limit, why);
+}
+
+static void commands_note(struct db_writer *writer, struct slice user)
+{
+    struct db_commands *commands = &writer->commands;
+
+    for (struct slice rest = buf_slice(&writer->parts.history); rest.len > 0;)
+        db_commands_add(commands, user, text_cut(&rest, '\0'));
+    if (writer->parts.history.failed)
+        db_commands_add_ellipsis(commands);
+    db_commands_truncate(commands, buf_len(&commands->list)); /* no SQL commits them */
 }
 
 /* Returns true if the tip still has the pages of this version. The checksum also covers automatic
@@ -294,6 +345,8 @@ int db_page_commit(struct db *d, struct db_write *req, struct err_text *why)
         return 0;
     }
     rc = pages_commit(d, req, &q, why);
+    if (rc == 0)
+        commands_note(&d->writer, req->user);
     d->writer.of_program = true;
     db_versions_keep(d);
     d->counters.requests.transactions += rc == 0;

@@ -172,15 +172,6 @@ static int text_run(struct request *exec, struct slice sql, uint32_t param_count
     return rc == 0 && writer->replay.step ? db_replay_text_end(exec->d, sql) : rc;
 }
 
-static void text_count(struct request *exec, bool ok)
-{
-    struct db_texts *texts = &exec->d->writer.texts;
-
-    if (!ok)
-        db_append_u32(&texts->failed, texts->executed);
-    texts->executed++;
-}
-
 /* Executes the remaining statements in order. stop_at_failure: skip the rest after a failure. */
 static int statements_run(struct request *exec, bool stop_at_failure)
 {
@@ -194,7 +185,6 @@ static int statements_run(struct request *exec, bool stop_at_failure)
         int rc = text_run(exec, sql, params, &ok);
         if (rc || exec->run.stopped)
             return rc;
-        text_count(exec, ok);
         counts->statements++;
         counts->errors += !ok;
         exec->failed |= !ok;
@@ -294,11 +284,15 @@ static int transaction_run(struct request *exec)
 static int settings_run(struct request *exec, struct slice text)
 {
     struct err_text why;
+    struct slice sql;
+    uint32_t params;
     bool ok;
     int rc = db_settings_change(exec->d, text, &why);
 
-    text_count(exec, rc != ERR_INVALID);
+    if (rc == 0 && wire_cmd_next(&exec->cmd, &sql, &params) == 0)
+        db_commands_add(exec->run.commands, exec->req->user, sql);
     exec->run.calls = NULL;
+    exec->run.commands = NULL;
     if (rc != ERR_INVALID) /* the client gets the result of a statement without effect */
         return rc ? rc : db_run_text(&exec->run, slice_str("PRAGMA shrink_memory"), &ok);
     exec->failed = true;
@@ -400,6 +394,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .rebuild_prefix = d->config.rebuild_prefix,
         .session = &writer->session,
         .capture = d->capture,
+        .commands = &writer->commands,
         .schema_touched = &writer->schema_touched,
         .plans_changed = &exec->plans_changed,
         .in_transaction = exec->place != DB_ALONE,
@@ -439,8 +434,6 @@ int db_request_run(struct db *d, struct db_write *req, const struct wire_cmd *cm
     bool keyed = cmd->idempotency_key.len > 0 && place != DB_IN_HELD;
     int rc = keyed ? db_idempotency_begin(d, req, cmd, &found, &sink) : 0;
 
-    d->writer.texts.executed = 0;
-    buf_reset(&d->writer.texts.failed, 0);
     *stopped = false;
     req->session_after = req->session;
     if (rc || found.known)

@@ -4,7 +4,7 @@
  * the WAL. The connection is then closed, because it and its virtual tables keep copies of what
  * they have read. */
 #include "db_btree_int.h"
-#include "db_int.h"
+#include "db_capture_int.h"
 
 enum { KEEP_BYTES = 64 * 1024 };
 
@@ -18,6 +18,8 @@ int db_control(struct db *d, enum db_control which, int *refused)
     db_open_transaction_update(&d->writer.authorizer); /* SQLite may have rolled one back */
     int step = sqlite3_step(s), sqlite_rc = sqlite3_reset(s);
     db_open_transaction_update(&d->writer.authorizer);
+    if (step == SQLITE_DONE)
+        db_commands_follow(&d->writer.commands, s);
     if (d->capture && step == SQLITE_DONE)
         db_capture_control(d->capture, s);
     if (refused)
@@ -82,6 +84,15 @@ void db_writer_settings_store(struct db *d, struct wire_settings change)
     settings_apply(d);
 }
 
+static void on_rollback(void *db)
+{
+    struct db *d = db;
+
+    db_commands_roll_back(&d->writer.commands);
+    if (d->capture)
+        db_capture_roll_back(d->capture);
+}
+
 static int connect(struct db *d, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
@@ -112,6 +123,7 @@ static int connect(struct db *d, struct err_text *why)
     db_authorizer_install(writer->conn, &writer->authorizer);
     (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     db_limit_install(d);
+    (void)sqlite3_rollback_hook(writer->conn, on_rollback, d);
     if (d->capture)
         db_capture_install(d->capture);
     return db_session_open(&writer->session, &writer->authorizer);
@@ -162,6 +174,7 @@ void db_undo_save(struct db *d, struct db_undo *u)
     u->state = d->writer.state;
     u->counters = d->counters;
     u->keys_len = buf_len(&d->writer.keys);
+    u->commands_len = buf_len(&d->writer.commands.list);
     u->events_len = d->capture ? db_capture_events(d->capture, &failed).len : 0;
 }
 
@@ -187,6 +200,7 @@ void db_undo_restore(struct db *d, const struct db_undo *u)
     d->counters.vacuums = u->counters.vacuums;
     d->counters.optimizes = u->counters.optimizes;
     buf_truncate(&writer->keys, u->keys_len);
+    db_commands_truncate(&writer->commands, u->commands_len);
     if (d->capture)
         db_capture_truncate(d->capture, u->events_len);
 }
@@ -197,8 +211,7 @@ void db_writer_entry_reset(struct db *d)
 
     db_changed_reset(&writer->changed);
     buf_reset(&writer->keys, KEEP_BYTES);
-    buf_reset(&writer->commands, KEEP_BYTES);
-    writer->command_count = 0;
+    db_commands_truncate(&writer->commands, 0);
     buf_reset(&writer->parts.history, KEEP_BYTES);
     writer->parts = (struct db_page_parts){.history = writer->parts.history};
     writer->file = (struct db_writer_file){.on = false};
@@ -249,9 +262,8 @@ void db_writer_init(struct db_writer *writer)
     db_replay_init(&writer->replay);
     buf_init(&writer->checks.schema_pages, LIMIT_ENTRY_BYTES);
     buf_init(&writer->parts.history, WIRE_COMMANDS_MAX * WIRE_COMMAND_TEXT_MAX);
-    buf_init(&writer->texts.failed, LIMIT_ENTRY_BYTES);
     buf_init(&writer->keys, LIMIT_ENTRY_BYTES);
-    buf_init(&writer->commands, LIMIT_ENTRY_BYTES);
+    db_commands_init(&writer->commands);
 }
 
 void db_writer_fini(struct db_writer *writer)
@@ -261,8 +273,7 @@ void db_writer_fini(struct db_writer *writer)
     db_replay_fini(&writer->replay);
     buf_fini(&writer->checks.schema_pages);
     buf_fini(&writer->parts.history);
-    buf_fini(&writer->texts.failed);
     buf_fini(&writer->keys);
-    buf_fini(&writer->commands);
+    db_commands_fini(&writer->commands);
     mem_free(writer->params.at);
 }
