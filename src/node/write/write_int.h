@@ -343,6 +343,7 @@ struct ended_holders {
     struct {
         uint64_t transaction;
         const char *reason;
+        uint64_t ended_ns;
     } ring[HOLDER_ENDED_MAX];
     uint32_t next;
 };

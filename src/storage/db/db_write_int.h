@@ -69,6 +69,11 @@ int db_idempotency_keys_run(struct db_idempotency_keys *k, enum db_keys_sql whic
 /* Find a key. outcome is filled if the key is known; it may be NULL. */
 int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, struct db_key *found,
                              struct buf *outcome);
+/* The same for any key with this fingerprint, among those that were stored after entry `after`.
+ * newest_number: the commit number in the newest keys. */
+int db_idempotency_keys_find_print(struct db_idempotency_keys *k, uint64_t print, uint64_t after,
+                                   uint64_t newest_number, struct db_key *found,
+                                   struct buf *outcome);
 /* Get the highest entry of a key that was removed; 0: none. */
 int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index);
 /* Replace the commit number in the newest keys by the index of their entry. */
@@ -111,9 +116,9 @@ struct db_rowids {
         uint32_t table, next; /* where the search in `replayed` continues for this table */
     } positions[WIRE_RESERVATIONS_MAX];
     uint32_t position_count;
-    struct wire_reservations
-        deleted;        /* by the open transaction, which does not reuse their rowids */
-    struct buf ordered; /* u32 hashes of the names of the ordered tables */
+    struct wire_reservations deleted; /* by the open transaction; its tables are root pages */
+    struct buf ordered;               /* u32 hashes of the names of the ordered tables */
+    bool orders_all;                  /* `ordered` may lack a table that the user has meant */
 };
 
 enum { DB_OVERTAKEN_TREES_MAX = 128 };

@@ -13,6 +13,8 @@
  * expired keys stay in the file for longer, within those limits. */
 #include "db_int.h"
 
+#define SELECT_KEY_SQL "SELECT row,wall,print,outcome,entry FROM seen "
+
 enum { AGED_MAX = 8 };
 enum { ROW_BYTES = 2 * (LIMIT_KEY_BYTES + 1) }; /* a key is in the table and in its index */
 
@@ -48,7 +50,7 @@ static int keys_prepare(struct db_idempotency_keys *k)
     static const char *const sql[DB_KEYS_SQL_COUNT] = {
         [DB_KEYS_BEGIN] = "BEGIN",
         [DB_KEYS_COMMIT] = "COMMIT",
-        [DB_KEYS_FIND] = "SELECT row,wall,print,outcome,entry FROM seen WHERE key=?1",
+        [DB_KEYS_FIND] = (SELECT_KEY_SQL "WHERE key=?1"),
         [DB_KEYS_PUT] = "INSERT INTO seen VALUES(NULL,?1,?2,?3,?4,?5)",
         [DB_KEYS_OLDEST] = "SELECT row,wall,length(outcome) FROM seen ORDER BY row LIMIT 1",
         [DB_KEYS_DROP] = "DELETE FROM seen WHERE row=?1",
@@ -113,15 +115,11 @@ static void take_found(struct db_idempotency_keys *k, sqlite3_stmt *s, struct db
     found->known = !too_old(k, sqlite3_column_int64(s, 1));
 }
 
-int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, struct db_key *found,
-                             struct buf *outcome)
+/* Runs a query that begins with SELECT_KEY_SQL. */
+static int search(struct db_idempotency_keys *k, sqlite3_stmt *s, struct db_key *found,
+                  struct buf *outcome)
 {
-    sqlite3_stmt *s = k->sql[DB_KEYS_FIND];
-
-    ASSERT(key.len > 0);
     memset(found, 0, sizeof(*found));
-    db_context_statement();
-    (void)sqlite3_bind_blob(s, 1, key.data, (int)key.len, SQLITE_STATIC);
     if (sqlite3_step(s) == SQLITE_ROW) {
         take_found(k, s, found);
         if (outcome)
@@ -132,6 +130,39 @@ int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, st
     int rc = sqlite3_reset(s);
     db_bindings_clear(s);
     return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
+}
+
+int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, struct db_key *found,
+                             struct buf *outcome)
+{
+    sqlite3_stmt *s = k->sql[DB_KEYS_FIND];
+
+    ASSERT(key.len > 0);
+    db_context_statement();
+    (void)sqlite3_bind_blob(s, 1, key.data, (int)key.len, SQLITE_STATIC);
+    return search(k, s, found, outcome);
+}
+
+/* This search is rare, so it has no index and no prepared statement. */
+int db_idempotency_keys_find_print(struct db_idempotency_keys *k, uint64_t print, uint64_t after,
+                                   uint64_t newest_number, struct db_key *found,
+                                   struct buf *outcome)
+{
+    static const char sql[] = SELECT_KEY_SQL
+        "WHERE print=?1 AND row>ifnull("
+        "(SELECT row FROM seen WHERE entry<=?2 AND entry!=?3 ORDER BY row DESC LIMIT 1),0)";
+    sqlite3_stmt *s = NULL;
+
+    db_context_statement();
+    int rc = sqlite3_prepare_v2(k->conn, sql, -1, &s, NULL);
+    if (rc != SQLITE_OK)
+        return failed(rc);
+    (void)sqlite3_bind_int64(s, 1, (sqlite3_int64)print);
+    (void)sqlite3_bind_int64(s, 2, (sqlite3_int64)after);
+    (void)sqlite3_bind_int64(s, 3, (sqlite3_int64)newest_number);
+    rc = search(k, s, found, outcome);
+    (void)sqlite3_finalize(s);
+    return rc;
 }
 
 int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index)
