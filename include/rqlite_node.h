@@ -179,7 +179,7 @@ const char *rqlite_node_version(void);       /* static, such as "1.1.0" */
 /* The entry point for sqlite3_load_extension. It registers the VFS "rqlite-node" until the process
  * ends, but not as the default, and returns a result code of SQLite. The URI of a database is
  *
- *   file:NAME?vfs=rqlite-node[&node=HANDLE][&level=weak|none|linearizable][&timeout=30s]
+ *   file:NAME?vfs=rqlite-node[&node=HANDLE][&level=linearizable|weak|none][&timeout=30s]
  *
  * NAME is `default` or another database; SQLITE_OPEN_CREATE creates it. The handle, in decimal, is
  * needed only if several nodes are open. */

@@ -122,14 +122,10 @@ def data_order(transactions, final):
             require([n for n in final.get(key, []) if writer[key, n] == at] == numbers, f"appends in the wrong order: {transaction}")
 
 
-def may_be_stale(transaction):
-    return "mount" in transaction and transaction["mode"] != "write" and all(n is None for _, n in transaction["steps"])
-
-
 def time_order(transactions):
-    """Yields pairs that lead from a to b if a was acknowledged before b began, unless b may be stale. A chain of the times of all
+    """Yields pairs that lead from a to b if a was acknowledged before b began. A chain of the times of all
     acknowledgments keeps their number linear."""
-    events = [(t["begin"], False, at) for at, t in enumerate(transactions) if not may_be_stale(t)]
+    events = [(t["begin"], False, at) for at, t in enumerate(transactions)]
     events += [(t["end"], True, at) for at, t in enumerate(transactions) if t["type"] == "ok"]
     latest = "start"
     for _, is_end, at in sorted(events):
@@ -141,21 +137,12 @@ def time_order(transactions):
             yield latest, at
 
 
-def mount_order(transactions):
-    """The one client of a mount reads its own writes and never goes back in time, even if the mount was killed."""
-    latest = {}
-    for at, t in enumerate(transactions):
-        if "mount" in t and t["type"] == "ok":
-            yield latest.get(t["mount"], at), at
-            latest[t["mount"]] = at
-
-
 def lists(operations, final):
     """Strict serializability: one order of the transactions that took effect explains all reads and respects real time."""
     final = {key: json.loads(text) for key, text in final[0]}
     transactions = applied(operations, lambda o: [n for _, n in o["steps"] if n is not None], [n for v in final.values() for n in v])
     graph = graphlib.TopologicalSorter()
-    for before, after in (*data_order(transactions, final), *time_order(transactions), *mount_order(transactions)):
+    for before, after in (*data_order(transactions, final), *time_order(transactions)):
         if before != after:
             graph.add(after, before)
     try:

@@ -211,7 +211,9 @@ static void start(struct sim_mount *m)
     m->active_ns = 0;
     m->ends_programs = false;
     m->program_count = (uint32_t)prng_range(&m->rng, 1, SIM_PROGRAMS_MAX);
-    m->config.staleness_ns = PICK(&m->rng, 0, 0, 100, 500) * ENV_MS_NS;
+    m->config.staleness_ns =
+        PICK(&m->rng, 0, 0, 0, 100 * ENV_MS_NS, 500 * ENV_MS_NS, MOUNT_ANY_AGE);
+    m->config.holder_reads_locally = m->config.staleness_ns == 0 && sim_mount_chance(m, 80);
     m->config.idle_ns = PICK(&m->rng, 1, 100, 60000) * ENV_MS_NS;
     m->config.checkpoint_frames = (uint32_t)PICK(&m->rng, 1, 10, 40, 200);
     m->config.timeout_ns = 2 * ENV_S_NS;

@@ -151,14 +151,18 @@ static bool transaction_begin(struct program *p, sqlite3 *conn, bool immediate, 
                               struct row *out)
 {
     struct sim_client_op op = op_begin(p, SIM_CLIENT_OP_SNAPSHOT, key);
-    const uint64_t staleness_ns = p->mount->config.staleness_ns;
+    const struct mount_config *config = &p->mount->config;
+    const bool reads_locally = p->mount->active_ns && config->holder_reads_locally;
+    const bool takes_lock = !p->exclusive && !in_transaction(p->reader);
+    const uint64_t staleness_ns =
+        takes_lock && !reads_locally ? config->staleness_ns : MOUNT_ANY_AGE;
 
-    if (staleness_ns && staleness_ns < op.invoke_ns && !p->exclusive && !in_transaction(p->reader))
+    if (staleness_ns < op.invoke_ns)
         op.fresh_ns = op.invoke_ns - staleness_ns;
     op.fresh_ns = max_u64(op.fresh_ns, p->mount->active_ns);
     if (!execute(p, conn, "BEGIN %s", immediate ? "IMMEDIATE" : "") || !row_read(p, conn, key, out))
         return false;
-    op.level = immediate && !p->exclusive ? SIM_LINEARIZABLE : SIM_NONE;
+    op.level = staleness_ns == 0 || (immediate && !p->exclusive) ? SIM_LINEARIZABLE : SIM_NONE;
     op.end = SIM_END_OK;
     op.return_ns = now_of(p);
     op.value = out->value;

@@ -41,7 +41,7 @@ struct mount_host {
 
     /* The other functions are called without the mutex. */
 
-    /* Within mount_lock: returns true if its program only waits for that call to exit. May be NULL. */
+    /* Within a lock or mount_confirm: returns true if its program only waits for that call to exit. May be NULL. */
     bool (*caller_is_killed)(void);
 
     /* Does not connect. Its struct client_pages needs no cache. Returns NULL if memory is short. */
@@ -72,13 +72,17 @@ struct mount_host {
     void (*cache_close)(void *ctx, const char *database);
 };
 
+constexpr uint64_t MOUNT_ANY_AGE = UINT64_MAX;
+
 struct mount_config {
     struct env *env; /* files, time, random numbers and log; no timer, job or stream */
     struct mount_host host;
     const char *directory; /* of the replicas; it exists, and no other process uses it */
-    /* No read transaction begins if the replica may be older. 0: no limit; else at least 100 ms. */
+    /* A read transaction may miss the writes that were acknowledged within this time before it.
+     * 0: none; MOUNT_ANY_AGE: reads need no cluster; else at least 100 ms. */
     uint64_t staleness_ns;
-    /* A write lock waits for a cluster that has not answered for up to this time. */
+    bool holder_reads_locally; /* staleness_ns does not apply after mount_require_current(true) */
+    /* A lock waits for a cluster that has not answered for up to this time. */
     uint64_t timeout_ns;
     uint64_t idle_ns;           /* a replica without open files is closed after so long */
     uint64_t kept_max;          /* or earlier, if there are so many replicas; 0: 1024 */
@@ -140,6 +144,10 @@ int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsi
                bool (*continues)(void *argument), void *argument, struct mount_file **out) MUST_USE;
 /* Returns false if the cache of this file must be dropped before open(2) returns. */
 bool mount_keeps_cache(const struct mount_file *f);
+/* For a reader that takes no lock: waits until the replica is as current as for a new transaction.
+ * Returns 0; ERR_BUSY: the locks of a program keep commits from being published; or another error,
+ * after which the replica may be too old. */
+int mount_confirm(struct mount_file *f) MUST_USE;
 /* close(2) of one descriptor, also by the end of a process: releases the owner's locks of the file.
  * Unlike in POSIX, a connection of SQLite keeps the locks that it has taken through another f. */
 void mount_flush(struct mount_file *f, uint64_t owner);
@@ -160,7 +168,8 @@ int mount_truncate(struct mount_file *f, uint64_t bytes) MUST_USE; /* returns as
 void mount_distrust(struct mount_file *f);
 
 /* F_SETLK for the bytes first to last. owner: the process, not 0. It can wait for the cluster's
- * writer: for a moment behind other clients, and otherwise up to timeout_ns.
+ * writer: for a moment behind other clients, and otherwise up to timeout_ns. The lock that begins a
+ * read waits up to timeout_ns for the replica to be current.
  * Returns 0; ERR_BUSY (EAGAIN); ERR_NOMEM; ERR_PERMISSION: no lock of SQLite,
  * or its transaction has lost an earlier one. */
 int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, uint64_t first,

@@ -146,6 +146,8 @@ static bool may_be_cut_short(const struct client_pages *r)
         return false;
     if (r->operation == WIRE_PAGES_LOCK)
         return r->only_if_free;
+    if (r->operation == WIRE_PAGES_SYNC) /* on a mount it precedes each transaction */
+        return r->is_call;
     return r->operation == WIRE_PAGES_COMMIT || r->operation == WIRE_PAGES_UNLOCK;
 }
 

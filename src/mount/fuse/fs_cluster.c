@@ -1,9 +1,10 @@
 /* fs_cluster.c — finds, lists and changes databases (docs/reference/databases.md). The kernel locks a
- * directory during a lookup, so those requests have short time limits, and pause after a failure. */
+ * directory during a lookup, so lookups wait through an election, but pause in a longer outage. */
 #include "fs_int.h"
 
 #include <rq/http.h>
 #include <rq/json/value.h>
+#include <rq/util/clamp.h>
 #include <rq/util/date.h>
 #include <rq/wire/failure.h>
 #include <rq/wire/lease.h>
@@ -17,7 +18,8 @@ struct request {
     uint64_t token;      /* client_http_token, if the request changes something */
     struct buf body;     /* of the response */
     struct env_fetch_body content;
-    bool is_once; /* it must not be repeated if a node may have executed it */
+    enum fs_patience patience; /* of a lookup */
+    bool is_once;              /* it must not be repeated if a node may have executed it */
 };
 
 enum { VALUE_BYTES = 24 };
@@ -154,15 +156,51 @@ static int nodes_ask(struct fs *fs, struct request *r, struct err_text *why)
     return rc;
 }
 
+/* Repeats the request until a node has a leader, or until end_ns. */
+static int nodes_ask_until(struct fs *fs, struct request *r, uint64_t end_ns, struct err_text *why)
+{
+    for (bool first = true;; first = false, fs_sleep(PAUSE_MS)) {
+        const int rc = nodes_ask(fs, r, why);
+        if (rc != ERR_UNREACHABLE || fs->stopping || env_now_ns(fs->env) >= end_ns)
+            return rc;
+        if (first)
+            env_warn(fs->env, "mount", "waiting for the cluster: %s", why->text);
+    }
+}
+
+/* Returns until when a lookup that begins now may wait. All lookups of one outage share --timeout. An
+ * outage without a failure for that long may have ended unnoticed. */
+static uint64_t lookup_end_ns(const struct fs *fs, enum fs_patience patience, uint64_t now_ns)
+{
+    const uint64_t timeout_ns = (uint64_t)fs->options.timeout_ns, began_ns = fs->outage.began_ns;
+
+    if (patience == FS_ASK_ONCE ||
+        (patience == FS_AWAIT_UNLESS_STALE && fs_options_allows_stale_reads(&fs->options)))
+        return 0;
+    const bool continues = began_ns != 0 && now_ns < fs->outage.failed_ns + timeout_ns;
+    return (continues ? began_ns : now_ns) + timeout_ns;
+}
+
 static int lookup(struct fs *fs, struct request *r, struct err_text *why)
 {
+    struct fs_outage *outage = &fs->outage;
     const uint64_t began_ns = env_now_ns(fs->env);
+    const uint64_t end_ns = lookup_end_ns(fs, r->patience, began_ns);
 
-    if (began_ns < fs->unreachable_ns)
+    if (began_ns >= end_ns && began_ns < outage->resume_ns)
         return err_set(why, ERR_UNREACHABLE, "no node has answered a moment ago");
-    const int rc = nodes_ask(fs, r, why);
-    if (rc == ERR_UNREACHABLE) /* at most a third of the time goes to failing requests */
-        fs->unreachable_ns = began_ns + 3 * (env_now_ns(fs->env) - began_ns);
+    const int rc = nodes_ask_until(fs, r, end_ns, why);
+    if (rc != ERR_UNREACHABLE) {
+        outage->began_ns = outage->resume_ns = 0;
+        return rc;
+    }
+    const uint64_t now_ns = env_now_ns(fs->env);
+    if (end_ns > 0) {
+        outage->began_ns = end_ns - (uint64_t)fs->options.timeout_ns;
+        outage->failed_ns = now_ns;
+    }
+    /* From now on, at most a third of the time goes to failing requests. */
+    outage->resume_ns = now_ns + 2 * (now_ns - max_u64(began_ns, min_u64(end_ns, now_ns)));
     return rc;
 }
 
@@ -204,9 +242,13 @@ static int record_parse(const struct fs *fs, const struct json_value *v, struct 
 
 static int record_get(struct fs *fs, const char *name,
                       int (*ask)(struct fs *fs, struct request *r, struct err_text *why),
-                      struct fs_record *out, struct err_text *why)
+                      enum fs_patience patience, struct fs_record *out, struct err_text *why)
 {
-    struct request r = {.method = "GET", .name = name, .query = "?brief", .timeout_ms = LOOKUP_MS};
+    struct request r = {.method = "GET",
+                        .name = name,
+                        .query = "?brief",
+                        .timeout_ms = LOOKUP_MS,
+                        .patience = patience};
     struct arena arena;
 
     buf_init(&r.body, RESPONSE_BYTES);
@@ -221,9 +263,10 @@ static int record_get(struct fs *fs, const char *name,
     return rc;
 }
 
-int fs_cluster_find(struct fs *fs, const char *name, struct fs_record *out, struct err_text *why)
+int fs_cluster_find(struct fs *fs, const char *name, enum fs_patience patience,
+                    struct fs_record *out, struct err_text *why)
 {
-    return record_get(fs, name, lookup, out, why);
+    return record_get(fs, name, lookup, patience, out, why);
 }
 
 /* Appends the records in one response to GET /databases. Sets `after` to the name after which the
@@ -250,18 +293,19 @@ static bool records_parse(const struct fs *fs, struct slice text, struct buf *re
     return valid;
 }
 
-int fs_cluster_list(struct fs *fs, bool all, struct buf *records, struct err_text *why)
+int fs_cluster_list(struct fs *fs, bool all, enum fs_patience patience, struct buf *records,
+                    struct err_text *why)
 {
     char after[FS_NAME_BYTES] = "", query[2 * FS_NAME_BYTES];
-    struct request r = {.method = "GET", .name = "", .query = query, .timeout_ms = LOOKUP_MS};
+    struct request r = {
+        .method = "GET", .name = "", .query = query, .timeout_ms = LOOKUP_MS, .patience = patience};
     int rc;
 
     buf_init(&r.body, RESPONSE_BYTES);
     do {
         (void)snprintf(query, sizeof(query), "?match=%s&after=%s", all ? "*" : FS_DERIVED_NAMES,
                        after);
-        /* A failure in the background must not make later lookups fail. */
-        rc = all ? lookup(fs, &r, why) : nodes_ask(fs, &r, why);
+        rc = lookup(fs, &r, why);
         if (rc == 0 && !records_parse(fs, buf_slice(&r.body), records, after))
             rc = err_set(why, ERR_UNREACHABLE, "the list of databases is invalid or too long");
     } while (rc == 0 && after[0]);
@@ -269,24 +313,23 @@ int fs_cluster_list(struct fs *fs, bool all, struct buf *records, struct err_tex
     return rc;
 }
 
-int fs_cluster_version(struct fs *fs, const char *name, struct wire_version *out)
+int fs_cluster_version(struct fs *fs, const char *name, enum fs_patience patience,
+                       struct wire_version *out)
 {
-    struct request r = {
-        .method = "POST", .name = name, .query = "/db/pages/read", .timeout_ms = VERSION_MS};
-    const uint64_t began_ns = env_now_ns(fs->env);
+    struct request r = {.method = "POST",
+                        .name = name,
+                        .query = "/db/pages/read",
+                        .timeout_ms = VERSION_MS,
+                        .patience = patience};
     struct wire_pages_reply reply;
     struct err_text why;
     struct buf sync;
 
-    if (began_ns < fs->versions_ns || began_ns < fs->unreachable_ns)
-        return ERR_UNREACHABLE;
     buf_init(&sync, RESPONSE_BYTES);
     buf_init(&r.body, RESPONSE_BYTES);
     wire_pages_request_put(&sync, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
     r.content.head = buf_slice(&sync);
-    int rc = sync.failed ? sync.failed : nodes_ask(fs, &r, &why);
-    if (rc == ERR_UNREACHABLE && env_now_ns(fs->env) - began_ns > PAUSE_MS * ENV_MS_NS)
-        fs->versions_ns = began_ns + 10 * (env_now_ns(fs->env) - began_ns);
+    int rc = sync.failed ? sync.failed : lookup(fs, &r, &why);
     rc = rc ? rc : wire_pages_reply_get(buf_slice(&r.body), WIRE_PAGES_SYNC, &reply);
     if (rc == 0)
         *out = reply.version;
@@ -299,16 +342,8 @@ int fs_cluster_version(struct fs *fs, const char *name, struct wire_version *out
 
 static int leader_await(struct fs *fs, struct request *r, struct err_text *why)
 {
-    const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
-
     r->timeout_ms += CREATE_MS;
-    for (bool first = true;; first = false, fs_sleep(PAUSE_MS)) {
-        const int rc = nodes_ask(fs, r, why);
-        if (rc != ERR_UNREACHABLE || fs->stopping || env_now_ns(fs->env) >= end_ns)
-            return rc;
-        if (first)
-            env_warn(fs->env, "mount", "waiting for the cluster: %s", why->text);
-    }
+    return nodes_ask_until(fs, r, env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns, why);
 }
 
 /* Sends a change with the fencing token; by default with the present one. */
@@ -319,7 +354,7 @@ static int change(struct fs *fs, struct request r, struct err_text *why)
     if (r.token == 0)
         r.token = client_http_token();
     /* This finds a node that has a leader, so that the outcome is rarely unknown. */
-    int rc = r.is_once ? record_get(fs, r.name, leader_await, &record, why) : 0;
+    int rc = r.is_once ? record_get(fs, r.name, leader_await, FS_AWAIT_LEADER, &record, why) : 0;
     if (rc && rc != ERR_NO_DATABASE)
         return rc;
     if (r.is_once) /* each node gets at least a third */
@@ -370,7 +405,7 @@ int fs_cluster_create(struct fs *fs, const char *path, bool *created, struct err
     if (rc)
         return rc;
     /* The user may be allowed to use it, but not to create it. */
-    rc = record_get(fs, t.name, leader_await, &record, why);
+    rc = record_get(fs, t.name, leader_await, FS_AWAIT_LEADER, &record, why);
     if (rc == ERR_NO_DATABASE) {
         rc = change(
             fs, (struct request){.method = "PUT", .name = t.name, .query = t.query, .token = token},
@@ -378,7 +413,7 @@ int fs_cluster_create(struct fs *fs, const char *path, bool *created, struct err
         *created = rc == 0;
         if (rc != ERR_EXISTS)
             return rc;
-        rc = record_get(fs, t.name, leader_await, &record, why);
+        rc = record_get(fs, t.name, leader_await, FS_AWAIT_LEADER, &record, why);
     }
     if (rc == 0 && strcmp(record.path, path) != 0)
         return err_set(why, ERR_EXISTS,
@@ -454,7 +489,8 @@ bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum)
     fs_options_urls(&fs->options, name, urls);
     o.url = urls;
     /* The record is read first, so that the version has each commit before its altered_index. */
-    if (record_get(fs, name, leader_await, &record, &why) || client_http_create(&o, &link, &why))
+    if (record_get(fs, name, leader_await, FS_AWAIT_LEADER, &record, &why) ||
+        client_http_create(&o, &link, &why))
         return false;
     struct client_pages *pages = client_http_pages(link);
     const int rc =

@@ -486,7 +486,7 @@ static int main_import(struct import *i, struct fs_node *replaced)
         return rc;
     /* Before the placeholder exists: from then until original_keep, a WAL cannot be created. */
     if (!fs_options_database(&i->fs->options, slice_str(i->path), name) ||
-        fs_cluster_find(i->fs, name, &record, &i->why))
+        fs_cluster_find(i->fs, name, FS_AWAIT_LEADER, &record, &i->why))
         record = (struct fs_record){0};
     copy_end(i->fs, i->node, true);
     replaced_discard(i, replaced);
@@ -515,7 +515,7 @@ static int early_companion_check(struct import *i)
     if (faccessat(i->fs->root.pinned, i->path, F_OK, 0) == 0 ||
         !fs_options_database(&i->fs->options, slice_str(i->path), name))
         return 0;
-    const int rc = fs_cluster_find(i->fs, name, &record, &i->why);
+    const int rc = fs_cluster_find(i->fs, name, FS_AWAIT_LEADER, &record, &i->why);
     if (rc == 0)
         return err_set(&i->why, ERR_DENIED, "its database exists already");
     return rc == ERR_NO_DATABASE ? 0 : rc;
@@ -526,7 +526,7 @@ static int original_load(struct import *i, const struct fs_database *d)
 {
     const struct fs_origin *o = &d->original.origin;
     struct fs_record record;
-    const int rc = fs_cluster_find(i->fs, d->name, &record, &i->why);
+    const int rc = fs_cluster_find(i->fs, d->name, FS_AWAIT_LEADER, &record, &i->why);
 
     if (rc)
         return rc;
@@ -554,7 +554,7 @@ static int companion_import(struct import *i, struct fs_database *d)
     rc = rc ? rc : original_load(i, d);
     if (rc && i->saved_path[0])
         env_warn(i->fs->env, "mount", "the original of %s is kept as %s", i->path, i->saved_path);
-    if (rc == 0 && fs_cluster_version(i->fs, d->name, &version) == 0)
+    if (rc == 0 && fs_cluster_version(i->fs, d->name, FS_AWAIT_LEADER, &version) == 0)
         mount_complete(i->fs->mount, d->name, &version); /* a reader may have opened the replica */
     pthread_mutex_unlock(&d->change_mutex);
     return rc;

@@ -70,11 +70,11 @@ static bool closed_lookup(struct fs_database *d)
     struct wire_version v;
     struct err_text why;
     /* In this order, because with -database-auto-create a request for pages would create it. */
-    const int rc = fs_cluster_find(d->fs, d->name, &record, &why);
+    const int rc = fs_cluster_find(d->fs, d->name, FS_AWAIT_UNLESS_STALE, &record, &why);
 
     if (rc == 0 && strcmp(record.path, d->path) != 0)
         return false;
-    if (rc == 0 && fs_cluster_version(d->fs, d->name, &v) == 0)
+    if (rc == 0 && fs_cluster_version(d->fs, d->name, FS_AWAIT_UNLESS_STALE, &v) == 0)
         stamp_update(d, &v, record.changed_ns);
     return rc != ERR_NO_DATABASE;
 }
@@ -99,15 +99,23 @@ static bool is_reader(const struct fs_handle *h)
            (h->flags & O_ACCMODE) == O_RDONLY;
 }
 
-void fs_current_open(struct fs_handle *h)
+/* A copy, and SQLite with immutable=1, take no lock. So the open has to ensure that they read current
+ * pages. A user who allows older ones still gets the newest that the cluster can confirm at once. */
+int fs_current_open(struct fs_handle *h)
 {
     struct fs_database *d = h->node->database;
     struct wire_version v;
 
     if (!is_reader(h))
-        return;
-    const bool is_synced = fs_cluster_version(d->fs, d->name, &v) == 0;
+        return 0;
+    fs_host_caller_set(h->opener);
+    const int rc = mount_confirm(h->file);
+    if (rc && rc != ERR_BUSY) /* as with any file, a copy needs a moment without transactions */
+        return EIO;
+    const bool is_synced = fs_options_allows_stale_reads(&d->fs->options) &&
+                           fs_cluster_version(d->fs, d->name, FS_ASK_ONCE, &v) == 0;
     mount_complete(d->fs->mount, d->name, is_synced ? &v : NULL);
+    return 0;
 }
 
 void fs_current_flush(const struct fs_handle *h)

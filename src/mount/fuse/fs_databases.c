@@ -173,7 +173,7 @@ static bool may_be_forged(struct fs *fs, const char *name, const char *path, con
     if (!fs->options.allow_other || st->st_uid == geteuid() ||
         fnmatch(FS_DERIVED_NAMES, name, 0) != 0 || !fs_options_is_configured(&fs->options, path))
         return false;
-    const int rc = fs_cluster_find(fs, name, &record, &why);
+    const int rc = fs_cluster_find(fs, name, FS_AWAIT_LEADER, &record, &why);
     return rc == 0 ? strcmp(record.path, path) != 0 : rc != ERR_NO_DATABASE;
 }
 
@@ -194,7 +194,7 @@ static int main_find(struct fs *fs, const struct fs_place *p, bool asks_cluster,
     if (error == ENOENT && (*out = main_hold(fs, name, p->path)))
         return 0;
     if (error == ENOENT && asks_cluster && fs_options_is_declared(&fs->options, p->path)) {
-        const int rc = fs_cluster_find(fs, name, &record, &why);
+        const int rc = fs_cluster_find(fs, name, FS_AWAIT_LEADER, &record, &why);
         if (rc == ERR_UNREACHABLE)
             return fs_refuse(fs, EIO, "%s: cannot find out if this database exists: %s", p->path,
                              why.text);
@@ -285,7 +285,8 @@ static bool cluster_has(struct fs *fs, const char *path)
     struct err_text why;
 
     return fs_options_database(&fs->options, slice_str(path), name) &&
-           fs_cluster_find(fs, name, &record, &why) == 0 && strcmp(record.path, path) == 0;
+           fs_cluster_find(fs, name, FS_AWAIT_UNLESS_STALE, &record, &why) == 0 &&
+           strcmp(record.path, path) == 0;
 }
 
 void fs_placeholder_claim(struct fs *fs, const struct fs_place *p)
@@ -429,8 +430,8 @@ uint64_t fs_default_empty_index(struct fs *fs, const char *path)
 {
     struct wire_version v;
 
-    if (!fs_default_has_path(fs, path) || fs_cluster_version(fs, WIRE_DEFAULT_DATABASE, &v) ||
-        v.page_count > 1)
+    if (!fs_default_has_path(fs, path) ||
+        fs_cluster_version(fs, WIRE_DEFAULT_DATABASE, FS_AWAIT_LEADER, &v) || v.page_count > 1)
         return 0;
     return v.index ? v.index : 1;
 }

@@ -112,11 +112,10 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
                          "%s: it can only be read, because the user of the cluster lacks the "
                          "permission `execute`",
                          d->name);
-    fs_current_open(h);
     /* SQLite does not use O_WRONLY, so those writes will be refused. */
     fi->direct_io = !is_cached || access == O_WRONLY;
     fi->keep_cache &= mount_keeps_cache(h->file);
-    return 0;
+    return fs_current_open(h);
 }
 
 int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_info *fi)

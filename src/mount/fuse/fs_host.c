@@ -108,6 +108,7 @@ static int link_run(struct mount_link *link, int rc, bool (*continues)(void *arg
     rc = client_http_run_while(link->link, rc, continues, argument);
     if (rc)
         return rc;
+    link->fs->outage.began_ns = 0;
     fs_identity_store(link->fs);
     const enum client_access access = client_http_access(link->link);
     if (link->database && access != CLIENT_ACCESS_UNKNOWN)
@@ -214,7 +215,8 @@ int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
                  .cache_drop = cache_drop,
                  .cache_close = cache_close},
         .directory = directory,
-        .staleness_ns = (uint64_t)fs->options.staleness_ns,
+        .staleness_ns = fs->options.staleness_ns,
+        .holder_reads_locally = fs->options.holder_reads_locally,
         .timeout_ns = (uint64_t)fs->options.timeout_ns,
         .idle_ns = IDLE_S * ENV_S_NS,
         .kept_max = replicas_kept_max(),

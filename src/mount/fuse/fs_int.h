@@ -70,7 +70,9 @@ struct fs_options { /* texts are borrowed from argv or the environment; NULL: no
     } mappings[FS_RULES_MAX];
     const char *locals[FS_RULES_MAX];
     size_t mapping_count, local_count;
-    int64_t staleness_ns, timeout_ns;
+    int64_t timeout_ns;
+    uint64_t staleness_ns; /* this and the next field: as in struct mount_config */
+    bool holder_reads_locally;
     bool allow_drop, allow_other, imports, help;
     char **program; /* ends with NULL, and may be empty */
 };
@@ -283,16 +285,19 @@ struct fs {
     struct fs_reason reasons[FS_REASONS_MAX];
     struct fs_listing listing;
     struct fs_imports imports;
-    _Atomic uint64_t vacant_ns;   /* `default` gets no placeholder before this time */
-    _Atomic uint64_t versions_ns; /* fs_cluster_version fails at once before this time */
+    _Atomic uint64_t vacant_ns; /* `default` gets no placeholder before this time */
 
     atomic_uint idle_workers, lock_waiters;
     atomic_uint changes; /* running calls that may be a COMMIT or need the cache process */
     atomic_bool stopping, ended;
-    atomic_uint url_index;           /* of the node that has answered last */
-    _Atomic uint64_t unreachable_ns; /* no lookup asks the cluster before this time */
-    pid_t cache_pid;                 /* 0: none */
-    struct fs_result *results;       /* fs_cache.c; mapped until the process ends */
+    atomic_uint url_index;          /* of the node that has answered last */
+    struct fs_outage {              /* of the lookups of fs_cluster.c */
+        _Atomic uint64_t began_ns;  /* of the first failure since a node has answered; 0: none */
+        _Atomic uint64_t failed_ns; /* of the last failure */
+        _Atomic uint64_t resume_ns; /* before this time, a lookup that may not wait fails at once */
+    } outage;
+    pid_t cache_pid;           /* 0: none */
+    struct fs_result *results; /* fs_cache.c; mapped until the process ends */
     int cache_socket;
     struct supervisor *supervisor;
     struct fs_standby {
@@ -306,6 +311,7 @@ struct fs {
 
 extern const char fs_usage[];
 int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_text *why) MUST_USE;
+bool fs_options_allows_stale_reads(const struct fs_options *o);
 /* Paths are relative to the directory. Returns true and name if a database can have this path. */
 bool fs_options_database(const struct fs_options *o, struct slice path, char name[FS_NAME_BYTES]);
 bool fs_options_is_configured(const struct fs_options *o, const char *path);
@@ -359,13 +365,20 @@ struct fs_record { /* a database whose creation is complete */
     uint64_t id, altered_index;
     int64_t changed_ns; /* wall clock; 0: unknown */
 };
+enum fs_patience {
+    FS_AWAIT_LEADER, /* a failure would fail a program's call: wait until an outage has lasted --timeout */
+    FS_AWAIT_UNLESS_STALE, /* the caller could use what this host knows, if the user allows that */
+    FS_ASK_ONCE,           /* the caller repeats it, or needs no answer */
+};
 /* Returns ERR_NO_DATABASE only if the leader says so. */
-int fs_cluster_find(struct fs *fs, const char *name, struct fs_record *out,
-                    struct err_text *why) MUST_USE;
+int fs_cluster_find(struct fs *fs, const char *name, enum fs_patience patience,
+                    struct fs_record *out, struct err_text *why) MUST_USE;
 /* Appends the struct fs_record of each database, ordered by name. all: else of FS_DERIVED_NAMES. */
-int fs_cluster_list(struct fs *fs, bool all, struct buf *records, struct err_text *why) MUST_USE;
+int fs_cluster_list(struct fs *fs, bool all, enum fs_patience patience, struct buf *records,
+                    struct err_text *why) MUST_USE;
 /* Gets a version that has all acknowledged writes. */
-int fs_cluster_version(struct fs *fs, const char *name, struct wire_version *out) MUST_USE;
+int fs_cluster_version(struct fs *fs, const char *name, enum fs_patience patience,
+                       struct wire_version *out) MUST_USE;
 
 /* The others change the cluster, and wait for a leader.
  * ERR_TIMEOUT: the outcome is unknown. ERR_EXISTS, ERR_INVALID, ERR_NOSPC: a node has refused it. */
@@ -503,7 +516,7 @@ bool fs_listing_update(struct fs *fs);
 int fs_database_stat(struct fs_node *n, struct stat *st);
 /* For these three, the kernel must not have locked the inode of the main file. */
 bool fs_current_lookup(struct fs_database *d); /* false: the cluster no longer has it */
-void fs_current_open(struct fs_handle *h);
+int fs_current_open(struct fs_handle *h);
 void fs_current_flush(const struct fs_handle *h);
 
 /* ---- fs_copy.c ------------------------------------------------------------------------------- */
@@ -615,7 +628,7 @@ int fs_host_create(struct fs *fs, const char *directory, struct err_text *why) M
 void fs_host_destroy(struct fs *fs);
 void fs_host_report(void *fs, struct wire_host *host,
                     struct wire_host_work *work); /* for the supervisor */
-void fs_host_caller_set(pid_t thread); /* for the next mount_lock of this thread; 0: unknown */
+void fs_host_caller_set(pid_t thread);            /* for the next wait of this thread; 0: unknown */
 
 /* ---- fs_session.c ---------------------------------------------------------------------------- */
 

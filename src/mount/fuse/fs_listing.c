@@ -19,7 +19,8 @@ static void hidden_report(struct fs *fs, const struct fs_record *r)
 }
 
 /* The caller frees `records`, also after a failure. */
-static int placeholders_create(struct fs *fs, bool all, struct buf *records)
+static int placeholders_create(struct fs *fs, bool all, enum fs_patience patience,
+                               struct buf *records)
 {
     const unsigned removals = fs->listing.removals;
     struct err_text why;
@@ -27,7 +28,7 @@ static int placeholders_create(struct fs *fs, bool all, struct buf *records)
     struct stat st;
 
     buf_init(records, RECORDS_BYTES);
-    const int rc = fs_cluster_list(fs, all, records, &why);
+    const int rc = fs_cluster_list(fs, all, patience, records, &why);
     if (rc)
         return rc;
     for (size_t at = 0; at < buf_len(records); at += sizeof(struct fs_record)) {
@@ -39,7 +40,8 @@ static int placeholders_create(struct fs *fs, bool all, struct buf *records)
             hidden_report(fs, r);
         if (!error && st.st_size > 0)
             continue;
-        if (removals != fs->listing.removals && fs_cluster_find(fs, r->name, &again, &why))
+        if (removals != fs->listing.removals &&
+            fs_cluster_find(fs, r->name, patience, &again, &why))
             continue;
         if (fs_place_reach(fs, r->path, true, &p) == 0 && fs_placeholder_create(fs, &p) == 0)
             fs_placeholder_claim(fs, &p);
@@ -56,8 +58,8 @@ static void required_await(struct fs *fs)
 
     while (fs->listing.is_required && !fs->stopping) {
         struct buf records;
-        fs->unreachable_ns = 0;
-        const int rc = placeholders_create(fs, true, &records);
+        fs->outage.resume_ns = 0;
+        const int rc = placeholders_create(fs, true, FS_ASK_ONCE, &records);
         buf_fini(&records);
         if (rc == ERR_UNREACHABLE) {
             (void)fs_refuse(fs, EIO, "the program waits for the list of databases");
@@ -94,7 +96,7 @@ static int unlisted_remove(struct fs *fs, const char *path, void *list)
     if (is_listed)
         return 0;
     struct fs_database *d = fs_database_at(fs, path, false);
-    const int rc = fs_cluster_find(fs, name, &record, &why);
+    const int rc = fs_cluster_find(fs, name, FS_ASK_ONCE, &record, &why);
     if (d && (rc == ERR_NO_DATABASE || (rc == 0 && strcmp(record.path, path) != 0)))
         (void)fs_database_dropped(d);
     return rc == ERR_UNREACHABLE;
@@ -117,7 +119,7 @@ static void unlisted_replicas_remove(struct fs *fs, const struct buf *records)
             !slice_equal_str(ending, "pages") ||
             (count > 0 && bsearch(name, records->data, count, sizeof(record), name_compare)))
             continue;
-        if (fs_cluster_find(fs, name, &record, &why) == ERR_NO_DATABASE)
+        if (fs_cluster_find(fs, name, FS_ASK_ONCE, &record, &why) == ERR_NO_DATABASE)
             mount_forget(fs->mount, name);
     }
     (void)closedir(state);
@@ -127,7 +129,7 @@ void fs_databases_refresh(struct fs *fs)
 {
     struct buf records;
 
-    if (placeholders_create(fs, true, &records) == 0) {
+    if (placeholders_create(fs, true, FS_AWAIT_UNLESS_STALE, &records) == 0) {
         (void)fs_tree_walk(fs, "", false, unlisted_remove, &records);
         unlisted_replicas_remove(fs, &records);
     }
@@ -161,7 +163,7 @@ static void list_fetch(struct fs *fs)
 {
     struct fs_listing *l = &fs->listing;
     struct buf records;
-    const bool fetched = placeholders_create(fs, false, &records) == 0;
+    const bool fetched = placeholders_create(fs, false, FS_ASK_ONCE, &records) == 0;
 
     pthread_mutex_lock(&fs->mutex);
     buf_fini(fetched ? &l->records : &records);
@@ -223,8 +225,8 @@ int fs_listing_start(struct fs *fs, struct err_text *why)
     pthread_cond_init(&l->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
     buf_init(&l->records, RECORDS_BYTES);
-    if (fs->unreachable_ns == 0) /* the program must find its files, however long that takes */
-        (void)placeholders_create(fs, false, &l->records);
+    if (fs->outage.resume_ns == 0) /* the program must find its files, however long that takes */
+        (void)placeholders_create(fs, false, FS_AWAIT_UNLESS_STALE, &l->records);
     l->has_thread = pthread_create(&l->thread, NULL, thread_run, fs) == 0;
     return l->has_thread ? 0 : err_set(why, ERR_NOMEM, "cannot start a thread");
 }

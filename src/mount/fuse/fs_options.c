@@ -31,7 +31,9 @@ const char fs_usage[] =
     "                           rename it to FILE.imported\n"
     "  --allow-drop             rm and cp move a database to the trash, and mv\n"
     "                           renames it\n"
-    "  --max-staleness DURATION refuse reads if the replica may be older (default: no limit)\n"
+    "  --max-staleness DURATION reads may be so old, and then need no request; with `unlimited`\n"
+    "                           they also work without the cluster (default 0s, and unlimited\n"
+    "                           on the host that runs PROGRAM with --single)\n"
     "  --timeout DURATION       how long a request is repeated during a failover (default 30s)\n"
     "  --state DIRECTORY        for the replicas (default: DIR/" FS_HIDDEN
     ", hidden by the mount)\n"
@@ -40,7 +42,7 @@ const char fs_usage[] =
 
 struct parsed {
     struct fs_options o;
-    const char *mapping, *local;
+    const char *mapping, *local, *staleness;
 };
 #define FLAG(name, kind, field) {name, kind, offsetof(struct parsed, field)}
 static const struct cli_flag table[] = {
@@ -58,7 +60,7 @@ static const struct cli_flag table[] = {
     FLAG("local", CLI_TEXT, local),
     FLAG("import", CLI_BOOL, o.imports),
     FLAG("allow-drop", CLI_BOOL, o.allow_drop),
-    FLAG("max-staleness", CLI_TIME, o.staleness_ns),
+    FLAG("max-staleness", CLI_TEXT, staleness),
     FLAG("state", CLI_TEXT, o.state),
     FLAG("allow-other", CLI_BOOL, o.allow_other),
 };
@@ -111,8 +113,6 @@ static int options_check(struct fs_options *o, struct err_text *why)
         return err_set(why, ERR_INVALID, "--url names only nodes; --db FILE=NAME names a database");
     if (o->suffix[0] != '.' || strchr(o->suffix, '/') || strlen(o->suffix) > FS_NAME_BYTES)
         return err_set(why, ERR_INVALID, "--suffix needs a value such as .sqlite");
-    if (o->staleness_ns != 0 && o->staleness_ns < 100 * (int64_t)ENV_MS_NS)
-        return err_set(why, ERR_INVALID, "--max-staleness must be at least 100ms");
     int rc = client_http_create(&o->remote, &link, why);
     client_http_destroy(link);
     rc = rc ? rc : http_duration_parse(slice_str(o->remote.timeout), &o->timeout_ns);
@@ -121,6 +121,29 @@ static int options_check(struct fs_options *o, struct err_text *why)
     for (size_t i = 0; i < o->local_count; i++)
         o->locals[i] = (const char *)relative(o, slice_str(o->locals[i])).data;
     return rc;
+}
+
+/* text: of --max-staleness; NULL: not given. */
+static int staleness_set(struct fs_options *o, const char *text, struct err_text *why)
+{
+    int64_t ns = 0;
+
+    o->holder_reads_locally = !text && o->supervisor.single;
+    if (text && strcmp(text, "unlimited") == 0) {
+        o->staleness_ns = MOUNT_ANY_AGE;
+        return 0;
+    }
+    if (text &&
+        (http_duration_parse(slice_str(text), &ns) || (ns != 0 && ns < 100 * (int64_t)ENV_MS_NS)))
+        return err_set(why, ERR_INVALID,
+                       "--max-staleness must be 0s, a duration of at least 100ms, or unlimited");
+    o->staleness_ns = (uint64_t)ns;
+    return 0;
+}
+
+bool fs_options_allows_stale_reads(const struct fs_options *o)
+{
+    return o->staleness_ns > 0 || o->holder_reads_locally;
 }
 
 /* Moves the value of a flag that can be repeated to its list. */
@@ -169,7 +192,10 @@ int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_tex
     o->remote.timeout = text_or(o->remote.timeout, text_or(getenv("RQLITE_TIMEOUT"), "30s"));
     if (o->remote.url && strstr(o->remote.url, "https://"))
         o->remote.ca_cert = text_or(o->remote.ca_cert, text_or(getenv("RQLITE_CA_CERT"), NULL));
-    return o->help ? 0 : options_check(o, why);
+    if (o->help)
+        return 0;
+    const int rc = staleness_set(o, p.staleness, why);
+    return rc ? rc : options_check(o, why);
 }
 
 /* ---- names ----------------------------------------------------------------------------------- */

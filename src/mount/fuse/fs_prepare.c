@@ -100,8 +100,8 @@ int fs_prepare_check_path(struct fs *fs, const struct fs_record *r, struct err_t
                    r->name);
 }
 
-/* Waits until the cluster answers. known: the directory has databases, which may be readable
- * without the cluster, so one failed attempt only gives a warning. */
+/* Waits until the cluster answers. known: the directory has databases that may be read without
+ * the cluster, so one failed attempt only gives a warning. */
 static int cluster_check(struct fs *fs, bool known, struct err_text *why)
 {
     const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
@@ -109,8 +109,8 @@ static int cluster_check(struct fs *fs, bool known, struct err_text *why)
     for (bool first = true;; first = false, fs_sleep(PAUSE_MS)) {
         struct buf names;
         buf_init(&names, RECORDS_BYTES);
-        fs->unreachable_ns = 0;
-        int rc = fs_cluster_list(fs, true, &names, why);
+        fs->outage.resume_ns = 0;
+        int rc = fs_cluster_list(fs, true, FS_ASK_ONCE, &names, why);
         for (size_t at = 0; rc == 0 && at < buf_len(&names); at += sizeof(struct fs_record))
             rc = fs_prepare_check_path(fs, (const void *)(names.data + at), why);
         buf_fini(&names);
@@ -171,5 +171,7 @@ int fs_databases_prepare(struct fs *fs, struct err_text *why)
     if (rc)
         return rc;
     const bool known = has_replica(fs) || fs_tree_walk(fs, "", false, fs_placeholder_visit, NULL);
-    return cluster_check(fs, known && !fs_identity_is_moving(fs), why);
+    return cluster_check(
+        fs, known && !fs_identity_is_moving(fs) && fs_options_allows_stale_reads(&fs->options),
+        why);
 }

@@ -15,8 +15,9 @@ static void round_run(struct fs *fs)
     struct buf list;
 
     buf_init(&list, RECORDS_BYTES);
-    const size_t count =
-        fs_cluster_list(fs, true, &list, &why) ? 0 : buf_len(&list) / sizeof(struct fs_record);
+    const size_t count = fs_cluster_list(fs, true, FS_ASK_ONCE, &list, &why)
+                             ? 0
+                             : buf_len(&list) / sizeof(struct fs_record);
     const struct fs_record *records = (const void *)list.data;
     for (size_t i = 0; i < count && i < KEPT_MAX && is_standby(fs); i++)
         if (records[i].path[0] && fs_database_at(fs, records[i].path, true))
@@ -53,7 +54,7 @@ void fs_standby_set_active(void *ctx, bool active)
 
     fs->standby.is_active = active;
     if (active) /* a node has just answered */
-        fs->unreachable_ns = fs->versions_ns = 0;
+        fs->outage.began_ns = fs->outage.resume_ns = 0;
     fs->listing.is_required = active;
     mount_require_current(fs->mount, active);
 }

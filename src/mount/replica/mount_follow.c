@@ -54,7 +54,7 @@ static int replica_open(struct replica *r, struct replica_link *link)
     if (!r->is_complete || is_refusal(rc))
         return rc == ERR_BUSY ? ERR_CANCELED : rc;
     if (rc)
-        (void)replica_fail(r, rc, "programs read the stored replica until the cluster answers");
+        (void)replica_fail(r, rc, "the stored replica is kept until the cluster answers");
     ASSERT(!r->busy);
     r->busy = true;
     rc = wal_copy(r, r->wal.committed);
@@ -216,9 +216,11 @@ void replica_follow(void *replica)
     }
     r->phase = REPLICA_CLOSING;
     mount_wake(m, &r->writer);
-    while (r->writer.has_thread || r->cache.has_thread || !replica_busy_try(r))
+    while (r->writer.has_thread || r->cache.has_thread || r->readers.link_in_use ||
+           !replica_busy_try(r))
         (void)mount_wait(m, r, mount_deadline_ns(m, RETRY_MS));
     link_close(r, &link);
+    link_close(r, &r->readers.link);
     link_close(r, &r->writer.link);
     mount_leave(m);
     m->config.host.cache_close(m->config.host.ctx, r->name);

@@ -59,7 +59,12 @@ struct lock_owner { /* a process or open file description; it exists while it ho
     uint32_t generation;             /* wal.generation at its last read lock */
     unsigned lone_attempts;          /* requests for the write lock without a read lock, in a row */
     bool locks_write_first;          /* its transactions take the write lock before the read lock */
-    bool has_written; /* it has committed, and has not released its read lock since */
+    bool has_written;   /* it has committed, and has not released its read lock since */
+    struct read_retry { /* of a read lock that was refused only because the snapshot has changed */
+        uint64_t arrived_ns; /* of the first attempt */
+        uint64_t until_ns;   /* a later lock is no such retry; 0: none is expected */
+        bool keeps_header;   /* SQLite tries another read lock before it reads the index again */
+    } retry;
 };
 
 struct replica_page {
@@ -143,6 +148,13 @@ struct replica_writer { /* the cluster's write lock */
     uint64_t committed_ns;    /* when the last commit of a program ended */
 };
 
+struct replica_readers {      /* those that wait until the replica is known to be current */
+    struct replica_link link; /* opened by the first one */
+    bool link_in_use;
+    uint64_t unanswered_ns; /* one has been waiting since then, unless confirmed_ns is later */
+    uint64_t sync_ns;       /* how long the last SYNC took, up to LOCK_PATIENCE_MS */
+};
+
 struct replica_turn { /* the priority of a process that keeps asking for the write lock */
     uint64_t owner;
     uint64_t from_ns, until_ns; /* between these times, other processes are refused */
@@ -186,6 +198,7 @@ struct replica {
     struct replica_wal wal;
     struct replica_cache cache;
     struct replica_transaction transaction;
+    struct replica_readers readers;
     struct replica_writer writer;
     struct replica_turn turn;
     struct list owners;
@@ -247,6 +260,13 @@ static inline bool mount_wait(const struct mount *m, const void *channel, uint64
     if (now_ns < end_ns)
         m->config.host.wait(m->config.host.ctx, channel, end_ns - now_ns);
     return now_ns < end_ns;
+}
+
+/* Returns when a program has asked for the write lock again, if it sleeps for so many milliseconds.
+ * Its read lock comes first. */
+static inline uint64_t replica_next_attempt_ns(const struct replica *r, uint64_t ms)
+{
+    return mount_deadline_ns(r->mount, ms) + 2 * r->readers.sync_ns;
 }
 
 /* Only on the thread of a lock. */
@@ -386,6 +406,10 @@ int replica_lock_alone(struct replica *r, uint64_t end_ns);
 
 /* mount_follow.c: the thread that opens, updates and closes a replica. It owns a reference. */
 void replica_follow(void *replica);
+
+/* mount_current.c */
+/* Waits until programs see all writes that a read of that time must see. Returns as mount_confirm. */
+int replica_current_await(struct replica *r, uint64_t arrived_ns);
 
 /* mount_writer.c */
 /* Returns 0 if a program may take the write lock now; ERR_BUSY; ERR_NOMEM. */

@@ -65,16 +65,56 @@ static bool idle_await(struct replica *r)
     return !r->busy;
 }
 
-static int freshness_check(struct replica *r)
+static int refusal_check(struct replica *r)
 {
-    const uint64_t limit_ns = r->mount->config.staleness_ns;
-
     if (r->refusal)
         return replica_fail(r, ERR_BUSY, "reads are refused: %s", err_text_of(r->refusal));
-    if (limit_ns && (r->fresh_ns == 0 || mount_now_ns(r->mount) - r->fresh_ns > limit_ns))
-        return replica_fail(r, ERR_BUSY,
-                            "reads are refused: the replica may be older than --max-staleness");
     return 0;
+}
+
+/* Returns true for the first lock of the main file. With a journal it begins a transaction, and in
+ * WAL mode a connection, which may never take another lock if its locking is exclusive.
+ *
+ * SQLite asks for a shared PENDING lock before SHARED. Readers wait for the cluster before they get
+ * it, or else they would keep a writer from ever getting its own PENDING lock. */
+static bool is_first_of_main(const struct lock_owner *o, unsigned locks)
+{
+    const unsigned of_readers = LOCK_PENDING | LOCK_FILE;
+
+    return locks & of_readers && !(o && o->held & of_readers);
+}
+
+/* Decides about the read lock that begins a transaction in WAL mode.
+ *
+ * SQLite has read the header of the index before this call, and starts again if that changes. While
+ * other clients keep writing, each confirmation would change it, and the read would never begin. So
+ * such a lock is refused, which SQLite always answers with a retry (walTryBeginRead in wal.c), and
+ * the retry counts as having arrived with the first attempt. */
+static int wal_read_admit(struct replica *r, uint64_t id, unsigned locks)
+{
+    struct lock_owner *o = owner_find(r, id);
+    const uint32_t generation = r->wal.generation;
+    struct read_retry attempt = {.arrived_ns = mount_now_ns(r->mount)};
+
+    if (r->wal.index_is_old || refusal_check(r))
+        return ERR_BUSY;
+    if (o && o->exclusive & LOCK_WRITE) /* that has made the replica current, and keeps it so */
+        return 0;
+    if (o && attempt.arrived_ns < o->retry.until_ns)
+        attempt = o->retry;
+    if (o)
+        o->retry.until_ns = 0;
+    if (replica_current_await(r, attempt.arrived_ns))
+        return ERR_BUSY;
+    const bool has_old_header = attempt.keeps_header && locks != LOCK_READ_MAIN;
+    if (generation == r->wal.generation && !has_old_header)
+        return r->wal.index_is_old || !cache_is_trusted(r) ? ERR_BUSY : 0;
+    o = owner_find(r, id);
+    if (o)
+        o->retry = (struct read_retry){.arrived_ns = attempt.arrived_ns,
+                                       .until_ns = mount_deadline_ns(r->mount, LOCK_PATIENCE_MS),
+                                       .keeps_header = locks == LOCK_READ_MAIN};
+    return ERR_BUSY;
 }
 
 /* Decides about SQLite's SHARED lock of the main file. With a journal, new readers wait for a
@@ -93,9 +133,7 @@ static int shared_admit(struct replica *r)
     }
     if (r->cache.is_torn || !cache_is_trusted(r))
         return ERR_BUSY;
-    if (r->uses_journal || r->refusal)
-        return freshness_check(r);
-    return 0; /* in WAL mode a transaction begins later, with its read lock */
+    return refusal_check(r);
 }
 
 /* Gives the main file a new change counter. A connection that leaves WAL mode keeps its cached
@@ -326,15 +364,13 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
         return ERR_BUSY;
     if (lock == ENV_LOCKED_EXCLUSIVE)
         return write_admit(r, id, locks);
+    if (is_first_of_main(o, locks) && replica_current_await(r, mount_now_ns(r->mount)))
+        return ERR_BUSY;
     if (locks & LOCK_FILE)
         return shared_admit(r);
     if (locks == LOCK_WRITE)
         return read_only_refuse(r, owner_find(r, id));
-    if (!(locks & LOCK_READ))
-        return 0;
-    if (r->wal.index_is_old)
-        return ERR_BUSY;
-    return freshness_check(r);
+    return locks & LOCK_READ ? wal_read_admit(r, id, locks) : 0;
 }
 
 /* ---- changing a lock ------------------------------------------------------------------------- */
@@ -429,7 +465,11 @@ static void lock_lower(struct replica *r, uint64_t id, enum env_file_lock lock, 
      * header of the WAL. The program may have been killed in between. */
     if (o->exclusive & locks & LOCK_FILE && !r->uses_journal && r->wal.committed > 0)
         r->wal.index_is_old = true;
+    const bool was_reading = o->held & ~o->exclusive & LOCK_READ;
     owner_change(r, o, lock, locks);
+    /* The retry may have shared the lock of another connection, and then it has ended too. */
+    if (was_reading && !(o->held & ~o->exclusive & LOCK_READ))
+        o->retry.until_ns = 0;
     if (could_write && !program_may_write(r))
         write_end(r, o, locks & LOCK_INDEX_IN_USE);
     const bool checkpoints = o->has_written && !(o->held & LOCK_READ);
@@ -472,7 +512,7 @@ static int turn_admit(struct replica *r, uint64_t id, unsigned locks)
         return ERR_BUSY;
     int rc = lock_admit(r, id, ENV_LOCKED_EXCLUSIVE, locks);
     if (t->owner == id) {
-        t->until_ns = mount_deadline_ns(r->mount, TURN_MS);
+        t->until_ns = replica_next_attempt_ns(r, TURN_MS);
         if (rc == 0 && now_ns >= t->from_ns)
             t->grants++;
     }

@@ -23,6 +23,7 @@ struct transfer {
     uint64_t progress_ns;         /* time of the next log line */
     uint32_t received;            /* pages */
     bool blocks_program;          /* it runs on the thread of a lock */
+    bool has_waited;              /* continues() has been called */
     bool has_compared;            /* a round has compared digests */
     bool lacks_pages;             /* the node has omitted pages in this round */
     uint8_t first[PAGE];          /* it is written last, as the commit frame */
@@ -61,7 +62,7 @@ bool replica_is_needed(const struct replica *r)
 
 static bool continues(void *argument)
 {
-    const struct transfer *t = argument;
+    struct transfer *t = argument;
     const struct mount *m = t->replica->mount;
 
     mount_enter(m);
@@ -71,8 +72,12 @@ static bool continues(void *argument)
         t->replica->phase == REPLICA_OPENING && !client_pages_has_tried_all(t->link->remote);
     const bool result =
         replica_is_needed(t->replica) && (tries_more || !t->end_ns || mount_now_ns(m) < *t->end_ns);
-    const bool gives_up = t->blocks_program && (t->replica->writer.is_contested || m->stopping ||
-                                                mount_caller_is_killed(m));
+    const bool yields_writer =
+        t->link == &t->replica->writer.link && t->replica->writer.is_contested;
+    /* The first call comes as soon as the request is sent, and asking for the caller is slow. */
+    const bool gives_up = t->blocks_program && (yields_writer || m->stopping ||
+                                                (t->has_waited && mount_caller_is_killed(m)));
+    t->has_waited = true;
     mount_leave(m);
     return result && !gives_up;
 }
@@ -339,8 +344,11 @@ int replica_update(struct replica *r, const struct replica_link *l,
 {
     const struct wire_version before = r->version, none = {0};
     const bool repairs = r->is_suspect;
-    struct transfer t = {
-        .replica = r, .link = l, .end_ns = end_ns, .from = repairs ? none : before};
+    struct transfer t = {.replica = r,
+                         .link = l,
+                         .end_ns = end_ns,
+                         .from = repairs ? none : before,
+                         .blocks_program = l == &r->readers.link};
     const uint64_t sent_ns = mount_now_ns(r->mount);
     const uint32_t wait_ms = operation == WIRE_PAGES_WAIT ? wait_limit_ms(r->mount) : 0;
     int rc = call(&t, &(struct wire_pages_request){

@@ -41,7 +41,7 @@ static void writer_obtain(struct replica *r)
                             &w->wanted_until_ns);
 
     if (!w->held || generation != r->wal.generation)
-        w->kept_until_ns = mount_deadline_ns(r->mount, KEPT_MS);
+        w->kept_until_ns = replica_next_attempt_ns(r, KEPT_MS);
     ASSERT(w->link_in_use);
     w->wanted = false;
     w->held = rc == 0;
@@ -134,7 +134,7 @@ static void writer_obtain_directly(struct replica *r, uint64_t end_ns)
     w->must_release = rc != 0;
     w->wanted = rc == ERR_BUSY;
     w->failures += !w->held && !w->wanted;
-    w->kept_until_ns = mount_deadline_ns(r->mount, KEPT_MS);
+    w->kept_until_ns = replica_next_attempt_ns(r, KEPT_MS);
     w->wanted_until_ns = mount_deadline_ns(r->mount, WANTED_MS);
     mount_wake(r->mount, r);
     if (rc)

@@ -191,7 +191,8 @@ def test_credentials_and_tls(cluster):
 
 def test_bad_options(cluster, node, mount):
     for flags, message in (([], "is mounted already"), (["--db", "../a=b"], "--db needs"), (["--db", "a=b", "--db", "c=b"], "twice"),
-                           (["--suffix", "db"], "--suffix needs"), (["--max-staleness", "1ms"], "at least 100ms"), (["true"], "write --"),
+                           (["--suffix", "db"], "--suffix needs"), (["--max-staleness", "1ms"], "at least 100ms"),
+                           (["--max-staleness", "any"], "or unlimited"), (["true"], "write --"),
                            (["--url", "http://a/databases/b"], "only nodes"), (["--timeout", "1"], "must be a duration"), (["-x"], "-x")):
         Mount(cluster, [node], flags=flags).launch().exits_with(125, message)
     state = ["--state", f"{cluster.root}/state"]
@@ -662,8 +663,8 @@ def test_transaction_that_fills_the_disk_frees_it(cluster, node, journal):
 
 
 def test_reads_without_the_cluster(cluster, node):
-    mount = Mount(cluster, [node], flags=["--timeout", "3s"]).start()
-    bounded = Mount(cluster, [node], "bounded", ["--max-staleness", "2s"]).start()
+    mount = Mount(cluster, [node], flags=["--timeout", "3s", "--max-staleness", "unlimited"]).start()
+    bounded = Mount(cluster, [node], "bounded", ["--timeout", "1s", "--max-staleness", "2s"]).start()
     sql = mount.connect()
     sql(TABLE)
     fresh = bounded.connect()
@@ -680,7 +681,7 @@ def test_reads_without_the_cluster(cluster, node):
     assert sql(ROWS) == [[1]]
     with pytest.raises(SqlError):
         until(lambda: not fresh("PRAGMA busy_timeout=0", ROWS), "a refused read")
-    assert "older than --max-staleness" in bounded.log()
+    assert "has not confirmed that the replica is current" in bounded.log()
     node.start().wait_ready()
     sql("UPDATE t SET n = 2")
     until(lambda: fresh(ROWS) == [[2]], "the new row", ignore=[SqlError])

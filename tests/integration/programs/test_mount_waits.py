@@ -59,7 +59,7 @@ def test_a_waiting_commit_does_not_block_its_directory(cluster, end):
         return other(ROWS)
 
     node = cluster.start()
-    mount = Mount(cluster, [node], flags=["--timeout", "3s"] * (end == "timeout")).start()
+    mount = Mount(cluster, [node], flags=["--max-staleness", "unlimited", *["--timeout", "3s"] * (end == "timeout")]).start()
     sql, other = mount.connect(), mount.connect("other.db")
     other("PRAGMA journal_mode=DELETE", TABLE)
     sql("PRAGMA journal_mode=DELETE", "PRAGMA synchronous=OFF", TABLE, "BEGIN", RAISE)

@@ -19,10 +19,6 @@ def steps(*parts, ended="ok", during=(0, 9)):
             "steps": [[key, None if isinstance(v, list) else v] for key, v in parts]}
 
 
-def mounted(*parts, mode="deferred"):
-    return {**steps(*parts, during=(3, 4)), "mount": "m0", "mode": mode}
-
-
 def lists(final, *transactions):
     return checkers.lists, transactions, [[[key, json.dumps(numbers)] for key, numbers in final.items()]]
 
@@ -50,11 +46,7 @@ HISTORIES = [
                                      steps((X, []), during=(2, 3)))),
     ("stale read", "no serial order", lists({X: [1]}, steps((X, 1), during=(0, 1)), steps((Y, []), during=(0, 2)),
                                             steps((X, []), during=(3, 4)))),
-    ("stale read on a mount", None, lists({X: [1]}, steps((X, 1), during=(0, 1)), mounted((X, [])))),
-    ("stale BEGIN IMMEDIATE", "no serial order", lists({X: [1]}, steps((X, 1), during=(0, 1)), mounted((X, []), mode="write"))),
-    ("stale write on a mount", "no serial order", lists({X: [1], Y: [2]}, steps((X, 1), during=(0, 1)), mounted((X, []), (Y, 2)))),
-    ("a mount lacks its own write", "no serial order", lists({X: [1]}, mounted((X, 1)), mounted((X, [])))),
-    ("a mount goes back", "no serial order", lists({X: [1]}, steps((X, 1)), mounted((X, [1])), mounted((X, [])))),
+    ("stale read on a mount", "no serial order", lists({X: [1]}, steps((X, 1), during=(0, 1)), {**steps((X, []), during=(3, 4)), "mount": "m0", "mode": "deferred"})),
     ("write skew", "no serial order", lists({X: [1], Y: [2]}, steps((Y, []), (X, 1)), steps((X, []), (Y, 2)))),
     ("write skew with an unknown outcome", "no serial order",
      lists({X: [1], Y: [2]}, steps((Y, []), (X, 1)), steps((X, []), (Y, 2), ended="info"))),

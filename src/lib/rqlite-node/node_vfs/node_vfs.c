@@ -33,7 +33,7 @@ static int uri_parse(const char *name, struct node_vfs_uri *uri, struct err_text
 {
     static const char *const known[] = {"node", "level", "timeout", "vfs", "mode", "cache", NULL};
     const char *node = parameter(name, "node", NULL);
-    const char *level = parameter(name, "level", "weak");
+    const char *level = parameter(name, "level", "linearizable");
     const char *timeout = parameter(name, "timeout", NULL);
     int64_t timeout_ns = 0;
 
