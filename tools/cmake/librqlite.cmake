@@ -9,7 +9,7 @@ list(FILTER library_sources INCLUDE REGEX "/src/(client|lib|format/http)/|/(asse
 
 add_library(rqlite_objects OBJECT ${library_sources})
 add_library(rqlite_shared SHARED)
-add_library(rqlite_preload MODULE src/lib/rqlite/preload/main.c)
+add_library(rqlite_preload MODULE src/lib/rqlite/preload/main.c src/lib/rqlite/preload/other_sqlite.c)
 foreach(target rqlite_objects rqlite_shared rqlite_preload)
   set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden INTERPROCEDURAL_OPTIMIZATION OFF)
   target_compile_definitions(${target} PRIVATE _DEFAULT_SOURCE)

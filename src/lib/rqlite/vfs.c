@@ -44,6 +44,12 @@ static enum client_path kind_of(const char *name, char urls[CLIENT_PATH_URLS_BYT
 static int database_open(sqlite3_file *file, const char *name, enum client_path kind,
                          const struct client_http_options *o, int flags)
 {
+    const bool is_mapped = !sqlite3_uri_parameter(name, "url") && o->url;
+
+    if (kind == CLIENT_PATH_FILE && is_mapped && client_path_has_data(name))
+        return vfs_report(SQLITE_CANTOPEN, name, NULL,
+                          "a local file has replaced the placeholder: load it with .restore of the "
+                          "shell if it has the right data, and move it away");
     if (kind == CLIENT_PATH_FILE) /* its database must exist */
         return vfs_remote_open(base, file, name, o, flags & ~SQLITE_OPEN_CREATE);
     if (kind == CLIENT_PATH_REFUSED)

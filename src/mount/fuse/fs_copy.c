@@ -1,19 +1,22 @@
 /* fs_copy.c — turns local files into databases (docs/decisions/0092).
  *
  * A copy to a declared path is a local file until it is complete. One request then creates the database with
- * its content, within a call whose result the tool checks: close(2) for cp and mv, rename(2) for rsync. Any
- * other file is imported at SQLite's first lock.
+ * its content, within a call whose result the tool checks: close(2) for cp and mv, rename(2) for rsync. The
+ * same call refuses a SQLite file at a path that is neither declared nor local. A new file becomes a
+ * database at SQLite's first lock.
  *
  * A WAL or journal that has arrived before is applied first. One can also follow, when mv has already
  * removed the source of the main file. So the original stays open until SQLite uses the database. */
 #include "fs_int.h"
 
 #include <dirent.h>
+#include <rq/util/clamp.h>
 #include <rq/util/prng.h>
 #include <rq/wire/settings.h>
 #include <rq/wire/sqlite_file.h>
 
 enum { FOLLOW_S = 600, MARKER_BYTES = 40 };
+enum { START_BYTES = 16 }; /* the text by which a SQLite file is recognized */
 
 struct import {
     struct fs *fs;
@@ -61,6 +64,67 @@ static void path_unlock(struct import *i)
     if (*at == i)
         *at = i->next;
     pthread_mutex_unlock(&i->fs->mutex);
+}
+
+/* ---- what a path allows ---------------------------------------------------------------------- */
+
+enum destination {
+    KEEPS_LOCAL, /* the user has said so, or no database can have this path */
+    IMPORTS,     /* it is declared */
+    REFUSES,     /* a SQLite file could be a database or an upload, and only the user knows which */
+};
+
+/* A database that was removed declares its path too, because tools replace a file in two steps. */
+static bool is_declared(struct fs *fs, const char *path)
+{
+    char name[FS_NAME_BYTES];
+
+    if (fs_options_is_declared(&fs->options, path) || fs_options_is_configured(&fs->options, path))
+        return true;
+    const struct fs_database *d = fs_options_database(&fs->options, slice_str(path), name)
+                                      ? fs_database_known(fs, name)
+                                      : NULL;
+    return d && strcmp(d->path, path) == 0;
+}
+
+static enum destination destination_by_name(struct fs *fs, const char *path)
+{
+    char name[FS_NAME_BYTES];
+
+    if (is_declared(fs, path))
+        return IMPORTS;
+    return fs_options_database(&fs->options, slice_str(path), name) ? REFUSES : KEEPS_LOCAL;
+}
+
+/* rsync writes both NAME and .NAME as .NAME.XXXXXX, and then renames that file. Returns true if the
+ * path has this form, and a SQLite file may get the final name. */
+static bool precedes_allowed_name(struct fs *fs, const char *path)
+{
+    enum { ENDING_BYTES = 7 };
+    const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+    const int len = (int)strlen(name) - ENDING_BYTES;
+    char final[PATH_MAX];
+
+    if (name[0] != '.' || len < 2 || name[len] != '.')
+        return false;
+    for (int dots = 0; dots <= 1; dots++) {
+        (void)snprintf(final, sizeof(final), "%.*s%.*s", (int)(name - path), path, len - dots,
+                       name + dots);
+        if (destination_by_name(fs, final) != REFUSES)
+            return true;
+    }
+    return false;
+}
+
+/* Returns what happens to a SQLite file that gets this path. For a WAL or journal, its main file decides. */
+static enum destination destination_of(struct fs *fs, const char *path)
+{
+    char base[PATH_MAX];
+
+    (void)text_copy(base, sizeof(base), slice_str(path));
+    (void)fs_ending_cut(base);
+    const enum destination destination = destination_by_name(fs, base);
+    return destination == REFUSES && precedes_allowed_name(fs, base) ? KEEPS_LOCAL : destination;
 }
 
 /* ---- markers: links beside the replicas, which name the unfinished copies -------------------- */
@@ -586,6 +650,8 @@ static bool import_is_wanted(const struct import *i)
     if (i->kind != MOUNT_MAIN)
         return i->kind != MOUNT_SHM &&
                fs_content_has_magic(slice_of(start, sizeof(start)), i->kind);
+    if (destination_of(i->fs, i->path) != IMPORTS)
+        return false;
     for (size_t at = 0; at < o->mapping_count; at++) /* no other kind of file can have that path */
         if (slice_equal_str(o->mappings[at].path, i->path))
             return true;
@@ -599,6 +665,12 @@ static bool import_is_wanted(const struct import *i)
 static int import_run(struct import *i, struct fs_node *replaced)
 {
     path_lock(i);
+    if (destination_of(i->fs, i->path) != IMPORTS)
+        return err_set(&i->why, ERR_DENIED,
+                       "a SQLite file with this name would stay on this host; give it the suffix "
+                       "%s, or mount with --db %.100s=NAME to replicate it, or with --local GLOB "
+                       "to keep it here",
+                       i->fs->options.suffix, i->path);
     if (i->kind == MOUNT_MAIN)
         return main_import(i, replaced);
     if (fs_content_take(fcntl(i->fd, F_DUPFD_CLOEXEC, 0)) == FS_SQLITE)
@@ -620,53 +692,31 @@ static int import_close(struct import *i, const char *path, int rc)
 
 /* ---- the calls ------------------------------------------------------------------------------- */
 
-/* Returns true if a copy to this path, or to its main file, is imported at once. A database that was removed
- * declares its path too, because tools replace a file in two steps. */
-static bool is_target(struct fs *fs, const char *path)
-{
-    char base[PATH_MAX], name[FS_NAME_BYTES];
-
-    (void)text_copy(base, sizeof(base), slice_str(path));
-    (void)fs_ending_cut(base);
-    if (fs_options_is_declared(&fs->options, base) || fs_options_is_configured(&fs->options, base))
-        return true;
-    const struct fs_database *d = fs_options_database(&fs->options, slice_str(base), name)
-                                      ? fs_database_known(fs, name)
-                                      : NULL;
-    return d && strcmp(d->path, base) == 0;
-}
-
-/* At a write to the start of a file. */
+/* At a write to the start of a file. bytes: that start, as it will be after the write. */
 static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
 {
     const bool opens_like_sqlite = (h->flags & (O_ACCMODE | O_TRUNC | O_EXCL)) == O_RDWR;
     const bool is_sqlite = fs_content_of(bytes) == FS_SQLITE;
-    char path[PATH_MAX], base[PATH_MAX], name[FS_NAME_BYTES];
+    char path[PATH_MAX], base[PATH_MAX];
 
     if (fs_node_path(fs, h->node, NULL, path))
         return 0;
-    const bool is_target_path = is_target(fs, path);
-    if (is_sqlite && (is_target_path || fs_options_database(&fs->options, slice_str(path), name))) {
-        if (opens_like_sqlite)
-            return fs_refuse(
-                fs, EPERM,
-                "%s: a SQLite file that is written without locks would not be replicated; "
-                "copy it with cp, or use --local GLOB",
-                path);
-        if (!is_target_path)
-            (void)fs_refuse(
-                fs, 0,
-                "%s is a local SQLite file until SQLite uses it on this host, or it gets "
-                "a name with a usual suffix",
-                path);
-    }
+    const enum destination destination = destination_of(fs, path);
+    if (destination == KEEPS_LOCAL)
+        return 0;
+    if (is_sqlite && opens_like_sqlite)
+        return fs_refuse(fs, EPERM,
+                         "%s: a SQLite file that is written without locks would not be replicated; "
+                         "copy it with cp, or use --local GLOB",
+                         path);
     (void)text_copy(base, sizeof(base), slice_str(path));
     const enum mount_kind kind = fs_ending_cut(base);
     const bool is_new = h->found_empty || h->node->copy.is_paused;
     const bool is_companion =
         kind != MOUNT_MAIN && kind != MOUNT_SHM && fs_content_has_magic(bytes, kind);
-    const bool is_other_main = kind == MOUNT_MAIN && is_new && !opens_like_sqlite;
-    if (!is_target_path || !(is_sqlite || is_companion || is_other_main))
+    const bool is_other_main =
+        destination == IMPORTS && kind == MOUNT_MAIN && is_new && !opens_like_sqlite;
+    if (!is_sqlite && !is_companion && !is_other_main)
         return 0;
     /* Only what certainly is a file of SQLite may be removed after a crash. */
     if (is_new && (is_sqlite || (is_companion && bytes.len >= sizeof(uint32_t))))
@@ -674,6 +724,22 @@ static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
     h->node->copy.is_new = is_new;
     h->node->copy.state = FS_COPY_WRITING;
     return 0;
+}
+
+/* A tool may write even the first bytes of a file in pieces. */
+static int start_write(struct fs *fs, struct fs_handle *h, struct slice bytes, size_t offset)
+{
+    uint8_t start[START_BYTES] = {0};
+
+    ASSERT(offset < START_BYTES);
+    if (offset == 0 && bytes.len >= START_BYTES)
+        return copy_begin(fs, h, bytes);
+    const int fd = fs_node_open(fs, h->node, O_RDONLY | O_NONBLOCK); /* h may be only for writing */
+    const ssize_t got = fd < 0 ? 0 : pread(fd, start, START_BYTES, 0);
+    const size_t len = min_u64(bytes.len, START_BYTES - offset);
+    fs_close(fd);
+    memcpy(start + offset, bytes.data, len);
+    return copy_begin(fs, h, slice_of(start, max_u64(got > 0 ? (size_t)got : 0, offset + len)));
 }
 
 int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset)
@@ -687,8 +753,8 @@ int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t
         error = fs_refuse(fs, EPERM, "a file was written after it had been imported or refused");
     else if (c->state != FS_COPY_NONE || c->is_companion)
         c->state = FS_COPY_WRITING;
-    else if (offset == 0)
-        error = copy_begin(fs, h, *bytes);
+    else if (offset < START_BYTES)
+        error = start_write(fs, h, *bytes, (size_t)offset);
     const ssize_t written = error ? 0 : pwrite(h->fd, bytes->data, bytes->len, offset);
     if (written < 0) {
         error = errno;
@@ -720,7 +786,7 @@ static void copy_finish(struct fs *fs, struct fs_node *n)
     bool is_wanted = false;
     int rc = 0;
 
-    if (fs_node_path(fs, n, NULL, path) == 0 && is_target(fs, path) &&
+    if (fs_node_path(fs, n, NULL, path) == 0 && destination_of(fs, path) != KEEPS_LOCAL &&
         (rc = import_open(&i, path, O_RDONLY)) == 0) {
         is_wanted = import_is_wanted(&i);
         if (is_wanted)
@@ -789,8 +855,8 @@ int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last
 bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path)
 {
     struct import i = {.fs = fs, .node = n, .fd = -1};
-    const bool is_import =
-        is_target(fs, path) && import_open(&i, path, O_RDONLY) == 0 && import_is_wanted(&i);
+    const bool is_import = destination_of(fs, path) != KEEPS_LOCAL &&
+                           import_open(&i, path, O_RDONLY) == 0 && import_is_wanted(&i);
 
     fs_close(i.fd);
     return is_import;

@@ -1,6 +1,6 @@
 /* fs_int.h — private declarations of the module mount_fuse. It guarantees:
  *   - Each change of a database's file goes to rq/mount_replica.h, or fails with a logged reason.
- *   - SQLite gets no lock on any other file, unless --local names it.
+ *   - SQLite gets no lock on any other file, and no SQLite file stays local, unless --local names it.
  *   - The result of an operation does not depend on the program that calls it, or on the times of files.
  *   - The process that holds /dev/fuse never waits for its own mount. So it can always be killed,
  *     and the kernel then fails all pending calls.
@@ -9,7 +9,7 @@
  *   covered directory   the directory on disk that the mount hides; it stores the local files
  *   local file          any file that does not belong to a database
  *   placeholder         a text file in the covered directory, at the path of a database
- *   configured path     one of --db, or NAME.db in the top directory: it is never a local SQLite file
+ *   configured path     one of --db, or NAME.db in the top directory
  *   declared path       one of --db, or with a usual ending: a SQLite file is imported when it gets there
  *   companion           the WAL, SHM or JOURNAL of a database
  *   guard               an empty directory in the covered directory, at the path of a companion

@@ -466,6 +466,38 @@ static bool has_databases(const struct call *c)
            fs_tree_walk(c->fs, c->place.path, true, fs_placeholder_visit, NULL);
 }
 
+struct move {
+    const struct fs_place *from, *to;
+};
+
+static int leaves_local_visit(struct fs *fs, const char *path, void *ctx)
+{
+    const struct move *move = ctx;
+    char new_path[PATH_MAX + FS_PATH_BYTES];
+
+    (void)snprintf(new_path, sizeof(new_path), "%s%s", move->to->path,
+                   path + strlen(move->from->path));
+    if (!fs_options_is_local(&fs->options, path) || fs_options_is_local(&fs->options, new_path) ||
+        fs_content_take(fs_content_open(fs->root.pinned, path)) != FS_SQLITE)
+        return 0;
+    return fs_refuse(
+        fs, EPERM,
+        "%s cannot be renamed to %s: the SQLite file %s would be neither replicated nor "
+        "named by --local; move that file by itself",
+        move->from->path, move->to->path, path);
+}
+
+/* Refuses to rename a directory if a SQLite file in it would no longer match --local. */
+static int local_files_check(const struct call *from, const struct call *to)
+{
+    struct move move = {&from->place, &to->place};
+
+    if (from->fs->options.local_count == 0 || !from->node || from->node->database ||
+        !S_ISDIR(from->st.st_mode))
+        return 0;
+    return fs_tree_walk(from->fs, from->place.path, true, leaves_local_visit, &move);
+}
+
 static int rename_check(const struct call *from, const struct call *to, unsigned flags)
 {
     const struct fs_options *o = &from->fs->options;
@@ -478,9 +510,14 @@ static int rename_check(const struct call *from, const struct call *to, unsigned
     if (has_databases(from) || has_databases(to))
         return fs_refuse(from->fs, EPERM, "%s cannot be renamed to %s: the directory has databases",
                          from->place.path, to->place.path);
+    int error = local_files_check(from, to);
+    if (!error && flags & FS_RENAME_EXCHANGE)
+        error = local_files_check(to, from);
+    if (error)
+        return error;
     if (!(flags & FS_RENAME_EXCHANGE) && from->node->kind == MOUNT_MAIN)
         return database_refuse(to, "replaced");
-    int error = new_name_check(from->node, to);
+    error = new_name_check(from->node, to);
     if (!error && to->node)
         error = new_name_check(to->node, from);
     return error;

@@ -1,5 +1,6 @@
-/* fs_prepare.c — before the mount: imports or refuses local SQLite files, and waits for the cluster. Only
- * --import searches the subdirectories, which can have millions of files. */
+/* fs_prepare.c — before the mount: imports or refuses local SQLite files, and waits for the cluster. The
+ * subdirectories can have millions of files, so only the first start and --import search them. A running
+ * mount lets no further such file in. */
 #include "fs_int.h"
 
 #include <dirent.h>
@@ -48,7 +49,7 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
     return 0;
 }
 
-/* Imports a local SQLite file, or refuses it at a configured path. */
+/* Imports a local SQLite file, or refuses it. Another host would create its database empty. */
 static int file_prepare(struct fs *fs, const char *path, void *why)
 {
     char name[FS_NAME_BYTES];
@@ -62,9 +63,7 @@ static int file_prepare(struct fs *fs, const char *path, void *why)
     if (content != FS_SQLITE && !fs_options_is_declared(&fs->options, path))
         return 0;
     const bool is_empty = fstatat(fs->root.pinned, path, &st, 0) == 0 && st.st_size == 0;
-    /* Elsewhere, a file that an application has stored must not prevent the next start. */
-    const bool is_wanted = content == FS_SQLITE &&
-                           (fs->options.imports || fs_options_is_configured(&fs->options, path));
+    const bool is_wanted = content == FS_SQLITE;
     if (variant && (fs->options.imports || is_wanted))
         return err_set(why, ERR_INVALID, "%s cannot be imported: %s", path, variant);
     if (variant || (fs->options.imports && fd >= 0 && content == FS_OTHER && !is_empty))
@@ -163,7 +162,8 @@ int fs_databases_prepare(struct fs *fs, struct err_text *why)
     fs_copy_clean(fs);
     for (size_t i = 0; i < fs->options.mapping_count; i++)
         repeated_directory_warn(fs, &fs->options.mappings[i]);
-    int rc = fs_tree_walk(fs, "", fs->options.imports, file_prepare, why);
+    const bool is_first_start = fs->identity.stored == 0;
+    int rc = fs_tree_walk(fs, "", fs->options.imports || is_first_start, file_prepare, why);
     for (size_t i = 0; rc == 0 && i < fs->options.mapping_count; i++) {
         (void)text_copy(path, sizeof(path), fs->options.mappings[i].path);
         rc = file_prepare(fs, path, why);

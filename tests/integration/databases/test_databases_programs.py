@@ -133,7 +133,7 @@ assert sorted(os.listdir()) == ["Main", "a.sqlite", "b-2.sqlite", "cache.sqlite"
 
 def test_a_directory_hides_no_local_data(cluster):
     node = cluster.start()
-    script = "open('bolt.db', 'w').write('other'); sqlite3.connect('file:a.db?vfs=unix', uri=True).execute('CREATE TABLE t AS SELECT 7')"
+    script = "open('bolt.db', 'w').write('other'); sqlite3.connect('file:a.db?vfs=unix-none', uri=True).execute('CREATE TABLE t AS SELECT 7')"
     script += "; sqlite3.connect('a.db')"
     for status in 1, 125:
         done = run_in(cluster, node, "data", script)

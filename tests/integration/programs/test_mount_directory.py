@@ -110,7 +110,7 @@ def restic():
 
 @pytest.mark.parametrize("script", ["cp -a a.db $M", "mv a.db $M", "rsync -a a.db $M; rsync -a a.db $M",
                                     "rsync -a --inplace --preallocate a.db $M",
-                                    "tar -c a.db | tar -xC $M", "cp -a a.db $M/temporary; mv $M/temporary $M/a.db"])
+                                    "tar -c a.db | tar -xC $M"])
 def test_copy_is_imported(strict, script):
     run(strict.here / "a.db", TABLE)
     strict.sh(f"chmod 640 a.db; touch -d @86400 a.db; {script}")
@@ -121,14 +121,40 @@ def test_copy_is_imported(strict, script):
     strict.sh("mv $M/a.db $M/b.db", fails=True)
 
 
-@pytest.mark.parametrize("script", ["cp a.data* $M", "mv a.data* $M", "rsync -a a.data* $M"])
-def test_copy_to_an_undeclared_path_is_imported_by_its_first_use(strict, script):
+@pytest.mark.parametrize("script", ["cp a.data* $M", "mv a.data* $M", "mv a.data-wal a.data $M", "rsync -a a.data $M", "cat a.data > $M/a.db.old",
+                                    "dd bs=5 count=9 if=a.data of=$M/a.data"])
+def test_copy_to_an_undeclared_path_is_refused(strict, script):
     crash(strict.here / "a.data", *CRASHES["wal"])
-    content = (strict.here / "a.data").read_bytes()
-    strict.sh(script)
-    assert ((strict.path / "a.data").read_bytes(), strict.databases()) == (content, {})
-    assert "is a local SQLite file until" in strict.log()
-    assert run(strict.path / "a.data", DOUBLE, SUM) == strict.http(SUM, "a.data") == [[200]]
+    (strict.here / "a.data-shm").unlink()
+    strict.sh(script, fails=True)
+    assert (os.listdir(strict.path), strict.databases()) == ([], {})
+    assert "would stay on this host" in strict.log()
+    assert run(strict.here / "a.data", SUM) == [[100]]
+
+
+def test_copy_to_a_path_of_the_option_is_imported(cluster, node, tmp_path):
+    run(tmp_path / "a.data", TABLE)
+    mount = Mount(cluster, [node], flags=["--db", "a.data=named", "--local", "*.tmp"]).start()
+    shutil.move(tmp_path / "a.data", mount.path / "a.tmp")
+    os.rename(mount.path / "a.tmp", mount.path / "a.data")
+    assert node.request("POST", "/databases/named/db/query", [SUM]).rows() == [[100]]
+
+
+def test_header_that_is_written_in_pieces_is_imported(strict):
+    run(strict.here / "a.db", TABLE)
+    strict.sh("head -c 7 a.db > $M/a.db; tail -c +8 a.db >> $M/a.db")
+    assert strict.http(SUM) == [[100]]
+
+
+def test_file_does_not_leave_the_local_paths_unreplicated(cluster, node):
+    mount = Mount(cluster, [node], flags=["--local", "kept*/*"]).start()
+    (mount.path / "kept/below").mkdir(parents=True)
+    run(mount.path / "kept/below/a.db", TABLE)
+    for change, source, target in (os.rename, "kept", "moved"), (os.rename, "kept/below/a.db", "a.data"), (os.link, "kept/below/a.db", "a.data"):
+        with pytest.raises(PermissionError):
+            change(mount.path / source, mount.path / target)
+    os.rename(mount.path / "kept", mount.path / "kept2")
+    assert run(mount.path / "kept2/below/a.db", SUM) == [[100]]
 
 
 def test_temporary_directory_needs_the_option_to_rename(folder, strict):
@@ -142,8 +168,8 @@ def test_temporary_directory_needs_the_option_to_rename(folder, strict):
 def test_use_of_sqlite_does_not_change_what_a_copy_does(folder):
     run(folder.here / "b", "PRAGMA page_size=1024", TABLE)
     folder.python("db = sqlite3.connect(M + '/a.db', timeout=60); db.execute('CREATE TABLE t(n)'); db.close(); "
-                  "shutil.copy('b', M + '/upload'); shutil.copy('b', M + '/b.db')")
-    folder.sh("cmp b $M/upload")
+                  "shutil.copy('b', M + '/upload.kept'); shutil.copy('b', M + '/b.db')")
+    folder.sh("cmp b $M/upload.kept")
     assert sorted(folder.databases()) == ["a.db", "b.db"]
 
 
@@ -160,9 +186,11 @@ def test_other_files_keep_their_bytes(folder, tool):
 
 def test_start_imports_by_content_and_only_with_the_option(cluster, node):
     mount = Mount(cluster, [node])
-    for name in ("start.sqlite", "start.data"):
+    (mount.path / "start").mkdir()
+    for name in ("start/a.sqlite", "start.data"):
         run(mount.path / name, TABLE)
-    mount.start().terminate()
+        done = subprocess.run([*mount.command(), "--", "true"], capture_output=True, text=True, check=False, timeout=60)
+        assert (done.returncode, "add --import" in done.stderr) == (125, True), done.stderr
     assert node.request("GET", "/databases?match=start*").json()["databases"] == []
     Mount(cluster, [node], flags=["--import"]).start()
     assert len(node.request("GET", "/databases?match=start*").json()["databases"]) == 2
@@ -243,8 +271,8 @@ CRASHES = {"wal": ["PRAGMA journal_mode=WAL", TABLE, "PRAGMA cache_size=2", "BEG
 
 @pytest.mark.parametrize("script, page", [("mv a.db* $M", 4096), ("rsync -a a.db* $M", 8192), ("cp a.db-* a.db $M", 1024),
                                           ("rsync -aS --inplace a.db* $M", 4096), ("cp a.db $M; cksum $M/a.db; cp a.db-* $M", 4096),
-                                          ("for f in a.db*; do cp $f $M/part; mv $M/part $M/$f; done", 4096),
-                                          ("cp a.db-* $M; cp -p a.db $M/part; mv $M/part $M/a.db", 4096)])
+                                          ("for f in a.db*; do cp $f $M/part.kept; mv $M/part.kept $M/$f; done", 4096),
+                                          ("cp a.db-* $M; cp -p a.db $M/part.kept; mv $M/part.kept $M/a.db", 4096)])
 @pytest.mark.parametrize("kind", CRASHES)
 def test_wal_or_hot_journal_is_applied(folder, script, page, kind):
     crash(folder.here / "a.db", f"PRAGMA page_size={page}", *CRASHES[kind])
@@ -347,7 +375,7 @@ def test_wal_does_not_hide_a_truncated_file(folder):
 
 def test_name_of_an_applied_wal_can_be_used_again(folder):
     crash(folder.here / "a.db", *CRASHES["wal"])
-    folder.sh("cp a.db-wal $M/part; stat $M/part; mv $M/part $M/a.db-wal; cp -p a.db $M; rm $M/a.db; cat a.db-wal > $M/a.db-wal; cp -p a.db $M")
+    folder.sh("cp a.db-wal $M/part.kept; stat $M/part.kept; mv $M/part.kept $M/a.db-wal; cp -p a.db $M; rm $M/a.db; cat a.db-wal > $M/a.db-wal; cp -p a.db $M")
     assert folder.http(SUM) == [[100]]
 
 
@@ -508,8 +536,8 @@ def test_empty_default_is_restored_through_a_follower(cluster, tmp_path):
 
 def test_link_leaves_no_local_database_at_a_declared_path(folder):
     run(folder.here / "a.db", TABLE)
-    folder.sh("cp a.db $M/a.tmp; ln $M/a.tmp $M/a.sqlite", fails=True)
-    assert os.listdir(folder.path) == ["a.tmp"]
+    folder.sh("cp a.db $M/a.kept; ln $M/a.kept $M/a.sqlite", fails=True)
+    assert os.listdir(folder.path) == ["a.kept"]
 
 
 def test_compressor_drops_the_database_that_it_has_read(folder):
@@ -544,7 +572,7 @@ def test_local_files_at_the_paths_of_a_database(cluster, node, folder):
     there.mkdir()
     for path in (folder.path, there):
         run(path / "my", TABLE)
-    other.launch().exits_with(125, "hides the database")
+    other.launch().exits_with(125, "if another host has imported it, move it away")
     (there / "my").unlink()
     (there / "my-journal").write_text("text")
     other.start()

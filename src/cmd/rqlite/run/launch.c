@@ -4,6 +4,8 @@
  * Each mapped path gets a placeholder: a text file. Programs that check for the file find one, and
  * a SQLite that does not use librqlite fails, instead of creating a local database. */
 #include "launch.h"
+#include "child.h"
+#include "local_files.h"
 #include "reason.h"
 
 #include <rq/client_http.h>
@@ -506,20 +508,6 @@ static bool is_of_directory(const struct launch *l, const char *path,
                             urls) == CLIENT_PATH_IN_DIRECTORY;
 }
 
-static bool is_sqlite_file(const char *path)
-{
-    static const char magic[] = "SQLite format 3";
-    char start[sizeof(magic)];
-    struct stat s;
-    FILE *f = stat(path, &s) == 0 && S_ISREG(s.st_mode) ? fopen(path, "rb") : NULL;
-    const bool found =
-        f && fread(start, sizeof(start), 1, f) == 1 && memcmp(start, magic, sizeof(magic)) == 0;
-
-    if (f)
-        (void)fclose(f);
-    return found;
-}
-
 /* Imports or refuses the local databases in the directory. Symbolic links are refused: SQLite opens
  * their targets, so the rule for the directory would not apply to them. */
 static int directory_check(struct launch *l, const struct directory *d)
@@ -540,7 +528,7 @@ static int directory_check(struct launch *l, const struct directory *d)
                          "%s is a link: name it with --local, and its target with --db if that is "
                          "on the cluster",
                          path);
-        else if (is_sqlite_file(path))
+        else if (local_files_is_sqlite(path))
             rc = l->imports ? database_prepare(l, path, path, urls, true)
                             : err_set(&l->why, ERR_EXISTS,
                                       "%s is a local file: add --import to load it into the "
@@ -656,6 +644,60 @@ static int takeover_prepare(void *ctx, uint64_t token, struct err_text *why)
     return rc;
 }
 
+/* Executes the program in this process. Returns only after a failure. */
+static int program_exec(struct launch *l)
+{
+    execvp(*l->program, l->program);
+    (void)system_error(l, *l->program);
+    (void)fprintf(stderr, "rqlite run: %s\n", l->why.text);
+    return SUPERVISOR_NOT_STARTED;
+}
+
+/* Returns true if the program has left a local database in a mapped directory. The library cannot
+ * prevent that if the program bypasses the C library, or copies a file there. */
+static bool has_left_local_files(const struct launch *l, struct timespec began)
+{
+    const struct local_files_rules rules = {.files = (const char *)l->mapping.data,
+                                            .directories = (const char *)l->rules.data,
+                                            .since = began};
+    bool found = false;
+
+    for (size_t i = 0; i < l->directories.count; i++)
+        found |= local_files_report(&rules, l->mapped[i].path);
+    return found;
+}
+
+/* Returns the exit status of this command. */
+static int program_run(struct launch *l)
+{
+    const struct timespec began = local_files_now();
+
+    if (l->supervisor.single) {
+        const int status =
+            supervisor_main(&(struct supervisor_config){.command = "run",
+                                                        .program = l->program,
+                                                        .options = l->supervisor,
+                                                        .remote = &l->lease,
+                                                        .ctx = l,
+                                                        .prepare = takeover_prepare});
+        return has_left_local_files(l, began) && status == 0 ? SUPERVISOR_FAILED : status;
+    }
+    if (!*l->program)
+        return 0;
+    if (l->directories.count == 0) /* each mapped path has a placeholder */
+        return program_exec(l);
+    const pid_t child = child_fork();
+    if (child == 0)
+        _exit(program_exec(l));
+    if (child < 0) {
+        (void)fprintf(stderr, "rqlite run: fork: %s\n", reason_of(errno));
+        return SUPERVISOR_FAILED;
+    }
+    const int status = child_await(child);
+    return has_left_local_files(l, began) && status == 0 ? SUPERVISOR_FAILED
+                                                         : child_end_alike(status);
+}
+
 int launch_main(char **argv)
 {
     static struct launch l;
@@ -666,20 +708,8 @@ int launch_main(char **argv)
     }
     buf_init(&l.mapping, TEXT_MAX);
     buf_init(&l.rules, TEXT_MAX);
-    int status = prepare(&l, argv) ? SUPERVISOR_FAILED : 0;
-    if (status == 0 && l.supervisor.single)
-        return supervisor_main(&(struct supervisor_config){.command = "run",
-                                                           .program = l.program,
-                                                           .options = l.supervisor,
-                                                           .remote = &l.lease,
-                                                           .ctx = &l,
-                                                           .prepare = takeover_prepare});
-    if (status == 0 && *l.program) {
-        execvp(*l.program, l.program);
-        (void)system_error(&l, *l.program);
-        status = SUPERVISOR_NOT_STARTED;
-    }
-    if (status)
-        (void)fprintf(stderr, "rqlite run: %s\n", l.why.text);
-    return status;
+    if (prepare(&l, argv) == 0)
+        return program_run(&l);
+    (void)fprintf(stderr, "rqlite run: %s\n", l.why.text);
+    return SUPERVISOR_FAILED;
 }
