@@ -127,7 +127,9 @@ int bench_options_parse(int argc, const char *const *argv, struct bench_options 
         out->database = "rqbench";
     out->sql = at < argc ? argv[at] : NULL;
     if (outcome == CLI_REST && (out->sql || out->workload)) {
-        const char *reason = invalid_reason(out);
+        const char *reason = argc - at > 1
+                                 ? "give one statement, in quotes, after all other arguments"
+                                 : invalid_reason(out);
         if (reason)
             (void)fprintf(stderr, "%s\n", reason);
         return reason ? 2 : -1;

@@ -308,9 +308,6 @@ int main(int argc, char **argv)
         (void)puts("compatible with rqlite " RQ_VERSION);
         return 0;
     }
-    if (o.ignored)
-        (void)fprintf(stderr, "'%s' is ignored: use -e to run a statement, -f to run a file\n",
-                      o.ignored);
     if (connect_address(&o, &storage, &why) != 0)
         return usage_failure(&o, "", why.text);
     session_init(&s);

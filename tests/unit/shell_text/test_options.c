@@ -64,9 +64,8 @@ static void test_a_value_does_not_begin_with_a_dash(void **state)
 static void test_booleans(void **state)
 {
     (void)state;
-    assert_int_equal(parse("-i|false"), 0); /* takes no next word */
-    assert_true(o.insecure);
-    assert_string_equal(o.ignored, "false");
+    assert_int_equal(parse("-i|false"), ERR_INVALID); /* takes no next word */
+    assert_non_null(strstr(why.text, "unexpected argument 'false'"));
     assert_int_equal(parse("--insecure=NO"), 0);
     assert_false(o.insecure);
     assert_int_equal(parse("-i=2"), 0);

@@ -34,10 +34,9 @@ struct options {
     const char *const *online; /* the arguments after the word "online"; NULL if there is none */
     size_t online_count;
 
-    const char *url;     /* first positional argument with "//"; NULL if there is none */
-    const char *ignored; /* first other positional argument; NULL if there is none */
-    bool target_given;   /* host, port or scheme is on the command line */
-    bool scheme_given;   /* -s is on the command line */
+    const char *url;   /* first positional argument with "//"; NULL if there is none */
+    bool target_given; /* host, port or scheme is on the command line */
+    bool scheme_given; /* -s is on the command line */
 };
 
 /* Fill *o with the defaults, then with argv[1] and following.

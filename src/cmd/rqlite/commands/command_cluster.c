@@ -41,7 +41,10 @@ void command_expvar(struct session *s, const struct statement_words *w)
 
 void command_nodes(struct session *s, const struct statement_words *w)
 {
-    show_document(s, w->count ? "nodes?nonvoters" : "nodes", NULL);
+    if (w->count > 0 && strcmp(w->all, "all") != 0)
+        session_error(s, "usage: .nodes [all]");
+    else
+        show_document(s, w->count ? "nodes?nonvoters" : "nodes", NULL);
 }
 
 void command_leader(struct session *s, const struct statement_words *w)

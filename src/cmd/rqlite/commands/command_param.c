@@ -8,11 +8,11 @@ void command_param(struct session *s, const struct statement_words *w)
 
     (void)statement_take_word(&value); /* the verb */
     (void)statement_take_word(&value); /* the name */
-    if (strcmp(verb, "list") == 0) {
+    if (strcmp(verb, "list") == 0 && w->count <= 1) {
         const char *json;
         for (size_t i = 0; params_at(&s->params, i, &name, &json); i++)
             (void)printf("%s = %s\n", name, json);
-    } else if (strcmp(verb, "clear") == 0) {
+    } else if (strcmp(verb, "clear") == 0 && w->count == 1) {
         params_clear(&s->params);
     } else if (strcmp(verb, "unset") == 0 && w->count == 2) {
         if (!params_unset(&s->params, slice_str(name)))

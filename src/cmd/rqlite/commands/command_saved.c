@@ -83,6 +83,8 @@ void command_save(struct session *s, const struct statement_words *w)
 
     if (w->count == 0 || strcmp(w->words[0], "-d") != 0)
         save(s, w);
+    else if (w->count > 2)
+        session_error(s, "usage: .save -d NAME");
     else if (path_of_existing(s, w->words[1], path) && unlink(path) != 0)
         session_error(s, "remove %s: %s", path, reason_of(errno));
 }

@@ -65,7 +65,11 @@ void command_separator(struct session *s, const struct statement_words *w)
 void command_output(struct session *s, const struct statement_words *w)
 {
     bool append = w->count > 1 && strcmp(w->words[0], "-a") == 0;
-    session_output(s, append ? w->words[1] : w->all, append);
+
+    if (append && w->count > 2)
+        session_error(s, "usage: .output -a FILE");
+    else
+        session_output(s, append ? w->words[1] : w->all, append);
 }
 
 /* ---- overview -------------------------------------------------------------------------------- */

@@ -16,25 +16,32 @@ enum { BYTES_MAX = 1 << 26 };
 /* Appends the options to path; the node checks their values. */
 static bool arguments_parse(const struct statement_words *w, struct buf *path, bool *resets)
 {
+    bool has_limit = false;
+
     for (size_t i = 0; i < w->count; i++) {
         const char *word = w->words[i];
         if (strcmp(word, "--reset") == 0) {
             *resets = true;
         } else if (strcmp(word, "--all") == 0) {
-            (void)buf_append_str(path, "&all");
+            (void)buf_append_str(path, "all&");
         } else if ((strcmp(word, "--order") == 0 || strcmp(word, "--limit") == 0) &&
                    i + 1 < w->count) {
-            (void)buf_printf(path, "&%s=", word + 2);
+            has_limit |= strcmp(word, "--limit") == 0;
+            (void)buf_printf(path, "%s=", word + 2);
             http_percent_encode(path, slice_str(w->words[++i]), false);
+            (void)buf_append_byte(path, '&');
         } else {
             return false;
         }
     }
+    if (!has_limit)
+        (void)buf_append_str(path, "limit=10");
     return true;
 }
 
 static void plan_request_put(struct buf *body, struct slice sql)
 {
+    struct sql_tokens tokens;
     struct json_writer w;
     struct buf text;
 
@@ -45,8 +52,9 @@ static void plan_request_put(struct buf *body, struct slice sql)
     json_array_begin(&w);
     json_array_begin(&w);
     json_string(&w, buf_slice(&text));
-    for (size_t i = 0; i < sql.len; i++)
-        if (sql.data[i] == '?')
+    sql_tokens_init(&tokens, sql);
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;)
+        if (t.kind == SQL_TOKEN_VARIABLE)
             json_null(&w);
     json_array_end(&w);
     json_array_end(&w);
@@ -161,7 +169,7 @@ void command_statements(struct session *s, const struct statement_words *w)
     struct buf path;
 
     buf_init(&path, BYTES_MAX);
-    (void)buf_append_str(&path, "db/statements?limit=10"); /* a later limit replaces it */
+    (void)buf_append_str(&path, "db/statements?");
     if (arguments_parse(w, &path, &resets))
         fetch(s, resets ? "DELETE" : "GET", text_terminate(&path));
     else

@@ -38,6 +38,8 @@ enum trait {
     NO_SETTINGS = 16,   /* it is refused after a PRAGMA setting of a script */
     CHOOSES_TARGET =
         32, /* it is refused in ~/.rqliterc, where it would override the command line */
+    NO_ARGUMENT = 64,
+    ONE_ARGUMENT = 128, /* at most */
 };
 
 struct command {
@@ -68,7 +70,8 @@ static const struct command schema_commands[] = {
     {".indexes", "The same for indexes",
      .query = {"SELECT sql FROM sqlite_master WHERE type='index' AND sql IS NOT NULL",
                " AND tbl_name LIKE ", ""}},
-    {".extensions", "Show the loaded SQLite extensions", .run = command_extensions},
+    {".extensions", "Show the loaded SQLite extensions", .run = command_extensions,
+     .traits = NO_ARGUMENT},
     {0}};
 
 static const struct command query_commands[] = {
@@ -169,8 +172,9 @@ static const struct command problem_commands[] = {
      "Show the applications and their hosts, or remove one that has ended",
      .run = command_applications},
     {".verify", "Compare the checksums of all nodes", .run = command_verify},
-    {".status", "Show the status of the node, or the part with a key", .run = command_status},
-    {".expvar", "Show the counters of the node", .run = command_expvar},
+    {".status", "Show the status of the node, or the part with a key", .run = command_status,
+     .traits = ONE_ARGUMENT},
+    {".expvar", "Show the counters of the node", .run = command_expvar, .traits = ONE_ARGUMENT},
     {".sysdump FILE", "Write diagnostics of all nodes to FILE", .run = command_sysdump,
      .needs = "an output file for the sysdump"},
     {0}};
@@ -179,8 +183,8 @@ static const struct command cluster_commands[] = {
     {".hosts [SECONDS [COUNT]]", "Show role, version and lag of each node, once or repeatedly",
      .run = command_hosts},
     {".nodes [all]", "Show their details; all: with read replicas", .run = command_nodes},
-    {".leader", "Show the leader", .run = command_leader},
-    {".ready", "Show if the node is ready", .run = command_ready},
+    {".leader", "Show the leader", .run = command_leader, .traits = NO_ARGUMENT},
+    {".ready", "Show if the node is ready", .run = command_ready, .traits = NO_ARGUMENT},
     {".stepdown [NODEID]", "Transfer the leadership to another node", .run = command_stepdown},
     {".remove NODEID", "Remove a node from the cluster", .run = command_remove,
      .needs = "a node ID to remove", .traits = DESTRUCTIVE},
@@ -188,7 +192,7 @@ static const struct command cluster_commands[] = {
      .run = command_upgrade},
     {".snapshot [TRAILINGLOGS]", "Let the node take a snapshot of its log",
      .run = command_snapshot},
-    {".reap", "Remove old snapshots of the node", .run = command_reap},
+    {".reap", "Remove old snapshots of the node", .run = command_reap, .traits = NO_ARGUMENT},
     {0}};
 
 static const struct command request_commands[] = {
@@ -224,15 +228,18 @@ static const struct command shell_commands[] = {
     {".prompt [FORMAT]",
      "Set the prompt: %h host, %d database, %l level, %t transaction, %n collected statements",
      .run = command_prompt},
-    {".show", "Show the settings; ~/.rqliterc can set them", .run = command_show},
-    {".version", "Show the versions of the shell and the node", .run = command_version},
-    {".licenses", "Show the licenses of the server", .run = command_licenses},
+    {".show", "Show the settings; ~/.rqliterc can set them", .run = command_show,
+     .traits = NO_ARGUMENT},
+    {".version", "Show the versions of the shell and the node", .run = command_version,
+     .traits = NO_ARGUMENT},
+    {".licenses", "Show the licenses of the server", .run = command_licenses,
+     .traits = NO_ARGUMENT},
     {".help", "Show this list, or the part about a word", .run = command_help},
-    {".quit", "Leave", .run = command_exit},
-    {".exit", "Leave", .run = command_exit},
+    {".quit", "Leave", .run = command_exit, .traits = NO_ARGUMENT},
+    {".exit", "Leave", .run = command_exit, .traits = NO_ARGUMENT},
     {"help", NULL, .run = command_help},
-    {"quit", NULL, .run = command_exit},
-    {"exit", NULL, .run = command_exit},
+    {"quit", NULL, .run = command_exit, .traits = NO_ARGUMENT},
+    {"exit", NULL, .run = command_exit, .traits = NO_ARGUMENT},
     {0}};
 
 /* Commands of release 1.2, and of psql. */
@@ -483,6 +490,10 @@ static void command_execute(struct session *s, const struct command *c,
         session_error(s, "this shell has no %s: use %s", c->synopsis, c->successor);
     else if (c->needs && w->count == 0)
         session_error(s, "please specify %s", c->needs);
+    else if (c->traits & NO_ARGUMENT && w->count > 0)
+        session_error(s, "%s takes no argument", c->synopsis);
+    else if (c->traits & ONE_ARGUMENT && w->count > 1)
+        session_error(s, "%s takes at most one argument", c->synopsis);
     else if (c->toggle)
         command_toggle(s, w, (bool *)((char *)s + c->toggle));
     else if (c->query.before)

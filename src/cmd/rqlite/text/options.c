@@ -161,6 +161,9 @@ static int value_store(struct options *o, const struct option *option, const cha
             return err_set(why, ERR_INVALID, "invalid boolean '%s' for --%s", text, option->name);
         return 0;
     case KIND_TEXT:
+        /* An unset variable of a script must not choose `default`. */
+        if (option == option_of_letter('D') && text[0] == '\0')
+            return err_set(why, ERR_INVALID, "--database needs a name");
         *(const char **)field = text;
         return 0;
     case KIND_PORT:
@@ -255,11 +258,22 @@ static const char *doctor_command(const char *command, const char *option)
     return has_other ? ".doctor --json --production" : alone;
 }
 
+static int surplus_refuse(const char *argument, struct err_text *why)
+{
+    if (strstr(argument, "//")) /* it may contain a password */
+        return err_set(why, ERR_INVALID, "more than one URL: separate the nodes with commas");
+    return err_set(why, ERR_INVALID,
+                   "unexpected argument '%.200s': use -D for a database, -H for a host, -e for a "
+                   "statement, -f for a file",
+                   argument);
+}
+
 int options_parse(struct options *o, int argc, const char *const *argv, struct err_text *why)
 {
     struct words w = {argv, argc, 1};
     bool only_positions = false;
     struct options_run *doctor = NULL;
+    const char *surplus = NULL;
     int bad = 0;
 
     *o = defaults;
@@ -287,8 +301,8 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
                 o->topic = arg; /* it is a subcommand only as the first argument */
             if (!o->url && strstr(arg, "//"))
                 o->url = arg;
-            else if (!o->ignored)
-                o->ignored = arg;
+            else if (!surplus)
+                surplus = arg;
             w.at++;
         } else if (strcmp(arg, "--") == 0) {
             only_positions = true;
@@ -299,6 +313,8 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
             return ERR_INVALID;
         }
     }
+    if (!bad && surplus)
+        bad = surplus_refuse(surplus, why);
     return o->help ? 0 : bad;
 }
 

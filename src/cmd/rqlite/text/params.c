@@ -5,6 +5,7 @@
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
 #include <rq/util/hex.h>
+#include <rq/util/utf8.h>
 
 #include <stdio.h>
 
@@ -104,11 +105,13 @@ static bool is_number(struct slice text)
 }
 
 /* Writes an SQL literal as JSON; any other text becomes a string. Returns false for a malformed
- * string or BLOB literal. */
+ * string or BLOB literal, and for invalid UTF-8. */
 static bool put_literal(struct buf *out, struct slice text)
 {
     bool quoted = text.len >= 2 && text.data[text.len - 1] == '\'';
 
+    if (!utf8_valid(text))
+        return false;
     if (slice_equal_str_nocase(text, "null"))
         (void)buf_append_str(out, "null");
     else if (is_number(text))
@@ -129,7 +132,7 @@ int params_set(struct params *p, struct slice name, struct slice literal)
 
     buf_init(&json, 1 << 26);
     name = bare_name(name);
-    if (name.len > 0 && !memchr(name.data, '\0', name.len) &&
+    if (name.len > 0 && !memchr(name.data, '\0', name.len) && utf8_valid(name) &&
         put_literal(&json, slice_trim(literal))) {
         (void)params_unset(p, name);
         (void)buf_append_slice(&p->pairs, name);
@@ -192,6 +195,20 @@ bool params_are_used(const struct params *p, struct slice sql)
     return needs.named || needs.positions > 0;
 }
 
+/* A node refuses invalid UTF-8. The caller has checked that only comments have any, where the writer
+ * of JSON may replace it. */
+static void sql_put(struct buf *out, struct slice sql)
+{
+    struct json_writer w;
+
+    if (utf8_valid(sql)) {
+        print_json_string(out, sql);
+        return;
+    }
+    json_writer_init(&w, out, false, 0);
+    json_string(&w, sql);
+}
+
 void params_statement(const struct params *p, struct slice sql, struct buf *out)
 {
     const char *name, *json;
@@ -199,12 +216,12 @@ void params_statement(const struct params *p, struct slice sql, struct buf *out)
     size_t put = 0;
 
     if (!params_are_used(p, sql)) {
-        print_json_string(out, sql);
+        sql_put(out, sql);
         return;
     }
     const struct needs needs = needs_of(sql);
     (void)buf_append_byte(out, '[');
-    print_json_string(out, sql);
+    sql_put(out, sql);
     for (size_t i = 0; needs.named && params_at(p, i, &name, &json); i++) {
         if (name[0] >= '0' && name[0] <= '9')
             continue; /* positional parameters */
