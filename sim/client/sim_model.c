@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <math.h>
 #include <rq/util/assert.h>
+#include <rq/util/utf8.h>
 #include <rq/wire/sqlite_file.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -92,18 +93,30 @@ static bool is_one_of(const char *type, const char *list)
     return strstr(list, word) != NULL;
 }
 
+static void array_put(struct sim_text *out, struct slice bytes)
+{
+    sim_text_add(out, "[");
+    for (size_t i = 0; i < bytes.len; i++)
+        sim_text_add(out, i ? ",%u" : "%u", bytes.data[i]);
+    sim_text_add(out, "]");
+}
+
+static void text_put(struct sim_text *out, struct slice bytes)
+{
+    if (utf8_valid(bytes))
+        sim_text_add_json(out, bytes);
+    else
+        array_put(out, bytes);
+}
+
 static void blob_put(struct sim_text *out, struct slice bytes, const char *type, bool as_array)
 {
-    if (is_one_of(type, ",,text,json,varchar(20),")) {
-        sim_text_add_json(out, bytes);
-    } else if (!as_array) {
+    if (is_one_of(type, ",,text,json,varchar(20),"))
+        text_put(out, bytes);
+    else if (as_array)
+        array_put(out, bytes);
+    else
         base64_put(out, bytes, true);
-    } else {
-        sim_text_add(out, "[");
-        for (size_t i = 0; i < bytes.len; i++)
-            sim_text_add(out, i ? ",%u" : "%u", bytes.data[i]);
-        sim_text_add(out, "]");
-    }
 }
 
 static void value_put(struct sim_text *out, sqlite3_stmt *s, const struct column *c,
@@ -115,14 +128,15 @@ static void value_put(struct sim_text *out, sqlite3_stmt *s, const struct column
 
     if (type == SQLITE_INTEGER && is_date)
         date_of_integer_put(out, integer);
-    else if (type == SQLITE_INTEGER && strcmp(c->type, "boolean") == 0)
-        sim_text_add(out, integer > 0 ? "true" : "false");
+    else if (type == SQLITE_INTEGER && strcmp(c->type, "boolean") == 0 &&
+             (integer == 0 || integer == 1))
+        sim_text_add(out, integer ? "true" : "false");
     else if (type == SQLITE_INTEGER)
         sim_text_add(out, "%lld", integer);
     else if (type == SQLITE_FLOAT)
         real_put(out, sqlite3_column_double(s, c->at));
     else if (type == SQLITE_TEXT)
-        sim_text_add_json(out, is_date ? date_of_text(bytes_of(s, c->at)) : bytes_of(s, c->at));
+        text_put(out, is_date ? date_of_text(bytes_of(s, c->at)) : bytes_of(s, c->at));
     else if (type == SQLITE_BLOB)
         blob_put(out, bytes_of(s, c->at), c->type, f->blob_array);
     else
@@ -140,10 +154,10 @@ static void typed_value_put(struct sim_text *out, sqlite3_stmt *s, int i)
     } else if (type == SQLITE_FLOAT) {
         sim_text_add(out, "{\"type\":\"float\",\"value\":");
         real_put(out, sqlite3_column_double(s, i));
-    } else if (type == SQLITE_TEXT) {
+    } else if (type == SQLITE_TEXT && utf8_valid(bytes_of(s, i))) {
         sim_text_add(out, "{\"type\":\"text\",\"value\":");
         sim_text_add_json(out, bytes_of(s, i));
-    } else if (type == SQLITE_BLOB) {
+    } else if (type == SQLITE_TEXT || type == SQLITE_BLOB) {
         sim_text_add(out, "{\"type\":\"blob\",\"base64\":");
         base64_put(out, bytes_of(s, i), false);
     } else {
@@ -156,17 +170,31 @@ static void typed_value_put(struct sim_text *out, sqlite3_stmt *s, int i)
 
 static int compare_columns(const void *a, const void *b)
 {
-    const struct column *x = a, *y = b;
-    int order = strcmp(x->name, y->name);
+    return strcmp(((const struct column *)a)->name, ((const struct column *)b)->name);
+}
 
-    return order ? order : x->at - y->at;
+static const char *type_of_value(sqlite3_stmt *s, int i)
+{
+    static const char *const names[] = {"", "integer", "real", "text", "text", ""};
+    const int type = sqlite3_column_type(s, i);
+
+    return type == SQLITE_BLOB && !utf8_valid(bytes_of(s, i)) ? "blob" : names[type];
+}
+
+/* The generator has no column whose own name ends like the suffix. */
+static void repeated_name_change(struct column *all, int count, int i)
+{
+    const size_t len = strlen(all[i].name);
+
+    for (int later = i + 1; later < count; later++)
+        if (strcmp(all[i].name, all[later].name) == 0)
+            (void)snprintf(all[i].name + len, NAME_BYTES - len, ":%d", i + 1);
 }
 
 /* Returns the number of columns, in the order of the response. */
 static int columns_get(sqlite3_stmt *s, bool has_row, const struct sim_form *f, struct column *all)
 {
-    static const char *const by_value[] = {"", "integer", "real", "text", "text", ""};
-    int count = sqlite3_column_count(s), kept = 0;
+    int count = sqlite3_column_count(s);
 
     ASSERT(count <= COLUMNS_MAX);
     for (int i = 0; i < count; i++) {
@@ -177,18 +205,17 @@ static int columns_get(sqlite3_stmt *s, bool has_row, const struct sim_form *f, 
         (void)snprintf(all[i].name, NAME_BYTES, "%s%s%s", table ? table : "", table ? "." : "",
                        sqlite3_column_name(s, i));
         if (!type || !*type)
-            type = by_value[has_row ? sqlite3_column_type(s, i) : 0];
+            type = has_row ? type_of_value(s, i) : "";
         (void)snprintf(all[i].type, NAME_BYTES, "%s", type);
         for (char *c = all[i].type; *c; c++)
             *c = (char)tolower(*c);
     }
     if (!f->associative)
         return count;
-    qsort(all, (size_t)count, sizeof(*all), compare_columns);
     for (int i = 0; i < count; i++)
-        if (i + 1 == count || strcmp(all[i].name, all[i + 1].name) != 0)
-            all[kept++] = all[i];
-    return kept;
+        repeated_name_change(all, count, i);
+    qsort(all, (size_t)count, sizeof(*all), compare_columns);
+    return count;
 }
 
 /* Appends the types of the columns (s NULL), or the values of the current row. */

@@ -2,6 +2,7 @@
  *
  *   api.c                listens and stops; sets the callbacks of the connections
  *   api_route.c          order of the checks, table of endpoints
+ *   api_unsupported.c    refuses what the endpoint of a request would ignore
  *   api_snapshot.c       /snapshot
  *   api_running.c        /db/running
  *   api_activity.c       /activity
@@ -55,10 +56,13 @@
     X(ASSOCIATIVE, "associative")                                                                  \
     X(BLOB_ARRAY, "blob_array")                                                                    \
     X(EXACT_BLOBS, "exact_blobs")                                                                  \
+    X(EXACT_VALUES, "exact_values")                                                                \
     X(QUALIFY_COLUMNS, "qualify_columns")                                                          \
     X(RAFT_INDEX, "raft_index")                                                                    \
     X(FRESHNESS_STRICT, "freshness_strict")                                                        \
     X(REDIRECT, "redirect")                                                                        \
+    X(BRIEF, "brief")                                                                              \
+    X(NOFOLLOW, "nofollow")                                                                        \
     X(ALL, "all")                                                                                  \
     X(QUEUE, "queue")                                                                              \
     X(WAIT, "wait")                                                                                \
@@ -90,7 +94,7 @@ enum api_flag {
 };
 
 struct api_params { /* slices point into the query or the arena */
-    uint32_t flags; /* enum api_flag: the key is present, with any value */
+    uint32_t flags; /* enum api_flag: the flag is on */
     bool has_q, has_key, has_level, has_timeout, has_linearizable_timeout;
     /* A condition (docs/use/api.md); parsed by api_write_options.c. */
     bool has_if_index, has_if, has_is;
@@ -120,25 +124,29 @@ uint64_t api_params_timeout_ms(const struct api_params *p);
 int api_body_decode(struct slice body, enum wire_cmd_kind kind, uint16_t flags,
                     struct arena *scratch, struct buf *payload, uint32_t *count,
                     struct err_text *why) MUST_USE;
-/* Like api_body_decode, but appends to a started command. */
+/* Like api_body_decode, for the body and the parameters of r. It appends to the command that was
+ * started in the payload of the connection. */
+struct api_request;
+int api_body_statements(const struct api_request *r, uint32_t *count,
+                        struct err_text *why) MUST_USE;
+/* The same for any body and payload. */
 int api_body_append(struct slice body, struct arena *scratch, struct buf *payload, uint32_t *count,
                     struct err_text *why) MUST_USE;
-/* Append a condition to a started command. query: one statement. rows: the expected rows as an
- * array of arrays; NULL: any. Returns 0; ERR_INVALID with a text; ERR_NOMEM. */
-int api_body_condition(struct slice query, const struct slice *rows, struct arena *scratch,
-                       struct buf *payload, struct err_text *why) MUST_USE;
+/* Append the condition of the parameters `if` and `is` to that command. Returns 0; ERR_INVALID with a
+ * text; ERR_NOMEM. */
+int api_body_condition(const struct api_request *r, struct err_text *why) MUST_USE;
 /* One text without parameters (§4.4, §4.5). */
 int api_body_plain(struct slice sql, enum wire_cmd_kind kind, uint16_t flags,
                    struct buf *payload) MUST_USE;
 
 /* Parameters of a statement, of which some are JSON objects (api_slots.c). */
 struct api_slots {
-    uint32_t count;       /* of parameters; each name of an object is one */
-    uint32_t first_named; /* position of the first parameter from an object */
-    uint32_t cap;         /* of names */
-    struct slice *names;  /* of parameters first_named .. count-1; len 0: given by position */
+    uint32_t count;            /* of parameters; each name of an object is one */
+    uint32_t first_named;      /* position of the first parameter from an object */
+    uint32_t cap;              /* of params */
+    struct wire_param *params; /* first_named .. count-1 */
 };
-/* 0; ERR_INVALID: *why names a variable that gets no value; ERR_NOMEM. */
+/* 0; ERR_INVALID: *why names a variable that gets no value, or two; ERR_NOMEM. */
 int api_slots_check(const struct api_slots *given, struct slice sql, struct arena *arena,
                     struct err_text *why) MUST_USE;
 
@@ -154,6 +162,8 @@ enum { /* encode_options: sent with a forwarded request */
        API_ENCODE_HRANA = 64,  /* records for api_hrana.c; excludes the options above */
        API_ENCODE_DESCRIBE = 128,
        API_ENCODE_EXACT_BLOBS = 256, /* not in rqlite */
+       /* Not in rqlite. A release before CLUSTER_VERSION_1_4 would ignore it. */
+       API_ENCODE_EXACT_VALUES = 512,
 };
 /* First byte of the codec's output. The comments describe the bytes after it. */
 enum {
@@ -180,12 +190,13 @@ enum api_column_kind { API_COLUMN_PLAIN, API_COLUMN_BOOLEAN, API_COLUMN_DATE };
 struct api_column {
     struct slice name, type; /* type: lower case; of the first row's value if none was declared */
     bool declared;
+    bool is_repeated; /* while the associative form is prepared: a later column has its name */
     enum api_column_kind kind;
 };
-void api_column_classify(struct api_column *c); /* fills kind from type */
+/* These functions take the options API_ENCODE_…. */
+void api_column_classify(struct api_column *c, uint32_t options); /* fills kind from type */
 /* Returns the type of an undeclared column from its first value. */
-const char *api_value_type(const struct db_value *v);
-/* options: API_ENCODE_…; those for BLOBs are used. */
+const char *api_value_type(const struct db_value *v, uint32_t options);
 void api_value_write(struct json_writer *w, const struct api_column *c, const struct db_value *v,
                      uint32_t options);
 /* Writes an array of `count` values. */
@@ -198,7 +209,7 @@ size_t api_time_text(int64_t seconds, uint32_t nanos, char *dst);
 /* Wall clock of env as RFC 3339. */
 size_t api_time_wall_text(int64_t wall_ns, char *dst);
 /* §5.6.5: convert a date, which may have a time, to RFC 3339. Returns the length, or 0 unless the
- * whole text is a valid date. At most nine digits of a fraction are kept. */
+ * whole text is a valid date whose fraction fits into nine digits. */
 size_t api_time_from_text(struct slice text, char *dst);
 
 /* ---- objects of the module ------------------------------------------------------------------- */
@@ -232,6 +243,7 @@ size_t api_time_from_text(struct slice text, char *dst);
     X(QUEUED_STMTS_RX, "http.queued_executions_num_stmts_rx")                                      \
     X(QUEUED_STMTS_TX, "http.queued_executions_num_stmts_tx")                                      \
     X(QUEUED_OK, "http.queued_executions_ok")                                                      \
+    X(QUEUED_REQUESTS_FAILED, "") /* only in /metrics */                                           \
     X(QUEUED_UNKNOWN_ERROR, "http.queued_executions_unknown_error")                                \
     X(QUEUED_WAIT, "http.queued_executions_wait")                                                  \
     X(QUEUED_WAIT_TIMEOUT, "http.queued_executions_wait_timeout")                                  \
@@ -370,7 +382,7 @@ struct api {
         int64_t second;
     } date;
     uint64_t responses[API_STATUS_END - API_STATUS_FIRST]; /* by status */
-    struct env_log_limit refusals_limit;
+    struct env_log_limit refusals_limit, queue_failures_limit;
     int64_t start_wall_ns;
     uint64_t start_ns;
     /* All connections that are not freed yet. Idle ones are in the order in which they became
@@ -843,6 +855,20 @@ void api_auth_denied_remote(struct api_request *r, enum wire_outcome outcome);
 void api_dispatch(struct api_request *r); /* api_route.c */
 /* Responds and returns true if a web page that may not use the node has sent the request. */
 bool api_origin_refuses(struct api_request *r);
+
+/* What an endpoint does with a request of a certain method (api_unsupported.c). */
+enum api_use {
+    API_USE_BODY = 1 << 0,
+    API_USE_STATEMENTS = 1 << 1, /* it takes SQL in the form of §4 */
+    API_USE_CONDITION = 1 << 2,  /* it supports conditions, or refuses them itself */
+    API_USE_MODE = 1 << 3,
+    API_USE_FORMAT = 1 << 4,
+    API_USE_TABLES = 1 << 5,
+    API_USE_LIBSQL = 1 << 6,
+    API_USE_LOAD = 1 << 7,
+};
+/* Responds and returns true if the endpoint would ignore a part of the request that matters. */
+bool api_unsupported_refuses(struct api_request *r, uint32_t uses);
 
 void api_db_execute(struct api_request *r);    /* api_db.c */
 void api_queue_execute(struct api_request *r); /* api_queue_request.c */

@@ -48,11 +48,17 @@ enum route_scope {
     ONLY_DEFAULT, /* as DATABASE, but any other than `default` is refused */
 };
 
+enum route_match {
+    EXACT,
+    SLASH, /* a slash may follow the path (§1.5) */
+    PREFIX,
+};
+
 struct api_route {
     const char *path;
     enum route_scope scope;
-    bool prefix; /* §1.5: "/db/queryX" is "/db/query", as in rqlite */
-    bool json;   /* empty responses also have the type JSON */
+    enum route_match match;
+    bool json; /* empty responses also have the type JSON */
     int methods;
     uint32_t perms;           /* all of them are needed (§16.3); 0: none */
     enum api_counter counter; /* counts requests to this route, with any result */
@@ -61,118 +67,122 @@ struct api_route {
 
 /* The first match is used, so exact paths precede the prefixes that contain them. */
 static const struct api_route route_table[] = {
-    {"/", DATABASE, false, false, ANY, 0, API_COUNT_NONE, root_handle},
-    {"", DATABASE, false, false, ANY, 0, API_COUNT_NONE, root_handle},
-    {"/console", CLUSTER, false, false, ANY, 0, API_COUNT_UI, api_console_slash},
-    {API_CONSOLE_STATIC, CLUSTER, true, false, GET | HEAD, 0, API_COUNT_UI, api_console},
-    {"/console", CLUSTER, true, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
-    {"/db/execute", CREATES, true, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, execute_handle},
-    {"/db/query", CREATES, true, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
-    {"/db/request", CREATES, true, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/", DATABASE, EXACT, false, ANY, 0, API_COUNT_NONE, root_handle},
+    {"", DATABASE, EXACT, false, ANY, 0, API_COUNT_NONE, root_handle},
+    {"/console", CLUSTER, EXACT, false, ANY, 0, API_COUNT_UI, api_console_slash},
+    {API_CONSOLE_STATIC, CLUSTER, PREFIX, false, GET | HEAD, 0, API_COUNT_UI, api_console},
+    {"/console", CLUSTER, PREFIX, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
+    {"/db/execute", CREATES, SLASH, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, execute_handle},
+    {"/db/query", CREATES, SLASH, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
+    {"/db/request", CREATES, SLASH, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_request},
-    {"/db/transaction", DATABASE, false, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/db/transaction", DATABASE, EXACT, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_transaction},
-    {"/db/pages/read", CREATES, false, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE,
+    {"/db/pages/read", CREATES, EXACT, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE,
      api_pages_read},
-    {"/db/pages/write", CREATES, false, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE,
+    {"/db/pages/write", CREATES, EXACT, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE,
      API_COUNT_NONE, api_pages_write},
-    {"/db/backup", DATABASE, true, false, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_BACKUPS,
+    {"/db/backup", DATABASE, SLASH, false, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_BACKUPS,
      api_backup},
-    {"/db/changes", DATABASE, false, true, GET, AUTH_QUERY | AUTH_DELETED_DATA, API_COUNT_NONE,
+    {"/db/changes", DATABASE, EXACT, true, GET, AUTH_QUERY | AUTH_DELETED_DATA, API_COUNT_NONE,
      api_changes},
-    {"/db/restore", DATABASE, false, true, POST, AUTH_DATABASES | AUTH_LOAD, API_COUNT_NONE,
+    {"/db/restore", DATABASE, EXACT, true, POST, AUTH_DATABASES | AUTH_LOAD, API_COUNT_NONE,
      api_restore},
-    {"/db/history", DATABASE, false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE,
+    {"/db/history", DATABASE, EXACT, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE,
      api_history},
-    {"/db/migration", DATABASE, false, true, PUT | POST | DELETE, API_MIGRATION_PERMS,
+    {"/db/migration", DATABASE, EXACT, true, PUT | POST | DELETE, API_MIGRATION_PERMS,
      API_COUNT_NONE, api_migration},
-    {"/db/load", CREATES, true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
-    {"/db/sql", DATABASE, true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
-    {"/v2/pipeline", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/db/load", CREATES, SLASH, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
+    {"/db/sql", DATABASE, SLASH, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
+    {"/v2/pipeline", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_pipeline},
-    {"/v3/pipeline", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v3/pipeline", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_pipeline},
-    {"/v3/cursor", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v3/cursor", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_cursor},
-    {"/v1/execute", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v1/execute", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_v1_execute},
-    {"/v1/batch", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v1/batch", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_v1_batch},
-    {"/db/statements", DATABASE, false, true, GET | DELETE, AUTH_RUNNING | AUTH_QUERY,
+    {"/db/statements", DATABASE, EXACT, true, GET | DELETE, AUTH_RUNNING | AUTH_QUERY,
      API_COUNT_NONE, api_statements},
-    {"/db/running", DATABASE, false, true, GET, AUTH_RUNNING | AUTH_QUERY, API_COUNT_NONE,
+    {"/db/running", DATABASE, EXACT, true, GET, AUTH_RUNNING | AUTH_QUERY, API_COUNT_NONE,
      api_running},
-    {"/db/running/", DATABASE, true, true, DELETE, AUTH_RUNNING | AUTH_QUERY | AUTH_EXECUTE,
+    {"/db/running/", DATABASE, PREFIX, true, DELETE, AUTH_RUNNING | AUTH_QUERY | AUTH_EXECUTE,
      API_COUNT_NONE, api_running_end},
-    {"/db/writers", DATABASE, false, true, GET, AUTH_RUNNING | AUTH_QUERY, API_COUNT_NONE,
+    {"/db/writers", DATABASE, EXACT, true, GET, AUTH_RUNNING | AUTH_QUERY, API_COUNT_NONE,
      api_writers},
-    {"/db/writers/", DATABASE, true, true, DELETE, AUTH_RUNNING | AUTH_QUERY | AUTH_EXECUTE,
+    {"/db/writers/", DATABASE, PREFIX, true, DELETE, AUTH_RUNNING | AUTH_QUERY | AUTH_EXECUTE,
      API_COUNT_NONE, api_writers},
-    {"/v1", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
-    {"/v2", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
-    {"/v3", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
-    {"/v3-protobuf", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_protobuf},
-    {"/wal_log.ReplicationLog/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE,
+    {"/v1", NEUTRAL, EXACT, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
+    {"/v2", NEUTRAL, EXACT, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
+    {"/v3", NEUTRAL, EXACT, false, GET, 0, API_COUNT_NONE, api_hrana_supported},
+    {"/v3-protobuf", NEUTRAL, PREFIX, false, ANY, 0, API_COUNT_NONE, api_hrana_no_protobuf},
+    {"/wal_log.ReplicationLog/", NEUTRAL, PREFIX, false, ANY, 0, API_COUNT_NONE,
      api_hrana_no_replica},
-    {"/proxy.Proxy/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/info", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/export/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/pull-updates", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/health", NEUTRAL, false, false, GET, 0, API_COUNT_NUM_READYZ, api_health},
-    {"/version", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
-    {"/dump", DATABASE, false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
-    {"/databases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_databases},
-    {"/trash", CLUSTER, false, true, GET | POST | DELETE, AUTH_DATABASES, API_COUNT_NONE,
+    {"/proxy.Proxy/", NEUTRAL, PREFIX, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/info", NEUTRAL, EXACT, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/export/", NEUTRAL, PREFIX, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/pull-updates", NEUTRAL, EXACT, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
+    {"/health", NEUTRAL, EXACT, false, GET, 0, API_COUNT_NUM_READYZ, api_health},
+    {"/version", NEUTRAL, EXACT, false, GET, 0, API_COUNT_NONE, api_hrana_version},
+    {"/dump", DATABASE, EXACT, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
+    {"/databases", CLUSTER, EXACT, true, GET, AUTH_LIST, API_COUNT_NONE, api_databases},
+    {"/trash", CLUSTER, EXACT, true, GET | POST | DELETE, AUTH_DATABASES, API_COUNT_NONE,
      api_trash},
-    {"/migrations", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_migrations},
-    {"/leases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_leases},
-    {"/applications", CLUSTER, false, true, GET | POST, AUTH_LIST, API_COUNT_NONE,
+    {"/migrations", CLUSTER, EXACT, true, GET, AUTH_LIST, API_COUNT_NONE, api_migrations},
+    {"/leases", CLUSTER, EXACT, true, GET, AUTH_LIST, API_COUNT_NONE, api_leases},
+    {"/applications", CLUSTER, EXACT, true, GET | POST, AUTH_LIST, API_COUNT_NONE,
      api_applications},
-    {"/boot", ONLY_DEFAULT, false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
-    {"/snapshot", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
+    {"/boot", ONLY_DEFAULT, EXACT, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
+    {"/snapshot", CLUSTER, EXACT, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
      api_snapshot},
-    {"/auto-backup", CLUSTER, false, true, POST, AUTH_BACKUP, API_COUNT_NONE, api_auto_backup},
-    {"/reap", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
-    {"/remove", CLUSTER, true, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
-    {"/recover", CLUSTER, false, false, GET | POST, AUTH_REMOVE | AUTH_LOAD, API_COUNT_NONE,
+    {"/auto-backup", CLUSTER, EXACT, true, POST, AUTH_BACKUP, API_COUNT_NONE, api_auto_backup},
+    {"/reap", CLUSTER, EXACT, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
+    {"/remove", CLUSTER, SLASH, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
+    {"/recover", CLUSTER, EXACT, false, GET | POST, AUTH_REMOVE | AUTH_LOAD, API_COUNT_NONE,
      api_recover},
-    {"/status", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},
-    {"/nodes", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NONE, api_nodes},
-    {"/leader", CLUSTER, false, true, GET | POST, AUTH_LEADER_OPS, API_COUNT_NONE, api_leader},
-    {"/cluster-version", CLUSTER, false, true, GET | POST, AUTH_STATUS, API_COUNT_NONE,
+    {"/status", CLUSTER, SLASH, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},
+    {"/nodes", CLUSTER, SLASH, true, GET, AUTH_STATUS, API_COUNT_NONE, api_nodes},
+    {"/leader", CLUSTER, EXACT, true, GET | POST, AUTH_LEADER_OPS, API_COUNT_NONE, api_leader},
+    {"/cluster-version", CLUSTER, EXACT, true, GET | POST, AUTH_STATUS, API_COUNT_NONE,
      api_cluster_version},
-    {"/readyz", CLUSTER, true, false, GET, AUTH_READY, API_COUNT_NUM_READYZ, api_ready},
-    {"/licenses", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_licenses},
-    {"/openapi.yaml", CLUSTER, false, false, GET | HEAD, 0, API_COUNT_NONE, api_openapi},
-    {"/activity", CLUSTER, false, true, GET, AUTH_STATUS, API_COUNT_NONE, api_activity},
-    {"/metrics", CLUSTER, false, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},
-    {"/debug/vars", CLUSTER, false, true, ANY, AUTH_STATUS, API_COUNT_NONE, api_vars},
-    {"/debug/pprof", CLUSTER, true, false, ANY, AUTH_STATUS, API_COUNT_NONE, api_pprof},
+    {"/readyz", CLUSTER, SLASH, false, GET, AUTH_READY, API_COUNT_NUM_READYZ, api_ready},
+    {"/licenses", CLUSTER, EXACT, false, GET, AUTH_STATUS, API_COUNT_NONE, api_licenses},
+    {"/openapi.yaml", CLUSTER, EXACT, false, GET | HEAD, 0, API_COUNT_NONE, api_openapi},
+    {"/activity", CLUSTER, EXACT, true, GET, AUTH_STATUS, API_COUNT_NONE, api_activity},
+    {"/metrics", CLUSTER, EXACT, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},
+    {"/debug/vars", CLUSTER, EXACT, true, ANY, AUTH_STATUS, API_COUNT_NONE, api_vars},
+    {"/debug/pprof", CLUSTER, PREFIX, false, ANY, AUTH_STATUS, API_COUNT_NONE, api_pprof},
 };
 
 /* The paths that follow /db/transaction/ID. */
 static const struct api_route transaction_routes[] = {
-    {"", DATABASE, false, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"", DATABASE, EXACT, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_transaction},
-    {"/commit", DATABASE, false, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/commit", DATABASE, EXACT, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_transaction},
-    {"/rollback", DATABASE, false, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/rollback", DATABASE, EXACT, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_transaction},
 };
 
 /* The paths that follow /v1/namespaces/NAME. */
 static const struct api_route namespace_routes[] = {
-    {"", CLUSTER, false, true, DELETE, AUTH_DATABASES, API_COUNT_NONE, api_namespace_drop},
-    {"/create", CLUSTER, false, true, POST, AUTH_DATABASES, API_COUNT_NONE, api_namespace_create},
-    {"/config", CLUSTER, false, true, GET | POST, AUTH_DATABASES, API_COUNT_NONE,
+    {"", CLUSTER, EXACT, true, DELETE, AUTH_DATABASES, API_COUNT_NONE, api_namespace_drop},
+    {"/create", CLUSTER, EXACT, true, POST, AUTH_DATABASES, API_COUNT_NONE, api_namespace_create},
+    {"/config", CLUSTER, EXACT, true, GET | POST, AUTH_DATABASES, API_COUNT_NONE,
      api_namespace_config},
-    {"/stats", CLUSTER, false, true, GET, AUTH_DATABASES, API_COUNT_NONE, api_namespace_stats},
-    {"/fork/", CLUSTER, true, true, POST, AUTH_DATABASES, API_COUNT_NONE, api_namespace_fork},
+    {"/stats", CLUSTER, EXACT, true, GET, AUTH_DATABASES, API_COUNT_NONE, api_namespace_stats},
+    {"/fork/", CLUSTER, PREFIX, true, POST, AUTH_DATABASES, API_COUNT_NONE, api_namespace_fork},
 };
 
 static inline bool route_matches(const struct api_route *route, struct slice path)
 {
-    return (route->prefix || path.len == strlen(route->path)) &&
+    const size_t len = strlen(route->path);
+    const bool ends_with_slash = path.len == len + 1 && path.data[len] == '/';
+
+    return (path.len == len || route->match == PREFIX ||
+            (route->match == SLASH && ends_with_slash)) &&
            slice_begins_with(path, route->path);
 }
 
@@ -216,12 +226,12 @@ static void path_refuse(struct api_request *r)
 }
 
 static const struct api_route database_route = {
-    "/databases/NAME",          CLUSTER,        false,          true,
+    "/databases/NAME",          CLUSTER,        EXACT,          true,
     GET | PUT | PATCH | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
 static const struct api_route lease_route = {
-    "/leases/NAME", CLUSTER, false, false, POST, NODE_LEASE_PERMS, API_COUNT_NONE, api_lease};
+    "/leases/NAME", CLUSTER, EXACT, false, POST, NODE_LEASE_PERMS, API_COUNT_NONE, api_lease};
 static const struct api_route lease_removal_route = {
-    "/leases/NAME", CLUSTER, false, true, DELETE, AUTH_DATABASES, API_COUNT_NONE, api_lease};
+    "/leases/NAME", CLUSTER, EXACT, true, DELETE, AUTH_DATABASES, API_COUNT_NONE, api_lease};
 
 static bool route_is_of_database(const struct api_route *route)
 {
@@ -346,6 +356,40 @@ static bool is_conditional_load(const struct api_request *r)
            !http_header_find(r->message, "Idempotency-Key");
 }
 
+/* Returns true for the endpoints that have no body with any method. */
+static bool route_lacks_body(const struct api_route *route)
+{
+    return route == &lease_removal_route || route->handle == api_snapshot ||
+           route->handle == api_reap || route->handle == api_auto_backup ||
+           route->handle == api_migration || route->handle == api_statements ||
+           route->handle == api_running_end || route->handle == api_writers;
+}
+
+/* Returns the enum api_use of a request. */
+static uint32_t route_uses(const struct api_request *r)
+{
+    const struct api_route *route = r->route;
+    const enum http_method method = r->message->method;
+    const uint32_t body = method == HTTP_METHOD_GET || route_lacks_body(route) ? 0 : API_USE_BODY;
+
+    if (route->handle == api_db_query || route->handle == api_db_sql)
+        return body | API_USE_STATEMENTS;
+    if (route->handle == execute_handle || route->handle == api_db_request)
+        return body | API_USE_STATEMENTS | API_USE_CONDITION;
+    if (route == &transaction_routes[0] && method == HTTP_METHOD_POST)
+        return body | API_USE_STATEMENTS | API_USE_CONDITION;
+    if (route->handle == api_db_transaction)
+        return slice_equal_str(r->path, "/db/transaction") ? API_USE_MODE : API_USE_CONDITION;
+    if (route->handle == api_load)
+        return body | API_USE_LOAD | API_USE_FORMAT | API_USE_CONDITION;
+    if (route->handle == api_backup || route->handle == api_changes ||
+        route->handle == api_hrana_dump)
+        return API_USE_FORMAT | API_USE_TABLES;
+    if (route->handle == api_database || route->handle == api_migration)
+        return body | API_USE_CONDITION;
+    return route_is_of_libsql(r) ? body | API_USE_LIBSQL : body;
+}
+
 /* Responds and returns true if the request asks for something that its endpoint would ignore. */
 static bool route_refuses(struct api_request *r)
 {
@@ -424,12 +468,14 @@ static void route_handle(struct api_request *r)
     if (!token_read(r) || route_refuses(r) || route_lacks_data(r))
         return;
     const bool method_is_allowed = r->route->methods & (1 << r->message->method);
-    if (method_is_allowed && r->database.len > 0 && r->route->scope == CREATES)
-        api_choice_prepare(r, false, route_prepared);
-    else if (method_is_allowed)
-        r->route->handle(r);
-    else
+    if (!method_is_allowed)
         method_refuse(r);
+    else if (api_unsupported_refuses(r, route_uses(r)))
+        return;
+    else if (r->database.len > 0 && r->route->scope == CREATES)
+        api_choice_prepare(r, false, route_prepared);
+    else
+        r->route->handle(r);
 }
 
 static void route_authorized(struct api_request *r, enum auth_queue_result answer)

@@ -1,6 +1,8 @@
 /* utf8.c — validates UTF-8 (RFC 3629 §4, the table of well-formed sequences). */
 #include <rq/util/utf8.h>
 
+#include <rq/util/endian.h>
+
 static bool is_tail(const uint8_t *s, size_t len, size_t i)
 {
     return i < len && (s[i] & 0xC0) == 0x80;
@@ -30,9 +32,13 @@ size_t utf8_len(const uint8_t *s, size_t len)
 
 bool utf8_valid(struct slice text)
 {
-    size_t at = 0, len = 1;
-
-    while (at < text.len && (len = utf8_len(text.data + at, text.len - at)) > 0)
+    for (size_t at = 0; at < text.len;) {
+        const bool is_ascii_word =
+            text.len - at >= 8 && (get_u64(text.data + at) & UINT64_C(0x8080808080808080)) == 0;
+        const size_t len = is_ascii_word ? 8 : utf8_len(text.data + at, text.len - at);
+        if (len == 0)
+            return false;
         at += len;
-    return len > 0;
+    }
+    return true;
 }

@@ -25,7 +25,7 @@ enum json_event {
     JSON_TRUE,
     JSON_FALSE,
     JSON_NULL,
-    JSON_END,  /* the top-level value is complete; the rest of the input is ignored */
+    JSON_END,  /* the top-level value is complete, and only white space follows it */
     JSON_ERROR /* not JSON; later calls return the same */
 };
 
@@ -39,19 +39,19 @@ struct json_reader {
     uint8_t state;         /* private */
     uint8_t last;          /* private: the last returned event */
     uint8_t in_object[16]; /* private: one bit per level, depth_max <= 128 */
-    struct arena *arena;   /* memory for strings with escapes or invalid UTF-8 */
+    struct arena *arena;   /* memory for strings with escapes */
     /* Data of the last event: */
     struct slice text; /* KEY, STRING: decoded (in the input or the arena); NUMBER: as written */
     enum json_number_kind number_kind;
     int64_t integer; /* JSON_INT64: the exact integer ("-0" is 0); else 0 */
     double real;     /* both kinds; JSON_OVERFLOW: infinite */
-    int failed;      /* ERR_PROTOCOL (not JSON) or ERR_NOMEM, after JSON_ERROR */
+    int failed; /* after JSON_ERROR: ERR_PROTOCOL (syntax), ERR_INVALID (encoding), ERR_NOMEM */
 };
 /* input, arena: borrowed until the last use of r and its texts. depth_max <= 128. */
 void json_reader_init(struct json_reader *r, struct slice input, uint32_t depth_max,
                       struct arena *arena);
-/* Returns the next event. Unpaired surrogates and invalid UTF-8 in strings become U+FFFD
- * (http-api.md §4.1). A byte order mark is an error. */
+/* Returns the next event. Unpaired surrogates and invalid UTF-8 in strings are errors of the
+ * encoding (http-api.md §4.1). A byte order mark is a syntax error. */
 enum json_event json_next(struct json_reader *r);
 /* Skip the rest of the value that began with the last event. Returns its last event; JSON_ERROR if
  * it is not JSON. No effect for scalars and keys. */

@@ -54,7 +54,7 @@ static int version_parse(struct api_request *r, uint32_t *version)
 
     if (r->message->body.len > LIMIT_LOOP_DECODE_BYTES)
         return ERR_INVALID;
-    const int rc = json_value_read(r->message->body, JSON_VALUE_WHOLE, &r->conn->arena, &root);
+    const int rc = json_value_read(r->message->body, 0, &r->conn->arena, &root);
     if (rc)
         return rc;
     if (root->count != 1 || !json_value_i64(json_member(root, "version"), &number) ||

@@ -140,12 +140,7 @@ static void document_begin(const struct api_request *r, struct json_writer *w, s
 
 static bool is_brief(const struct api_request *r)
 {
-    for (struct slice rest = r->query_raw; rest.len > 0;) {
-        struct slice parameter = text_cut(&rest, '&');
-        if (slice_equal_str(text_cut(&parameter, '='), "brief"))
-            return true;
-    }
-    return false;
+    return api_params_has(&r->params, API_FLAG_BRIEF);
 }
 
 /* A database that cannot be read is shown without its settings. */
@@ -283,12 +278,13 @@ int api_database_body(struct api_request *r, const struct json_value **first, st
     int rc = 0;
 
     if (body.len > 0 && body.len <= BODY_BYTES_MAX)
-        rc = json_value_read(body, JSON_VALUE_WHOLE, &r->conn->arena, &root);
+        rc = json_value_read(body, JSON_VALUE_UNIQUE, &r->conn->arena, &root);
     *first = json_first(root);
     if (rc == ERR_NOMEM)
         return err_set(why, rc, "%s", err_text_of(rc));
     if (body.len > 0 && (!root || root->kind != JSON_VALUE_OBJECT))
-        return err_set(why, ERR_INVALID, "the body must be a JSON object of at most %d bytes",
+        return err_set(why, ERR_INVALID,
+                       "the body must be a JSON object of at most %d bytes, without repeated keys",
                        BODY_BYTES_MAX);
     return 0;
 }

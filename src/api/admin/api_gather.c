@@ -174,10 +174,10 @@ static bool is_json_object(struct slice text)
 
     arena_init(&strings, LIMIT_RESULT_BYTES);
     json_reader_init(&reader, text, DOCUMENT_DEPTH_MAX, &strings);
-    const bool is_object =
-        json_next(&reader) == JSON_OBJECT_BEGIN && json_skip(&reader) == JSON_OBJECT_END;
+    const bool is_object = json_next(&reader) == JSON_OBJECT_BEGIN &&
+                           json_skip(&reader) == JSON_OBJECT_END && json_next(&reader) == JSON_END;
     arena_fini(&strings);
-    return is_object && slice_trim(slice_of(text.data + reader.at, text.len - reader.at)).len == 0;
+    return is_object;
 }
 
 static int document_add(struct api_gather *g, const char *member, struct slice document)

@@ -20,7 +20,7 @@ static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32
     *members = 0;
     if (body.len > LIMIT_LOOP_DECODE_BYTES) /* far more than any name */
         return ERR_PROTOCOL;
-    int rc = json_value_read(body, 0, a, &root);
+    int rc = json_value_read(body, JSON_VALUE_UNIQUE, a, &root);
     if (rc)
         return rc;
     *members = root->count;
@@ -200,8 +200,7 @@ static void leader_post(struct api_request *r)
     struct slice id = {NULL, 0};
     const char *why = NULL;
     uint32_t members = 0;
-    if (r->message->body.len > 0 &&
-        slice_equal_str(http_header_value(r->message, "Content-Type"), "application/json")) {
+    if (r->message->body.len > 0) {
         int rc = id_parse(r->message->body, &r->conn->arena, &id, &members);
         if (rc != 0) {
             api_refuse(r, rc == ERR_PROTOCOL ? ERR_INVALID : rc, id_error_text(rc));
@@ -213,7 +212,7 @@ static void leader_post(struct api_request *r)
         return;
     }
     bool leads = status.role == RAFT_LEADER;
-    if (!leads && !status.has_leader && wait) {
+    if (!leads && !status.has_leader) {
         api_leader_not_found(r, api_params_has(&r->params, API_FLAG_REDIRECT) ? 500 : 503);
         return;
     }
@@ -221,22 +220,19 @@ static void leader_post(struct api_request *r)
         api_redirect_leader(r);
         return;
     }
-    int rc = leads ? stepdown_check(&status, id, &why) : 0;
-    bool no_peer = rc != 0 && id.len == 0;
-    if (rc != 0 && (wait || !no_peer)) {
-        reply_failed(r, true, rc, why);
-        return;
-    }
-    if (wait) {
+    /* Without `wait`, a refusal by the leader would not reach the client. */
+    int rc = leads || !wait ? stepdown_check(&status, id, &why) : 0;
+    if (rc == 0 && wait) {
         stepdown_wait(r, &status, id);
         return;
     }
-    /* Without `wait`, a follower in rqlite has no effect here (http-api.md §14.4). If the
-     * client names a successor, the request is forwarded to the leader (daemon.md, Q-16). */
     const struct node_member_request request = member_request_of(r, id);
-    if (rc == 0 && (leads || id.len > 0) &&
-        node_stepdown(a->node, &request, ignore_done, NULL) != 0)
-        env_warn(a->env, "http", "leadership transfer could not be started");
+    if (rc == 0)
+        rc = node_stepdown(a->node, &request, ignore_done, NULL);
+    if (rc != 0) {
+        reply_failed(r, true, rc, why);
+        return;
+    }
     const struct api_reply reply = {.status = 200, .served_by = a->adv_addr};
     api_reply(r, &reply);
 }

@@ -211,6 +211,10 @@ void api_nodes(struct api_request *r)
 {
     bool all = api_params_has(&r->params, API_FLAG_NONVOTERS);
     struct node_status status;
+    if (r->params.ver.len > 0 && !text_is_one_of(r->params.ver, "1 2")) {
+        api_refuse(r, ERR_INVALID, "ver must be 1 or 2");
+        return;
+    }
     if (!api_node_status(r->conn->api, &status)) {
         api_refuse(r, ERR_NOT_OPEN, "store nodes: store not open");
         return;

@@ -277,7 +277,7 @@ int api_statement_list_add_raw(struct api_statement_list *l, struct slice json)
     if (sorted_count > 1)
         qsort(l->rows.data, sorted_count, sizeof(struct row), row_compare_ids);
     arena_init(&arena, BYTES_MAX);
-    int rc = json_value_read(json, JSON_VALUE_WHOLE, &arena, &root);
+    int rc = json_value_read(json, 0, &arena, &root);
     const struct json_value *list = json_member(root, "statements");
     if (list && list->count > API_STATEMENTS_MAX)
         rc = ERR_INVALID;

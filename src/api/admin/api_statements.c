@@ -27,8 +27,6 @@ struct statements_op {
 /* Returns NULL, or the text of an error. */
 static const char *param_take(const struct http_param *p, struct query *q)
 {
-    q->all |= slice_equal_str(p->key, "all");
-    q->local |= slice_equal_str(p->key, "local");
     if (slice_equal_str(p->key, "limit")) {
         if (!text_number(p->value, API_STATEMENTS_MAX, &q->limit) || q->limit == 0)
             return "limit must be a number from 1 to 512";
@@ -53,6 +51,8 @@ static bool query_parse(struct api_request *r, struct query *q)
     uint32_t count = 0;
 
     *q = (struct query){.resets = r->message->method == HTTP_METHOD_DELETE,
+                        .all = api_params_has(&r->params, API_FLAG_ALL),
+                        .local = api_params_has(&r->params, API_FLAG_LOCAL),
                         .limit = ROWS_DEFAULT,
                         .order = slice_str("total_time")};
     if (http_query_parse(r->query_raw, &r->conn->arena, params, PARAMS_MAX, &count, &why) != 0) {

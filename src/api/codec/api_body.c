@@ -7,8 +7,10 @@
  * effects. Called by api_db.c and api_misc.c. */
 #include "api_int.h"
 
+#include <math.h>
+#include <rq/sql/nul.h>
 #include <rq/util/hex.h>
-#include <rq/util/prng.h>
+#include <stdio.h>
 
 struct decode {
     struct json_reader reader;
@@ -16,17 +18,11 @@ struct decode {
     struct buf *payload;
     struct err_text *why;
     uint32_t params;        /* of the current statement */
-    struct api_slots slots; /* of the current statement; names is NULL until an object was read */
+    struct api_slots slots; /* of the current statement; params is NULL until an object was read */
+    bool exact_values;      /* no string stands for a BLOB */
 };
 
-enum { NAMED_SLOTS_MIN = 16 };
-/* Parameters of one object, in the order of their first appearance. The last value of a name
- * counts. */
-struct named {
-    struct wire_param *items;
-    uint32_t *slots; /* hash table of positions plus one; 0: unused */
-    uint32_t count, slot_count;
-};
+enum { NAMED_SLOTS_MIN = 4, NUMBER_SHOWN_MAX = 400 };
 
 static int body_refuse(struct decode *d, const char *text)
 {
@@ -35,7 +31,14 @@ static int body_refuse(struct decode *d, const char *text)
 
 static int body_not_json(struct decode *d)
 {
-    return d->reader.failed == ERR_NOMEM ? ERR_NOMEM : body_refuse(d, "invalid JSON body");
+    const struct json_reader *r = &d->reader;
+
+    if (r->failed == ERR_NOMEM)
+        return ERR_NOMEM;
+    if (r->failed == ERR_INVALID)
+        return body_refuse(d, "invalid JSON body: a string has invalid UTF-8 or an unpaired "
+                              "surrogate; send text in UTF-8, and bytes as a BLOB");
+    return body_refuse(d, "invalid JSON body");
 }
 
 /* ---- values ---------------------------------------------------------------------------------- */
@@ -60,7 +63,7 @@ static int value_string(struct decode *d, struct slice text, struct wire_param *
     struct slice digits;
     p->type = WIRE_TEXT;
     p->bytes = text;
-    if (text.len < 3 || !hex_literal(text, &digits))
+    if (d->exact_values || text.len < 3 || !hex_literal(text, &digits))
         return 0;
     uint8_t *bytes = arena_alloc(d->arena, digits.len / 2 + 1);
     if (!bytes)
@@ -73,12 +76,46 @@ static int value_string(struct decode *d, struct slice text, struct wire_param *
     return 0;
 }
 
+/* Returns true if an integer beyond 64 bits is a double: either its exact value, or its shortest
+ * form, in which JavaScript and Go write large reals. */
+static bool integer_is_real(struct slice digits, double real)
+{
+    char text[NUMBER_SHOWN_MAX];
+
+    if (slice_equal(digits, slice_of(text, json_real_text(real, text))))
+        return true;
+    (void)snprintf(text, sizeof(text), "%.0f", real);
+    return slice_equal_str(digits, text);
+}
+
+/* Returns true if a number that is no 64-bit integer keeps its value as a double, apart from the
+ * rounding that every decimal fraction needs. */
+static bool number_is_real(struct slice text, double real)
+{
+    bool is_integer = true, is_zero = true;
+
+    for (size_t i = 0; i < text.len; i++) {
+        const uint8_t c = slice_byte_lower(text.data[i]);
+        is_integer &= c != '.' && c != 'e';
+        if (c == 'e')
+            break;
+        is_zero &= c < '1' || c > '9';
+    }
+    if (!isfinite(real) || (fpclassify(real) == FP_ZERO && !is_zero))
+        return false;
+    return !is_integer || integer_is_real(text, real);
+}
+
 static int value_number(struct decode *d, struct wire_param *p)
 {
     const struct json_reader *r = &d->reader;
-    if (r->number_kind == JSON_OVERFLOW) {
-        int len = r->text.len > 400 ? 400 : (int)r->text.len;
-        return err_set(d->why, ERR_INVALID, "invalid number %.*s", len, (const char *)r->text.data);
+    if (r->number_kind != JSON_INT64 && !number_is_real(r->text, r->real)) {
+        int len = r->text.len > NUMBER_SHOWN_MAX ? NUMBER_SHOWN_MAX : (int)r->text.len;
+        return err_set(d->why, ERR_INVALID, "invalid number %.*s%s", len,
+                       (const char *)r->text.data,
+                       r->number_kind == JSON_OVERFLOW
+                           ? ""
+                           : ": neither an INTEGER nor a REAL can hold it; send it as a string");
     }
     p->type = r->number_kind == JSON_INT64 ? WIRE_INTEGER : WIRE_REAL;
     p->integer = r->integer;
@@ -117,7 +154,7 @@ static int value_bytes(struct decode *d, struct wire_param *p)
         }
         const struct json_reader *r = &d->reader;
         if (r->number_kind != JSON_INT64 || r->integer < 0 || r->integer > 255) {
-            int len = r->text.len > 400 ? 400 : (int)r->text.len;
+            int len = r->text.len > NUMBER_SHOWN_MAX ? NUMBER_SHOWN_MAX : (int)r->text.len;
             rc = err_set(d->why, ERR_INVALID, "unsupported type %.*s", len,
                          (const char *)r->text.data);
             goto out;
@@ -166,48 +203,22 @@ static int value_read(struct decode *d, enum json_event event, struct wire_param
 
 /* ---- named parameters ------------------------------------------------------------------------ */
 
-static uint32_t *named_slot(struct named *n, struct slice name)
-{
-    uint32_t at = (uint32_t)prng_hash(0, name.data, name.len) & (n->slot_count - 1);
-    while (n->slots[at] != 0 && !slice_equal(n->items[n->slots[at] - 1].name, name))
-        at = (at + 1) & (n->slot_count - 1);
-    return &n->slots[at];
-}
-
-static int named_grow(struct decode *d, struct named *n)
-{
-    uint32_t slot_count = n->slot_count ? n->slot_count * 2 : NAMED_SLOTS_MIN;
-    struct wire_param *items = arena_alloc(d->arena, slot_count / 2 * sizeof(*items));
-    uint32_t *slots = arena_alloc(d->arena, slot_count * sizeof(*slots));
-    if (!items || !slots)
-        return ERR_NOMEM;
-    if (n->count > 0)
-        memcpy(items, n->items, n->count * sizeof(*items));
-    memset(slots, 0, slot_count * sizeof(*slots));
-    n->items = items;
-    n->slots = slots;
-    n->slot_count = slot_count;
-    for (uint32_t i = 0; i < n->count; i++)
-        *named_slot(n, items[i].name) = i + 1;
-    return 0;
-}
-
-/* Records the name of a parameter, or that it has none, for api_slots_check. */
-static int param_note(struct decode *d, struct slice name)
+/* Records a parameter for api_slots_check. */
+static int param_note(struct decode *d, const struct wire_param *p)
 {
     struct api_slots *s = &d->slots;
     uint32_t at = d->params - 1 - s->first_named;
     if (at == s->cap) {
         uint32_t cap = s->cap ? s->cap * 2 : NAMED_SLOTS_MIN;
-        struct slice *names = arena_alloc(d->arena, cap * sizeof(*names));
-        if (!names)
+        struct wire_param *params = arena_alloc(d->arena, cap * sizeof(*params));
+        if (!params)
             return ERR_NOMEM;
         if (at > 0)
-            memcpy(names, s->names, at * sizeof(*names));
-        s->names = names;
+            memcpy(params, s->params, at * sizeof(*params));
+        s->params = params;
         s->cap = cap;
     }
-    s->names[at] = name;
+    s->params[at] = *p;
     s->count = d->params;
     return 0;
 }
@@ -217,43 +228,40 @@ static int param_emit(struct decode *d, const struct wire_param *p)
     if (++d->params > LIMIT_PARAMS_PER_STATEMENT)
         return body_refuse(d, "too many parameters");
     wire_cmd_param(d->payload, p);
-    if (!d->slots.names && p->name.len == 0)
+    if (!d->slots.params && p->name.len == 0)
         return 0;
-    if (!d->slots.names)
+    if (!d->slots.params)
         d->slots.first_named = d->params - 1;
-    return param_note(d, p->name);
+    return param_note(d, p);
 }
 
 /* Reads names and values up to "}". The "{" was read. */
 static int named_read(struct decode *d)
 {
-    struct named n = {0};
     enum json_event event;
     while ((event = json_next(&d->reader)) == JSON_KEY) {
         struct wire_param p = {.name = d->reader.text};
+        if (p.name.len > UINT8_MAX)
+            return body_refuse(d, "the name of a parameter can have at most 255 bytes");
         int rc = value_read(d, json_next(&d->reader), &p);
-        if (rc == 0 && n.count * 2 >= n.slot_count)
-            rc = named_grow(d, &n);
-        if (rc != 0)
-            return rc;
-        uint32_t *slot = named_slot(&n, p.name);
-        if (*slot == 0)
-            *slot = ++n.count;
-        if (n.count > LIMIT_PARAMS_PER_STATEMENT)
-            return body_refuse(d, "too many parameters");
-        n.items[*slot - 1] = p;
-    }
-    if (event != JSON_OBJECT_END)
-        return body_not_json(d);
-    for (uint32_t i = 0; i < n.count; i++) {
-        int rc = param_emit(d, &n.items[i]);
+        if (rc == 0)
+            rc = param_emit(d, &p);
         if (rc != 0)
             return rc;
     }
-    return 0;
+    return event == JSON_OBJECT_END ? 0 : body_not_json(d);
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */
+
+/* Begins a statement with the string that was read. */
+static int statement_text(struct decode *d)
+{
+    if (sql_has_nul(d->reader.text))
+        return body_refuse(d, SQL_NUL_TEXT);
+    wire_cmd_statement(d->payload, d->reader.text);
+    return 0;
+}
 
 /* Reads SQL text and parameters up to "]". The "[" was read. */
 static int statement_array(struct decode *d)
@@ -264,7 +272,8 @@ static int statement_array(struct decode *d)
     if (event != JSON_STRING)
         return body_refuse(d, "invalid request");
     const struct slice sql = d->reader.text;
-    wire_cmd_statement(d->payload, sql);
+    if (statement_text(d))
+        return ERR_INVALID;
     d->params = 0;
     memset(&d->slots, 0, sizeof(d->slots));
     while ((event = json_next(&d->reader)) != JSON_ARRAY_END) {
@@ -277,7 +286,7 @@ static int statement_array(struct decode *d)
         if (rc != 0)
             return rc;
     }
-    return d->slots.names ? api_slots_check(&d->slots, sql, d->arena, d->why) : 0;
+    return d->slots.params ? api_slots_check(&d->slots, sql, d->arena, d->why) : 0;
 }
 
 static int statements_read(struct decode *d, uint32_t *count)
@@ -290,7 +299,7 @@ static int statements_read(struct decode *d, uint32_t *count)
     while ((event = json_next(&d->reader)) != JSON_ARRAY_END) {
         int rc = 0;
         if (event == JSON_STRING)
-            wire_cmd_statement(d->payload, d->reader.text);
+            rc = statement_text(d);
         else if (event == JSON_ARRAY_BEGIN)
             rc = statement_array(d);
         else
@@ -303,25 +312,36 @@ static int statements_read(struct decode *d, uint32_t *count)
     return *count == 0 ? body_refuse(d, "no statements") : 0;
 }
 
-int api_body_append(struct slice body, struct arena *scratch, struct buf *payload, uint32_t *count,
-                    struct err_text *why)
+static int body_read(struct decode *d, struct slice body, uint32_t *count)
 {
-    ASSERT(scratch != NULL);
-    ASSERT(payload != NULL);
-    ASSERT(count != NULL);
-    struct decode d = {.arena = scratch, .payload = payload, .why = why};
-    json_reader_init(&d.reader, body, LIMIT_JSON_DEPTH, scratch);
+    enum json_event event;
+
+    json_reader_init(&d->reader, body, LIMIT_JSON_DEPTH, d->arena);
     *count = 0;
-    int rc = statements_read(&d, count);
-    /* Is the rest valid JSON? */
-    if (rc == ERR_INVALID) {
-        enum json_event event;
-        while ((event = json_next(&d.reader)) != JSON_END && event != JSON_ERROR)
-            continue;
-        if (event == JSON_ERROR)
-            rc = body_not_json(&d);
-    }
-    return rc != 0 ? rc : wire_cmd_finish(payload);
+    const int rc = statements_read(d, count);
+    if (rc == 0 && json_next(&d->reader) != JSON_END)
+        return body_refuse(d, "invalid JSON body: text follows the array; send all statements in "
+                              "one array");
+    if (rc != ERR_INVALID)
+        return rc != 0 ? rc : wire_cmd_finish(d->payload);
+    while ((event = json_next(&d->reader)) != JSON_END && event != JSON_ERROR)
+        continue;
+    return event == JSON_ERROR ? body_not_json(d) : rc;
+}
+
+static struct decode decode_of(const struct api_request *r, struct err_text *why)
+{
+    return (struct decode){.arena = &r->conn->arena,
+                           .payload = &r->conn->payload,
+                           .why = why,
+                           .exact_values = api_params_has(&r->params, API_FLAG_EXACT_VALUES)};
+}
+
+int api_body_statements(const struct api_request *r, uint32_t *count, struct err_text *why)
+{
+    struct decode d = decode_of(r, why);
+
+    return body_read(&d, r->message->body, count);
 }
 
 /* ---- conditions (docs/use/api.md) ------------------------------------------------------------ */
@@ -335,14 +355,10 @@ static int condition_refuse(struct decode *d, const char *param, int rc)
     return err_set(d->why, rc, "%s: %.400s", param, inner.text);
 }
 
-/* Refuses text after the value of a parameter; in a body it would be ignored. */
+/* Refuses text after the value of a parameter. */
 static int condition_end(struct decode *d, int rc)
 {
-    const struct json_reader *r = &d->reader;
-    for (size_t at = r->at; rc == 0 && at < r->input.len; at++)
-        if (!slice_byte_is_space(r->input.data[at]))
-            rc = body_refuse(d, "invalid JSON");
-    return rc;
+    return rc == 0 && json_next(&d->reader) != JSON_END ? body_refuse(d, "invalid JSON") : rc;
 }
 
 static int condition_query(struct decode *d)
@@ -350,7 +366,7 @@ static int condition_query(struct decode *d)
     enum json_event event = json_next(&d->reader);
     int rc = 0;
     if (event == JSON_STRING)
-        wire_cmd_statement(d->payload, d->reader.text);
+        rc = statement_text(d);
     else if (event == JSON_ARRAY_BEGIN)
         rc = statement_array(d);
     else
@@ -393,28 +409,38 @@ static int condition_rows(struct decode *d)
     return condition_end(d, 0);
 }
 
-int api_body_condition(struct slice query, const struct slice *rows, struct arena *scratch,
-                       struct buf *payload, struct err_text *why)
+int api_body_condition(const struct api_request *r, struct err_text *why)
 {
-    struct decode d = {.arena = scratch, .payload = payload, .why = why};
-    wire_cmd_if_begin(payload, rows != NULL);
-    json_reader_init(&d.reader, query, LIMIT_JSON_DEPTH, scratch);
+    const struct api_params *p = &r->params;
+    struct decode d = decode_of(r, why);
+    wire_cmd_if_begin(d.payload, p->has_is);
+    json_reader_init(&d.reader, p->if_query, LIMIT_JSON_DEPTH, d.arena);
     int rc = condition_refuse(&d, "if", condition_query(&d));
-    if (rc == 0 && rows) {
-        json_reader_init(&d.reader, *rows, LIMIT_JSON_DEPTH, scratch);
+    if (rc == 0 && p->has_is) {
+        json_reader_init(&d.reader, p->is_rows, LIMIT_JSON_DEPTH, d.arena);
         rc = condition_refuse(&d, "is", condition_rows(&d));
     }
     if (rc == 0)
-        wire_cmd_if_end(payload);
+        wire_cmd_if_end(d.payload);
     return rc;
+}
+
+int api_body_append(struct slice body, struct arena *scratch, struct buf *payload, uint32_t *count,
+                    struct err_text *why)
+{
+    struct decode d = {.arena = scratch, .payload = payload, .why = why};
+
+    return body_read(&d, body, count);
 }
 
 int api_body_decode(struct slice body, enum wire_cmd_kind kind, uint16_t flags,
                     struct arena *scratch, struct buf *payload, uint32_t *count,
                     struct err_text *why)
 {
+    struct decode d = {.arena = scratch, .payload = payload, .why = why};
+
     wire_cmd_begin(payload, kind, flags, slice_of(NULL, 0));
-    return api_body_append(body, scratch, payload, count, why);
+    return body_read(&d, body, count);
 }
 
 int api_body_plain(struct slice sql, enum wire_cmd_kind kind, uint16_t flags, struct buf *payload)

@@ -78,16 +78,19 @@ static bool cursor_number(struct cursor *c, unsigned min, unsigned max, unsigned
     return digits >= min;
 }
 
-/* Parses "." or "," and digits; keeps at most nine. */
+/* Parses "." or "," and digits. Only zeros may follow the ninth, because it is the last one kept. */
 static bool fraction_parse(struct cursor *c, struct datetime *m)
 {
     if (cursor_peek(c) != '.' && cursor_peek(c) != ',')
         return true;
     c->at++;
     unsigned digits = 0;
-    for (; cursor_peek(c) >= '0' && cursor_peek(c) <= '9'; c->at++, digits++)
+    for (; cursor_peek(c) >= '0' && cursor_peek(c) <= '9'; c->at++, digits++) {
         if (digits < 9)
             m->nanos = m->nanos * 10 + (unsigned)(cursor_peek(c) - '0');
+        else if (cursor_peek(c) != '0')
+            return false;
+    }
     for (unsigned kept = digits < 9 ? digits : 9; kept < 9; kept++)
         m->nanos *= 10;
     return digits > 0;

@@ -21,8 +21,9 @@
 
 #include <rq/json/fields.h>
 #include <rq/util/endian.h>
+#include <stdio.h>
 
-enum { COLUMNS_BYTES_MAX = 64 * 1024 * 1024 };
+enum { COLUMNS_BYTES_MAX = 64 * 1024 * 1024, SUFFIX_BYTES_MAX = sizeof(":4294967295") };
 
 struct encoder {
     struct db_sink sink; /* must be the first field */
@@ -39,7 +40,7 @@ struct encoder {
     struct json_writer entry_writer;
     /* Of the current statement. One allocation: the columns, `order`, names and types. */
     struct api_column *columns;
-    uint32_t *order; /* associative: columns ordered by name; of equal names only the last one */
+    uint32_t *order; /* associative: columns ordered by name */
     uint32_t column_count, order_count;
     bool head_written;
     bool request_over;
@@ -117,29 +118,49 @@ static inline struct slice copy_text(uint8_t **at, struct slice text, bool lower
     return slice_of(copy, text.len);
 }
 
-/* Inserts a column in sorted order. A column with the same name is replaced. */
-static void order_insert(struct encoder *e, uint32_t column)
+/* Inserts a column in sorted order. Returns false, and does nothing, if its name is there already. */
+static bool order_insert(struct encoder *e, uint32_t column)
 {
-    uint32_t at = e->order_count;
-    while (at > 0) {
-        int c = slice_compare(e->columns[e->order[at - 1]].name, e->columns[column].name);
-        if (c == 0) {
-            e->order[at - 1] = column;
-            return;
-        }
+    uint32_t low = 0, high = e->order_count;
+    while (low < high) {
+        const uint32_t middle = low + (high - low) / 2;
+        int c = slice_compare(e->columns[e->order[middle]].name, e->columns[column].name);
+        if (c == 0)
+            return false;
         if (c < 0)
-            break;
-        at--;
+            low = middle + 1;
+        else
+            high = middle;
     }
-    memmove(&e->order[at + 1], &e->order[at], (e->order_count - at) * sizeof(*e->order));
-    e->order[at] = column;
+    memmove(&e->order[low + 1], &e->order[low], (e->order_count - low) * sizeof(*e->order));
+    e->order[low] = column;
     e->order_count++;
+    return true;
+}
+
+/* Orders the columns for the associative form. Of those with one name, the last keeps it, as in rqlite.
+ * The others get their position as a suffix, for which there is room after each name. */
+NOINLINE static void order_make(struct encoder *e)
+{
+    for (uint32_t i = e->column_count; i-- > 0;)
+        e->columns[i].is_repeated = !order_insert(e, i);
+    for (uint32_t i = 0; i < e->column_count; i++) {
+        struct api_column *c = &e->columns[i];
+        const size_t len = c->name.len;
+        /* The first number fails only if a column has such a name in the query. */
+        for (uint32_t number = i + 1; c->is_repeated; number += e->column_count) {
+            char *suffix = (char *)e->columns + (c->name.data + len - (const uint8_t *)e->columns);
+            c->name.len = len + (size_t)snprintf(suffix, SUFFIX_BYTES_MAX, ":%u", number);
+            c->is_repeated = !order_insert(e, i);
+        }
+    }
 }
 
 FLATTEN static void sink_columns(struct db_sink *s, const struct db_columns *c)
 {
     struct encoder *e = encoder_of(s);
-    size_t bytes = c->count * (sizeof(*e->columns) + sizeof(*e->order));
+    const size_t suffix_bytes = encode_has(e, API_ENCODE_ASSOCIATIVE) ? SUFFIX_BYTES_MAX : 0;
+    size_t bytes = c->count * (sizeof(*e->columns) + sizeof(*e->order) + suffix_bytes);
 
     if (e->out->failed) /* nothing would close the entry */
         return;
@@ -159,13 +180,14 @@ FLATTEN static void sink_columns(struct db_sink *s, const struct db_columns *c)
     for (uint32_t i = 0; i < c->count; i++) {
         struct api_column *column = &e->columns[i];
         column->name = copy_text(&texts, c->names[i], false);
+        texts += suffix_bytes;
         column->declared = c->decltypes[i].len > 0;
         column->type = copy_text(&texts, c->decltypes[i], true);
-        api_column_classify(column);
-        if (encode_has(e, API_ENCODE_ASSOCIATIVE))
-            order_insert(e, i);
+        api_column_classify(column, e->options);
     }
     e->column_count = c->count;
+    if (encode_has(e, API_ENCODE_ASSOCIATIVE))
+        order_make(e);
 }
 
 /* Writes the array of all types, or of all names. */
@@ -210,8 +232,8 @@ NOINLINE FLATTEN static void head_write(struct encoder *e, const struct db_value
     for (uint32_t i = 0; first && i < e->column_count; i++) {
         if (e->columns[i].declared)
             continue;
-        e->columns[i].type = slice_str(api_value_type(&first[i]));
-        api_column_classify(&e->columns[i]);
+        e->columns[i].type = slice_str(api_value_type(&first[i], e->options));
+        api_column_classify(&e->columns[i], e->options);
     }
     if (e->column_count > 0) {
         if (encode_has(e, API_ENCODE_ASSOCIATIVE))

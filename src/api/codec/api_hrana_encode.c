@@ -9,6 +9,7 @@
 #include <math.h>
 #include <rq/json/fields.h>
 #include <rq/util/endian.h>
+#include <rq/util/utf8.h>
 #include <stdio.h>
 
 struct typed {
@@ -64,12 +65,14 @@ static void value_write(struct json_writer *w, const struct db_value *v)
                                         [DB_TEXT] = "text",
                                         [DB_BLOB] = "blob"};
     char digits[24];
+    /* The protocol has no text that is not UTF-8. As a BLOB, it keeps its bytes. */
+    const enum db_type type = v->type == DB_TEXT && !utf8_valid(v->bytes) ? DB_BLOB : v->type;
 
     json_object_begin(w);
-    json_put_text(w, "type", types[v->type]);
-    if (v->type != DB_NULL)
-        json_key_str(w, v->type == DB_BLOB ? "base64" : "value");
-    switch (v->type) {
+    json_put_text(w, "type", types[type]);
+    if (type != DB_NULL)
+        json_key_str(w, type == DB_BLOB ? "base64" : "value");
+    switch (type) {
     case DB_NULL:
         break;
     case DB_INTEGER:

@@ -1,11 +1,12 @@
 /* api_value.c — writes one SQLite value as JSON, depending on storage class and reported type
- * (http-api.md §5.5, §5.6). An integer or text that is not a date is written as stored
- * (docs/use/api.md, "Values"). Called by api_encode.c in the lane that has the rows. No side
- * effects. */
+ * (http-api.md §5.5, §5.6). rqlite's conversions apply only to values that they do not damage, and
+ * not at all with API_ENCODE_EXACT_VALUES. Called by api_encode.c in the lane that has the rows. No
+ * side effects. */
 #include "api_int.h"
 
 #include <math.h>
 #include <rq/util/text.h>
+#include <rq/util/utf8.h>
 
 /* Exactly the types of §5.6.4; char(n), for example, is not one of them. */
 static bool type_is_text_like(struct slice type)
@@ -20,9 +21,11 @@ static bool type_is_text_like(struct slice type)
     return false;
 }
 
-FLATTEN void api_column_classify(struct api_column *c)
+FLATTEN void api_column_classify(struct api_column *c, uint32_t options)
 {
     c->kind = API_COLUMN_PLAIN;
+    if (options & API_ENCODE_EXACT_VALUES)
+        return;
     if (slice_equal_str(c->type, "boolean"))
         c->kind = API_COLUMN_BOOLEAN;
     else if (slice_equal_str(c->type, "date") || slice_equal_str(c->type, "datetime") ||
@@ -30,7 +33,7 @@ FLATTEN void api_column_classify(struct api_column *c)
         c->kind = API_COLUMN_DATE;
 }
 
-const char *api_value_type(const struct db_value *v)
+const char *api_value_type(const struct db_value *v, uint32_t options)
 {
     switch (v->type) {
     case DB_INTEGER:
@@ -38,8 +41,9 @@ const char *api_value_type(const struct db_value *v)
     case DB_REAL:
         return "real";
     case DB_TEXT:
-    case DB_BLOB: /* §5.6.4, as in rqlite */
         return "text";
+    case DB_BLOB: /* §5.6.4: rqlite sends it as a string */
+        return !(options & API_ENCODE_EXACT_VALUES) && utf8_valid(v->bytes) ? "text" : "blob";
     case DB_NULL:
         break;
     }
@@ -69,43 +73,72 @@ static bool value_datetime(struct json_writer *w, int64_t v)
 
 static void value_integer(struct json_writer *w, const struct api_column *c, int64_t v)
 {
-    if (c->kind == API_COLUMN_BOOLEAN)
-        json_bool(w, v > 0);
+    if (c->kind == API_COLUMN_BOOLEAN && (v == 0 || v == 1))
+        json_bool(w, v == 1);
     else if (c->kind != API_COLUMN_DATE || !value_datetime(w, v))
         json_i64(w, v);
 }
 
-/* Writes an infinity as a number that overflows, like the sqlite3 program. */
+/* An infinity is a number that overflows, as in the sqlite3 program. Any other real has a point or an
+ * exponent, because parsers read plain digits as an integer. */
 static void value_real(struct json_writer *w, double v)
 {
-    if (isinf(v))
+    char text[32 + sizeof(".0")];
+
+    if (isinf(v)) {
         json_raw(w, slice_str(v > 0 ? "9e999" : "-9e999"));
-    else
-        json_real(w, v);
-}
-
-static void value_text(struct json_writer *w, const struct api_column *c, struct slice text)
-{
-    char datetime[API_TIME_TEXT_MAX];
-    size_t len = c->kind == API_COLUMN_DATE ? api_time_from_text(text, datetime) : 0;
-    json_string(w, len > 0 ? slice_of(datetime, len) : text);
-}
-
-static void value_blob(struct json_writer *w, const struct api_column *c, struct slice bytes,
-                       uint32_t options)
-{
-    if (!(options & API_ENCODE_EXACT_BLOBS) && type_is_text_like(c->type)) {
-        json_string(w, bytes);
         return;
     }
-    if (!(options & API_ENCODE_BLOB_ARRAY)) {
-        json_base64(w, bytes);
-        return;
+    size_t len = json_real_text(v, text);
+    if (!memchr(text, '.', len) && !memchr(text, 'e', len)) {
+        text[len++] = '.';
+        text[len++] = '0';
     }
+    json_raw(w, slice_of(text, len));
+}
+
+static void bytes_array(struct json_writer *w, struct slice bytes)
+{
     json_array_begin(w);
     for (size_t i = 0; i < bytes.len; i++)
         json_i64(w, bytes.data[i]);
     json_array_end(w);
+}
+
+static void value_text(struct json_writer *w, const struct api_column *c, struct slice text,
+                       uint32_t options)
+{
+    char datetime[API_TIME_TEXT_MAX];
+    size_t len = c->kind == API_COLUMN_DATE ? api_time_from_text(text, datetime) : 0;
+
+    if (len > 0) {
+        json_string(w, slice_of(datetime, len));
+    } else if (utf8_valid(text)) {
+        json_string(w, text);
+    } else if (options & API_ENCODE_EXACT_VALUES) { /* a plain array is a BLOB there */
+        json_object_begin(w);
+        json_key_str(w, "text");
+        bytes_array(w, text);
+        json_object_end(w);
+    } else {
+        bytes_array(w, text);
+    }
+}
+
+/* In a text-like column, a client could not tell base64 from a text. So bytes that no string can hold
+ * are an array there. */
+static void value_blob(struct json_writer *w, const struct api_column *c, struct slice bytes,
+                       uint32_t options)
+{
+    const bool is_text_like = !(options & (API_ENCODE_EXACT_BLOBS | API_ENCODE_EXACT_VALUES)) &&
+                              type_is_text_like(c->type);
+
+    if (is_text_like && utf8_valid(bytes))
+        json_string(w, bytes);
+    else if (is_text_like || (options & (API_ENCODE_BLOB_ARRAY | API_ENCODE_EXACT_VALUES)))
+        bytes_array(w, bytes);
+    else
+        json_base64(w, bytes);
 }
 
 void api_value_write(struct json_writer *w, const struct api_column *c, const struct db_value *v,
@@ -119,7 +152,7 @@ void api_value_write(struct json_writer *w, const struct api_column *c, const st
         value_real(w, v->real);
         return;
     case DB_TEXT:
-        value_text(w, c, v->bytes);
+        value_text(w, c, v->bytes, options);
         return;
     case DB_BLOB:
         value_blob(w, c, v->bytes, options);

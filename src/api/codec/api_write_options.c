@@ -47,10 +47,7 @@ static int condition_put(const struct api_request *r, struct err_text *why)
         return err_set(why, ERR_INVALID, "is requires if");
     if (p->has_if_index)
         wire_cmd_if_index(payload, index);
-    if (!p->has_if)
-        return 0;
-    return api_body_condition(p->if_query, p->has_is ? &p->is_rows : NULL, &r->conn->arena, payload,
-                              why);
+    return p->has_if ? api_body_condition(r, why) : 0;
 }
 
 int api_write_options_begin(const struct api_request *r, enum wire_cmd_kind kind, uint16_t flags,

@@ -14,7 +14,6 @@ static enum wire_backup_format format_of(const struct api_params *p)
         return WIRE_BACKUP_SQL;
     if (slice_equal_str_nocase(p->fmt, "delete"))
         return WIRE_BACKUP_DELETE;
-    /* An unknown format means binary, as in rqlite (§2.3). */
     return api_params_has(p, API_FLAG_VACUUM) ? WIRE_BACKUP_VACUUM : WIRE_BACKUP_BINARY;
 }
 
@@ -141,10 +140,29 @@ static int payload_build(struct api_request *r)
     return c->text.failed ? c->text.failed : wire_backup_put(&c->payload, &b);
 }
 
+/* Returns NULL, or the text for a 400. */
+static const char *params_refusal(const struct api_params *p)
+{
+    if (p->fmt.len > 0 && !text_is_one_of(p->fmt, "binary delete sql"))
+        return "fmt must be binary, delete or sql";
+    if (p->tables.len > 0 && format_of(p) != WIRE_BACKUP_SQL)
+        return "tables requires fmt=sql: a database file has all tables";
+    if (api_params_has(p, API_FLAG_NOLEADER) &&
+        (p->freshness_ns > 0 || p->wait_index > 0 || (p->has_level && p->level != WIRE_LEVEL_NONE)))
+        return "a backup with noleader can be of any age: omit noleader, or level, freshness and "
+               "wait_index";
+    return NULL;
+}
+
 void api_backup(struct api_request *r)
 {
     struct api_conn *c = r->conn;
     const struct api_params *p = &r->params;
+    const char *refusal = params_refusal(p);
+    if (refusal) {
+        api_refuse(r, ERR_INVALID, refusal);
+        return;
+    }
     if (api_params_has(p, API_FLAG_VACUUM) && format_of(p) != WIRE_BACKUP_VACUUM) {
         api_reply_error(r, 500, wire_refusal(ERR_INVALID), "invalid backup format");
         return;

@@ -68,6 +68,71 @@ static int level_parse(struct slice text, enum wire_level *out, struct err_text 
     return err_set(why, ERR_INVALID, "level must be none, weak, linearizable, strong or auto");
 }
 
+/* The names that are no flags, also those that an endpoint parses itself. */
+static const char valued_names[] =
+    "after base before db_timeout fmt fork freshness id if if_index is key level limit "
+    "linearizable_timeout match mode node order path q retries tables timeout trailing_logs "
+    "until user ver wait_index";
+
+static const struct {
+    const char *name;
+    enum api_flag flag;
+} flag_names[] = {
+#define FLAG_ROW(name, text) {text, API_FLAG_##name},
+    API_FLAG_TABLE(FLAG_ROW)
+#undef FLAG_ROW
+};
+
+/* Returns 0 if the name is no flag. */
+static uint32_t flag_of(struct slice name)
+{
+    UNROLL
+    for (size_t i = 0; i < sizeof(flag_names) / sizeof(flag_names[0]); i++)
+        if (slice_equal_str(name, flag_names[i].name))
+            return flag_names[i].flag;
+    return 0;
+}
+
+static int repetition_refuse(struct slice name, struct err_text *why)
+{
+    return err_set(why, ERR_INVALID, "%.*s is given more than once, with different values",
+                   (int)name.len, (const char *)name.data);
+}
+
+/* off: receives the flags that are turned off. */
+static int flag_take(const struct http_param *p, uint32_t flag, struct api_params *out,
+                     uint32_t *off, struct err_text *why)
+{
+    /* These take names, and `cluster` is an id for /db/changes. */
+    const bool takes_text = flag & (API_FLAG_DROPPED | API_FLAG_RENAMED | API_FLAG_CLUSTER);
+    const bool takes_names = flag & (API_FLAG_DROPPED | API_FLAG_RENAMED);
+
+    if (!takes_names && p->value.len > 0 && text_is_one_of(p->value, "false 0 no off"))
+        *off |= flag;
+    else if (takes_text || p->value.len == 0 || text_is_one_of(p->value, "true 1 yes on"))
+        out->flags |= flag;
+    else
+        return err_set(why, ERR_INVALID, "%.*s must be true or false, or have no value",
+                       (int)p->key.len, (const char *)p->key.data);
+    return out->flags & *off ? repetition_refuse(p->key, why) : 0;
+}
+
+/* Sets the flags, and refuses a known parameter whose repetition contradicts it. */
+static int params_scan(const struct param_list *list, struct api_params *out, struct err_text *why)
+{
+    uint32_t off = 0;
+
+    for (const struct http_param *p = list->at; p < list->at + list->count; p++) {
+        const uint32_t flag = flag_of(p->key);
+        if (flag && flag_take(p, flag, out, &off, why))
+            return ERR_INVALID;
+        if (!flag && !slice_equal(param_search(list, p->key)->value, p->value) &&
+            text_is_one_of(p->key, valued_names))
+            return repetition_refuse(p->key, why);
+    }
+    return 0;
+}
+
 /* Checks the rules of §2.2 in their order; the first error is reported. */
 static int params_validate(const struct param_list *list, struct api_params *out,
                            struct err_text *why)
@@ -141,10 +206,9 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
     list->key_bits = 0;
     for (uint32_t i = 0; i < list->count; i++)
         list->key_bits |= key_bit(list->at[i].key);
-#define FLAG_TAKE(name, text) out->flags |= param_find(list, text) ? (uint32_t)API_FLAG_##name : 0;
-    API_FLAG_TABLE(FLAG_TAKE)
-#undef FLAG_TAKE
-    rc = params_validate(list, out, why);
+    rc = params_scan(list, out, why);
+    if (rc == 0)
+        rc = params_validate(list, out, why);
     if (rc != 0)
         return rc;
     const struct http_param *p = param_find(list, "level");

@@ -170,7 +170,7 @@ static void decode(struct api_request *r, void *state)
     uint32_t count;
 
     wire_cmd_begin(&c->payload, WIRE_CMD_REQUEST, api_db_cmd_flags(r), slice_of(NULL, 0));
-    d->rc = api_body_append(r->message->body, &c->arena, &c->payload, &count, &d->why);
+    d->rc = api_body_statements(r, &count, &d->why);
     if (d->rc == 0 && db_disallowed_pragma(buf_slice(&c->payload)))
         d->rc = ERR_SQL;
     if (d->rc == 0)
@@ -233,12 +233,6 @@ static void begin(struct api_request *r, const struct node_answer *found)
     }
     if (r->params.mode.len > 0 && !mode_parse(r->params.mode, &mode)) {
         api_refuse(r, ERR_INVALID, "mode must be write, concurrent, exclusive, deferred or read");
-        return;
-    }
-    /* A body such as {} or [] is accepted. One with a string probably has statements. */
-    if (r->message->body.len > 0 && memchr(r->message->body.data, '"', r->message->body.len)) {
-        api_refuse(r, ERR_INVALID,
-                   "this request only begins a transaction: send statements to /db/transaction/ID");
         return;
     }
     struct api_stream *s = NULL;

@@ -60,14 +60,22 @@ struct slot {
 
 /* Gives each parameter the argument with its name, or else with its name without the prefix. */
 static int named_assign(const struct hrana_statement *s, const struct names *parameters,
-                        struct arena *arena, struct slot *slots)
+                        struct arena *arena, struct slot *slots, struct err_text *why)
 {
     struct names arguments;
 
     if (names_init(&arguments, s->param_count, arena))
         return ERR_NOMEM;
-    for (uint32_t i = 0; i < s->param_count; i++)
-        names_add(&arguments, s->params[i].name)->number = i + 1;
+    for (uint32_t i = 0; i < s->param_count; i++) {
+        const struct slice name = s->params[i].name;
+        if (name.len == 0)
+            continue;
+        struct names_entry *argument = names_add(&arguments, name);
+        if (argument->number != 0)
+            return err_set(why, ERR_INVALID, "more than one value for parameter %.*s",
+                           (int)name.len, (const char *)name.data);
+        argument->number = i + 1;
+    }
     for (const struct names_entry *p = parameters->at; p < parameters->at + parameters->count;
          p++) {
         if (p->number == 0)
@@ -92,7 +100,10 @@ static int values_assign(struct hrana_statement *s, const struct slot *slots, ui
     for (uint32_t i = 0; i < count; i++) {
         const bool positional = i < s->param_count && s->params[i].name.len == 0;
         const struct wire_param *value = slots[i].value;
-        if (!value && positional)
+        if (value && positional)
+            return err_set(why, ERR_INVALID, "parameter %.*s has a positional and a named value",
+                           (int)slots[i].name.len, (const char *)slots[i].name.data);
+        if (positional)
             value = &s->params[i];
         if (!value && !explains && slots[i].name.len > 0)
             return err_set(why, ERR_INVALID, "value for parameter %.*s not found",
@@ -132,6 +143,6 @@ int hrana_bind(struct hrana_statement *s, struct arena *arena, struct err_text *
     if (!slots || !values)
         return ERR_NOMEM;
     memset(slots, 0, count * sizeof(*slots));
-    rc = named_assign(s, &parameters, arena, slots);
+    rc = named_assign(s, &parameters, arena, slots, why);
     return rc ? rc : values_assign(s, slots, count, values, why);
 }

@@ -3,6 +3,7 @@
 #include "hrana_int.h"
 
 #include <rq/limits.h>
+#include <rq/sql/nul.h>
 
 struct parse {
     struct arena *arena;
@@ -24,6 +25,8 @@ static int text_read(const struct parse *p, const struct json_value *n, struct h
     if ((sql && sql->kind != JSON_VALUE_STRING) ||
         (id && (!json_value_i64(id, &number) || number < INT32_MIN || number > INT32_MAX)))
         return refuse(p, "sql must be a string, and sql_id a 32-bit integer");
+    if (sql && sql_has_nul(sql->text))
+        return refuse(p, SQL_NUL_TEXT);
     *out = (struct hrana_text){.has_sql = sql != NULL, .has_id = id != NULL};
     if (sql)
         out->sql = sql->text;
@@ -276,6 +279,9 @@ static int request_read(const struct parse *p, const struct json_value *n, enum 
     case HRANA_OPEN_CURSOR:
         return batch_read(p, hrana_member(n, "batch"), out);
     case HRANA_SEQUENCE:
+        if (json_first(hrana_member(n, "args")) || json_first(hrana_member(n, "named_args")))
+            return refuse(p, "a sequence cannot have arguments: use execute or batch");
+        return one_text_read(p, n, &out->text);
     case HRANA_DESCRIBE:
         return one_text_read(p, n, &out->text);
     case HRANA_STORE_SQL:
@@ -298,9 +304,12 @@ static int request_read(const struct parse *p, const struct json_value *n, enum 
 
 static int root_read(const struct parse *p, struct slice text, struct json_value **root)
 {
-    int rc = json_value_read(text, JSON_VALUE_FINITE | JSON_VALUE_WHOLE, p->arena, root);
+    int rc = json_value_read(text, JSON_VALUE_FINITE | JSON_VALUE_UNIQUE, p->arena, root);
 
-    if (rc == ERR_INVALID || (rc == 0 && (*root)->kind != JSON_VALUE_OBJECT))
+    if (rc == ERR_INVALID)
+        return refuse(p, "the body is not a JSON object, or has a repeated key, invalid UTF-8 or "
+                         "an unpaired surrogate");
+    if (rc == 0 && (*root)->kind != JSON_VALUE_OBJECT)
         return refuse(p, "the body is not a JSON object");
     return rc;
 }

@@ -6,7 +6,7 @@
  *   KEY              a string and ":"                          VALUE
  *   KEY_OR_END       the same, or "}"                          (directly after "{")
  *   AFTER            "," or the closing bracket                VALUE or KEY; AFTER
- *   DONE             nothing: the top-level value is complete; the rest of the input is ignored
+ *   DONE             the end of the input: the top-level value is complete
  *   FAILED           nothing: the input was not JSON
  *
  * The input is untrusted. */
@@ -235,11 +235,11 @@ static enum json_event key_event(struct json_reader *r, uint8_t c)
 
 static enum json_event step(struct json_reader *r)
 {
-    if (r->state == DONE)
-        return JSON_END;
     if (r->state == FAILED)
         return JSON_ERROR;
     uint8_t c = peek(r);
+    if (r->state == DONE)
+        return r->at == r->input.len ? JSON_END : fail(r, ERR_PROTOCOL);
     if (r->state == AFTER) {
         if (c == (in_object(r) ? '}' : ']'))
             return container_end(r);

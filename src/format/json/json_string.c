@@ -1,8 +1,8 @@
 /* json_string.c — decodes JSON strings (RFC 8259 §7).
  *
- * Most strings contain neither escapes nor invalid UTF-8. They are detected eight bytes at a time
- * and borrowed from the input. For other strings, the exact length is computed first, then they are
- * decoded into the arena. An unpaired surrogate, and each byte of invalid UTF-8, becomes U+FFFD. */
+ * Most strings contain no escapes. They are checked eight bytes at a time and borrowed from the
+ * input. For other strings, the exact length is computed first, then they are decoded into the
+ * arena. Unpaired surrogates and invalid UTF-8 are refused: a replacement would change the data. */
 #include "json_string.h"
 #include "json_int.h"
 
@@ -10,7 +10,12 @@
 #include <rq/util/err.h>
 #include <rq/util/hex.h>
 
-enum { REPLACEMENT = 0xFFFD, NOT_HEX = 0x10000 };
+enum { NOT_HEX = 0x10000 };
+
+static bool is_surrogate(uint32_t rune)
+{
+    return rune >= 0xD800 && rune <= 0xDFFF;
+}
 
 /* Returns the value of four hex digits at s; NOT_HEX if there are fewer. */
 static uint32_t hex4(const uint8_t *s, size_t len)
@@ -28,7 +33,8 @@ static uint32_t hex4(const uint8_t *s, size_t len)
     return v;
 }
 
-/* Decodes \uXXXX at s, or a surrogate pair. Returns the consumed length; 0: invalid escape. */
+/* Decodes \uXXXX at s, or a surrogate pair; an unpaired surrogate is returned as it is. Returns the
+ * consumed length; 0: invalid escape. */
 static size_t unicode_escape(const uint8_t *s, size_t len, uint32_t *rune)
 {
     uint32_t high = hex4(s + 2, len - 2);
@@ -36,13 +42,9 @@ static size_t unicode_escape(const uint8_t *s, size_t len, uint32_t *rune)
     if (high == NOT_HEX)
         return 0;
     *rune = high;
-    if (high < 0xD800 || high > 0xDFFF)
-        return 6;
-    *rune = REPLACEMENT;
-    if (high > 0xDBFF || len < 12 || s[6] != '\\' || s[7] != 'u')
+    if (!is_surrogate(high) || high > 0xDBFF || len < 12 || s[6] != '\\' || s[7] != 'u')
         return 6;
     uint32_t low = hex4(s + 8, len - 8);
-    /* Also for NOT_HEX: the next call reports the invalid escape. */
     if (low < 0xDC00 || low > 0xDFFF)
         return 6;
     *rune = 0x10000 + ((high - 0xD800) << 10) + (low - 0xDC00);
@@ -89,8 +91,8 @@ static uint8_t *rune_put(uint8_t *p, uint32_t rune)
 }
 
 /* Find the closing quote. *inner_len: number of bytes before it; *decoded_len: their length after
- * decoding; *verbatim: decoding does not change them. Returns false if this is not a string. */
-static bool measure(struct slice s, size_t *inner_len, size_t *decoded_len, bool *verbatim)
+ * decoding; *verbatim: decoding does not change them. Returns 0, ERR_PROTOCOL or ERR_INVALID. */
+static int measure(struct slice s, size_t *inner_len, size_t *decoded_len, bool *verbatim)
 {
     size_t i = 0;
     size_t decoded = 0;
@@ -102,32 +104,33 @@ static bool measure(struct slice s, size_t *inner_len, size_t *decoded_len, bool
             decoded += 8;
         }
         if (i == s.len)
-            return false;
+            return ERR_PROTOCOL;
         uint8_t c = s.data[i];
         uint32_t rune;
         size_t len;
         if (c == '"')
             break;
         if (c < 0x20)
-            return false;
+            return ERR_PROTOCOL;
         if (c == '\\') {
             len = escape(s.data + i, s.len - i, &rune);
             if (len == 0)
-                return false;
+                return ERR_PROTOCOL;
+            if (is_surrogate(rune))
+                return ERR_INVALID;
             *verbatim = false;
             decoded += rune_len(rune);
         } else {
             len = utf8_len(s.data + i, s.len - i);
-            decoded += len ? len : 3;
-            *verbatim = *verbatim && len != 0;
-            if (!len)
-                len = 1;
+            if (len == 0)
+                return ERR_INVALID;
+            decoded += len;
         }
         i += len;
     }
     *inner_len = i;
     *decoded_len = decoded;
-    return true;
+    return 0;
 }
 
 static uint8_t *decode(uint8_t *p, struct slice s)
@@ -136,21 +139,12 @@ static uint8_t *decode(uint8_t *p, struct slice s)
 
     while (i < s.len) {
         uint32_t rune;
-        size_t len;
         if (s.data[i] == '\\') {
             i += escape(s.data + i, s.len - i, &rune);
             p = rune_put(p, rune);
-            continue;
+        } else {
+            *p++ = s.data[i++];
         }
-        len = utf8_len(s.data + i, s.len - i);
-        if (len == 0) {
-            i++;
-            p = rune_put(p, REPLACEMENT);
-            continue;
-        }
-        memcpy(p, s.data + i, len);
-        p += len;
-        i += len;
     }
     return p;
 }
@@ -160,8 +154,9 @@ int json_string_read(struct slice in, struct arena *arena, struct slice *out, si
     size_t inner_len, decoded_len;
     bool verbatim;
 
-    if (!measure(in, &inner_len, &decoded_len, &verbatim))
-        return ERR_PROTOCOL;
+    const int rc = measure(in, &inner_len, &decoded_len, &verbatim);
+    if (rc)
+        return rc;
     *used = inner_len + 1;
     *out = slice_of(in.data, inner_len);
     if (verbatim)

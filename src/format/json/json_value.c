@@ -1,5 +1,6 @@
 /* json_value.c — builds a tree of values from the events of the JSON parser. */
 #include <rq/json/value.h>
+#include <rq/util/names.h>
 #include <rq/util/text.h>
 
 #include <rq/limits.h>
@@ -42,12 +43,24 @@ static struct json_value *add(struct builder *b, struct arena *arena, const stru
     return v;
 }
 
-static bool only_space_behind(const struct json_reader *r)
+/* Returns 0; ERR_INVALID if the object has a key twice; ERR_NOMEM. */
+static int keys_check(const struct json_value *object, struct arena *arena)
 {
-    for (size_t at = r->at; at < r->input.len; at++)
-        if (r->input.data[at] == '\0' || !strchr(" \t\r\n", r->input.data[at]))
-            return false;
-    return true;
+    enum { COMPARED_MAX = 8 }; /* most objects are this small, and need no memory for a table */
+    struct names keys;
+
+    if (object->count <= COMPARED_MAX) {
+        for (const struct json_value *m = object->child; m; m = m->next)
+            for (const struct json_value *later = m->next; later; later = later->next)
+                if (slice_equal(m->key, later->key))
+                    return ERR_INVALID;
+        return 0;
+    }
+    if (names_init(&keys, object->count, arena))
+        return ERR_NOMEM;
+    for (const struct json_value *m = object->child; m; m = m->next)
+        (void)names_add(&keys, m->key);
+    return keys.count == object->count ? 0 : ERR_INVALID;
 }
 
 int json_value_read(struct slice text, unsigned flags, struct arena *arena, struct json_value **out)
@@ -64,6 +77,11 @@ int json_value_read(struct slice text, unsigned flags, struct arena *arena, stru
             return r.failed == ERR_NOMEM ? ERR_NOMEM : ERR_INVALID;
         if (event == JSON_NUMBER && r.number_kind == JSON_OVERFLOW && flags & JSON_VALUE_FINITE)
             return ERR_INVALID;
+        if (event == JSON_OBJECT_END && flags & JSON_VALUE_UNIQUE) {
+            const int rc = keys_check(b.open[b.depth], arena);
+            if (rc)
+                return rc;
+        }
         if (event == JSON_KEY)
             b.key = r.text;
         else if (event == JSON_OBJECT_END || event == JSON_ARRAY_END)
@@ -71,8 +89,6 @@ int json_value_read(struct slice text, unsigned flags, struct arena *arena, stru
         else if (!add(&b, arena, &r, event))
             return ERR_NOMEM;
     }
-    if (flags & JSON_VALUE_WHOLE && !only_space_behind(&r))
-        return ERR_INVALID;
     *out = root;
     return 0;
 }
@@ -81,7 +97,7 @@ struct json_value *json_value_parse(struct slice text, struct arena *arena)
 {
     struct json_value *root;
 
-    return json_value_read(text, JSON_VALUE_WHOLE, arena, &root) == 0 ? root : NULL;
+    return json_value_read(text, 0, arena, &root) == 0 ? root : NULL;
 }
 
 bool json_value_i64(const struct json_value *v, int64_t *out)

@@ -84,13 +84,13 @@ def routes_in_source():
     routes = {}
     for table, rows in re.findall(r"struct api_route (\w+)(?:\[\])? = (\{.*?\});", source, re.S):
         for row in re.findall(r"\{([^{}]*)\}", rows):
-            path, scope, is_prefix, _, methods = (field.strip().strip('"') for field in row.split(",")[:5])
+            path, scope, match, _, methods = (field.strip().strip('"') for field in row.split(",")[:5])
             path = table_prefixes.get(table, "") + path.replace("NAME", "*")
-            if is_prefix == "true":
+            if match == "PREFIX":
                 path = only_paths_below.get(path, path)
             if path in UNDESCRIBED_ROUTES:
                 continue
-            if is_prefix == "true" and path.endswith("/") and path not in only_paths_below.values():
+            if match == "PREFIX" and path.endswith("/") and path not in only_paths_below.values():
                 path += "*"
             # As in rqlite, some routes ignore the method. Only their GET is described.
             names = set(re.findall(r"\w+", methods.replace("ANY", "GET"))) & METHODS

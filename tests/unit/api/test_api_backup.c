@@ -34,12 +34,12 @@ static void test_parameters_become_the_backup_request(void **state)
         enum wire_level level;
     } rows[] = {
         {"", WIRE_BACKUP_BINARY, false, 0, WIRE_LEVEL_LINEARIZABLE},
-        {"?fmt=nonsense&compress", WIRE_BACKUP_BINARY, true, 0, WIRE_LEVEL_LINEARIZABLE},
+        {"?fmt=binary&compress", WIRE_BACKUP_BINARY, true, 0, WIRE_LEVEL_LINEARIZABLE},
         {"?fmt=DELETE", WIRE_BACKUP_DELETE, false, 0, WIRE_LEVEL_LINEARIZABLE},
-        {"?vacuum=false&noleader", WIRE_BACKUP_VACUUM, false, 0, WIRE_LEVEL_NONE},
+        {"?vacuum=true&noleader", WIRE_BACKUP_VACUUM, false, 0, WIRE_LEVEL_NONE},
         {"?fmt=Sql&tables=a,%20b%09,,+,c", WIRE_BACKUP_SQL, false, 3, WIRE_LEVEL_LINEARIZABLE},
         {"?fmt=sql&tables=,", WIRE_BACKUP_SQL, false, 0, WIRE_LEVEL_LINEARIZABLE},
-        {"?tables=a,b", WIRE_BACKUP_BINARY, false, 0, WIRE_LEVEL_LINEARIZABLE},
+        {"?vacuum=false", WIRE_BACKUP_BINARY, false, 0, WIRE_LEVEL_LINEARIZABLE},
     };
     (void)state;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {

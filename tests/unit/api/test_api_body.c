@@ -150,18 +150,18 @@ static void test_values_keep_their_types(void **state)
     assert_string_equal(describe(f), "S t's' b0aff b00 b t'x'414'' t'x4142' b4100 b");
 }
 
-static void test_named_parameters_flatten_and_the_last_value_wins(void **state)
+static void test_named_parameters_flatten_and_have_one_value(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(decode(f, "[[\"S\",1,{\"a\":5,\"b\":[1]},2]]"), 0);
     assert_string_equal(describe(f), "S i1 a:i5 b:b01 i2");
-    assert_int_equal(decode(f, "[[\"S\",{\"a\":1,\"b\":2,\"a\":3}]]"), 0);
-    assert_string_equal(describe(f), "S a:i3 b:i2");
+    assert_int_equal(decode(f, "[[\"S\",{\"a\":1,\"b\":2,\"a\":3}]]"), ERR_INVALID);
+    assert_string_equal(f->why.text, "more than one value for a");
     assert_int_equal(decode(f, "[[\"S\",{}]]"), 0);
     assert_string_equal(describe(f), "S");
 }
 
-static void test_many_names_are_found_again(void **state)
+static void test_many_names_may_repeat_their_values(void **state)
 {
     struct fixture *f = *state;
     struct buf body;
@@ -169,7 +169,7 @@ static void test_many_names_are_found_again(void **state)
     buf_append_str(&body, "[[\"S\",{");
     for (int round = 0; round < 2; round++)
         for (int i = 0; i < 1000; i++)
-            buf_printf(&body, "%s\"n%d\":%d", round + i ? "," : "", i, round);
+            buf_printf(&body, "%s\"n%d\":%d", round + i ? "," : "", i, i);
     buf_append_str(&body, "}]]");
     buf_append_byte(&body, 0);
     assert_int_equal(decode(f, (const char *)buf_slice(&body).data), 0);
@@ -178,11 +178,11 @@ static void test_many_names_are_found_again(void **state)
     uint32_t params = 0;
     assert_int_equal(wire_cmd_open(buf_slice(&f->payload), false, &cmd), 0);
     assert_int_equal(wire_cmd_next(&cmd, &sql, &params), 0);
-    assert_int_equal(params, 1000);
+    assert_int_equal(params, 2000);
     for (uint32_t i = 0; i < params; i++) {
         struct wire_param p;
         assert_int_equal(wire_cmd_next_param(&cmd, &p), 0);
-        assert_int_equal(p.integer, 1);
+        assert_int_equal(p.integer, i % 1000);
     }
     buf_fini(&body);
 }
@@ -224,10 +224,10 @@ static void test_an_object_for_a_variable_without_its_name_is_refused(void **sta
     }
 }
 
-static void test_forms_mix_and_what_follows_is_ignored(void **state)
+static void test_forms_mix(void **state)
 {
     struct fixture *f = *state;
-    assert_int_equal(decode(f, " [\"SELECT 1\", [\"SELECT ?\", 2], \"\"] trailing"), 0);
+    assert_int_equal(decode(f, " [\"SELECT 1\", [\"SELECT ?\", 2], \"\"] \n"), 0);
     assert_int_equal(f->count, 3);
     assert_string_equal(describe(f), "SELECT 1 | SELECT ? i2 | ");
 }
@@ -236,7 +236,7 @@ static void test_out_of_memory_is_reported(void **state)
 {
     struct fixture *f = *state;
     static const char body[] =
-        "[[\"INSERT :a, \\u0041\",\"x'0011'\",{\"a\":\"\\n\",\"b\":[1,2,3]}]]";
+        "[[\"INSERT :c, \\u0041\",\"x'0011'\",{\"a\":\"\\n\",\"b\":[1,2,3]}]]";
     for (unsigned long n = 1;; n++) {
         arena_fini(&f->arena);
         arena_init(&f->arena, 64 * 1024 * 1024);
@@ -251,7 +251,7 @@ static void test_out_of_memory_is_reported(void **state)
         if (!fired)
             break;
     }
-    assert_string_equal(describe(f), "INSERT :a, A b0011 a:t'\n' b:b010203");
+    assert_string_equal(describe(f), "INSERT :c, A b0011 a:t'\n' b:b010203");
 }
 
 static void test_utf8_check_follows_rfc3629(void **state)
@@ -269,10 +269,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_refusals_have_exact_texts),
         cmocka_unit_test(test_values_keep_their_types),
-        cmocka_unit_test(test_named_parameters_flatten_and_the_last_value_wins),
-        cmocka_unit_test(test_many_names_are_found_again),
+        cmocka_unit_test(test_named_parameters_flatten_and_have_one_value),
+        cmocka_unit_test(test_many_names_may_repeat_their_values),
         cmocka_unit_test(test_an_object_for_a_variable_without_its_name_is_refused),
-        cmocka_unit_test(test_forms_mix_and_what_follows_is_ignored),
+        cmocka_unit_test(test_forms_mix),
         cmocka_unit_test(test_out_of_memory_is_reported),
         cmocka_unit_test(test_utf8_check_follows_rfc3629),
     };

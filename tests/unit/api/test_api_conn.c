@@ -378,7 +378,7 @@ static void test_checks_come_in_their_order(void **state)
     expect_has(answer, "\r\nX-Content-Type-Options: nosniff\r\n");
     assert_string_equal(body_of(answer), "timeout is not a valid duration\n");
     expect_has(get("/db//query"), "404");
-    expect_has(get("/d%62/queryX?q=SELECT+1"), "");
+    expect_has(get("/d%62/query/?q=SELECT+1"), "");
     assert_int_equal(fake.submitted, 1);
     fake_reply(0, results_one);
     expect_has(fake_written(&conn), "200 OK");

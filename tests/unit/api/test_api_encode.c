@@ -114,12 +114,12 @@ static void test_rows_default_form(void **state)
     r.sink->ops->end(r.sink, 1000000000);
     run_expect(&r,
                "R[{\"columns\":[\"id\",\"name\",\"kg\"],\"types\":[\"integer\",\"text\",\"real\"],"
-               "\"values\":[[1,\"rex\",20]],\"time\":9.91e-7},"
+               "\"values\":[[1,\"rex\",20.0]],\"time\":9.91e-7},"
                "{\"columns\":[\"id\",\"name\",\"kg\"],\"types\":[\"integer\",\"text\",\"real\"],"
                "\"time\":1}]");
 }
 
-static void test_rows_associative_form_sorts_and_keeps_the_later_of_equal_names(void **state)
+static void test_rows_associative_form_sorts_and_renames_the_earlier_of_equal_names(void **state)
 {
     struct run r;
     const struct db_value row[] = {integer(1), text("rex"), real(20)};
@@ -142,8 +142,8 @@ static void test_rows_associative_form_sorts_and_keeps_the_later_of_equal_names(
     run_expect(
         &r,
         "R[{\"types\":{\"id\":\"integer\",\"kg\":\"real\",\"name\":\"text\"},"
-        "\"rows\":[{\"id\":1,\"kg\":20,\"name\":\"rex\"}]},"
-        "{\"types\":{\"a\":\"integer\"},\"rows\":[{\"a\":2}]},"
+        "\"rows\":[{\"id\":1,\"kg\":20.0,\"name\":\"rex\"}]},"
+        "{\"types\":{\"a\":\"integer\",\"a:1\":\"integer\"},\"rows\":[{\"a\":2,\"a:1\":1}]},"
         "{\"types\":{\"id\":\"integer\"},\"rows\":[]},"
         "{\"rows\":[],\"error\":\"no such table: zoo\"},{\"error\":\"near\"},{\"rows\":[]},{}]");
 }
@@ -192,16 +192,18 @@ static void test_blobs(void **state)
     one(API_ENCODE_BLOB_ARRAY, "Varying Character(5)", blob("A", 1),
         "R[{\"columns\":[\"c\"],\"types\":[\"varying character(5)\"],\"values\":[[\"A\"]]}]");
     one(0, "", blob("\xff", 1),
-        "R[{\"columns\":[\"c\"],\"types\":[\"text\"],\"values\":[[\"\\ufffd\"]]}]");
+        "R[{\"columns\":[\"c\"],\"types\":[\"blob\"],\"values\":[[\"/w==\"]]}]");
 }
 
 static void test_booleans_by_exactly_that_type(void **state)
 {
     (void)state;
-    one(0, "Boolean", integer(5),
+    one(0, "Boolean", integer(1),
         "R[{\"columns\":[\"c\"],\"types\":[\"boolean\"],\"values\":[[true]]}]");
-    one(0, "BOOLEAN", integer(-1),
+    one(0, "BOOLEAN", integer(0),
         "R[{\"columns\":[\"c\"],\"types\":[\"boolean\"],\"values\":[[false]]}]");
+    one(0, "BOOLEAN", integer(-1),
+        "R[{\"columns\":[\"c\"],\"types\":[\"boolean\"],\"values\":[[-1]]}]");
     one(0, "BOOL", integer(1), "R[{\"columns\":[\"c\"],\"types\":[\"bool\"],\"values\":[[1]]}]");
 }
 
@@ -229,7 +231,8 @@ static void test_timestamps_are_formatted_as_rfc3339(void **state)
     expect_timestamp(text("2021-03-04 05:06"), "\"2021-03-04T05:06:00Z\"");
     expect_timestamp(text("2021-03-04 5:06"), "\"2021-03-04T05:06:00Z\"");
     expect_timestamp(text("2021-03-04 05:06:07.890"), "\"2021-03-04T05:06:07.89Z\"");
-    expect_timestamp(text("2021-03-04 05:06:07,1234567891"), "\"2021-03-04T05:06:07.123456789Z\"");
+    expect_timestamp(text("2021-03-04 05:06:07,1234567890"), "\"2021-03-04T05:06:07.123456789Z\"");
+    expect_timestamp(text("2021-03-04 05:06:07,1234567891"), "\"2021-03-04 05:06:07,1234567891\"");
     expect_timestamp(text("2021-03-04T05:06:07+02:00"), "\"2021-03-04T05:06:07+02:00\"");
     expect_timestamp(text("2021-03-04T05:06:07-00:30"), "\"2021-03-04T05:06:07-00:30\"");
     expect_timestamp(text("2021-03-04T05:06:07+00:00"), "\"2021-03-04T05:06:07Z\"");
@@ -308,7 +311,7 @@ static void test_numbers_and_strings(void **state)
     one(0, "", integer(INT64_MAX),
         "R[{\"columns\":[\"c\"],\"types\":[\"integer\"],\"values\":[[9223372036854775807]]}]");
     one(0, "", real(1e21), "R[{\"columns\":[\"c\"],\"types\":[\"real\"],\"values\":[[1e+21]]}]");
-    one(0, "", real(-0.0), "R[{\"columns\":[\"c\"],\"types\":[\"real\"],\"values\":[[-0]]}]");
+    one(0, "", real(-0.0), "R[{\"columns\":[\"c\"],\"types\":[\"real\"],\"values\":[[-0.0]]}]");
     one(0, "", text("<&>"),
         "R[{\"columns\":[\"c\"],\"types\":[\"text\"],\"values\":[[\"\\u003c\\u0026\\u003e\"]]}]");
 }
@@ -493,7 +496,7 @@ int main(void)
         cmocka_unit_test(test_write_results_leave_out_zeros),
         cmocka_unit_test(test_associative_writes_are_marked_by_null_rows),
         cmocka_unit_test(test_rows_default_form),
-        cmocka_unit_test(test_rows_associative_form_sorts_and_keeps_the_later_of_equal_names),
+        cmocka_unit_test(test_rows_associative_form_sorts_and_renames_the_earlier_of_equal_names),
         cmocka_unit_test(test_pretty_is_indented_for_its_place_in_the_envelope),
         cmocka_unit_test(test_undeclared_types_come_from_the_first_row),
         cmocka_unit_test(test_blobs),

@@ -211,7 +211,7 @@ static void test_sql_text_is_loaded_as_one_request(void **state)
     struct slice sql;
     uint32_t params;
     (void)state;
-    fake_send(&conn, "POST /db/load?transaction HTTP/1.1\r\nHost: h\r\nContent-Length: 22\r\n\r\n"
+    fake_send(&conn, "POST /db/load HTTP/1.1\r\nHost: h\r\nContent-Length: 22\r\n\r\n"
                      "CREATE TABLE t(a); --x");
     assert_int_equal(fake.last.f.kind, WIRE_LOAD);
     assert_false(fake.last.f.further); /* the leader also checks the load permission */

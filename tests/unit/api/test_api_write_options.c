@@ -158,12 +158,12 @@ static void test_bad_conditions_are_refused(void **state)
     assert_int_equal(fake.submitted, 0);
 }
 
-static void test_reads_ignore_conditions(void **state)
+static void test_reads_refuse_conditions(void **state)
 {
     (void)state;
     post("/db/query?if_index=x&if=y", "", "[\"SELECT 1\"]");
-    assert_int_equal(submitted().flags, 0);
-    done();
+    expect_has(fake_written(&conn), "does not support a condition");
+    assert_int_equal(fake.submitted, 0);
 }
 
 /* ---- answers --------------------------------------------------------------------------------- */
@@ -249,7 +249,7 @@ int main(void)
         TEST(test_bad_keys_are_refused),
         TEST(test_condition_travels_in_the_payload),
         TEST(test_bad_conditions_are_refused),
-        TEST(test_reads_ignore_conditions),
+        TEST(test_reads_refuse_conditions),
         TEST(test_condition_not_met_is_412),
         TEST(test_key_of_another_request_is_422),
         TEST(test_replayed_responses_are_marked_and_have_the_first_index),

@@ -74,7 +74,8 @@ static void test_malformed_requests_are_refused(void **state)
 {
     (void)state;
     refused("[]", "the body is not a JSON object");
-    refused("{", "the body is not a JSON object");
+    refused("{", "the body is not a JSON object, or has a repeated key, invalid UTF-8 or an "
+                 "unpaired surrogate");
     refused("{}", "requests must be an array");
     refused("{\"requests\":[{\"type\":\"sing\"}]}", "a request has an unknown type");
     refused("{\"requests\":[{\"type\":\"execute\"}]}", "stmt is missing");

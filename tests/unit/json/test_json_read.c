@@ -75,12 +75,13 @@ static void test_events_of_documents(void **state)
     EXPECT("null", "n.");
 }
 
-static void test_bytes_after_the_document_are_not_read(void **state)
+static void test_bytes_after_the_document_are_an_error(void **state)
 {
     (void)state;
-    EXPECT("[1]garbage", "[i1].");
-    EXPECT("[1]]", "[i1].");
-    EXPECT("{} \x01", "{}.");
+    EXPECT("[1]garbage", "[i1]!");
+    EXPECT("[1]]", "[i1]!");
+    EXPECT("{} \x01", "{}!");
+    EXPECT("{} \r\n\t", "{}.");
 }
 
 static void test_not_json(void **state)
@@ -186,24 +187,22 @@ static void test_strings_are_decoded(void **state)
     assert_memory_equal(events(slice_str("\"a\\u0000b\""), 1), "\"a\0b\".", 6);
 }
 
-#define BAD "\xef\xbf\xbd"
-
-static void test_undecodable_becomes_the_replacement_character(void **state)
+static void test_undecodable_strings_are_an_error(void **state)
 {
     (void)state;
-    EXPECT("\"\\ud800\"", "\"" BAD "\".");
-    EXPECT("\"\\udc00x\"", "\"" BAD "x\".");
-    EXPECT("\"\\ud800\\u0041\"", "\"" BAD "A\".");
-    EXPECT("\"\\ud800\\ud83d\\ude00\"", "\"" BAD "\xf0\x9f\x98\x80\".");
-    EXPECT("\"\\udc00\\udc00\"", "\"" BAD BAD "\".");
-    EXPECT("\"\\ud800\\n\"", "\"" BAD "\n\".");
-    EXPECT("\"a\x80z\"", "\"a" BAD "z\".");
-    EXPECT("\"\xc0\xaf\"", "\"" BAD BAD "\".");                 /* overlong */
-    EXPECT("\"\xed\xa0\x80\"", "\"" BAD BAD BAD "\".");         /* a surrogate in UTF-8 */
-    EXPECT("\"\xf4\x90\x80\x80\"", "\"" BAD BAD BAD BAD "\"."); /* above U+10FFFF */
-    EXPECT("\"\xf0\x9f\x98\"", "\"" BAD BAD BAD "\".");         /* truncated */
-    EXPECT("\"\xe2\x82\"", "\"" BAD BAD "\".");
-    EXPECT("\"\xff\xfe\xc1\"", "\"" BAD BAD BAD "\".");
+    EXPECT("\"\\ud800\"", "!");
+    EXPECT("\"\\udc00x\"", "!");
+    EXPECT("\"\\ud800\\u0041\"", "!");
+    EXPECT("\"\\ud800\\ud83d\\ude00\"", "!");
+    EXPECT("\"\\udc00\\udc00\"", "!");
+    EXPECT("\"\\ud800\\n\"", "!");
+    EXPECT("\"a\x80z\"", "!");
+    EXPECT("\"\xc0\xaf\"", "!");         /* overlong */
+    EXPECT("\"\xed\xa0\x80\"", "!");     /* a surrogate in UTF-8 */
+    EXPECT("\"\xf4\x90\x80\x80\"", "!"); /* above U+10FFFF */
+    EXPECT("\"\xf0\x9f\x98\"", "!");     /* truncated */
+    EXPECT("\"\xe2\x82\"", "!");
+    EXPECT("\"\xff\xfe\xc1\"", "!");
 }
 
 static void test_long_strings_stop_at_the_right_byte(void **state)
@@ -217,8 +216,8 @@ static void test_long_strings_stop_at_the_right_byte(void **state)
                           (int)(24 - pad), "abcdefghijklmnopqrstuvwxyz");
             struct json_reader r;
             json_reader_init(&r, slice_str(text), 1, &arena);
-            assert_int_equal(json_next(&r), k == 4 ? JSON_ERROR : JSON_STRING);
-            static const size_t extra[] = {25, 27, 26, 0, 0};
+            assert_int_equal(json_next(&r), k == 1 || k == 4 ? JSON_ERROR : JSON_STRING);
+            static const size_t extra[] = {25, 0, 26, 0, 0};
             assert_int_equal(r.text.len, k == 3 ? pad : extra[k]);
         }
     }
@@ -298,11 +297,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_events_of_documents),
-        cmocka_unit_test(test_bytes_after_the_document_are_not_read),
+        cmocka_unit_test(test_bytes_after_the_document_are_an_error),
         cmocka_unit_test(test_not_json),
         cmocka_unit_test(test_numbers_keep_64_bits_and_report_overflow),
         cmocka_unit_test(test_strings_are_decoded),
-        cmocka_unit_test(test_undecodable_becomes_the_replacement_character),
+        cmocka_unit_test(test_undecodable_strings_are_an_error),
         cmocka_unit_test(test_long_strings_stop_at_the_right_byte),
         cmocka_unit_test(test_depth_is_limited),
         cmocka_unit_test(test_skip_passes_over_one_value),

@@ -27,7 +27,7 @@ struct json_value {
 };
 
 enum {
-    JSON_VALUE_WHOLE = 1,  /* only white space may follow the document; else the rest is ignored */
+    JSON_VALUE_UNIQUE = 1, /* no object may have a key twice */
     JSON_VALUE_FINITE = 2, /* no number may exceed the range of a double */
 };
 /* Read one document.
@@ -36,7 +36,7 @@ enum {
  *                refused by the flags. After an error *out is NULL */
 int json_value_read(struct slice text, unsigned flags, struct arena *arena,
                     struct json_value **out) MUST_USE;
-/* The same with JSON_VALUE_WHOLE; NULL after an error. */
+/* The same without flags; NULL after an error. */
 struct json_value *json_value_parse(struct slice text, struct arena *arena);
 
 /* Returns true and *out if v is a number without fraction and exponent that fits. v may be NULL. */
