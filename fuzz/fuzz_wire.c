@@ -6,6 +6,7 @@
 #include <rq/catalog.h>
 #include <rq/util/assert.h>
 #include <rq/wire.h>
+#include <rq/wire/joined.h>
 #include <rq/wire/lease.h>
 #include <rq/wire/replay.h>
 #include <rq/wire/speed.h>
@@ -161,6 +162,19 @@ static void fuzz_catalog(struct slice in, struct buf *out)
     catalog_check_and_free(&c, out);
 }
 
+static void copy_joined_table(const struct wire_cmd *c, struct buf *out)
+{
+    struct wire_joined joined;
+    uint32_t count = 0;
+
+    for (wire_joined_open(c, &joined); wire_joined_next(&joined);)
+        count++;
+    wire_joined_begin(out, count);
+    wire_joined_open(c, &joined);
+    for (const struct wire_cmd *request; (request = wire_joined_next(&joined));)
+        wire_joined_add(out, request->statement_count, request->flags & WIRE_CMD_TRANSACTION);
+}
+
 static void fuzz_cmd(struct slice in, struct buf *out)
 {
     /* All other flags are set by the functions for the condition, or by the leader. */
@@ -186,6 +200,8 @@ static void fuzz_cmd(struct slice in, struct buf *out)
         return;
     }
     wire_cmd_begin(out, c.kind, (uint16_t)(c.flags & given), c.idempotency_key);
+    if (c.flags & WIRE_CMD_JOINED)
+        copy_joined_table(&c, out);
     if (c.flags & WIRE_CMD_RECORD)
         wire_cmd_record(out, c.record);
     if (c.flags & WIRE_CMD_IF_INDEX)

@@ -19,7 +19,8 @@ static bool fails_by_itself(const struct sim_client_op *d, const struct sim_answ
     if (a->status != 200)
         return false;
     if (sim_client_op_writes(d->kind))
-        return d->kind == SIM_CLIENT_OP_ABORTED && strstr(a->body, "no such table: nowhere");
+        return (d->kind == SIM_CLIENT_OP_ABORTED || d->is_doomed) &&
+               strstr(a->body, "no such table: nowhere");
     /* A node may not have applied the schema yet. */
     return strstr(a->body, "the request ends inside a transaction") ||
            (d->level <= SIM_WEAK && strstr(a->body, "no such table: "));
@@ -85,7 +86,7 @@ static bool write_fits(struct sim_client_op *d, const char *body)
 {
     if (sim_client_op_queues(d->kind)) {
         d->sequence = number_after(body, "\"sequence_number\":");
-        return d->sequence != 0;
+        return d->sequence != 0 && !(d->is_doomed && d->kind == SIM_CLIENT_OP_AWAITED);
     }
     d->raft_index = number_after(body, "\"raft_index\":");
     d->position = last_number_after(body, "\"last_insert_id\":");

@@ -126,7 +126,7 @@ static bool has_condition(const struct sim_client_op *d)
 /* An UPDATE adds its row even if it did not swap. A write with a false condition adds none. */
 static bool adds_row(const struct sim_client_op *d)
 {
-    return !has_condition(d) || d->swapped;
+    return !d->is_doomed && (!has_condition(d) || d->swapped);
 }
 
 /* Checks that the previous row does not come from an entry after the named index. */
@@ -176,7 +176,7 @@ static bool check_write(struct sight *s, const struct sim_client_op *d)
     /* A queue only guarantees a write while its node runs. */
     bool must = ok && adds_row(d) && (d->kind != SIM_CLIENT_OP_QUEUED || d->survived) &&
                 !(s->o->forgets && (sim_client_op_queues(d->kind) || d->is_blind));
-    bool may = d->end != SIM_END_FAIL && (!ok || adds_row(d));
+    bool may = d->end != SIM_END_FAIL && !d->is_doomed && (!ok || adds_row(d));
 
     evaluated(s, of);
     if (times > 1)
@@ -190,7 +190,8 @@ static bool check_write(struct sight *s, const struct sim_client_op *d)
                       sim_client_op_name(d->kind), (ULL)d->number);
     if (!may && times)
         return REFUSE(s, of, "%s %llu %s, and is in the ledger", sim_client_op_name(d->kind),
-                      (ULL)d->number, ok ? "found its condition not met" : "certainly failed");
+                      (ULL)d->number,
+                      ok && !d->is_doomed ? "found its condition not met" : "certainly failed");
     if (times && ok && d->position && d->position != row)
         return REFUSE(s, SIM_C2, "%s %llu is row %llu of the ledger, but its response says %llu",
                       sim_client_op_name(d->kind), (ULL)d->number, (ULL)row, (ULL)d->position);

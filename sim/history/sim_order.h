@@ -77,6 +77,7 @@ struct sim_client_op {
     /* Weak reads: the lowest index that a leader of that period had applied at the request. */
     uint64_t leader_index;
     uint64_t wait_index; /* CAUGHT_UP */
+    bool is_doomed;      /* QUEUED, AWAITED: a transaction whose last statement fails */
     bool survived;       /* QUEUED: the incarnation that accepted it ran until the end */
     uint32_t
         mount; /* through which it was made, from 1; 0: none. An application has 100 * incarnation + node */

@@ -127,7 +127,7 @@ static const struct help help_table[] = {
     {"write-queue-capacity", "requests in the queue; beyond, writers wait"},
     {"write-queue-batch-size", "requests written together"},
     {"write-queue-timeout", "how long a request waits for others to be written with"},
-    {"write-queue-tx", "each batch is one transaction"},
+    {"write-queue-tx", "each queued request is one transaction"},
 
     {NULL, "Transactions over several requests"},
     {"tx-concurrent", "transactions are concurrent, unless a database has its own setting"},

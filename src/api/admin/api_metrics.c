@@ -204,6 +204,8 @@ static void metrics_http(const struct metrics *m)
              m->a->counters[API_COUNT_QUEUE_OBJECTS_RX]);
     value_of(m, "queued_statements_total", "direction", "out",
              m->a->counters[API_COUNT_QUEUE_OBJECTS_TX]);
+    COUNTER("queued_requests_failed_total", "Queued writes that were dropped or had an SQL error.",
+            m->a->counters[API_COUNT_QUEUED_REQUESTS_FAILED]);
     COUNTER("http_leader_not_found_total", "Requests refused because no leader was known.",
             m->a->counters[API_COUNT_LEADER_NOT_FOUND]);
 }

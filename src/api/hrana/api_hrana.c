@@ -237,39 +237,20 @@ static void record_take(struct hrana *h, uint8_t kind, struct slice record)
     }
 }
 
-/* Returns the size of the numbers with which a record of this kind begins. */
-static size_t record_bytes_min(uint8_t kind)
-{
-    switch (kind) {
-    case API_RECORD_DONE:
-        return 2 * sizeof(uint64_t);
-    case API_RECORD_COLUMNS:
-    case API_RECORD_ROW:
-    case API_RECORD_DESCRIPTION:
-        return 0;
-    default: /* record_take reads every other kind as an error */
-        return sizeof(uint32_t);
-    }
-}
-
 /* Returns false if the records are malformed: the other node has another version of this
  * program. */
 static bool records_take(struct hrana *h, struct slice body)
 {
     if (body.len == 0 || body.data[0] != API_BODY_HRANA)
         return false;
-    for (size_t at = 1; at < body.len;) {
-        if (body.len - at < API_RECORD_HEAD_BYTES)
-            return false;
-        uint32_t len = get_u32(body.data + at + 1);
-        uint8_t kind = body.data[at];
-        at += API_RECORD_HEAD_BYTES;
-        if (len > body.len - at || len < record_bytes_min(kind))
+    for (struct slice rest = slice_of(body.data + 1, body.len - 1); rest.len > 0;) {
+        struct slice record;
+        uint8_t kind;
+        if (!api_record_next(&rest, &kind, &record))
             return false;
         if (!h->node_request_failed && is_batch(h) && h->plan.step == h->plan.request->step_count)
             return false; /* more results than steps */
-        record_take(h, kind, slice_of(body.data + at, len));
-        at += len;
+        record_take(h, kind, record);
     }
     return true;
 }

@@ -5,6 +5,7 @@
 #include <rq/sql.h>
 
 #include <rq/util/endian.h>
+#include <rq/wire/joined.h>
 
 enum { KEEP_BYTES = 64 * 1024 }; /* size of the batch buffer that is kept between batches */
 
@@ -14,6 +15,7 @@ struct queue_item {
     uint32_t statement_count; /* 0: a marker */
     /* It begins or ends a transaction, which must not include the writes of other requests. */
     bool alone;
+    bool is_transaction;
     size_t len, user_len, password_len;
     uint8_t bytes[]; /* payload, user, password */
 };
@@ -112,6 +114,8 @@ enum api_queue_transaction api_queue_transaction_of(struct slice payload)
     if (wire_cmd_open(payload, false, &c))
         return use;
     while (wire_cmd_next(&c, &sql, &params) == 0) {
+        if (sql.len == 0 && use == API_QUEUE_TRANSACTION_UNUSED)
+            use = API_QUEUE_TRANSACTION_USED;
         while (sql_split_next(&sql, &statement)) {
             const enum sql_class class_of = sql_classify(statement);
             if (use == API_QUEUE_TRANSACTION_UNUSED &&
@@ -144,6 +148,7 @@ static struct queue_item *item_new(const struct api_queue_entry *e)
         return NULL;
     item->statement_count = e->statement_count;
     item->alone = e->alone;
+    item->is_transaction = e->is_transaction;
     item->len = e->payload.len;
     item->user_len = user_len;
     item->password_len = password_len;
@@ -164,6 +169,7 @@ int api_queue_add(struct api_queue *q, const struct api_queue_entry *entry, uint
     struct queue_item *item = item_new(entry);
     if (!item)
         return ERR_NOMEM;
+    item->is_transaction |= q->config.transaction && entry->statement_count > 0;
     item->sequence = ++q->sequence;
     item->entered_ns = now_ns;
     list_push_back(&q->items, &item->link);
@@ -214,6 +220,11 @@ static const struct queue_item *batch_author(const struct api_queue *q)
     return NULL;
 }
 
+static bool needs_own_batch(const struct api_queue *q, const struct queue_item *item)
+{
+    return item->alone || (item->is_transaction && !q->may_join);
+}
+
 /* Returns the number of elements in the next batch. */
 static uint32_t batch_measure(struct api_queue *q)
 {
@@ -228,29 +239,53 @@ static uint32_t batch_measure(struct api_queue *q)
         bytes += item->len;
         if (b->request_count == most ||
             (b->request_count > 0 &&
-             (bytes > q->batch_bytes || item->alone || !same_client(author, item) ||
+             (bytes > q->batch_bytes || needs_own_batch(q, item) || !same_client(author, item) ||
               b->statement_count + item->statement_count > LIMIT_STATEMENTS)))
             break;
         b->request_count++;
         b->statement_count += item->statement_count;
         b->sequence = item->sequence;
-        if (item->alone)
+        if (needs_own_batch(q, item))
             break;
     }
     return b->request_count;
+}
+
+/* Returns the number of requests in the next batch that are no markers. */
+static uint32_t batch_write_count(const struct api_queue *q)
+{
+    struct list *l = batch_source(q)->next;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < q->batch.request_count; i++, l = l->next)
+        count += item_of(l)->statement_count > 0;
+    return count;
+}
+
+static void batch_table_write(struct api_queue *q, uint32_t write_count)
+{
+    struct list *l = batch_source(q)->next;
+    wire_joined_begin(&q->batch.payload, write_count);
+    for (uint32_t i = 0; i < q->batch.request_count; i++, l = l->next)
+        if (item_of(l)->statement_count > 0)
+            wire_joined_add(&q->batch.payload, item_of(l)->statement_count,
+                            item_of(l)->is_transaction);
 }
 
 static int batch_write(struct api_queue *q, uint64_t store_id)
 {
     struct api_queue_batch *b = &q->batch;
     uint8_t key[API_QUEUE_KEY_BYTES] = {WIRE_KEY_OF_NODE};
-    uint16_t flags =
-        (uint16_t)(WIRE_CMD_QUEUED | (q->config.transaction ? WIRE_CMD_TRANSACTION : 0));
+    const uint32_t write_count = batch_write_count(q);
+    const bool is_transaction = write_count == 1 && batch_author(q)->is_transaction;
+    const uint16_t flags =
+        is_transaction ? WIRE_CMD_QUEUED | WIRE_CMD_TRANSACTION : WIRE_CMD_QUEUED;
     put_u64(key + 1, store_id);
     put_u64(key + 9, q->start);
     put_u64(key + 17, b->sequence);
     buf_reset(&b->payload, KEEP_BYTES);
     wire_cmd_begin(&b->payload, WIRE_CMD_EXECUTE, flags, slice_of(key, sizeof(key)));
+    if (write_count > 1 && q->may_join)
+        batch_table_write(q, write_count);
     const struct list *l = batch_source(q)->next;
     for (uint32_t i = 0; i < b->request_count; i++, l = l->next) {
         const struct queue_item *item = LIST_ENTRY(l, const struct queue_item, link);
@@ -319,6 +354,21 @@ void api_queue_batch_split(struct api_queue *q)
     q->batch.under_way = false;
     buf_reset(&q->batch.payload, KEEP_BYTES);
     secrets_drop(&q->batch);
+}
+
+bool api_queue_batch_next(const struct api_queue *q, struct api_queue_member *m)
+{
+    const struct list *next = (m->link ? m->link : &q->batch.items)->next;
+
+    ASSERT(q->batch.under_way);
+    if (next == &q->batch.items)
+        return false;
+    const struct queue_item *item = LIST_ENTRY(next, const struct queue_item, link);
+    *m = (struct api_queue_member){.link = next,
+                                   .sequence = item->sequence,
+                                   .statement_count = item->statement_count,
+                                   .is_transaction = item->is_transaction};
+    return true;
 }
 
 void api_queue_batch_end(struct api_queue *q)

@@ -3,6 +3,7 @@
  *   api_queue_request.c   POST /db/execute?queue: adds a request; waits for space, or for the batch
  *   api_queue_flush.c     sends batches to src/node, one at a time; repeats each until it is
  *                         complete
+ *   api_queue_results.c   divides the results of a batch among its requests
  *   api_queue.c           the queue as a data structure, without clock, node and HTTP
  *
  *   request ─► [blocked: queue full] ─► items ─► batch ─► src/node ─► complete
@@ -13,8 +14,11 @@
  * its requests are sent one by one. Then only those are dropped that are refused alone.
  *
  * Order: requests are added in the order of their sequence numbers. A batch consists of consecutive
- * requests with the same credentials; a request with a transaction is a batch of its own. The next
+ * requests with the same credentials; a request with its own BEGIN is a batch of its own. The next
  * batch is sent only when the one before is in the log.
+ *
+ * A batch of several requests is a joined command (rq/wire/joined.h). Before the cluster version allows
+ * that, it is one list of statements, which cannot contain a request with the flag `transaction`.
  *
  * Each database has a queue of its own, so none waits for another. Except for `default`, it exists only
  * while it has requests. It belongs to the id: it follows a rename, and is discarded after a drop. */
@@ -45,6 +49,7 @@ struct api_queue_entry {
     struct slice payload; /* an EXECUTE command; empty: a marker */
     uint32_t statement_count;
     bool alone;                  /* api_queue_transaction_of(payload) is not UNUSED */
+    bool is_transaction;         /* all of its statements take effect, or none */
     struct slice user, password; /* checked by the leader; user of len 0: none */
 };
 
@@ -55,6 +60,7 @@ struct api_queue {
     uint64_t sequence;             /* of the last request that was added */
     uint64_t finished;             /* of the last completed batch; 0: none */
     bool flushing;                 /* send all elements without delay */
+    bool may_join;                 /* the next batch may be a joined command */
     struct list items; /* in the order of sequence numbers; without those of the batch */
     uint32_t count;
     size_t bytes;
@@ -68,7 +74,7 @@ struct api_queue {
 enum api_queue_transaction {
     API_QUEUE_TRANSACTION_UNUSED,
     /* A transaction, savepoint, setting or temporary object, which must not reach other requests.
-     */
+     * Also an empty text: it has no result, and the results of a batch are assigned by counting. */
     API_QUEUE_TRANSACTION_USED,
     API_QUEUE_TRANSACTION_UNENDED, /* the last transaction control is BEGIN or SAVEPOINT */
 };
@@ -89,6 +95,14 @@ uint64_t api_queue_due_ns(const struct api_queue *q);
 /* Makes the first elements the current batch. The queue must not be empty, and no batch may be in
  * progress. Returns 0; ERR_NOMEM if nothing has changed. */
 int api_queue_batch_begin(struct api_queue *q, uint64_t store_id) MUST_USE;
+struct api_queue_member {    /* a request of the current batch */
+    const struct list *link; /* private; NULL before the first */
+    uint64_t sequence;
+    uint32_t statement_count; /* 0: a marker */
+    bool is_transaction;
+};
+/* Advances *m, which is zeroed at first, to the next request. Returns false after the last. */
+bool api_queue_batch_next(const struct api_queue *q, struct api_queue_member *m);
 /* Frees the current batch, which was written or is dropped, and advances `finished`. */
 void api_queue_batch_end(struct api_queue *q);
 /* Turns each request of the current batch into a separate batch, because the batch was refused.
@@ -98,6 +112,23 @@ void api_queue_batch_split(struct api_queue *q);
 uint32_t api_queue_pending(const struct api_queue *q);
 /* Asserts the invariants of the queue. */
 void api_queue_check(const struct api_queue *q);
+
+/* ---- results (api_queue_results.c) ----------------------------------------------------------- */
+
+struct api_queue_result {        /* of one request; borrowed from the reply of src/node */
+    struct wire_failure failure; /* of the whole request; rc 0: it was executed */
+    /* The text of `failure`, or else of the first statement that failed; len 0: none. */
+    struct slice error;
+    struct slice records; /* for api_queue_result_write */
+};
+/* Returns the records of a reply that was encoded with API_ENCODE_HRANA. If they say that the batch has
+ * failed as a whole, or cannot be read, the result has that failure. */
+struct api_queue_result api_queue_result_of_batch(struct slice body);
+/* Removes the result of a request from that of its batch. Call it for each request, in order. */
+struct api_queue_result api_queue_result_take(struct api_queue_result *batch,
+                                              const struct api_queue_member *m);
+/* Writes the array "results" of a request that was executed: empty, unless a statement has failed. */
+void api_queue_result_write(struct json_writer *w, const struct api_queue_result *result);
 
 /* ---- the queue of a running server (api_queue_flush.c) --------------------------------------- */
 
@@ -120,10 +151,10 @@ struct api_queued {
     bool in_doubt;             /* one of them may have taken effect */
     uint32_t no_memory_count;  /* those that failed for lack of memory */
     uint32_t own_memory_count; /* the latest of those in a row that no other database has caused */
-    /* Callbacks for api_queue_request.c: the queue has space again; a batch is complete (f.rc is 0)
-     * or was dropped. */
+    /* Callbacks for api_queue_request.c: the queue has space again; a request was executed or
+     * dropped. ended returns true if its client has got the result. */
     void (*room)(struct api_queued *d);
-    void (*ended)(struct api_queued *d, uint64_t sequence, struct wire_failure f);
+    bool (*ended)(struct api_queued *d, uint64_t sequence, const struct api_queue_result *result);
 
     /* api_queue_request.c: requests without a response, in order. */
     struct list blocked, waiting;

@@ -9,6 +9,7 @@
  * file, as for a single request (http-api.md §11.1). */
 #include "api_queue.h"
 
+#include <rq/node/version.h>
 #include <rq/node/writers.h>
 
 enum {
@@ -21,18 +22,53 @@ enum {
 
 /* ---- end of an attempt ----------------------------------------------------------------------- */
 
-static void batch_end(struct api_queued *d, int rc)
+static void failure_log(struct api_queued *d, uint64_t sequence, struct slice error)
 {
-    struct api_queue *q = &d->queue;
-    uint64_t sequence = q->batch.sequence;
-    const struct wire_failure f = {rc,
-                                   d->in_doubt ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_ROLLED_BACK};
+    enum { SHOWN_BYTES_MAX = 400 };
+
+    env_log_limited(d->api->env, &d->api->queue_failures_limit, ENV_LOG_WARN, "http",
+                    "queued write %llu%s%s has an error: %.*s", (unsigned long long)sequence,
+                    d->database_id ? " for the database " : "", d->database,
+                    (int)(error.len < SHOWN_BYTES_MAX ? error.len : SHOWN_BYTES_MAX),
+                    (const char *)error.data);
+}
+
+/* Passes each request its part of the result. Returns true if one of them has failed. */
+static bool requests_end(struct api_queued *d, struct api_queue_result result)
+{
+    bool has_failed = false;
+
+    for (struct api_queue_member m = {0}; api_queue_batch_next(&d->queue, &m);) {
+        const struct api_queue_result own = api_queue_result_take(&result, &m);
+        const bool is_reported = d->ended(d, m.sequence, &own);
+        if (own.error.len == 0 || m.statement_count == 0)
+            continue;
+        has_failed = true;
+        d->api->counters[API_COUNT_QUEUED_REQUESTS_FAILED]++;
+        if (!is_reported)
+            failure_log(d, m.sequence, own.error);
+    }
+    return has_failed;
+}
+
+static void batch_end(struct api_queued *d)
+{
     d->in_doubt = false;
     d->attempts = d->no_memory_count = d->own_memory_count = 0;
-    api_queue_batch_end(q);
+    api_queue_batch_end(&d->queue);
     api_queue_flush_schedule(d);
-    d->ended(d, sequence, f);
     d->api->conn_removed(d->api); /* a stop may wait for this batch */
+}
+
+/* text: NULL or "": that of rc. */
+static void batch_drop(struct api_queued *d, int rc, const char *text)
+{
+    const struct api_queue_result result = {
+        .failure = {rc, d->in_doubt ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_ROLLED_BACK},
+        .error = slice_str(text && text[0] != '\0' ? text : err_text_of(rc))};
+
+    (void)requests_end(d, result);
+    batch_end(d);
 }
 
 static void count_failure(struct api_queued *d, int rc)
@@ -76,7 +112,7 @@ static void attempt_refused(struct api_queued *d, const char *text)
              d->database_id ? " for the database " : "", d->database, text,
              alone ? "dropped" : "its requests are sent one by one");
     if (alone) {
-        batch_end(d, ERR_SQL);
+        batch_drop(d, ERR_SQL, text);
         return;
     }
     d->attempts = d->no_memory_count = d->own_memory_count = 0;
@@ -100,7 +136,7 @@ static void attempt_failed(struct api_queued *d, int rc, const char *text)
     if (again)
         env_timer_arm(&d->timer, RETRY_MS * ENV_MS_NS);
     else
-        batch_end(d, rc);
+        batch_drop(d, rc, text);
 }
 
 /* Counts an attempt that lacked memory. Returns true if it was the last one. */
@@ -132,13 +168,9 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
         attempt_failed(d, answer->rc, answer->text);
         return;
     }
-    if (api_codec()->error_of(answer->body).len > 0) { /* its last transaction was rolled back */
-        d->in_doubt = true;                            /* the statements before it are kept */
-        attempt_failed(d, ERR_SQL, "its transaction was not committed");
-        return;
-    }
-    d->api->counters[API_COUNT_QUEUED_OK]++;
-    batch_end(d, 0); /* the results of the statements are not reported */
+    const bool has_failed = requests_end(d, api_queue_result_of_batch(answer->body));
+    d->api->counters[has_failed ? API_COUNT_QUEUED_FAILED : API_COUNT_QUEUED_OK]++;
+    batch_end(d);
 }
 
 /* ---- attempts -------------------------------------------------------------------------------- */
@@ -155,6 +187,7 @@ static void flush_attempt(struct api_queued *d)
         .f = {.kind = WIRE_EXECUTE,
               .database = slice_str(d->database),
               .database_id = d->database_id,
+              .encode_options = API_ENCODE_HRANA,
               .timeout_ms = ATTEMPT_MS,
               .linearizable_timeout_ms = ATTEMPT_MS,
               .payload = buf_slice(&b->payload),
@@ -184,20 +217,22 @@ static void batch_begin(struct api_queued *d)
     enum { LARGE_BYTES = 16 * 1024 * 1024, LARGE_PAUSE_MS = 10 };
     struct api_queue *q = &d->queue;
     uint64_t store_id = store_id_of(d->api);
+    q->may_join = store_id != 0 && node_cluster_version(d->api->node) >= CLUSTER_VERSION_1_4;
     if (store_id == 0 || api_queue_batch_begin(q, store_id) != 0) {
         env_timer_arm(&d->timer, RETRY_MS * ENV_MS_NS);
         return;
     }
     d->api->counters[API_COUNT_QUEUE_OBJECTS_TX] += q->batch.statement_count;
     d->api->counters[API_COUNT_QUEUED_STMTS_TX] += q->batch.statement_count;
-    /* Only markers: all batches before them are complete. */
-    if (q->batch.statement_count == 0)
-        batch_end(d, 0);
-    /* It has just been copied twice. Heartbeats must not also wait for the copies of forwarding. */
-    else if (buf_len(&q->batch.payload) > LARGE_BYTES)
+    if (q->batch.statement_count == 0) { /* only markers: all batches before them are complete */
+        (void)requests_end(d, (struct api_queue_result){0});
+        batch_end(d);
+    } else if (buf_len(&q->batch.payload) > LARGE_BYTES) {
+        /* It has just been copied twice. Heartbeats must not also wait for the copies of forwarding. */
         env_timer_arm(&d->timer, LARGE_PAUSE_MS * ENV_MS_NS);
-    else
+    } else {
         flush_attempt(d);
+    }
     d->room(d);
 }
 

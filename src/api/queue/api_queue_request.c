@@ -25,38 +25,47 @@ static const char queue_full[] = "write queue is full";
 /* ---- responses ------------------------------------------------------------------------------- */
 
 struct envelope {
-    const char *error;           /* NULL: none */
-    struct wire_failure failure; /* with `error` */
-    bool own_fault;              /* see api_db_reply_own_fault */
-    uint64_t sequence;           /* without an error */
+    struct api_queue_result result;
+    bool own_fault;    /* see api_db_reply_own_fault */
+    uint64_t sequence; /* unless the request has failed as a whole */
 };
 
 static void envelope_reply(struct api_request *r, struct envelope v)
 {
+    const bool has_failed = v.result.failure.rc != 0;
     struct buf *text = &r->conn->text;
     struct json_writer w;
     buf_reset(text, 4096);
     json_writer_init(&w, text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
     json_object_begin(&w);
     json_key_str(&w, "results");
-    if (v.error && !v.own_fault)
-        api_error_results_put(&w, slice_str(v.error), false);
+    if (!has_failed)
+        api_queue_result_write(&w, &v.result);
+    else if (!v.own_fault)
+        api_error_results_put(&w, v.result.error, false);
     else
         json_raw(&w, slice_str("[]"));
-    if (v.error)
-        json_put_text(&w, "error", v.error);
+    if (has_failed)
+        json_put_slice(&w, "error", v.result.error);
     if (api_params_has(&r->params, API_FLAG_TIMINGS))
         json_put_seconds(&w, "time", env_now_ns(r->conn->api->env) - r->started_ns);
-    if (!v.error)
+    if (!has_failed)
         json_put_u64(&w, "sequence_number", v.sequence);
     json_object_end(&w);
     if (text->failed) /* status 503 would promise that the request is not in the queue */
         api_reply_abort(r, err_text_of(text->failed));
     else
         api_reply(r, &(struct api_reply){.status = 200,
-                                         .failure = v.failure,
+                                         .failure = v.result.failure,
                                          .content_type = API_TYPE_JSON,
                                          .parts = {buf_slice(text)}});
+}
+
+static void sql_refuse(struct api_request *r, const char *text, bool own_fault)
+{
+    envelope_reply(
+        r, (struct envelope){.result = {.failure = wire_refusal(ERR_SQL), .error = slice_str(text)},
+                             .own_fault = own_fault});
 }
 
 static void refusal_reply(struct api_request *r, int rc)
@@ -209,20 +218,20 @@ static void queue_room(struct api_queued *d)
     }
 }
 
-/* Called by api_queue_flush.c: a batch is complete, or was dropped with the error f. */
-static void queue_ended(struct api_queued *d, uint64_t sequence, struct wire_failure f)
+/* Called by api_queue_flush.c for each request, in the order of their numbers. */
+static bool queue_ended(struct api_queued *d, uint64_t sequence,
+                        const struct api_queue_result *result)
 {
-    while (!list_empty(&d->waiting)) {
-        struct queue_wait *w = LIST_ENTRY(d->waiting.next, struct queue_wait, link);
-        uint64_t own = w->sequence;
-        if (own > sequence)
-            return;
-        struct api_request *r = wait_end(w);
-        ASSERT(r != NULL);
-        envelope_reply(r, (struct envelope){.error = f.rc == 0 ? NULL : err_text_of(f.rc),
-                                            .failure = f,
-                                            .sequence = own});
-    }
+    if (list_empty(&d->waiting))
+        return false;
+    struct queue_wait *w = LIST_ENTRY(d->waiting.next, struct queue_wait, link);
+    ASSERT(w->sequence >= sequence);
+    if (w->sequence != sequence)
+        return false;
+    struct api_request *r = wait_end(w);
+    ASSERT(r != NULL);
+    envelope_reply(r, (struct envelope){.result = *result, .sequence = sequence});
+    return true;
 }
 
 static struct api_queued *queue_new(struct api *a, const struct api_queue_config *config,
@@ -257,8 +266,7 @@ static struct api_queued *queue_of(const struct api_request *r)
 
 /* ---- the endpoint ---------------------------------------------------------------------------- */
 
-/* Returns true if the body is empty, as rqbench sends it, or an empty array, whatever follows it
- * (§4.1). With `wait` such a request is a marker: the response is sent when everything before it
+/* Returns true if the body is empty, as rqbench sends it, or an empty array. With `wait` such a request is a marker: the response is sent when everything before it
  * was written. */
 static bool body_is_marker(struct slice body, struct arena *scratch)
 {
@@ -268,7 +276,9 @@ static bool body_is_marker(struct slice body, struct arena *scratch)
     json_reader_init(&reader, body, LIMIT_JSON_DEPTH, scratch);
     if (json_next(&reader) != JSON_ARRAY_BEGIN)
         return false;
-    return json_next(&reader) == JSON_ARRAY_END;
+    if (json_next(&reader) != JSON_ARRAY_END)
+        return false;
+    return json_next(&reader) == JSON_END;
 }
 
 static bool leader_known(const struct api *a)
@@ -291,13 +301,14 @@ static void decode(struct api_request *r, void *state)
     struct decoding *d = state;
     if (api_params_has(&r->params, API_FLAG_WAIT) && body_is_marker(r->message->body, &c->arena))
         return;
-    d->rc = api_body_decode(r->message->body, WIRE_CMD_EXECUTE, WIRE_CMD_QUEUED, &c->arena,
-                            &c->payload, &d->entry.statement_count, &d->why);
+    wire_cmd_begin(&c->payload, WIRE_CMD_EXECUTE, WIRE_CMD_QUEUED, slice_of(NULL, 0));
+    d->rc = api_body_statements(r, &d->entry.statement_count, &d->why);
     if (d->rc != 0)
         return;
     d->entry.payload = buf_slice(&c->payload);
     const enum api_queue_transaction use = api_queue_transaction_of(d->entry.payload);
     d->entry.alone = use != API_QUEUE_TRANSACTION_UNUSED;
+    d->entry.is_transaction = api_params_has(&r->params, API_FLAG_TRANSACTION);
     d->has_disallowed_pragma = db_disallowed_pragma(d->entry.payload);
     d->has_unended_transaction = use == API_QUEUE_TRANSACTION_UNENDED;
 }
@@ -312,12 +323,9 @@ static void decoded(struct api_request *r, void *state)
     else if (d->rc != 0)
         refusal_reply(r, d->rc);
     else if (d->has_disallowed_pragma)
-        envelope_reply(r, (struct envelope){.error = "disallowed pragma",
-                                            .failure = wire_refusal(ERR_SQL),
-                                            .own_fault = true});
+        sql_refuse(r, "disallowed pragma", true);
     else if (d->has_unended_transaction)
-        envelope_reply(
-            r, (struct envelope){.error = DB_UNENDED_TEXT, .failure = wire_refusal(ERR_SQL)});
+        sql_refuse(r, DB_UNENDED_TEXT, false);
     else if (!queued)
         refusal_reply(r, ERR_FULL);
     else

@@ -10,6 +10,7 @@
 #include <rq/util/crc.h>
 #include <rq/wire/catalog.h>
 #include <rq/wire/delta.h>
+#include <rq/wire/joined.h>
 
 enum {
     CMD_VERSION = 2,
@@ -18,7 +19,7 @@ enum {
     CMD_CONDITION = WIRE_CMD_IF_INDEX | WIRE_CMD_IF | WIRE_CMD_IS | WIRE_CMD_RECORD,
     CMD_FLAGS_GIVEN =
         WIRE_CMD_TRANSACTION | WIRE_CMD_QUEUED | WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT,
-    CMD_FLAGS = CMD_FLAGS_GIVEN | CMD_CONDITION
+    CMD_FLAGS = CMD_FLAGS_GIVEN | CMD_CONDITION | WIRE_CMD_JOINED
 };
 
 enum { /* offsets in the head */
@@ -155,6 +156,23 @@ void wire_cmd_if_end(struct buf *b)
     put_u32(head + AT_COUNT, 0);
     put_u64(head + AT_OPEN_IF, 0);
     put_u64(head + AT_OPEN_COUNT, 0);
+}
+
+void wire_joined_begin(struct buf *b, uint32_t count)
+{
+    wire_give_u32(b, count);
+    if (b->failed)
+        return;
+    ASSERT(get_u16(head_of(b) + AT_FLAGS) == WIRE_CMD_QUEUED);
+    ASSERT(get_u32(head_of(b) + AT_COUNT) == 0);
+    flag_set(b, WIRE_CMD_JOINED);
+}
+
+void wire_joined_add(struct buf *b, uint32_t statement_count, bool is_transaction)
+{
+    ASSERT(statement_count > 0);
+    wire_give_u32(b, statement_count);
+    (void)buf_append_byte(b, is_transaction);
 }
 
 /* ---- parameters ------------------------------------------------------------------------------ */
@@ -448,6 +466,20 @@ static void statements_pass(struct wire_reader *r, uint32_t count)
     }
 }
 
+/* Validates and skips the table of a joined command. */
+static void joined_pass(struct wire_reader *r, uint32_t statement_count)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t left = wire_take_u32(r); left > 0 && !r->bad; left--) {
+        const uint32_t statements = wire_take_u32(r);
+        (void)wire_take_flags(r, 1);
+        r->bad |= statements == 0;
+        sum += statements;
+    }
+    r->bad |= sum != statement_count;
+}
+
 static void condition_take(struct wire_reader *r, struct wire_cmd *c)
 {
     c->if_index = 0;
@@ -489,6 +521,9 @@ static int head_check(const uint8_t *head, bool sealed)
     if (flags & ~CMD_FLAGS)
         return ERR_PROTOCOL;
     if ((flags & (WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT)) && head[AT_KIND] != WIRE_CMD_EXECUTE)
+        return ERR_PROTOCOL;
+    if ((flags & WIRE_CMD_JOINED) &&
+        (head[AT_KIND] != WIRE_CMD_EXECUTE || flags != (WIRE_CMD_JOINED | WIRE_CMD_QUEUED)))
         return ERR_PROTOCOL;
     if ((flags & WIRE_CMD_IS) && !(flags & WIRE_CMD_IF))
         return ERR_PROTOCOL;
@@ -598,6 +633,8 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
         return c->kind == WIRE_CMD_DELTA ? wire_delta_check(c->body) : load_open(c);
     }
     struct wire_reader r = wire_reader_of(c->body);
+    if (c->flags & WIRE_CMD_JOINED)
+        joined_pass(&r, c->statement_count);
     condition_take(&r, c);
     const uint8_t *from = r.at;
     statements_pass(&r, c->statement_count);
@@ -614,6 +651,36 @@ void wire_cmd_if_open(const struct wire_cmd *c, struct wire_cmd *condition)
     condition->statement_count = c->if_count;
     condition->params_left = 0;
     condition->rest = c->if_body;
+}
+
+void wire_joined_open(const struct wire_cmd *c, struct wire_joined *j)
+{
+    ASSERT(c->flags & WIRE_CMD_JOINED);
+    ASSERT(c->rest.data >= c->body.data + sizeof(uint32_t));
+    const uint8_t *table = c->body.data + sizeof(uint32_t);
+
+    j->table = slice_of(table, (size_t)(c->rest.data - table));
+    j->statements = c->rest;
+    j->request = *c;
+    j->request.idempotency_key = slice_of(NULL, 0);
+}
+
+const struct wire_cmd *wire_joined_next(struct wire_joined *j)
+{
+    struct wire_reader table = wire_reader_of(j->table), statements = wire_reader_of(j->statements);
+    struct wire_cmd *c = &j->request;
+
+    if (table.left == 0)
+        return NULL;
+    c->statement_count = wire_take_u32(&table);
+    c->flags = wire_take_u8(&table) ? WIRE_CMD_QUEUED | WIRE_CMD_TRANSACTION : WIRE_CMD_QUEUED;
+    statements_pass(&statements, c->statement_count);
+    ASSERT(!table.bad); /* wire_cmd_open has validated all of it */
+    ASSERT(!statements.bad);
+    c->body = c->rest = slice_of(j->statements.data, j->statements.len - statements.left);
+    j->table = slice_of(table.at, table.left);
+    j->statements = slice_of(statements.at, statements.left);
+    return c;
 }
 
 bool wire_cmd_must_log(struct slice payload)

@@ -3,6 +3,7 @@
 #include "api_queue.h"
 
 static struct fake_stream conns[4];
+static const char no_errors[] = {API_BODY_HRANA, '\0'};
 
 static int start(uint32_t capacity, uint32_t batch_size)
 {
@@ -94,7 +95,7 @@ static void test_the_answer_comes_at_once_and_the_batch_later(void **state)
     assert_int_equal(counter(API_COUNT_QUEUE_TIMEOUT), 1);
     assert_int_equal(counter(API_COUNT_QUEUED_STMTS_RX), 3);
     assert_int_equal(counter(API_COUNT_QUEUED_STMTS_TX), 3);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_int_equal(counter(API_COUNT_QUEUED_OK), 1);
     assert_int_equal(api->queued->queue.finished, api->queued->queue.start + 2);
 }
@@ -132,7 +133,7 @@ static void test_one_batch_is_in_flight_at_a_time(void **state)
     fake_turn();
     fake_pass(1000);
     assert_int_equal(fake.submitted, 1);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     fake_turn();
     assert_int_equal(fake.submitted, 2);
     assert_string_equal(sent(), "BBB");
@@ -148,13 +149,13 @@ static void test_wait_is_answered_when_the_batch_is_complete(void **state)
     post(3, "&wait", "[\"D\"]"); /* of the next batch */
     assert_int_equal(fake.submitted, 1);
     assert_string_equal(answer(0), "");
-    fake_reply(0, "R[{\"error\":\"no such table\"}]"); /* SQL errors are not reported */
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(0)), sequence_body(1));
     assert_string_equal(body_of(answer(1)), sequence_body(2));
     assert_string_equal(answer(3), "");
     fake_turn();
     fake_pass(50);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(3)), sequence_body(4));
     assert_int_equal(counter(API_COUNT_QUEUED_WAIT), 3);
 }
@@ -171,7 +172,7 @@ static void test_wait_ends_after_its_timeout_and_the_write_stays(void **state)
     assert_int_equal(counter(API_COUNT_QUEUED_WAIT_TIMEOUT), 1);
     fake_pass(30);
     assert_int_equal(fake.submitted, 1);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(answer(0), "");
 }
 
@@ -187,7 +188,7 @@ static void test_an_empty_array_is_a_marker_only_with_wait(void **state)
     fake_turn();
     assert_string_equal(answer(1), "");
     assert_string_equal(sent(), "AB");
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(1)), sequence_body(2));
 }
 
@@ -202,7 +203,7 @@ static void test_markers_alone_need_no_entry_but_wait_their_turn(void **state)
     fake_pass(50);
     (void)answer(3);
     assert_string_equal(answer(3), "");
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     fake_turn();
     assert_string_equal(body_of(answer(3)), sequence_body(4));
     assert_int_equal(fake.submitted, 1);
@@ -278,7 +279,7 @@ static void test_a_failed_batch_is_sent_again_with_the_same_bytes(void **state)
         assert_true(slice_equal(buf_slice(&first), fake.last.f.payload));
     }
     buf_fini(&first);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(0)), sequence_body(1));
     assert_int_equal(counter(API_COUNT_QUEUED_FAILED), FAILURES);
     assert_int_equal(counter(API_COUNT_QUEUED_LEADERSHIP_LOST), 1);
@@ -302,7 +303,7 @@ static void test_a_permanent_failure_does_not_block_the_queue(void **state)
     fake_turn();
     fake_pass(50);
     assert_string_equal(sent(), "B");
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(0)), sequence_body(2));
 }
 
@@ -318,7 +319,7 @@ static void test_one_refused_request_does_not_fail_its_batch(void **state)
     fake_reply(ERR_SQL, "execute timeout");
     fake_turn();
     assert_string_equal(sent(), "A");
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(0)), sequence_body(1));
     fake_turn();
     assert_string_equal(sent(), "B");
@@ -326,7 +327,7 @@ static void test_one_refused_request_does_not_fail_its_batch(void **state)
     expect_has(body_of(answer(1)), "\"error\":");
     fake_turn();
     assert_string_equal(sent(), "C");
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(2)), sequence_body(3));
     assert_int_equal(api_queue_pending(&api->queued->queue), 0);
 }
@@ -342,7 +343,7 @@ static void test_a_refused_submission_is_retried(void **state)
     fake.submit_rc = 0;
     fake_pass(1000);
     assert_int_equal(fake.submitted, 2);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_int_equal(api_queue_pending(&api->queued->queue), 0);
 }
 
@@ -371,17 +372,17 @@ static void test_a_full_queue_blocks_and_admits_in_arrival_order(void **state)
     fake.submit_rc = 0;
     fake_pass(1000);
     assert_string_equal(answer(1), "");
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     fake_turn();
     assert_string_equal(sent(), "CD");
     assert_string_equal(body_of(answer(1)), sequence_body(5));
     assert_string_equal(answer(2), ""); /* entered: waits for its batch */
     assert_string_equal(answer(3), ""); /* blocked still */
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     fake_turn();
     assert_string_equal(sent(), "EF");
     assert_string_equal(body_of(answer(3)), sequence_body(7));
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(2)), sequence_body(6));
 }
 
@@ -437,9 +438,9 @@ static void test_a_blocked_request_is_dropped_on_disconnect(void **state)
     assert_int_equal(api->queued->blocked_count, 1);
     fake.submit_rc = 0;
     fake_pass(1000);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     fake_turn();
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     fake_turn();
     fake_pass(50);
     assert_string_equal(sent(), "F");
@@ -469,7 +470,7 @@ static void test_a_stop_flushes_the_queue_and_answers_waiting_clients(void **sta
     fake_turn();
     assert_string_equal(sent(), "AB"); /* without waiting for a third */
     assert_int_equal(stop_calls, 0);
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     assert_string_equal(body_of(answer(1)), sequence_body(2));
     fake_pass(100); /* the first client asks for nothing more */
     fake_turn();
@@ -491,7 +492,7 @@ static void test_a_stop_waits_for_the_queue_after_all_clients_disconnect(void **
     fake_reply(ERR_NO_LEADER, "none");
     fake_pass(1000);
     assert_string_equal(sent(), "A");
-    fake_reply(0, "R[]");
+    fake_reply(0, no_errors);
     fake_turn();
     assert_int_equal(stop_calls, 1);
 }

@@ -3,6 +3,7 @@
 #include "wire_test.h"
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
+#include <rq/wire/joined.h>
 
 static const char blob[] = {0, 1, 2};
 
@@ -277,6 +278,42 @@ static void test_cmd_builder_survives_every_failed_allocation(void **state)
     }
 }
 
+static void test_cmd_of_queued_requests_is_divided_as_its_table_says(void **state)
+{
+    (void)state;
+    for (uint32_t second = 1; second <= 3; second++) {
+        struct wire_joined joined;
+        struct wire_cmd whole;
+        struct slice sql;
+        struct buf b;
+        uint32_t params;
+
+        buf_init(&b, LIMIT_ENTRY_BYTES);
+        wire_cmd_begin(&b, WIRE_CMD_EXECUTE, WIRE_CMD_QUEUED, slice_str("k"));
+        wire_joined_begin(&b, 2);
+        wire_joined_add(&b, 1, false);
+        wire_joined_add(&b, second, true);
+        for (const char *text = "abc"; *text; text++)
+            wire_cmd_statement(&b, slice_of(text, 1));
+        assert_int_equal(wire_cmd_finish(&b), 0);
+        assert_int_equal(wire_cmd_open(buf_slice(&b), false, &whole),
+                         second == 2 ? 0 : ERR_PROTOCOL);
+        if (second == 2) {
+            wire_joined_open(&whole, &joined);
+            struct wire_cmd request = *wire_joined_next(&joined);
+            assert_int_equal(request.flags, WIRE_CMD_QUEUED);
+            assert_int_equal(wire_cmd_next(&request, &sql, &params), 0);
+            assert_int_equal(wire_cmd_next(&request, &sql, &params), ERR_EOF);
+            request = *wire_joined_next(&joined);
+            assert_int_equal(request.flags, WIRE_CMD_QUEUED | WIRE_CMD_TRANSACTION);
+            assert_int_equal(wire_cmd_next(&request, &sql, &params), 0);
+            assert_true(slice_equal_str(sql, "b"));
+            assert_null(wire_joined_next(&joined));
+        }
+        buf_fini(&b);
+    }
+}
+
 static void test_cmd_joined_is_as_if_built_in_one(void **state)
 {
     (void)state;
@@ -360,6 +397,7 @@ int main(void)
         cmocka_unit_test(test_cmd_builder_keeps_the_limits),
         cmocka_unit_test(test_cmd_builder_refuses_long_names_and_long_payloads),
         cmocka_unit_test(test_cmd_builder_survives_every_failed_allocation),
+        cmocka_unit_test(test_cmd_of_queued_requests_is_divided_as_its_table_says),
         cmocka_unit_test(test_cmd_joined_is_as_if_built_in_one),
         cmocka_unit_test(test_cmd_join_keeps_the_limits_and_takes_payloads_only),
         cmocka_unit_test(test_cmd_bytes_match_the_golden_file),
