@@ -137,10 +137,7 @@ static void next(struct sim_actor *a)
     (void)snprintf(credentials, sizeof(credentials), "u%u:%s", c->user, password);
     buf_init(&encoded, 64);
     (void)base64_append(&encoded, slice_str(credentials));
-    /* Without that type, /leader ignores its body as rqlite does, and transfers leadership. */
-    const bool names_node = c->endpoint->perms == AUTH_LEADER_OPS && body[0];
-    (void)snprintf(header, sizeof(header), "%sAuthorization: Basic %.*s\r\n",
-                   names_node ? "Content-Type: application/json\r\n" : "", (int)buf_len(&encoded),
+    (void)snprintf(header, sizeof(header), "Authorization: Basic %.*s\r\n", (int)buf_len(&encoded),
                    (const char *)encoded.data);
     buf_fini(&encoded);
     c->invoke_ns = world_now_ns(c->actor.sim->world);

@@ -161,8 +161,8 @@ static void test_bad_conditions_are_refused(void **state)
 static void test_reads_refuse_conditions(void **state)
 {
     (void)state;
-    post("/db/query?if_index=x&if=y", "", "[\"SELECT 1\"]");
-    expect_has(fake_written(&conn), "does not support a condition");
+    expect_has(post("/db/query?if_index=x&if=y", "", "[\"SELECT 1\"]"),
+               "does not support a condition");
     assert_int_equal(fake.submitted, 0);
 }
 
