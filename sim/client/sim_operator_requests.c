@@ -146,7 +146,7 @@ static const struct sim_operator_request others[] = {
      .expected = {{200, "invalid UTF-8"}}},
     POST("/db/query",
          "[[\"SELECT ?,?\",1],[\"SELECT 1\",{\"1\":1}],\"\",[\"SELECT "
-         "?2,:a\",1,2,{\"a\":3,\"a\":4}]]",
+         "?2,:a\",1,2,{\"a\":4}]]",
          200,
          "{\"results\":[{\"error\":\"*want 2 got 1\"},{\"error\":\"*begin with a "
          "letter\"},{\"...\":0,\"values\":[[2,4]]}]}"),
@@ -240,7 +240,7 @@ static const struct sim_operator_request others[] = {
     POST("/boot", "short", 503, "EOF"),
     POST("/boot", "neither a database file nor the text of a dump", 400, "invalid SQLite data"),
     POST("/db/transaction?mode=x", "", 400, "mode must be"),
-    POST("/db/transaction", "[\"SELECT 1\"]", 400, "only begins a transaction"),
+    POST("/db/transaction", "[\"SELECT 1\"]", 400, "only begins or ends a transaction"),
     POST("/db/transaction/12", "[\"SELECT 1\"]", 404, "no such transaction"),
     POST("/db/transaction/12?if_index=1", "[\"SELECT 1\"]", 400, "cannot have a condition"),
     POST("/db/transaction/0000000000000000000000000000000000000000/x", "", 404,

@@ -141,12 +141,12 @@ int api_body_plain(struct slice sql, enum wire_cmd_kind kind, uint16_t flags,
 
 /* Parameters of a statement, of which some are JSON objects (api_slots.c). */
 struct api_slots {
-    uint32_t count;            /* of parameters; each name of an object is one */
-    uint32_t first_named;      /* position of the first parameter from an object */
-    uint32_t cap;              /* of params */
-    struct wire_param *params; /* first_named .. count-1 */
+    uint32_t count;       /* of parameters; each name of an object is one */
+    uint32_t first_named; /* position of the first parameter from an object */
+    uint32_t cap;         /* of names */
+    struct slice *names;  /* of parameters first_named .. count-1; len 0: given by position */
 };
-/* 0; ERR_INVALID: *why names a variable that gets no value, or two; ERR_NOMEM. */
+/* 0; ERR_INVALID: *why names a variable that gets no value; ERR_NOMEM. */
 int api_slots_check(const struct api_slots *given, struct slice sql, struct arena *arena,
                     struct err_text *why) MUST_USE;
 
@@ -162,7 +162,7 @@ enum { /* encode_options: sent with a forwarded request */
        API_ENCODE_HRANA = 64,  /* records for api_hrana.c; excludes the options above */
        API_ENCODE_DESCRIBE = 128,
        API_ENCODE_EXACT_BLOBS = 256, /* not in rqlite */
-       /* Not in rqlite. A release before CLUSTER_VERSION_1_4 would ignore it. */
+       /* Not in rqlite, and not in NODE_ENCODE_OPTIONS_1_3. */
        API_ENCODE_EXACT_VALUES = 512,
 };
 /* First byte of the codec's output. The comments describe the bytes after it. */

@@ -4,7 +4,6 @@
  * them with every request. Called by api_route.c before the endpoint. */
 #include "api_int.h"
 
-#include <rq/node/version.h>
 #include <rq/sql/nul.h>
 #include <rq/util/text.h>
 
@@ -75,18 +74,6 @@ static const char *parameter_refusal(const struct api_request *r, uint32_t uses)
     return NULL;
 }
 
-/* Returns true if a node of an earlier release may produce the results. */
-static bool may_reach_earlier_release(const struct api_request *r)
-{
-    const struct node *node = r->conn->api->node;
-    const enum wire_level level = r->params.level;
-
-    if (slice_begins_with(r->path, "/db/query") &&
-        (level == WIRE_LEVEL_NONE || level == WIRE_LEVEL_LINEARIZABLE))
-        return false;
-    return node && node_cluster_version(node) < CLUSTER_VERSION_1_4;
-}
-
 bool api_unsupported_refuses(struct api_request *r, uint32_t uses)
 {
     const char *refusal = body_refusal(r, uses);
@@ -95,16 +82,7 @@ bool api_unsupported_refuses(struct api_request *r, uint32_t uses)
         refusal = statements_refusal(r, uses);
     if (!refusal)
         refusal = parameter_refusal(r, uses);
-    if (refusal) {
+    if (refusal)
         api_refuse(r, ERR_INVALID, refusal);
-        return true;
-    }
-    if ((uses & API_USE_STATEMENTS) && api_params_has(&r->params, API_FLAG_EXACT_VALUES) &&
-        may_reach_earlier_release(r)) {
-        api_refuse(r, ERR_NOT_READY,
-                   "exact_values needs cluster version 3, except on /db/query at the levels "
-                   "linearizable and none: confirm the upgrade with POST /cluster-version");
-        return true;
-    }
-    return false;
+    return refusal != NULL;
 }

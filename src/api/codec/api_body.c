@@ -18,11 +18,11 @@ struct decode {
     struct buf *payload;
     struct err_text *why;
     uint32_t params;        /* of the current statement */
-    struct api_slots slots; /* of the current statement; params is NULL until an object was read */
+    struct api_slots slots; /* of the current statement; names is NULL until an object was read */
     bool exact_values;      /* no string stands for a BLOB */
 };
 
-enum { NAMED_SLOTS_MIN = 4, NUMBER_SHOWN_MAX = 400 };
+enum { NAMED_SLOTS_MIN = 16, NUMBER_SHOWN_MAX = 400 };
 
 static int body_refuse(struct decode *d, const char *text)
 {
@@ -203,22 +203,22 @@ static int value_read(struct decode *d, enum json_event event, struct wire_param
 
 /* ---- named parameters ------------------------------------------------------------------------ */
 
-/* Records a parameter for api_slots_check. */
-static int param_note(struct decode *d, const struct wire_param *p)
+/* Records the name of a parameter, or that it has none, for api_slots_check. */
+static int param_note(struct decode *d, struct slice name)
 {
     struct api_slots *s = &d->slots;
     uint32_t at = d->params - 1 - s->first_named;
     if (at == s->cap) {
         uint32_t cap = s->cap ? s->cap * 2 : NAMED_SLOTS_MIN;
-        struct wire_param *params = arena_alloc(d->arena, cap * sizeof(*params));
-        if (!params)
+        struct slice *names = arena_alloc(d->arena, cap * sizeof(*names));
+        if (!names)
             return ERR_NOMEM;
         if (at > 0)
-            memcpy(params, s->params, at * sizeof(*params));
-        s->params = params;
+            memcpy(names, s->names, at * sizeof(*names));
+        s->names = names;
         s->cap = cap;
     }
-    s->params[at] = *p;
+    s->names[at] = name;
     s->count = d->params;
     return 0;
 }
@@ -228,14 +228,14 @@ static int param_emit(struct decode *d, const struct wire_param *p)
     if (++d->params > LIMIT_PARAMS_PER_STATEMENT)
         return body_refuse(d, "too many parameters");
     wire_cmd_param(d->payload, p);
-    if (!d->slots.params && p->name.len == 0)
+    if (!d->slots.names && p->name.len == 0)
         return 0;
-    if (!d->slots.params)
+    if (!d->slots.names)
         d->slots.first_named = d->params - 1;
-    return param_note(d, p);
+    return param_note(d, p->name);
 }
 
-/* Reads names and values up to "}". The "{" was read. */
+/* Reads names and values up to "}". The "{" was read. A repeated name is an error of its statement. */
 static int named_read(struct decode *d)
 {
     enum json_event event;
@@ -286,7 +286,7 @@ static int statement_array(struct decode *d)
         if (rc != 0)
             return rc;
     }
-    return d->slots.params ? api_slots_check(&d->slots, sql, d->arena, d->why) : 0;
+    return d->slots.names ? api_slots_check(&d->slots, sql, d->arena, d->why) : 0;
 }
 
 static int statements_read(struct decode *d, uint32_t *count)

@@ -1,5 +1,5 @@
-/* api_slots.c — finds a variable of a statement that gets no value, or two, if objects are among
- * the parameters.
+/* api_slots.c — finds a variable of a statement that gets no value, if objects are among the
+ * parameters.
  *
  * An object gives values by name: {"a":1} is for :a, @a and $a (http-api.md §4.3). rqlite stores
  * NULL for every variable without a value, so a JSON document that was meant as one value would be
@@ -26,7 +26,6 @@ struct search {
     struct names variable; /* slots of the current statement's variables, with their prefix */
     uint32_t from;         /* number of parameters that earlier statements used */
     uint32_t slots;        /* slots of the current statement so far */
-    struct slice doubled;  /* a variable or a name that has two values; len 0: none */
 };
 
 /* Numbers the variables like SQLite (https://sqlite.org/lang_expr.html#varparam). */
@@ -46,17 +45,14 @@ static uint32_t slot_of(struct search *s, struct slice variable)
     return *slot;
 }
 
-static bool has_positional_value(const struct search *s, uint32_t slot)
+static bool slot_has_value(struct search *s, uint32_t slot, struct slice variable)
 {
     const struct api_slots *g = s->given;
     uint64_t position = (uint64_t)s->from + slot - 1;
-
-    return position < g->first_named ||
-           (position < g->count && g->params[position - g->first_named].name.len == 0);
-}
-
-static bool has_named_value(const struct search *s, struct slice variable)
-{
+    if (position < g->first_named)
+        return true;
+    if (position < g->count && g->names[position - g->first_named].len == 0)
+        return true;
     return variable.data[0] != '?' && variable.len > 1 &&
            names_find(&s->by_name, slice_of(variable.data + 1, variable.len - 1)) != 0;
 }
@@ -77,11 +73,7 @@ static int statement_search(struct search *s, struct slice statement, struct are
         if (t.kind != SQL_TOKEN_VARIABLE)
             continue;
         uint32_t slot = slot_of(s, t.text);
-        const bool is_positional = has_positional_value(s, slot);
-        const bool is_named = has_named_value(s, t.text);
-        if (is_positional && is_named)
-            s->doubled = t.text;
-        if (empty->len == 0 && !is_positional && !is_named)
+        if (empty->len == 0 && !slot_has_value(s, slot, t.text))
             *empty = t.text;
     }
     if ((uint64_t)s->from + s->slots > s->given->count)
@@ -96,17 +88,6 @@ static bool begins_with_letter(struct slice name)
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c >= 0x80;
 }
 
-static bool values_are_equal(const struct wire_param *a, const struct wire_param *b)
-{
-    return a->type == b->type && a->integer == b->integer && a->real <= b->real &&
-           a->real >= b->real && slice_equal(a->bytes, b->bytes);
-}
-
-static int shown_len(struct slice name)
-{
-    return name.len > 100 ? 100 : (int)name.len;
-}
-
 int api_slots_check(const struct api_slots *given, struct slice sql, struct arena *arena,
                     struct err_text *why)
 {
@@ -115,26 +96,18 @@ int api_slots_check(const struct api_slots *given, struct slice sql, struct aren
     struct slice statement, empty = {NULL, 0};
     int rc = names_init(&s.by_name, given->count - given->first_named, arena);
     for (uint32_t i = 0; rc == 0 && i < given->count - given->first_named; i++) {
-        const struct wire_param *p = &given->params[i];
-        if (p->name.len == 0)
-            continue;
-        if (!begins_with_letter(p->name))
+        if (given->names[i].len > 0 && !begins_with_letter(given->names[i]))
             return 0; /* the statement fails for another reason, http-api.md §4.3 */
-        uint32_t *earlier = &names_add(&s.by_name, p->name)->number;
-        if (*earlier != 0 && !values_are_equal(&given->params[*earlier - 1], p))
-            s.doubled = p->name;
-        *earlier = i + 1;
+        if (given->names[i].len > 0)
+            names_add(&s.by_name, given->names[i])->number = 1;
     }
     while (rc == 0 && empty.len == 0 && s.from < given->count && sql_split_next(&sql, &statement))
         rc = statement_search(&s, statement, arena, &empty);
-    if (rc == 0 && empty.len == 0 && s.doubled.len > 0)
-        return err_set(why, ERR_INVALID, "more than one value for %.*s", shown_len(s.doubled),
-                       (const char *)s.doubled.data);
     if (rc != 0 || empty.len == 0)
         return rc;
     return err_set(
         why, ERR_INVALID,
         "no value for %.*s: a JSON object gives values by name, {\"a\":1} for :a; to store "
         "an object send it as a string",
-        shown_len(empty), (const char *)empty.data);
+        empty.len > 100 ? 100 : (int)empty.len, (const char *)empty.data);
 }

@@ -3,6 +3,8 @@
  * checks the credentials itself (WIRE_HTTP in rq/node.h). LOOP. */
 #include "api_choice.h"
 
+#include <rq/node/version.h>
+
 struct relay {
     struct api_op op; /* must be the first field */
     api_relay_failed_fn *failed;
@@ -91,11 +93,14 @@ void api_relay_within(struct api_request *r, uint32_t address, uint64_t timeout_
     relay->failed = failed;
     buf_init(&payload, LIMIT_ENTRY_BYTES);
     int rc = request_encode(r, &payload);
-    const struct node_request request = {.f = {.kind = WIRE_HTTP,
-                                               .database = r->database,
-                                               .timeout_ms = timeout_ms,
-                                               .payload = buf_slice(&payload)},
-                                         .address = address};
+    /* The other node reads the options from the URL. src/node checks that it knows them. */
+    const struct node_request request = {
+        .f = {.kind = WIRE_HTTP,
+              .encode_options = api_db_encode_options(r) & ~(uint32_t)NODE_ENCODE_OPTIONS_1_3,
+              .database = r->database,
+              .timeout_ms = timeout_ms,
+              .payload = buf_slice(&payload)},
+        .address = address};
     if (rc == 0)
         rc = node_submit(r->conn->api->node, &request, replied, relay, &r->ticket);
     buf_fini(&payload);
@@ -118,6 +123,8 @@ const char *api_relay_text(int rc)
                "request may have been executed";
     if (rc == ERR_FULL || rc == ERR_NOMEM || rc == ERR_TOO_BIG)
         return err_text_of(rc);
+    if (rc == ERR_NOT_READY)
+        return NODE_NEWER_OPTION_TEXT;
     if (rc == ERR_NOT_FOUND)
         return "the node that began this transaction or stream is not a member of the cluster";
     return "the node that began this transaction or stream cannot be reached; the request was not "

@@ -40,17 +40,20 @@ def check_refused(node, response, reason):
     (b'[["INSERT INTO t VALUES(?)", "caf\xe9"]]', "invalid UTF-8"),
     (r'[["INSERT INTO t VALUES(?)", "\ud83d"]]', "unpaired surrogate"),
     (r'["INSERT INTO t SELECT 1\u0000 WHERE false"]', "NUL"),
-    ('[["INSERT INTO t VALUES(:a)", {"a": 1, "a": 2}]]', "more than one value for a"),
-    ('[["INSERT INTO t VALUES(:a)", {"a": 1}, {"a": 2}]]', "more than one value for a"),
-    ('[["INSERT INTO t VALUES(:a)", 1, {"a": 2}]]', "more than one value for :a"),
     ('[["INSERT INTO t VALUES(?)", 18446744073709551615]]', "send it as a string"),
     ('[["INSERT INTO t VALUES(?)", 1e-400]]', "invalid number")])
 def test_a_body_with_a_part_that_would_be_lost_is_refused(node, path, body, reason):
     check_refused(node, node.request("POST", path, body), reason)
 
 
-def test_a_second_statement_in_the_place_of_a_value_is_an_error(node):
-    assert "error" in node.request("POST", "/db/execute", [[INSERT, INSERT]]).text
+@pytest.mark.parametrize("path", ["/db/execute", "/db/execute?queue&wait"])
+@pytest.mark.parametrize("body, reason", [
+    (json.dumps([[INSERT, INSERT]]), "too many args"),
+    ('[["INSERT INTO t VALUES(:a)", {"a": 1, "a": 2}]]', "has two values"),
+    ('[["INSERT INTO t VALUES(:a)", {"a": 1}, {"a": 2}]]', "has two values"),
+    ('[["INSERT INTO t VALUES(:a)", 1, {"a": 2}]]', "has two values")])
+def test_a_value_that_would_be_lost_fails_its_statement(node, path, body, reason):
+    assert reason in node.request("POST", path, body).json()["results"][0]["error"]
     assert node.rows("SELECT v FROM t") == []
 
 

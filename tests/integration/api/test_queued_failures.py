@@ -96,6 +96,8 @@ def test_a_leader_of_the_previous_release_keeps_the_promises_or_is_not_asked(clu
     results = batch(upgraded, ("transaction", transfer(50)), ("transaction", transfer(3)), ("", [note("a"), note("a")]), ("", [note("b")]))
     assert results == [[{}, {"error": OVERDRAFT}], [], [{}, {"error": "UNIQUE constraint failed: note.v"}], []]
     assert values(upgraded, "SELECT balance FROM account") == [7, 13]
-    assert upgraded.request("POST", "/db/query?exact_values", ["SELECT x'41'"]).rows() == [[[65]]]
-    refused = upgraded.request("POST", "/db/query?exact_values&level=weak", ["SELECT x'41'"])
-    assert (refused.status, "cluster version 3" in refused.text) == (503, True)
+    assert upgraded.request("POST", "/db/query?exact_values&level=none", ["SELECT x'41'"]).rows() == [[[65]]]
+    transaction = "/db/transaction/" + leader.request("POST", "/db/transaction?mode=read").json()["transaction"]
+    for path in "/db/query", transaction:
+        refused = upgraded.request("POST", path + "?exact_values&level=weak", ["SELECT x'41'"])
+        assert (refused.status, "a release without exact_values" in refused.text) == (503, True), refused

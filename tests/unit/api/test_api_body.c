@@ -150,18 +150,18 @@ static void test_values_keep_their_types(void **state)
     assert_string_equal(describe(f), "S t's' b0aff b00 b t'x'414'' t'x4142' b4100 b");
 }
 
-static void test_named_parameters_flatten_and_have_one_value(void **state)
+static void test_named_parameters_flatten_and_keep_repeated_names(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(decode(f, "[[\"S\",1,{\"a\":5,\"b\":[1]},2]]"), 0);
     assert_string_equal(describe(f), "S i1 a:i5 b:b01 i2");
-    assert_int_equal(decode(f, "[[\"S\",{\"a\":1,\"b\":2,\"a\":3}]]"), ERR_INVALID);
-    assert_string_equal(f->why.text, "more than one value for a");
+    assert_int_equal(decode(f, "[[\"S\",{\"a\":1,\"b\":2,\"a\":3}]]"), 0);
+    assert_string_equal(describe(f), "S a:i1 b:i2 a:i3");
     assert_int_equal(decode(f, "[[\"S\",{}]]"), 0);
     assert_string_equal(describe(f), "S");
 }
 
-static void test_many_names_may_repeat_their_values(void **state)
+static void test_many_names_keep_their_order(void **state)
 {
     struct fixture *f = *state;
     struct buf body;
@@ -269,8 +269,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_refusals_have_exact_texts),
         cmocka_unit_test(test_values_keep_their_types),
-        cmocka_unit_test(test_named_parameters_flatten_and_have_one_value),
-        cmocka_unit_test(test_many_names_may_repeat_their_values),
+        cmocka_unit_test(test_named_parameters_flatten_and_keep_repeated_names),
+        cmocka_unit_test(test_many_names_keep_their_order),
         cmocka_unit_test(test_an_object_for_a_variable_without_its_name_is_refused),
         cmocka_unit_test(test_forms_mix),
         cmocka_unit_test(test_out_of_memory_is_reported),

@@ -70,23 +70,7 @@ static void on_error(struct db_sink *s, [[maybe_unused]] bool as_query, struct s
     on_request_error(s, text);
 }
 
-/* Adds what became of the texts of the last request to `all`, for the history. */
-static void texts_add(struct db_texts *all, const struct db_texts *last,
-                      const struct wire_cmd *request, bool has_failed)
-{
-    const struct slice failed = buf_slice(&last->failed);
-
-    if (has_failed && (request->flags & WIRE_CMD_TRANSACTION)) {
-        for (uint32_t i = 0; i < request->statement_count; i++)
-            db_append_u32(&all->failed, all->executed + i);
-    } else {
-        for (size_t at = 0; at < failed.len; at += sizeof(uint32_t))
-            db_append_u32(&all->failed, all->executed + get_u32(failed.data + at));
-    }
-    all->executed += request->statement_count;
-}
-
-static int requests_run(struct db *d, const struct db_write *whole, const struct wire_cmd *cmd,
+static int requests_run(struct db *d, struct db_write *whole, const struct wire_cmd *cmd,
                         struct db_sink *sink, enum db_place place, bool *stopped)
 {
     static const struct db_sink_ops ops = {.blank = on_blank,
@@ -98,24 +82,19 @@ static int requests_run(struct db *d, const struct db_write *whole, const struct
                                            .request_error = on_request_error};
     struct reducer reducer = {.sink = {.ops = &ops, .untimed = true}, .client = sink};
     struct db_write one = *whole;
-    struct db_texts all = {.executed = 0};
     const struct wire_cmd *request;
     struct wire_joined joined;
     int rc = 0;
 
     one.sink = &reducer.sink;
-    buf_init(&all.failed, LIMIT_STATEMENTS * sizeof(uint32_t));
+    whole->failed = false;
     wire_joined_open(cmd, &joined);
     while (rc == 0 && !*stopped && (request = wire_joined_next(&joined)) != NULL) {
         reducer.unsent = request->statement_count;
         rc = db_request_run(d, &one, request, place, stopped);
         blanks_send(&reducer, reducer.unsent);
-        texts_add(&all, &d->writer.texts, request, one.failed);
+        whole->failed |= one.failed;
     }
-    d->writer.texts.executed = all.executed;
-    buf_truncate(&d->writer.texts.failed, 0);
-    (void)buf_append_slice(&d->writer.texts.failed, buf_slice(&all.failed));
-    buf_fini(&all.failed);
     return rc;
 }
 
@@ -128,13 +107,11 @@ int db_joined_run(struct db *d, struct db_write *req, const struct wire_cmd *cmd
     int rc = has_key ? db_idempotency_begin(d, req, cmd, &found, &sink) : 0;
 
     ASSERT(place != DB_IN_HELD);
-    d->writer.texts.executed = 0;
     *stopped = false;
     req->session_after = req->session;
     if (rc || found.known)
         return rc;
     rc = requests_run(d, req, cmd, sink, place, stopped);
-    req->failed = buf_len(&d->writer.texts.failed) > 0;
     if (rc || *stopped || !has_key)
         return rc;
     return db_idempotency_end(d, cmd->idempotency_key, &found);
