@@ -9,6 +9,7 @@
  * transactions or settings, and if the schema has deferred foreign keys: a transaction has only one
  * counter of their violations. A write that joins others and takes long, or reaches a limit, is
  * taken back and starts the next batch. */
+#include "db_joined.h"
 #include "sql/db_capture_int.h"
 
 enum {
@@ -197,6 +198,8 @@ static int writes_run(struct db *d, const struct attempt *a, bool *stopped)
         db_limit_set(d, &limit);
         if (db_limit_reached(d))
             rc = d->writer.limit_rc;
+        else if (cmd.flags & WIRE_CMD_JOINED)
+            rc = db_joined_run(d, req, &cmd, a->together ? DB_TOGETHER : DB_ALONE, stopped);
         else
             rc = db_request_run(d, req, &cmd, a->together ? DB_TOGETHER : DB_ALONE, stopped);
         db_limit_set(d, NULL);
