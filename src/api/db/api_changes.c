@@ -354,14 +354,12 @@ static int request_parse(struct api_request *r, struct stream *s, uint64_t appli
     if (rc)
         return err_set(why, ERR_INVALID, "the query is too long");
     s->reader.after = applied;
-    s->end = UINT64_MAX;
+    s->end = api_params_has(&r->params, API_FLAG_NOFOLLOW) ? applied : UINT64_MAX;
     for (const struct http_param *p = list; p < list + count; p++) {
         if (slice_equal_str(p->key, "after") && !index_parse(p->value, &s->reader.after))
             return err_set(why, ERR_INVALID, "after is not a valid index");
         if (slice_equal_str(p->key, "cluster"))
             source_compare(s, p->value);
-        if (slice_equal_str(p->key, "nofollow"))
-            s->end = applied;
     }
     /* A browser that connects again sends the same URL and this header. */
     if (last && !index_parse(last->value, &s->reader.after))

@@ -324,6 +324,7 @@ static uint32_t encode_options(const struct api_params *p, enum wire_request_kin
     options |= api_params_has(p, API_FLAG_ASSOCIATIVE) ? API_ENCODE_ASSOCIATIVE : 0;
     options |= api_params_has(p, API_FLAG_BLOB_ARRAY) ? API_ENCODE_BLOB_ARRAY : 0;
     options |= api_params_has(p, API_FLAG_EXACT_BLOBS) ? API_ENCODE_EXACT_BLOBS : 0;
+    options |= api_params_has(p, API_FLAG_EXACT_VALUES) ? API_ENCODE_EXACT_VALUES : 0;
     options |= api_params_has(p, API_FLAG_PRETTY) ? API_ENCODE_PRETTY : 0;
     options |= api_params_has(p, API_FLAG_TIMINGS) ? API_ENCODE_TIMINGS : 0;
     options |= api_params_has(p, API_FLAG_PHASES) ? API_ENCODE_PHASES : 0;
@@ -430,7 +431,7 @@ static int payload_build(struct api_request *r, struct decoding *d, struct err_t
     if (rc != 0)
         return rc;
     if (d->json) {
-        rc = api_body_append(r->message->body, &c->arena, &c->payload, &d->count, why);
+        rc = api_body_statements(r, &d->count, why);
         d->text = rc == ERR_INVALID ? api_form_not_statements(r->message) : NULL;
         return rc;
     }

@@ -11,6 +11,7 @@
 #include "node_int.h"
 
 #include <rq/node/leader.h>
+#include <rq/node/version.h>
 
 /* The stream number contains slot and generation of the request, so a late reply does not match
  * another request. */
@@ -51,10 +52,16 @@ static void forward_release(struct request_pending *req)
     request_pending_free(req);
 }
 
-/* Returns false if nothing was sent. */
+/* Returns false if nothing was sent, and the request has not ended. */
 static bool forward_send(struct request_pending *req, peer_conn c)
 {
     struct node *n = req->node;
+
+    if (c && (req->args.f.encode_options & ~(uint32_t)NODE_ENCODE_OPTIONS_1_3) &&
+        peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_4) {
+        request_pending_fail(req, ERR_NOT_READY, NODE_NEWER_OPTION_TEXT);
+        return true;
+    }
     struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(req));
     struct wire_forward f = req->args.f;
 
