@@ -42,6 +42,8 @@ static void body_put(struct sim_text *b, const struct sim_client_op *d, const st
                      d->key, value, number);
     else if (d->kind == SIM_CLIENT_OP_TEMPORARY)
         sim_text_add(b, "[" SET_VALUE "," THROUGH_TEMPORARY "]", d->key, value, number);
+    else if (d->is_doomed)
+        sim_text_add(b, "[" ADD_ROW ",\"INSERT INTO nowhere VALUES(1)\"]", number);
     else if (sim_client_op_queues(d->kind))
         sim_text_add(b, "[" ADD_ROW "]", number);
     else
@@ -57,7 +59,8 @@ static void write_put(struct sim_text *q, const struct sim_http_client *t,
     struct sim_text target = {0}, body = {0}, header = {0};
 
     if (sim_client_op_queues(d->kind))
-        sim_text_add(&target, "/db/execute?queue%s&timeout=%ums",
+        sim_text_add(&target, "/db/execute?queue%s%s&timeout=%ums",
+                     d->is_doomed || d->number % 2 ? "&transaction" : "",
                      d->kind == SIM_CLIENT_OP_AWAITED ? "&wait" : "", plan->answer_ms);
     else
         sim_text_add(&target, "/db/%s?transaction&raft_index&timeout=%ums",

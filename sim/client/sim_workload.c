@@ -344,6 +344,7 @@ static void op_draw(struct sim_client *c, struct sim_client_op *d)
     d->value = writes ? ++g->next_value : 0;
     d->number = writes ? ++g->next_number : UINT64_C(1000000000) + ++g->next_mark;
     d->wait_index = g->last_index;
+    d->is_doomed = sim_client_op_queues(d->kind) && !c->scripted_op && d->number % 4 == 0;
     uint64_t dice = prng_below(&c->rng, 10);
     if (dice == 0)
         c->large_rows = LARGE_ROWS_MAX;
