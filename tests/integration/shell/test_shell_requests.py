@@ -286,7 +286,7 @@ def test_orders():
     replies = {"POST /snapshot": quiet, "POST /leader": Reply(200, b""), "DELETE /remove": Reply(200, b""),
                "POST /reap": Reply(body={"snapshots_reaped": 1, "wals_checkpointed": 3}), "GET /readyz": Reply(503, b"no")}
     with FakeNode(replies) as node:
-        done = play(node, ".snapshot 5", ".snapshot", ".stepdown", ".stepdown n2", ".remove n2", ".reap", ".ready", ".nodes x", ".remove")
+        done = play(node, ".snapshot 5", ".snapshot", ".stepdown", ".stepdown n2", ".remove n2", ".reap", ".ready", ".nodes all", ".remove")
         prompt = f"127.0.0.1:{node.port}> "
         assert (after_banner(done) == prompt * 6 + "snapshots reaped: 1, WALs checkpointed: 3\n" + prompt + "not ready\n" + prompt +  # S4.53 S4.42
                 "ERR! server responded with 404 Not Found\n" + prompt + "ERR! please specify a node ID to remove\n" + prompt + "bye~\n")  # S1.12.14

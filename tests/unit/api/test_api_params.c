@@ -54,6 +54,9 @@ static void test_refusals_have_exact_texts(void **state)
         {"wait_index=x", "wait_index is not a valid integer"},
         {"wait_index=-1", "wait_index is not a valid integer"},
         {"wait_index=9223372036854775808", "wait_index is not a valid integer"},
+        {"level=bogus", "level must be none, weak, linearizable, strong or auto"},
+        {"pretty=maybe", "pretty must be true or false, or have no value"},
+        {"q=1&q=2", "q is given more than once, with different values"},
         {"q=", "query parameter not set"},
         {"q=SELECT%zz", "invalid URL escape \"%zz\""},
         {"q=SELECT%201;", "invalid semicolon separator in query"},
@@ -64,12 +67,12 @@ static void test_refusals_have_exact_texts(void **state)
     }
 }
 
-static void test_flags_are_true_whatever_their_value(void **state)
+static void test_flags_follow_their_value(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(parse(f, "pretty=false&timings=0&transaction&tx&associative="), 0);
-    assert_true(api_params_has(&f->params, API_FLAG_PRETTY));
-    assert_true(api_params_has(&f->params, API_FLAG_TIMINGS));
+    assert_false(api_params_has(&f->params, API_FLAG_PRETTY));
+    assert_false(api_params_has(&f->params, API_FLAG_TIMINGS));
     assert_true(api_params_has(&f->params, API_FLAG_TRANSACTION));
     assert_true(api_params_has(&f->params, API_FLAG_ASSOCIATIVE));
     assert_false(api_params_has(&f->params, API_FLAG_REDIRECT));
@@ -77,28 +80,26 @@ static void test_flags_are_true_whatever_their_value(void **state)
     assert_int_equal(f->params.flags, 0);
 }
 
-static void test_first_occurrence_counts_and_plus_is_blank(void **state)
+static void test_a_value_may_be_repeated_and_plus_is_blank(void **state)
 {
     struct fixture *f = *state;
-    assert_int_equal(parse(f, "q=SELECT+1&q=SELECT+2"), 0);
+    assert_int_equal(parse(f, "q=SELECT+1&q=SELECT%201"), 0);
     assert_true(slice_equal_str(f->params.q, "SELECT 1"));
     assert_int_equal(parse(f, "q=SELECT%201%3B"), 0);
     assert_true(slice_equal_str(f->params.q, "SELECT 1;"));
 }
 
-static void test_unknown_levels_mean_weak(void **state)
+static void test_levels_have_any_case_and_a_default(void **state)
 {
     struct fixture *f = *state;
     static const struct {
         const char *query;
         enum wire_level level;
-    } rows[] = {{"", WIRE_LEVEL_WEAK},
-                {"level=bogus", WIRE_LEVEL_WEAK},
-                {"level=", WIRE_LEVEL_WEAK},
-                {"level=None", WIRE_LEVEL_NONE},
-                {"level=STRONG", WIRE_LEVEL_STRONG},
-                {"level=linearizable", WIRE_LEVEL_LINEARIZABLE},
-                {"level=auto", WIRE_LEVEL_AUTO}};
+    } rows[] = {
+        {"", WIRE_LEVEL_LINEARIZABLE},       {"level=weak", WIRE_LEVEL_WEAK},
+        {"level=", WIRE_LEVEL_LINEARIZABLE}, {"level=None", WIRE_LEVEL_NONE},
+        {"level=STRONG", WIRE_LEVEL_STRONG}, {"level=linearizable", WIRE_LEVEL_LINEARIZABLE},
+        {"level=auto", WIRE_LEVEL_AUTO}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         assert_int_equal(parse(f, rows[i].query), 0);
         assert_int_equal(f->params.level, rows[i].level);
@@ -128,9 +129,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_refusals_have_exact_texts),
-        cmocka_unit_test(test_flags_are_true_whatever_their_value),
-        cmocka_unit_test(test_first_occurrence_counts_and_plus_is_blank),
-        cmocka_unit_test(test_unknown_levels_mean_weak),
+        cmocka_unit_test(test_flags_follow_their_value),
+        cmocka_unit_test(test_a_value_may_be_repeated_and_plus_is_blank),
+        cmocka_unit_test(test_levels_have_any_case_and_a_default),
         cmocka_unit_test(test_timeouts_have_defaults_and_a_floor),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
