@@ -9,7 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { BODY_MAX = 8 * 1024 * 1024, READ_PAUSE_MAX_MS = 200, SMALL_BUFFER_BYTES = 1500 };
+/* A larger response would count as a lost connection, so a backup of that size would not be checked. */
+enum { BODY_MAX = 256 * 1024 * 1024 };
+enum { READ_PAUSE_MAX_MS = 200, SMALL_BUFFER_BYTES = 1500 };
 
 struct sim_http_conn {            /* one TCP connection; on_closed() frees it */
     struct sim_http_client *http; /* NULL: the client has dropped this connection */

@@ -4,6 +4,8 @@
 #include <rq/util/assert.h>
 #include <stdio.h>
 #include <stdlib.h>
+#define ZLIB_CONST
+#include <zlib.h>
 
 static char *room_make(struct sim_text *t, size_t len)
 {
@@ -83,6 +85,26 @@ void sim_text_truncate(struct sim_text *t, size_t len)
     t->len = len;
     if (t->data)
         t->data[len] = '\0';
+}
+
+bool sim_text_gunzip(struct sim_text *t)
+{
+    z_stream z = {.next_in = sim_text_slice(t).data, .avail_in = (uInt)t->len};
+    struct sim_text plain = {0};
+    uint8_t part[4096];
+    int rc = inflateInit2(&z, MAX_WBITS + 16);
+
+    while (rc == Z_OK) {
+        z.next_out = part;
+        z.avail_out = sizeof(part);
+        rc = inflate(&z, Z_NO_FLUSH);
+        sim_text_put(&plain, slice_of(part, sizeof(part) - z.avail_out));
+    }
+    const bool is_whole = rc == Z_STREAM_END && z.avail_in == 0;
+    (void)inflateEnd(&z);
+    sim_text_free(t);
+    *t = plain;
+    return is_whole;
 }
 
 void sim_text_free(struct sim_text *t)

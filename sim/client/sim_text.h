@@ -18,6 +18,9 @@ void sim_text_add_url(struct sim_text *t, struct slice text);  /* percent-encode
 /* Appends a comma, unless the text is empty or ends with '[' or '{'. */
 void sim_text_separate(struct sim_text *t);
 void sim_text_truncate(struct sim_text *t, size_t len);
+/* Replaces the text by what it decompresses to. Returns false unless it was exactly one complete
+ * gzip stream. */
+bool sim_text_gunzip(struct sim_text *t);
 void sim_text_free(struct sim_text *t);
 
 /* Both are borrowed until t changes. */

@@ -4,8 +4,6 @@
 #include <ctype.h>
 #include <rq/util/assert.h>
 #include <stdlib.h>
-#define ZLIB_CONST
-#include <zlib.h>
 
 enum { PAUSE_MS = 50 };
 
@@ -170,25 +168,6 @@ static void request_send(struct sim_player *p)
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-static bool gunzip(struct sim_text *text)
-{
-    z_stream z = {.next_in = sim_text_slice(text).data, .avail_in = (uInt)text->len};
-    struct sim_text plain = {0};
-    uint8_t part[4096];
-    int rc = inflateInit2(&z, MAX_WBITS + 16);
-
-    while (rc == Z_OK) {
-        z.next_out = part;
-        z.avail_out = sizeof(part);
-        rc = inflate(&z, Z_NO_FLUSH);
-        sim_text_put(&plain, slice_of(part, sizeof(part) - z.avail_out));
-    }
-    (void)inflateEnd(&z);
-    sim_text_free(text);
-    *text = plain;
-    return rc == Z_STREAM_END;
-}
-
 static bool header_matches(struct sim_player *p, const char *line)
 {
     const size_t len = strcspn(line, ":");
@@ -228,7 +207,7 @@ static bool properties_hold(struct sim_player *p, struct sim_text *body)
         else if ((text = line_take_if(p, "takes")))
             holds = is_in_time(p, text);
         else if (line_take_if(p, "gunzip"))
-            holds = gunzip(&r->body);
+            holds = sim_text_gunzip(&r->body);
         else if (line_take_if(p, "closed"))
             holds = !sim_connection_wait(c, c->sent_ns + SIM_RESPONSE_LIMIT_NS) && c->ended &&
                     c->in.len == 0;

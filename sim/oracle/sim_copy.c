@@ -1,13 +1,11 @@
 /* sim_copy.c — opens a copy of the database with SQLite, checks it, and reads its ledger. */
 #include "sim_copy.h"
+#include "sim_text.h"
 #include <rq/util/assert.h>
 #include <rq/wire/sqlite_file.h>
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
-#include <zlib.h>
-
-enum { BODY_MAX = 8 * 1024 * 1024 };
 
 struct reading {
     struct sim *sim;
@@ -18,28 +16,6 @@ static void violate(struct reading *v, const char *what, const char *more)
 {
     sim_violate(v->sim, v->copy->oracle, "%s %llu: %s: %.200s", v->copy->source,
                 (unsigned long long)v->copy->number, what, more);
-}
-
-/* Decompress a gzip stream. The caller frees the result. NULL: it is not exactly one complete
- * stream. */
-static uint8_t *decompress(const uint8_t *bytes, size_t len, size_t *out)
-{
-    uint8_t *plain = malloc(BODY_MAX);
-    z_stream z;
-
-    memset(&z, 0, sizeof(z));
-    z.next_in = (Bytef *)(uintptr_t)bytes;
-    z.avail_in = (uInt)len;
-    z.next_out = plain;
-    z.avail_out = BODY_MAX;
-    bool whole = inflateInit2(&z, 15 + 16) == Z_OK && inflate(&z, Z_FINISH) == Z_STREAM_END &&
-                 z.avail_in == 0;
-    *out = z.total_out;
-    (void)inflateEnd(&z);
-    if (whole)
-        return plain;
-    free(plain);
-    return NULL;
 }
 
 static bool has_version(struct sim *s, const struct sim_copy *copy, const uint8_t *header)
@@ -165,16 +141,17 @@ uint64_t sim_copy_take(struct sim *s, struct sim_copy *c, struct slice bytes)
 {
     struct sim_copies *all = s->copies;
     struct reading v = {s, c};
-    uint8_t *plain = c->packed ? decompress(bytes.data, bytes.len, &bytes.len) : NULL;
+    struct sim_text content = {0};
 
     sim_evaluated(s, c->oracle);
     c->number = all->count + 1;
     c->taken_ns = world_now_ns(s->world);
-    if (c->packed && !plain)
+    sim_text_put(&content, bytes);
+    if (c->packed && !sim_text_gunzip(&content))
         violate(&v, "not such a file", "not whole, or not compressed");
     else
-        (void)check_content(&v, plain ? plain : bytes.data, bytes.len);
-    free(plain);
+        (void)check_content(&v, sim_text_slice(&content).data, content.len);
+    sim_text_free(&content);
     all->at = realloc(all->at, (all->count + 1) * sizeof(*all->at));
     ASSERT(all->at);
     all->at[all->count++] = *c;
