@@ -694,7 +694,9 @@ static void commit_put(struct sim_transaction_client *c)
                                   .value = t->op.value};
         t->history_at = sim_history_begin(c->sim->histories[t->op.key], &op);
     }
-    sim_session_commit(&t->session, t->keyed ? t->op.number : 0, &c->request);
+    /* Some clients think of a key only when they need the outcome. */
+    const bool has_key = t->keyed && (t->op.attempts > 1 || t->op.number % 4 != 0);
+    sim_session_commit(&t->session, has_key ? t->op.number : 0, &c->request);
 }
 
 /* A statement that may fail is the last one of its request. One that needs a result is the first. */

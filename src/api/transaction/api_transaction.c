@@ -73,7 +73,7 @@ int api_transaction_submit(const struct api_transaction_request *ask, uint64_t n
     int rc = payload_empty(&c->payload, key);
     struct node_request request = request_of(ask, number, step, buf_slice(&c->payload));
 
-    request.f.repeated = step == WIRE_STEP_COMMIT;
+    request.f.repeated = true;
     request.f.begin_index = begin_index;
     return rc ? rc : api_submit(c->api, &request, ask->reply, c, &ask->request->ticket);
 }
@@ -134,7 +134,7 @@ static const struct {
     [API_TRANSACTION_READING] = {"reading", read_replied,
                                  TO(WAITING) | TO(COMMITTED) | TO(ABORTED)},
     [API_TRANSACTION_WAITING] = {"waiting", write_replied,
-                                 TO(WRITING) | TO(ROLLED_BACK) | TO(ABORTED)},
+                                 TO(NEW) | TO(WRITING) | TO(ROLLED_BACK) | TO(ABORTED)},
     [API_TRANSACTION_WRITING] = {"writing", write_replied,
                                  TO(COMMITTING) | TO(ROLLED_BACK) | TO(ABORTED)},
     /* It continues to write after SQLite has refused the COMMIT for a deferred foreign key. */
@@ -159,7 +159,8 @@ static void move(struct api_transaction *t, enum api_transaction_state next)
     if (t->state == API_TRANSACTION_READING) {
         if (t->api->node)
             node_snapshot_release(t->api->node, t->number);
-    } else if (t->state != API_TRANSACTION_NEW && next > API_TRANSACTION_COMMITTED) {
+    } else if (t->state != API_TRANSACTION_NEW &&
+               (next == API_TRANSACTION_NEW || next > API_TRANSACTION_COMMITTED)) {
         writer_release(t);
     }
     t->state = next;
@@ -357,6 +358,26 @@ static bool can_resume(const struct api_transaction *t)
     return t->record.is_complete || t->record.after == 0;
 }
 
+/* The leader decides that for the mode write. This node only knows what it will probably decide. */
+static bool expects_concurrent(const struct api_transaction *t)
+{
+    return t->is_concurrent || (t->mode == SQL_TRANSACTION_WRITE && t->api->node &&
+                                node_transactions_are_concurrent(t->api->node, t->database_id));
+}
+
+/* A snapshot spares a transaction that only reads all conflicts. But only the leader can let
+ * transactions take turns, and it does not see the reads of a snapshot. */
+static bool reads_snapshot(const struct api_transaction *t)
+{
+    if (t->state == API_TRANSACTION_READING || t->mode == SQL_TRANSACTION_READ)
+        return true;
+    if (t->mode != SQL_TRANSACTION_DEFERRED && !expects_concurrent(t))
+        return false;
+    const bool takes_turns = api_streams_had_conflict(t->api, t->database_id);
+    PROBE(SNAPSHOT_SKIPPED, takes_turns);
+    return !takes_turns;
+}
+
 /* Executes the first statements that need the writer. Returns as api_transaction_execute. */
 static bool writer_acquire(struct api_transaction *t, const struct api_transaction_request *ask,
                            struct node_answer *now)
@@ -453,18 +474,35 @@ static void refused_commit_record(struct api_transaction *t, struct slice receip
     buf_fini(&payload);
 }
 
+static struct slice receipt_of(const struct node_answer *a)
+{
+    if (a->receipt_bytes == 0)
+        return slice_of(NULL, 0);
+    return slice_of(a->body.data + a->body.len - a->receipt_bytes, a->receipt_bytes);
+}
+
+/* Notes if the leader has made the transaction concurrent. This node may not have expected that: its
+ * copy of the database can be closed, damaged or behind. Returns true if the step in *a should then
+ * have read a snapshot. */
+static bool setting_learn(struct api_transaction *t, const struct node_answer *a)
+{
+    struct wire_receipt how;
+
+    if (a->rc || t->is_concurrent || wire_receipt_get(receipt_of(a), &how) || !how.concurrent)
+        return false;
+    t->is_concurrent = true;
+    return t->state == API_TRANSACTION_WAITING && t->mode == SQL_TRANSACTION_WRITE &&
+           t->step.may_only_read && reads_snapshot(t);
+}
+
 /* The client gets the results in *a. Moves their receipt to the record. */
 static void step_executed(struct api_transaction *t, struct node_answer *a)
 {
-    struct slice receipt = slice_of(NULL, 0);
-    struct wire_receipt how;
+    const struct slice receipt = receipt_of(a);
 
-    if (a->receipt_bytes > 0) {
-        a->body.len -= a->receipt_bytes;
-        receipt = slice_of(a->body.data + a->body.len, a->receipt_bytes);
-    }
-    if (wire_receipt_get(receipt, &how) == 0 && !how.on_snapshot)
-        t->is_concurrent |= how.concurrent;
+    a->body.len -= receipt.len;
+    if (t->state == API_TRANSACTION_NEW) /* the step was taken back */
+        return;
     if (t->step.kind != WIRE_STEP_COMMIT && api_transaction_is_open(t))
         api_transaction_record_append(t, buf_slice(&t->pending.request->conn->payload), receipt);
     if (t->step.kind == WIRE_STEP_COMMIT && receipt.len > 0)
@@ -499,6 +537,7 @@ static void read_replied(void *ctx, const struct node_answer *answer)
     if (t->step.kind == WIRE_STEP_SNAPSHOT && step_repeat(t, &a)) /* it needs the leader's index */
         return;
     const struct api_transaction_request ask = pending_end(t, &a);
+    t->step.may_only_read = false; /* any further attempt writes */
     if (t->state == API_TRANSACTION_ABORTED) {
         node_snapshot_release(t->api->node, t->number); /* the abort could not, during the read */
     } else if (a.rc) {
@@ -509,6 +548,15 @@ static void read_replied(void *ctx, const struct node_answer *answer)
     ask.reply(ask.request->conn, &a);
 }
 
+/* Takes back the first step, whose results *a has, and executes its statements on a snapshot. */
+static void snapshot_restart(struct api_transaction *t, struct node_answer *a)
+{
+    move(t, API_TRANSACTION_NEW);
+    const struct api_transaction_request ask = pending_end(t, a);
+    if (t->step.statement_count == 0 || !step_submit(t, &ask, WIRE_STEP_SNAPSHOT, a))
+        ask.reply(ask.request->conn, a);
+}
+
 static void write_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_transaction *t = ctx;
@@ -516,6 +564,10 @@ static void write_replied(void *ctx, const struct node_answer *answer)
 
     if (step_repeat(t, &a))
         return;
+    if (setting_learn(t, &a)) {
+        snapshot_restart(t, &a);
+        return;
+    }
     const struct api_transaction_request ask = pending_end(t, &a);
     if (t->state == API_TRANSACTION_ABORTED)
         writer_release(t); /* a BEGIN may have reached the leader after the first ROLLBACK */
@@ -564,26 +616,6 @@ struct api_transaction_statements api_transaction_statements_of(struct slice pay
     return s;
 }
 
-/* The leader decides that for the mode write. This node only knows what it will probably decide. */
-static bool expects_concurrent(const struct api_transaction *t)
-{
-    return t->is_concurrent || (t->mode == SQL_TRANSACTION_WRITE && t->api->node &&
-                                node_transactions_are_concurrent(t->api->node, t->database_id));
-}
-
-/* A snapshot spares a transaction that only reads all conflicts. But only the leader can let
- * transactions take turns, and it does not see the reads of a snapshot. */
-static bool reads_snapshot(const struct api_transaction *t)
-{
-    if (t->state == API_TRANSACTION_READING || t->mode == SQL_TRANSACTION_READ)
-        return true;
-    if (t->mode != SQL_TRANSACTION_DEFERRED && !expects_concurrent(t))
-        return false;
-    const bool takes_turns = api_streams_had_conflict(t->api, t->database_id);
-    PROBE(SNAPSHOT_SKIPPED, takes_turns);
-    return !takes_turns;
-}
-
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
                              const struct api_transaction_statements *statements,
                              struct node_answer *now)
@@ -591,6 +623,7 @@ bool api_transaction_execute(struct api_transaction *t, const struct api_transac
     if (refuses(t, now))
         return false;
     t->step.statement_count = statements->count;
+    t->step.may_only_read = !statements->writes;
     /* For /status. */
     t->statement_count += statements->count;
     (void)text_copy(t->last_statement, sizeof(t->last_statement), statements->last);
@@ -613,6 +646,7 @@ bool api_transaction_lock(struct api_transaction *t, const struct api_transactio
 {
     ASSERT(t->state == API_TRANSACTION_NEW);
     t->step.statement_count = 0;
+    t->step.may_only_read = true;
     *now = api_refusal(payload_empty(&ask->request->conn->payload, no_key));
     return now->rc == 0 && writer_acquire(t, ask, now);
 }

@@ -9,6 +9,7 @@
  *    └─────────────────────┘ it reads no snapshot, or its first statement writes
  *
  * NEW and READING commit without a request. Each of the first five states can change to ABORTED.
+ * WAITING returns to NEW if the leader's setting shows that the transaction should read a snapshot.
  * The table in api_transaction.c has all transitions.
  *
  * It guarantees that ABORTED and ROLLED_BACK have changed nothing, and that every end of a
@@ -66,6 +67,7 @@ struct api_transaction {
     struct api_transaction_step { /* of the pending request */
         enum wire_step kind;
         uint32_t statement_count;
+        bool may_only_read;     /* none of its statements is known to write */
         bool records;           /* the record has room for it */
         bool has_record;        /* it was sent with the record */
         bool was_lost;          /* an attempt has reached a leader, and got no reply */
@@ -121,8 +123,8 @@ bool api_transaction_lock(struct api_transaction *t, const struct api_transactio
 bool api_transaction_commit(struct api_transaction *t, const struct api_transaction_request *ask,
                             struct slice key, struct node_answer *now);
 
-/* Submits a step without statements, COMMIT or ROLLBACK, for a transaction that this node does not
- * have. begin_index: an entry that was committed before it began. Returns as node_submit. */
+/* Submits one of the two steps, ROLLBACK and then COMMIT, that ask for the outcome of a transaction
+ * which this node cannot use. begin_index: an entry that was committed before it began. Returns as node_submit. */
 int api_transaction_submit(const struct api_transaction_request *ask, uint64_t number,
                            uint64_t begin_index, enum wire_step step, struct slice key) MUST_USE;
 

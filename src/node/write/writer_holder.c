@@ -35,6 +35,9 @@ static const char silent_host_text[] = "the transaction was rolled back: the lea
                                        "with its host while other writes waited";
 static const char closed_text[] =
     "the transaction was rolled back: other databases waited for too long (-db-max-open)";
+static const char forgotten_text[] =
+    "the transaction was rolled back: it has lost the writer, like "
+    "many others that have exceeded a limit (-tx-lock-idle)";
 static const char renamed_text[] = "the transaction was rolled back: its database was renamed";
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
@@ -63,6 +66,17 @@ static const char *end_reason(const struct database *d, uint64_t transaction)
         if (ended->ring[i].transaction == transaction)
             return ended->ring[i].reason;
     return unknown_text;
+}
+
+/* Returns true if a transaction that has exceeded a limit may still be open on its node, although
+ * ended_holders has no room for it any more. */
+static bool may_lack_end_reason(const struct node *n)
+{
+    const struct ended_holders *ended = &n->write.ended_holders;
+    const uint64_t oldest_age_ns = env_now_ns(n->env) - ended->ring[ended->next].ended_ns;
+
+    return ended->ring[ended->next].transaction != 0 &&
+           oldest_age_ns < n->config.transaction.abandoned_ms * ENV_MS_NS;
 }
 
 /* Makes the writer roll the transaction back. A COMMIT that is running completes. */
@@ -140,7 +154,10 @@ static void roll_back(struct request_pending *req)
     }
     queued_step_abort(&holder->waiting, req->args.f.transaction);
     queued_step_abort(&holder->blocked, req->args.f.transaction);
-    concurrent_end(d, req->args.f.transaction);
+    /* A client asks for the outcome. The first COMMIT can still succeed until the second one is
+     * proposed, so no other transaction may get its rowids before that. */
+    if (!req->args.f.repeated)
+        concurrent_end(d, req->args.f.transaction);
     request_pending_reply(req, &a);
 }
 
@@ -210,12 +227,13 @@ static void dispatch_without_writer(struct request_pending *req)
     if (f->replay.resumable || has_record(req)) {
         if (reason != unknown_text)
             request_pending_abort(req, ERR_ABORTED, reason);
+        else if (!f->replay.concurrent && may_lack_end_reason(req->node))
+            request_pending_abort(req, ERR_ABORTED, forgotten_text);
         else if (has_record(req))
             request_write_queue(req, waiting);
         else
             request_pending_fail(req, ERR_STALE, "the transaction is suspended");
-    } else if (f->step == WIRE_STEP_COMMIT &&
-               (f->kind == WIRE_PAGES || wire_cmd_must_log(f->payload))) {
+    } else if (f->step == WIRE_STEP_COMMIT && (f->kind == WIRE_PAGES || f->repeated)) {
         /* An earlier attempt may have committed it. The writer looks up the key. */
         req->cancel_text = reason;
         request_write_queue(req, waiting);
@@ -432,6 +450,7 @@ static void limit_exceeded(struct database *d, const char *reason)
     ending_set(d, reason);
     ended->ring[ended->next].transaction = d->write.holder.transaction;
     ended->ring[ended->next].reason = reason;
+    ended->ring[ended->next].ended_ns = env_now_ns(d->env);
     ended->next = (ended->next + 1) % HOLDER_ENDED_MAX;
     write_client_report_lost(d->node, &d->write.holder.client);
 }

@@ -37,6 +37,12 @@ void db_keys_time_set(struct db *d, int64_t earliest_ns, int64_t latest_ns)
     d->keys.latest_ns = latest_ns;
 }
 
+static void index_resolve(const struct db_writer *writer, struct db_key *found)
+{
+    if (found->index == writer->state.keys_number)
+        found->index = writer->state.keys_index;
+}
+
 int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
 {
     struct db_writer *writer = &d->writer;
@@ -45,8 +51,26 @@ int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
     ASSERT(writer->state.keys_index != DB_THIS_ENTRY);
     if (rc == 0)
         rc = db_idempotency_keys_find(&d->keys, key, found, &writer->record.bytes);
-    if (rc == 0 && found->index == writer->state.keys_number)
-        found->index = writer->state.keys_index;
+    if (rc == 0)
+        index_resolve(writer, found);
+    return rc;
+}
+
+/* A client asks for the outcome of a transaction, and its key is unknown. The transaction may still have
+ * committed with another key, which has the same fingerprint. If so, that one replaces *found. */
+static int other_key_find(struct db *d, const struct db_write *req, uint64_t print,
+                          struct db_key *found)
+{
+    struct db_writer *writer = &d->writer;
+    struct db_key other;
+    const int rc =
+        db_idempotency_keys_find_print(&d->keys, print, req->of_transaction->begin_index,
+                                       writer->state.keys_number, &other, &writer->record.bytes);
+
+    if (rc == 0 && other.row) {
+        *found = other;
+        index_resolve(writer, found);
+    }
     return rc;
 }
 
@@ -57,6 +81,9 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
     uint64_t print = fingerprint_of(req, cmd);
     int rc = db_idempotency_find(d, cmd->idempotency_key, found);
 
+    if (rc == 0 && !found->known && req->of_transaction && req->of_transaction->asks_outcome &&
+        !db_writer_in_transaction(&d->writer))
+        rc = other_key_find(d, req, print, found);
     if (rc)
         return rc;
     if (!found->known) {
