@@ -5,6 +5,7 @@
 typedef struct RqFollower {
     const Op *pPrior;     /* the instruction that has just been executed */
     VdbeCursor *pOnLater; /* this cursor is on a later row, which may still be rejected */
+    int hasValue;         /* a value was computed for that row, and no condition has followed */
 } RqFollower;
 
 static struct db_sqlite_hook *rqFollowingHook(sqlite3 *db)
@@ -65,30 +66,68 @@ static void rqReportAllOvertaken(sqlite3 *db, struct db_sqlite_hook *pHook)
     pHook->first_own = 0;
 }
 
-/* Returns true if a WHERE clause can have this instruction, and if it changes only registers. One that
- * is missing here can only cause a needless conflict. */
-static int rqOnlyTests(int opcode)
+/* Returns true if this OP_Integer notes that a row matches in an outer join. Even if the WHERE clause
+ * then rejects the row, it has taken the place of a row of NULLs. */
+static int rqNotesMatch(const Vdbe *p, const Op *pInteger)
 {
-    switch (opcode) {
-    /* values */
-    case OP_Column: case OP_Rowid: case OP_IdxRowid: case OP_DeferredSeek: case OP_SeekRowid:
-    case OP_Integer: case OP_Int64: case OP_Real: case OP_String: case OP_String8: case OP_Blob:
-    case OP_Null: case OP_Variable: case OP_Param: case OP_Copy: case OP_SCopy:
-    /* expressions */
+    for (const Op *pOp = pInteger; pInteger->p1 == 1 && pOp < &p->aOp[p->nOp]; pOp++)
+        if (pOp->opcode == OP_IfPos && pOp->p1 == pInteger->p2)
+            return 1;
+    return 0;
+}
+
+/* The first three are instructions that a WHERE clause can have, and that change only registers. One
+ * that is missing among them can only cause a needless conflict. */
+typedef enum RqRole { RQ_VALUE, RQ_CONDITION, RQ_CONTROL, RQ_USE } RqRole;
+
+static RqRole rqRoleOf(const Vdbe *p, const Op *pOp)
+{
+    switch (pOp->opcode) {
+    case OP_Integer:
+        return rqNotesMatch(p, pOp) ? RQ_USE : RQ_VALUE;
+    case OP_Column: case OP_Rowid: case OP_IdxRowid: case OP_Int64: case OP_Real: case OP_String:
+    case OP_String8: case OP_Blob: case OP_Null: case OP_Variable: case OP_Param: case OP_Copy:
+    case OP_SCopy:
     case OP_Affinity: case OP_RealAffinity: case OP_Cast: case OP_CollSeq: case OP_Function:
     case OP_PureFunc: case OP_Add: case OP_Subtract: case OP_Multiply: case OP_Divide:
     case OP_Remainder: case OP_Concat: case OP_BitAnd: case OP_BitOr: case OP_And: case OP_Or:
     case OP_Not: case OP_IsTrue: case OP_ZeroOrNull:
-    /* conditions */
+        return RQ_VALUE;
     case OP_Eq: case OP_Ne: case OP_Lt: case OP_Le: case OP_Gt: case OP_Ge: case OP_ElseEq:
     case OP_IsNull: case OP_NotNull: case OP_If: case OP_IfNot: case OP_IfNullRow: case OP_Found:
     case OP_NotFound: case OP_Filter: case OP_IdxLT: case OP_IdxLE: case OP_IdxGT: case OP_IdxGE:
-    /* control */
+    case OP_SeekRowid:
+        return RQ_CONDITION;
     case OP_Goto: case OP_Once: case OP_BeginSubrtn: case OP_Gosub: case OP_Return: case OP_Noop:
-    case OP_Explain:
-        return 1;
+    case OP_Explain: case OP_DeferredSeek:
+        return RQ_CONTROL;
     default:
-        return 0;
+        return RQ_USE;
+    }
+}
+
+/* Returns NULL unless the cursor belongs to a table or an index of the main database. */
+static VdbeCursor *rqStoredCursor(const Vdbe *p, int iCursor)
+{
+    VdbeCursor *pC = p->apCsr[iCursor];
+    return pC && pC->eCurType == CURTYPE_BTREE && !pC->isEphemeral && pC->iDb == 0 ? pC : 0;
+}
+
+static void rqReportDeleted(const Vdbe *p, struct db_sqlite_hook *pHook, const Op *pDelete)
+{
+    const VdbeCursor *pC = rqStoredCursor(p, pDelete->p1);
+
+    if (pC && pC->isTable && !(pDelete->p2 & OPFLAG_ISNOOP) &&
+        sqlite3BtreeCursorIsValidNN(pC->uc.pCursor))
+        pHook->deleted(pHook, pC->pgnoRoot, sqlite3BtreeIntegerKey(pC->uc.pCursor));
+}
+
+static void rqReportCleared(sqlite3 *db, struct db_sqlite_hook *pHook, Pgno root)
+{
+    for (HashElem *p = sqliteHashFirst(&db->aDb[0].pSchema->tblHash); p; p = sqliteHashNext(p)) {
+        const Table *pTab = sqliteHashData(p);
+        if (pTab->tnum == root && HasRowid(pTab))
+            pHook->deleted(pHook, root, rqHighestRowid(db, pTab));
     }
 }
 
@@ -120,10 +159,9 @@ static int rqIsOnLaterRow(sqlite3 *db, struct db_sqlite_hook *pHook, const VdbeC
 /* The instruction pMove has moved its cursor. */
 static void rqMoved(Vdbe *p, struct db_sqlite_hook *pHook, RqFollower *pF, const Op *pMove)
 {
-    VdbeCursor *pC = p->apCsr[pMove->p1];
+    VdbeCursor *pC = rqStoredCursor(p, pMove->p1);
 
-    if (!pC || pC->eCurType != CURTYPE_BTREE || pC->isEphemeral || pC->iDb != 0 ||
-        sqlite3BtreeEof(pC->uc.pCursor))
+    if (!pC || sqlite3BtreeEof(pC->uc.pCursor))
         return;
     /* AUTOINCREMENT reads sqlite_sequence in the prologue, to which the first instruction jumps. */
     if (!p->pFrame && p->aOp[0].p2 > 1 && pMove >= &p->aOp[p->aOp[0].p2])
@@ -134,6 +172,7 @@ static void rqMoved(Vdbe *p, struct db_sqlite_hook *pHook, RqFollower *pF, const
         return;
     pHook->has_used_later_row |= pF->pOnLater != 0;
     pF->pOnLater = pC;
+    pF->hasValue = 0;
 }
 
 /* Looks at the effect of the instruction before pOp. */
@@ -165,9 +204,16 @@ static SQLITE_NOINLINE void rqFollow(Vdbe *p, struct db_sqlite_hook *pHook, RqFo
         rqAfter(p, pHook, pF, pOp);
     pF->pPrior = pOp;
     switch (pOp->opcode) {
-    case OP_Next: case OP_Prev:
-        if (p->apCsr[pOp->p1] == pF->pOnLater)
+    case OP_Next: case OP_Prev: /* a value stays in its register, as for a bare column of an aggregate */
+        if (p->apCsr[pOp->p1] == pF->pOnLater && !pF->hasValue)
             pF->pOnLater = 0;
+        break;
+    case OP_Count: /* it moves no cursor */
+        if (rqStoredCursor(p, pOp->p1))
+            pHook->has_used_later_row |= pHook->has_later_rows(pHook, p->apCsr[pOp->p1]->pgnoRoot);
+        break;
+    case OP_Delete:
+        rqReportDeleted(p, pHook, pOp);
         break;
     case OP_OpenRead: case OP_OpenWrite: case OP_ReopenIdx:
         if (pHook->first_own)
@@ -177,6 +223,8 @@ static SQLITE_NOINLINE void rqFollow(Vdbe *p, struct db_sqlite_hook *pHook, RqFo
         break;
     case OP_Clear: /* a DELETE without a condition */
         pHook->opened_trees |= (u64)1 << DB_TREE_BIT((Pgno)pOp->p1);
+        if (pOp->p2 == 0)
+            rqReportCleared(p->db, pHook, (Pgno)pOp->p1);
         break;
     case OP_VFilter:
         if (pHook->first_own)
@@ -185,9 +233,14 @@ static SQLITE_NOINLINE void rqFollow(Vdbe *p, struct db_sqlite_hook *pHook, RqFo
             pHook->has_used_later_row |= pHook->has_later_rows(pHook, DB_VIRTUAL_TABLES);
         break;
     }
-    if (pF->pOnLater && !rqOnlyTests(pOp->opcode)) {
+    if (!pF->pOnLater)
+        return;
+    const RqRole role = rqRoleOf(p, pOp);
+    if (role == RQ_USE) {
         pHook->has_used_later_row = 1;
         pF->pOnLater = 0;
+    } else if (role != RQ_CONTROL) {
+        pF->hasValue = role == RQ_VALUE;
     }
 }
 

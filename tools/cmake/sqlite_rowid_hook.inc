@@ -6,7 +6,7 @@ if (db->pDbData && pC->iDb == 0 && !pC->isEphemeral && !pC->useRandomRowid) {
     while (pElem && ((Table *)sqliteHashData(pElem))->tnum != pC->pgnoRoot)
         pElem = sqliteHashNext(pElem);
     if (pElem && sqlite3StrNICmp(pElem->pKey, "sqlite_", 7) != 0) {
-        i64 chosen = pHook->choose(pHook, pElem->pKey, v, pOp->p3 != 0);
+        i64 chosen = pHook->choose(pHook, pElem->pKey, pC->pgnoRoot, v, pOp->p3 != 0);
         if (chosen < v) {
             /* OP_Insert would overwrite an existing row without a check. */
             rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, chosen, 0, &res);

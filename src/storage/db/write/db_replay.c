@@ -20,10 +20,7 @@ static void on_row_changed(void *ctx, int operation, const char *schema, const c
 {
     struct db_replay *r = ctx;
 
-    /* Without room, a replay may take the deleted rows for later ones. */
-    if (operation == SQLITE_DELETE && strcmp(schema, "main") == 0)
-        (void)wire_reservations_add(&r->rowids.deleted,
-                                    (struct wire_rowid){db_rowids_table(table_name), rowid});
+    (void)schema;
     if (operation == SQLITE_INSERT && !RQ_SQLITE_HAS_ROWID_HOOK)
         r->step->result.keeps_writer = true;
     if (operation == SQLITE_INSERT || !r->results.out || r->changed_rows++ >= WIRE_CLAIMS_MAX)

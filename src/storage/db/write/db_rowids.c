@@ -28,7 +28,7 @@ static bool is_ordered(const struct db_rowids *r, const char *table)
 {
     const struct slice hashes = buf_slice(&r->ordered);
 
-    if (r->ordered.failed) /* the list is incomplete */
+    if (r->orders_all)
         return true;
     const uint32_t hash = hashes.len > 0 ? name_hash_nocase(slice_str(table)) : 0;
     for (size_t at = 0; at < hashes.len; at += sizeof(hash))
@@ -37,37 +37,86 @@ static bool is_ordered(const struct db_rowids *r, const char *table)
     return false;
 }
 
-/* Returns a SQLite code. */
-static int ordered_names_read(struct db_rowids *r, sqlite3 *conn)
+/* sqlite3_table_column_metadata finds no views. Returns a SQLite code; SQLITE_ERROR: there is none. */
+static int table_find(sqlite3 *conn, const char *name)
 {
-    sqlite3_stmt *s = NULL;
-    int rc = sqlite3_prepare_v2(conn, "SELECT name FROM main." ORDERED_TABLES, -1, &s, NULL);
+    return sqlite3_table_column_metadata(conn, "main", name, NULL, NULL, NULL, NULL, NULL, NULL);
+}
 
-    while (rc == SQLITE_OK && !r->ordered.failed && sqlite3_step(s) == SQLITE_ROW) {
-        const char *name = (const char *)sqlite3_column_text(s, 0);
-        db_append_u32(&r->ordered, name_hash_nocase(slice_str(text_or(name, ""))));
+/* The user may have meant any table: the name can be misspelled, or its table can have been renamed.
+ * An error would stop programs that declare a table before they create it. */
+static void all_tables_order(struct db *d, const char *name, bool is_reported)
+{
+    d->writer.replay.rowids.orders_all = true;
+    if (!is_reported)
+        env_warn(d->env, "store",
+                 "%s" ORDERED_TABLES " has the name '%.100s', but no ordinary table has it, so all "
+                 "tables are ordered and concurrent inserts wait for each other; correct or delete "
+                 "that row",
+                 text_or(d->config.label, ""), name);
+}
+
+/* Returns a SQLite code. */
+static int ordered_names_read(struct db *d, bool is_reported)
+{
+    static const char sql[] = "SELECT name, name COLLATE NOCASE IN (SELECT name FROM "
+                              "main.sqlite_schema WHERE rootpage=0 AND type='table') AS is_virtual "
+                              "FROM main." ORDERED_TABLES;
+    struct db_rowids *r = &d->writer.replay.rowids;
+    sqlite3_stmt *s = NULL;
+    int rc = sqlite3_prepare_v2(d->writer.conn, sql, -1, &s, NULL);
+
+    while (rc == SQLITE_OK && !r->orders_all && sqlite3_step(s) == SQLITE_ROW) {
+        const char *name = text_or((const char *)sqlite3_column_text(s, 0), "");
+        if (sqlite3_column_int(s, 1) || table_find(d->writer.conn, name) != SQLITE_OK) {
+            all_tables_order(d, name, is_reported);
+        } else {
+            db_append_u32(&r->ordered, name_hash_nocase(slice_str(name)));
+            r->orders_all = r->ordered.failed != 0; /* the list is incomplete */
+        }
     }
     return rc == SQLITE_OK ? sqlite3_finalize(s) : rc;
 }
 
-int db_rowids_ordered_read(struct db_writer *writer, struct err_text *why)
+/* Call it if no table has the name of the list. Returns as db_rowids_ordered_read. */
+static int view_refuse(sqlite3 *conn, struct err_text *why)
 {
-    struct db_rowids *r = &writer->replay.rowids;
-    const enum db_authorizer_mode mode = writer->authorizer.mode;
-    int rc = sqlite3_table_column_metadata(writer->conn, "main", ORDERED_TABLES, NULL, NULL, NULL,
-                                           NULL, NULL, NULL);
+    sqlite3_stmt *s = NULL;
+    const int rc = sqlite3_prepare_v2(conn, "SELECT 1 FROM main." ORDERED_TABLES, -1, &s, NULL);
+
+    (void)sqlite3_finalize(s);
+    if (rc == SQLITE_OK)
+        return err_set(why, ERR_SQL, ORDERED_TABLES " is a view: replace it with a table");
+    return rc == SQLITE_ERROR ? 0 : db_machine_code(rc);
+}
+
+/* Returns as db_rowids_ordered_read. */
+static int ordered_read(struct db *d, struct err_text *why)
+{
+    struct db_rowids *r = &d->writer.replay.rowids;
+    const bool is_reported = r->orders_all;
+    int rc = table_find(d->writer.conn, ORDERED_TABLES);
 
     buf_reset(&r->ordered, 0);
-    if (rc == SQLITE_ERROR) /* there is no such table */
-        return 0;
-    writer->authorizer.mode = DB_AUTHORIZER_OFF;
+    r->orders_all = false;
+    if (rc == SQLITE_ERROR)
+        return view_refuse(d->writer.conn, why);
     if (rc == SQLITE_OK)
-        rc = ordered_names_read(r, writer->conn);
-    writer->authorizer.mode = mode;
+        rc = ordered_names_read(d, is_reported);
     if (rc == SQLITE_ERROR)
         return err_set(why, ERR_SQL, "cannot read the column `name` of " ORDERED_TABLES ": %s",
-                       sqlite3_errmsg(writer->conn));
+                       sqlite3_errmsg(d->writer.conn));
     return rc == SQLITE_OK ? 0 : db_machine_code(rc);
+}
+
+int db_rowids_ordered_read(struct db_writer *writer, struct err_text *why)
+{
+    const enum db_authorizer_mode mode = writer->authorizer.mode;
+
+    writer->authorizer.mode = DB_AUTHORIZER_OFF;
+    const int rc = ordered_read(LIST_ENTRY(writer, struct db, writer), why);
+    writer->authorizer.mode = mode;
+    return rc;
 }
 
 /* ---- the hook -------------------------------------------------------------------------------- */
@@ -107,13 +156,13 @@ static int64_t above(const struct wire_reservations *all, uint32_t table, int64_
     return highest >= next && highest < INT64_MAX ? highest + 1 : next;
 }
 
-static long long choose(struct db_sqlite_hook *hook, const char *name, long long next,
-                        int is_autoincrement)
+static long long choose(struct db_sqlite_hook *hook, const char *name, unsigned root,
+                        long long next, int is_autoincrement)
 {
     struct db_rowids *r = &replay_of(hook)->rowids;
     const uint32_t table = db_rowids_table(name);
     const int64_t unused = above(r->reserved, table, next);
-    struct wire_rowid chosen = {table, above(&r->deleted, table, unused)};
+    struct wire_rowid chosen = {table, above(&r->deleted, root, unused)};
 
     if (!r->step)
         return unused;
@@ -147,6 +196,13 @@ static void report(struct db_sqlite_hook *hook, long long rowid)
         db_results_add_rowid(&replay->results, rowid);
 }
 
+/* A replay would take the old rows for later ones if the transaction used their rowids again. That can
+ * still happen if there is no room. */
+static void on_deleted(struct db_sqlite_hook *hook, unsigned root, long long rowid)
+{
+    (void)wire_reservations_add(&replay_of(hook)->rowids.deleted, (struct wire_rowid){root, rowid});
+}
+
 /* While no rowid is reserved, SQLite need not look up the name of a table. */
 static void hook_update(struct db_rowids *r)
 {
@@ -160,6 +216,7 @@ static void hook_update(struct db_rowids *r)
 void db_rowids_init(struct db_replay *r)
 {
     r->hook.report = report;
+    r->hook.deleted = on_deleted;
     buf_init(&r->rowids.ordered, ORDERED_TABLES_MAX * sizeof(uint32_t));
 }
 

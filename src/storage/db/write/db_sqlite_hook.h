@@ -17,8 +17,8 @@ enum { DB_VIRTUAL_TABLES = 0 }; /* a root page that stands for all of them */
 struct db_sqlite_hook {
     /* Returns the rowid for a new row. next: SQLite's choice, which it keeps if the result is in use.
      * NULL: SQLite calls neither this nor the next two. */
-    long long (*choose)(struct db_sqlite_hook *hook, const char *table, long long next,
-                        int is_autoincrement);
+    long long (*choose)(struct db_sqlite_hook *hook, const char *table, unsigned root,
+                        long long next, int is_autoincrement);
     /* The rowid that a row has got; not for triggers and virtual tables. */
     void (*report)(struct db_sqlite_hook *hook, long long rowid);
     /* A row has got the rowid `own`, although rows up to `highest` may exist. It is called for the
@@ -32,6 +32,8 @@ struct db_sqlite_hook {
     long long (*first_own)(struct db_sqlite_hook *hook, const char *table);
     int (*has_later_rows)(struct db_sqlite_hook *hook, unsigned root);
     int (*is_later_row)(struct db_sqlite_hook *hook, unsigned root, long long rowid);
+    /* The row with this rowid is deleted; or all rows of the table are, and it is the highest. */
+    void (*deleted)(struct db_sqlite_hook *hook, unsigned root, long long rowid);
     /* A search has found the row with this key, or a scan begins there. May be NULL. */
     void (*found)(struct db_sqlite_hook *hook, unsigned root, const void *key, unsigned key_bytes);
     /* SQLite only adds to these two. */
