@@ -28,6 +28,7 @@ struct sim_slow_case {
     bool asks_leader;           /* but the requests go to the leader, while there is one */
     enum sim_resource resource;
     const char *only_query; /* not NULL: a round is only a read, with this body */
+    bool reads_weakly;      /* so the leader executes the reads, whichever node gets them */
     uint64_t normal_ns; /* the longest round that counts as normal; set by sim_slow_case_begin */
 };
 /* Measures the healthy cluster. Returns false if requests fail even there. */

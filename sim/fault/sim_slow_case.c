@@ -47,7 +47,7 @@ static uint64_t round_run(const struct sim_slow_case *c)
     const char *query = c->only_query ? c->only_query : "[\"SELECT count(*) FROM child\"]";
     const bool ok =
         (c->only_query || blob_write(c, c->resource == SIM_SLOW_BANDWIDTH ? 8000 : 50)) &&
-        request(c, "/db/query", query);
+        request(c, c->reads_weakly ? "/db/query?level=weak" : "/db/query", query);
     const uint64_t ns = world_now_ns(s->world) - began_ns;
 
     if (ns < ROUND_MS * ENV_MS_NS)

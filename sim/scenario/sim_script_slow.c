@@ -48,6 +48,7 @@ static struct sim_slow_case case_begin(struct sim_script *g, struct sim_server *
     if (r == SIM_SLOW_READS || r == SIM_HUNG_READS) {
         wide_table_create(g, through);
         c.only_query = WIDE_READ;
+        c.reads_weakly = true;
     }
     if (!sim_slow_case_begin(&c))
         sim_violate(g->sim, SIM_L1, "requests to the healthy cluster fail");
@@ -98,6 +99,24 @@ static const struct sim_scenario slow_disk = {
     .nodes = 3,
     .plan = plan_on_disk,
     .play = play_slow_disk,
+};
+
+static void play_slow_reader(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *follower = sim_script_other(g, leader, 0);
+    struct sim_slow_case c = case_begin(g, follower, SIM_SLOW_READS);
+
+    c.reads_weakly = false;
+    sim_slow_case_play(&c, sim_script_bit(follower));
+    sim_script_met(g);
+}
+
+static const struct sim_scenario slow_reader = {
+    .name = "follower_with_slow_reads",
+    .text = "it leaves the reads without a level to the leader",
+    .nodes = 3,
+    .plan = plan_on_disk,
+    .play = play_slow_reader,
 };
 
 static void play_slow_twice(struct sim_script *g, struct sim_server *leader)
@@ -631,14 +650,26 @@ static const struct sim_scenario unreliable = {
     .play = play_unreliable,
 };
 
-const struct sim_scenario *const sim_scripts_of_slowness[] = {&slow_disk,        &hung_disk,
-                                                              &slow_links,       &two_of_five,
-                                                              &all_disks,        &all_links,
-                                                              &slow_follower,    &hung_quorum,
-                                                              &heavy_tenant,     &election_of_three,
-                                                              &election_of_five, &priority,
-                                                              &equal_priorities, &unreliable,
-                                                              &slow_twice,       &narrow_links,
-                                                              &full_links,       &former_leader,
-                                                              &slow_changes,     &slow_log_reads,
-                                                              &slow_writes,      NULL};
+const struct sim_scenario *const sim_scripts_of_slowness[] = {&slow_disk,
+                                                              &hung_disk,
+                                                              &slow_links,
+                                                              &two_of_five,
+                                                              &all_disks,
+                                                              &all_links,
+                                                              &slow_follower,
+                                                              &hung_quorum,
+                                                              &heavy_tenant,
+                                                              &election_of_three,
+                                                              &election_of_five,
+                                                              &priority,
+                                                              &equal_priorities,
+                                                              &unreliable,
+                                                              &slow_twice,
+                                                              &narrow_links,
+                                                              &full_links,
+                                                              &former_leader,
+                                                              &slow_changes,
+                                                              &slow_log_reads,
+                                                              &slow_writes,
+                                                              &slow_reader,
+                                                              NULL};

@@ -20,6 +20,7 @@
 #include "node_int.h"
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
+#include <rq/node/speed.h>
 
 bool node_is_pending(struct node *n, uint64_t ticket)
 {
@@ -112,6 +113,18 @@ static bool may_be_write(const struct request_pending *req)
            (req->payload->len > LIMIT_SHORT_REQUEST_BYTES || !request_read_only_selects(req));
 }
 
+/* The samples of a slow disk expire, so the node tries it again from time to time. */
+static bool cannot_read_soon(const struct request_pending *req)
+{
+    const struct wire_speed *speed = node_speed(req->node, req->node->id);
+
+    if (req->read_index.is_left_to_leader)
+        return true;
+    if (req->database && !database_access_allows(req->database, USE_READ_QUEUE))
+        return true;
+    return speed->files.least_ms >= NODE_SLOW_DISK_MS || node_speed_lacks_cpu(speed);
+}
+
 /* Returns true if a follower leaves a linearizable read to the leader. */
 static bool is_left_to_leader(const struct request_pending *req)
 {
@@ -119,11 +132,8 @@ static bool is_left_to_leader(const struct request_pending *req)
 
     if (request_stall_disk_hangs(req->node) && is_sql && !req->args.finds)
         return true;
-    if (!req->args.leader_may_read)
-        return false;
-    const bool is_damaged = req->database && !database_access_allows(req->database, USE_READ_QUEUE);
-    return req->args.redirect || req->read_index.is_left_to_leader || is_damaged ||
-           may_be_write(req);
+    return req->args.leader_may_read &&
+           (req->args.redirect || cannot_read_soon(req) || may_be_write(req));
 }
 
 /* Returns true if this node executes a read of this level itself, instead of forwarding it. */
