@@ -102,7 +102,7 @@ def test_leader_authorizes(cluster):
     create = '["CREATE TABLE IF NOT EXISTS t(i)"]'
     check_response(request_as(follower, "POST", "/db/execute", "bob:s", create), 200)
     check_response(request_as(follower, "POST", "/db/execute", "mary:s", create), 401, "remote Execute not authorized\n")
-    check_response(request_as(follower, "GET", "/db/query?q=SELECT+1", "mary:s"), 401, "remote query not authorized\n")
+    check_response(request_as(follower, "GET", "/db/query?level=weak&q=SELECT+1", "mary:s"), 401, "remote query not authorized\n")
     check_response(request_as(follower, "POST", "/db/request", "mary:s", create), 401, "remote Request not authorized\n")
     transaction = request_as(follower, "POST", "/db/transaction", "mary:s").json()["transaction"]
     denied = request_as(follower, "POST", f"/db/transaction/{transaction}", "mary:s", create)

@@ -235,7 +235,7 @@ def test_replies_of_raft_do_not_wait_behind_a_forwarded_request(cluster):
     follower = cluster.start("2", flags=[*patient, "-join", f"127.0.0.1:{port}"])
     body = json.dumps([["SELECT length(?)", "x" * 20_000_000]]).encode()
     with socket.create_connection(("127.0.0.1", follower.http)) as client:
-        client.sendall(b"POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        client.sendall(b"POST /db/query?level=weak HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
         assert stalled.wait(60)
         count = len(accepted)
         leader.execute("CREATE TABLE needs_the_follower(x)")

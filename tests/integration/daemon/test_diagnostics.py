@@ -377,7 +377,7 @@ def test_single_node(cluster):
     for name, key, more in (("http", "executions", 2), ("http", "execute_stmts_rx", 3), ("http", "queries", 2),
                             ("http", "query_stmts_rx", 3), ("http", "requests", 1), ("http", "request_stmts_rx", 1),
                             ("db", "executions", 3), ("db", "execution_errors", 1), ("db", "queries", 3), ("db", "query_errors", 1),
-                            ("db", "requests", 1), ("db", "request_transactions", 1), ("store", "num_verify_leader", 1),
+                            ("db", "requests", 1), ("db", "request_transactions", 1), ("store", "num_verify_leader", 2),
                             ("proto", "num_requests", 3), ("store", "num_uncompressed_commands", 3)):
         got = after[name][key] - before[name][key]
         assert got == more, f"{name}.{key} counted {got}, want {more}"
