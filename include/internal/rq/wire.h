@@ -389,7 +389,7 @@ struct wire_forward {
     struct wire_session session;
     enum wire_step step;  /* other than NONE: the kind is REQUEST or PAGES; session.own is set */
     uint64_t transaction; /* with a step: a random number, not 0, that the client's node chose */
-    bool repeated;        /* COMMIT with a key: an earlier attempt may have committed */
+    bool repeated;        /* ROLLBACK, then COMMIT with a key: asks for an earlier outcome */
     /* COMMIT with a key: an entry that was committed before the transaction began. */
     uint64_t begin_index;
     struct wire_replay replay;
