@@ -104,6 +104,8 @@ struct api_params { /* slices point into the query or the arena */
     int64_t freshness_ns, db_timeout_ns, linearizable_timeout_ns;
     int64_t retries, trailing_logs;
     int64_t wait_index; /* 0: none; never negative */
+    /* last_insert_id and rows_affected. `own` is false if neither is given. */
+    struct wire_session session;
 };
 /* Returns 0; ERR_INVALID with the texts of §2.1 and §2.2; ERR_NOMEM. */
 int api_params_parse(struct slice query, struct arena *a, struct api_params *out,

@@ -61,6 +61,10 @@ static const char *parameter_refusal(const struct api_request *r, uint32_t uses)
     if (p->db_timeout_ns > 0 && api_params_has(p, API_FLAG_QUEUE) &&
         slice_begins_with(r->path, "/db/execute"))
         return "a queued write cannot have a db_timeout: the flag -db-write-timeout limits it";
+    if (p->session.own && ((uses & API_USE_LIBSQL) || api_params_has(p, API_FLAG_QUEUE) ||
+                           api_params_has(p, API_FLAG_ONLINE)))
+        return "last_insert_id and rows_affected cannot be used with queue, online or libSQL's "
+               "protocol";
     if (is_transaction && (uses & API_USE_LOAD) && !api_body_is_sqlite(r->message->body))
         return "/db/load does not support the parameter transaction: put BEGIN and COMMIT around "
                "the text";

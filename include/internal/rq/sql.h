@@ -133,5 +133,9 @@ struct sql_pragma {
     struct slice value;  /* token as written, with quotes and sign; len 0 if missing */
 };
 bool sql_pragma_parse(struct slice sql, struct sql_pragma *out);
+/* The values of a PRAGMA that is a switch, for text_is_one_of. SQLite takes any other word for OFF. */
+#define SQL_PRAGMA_ON "1 on yes true"
+#define SQL_PRAGMA_OFF "0 off no false"
+#define SQL_PRAGMA_SWITCH_TEXT "the value of this PRAGMA must be ON or OFF"
 
 #endif

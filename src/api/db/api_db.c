@@ -363,6 +363,8 @@ static void db_submit(struct api_request *r, const struct endpoint *endpoint)
     request.f.linearizable_timeout_ms = linearizable_ms(p, request.f.linearizable_timeout_ms);
     request.f.db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0;
     request.f.wait_index = (uint64_t)p->wait_index;
+    request.f.session = p->session;
+    request.f.session.transaction = p->session.own && api_params_has(p, API_FLAG_TRANSACTION);
     request.f.in_parts = true;
     request.divides_parts = true;
     request.redirect = api_params_has(p, API_FLAG_REDIRECT);

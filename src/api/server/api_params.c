@@ -4,6 +4,7 @@
 
 #include <rq/util/clamp.h>
 #include <rq/util/text.h>
+#include <rq/wire/session.h>
 
 enum { PARAMS_MAX = 64 };
 static const int64_t default_timeout_ns = 30 * INT64_C(1000000000);
@@ -70,9 +71,9 @@ static int level_parse(struct slice text, enum wire_level *out, struct err_text 
 
 /* The names that are no flags, also those that an endpoint parses itself. */
 static const char valued_names[] =
-    "after base before db_timeout fmt fork freshness id if if_index is key level limit "
-    "linearizable_timeout match mode node order path q retries tables timeout trailing_logs "
-    "until user ver wait_index";
+    "after base before db_timeout fmt fork freshness id if if_index is key last_insert_id level "
+    "limit linearizable_timeout match mode node order path q retries rows_affected tables timeout "
+    "trailing_logs until user ver wait_index";
 
 static const struct {
     const char *name;
@@ -169,6 +170,24 @@ static int params_validate(const struct param_list *list, struct api_params *out
     return 0;
 }
 
+static int counters_take(const struct param_list *list, struct wire_session *out,
+                         struct err_text *why)
+{
+    const struct http_param *id = param_find(list, "last_insert_id");
+    const struct http_param *count = param_find(list, "rows_affected");
+
+    if (!id && !count)
+        return 0;
+    *out = wire_session_of_request();
+    out->own = true;
+    if (id && id->value.len > 0 && integer_parse(id->value, &out->last_insert_rowid) != 0)
+        return err_set(why, ERR_INVALID, "last_insert_id is not a valid integer");
+    if (count && count->value.len > 0 &&
+        (integer_parse(count->value, &out->changes) != 0 || out->changes < 0))
+        return err_set(why, ERR_INVALID, "rows_affected is not a valid integer");
+    return 0;
+}
+
 static void condition_take(const struct param_list *list, struct api_params *out)
 {
     const struct {
@@ -209,6 +228,8 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
     rc = params_scan(list, out, why);
     if (rc == 0)
         rc = params_validate(list, out, why);
+    if (rc == 0)
+        rc = counters_take(list, &out->session, why);
     if (rc != 0)
         return rc;
     const struct http_param *p = param_find(list, "level");

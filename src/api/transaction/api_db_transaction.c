@@ -251,6 +251,10 @@ static void begin(struct api_request *r, const struct node_answer *found)
             api_refuse(r, ERR_NOMEM, NULL);
         return;
     }
+    if (r->params.session.own) {
+        s->session = r->params.session;
+        s->session.transaction = true;
+    }
     s->transaction->begin_index = api_baton_begin_index(slice_str(s->baton));
     api_stream_keep(s);
     (void)snprintf(text, sizeof(text), "{\"transaction\":\"%s\"}", s->baton);

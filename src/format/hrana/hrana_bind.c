@@ -3,55 +3,7 @@
 #include "hrana_int.h"
 
 #include <rq/limits.h>
-#include <rq/util/names.h>
-
-/* ---- the parameters of the text -------------------------------------------------------------- */
-
-static struct slice variable_next(struct sql_tokens *t)
-{
-    struct sql_token token;
-
-    do
-        token = sql_tokens_next(t);
-    while (token.kind != SQL_TOKEN_VARIABLE && token.kind != SQL_TOKEN_END);
-    return token.kind == SQL_TOKEN_VARIABLE ? token.text : slice_of(NULL, 0);
-}
-
-/* Puts all variables except "?" into names, and sets *count to the highest number. */
-static int parameters_find(struct slice sql, struct arena *arena, struct names *names,
-                           uint32_t *count)
-{
-    struct sql_tokens t;
-    struct slice variable;
-    size_t named = 0;
-
-    *count = 0;
-    for (sql_tokens_init(&t, sql); (variable = variable_next(&t)).len > 0;) {
-        named += variable.len > 1;
-        *count += variable.len == 1;
-    }
-    /* A slot can have both a name and a number. */
-    const size_t most = 2 * (size_t)LIMIT_PARAMS_PER_STATEMENT;
-    if (names_init(names, named < most ? named : most, arena))
-        return ERR_NOMEM;
-    if (named == 0)
-        return 0;
-    *count = 0;
-    sql_tokens_init(&t, sql);
-    while ((variable = variable_next(&t)).len > 0 && names->count < most) {
-        struct names_entry *name = variable.len > 1 ? names_add(names, variable) : NULL;
-        if (name && name->number != 0)
-            continue;
-        const uint32_t number =
-            name && variable.data[0] == '?' ? sql_variable_number(variable) : *count + 1;
-        if (name)
-            name->number = number;
-        *count = number > *count ? number : *count;
-    }
-    return 0;
-}
-
-/* ---- their values ---------------------------------------------------------------------------- */
+#include <rq/sql/variables.h>
 
 struct slot {
     struct slice name;              /* of the parameter; empty: none */
@@ -120,9 +72,9 @@ static int values_assign(struct hrana_statement *s, const struct slot *slots, ui
 
 int hrana_bind(struct hrana_statement *s, struct arena *arena, struct err_text *why)
 {
-    struct names parameters;
-    uint32_t count;
-    int rc = parameters_find(s->text.sql, arena, &parameters, &count);
+    struct sql_variables parameters;
+    int rc = sql_variables_read(s->text.sql, arena, &parameters);
+    const uint32_t count = parameters.slot_count;
 
     if (rc)
         return rc;
@@ -143,6 +95,6 @@ int hrana_bind(struct hrana_statement *s, struct arena *arena, struct err_text *
     if (!slots || !values)
         return ERR_NOMEM;
     memset(slots, 0, count * sizeof(*slots));
-    rc = named_assign(s, &parameters, arena, slots, why);
+    rc = named_assign(s, &parameters.names, arena, slots, why);
     return rc ? rc : values_assign(s, slots, count, values, why);
 }

@@ -2,6 +2,7 @@
 #include "query.h"
 
 #include "batch.h"
+#include "counters.h"
 #include "foreign_keys.h"
 #include "queue.h"
 #include "settings.h"
@@ -26,7 +27,7 @@ static double seconds_of(const struct json_value *result)
     return json_real_parse(json_member_text(result, "time"));
 }
 
-/* counts: the statement changes rows. For others the server repeats an earlier number. */
+/* counts: the statement changes rows. For others rqlite may repeat an earlier number. */
 static void put_write(struct session *s, const struct json_value *result, bool counts)
 {
     const unsigned long long rows = counts ? json_member_u64(result, "rows_affected") : 0;
@@ -97,6 +98,7 @@ static const struct json_value *results_of(struct session *s)
 
 enum request_kind {
     REQUEST_ROWS,        /* a statement of the user that changes rows */
+    REQUEST_PRAGMA,      /* without the counters, which would keep a setting from lasting */
     REQUEST_ONE,         /* any other statement of the user */
     REQUEST_OWN,         /* an internal statement of the shell: its error is printed as "ERR!" */
     REQUEST_QUIET,       /* only an error is printed, as for SAVEPOINT */
@@ -145,9 +147,24 @@ static void put_results(struct session *s, const struct json_value *results, enu
         put_result(s, results->child, kind == REQUEST_ROWS);
 }
 
+static void counters_update(struct session *s, const struct json_value *results,
+                            enum request_kind kind)
+{
+    const struct session_batch *b = &s->transaction.batch;
+    const struct slice counts = buf_slice(&b->counts);
+    const bool is_batch = kind == REQUEST_TRANSACTION && !b->load;
+    size_t i = 0;
+
+    for (const struct json_value *item = results->child; item; item = item->next, i++)
+        if (is_batch ? json_member(item, "error") || (i < counts.len && counts.data[i])
+                     : kind == REQUEST_ROWS || kind == REQUEST_TRANSACTION)
+            counters_follow(s, item);
+}
+
 static bool send_and_print(struct session *s, const struct client_request *r,
                            enum request_kind kind)
 {
+    const struct session_counters counters = s->counters;
     /* Only a request of an open transaction names its node. Its refusal is handled below. */
     const struct client_reply *reply = r->address ? session_send(s, r) : session_fetch(s, r);
     if (!reply)
@@ -157,8 +174,11 @@ static bool send_and_print(struct session *s, const struct client_request *r,
         return false;
     }
     const struct json_value *results = results_of(s);
-    if (results)
+    if (results) {
+        s->counters = counters;
+        counters_update(s, results, kind);
         put_results(s, results, kind);
+    }
     session_write(s);
     return results != NULL;
 }
@@ -229,6 +249,8 @@ static void send_statements(struct session *s, struct slice body, bool writes,
                          s->forcewrites && !s->exporting ? "execute" : "request", s->level);
         r.key = s->supports_keys && writes && session_key_make(key) ? key : NULL;
         r.once = writes || s->forcewrites;
+        if (kind != REQUEST_PRAGMA)
+            counters_put(s, &path);
     }
     put_flags(s, &path);
     (void)buf_append_str(&path, kind == REQUEST_TRANSACTION ? "&transaction=" : "");
@@ -243,17 +265,22 @@ static void send_statements(struct session *s, struct slice body, bool writes,
 static void send_text(struct session *s, enum request_kind kind)
 {
     struct session_batch *b = &s->transaction.batch;
+    struct buf path;
 
     if (!batch_finish(s, kind == REQUEST_TRANSACTION))
         return;
+    buf_init(&path, 4096);
+    (void)buf_append_str(&path, "db/load?timings=");
+    counters_put(s, &path);
     const struct client_request r = {.method = "POST",
-                                     .path = "db/load?timings=",
+                                     .path = text_terminate(&path),
                                      .file = b->spool,
                                      .body = buf_slice(&b->text),
                                      .content_type = "text/plain",
                                      .once = true};
     if (!run_request(s, &r, kind) && s->outcome == SESSION_UNAUTHORIZED)
         session_error(s, "dumps, and writes after a PRAGMA setting, need the permission \"load\"");
+    buf_fini(&path);
 }
 
 static void say_line(const struct session *s, const char *text)
@@ -296,7 +323,9 @@ static bool has_invalid_token(struct slice sql)
  * needs the settings of its script, or if JSON cannot represent it. */
 static void run_now(struct session *s, struct slice sql, enum statement_kind kind)
 {
-    enum request_kind request = statement_changes_rows(sql) ? REQUEST_ROWS : REQUEST_ONE;
+    const enum request_kind request = statement_changes_rows(sql)      ? REQUEST_ROWS
+                                      : sql_begins_with(sql, "PRAGMA") ? REQUEST_PRAGMA
+                                                                       : REQUEST_ONE;
     bool writes_alone = kind != STATEMENT_READ && s->transaction.state == SESSION_TRANSACTION_NONE;
 
     if (s->explain && !s->exporting)
@@ -494,9 +523,19 @@ static bool run_setting(struct session *s, struct slice sql)
         return false;
     if (!setting.assigned)
         return setting_show(s, &setting);
+    if (!setting.is_valid && syntax_check(s, sql))
+        session_error(s, SQL_PRAGMA_SWITCH_TEXT);
+    if (!setting.is_valid)
+        return true;
+    if (setting.shared && in_transaction) {
+        /* Only /db/load keeps it from other clients, and an open transaction has its own. */
+        t->batch.load |= t->state == SESSION_TRANSACTION_COLLECTING;
+        if (t->state != SESSION_TRANSACTION_COLLECTING)
+            return false;
+    }
     if (in_transaction && !setting.outlasts_transaction)
         return false;
-    if (s->input.typed && !s->settings.given)
+    if (s->input.typed && !s->settings.given && !(setting.shared && in_transaction))
         return setting_check_typed(s, &setting);
     if (t->state == SESSION_TRANSACTION_OPEN) {
         session_error(s, "this setting would end with the open transaction: put it before BEGIN");
@@ -504,7 +543,7 @@ static bool run_setting(struct session *s, struct slice sql)
     }
     if (!syntax_check(s, sql))
         return true;
-    settings_set(s, &setting, sql);
+    settings_set(s, &setting);
     if (before_forced)
         batch_begin(s, true); /* again, so that the new setting precedes BEGIN */
     if (t->state == SESSION_TRANSACTION_COLLECTING)

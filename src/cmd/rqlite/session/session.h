@@ -76,6 +76,13 @@ struct session_foreign_keys { /* see foreign_keys.h */
     char database[64]; /* to which the state applies */
 };
 
+struct session_counters { /* see counters.h */
+    int64_t rowid;        /* 0: unknown */
+    bool has_changes;
+    uint64_t changes;
+    char database[64]; /* in which they were made */
+};
+
 enum { SESSION_KEY_MAX = 48 };
 
 struct connect_storage;
@@ -155,6 +162,7 @@ struct session {
 
     struct session_transaction transaction;
     struct session_settings settings;
+    struct session_counters counters;
     struct session_foreign_keys foreign_keys;
 };
 

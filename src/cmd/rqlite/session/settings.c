@@ -2,7 +2,7 @@
 #include "settings.h"
 
 #include <rq/sql.h>
-#include <sqlite3.h>
+#include <rq/util/text.h>
 
 enum { FOREIGN_KEYS, DEFER_FOREIGN_KEYS, WRITABLE_SCHEMA, SETTING_COUNT = 7 };
 
@@ -27,41 +27,29 @@ bool settings_parse(struct slice sql, struct setting *out)
 
     if (!sql_pragma_parse(sql, &pragma))
         return false;
+    const struct slice value = sql_token_unquoted(sql_first_token(pragma.value)).text;
+    const bool is_on = text_is_one_of(value, SQL_PRAGMA_ON);
     for (unsigned i = 0; i < SETTING_COUNT; i++) {
         if (!slice_equal_str_nocase(pragma.name, names[i]))
             continue;
-        /* SQLite ignores foreign_keys inside a transaction; COMMIT resets defer_foreign_keys. */
-        *out =
-            (struct setting){.index = i,
-                             .assigned = pragma.has_value,
-                             .outlasts_transaction = i != FOREIGN_KEYS && i != DEFER_FOREIGN_KEYS,
-                             .shared = i == FOREIGN_KEYS};
+        /* COMMIT resets defer_foreign_keys, and ends foreign_keys=OFF. */
+        *out = (struct setting){
+            .index = i,
+            .assigned = pragma.has_value,
+            .is_valid = is_on || text_is_one_of(value, SQL_PRAGMA_OFF) ||
+                        (i == WRITABLE_SCHEMA && text_is_one_of(value, "reset")),
+            .is_on = is_on,
+            .outlasts_transaction = i == FOREIGN_KEYS ? is_on : i != DEFER_FOREIGN_KEYS,
+            .shared = i == FOREIGN_KEYS};
         return true;
     }
     return false;
 }
 
-/* Lets SQLite interpret the value, on the empty database of the shell. */
-static bool value_of(sqlite3 *parser, const char *name, struct slice sql)
-{
-    sqlite3_stmt *prepared = NULL;
-    char query[SETTINGS_QUERY_MAX];
-    int len = sql.len < INT32_MAX ? (int)sql.len : INT32_MAX;
-
-    /* Preparing executes these PRAGMAs. */
-    (void)sqlite3_prepare_v2(parser, (const char *)sql.data, len, &prepared, NULL);
-    (void)sqlite3_finalize(prepared);
-    (void)snprintf(query, sizeof(query), "PRAGMA %s", name);
-    (void)sqlite3_prepare_v2(parser, query, -1, &prepared, NULL);
-    bool on = sqlite3_step(prepared) == SQLITE_ROW && sqlite3_column_int(prepared, 0) != 0;
-    (void)sqlite3_finalize(prepared);
-    return on;
-}
-
-void settings_set(struct session *s, const struct setting *setting, struct slice sql)
+void settings_set(struct session *s, const struct setting *setting)
 {
     unsigned i = setting->index;
-    bool on = value_of(s->parser, names[i], sql);
+    bool on = setting->is_on;
     /* Each request begins with these two off, so OFF need not be sent. */
     bool off_at_server = i == DEFER_FOREIGN_KEYS || i == WRITABLE_SCHEMA;
 

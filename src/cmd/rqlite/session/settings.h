@@ -9,14 +9,15 @@
 struct setting {
     unsigned index;            /* of its bit in struct session_settings */
     bool assigned;             /* the statement has a value; otherwise it is a query */
+    bool is_valid, is_on;      /* the value is ON or OFF in some spelling; it is ON */
     bool outlasts_transaction; /* a value that is set inside a transaction holds after it */
     bool shared;               /* the server keeps the value for all clients */
 };
 
 /* Returns true if the statement is a PRAGMA of such a setting. */
 bool settings_parse(struct slice sql, struct setting *out);
-/* Records the value of the statement, which has no syntax error. */
-void settings_set(struct session *s, const struct setting *setting, struct slice sql);
+/* Records the value, which is valid. */
+void settings_set(struct session *s, const struct setting *setting);
 
 enum { SETTINGS_QUERY_MAX = 64 };
 /* Writes a SELECT that shows the script's value. Returns false if the script has not set one. */

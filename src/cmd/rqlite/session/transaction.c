@@ -3,6 +3,7 @@
 #include "transaction.h"
 
 #include "batch.h"
+#include "counters.h"
 #include "interrupt.h"
 
 #include <rq/json/value.h>
@@ -23,12 +24,19 @@ void transaction_refused(struct session *s)
 void transaction_begin(struct session *s, enum sql_transaction_mode mode)
 {
     struct session_transaction *t = &s->transaction;
-    char path[TEXT_MAX], id[TEXT_MAX];
-    const struct client_request r = {.method = "POST", .path = path};
+    char id[TEXT_MAX];
+    struct buf path;
 
-    (void)snprintf(path, sizeof(path), "db/transaction?mode=%s", sql_transaction_mode_name(mode));
+    buf_init(&path, TEXT_MAX);
+    (void)buf_printf(&path, "db/transaction?mode=%s", sql_transaction_mode_name(mode));
+    const size_t without_counters = buf_len(&path);
+    counters_put(s, &path);
+    if (buf_len(&path) == without_counters) /* otherwise they would begin at 0 */
+        (void)buf_append_str(&path, "&last_insert_id=");
+    const struct client_request r = {.method = "POST", .path = text_terminate(&path)};
     t->state = SESSION_TRANSACTION_FAILED;
     const struct client_reply *reply = session_send(s, &r);
+    buf_fini(&path);
     if (!reply)
         return;
     if (reply->status >= 500) {

@@ -35,8 +35,6 @@ struct pragma_rule {
     const char *fixed;   /* FIXED: the spellings of that value; NULL: none is accepted */
 };
 
-#define ON "1 on yes true"
-#define OFF "0 off no false"
 #define COLUMN_NAMES " cannot be changed: name the columns with AS"
 #define MANAGED " is managed by the node: leave this statement out"
 
@@ -51,13 +49,14 @@ static const struct pragma_rule pragma_rules[] = {
     /* With any value, SQLite replaces like() by a function that is not marked as deterministic,
        until the connection closes. A schema with LIKE in an index is then "malformed". */
     {"case_sensitive_like", PLAIN_NOTHING, VALUE_FIXED,
-     "case_sensitive_like cannot be set: it invalidates indexes that use LIKE; use GLOB", OFF},
+     "case_sensitive_like cannot be set: it invalidates indexes that use LIKE; use GLOB",
+     SQL_PRAGMA_OFF},
     {"cell_size_check", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"checkpoint_fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"collation_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"compile_options", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"count_changes", PLAIN_SHOW, VALUE_FIXED,
-     "count_changes cannot be set: the result of each write has its count", OFF},
+     "count_changes cannot be set: the result of each write has its count", SQL_PRAGMA_OFF},
     {"data_version", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"database_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"default_cache_size", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
@@ -69,7 +68,8 @@ static const struct pragma_rule pragma_rules[] = {
     {"foreign_key_list", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
     {"foreign_keys", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
     {"freelist_count", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
-    {"full_column_names", PLAIN_SHOW, VALUE_FIXED, "full_column_names" COLUMN_NAMES, OFF},
+    {"full_column_names", PLAIN_SHOW, VALUE_FIXED, "full_column_names" COLUMN_NAMES,
+     SQL_PRAGMA_OFF},
     {"fullfsync", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"function_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"hard_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
@@ -96,7 +96,7 @@ static const struct pragma_rule pragma_rules[] = {
     {"pragma_list", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"query_only", PLAIN_SHOW, VALUE_FIXED,
      "query_only cannot be set: use a transaction of mode read, or credentials that may only read",
-     OFF},
+     SQL_PRAGMA_OFF},
     {"quick_check", PLAIN_SHOW, VALUE_ARGUMENT, NULL, NULL},
     {"read_uncommitted", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"recursive_triggers", PLAIN_SHOW, VALUE_OF_SESSION, NULL, NULL},
@@ -108,8 +108,9 @@ static const struct pragma_rule pragma_rules[] = {
     {"secure_delete", PLAIN_SHOW, VALUE_FIXED,
      "secure_delete cannot be set: the log and snapshots keep deleted rows for a while; "
      "encrypt the disk instead",
-     OFF},
-    {"short_column_names", PLAIN_SHOW, VALUE_FIXED, "short_column_names" COLUMN_NAMES, ON},
+     SQL_PRAGMA_OFF},
+    {"short_column_names", PLAIN_SHOW, VALUE_FIXED, "short_column_names" COLUMN_NAMES,
+     SQL_PRAGMA_ON},
     {"shrink_memory", PLAIN_NOTHING, VALUE_IGNORED, NULL, NULL},
     {"soft_heap_limit", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
     {"synchronous", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
@@ -127,7 +128,7 @@ static const struct pragma_rule pragma_rules[] = {
     {"writable_schema", PLAIN_SHOW, VALUE_FIXED,
      "writable_schema cannot be set: a mistake would damage the database on all nodes; use ALTER "
      "TABLE, or change a copy and send it to /db/load",
-     OFF},
+     SQL_PRAGMA_OFF},
 };
 
 static const struct pragma_rule *rule_find(const char *name)
@@ -264,11 +265,10 @@ int db_pragma_foreign_keys_apply(struct db_authorizer *g, struct err_text *why)
 static int session_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
                          const char **refusal)
 {
-    const bool on = text_is_one_of(slice_str(value), ON);
+    const bool on = text_is_one_of(slice_str(value), SQL_PRAGMA_ON);
 
-    /* SQLite would take an unknown word for OFF. */
-    if (!on && !text_is_one_of(slice_str(value), OFF))
-        return refuse(refusal, "the value of this PRAGMA must be ON or OFF");
+    if (!on && !text_is_one_of(slice_str(value), SQL_PRAGMA_OFF))
+        return refuse(refusal, SQL_PRAGMA_SWITCH_TEXT);
     if (is_named(rule, "foreign_keys"))
         return foreign_keys_check(g, on, refusal);
     if (on && outlasts_transaction(rule) && (!has_session(g) || g->ends_session))
