@@ -1,5 +1,6 @@
 /* sim_model.c — executes SQL on the model, and encodes the expected results (sim_model.h). */
 #include "sim_model.h"
+#include "sim_model_rules.h"
 #include <ctype.h>
 #include <math.h>
 #include <rq/util/assert.h>
@@ -147,9 +148,7 @@ static void typed_value_put(struct sim_text *out, sqlite3_stmt *s, int i)
 {
     int type = sqlite3_column_type(s, i);
 
-    if (type == SQLITE_INTEGER && sqlite3_column_int64(s, i) == SIM_ROWID_UNKNOWN) {
-        sim_text_add(out, "{\"type\":\"integer\",\"value\":\"*\"");
-    } else if (type == SQLITE_INTEGER) {
+    if (type == SQLITE_INTEGER) {
         sim_text_add(out, "{\"type\":\"integer\",\"value\":\"%lld\"", sqlite3_column_int64(s, i));
     } else if (type == SQLITE_FLOAT) {
         sim_text_add(out, "{\"type\":\"float\",\"value\":");
@@ -280,37 +279,39 @@ static bool only_reads(sqlite3_stmt *s)
     return sqlite3_stmt_readonly(s) && !begins_with_one_of(s, ",CREATE,DROP,");
 }
 
-/* Only a statement that changes rows has a count that no other client has set (§6.8). */
-static void counts_put(struct sim_text *out, sqlite3_stmt *s)
+/* Only a text that changes rows has an id and a count (§6.8). */
+static void counts_put(struct sim_text *out, sqlite3 *model)
 {
-    long long id = sqlite3_last_insert_rowid(sqlite3_db_handle(s));
-    long long changes = sqlite3_changes64(sqlite3_db_handle(s));
+    const long long id = sqlite3_last_insert_rowid(model), changes = sqlite3_changes64(model);
 
-    if (id == SIM_ROWID_UNKNOWN)
-        sim_text_add(out, "\"?last_insert_id\":\"*\"");
-    else if (id)
+    if (id)
         sim_text_add(out, "\"last_insert_id\":%lld", id);
-    if (changes || !changes_rows(s))
+    if (changes) {
         sim_text_separate(out);
-    if (!changes_rows(s))
-        sim_text_add(out, "\"?rows_affected\":\"*\"");
-    else if (changes)
         sim_text_add(out, "\"rows_affected\":%lld", changes);
+    }
 }
 
-/* The server executes a request in a transaction. There FTS5 may replace last_insert_rowid()
- * (findings/sqlite_fts4_resets_rowid.sh). */
+static bool inserts_rows(sqlite3_stmt *s)
+{
+    return begins_with_one_of(s, ",INSERT,REPLACE,WITH,") && strstr(sqlite3_sql(s), "INTO");
+}
+
+/* The server hides the ids of the rows that a virtual table inserts for itself. */
 static int step_first(sqlite3_stmt *s)
 {
-    int rc = sqlite3_step(s);
+    sqlite3 *model = sqlite3_db_handle(s);
+    const int64_t id = sqlite3_last_insert_rowid(model);
+    const int rc = sqlite3_step(s);
 
-    if (changes_rows(s) && strstr(sqlite3_sql(s), "fts") &&
-        (rc != SQLITE_DONE || !begins_with_one_of(s, ",INSERT,")))
-        sqlite3_set_last_insert_rowid(sqlite3_db_handle(s), SIM_ROWID_UNKNOWN);
+    if (!inserts_rows(s))
+        sqlite3_set_last_insert_rowid(model, id);
     return rc;
 }
 
-static int entry_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_form *f)
+/* has_changed: an earlier statement of the text has changed rows; this one is added. */
+static int entry_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_form *f,
+                     bool *has_changed)
 {
     bool has_rows = (changes_rows(s) && sqlite3_column_count(s) > 0) ||
                     (f->endpoint != SIM_EXECUTE && only_reads(s));
@@ -321,8 +322,9 @@ static int entry_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_for
         rc = rows_put(out, s, rc, f);
     while (rc == SQLITE_ROW)
         rc = sqlite3_step(s);
-    if (!has_rows)
-        counts_put(out, s);
+    *has_changed |= changes_rows(s) && sqlite3_changes64(sqlite3_db_handle(s)) > 0;
+    if (!has_rows && *has_changed)
+        counts_put(out, sqlite3_db_handle(s));
     if (f->timings) {
         sim_text_separate(out);
         sim_text_add(out, "\"time\":\"*\"");
@@ -385,11 +387,9 @@ static int result_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_fo
     sim_text_add(out, "%s,\"affected_row_count\":%lld,\"last_insert_rowid\":",
                  cursor ? ",{\"type\":\"step_end\"" : "]", changes);
     long long id = sqlite3_last_insert_rowid(sqlite3_db_handle(s));
-    bool any = id == SIM_ROWID_UNKNOWN || (f->any_id && changes == 0);
-    bool inserts = begins_with_one_of(s, ",INSERT,REPLACE,WITH,") && strstr(sqlite3_sql(s), "INTO");
-    if (!inserts)
+    if (!inserts_rows(s))
         sim_text_add(out, "null}");
-    else if (any)
+    else if (f->any_id && changes == 0)
         sim_text_add(out, "\"*\"}");
     else
         sim_text_add(out, "\"%lld\"}", id);
@@ -443,15 +443,35 @@ static void error_put(struct sim_text *out, sqlite3 *model, int rc, const struct
     sim_text_free(&message);
 }
 
+/* The texts of the server's own refusals are not part of the model. */
+static void refusal_put(struct sim_text *out, const struct sim_form *f)
+{
+    if (!is_libsql(f)) {
+        sim_text_add(out, "{%s\"error\":\"*\"}", f->associative ? "\"?rows\":[]," : "");
+        return;
+    }
+    if (f->endpoint == SIM_CURSOR) {
+        sim_text_separate(out);
+        sim_text_add(out, "{\"type\":\"step_error\",\"step\":%u,\"error\":", f->step);
+    }
+    sim_text_add(out, "{\"message\":\"*\",\"code\":\"*\"}%s", f->endpoint == SIM_CURSOR ? "}" : "");
+}
+
 bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, struct sim_text *out)
 {
     size_t start = out->len;
+    bool has_changed = false;
     int rc = SQLITE_DONE;
 
     if (strstr(sql, "changes()")) /* findings/sqlite_fts5_replaces_changes.sh */
         (void)sqlite3_exec(model, "SAVEPOINT flush;RELEASE flush", NULL, NULL, NULL);
     while (*sql && rc == SQLITE_DONE) {
         sqlite3_stmt *s = NULL;
+        if (f->endpoint != SIM_QUERY && sim_model_refuses(model, sql, is_libsql(f))) {
+            sim_text_truncate(out, start);
+            refusal_put(out, f);
+            return false;
+        }
         /* findings/sqlite_stale_schema_after_rollback.sh */
         (void)sqlite3_exec(model, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
         rc = sqlite3_prepare_v2(model, sql, -1, &s, &sql);
@@ -460,9 +480,11 @@ bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, st
         if (s && f->endpoint == SIM_QUERY && !only_reads(s))
             rc = SQLITE_READONLY;
         else if (s)
-            rc = is_libsql(f) ? result_put(out, s, f) : entry_put(out, s, f);
+            rc = is_libsql(f) ? result_put(out, s, f) : entry_put(out, s, f, &has_changed);
         else if (rc == SQLITE_OK)
             rc = SQLITE_DONE;
+        if (s && f->endpoint != SIM_QUERY)
+            sim_model_follow(model, s, rc);
         if (rc != SQLITE_DONE && f->endpoint != SIM_CURSOR)
             sim_text_truncate(out, start);
         if (rc != SQLITE_DONE)
@@ -532,7 +554,7 @@ sqlite3 *sim_model_restore(struct slice backup, bool is_text)
     return NULL;
 }
 
-void sim_model_reset(sqlite3 *model, int64_t last_insert_rowid)
+void sim_model_reset(sqlite3 *model)
 {
     struct sim_text sql = {0};
 
@@ -544,7 +566,7 @@ void sim_model_reset(sqlite3 *model, int64_t last_insert_rowid)
                        "DELETE FROM empty");
     int rc = sqlite3_exec(model, sql.data, NULL, NULL, NULL);
     ASSERT(rc == SQLITE_OK);
-    sqlite3_set_last_insert_rowid(model, last_insert_rowid);
+    sqlite3_set_last_insert_rowid(model, 0);
     sim_text_free(&sql);
 }
 

@@ -19,15 +19,12 @@ struct sim_form {
     uint32_t step; /* CURSOR */
 };
 
-/* The value of last_insert_rowid() while it is that of an unknown other client. */
-#define SIM_ROWID_UNKNOWN INT64_C(-987654321)
-
 sqlite3 *sim_model_open(void); /* empty; close it with sqlite3_close */
 /* Opens a backup: a database file, or SQL text with a NUL after it. NULL: it is not valid. */
 sqlite3 *sim_model_restore(struct slice backup, bool is_text);
 /* Gives the connection the state of a new one: rolls back, and resets temporary tables, foreign
- * keys and changes(). */
-void sim_model_reset(sqlite3 *model, int64_t last_insert_rowid);
+ * keys, last_insert_rowid() and changes(). */
+void sim_model_reset(sqlite3 *model);
 /* Executes a text, and appends its result, or its error, to *out. Returns false after an error.
  * For libSQL that is the object with message and code; a cursor has all lines of the step. */
 bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, struct sim_text *out);

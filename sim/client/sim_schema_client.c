@@ -10,6 +10,7 @@
 #include "sim_schema_client.h"
 #include "env/sim_mem.h"
 #include "sim_failure.h"
+#include "sim_model_rules.h"
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -218,14 +219,14 @@ static bool steps_expect(struct sim_schema_client *c, struct sim_text *out)
 static void statements_expect(struct sim_schema_client *c, struct sim_text *out)
 {
     if (c->transaction)
-        model_execute(c, "SAVEPOINT request");
+        sim_model_request_begin(c->model);
     sim_text_add(out, "{\"results\":[");
     bool ok = steps_expect(c, out);
     sim_text_add(out, "]%s%s,\"%sraft_index\":\"*\"}", c->form.timings ? ",\"time\":\"*\"" : "",
                  c->phases ? ",\"phases\":{\"...\":0,\"total\":\"*\"}" : "",
                  c->form.endpoint == SIM_EXECUTE ? "" : "?");
     if (c->transaction)
-        model_execute(c, ok ? "RELEASE request" : "ROLLBACK TO request;RELEASE request");
+        sim_model_request_end(c->model, ok);
 }
 
 /* ---- backups --------------------------------------------------------------------------------- */
@@ -338,7 +339,7 @@ static void request_build(struct sim_schema_client *c)
         c->is_stream = c->kind == SIM_SCHEMA_STREAM;
         c->abandons = false;
         c->rows_affected = 0;
-        sim_model_reset(c->model, c->kind == SIM_SCHEMA_STATEMENTS ? SIM_ROWID_UNKNOWN : 0);
+        sim_model_reset(c->model);
         if (c->kind == SIM_SCHEMA_STREAM)
             model_execute(c, "PRAGMA foreign_keys=ON");
     }
@@ -544,7 +545,7 @@ void sim_schema_client_check(struct sim *s, struct slice database)
 
     if (!c || !c->has_tables || c->in_doubt || c->actor.http.due)
         return;
-    sim_model_reset(c->model, 0);
+    sim_model_reset(c->model);
     backup_check(c, database, false);
 }
 

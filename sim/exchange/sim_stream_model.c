@@ -394,7 +394,7 @@ static void round_run(struct stream *x)
                                                         text_store_or_close};
 
     memset(x->texts, 0, sizeof(x->texts));
-    sim_model_reset(x->model, 0);
+    sim_model_reset(x->model);
     (void)sqlite3_exec(x->model, "PRAGMA foreign_keys=ON", NULL, NULL, NULL);
     if (x->socket) {
         sim_player_run(x->player, "connection 1\nGET /\nUpgrade: {upgrade}\n101\n"

@@ -154,10 +154,9 @@ static const struct sim_scenario stalls = {
 
 static void session_require(struct sim_script *g, struct sim_server *v, const char *what)
 {
-    sim_require_post(g, v, "/db/request",
-                     "[\"BEGIN IMMEDIATE\",\"END\",\"SELECT foreign_keys,"
-                     "last_insert_rowid(),changes() FROM pragma_foreign_keys\"]",
-                     "[[1,78,2]]", what);
+    sim_require_post(g, v, "/db/request", "[\"BEGIN IMMEDIATE\",\"END\",\"PRAGMA foreign_keys\"]",
+                     "[[1]]", what);
+    sim_require_post(g, v, "/db/execute", "[\"SELECT last_insert_rowid()\"]", "has no value", what);
 }
 
 static void play_session(struct sim_script *g, struct sim_server *leader)
@@ -184,8 +183,7 @@ static void play_session(struct sim_script *g, struct sim_server *leader)
 
 static const struct sim_scenario session = {
     .name = "shared_connection_survives",
-    .text =
-        "settings, last_insert_rowid() and changes() survive a dump and a start from a snapshot",
+    .text = "foreign_keys survives a dump and a start from a snapshot; ids end with their request",
     .nodes = 1,
     .plan = sim_plan_alone,
     .play = play_session,
