@@ -131,9 +131,6 @@ int api_body_decode(struct slice body, enum wire_cmd_kind kind, uint16_t flags,
 struct api_request;
 int api_body_statements(const struct api_request *r, uint32_t *count,
                         struct err_text *why) MUST_USE;
-/* The same for any body and payload. */
-int api_body_append(struct slice body, struct arena *scratch, struct buf *payload, uint32_t *count,
-                    struct err_text *why) MUST_USE;
 /* Append the condition of the parameters `if` and `is` to that command. Returns 0; ERR_INVALID with a
  * text; ERR_NOMEM. */
 int api_body_condition(const struct api_request *r, struct err_text *why) MUST_USE;

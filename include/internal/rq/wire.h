@@ -548,6 +548,7 @@ enum { /* flags */
            2048, /* LOAD_INSTALL ends with u32 settings, u16 index_build. Set by the builder. */
        /* LOAD_CHUNK or LOAD_INSTALL with wire_load.migration. Set by the builder. */
        WIRE_CMD_MIGRATION = 0x1000,
+       WIRE_CMD_JOINED = 0x2000, /* see rq/wire/joined.h. Set by the builder. */
        WIRE_CMD_STORED = 0x4000, /* see wire_load.was_stored. Set by the builder. */
 };
 enum wire_param_type { WIRE_NULL = 0, WIRE_INTEGER, WIRE_REAL, WIRE_TEXT, WIRE_BLOB };

@@ -4,7 +4,7 @@
  * The body is read as a stream of events and written at once by the command builder; nothing is
  * executed before the whole body was read. After an error in a statement the rest of the body is
  * still parsed, because a syntax error of JSON after it has priority ("invalid JSON body"). No side
- * effects. Called by api_db.c and api_misc.c. */
+ * effects. Called by the endpoints that take statements. */
 #include "api_int.h"
 
 #include <math.h>
@@ -423,14 +423,6 @@ int api_body_condition(const struct api_request *r, struct err_text *why)
     if (rc == 0)
         wire_cmd_if_end(d.payload);
     return rc;
-}
-
-int api_body_append(struct slice body, struct arena *scratch, struct buf *payload, uint32_t *count,
-                    struct err_text *why)
-{
-    struct decode d = {.arena = scratch, .payload = payload, .why = why};
-
-    return body_read(&d, body, count);
 }
 
 int api_body_decode(struct slice body, enum wire_cmd_kind kind, uint16_t flags,

@@ -13,8 +13,6 @@
 
 #include <rq/wire.h>
 
-enum { WIRE_CMD_JOINED = 0x2000 }; /* a flag of wire_cmd. Set by the builder. */
-
 /* Call order: wire_cmd_begin; wire_joined_begin; wire_joined_add for each of `count` requests;
  * wire_cmd_join for each of them; wire_cmd_finish. */
 void wire_joined_begin(struct buf *b, uint32_t count);

@@ -44,8 +44,6 @@ REFUSALS = [
 
 # As in rqlite, these paths ignore the method.
 ANY_METHOD = {"/", "/debug/vars", "/debug/pprof/cmdline"}
-# As in rqlite, an unknown value of these parameters selects the default.
-ANY_VALUE = {"level", "fmt", "ver"}
 # The types of Hrana's requests, conditions and values that use each field.
 HRANA_FIELDS = {"stmt": ["execute"], "batch": ["batch"], "sql": ["sequence", "describe", "store_sql"],
                 "sql_id": ["sequence", "describe", "store_sql", "close_sql"], "step": ["ok", "error"], "cond": ["not"],
@@ -107,13 +105,11 @@ def is_lenient_by_design(case):
     flags = {p.name for p in case.operation.query if "/Flag" in str(p.definition) or "'boolean'" in str(p.definition)}
     known = {p.name for p in case.operation.query}
     for name, value in case.query.items():
-        if name in flags and value not in (True, "true"):  # any value turns a flag on
+        if name in flags and str(value).lower() in ("", "0", "1", "yes", "no", "on", "off", "true", "false"):
             return True
-        if name not in known or isinstance(value, (list, dict)):  # unknown names and repeated values are ignored
+        if name not in known or isinstance(value, (list, dict)):  # an unknown name is ignored, and a value may be repeated
             return True
-    if ANY_VALUE & varied_parameters(case):
-        return True
-    if case.query.get("until") == "" or case.query.get("mode") == "":  # an empty value counts as absent
+    if any(case.query.get(name) == "" for name in ("until", "mode", "level", "fmt", "ver")):  # an empty value counts as absent
         return True
     if {"queue", "wait"} <= case.query.keys() and "Missing request body" in str(case.meta.phase.data.description):
         return True  # it waits for the earlier queued writes (http-api.md §12.1)
