@@ -14,8 +14,8 @@ info:
     `ErrorCode`), and `X-Rqlite-Outcome` says whether a write has taken effect (the schema `Outcome`). errors.md
     explains both, and when to repeat a request.
 
-    **Flags.** A flag is a query parameter that is on whenever it is present, even as `pretty=false`. Omit a flag to
-    turn it off. Unknown parameters are ignored.
+    **Flags.** A flag is a query parameter that is on with the value `true` or without a value, and otherwise off
+    (http-api.md §2.1). Unknown parameters are ignored.
 
     **Databases.** The operations that have the header `X-Namespace` work on one database, normally `default`. Choose
     another database with that header, or with a prefix in the path, as in `/databases/shop/db/query`.
@@ -91,7 +91,7 @@ paths:
           schema: {$ref: "#/components/schemas/Flag"}
         - name: wait
           in: query
-          description: With `queue`, respond only after the statements have been applied.
+          description: With `queue`, respond only after the statements have been applied, and report their errors.
           schema: {$ref: "#/components/schemas/Flag"}
         - name: noleader
           in: query
@@ -105,6 +105,7 @@ paths:
         - $ref: "#/components/parameters/associative"
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
+        - $ref: "#/components/parameters/exact_values"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
         - $ref: "#/components/parameters/phases"
@@ -164,6 +165,7 @@ paths:
         - $ref: "#/components/parameters/associative"
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
+        - $ref: "#/components/parameters/exact_values"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
@@ -206,6 +208,7 @@ paths:
         - $ref: "#/components/parameters/associative"
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
+        - $ref: "#/components/parameters/exact_values"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
@@ -261,6 +264,7 @@ paths:
         - $ref: "#/components/parameters/associative"
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
+        - $ref: "#/components/parameters/exact_values"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
@@ -386,6 +390,7 @@ paths:
         - $ref: "#/components/parameters/associative"
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
+        - $ref: "#/components/parameters/exact_values"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/timings"
         - $ref: "#/components/parameters/pretty"
@@ -716,8 +721,7 @@ paths:
         - name: fmt
           in: query
           description: >-
-            `binary` is a SQLite file in WAL mode, `delete` is one in rollback journal mode, and `sql` is SQL text. An
-            unknown value means `binary`.
+            `binary` is a SQLite file in WAL mode, `delete` is one in rollback journal mode, and `sql` is SQL text.
           schema: {type: string, enum: [binary, delete, sql], default: binary}
         - name: vacuum
           in: query
@@ -1402,13 +1406,13 @@ paths:
       summary: Transfer the leadership
       x-permissions: [leader-ops]
       description: >-
-        The body names the new leader, and is read only if its type is `application/json`. Without an ID, any voter can
+        The body names the new leader, and is read as JSON whatever its type. Without an ID, any voter can
         become the leader (http-api.md §14.4).
       parameters:
         - name: wait
           in: query
           description: >-
-            Respond when the transfer has ended. Without this flag, a follower acts only if the body names a node.
+            Respond when the transfer has ended.
           schema: {$ref: "#/components/schemas/Flag"}
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/redirect"
@@ -2648,7 +2652,7 @@ components:
     level:
       name: level
       in: query
-      description: The consistency of a read, in any letter case. An unknown value means `weak` (http-api.md §10).
+      description: The consistency of a read, in any letter case (http-api.md §10).
       schema: {type: string, enum: [none, weak, linearizable, strong, auto], default: weak}
     catalog_level:
       name: level
@@ -2728,6 +2732,11 @@ components:
       name: exact_blobs
       in: query
       description: Encode every BLOB as a BLOB, even in a text column (http-api.md §5.6.4).
+      schema: {$ref: "#/components/schemas/Flag"}
+    exact_values:
+      name: exact_values
+      in: query
+      description: Turn all conversions of values off, so that the JSON shows their storage class (http-api.md §5.6.6).
       schema: {$ref: "#/components/schemas/Flag"}
     qualify_columns:
       name: qualify_columns
@@ -3072,9 +3081,8 @@ components:
       type: string
       enum: [not-executed, rolled-back, unknown, executed]
     Flag:
-      description: A query parameter that is on whenever it is present, whatever its value.
+      description: A query parameter that is also on if it has no value.
       type: boolean
-      enum: [true]
     Duration:
       description: One or more numbers, each with a unit, such as `1.5s` or `1m30s`.
       type: string
@@ -3118,6 +3126,14 @@ components:
         - type: boolean
         - type: "null"
         - {type: array, items: {type: integer, minimum: 0, maximum: 255}}
+    ResultValue:
+      description: A SQL value. With `exact_values`, a TEXT that is not valid UTF-8 is an object with its bytes.
+      anyOf:
+        - $ref: "#/components/schemas/Value"
+        - type: object
+          required: [text]
+          properties:
+            text: {type: array, items: {type: integer, minimum: 0, maximum: 255}}
     Results:
       type: object
       required: [results]
@@ -3166,11 +3182,11 @@ components:
         values:
           description: The rows. It is omitted if there are none.
           type: array
-          items: {type: array, items: {$ref: "#/components/schemas/Value"}}
+          items: {type: array, items: {$ref: "#/components/schemas/ResultValue"}}
         rows:
           description: With `associative`, the rows. It is `null` for a write.
           type: [array, "null"]
-          items: {type: object, additionalProperties: {$ref: "#/components/schemas/Value"}}
+          items: {type: object, additionalProperties: {$ref: "#/components/schemas/ResultValue"}}
         error:
           description: Present if the statement has failed.
           type: string
