@@ -26,6 +26,13 @@ static int on_commit(void *ctx)
     return t->state != USABLE;
 }
 
+static void on_rollback(void *ctx)
+{
+    struct transaction *t = ctx;
+
+    t->state = USABLE;
+}
+
 static struct transaction *transaction_of(sqlite3 *model)
 {
     struct transaction *t = sqlite3_get_clientdata(model, "transaction");
@@ -36,6 +43,7 @@ static struct transaction *transaction_of(sqlite3 *model)
         *t = (struct transaction){};
         (void)sqlite3_set_clientdata(model, "transaction", t, sqlite3_free);
         (void)sqlite3_commit_hook(model, on_commit, t);
+        (void)sqlite3_rollback_hook(model, on_rollback, t);
     }
     if (sqlite3_get_autocommit(model))
         *t = (struct transaction){.was_open = t->was_open};
@@ -146,7 +154,7 @@ bool sim_model_refuses(sqlite3 *model, const char *sql, bool on_stream)
     if (commits(t, sql, on_stream)) {
         /* A stream stays in its transaction until the client ends it. */
         execute(model, on_stream ? "ROLLBACK;BEGIN" : "ROLLBACK");
-        t->state = ABORTED;
+        t->state = on_stream ? ABORTED : USABLE;
         return true;
     }
     if (begins_with(sql, "ROLLBACK TO"))

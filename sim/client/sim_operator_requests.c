@@ -198,10 +198,10 @@ static const struct sim_operator_request others[] = {
     POST("/db/request",
          "[\"PRAGMA case_sensitive_like=0\",\"CREATE TEMP TABLE l(a)\",\"CREATE INDEX i ON l(a "
          "LIKE 1)\"]",
-         200, "{\"results\":[\"*\",\"*\",{\"?last_insert_id\":\"*\",\"?rows_affected\":\"*\"}]}"),
+         200, "{\"results\":[\"*\",\"*\",{}]}"),
     POST("/db/query",
          "[\"PRAGMA cache_size=7\",\"PRAGMA recursive_triggers=1\",\"PRAGMA recursive_triggers\"]",
-         200, "{\"results\":[{},{},{\"...\":0,\"values\":[[0]]}]}"),
+         200, "{\"results\":[{},{\"error\":\"*that need it\"},{\"...\":0,\"values\":[[0]]}]}"),
     POST("/db/query", "[\"PRAGMA user_version=1\",\"VACUUM\"]", 200,
          "{\"results\":[{\"error\":\"*query operation\"},{\"error\":\"*query operation\"}]}"),
     POST("/db/request", "[\"PRAGMA recursive_triggers=1\",\"PRAGMA recursive_triggers\"]", 200,
