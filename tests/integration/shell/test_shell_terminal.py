@@ -207,7 +207,7 @@ def test_confirm(home):
         s.type("DROP TABLE t;\n").shows("[y/n]").type("BEGIN;\n\nDELETE FROM u WHERE a;\nn\n").shows("nothing was sent\nlinearizable%")  # a slow paste
         s.type("DELETE FROM t WHERE a;\n").shows("+\nlinearizable%")
         s.type("DELETE FROM t;\n").shows("[y/n]").type("y\n").shows("+\nlinearizable%")
-        s.type(".confirm off\n").shows("off\nlinearizable%").type("DROP TABLE t\n").shows("+\nweak%")
+        s.type(".confirm off\n").shows("off\nlinearizable%").type("DROP TABLE t\n").shows("+\nlinearizable%")
         s.type(".prompt\n").shows(s.prompt).leave()
         assert [json.loads(r.body)[0] for r in node.asked("request")] == ["DELETE FROM t WHERE a;", "DELETE FROM t;", "DROP TABLE t"]
 
