@@ -66,10 +66,12 @@ static void test_events_have_the_specified_form(void **state)
          "STORED)",
          ""},
         {"INSERT INTO t(z,r) VALUES(x'000102',2.5)",
-         "{'op':'INSERT','table':'t','new_row_id':1,'after':{'id':1,'r':2.5,'s':2,'z':'AAEC'}}"},
+         "{'op':'INSERT','table':'t','new_row_id':1,'after':{'id':1,'r':2.5,'s':2,'z':'AAEC'},"
+         "'after_exact':{'z':{'type':'blob'}}}"},
         {"ALTER TABLE t ADD a DEFAULT 'd'; UPDATE t SET id=5,z=NULL",
          "{'op':'UPDATE','table':'t','new_row_id':5,'old_row_id':1,'before':{'a':'d','id':1,'r':2."
-         "5,'s':2,'z':'AAEC'},'after':{'a':'d','id':5,'r':2.5,'s':2,'z':null}}"},
+         "5,'s':2,'z':'AAEC'},'before_exact':{'z':{'type':'blob'}},"
+         "'after':{'a':'d','id':5,'r':2.5,'s':2,'z':null}}"},
         {"; /**/ DELETE FROM main.[T]; DROP TABLE t",
          "{'op':'DELETE','table':'t','old_row_id':5,'before':{'a':'d','id':5,'r':2.5,'s':2,'z':"
          "null}}"},

@@ -72,7 +72,8 @@ static void test_events_are_the_net_changes(void **state)
          "INSERT INTO t VALUES(1,1),(2,2); DELETE FROM t WHERE id=2",
          SCHEMA("t", "table",
                 "t") "'new_sql':'CREATE TABLE t(id INTEGER PRIMARY KEY, r REAL)'},"
-                     "{'op':'INSERT','table':'t','new_row_id':1,'after':{'id':1,'r':1}}," SCHEMA(
+                     "{'op':'INSERT','table':'t','new_row_id':1,'after':{'id':1,'r':1},"
+                     "'after_exact':{'r':{'type':'real'}}}," SCHEMA(
                          "t", "index", "i") "'new_sql':'CREATE INDEX i ON t(r)'}"},
         {"ALTER TABLE t ADD d TEXT DEFAULT 5",
          SCHEMA(
@@ -81,8 +82,10 @@ static void test_events_are_the_net_changes(void **state)
                   "'new_sql':'CREATE TABLE t(id INTEGER PRIMARY KEY, r REAL, d TEXT DEFAULT 5)'}"},
         {"UPDATE t SET r=2; UPDATE t SET r=1", ""},
         {"UPDATE t SET id=3",
-         "{'op':'DELETE','table':'t','old_row_id':1,'before':{'d':'5','id':1,'r':1}},"
-         "{'op':'INSERT','table':'t','new_row_id':3,'after':{'d':'5','id':3,'r':1}}"},
+         "{'op':'DELETE','table':'t','old_row_id':1,'before':{'d':'5','id':1,'r':1},"
+         "'before_exact':{'r':{'type':'real'}}},"
+         "{'op':'INSERT','table':'t','new_row_id':3,'after':{'d':'5','id':3,'r':1},"
+         "'after_exact':{'r':{'type':'real'}}}"},
         {"CREATE TABLE hidden(x); INSERT INTO hidden VALUES(1); ANALYZE; VACUUM", ""},
         {"DROP TABLE t",
          SCHEMA("t", "index", "i") "'old_sql':'CREATE INDEX i ON t(r)'}," SCHEMA(
@@ -94,8 +97,8 @@ static void test_events_are_the_net_changes(void **state)
          SCHEMA("w", "table",
                 "w") "'new_sql':'CREATE TABLE w(v, k COLLATE NOCASE PRIMARY KEY) WITHOUT ROWID'}"},
         {"INSERT INTO w VALUES(1,'a')", "{'op':'INSERT','table':'w','after':{'k':'a','v':1}}"},
-        {"UPDATE w SET k='A'",
-         "{'op':'UPDATE','table':'w','before':{'k':'a','v':1},'after':{'k':'A','v':1}}"},
+        {"UPDATE w SET k='A'", "{'op':'DELETE','table':'w','before':{'k':'a','v':1}},"
+                               "{'op':'INSERT','table':'w','after':{'k':'A','v':1}}"},
     };
 
     (void)state;

@@ -2,6 +2,7 @@
  * limit of an entry. */
 #include "db_capture_int.h"
 #include <rq/json/fields.h>
+#include <rq/util/utf8.h>
 
 enum {
     EVENTS_BYTES_MAX = 32 * 1024 * 1024, /* of one entry */
@@ -183,15 +184,62 @@ sqlite3_value *db_row_value(const struct db_row *r, uint32_t i)
     return v;
 }
 
-static void values_put(struct json_writer *w, const char *key, const struct db_row *r)
+static struct db_value value_of(const struct db_row *r, uint32_t i)
+{
+    sqlite3_value *value = db_row_value(r, i);
+    struct db_value v = {.type = DB_NULL};
+
+    if (value)
+        db_value_read(value, &v);
+    return v;
+}
+
+/* Returns true if rqlite's JSON for the value also stands for another value. */
+static bool is_ambiguous(const struct db_value *v)
+{
+    constexpr double whole_from = 0x1p53; /* no real number has a fraction from here on */
+
+    if (v->type == DB_REAL)
+        return v->real <= -whole_from || v->real >= whole_from ||
+               v->real == (double)(int64_t)v->real;
+    return v->type == DB_BLOB || (v->type == DB_TEXT && v->bytes.len > 0 && !utf8_valid(v->bytes));
+}
+
+/* Adds what the JSON of those values lacks. */
+static void exact_values_put(struct json_writer *w, const char *key, const struct db_row *r)
 {
     json_key_str(w, key);
     json_object_begin(w);
     for (uint32_t i = 0; i < r->table->column_count; i++) {
-        sqlite3_value *value = db_row_value(r, i);
-        struct db_value v = {.type = DB_NULL};
-        if (value)
-            db_value_read(value, &v);
+        const struct db_value v = value_of(r, i);
+        if (!is_ambiguous(&v))
+            continue;
+        json_key_str(w, r->table->columns[i].name);
+        json_object_begin(w);
+        if (v.type == DB_TEXT) {
+            json_put_text(w, "type", "text");
+            json_key_str(w, "base64");
+            json_base64(w, v.bytes);
+        } else {
+            json_put_text(w, "type", v.type == DB_BLOB ? "blob" : "real");
+        }
+        if (v.type == DB_REAL && isinf(v.real))
+            json_put_text(w, "value", v.real < 0 ? "-Infinity" : "Infinity");
+        json_object_end(w);
+    }
+    json_object_end(w);
+}
+
+static void values_put(struct json_writer *w, const char *key, const char *exact_key,
+                       const struct db_row *r)
+{
+    bool has_ambiguous = false;
+
+    json_key_str(w, key);
+    json_object_begin(w);
+    for (uint32_t i = 0; i < r->table->column_count; i++) {
+        const struct db_value v = value_of(r, i);
+        has_ambiguous |= is_ambiguous(&v);
         json_key_str(w, r->table->columns[i].name);
         if (v.type == DB_INTEGER)
             json_i64(w, v.integer);
@@ -205,6 +253,8 @@ static void values_put(struct json_writer *w, const char *key, const struct db_r
             json_null(w);
     }
     json_object_end(w);
+    if (has_ambiguous)
+        exact_values_put(w, exact_key, r);
 }
 
 bool db_events_row(struct db_events *e, const struct db_row *before, const struct db_row *after)
@@ -226,9 +276,9 @@ bool db_events_row(struct db_events *e, const struct db_row *before, const struc
     if (before->table && before->rowid)
         json_put_i64(&w, "old_row_id", before->rowid);
     if (before->table && !e->sink->row_ids_only)
-        values_put(&w, "before", before);
+        values_put(&w, "before", "before_exact", before);
     if (after->table && !e->sink->row_ids_only)
-        values_put(&w, "after", after);
+        values_put(&w, "after", "after_exact", after);
     event_end(e, &w);
     return event_limit(e, start, table);
 }
