@@ -18,6 +18,7 @@ pytestmark = pytest.mark.quick
 
 
 QUICK = {"max_batch_delay": "10ms", "transmit_min_backoff": 5000000, "high_watermark_interval": "50ms"}
+LOAD_GAP = {"op": "GAP", "error": "a file has replaced the database"}
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -70,7 +71,7 @@ class Receiver:
             return None if fault == "lost reply" else reply.status, {}
 
     def rowids(self):
-        return list(dict.fromkeys(e.get("new_row_id") for g in self.groups for e in g["events"]))
+        return list(dict.fromkeys(e.get("new_row_id") for g in self.groups for e in g["events"] if e != LOAD_GAP))
 
     def wait(self, count):
         until(lambda: count in self.rowids(), f"row {count} at the receiver")
