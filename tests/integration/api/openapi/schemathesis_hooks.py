@@ -21,7 +21,7 @@ SERVER_ERRORS = [
 REFUSALS = [
     # Rules about several parameters or fields.
     "freshness_strict requires freshness", "is requires if", "a queued write cannot have", "^no statements", "^no value for",
-    "a migration does not support the parameter", "dropped and renamed need",
+    "a migration does not support the parameter", "dropped and renamed need", "tables requires fmt=sql",
     "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
     '"at" requires "from"', 'send "settings" in a PATCH without', 'the body must have "name"',
     '"exact" requires "from"', '"name" is unknown', '"trash"',
@@ -30,7 +30,7 @@ REFUSALS = [
     "the step of a condition must be", "a condition has an unknown type", "conds must be an array",
     # Strings and bytes that have a syntax or a range of their own.
     "^(if|is): ", "SQL_[A-Z_]+|ARGS_INVALID", "this is no request of|the request has format",
-    "invalid SQLite data", "contains NUL bytes|has no body|no SQL statement",
+    "invalid SQLite data", "contains? (a )?NUL|^invalid number|has no body|no SQL statement",
     '"at" must be an index', "must be a size like", "must be a duration of at least", "path must be a relative path", "^until must be",
     "directory must be an absolute path",
     "a parameter is too long",  # the node counts bytes, and the schema counts characters
