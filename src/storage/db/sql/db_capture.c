@@ -23,7 +23,8 @@ enum { KEEP_BYTES = 256 * 1024 }; /* memory that an emptied buffer keeps */
 struct first_row {
     const struct db_table *table; /* NULL: none yet */
     bool existed;
-    uint64_t hash; /* of its values */
+    bool is_restored; /* the statement may have brought it back, so that it proves nothing */
+    uint64_t hash;    /* of its values */
     int64_t rowid;
     struct buf key; /* without rowid: sqlite3_value pointers */
 };
@@ -110,6 +111,7 @@ static void first_row_clear(struct first_row *p)
         sqlite3_value_free(first_row_key(p, i));
     buf_reset(&p->key, KEEP_BYTES);
     p->table = NULL;
+    p->is_restored = false;
 }
 
 static uint32_t column_position(const struct db_table *t, int number)
@@ -143,6 +145,18 @@ static void first_row_set(struct db_capture *c, const struct db_row *before,
             c->events.no_memory = true;
         }
     }
+}
+
+/* For a later change in the same table. Without rowid, any row can be the first one. */
+static bool first_row_returns(const struct first_row *p, const struct db_row *before,
+                              const struct db_row *after)
+{
+    const bool is_gone = before->table && (!p->table->has_rowid || before->rowid == p->rowid);
+    const bool is_there = after->table && (!p->table->has_rowid || after->rowid == p->rowid);
+
+    if (p->existed)
+        return is_there && row_hash(after) == p->hash;
+    return is_gone && !(is_there && p->table->has_rowid);
 }
 
 /* Returns true if the row is not in its former state. */
@@ -203,6 +217,8 @@ static void on_preupdate(void *ctx, sqlite3 *conn, int op, const char *schema, c
         .table = op == SQLITE_DELETE ? NULL : t, .rowid = new_rowid, .conn = conn};
     if (!c->first_row.table)
         first_row_set(c, &before, &after);
+    else if (c->first_row.table == t && !c->first_row.is_restored)
+        c->first_row.is_restored = first_row_returns(&c->first_row, &before, &after);
     (void)db_events_row(&c->events, &before, &after);
 }
 
@@ -317,6 +333,9 @@ void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, boo
             autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || first_row_changed(c);
         if (!stays)
             db_events_truncate(&c->events, c->statement_len);
+        /* Only a trigger can change rows before FAIL without counting in changes(). */
+        if (!stays && s->triggers && c->first_row.is_restored)
+            db_events_gap(&c->events, NULL, "a failed statement may have kept changes of triggers");
     }
     if (ok && c->db->writer.authorizer.vacuum)
         vacuum_report(c);
