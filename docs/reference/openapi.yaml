@@ -991,9 +991,13 @@ paths:
           schema: {type: string}
         - name: nofollow
           in: query
-          description: End the response after the changes that were applied before the request.
+          description: End the response after the changes that were acknowledged before the request.
           schema: {$ref: "#/components/schemas/Flag"}
           example: true
+        - name: level
+          in: query
+          description: With `none`, `nofollow` needs no leader, and ends after the changes that this node has applied.
+          schema: {type: string, enum: [none, linearizable], default: linearizable}
         - name: fmt
           in: query
           description: >-
@@ -2653,7 +2657,7 @@ components:
       name: level
       in: query
       description: The consistency of a read, in any letter case (http-api.md §10).
-      schema: {type: string, enum: [none, weak, linearizable, strong, auto], default: weak}
+      schema: {type: string, enum: [none, weak, linearizable, strong, auto], default: linearizable}
     catalog_level:
       name: level
       in: query
@@ -2673,7 +2677,7 @@ components:
     linearizable_timeout:
       name: linearizable_timeout
       in: query
-      description: The longest wait of a linearizable read. The default is 10s, or 1s on `/db/request`. `0` means 1s.
+      description: The longest wait of a linearizable read. The default is 10s; without `level`, it is `timeout` if that is given. `0` means 1s.
       schema: {$ref: "#/components/schemas/Duration"}
     last_insert_id:
       name: last_insert_id
