@@ -116,7 +116,7 @@ static bool may_be_write(const struct request_pending *req)
 /* The samples of a slow disk expire, so the node tries it again from time to time. */
 static bool cannot_read_soon(const struct request_pending *req)
 {
-    const struct wire_speed *speed = node_speed(req->node, req->node->id);
+    const struct wire_speed *speed = &req->node->speed.report;
 
     if (req->read_index.is_left_to_leader)
         return true;
