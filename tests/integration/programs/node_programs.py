@@ -171,6 +171,14 @@ def check_lost_writer(_node):
         assert value(file) == 1, begin
 
 
+def reads_without_quorum(_node):
+    """Reads at two levels once the test has added a second voter, and again when it has paused that."""
+    default, local = with_table("default", "&timeout=2s"), connect(more="&level=none")
+    print("ready", flush=True)
+    for _ in sys.stdin:
+        print(outcome(value, default), outcome(value, local), flush=True)
+
+
 def check_attached_reads(_node):
     """A statement does not need the writer of a database that it only reads, and still gets its turn at the one that it writes."""
     def attached(name, other, busy_s=30):

@@ -73,6 +73,25 @@ def test_example(cluster, language):
         assert node.process.returncode == 0, node.tail()
 
 
+def test_default_read_needs_a_quorum_even_on_the_leader(cluster):
+    def read():
+        print(file=process.stdin, flush=True)
+        return process.stdout.readline().split()
+
+    need_plain_library()
+    app = embed(cluster.node("app"), [*PROGRAMS, "reads_without_quorum"])
+    with subprocess.Popen(app.command(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout.readline() == "ready\n"
+        voter = cluster.start("voter", flags=["-join", f"localhost:{app.raft}"])
+        until(lambda: voter.members()["voter"]["voter"], "the second voter")
+        until(lambda: read() == ["OK", "OK"], "a confirmed read")
+        voter.pause()
+        try:
+            assert read() == ["IOERR_LOCK", "OK"]
+        finally:
+            voter.resume()
+
+
 @pytest.mark.parametrize("name", ["names", "locks", "attach", "lost_writer", "attached_reads", "size_limit", "refused_group",
                                   "few_places", "backup", "fork", "callback", "librqlite", "ended", "reasons", "no_descriptor"])
 def test_vfs(cluster, tmp_path, name):

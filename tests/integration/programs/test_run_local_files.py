@@ -72,7 +72,7 @@ def test_status_of_the_program_is_kept(node, tmp_path):
 
 @pytest.mark.parametrize(("number", "status"), [(signal.SIGTERM, 4), (signal.SIGINT, 4), (signal.SIGKILL, -signal.SIGKILL)])
 def test_signals_reach_the_program(node, tmp_path, number, status):
-    script = "import signal, sys, time; [signal.signal(n, lambda *_: sys.exit(4)) for n in (2, 15)]; print(flush=True); time.sleep(600)"
+    script = "import signal, sys, time; [signal.signal(n, lambda *_: sys.exit(4)) for n in (2, 15)]; print(flush=True); [time.sleep(0.05) for _ in range(2400)]"
     command = [program("rqlite"), "run", "--dir", f"{tmp_path}={urls([node])}", sys.executable, "-c", script]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         process.stdout.readline()

@@ -480,10 +480,8 @@ static int writer_free(struct local_conn *c, bool confirms)
 
 int local_unlock(struct local_conn *c)
 {
-    /* A quorum confirms the leader for the commit of a bundle, and for a linearizable LOCK. */
-    const bool is_confirmed = c->bundle || c->options.level == LOCAL_LEVEL_LINEARIZABLE;
-
-    return writer_free(c, !is_confirmed);
+    /* A quorum confirms the leader for the commit of a bundle. */
+    return writer_free(c, !c->bundle);
 }
 
 void local_rollback(struct local_conn *c)
