@@ -25,6 +25,7 @@ LARGE = """CREATE TABLE IF NOT EXISTS large(id INTEGER PRIMARY KEY, b);
 NAME_AND_PRICE = "hex(randomblob(8)), random() / 7.0"
 GOODS = ["CREATE TABLE goods(id INTEGER PRIMARY KEY, name TEXT, price REAL)",
          f"INSERT INTO goods(name, price) WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 200000) SELECT {NAME_AND_PRICE} FROM c"]
+SINGLE = ["--single", "bench", "--", "sh", "-c", "echo started; exec sleep infinity"]  # any program on the holder's mount reads locally
 GOODS_INDEXES = ["CREATE UNIQUE INDEX by_name ON goods(name)", "CREATE INDEX by_price ON goods(price)"]
 
 
@@ -34,8 +35,13 @@ def connect(cluster, folder, script=""):
     return db
 
 
-def mounted(cluster, name="mount"):
-    return Mount(cluster, [wait_leader(cluster.nodes)], name).start().path
+def mounted(cluster, name="mount", flags=()):
+    """Uses the program rqlite beside the cluster's rqlited."""
+    mount = Mount(cluster, [wait_leader(cluster.nodes)], name, flags)
+    mount.binary = os.path.join(os.path.dirname(cluster.binary), "rqlite")
+    mount.start()
+    until(lambda: "--single" not in flags or "started\n" in mount.log(), mount.tail)
+    return mount.path
 
 
 def litefs(cluster, program):
@@ -54,14 +60,17 @@ def counter(cluster, o):
 
 
 def reads(cluster, o):
-    def reader(folder):
-        action = by_sql(cluster, connect(cluster, folder, ACCOUNTS), SELECT)
+    def reader(db):
+        action = by_sql(cluster, db, SELECT)
         return lambda: rate(o.seconds, action)
 
-    ours = reader(mounted(cluster))
-    compare("point reads per second, against a file", o.rounds, ours, reader(cluster.root))
+    confirmed = reader(connect(cluster, mounted(cluster), ACCOUNTS))
+    compare("point reads per second, against librqlite, which `rqlite run` preloads", o.rounds, confirmed,
+            reader(librqlite.connect(librqlite.urls([wait_leader(cluster.nodes)]))))
+    local = reader(connect(cluster, mounted(cluster, "single", SINGLE)))
+    compare("point reads per second with --single, against a file", o.rounds, local, reader(connect(cluster, cluster.root, ACCOUNTS)))
     if o.litefs:
-        compare("point reads per second, against LiteFS", o.rounds, ours, reader(litefs(cluster, o.litefs)))
+        compare("the same against LiteFS", o.rounds, local, reader(connect(cluster, litefs(cluster, o.litefs), ACCOUNTS)))
     else:
         print("point reads against LiteFS: skipped without --litefs")
 
@@ -89,8 +98,8 @@ def scan(cluster, o):
 
 
 def page(cluster, o):
-    def visitor(name, folder):
-        gitea = applications.Gitea(cluster, name, folder)
+    def visitor(owner, name, folder):
+        gitea = applications.Gitea(owner, name, folder)
         gitea.migrate()
         with contextlib.closing(sqlite3.connect(f"{folder}/gitea.db", timeout=30)) as db:
             db.execute("PRAGMA journal_mode=WAL")
@@ -102,13 +111,32 @@ def page(cluster, o):
         assert "issue 19" in gitea.request("GET", "/root/project/issues").text
         return lambda: rate(o.seconds, lambda _: gitea.request("GET", "/root/project/issues"))
 
-    compare("Gitea's list of 20 issues, pages per second, against a file", o.rounds, visitor("ours", mounted(cluster)), visitor("theirs", cluster.root))
+    def host(rqlited, flags):
+        own = cluster.enter_context(Cluster(rqlited))
+        own.three(["-on-disk"])
+        return visitor(own, "gitea", mounted(own, flags=flags))
+
+    title, file = "Gitea's list of 20 issues, pages per second", visitor(cluster, "file", cluster.root)
+    single = host(o.rqlited, SINGLE)
+    compare(f"{title} with --single, against a file", o.rounds, single, file)
+    compare(f"{title} without --single, against a file", o.rounds, visitor(cluster, "gitea", mounted(cluster)), file)
+    if o.before:
+        compare(f"{title} with --single, against --before", o.rounds, single, host(o.before, SINGLE))
 
 
 def commits(cluster, o):
+    def writer(stack, rqlited, flags):
+        own = stack.enter_context(Cluster(rqlited))
+        own.three(["-on-disk"])
+        action = by_sql(own, connect(own, mounted(own, flags=flags), ACCOUNTS), INSERT)
+        return lambda: rate(o.seconds, action)
+
     ours = by_sql(cluster, connect(cluster, mounted(cluster), ACCOUNTS), INSERT)
     theirs = by_http(cluster, wait_leader(cluster.nodes), "/db/execute", INSERT)
     compare("commits per second, against HTTP", o.rounds, lambda: rate(o.seconds, ours), lambda: rate(o.seconds, theirs))
+    for name, flags in [("without --single", []), ("with --single", SINGLE)] if o.before else []:
+        with contextlib.ExitStack() as stack:
+            compare(f"commits per second {name}, against --before", o.rounds, *(writer(stack, rqlited, flags) for rqlited in (o.rqlited, o.before)))
 
 
 def library(cluster, o):
