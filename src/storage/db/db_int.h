@@ -272,6 +272,9 @@ void db_view_publish(struct db *d, const struct db_entry *e, const struct db_pos
  * schema. */
 void db_view_announce(struct db *d, const struct db_entry *e, const struct db_replicated *state,
                       const struct wire_delta *delta);
+/* Logs those commands of an entry that have changed the schema. Not for the entries that are applied again
+ * after a start, or by a restore. is_limited: as env_log_limited. */
+void db_view_log_schema(struct db *d, uint64_t index, struct slice commands, bool is_limited);
 /* The entry is applied. complete: it is not within a series. */
 void db_view_advance(struct db *d, const struct db_entry *e, bool complete);
 /* Apply an entry that needs no file: one that changes no data, or a delta of this node's writer.
