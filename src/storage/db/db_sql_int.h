@@ -381,8 +381,8 @@ struct db_params {         /* of one text */
 };
 /* Returns 0, ERR_NOMEM, ERR_PROTOCOL. */
 int db_params_read(struct db_params *p, struct wire_cmd *c, uint32_t count);
-/* These three return 0, or an error with why. The first finds the mistakes that are evident before the
- * text is prepared. The second fails if a text with `used` slots leaves a positional value unused. */
+/* These three return 0, or an error with why. The first fails, before anything is executed, for positional
+ * values that a text evidently cannot use. The second fails if a text with `used` slots leaves one unused. */
 int db_params_check(const struct db_params *p, struct slice sql, struct err_text *why);
 int db_params_check_used(const struct db_params *p, uint32_t used, struct err_text *why);
 struct db_run_at;

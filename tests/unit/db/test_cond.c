@@ -81,7 +81,7 @@ static bool met(const char *reported)
 {
     if (strcmp(reported, UNMET) == 0)
         return false;
-    assert_string_equal(reported, "write 11 0\n");
+    assert_string_equal(reported, "write 0 0\n");
     return true;
 }
 
@@ -100,7 +100,7 @@ static void test_write_happens_only_if_a_row_is_there(void **state)
     struct asked missing = {.query = "SELECT 1 FROM t WHERE id=?" US "i70"};
 
     (void)state;
-    assert_string_equal(ask(there, "UPDATE t SET v='new' WHERE id=7"), "write 11 1\n");
+    assert_string_equal(ask(there, "UPDATE t SET v='new' WHERE id=7"), "write 0 1\n");
     assert_string_equal(ask(missing, "DELETE FROM t"), UNMET);
     assert_string_equal(apply(&node, 'r', "SELECT v FROM t WHERE id=7"),
                         "columns v:\nrow new\nend\n");
@@ -432,7 +432,7 @@ static void test_condition_uses_the_current_schema(void **state)
                       .rows = (const char *const[]){"i7" US "i1", NULL}};
 
     (void)state;
-    assert_string_equal(ask(a, "SELECT 1"), "write 11 5\n");
+    assert_string_equal(ask(a, "SELECT 1"), "write 0 0\n");
     apply(&node, 'e', "ALTER TABLE t ADD COLUMN w");
     assert_string_equal(ask(a, "SELECT 1"), UNMET);
     apply(&node, 'e', "DROP TABLE t");

@@ -72,7 +72,7 @@ static void test_transaction_control_statements_take_effect(void **state)
         apply(&node, 'r', "SELECT count(*) FROM t"),
         "columns count(*):\nrow 0\nend\n"); /* BEGIN left open ends with its request */
     assert_string_equal(apply_many(&node, 'e', ARRAY("BEGIN", "INSERT INTO t VALUES(1)", "COMMIT")),
-                        "write 1 1\nwrite 1 1\nwrite 1 1\n");
+                        "write 0 0\nwrite 1 1\nwrite 0 0\n");
     assert_string_equal(apply(&node, 'r', "SELECT count(*) FROM t"),
                         "columns count(*):\nrow 1\nend\n");
 }

@@ -140,6 +140,10 @@ static void test_a_setting_in_a_query_has_no_effect(void **state)
         {"no_such_pragma", "5"},
         {"defer_foreign_keys", "ON"},
     };
+    static const char change_results[] =
+        "recursive_triggers reverse_unordered_selects ignore_check_constraints legacy_alter_table "
+        "count_changes full_column_names short_column_names secure_delete locking_mode "
+        "writable_schema schema_version max_page_count no_such_pragma";
     static const char *const forms[][3] = {{"PRAGMA ", "=", ""},
                                            {"PRAGMA ", "(", ")"},
                                            {"PRAGMA main.", "=", ""},
@@ -154,13 +158,15 @@ static void test_a_setting_in_a_query_has_no_effect(void **state)
         const char *const *form = forms[i % 4];
         (void)snprintf(set, sizeof(set), "%s%s%s%s%s", form[0], s[0], form[1], s[1], form[2]);
         (void)ask(set);
-        if (i % 4 != 3 && strcmp(out.text, "\nend\n") != 0)
+        const bool is_refused = strncmp(out.text, "error ", 6) == 0;
+        if (is_refused != text_is_one_of(slice_str(s[0]), change_results) ||
+            (!is_refused && i % 4 != 3 && strcmp(out.text, "\nend\n") != 0))
             fail_msg("%s: %s", set, out.text);
         if (strcmp(ask(read), before) != 0)
             fail_msg("%s: %s is now %s", set, before, out.text);
         free(before);
     }
-    assert_string_equal(ask("PRAGMA case_sensitive_like=ON"), "\nend\n");
+    assert_non_null(strstr(ask("PRAGMA case_sensitive_like=ON"), "use GLOB"));
     assert_string_equal(ask("SELECT 'a' LIKE 'A' AS l"), "columns l:\nrow 1\nend\n");
     assert_string_equal(ask("PRAGMA no_such_pragma"), "\nend\n");
     assert_string_equal(ask("PRAGMA optimize"), "\nend\n");
@@ -185,7 +191,7 @@ static void test_settings_of_a_connection_are_accepted_in_entries(void **state)
         "PRAGMA busy_timeout=1",       "PRAGMA cache_size=5",       "PRAGMA temp_store=FILE",
         "PRAGMA mmap_size=5",          "PRAGMA threads=5",          "PRAGMA journal_size_limit=5",
         "PRAGMA soft_heap_limit=5",    "PRAGMA hard_heap_limit=5",  "PRAGMA page_size=512",
-        "PRAGMA locking_mode=NORMAL",  "PRAGMA no_such_pragma=5",   "PRAGMA no_such_pragma",
+        "PRAGMA locking_mode=NORMAL",  "PRAGMA encoding='UTF-8'",   "PRAGMA no_such_pragma",
         "PRAGMA legacy_alter_table=0", "PRAGMA writable_schema=off"};
     char *before = strdup(apply_many(&node, 'r',
                                      ARRAY("PRAGMA busy_timeout", "PRAGMA cache_size",

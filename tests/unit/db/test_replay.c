@@ -762,7 +762,7 @@ static void test_only_the_execution_that_commits_leaves_a_trace(void **state)
     expect_events(3);
     assert_int_equal(state_of(&node).counters.requests.statements, 4);
     assert_int_equal(state_of(&node).counters.requests.transactions, 1);
-    assert_non_null(strstr(other(own[2]), "row 1|1|4\n"));
+    assert_non_null(strstr(apply(&node, 'r', own[2]), "have no value"));
 }
 
 static void record_replace(const uint8_t *bytes, size_t len)

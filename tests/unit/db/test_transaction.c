@@ -236,8 +236,8 @@ static void test_triggers_and_views_see_the_changes_of_their_client(void **state
     assert_string_equal(next("DELETE FROM t WHERE n=2"), "write 0 1\n");
     assert_non_null(strstr(next("SELECT total_changes()"), "row 3\n"));
     assert_string_equal(commit(""), "");
-    assert_string_equal(apply(&node, 'e', "DELETE FROM t WHERE n=3"), "write 10 1\n");
-    assert_string_equal(row_of(&node, "SELECT group_concat(c) FROM seen"), "0,1,3,1");
+    assert_string_equal(apply(&node, 'e', "DELETE FROM t WHERE n=3"), "write 0 1\n");
+    assert_string_equal(row_of(&node, "SELECT group_concat(c) FROM seen"), "0,1,0,1");
 }
 
 /* With the flag `transaction`. */

@@ -5,12 +5,12 @@
 
 static bool are_of_this_database(const struct session *s)
 {
-    return strcmp(s->counters.database, client_database(s->client)) == 0;
+    return strcmp(s->requests.counters.database, client_database(s->client)) == 0;
 }
 
 void counters_put(const struct session *s, struct buf *path)
 {
-    const struct session_counters *c = &s->counters;
+    const struct session_counters *c = &s->requests.counters;
 
     if (c->rowid != 0 && are_of_this_database(s))
         (void)buf_printf(path, "&last_insert_id=%lld", (long long)c->rowid);
@@ -27,9 +27,9 @@ void counters_follow(struct session *s, const struct json_value *result)
         next.has_changes = true;
         next.changes = json_member_u64(result, "rows_affected");
         if (next.changes == 0 && are_of_this_database(s))
-            next.rowid = s->counters.rowid;
+            next.rowid = s->requests.counters.rowid;
         (void)json_value_i64(json_member(result, "last_insert_id"), &next.rowid);
     }
     (void)text_copy(next.database, sizeof(next.database), slice_str(client_database(s->client)));
-    s->counters = next;
+    s->requests.counters = next;
 }

@@ -164,7 +164,7 @@ static void counters_update(struct session *s, const struct json_value *results,
 static bool send_and_print(struct session *s, const struct client_request *r,
                            enum request_kind kind)
 {
-    const struct session_counters counters = s->counters;
+    const struct session_counters counters = s->requests.counters;
     /* Only a request of an open transaction names its node. Its refusal is handled below. */
     const struct client_reply *reply = r->address ? session_send(s, r) : session_fetch(s, r);
     if (!reply)
@@ -175,7 +175,7 @@ static bool send_and_print(struct session *s, const struct client_request *r,
     }
     const struct json_value *results = results_of(s);
     if (results) {
-        s->counters = counters;
+        s->requests.counters = counters;
         counters_update(s, results, kind);
         put_results(s, results, kind);
     }

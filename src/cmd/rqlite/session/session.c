@@ -210,7 +210,7 @@ const struct client_reply *session_send(struct session *s, const struct client_r
     int rc = client_send(s->client, r, &why);
 
     if (r->once) /* it may have inserted rows */
-        s->counters = (struct session_counters){};
+        s->requests.counters = (struct session_counters){};
     s->interrupted = rc == ERR_CANCELED;
     if (rc == ERR_CANCELED)
         session_interrupted(s, r->once);

@@ -109,6 +109,7 @@ struct session_requests {
     bool strict;          /* freshness_strict */
     bool queue;           /* writes outside of transactions are queued */
     bool queued;          /* the queue of the node may still contain a write of this shell */
+    struct session_counters counters;
 };
 
 struct session {
@@ -162,7 +163,6 @@ struct session {
 
     struct session_transaction transaction;
     struct session_settings settings;
-    struct session_counters counters;
     struct session_foreign_keys foreign_keys;
 };
 

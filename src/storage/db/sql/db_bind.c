@@ -94,11 +94,6 @@ static bool may_have_variables(struct slice sql)
 
 int db_params_check(const struct db_params *p, struct slice sql, struct err_text *why)
 {
-    if (p->invalid)
-        return err_set(why, ERR_SQL, "name \"%.*s\" %s", (int)p->invalid->name.len,
-                       (const char *)p->invalid->name.data,
-                       starts_with_letter(p->invalid->name) ? "has two values"
-                                                            : "does not begin with a letter");
     return p->positional_end > 0 && !may_have_variables(sql) ? too_many(p, 0, why) : 0;
 }
 
@@ -178,6 +173,11 @@ int db_bind(const struct db_run_at *at, const struct db_params *p, struct err_te
     const uint32_t given = p->count > at->from ? p->count - at->from : 0;
 
     ASSERT(at->stmt->param_count >= 0);
+    if (p->invalid)
+        return err_set(why, ERR_SQL, "name \"%.*s\" %s", (int)p->invalid->name.len,
+                       (const char *)p->invalid->name.data,
+                       starts_with_letter(p->invalid->name) ? "has two values"
+                                                            : "does not begin with a letter");
     if (given < wanted)
         return err_set(why, ERR_SQL, "not enough args to execute query: want %u got %u", wanted,
                        given);
