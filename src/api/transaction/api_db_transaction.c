@@ -12,7 +12,6 @@
 #include "api_choice.h"
 #include "api_stream.h"
 
-#include <rq/util/endian.h>
 #include <stdio.h>
 
 enum action { ACTION_EXECUTE, ACTION_COMMIT, ACTION_ROLLBACK, ACTION_TERMINATE };
@@ -127,18 +126,6 @@ static void step_replied(void *ctx, const struct node_answer *answer)
         api_db_reply(r, &a);
 }
 
-/* Each COMMIT is stored with a key, because a client can ask for its outcome with any key later. */
-static bool commit(const struct step *s, const struct api_transaction_request *ask,
-                   struct node_answer *now)
-{
-    struct api_transaction *t = s->stream->transaction;
-    uint8_t own_key[2 + 8] = {WIRE_KEY_OF_NODE, 'c'};
-
-    put_u64(own_key + 2, t->number);
-    const struct slice key = s->key.len > 0 ? s->key : slice_of(own_key, sizeof(own_key));
-    return api_transaction_commit(t, ask, key, now);
-}
-
 /* statements: of the payload of the connection; NULL: commit. */
 static void step_run(struct api_request *r, const struct api_transaction_statements *statements)
 {
@@ -152,7 +139,7 @@ static void step_run(struct api_request *r, const struct api_transaction_stateme
     if (statements)
         is_pending = api_transaction_execute(t, &ask, statements, &now);
     else
-        is_pending = commit(s, &ask, &now);
+        is_pending = api_transaction_commit(t, &ask, s->key, &now);
     if (!is_pending)
         step_replied(r->conn, &now);
 }
@@ -287,8 +274,8 @@ static void terminate(struct api_request *r, struct api_stream *s)
  *
  * If the transaction cannot be found, the leader is asked. ROLLBACK comes first, so that an earlier
  * COMMIT that is still on its way cannot succeed later. It also ensures that only the node which
- * knows the state of a transaction commits it. The COMMIT then gets the outcome that is stored
- * under any key of the transaction, or ERR_ABORTED; or ERR_NOT_FOUND if that key may have been removed. */
+ * knows the state of a transaction commits it. The COMMIT then gets the stored outcome of the
+ * transaction, whichever key it had, or ERR_ABORTED; or ERR_NOT_FOUND if that may have been removed. */
 
 static const struct wire_failure key_lost = {ERR_KEY_LOST, WIRE_OUTCOME_UNKNOWN};
 

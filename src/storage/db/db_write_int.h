@@ -40,6 +40,9 @@ enum db_keys_sql {
     DB_KEYS_DROP,
     DB_KEYS_DROPPED,
     DB_KEYS_RESOLVE,
+    DB_KEYS_KEYLESS_PUT,
+    DB_KEYS_KEYLESS_FIND,
+    DB_KEYS_KEYLESS_TRIM,
     DB_KEYS_SQL_COUNT
 };
 struct db_idempotency_keys {
@@ -74,6 +77,11 @@ int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, st
 int db_idempotency_keys_find_print(struct db_idempotency_keys *k, uint64_t print, uint64_t after,
                                    uint64_t newest_number, struct db_key *found,
                                    struct buf *outcome);
+/* Store that a transaction has committed without a key; find out whether it has. began: its
+ * db_step.begin_index. print: the fingerprint of its COMMIT. */
+int db_idempotency_keys_keyless_put(struct db_idempotency_keys *k, uint64_t began, uint64_t print);
+int db_idempotency_keys_keyless_find(struct db_idempotency_keys *k, uint64_t began, uint64_t print,
+                                     bool *found);
 /* Get the highest entry of a key that was removed; 0: none. */
 int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index);
 /* Replace the commit number in the newest keys by the index of their entry. */
@@ -94,6 +102,9 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
                          struct db_key *found, struct db_sink **sink);
 /* Keep the outcome that *sink received until its entry is made. */
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found);
+/* Call it after a COMMIT without a key. Its client may still ask for the outcome with one. */
+int db_idempotency_keyless_commit(struct db *d, const struct db_write *req,
+                                  const struct wire_cmd *cmd);
 /* A COMMIT with an unknown key cannot succeed: sets req->aborted and req->keys_lost_index. */
 int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key *found);
 /* A client is told that this transaction has not committed, although its node may still have its

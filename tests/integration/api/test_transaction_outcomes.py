@@ -26,6 +26,21 @@ def test_a_commit_that_is_repeated_with_a_new_key_has_succeeded(cluster, first_h
     assert db(READ) == [[2]]
 
 
+def test_a_forgotten_commit_without_a_key_has_an_unknown_outcome(cluster):
+    db = Database(cluster.start(), *TABLES)
+    db.change(limits={"size": 300000})  # so that about 1,100 commits are kept
+    first = db.begin("write", INCREMENT)
+    first.commit()
+    for _ in range(40):
+        for _ in range(100):
+            last = db.begin("write", INCREMENT)
+            last.commit()
+        if (status := first.post(suffix="/commit", headers={"Idempotency-Key": "k"}).status) != 200:
+            break
+    assert status == 410
+    last.commit(headers={"Idempotency-Key": "k"})
+
+
 def test_a_rollback_at_a_limit_is_final_after_many_others(cluster):
     db = Database(cluster.start(flags=["-tx-lock-idle=1ms"]), *TABLES)
     first = db.begin("write", INCREMENT)

@@ -56,8 +56,14 @@ int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
     return rc;
 }
 
-/* A client asks for the outcome of a transaction, and its key is unknown. The transaction may still have
- * committed with another key, which has the same fingerprint. If so, that one replaces *found. */
+static bool asks_outcome(const struct db *d, const struct db_write *req)
+{
+    return req->of_transaction && req->of_transaction->asks_outcome &&
+           !db_writer_in_transaction(&d->writer);
+}
+
+/* The key of a repeated COMMIT is unknown, but the transaction may have committed with another key,
+ * which has the same fingerprint. If so, that one replaces *found. */
 static int other_key_find(struct db *d, const struct db_write *req, uint64_t print,
                           struct db_key *found)
 {
@@ -81,9 +87,14 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
     uint64_t print = fingerprint_of(req, cmd);
     int rc = db_idempotency_find(d, cmd->idempotency_key, found);
 
-    if (rc == 0 && !found->known && req->of_transaction && req->of_transaction->asks_outcome &&
-        !db_writer_in_transaction(&d->writer))
-        rc = other_key_find(d, req, print, found);
+    if (rc == 0 && !found->known && asks_outcome(d, req)) {
+        rc = db_idempotency_keys_keyless_find(&d->keys, req->of_transaction->begin_index, print,
+                                              &found->known);
+        if (found->known) /* a COMMIT has no results */
+            return rc;
+        if (rc == 0)
+            rc = other_key_find(d, req, print, found);
+    }
     if (rc)
         return rc;
     if (!found->known) {
@@ -124,6 +135,19 @@ int db_idempotency_keep(struct db *d, struct slice key, const struct db_key *fou
     (void)buf_append(&d->writer.keys, &p, sizeof(p));
     (void)buf_append_slice(&d->writer.keys, key);
     return buf_append_slice(&d->writer.keys, outcome) ? ERR_NOMEM : 0;
+}
+
+int db_idempotency_keyless_commit(struct db *d, const struct db_write *req,
+                                  const struct wire_cmd *cmd)
+{
+    const uint64_t begin_index = req->of_transaction ? req->of_transaction->begin_index : 0;
+
+    if (begin_index == 0) /* no client can ask */
+        return 0;
+    const int rc = db_idempotency_keys_open(&d->keys, &d->config);
+    d->keys.share_bytes = share_bytes(d);
+    return rc ? rc
+              : db_idempotency_keys_keyless_put(&d->keys, begin_index, fingerprint_of(req, cmd));
 }
 
 int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key *found)
@@ -177,7 +201,7 @@ int db_idempotency_may_commit(struct db *d, const struct db_write *req, struct e
         return err_set(why, ERR_ABORTED,
                        "the transaction has ended: a repeated commit has rolled it back");
     /* The question for the outcome has rolled the transaction back, so a replay would have followed. */
-    if (rc == 0 && has_key && req->of_transaction->result.replayed)
+    if (rc == 0 && req->of_transaction->result.replayed)
         rc = db_idempotency_keys_dropped(&d->keys, &dropped);
     if (rc == 0 && dropped > begin_index)
         return err_set(why, ERR_ABORTED,

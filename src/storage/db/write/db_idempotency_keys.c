@@ -5,13 +5,18 @@
  *   seen(row, entry, wall, key, print, outcome)
  *     entry: index in the log; in the rows of the last transaction, its commit number
  *     wall: the latest time at which the key may have been stored
+ *   keyless(began, print)
+ *     the transactions that have committed without a key. A row is much cheaper than a key, and
+ *     displaces none. began: an entry that was committed before the transaction began
  *   dropped(entry)
- *     one row: the highest entry of a key that was removed; 0: none
+ *     one row: the highest entry of a key that was removed, or the one after the highest `began` that
+ *     was removed; 0: none
  *
  * A key expires when the time is certainly more than DB_KEY_AGE_NS later, or when the limit of count
  * or size is reached. Rows are removed in their order. So after a key whose `wall` is too late,
  * expired keys stay in the file for longer, within those limits. */
 #include "db_int.h"
+#include <rq/util/clamp.h>
 
 #define SELECT_KEY_SQL "SELECT row,wall,print,outcome,entry FROM seen "
 
@@ -27,7 +32,11 @@ static const char schema_sql[] =
     " outcome BLOB NOT NULL);"
     "CREATE TABLE IF NOT EXISTS dropped AS SELECT 0 AS entry;"
     "CREATE TRIGGER IF NOT EXISTS dropping AFTER DELETE ON seen"
-    " BEGIN UPDATE dropped SET entry=max(entry,old.entry); END";
+    " BEGIN UPDATE dropped SET entry=max(entry,old.entry); END;"
+    "CREATE TABLE IF NOT EXISTS keyless(began INTEGER, print INTEGER, PRIMARY KEY(began,print))"
+    " WITHOUT ROWID;"
+    "CREATE TRIGGER IF NOT EXISTS trimming AFTER DELETE ON keyless"
+    " BEGIN UPDATE dropped SET entry=max(entry,old.began+1); END";
 
 static int failed(int sqlite_rc)
 {
@@ -57,6 +66,11 @@ static int keys_prepare(struct db_idempotency_keys *k)
         [DB_KEYS_DROPPED] = "SELECT entry FROM dropped",
         [DB_KEYS_RESOLVE] = ("UPDATE seen SET entry=?2 WHERE row>ifnull("
                              "(SELECT row FROM seen WHERE entry<?1 ORDER BY row DESC LIMIT 1),0)"),
+        [DB_KEYS_KEYLESS_PUT] = "INSERT OR IGNORE INTO keyless VALUES(?1,?2)",
+        [DB_KEYS_KEYLESS_FIND] = "SELECT 1 FROM keyless WHERE began=?1 AND print=?2",
+        [DB_KEYS_KEYLESS_TRIM] =
+            ("DELETE FROM keyless WHERE began<="
+             "(SELECT began FROM keyless ORDER BY began DESC LIMIT 1 OFFSET ?1)"),
     };
 
     for (size_t i = 0; i < DB_KEYS_SQL_COUNT; i++)
@@ -262,4 +276,38 @@ int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key,
     k->sum->bytes += outcome.len;
     ASSERT(rc || (k->sum->count <= k->limit.count && k->sum->bytes <= k->limit.bytes));
     return rc ? rc : insert(k, key, seen, outcome);
+}
+
+/* ---- commits without a key ------------------------------------------------------------------- */
+
+static void keyless_bind(sqlite3_stmt *s, uint64_t began, uint64_t print)
+{
+    db_context_statement();
+    (void)sqlite3_bind_int64(s, 1, (sqlite3_int64)began);
+    (void)sqlite3_bind_int64(s, 2, (sqlite3_int64)print);
+}
+
+/* Trimming reads all rows. So only few commits do it, which their random fingerprint selects. */
+int db_idempotency_keys_keyless_put(struct db_idempotency_keys *k, uint64_t began, uint64_t print)
+{
+    enum { KEYS_PER_ROW = 4, TRIMS_PER_RENEWAL = 16 };
+    const uint64_t kept = min_u64(k->limit.count, k->share_bytes / ROW_BYTES) / KEYS_PER_ROW;
+
+    keyless_bind(k->sql[DB_KEYS_KEYLESS_PUT], began, print);
+    const int rc = db_idempotency_keys_run(k, DB_KEYS_KEYLESS_PUT);
+    if (rc || print % (kept / TRIMS_PER_RENEWAL + 1) != 0)
+        return rc;
+    (void)sqlite3_bind_int64(k->sql[DB_KEYS_KEYLESS_TRIM], 1, (sqlite3_int64)kept);
+    return db_idempotency_keys_run(k, DB_KEYS_KEYLESS_TRIM);
+}
+
+int db_idempotency_keys_keyless_find(struct db_idempotency_keys *k, uint64_t began, uint64_t print,
+                                     bool *found)
+{
+    sqlite3_stmt *s = k->sql[DB_KEYS_KEYLESS_FIND];
+
+    keyless_bind(s, began, print);
+    *found = sqlite3_step(s) == SQLITE_ROW;
+    const int rc = sqlite3_reset(s);
+    return rc == SQLITE_OK && db_exec_context()->machine_rc == 0 ? 0 : failed(rc);
 }

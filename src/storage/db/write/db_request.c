@@ -480,5 +480,6 @@ int db_request_commit(struct db *d, struct db_write *req, const struct wire_cmd 
     if (rc || refused)
         return rc;
     d->counters.requests.transactions++;
-    return keyed ? db_idempotency_end(d, cmd->idempotency_key, &found) : 0;
+    return keyed ? db_idempotency_end(d, cmd->idempotency_key, &found)
+                 : db_idempotency_keyless_commit(d, req, cmd);
 }
