@@ -16,7 +16,6 @@ other unsuccessful operation is "info", and its client continues under a new nam
 import itertools
 import json
 import random
-import random
 import threading
 
 import checkers
