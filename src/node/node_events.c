@@ -218,6 +218,7 @@ const struct node_events node_events_table = {
     .current_index = node_health_current_index,
     .is_impaired = node_health_is_impaired,
     .replies_late = speed_links_replies_late,
+    .reads_slowly = speed_machine_reads_slowly,
     .is_ready = node_is_ready,
     .holders_need_leader = holders_need_leader,
     .transfer_ended = writes_resume,

@@ -103,6 +103,7 @@ struct node_events {
     uint64_t (*current_index)(const struct node *n);            /* node_health_current_index */
     bool (*is_impaired)(const struct node *n);                  /* node_health_is_impaired */
     bool (*replies_late)(const struct node *n, raft_id member); /* speed_links_replies_late */
+    bool (*reads_slowly)(const struct node *n);                 /* speed_machine_reads_slowly */
     /* Returns node_status.ready. */
     bool (*is_ready)(const struct node *n);
     /* Returns true if writer_holder_needs_leader is true for any database. */

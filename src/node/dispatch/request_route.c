@@ -20,7 +20,6 @@
 #include "node_int.h"
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
-#include <rq/node/speed.h>
 
 bool node_is_pending(struct node *n, uint64_t ticket)
 {
@@ -113,16 +112,12 @@ static bool may_be_write(const struct request_pending *req)
            (req->payload->len > LIMIT_SHORT_REQUEST_BYTES || !request_read_only_selects(req));
 }
 
-/* The samples of a slow disk expire, so the node tries it again from time to time. */
 static bool cannot_read_soon(const struct request_pending *req)
 {
-    const struct wire_speed *speed = &req->node->speed.report;
+    const bool is_damaged = req->database && !database_access_allows(req->database, USE_READ_QUEUE);
 
-    if (req->read_index.is_left_to_leader)
-        return true;
-    if (req->database && !database_access_allows(req->database, USE_READ_QUEUE))
-        return true;
-    return speed->files.least_ms >= NODE_SLOW_DISK_MS || node_speed_lacks_cpu(speed);
+    return req->read_index.is_left_to_leader || is_damaged ||
+           req->node->events->reads_slowly(req->node);
 }
 
 /* Returns true if a follower leaves a linearizable read to the leader. */

@@ -56,6 +56,9 @@ struct speed_machine {
 void speed_machine_end_interval(struct node *n, uint64_t late_ns);
 /* Updates `log` and `files` of the report, also with operations that have not ended. */
 void speed_machine_report_disk(struct node *n);
+/* Returns true if the database files or the processor are slow. The samples of the files expire when
+ * they are not used, so a caller that avoids them tries them again from time to time. */
+bool speed_machine_reads_slowly(const struct node *n);
 
 /* ---- speed_links.c --------------------------------------------------------------------------- */
 

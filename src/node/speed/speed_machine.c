@@ -182,3 +182,10 @@ void speed_machine_end_interval(struct node *n, uint64_t late_ns)
     m->totals_ns = now_ns;
     speed_machine_report_disk(n);
 }
+
+bool speed_machine_reads_slowly(const struct node *n)
+{
+    const struct wire_speed *own = &n->speed.report;
+
+    return own->files.least_ms >= NODE_SLOW_DISK_MS || node_speed_lacks_cpu(own);
+}
