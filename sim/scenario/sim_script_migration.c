@@ -13,31 +13,33 @@ enum { USERS = 8, CHANGES = 40, SWITCH_MS = 60000, POLL_MS = 100 };
     ORIGINAL "/db/migration?dropped=unused,users.age&renamed=users=people,users.name=full_name"
 
 static const char schema[] =
-    "[\"CREATE TABLE users(id INTEGER PRIMARY KEY, name TEXT UNIQUE, age)\","
-    "\"CREATE TABLE notes(body)\","
+    "[\"CREATE TABLE users(id INTEGER PRIMARY KEY, name TEXT UNIQUE, age, is_first)\","
+    "\"CREATE TABLE notes(body, ids)\","
     "\"CREATE TABLE tags(k TEXT PRIMARY KEY, v) WITHOUT ROWID\","
     "\"CREATE TABLE unused(x)\","
     "\"CREATE VIRTUAL TABLE search USING fts5(body)\","
-    "\"INSERT INTO users(id, name) SELECT value, 'u'||value FROM json_each('[1,2,3,4,5,6,7,8]')\","
-    "\"INSERT INTO tags VALUES('first', 0)\"]";
+    "\"INSERT INTO users SELECT value, 'u'||value, 0, 1 FROM json_each('[1,2,3,4,5,6,7,8]')\","
+    "\"INSERT INTO tags VALUES('first', 0), ('other', -1)\"]";
 
 static const char migration[] = "[\"ALTER TABLE users RENAME TO people\","
                                 "\"ALTER TABLE people RENAME COLUMN name TO full_name\","
                                 "\"ALTER TABLE people DROP COLUMN age\","
+                                "\"ALTER TABLE people ADD backfilled\","
+                                "\"UPDATE people SET backfilled = 1\","
                                 "\"DROP TABLE unused\","
                                 "\"CREATE UNIQUE INDEX by_value ON tags(v)\","
-                                "\"CREATE TABLE audit(body)\","
+                                "\"CREATE TABLE audit(body, ids)\","
                                 "\"CREATE TRIGGER audited AFTER INSERT ON notes BEGIN INSERT INTO "
-                                "audit VALUES(new.body); END\"]";
+                                "audit SELECT new.body, sum(id) FROM people; END\"]";
 
-/* Both queries have the same response if the switch has kept each row, and if the new trigger has
- * fired once for each new note. */
-#define CONTENT(users, name, audit)                                                                \
-    "[\"SELECT id, " name " AS name FROM " users " ORDER BY id\","                                 \
+/* Both queries have the same response if the switch has kept each row, if only the first users have the
+ * backfill, and if the new trigger has fired once for each new note, with the users of that moment. */
+#define CONTENT(users, name, is_first, audit)                                                      \
+    "[\"SELECT id, " name " AS name, " is_first " AS is_first FROM " users " ORDER BY id\","       \
     "\"SELECT rowid, body FROM notes ORDER BY rowid\","                                            \
     "\"SELECT k, v FROM tags ORDER BY k\","                                                        \
     "\"SELECT body FROM search('word') ORDER BY rowid\","                                          \
-    "\"SELECT body FROM " audit " ORDER BY body\"]"
+    "\"SELECT body, ids FROM " audit " ORDER BY body\"]"
 
 /* The caller frees the response. NULL: there was none in time. */
 static char *ask(struct sim_script *g, struct sim_server *v, const char *method, const char *target,
@@ -76,23 +78,20 @@ static void original_change(struct sim_script *g, struct sim_server *leader, uin
     char body[400];
 
     switch (prng_below(&g->rng, 7)) {
-    case 0: /* two rows exchange a unique value, so neither can be updated first */
-        (void)snprintf(body, sizeof(body),
-                       "[\"UPDATE users SET name='-' WHERE name='u%u'\","
-                       "\"UPDATE users SET name='u%u' WHERE name='u%u'\","
-                       "\"UPDATE users SET name='u%u' WHERE name='-'\"]",
-                       user, user, user % USERS + 1, user % USERS + 1);
+    case 0: /* two rows exchange a value that becomes unique, so neither can be updated first */
+        (void)snprintf(body, sizeof(body), "[\"UPDATE tags SET v = -1 - v WHERE v <= 0\"]");
         break;
     case 1:
         (void)snprintf(body, sizeof(body), "[\"UPDATE users SET age=%u WHERE id=%u\"]", number,
                        user);
         break;
-    case 2: /* the name moves to a new row */
-        (void)snprintf(body, sizeof(body), "[\"REPLACE INTO users VALUES(%u, 'u%u', 1)\"]",
-                       USERS + number, user);
+    case 2: /* the name moves to a new row, which may take the id of another */
+        (void)snprintf(body, sizeof(body), "[\"REPLACE INTO users VALUES(%u, 'u%u', 1, NULL)\"]",
+                       number % (2 * USERS), user);
         break;
     case 3:
-        (void)snprintf(body, sizeof(body), "[\"INSERT INTO notes VALUES(%u)\"]", number);
+        (void)snprintf(body, sizeof(body), "[\"INSERT INTO notes SELECT %u, sum(id) FROM users\"]",
+                       number);
         break;
     case 4:
         (void)snprintf(body, sizeof(body), "[\"REPLACE INTO tags VALUES('t%u', %u)\"]", user,
@@ -159,22 +158,36 @@ static struct sim_server *switch_with_a_crash(struct sim_script *g, struct sim_s
     return next;
 }
 
+/* Returns the next leader, or NULL after a violation. */
+static struct sim_server *leader_crash(struct sim_script *g, struct sim_server *leader)
+{
+    sim_script_kill(g, leader);
+    sim_script_restart(g, leader);
+    return sim_script_leader(g);
+}
+
 static void play_fork(struct sim_script *g, struct sim_server *leader)
 {
     static const char query[] = ORIGINAL "/db/query?level=linearizable";
     int status = 0;
 
     fork_migrate(g, leader);
-    for (uint32_t i = 1; i <= CHANGES; i++)
+    for (uint32_t i = 1; leader && i <= CHANGES; i++) {
         original_change(g, leader, i);
+        if (prng_below(&g->rng, CHANGES) == 0)
+            leader = leader_crash(g, leader);
+    }
+    if (!leader)
+        return;
     if (prng_chance_ppm(&g->rng, 500000))
         conflict_play(g, leader);
 
-    char *before = ask(g, leader, "POST", query, CONTENT("users", "name", "notes"), &status);
+    char *before =
+        ask(g, leader, "POST", query, CONTENT("users", "name", "is_first", "notes"), &status);
     leader = switch_with_a_crash(g, leader);
-    char *after =
-        leader ? ask(g, leader, "POST", query, CONTENT("people", "full_name", "audit"), &status)
-               : NULL;
+    char *after = leader ? ask(g, leader, "POST", query,
+                               CONTENT("people", "full_name", "backfilled", "audit"), &status)
+                         : NULL;
     sim_evaluated(g->sim, SIM_C2);
     if (!before || !after || strstr(after, "\"error\"") || strcmp(before, after) != 0)
         sim_violate(g->sim, SIM_C2, "the switch has changed the rows %.300s to %.300s",
@@ -185,8 +198,8 @@ static void play_fork(struct sim_script *g, struct sim_server *leader)
 
 static const struct sim_scenario in_a_fork = {
     .name = "migration_in_a_fork",
-    .text = "a tool renames and drops in a fork, the original changes, and the leader crashes "
-            "around the switch; no row changes",
+    .text = "a tool renames, drops and backfills in a fork, the original changes, and the leader "
+            "crashes; the result is that of migrating first",
     .nodes = 3,
     .plan = sim_plan_alone,
     .play = play_fork,

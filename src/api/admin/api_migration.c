@@ -331,6 +331,9 @@ static void change_propose(struct api_request *r, const struct node_answer *foun
         api_params_has(&r->params, API_FLAG_ONLINE))
         rc = statements_read(r, &statements, &why);
     m->statements = buf_slice(&statements);
+    if (m->state == WIRE_MIGRATION_RUNNING &&
+        node_cluster_version(r->conn->api->node) >= CLUSTER_VERSION_1_4)
+        m->user = api_auth_user(r);
     if (rc)
         api_refuse(r, rc, why.text[0] ? why.text : NULL);
     else if (m->state != WIRE_MIGRATION_OPEN ||

@@ -5,13 +5,14 @@
 #include "wire_int.h"
 #include <rq/wire.h>
 
-enum { VERSION = 1, FLAG_COMPRESS = 1, NAMES_MAX = 100 * 1000 };
+enum { VERSION = 1, FLAG_COMPRESS = 1, FLAG_EXACT = 2, NAMES_MAX = 100 * 1000 };
 
 int wire_backup_put(struct buf *out, const struct wire_backup *b)
 {
     wire_give_u8(out, VERSION);
     wire_give_u8(out, (uint8_t)b->format);
-    wire_give_u8(out, b->compress ? FLAG_COMPRESS : 0);
+    wire_give_u8(out,
+                 (uint8_t)((b->compress ? FLAG_COMPRESS : 0) | (b->is_exact ? FLAG_EXACT : 0)));
     wire_give_u8(out, (uint8_t)b->reader);
     wire_give_u32(out, b->table_count);
     (void)buf_append_slice(out, b->tables);
@@ -40,7 +41,7 @@ int wire_backup_get(struct slice payload, struct wire_backup *b)
     struct wire_reader r = wire_reader_of(payload);
     uint8_t version = wire_take_u8(&r), format = wire_take_u8(&r);
 
-    b->compress = (wire_take_flags(&r, FLAG_COMPRESS) & FLAG_COMPRESS) != 0;
+    const uint8_t flags = wire_take_flags(&r, FLAG_COMPRESS | FLAG_EXACT);
     const uint8_t reader = wire_take_u8(&r);
     b->table_count = wire_take_u32(&r);
     if (r.bad || b->table_count > NAMES_MAX || format > WIRE_BACKUP_VACUUM ||
@@ -48,6 +49,8 @@ int wire_backup_get(struct slice payload, struct wire_backup *b)
         return ERR_PROTOCOL;
     if (version != VERSION)
         return ERR_VERSION;
+    b->compress = (flags & FLAG_COMPRESS) != 0;
+    b->is_exact = (flags & FLAG_EXACT) != 0;
     b->format = (enum wire_backup_format)format;
     b->reader = (enum wire_backup_reader)reader;
     b->tables = slice_of(r.at, r.left);

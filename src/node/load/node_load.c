@@ -15,6 +15,7 @@
  * A database other than `default` adds FINDING at the beginning and, if the load creates it, COMPLETING
  * after the installation (node_load_database.c). The jobs are in node_load_file.c. */
 #include "node_load_int.h"
+#include <rq/node/version.h>
 
 enum { PROGRESS_S = 10 };
 /* Checking, rewriting or executing a file is a long job: it takes a thread and the memory of a
@@ -215,7 +216,10 @@ static void copy_received(void *ctx, const struct node_answer *a)
 static void backup_request(struct node_load *u, struct node_request r, node_reply_fn *received)
 {
     const struct wire_backup backup = {.format = WIRE_BACKUP_DELETE,
-                                       .reader = WIRE_BACKUP_FOR_LOAD};
+                                       .reader = WIRE_BACKUP_FOR_LOAD,
+                                       .is_exact =
+                                           u->config.fork.is_exact &&
+                                           node_cluster_version(u->node) >= CLUSTER_VERSION_1_4};
 
     buf_truncate(&u->bytes, 0);
     int rc = wire_backup_put(&u->bytes, &backup);

@@ -11,6 +11,7 @@
  * long releases it, and becomes an ordinary one. After any failure, REMOVING follows. */
 #include "migration_attempt_int.h"
 
+#include <rq/node/version.h>
 #include <rq/util/text.h>
 
 enum {
@@ -195,14 +196,6 @@ static void hold_set(struct migration_attempt *a, bool holds)
     request_write_resume(d);
 }
 
-static bool writer_is_idle(const struct database *d)
-{
-    const struct writer *w = &d->write.writer;
-
-    return w->state == WRITER_IDLE && !w->needs_entry && w->unpublished_count == 0 &&
-           d->write.holder.transaction == 0;
-}
-
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
 /* The leader has the file, its journal or a vacuumed copy, and the chunks. */
@@ -341,7 +334,7 @@ static void load_propose(struct migration_attempt *a, enum wire_cmd_kind kind,
 {
     struct buf payload;
 
-    buf_init(&payload, 1024);
+    buf_init(&payload, 1024 + load.migration.commands.len);
     if (wire_cmd_load(&payload, kind, &load))
         finish(a, ERR_NOMEM, NULL);
     else
@@ -434,15 +427,21 @@ static void hold_watch(struct migration_attempt *a)
         hold_set(a, false);
 }
 
+static void writer_wait_limit(struct migration_attempt *a)
+{
+    if (elapsed_ms(a, a->phase_ns) >= WAIT_MS)
+        finish(a, ERR_SQL,
+               "a write or a transaction has kept the migration waiting for a minute: "
+               "GET /db/writers shows it");
+}
+
 static void holding_step(struct migration_attempt *a)
 {
-    if (writer_is_idle(a->databases[ORIGINAL])) {
+    if (migration_writer_is_idle(a->databases[ORIGINAL])) {
         a->rounds.held_ns = env_now_ns(a->node->env);
         round_begin(a);
-    } else if (elapsed_ms(a, a->phase_ns) >= WAIT_MS) {
-        finish(a, ERR_SQL,
-               "a write or a transaction has kept the migration from switching for a minute: "
-               "GET /db/writers shows it");
+    } else {
+        writer_wait_limit(a);
     }
 }
 
@@ -492,6 +491,14 @@ static bool members_have_space(struct migration_attempt *a)
     return false;
 }
 
+static bool journal_has_begun(struct migration_attempt *a)
+{
+    if (migration_journal_has_begun(a->databases[ORIGINAL]))
+        return true;
+    writer_wait_limit(a);
+    return false;
+}
+
 /* A statement gets the time of a write, and a second for each megabyte. The file of a database with a size
  * limit can exceed that limit until a VACUUM. */
 static void config_set(struct migration_attempt *a)
@@ -509,6 +516,7 @@ static void config_set(struct migration_attempt *a)
         .run = &a->run,
         .load_id = env_random_u64(n->env) | UINT64_C(1) << 63 | 1, /* as in node_load_begin */
         .path = a->path,
+        .has_history = node_cluster_version(n) >= CLUSTER_VERSION_1_4,
         .limits = {.memory_bytes = c->memory.write,
                    .cache_bytes = mem_budget_cache_max(c->budget, c->memory.check_cache) / 4,
                    .timeout_ns = timeout_ns ? timeout_ns + (a->file_bytes >> 20) * ENV_S_NS : 0,
@@ -572,7 +580,7 @@ static void phase_step(struct migration_attempt *a)
         }
         return;
     case PHASE_SURVEYING:
-        if (a->in_flight == 0 && members_have_space(a))
+        if (a->in_flight == 0 && members_have_space(a) && journal_has_begun(a))
             copy_begin(a);
         return;
     case PHASE_COPYING:

@@ -189,7 +189,5 @@ bool request_quota_refuses_load(const struct request_pending *req)
         return false;
     if (c.load.was_stored) /* a restore or a fork */
         return false;
-    if (c.load.migration.id)
-        return (uint64_t)c.load.migration.page_count * WIRE_PAGE_BYTES > max;
-    return c.load.at + wire_load_chunk_bytes(&c.load) > max;
+    return wire_load_file_bytes(&c.load) > max;
 }

@@ -21,11 +21,8 @@ enum {
 /* A VACUUM can change rowids, and a large one would replace the chunks of the migration. */
 static bool is_being_migrated(const struct database *d)
 {
-    const struct catalog_migrations *all = &d->node->catalog.migrations;
-    const struct wire_migration *m = catalog_migrations_find(all, d->id);
-
-    return (m && (wire_migration_is_active(m) || wire_migration_is_open(m))) ||
-           catalog_migrations_has_fork(all, d->id);
+    return migration_is_pending(d) ||
+           catalog_migrations_has_fork(&d->node->catalog.migrations, d->id);
 }
 
 static bool may_check(const struct database *d)

@@ -378,7 +378,7 @@ static bool load_exceeds_memory(const struct database *d, const struct log_entry
         return false;
     if (wire_cmd_open(slice_of(e->payload, e->len), false, &c) != 0 || !wire_cmd_loads(&c))
         return false;
-    return c.load.at + wire_load_chunk_bytes(&c.load) > load_bytes_max(d);
+    return wire_load_file_bytes(&c.load) > load_bytes_max(d);
 }
 
 /* Returns true if the disk is low, but the free pages of the request's database make up for it.

@@ -205,10 +205,17 @@ struct writer {
     uint32_t unpublished_count; /* its entries that are proposed and not applied */
     uint64_t unpublished_bytes;
     struct {
-        uint64_t bytes;                                 /* size of its entries so far */
-        uint64_t ns;                                    /* when the last of them was proposed */
-        bool continues;                                 /* in a further entry */
-    } last_batch;                                       /* that has made an entry */
+        uint64_t bytes;            /* size of its entries so far */
+        uint64_t ns;               /* when the last of them was proposed */
+        bool continues;            /* in a further entry */
+    } last_batch;                  /* that has made an entry */
+    struct writer_journal {        /* migration_journal.c */
+        bool records;              /* the last batch has */
+        uint64_t unrecorded_index; /* no later entry lacks its rows */
+        uint64_t fork_index;       /* of the log at the last exact fork, … */
+        uint64_t until_ns;         /* … for which rows are recorded until then; 0: no longer */
+        uint64_t log_index;        /* at the start of the last batch */
+    } journal;
     struct env_timer pause;                             /* ends a timed delay of write_admission */
     struct request_pending *requests[WRITER_BATCH_MAX]; /* unless IDLE */
     uint32_t count;

@@ -12,6 +12,7 @@
  * Writes are lost with the leadership unless their last entry was proposed. Their requests are then
  * dispatched again. The database takes them back when it applies an entry of a newer term. */
 #include "node_int.h"
+#include <rq/db/journal.h>
 #include <rq/db/keys.h>
 #include <rq/db/space.h>
 #include <rq/node/clock.h>
@@ -67,6 +68,7 @@ static int writes_run(const struct database *d, struct writer *writer)
 static int batch_execute(const struct database *d, struct writer *writer)
 {
     const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
+    db_journal_set(writer->db, writer->journal.records, writer->journal.log_index);
     const int rc =
         executes_sql_step(writer) ? writer_step_run(writer, d->env) : writes_run(d, writer);
     const bool budget_refused = mem_leave(outer);
@@ -390,6 +392,9 @@ static void batch_submit(struct database *d, uint32_t count)
 
     ASSERT(d->node->view.role == RAFT_LEADER && d->applied_index >= d->node->view.term_start_index);
     ASSERT(count <= WRITER_BATCH_MAX);
+    if (!writer->batch.in_transaction)
+        migration_journal_decide(d);
+    writer->journal.log_index = d->node->view.last_index;
     writer->batch = (struct db_batch){
         .term = d->node->view.hard.term, .writes = writer->writes, .count = count};
     writer->renewed_term = writer->batch.term;

@@ -104,12 +104,14 @@ static void entry_take(void *ctx, const struct db_entry *e, uint64_t ms)
         catalog_change_take(h, e->index, ms, cmd.body);
     if (!archive_entry_is_of(e, h->database_id))
         return;
-    if (cmd.kind == WIRE_CMD_LOAD_INSTALL)
+    struct slice commands = cmd.load.migration.commands;
+    if (cmd.kind == WIRE_CMD_LOAD_INSTALL && commands.len == 0)
         command_take(h, e->index, ms, slice_str(""), slice_str("-- load of a database file"));
-    if (cmd.kind != WIRE_CMD_DELTA)
-        return;
-    wire_delta_open(&cmd, &delta);
-    while (wire_delta_next_command(&delta.commands, &user, &sql))
+    if (cmd.kind == WIRE_CMD_DELTA) {
+        wire_delta_open(&cmd, &delta);
+        commands = delta.commands;
+    }
+    while (wire_delta_next_command(&commands, &user, &sql))
         command_take(h, e->index, ms, user, sql);
 }
 

@@ -61,11 +61,11 @@ static struct catalog_migration record_copy(const struct wire_migration *m)
 {
     struct catalog_migration r = {.stored = *m};
     struct slice *const texts[] = {&r.stored.statements, &r.stored.dropped, &r.stored.renamed,
-                                   &r.stored.error};
+                                   &r.stored.error, &r.stored.user};
     size_t at = 0;
 
-    r.texts =
-        mem_must_alloc(m->statements.len + m->dropped.len + m->renamed.len + m->error.len + 1);
+    r.texts = mem_must_alloc(m->statements.len + m->dropped.len + m->renamed.len + m->error.len +
+                             m->user.len + 1);
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         if (texts[i]->len > 0)
             memcpy(r.texts + at, texts[i]->data, texts[i]->len);

@@ -60,6 +60,7 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
     env_log(d->env, "load", "%sindex %llu: a %s file of %u pages replaces the database",
             text_or(d->config.label, ""), (unsigned long long)e->index,
             cmd->load.migration.id ? "migrated" : "loaded", head->page_count);
+    db_view_log_schema(d, e->index, cmd->load.migration.commands, false);
     db_view_capture(d, e->index, slice_str("{\"op\":\"LOAD\"}"));
     return files_switch(d, e, &loaded, why);
 }

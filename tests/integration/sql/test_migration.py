@@ -1,65 +1,21 @@
 """Online migrations (docs/reference/migrations.md).
 
 A fork stands still while a test writes to the original, so the tests with a fork decide exactly which changes must be
-merged. --rounds is the number of random migrations that are compared with a model."""
+merged. test_migration_result.py and test_migration_model.py compare the result with plain SQLite."""
 import concurrent.futures
 import contextlib
 import json
 import pathlib
-import random
 import sqlite3
 import subprocess
 import threading
-import urllib.parse
 import uuid
 
 import pytest
 
 from harness import Cluster, librqlite, program, until, wait_leader
+from harness.migration import FILL, Database
 from harness.mount import Mount
-
-FILL = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT {})"
-
-
-class Database:
-    def __init__(self, node, *statements, name=None):
-        self.node, self.name = node, name or f"d{uuid.uuid4().hex[:8]}"
-        assert name or node.request("PUT", f"/databases/{self.name}").status == 201
-        self.execute(*statements)
-
-    def request(self, method, path, body=None, ending="", **parameters):
-        return self.node.request(method, f"/databases/{self.name}{ending}/db/{path}?{urllib.parse.urlencode(parameters)}", body, timeout_s=60)
-
-    def execute(self, *statements, ending=""):
-        if statements:
-            response = self.request("POST", "execute", list(statements), ending)
-            assert response.status == 200, response.text
-            assert "error" not in response.text
-
-    def rows(self, sql):
-        return self.request("POST", "query", [sql]).rows()
-
-    def online(self, *statements, **parameters):
-        response = self.request("POST", "execute", list(statements), online=1, **parameters)
-        assert response.status == 200, response.text
-        return response.json()["migration"]
-
-    def begin(self, *migration):
-        for ending, source in [("-base", ""), ("-fork", "-base")]:
-            assert self.node.request("PUT", f"/databases/{self.name}{ending}", {"from": self.name + source, "exact": True}).status == 201
-        assert self.request("PUT", "migration", base=f"{self.name}-base", fork=f"{self.name}-fork").json()["migration"]["state"] == "open"
-        self.execute(*migration, ending="-fork")
-
-    def switch(self, **parameters):
-        return self.request("POST", "migration", **parameters)
-
-    def forks(self):
-        return [d["name"] for d in self.node.request("GET", f"/databases?match={self.name}-*").json()["databases"]]
-
-    def copy(self):
-        db = sqlite3.connect(":memory:", isolation_level=None)
-        db.deserialize(self.request("GET", "backup", fmt="delete").body)
-        return db
 
 
 @pytest.fixture(scope="module")
@@ -103,6 +59,8 @@ MERGED = {
                         ["UPDATE p SET name = 'z', age = 1 WHERE id = 1"], "SELECT age FROM p WHERE id = 1", [["z"]]),
     "new key": (NOTES, ["CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, k, v)", "INSERT INTO n SELECT rowid + 10, * FROM t", "DROP TABLE t",
                         "ALTER TABLE n RENAME TO t"], {}, ["INSERT INTO t VALUES('b', 3)"], "SELECT id FROM t WHERE k = 'b'", [[15]]),
+    "swap beside a trigger": (PEOPLE, ["CREATE TABLE gone(v)", "CREATE TRIGGER i AFTER DELETE ON p BEGIN INSERT INTO gone VALUES(old.id); END"], {}, SWAP,
+                              "SELECT name FROM p WHERE id NOT IN gone ORDER BY id", [["b"], ["a"], ["c"]]),
     "taken rowid": (NOTES, ["INSERT INTO t VALUES('seed', 0)", "CREATE TABLE n(k)",
                             "CREATE TRIGGER i AFTER INSERT ON t BEGIN INSERT INTO n VALUES(new.k); END"],
                     {}, ["INSERT INTO t VALUES('b', 3)"], "SELECT * FROM t NATURAL JOIN n", [["b", 3]]),
@@ -122,7 +80,8 @@ REFUSED = {
     "unnamed table": (PEOPLE, ["ALTER TABLE p RENAME TO q"], {}, [], "say that p is dropped or renamed"),
     "unknown name": (PEOPLE, [], {"dropped": "p.aeg"}, [], "the database has no column p.aeg"),
     "bad list": (PEOPLE, [], {"renamed": "p.age"}, [], "renamed must be TABLE=NEW"),
-    "same value": (PEOPLE, ["UPDATE p SET age = age * 100"], {}, ["UPDATE p SET age = age + 1 WHERE id = 2"], "table p, row with id = 2: the migration has"),
+    "same value": (PEOPLE, ["UPDATE p SET age = age * 100"], {}, ["UPDATE p SET age = age + 1 WHERE id = 2"],
+                   "table p, row with id = 2: the migration has changed its column age"),
     "removed row": (PEOPLE, ["DELETE FROM p WHERE id = 2"], {}, ["UPDATE p SET age = 0 WHERE id = 2"], "table p, row with id = 2: the migration has"),
     "taken key": (PEOPLE, ["INSERT INTO p VALUES(4, 'seed', 0)"], {}, ["INSERT INTO p VALUES(4, 'd', 40)"], "row with id = 4: UNIQUE constraint failed: p.id"),
     "new unique index": (PEOPLE, ["CREATE UNIQUE INDEX i ON p(age)"], {}, ["UPDATE p SET age = 10 WHERE id = 2"], "row with id = 2: UNIQUE constraint failed"),
@@ -144,8 +103,6 @@ REFUSED = {
     "violation in a trigger": (PEOPLE, ["CREATE TABLE ages(v UNIQUE)", "INSERT INTO ages VALUES(5)",
                                         "CREATE TRIGGER i AFTER UPDATE ON p BEGIN INSERT INTO ages VALUES(new.age); END"], {},
                                ["UPDATE p SET age = 5 WHERE id = 1"], "UNIQUE constraint failed: ages.v"),
-    "swap beside a trigger": (PEOPLE, ["CREATE TABLE gone(v)", "CREATE TRIGGER i AFTER DELETE ON p BEGIN INSERT INTO gone VALUES(old.id); END"], {}, SWAP,
-                              "UNIQUE constraint failed: p.name"),
     "orphan by collation": (["CREATE TABLE t(k TEXT COLLATE NOCASE PRIMARY KEY)", "INSERT INTO t VALUES('a')"],
                             ["CREATE TABLE c(k REFERENCES t)", "INSERT INTO c VALUES('A')"], {}, ["DELETE FROM t"], "FOREIGN KEY constraint failed"),
     "orphan by affinity": (PEOPLE, ["CREATE TABLE c(p REFERENCES p)", "INSERT INTO c VALUES('2')"], {}, ["DELETE FROM p WHERE id = 2"],
@@ -155,7 +112,7 @@ REFUSED = {
     "similar key": (NOTES, ["CREATE TABLE n(k TEXT COLLATE NOCASE PRIMARY KEY, v)", "INSERT OR IGNORE INTO n SELECT * FROM t ORDER BY rowid", "DROP TABLE t",
                             "ALTER TABLE n RENAME TO t"], {}, ["UPDATE t SET v = 5 WHERE k = 'A'"], "row with k = A: the migration has removed it"),
     "NULL as key": (["CREATE TABLE t(k TEXT PRIMARY KEY, who, v)", "INSERT INTO t VALUES(NULL, 'x', 1), (NULL, 'y', 1)"], ["DELETE FROM t WHERE who = 'x'"], {},
-                    ["UPDATE t SET v = 5 WHERE who = 'x'"], "row with k = NULL: the migration has removed it"),
+                    ["UPDATE t SET v = 5 WHERE who = 'x'"], "row with k = NULL: its key has a NULL, and the migration has changed its column who"),
     "VACUUM beside a backfill": (LOG, ["ALTER TABLE log ADD big", "UPDATE log SET big = upper(v)"], {}, ["VACUUM"], "VACUUM may have changed its rowid"),
     "VACUUM that moves all rows": ([*LOG, "DELETE FROM log WHERE v = 'y'"], ["ALTER TABLE log ADD big", "UPDATE log SET big = 1"], {}, ["VACUUM"],
                                    "VACUUM may have changed its rowid"),
@@ -285,89 +242,6 @@ def test_a_running_migration_can_be_watched_and_canceled(node):
         assert 'rqlited_migration_running{phase="executing"} 1' in node.request("GET", "/metrics").text
         d.execute("DELETE FROM p")
         assert d.request("DELETE", "migration").json()["migration"]["state"] == endless.result()["state"] == "canceled"
-
-
-# ---- random migrations, compared with a model ----
-
-SCHEMA = ["CREATE TABLE parent(id INTEGER PRIMARY KEY AUTOINCREMENT, u UNIQUE, v, text)",
-          "CREATE TABLE child(k TEXT PRIMARY KEY, p REFERENCES parent ON DELETE CASCADE, v, big)",
-          "CREATE TABLE pair(a, b TEXT COLLATE NOCASE, v, PRIMARY KEY(a, b)) WITHOUT ROWID",
-          "CREATE TABLE audit(what, v)", "CREATE INDEX keeps_rowids_in_vacuum ON audit(v)",
-          "CREATE VIRTUAL TABLE words USING fts5(text, content=parent, content_rowid=id)"]
-TRIGGERS = ["CREATE TRIGGER added AFTER INSERT ON parent BEGIN INSERT INTO words(rowid, text) VALUES(new.id, new.text); "
-            "INSERT INTO audit(v) VALUES(new.id); END",
-            "CREATE TRIGGER gone AFTER DELETE ON parent BEGIN INSERT INTO words(words, rowid, text) VALUES('delete', old.id, old.text); END"]
-# a, b and c are numbers below 100. Each write names its columns, so it has the same meaning in all schemas.
-WRITES = ["INSERT OR IGNORE INTO parent(u, v, text) VALUES({a}, {b}, 'word{c} other{a}')",
-          "UPDATE parent SET v = {a} WHERE id % 7 = {b} % 7", "DELETE FROM parent WHERE u = {a}",
-          "UPDATE parent SET u = -1 WHERE u = {a}; UPDATE parent SET u = {a} WHERE u = {b}; UPDATE parent SET u = {b} WHERE u = -1",
-          "REPLACE INTO child(k, p, v, big) SELECT 'k{a}' || id % 3, id, {b}, printf('%*d', {c} * 99, {a}) FROM parent WHERE u % 10 = {c} % 10",
-          "UPDATE child SET v = {a} WHERE v % 5 = {b} % 5", "UPDATE OR IGNORE child SET k = k || 'x' WHERE v = {a}",
-          "UPDATE child SET big = substr(big, 2) || '{a}' WHERE v % 9 = {b} % 9",
-          f"{FILL.format('{c}')} REPLACE INTO pair(a, b, v) SELECT {{a}} % 9, printf('b%0*d', i % 4 * 200, i), {{b}} FROM c",
-          "UPDATE pair SET b = upper(b), v = {c} WHERE v = {a}", "DELETE FROM pair WHERE v % 4 = {a} % 4 AND a = {b} % 9",
-          "DELETE FROM audit WHERE v % 10 = {a} % 10", "UPDATE audit SET what = {a} WHERE v = {b}"]
-
-
-def rebuild(table, definition, columns):
-    return ["PRAGMA foreign_keys=OFF", f"CREATE TABLE new{definition}", f"INSERT INTO new({columns}) SELECT {columns} FROM {table}",
-            f"DROP TABLE {table}", f"ALTER TABLE new RENAME TO {table}", "PRAGMA foreign_keys=ON"]
-
-
-# None depends on a value, so the model may apply it after all writes. Each has its dropped and renamed names.
-STEPS = [(["CREATE INDEX by_v ON parent(v, text)"], "", ""), (["CREATE UNIQUE INDEX by_k ON child(k, v)"], "", ""), (["VACUUM"], "", ""),
-         (["ALTER TABLE audit ADD flag NOT NULL DEFAULT 1"], "", ""), (["ALTER TABLE audit RENAME what TO kind"], "", "audit.what=kind"),
-         (rebuild("child", "(k TEXT PRIMARY KEY, v INTEGER, p REFERENCES parent ON DELETE CASCADE)", "k, p, v"), "child.big", ""),
-         (rebuild("pair", "(id INTEGER PRIMARY KEY, b TEXT COLLATE NOCASE, a, v, double AS (2 * v) STORED, UNIQUE(a, b))", "a, b, v")
-          + ["ALTER TABLE pair RENAME TO pairs"], "", "pair=pairs"),
-         ([*rebuild("parent", "(id INTEGER PRIMARY KEY AUTOINCREMENT, text, v NOT NULL, u UNIQUE)", "id, u, v, text"), *TRIGGERS], "", "")]
-
-
-def content(db):
-    objects = db.execute("SELECT name, type FROM sqlite_schema WHERE name NOT GLOB 'words_*' ORDER BY name").fetchall()
-    queries = {"words": "SELECT rowid FROM words('word1* OR other2*')", "pairs": "SELECT a, b, v, double FROM pairs"}
-    db.execute("INSERT INTO words(words, rank) VALUES('integrity-check', 1)")
-    assert (db.execute("PRAGMA integrity_check").fetchall(), db.execute("PRAGMA foreign_key_check").fetchall()) == ([("ok",)], [])
-    return objects, [sorted(db.execute(queries.get(name, f"SELECT * FROM {name}")), key=repr)
-                     for name, kind in objects if kind == "table" and name != "sqlite_sequence"]
-
-
-def random_migration(node, seed):
-    def write(count):
-        texts = [rng.choice(WRITES).format(**dict(zip("abc", rng.choices(range(100), k=3), strict=True))) for _ in range(count)]
-        d.execute(*texts)
-        model.executescript(";".join(texts))
-
-    def write_until_the_switch():
-        """Uses only what every migration keeps."""
-        while not done.is_set():
-            late.append(f"INSERT INTO parent(u, v, text) VALUES({1000 + len(late)}, 0, 'word1')")
-            d.execute(late[-1], "UPDATE parent SET v = v + 1 WHERE id % 5 = 0")
-
-    rng, done, late = random.Random(seed), threading.Event(), []
-    first = [f"PRAGMA auto_vacuum={rng.randrange(3)}", "VACUUM", *SCHEMA, *TRIGGERS]
-    d, model = Database(node, *first), sqlite3.connect(":memory:", isolation_level=None)
-    model.executescript(";".join(["PRAGMA foreign_keys=ON", *first]))
-    write(rng.randrange(300))
-    steps = [step for step in STEPS if rng.random() < 0.5]
-    migration = [sql for statements, _, _ in steps for sql in statements]
-    d.begin(";".join(migration) or "SELECT 1")
-    write(rng.randrange(200))
-    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
-        stack.callback(done.set)
-        writer = pool.submit(write_until_the_switch)
-        response = d.switch(dropped=",".join(s[1] for s in steps if s[1]), renamed=",".join(s[2] for s in steps if s[2]))
-    writer.result()
-    assert response.status == 200, response.text
-    model.executescript(";".join([*(f"{sql}; UPDATE parent SET v = v + 1 WHERE id % 5 = 0" for sql in late), *migration]))
-    assert content(d.copy()) == content(model)
-    assert node.request("DELETE", f"/databases/{d.name}").status == 200
-
-
-def test_random_migrations_equal_the_model(node, options):
-    for seed in range(options.seed, options.seed + (options.rounds or 12)):
-        print(f"to repeat it: --seed={seed} --rounds=1")
-        random_migration(node, seed)
 
 
 # ---- a cluster ----

@@ -26,6 +26,7 @@ struct db_migration_config {
     const struct wire_migration *run;
     uint64_t load_id; /* see wire_load */
     const char *path; /* of the file */
+    bool has_history; /* the switch gets commands; see wire_load.migration */
     /* timeout_ns applies to each statement and each merge; copy_bytes to the file; real_digits is not used. */
     struct db_import_limits limits;
 };
@@ -37,15 +38,14 @@ db_migration_create(struct env *e, const struct db_migration_config *config); /*
 int db_migration_copy(struct db_migration *m, struct err_text *why) MUST_USE;
 /* Executes the statements on the file, if there are any. A VACUUM among them runs last, and keeps rowids. */
 int db_migration_execute(struct db_migration *m, struct err_text *why) MUST_USE;
-/* Applies the rows in which the present state of the original differs from the one at the previous call,
- * or else from the base. */
+/* Applies what was written to the original since the previous call, or else since the base. */
 int db_migration_merge(struct db_migration *m, struct err_text *why) MUST_USE;
 /* Builds a payload of kind WIRE_CMD_LOAD_CHUNK on an empty buffer, with up to pages_max pages that no
  * earlier chunk has in their present version. The buffer stays empty if there are none. */
 int db_migration_chunk(struct db_migration *m, uint32_t pages_max, struct buf *payload,
                        struct err_text *why) MUST_USE;
 /* After the last chunk: returns the entry that installs the file, unless the original has changed since the
- * last merge. */
+ * last merge. Its commands are borrowed until db_migration_destroy. */
 struct wire_load db_migration_install(const struct db_migration *m);
 void db_migration_close(
     struct db_migration *m); /* ends all use of the databases; may be repeated */

@@ -40,7 +40,8 @@ struct wire_migration {
     /* Of a run. */
     struct slice statements;       /* a payload of kind WIRE_CMD_EXECUTE */
     struct slice dropped, renamed; /* as in rq/db/migration.h */
-    bool rehearses;                /* it ends before the switch */
+    struct slice user; /* who has started it; unless empty, it needs CLUSTER_VERSION_1_4 */
+    bool rehearses;    /* it ends before the switch */
     /* Of a run that has ended. */
     bool has_rows; /* false if the leader has changed after the switch */
     struct wire_migration_rows rows;
@@ -58,6 +59,10 @@ static inline bool wire_migration_is_open(const struct wire_migration *m)
 {
     return m->fork_id != 0 && !wire_migration_is_active(m);
 }
+
+/* Returns the size that the file of a load has reached with this entry. A page of a migration counts once,
+ * however often it was sent. */
+uint64_t wire_load_file_bytes(const struct wire_load *l);
 
 const char *wire_migration_state_name(enum wire_migration_state state); /* "open", …; static */
 

@@ -62,21 +62,22 @@ void db_view_advance(struct db *d, const struct db_entry *e, bool complete)
     }
 }
 
-/* Not for the entries that are applied again after a start, or by a restore. */
-static void schema_changes_log(struct db *d, uint64_t index, struct slice commands)
+void db_view_log_schema(struct db *d, uint64_t index, struct slice commands, bool is_limited)
 {
     struct slice user, text, statement;
 
     if (!d->config.start_index || index <= *d->config.start_index)
         return;
     while (wire_delta_next_command(&commands, &user, &text)) {
-        while (sql_split_next(&text, &statement))
+        while (sql_split_next(&text, &statement)) {
+            struct env_log_limit unused = {0};
             if (sql_changes_schema(statement))
-                env_log_limited(d->env, &d->view.schema_log, ENV_LOG_INFO, "schema",
-                                "%sindex %llu%s%.*s: %.*s", text_or(d->config.label, ""),
+                env_log_limited(d->env, is_limited ? &d->view.schema_log : &unused, ENV_LOG_INFO,
+                                "schema", "%sindex %llu%s%.*s: %.*s", text_or(d->config.label, ""),
                                 (unsigned long long)index, user.len > 0 ? ", user " : "",
                                 (int)user.len, (const char *)user.data, (int)statement.len,
                                 (const char *)statement.data);
+        }
     }
 }
 
@@ -93,7 +94,7 @@ void db_view_announce(struct db *d, const struct db_entry *e, const struct db_re
     else if (state->changed_index == e->index)
         db_view_capture(d, e->index, slice_str(gap));
     if (state->plans_index != v->state.plans_index)
-        schema_changes_log(d, e->index, delta->commands);
+        db_view_log_schema(d, e->index, delta->commands, true);
 }
 
 void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,

@@ -1,30 +1,67 @@
-/* db_merge.c — one round of a migration: applies the difference between two states of the original to the
- * file. The pages name the rows that may have changed, as for the commit of a program (db_page_rows.c). So
- * it does not matter who has written them, and nothing has to be captured.
+/* db_merge.c — one round of a migration: applies to the file what was written between two states of the
+ * original.
  *
- *   same schema? ─► the pages that differ ─► the changed trees ─► rows ─► counters ─► foreign keys */
+ *   same schema? ─► the pages that differ ─► the journal ─► rows ─► counters ─► foreign keys
+ *
+ * The journal has each change in its order, but it can have gaps. The pages show the net change of each row,
+ * whoever has written it. So a table gets the changes of the journal only if they have exactly that effect,
+ * and the net changes otherwise. */
 #include "db_migration_int.h"
+
+#include <stdarg.h>
 
 enum { STATEMENTS_CACHED = 128 };
 
+int db_merge_exec(struct db_merge *m, struct err_text *why, const char *format, ...)
+{
+    va_list arguments;
+
+    va_start(arguments, format);
+    char *sql = sqlite3_vmprintf(format, arguments);
+    va_end(arguments);
+    const int rc = sql ? db_exec(m->target.conn, sql, why) : db_merge_failed(ERR_NOMEM, why);
+    sqlite3_free(sql);
+    return rc;
+}
+
+int db_merge_queries_compare(sqlite3_stmt *a, sqlite3_stmt *b, bool *are_equal)
+{
+    *are_equal = a && b && sqlite3_column_count(a) == sqlite3_column_count(b);
+    for (int step = SQLITE_ROW; *are_equal && step == SQLITE_ROW;) {
+        step = sqlite3_step(a);
+        *are_equal = sqlite3_step(b) == step;
+        for (int i = 0; *are_equal && i < sqlite3_data_count(a); i++)
+            *are_equal = db_values_equal(sqlite3_column_value(a, i), sqlite3_column_value(b, i));
+    }
+    const int a_rc = db_statement_finish(a, true), b_rc = db_statement_finish(b, true);
+    return a_rc ? a_rc : b_rc;
+}
+
 int db_merge_open(struct db_merge *m, sqlite3 *conn, const struct db_merge_names *names,
-                  struct db_schema *source, struct err_text *why)
+                  struct db_past *base, struct err_text *why)
 {
     m->names = names;
     int rc = db_schema_read(&m->target, conn);
-    rc = rc ? rc : db_stmts_init(&m->stmts, STATEMENTS_CACHED);
     if (rc)
         return db_merge_failed(rc, why);
-    rc = db_merge_plan(m, source, why);
-    return rc ? rc : db_merge_rules_install(m, source, why);
+    m->sql = sqlite3_str_new(NULL);
+    buf_init(&m->parameters, INT32_MAX);
+    rc = db_merge_failed(db_stmts_init(&m->stmts, STATEMENTS_CACHED), why);
+    rc = rc ? rc : db_merge_plan(m, &base->schema, why);
+    rc = rc ? rc : db_merge_sequences_plan(m, &base->schema, why);
+    rc = rc ? rc : db_merge_keys_plan(m, &base->schema, why);
+    rc = rc ? rc : db_merge_deferred_open(m, why);
+    return rc ? rc : db_merge_triggers_install(m, &base->schema, why);
 }
 
 void db_merge_close(struct db_merge *m)
 {
     if (m->target.conn) {
-        db_merge_rules_remove(m);
+        db_merge_triggers_remove(m);
         db_stmts_fini(&m->stmts);
         db_schema_fini(&m->target);
+        sqlite3_free(sqlite3_str_finish(m->sql));
+        buf_fini(&m->parameters);
     }
     db_trees_destroy(m->trees);
     memset(m, 0, sizeof(*m));
@@ -106,30 +143,76 @@ static const struct db_tree *changed_tree(const struct db_merge *m, const struct
     return o && db_tree_is_changed(&c->trees[o - s->objects]) ? &c->trees[o - s->objects] : NULL;
 }
 
-/* ---- AUTOINCREMENT --------------------------------------------------------------------------- */
+/* ---- the tables ------------------------------------------------------------------------------ */
 
-/* A row that was inserted and deleted between two rounds leaves only its number. */
-static int sequence_raise(struct db_merge *m, const struct db_merge_table *t, struct err_text *why)
+static struct db_merge_difference difference_for(struct db_merge *m, struct db_merge_table *t,
+                                                 const struct db_comparison *c,
+                                                 struct err_text *why)
 {
-    const struct db_object *target = db_schema_find(&m->target, "table", t->target_name);
+    return (struct db_merge_difference){m, t, c, changed_tree(m, c, t->source_name), why};
+}
 
-    if (!sql_has_word(slice_str(target->sql), "AUTOINCREMENT"))
+static void statements_trim(struct db_merge *m)
+{
+    db_schema_trim(&m->states[DB_BEFORE]->schema);
+    db_schema_trim(&m->states[DB_AFTER]->schema);
+}
+
+/* Sets round.is_recorded, and fails if the table cannot do without the journal. */
+static int table_examine(const struct db_merge_difference *d)
+{
+    struct db_merge *m = d->merge;
+    struct db_merge_table *t = d->table;
+    uint64_t effect = 0;
+
+    t->round.is_recorded = true;
+    if (!d->tree && !t->round.has_recorded_changes)
         return 0;
-    sqlite3_stmt *read =
-        db_schema_prepare(&m->states[DB_AFTER]->schema,
-                          "SELECT seq FROM sqlite_sequence WHERE name = %Q", t->source_name);
-    const long long seq =
-        read && sqlite3_step(read) == SQLITE_ROW ? sqlite3_column_int64(read, 0) : 0;
-    int rc = db_merge_failed(db_statement_finish(read, true), why);
-    if (rc || seq <= 0)
+    if (t->owner && t->owner->is_written)
+        return err_set(d->why, ERR_SQL,
+                       "table %.100s: the migration has written to the virtual table %.100s too; "
+                       "if triggers fill it, say that it is dropped",
+                       t->source_name, t->owner->source_name);
+    int rc = d->tree ? db_merge_difference_effect(d, &effect) : 0;
+    if (rc == 0 && t->round.has_delete)
+        rc = db_merge_table_examine(m, t, d->why);
+    t->round.is_recorded = effect == t->round.effect;
+    const bool is_order_known = t->round.is_recorded && (m->is_journal_complete || !t->new_trigger);
+    if (rc || is_order_known || !db_merge_is_ordered(m, t))
         return rc;
-    char *sql =
-        sqlite3_mprintf("UPDATE main.sqlite_sequence SET seq = %lld WHERE name = %Q AND seq < %lld;"
-                        "INSERT INTO main.sqlite_sequence SELECT %Q, %lld"
-                        " WHERE NOT EXISTS (SELECT 1 FROM main.sqlite_sequence WHERE name = %Q)",
-                        seq, target->name, seq, target->name, seq, target->name);
-    rc = sql ? db_exec(m->target.conn, sql, why) : db_merge_failed(ERR_NOMEM, why);
-    sqlite3_free(sql);
+    return err_set(d->why, ERR_SQL,
+                   "table %.100s: a new trigger uses it, and the order of its changes was not "
+                   "recorded; create the trigger after the migration",
+                   (t->owner ? t->owner : t)->source_name);
+}
+
+/* For a table that is not ordered. */
+static int table_apply(const struct db_merge_difference *d)
+{
+    struct db_merge *m = d->merge;
+    struct db_merge_table *t = d->table;
+    const struct db_merge_object *o = db_merge_object_of(m, t->target_name);
+
+    if (t->round.is_recorded ? !t->round.has_recorded_changes : !d->tree)
+        return 0;
+    int rc = db_merge_keys_watch(m, o, d->why);
+    if (rc == 0)
+        rc = t->round.is_recorded ? db_merge_journal_apply(m, t, d->why)
+                                  : db_merge_difference_apply(d);
+    rc = rc ? rc : db_merge_deferred_apply(m, t, d->why);
+    return rc ? rc : db_merge_keys_unwatch(m, o, d->why);
+}
+
+static int ordered_tables_apply(struct db_merge *m, struct err_text *why)
+{
+    const struct db_merge_object *end = m->objects + m->target.count;
+    int rc = 0;
+
+    for (const struct db_merge_object *o = m->objects; rc == 0 && o < end; o++)
+        rc = o->is_ordered ? db_merge_keys_watch(m, o, why) : 0;
+    rc = rc ? rc : db_merge_journal_apply(m, NULL, why);
+    for (const struct db_merge_object *o = m->objects; rc == 0 && o < end; o++)
+        rc = o->is_ordered ? db_merge_keys_unwatch(m, o, why) : 0;
     return rc;
 }
 
@@ -137,24 +220,18 @@ static int sequence_raise(struct db_merge *m, const struct db_merge_table *t, st
 
 static int tables_apply(struct db_merge *m, const struct db_comparison *c, struct err_text *why)
 {
-    const bool has_new_sequences = changed_tree(m, c, "sqlite_sequence") != NULL;
     int rc = db_exec(m->target.conn, "BEGIN", why);
 
-    for (const struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count;
-         t++) {
-        const struct db_tree *tree = changed_tree(m, c, t->source_name);
-        if (tree && t->written_owner)
-            rc = err_set(why, ERR_SQL,
-                         "table %.100s: the migration has written to the virtual table %.100s too; "
-                         "if triggers fill it, say that it is dropped",
-                         t->source_name, t->written_owner);
-        else if (tree)
-            rc = db_merge_rows(m, t, c, tree, why);
-        if (rc == 0 && has_new_sequences && t->target)
-            rc = sequence_raise(m, t, why);
-        db_schema_trim(&m->states[DB_BEFORE]->schema);
-        db_schema_trim(&m->states[DB_AFTER]->schema);
+    rc = rc ? rc : db_merge_journal_read(m, why);
+    for (struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count; t++) {
+        const struct db_merge_difference d = difference_for(m, t, c, why);
+        rc = table_examine(&d);
+        if (rc == 0 && !db_merge_is_ordered(m, t))
+            rc = table_apply(&d);
+        statements_trim(m);
     }
+    rc = rc ? rc : ordered_tables_apply(m, why);
+    rc = rc ? rc : db_merge_sequences_apply(m, why);
     rc = rc ? rc : db_merge_keys_check(m, why);
     return rc ? rc : db_exec(m->target.conn, "COMMIT", why);
 }

@@ -4,6 +4,8 @@
  * a schema tells these two apart, so a missing name is an error, even if no row has changed. */
 #include "db_migration_int.h"
 
+#include <stdlib.h>
+
 static bool is_same(const char *a, const char *b)
 {
     return sqlite3_stricmp(a, b) == 0;
@@ -94,11 +96,6 @@ static const struct db_merge_name *name_find(const struct db_merge_names *n, con
     return NULL;
 }
 
-static bool token_has_name(struct sql_token t, const char *name)
-{
-    return slice_equal_nocase(sql_token_unquoted(t).text, slice_str(name));
-}
-
 /* ALTER TABLE writes a new name with or without quotes. */
 static bool token_continues(const struct db_merge_names *n, struct sql_token old,
                             struct sql_token now)
@@ -109,12 +106,12 @@ static bool token_continues(const struct db_merge_names *n, struct sql_token old
     if (!are_names)
         return slice_equal(old.text, now.text);
     for (const struct db_merge_name *name = n->at; name < n->at + n->count; name++) {
-        if (!token_has_name(old, text_or(name->column, name->table)))
+        if (!db_token_names(old, text_or(name->column, name->table)))
             continue;
         /* A name of a dropped column can also belong to another table. */
         if (!name->new_name && !name->column)
             return false;
-        if (name->new_name && token_has_name(now, name->new_name))
+        if (name->new_name && db_token_names(now, name->new_name))
             return true;
     }
     return slice_equal_nocase(sql_token_unquoted(old).text, sql_token_unquoted(now).text);
@@ -138,28 +135,12 @@ bool db_merge_sql_continues(const struct db_merge_names *n, const char *source_s
 
 /* ---- tables ---------------------------------------------------------------------------------- */
 
-/* Returns the virtual table that stores its data in this table, or NULL. */
-static const struct db_object *owner_of(const struct db_schema *s, const char *table)
-{
-    if (!strchr(table, '_'))
-        return NULL;
-    for (const struct db_object *o = s->objects; o < s->objects + s->count; o++) {
-        if (o->root != 0 || strcmp(o->type, "table") != 0)
-            continue;
-        const size_t len = strlen(o->name);
-        if (sqlite3_strnicmp(table, o->name, (int)len) == 0 && table[len] == '_' &&
-            db_shadow_of(o->sql, table + len + 1) == DB_SHADOW_YES)
-            return o;
-    }
-    return NULL;
-}
-
 /* Gets the name of a table in the target, or NULL if it is dropped. The tables of a virtual table follow
  * that one. Returns 0 or ERR_NOMEM. */
 static int target_name_get(struct db_merge *m, const struct db_schema *source, const char *table,
                            const char **out)
 {
-    const struct db_object *owner = owner_of(source, table);
+    const struct db_object *owner = db_schema_owner(source, table);
     const char *stem = owner ? owner->name : table;
     const struct db_merge_name *named = name_find(m->names, stem, NULL);
 
@@ -227,13 +208,15 @@ static int columns_plan(struct db_merge *m, sqlite3 *source_conn, const struct d
                 return err_set(why, ERR_SQL,
                                "two columns would become %.100s.%.100s: say that one is dropped",
                                t->target_name, name);
-        t->columns[i].position = position < 0 ? DB_MERGE_DROPPED : position;
-        t->columns[i].is_key = is_key(source_conn, source, c);
+        t->columns[i] =
+            (struct db_merge_column){.name = db_schema_printf(&m->target, "%s", c->name),
+                                     .position = position < 0 ? DB_MERGE_DROPPED : position,
+                                     .is_key = is_key(source_conn, source, c),
+                                     .is_generated = c->is_generated};
+        if (!t->columns[i].name)
+            return db_merge_failed(ERR_NOMEM, why);
         t->has_key |= t->columns[i].is_key;
     }
-    for (const struct db_column *c = t->target->columns;
-         c < t->target->columns + t->target->column_count; c++)
-        t->has_new_column |= !c->is_generated && !db_merge_column_is_old(t, c->name);
     return db_merge_failed(alias_find(m, t), why);
 }
 
@@ -266,18 +249,12 @@ static int table_plan(struct db_merge *m, struct db_schema *source, struct db_ob
     if (rc)
         return db_merge_failed(rc, why);
     t->has_on_conflict = sql_has_word(slice_str(now->sql), "CONFLICT");
-    return columns_plan(m, source->conn, description, t, why);
+    t->has_rowid = description->has_rowid;
+    rc = columns_plan(m, source->conn, description, t, why);
+    return rc ? rc : db_merge_failed(db_merge_defaults_plan(m, source, t), why);
 }
 
 /* ---- the whole plan -------------------------------------------------------------------------- */
-
-static const struct db_merge_table *table_by_source(const struct db_merge *m, const char *name)
-{
-    for (const struct db_merge_table *t = m->tables; t < m->tables + m->table_count; t++)
-        if (is_same(t->source_name, name))
-            return t;
-    return NULL;
-}
 
 static bool trigger_names(const struct db_schema *s, const char *table)
 {
@@ -285,7 +262,7 @@ static bool trigger_names(const struct db_schema *s, const char *table)
         struct sql_tokens t;
         sql_tokens_init(&t, slice_str(strcmp(o->type, "trigger") == 0 ? o->sql : ""));
         for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
-            if (token_has_name(word, table))
+            if (db_token_names(word, table))
                 return true;
     }
     return false;
@@ -302,9 +279,9 @@ static bool dropped_remains(const struct db_merge *m, const struct db_schema *so
         return !is_filled && db_schema_find(&m->target, "table", name->table) &&
                !db_merge_table_of(m, name->table);
     }
-    const struct db_merge_table *t = table_by_source(m, name->table);
+    const struct db_merge_table *t = db_merge_table_from(m, slice_str(name->table));
     const int position = t && t->target ? position_of(t->target, name->column) : -1;
-    return position >= 0 && !db_merge_column_is_old(t, name->column);
+    return position >= 0 && !db_merge_column_of(t, name->column);
 }
 
 /* The changes of what is dropped are discarded, so a wrong name would lose writes. */
@@ -322,89 +299,92 @@ static int dropped_check(const struct db_merge *m, const struct db_schema *sourc
     return 0;
 }
 
-/* Gets whether both tables have the same rows. Returns 0, or as db_machine_code. */
-static int tables_compare(const struct db_merge *m, struct db_schema *source,
-                          const struct db_merge_table *t, bool *are_equal)
-{
-    const struct db_table *table = db_schema_find(source, "table", t->source_name)->description;
-    sqlite3_stmt *old = db_schema_prepare(source, "%s", table->rows_sql);
-    sqlite3_stmt *now = db_schema_prepare(&m->target, "%s", t->target->rows_sql);
-
-    *are_equal = old && now && sqlite3_column_count(old) == sqlite3_column_count(now);
-    for (int step = SQLITE_ROW; *are_equal && step == SQLITE_ROW;) {
-        step = sqlite3_step(old);
-        *are_equal = sqlite3_step(now) == step;
-        for (int i = 0; *are_equal && i < sqlite3_data_count(old); i++)
-            *are_equal =
-                db_values_equal(sqlite3_column_value(old, i), sqlite3_column_value(now, i));
-    }
-    const int old_rc = db_statement_finish(old, true), now_rc = db_statement_finish(now, true);
-    return old_rc ? old_rc : now_rc;
-}
-
-static void owner_mark(struct db_merge *m, const struct db_schema *source,
-                       const struct db_object *owner)
-{
-    const char *name = table_by_source(m, owner->name)->source_name;
-
-    for (struct db_merge_table *t = m->tables; t < m->tables + m->table_count; t++)
-        if (owner_of(source, t->source_name) == owner)
-            t->written_owner = name;
-}
-
-/* Sets has_virtual_table and each written_owner. */
+/* Sets has_virtual_table, and each owner and is_written. */
 static int virtual_tables_plan(struct db_merge *m, struct db_schema *source, struct err_text *why)
 {
     int rc = 0;
 
     for (struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count; t++) {
-        const struct db_object *owner = owner_of(source, t->source_name);
-        bool is_unchanged = true;
+        const struct db_object *owner = t->target ? db_schema_owner(source, t->source_name) : NULL;
+        bool is_unchanged = false;
         m->has_virtual_table |= !t->target;
-        if (owner && t->target && !t->written_owner)
-            rc = tables_compare(m, source, t, &is_unchanged);
-        if (rc == 0 && !is_unchanged)
-            owner_mark(m, source, owner);
+        t->owner = owner ? db_merge_table_from(m, slice_str(owner->name)) : NULL;
+        if (!t->owner || t->owner->is_written)
+            continue;
+        const struct db_table *old = db_schema_find(source, "table", t->source_name)->description;
+        rc = db_merge_queries_compare(db_schema_prepare(source, "%s", old->rows_sql),
+                                      db_schema_prepare(&m->target, "%s", t->target->rows_sql),
+                                      &is_unchanged);
+        t->owner->is_written = !is_unchanged;
     }
     return db_merge_failed(rc, why);
 }
 
 int db_merge_plan(struct db_merge *m, struct db_schema *source, struct err_text *why)
 {
+    const size_t objects_bytes = (m->target.count + 1) * sizeof(*m->objects);
+
     m->tables = arena_alloc(&m->target.arena, (source->count + 1) * sizeof(*m->tables));
-    if (!m->tables)
+    m->objects = arena_alloc(&m->target.arena, objects_bytes);
+    if (!m->tables || !m->objects)
         return db_merge_failed(ERR_NOMEM, why);
-    for (struct db_object *o = source->objects; o < source->objects + source->count; o++) {
+    memset(m->objects, 0, objects_bytes);
+    for (uint32_t i = 0; i < source->count; i++) {
+        struct db_object *o = source->by_name[i];
+        struct db_merge_table *t = &m->tables[m->table_count];
         if (strcmp(o->type, "table") != 0 || db_merge_is_statistics(o) ||
             is_same(o->name, "sqlite_sequence"))
             continue;
-        struct db_merge_table t = {.source_name = db_schema_printf(&m->target, "%s", o->name)};
-        if (!t.source_name || target_name_get(m, source, o->name, &t.target_name))
+        *t = (struct db_merge_table){.source_name = db_schema_printf(&m->target, "%s", o->name)};
+        if (!t->source_name || target_name_get(m, source, o->name, &t->target_name))
             return db_merge_failed(ERR_NOMEM, why);
-        if (!t.target_name)
+        if (!t->target_name)
             continue;
-        const int rc = table_plan(m, source, o, &t, why);
+        const int rc = table_plan(m, source, o, t, why);
         if (rc)
             return rc;
-        m->tables[m->table_count++] = t;
+        db_merge_object_of(m, t->target_name)->table = t;
+        m->table_count++;
     }
     const int rc = dropped_check(m, source, why);
     return rc ? rc : virtual_tables_plan(m, source, why);
 }
 
-bool db_merge_column_is_old(const struct db_merge_table *t, const char *target_column)
+/* ---- using the plan -------------------------------------------------------------------------- */
+
+const struct db_merge_column *db_merge_column_of(const struct db_merge_table *t,
+                                                 const char *target_column)
 {
-    for (uint32_t i = 0; i < t->column_count; i++)
-        if (t->columns[i].position != DB_MERGE_DROPPED &&
-            is_same(t->target->columns[t->columns[i].position].name, target_column))
-            return true;
-    return false;
+    for (const struct db_merge_column *c = t->columns; c < t->columns + t->column_count; c++)
+        if (c->position != DB_MERGE_DROPPED &&
+            is_same(t->target->columns[c->position].name, target_column))
+            return c;
+    return NULL;
+}
+
+struct db_merge_object *db_merge_object_of(const struct db_merge *m, const char *target_name)
+{
+    const struct db_object *o = db_schema_find(&m->target, "table", target_name);
+
+    return o ? &m->objects[o - m->target.objects] : NULL;
 }
 
 struct db_merge_table *db_merge_table_of(const struct db_merge *m, const char *target_name)
 {
-    for (struct db_merge_table *t = m->tables; t < m->tables + m->table_count; t++)
-        if (is_same(t->target_name, target_name))
-            return t;
-    return NULL;
+    const struct db_merge_object *o = db_merge_object_of(m, target_name);
+
+    return o ? o->table : NULL;
+}
+
+static int source_name_compare(const void *name, const void *table)
+{
+    const struct db_merge_table *t = table;
+
+    return slice_compare_nocase(*(const struct slice *)name, slice_str(t->source_name));
+}
+
+struct db_merge_table *db_merge_table_from(const struct db_merge *m, struct slice source_name)
+{
+    return bsearch(&source_name, m->tables, m->table_count, sizeof(*m->tables),
+                   source_name_compare);
 }

@@ -32,6 +32,7 @@ struct db_migration {
     struct db_import_file *file; /* NULL: it is closed */
     struct db_merge merge;
     struct sent sent;
+    struct buf commands; /* for the history */
     struct {
         _Atomic uint64_t done, total, inserted, updated, deleted;
     } progress;
@@ -46,6 +47,7 @@ struct db_migration *db_migration_create(struct env *e, const struct db_migratio
     m->env = e;
     m->config = *config;
     buf_init(&m->sent.crcs, SIZE_MAX / 2);
+    buf_init(&m->commands, LIMIT_ENTRY_BYTES);
     return m;
 }
 
@@ -158,6 +160,7 @@ void db_migration_destroy(struct db_migration *m)
     db_migration_remove_files(m->env, m->config.path);
     db_merge_names_fini(&m->names);
     buf_fini(&m->sent.crcs);
+    buf_fini(&m->commands);
     mem_free(m);
 }
 
@@ -166,7 +169,7 @@ void db_migration_destroy(struct db_migration *m)
 static int pages_copy(struct db_migration *m, const struct db_past *from, struct env_file *to,
                       uint8_t *pages)
 {
-    const uint32_t count = from->pin.at.page_count;
+    const uint32_t count = from->main.pin.at.page_count;
     int rc = 0;
 
     for (uint32_t first = 0; rc == 0 && first < count; first += COPY_PAGES) {
@@ -223,6 +226,7 @@ int db_migration_copy(struct db_migration *m, struct err_text *why)
     work_begin(m);
     m->merged = &m->pasts[0];
     int rc = db_past_open(m->merged, c->base ? c->base : c->original, why);
+    db_past_keys_release(m->merged);
     m->settings = m->merged->settings;
     rc = rc ? rc : db_merge_names_read(&m->names, c->run, &m->merged->schema, why);
     if (rc == 0)
@@ -387,7 +391,11 @@ int db_migration_execute(struct db_migration *m, struct err_text *why)
     }
     rc = rc ? rc : file_open(m, why);
     rc = rc ? rc : schema_check(m->file->conn, why);
-    rc = rc ? rc : db_merge_open(&m->merge, m->file->conn, &m->names, &m->merged->schema, why);
+    rc = rc ? rc : db_merge_open(&m->merge, m->file->conn, &m->names, m->merged, why);
+    if (rc == 0 && m->config.has_history) {
+        db_migration_history_put(&m->commands, m->config.run, &m->merged->schema, &m->merge.target);
+        rc = m->commands.failed;
+    }
     progress_set(m, 0, 0);
     return work_end(rc, why);
 }
@@ -422,7 +430,7 @@ int db_migration_merge(struct db_migration *m, struct err_text *why)
     work_begin(m);
     int rc = db_past_open(after, m->config.original, why);
     /* The clock starts again, now that the size is known. A new trigger may never end. */
-    db_work_begin_on_file(m->env, (uint64_t)after->pin.at.page_count * DB_PAGE_BYTES,
+    db_work_begin_on_file(m->env, (uint64_t)after->main.pin.at.page_count * DB_PAGE_BYTES,
                           m->config.limits.timeout_ns, m->config.limits.canceled);
     rc = rc ? rc : db_merge_round(&m->merge, before, after, why);
     rc = rc ? rc : fork_check(m, why);
@@ -523,14 +531,16 @@ int db_migration_chunk(struct db_migration *m, uint32_t pages_max, struct buf *p
 struct wire_load db_migration_install(const struct db_migration *m)
 {
     const struct sent *s = &m->sent;
-    struct wire_load install = {
-        .id = m->config.load_id,
-        .at = s->bytes,
-        .digest = s->digest,
-        .if_index = max_u64(m->changed_index, 1),
-        .has_settings = true, /* none is given, so the database keeps them */
-        .index_build = m->has_other_build ? DB_BUILD_UNVERIFIED : 0,
-        .migration = {.id = m->config.run->id, .page_count = s->page_count}};
+    struct wire_load install = {.id = m->config.load_id,
+                                .at = s->bytes,
+                                .digest = s->digest,
+                                .if_index = max_u64(m->changed_index, 1),
+                                .has_settings =
+                                    true, /* none is given, so the database keeps them */
+                                .index_build = m->has_other_build ? DB_BUILD_UNVERIFIED : 0,
+                                .migration = {.id = m->config.run->id,
+                                              .page_count = s->page_count,
+                                              .commands = buf_slice(&m->commands)}};
 
     for (uint32_t i = 0; i < s->page_count; i++) {
         uint32_t crc;

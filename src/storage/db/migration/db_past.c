@@ -5,7 +5,7 @@
 #include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 
-static int page_read(const struct db_past *p, uint32_t number, uint8_t *page, uint32_t *crc)
+static int page_read(const struct db_past_file *f, uint32_t number, uint8_t *page, uint32_t *crc)
 {
     if (db_work_must_stop())
         return ERR_CANCELED;
@@ -14,55 +14,80 @@ static int page_read(const struct db_past *p, uint32_t number, uint8_t *page, ui
         *crc = crc32c(0, page, DB_PAGE_BYTES);
         return 0;
     }
-    const int rc = db_pin_read(&p->pin, number, page, crc);
+    const int rc = db_pin_read(&f->pin, number, page, crc);
     return rc ? db_context_failed(rc) : 0;
 }
 
 int db_past_read(const struct db_past *p, uint32_t number, uint8_t *page)
 {
-    return page_read(p, number, page, &(uint32_t){0});
+    return page_read(&p->main, number, page, &(uint32_t){0});
 }
 
 /* The file has rollback journal mode here, so that SQLite needs no WAL. */
 static int file_read(void *ctx, void *dst, size_t len, uint64_t offset)
 {
-    const struct db_past *p = ctx;
+    const struct db_past_file *f = ctx;
     const size_t from = (size_t)(offset % DB_PAGE_BYTES);
     uint8_t page[DB_PAGE_BYTES];
 
     ASSERT(from + len <= DB_PAGE_BYTES);
-    const int rc = db_past_read(p, (uint32_t)(offset / DB_PAGE_BYTES) + 1, page);
+    const int rc = page_read(f, (uint32_t)(offset / DB_PAGE_BYTES) + 1, page, &(uint32_t){0});
     if (rc)
         return rc;
     if (offset < DB_PAGE_BYTES)
-        db_backup_header_write(page, p->pin.at.page_count, true);
+        db_backup_header_write(page, f->pin.at.page_count, true);
     memcpy(dst, page + from, len);
     return 0;
 }
 
-int db_past_open(struct db_past *p, struct db *d, struct err_text *why)
+/* The caller closes *out, also after an error. */
+static int file_connect(const struct db *d, struct db_past_file *f, sqlite3 **out,
+                        struct err_text *why)
 {
     struct db_config config = d->config;
+
+    f->pin.is_bulk = true;
+    f->files.env = d->env;
+    (void)snprintf(f->files.path, sizeof(f->files.path), "past");
+    f->files.stores[DB_SLOT_MAIN] =
+        (struct db_backing){.exists = true,
+                            .size = (uint64_t)f->pin.at.page_count * DB_PAGE_BYTES,
+                            .read = file_read,
+                            .read_ctx = f};
+    config.cache_pages = 256;
+    return db_conn_open(&f->files, &config, DB_CONN_READER, out, why);
+}
+
+int db_past_keys_open(struct db_past *p, sqlite3 **out, struct err_text *why)
+{
+    ASSERT(p->keys.pin.files);
+    return file_connect(p->db, &p->keys, out, why);
+}
+
+void db_past_keys_release(struct db_past *p)
+{
+    db_pin_end(&p->keys.pin);
+    db_retained_trim(&p->db->keys.files);
+}
+
+int db_past_open(struct db_past *p, struct db *d, struct err_text *why)
+{
+    uint8_t first[DB_PAGE_BYTES];
     sqlite3 *conn = NULL;
+    uint32_t crc = 0;
 
     ASSERT(!p->db);
     p->db = d;
     sqlite3_mutex_enter(d->view.mutex);
-    db_pin_begin(&p->pin, &d->files);
+    db_pin_begin(&p->main.pin, &d->files);
+    db_pin_begin(&p->keys.pin, &d->keys.files);
     p->state = d->view.state;
     sqlite3_mutex_leave(d->view.mutex);
-    p->pin.is_bulk = true;
     p->settings = db_settings_effective(&d->config, &p->state);
 
-    p->files.env = d->env;
-    (void)snprintf(p->files.path, sizeof(p->files.path), "past");
-    p->files.stores[DB_SLOT_MAIN] =
-        (struct db_backing){.exists = true,
-                            .size = (uint64_t)p->pin.at.page_count * DB_PAGE_BYTES,
-                            .read = file_read,
-                            .read_ctx = p};
-    config.cache_pages = 256;
-    int rc = db_conn_open(&p->files, &config, DB_CONN_READER, &conn, why);
+    int rc = db_merge_failed(page_read(&p->main, 1, first, &crc), why);
+    p->journal_sum = db_journal_sum(&p->state, crc);
+    rc = rc ? rc : file_connect(d, &p->main, &conn, why);
     if (rc == 0) {
         db_digits_set(conn, p->settings.real_digits);
         rc = db_merge_failed(db_schema_read(&p->schema, conn), why);
@@ -82,7 +107,8 @@ void db_past_close(struct db_past *p)
         return;
     db_schema_fini(&p->schema);
     db_conn_close(conn);
-    db_pin_end(&p->pin);
+    db_past_keys_release(p);
+    db_pin_end(&p->main.pin);
     db_retained_trim(&p->db->files);
     memset(p, 0, sizeof(*p));
 }
@@ -104,11 +130,11 @@ static int page_compare(struct db_past *const states[DB_SIDES], uint32_t number,
 
     for (enum db_side side = DB_BEFORE; side < DB_SIDES; side++) {
         uint32_t crc = 0;
-        if (number > states[side]->pin.at.page_count) {
+        if (number > states[side]->main.pin.at.page_count) {
             is_in_both = false;
             continue;
         }
-        const int rc = page_read(states[side], number, pages[side], &crc);
+        const int rc = page_read(&states[side]->main, number, pages[side], &crc);
         if (rc)
             return rc;
         shares[side] = wire_page_share(number, crc);
@@ -122,8 +148,10 @@ static int page_compare(struct db_past *const states[DB_SIDES], uint32_t number,
 static int pages_compare(struct db_past *const states[DB_SIDES], struct buf *numbers, uint64_t *sum)
 {
     const struct db_past *before = states[DB_BEFORE], *after = states[DB_AFTER];
-    const uint32_t common = (uint32_t)min_u64(before->pin.at.page_count, after->pin.at.page_count);
-    const uint32_t count = (uint32_t)max_u64(before->pin.at.page_count, after->pin.at.page_count);
+    const uint32_t common =
+        (uint32_t)min_u64(before->main.pin.at.page_count, after->main.pin.at.page_count);
+    const uint32_t count =
+        (uint32_t)max_u64(before->main.pin.at.page_count, after->main.pin.at.page_count);
     int rc = 0;
 
     for (uint32_t number = 1; rc == 0 && number <= count; number++) {
@@ -147,7 +175,7 @@ int db_past_compare(struct db_past *const states[DB_SIDES], struct db_comparison
         rc = db_past_read(p, 1, first);
         const size_t reserved = rc ? 0 : first[FILE_RESERVED_BYTES_AT];
         c->files[side] =
-            (struct db_pages){pages_read, p, p->pin.at.page_count, DB_PAGE_BYTES - reserved,
+            (struct db_pages){pages_read, p, p->main.pin.at.page_count, DB_PAGE_BYTES - reserved,
                               p->state.files[DB_SET_MAIN].sum};
     }
     c->written = buf_slice(numbers);

@@ -30,6 +30,10 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
 
     b->index_build = (uint16_t)d->view.state.build;
     b->settings = db_settings_exported(&d->config, &d->view.state);
+    /* The flag -fk would enforce them again in the fork, and its DROP TABLE would cascade. */
+    if (c->is_for_fork && d->config.foreign_keys &&
+        db_settings_effective(&d->config, &d->view.state).foreign_keys == WIRE_SWITCH_OFF)
+        b->settings.foreign_keys = WIRE_SWITCH_OFF;
     if (c->format == DB_BACKUP_VACUUM) {
         b->vacuum = db_backup_vacuum_new(d, c->path);
         return b->vacuum ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");

@@ -3,17 +3,19 @@
  *   rows: SQLite's pre-update hook ───────────────┬─► events ─► the next entry of the log
  *   schema: compared before and after a statement ┘             ─► the sink of each node (db_view.c)
  *
+ * During an online migration, the rows also go to its journal (db_change_int.h), and are removed from
+ * it like the events.
+ *
  * SQLite reports a row before it is known if the change stays. Events are removed again after:
  *
  *   a rollback of the transaction   SQLite's rollback hook reports it
  *   ROLLBACK TO                     db_savepoints.c has the length of the events at each savepoint
  *   a failed statement              unless its changes stay (OR FAIL): see struct first_row
  */
-#include "db_capture_int.h"
+#include "db_change_int.h"
 #include "db_renumbering.h"
 #include "db_steps.h"
 #include <rq/db/space.h>
-#include <rq/util/crc.h>
 
 enum { KEEP_BYTES = 256 * 1024 }; /* memory that an emptied buffer keeps */
 
@@ -29,12 +31,26 @@ struct first_row {
     struct buf key; /* without rowid: sqlite3_value pointers */
 };
 
+/* How much was captured at some moment. */
+struct mark {
+    size_t events_len, journal_len;
+};
+
+/* What the running statement itself writes, for the journal. */
+struct written {
+    const struct db_table *table; /* NULL: not known yet */
+    bool deletes;
+    struct buf assigned; /* an enum db_assigned as a byte for each column */
+};
+
 struct db_capture {
     struct db *db;
     struct db_events events;
     void *for_copies; /* never written: keeps room in the memory budget until the entry is made */
-    struct db_savepoints savepoints;
-    size_t statement_len; /* of the events before the current statement */
+    struct db_savepoints savepoints, journal_savepoints;
+    struct mark statement_start;
+    struct written written;
+    struct db_change change; /* keeps its memory for the next row */
     bool is_suspended;
     struct db_schema schema; /* read when it is needed; within a statement, that before it */
     bool schema_is_uncommitted, schema_is_stale;
@@ -47,6 +63,22 @@ struct db_capture {
 static size_t events_len(const struct db_capture *c)
 {
     return buf_len(&c->events.text);
+}
+
+static struct db_journal *journal_of(const struct db_capture *c)
+{
+    return &c->db->writer.journal;
+}
+
+static struct mark mark_get(const struct db_capture *c)
+{
+    return (struct mark){events_len(c), buf_len(&journal_of(c)->changes)};
+}
+
+static void mark_restore(struct db_capture *c, struct mark mark)
+{
+    db_events_truncate(&c->events, mark.events_len);
+    db_journal_truncate(journal_of(c), mark.journal_len);
 }
 
 /* Lets the writer run internal SQL. Returns the mode that the caller restores afterwards. */
@@ -78,17 +110,9 @@ static uint64_t row_hash(const struct db_row *r)
     for (uint32_t i = 0; i < r->table->column_count; i++) {
         sqlite3_value *value = db_row_value(r, i);
         struct db_value v = {.type = DB_NULL};
-        uint64_t part = 0;
         if (value)
             db_value_read(value, &v);
-        if (v.type == DB_TEXT || v.type == DB_BLOB) {
-            part =
-                (uint64_t)v.type << 32 | (v.bytes.data ? crc32c(0, v.bytes.data, v.bytes.len) : 0);
-        } else if (v.type != DB_NULL) { /* the hook may report 1.0 as 1 */
-            double real = sqlite3_value_double(value);
-            part = prng_mix(crc32c(0, &real, sizeof(real)), (uint64_t)sqlite3_value_int64(value));
-        }
-        hash = prng_mix(hash, part);
+        hash = prng_mix(hash, db_value_hash(&v));
     }
     return hash;
 }
@@ -182,33 +206,106 @@ static bool first_row_changed(struct db_capture *c)
     return changed;
 }
 
-/* Returns NULL if the rows of the table get no events here. That includes a table that the running statement
- * has created: all its rows follow its SCHEMA event. */
-static const struct db_table *captured_table(struct db_capture *c, const char *name)
-{
-    struct db_object *o =
-        schema_read(c, &c->schema) ? db_schema_find(&c->schema, "table", name) : NULL;
-    struct db_table *t = NULL;
+/* ---- the journal ----------------------------------------------------------------------------- */
 
-    if (!o || !db_object_has_rows(o) || !db_events_include(&c->events, &c->schema, o))
-        return NULL;
+static void written_note(void *ctx, const struct db_written *w)
+{
+    struct written *written = ctx;
+    const struct db_table *t = written->table;
+
+    if (!db_token_names(w->table, t->name))
+        return;
+    written->deletes = w->deletes;
+    for (uint32_t i = 0; w->column.kind != SQL_TOKEN_END && i < t->column_count; i++) {
+        uint8_t *assigned = &written->assigned.data[i];
+        if (*assigned < w->assigned && db_token_names(w->column, t->columns[i].name))
+            *assigned = (uint8_t)w->assigned;
+    }
+}
+
+/* The settings of the session are those from before the request, which may have had the PRAGMA. */
+static bool has_recursive_triggers(struct db_capture *c)
+{
+    int is_on = 0;
+
+    (void)db_query_integer(&c->db->writer.authorizer, "PRAGMA recursive_triggers", &is_on);
+    return is_on;
+}
+
+/* Gives c->change what only the text of its statement shows. Returns 0 or ERR_NOMEM. */
+static int statement_examine(struct db_capture *c, const struct db_table *t)
+{
+    const struct db_run *run = db_exec_context()->progress.run;
+    struct written *written = &c->written;
+
+    if (!run) /* the node renews stored columns */
+        return 0;
+    if (written->table != t) {
+        buf_truncate(&written->assigned, 0);
+        uint8_t *assigned = buf_reserve(&written->assigned, t->column_count);
+        if (!assigned)
+            return ERR_NOMEM;
+        memset(assigned, DB_ASSIGNED_NOTHING, t->column_count);
+        written->table = t;
+        written->deletes = false;
+        db_written_each(slice_str(sqlite3_sql(run->at.stmt->stmt)), written_note, written);
+    }
+    for (uint32_t i = 0; i < t->column_count; i++)
+        c->change.columns[i].assigned = written->assigned.data[i];
+    if (!c->change.exists[DB_AFTER] && !written->deletes && !has_recursive_triggers(c))
+        c->change.flags |= DB_CHANGE_SILENT;
+    return 0;
+}
+
+static void journal_add(struct db_capture *c, const struct db_row *before,
+                        const struct db_row *after)
+{
+    struct buf *out = &journal_of(c)->changes;
+
+    if (out->failed)
+        return;
+    int rc = db_change_set(&c->change, before, after);
+#if RQ_SQLITE_HAS_PREUPDATE
+    c->change.flags = sqlite3_preupdate_depth(before->conn) > 0 ? DB_CHANGE_INDIRECT : 0;
+#endif
+    if (rc == 0 && c->change.flags == 0 && before->table)
+        rc = statement_examine(c, before->table);
+    if (rc)
+        out->failed = rc;
+    else
+        db_change_put(out, &c->change);
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+/* Returns NULL, after a GAP event, if that fails. */
+static const struct db_table *table_describe(struct db_capture *c, struct db_object *o)
+{
     const enum db_authorizer_mode mode = authorizer_stop(c);
+    struct db_table *t = NULL;
     const int rc = db_schema_table(&c->schema, o, &t);
+
     c->db->writer.authorizer.mode = mode;
     if (rc)
         db_events_gap(&c->events, o->name, DB_GAP_UNREADABLE);
     return rc ? NULL : t;
 }
 
-/* SQLite's pre-update hook. */
+/* SQLite's pre-update hook. It ignores a table that the running statement has created, because all its
+ * rows follow its SCHEMA event. */
 static void on_preupdate(void *ctx, sqlite3 *conn, int op, const char *schema, const char *table,
                          sqlite3_int64 old_rowid, sqlite3_int64 new_rowid)
 {
     struct db_capture *c = ctx;
 
-    if (c->is_suspended || strcmp(schema, "main") != 0)
+    if (c->is_suspended || strcmp(schema, "main") != 0 || !schema_read(c, &c->schema))
         return;
-    const struct db_table *t = captured_table(c, table);
+    struct db_object *o = db_schema_find(&c->schema, "table", table);
+    if (!o || !db_object_has_rows(o))
+        return;
+    const bool has_event = db_events_include(&c->events, &c->schema, o);
+    const bool is_recorded = journal_of(c)->records && db_journal_includes(&c->schema, o);
+    const struct db_table *t = has_event || is_recorded ? table_describe(c, o) : NULL;
     if (!t)
         return;
     const struct db_row before = {
@@ -219,33 +316,50 @@ static void on_preupdate(void *ctx, sqlite3 *conn, int op, const char *schema, c
         first_row_set(c, &before, &after);
     else if (c->first_row.table == t && !c->first_row.is_restored)
         c->first_row.is_restored = first_row_returns(&c->first_row, &before, &after);
-    (void)db_events_row(&c->events, &before, &after);
+    if (has_event)
+        (void)db_events_row(&c->events, &before, &after);
+    if (is_recorded)
+        journal_add(c, &before, &after);
 }
 
 /* ---- transactions and savepoints ------------------------------------------------------------- */
 
 void db_capture_roll_back(struct db_capture *c)
 {
-    db_events_truncate(&c->events, c->savepoints.committed_len);
+    mark_restore(c,
+                 (struct mark){c->savepoints.committed_len, c->journal_savepoints.committed_len});
     c->schema_is_stale |= c->schema_is_uncommitted;
+}
+
+static void savepoints_commit(struct db_capture *c)
+{
+    const struct mark now = mark_get(c);
+
+    db_savepoints_commit(&c->savepoints, now.events_len);
+    db_savepoints_commit(&c->journal_savepoints, now.journal_len);
 }
 
 void db_capture_committed(struct db_capture *c)
 {
-    db_savepoints_commit(&c->savepoints, events_len(c));
+    savepoints_commit(c);
     c->schema_is_uncommitted = false;
 }
 
 void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
 {
-    size_t len = events_len(c);
+    struct mark mark = mark_get(c);
 
     if (sqlite3_get_autocommit(c->db->writer.conn)) {
         db_capture_committed(c);
-    } else if (db_savepoints_follow(&c->savepoints, s, &len)) {
-        db_events_truncate(&c->events, len);
+        return;
+    }
+    (void)db_savepoints_follow(&c->journal_savepoints, s, &mark.journal_len);
+    if (db_savepoints_follow(&c->savepoints, s, &mark.events_len)) {
+        mark_restore(c, mark);
         c->schema_is_stale |= c->schema_is_uncommitted;
     }
+    if (c->journal_savepoints.stack.failed)
+        journal_of(c)->changes.failed = ERR_NOMEM;
     c->events.no_memory |= c->savepoints.stack.failed != 0;
 }
 
@@ -254,6 +368,7 @@ void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
 static void schema_forget(struct db_capture *c)
 {
     first_row_clear(&c->first_row);
+    c->written.table = NULL;
     db_schema_fini(&c->schema);
     c->schema_is_stale = false;
     c->statement = CHANGES_ROWS;
@@ -291,7 +406,8 @@ void db_capture_statement_begin(struct db_capture *c)
     first_row_clear(&c->first_row);
     if (c->schema_is_stale)
         schema_forget(c);
-    c->statement_len = events_len(c);
+    c->statement_start = mark_get(c);
+    c->written.table = NULL;
 }
 
 /* After a statement that may have changed the schema. */
@@ -327,15 +443,18 @@ void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, boo
     bool autocommit = sqlite3_get_autocommit(conn);
 
     ASSERT(sqlite3_db_handle(s->stmt) == conn);
-    if (!ok && events_len(c) > c->statement_len) {
+    const struct mark now = mark_get(c), start = c->statement_start;
+    if (!ok && (now.events_len > start.events_len || now.journal_len > start.journal_len)) {
         /* In autocommit mode, db_capture_roll_back would have removed the events. */
         bool stays =
             autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || first_row_changed(c);
         if (!stays)
-            db_events_truncate(&c->events, c->statement_len);
+            mark_restore(c, start);
         /* Only a trigger can change rows before FAIL without counting in changes(). */
-        if (!stays && s->triggers && c->first_row.is_restored)
+        if (!stays && s->triggers && c->first_row.is_restored) {
             db_events_gap(&c->events, NULL, "a failed statement may have kept changes of triggers");
+            journal_of(c)->changes.failed = ERR_ABORTED;
+        }
     }
     if (ok && c->db->writer.authorizer.vacuum)
         vacuum_report(c);
@@ -413,7 +532,7 @@ void db_capture_truncate(struct db_capture *c, size_t len)
     db_events_truncate(&c->events, len);
     if (len == 0)
         copies_release(c);
-    db_savepoints_commit(&c->savepoints, events_len(c));
+    savepoints_commit(c);
 }
 
 void db_capture_install(struct db_capture *c)
@@ -436,15 +555,27 @@ void db_capture_suspend(struct db_capture *c, bool is_suspended)
     c->is_suspended = is_suspended;
 }
 
+static int no_table_is_wanted(void *ctx, const char *table, bool *out)
+{
+    (void)ctx;
+    (void)table;
+    *out = false;
+    return 0;
+}
+
 struct db_capture *db_capture_create(struct db *d)
 {
+    static const struct db_capture_sink only_for_journal = {.wanted = no_table_is_wanted,
+                                                            .shadow_tables = true};
     struct db_capture *c = mem_zalloc(sizeof(*c));
 
     if (!c)
         return NULL;
     c->db = d;
-    db_events_init(&c->events, d->config.capture);
+    db_events_init(&c->events, d->config.capture ? d->config.capture : &only_for_journal);
     db_savepoints_init(&c->savepoints);
+    db_savepoints_init(&c->journal_savepoints);
+    buf_init(&c->written.assigned, KEEP_BYTES);
     buf_init(&c->first_row.key, KEEP_BYTES);
     buf_init(&c->rowid_ranges, INT32_MAX);
     return c;
@@ -456,6 +587,9 @@ void db_capture_destroy(struct db_capture *c)
     buf_fini(&c->first_row.key);
     buf_fini(&c->rowid_ranges);
     db_savepoints_fini(&c->savepoints);
+    db_savepoints_fini(&c->journal_savepoints);
+    buf_fini(&c->written.assigned);
+    db_change_fini(&c->change);
     copies_release(c);
     db_events_fini(&c->events);
     mem_free(c);

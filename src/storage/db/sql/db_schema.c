@@ -44,7 +44,7 @@ sqlite3_stmt *db_schema_prepare(const struct db_schema *s, const char *format, .
     return stmt;
 }
 
-static void value_bind(sqlite3_stmt *stmt, int number, const struct db_value *v)
+void db_value_bind(sqlite3_stmt *stmt, int number, const struct db_value *v)
 {
     if (v->type == DB_INTEGER)
         (void)sqlite3_bind_int64(stmt, number, v->integer);
@@ -75,7 +75,7 @@ sqlite3_stmt *db_schema_query(struct db_schema *s, struct db_query_text *q,
         (void)buf_append(&s->prepared, &q, sizeof(struct db_query_text *));
     }
     for (uint32_t i = 0; i < count; i++)
-        value_bind(q->stmt, (int)i + 1, &values[i]);
+        db_value_bind(q->stmt, (int)i + 1, &values[i]);
     return q->stmt;
 }
 
@@ -193,6 +193,16 @@ struct db_object *db_schema_find(const struct db_schema *s, const char *type, co
     return found ? *found : NULL;
 }
 
+struct db_object *db_schema_owner(const struct db_schema *s, const char *table)
+{
+    const char *suffix = strrchr(table, '_');
+    char *name = suffix ? sqlite3_mprintf("%.*s", (int)(suffix - table), table) : NULL;
+    struct db_object *owner = name ? db_schema_find(s, "table", name) : NULL;
+
+    sqlite3_free(name);
+    return owner && db_shadow_of(owner->sql, suffix + 1) == DB_SHADOW_YES ? owner : NULL;
+}
+
 /* ---- changes --------------------------------------------------------------------------------- */
 
 static bool is_table(const struct db_object *o)
@@ -258,6 +268,24 @@ void db_schema_changes(const struct db_schema *before, const struct db_schema *a
         if (!old || strcmp(old->sql, now->sql) != 0)
             visit(ctx, old, now);
     }
+}
+
+char *db_schema_change_text(const struct db_object *old, const struct db_object *now)
+{
+    const char *type = "TABLE";
+
+    if (old && now)
+        return sqlite3_mprintf("ALTER TABLE \"%w\" -- it is now: %.*s", now->name,
+                               WIRE_COMMAND_TEXT_MAX, now->sql);
+    if (now)
+        return sqlite3_mprintf("%.*s", WIRE_COMMAND_TEXT_MAX, now->sql);
+    if (strcmp(old->type, "index") == 0)
+        type = "INDEX";
+    else if (strcmp(old->type, "view") == 0)
+        type = "VIEW";
+    else if (strcmp(old->type, "trigger") == 0)
+        type = "TRIGGER";
+    return sqlite3_mprintf("DROP %s \"%w\"", type, old->name);
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */

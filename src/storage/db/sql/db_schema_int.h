@@ -91,6 +91,8 @@ static inline bool db_object_has_rows(const struct db_object *o)
 {
     return o->root != 0 && strcmp(o->type, "table") == 0;
 }
+/* Returns the virtual table that stores its data in this table. NULL: none does, or memory is short. */
+struct db_object *db_schema_owner(const struct db_schema *s, const char *table);
 /* Describes an object that has rows. Returns 0, or as db_machine_code. */
 int db_schema_table(struct db_schema *s, struct db_object *o, struct db_table **out) MUST_USE;
 
@@ -113,7 +115,11 @@ void db_schema_changes(const struct db_schema *before, const struct db_schema *a
                        enum db_changes part,
                        void (*visit)(void *ctx, struct db_object *old, struct db_object *now),
                        void *ctx);
+/* Returns such a change as a command for the history; free it with sqlite3_free. NULL: out of memory. */
+char *db_schema_change_text(const struct db_object *old, const struct db_object *now);
 
+/* v: borrowed until the statement is reset. */
+void db_value_bind(sqlite3_stmt *stmt, int number, const struct db_value *v);
 /* Returns a statement that the caller finalizes, or NULL. format: as for sqlite3_mprintf. */
 sqlite3_stmt *db_schema_prepare(const struct db_schema *s, const char *format, ...);
 /* Returns the statement of q with the values as its parameters; the caller resets it before they become
@@ -132,6 +138,13 @@ int db_statement_finish(sqlite3_stmt *stmt, bool had_memory) MUST_USE;
 static inline const char *db_column_text(sqlite3_stmt *s, int column)
 {
     return text_or((const char *)sqlite3_column_text(s, column), "");
+}
+
+static inline struct slice db_column_blob(sqlite3_stmt *s, int column)
+{
+    const void *bytes = sqlite3_column_blob(s, column);
+
+    return slice_of(bytes, bytes ? (size_t)sqlite3_column_bytes(s, column) : 0);
 }
 
 /* ---- db_index.c ------------------------------------------------------------------------------ */

@@ -9,7 +9,7 @@
  *
  * After a large VACUUM, all pages of the tip become the chunks of a load instead, and the tip is taken
  * back. The leader applies these entries like a follower. */
-#include "db_int.h"
+#include "db_change_int.h"
 
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -183,10 +183,12 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
         writer->state.maintenance.first_wall_ns = writer->wall_ns;
     int rc = db_idempotency_store(d);
     if (rc == 0)
+        rc = db_journal_store(d);
+    if (rc == 0)
         rc = file_begin(d, DB_SET_KEYS);
     if (rc == 0)
         rc = pages_put(d, DB_SET_KEYS, SIZE_MAX, out);
-    if (d->capture) {
+    if (d->config.capture) {
         delta.flags |= WIRE_DELTA_CAPTURED;
         delta.events = db_capture_events(d->capture, &failed);
         if (delta.events.len > 0)

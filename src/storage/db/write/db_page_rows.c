@@ -153,6 +153,8 @@ static int events_make(struct db_commit *c, struct db_schema *before, const bool
         db_events_schema(events, before, c->schema, DB_CHANGES_FIRST);
     for (uint32_t i = 0; rc == 0 && i < c->schema->count; i++) {
         rc = is_changed[i] ? db_page_events(c, &c->schema->objects[i]) : 0;
+        if (rc == 0 && is_changed[i] && c->db->writer.journal.records)
+            rc = db_page_journal(c, &c->schema->objects[i]);
         if (rc == ERR_INVALID)
             rc = malformed(c->schema->objects[i].name, why);
         db_schema_trim(c->schema);
@@ -174,22 +176,7 @@ static void command_add(struct buf *history, char *text)
 
 static void change_note(void *history, struct db_object *old, struct db_object *now)
 {
-    const char *type = "TABLE";
-
-    if (old && now) {
-        command_add(history, sqlite3_mprintf("ALTER TABLE \"%w\" -- it is now: %.*s", now->name,
-                                             WIRE_COMMAND_TEXT_MAX, now->sql));
-    } else if (now) {
-        command_add(history, sqlite3_mprintf("%.*s", WIRE_COMMAND_TEXT_MAX, now->sql));
-    } else {
-        if (strcmp(old->type, "index") == 0)
-            type = "INDEX";
-        else if (strcmp(old->type, "view") == 0)
-            type = "VIEW";
-        else if (strcmp(old->type, "trigger") == 0)
-            type = "TRIGGER";
-        command_add(history, sqlite3_mprintf("DROP %s \"%w\"", type, old->name));
-    }
+    command_add(history, db_schema_change_text(old, now));
 }
 
 /* is_changed: NULL if the changed tables are not known. */

@@ -2,6 +2,7 @@
  *
  *   db_page_rows.c     compares the trees before and after it, and handles each changed table:
  *   db_page_events.c     the events for its rows
+ *   db_page_journal.c    its rows for an online migration
  *   db_page_verify.c     the verification of its indexes and stored columns
  *   db_page_keys.c     the keys of the rows that may have changed
  *   db_former.c        the pages and the rows before the commit */
@@ -55,9 +56,10 @@ int db_commit_keys(struct db_commit *c, const struct db_object *table, const str
 int db_commit_former(struct db_commit *c, const struct db_object *table, struct db_schema **schema,
                      struct db_object **out) MUST_USE;
 
-/* These two take a table after db_indexes_read. They return 0; ERR_INVALID: it is malformed; a system
- * error, or that of the writer's limit. The second also returns ERR_SQL with why. */
+/* These three take a table after db_indexes_read. They return 0; ERR_INVALID: it is malformed; a system
+ * error, or that of the writer's limit. The last also returns ERR_SQL with why. */
 int db_page_events(struct db_commit *c, struct db_object *table) MUST_USE;
+int db_page_journal(struct db_commit *c, struct db_object *table) MUST_USE;
 int db_page_verify(struct db_commit *c, struct db_object *table, struct err_text *why) MUST_USE;
 
 #endif

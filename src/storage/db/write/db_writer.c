@@ -3,10 +3,9 @@
  * Within a transaction of SQLite, that is a rollback. After SQLite has committed, it is a rewind of
  * the WAL. The connection is then closed, because it and its virtual tables keep copies of what
  * they have read. */
-#include "db_btree_int.h"
-#include "db_capture_int.h"
+#include "db_change_int.h"
 
-enum { KEEP_BYTES = 64 * 1024 };
+enum { KEEP_BYTES = 64 * 1024, JOURNAL_BYTES_MAX = 8 * 1024 * 1024 /* of one entry */ };
 
 /* ---- the connection -------------------------------------------------------------------------- */
 
@@ -176,6 +175,7 @@ void db_undo_save(struct db *d, struct db_undo *u)
     u->keys_len = buf_len(&d->writer.keys);
     u->commands_len = buf_len(&d->writer.commands.list);
     u->events_len = d->capture ? db_capture_events(d->capture, &failed).len : 0;
+    u->journal_len = buf_len(&d->writer.journal.changes);
 }
 
 void db_undo_restore(struct db *d, const struct db_undo *u)
@@ -201,6 +201,7 @@ void db_undo_restore(struct db *d, const struct db_undo *u)
     d->counters.optimizes = u->counters.optimizes;
     buf_truncate(&writer->keys, u->keys_len);
     db_commands_truncate(&writer->commands, u->commands_len);
+    db_journal_truncate(&writer->journal, u->journal_len);
     if (d->capture)
         db_capture_truncate(d->capture, u->events_len);
 }
@@ -216,6 +217,7 @@ void db_writer_entry_reset(struct db *d)
     writer->parts = (struct db_page_parts){.history = writer->parts.history};
     writer->file = (struct db_writer_file){.on = false};
     writer->shared = writer->maintenance = writer->of_program = false;
+    buf_reset(&writer->journal.changes, KEEP_BYTES);
     if (d->capture)
         db_capture_truncate(d->capture, 0);
     writer->next_entry = DB_ENTRY_NONE;
@@ -234,6 +236,7 @@ void db_writer_begin(struct db *d, uint64_t term)
     ASSERT(d->view.mark_count == 0);
     d->view.own_term = writer->term = term;
     writer->state = d->view.state;
+    writer->journal.is_removed = false;
     writer->tip_wall_ns = d->view.wall_ns;
     sqlite3_mutex_leave(d->view.mutex);
     db_undo_save(d, &writer->base);
@@ -264,6 +267,7 @@ void db_writer_init(struct db_writer *writer)
     buf_init(&writer->parts.history, WIRE_COMMANDS_MAX * WIRE_COMMAND_TEXT_MAX);
     buf_init(&writer->keys, LIMIT_ENTRY_BYTES);
     db_commands_init(&writer->commands);
+    buf_init(&writer->journal.changes, JOURNAL_BYTES_MAX);
 }
 
 void db_writer_fini(struct db_writer *writer)
@@ -275,5 +279,6 @@ void db_writer_fini(struct db_writer *writer)
     buf_fini(&writer->parts.history);
     buf_fini(&writer->keys);
     db_commands_fini(&writer->commands);
+    buf_fini(&writer->journal.changes);
     mem_free(writer->params.at);
 }
