@@ -113,6 +113,7 @@ static void begin_run(struct env_job *job)
         .path = b->path,
         .canceled = &req->canceled,
         .timeout_ns = b->timeout_ns,
+        .is_for_fork = b->reader == WIRE_BACKUP_FOR_LOAD,
     };
 
     const struct mem_scope outer = mem_enter(req->database->memory, MEM_LIMITED);
@@ -340,6 +341,12 @@ void request_backup_start(struct request_pending *req)
     }
     if (!database_access_allows(d, USE_BACKUP)) {
         request_pending_fail(req, ERR_FULL, "the database is being replaced, try again");
+        return;
+    }
+    if (want.is_exact && !migration_journal_prepare_fork(d)) {
+        request_retry_until_timeout(req, ERR_FULL,
+                                    "an exact fork waits for a write or a transaction that has not "
+                                    "ended: GET /db/writers shows it");
         return;
     }
     rc = backup_new(req, &want);
