@@ -381,7 +381,7 @@ struct api {
         int64_t second;
     } date;
     uint64_t responses[API_STATUS_END - API_STATUS_FIRST]; /* by status */
-    struct env_log_limit refusals_limit, queue_failures_limit;
+    struct env_log_limit refusals_limit;
     int64_t start_wall_ns;
     uint64_t start_ns;
     /* All connections that are not freed yet. Idle ones are in the order in which they became
@@ -425,6 +425,7 @@ struct api {
         bool local_reads;       /* api_config.libsql_local_reads */
         struct list queues;     /* `queued`, then those of the other databases that have requests */
         uint64_t last_sequence; /* the highest one of the queues that were freed */
+        struct env_log_limit queue_failures_limit;
         struct api_turns forks, restores, searches;
     } databases;
     struct api_activity *activity; /* api_activity.c */

@@ -66,8 +66,8 @@ const tests = {
     each.forEach((i) => assert.deepEqual([inserted.get(i).getRowsAffected(), inserted.get(i).getLastInsertId()], [1, i + 1]))
     const found = await rows(each.map((i) => `SELECT name FROM foo WHERE name="justin-${i}"`))
     assert.deepEqual(found, each.map((i) => ({ name: `justin-${i}` })))
-    // The number of the last insert stays: nothing was changed by DROP TABLE.
-    assert.equal((await execute('DROP TABLE foo')).get(0).getRowsAffected(), undefined)
+    // DROP TABLE changes no rows. The library gives 0 for a count that is absent.
+    assert.equal((await execute('DROP TABLE foo')).get(0).getRowsAffected(), 0)
   },
 
   async aFailedTransactionLeavesNothing () {

@@ -26,7 +26,7 @@ static void failure_log(struct api_queued *d, uint64_t sequence, struct slice er
 {
     enum { SHOWN_BYTES_MAX = 400 };
 
-    env_log_limited(d->api->env, &d->api->queue_failures_limit, ENV_LOG_WARN, "http",
+    env_log_limited(d->api->env, &d->api->databases.queue_failures_limit, ENV_LOG_WARN, "http",
                     "queued write %llu%s%s has an error: %.*s", (unsigned long long)sequence,
                     d->database_id ? " for the database " : "", d->database,
                     (int)(error.len < SHOWN_BYTES_MAX ? error.len : SHOWN_BYTES_MAX),

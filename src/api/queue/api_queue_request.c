@@ -325,7 +325,8 @@ static void decoded(struct api_request *r, void *state)
     else if (d->has_disallowed_pragma)
         sql_refuse(r, "disallowed pragma", true);
     else if (d->has_unended_transaction)
-        sql_refuse(r, DB_UNENDED_TEXT, false);
+        sql_refuse(r, "the request ends inside a transaction: add its COMMIT; nothing was queued",
+                   false);
     else if (!queued)
         refusal_reply(r, ERR_FULL);
     else

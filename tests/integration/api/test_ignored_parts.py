@@ -134,7 +134,6 @@ def test_libsql_refuses_a_part_that_would_be_lost(node, body):
 @pytest.mark.parametrize("arguments, reason", [
     (["shop", "-e", INSERT], "unexpected argument 'shop'"),
     (["-e", INSERT, "DELETE FROM t"], "unexpected argument"),
-    (["-D", "-e", INSERT], "needs a name"),
     (["-e", ".exit 3", "-e", INSERT], "takes no argument"),
     (["-e", ".status store http", "-e", INSERT], "at most one argument"),
     (["-e", ".param clear a", "-e", INSERT], "use .param"),
@@ -146,7 +145,8 @@ def test_the_shell_refuses_a_surplus_argument(node, arguments, reason):
 
 
 def test_the_shell_runs_a_query_whose_comment_is_not_utf8(node):
-    done = subprocess.run([program("rqlite"), "-p", str(node.http), "-m", "csv", "-e", b"SELECT /* caf\xe9 */ 7 AS n"], capture_output=True, timeout=30, check=True)
+    done = subprocess.run([program("rqlite"), "-p", str(node.http), "-m", "csv", "-e", b"SELECT /* caf\xe9 */ 7 AS n"],
+                          capture_output=True, timeout=30, check=True)
     assert done.stdout.split() == [b"n", b"7"]
 
 

@@ -70,6 +70,12 @@ def test_a_refused_commit_fails_only_its_request(follower):
     assert values(follower, "SELECT v FROM note ORDER BY v") == [1, 2]
 
 
+def test_a_request_does_not_see_the_id_of_another_one_in_its_batch(follower):
+    results = batch(follower, ("", [note(1)]), ("", [note(2)]), *[("", ["INSERT INTO strict VALUES(last_insert_rowid())"])] * 2)
+    assert [len(each) for each in results] == [0, 0, 1, 1]
+    assert values(follower, "SELECT v FROM strict") == []
+
+
 def test_a_failure_that_no_client_waits_for_is_logged_and_counted(follower):
     def failures():
         lines = follower.request("GET", "/metrics").text.splitlines()

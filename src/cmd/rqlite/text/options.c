@@ -161,9 +161,6 @@ static int value_store(struct options *o, const struct option *option, const cha
             return err_set(why, ERR_INVALID, "invalid boolean '%s' for --%s", text, option->name);
         return 0;
     case KIND_TEXT:
-        /* An unset variable of a script must not choose `default`. */
-        if (option == option_of_letter('D') && text[0] == '\0')
-            return err_set(why, ERR_INVALID, "--database needs a name");
         *(const char **)field = text;
         return 0;
     case KIND_PORT:

@@ -22,6 +22,7 @@ REFUSALS = [
     # Rules about several parameters or fields.
     "freshness_strict requires freshness", "is requires if", "a queued write cannot have", "^no statements", "^no value for",
     "a migration does not support the parameter", "dropped and renamed need", "tables requires fmt=sql",
+    "last_insert_id and rows_affected cannot be used with",
     "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
     '"at" requires "from"', 'send "settings" in a PATCH without', 'the body must have "name"',
     '"exact" requires "from"', '"name" is unknown', '"trash"',
