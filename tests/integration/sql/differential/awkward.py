@@ -1,7 +1,12 @@
 """The workload of harness.random_sql: a schema that keeps changing, with every kind of object, and awkward names and comments."""
+import re
+
 from harness.random_sql import Generator
 
 from .statement import Statement
+
+# A node lets no client write to t_data if that is a shadow table, and refuses a full-text table that is its own content.
+UNSUPPORTED = re.compile(r'CREATE VIRTUAL TABLE ("t" |(".*") USING .*content=\2\))', re.DOTALL)
 
 
 class Awkward:
@@ -14,7 +19,7 @@ class Awkward:
 
     def statements(self):
         sql = self.generator.statement(reads=30)
-        if sql.startswith('CREATE VIRTUAL TABLE "t" '):
-            return self.statements()  # the generator's t_data would become its shadow table, which clients of a node cannot write
+        if UNSUPPORTED.match(sql):
+            return self.statements()
         # A statement can end inside a comment, so no other one can follow it in a text.
         return [Statement(sql, stands_alone=True)]

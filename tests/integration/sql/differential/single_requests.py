@@ -63,7 +63,7 @@ def write(trial, endpoint):
     response = trial.post(trial.pick(trial.clients), path, body_of(texts)).json()
     if trial.check_error(whole, response.get("error")):
         # A request that only reads is a query, which continues after an error.
-        is_query = endpoint == "/db/request" and all(each.only_reads or each.uses_savepoint for text in texts for each in text)
+        is_query = endpoint == "/db/request" and not any(each.changes_rows or each.changes_schema for text in texts for each in text)
         check_results(trial, path, expected, response["results"][:len(expected) if is_query else None])
     trial.check_content()
 
@@ -91,23 +91,22 @@ def query(trial):
 
 
 def predict_queued(trial, texts, is_transaction):
-    """The queue refuses an open transaction before it accepts the request. The error of a commit is that of the last text."""
+    """The queue refuses an open transaction before it accepts the request."""
     controls = [each for text in texts for each in text if each.controls_transaction or each.uses_savepoint]
     if controls and controls[-1].begins_with("BEGIN|SAVEPOINT"):
         return Expected(None, [Refusal.UNENDED_TRANSACTION]), []
-    whole, results = predict(trial, texts, is_transaction)
-    if results and is_transaction and whole.errors:
-        return Expected(None), [*results[:-1], whole]
-    return whole, results
+    return predict(trial, texts, is_transaction)
 
 
 def queue(trial):
-    """The request shares its batch with one of the other client. It gets results only if a statement has failed."""
+    """The request usually shares its batch with one of the other client. It gets results only if a statement has failed."""
     client, is_transaction = trial.pick(trial.clients), trial.chance(0.5)
     texts = choose_texts(trial, is_transaction)
     whole, expected = predict_queued(trial, texts, is_transaction)
     client.request("POST", "/db/execute?queue", [OTHER_WRITE])
     response = trial.post(client, f"/db/execute?queue&wait{'&transaction' * is_transaction}", body_of(texts)).json()
+    if whole.errors and "error" not in response:  # in a shared batch, the error of a commit is that of the last text
+        whole, expected = Expected(None), [*expected[:-1], whole]
     if trial.check_error(whole, response.get("error")):
         same("the number of results", len(response["results"]), len(expected) if any(each.errors for each in expected) else 0)
         for each, result in zip(expected, response["results"]):
