@@ -54,10 +54,13 @@ static uint64_t total_bytes_max(const struct db *d)
     const uint64_t file_bytes = d->writer.state.files[DB_SET_MAIN].page_count * DB_PAGE_BYTES;
     const uint64_t max = min_u64(max_u64(TOTAL_BYTES, file_bytes / DATABASE_SHARE),
                                  db_temp_working_bytes(&d->temp) / DATABASE_SHARE);
+    const struct mem_budget *budget = d->keys.files.memory.budget; /* NULL: the file is on disk */
 
-    if (d->config.on_disk || d->config.memory.limit == 0)
+    if (!budget)
         return max;
-    return min_u64(max, d->config.memory.budget / MEMORY_SHARE);
+    /* The journal gives way to the application's own pages, and to the work of the migration. */
+    const uint64_t spare = budget->plan.budget - min_u64(budget->plan.budget, budget->pages);
+    return min_u64(max, spare / MEMORY_SHARE);
 }
 
 static int sum_get(struct db *d, struct db_position at, const struct db_replicated *state,
