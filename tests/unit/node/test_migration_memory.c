@@ -11,7 +11,7 @@ static struct {
 
 static void configure(struct node_config *c)
 {
-    c->db.memory = mem_plan_of(0);
+    c->db.memory = mem_plan_of(1024 * 1024 * 1024);
     c->db.memory.database_write = LIMIT_PAGES * WIRE_PAGE_BYTES;
 }
 
