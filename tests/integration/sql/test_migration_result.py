@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from harness import Cluster, eventually, fixtures, librqlite, program, wait_leader
-from harness.migration import FILL, Database, content, plain, rebuild
+from harness.migration import Database, content, plain, rebuild
 
 USERS = ["CREATE TABLE users(id INTEGER PRIMARY KEY, name UNIQUE, role DEFAULT 'user')", "INSERT INTO users(name) VALUES('ann'), ('bob')"]
 ADMINS = ["ALTER TABLE users ADD is_admin DEFAULT 0", "UPDATE users SET is_admin = 1"]
@@ -64,7 +64,8 @@ SAME = {
     "counter in a later table": (BLOG, COUNTER, POSTING),
     "trigger for each write": (USERS, [EVENTS, noting("UPDATE", "old.name || new.name")],
                                ["UPDATE users SET name = 'x' WHERE id = 1", "UPDATE users SET name = name", "UPDATE users SET name = 'ann' WHERE id = 1"]),
-    "trigger for a row that is gone": (USERS, [EVENTS, noting("INSERT", "new.name")], ["INSERT INTO users(name) VALUES('eve')", "DELETE FROM users WHERE id = 3"]),
+    "trigger for a row that is gone": (USERS, [EVENTS, noting("INSERT", "new.name")],
+                                       ["INSERT INTO users(name) VALUES('eve')", "DELETE FROM users WHERE id = 3"]),
     "trigger of a column": (USERS, [EVENTS, noting("UPDATE OF role", "new.name")], ["UPDATE users SET (\"role\") = ('user')", "UPDATE users SET name = id"]),
     "REPLACE fires no trigger": (USERS, [EVENTS, noting("DELETE", "old.name")], ["REPLACE INTO users(name) VALUES('ann')", "DELETE FROM users WHERE id = 2"]),
     "trigger that reads a view": ([*USERS, "CREATE TABLE votes(v)", "CREATE VIEW total AS SELECT count(*) FROM votes"],
@@ -97,6 +98,8 @@ UNKNOWN = {
     "reused id with new children": ([*USERS, "CREATE TABLE admins(user REFERENCES users ON DELETE CASCADE)"], ["INSERT INTO admins VALUES(2)"], REUSE,
                                     "table admins, row with user = 2: the migration has added such references"),
     "dropped trigger": (VERSIONED, ["DROP TRIGGER bump"], ["UPDATE users SET name = 'x' WHERE id = 2"], "the trigger bump may have written it"),
+    "dropped cascade": ([*BLOG, *POSTING], rebuild("comments", "(id INTEGER PRIMARY KEY, post REFERENCES posts ON DELETE SET NULL, body)", "id, post"),
+                        ["DELETE FROM posts WHERE id = 2"], "table comments, row with id = 4: a cascade of its column post may have written it"),
     "other default": (USERS, rebuild("users", "(id INTEGER PRIMARY KEY, name, role DEFAULT 'guest')", "id, name, role"), REUSE,
                       "its column role may have got the default"),
 }

@@ -173,6 +173,13 @@ static int triggers_check(const struct db_merge_step *s)
                                "the trigger %.80s may have written it, and the migration drops or "
                                "changes that trigger; do that before or after the migration",
                                lost_trigger);
+    if (t->lost_action && (flags & (DB_CHANGE_INDIRECT | DB_CHANGE_NET)) &&
+        s->change->exists[DB_BEFORE])
+        return db_merge_refuse(s,
+                               "a cascade of its column %.80s may have written it, and the "
+                               "migration drops or changes that "
+                               "foreign key; do that before or after the migration",
+                               t->lost_action);
     if (t->new_trigger && (flags & DB_CHANGE_NET))
         return db_merge_refuse(s,
                                "a program has committed it as pages, which do not show how often "
@@ -356,13 +363,12 @@ static int check_explain(const struct db_merge_step *s, uint32_t number)
                                "the migration has changed its column %.80s, which the application "
                                "or one of its triggers has written too",
                                column);
-    return db_merge_refuse(s,
-                           "%s, and the migration has changed its column %.80s, so it may be "
-                           "another row",
-                           key_is_unique(s) ? "the table has other keys after the migration"
-                           : t->has_key     ? "its key has a NULL"
-                                            : "the table has no primary key",
-                           column);
+    const char *reason = t->has_key ? "its key has a NULL" : "the table has no primary key";
+    if (key_is_unique(s))
+        reason = "the table has other keys after the migration";
+    return db_merge_refuse(
+        s, "%s, and the migration has changed its column %.80s, so it may be another row", reason,
+        column);
 }
 
 int db_merge_conflict_explain(const struct db_merge_step *s)
@@ -380,8 +386,9 @@ int db_merge_conflict_explain(const struct db_merge_step *s)
         if (rc == 0 && !exists)
             return check_explain(s, i);
     }
-    return rc ? rc
-              : db_merge_refuse(s, s->table->new_trigger
-                                       ? "a new trigger has discarded its change"
-                                       : "several rows have that key after the migration");
+    if (rc)
+        return rc;
+    return db_merge_refuse(s, s->table->new_trigger
+                                  ? "a new trigger has discarded its change"
+                                  : "several rows have that key after the migration");
 }

@@ -109,7 +109,21 @@ static bool watch_add(struct db_merge *m, struct db_merge_watch watch)
     return o->watches != NULL;
 }
 
-/* Returns true if the source has a foreign key with the same tables, first column and actions. */
+/* Returns true if the schema has a foreign key with these tables, first column and actions. */
+static bool key_exists(const struct db_schema *s, const char *child, const char *parent,
+                       const char *first_column, const char *actions)
+{
+    sqlite3_stmt *stmt = db_schema_prepare(
+        s,
+        "SELECT 1 FROM pragma_foreign_key_list(%Q) WHERE \"table\" = %Q COLLATE NOCASE AND"
+        " seq = 0 AND \"from\" = %Q AND on_delete || on_update = %Q",
+        child, parent, first_column, actions);
+    const bool exists = stmt && sqlite3_step(stmt) == SQLITE_ROW;
+
+    (void)sqlite3_finalize(stmt);
+    return exists;
+}
+
 static bool source_defines(const struct db_merge *m, const struct db_schema *source,
                            const char *const d[FIELDS])
 {
@@ -117,16 +131,34 @@ static bool source_defines(const struct db_merge *m, const struct db_schema *sou
     const struct db_merge_table *parent = db_merge_table_of(m, d[PARENT]);
     const struct db_merge_column *first = child ? db_merge_column_of(child, d[FIRST_COLUMN]) : NULL;
 
-    if (!first || !parent)
-        return false;
-    sqlite3_stmt *stmt = db_schema_prepare(
+    return first && parent &&
+           key_exists(source, child->source_name, parent->source_name, first->name, d[ACTIONS]);
+}
+
+/* Sets t->lost_action. Returns 0, or as db_machine_code. */
+static int lost_action_find(const struct db_merge *m, const struct db_schema *source,
+                            struct db_merge_table *t)
+{
+    sqlite3_stmt *keys = db_schema_prepare(
         source,
-        "SELECT 1 FROM pragma_foreign_key_list(%Q) WHERE \"table\" = %Q COLLATE NOCASE AND"
-        " seq = 0 AND \"from\" = %Q AND on_delete || on_update = %Q",
-        child->source_name, parent->source_name, first->name, d[ACTIONS]);
-    const bool defines = stmt && sqlite3_step(stmt) == SQLITE_ROW;
-    (void)sqlite3_finalize(stmt);
-    return defines;
+        "SELECT \"table\", \"from\", on_delete || on_update FROM pragma_foreign_key_list(%Q)"
+        " WHERE seq = 0 AND (on_delete NOT IN ('NO ACTION', 'RESTRICT') OR"
+        " on_update NOT IN ('NO ACTION', 'RESTRICT'))",
+        t->source_name);
+
+    while (keys && sqlite3_step(keys) == SQLITE_ROW) {
+        const struct db_merge_table *parent =
+            db_merge_table_from(m, slice_str(db_column_text(keys, 0)));
+        for (const struct db_merge_column *c = t->columns; c < t->columns + t->column_count; c++) {
+            if (strcmp(c->name, db_column_text(keys, 1)) != 0)
+                continue;
+            if (!parent || c->position == DB_MERGE_DROPPED ||
+                !key_exists(&m->target, t->target_name, parent->target_name,
+                            t->target->columns[c->position].name, db_column_text(keys, 2)))
+                t->lost_action = c->name;
+        }
+    }
+    return db_statement_finish(keys, true);
 }
 
 /* Appends the key at which keys_sql is, unless its parent is no table. Returns false if memory is short. */
@@ -184,8 +216,10 @@ int db_merge_keys_plan(struct db_merge *m, struct db_schema *source, struct err_
     }
     m->key_count = (uint32_t)(buf_len(&keys) / sizeof(*m->keys));
     m->keys = db_schema_keep_array(&m->target, &keys);
-    const int rc = db_merge_failed(db_statement_finish(rows, has_memory && m->keys), why);
-    return rc ? rc : collected_create(m, width, why);
+    int rc = db_statement_finish(rows, has_memory && m->keys);
+    for (struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count; t++)
+        rc = lost_action_find(m, source, t);
+    return rc ? db_merge_failed(rc, why) : collected_create(m, width, why);
 }
 
 /* ---- collecting ------------------------------------------------------------------------------ */

@@ -260,7 +260,8 @@ int db_merge_row_put_back(const struct db_merge_step *s, struct slice *rows)
                 s->change->columns[i].values[DB_AFTER];
     const int64_t rowid = changes_rowid(s) ? s->change->rowids[DB_AFTER] : former.rowids[DB_BEFORE];
     const bool has_rowid = changes_rowid(s) || (t->target->rowid && t->alias_position < 0);
-    rc = rc ? rc : row_insert(s, &former, has_rowid ? &rowid : NULL);
+    if (rc == 0)
+        rc = row_insert(s, &former, has_rowid ? &rowid : NULL);
     db_change_fini(&former);
     return rc;
 }

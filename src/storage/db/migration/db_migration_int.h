@@ -119,6 +119,8 @@ struct db_merge_table {
     const char *lost_trigger; /* of one that writes to it, and that the target lacks; NULL: none */
     struct db_merge_set *sets;
     bool may_be_replaced; /* a trigger of the source may delete its rows by REPLACE */
+    /* db_merge_keys.c: a column whose foreign key has an action that the target lacks; NULL: none. */
+    const char *lost_action;
     /* db_merge_sequences.c */
     int64_t sequence; /* of the source, as far as it is merged */
     bool is_rebuilt;  /* and its counter is not restored yet */

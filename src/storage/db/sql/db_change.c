@@ -107,7 +107,8 @@ uint64_t db_value_hash(const struct db_value *v)
                              : prng_hash(v->type, "", 0);
     if (v->type == DB_NULL)
         return 0;
-    const bool is_whole = v->real >= -0x1p63 && v->real < 0x1p63 && v->real == trunc(v->real);
+    const bool is_whole =
+        v->real >= -0x1p63 && v->real < 0x1p63 && v->real == (double)(int64_t)v->real;
     if (v->type == DB_REAL && !is_whole)
         return prng_hash(DB_REAL, &v->real, sizeof(v->real));
     return prng_mix(DB_INTEGER, (uint64_t)(v->type == DB_REAL ? (int64_t)v->real : v->integer));
