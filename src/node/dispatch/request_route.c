@@ -104,14 +104,6 @@ static void dispatch_backup(struct request_pending *req, bool leader)
         request_forward(req);
 }
 
-/* A follower would have to open the database and prepare the statements of a write, only to forward
- * it. The text of a large request is not examined on the LOOP. */
-static bool may_be_write(const struct request_pending *req)
-{
-    return req->args.f.kind == WIRE_REQUEST && req->class == CLASS_UNKNOWN &&
-           (req->payload->len > LIMIT_SHORT_REQUEST_BYTES || !request_read_only_selects(req));
-}
-
 static bool cannot_read_soon(const struct request_pending *req)
 {
     const bool is_damaged = req->database && !database_access_allows(req->database, USE_READ_QUEUE);
@@ -127,8 +119,9 @@ static bool is_left_to_leader(const struct request_pending *req)
 
     if (request_stall_disk_hangs(req->node) && is_sql && !req->args.finds)
         return true;
+    /* A REQUEST may write. A follower would open the database and prepare it, only to forward it. */
     return req->args.leader_may_read &&
-           (req->args.redirect || cannot_read_soon(req) || may_be_write(req));
+           (req->args.redirect || req->args.f.kind == WIRE_REQUEST || cannot_read_soon(req));
 }
 
 /* Returns true if this node executes a read of this level itself, instead of forwarding it. */

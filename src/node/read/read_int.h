@@ -32,8 +32,6 @@ void request_read_start(struct request_pending *req, bool classify);
 /* Starts the jobs of queued reads, as long as places are free. */
 void request_read_start_next(struct node *n);
 void request_read_resume(struct database *d); /* it allows USE_READ_START again */
-/* Returns true if the text alone shows that all statements only read. Also within jobs. */
-bool request_read_only_selects(const struct request_pending *req);
 /* Starts a request of step SNAPSHOT or READ. */
 void request_read_step(struct request_pending *req);
 /* Replies with rc, why and out of a read that has ended. */

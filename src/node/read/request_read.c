@@ -149,7 +149,10 @@ static bool is_only_classified(const struct request_pending *req)
     return req->state == REQUEST_CLASSIFY && (req->class == CLASS_WRITES || needs_index);
 }
 
-bool request_read_only_selects(const struct request_pending *req)
+/* Returns true if the text alone shows that all statements only read. In a transaction such
+ * statements are not prepared for classification. So a SELECT that cannot be prepared fails on the
+ * snapshot, and does not count as a write. */
+static bool only_selects(const struct request_pending *req)
 {
     struct slice sql, statement;
     struct wire_cmd cmd;
@@ -189,9 +192,7 @@ static void read_run(struct env_job *job)
     if (!r->reader)
         req->rc = db_reader_open(req->database->db, &r->reader, &req->why);
     if (req->rc == 0 && req->state == REQUEST_CLASSIFY) {
-        /* In a transaction, a SELECT that cannot be prepared fails on the snapshot, and does not
-         * count as a write. */
-        bool read_only = req->args.f.step && request_read_only_selects(req);
+        bool read_only = req->args.f.step && only_selects(req);
         if (!read_only)
             req->rc = read_classify(req, &read_only);
         req->class = read_only ? CLASS_READS : CLASS_WRITES;

@@ -60,7 +60,7 @@ def test_a_follower_shows_each_acknowledged_write(nodes, prefix):
             assert follower.request("POST", prefix + ("/db/query", "/db/request")[value % 3 - 1], ["SELECT max(v) FROM t"]).rows() == [[value]]
 
 
-def test_a_follower_serves_reads_and_forwards_the_rest(nodes):
+def test_a_follower_serves_queries_and_forwards_the_rest(nodes):
     leader, follower, _ = nodes
     wait_equal(nodes)
 
@@ -69,6 +69,6 @@ def test_a_follower_serves_reads_and_forwards_the_rest(nodes):
         assert '"error"' not in response.text
         return response.headers["X-Rqlite-Served-By"]
 
-    assert served_by("/db/query", COUNT) == served_by("/db/request", COUNT) == f"localhost:{follower.http}"
-    assert served_by("/db/request", "DELETE FROM t WHERE 0") == f"localhost:{leader.raft}"
+    assert served_by("/db/query", COUNT) == f"localhost:{follower.http}"
+    assert served_by("/db/request", COUNT) == f"localhost:{leader.raft}"
     assert follower.request("POST", "/db/query?redirect", [COUNT]).status == 301
