@@ -20,6 +20,8 @@ struct request {
     struct env_fetch_body content;
     enum fs_patience patience; /* of a lookup */
     bool is_once;              /* it must not be repeated if a node may have executed it */
+    unsigned refusals;         /* in the last round: nodes whose answer no election would change */
+    bool is_refused;           /* all nodes have given such an answer */
 };
 
 enum { VALUE_BYTES = 24 };
@@ -53,11 +55,12 @@ static int attempt_failed(const struct request *r, struct wire_failure failure)
 }
 
 /* Returns the result for a status that is no success, or else as attempt_failed. */
-static int refusal_of(const struct request *r, int status, const struct response_headers *h)
+static int refusal_of(struct request *r, int status, const struct response_headers *h)
 {
     const struct wire_failure failure =
         wire_failure_of_response(status, slice_str(h->code), slice_str(h->outcome));
 
+    r->refusals += status == 400 || failure.rc == ERR_NOT_RESTORED;
     if (status == 404)
         return r->name[0] ? ERR_NO_DATABASE : ERR_UNREACHABLE;
     if (status == 409)
@@ -146,6 +149,7 @@ static int nodes_ask(struct fs *fs, struct request *r, struct err_text *why)
     fs_options_urls(&fs->options, r->name, text);
     for (struct slice rest = slice_str(text); rest.len > 0 && count < FS_RULES_MAX;)
         urls[count++] = text_cut(&rest, ',');
+    r->refusals = 0;
     for (unsigned i = 0, first = fs->url_index; rc == ERR_UNREACHABLE && i < count; i++) {
         const unsigned index = (first + i) % count;
         const unsigned shares = count < 3 ? count : 3;
@@ -153,6 +157,7 @@ static int nodes_ask(struct fs *fs, struct request *r, struct err_text *why)
         if (rc != ERR_UNREACHABLE)
             fs->url_index = index;
     }
+    r->is_refused = r->refusals == count;
     return rc;
 }
 
@@ -161,7 +166,7 @@ static int nodes_ask_until(struct fs *fs, struct request *r, uint64_t end_ns, st
 {
     for (bool first = true;; first = false, fs_sleep(PAUSE_MS)) {
         const int rc = nodes_ask(fs, r, why);
-        if (rc != ERR_UNREACHABLE || fs->stopping || env_now_ns(fs->env) >= end_ns)
+        if (rc != ERR_UNREACHABLE || r->is_refused || fs->stopping || env_now_ns(fs->env) >= end_ns)
             return rc;
         if (first)
             env_warn(fs->env, "mount", "waiting for the cluster: %s", why->text);
@@ -190,7 +195,7 @@ static int lookup(struct fs *fs, struct request *r, struct err_text *why)
     if (began_ns >= end_ns && began_ns < outage->resume_ns)
         return err_set(why, ERR_UNREACHABLE, "no node has answered a moment ago");
     const int rc = nodes_ask_until(fs, r, end_ns, why);
-    if (rc != ERR_UNREACHABLE) {
+    if (rc != ERR_UNREACHABLE || r->is_refused) {
         outage->began_ns = outage->resume_ns = 0;
         return rc;
     }

@@ -99,8 +99,8 @@ int fs_prepare_check_path(struct fs *fs, const struct fs_record *r, struct err_t
                    r->name);
 }
 
-/* Waits until the cluster answers. known: the directory has databases that may be read without
- * the cluster, so one failed attempt only gives a warning. */
+/* Waits until the cluster answers. known: the directory has databases, so the mount also starts
+ * without the cluster: at once if they may be read then, and otherwise after --timeout. */
 static int cluster_check(struct fs *fs, bool known, struct err_text *why)
 {
     const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
@@ -113,13 +113,15 @@ static int cluster_check(struct fs *fs, bool known, struct err_text *why)
         for (size_t at = 0; rc == 0 && at < buf_len(&names); at += sizeof(struct fs_record))
             rc = fs_prepare_check_path(fs, (const void *)(names.data + at), why);
         buf_fini(&names);
-        if (rc != ERR_UNREACHABLE || (!known && env_now_ns(fs->env) >= end_ns))
+        const bool is_late = env_now_ns(fs->env) >= end_ns;
+        if (rc != ERR_UNREACHABLE || (is_late && !known))
             return rc;
-        if (first)
-            env_warn(fs->env, "mount", "%s the cluster: %s",
-                     known ? "starting without" : "waiting for", why->text);
-        if (known)
+        if (known && (is_late || fs_options_allows_stale_reads(&fs->options))) {
+            env_warn(fs->env, "mount", "starting without the cluster: %s", why->text);
             return 0;
+        }
+        if (first)
+            env_warn(fs->env, "mount", "waiting for the cluster: %s", why->text);
     }
 }
 
@@ -171,7 +173,5 @@ int fs_databases_prepare(struct fs *fs, struct err_text *why)
     if (rc)
         return rc;
     const bool known = has_replica(fs) || fs_tree_walk(fs, "", false, fs_placeholder_visit, NULL);
-    return cluster_check(
-        fs, known && !fs_identity_is_moving(fs) && fs_options_allows_stale_reads(&fs->options),
-        why);
+    return cluster_check(fs, known && !fs_identity_is_moving(fs), why);
 }

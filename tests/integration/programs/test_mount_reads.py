@@ -100,8 +100,8 @@ def test_first_read_of_a_stored_replica_needs_the_cluster(cluster, node, locking
         sql(ROWS)
     mount.terminate()
     node.execute(RAISE)
-    mount.start()
     node.kill()
+    mount.start()
     with pytest.raises(SqlError, match="locked"):
         mount.connect()("PRAGMA busy_timeout=0", f"PRAGMA locking_mode={locking}", ROWS)
 
