@@ -145,7 +145,8 @@ def read(mount):
 @pytest.mark.fuse
 def test_a_mount_moves_only_when_it_is_told_to(cluster):
     node = with_table(cluster.start())
-    mount = Mount(cluster, [node], flags=["--timeout", "3s"]).start()
+    old_data = ["--max-staleness", "unlimited"]  # so that a read shows which replica the mount has
+    mount = Mount(cluster, [node], flags=["--timeout", "3s", *old_data]).start()
     assert read(mount) == [[1]]
     new_id = replace_cluster(node).status("store.cluster_id")
     with contextlib.closing(mount.connect()) as sql, pytest.raises(SqlError, match="locked"):
@@ -153,7 +154,7 @@ def test_a_mount_moves_only_when_it_is_told_to(cluster):
     mount.terminate()
     mount.flags = ["--cluster", "123", "--timeout", "1s"]
     mount.launch().exits_with(125, f"--cluster {new_id}")
-    for mount.flags, value in ([], 1), (["--cluster", new_id], 9), ([], 9):
+    for mount.flags, value in (old_data, 1), (["--cluster", new_id], 9), ([], 9):
         assert read(mount.start()) == [[value]], mount.flags
         mount.terminate()
 
@@ -162,7 +163,7 @@ def test_a_mount_moves_only_when_it_is_told_to(cluster):
 @pytest.mark.parametrize("first", ["silent", "proxy without its node"])
 def test_a_stored_replica_is_not_used_while_a_node_answers(cluster, first):
     node = with_table(cluster.start())
-    mount = Mount(cluster, [node], flags=["--timeout", "3s"]).start()
+    mount = Mount(cluster, [node], flags=["--timeout", "3s", "--max-staleness", "unlimited"]).start()
     read(mount)
     mount.terminate()
     node.execute("UPDATE t SET n=2")
@@ -172,7 +173,7 @@ def test_a_stored_replica_is_not_used_while_a_node_answers(cluster, first):
         url = serve(cluster, lambda *_: (404, b"no such page"))
     mount.urls = f"{url},{mount.urls}"
     assert read(mount.start()) == [[2]]
-    assert "read the stored replica" not in mount.log()  # an update can be faster than the first read
+    assert "the stored replica is kept" not in mount.log()  # an update can be faster than the first read
 
 
 # ---- late requests

@@ -125,7 +125,7 @@ def test_recorded_clients_get_the_recorded_responses(cluster, release):
 @pytest.mark.fuse
 def test_a_mount_reads_the_replicas_without_the_cluster(cluster, release):
     content = fixtures.unpack(cluster, release)
-    mount = Mount(cluster, [cluster.node("stopped")], flags=["--state", f"{cluster.root}/replicas"]).start()
+    mount = Mount(cluster, [cluster.node("stopped")], flags=["--state", f"{cluster.root}/replicas", "--max-staleness", "unlimited"]).start()
     assert [v for v, in mount.connect("busy.db")("SELECT v FROM t")] == content["databases"]["busy"]["rows"]
 
 

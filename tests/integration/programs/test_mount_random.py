@@ -347,7 +347,7 @@ class Run:
 
 def test_random_operations_match_the_model(cluster, options, tmp_path):
     node = cluster.start()
-    mount = Mount(cluster, [node], flags=["--allow-drop"]).start()
+    mount = Mount(cluster, [node], flags=["--allow-drop", "--local", "*/part"]).start()
     programs, counts = [mount.connect(sqlite=sqlite) for sqlite in ("system", "apsw")], collections.Counter()
     with contextlib.closing(sqlite3.connect(tmp_path / "file")) as local:
         local.executescript(";".join(["PRAGMA journal_mode=WAL", *SCHEMA]))
