@@ -3,17 +3,9 @@
  *   u8 state, u8 flags; u64 each: database, id, changed, base, fork, inserted, updated, deleted;
  *   u32 length, statements; text dropped, text renamed, text error; with HAS_USER: text user */
 #include "wire_int.h"
-#include <rq/wire/delta.h>
 #include <rq/wire/migration.h>
 
 enum { REHEARSES = 1, HAS_ROWS = 2, HAS_USER = 4 };
-
-uint64_t wire_load_file_bytes(const struct wire_load *l)
-{
-    if (l->migration.id)
-        return (uint64_t)l->migration.page_count * WIRE_PAGE_BYTES;
-    return l->at + wire_load_chunk_bytes(l);
-}
 
 const char *wire_migration_state_name(enum wire_migration_state state)
 {

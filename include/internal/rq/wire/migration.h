@@ -4,6 +4,7 @@
 #define RQ_WIRE_MIGRATION_H
 
 #include <rq/wire.h>
+#include <rq/wire/delta.h>
 
 /* A change of the catalog asks for one of these states. Clients ask for the first three, and only the
  * leader for the others.
@@ -62,7 +63,12 @@ static inline bool wire_migration_is_open(const struct wire_migration *m)
 
 /* Returns the size that the file of a load has reached with this entry. A page of a migration counts once,
  * however often it was sent. */
-uint64_t wire_load_file_bytes(const struct wire_load *l);
+static inline uint64_t wire_load_file_bytes(const struct wire_load *l)
+{
+    if (l->migration.id)
+        return (uint64_t)l->migration.page_count * WIRE_PAGE_BYTES;
+    return l->at + wire_load_chunk_bytes(l);
+}
 
 const char *wire_migration_state_name(enum wire_migration_state state); /* "open", …; static */
 

@@ -8,34 +8,7 @@
  * and the net changes otherwise. */
 #include "db_migration_int.h"
 
-#include <stdarg.h>
-
 enum { STATEMENTS_CACHED = 128 };
-
-int db_merge_exec(struct db_merge *m, struct err_text *why, const char *format, ...)
-{
-    va_list arguments;
-
-    va_start(arguments, format);
-    char *sql = sqlite3_vmprintf(format, arguments);
-    va_end(arguments);
-    const int rc = sql ? db_exec(m->target.conn, sql, why) : db_merge_failed(ERR_NOMEM, why);
-    sqlite3_free(sql);
-    return rc;
-}
-
-int db_merge_queries_compare(sqlite3_stmt *a, sqlite3_stmt *b, bool *are_equal)
-{
-    *are_equal = a && b && sqlite3_column_count(a) == sqlite3_column_count(b);
-    for (int step = SQLITE_ROW; *are_equal && step == SQLITE_ROW;) {
-        step = sqlite3_step(a);
-        *are_equal = sqlite3_step(b) == step;
-        for (int i = 0; *are_equal && i < sqlite3_data_count(a); i++)
-            *are_equal = db_values_equal(sqlite3_column_value(a, i), sqlite3_column_value(b, i));
-    }
-    const int a_rc = db_statement_finish(a, true), b_rc = db_statement_finish(b, true);
-    return a_rc ? a_rc : b_rc;
-}
 
 int db_merge_open(struct db_merge *m, sqlite3 *conn, const struct db_merge_names *names,
                   struct db_past *base, struct err_text *why)

@@ -7,8 +7,6 @@
  * also have their defaults: only then do all its meanings have the same result. */
 #include "db_migration_int.h"
 
-#include <stdarg.h>
-
 static const char ambiguous_text[] =
     "and it is not known whether the row was updated or replaced: a program has committed pages, "
     "or the row journal lacks the write; change that column after the switch";
@@ -17,56 +15,6 @@ bool db_merge_change_is_ambiguous(const struct db_change *c)
 {
     return (c->flags & DB_CHANGE_NET) && c->exists[DB_BEFORE] &&
            (c->exists[DB_AFTER] || (c->flags & DB_CHANGE_BESIDE_INSERT));
-}
-
-/* ---- errors ---------------------------------------------------------------------------------- */
-
-static void value_append(sqlite3_str *text, const struct db_value *v)
-{
-    enum { SHOWN_MAX = 60 };
-
-    if (v->type == DB_INTEGER)
-        sqlite3_str_appendf(text, "%lld", (long long)v->integer);
-    else if (v->type == DB_REAL)
-        sqlite3_str_appendf(text, "%!.15g", v->real);
-    else if (v->type == DB_TEXT)
-        sqlite3_str_append(text, (const char *)v->bytes.data,
-                           v->bytes.len < SHOWN_MAX ? (int)v->bytes.len : SHOWN_MAX);
-    else
-        sqlite3_str_appendall(text, v->type == DB_BLOB ? "(a blob)" : "NULL");
-}
-
-/* Returns the key of the row, as in "id = 5"; NULL without memory. Free it with sqlite3_free. */
-static char *key_text(const struct db_merge_step *s)
-{
-    const struct db_merge_table *t = s->table;
-    const enum db_side side = s->change->exists[DB_BEFORE] ? DB_BEFORE : DB_AFTER;
-    sqlite3_str *text = sqlite3_str_new(NULL);
-
-    if (!t->has_key)
-        sqlite3_str_appendf(text, "rowid = %lld", (long long)s->change->rowids[side]);
-    for (uint32_t i = 0; i < t->column_count; i++) {
-        if (!t->columns[i].is_key)
-            continue;
-        sqlite3_str_appendf(text, "%s%s = ", sqlite3_str_length(text) > 0 ? ", " : "",
-                            t->columns[i].name);
-        value_append(text, &s->change->columns[i].values[side]);
-    }
-    return sqlite3_str_finish(text);
-}
-
-int db_merge_refuse(const struct db_merge_step *s, const char *format, ...)
-{
-    char *key = key_text(s), reason[sizeof(s->why->text)];
-    va_list arguments;
-
-    va_start(arguments, format);
-    (void)vsnprintf(reason, sizeof(reason), format, arguments);
-    va_end(arguments);
-    (void)err_set(s->why, ERR_SQL, "table %.80s, row with %.100s: %.310s", s->table->source_name,
-                  text_or(key, "an unknown key"), reason);
-    sqlite3_free(key);
-    return ERR_SQL;
 }
 
 /* Gets whether the query that was made has a row. */

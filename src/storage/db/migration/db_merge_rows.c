@@ -3,45 +3,6 @@
 
 /* ---- statements ------------------------------------------------------------------------------ */
 
-void db_merge_parameter_add(struct db_merge *m, struct db_value value)
-{
-    (void)buf_append(&m->parameters, &value, sizeof(value));
-}
-
-int db_merge_statement_step(struct db_merge *m, struct db_stmt **out)
-{
-    const struct slice sql =
-        slice_of(sqlite3_str_value(m->sql), (size_t)sqlite3_str_length(m->sql));
-    const struct slice parameters = buf_slice(&m->parameters);
-    struct db_value value;
-    struct slice tail;
-    int rc = m->parameters.failed ? SQLITE_NOMEM : sqlite3_str_errcode(m->sql);
-
-    *out = rc ? NULL : db_stmts_find(&m->stmts, sql);
-    if (*out)
-        db_stmts_used(&m->stmts, *out);
-    else if (rc == SQLITE_OK)
-        rc = db_stmts_prepare(&m->stmts, m->target.conn, sql, out, &tail);
-    for (size_t i = 0; rc == SQLITE_OK && i < parameters.len / sizeof(value); i++) {
-        memcpy(&value, parameters.data + i * sizeof(value), sizeof(value));
-        db_value_bind((*out)->stmt, (int)i + 1, &value);
-    }
-    sqlite3_str_reset(m->sql);
-    buf_truncate(&m->parameters, 0);
-    return rc == SQLITE_OK ? sqlite3_step((*out)->stmt) : rc;
-}
-
-int db_merge_statement_failed(const struct db_merge_step *s, int sqlite_rc)
-{
-    const struct db_merge *m = s->merge;
-    const int rc = db_machine_code(sqlite_rc);
-
-    if (rc != ERR_SQL || db_exec_context()->machine_rc)
-        return db_merge_failed(rc, s->why);
-    return db_merge_refuse(s, "%s",
-                           m->denial.text[0] ? m->denial.text : sqlite3_errmsg(m->target.conn));
-}
-
 /* ON CONFLICT of the table must not discard a row. OR ABORT also overrides the triggers, so it is only
  * used where it is needed. */
 static void write_begin(const struct db_merge_step *s, const char *verb, const char *preposition)

@@ -11,6 +11,7 @@
  *   db_merge_triggers.c       the triggers of both schemas
  *   db_merge_keys.c           the foreign keys of the migrated schema
  *   db_merge_sequences.c      the counters of AUTOINCREMENT
+ *   db_merge_statement.c      runs the SQL of all these
  *   db_merge_plan.c         which table and column of the file continues which one of the original
  *   db_merge_defaults.c       the defaults of their columns
  *   db_past.c               a past state of a database, as pages and as a connection
@@ -210,14 +211,33 @@ int db_merge_sequences_plan(struct db_merge *m, const struct db_schema *source,
                             struct err_text *why) MUST_USE;
 int db_merge_sequences_apply(struct db_merge *m, struct err_text *why) MUST_USE;
 
-/* ---- one change (db_merge_conflicts.c, db_merge_rows.c, db_merge_deferred.c) ----------------- */
+/* ---- db_merge_statement.c -------------------------------------------------------------------- */
 
+/* The application of one change. */
 struct db_merge_step {
     struct db_merge *merge;
     struct db_merge_table *table;
     struct db_change *change; /* it has the columns of that table */
     struct err_text *why;
 };
+
+/* Executes SQL on the target. format: as for sqlite3_mprintf. */
+int db_merge_exec(struct db_merge *m, struct err_text *why, const char *format, ...) MUST_USE;
+/* Gets whether two queries have the same rows, and finalizes both. Returns 0, or as db_machine_code. */
+int db_merge_queries_compare(sqlite3_stmt *a, sqlite3_stmt *b, bool *are_equal) MUST_USE;
+
+/* Returns ERR_SQL, with the table and the row before this reason. */
+int db_merge_refuse(const struct db_merge_step *s, const char *format, ...) PRINTF_LIKE(2, 3);
+
+/* Appends a parameter to the statement that is being made. value: borrowed until it is released. */
+void db_merge_parameter_add(struct db_merge *m, struct db_value value);
+/* Steps that statement once, and begins the next one. The caller releases *out unless it is NULL. Returns a
+ * SQLite code. */
+int db_merge_statement_step(struct db_merge *m, struct db_stmt **out);
+/* Returns the error for such a code. */
+int db_merge_statement_failed(const struct db_merge_step *s, int sqlite_rc) MUST_USE;
+
+/* ---- one change (db_merge_conflicts.c, db_merge_rows.c, db_merge_deferred.c) ----------------- */
 
 /* Sets t->keeps_keys, unless it is known. Call it before a round that deletes rows changes the table. */
 int db_merge_table_examine(struct db_merge *m, struct db_merge_table *t,
@@ -230,17 +250,6 @@ bool db_merge_change_is_ambiguous(const struct db_change *c);
 void db_merge_condition_add(const struct db_merge_step *s);
 /* No row has met that condition. Returns ERR_SQL with the reason, or another error. */
 int db_merge_conflict_explain(const struct db_merge_step *s) MUST_USE;
-/* Returns ERR_SQL, with the table and the row before this reason. */
-int db_merge_refuse(const struct db_merge_step *s, const char *format, ...) PRINTF_LIKE(2, 3);
-
-/* Appends a parameter to the statement that is being made. value: borrowed until it is released. */
-void db_merge_parameter_add(struct db_merge *m, struct db_value value);
-/* Steps that statement once, and begins the next one. The caller releases *out unless it is NULL. Returns a
- * SQLite code. */
-int db_merge_statement_step(struct db_merge *m, struct db_stmt **out);
-/* Returns the error for such a code. */
-int db_merge_statement_failed(const struct db_merge_step *s, int sqlite_rc) MUST_USE;
-
 /* Beside ERR_*: the row would violate a constraint. Nothing has changed, and why has the text. */
 enum { DB_MERGE_VIOLATES = DB_MORE };
 int db_merge_row_apply(const struct db_merge_step *s) MUST_USE;
@@ -285,10 +294,6 @@ void db_merge_close(struct db_merge *m); /* makes it zeros */
 /* Applies what was written between two states of the source, in one transaction. */
 int db_merge_round(struct db_merge *m, struct db_past *before, struct db_past *after,
                    struct err_text *why) MUST_USE;
-/* Executes SQL on the target. format: as for sqlite3_mprintf. */
-int db_merge_exec(struct db_merge *m, struct err_text *why, const char *format, ...) MUST_USE;
-/* Gets whether two queries have the same rows, and finalizes both. Returns 0, or as db_machine_code. */
-int db_merge_queries_compare(sqlite3_stmt *a, sqlite3_stmt *b, bool *are_equal) MUST_USE;
 
 static inline bool db_merge_is_ordered(const struct db_merge *m, const struct db_merge_table *t)
 {

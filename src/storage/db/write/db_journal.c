@@ -10,7 +10,6 @@
  * many, or if the table is full. The sums show the reader that it is missing. */
 #include "db_change_int.h"
 
-#include <rq/db/journal.h>
 #include <rq/util/clamp.h>
 
 enum {
@@ -27,26 +26,6 @@ static const char table_sql[] =
 static const char insert_sql[] =
     "INSERT INTO journal SELECT ?1, ?2, ?3, total, ?4, ?5, ?8 FROM (SELECT ?6 + ifnull("
     "(SELECT total FROM journal ORDER BY number DESC LIMIT 1), 0) AS total) WHERE total <= ?7";
-
-void db_journal_set(struct db *d, bool records, uint64_t log_index)
-{
-    struct db_journal *j = &d->writer.journal;
-
-    j->log_index = log_index;
-    if (j->records == records || db_writer_in_transaction(&d->writer))
-        return;
-    /* The next connection gets the hook. A DELETE that was prepared without it reports no rows. */
-    db_context_query(0);
-    db_writer_close(d);
-    db_context_idle();
-    if (records && !d->capture)
-        d->capture = db_capture_create(d);
-    if (!records && !d->config.capture) {
-        db_capture_destroy(d->capture);
-        d->capture = NULL;
-    }
-    j->records = records && d->capture;
-}
 
 static uint64_t total_bytes_max(const struct db *d)
 {

@@ -4,6 +4,7 @@
  * the WAL. The connection is then closed, because it and its virtual tables keep copies of what
  * they have read. */
 #include "db_change_int.h"
+#include <rq/db/journal.h>
 
 enum { KEEP_BYTES = 64 * 1024, JOURNAL_BYTES_MAX = 8 * 1024 * 1024 /* of one entry */ };
 
@@ -153,6 +154,26 @@ void db_writer_close(struct db *d)
     writer->conn = NULL;
     writer->checks.known = false;
     db_idempotency_keys_close(&d->keys);
+}
+
+void db_journal_set(struct db *d, bool records, uint64_t log_index)
+{
+    struct db_journal *j = &d->writer.journal;
+
+    j->log_index = log_index;
+    if (j->records == records || db_writer_in_transaction(&d->writer))
+        return;
+    /* The next connection gets the hook. A DELETE that was prepared without it reports no rows. */
+    db_context_query(0);
+    db_writer_close(d);
+    db_context_idle();
+    if (records && !d->capture)
+        d->capture = db_capture_create(d);
+    if (!records && !d->config.capture) {
+        db_capture_destroy(d->capture);
+        d->capture = NULL;
+    }
+    j->records = records && d->capture;
 }
 
 uint32_t db_writer_settings(const struct db *d, const struct wire_session *client)
