@@ -86,7 +86,7 @@ static void test_other_values_are_refused(void **state)
     make(&b, WIRE_BACKUP_SQL, true, true);
     assert_int_equal(get_with(&b, 0, 2), ERR_VERSION);
     assert_int_equal(get_with(&b, 1, 4), ERR_PROTOCOL);
-    assert_int_equal(get_with(&b, 2, 2), ERR_PROTOCOL);
+    assert_int_equal(get_with(&b, 2, 4), ERR_PROTOCOL);
     assert_int_equal(get_with(&b, 3, WIRE_BACKUP_READERS), ERR_PROTOCOL);
     assert_int_equal(get_with(&b, 4, 4), ERR_PROTOCOL);   /* more names than there are */
     assert_int_equal(get_with(&b, 7, 255), ERR_PROTOCOL); /* billions of them */
