@@ -302,6 +302,7 @@ struct db_reader {
     struct db_params params;
     unsigned plans; /* of the database, when conn was opened */
     bool holds;     /* the snapshot of db_query.step is open */
+    bool checks;    /* conn is of the kind DB_CONN_CHECKING */
     /* the current query */
     struct db_query query;
     struct wire_cmd cmd;

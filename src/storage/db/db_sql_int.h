@@ -221,11 +221,12 @@ struct db_authorizer {
     bool temporary; /* created a temporary object */
     bool settings;  /* set a PRAGMA of struct db_session */
     /* Properties of the statement being prepared, including triggers and foreign key actions: */
-    bool statistics;     /* it changes sqlite_stat1 */
-    bool triggers;       /* it uses triggers or views */
-    bool changes;        /* it calls changes() */
-    bool rowid;          /* it calls last_insert_rowid() */
-    bool collects_names; /* it has double quotes */
+    bool statistics;      /* it changes sqlite_stat1 */
+    bool triggers;        /* it uses triggers or views */
+    bool changes;         /* it calls changes() */
+    bool counts_directly; /* its own text calls changes() or total_changes() */
+    bool rowid;           /* it calls last_insert_rowid() */
+    bool collects_names;  /* it has double quotes */
     /* It is PRAGMA foreign_keys with this value, which SQLite does not apply; 0: it is not. */
     uint8_t foreign_keys;
     struct sql_names names;
@@ -288,9 +289,15 @@ struct db_session {
     struct db_authorizer *authorizer;
     uint32_t settings; /* those of the connection now */
     int64_t changes;   /* negative: unknown */
-    bool has_total;
+    enum {
+        DB_TOTAL_KNOWN,
+        DB_TOTAL_UNSET, /* it begins with the first write of the request */
+        DB_TOTAL_LOST,  /* the session continues earlier writes, whose total it was not given */
+    } total;
     uint64_t total_shift; /* from the total of SQLite to that of the client */
     bool triggers;        /* the running statement has triggers */
+    /* Only they count rows. They must work for all clients, so unknown counts begin at 0 for them. */
+    bool only_triggers_count;
 };
 /* Call it for a new connection, after db_authorizer_install. All return 0 or a system error. */
 int db_session_open(struct db_session *s, struct db_authorizer *g);
@@ -325,7 +332,7 @@ struct db_stmt {
     bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
     bool statistics; /* changes rows of sqlite_stat1 */
     bool defines;    /* may create or rename a view or a virtual table */
-    bool triggers, calls_changes, calls_rowid;
+    bool triggers, calls_changes, counts_directly, calls_rowid;
     uint64_t written_table;     /* a hash of its name, cached by db_stmt_writes_to; 0: not yet */
     bool calls_volatile;        /* cached result of db_extensions_volatile_in */
     unsigned examined_prepares; /* how often SQLite had prepared it then; 0: there is no result */

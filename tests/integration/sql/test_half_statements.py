@@ -1,8 +1,10 @@
 """No transaction commits a part of a failed statement (docs/reference/sql.md, "A commit after an error")."""
+import subprocess
+
 import pytest
 
 from common import begin_transaction, errors, leader_first
-from harness import until, wait_leader
+from harness import program, until, wait_leader
 from harness.libsql import Stream
 
 TABLE = "CREATE TABLE t(n INTEGER UNIQUE, text TEXT) STRICT; INSERT INTO t VALUES(1, '10'), (2, 'x')"
@@ -81,3 +83,20 @@ def test_next_leader_refuses_the_commit_too(cluster):
     until(lambda: wait_leader([leader, follower, other]) is other, other.tail)
     assert "half done" in follower.request("POST", path + "/commit").text
     assert numbers(other) == ROWS
+
+
+def test_script_that_rolls_back_is_executed_and_undone(cluster):
+    node = cluster.start()
+    node.execute(TABLE)
+
+    def run(script):
+        done = subprocess.run([program("rqlite"), "-p", str(node.http), "-m", "list", "-f", "-"], input=script, capture_output=True, text=True, timeout=20)
+        return done.returncode, done.stdout + done.stderr
+
+    status, output = run("BEGIN; DELETE FROM t; SELECT 'left: ' || count(*) FROM t; ROLLBACK;")
+    assert (status, "left: 0" in output) == (0, True)
+    status, output = run("BEGIN; INSERT OR ROLLBACK INTO t VALUES(1, 'x'); DELETE FROM t; ROLLBACK;")
+    assert (status, "UNIQUE" in output) == (1, True)
+    status, output = run("PRAGMA foreign_keys=OFF; BEGIN; DELETE FROM t; ROLLBACK;")
+    assert (status, "nothing was sent" in output) == (1, True)
+    assert numbers(node) == ROWS

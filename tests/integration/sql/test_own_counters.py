@@ -44,6 +44,7 @@ def test_trigger_does_not_count_the_rows_of_another_request(cluster):
     node.execute("INSERT INTO pet VALUES(1, 'a'), (2, 'b'), (3, 'c')")
     node.execute("INSERT INTO person(name) VALUES('Ann')")
     assert node.rows("SELECT owner FROM pet WHERE name = 'count'") == [[0]]
+    assert "no value" in errors(node, "/db/execute", ["INSERT INTO person(name) VALUES(changes())"])[0]
 
 
 @pytest.mark.parametrize("module", ["fts4", "fts5"])
@@ -90,11 +91,14 @@ def test_script_of_the_shell_gets_its_own_id(cluster, first):
     assert node.rows("SELECT person.name, pet.name FROM pet JOIN person ON id = owner") == [["Ann", 1], ["Dee", 0]]
 
 
-def test_shell_does_not_use_an_id_from_before_a_statement_that_reports_none(cluster):
+@pytest.mark.parametrize("script", [
+    "INSERT INTO person(name) VALUES('Bob') RETURNING name; INSERT INTO pet VALUES(last_insert_rowid(), 'rex');",
+    "BEGIN; INSERT INTO person(name) VALUES('Bob'); INSERT INTO pet VALUES(total_changes(), 'rex'); COMMIT;",
+    "PRAGMA foreign_keys=ON; BEGIN; CREATE TABLE other(x); COMMIT; INSERT INTO pet VALUES(changes(), 'rex');"])
+def test_shell_fails_for_a_value_that_it_does_not_know(cluster, script):
     node = cluster.start()
     node.execute(PEOPLE)
-    script = ("INSERT INTO person(name) VALUES('Ann'); INSERT INTO person(name) VALUES('Bob') RETURNING name;"
-              "INSERT INTO pet VALUES(last_insert_rowid(), 'rex');")
+    script = "INSERT INTO person(name) VALUES('Ann');" + script
     done = subprocess.run([program("rqlite"), "-p", str(node.http)], input=script, capture_output=True, text=True, timeout=20)
     assert done.returncode == 1
     assert "no value" in done.stdout + done.stderr

@@ -68,3 +68,17 @@ def test_settings_without_effect_fail(cluster):
     assert node.rows("SELECT * FROM pragma_foreign_keys, pragma_user_version, pragma_application_id") == [[1, -2**31, 0x0F055112]]
     node.execute("CREATE TABLE t(n CHECK(n > 0))")
     assert errors(node, "/db/execute", ["PRAGMA ignore_check_constraints=ON", "INSERT INTO t VALUES(0)", "PRAGMA ignore_check_constraints=OFF"]) == []
+
+
+def test_integrity_check_of_a_read_finds_a_violated_check(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(n CHECK(n > 0)); PRAGMA ignore_check_constraints=ON; INSERT INTO t VALUES(0)")
+    found = [["CHECK constraint failed in t"]]
+    for sql in ("PRAGMA integrity_check", "PRAGMA quick_check", "SELECT * FROM pragma_integrity_check"):
+        assert node.rows("SELECT * FROM t") == [[0]]
+        assert node.rows(sql) == found
+    assert "attempt to change" in errors(node, "/db/query", ["PRAGMA quick_check", "DELETE FROM t"])[0]
+    stream = Stream(node)
+    assert stream.execute("BEGIN", "PRAGMA integrity_check") == found
+    stream.execute("ROLLBACK", "BEGIN", "SELECT * FROM t")
+    assert "cannot be checked" in stream.error("PRAGMA integrity_check")

@@ -7,6 +7,7 @@
 
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
+#include <rq/util/assert.h>
 
 #include <errno.h>
 #include <limits.h>
@@ -21,9 +22,9 @@ void batch_reset(struct session_batch *b)
     if (b->spool)
         (void)fclose(b->spool);
     buf_reset(&b->json, 1 << 16);
-    buf_reset(&b->counts, 1 << 16);
+    buf_reset(&b->kinds, 1 << 16);
     buf_reset(&b->text, 1 << 16);
-    *b = (struct session_batch){.json = b->json, .counts = b->counts, .text = b->text};
+    *b = (struct session_batch){.json = b->json, .kinds = b->kinds, .text = b->text};
 }
 
 void batch_begin(struct session *s, bool transaction)
@@ -57,7 +58,7 @@ static bool spool_write(struct session *s, struct session_batch *b)
 /* Returns false after printing a message. */
 static bool batch_check(struct session *s, const struct session_batch *b)
 {
-    if (b->text.failed || b->json.failed || b->counts.failed)
+    if (b->text.failed || b->json.failed || b->kinds.failed)
         session_error(s, "out of memory: nothing was sent");
     else if (b->load && b->has_params)
         session_error(s, "values of .param cannot be sent with PRAGMA settings, invalid UTF-8 or a "
@@ -100,10 +101,32 @@ bool batch_add(struct session *s, struct slice sql)
     if (!b->load) {
         (void)buf_append_byte(&b->json, b->count ? ',' : '[');
         params_statement(&s->params, sql, &b->json);
-        (void)buf_append_byte(&b->counts, changes_rows);
+        (void)buf_append_byte(&b->kinds, changes_rows ? SESSION_BATCH_ROWS : SESSION_BATCH_OTHER);
     }
     b->count++;
     return batch_check(s, b) && (!large || spool_write(s, b));
+}
+
+/* Unlike a ROLLBACK, a savepoint is allowed with the parameter `transaction`. Without that parameter,
+ * the statements after an OR ROLLBACK would be committed. */
+void batch_undo(struct session_batch *b)
+{
+    struct buf json, kinds;
+
+    ASSERT(!b->load);
+    ASSERT(b->count > 0);
+    buf_init(&json, SIZE_MAX / 4);
+    buf_init(&kinds, SIZE_MAX / 4);
+    (void)buf_append_str(&json, "[\"SAVEPOINT rqlite_script\",");
+    (void)buf_append(&json, buf_slice(&b->json).data + 1, buf_len(&b->json) - 1);
+    (void)buf_append_str(&json, ",\"ROLLBACK TO rqlite_script\"");
+    (void)buf_append_byte(&kinds, SESSION_BATCH_QUIET);
+    (void)buf_append_slice(&kinds, buf_slice(&b->kinds));
+    (void)buf_append_byte(&kinds, SESSION_BATCH_QUIET);
+    buf_fini(&b->json);
+    buf_fini(&b->kinds);
+    b->json = json;
+    b->kinds = kinds;
 }
 
 bool batch_finish(struct session *s, bool transaction)

@@ -18,5 +18,7 @@ bool batch_add(struct session *s, struct slice sql);
 bool batch_finish(struct session *s, bool transaction);
 /* Discards the statements and the temporary file. */
 void batch_reset(struct session_batch *b);
+/* Makes the request undo its statements after it has executed them. It must be JSON, and have some. */
+void batch_undo(struct session_batch *b);
 
 #endif

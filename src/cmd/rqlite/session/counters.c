@@ -14,13 +14,15 @@ void counters_put(const struct session *s, struct buf *path)
 
     if (c->rowid != 0 && are_of_this_database(s))
         (void)buf_printf(path, "&last_insert_id=%lld", (long long)c->rowid);
+    else if (c->has_written)
+        (void)buf_append_str(path, "&last_insert_id=");
     if (c->has_changes && are_of_this_database(s))
         (void)buf_printf(path, "&rows_affected=%llu", (unsigned long long)c->changes);
 }
 
 void counters_follow(struct session *s, const struct json_value *result)
 {
-    struct session_counters next = {};
+    struct session_counters next = {.has_written = true};
 
     /* The result of RETURNING has neither value. */
     if (!json_member(result, "error") && !json_member(result, "columns")) {

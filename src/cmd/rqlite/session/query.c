@@ -107,11 +107,15 @@ enum request_kind {
 
 static const char rolled_back_text[] = "the transaction was rolled back, nothing was changed";
 
+static enum session_batch_kind kind_at(const struct session_batch *b, size_t i)
+{
+    return i < buf_len(&b->kinds) ? buf_slice(&b->kinds).data[i] : SESSION_BATCH_OTHER;
+}
+
 /* If a statement has failed, only its error is printed: the changes before it were not kept. */
 static void put_transaction(struct session *s, const struct json_value *results)
 {
     const struct session_batch *b = &s->transaction.batch;
-    const struct slice counts = buf_slice(&b->counts);
     size_t i = 0;
 
     for (const struct json_value *item = results->child; item; item = item->next) {
@@ -124,7 +128,8 @@ static void put_transaction(struct session *s, const struct json_value *results)
     }
     if (!b->load) {
         for (const struct json_value *item = results->child; item; item = item->next, i++)
-            put_result(s, item, i < counts.len && counts.data[i]);
+            if (kind_at(b, i) != SESSION_BATCH_QUIET)
+                put_result(s, item, kind_at(b, i) == SESSION_BATCH_ROWS);
         return;
     }
     (void)buf_printf(&s->text, "%zu statement%s committed\n", b->count, b->count == 1 ? "" : "s");
@@ -151,14 +156,16 @@ static void counters_update(struct session *s, const struct json_value *results,
                             enum request_kind kind)
 {
     const struct session_batch *b = &s->transaction.batch;
-    const struct slice counts = buf_slice(&b->counts);
     const bool is_batch = kind == REQUEST_TRANSACTION && !b->load;
     size_t i = 0;
 
     for (const struct json_value *item = results->child; item; item = item->next, i++)
-        if (is_batch ? json_member(item, "error") || (i < counts.len && counts.data[i])
+        if (is_batch ? json_member(item, "error") || kind_at(b, i) == SESSION_BATCH_ROWS
                      : kind == REQUEST_ROWS || kind == REQUEST_TRANSACTION)
             counters_follow(s, item);
+    /* The result of a whole text does not show whether one of its statements has set the count to 0. */
+    if (kind == REQUEST_TRANSACTION && b->load && s->requests.counters.changes == 0)
+        s->requests.counters.has_changes = false;
 }
 
 static bool send_and_print(struct session *s, const struct client_request *r,
@@ -387,8 +394,7 @@ static void run_begin(struct session *s, struct slice sql)
     if (s->transaction.state != SESSION_TRANSACTION_COLLECTING)
         return;
     batch_begin(s, true);
-    say_line(s, "Statements are collected now, and sent as one transaction at COMMIT. "
-                "ROLLBACK drops them.");
+    say_line(s, "Statements are collected now, and sent as one transaction when it ends.");
 }
 
 /* /db/load returns no rows. The PRAGMA foreign_key_check that ends the rebuild of a table has the
@@ -422,6 +428,25 @@ static void run_commit(struct session *s)
     transaction_drop(s);
 }
 
+/* A script that rolls back is a dry run: its user wants the results and the errors. */
+static void run_rollback(struct session *s)
+{
+    struct session_transaction *t = &s->transaction;
+    const bool has_collected = t->state == SESSION_TRANSACTION_COLLECTING && t->batch.count > 0;
+
+    if (t->state == SESSION_TRANSACTION_COLLECTING && s->input.typed) {
+        say_line(s, "transaction dropped, nothing was sent");
+    } else if (has_collected && t->batch.load) {
+        session_error(s, "nothing was sent: a transaction with PRAGMA settings, invalid UTF-8 or "
+                         "more than 16 MB cannot be executed and then rolled back");
+    } else if (has_collected) {
+        batch_undo(&t->batch);
+        if (batch_finish(s, true))
+            send_statements(s, buf_slice(&t->batch.json), true, REQUEST_TRANSACTION);
+    }
+    transaction_drop(s);
+}
+
 /* BEGIN, COMMIT or ROLLBACK. */
 static void run_control(struct session *s, struct slice sql, enum statement_kind kind)
 {
@@ -438,9 +463,7 @@ static void run_control(struct session *s, struct slice sql, enum statement_kind
     } else if (kind == STATEMENT_COMMIT) {
         run_commit(s);
     } else {
-        if (t->state == SESSION_TRANSACTION_COLLECTING)
-            say_line(s, "transaction dropped, nothing was sent");
-        transaction_drop(s);
+        run_rollback(s);
     }
 }
 

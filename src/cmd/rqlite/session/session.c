@@ -26,7 +26,7 @@ void session_init(struct session *s)
     s->out_name = mem_strdup("stdout");
     s->load_tail = "";
     buf_init(&s->transaction.batch.json, SIZE_MAX / 4);
-    buf_init(&s->transaction.batch.counts, SIZE_MAX / 4);
+    buf_init(&s->transaction.batch.kinds, SIZE_MAX / 4);
     buf_init(&s->transaction.batch.text, SIZE_MAX / 4);
     buf_init(&s->last, SIZE_MAX / 4);
     buf_init(&s->text, SIZE_MAX / 4);
@@ -41,7 +41,7 @@ void session_fini(struct session *s)
         (void)fclose(s->log);
     mem_free(s->out_name);
     buf_fini(&s->transaction.batch.json);
-    buf_fini(&s->transaction.batch.counts);
+    buf_fini(&s->transaction.batch.kinds);
     buf_fini(&s->transaction.batch.text);
     buf_fini(&s->last);
     buf_fini(&s->text);
@@ -210,7 +210,7 @@ const struct client_reply *session_send(struct session *s, const struct client_r
     int rc = client_send(s->client, r, &why);
 
     if (r->once) /* it may have inserted rows */
-        s->requests.counters = (struct session_counters){};
+        s->requests.counters = (struct session_counters){.has_written = true};
     s->interrupted = rc == ERR_CANCELED;
     if (rc == ERR_CANCELED)
         session_interrupted(s, r->once);

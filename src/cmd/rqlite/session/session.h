@@ -37,17 +37,23 @@ enum session_transaction_state {
     SESSION_TRANSACTION_FAILED,     /* statements are refused, so that none is applied alone */
 };
 
+enum session_batch_kind {
+    SESSION_BATCH_OTHER,
+    SESSION_BATCH_ROWS,  /* the statement changes rows */
+    SESSION_BATCH_QUIET, /* the shell has added it */
+};
+
 /* Statements that are sent together (batch.h). */
 struct session_batch {
-    size_t count;      /* of statements */
-    bool load;         /* they are sent as text to /db/load; otherwise as JSON */
-    bool has_params;   /* one of them has values of .param */
-    bool has_reads;    /* one of them, other than `check`, returns rows */
-    char check[256];   /* the last of them, if it is PRAGMA foreign_key_check; otherwise "" */
-    struct buf json;   /* without `load`: an array without its closing bracket */
-    struct buf counts; /* without `load`: for each statement 1 if it changes rows, otherwise 0 */
-    FILE *spool;       /* the first part of a long text; owned; NULL: none */
-    struct buf text;   /* the rest of the text */
+    size_t count;     /* of statements */
+    bool load;        /* they are sent as text to /db/load; otherwise as JSON */
+    bool has_params;  /* one of them has values of .param */
+    bool has_reads;   /* one of them, other than `check`, returns rows */
+    char check[256];  /* the last of them, if it is PRAGMA foreign_key_check; otherwise "" */
+    struct buf json;  /* without `load`: an array without its closing bracket */
+    struct buf kinds; /* without `load`: an enum session_batch_kind for each statement, as a byte */
+    FILE *spool;      /* the first part of a long text; owned; NULL: none */
+    struct buf text;  /* the rest of the text */
 };
 
 struct session_transaction {
@@ -78,6 +84,7 @@ struct session_foreign_keys { /* see foreign_keys.h */
 
 struct session_counters { /* see counters.h */
     int64_t rowid;        /* 0: unknown */
+    bool has_written; /* so the values that it does not know are not those of a new connection */
     bool has_changes;
     uint64_t changes;
     char database[64]; /* in which they were made */

@@ -29,10 +29,7 @@ void transaction_begin(struct session *s, enum sql_transaction_mode mode)
 
     buf_init(&path, TEXT_MAX);
     (void)buf_printf(&path, "db/transaction?mode=%s", sql_transaction_mode_name(mode));
-    const size_t without_counters = buf_len(&path);
     counters_put(s, &path);
-    if (buf_len(&path) == without_counters) /* otherwise they would begin at 0 */
-        (void)buf_append_str(&path, "&last_insert_id=");
     const struct client_request r = {.method = "POST", .path = text_terminate(&path)};
     t->state = SESSION_TRANSACTION_FAILED;
     const struct client_reply *reply = session_send(s, &r);

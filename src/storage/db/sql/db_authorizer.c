@@ -60,6 +60,8 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
                    : SQLITE_OK;
     case SQLITE_FUNCTION:
         g->changes |= b && same_word(b, "changes");
+        g->counts_directly |=
+            b && !trigger && (same_word(b, "changes") || same_word(b, "total_changes"));
         g->rowid |= b && same_word(b, "last_insert_rowid");
         return b && (same_word(b, "load_extension") || same_word(b, "fts3_tokenizer"))
                    ? refuse("this function is not supported")

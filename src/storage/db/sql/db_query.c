@@ -41,7 +41,7 @@ static void reader_disconnect(struct db_reader *r)
     db_stmts_fini(&r->stmts);
     db_conn_close(r->conn);
     r->conn = NULL;
-    r->holds = false;
+    r->holds = r->checks = false;
 }
 
 static int session_enter(struct db_reader *r, const struct wire_session *client)
@@ -59,7 +59,10 @@ static int reader_connect(struct db_reader *r, struct err_text *why)
     ASSERT(!r->conn);
     ASSERT(!r->holds);
     r->plans = atomic_load(&r->db->plans);
-    int rc = db_conn_open(&r->db->files, &r->db->config, DB_CONN_READER, &r->conn, why);
+    int rc = db_conn_open(&r->db->files, &r->db->config,
+                          r->checks ? DB_CONN_CHECKING : DB_CONN_READER, &r->conn, why);
+    if (rc == 0 && r->checks)
+        rc = db_exec(r->conn, "PRAGMA query_only=ON", why);
     if (rc == 0) {
         r->authorizer.database = db_settings_published(&r->db->files);
         db_authorizer_install(r->conn, &r->authorizer);
@@ -136,16 +139,31 @@ static void count_text(struct db_reader *r, int rc, bool ok)
         r->counts.errors++;
 }
 
+static bool may_check_integrity(struct slice sql)
+{
+    return db_text_contains(sql, "integrity_check") || db_text_contains(sql, "quick_check");
+}
+
 /* FTS5 checks its index against a structure that the connection has read earlier, and reports
  * damage if another connection has changed the table since (findings/sqlite_fts5_stale_check.sh).
  * A reset of the schema discards that structure. */
 static int virtual_tables_renew(struct db_reader *r, struct slice sql)
 {
-    if (!db_text_contains(sql, "integrity_check") && !db_text_contains(sql, "quick_check"))
+    if (!may_check_integrity(sql))
         return 0;
     ASSERT(!r->run.at.stmt);
     db_stmts_clear(&r->stmts);
     return db_exec_internal(&r->authorizer, "PRAGMA writable_schema=RESET", NULL);
+}
+
+static bool has_check_pragma(struct slice sql)
+{
+    struct sql_pragma p;
+
+    for (struct slice statement; sql_split_next(&sql, &statement);)
+        if (sql_pragma_parse(statement, &p) && may_check_integrity(p.name))
+            return true;
+    return false;
 }
 
 static int text_run(struct db_reader *r, struct slice sql, bool *ok)
@@ -157,6 +175,9 @@ static int text_run(struct db_reader *r, struct slice sql, bool *ok)
         return db_run_text(&r->run, sql, ok);
     const char *refusal = db_run_refusal_in_transaction(sql);
     int rc = 0;
+    if (!r->checks && has_check_pragma(sql))
+        refusal = "this snapshot cannot be checked completely: send the PRAGMA with the first "
+                  "request of the transaction, or outside of it";
     db_results_text_begin(&r->results, &r->run);
     *ok = false;
     if (refusal)
@@ -311,7 +332,7 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
         (void)sqlite3_db_release_memory(r->conn);
     r->holds = r->holds && rc == 0;
     query_over(r);
-    if (r->conn && !r->holds && schema_must_be_freed(r))
+    if (r->conn && !r->holds && (r->checks || schema_must_be_freed(r)))
         reader_disconnect(r); /* each connection has its own copy of the schema */
     if (expired && r->query.step)
         return err_set(why, rc,
@@ -352,6 +373,12 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         /* ANALYZE does not change the schema version, so SQLite would keep using the old
          * statistics. */
         reader_disconnect(r);
+    if (!r->holds && !r->checks && may_check_integrity(r->cmd.body)) {
+        /* SQLite skips CHECK constraints on an ordinary read connection, and reports "ok". */
+        if (r->conn)
+            reader_disconnect(r);
+        r->checks = true;
+    }
     if (!r->conn)
         rc = reader_connect(r, why);
     if (rc == 0)

@@ -314,8 +314,10 @@ static bool statement_begin(struct db_run *r)
     at->report = at->rows && at->last && r->sink;
     at->reported = false;
     at->sink_stopped = false;
-    if (r->session)
+    if (r->session) {
         r->session->triggers = at->stmt->triggers;
+        r->session->only_triggers_count = at->stmt->triggers && !at->stmt->counts_directly;
+    }
     if (changes_in_query(r, at->stmt))
         return fail(r, true, SQLITE_READONLY, query_changes_text);
     /* A statement can be too short for a call of the progress handler. */
@@ -347,7 +349,8 @@ static void counters_update(struct db_run *r)
     at->changed_rows |= at->stmt->is_dml && changes > 0;
     if (r->session && (at->stmt->is_dml || sqlite3_total_changes64(r->conn) != at->total_before)) {
         r->session->changes = changes;
-        r->session->has_total = true;
+        if (r->session->total == DB_TOTAL_UNSET)
+            r->session->total = DB_TOTAL_KNOWN;
     }
 }
 
@@ -411,7 +414,7 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     struct db_authorizer *g = r->authorizer;
 
     ASSERT(g->conn == r->conn);
-    g->statistics = g->triggers = g->changes = g->rowid = false;
+    g->statistics = g->triggers = g->changes = g->counts_directly = g->rowid = false;
     g->foreign_keys = 0;
     db_names_begin(g, sql);
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
@@ -421,6 +424,7 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
         (*out)->statistics = g->statistics;
         (*out)->triggers = g->triggers && (*out)->is_dml;
         (*out)->calls_changes = g->changes;
+        (*out)->counts_directly = g->counts_directly;
         (*out)->calls_rowid = g->rowid;
     }
     return rc;

@@ -44,12 +44,10 @@ static void sql_changes(sqlite3_context *c, int argc, sqlite3_value **argv)
 
     (void)argc;
     (void)argv;
-    if (s->triggers)
-        sqlite3_result_int64(c, sqlite3_changes64(s->authorizer->conn));
-    else if (s->changes >= 0)
-        sqlite3_result_int64(c, s->changes);
-    else
+    if (s->changes < 0 && !s->only_triggers_count)
         count_refuse(c);
+    else
+        sqlite3_result_int64(c, s->triggers ? sqlite3_changes64(s->authorizer->conn) : s->changes);
 }
 
 static int64_t total_of(const struct db_session *s)
@@ -63,8 +61,13 @@ static void sql_total_changes(sqlite3_context *c, int argc, sqlite3_value **argv
 
     (void)argc;
     (void)argv;
-    if (s->has_total || s->triggers)
+    if (s->total == DB_TOTAL_KNOWN || s->only_triggers_count)
         sqlite3_result_int64(c, total_of(s));
+    else if (s->total == DB_TOTAL_LOST)
+        sqlite3_result_error(c,
+                             "total_changes() has no value, because earlier writes of this client "
+                             "were other requests: use changes()",
+                             -1);
     else
         count_refuse(c);
 }
@@ -115,8 +118,10 @@ int db_session_enter(struct db_session *s, const struct wire_session *client)
     sqlite3_set_last_insert_rowid(g->conn, client->last_insert_rowid);
     g->transaction = client->transaction;
     s->changes = client->changes;
-    s->has_total = client->total_changes >= 0;
-    s->total_shift = (s->has_total ? (uint64_t)client->total_changes : 0) -
+    s->total = client->own ? DB_TOTAL_LOST : DB_TOTAL_UNSET;
+    if (client->total_changes >= 0)
+        s->total = DB_TOTAL_KNOWN;
+    s->total_shift = (s->total == DB_TOTAL_KNOWN ? (uint64_t)client->total_changes : 0) -
                      (uint64_t)sqlite3_total_changes64(g->conn);
     if (!g->settings && s->settings == client->settings)
         return 0;
@@ -181,7 +186,7 @@ int db_session_leave(struct db_session *s, struct wire_session *client)
 
     client->last_insert_rowid = sqlite3_last_insert_rowid(g->conn);
     client->changes = s->changes;
-    client->total_changes = s->has_total ? total_of(s) : WIRE_NO_COUNT;
+    client->total_changes = s->total == DB_TOTAL_KNOWN ? total_of(s) : WIRE_NO_COUNT;
     if (!g->settings)
         return 0;
     s->settings = g->open.suspends_foreign_keys ? DB_SETTING_FOREIGN_KEYS : 0;

@@ -34,14 +34,15 @@ def load(trial):
 
 def suits_shell(statement):
     """The only rows are those of ids and counts, because the shell formats other values for people."""
-    # TODO: these two have wrong results. total_changes() counts from 0 in each request, and a transaction that ends with ROLLBACK is not sent.
-    if "total_changes" in statement.sql or statement.sql == "ROLLBACK":
+    if "total_changes" in statement.sql:  # it fails once the script has written in another request
         return False
     return statement.sql.endswith("AS counter") or not (statement.only_reads or statement.has_returning)
 
 
 def shell(trial):
     statements = [statement.without_parameters() for statement in trial.script(suits_shell)]
+    if any(statement.sql == "ROLLBACK" for statement in statements):  # a transaction with settings cannot be tried
+        statements = [statement for statement in statements if not statement.setting]
     if any(statement.setting for statement in statements):  # a transaction with settings cannot return rows
         statements = [statement for statement in statements if not statement.only_reads]
     expected, results = predict(trial, statements)
