@@ -1571,7 +1571,7 @@ paths:
         content:
           application/json:
             schema: {$ref: "#/components/schemas/Confirmation"}
-            example: {version: 2}
+            example: {version: 3}
       responses:
         "200":
           description: The cluster has this version.

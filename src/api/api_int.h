@@ -873,6 +873,8 @@ bool api_unsupported_refuses(struct api_request *r, uint32_t uses);
 void api_db_execute(struct api_request *r);    /* api_db.c */
 void api_queue_execute(struct api_request *r); /* api_queue_request.c */
 void api_db_query(struct api_request *r);
+/* Returns the session of the parameters last_insert_id and rows_affected. Without them, `own` is false. */
+struct wire_session api_db_session(const struct api_request *r, bool is_transaction);
 void api_db_request(struct api_request *r);
 /* /db/sql: returns the statements without executing them. */
 void api_db_sql(struct api_request *r);         /* api_misc.c */

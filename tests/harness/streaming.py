@@ -7,7 +7,8 @@ import urllib.parse
 
 
 def query_path(sql, **flags):
-    return "/db/query?" + urllib.parse.urlencode({"q": sql, **flags})
+    """A follower forwards a read at the level weak, so its result also passes between two nodes."""
+    return "/db/query?" + urllib.parse.urlencode({"q": sql, "level": "weak", **flags})
 
 
 def request_bytes(sql, path, version, **flags):

@@ -157,7 +157,7 @@ def test_upgrade_with_tls(here):
     before = here.pod_ids()
     with Load(Service(here), "upgrade from the previous release, with TLS"):
         here.follow("Upgrade the nodes")
-        assert "is now 2" in here.sh("admin -e '.upgrade 2'")
+        assert "is now 3" in here.sh("admin -e '.upgrade 3'")
     assert not before & here.pod_ids()
     assert "Problems: 0" in here.follow("Check the backup")
     assert "so that they name one of" in here.refusal("change --set tls.certManager.issuer=ours")
@@ -176,7 +176,7 @@ def test_upgrade_from_the_manifest(here):
     with Load(service, "upgrade from the previous release, without TLS") as load:
         here.sh(upgrade)
         assert not before & here.pod_ids()
-        assert "is now 2" in here.sh("admin -e '.upgrade 2'")
+        assert "is now 3" in here.sh("admin -e '.upgrade 3'")
     assert "Problems: 0" in here.follow("Check the backup")
 
     assert "stop all nodes first" in here.refusal("change --set tls.enabled=true")

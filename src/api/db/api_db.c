@@ -4,9 +4,11 @@
 #include "api_int.h"
 
 #include <rq/json/fields.h>
+#include <rq/node/version.h>
 #include <rq/sql.h>
 #include <rq/util/endian.h>
 #include <rq/util/utf8.h>
+#include <rq/wire/session.h>
 
 static const struct slice no_text = {NULL, 0};
 
@@ -351,6 +353,19 @@ uint32_t api_db_encode_options(const struct api_request *r)
     return encode_options(&r->params, WIRE_REQUEST);
 }
 
+struct wire_session api_db_session(const struct api_request *r, bool is_transaction)
+{
+    const struct node *n = r->conn->api->node;
+    struct wire_session s = r->params.session;
+    const bool has_both = s.last_insert_rowid != WIRE_NO_ROWID && s.changes != WIRE_NO_COUNT;
+
+    /* An older leader would give SQL the marks of unknown values. */
+    if (!s.own || (!has_both && (!n || node_cluster_version(n) < CLUSTER_VERSION_1_4)))
+        return (struct wire_session){.own = false};
+    s.transaction = is_transaction;
+    return s;
+}
+
 static void db_submit(struct api_request *r, const struct endpoint *endpoint)
 {
     struct api_conn *c = r->conn;
@@ -363,8 +378,7 @@ static void db_submit(struct api_request *r, const struct endpoint *endpoint)
     request.f.linearizable_timeout_ms = linearizable_ms(p, request.f.linearizable_timeout_ms);
     request.f.db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0;
     request.f.wait_index = (uint64_t)p->wait_index;
-    request.f.session = p->session;
-    request.f.session.transaction = p->session.own && api_params_has(p, API_FLAG_TRANSACTION);
+    request.f.session = api_db_session(r, api_params_has(p, API_FLAG_TRANSACTION));
     request.f.in_parts = true;
     request.divides_parts = true;
     request.redirect = api_params_has(p, API_FLAG_REDIRECT);

@@ -238,10 +238,9 @@ static void begin(struct api_request *r, const struct node_answer *found)
             api_refuse(r, ERR_NOMEM, NULL);
         return;
     }
-    if (r->params.session.own) {
-        s->session = r->params.session;
-        s->session.transaction = true;
-    }
+    const struct wire_session given = api_db_session(r, true);
+    if (given.own)
+        s->session = given;
     s->transaction->begin_index = api_baton_begin_index(slice_str(s->baton));
     api_stream_keep(s);
     (void)snprintf(text, sizeof(text), "{\"transaction\":\"%s\"}", s->baton);

@@ -108,7 +108,7 @@ int fs_current_open(struct fs_handle *h)
 
     if (!is_reader(h))
         return 0;
-    fs_host_caller_set(h->opener);
+    fs_caller_set(h->opener);
     const int rc = mount_confirm(h->file);
     if (rc && rc != ERR_BUSY) /* as with any file, a copy needs a moment without transactions */
         return EIO;

@@ -52,29 +52,6 @@ static int host_spawn(void *ctx, void (*run)(void *argument), void *argument)
     return fs_thread_start(run, argument) ? 0 : ERR_NOMEM;
 }
 
-static thread_local pid_t caller;
-
-void fs_host_caller_set(pid_t thread)
-{
-    caller = thread;
-}
-
-/* FUSE reports all signals alike. For a fatal one, the kernel makes SIGKILL pending in each thread. */
-static bool caller_is_killed(void)
-{
-    static const char key[] = "\nSigPnd:";
-    char path[32], text[4096] = "";
-
-    (void)snprintf(path, sizeof(path), "/proc/%d/status", (int)caller);
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    (void)!read(fd, text, sizeof(text) - 1);
-    (void)close(fd);
-    const char *field = strstr(text, key);
-    return field && strtoull(field + strlen(key), NULL, 16) & 1U << (SIGKILL - 1);
-}
-
 static struct mount_link *link_create(void *ctx, const char *database, struct client_pages **remote)
 {
     struct fs *fs = ((struct fs_host *)ctx)->fs;
@@ -206,7 +183,7 @@ int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
                  .wait = host_wait,
                  .wake = host_wake,
                  .spawn = host_spawn,
-                 .caller_is_killed = caller_is_killed,
+                 .caller_is_killed = fs_caller_is_killed,
                  .link_create = link_create,
                  .link_destroy = link_destroy,
                  .link_run = link_run,

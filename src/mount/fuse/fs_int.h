@@ -598,6 +598,11 @@ void fs_standby_join(struct fs *fs);
 void fs_list_register(struct fuse_lowlevel_ops *ops);
 int fs_list_main(const char *directory); /* all of --list; returns the exit status */
 
+/* ---- fs_caller.c ----------------------------------------------------------------------------- */
+
+void fs_caller_set(pid_t thread); /* for the next wait of this thread; 0: unknown */
+bool fs_caller_is_killed(void);
+
 /* ---- fs_retry.c: thread is the caller of a request ------------------------------------------- */
 
 struct fs_change { /* an unlink(2) or rename(2) that waits for the cluster */
@@ -628,7 +633,6 @@ int fs_host_create(struct fs *fs, const char *directory, struct err_text *why) M
 void fs_host_destroy(struct fs *fs);
 void fs_host_report(void *fs, struct wire_host *host,
                     struct wire_host_work *work); /* for the supervisor */
-void fs_host_caller_set(pid_t thread);            /* for the next wait of this thread; 0: unknown */
 
 /* ---- fs_session.c ---------------------------------------------------------------------------- */
 

@@ -159,7 +159,7 @@ static int database_lock(struct fs_database *d, struct mount_file *f,
     (void)fs_unused_note(d, event_of(range), thread);
     if (writes)
         d->writing_thread = thread;
-    fs_host_caller_set(thread);
+    fs_caller_set(thread);
     const int rc = mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start,
                               last_byte_of(range));
     /* Each connection that closes gets SQLite's PENDING lock, also beside a writer. */

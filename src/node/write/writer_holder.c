@@ -233,7 +233,8 @@ static void dispatch_without_writer(struct request_pending *req)
             request_write_queue(req, waiting);
         else
             request_pending_fail(req, ERR_STALE, "the transaction is suspended");
-    } else if (f->step == WIRE_STEP_COMMIT && (f->kind == WIRE_PAGES || f->repeated)) {
+    } else if (f->step == WIRE_STEP_COMMIT &&
+               (f->kind == WIRE_PAGES || wire_cmd_must_log(f->payload))) {
         /* An earlier attempt may have committed it. The writer looks up the key. */
         req->cancel_text = reason;
         request_write_queue(req, waiting);

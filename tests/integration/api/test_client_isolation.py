@@ -13,7 +13,7 @@ ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT 1 FROM c) SELECT co
 def test_no_setting_but_foreign_keys_outlives_its_request(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t(x CHECK (x > 0))")
-    ignored = ["automatic_index=0", "count_changes=1", "full_column_names=1", "trusted_schema=0", "analysis_limit=1", "cell_size_check=1", "temp_store=2"]
+    ignored = ["automatic_index=0", "trusted_schema=0", "analysis_limit=1", "cell_size_check=1", "temp_store=2"]
     settings = [f"PRAGMA {setting}" for setting in (*ignored, *(f"{name}=1" for name in SETTINGS))]
     show = [setting.split("=")[0] for setting in reversed(settings)]
 
@@ -34,7 +34,7 @@ def test_no_setting_but_foreign_keys_outlives_its_request(cluster):
 def test_settings_and_temporary_objects_do_not_reach_the_next_request(cluster, parameter):
     node = cluster.start(flags=["-write-queue-timeout", "100ms"])
     node.execute("CREATE TABLE t(x CHECK (x > 0))")
-    for n, sql in enumerate([*TEMPORARY, "PRAGMA ignore_check_constraints=ON", "EXPLAIN PRAGMA ignore_check_constraints=ON"], 1):
+    for n, sql in enumerate([*TEMPORARY, "PRAGMA ignore_check_constraints=ON; SELECT 1", "EXPLAIN PRAGMA ignore_check_constraints=ON; SELECT 1"], 1):
         assert "error" not in node.request("POST", f"/db/execute?{parameter}", [sql]).text
         node.request("POST", f"/db/execute?{parameter}&wait", ["INSERT INTO t VALUES(1)", "INSERT INTO t VALUES(0)"])
         assert node.rows("SELECT x FROM t") == [[1]] * n, sql

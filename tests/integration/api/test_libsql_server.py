@@ -54,8 +54,10 @@ def test_the_name_of_another_table_does_not_change_drop_table(cluster):
     node.execute(FAMILY + "; CREATE TABLE r(p REFERENCES p ON DELETE RESTRICT); INSERT INTO r VALUES(1)")
     for name in ("new_p", "temp_p", "__new_p", "p_new", "_alembic_tmp_p"):
         node.execute(f"CREATE TABLE {name}(id)")
-        assert "FOREIGN KEY constraint failed" in str(execute(node, "DROP TABLE p")), name
-    assert execute(node, "DROP TABLE r") == execute(node, "DROP TABLE p") == [] == node.rows("SELECT * FROM c")
+        assert "would delete rows of c" in str(execute(node, "DROP TABLE p")), name
+    assert execute(node, "DROP TABLE c") == []
+    assert "FOREIGN KEY constraint failed" in str(execute(node, "DROP TABLE p"))
+    assert execute(node, "DROP TABLE r") == execute(node, "DROP TABLE p") == []
 
 
 def test_a_declared_rebuild_keeps_child_rows_and_checks_their_parents(cluster):
@@ -74,7 +76,7 @@ def test_a_declared_rebuild_keeps_child_rows_and_checks_their_parents(cluster):
     assert [result["type"] for result in results] == ["ok"] * 5 + ["error", "ok"]
     assert node.rows("SELECT * FROM c") == [[1], [2]]
     node.execute("DROP TABLE d; CREATE TABLE new_p(id)")
-    assert execute(node, "DROP TABLE p") == [] == node.rows("SELECT * FROM c")
+    assert "would delete rows of c" in execute(node, "DROP TABLE p")["message"]
 
 
 def test_the_pragmas_of_an_application_start_succeed_without_effect(cluster):

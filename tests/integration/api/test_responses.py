@@ -24,8 +24,10 @@ def test_query_accepts_pragmas_that_read(cluster):
 
 def test_pragma_assignment_takes_effect_only_in_a_write(cluster):
     node = cluster.start()
-    for setting in ("foreign_keys=ON", "busy_timeout=1", "case_sensitive_like(1)", "writable_schema=1", "no_such_pragma=1"):
+    for setting in ("foreign_keys=ON", "busy_timeout=1"):
         assert query(node, f"PRAGMA {setting}")[0] == {}, f"/db/query {setting}"
+    for setting in ("case_sensitive_like(1)", "writable_schema=1", "no_such_pragma=1"):
+        assert "error" in query(node, f"PRAGMA {setting}")[0], f"/db/query {setting}"
     assert query(node, "PRAGMA foreign_keys")[0]["values"] == [[0]], "foreign_keys afterwards"
     for setting in ("busy_timeout=1", "cache_size=-2000", "temp_store=MEMORY", "mmap_size=1000000"):
         assert execute(node, f"PRAGMA {setting}").json() == {"results": [{}]}, f"/db/execute {setting}"

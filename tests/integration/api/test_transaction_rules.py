@@ -107,7 +107,7 @@ def test_another_user(node):
     for owner, other, at in ((ANN, EVE, node), (BOB, EVE, others(node)[0])):
         path = begin(node, "INSERT INTO t VALUES(1)", token=owner)
         for action in ("", "/commit", "/rollback"):
-            request(at, path + action, ["SELECT * FROM t"], status=404, token=other)
+            request(at, path + action, [] if action else ["SELECT * FROM t"], status=404, token=other)
         with concurrent.futures.ThreadPoolExecutor() as clients:  # the writer looks up the key
             stolen = clients.submit(request, at, path + "/commit", status=409, token=other, key="stolen")
             wait_waiting(1)
@@ -126,7 +126,7 @@ def test_repeated_commit(node):
     path = begin(node, "UPDATE t SET n = n + 1")
     succeed(node, path + "/commit", key="one")
     for action in ("/commit", "", "/rollback"):
-        request(node, path + action, ["SELECT 1"], status=404)
+        request(node, path + action, [] if action else ["SELECT 1"], status=404)
     for at in NODES:
         succeed(at, path + "/commit", key="one")
     path = begin(node, "UPDATE t SET n = n + 1")

@@ -78,7 +78,7 @@ def test_the_retention_makes_room_in_a_full_store(cluster):
     store = small_disk(cluster, "store")
     node, path = started(cluster, **ARCHIVE)
     for _ in range(3):
-        node.execute("DROP TABLE IF EXISTS t", "CREATE TABLE t AS SELECT randomblob(50000) v")
+        node.execute("DROP TABLE IF EXISTS t; CREATE TABLE t AS SELECT randomblob(50000) v")
         back_up(node)
     node.terminate()
     with contextlib.suppress(OSError):

@@ -105,7 +105,7 @@ def test_an_archive_that_began_without_encryption(cluster):
     other = Key(cluster, "b")
     for path in folder.glob("*.age.v?"):
         path.write_bytes(other.encrypt(key.decrypt(path)))
-    refused(restoring(cluster, *latest, age_identity_file=key.secret), ".manifest.age.v2: it is encrypted for another key")
+    refused(restoring(cluster, *latest, age_identity_file=key.secret), ".manifest.age.v3: it is encrypted for another key")
     assert values(restoring(cluster, *latest, age_identity_file=other.secret)) == ["before", VALUE]
     for path in list(folder.glob("*.age.v?")):
         path.with_name(path.name.replace(".age", "")).write_bytes(other.decrypt(path))
@@ -195,7 +195,7 @@ def test_the_history_names_the_segment_that_it_cannot_read(cluster):
         node.request("POST", "/snapshot?trailing_logs=1")
         return search()[0] == 0
     eventually(is_compacted, node.tail, 60)
-    assert search()[1].endswith(".log.age.v2: it is encrypted: set age_identity_file")
+    assert search()[1].endswith(".log.age.v3: it is encrypted: set age_identity_file")
     shell = subprocess.run([program("rqlite"), "-p", str(node.http), "-e", ".commits t0"], capture_output=True, text=True, check=True)
     assert "set age_identity_file" in shell.stderr
     both = joined(a.secret, b.secret)

@@ -108,7 +108,7 @@ def test_an_export_with_a_time_is_not_restored_with_an_earlier_snapshot(cluster)
     node.kill()
     os.remove(*objects(cluster, "*.manifest") - before)
     name = max(pathlib.Path(cluster.root, "store").glob("2*_db")).name
-    cluster.node("new", flags=["-auto-restore", configure(cluster, name)]).start().exits_with(1, ".image.v2 is missing, or a clock")
+    cluster.node("new", flags=["-auto-restore", configure(cluster, name)]).start().exits_with(1, ".image.v3 is missing, or a clock")
 
 
 @BOTH_MODES

@@ -43,7 +43,7 @@ def archived(node):
 def write(node, model, count):
     """model: the rows after each index that changed them."""
     for _ in range(count):
-        sql = f"REPLACE INTO t VALUES({random.randrange(10)}, random() || total_changes() || julianday()) RETURNING *"
+        sql = f"REPLACE INTO t VALUES({random.randrange(10)}, random() || julianday()) RETURNING *"
         answer = node.request("POST", "/db/request?raft_index", [sql]).json()
         rows = dict(model[max(model)] if model else [])
         rows.update(answer["results"][0]["values"])

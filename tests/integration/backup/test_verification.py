@@ -138,7 +138,7 @@ def test_list_and_restore(cluster):
     assert b.restore("-database", "gone")[1] == {"gone": b.state(index)["gone"]}
     assert "no database" in b.restore("-database", "gone", "-restore-to", "latest")[0]["error"]
     assert "ends before the target" in b.restore("-restore-index", 1000)[0]["error"]
-    assert ".age.v2: it is encrypted for another key" in b.tool("verify", "-identity", b.new_key("other"))["error"]
+    assert ".age.v3: it is encrypted for another key" in b.tool("verify", "-identity", b.new_key("other"))["error"]
     assert stored == {name: b.get(name) for name in b.names()}
 
 

@@ -63,7 +63,7 @@ def test_raft_log_level(cluster):
         seen = tuple(m for m in marks if any(f" {m} " in line or f" {m}  " in line for line in printed))
         assert seen == tuple(wanted), f"{level}: {seen}, not {wanted}:\n" + "\n".join(printed[:20])
         assert ("entering leader state: leader=\"Node at localhost" in one.log()) == ("[INFO]" in wanted), level
-        assert "[DEBUG]" not in wanted or any("connection made: " in line and "protocol=11" in line for line in printed), f"{level}: {printed}"
+        assert "[DEBUG]" not in wanted or any("connection made: " in line and "protocol=12" in line for line in printed), f"{level}: {printed}"
         one.kill()
 
 

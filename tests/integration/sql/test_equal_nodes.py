@@ -31,7 +31,7 @@ def transaction(node, *statements):
 # ---- results that differ between nodes -----------------------------------------------------------------------------------------
 
 LOCAL_RESULTS = ["PRAGMA database_list", "EXPLAIN SELECT * FROM t", "EXPLAIN SELECT value FROM json_each('[1]')",
-                 "SELECT file FROM pragma_database_list", "SELECT random(), julianday('now'), total_changes()"]
+                 "SELECT file FROM pragma_database_list", "SELECT random(), julianday('now')"]
 
 
 @pytest.mark.quick

@@ -100,6 +100,12 @@ UNKNOWN = {
     "dropped trigger": (VERSIONED, ["DROP TRIGGER bump"], ["UPDATE users SET name = 'x' WHERE id = 2"], "the trigger bump may have written it"),
     "dropped cascade": ([*BLOG, *POSTING], rebuild("comments", "(id INTEGER PRIMARY KEY, post REFERENCES posts ON DELETE SET NULL, body)", "id, post"),
                         ["DELETE FROM posts WHERE id = 2"], "table comments, row with id = 4: a cascade of its column post may have written it"),
+    "cascade by a changed reference": ([*USERS, "CREATE TABLE orders(id INTEGER PRIMARY KEY, user REFERENCES users ON DELETE CASCADE)",
+                                        "INSERT INTO orders VALUES(1, 2)"], ["UPDATE orders SET user = 1"], ["DELETE FROM users WHERE id = 2"],
+                                       "table orders, row with id = 1: the migration has changed its column user, by which a cascade"),
+    "trigger by a changed value": ([*USERS, "CREATE TABLE orders(id INTEGER PRIMARY KEY, user)", "INSERT INTO orders VALUES(1, 2)",
+                                    "CREATE TRIGGER gone AFTER DELETE ON users BEGIN DELETE FROM orders WHERE user = old.id; END"],
+                                   ["UPDATE orders SET user = 1"], ["DELETE FROM users WHERE id = 2"], "its column user, by which a cascade or a trigger"),
     "other default": (USERS, rebuild("users", "(id INTEGER PRIMARY KEY, name, role DEFAULT 'guest')", "id, name, role"), REUSE,
                       "its column role may have got the default"),
 }

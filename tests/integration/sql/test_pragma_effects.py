@@ -79,6 +79,6 @@ def test_integrity_check_of_a_read_finds_a_violated_check(cluster):
         assert node.rows(sql) == found
     assert "attempt to change" in errors(node, "/db/query", ["PRAGMA quick_check", "DELETE FROM t"])[0]
     stream = Stream(node)
-    assert stream.execute("BEGIN", "PRAGMA integrity_check") == found
-    stream.execute("ROLLBACK", "BEGIN", "SELECT * FROM t")
+    stream.execute("BEGIN", "SELECT * FROM t")
     assert "cannot be checked" in stream.error("PRAGMA integrity_check")
+    assert stream.execute("ROLLBACK", "BEGIN", "PRAGMA integrity_check") == found

@@ -15,9 +15,10 @@ def names_transactions(found):
 def test_request_that_ends_inside_a_transaction(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t(x UNIQUE); INSERT INTO t VALUES(1)")
-    for target in ("/db/execute", "/db/request", "/db/request?level=strong", "/db/query", "/db/execute?queue"):
+    for target in ("/db/execute", "/db/request", "/db/request?level=strong", "/db/query"):
         for sql in ("BEGIN", "SAVEPOINT a"):
             assert names_transactions(errors(node, target, [sql])), f"{sql} alone to {target}"
+            assert "nothing was queued" in errors(node, "/db/execute?queue", [sql])[0]
     for target in ("/db/execute", "/db/request"):
         assert names_transactions(errors(node, target, ["BEGIN; UPDATE t SET x=2;"])), f"one text to {target}"
         assert names_transactions(errors(node, target, ["BEGIN", "UPDATE t SET x=2"])), f"two texts to {target}"
@@ -123,7 +124,7 @@ def test_a_rollback_after_a_failed_alter_table_removes_new_objects(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t(a INT) STRICT")
     create = "CREATE TRIGGER g BEFORE UPDATE ON t BEGIN SELECT 1; END"
-    found = errors(node, "/db/request", ["BEGIN", create, "ALTER TABLE t ADD x VARCHAR(20)", "SELECT * FROM t", "ROLLBACK", create])
+    found = errors(node, "/db/request", ["BEGIN", create, "ALTER TABLE t ADD x VARCHAR(20)", "ROLLBACK", create])
     assert len(found) == 1, found
     assert node.rows("SELECT name FROM sqlite_schema WHERE type='trigger'") == [["g"]]
 

@@ -46,7 +46,7 @@ def test_one_node(cluster, flags):
     node.start().wait_ready()
     assert node.rows("SELECT count(*) FROM t") == [[300]], "rows after a kill"
     answer = node.request("POST", "/db/execute", ["CREATE TABLE u(a)"]).json()
-    assert answer["results"] == [{"last_insert_id": 300, "rows_affected": 1}], f"sticky values are kept: {answer}"
+    assert answer["results"] == [{}], f"the id of an earlier write: {answer}"
     node.terminate()
     node.start().wait_ready()
     assert node.rows("SELECT count(*) FROM t") == [[300]], "rows after a stop"

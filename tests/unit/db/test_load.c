@@ -128,7 +128,7 @@ static void test_chunks_are_stored_once(void **state)
     free(f.bytes);
 }
 
-static void test_counters_and_settings_outlive_a_load(void **state)
+static void test_settings_outlive_a_load(void **state)
 {
     (void)state;
     struct payload f = file_make(4096, "CREATE TABLE x(y)");
@@ -143,7 +143,6 @@ static void test_counters_and_settings_outlive_a_load(void **state)
     assert_true(after.settings.foreign_keys == WIRE_SWITCH_ON);
     assert_true(after.checksum != before.checksum);
     assert_int_equal(after.changed_index, node.next - 1);
-    assert_rows("SELECT total_changes()", "5");
     free(f.bytes);
 }
 
@@ -646,7 +645,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, open_node, close_node)
         T(test_installed_file_is_the_database),
         T(test_chunks_are_stored_once),
-        T(test_counters_and_settings_outlive_a_load),
+        T(test_settings_outlive_a_load),
         T(test_a_requested_auto_vacuum_ends_with_a_load),
         T(test_chunks_survive_a_snapshot_and_a_restart),
         T(test_snapshot_after_a_load_has_all_pages),

@@ -67,7 +67,7 @@ static void test_large_sorts_use_temporary_files(void **state)
     open_node(false, 10);
     fill();
     assert_int_equal(atomic_load(&node.db->temp.serial), 0);
-    assert_string_equal(apply(&node, 'e', "CREATE INDEX i ON t(b)"), "write 4000 4000\n");
+    assert_string_equal(apply(&node, 'e', "CREATE INDEX i ON t(b)"), "write 0 0\n");
     unsigned used = atomic_load(&node.db->temp.serial);
     assert_true(used > 0);
     apply(&node, 'e', "DROP INDEX i");

@@ -820,7 +820,7 @@ static void test_a_suspended_load_continues_or_is_replaced_or_expires(void **sta
 
     (void)state;
     node_start(true);
-    for (uint64_t ns = 20000; ns < 200 * ENV_MS_NS; ns += ns / 24, turn++) {
+    for (uint64_t ns = 20000; ns < 200 * ENV_MS_NS; ns += ns / 40, turn++) {
         const uint64_t before = loads();
         if (!suspend_after(turn % 3 ? file_odd : slice_str("CREATE TABLE IF NOT EXISTS t(b);"), ns))
             continue;

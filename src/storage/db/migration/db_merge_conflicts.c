@@ -208,6 +208,19 @@ static bool key_is_unique(const struct db_merge_step *s)
     return t->has_key;
 }
 
+/* Returns true if a cascade or a trigger, not the application, may have chosen the deleted row by this
+ * column. After the migration, it would have seen the migration's value. */
+static bool may_select_deletion(const struct db_merge_step *s, const struct db_merge_column *c)
+{
+    const uint8_t flags = s->change->flags;
+
+    if (s->change->exists[DB_AFTER] || (flags & DB_CHANGE_SILENT))
+        return false;
+    if (s->table->has_cascade)
+        return c->cascades && (flags & (DB_CHANGE_INDIRECT | DB_CHANGE_NET));
+    return (flags & DB_CHANGE_INDIRECT) && !c->is_set_by_trigger;
+}
+
 /* Returns true if this column, which is not of the key, must still have its old value. One that a trigger
  * sets, such as `updated_at`, also changes in each row of a backfill. */
 static bool must_be_unchanged(const struct db_merge_step *s, uint32_t column, bool is_key_unique)
@@ -218,7 +231,7 @@ static bool must_be_unchanged(const struct db_merge_step *s, uint32_t column, bo
 
     if (c->is_key || c->position == DB_MERGE_DROPPED)
         return false;
-    if (db_merge_change_is_ambiguous(s->change))
+    if (db_merge_change_is_ambiguous(s->change) || may_select_deletion(s, c))
         return true;
     if (is_update && assigned != DB_ASSIGNED_NOTHING)
         return assigned != DB_ASSIGNED_CONSTANT || !c->is_set_by_trigger;
@@ -310,6 +323,11 @@ static int check_explain(const struct db_merge_step *s, uint32_t number)
         return db_merge_refuse(s,
                                "the migration has changed its column %.80s, which the application "
                                "or one of its triggers has written too",
+                               column);
+    if (may_select_deletion(s, &t->columns[number]))
+        return db_merge_refuse(s,
+                               "the migration has changed its column %.80s, by which a cascade or "
+                               "a trigger may have deleted it",
                                column);
     const char *reason = t->has_key ? "its key has a NULL" : "the table has no primary key";
     if (key_is_unique(s))

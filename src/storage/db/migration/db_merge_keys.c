@@ -161,6 +161,21 @@ static int lost_action_find(const struct db_merge *m, const struct db_schema *so
     return db_statement_finish(keys, true);
 }
 
+/* Returns 0, or as db_machine_code. */
+static int cascades_find(const struct db_schema *source, struct db_merge_table *t)
+{
+    sqlite3_stmt *keys = db_schema_prepare(
+        source, "SELECT \"from\" FROM pragma_foreign_key_list(%Q) WHERE on_delete = 'CASCADE'",
+        t->source_name);
+
+    while (keys && sqlite3_step(keys) == SQLITE_ROW) {
+        t->has_cascade = true;
+        for (struct db_merge_column *c = t->columns; c < t->columns + t->column_count; c++)
+            c->cascades |= strcmp(c->name, db_column_text(keys, 0)) == 0;
+    }
+    return db_statement_finish(keys, true);
+}
+
 /* Appends the key at which keys_sql is, unless its parent is no table. Returns false if memory is short. */
 static bool key_read(struct db_merge *m, const struct db_schema *source, sqlite3_stmt *row,
                      struct buf *keys)
@@ -217,8 +232,10 @@ int db_merge_keys_plan(struct db_merge *m, struct db_schema *source, struct err_
     m->key_count = (uint32_t)(buf_len(&keys) / sizeof(*m->keys));
     m->keys = db_schema_keep_array(&m->target, &keys);
     int rc = db_statement_finish(rows, has_memory && m->keys);
-    for (struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count; t++)
+    for (struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count; t++) {
         rc = lost_action_find(m, source, t);
+        rc = rc ? rc : cascades_find(source, t);
+    }
     return rc ? db_merge_failed(rc, why) : collected_create(m, width, why);
 }
 

@@ -98,6 +98,7 @@ struct db_merge_table {
         bool is_key;  /* of the declared primary key */
         bool is_generated;
         bool is_set_by_trigger; /* of the source */
+        bool cascades;          /* it is in a foreign key of the source with ON DELETE CASCADE */
         /* SQL that is true for a value ?1 which may be the source's default. NULL: the target has the
          * same default. */
         const char *is_former_default;
@@ -122,6 +123,7 @@ struct db_merge_table {
     bool may_be_replaced; /* a trigger of the source may delete its rows by REPLACE */
     /* db_merge_keys.c: a column whose foreign key has an action that the target lacks; NULL: none. */
     const char *lost_action;
+    bool has_cascade; /* one of its columns `cascades` */
     /* db_merge_sequences.c */
     int64_t sequence; /* of the source, as far as it is merged */
     bool is_rebuilt;  /* and its counter is not restored yet */
