@@ -87,6 +87,8 @@ def test_the_result_is_that_of_plain_sqlite(node, case):
 
 VERSIONED = [*USERS, "ALTER TABLE users ADD version DEFAULT 0",
              "CREATE TRIGGER bump AFTER UPDATE ON users BEGIN UPDATE users SET version = version + 1 WHERE id = new.id; END"]
+ORDERS = ["CREATE TABLE orders(id INTEGER PRIMARY KEY, user REFERENCES users ON DELETE CASCADE)", "INSERT INTO orders VALUES(1, 1)"]
+RESETTING = "(id INTEGER PRIMARY KEY, user DEFAULT {} REFERENCES users ON DELETE SET DEFAULT)"
 # The same, and the error.
 UNKNOWN = {
     "assignment of the old value": (USERS, ["UPDATE users SET role = 'admin'"], ["UPDATE users SET role = 'user' WHERE id = 2"],
@@ -105,7 +107,28 @@ UNKNOWN = {
                                        "table orders, row with id = 1: the migration has changed its column user, by which a cascade"),
     "trigger by a changed value": ([*USERS, "CREATE TABLE orders(id INTEGER PRIMARY KEY, user)", "INSERT INTO orders VALUES(1, 2)",
                                     "CREATE TRIGGER gone AFTER DELETE ON users BEGIN DELETE FROM orders WHERE user = old.id; END"],
-                                   ["UPDATE orders SET user = 1"], ["DELETE FROM users WHERE id = 2"], "its column user, by which a cascade or a trigger"),
+                                   ["UPDATE orders SET user = 1"], ["DELETE FROM users WHERE id = 2"], "its column user, by which a cascade, a trigger"),
+    "REPLACE by a changed value": (USERS, ["UPDATE users SET name = 'old ' || name"], ["REPLACE INTO users(name) VALUES('ann')"],
+                                   "its column name, by which a cascade, a trigger or a REPLACE"),
+    "REPLACE by a dropped constraint": (USERS, rebuild("users", "(id INTEGER PRIMARY KEY, name, role DEFAULT 'user')", "id, name, role"),
+                                        ["REPLACE INTO users(name) VALUES('ann')"], "drops or changes a UNIQUE constraint"),
+    "REPLACE by a dropped index": ([*USERS, "CREATE UNIQUE INDEX one ON users(lower(name))"], ["DROP INDEX one"],
+                                   ["REPLACE INTO users(name) VALUES('ANN')"], "drops or changes a UNIQUE constraint"),
+    "reused id with a moved child": ([*USERS, *ORDERS], ["UPDATE orders SET user = 2"], REUSE, "the migration has added such references"),
+    "other default of SET DEFAULT": ([*USERS, f"CREATE TABLE orders{RESETTING.format(2)}", "INSERT INTO orders VALUES(1, 1)"],
+                                     rebuild("orders", RESETTING.format("NULL"), "id, user"), ["DELETE FROM users WHERE id = 1"],
+                                     "its column user may have got the default"),
+    "two triggers at once": (USERS, [EVENTS, noting("INSERT", "1"), noting("INSERT", "2", "other")], REUSE, "fires together with another"),
+    "trigger after a cascade": ([*USERS, *ORDERS], [EVENTS, noting("DELETE", "(SELECT count(*) FROM orders)")], ["DELETE FROM users WHERE id = 1"],
+                                "a cascade may have written it before a new trigger reads it"),
+    "trigger before an insert": (USERS, [EVENTS, noting("INSERT", "new.id").replace("AFTER", "BEFORE")], REUSE, "writes before an INSERT"),
+    "trigger that fires an old one": (VERSIONED, ["ALTER TABLE users ADD slug", "CREATE TRIGGER slug AFTER INSERT ON users BEGIN UPDATE users SET slug = 1; END"],
+                                      REUSE[1:], "would fire a trigger of the original"),
+    "trigger with a changed view": ([*USERS, EVENTS, "CREATE VIEW a AS SELECT 1", "CREATE VIEW b AS SELECT * FROM a", noting("INSERT", "(SELECT * FROM b)")],
+                                    ["DROP VIEW a", "CREATE VIEW a AS SELECT 2"], REUSE[1:], "the trigger note "),
+    "second trigger of a view": ([*USERS, "CREATE VIEW v AS SELECT 1 x", "CREATE TRIGGER a INSTEAD OF INSERT ON v BEGIN DELETE FROM users; END"],
+                                 [EVENTS, "CREATE TRIGGER b INSTEAD OF INSERT ON v BEGIN INSERT INTO events(what) VALUES(1); END"],
+                                 ["INSERT INTO v VALUES(1)"], "would fire for writes to the view v"),
     "other default": (USERS, rebuild("users", "(id INTEGER PRIMARY KEY, name, role DEFAULT 'guest')", "id, name, role"), REUSE,
                       "its column role may have got the default"),
 }

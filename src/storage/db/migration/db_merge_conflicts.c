@@ -110,7 +110,8 @@ static void assignments_complete(const struct db_merge_step *s)
             c->columns[i].assigned = DB_ASSIGNED_COMPUTED;
 }
 
-static int triggers_check(const struct db_merge_step *s)
+/* Fails if a rule that the target lacks may have made the change. */
+static int lost_rules_check(const struct db_merge_step *s)
 {
     const struct db_merge_table *t = s->table;
     const char *lost_trigger = (t->owner ? t->owner : t)->lost_trigger;
@@ -128,6 +129,24 @@ static int triggers_check(const struct db_merge_step *s)
                                "migration drops or changes that "
                                "foreign key; do that before or after the migration",
                                t->lost_action);
+    if (t->has_lost_unique && (flags & DB_CHANGE_SILENT))
+        return db_merge_refuse(s, "a REPLACE has deleted it, and the migration drops or changes a "
+                                  "UNIQUE constraint; do that before or after the migration");
+    return 0;
+}
+
+/* Fails if a new trigger would not fire as it does after the migration. */
+static int new_triggers_check(const struct db_merge_step *s)
+{
+    const struct db_merge_table *t = s->table;
+    const uint8_t flags = s->change->flags;
+
+    if (t->untimed_trigger)
+        return db_merge_refuse(s, "the new trigger %.80s %s; create it after the migration",
+                               t->untimed_trigger, t->untimed_reason);
+    if (t->is_read_after_action && (flags & DB_CHANGE_INDIRECT) && s->change->exists[DB_BEFORE])
+        return db_merge_refuse(s, "a cascade may have written it before a new trigger reads it; "
+                                  "create that trigger after the migration");
     if (t->new_trigger && (flags & DB_CHANGE_NET))
         return db_merge_refuse(s,
                                "a program has committed it as pages, which do not show how often "
@@ -162,7 +181,7 @@ static int key_check(const struct db_merge_step *s)
     return 0;
 }
 
-/* The row does not show whether its INSERT has named a column. */
+/* The row does not show whether its INSERT has named a column, nor whether SET DEFAULT has changed it. */
 static int defaults_check(const struct db_merge_step *s)
 {
     const struct db_merge_table *t = s->table;
@@ -170,7 +189,8 @@ static int defaults_check(const struct db_merge_step *s)
     int rc = 0;
 
     for (uint32_t i = 0; rc == 0 && i < t->column_count; i++) {
-        if (!t->columns[i].is_former_default)
+        if (!t->columns[i].is_former_default ||
+            (s->change->exists[DB_BEFORE] && !db_change_column_differs(s->change, i)))
             continue;
         sqlite3_str_appendf(s->merge->sql, "SELECT 1 WHERE %s", t->columns[i].is_former_default);
         db_merge_parameter_add(s->merge, s->change->columns[i].values[DB_AFTER]);
@@ -186,13 +206,17 @@ static int defaults_check(const struct db_merge_step *s)
 
 int db_merge_change_examine(const struct db_merge_step *s)
 {
-    const int rc = triggers_check(s);
+    const struct db_change *c = s->change;
+    const bool may_be_action = db_change_is_update(c) && s->table->is_action_child &&
+                               (c->flags & (DB_CHANGE_INDIRECT | DB_CHANGE_NET));
+    int rc = lost_rules_check(s);
 
-    if (rc)
-        return rc;
-    if (db_change_is_update(s->change))
+    rc = rc ? rc : new_triggers_check(s);
+    if (rc == 0 && (!c->exists[DB_BEFORE] || may_be_action))
+        rc = defaults_check(s);
+    if (rc == 0 && db_change_is_update(c))
         assignments_complete(s);
-    return s->change->exists[DB_BEFORE] ? key_check(s) : defaults_check(s);
+    return rc == 0 && c->exists[DB_BEFORE] ? key_check(s) : rc;
 }
 
 /* ---- finding the row ------------------------------------------------------------------------- */
@@ -208,14 +232,16 @@ static bool key_is_unique(const struct db_merge_step *s)
     return t->has_key;
 }
 
-/* Returns true if a cascade or a trigger, not the application, may have chosen the deleted row by this
- * column. After the migration, it would have seen the migration's value. */
+/* Returns true if a cascade, a trigger or a REPLACE, not the application, may have chosen the deleted row
+ * by this column. After the migration, it would have seen the migration's value. */
 static bool may_select_deletion(const struct db_merge_step *s, const struct db_merge_column *c)
 {
     const uint8_t flags = s->change->flags;
 
-    if (s->change->exists[DB_AFTER] || (flags & DB_CHANGE_SILENT))
+    if (s->change->exists[DB_AFTER])
         return false;
+    if (flags & DB_CHANGE_SILENT)
+        return c->is_unique;
     if (s->table->has_cascade)
         return c->cascades && (flags & (DB_CHANGE_INDIRECT | DB_CHANGE_NET));
     return (flags & DB_CHANGE_INDIRECT) && !c->is_set_by_trigger;
@@ -326,8 +352,8 @@ static int check_explain(const struct db_merge_step *s, uint32_t number)
                                column);
     if (may_select_deletion(s, &t->columns[number]))
         return db_merge_refuse(s,
-                               "the migration has changed its column %.80s, by which a cascade or "
-                               "a trigger may have deleted it",
+                               "the migration has changed its column %.80s, by which a cascade, "
+                               "a trigger or a REPLACE may have deleted it",
                                column);
     const char *reason = t->has_key ? "its key has a NULL" : "the table has no primary key";
     if (key_is_unique(s))

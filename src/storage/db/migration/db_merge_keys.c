@@ -57,7 +57,7 @@ struct db_merge_key {
     const char *at[FIELDS];
     int child_number, parent_number; /* of their watches */
     bool is_ignored;                 /* the original violates it too */
-    /* The original has the same key and as many children, so its cascades are among the changes. */
+    /* The original has the same key and the same children, so its cascades are among the changes. */
     enum db_merge_fact is_old;
 };
 
@@ -135,9 +135,9 @@ static bool source_defines(const struct db_merge *m, const struct db_schema *sou
            key_exists(source, child->source_name, parent->source_name, first->name, d[ACTIONS]);
 }
 
-/* Sets t->lost_action. Returns 0, or as db_machine_code. */
-static int lost_action_find(const struct db_merge *m, const struct db_schema *source,
-                            struct db_merge_table *t)
+/* Sets t->lost_action, and who is the child or the parent of an action. Returns 0, or as db_machine_code. */
+static int actions_find(const struct db_merge *m, const struct db_schema *source,
+                        struct db_merge_table *t)
 {
     sqlite3_stmt *keys = db_schema_prepare(
         source,
@@ -147,8 +147,10 @@ static int lost_action_find(const struct db_merge *m, const struct db_schema *so
         t->source_name);
 
     while (keys && sqlite3_step(keys) == SQLITE_ROW) {
-        const struct db_merge_table *parent =
-            db_merge_table_from(m, slice_str(db_column_text(keys, 0)));
+        struct db_merge_table *parent = db_merge_table_from(m, slice_str(db_column_text(keys, 0)));
+        t->is_action_child = true;
+        if (parent)
+            parent->is_action_parent = true;
         for (const struct db_merge_column *c = t->columns; c < t->columns + t->column_count; c++) {
             if (strcmp(c->name, db_column_text(keys, 1)) != 0)
                 continue;
@@ -233,7 +235,7 @@ int db_merge_keys_plan(struct db_merge *m, struct db_schema *source, struct err_
     m->keys = db_schema_keep_array(&m->target, &keys);
     int rc = db_statement_finish(rows, has_memory && m->keys);
     for (struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count; t++) {
-        rc = lost_action_find(m, source, t);
+        rc = actions_find(m, source, t);
         rc = rc ? rc : cascades_find(source, t);
     }
     return rc ? db_merge_failed(rc, why) : collected_create(m, width, why);
@@ -361,15 +363,49 @@ static int orphans_check(struct db_merge *m, struct db_merge_key *key, struct er
                    key->at[CHILD], child.text, key->at[PARENT]);
 }
 
-/* Sets key->is_old. Both sides have all changes of the round. */
-static int children_count(struct db_merge *m, struct db_merge_key *key)
+static bool is_referring(const struct db_merge_key *key, const char *target_column)
 {
-    static const char sql[] = "SELECT count(*) FROM main.\"%w\"";
-    const struct db_merge_table *child = db_merge_table_of(m, key->at[CHILD]);
+    struct sql_tokens t;
+
+    sql_tokens_init(&t, slice_str(key->at[FROM]));
+    for (struct sql_token name; (name = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
+        if (db_token_names(name, target_column))
+            return true;
+    return false;
+}
+
+/* Prepares a query for the key and the reference of each child, in the source or in the target. */
+static sqlite3_stmt *children_prepare(const struct db_merge *m, const struct db_merge_key *key,
+                                      bool in_source)
+{
+    const struct db_merge_table *t = db_merge_table_of(m, key->at[CHILD]);
+    sqlite3_str *columns = sqlite3_str_new(NULL);
+
+    sqlite3_str_appendall(columns, "NULL");
+    for (const struct db_merge_column *c = t->columns; c < t->columns + t->column_count; c++) {
+        if (c->position == DB_MERGE_DROPPED)
+            continue;
+        const char *target_name = t->target->columns[c->position].name;
+        if (c->is_key || is_referring(key, target_name))
+            sqlite3_str_appendf(columns, ", \"%w\" COLLATE BINARY",
+                                in_source ? c->name : target_name);
+    }
+    char *list = sqlite3_str_finish(columns);
+    sqlite3_stmt *query =
+        list ? db_schema_prepare(in_source ? &m->states[DB_AFTER]->schema : &m->target,
+                                 "SELECT %s FROM main.\"%w\" ORDER BY %s", list,
+                                 in_source ? t->source_name : t->target_name, list)
+             : NULL;
+    sqlite3_free(list);
+    return query;
+}
+
+/* Sets key->is_old. Both sides have all changes of the round. */
+static int children_compare(struct db_merge *m, struct db_merge_key *key)
+{
     bool are_equal = false;
-    const int rc = db_merge_queries_compare(
-        db_schema_prepare(&m->states[DB_AFTER]->schema, sql, child->source_name),
-        db_schema_prepare(&m->target, sql, child->target_name), &are_equal);
+    const int rc = db_merge_queries_compare(children_prepare(m, key, true),
+                                            children_prepare(m, key, false), &are_equal);
 
     key->is_old = are_equal ? DB_MERGE_YES : DB_MERGE_NO;
     return rc;
@@ -383,7 +419,7 @@ static int ended_parents_check(struct db_merge *m, struct db_merge_key *key, str
         return 0;
     int rc = child_find(m, key, "has_ended AND", &child);
     if (rc == 0 && child.text[0] && key->is_old == DB_MERGE_UNKNOWN)
-        rc = children_count(m, key);
+        rc = children_compare(m, key);
     if (rc || child.text[0] == '\0' || key->is_old == DB_MERGE_YES)
         return db_merge_failed(rc, why);
     return err_set(why, ERR_SQL,

@@ -133,6 +133,15 @@ bool db_merge_sql_continues(const struct db_merge_names *n, const char *source_s
     }
 }
 
+bool db_merge_object_continues(const struct db_merge *m, const struct db_schema *source,
+                               const char *type, const char *name)
+{
+    const struct db_object *old = db_schema_find(source, type, name);
+    const struct db_object *now = db_schema_find(&m->target, type, name);
+
+    return old && now && db_merge_sql_continues(m->names, old->sql, now->sql);
+}
+
 /* ---- tables ---------------------------------------------------------------------------------- */
 
 /* Gets the name of a table in the target, or NULL if it is dropped. The tables of a virtual table follow
@@ -251,6 +260,7 @@ static int table_plan(struct db_merge *m, struct db_schema *source, struct db_ob
     t->has_on_conflict = sql_has_word(slice_str(now->sql), "CONFLICT");
     t->has_rowid = description->has_rowid;
     rc = columns_plan(m, source->conn, description, t, why);
+    rc = rc ? rc : db_merge_failed(db_merge_unique_plan(m, source, t), why);
     return rc ? rc : db_merge_failed(db_merge_defaults_plan(m, source, t), why);
 }
 

@@ -9,7 +9,9 @@
 
 /* The parts of CREATE TRIGGER. */
 struct trigger_text {
-    struct slice head;      /* from the name to the table, or to FOR EACH ROW */
+    struct slice head; /* from the name to the table, or to FOR EACH ROW */
+    enum { EVENT_INSERT, EVENT_UPDATE, EVENT_DELETE } event;
+    bool is_after, has_columns;
     struct slice condition; /* after WHEN; empty: none */
     struct slice body;      /* from BEGIN on */
 };
@@ -30,6 +32,15 @@ static bool trigger_parse(const char *sql, struct trigger_text *out)
     if (!sql_tokens_take(&t, "CREATE TRIGGER"))
         return false;
     const uint8_t *start = t.input.data + t.at;
+    (void)sql_tokens_next(&t); /* the name */
+    out->is_after = sql_tokens_take(&t, "AFTER");
+    if (!sql_tokens_take(&t, "BEFORE"))
+        (void)sql_tokens_take(&t, "INSTEAD OF");
+    const struct sql_token event = sql_tokens_next(&t);
+    out->event = sql_token_is(event, "INSERT") ? EVENT_INSERT : EVENT_DELETE;
+    if (sql_token_is(event, "UPDATE"))
+        out->event = EVENT_UPDATE;
+    out->has_columns = sql_tokens_take(&t, "OF");
     for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;) {
         if (when.kind == SQL_TOKEN_END && sql_token_is(word, "WHEN"))
             when = word;
@@ -53,14 +64,34 @@ static int unreadable(const struct db_object *trigger, struct err_text *why)
     return err_set(why, ERR_SQL, "the trigger %.100s cannot be read", trigger->name);
 }
 
-/* Returns true if both schemas have this trigger. */
-static bool trigger_continues(const struct db_merge *m, const struct db_schema *source,
-                              const char *name)
+static bool has_changed_view(const struct db_merge *m, const struct db_schema *source)
 {
-    const struct db_object *old = db_schema_find(source, "trigger", name);
-    const struct db_object *now = db_schema_find(&m->target, "trigger", name);
+    for (const struct db_object *o = source->objects; o < source->objects + source->count; o++)
+        if (strcmp(o->type, "view") == 0 && !db_merge_object_continues(m, source, "view", o->name))
+            return true;
+    return false;
+}
 
-    return old && now && db_merge_sql_continues(m->names, old->sql, now->sql);
+static bool names_view(const struct db_schema *s, const char *sql)
+{
+    bool is_named = false;
+    struct sql_tokens t;
+
+    sql_tokens_init(&t, slice_str(sql));
+    for (struct sql_token word; !is_named && (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;) {
+        char *name = word.kind <= SQL_TOKEN_STRING ? db_name_of(word) : NULL;
+        is_named = name && db_schema_find(s, "view", name);
+        sqlite3_free(name);
+    }
+    return is_named;
+}
+
+/* Returns true if both schemas have this trigger. A view that it reads may depend on a changed one. */
+static bool trigger_continues(const struct db_merge *m, const struct db_schema *source,
+                              const struct db_object *trigger)
+{
+    return db_merge_object_continues(m, source, "trigger", trigger->name) &&
+           !(m->has_changed_view && names_view(source, trigger->sql));
 }
 
 /* ---- the triggers of the source -------------------------------------------------------------- */
@@ -119,14 +150,17 @@ static void written_note(void *ctx, const struct db_written *w)
 static int source_trigger_read(struct db_merge *m, const struct db_schema *source,
                                const struct db_object *o, struct err_text *why)
 {
+    struct db_merge_table *table = db_merge_table_from(m, slice_str(o->table));
     struct reading r = {.merge = m, .source = source, .has_memory = true};
     struct trigger_text text;
 
     if (!trigger_parse(o->sql, &text))
         return unreadable(o, why);
-    if (!trigger_continues(m, source, o->name)) {
+    if (!trigger_continues(m, source, o)) {
         r.lost_name = db_schema_printf(&m->target, "%s", o->name);
         r.has_memory = r.lost_name != NULL;
+    } else if (table && text.event == EVENT_UPDATE && !text.has_columns) {
+        table->has_update_trigger = true;
     }
     r.replaces = sql_has_word(text.body, "REPLACE");
     db_written_each(text.body, written_note, &r);
@@ -150,8 +184,15 @@ static int authorize(void *ctx, int action, const char *table, const char *colum
     if (!old)
         return SQLITE_OK;
     if (RQ_SQLITE_HAS_PREUPDATE && action == SQLITE_UPDATE && old->target &&
-        !db_merge_column_of(old, column))
-        return SQLITE_OK;
+        !db_merge_column_of(old, column)) {
+        if (!old->has_update_trigger)
+            return SQLITE_OK;
+        (void)err_set(&m->denial, 0,
+                      "the new trigger %.80s updates %.60s, which would fire a trigger of the "
+                      "original; create it after the migration",
+                      trigger, table);
+        return SQLITE_DENY;
+    }
     (void)err_set(&m->denial, 0,
                   "the trigger %.80s is new or changed, and writes to %.60s%s%.60s, as the "
                   "application does; create it after the migration",
@@ -177,11 +218,11 @@ static void on_preupdate(void *ctx, sqlite3 *conn, int op, const char *schema, c
 #endif
 
 /* Sets is_ordered for each table and view that the SQL may name. Returns 0 or ERR_NOMEM. */
-static int names_order(struct db_merge *m, const char *sql)
+static int names_order(struct db_merge *m, struct slice sql)
 {
     struct sql_tokens t;
 
-    sql_tokens_init(&t, slice_str(sql));
+    sql_tokens_init(&t, sql);
     for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;) {
         if (word.kind > SQL_TOKEN_STRING) /* which SQLite also accepts as a name */
             continue;
@@ -210,10 +251,34 @@ static int sources_order(struct db_merge *m)
             if (!m->objects[i].is_ordered || m->target.objects[i].root != 0 || is_read[i])
                 continue;
             is_read[i] = has_more = true;
-            rc = names_order(m, m->target.objects[i].sql);
+            rc = names_order(m, slice_str(m->target.objects[i].sql));
         }
     }
     mem_free(is_read);
+    return rc;
+}
+
+/* SQLite fires an AFTER trigger after the actions of the foreign keys, which the journal has later. Call it
+ * before any other table is ordered. */
+static int action_readers_find(struct db_merge *m, const struct db_schema *source)
+{
+    int rc = 0;
+
+    for (const struct db_object *o = m->target.objects;
+         rc == 0 && o < m->target.objects + m->target.count; o++) {
+        const struct db_merge_table *t = db_merge_table_of(m, o->table);
+        struct trigger_text text;
+        if (strcmp(o->type, "trigger") != 0 || !t || !t->is_action_parent ||
+            trigger_continues(m, source, o) || !trigger_parse(o->sql, &text) || !text.is_after ||
+            text.event == EVENT_INSERT)
+            continue;
+        rc = names_order(m, text.condition);
+        rc = rc ? rc : names_order(m, text.body);
+    }
+    rc = rc ? rc : sources_order(m);
+    for (struct db_merge_object *o = m->objects; o < m->objects + m->target.count; o++)
+        if (o->is_ordered && o->table)
+            o->table->is_read_after_action = o->table->is_action_child;
     return rc;
 }
 
@@ -226,15 +291,65 @@ static void is_silent_function(sqlite3_context *ctx, int count, sqlite3_value **
     sqlite3_result_int(ctx, m->is_silent);
 }
 
-static int new_trigger_install(struct db_merge *m, const struct db_object *o, struct err_text *why)
+static void write_note(void *writes, const struct db_written *w)
+{
+    (void)w;
+    *(bool *)writes = true;
+}
+
+static void firing_note(struct db_merge_table *t, const char *trigger,
+                        const struct trigger_text *text)
+{
+    const uint8_t firing = (uint8_t)(1U << (2 * text->event + text->is_after));
+    const char *reason = NULL;
+    bool writes = false;
+
+    db_written_each(text->body, write_note, &writes);
+    if (writes && !text->is_after && text->event == EVENT_INSERT)
+        reason = "writes before an INSERT, and so also for rows that are not inserted";
+    else if (t->new_firings & firing)
+        reason = "fires together with another new one, in an order that SQLite does not define";
+    if (reason) {
+        t->untimed_trigger = trigger;
+        t->untimed_reason = reason;
+    }
+    t->new_firings |= firing;
+    t->new_trigger = trigger;
+}
+
+/* Returns true if the application can write to the view of this new trigger in the same way, through a trigger
+ * that continues. The journal has no changes of views. */
+static bool joins_view_trigger(const struct db_merge *m, const struct db_schema *source,
+                               const struct db_object *trigger, const struct trigger_text *text)
+{
+    if (!db_schema_find(&m->target, "view", trigger->table))
+        return false;
+    for (const struct db_object *o = m->target.objects; o < m->target.objects + m->target.count;
+         o++) {
+        struct trigger_text other;
+        if (strcmp(o->type, "trigger") == 0 && sqlite3_stricmp(o->table, trigger->table) == 0 &&
+            trigger_parse(o->sql, &other) && other.event == text->event &&
+            trigger_continues(m, source, o))
+            return true;
+    }
+    return false;
+}
+
+static int new_trigger_install(struct db_merge *m, const struct db_schema *source,
+                               const struct db_object *o, struct err_text *why)
 {
     struct db_merge_table *table = db_merge_table_of(m, o->table);
     struct trigger_text text;
 
     if (!trigger_parse(o->sql, &text))
         return unreadable(o, why);
+    if (joins_view_trigger(m, source, o, &text))
+        return err_set(why, ERR_SQL,
+                       "the new trigger %.80s would fire for writes to the view %.80s, which are "
+                       "not recorded; create it after the migration",
+                       o->name, o->table);
     if (table)
-        table->new_trigger = o->name;
+        firing_note(table, o->name, &text);
     if (text.condition.len == 0)
         text.condition = slice_str("1");
     /* SQLite ignores any further statement in the schema, and so must this. */
@@ -248,7 +363,7 @@ static int new_trigger_install(struct db_merge *m, const struct db_object *o, st
     if (rc)
         return err_set(why, rc, "the trigger %.100s: %.200s", o->name,
                        sqlite3_errmsg(m->target.conn));
-    return db_merge_failed(names_order(m, o->sql), why);
+    return db_merge_failed(names_order(m, slice_str(o->sql)), why);
 }
 
 int db_merge_triggers_install(struct db_merge *m, const struct db_schema *source,
@@ -265,14 +380,16 @@ int db_merge_triggers_install(struct db_merge *m, const struct db_schema *source
     if (sqlite3_create_function(target->conn, "rqlited_is_silent", 0, SQLITE_UTF8, m,
                                 is_silent_function, NULL, NULL) != SQLITE_OK)
         return db_merge_failed(ERR_NOMEM, why);
+    m->has_changed_view = has_changed_view(m, source);
+    rc = db_merge_failed(action_readers_find(m, source), why);
     for (const struct db_object *o = source->objects;
          rc == 0 && o < source->objects + source->count; o++)
         if (strcmp(o->type, "trigger") == 0)
             rc = source_trigger_read(m, source, o, why);
     for (const struct db_object *o = target->objects;
          rc == 0 && o < target->objects + target->count; o++)
-        if (strcmp(o->type, "trigger") == 0 && !trigger_continues(m, source, o->name))
-            rc = new_trigger_install(m, o, why);
+        if (strcmp(o->type, "trigger") == 0 && !trigger_continues(m, source, o))
+            rc = new_trigger_install(m, source, o, why);
     return rc ? rc : db_merge_failed(sources_order(m), why);
 }
 

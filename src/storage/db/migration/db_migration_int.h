@@ -14,6 +14,7 @@
  *   db_merge_statement.c      runs the SQL of all these
  *   db_merge_plan.c         which table and column of the file continues which one of the original
  *   db_merge_defaults.c       the defaults of their columns
+ *   db_merge_unique.c         their UNIQUE constraints
  *   db_past.c               a past state of a database, as pages and as a connection
  *
  * *Source* names belong to the original, and *target* names to the file. Functions with `why` return
@@ -97,6 +98,7 @@ struct db_merge_table {
         int position; /* in target->columns, or DB_MERGE_DROPPED */
         bool is_key;  /* of the declared primary key */
         bool is_generated;
+        bool is_unique;         /* a unique index of the source may depend on it */
         bool is_set_by_trigger; /* of the source */
         bool cascades;          /* it is in a foreign key of the source with ON DELETE CASCADE */
         /* SQL that is true for a value ?1 which may be the source's default. NULL: the target has the
@@ -112,6 +114,7 @@ struct db_merge_table {
     bool has_key;         /* a declared one; otherwise rows are found by their rowid */
     int alias_position;   /* of the target's INTEGER PRIMARY KEY; -1: it has none */
     bool has_on_conflict; /* the target may resolve a conflict by itself */
+    bool has_lost_unique; /* see db_merge_unique_plan */
     /* A virtual table to which the migration has written. Rows of two full-text indexes or R-trees do not
      * combine. */
     bool is_written;
@@ -119,11 +122,19 @@ struct db_merge_table {
     /* Set by db_merge_triggers_install. */
     const char *new_trigger;  /* the name of one that this table has; NULL: none */
     const char *lost_trigger; /* of one that writes to it, and that the target lacks; NULL: none */
+    /* Of a new one that must fire at times which the journal does not show, and why; NULL: none. */
+    const char *untimed_trigger, *untimed_reason;
+    uint8_t new_firings;     /* a bit for each time and event that has a new trigger */
+    bool has_update_trigger; /* that continues, and fires for any column */
+    bool
+        is_read_after_action; /* a new trigger of a parent uses it, after the actions of its keys */
     struct db_merge_set *sets;
     bool may_be_replaced; /* a trigger of the source may delete its rows by REPLACE */
     /* db_merge_keys.c: a column whose foreign key has an action that the target lacks; NULL: none. */
     const char *lost_action;
     bool has_cascade; /* one of its columns `cascades` */
+    /* Of a foreign key of the source that has an action. */
+    bool is_action_child, is_action_parent;
     /* db_merge_sequences.c */
     int64_t sequence; /* of the source, as far as it is merged */
     bool is_rebuilt;  /* and its counter is not restored yet */
@@ -153,6 +164,7 @@ struct db_merge {
     struct db_merge_table *tables; /* ordered by source_name, as db_schema.by_name */
     uint32_t table_count;
     bool has_virtual_table;    /* among these; it may refer to the rowids of any table */
+    bool has_changed_view;     /* db_merge_triggers.c */
     struct db_merge_key *keys; /* db_merge_keys.c */
     uint32_t key_count;
     struct err_text denial; /* if a new trigger has done what it must not */
@@ -181,6 +193,9 @@ struct db_merge_object *db_merge_object_of(const struct db_merge *m, const char 
 /* Returns the column of the source that continues as this one, or NULL. t: no virtual table. */
 const struct db_merge_column *db_merge_column_of(const struct db_merge_table *t,
                                                  const char *target_column);
+/* Returns true if both schemas have this object, with the same definition after the renames. */
+bool db_merge_object_continues(const struct db_merge *m, const struct db_schema *source,
+                               const char *type, const char *name);
 /* Returns true for sqlite_stat1 and its like, which ANALYZE can create and fill at any time. */
 bool db_merge_is_statistics(const struct db_object *o);
 
@@ -189,6 +204,12 @@ bool db_merge_is_statistics(const struct db_object *o);
 /* Sets t->new_columns and each is_former_default. Returns 0, or as db_machine_code. */
 int db_merge_defaults_plan(struct db_merge *m, struct db_schema *source,
                            struct db_merge_table *t) MUST_USE;
+
+/* ---- db_merge_unique.c ----------------------------------------------------------------------- */
+
+/* Sets t->has_lost_unique and each is_unique. Returns 0, or as db_machine_code. */
+int db_merge_unique_plan(const struct db_merge *m, const struct db_schema *source,
+                         struct db_merge_table *t) MUST_USE;
 
 /* ---- db_merge_triggers.c --------------------------------------------------------------------- */
 
