@@ -138,7 +138,7 @@ static struct sim_server *switch_with_a_crash(struct sim_script *g, struct sim_s
     int status = 0;
 
     sim_ask_long(g->sim, leader, SWITCH, "");
-    (void)sim_go(g->sim, prng_range(&g->rng, 1, ENV_MS_NS << prng_below(&g->rng, 10)),
+    (void)sim_go(g->sim, prng_range(&g->rng, 1, ENV_MS_NS << prng_below(&g->rng, 7)),
                  sim_ask_long_done);
     if (!sim_ask_long_done(g->sim))
         sim_script_met(g);

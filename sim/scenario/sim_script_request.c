@@ -28,17 +28,17 @@ static const char *work(char out[SIM_SQL_MAX], uint64_t ms, const char *before)
 
 /* ---- clients that disconnect ----------------------------------------------------------------- */
 
-static void disconnect(struct sim_script *g, struct sim_server *v, struct sim_server *leader,
+static void disconnect(struct sim_script *g, struct sim_server *v, struct sim_server *executor,
                        const char *target, const char *body)
 {
     int status;
 
     sim_ask_long(g->sim, v, target, body);
     sim_script_pass_ms(g, 600);
-    running_require(g, leader, "\"state\":\"running\"", "an endless request");
+    running_require(g, executor, "\"state\":\"running\"", "an endless request");
     free(sim_ask_long_end(g->sim, &status));
     sim_script_pass_ms(g, 1500);
-    running_require(g, leader, "\"requests\":[]", "after its client has disconnected");
+    running_require(g, executor, "\"requests\":[]", "after its client has disconnected");
     sim_require_post(g, v, "/db/execute", SHORT_WRITE, "}]}", "the next write");
 }
 
@@ -48,7 +48,8 @@ static void play_disconnects(struct sim_script *g, struct sim_server *leader)
     struct sim_server *follower = sim_script_other(g, leader, 0);
 
     for (int i = 0; i < 5; i++)
-        disconnect(g, i % 2 ? leader : follower, leader, "/db/query", ENDLESS_READ);
+        disconnect(g, i % 2 ? leader : follower, leader, "/db/query?level=weak", ENDLESS_READ);
+    disconnect(g, follower, follower, "/db/query", ENDLESS_READ);
     disconnect(g, leader, leader, "/db/execute", ENDLESS_WRITE);
     disconnect(g, follower, leader, "/db/execute", ENDLESS_WRITE);
     sim_require_post(g, leader, "/db/query", "[\"SELECT count(*) FROM child\"]", "[[1]]",

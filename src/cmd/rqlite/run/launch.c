@@ -443,10 +443,11 @@ static int database_prepare(struct launch *l, const char *text, const char *path
                          "away, or replace the cluster's data with .restore",
                          text);
         else
-            rc = err_set(&l->why, ERR_EXISTS,
-                         "%s is a local file: add --import to load it into the cluster, or "
-                         "move it away",
-                         text);
+            rc =
+                err_set(&l->why, ERR_EXISTS,
+                        "%s is a local file: add --import to load it into the cluster, or "
+                        "move it away. If it is a database of a mount, choose another path instead",
+                        text);
     } else if (l->imports && empty) {
         if (!*l->program)
             return err_set(&l->why, ERR_NOT_FOUND, "%s has no data to import", text);

@@ -326,13 +326,18 @@ static bool has_invalid_token(struct slice sql)
     return false;
 }
 
+static enum request_kind request_kind_of(struct slice sql)
+{
+    if (statement_changes_rows(sql))
+        return REQUEST_ROWS;
+    return sql_begins_with(sql, "PRAGMA") ? REQUEST_PRAGMA : REQUEST_ONE;
+}
+
 /* Executes a statement at once. A write outside of a transaction goes to /db/load as text if it
  * needs the settings of its script, or if JSON cannot represent it. */
 static void run_now(struct session *s, struct slice sql, enum statement_kind kind)
 {
-    const enum request_kind request = statement_changes_rows(sql)      ? REQUEST_ROWS
-                                      : sql_begins_with(sql, "PRAGMA") ? REQUEST_PRAGMA
-                                                                       : REQUEST_ONE;
+    const enum request_kind request = request_kind_of(sql);
     bool writes_alone = kind != STATEMENT_READ && s->transaction.state == SESSION_TRANSACTION_NONE;
 
     if (s->explain && !s->exporting)
