@@ -4,8 +4,8 @@ import struct
 import pytest
 
 SETTINGS = ["ignore_check_constraints", "recursive_triggers", "legacy_alter_table", "reverse_unordered_selects", "defer_foreign_keys"]
-TEMPORARY = ["CREATE TEMP TABLE t(x)", "CREATE TABLE 'TEMP'.t(x)", "CREATE TABLE IF NOT EXISTS [temp] . t AS SELECT 1 x", "CREATE VIEW temp.t AS SELECT 1",
-             "CREATE VIRTUAL TABLE temp.t USING fts5(x)", "CREATE TEMPORARY TRIGGER g AFTER INSERT ON t BEGIN DELETE FROM t; END",
+TEMPORARY = ["CREATE TEMP TABLE u(x)", "CREATE TABLE 'TEMP'.u(x)", "CREATE TABLE IF NOT EXISTS [temp] . u AS SELECT 1 x", "CREATE VIEW temp.u AS SELECT 1",
+             "CREATE VIRTUAL TABLE temp.u USING fts5(x)", "CREATE TEMPORARY TRIGGER g AFTER INSERT ON t BEGIN DELETE FROM t; END",
              "CREATE TRIGGER temp.g AFTER INSERT ON main.t BEGIN DELETE FROM t; END"]
 ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT 1 FROM c) SELECT count(*) FROM c"
 
@@ -38,6 +38,15 @@ def test_settings_and_temporary_objects_do_not_reach_the_next_request(cluster, p
         assert "error" not in node.request("POST", f"/db/execute?{parameter}", [sql]).text
         node.request("POST", f"/db/execute?{parameter}&wait", ["INSERT INTO t VALUES(1)", "INSERT INTO t VALUES(0)"])
         assert node.rows("SELECT x FROM t") == [[1]] * n, sql
+        assert "no such table" in node.request("POST", "/db/execute", ["DELETE FROM u"]).text, sql
+
+
+@pytest.mark.parametrize("sql", ["CREATE TEMP TABLE T(x)", "CREATE VIEW temp.t AS SELECT 1", "CREATE TEMP TABLE u(x); CREATE TABLE u(x)"])
+def test_a_temporary_object_cannot_hide_a_stored_one(cluster, sql):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(x)")
+    assert "give it another name" in node.request("POST", "/db/execute", [f"BEGIN; {sql}; COMMIT"]).text
+    assert node.rows("SELECT name FROM sqlite_schema") == [["t"]]
 
 
 def linear_rank(data):

@@ -199,7 +199,7 @@ def test_temporary_objects_end_with_their_request_or_transaction(cluster):
             assert run() == [], f"node {node.name}: {name}"
             assert errors(node, "/db/execute", ["INSERT INTO work VALUES(1)"]) == ["no such table: work"], "the table afterwards"
     path = begin_transaction(members[0])
-    assert errors(members[0], path, ["CREATE TEMP TABLE t(v)"]) == [], "a table with the name of a stored one"
+    assert errors(members[0], path, ["CREATE TEMP TABLE work(v)"]) == []
     members[0].request("POST", path + "/commit")
     members[0].execute("INSERT INTO t VALUES(100)")
     check_everywhere(members, "SELECT sum(v), (SELECT group_concat(name) FROM sqlite_schema) FROM t", [[118, "t"]])

@@ -257,7 +257,7 @@ def test_a_vector_index_is_only_for_a_column_of_an_ordinary_table(cluster):
                               ("t", "x))", "no such column"), ("t", "1))", "expected the names"), ("t", "odd))", "unexpected vector column type"),
                               ("t", "e, 'metric=l2 x'))", "invalid vector index parameter"), ("t", "e)) WHERE e <> '", "syntax error in the WHERE")]:
         assert text in error(node, f"CREATE INDEX i ON {table}(libsql_vector_idx({rest}"), (table, rest)
-    assert "not an ordinary table" in error(node, "CREATE TEMP TABLE t(e F32_BLOB(3)); CREATE INDEX main.i ON t(libsql_vector_idx(e))")
+    assert "not an ordinary table" in error(node, "CREATE TEMP TABLE u(e F32_BLOB(3)); CREATE INDEX main.i ON u(libsql_vector_idx(e))")
     node.execute("CREATE INDEX plain ON t(e) WHERE (e <> '/* libsql_vector_idx metric='); CREATE INDEX i ON t(libsql_vector_idx(e));"
                  "INSERT INTO t VALUES(vector('[1,2]'), NULL, 'not the rowid')")
     assert "not a vector index" in error(node, "SELECT * FROM vector_top_k('plain', '[1,2]', 1)")

@@ -707,11 +707,36 @@ static void half_statement_follow(const struct db_run *r, bool ok)
         *has_half = false;
 }
 
+/* A temporary object ends earlier than in SQLite, and its name would then mean the stored one. */
+static int hidden_names_check(const struct db_run *r)
+{
+    int hides = 0;
+    const int rc = db_query_integer(
+        r->authorizer,
+        "SELECT 1 FROM main.sqlite_schema WHERE substr(name, 1, 7) <> 'sqlite_' AND"
+        " name COLLATE NOCASE IN (SELECT name FROM temp.sqlite_schema)",
+        &hides);
+
+    if (rc || !hides)
+        return rc;
+    db_exec_context()->sql_error =
+        "a temporary object must not have the name of a stored one, which later statements would "
+        "change instead: give it another name";
+    return ERR_SQL;
+}
+
+/* After a statement that has succeeded. */
 static int schemas_check(const struct db_run *r)
 {
-    int rc = db_fulltext_check(r->conn, "main", NULL);
+    const struct db_stmt *s = r->at.stmt;
+    const bool has_temporary = r->authorizer->temporary;
+    int rc = s->defines ? db_fulltext_check(r->conn, "main", NULL) : 0;
 
-    return rc == 0 && r->authorizer->temporary ? db_fulltext_check(r->conn, "temp", NULL) : rc;
+    if (rc == 0 && s->defines && has_temporary)
+        rc = db_fulltext_check(r->conn, "temp", NULL);
+    if (rc == 0 && has_temporary && sql_begins_with(r->at.sql, "CREATE ALTER"))
+        rc = hidden_names_check(r);
+    return rc;
 }
 
 /* A statement that has failed counts if it keeps some rows, as with OR FAIL. */
@@ -746,7 +771,7 @@ static bool run_on(struct db_run *r)
     if (r->commands)
         command_note(r, ok);
     volatile_check(r); /* SQLite may have prepared it again, with other triggers */
-    int refused = ok && r->at.stmt->defines ? schemas_check(r) : 0;
+    int refused = ok ? schemas_check(r) : 0;
     if (refused) { /* the whole write is taken back */
         (void)db_context_failed(refused);
         ok = false;
