@@ -80,5 +80,6 @@ def test_integrity_check_of_a_read_finds_a_violated_check(cluster):
     assert "attempt to change" in errors(node, "/db/query", ["PRAGMA quick_check", "DELETE FROM t"])[0]
     stream = Stream(node)
     stream.execute("BEGIN", "SELECT * FROM t")
-    assert "cannot be checked" in stream.error("PRAGMA integrity_check")
+    for sql in ("PRAGMA integrity_check", "SELECT * FROM pragma_quick_check"):
+        assert "cannot be checked" in stream.error(sql)
     assert stream.execute("ROLLBACK", "BEGIN", "PRAGMA integrity_check") == found

@@ -166,6 +166,12 @@ static bool has_check_pragma(struct slice sql)
     return false;
 }
 
+static bool has_check_function(struct slice sql)
+{
+    return db_text_contains(sql, "pragma_integrity_check") ||
+           db_text_contains(sql, "pragma_quick_check");
+}
+
 static int text_run(struct db_reader *r, struct slice sql, bool *ok)
 {
     ASSERT(r->holds == (r->query.step != NULL));
@@ -175,7 +181,7 @@ static int text_run(struct db_reader *r, struct slice sql, bool *ok)
         return db_run_text(&r->run, sql, ok);
     const char *refusal = db_run_refusal_in_transaction(sql);
     int rc = 0;
-    if (!r->checks && has_check_pragma(sql))
+    if (!r->checks && (has_check_pragma(sql) || has_check_function(sql)))
         refusal = "this snapshot cannot be checked completely: send the PRAGMA with the first "
                   "request of the transaction, or outside of it";
     db_results_text_begin(&r->results, &r->run);
