@@ -378,6 +378,17 @@ def test_import_keeps_every_value(cluster):
     assert shell.node.rows("SELECT count(*) FROM lines GROUP BY a") == [[2], [2]], "into a table that exists"
 
 
+def test_export_has_the_stored_values(cluster):
+    shell = Shell(cluster)
+    shell.node.execute("CREATE TABLE t(d DATETIME, b BOOLEAN, word TEXT);"
+                       "INSERT INTO t VALUES('2020-01-01', 2, CAST(x'4dfc' AS TEXT)), (1600000000, 0, '')")
+    assert shell.run(*(word for file in ("o.csv", "o.jsonl", "o.sql insert") for word in ("-e", f".export {file} SELECT * FROM t")))[0] == 0
+    folder = pathlib.Path(shell.folder)
+    assert (folder / "o.csv").read_bytes().endswith(b"2020-01-01,2,M\xfc\n1600000000,0,\n")
+    assert (folder / "o.jsonl").read_text().startswith('{"d":"2020-01-01","b":2,"word":{"text":[77,252]}}')
+    assert "VALUES('2020-01-01',2,CAST(x'4dfc' AS TEXT));" in (folder / "o.sql").read_text()
+
+
 def test_export_keeps_the_bytes_of_every_blob(cluster):
     shell = Shell(cluster)
     shell.node.execute("CREATE TABLE t(untyped, word TEXT); INSERT INTO t VALUES(x'ff00', x'41')")

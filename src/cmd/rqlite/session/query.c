@@ -6,6 +6,7 @@
 #include "foreign_keys.h"
 #include "queue.h"
 #include "settings.h"
+#include "stored.h"
 #include "terminal.h"
 #include "transaction.h"
 
@@ -71,8 +72,12 @@ static void put_result(struct session *s, const struct json_value *result, bool 
         put_write(s, result, counts);
         return;
     }
+    struct arena strings;
+    arena_init(&strings, SIZE_MAX / 4);
+    stored_strings_make(s, result, &strings);
     if (!session_put_rows(s, result))
         session_error(s, "the response is not one of rqlite's: its rows do not fit its columns");
+    arena_fini(&strings);
     if (s->timer && !s->exporting)
         (void)buf_printf(&s->text, "Run Time: %.6f seconds\n", seconds_of(result));
 }
@@ -220,9 +225,8 @@ static void put_flags(const struct session *s, struct buf *path)
         (void)buf_append_str(path, "&timings=");
     if (s->blobarray || s->style.mode == PRINT_INSERT)
         (void)buf_append_str(path, "&blob_array=");
-    /* Otherwise bytes of a BLOB could be replaced in exported data. rqlite ignores this. */
-    if (s->exporting || s->style.mode == PRINT_INSERT)
-        (void)buf_append_str(path, "&exact_blobs=");
+    if (stored_is_wanted(s))
+        (void)buf_append_str(path, "&exact_values="); /* rqlite ignores it */
 }
 
 bool query_send(struct session *s, const char *path, struct slice body)

@@ -143,24 +143,33 @@ void print_html(struct buf *out, struct print_parts p, const struct print_style 
 
 /* ---- insert ---------------------------------------------------------------------------------- */
 
-/* BLOBs arrive as arrays of bytes, because the shell requests this in this mode. */
+static void put_bytes(struct buf *out, const struct json_value *array)
+{
+    uint64_t byte;
+
+    (void)buf_append_str(out, "x'");
+    for (const struct json_value *b = json_first(array); b; b = b->next)
+        (void)buf_printf(out, "%02x", text_number(b->text, 255, &byte) ? (unsigned)byte : 0);
+    (void)buf_append_byte(out, '\'');
+}
+
+/* The shell requests exact_values in this mode: an array is a BLOB, and an object is TEXT that is not UTF-8. */
 static void put_literal(struct buf *out, const struct json_value *v)
 {
-    static const char *const words[] = {[JSON_VALUE_NULL] = "NULL",
-                                        [JSON_VALUE_FALSE] = "0",
-                                        [JSON_VALUE_TRUE] = "1",
-                                        [JSON_VALUE_OBJECT] = "NULL"};
-    uint64_t byte;
+    static const char *const words[] = {
+        [JSON_VALUE_NULL] = "NULL", [JSON_VALUE_FALSE] = "0", [JSON_VALUE_TRUE] = "1"};
 
     if (v->kind == JSON_VALUE_STRING) {
         text_quote(out, v->text, '\'');
     } else if (v->kind == JSON_VALUE_ARRAY) {
-        (void)buf_append_str(out, "x'");
-        for (const struct json_value *b = v->child; b; b = b->next)
-            (void)buf_printf(out, "%02x", text_number(b->text, 255, &byte) ? (unsigned)byte : 0);
-        (void)buf_append_byte(out, '\'');
+        put_bytes(out, v);
+    } else if (v->kind == JSON_VALUE_OBJECT) {
+        (void)buf_append_str(out, "CAST(");
+        put_bytes(out, json_member(v, "text"));
+        (void)buf_append_str(out, " AS TEXT)");
     } else {
-        (void)buf_append_slice(out, words[v->kind] ? slice_str(words[v->kind]) : v->text);
+        (void)buf_append_slice(out,
+                               v->kind == JSON_VALUE_NUMBER ? v->text : slice_str(words[v->kind]));
     }
 }
 
