@@ -8,6 +8,7 @@
 enum { SAVEPOINTS_MAX = 256, NAME_BYTES = 64 };
 
 struct transaction {
+    sqlite3 *model;
     enum {
         USABLE,
         FAILED,  /* a statement may be half done */
@@ -33,6 +34,15 @@ static void on_rollback(void *ctx)
     t->state = USABLE;
 }
 
+/* sqlite3_close calls this before it rolls back. */
+static void transaction_destroy(void *ctx)
+{
+    struct transaction *t = ctx;
+
+    (void)sqlite3_rollback_hook(t->model, NULL, NULL);
+    sqlite3_free(t);
+}
+
 static struct transaction *transaction_of(sqlite3 *model)
 {
     struct transaction *t = sqlite3_get_clientdata(model, "transaction");
@@ -40,13 +50,13 @@ static struct transaction *transaction_of(sqlite3 *model)
     if (!t) {
         t = sqlite3_malloc(sizeof(*t));
         ASSERT(t);
-        *t = (struct transaction){};
-        (void)sqlite3_set_clientdata(model, "transaction", t, sqlite3_free);
+        *t = (struct transaction){.model = model};
+        (void)sqlite3_set_clientdata(model, "transaction", t, transaction_destroy);
         (void)sqlite3_commit_hook(model, on_commit, t);
         (void)sqlite3_rollback_hook(model, on_rollback, t);
     }
     if (sqlite3_get_autocommit(model))
-        *t = (struct transaction){.was_open = t->was_open};
+        *t = (struct transaction){.model = model, .was_open = t->was_open};
     return t;
 }
 
