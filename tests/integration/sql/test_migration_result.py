@@ -122,7 +122,7 @@ UNKNOWN = {
     "trigger after a cascade": ([*USERS, *ORDERS], [EVENTS, noting("DELETE", "(SELECT count(*) FROM orders)")], ["DELETE FROM users WHERE id = 1"],
                                 "a cascade may have written it before a new trigger reads it"),
     "trigger before an insert": (USERS, [EVENTS, noting("INSERT", "new.id").replace("AFTER", "BEFORE")], REUSE, "writes before an INSERT"),
-    "trigger that fires an old one": (VERSIONED, ["ALTER TABLE users ADD slug", "CREATE TRIGGER slug AFTER INSERT ON users BEGIN UPDATE users SET slug = 1; END"],
+    "trigger that fires an old one": (VERSIONED, ["ALTER TABLE users ADD slug", "CREATE TRIGGER s AFTER INSERT ON users BEGIN UPDATE users SET slug = 1; END"],
                                       REUSE[1:], "would fire a trigger of the original"),
     "trigger with a changed view": ([*USERS, EVENTS, "CREATE VIEW a AS SELECT 1", "CREATE VIEW b AS SELECT * FROM a", noting("INSERT", "(SELECT * FROM b)")],
                                     ["DROP VIEW a", "CREATE VIEW a AS SELECT 2"], REUSE[1:], "the trigger note "),

@@ -22,6 +22,7 @@ int db_merge_open(struct db_merge *m, sqlite3 *conn, const struct db_merge_names
     rc = db_merge_failed(db_stmts_init(&m->stmts, STATEMENTS_CACHED), why);
     rc = rc ? rc : db_merge_plan(m, &base->schema, why);
     rc = rc ? rc : db_merge_sequences_plan(m, &base->schema, why);
+    rc = rc ? rc : db_merge_unique_plan(m, &base->schema, why);
     rc = rc ? rc : db_merge_keys_plan(m, &base->schema, why);
     rc = rc ? rc : db_merge_deferred_open(m, why);
     return rc ? rc : db_merge_triggers_install(m, &base->schema, why);

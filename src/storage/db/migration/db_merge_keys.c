@@ -391,11 +391,11 @@ static sqlite3_stmt *children_prepare(const struct db_merge *m, const struct db_
                                 in_source ? c->name : target_name);
     }
     char *list = sqlite3_str_finish(columns);
-    sqlite3_stmt *query =
-        list ? db_schema_prepare(in_source ? &m->states[DB_AFTER]->schema : &m->target,
-                                 "SELECT %s FROM main.\"%w\" ORDER BY %s", list,
-                                 in_source ? t->source_name : t->target_name, list)
-             : NULL;
+    if (!list)
+        return NULL;
+    sqlite3_stmt *query = db_schema_prepare(in_source ? &m->states[DB_AFTER]->schema : &m->target,
+                                            "SELECT %s FROM main.\"%w\" ORDER BY %s", list,
+                                            in_source ? t->source_name : t->target_name, list);
     sqlite3_free(list);
     return query;
 }

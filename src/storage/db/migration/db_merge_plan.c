@@ -260,7 +260,6 @@ static int table_plan(struct db_merge *m, struct db_schema *source, struct db_ob
     t->has_on_conflict = sql_has_word(slice_str(now->sql), "CONFLICT");
     t->has_rowid = description->has_rowid;
     rc = columns_plan(m, source->conn, description, t, why);
-    rc = rc ? rc : db_merge_failed(db_merge_unique_plan(m, source, t), why);
     return rc ? rc : db_merge_failed(db_merge_defaults_plan(m, source, t), why);
 }
 

@@ -41,8 +41,9 @@ static bool target_has_index(const struct db_merge *m, const struct db_merge_tab
     return exists;
 }
 
-int db_merge_unique_plan(const struct db_merge *m, const struct db_schema *source,
-                         struct db_merge_table *t)
+/* Returns 0, or as db_machine_code. */
+static int table_plan(const struct db_merge *m, const struct db_schema *source,
+                      struct db_merge_table *t)
 {
     enum { NAME, HAS_DEFINITION, IS_PARTIAL };
     sqlite3_stmt *indexes = db_schema_prepare(
@@ -61,4 +62,14 @@ int db_merge_unique_plan(const struct db_merge *m, const struct db_schema *sourc
         sqlite3_free(sqlite3_str_finish(rows));
     }
     return db_statement_finish(indexes, rc == 0);
+}
+
+int db_merge_unique_plan(struct db_merge *m, const struct db_schema *source, struct err_text *why)
+{
+    int rc = 0;
+
+    for (struct db_merge_table *t = m->tables; rc == 0 && t < m->tables + m->table_count; t++)
+        if (t->target)
+            rc = table_plan(m, source, t);
+    return db_merge_failed(rc, why);
 }

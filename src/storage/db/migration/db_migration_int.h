@@ -10,11 +10,11 @@
  *   db_merge_conflicts.c        finds its row, unless the migration conflicts with it
  *   db_merge_triggers.c       the triggers of both schemas
  *   db_merge_keys.c           the foreign keys of the migrated schema
+ *   db_merge_unique.c         the UNIQUE constraints of the original
  *   db_merge_sequences.c      the counters of AUTOINCREMENT
  *   db_merge_statement.c      runs the SQL of all these
  *   db_merge_plan.c         which table and column of the file continues which one of the original
  *   db_merge_defaults.c       the defaults of their columns
- *   db_merge_unique.c         their UNIQUE constraints
  *   db_past.c               a past state of a database, as pages and as a connection
  *
  * *Source* names belong to the original, and *target* names to the file. Functions with `why` return
@@ -207,9 +207,9 @@ int db_merge_defaults_plan(struct db_merge *m, struct db_schema *source,
 
 /* ---- db_merge_unique.c ----------------------------------------------------------------------- */
 
-/* Sets t->has_lost_unique and each is_unique. Returns 0, or as db_machine_code. */
-int db_merge_unique_plan(const struct db_merge *m, const struct db_schema *source,
-                         struct db_merge_table *t) MUST_USE;
+/* Sets each has_lost_unique and is_unique. */
+int db_merge_unique_plan(struct db_merge *m, const struct db_schema *source,
+                         struct err_text *why) MUST_USE;
 
 /* ---- db_merge_triggers.c --------------------------------------------------------------------- */
 
