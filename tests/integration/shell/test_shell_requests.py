@@ -684,7 +684,8 @@ def test_statements_are_collected():
     for fake, send in ((FakeNode({"POST /db/request": DONE}), type_in), (transaction_node(), play)):
         with fake as node:
             send(node, *lines)
-            assert [r.body for r in node.asked("&transaction=")] == [b'["DELETE FROM t;","DELETE FROM u;"]']
+            assert [r.body for r in node.asked("&transaction=")] == [b'["SAVEPOINT rqlite_script","DELETE FROM s;","ROLLBACK TO rqlite_script"]',
+                                                                     b'["DELETE FROM t;","DELETE FROM u;"]']
 
 
 def test_piped_dump_is_one_request():

@@ -143,6 +143,6 @@ def test_the_documented_pitfalls_of_sqlite(cluster):
     assert errors(node, "/db/execute", inserts) == ["CHECK constraint failed: past"]
 
     node.execute(f"PRAGMA ignore_check_constraints=ON; {inserts[1]}")
-    assert node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert node.rows("PRAGMA integrity_check") == [["CHECK constraint failed in days"]]
     results = node.request("POST", "/db/request", ["BEGIN IMMEDIATE", "PRAGMA integrity_check", "ROLLBACK"]).json()["results"]
     assert results[1]["values"] == [["CHECK constraint failed in days"]]
