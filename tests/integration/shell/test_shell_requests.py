@@ -681,11 +681,11 @@ def test_failed_transaction_sends_nothing_more():
 def test_statements_are_collected():
     """With a server that has no /db/transaction, and in scripts."""
     lines = ("BEGIN;", "DELETE FROM s;", "ROLLBACK;", "BEGIN;", "DELETE FROM t;", "DELETE FROM u;", "COMMIT;")
-    for fake, send in ((FakeNode({"POST /db/request": DONE}), type_in), (transaction_node(), play)):
+    dry_run = b'["SAVEPOINT rqlite_script","DELETE FROM s;","ROLLBACK TO rqlite_script"]'
+    for fake, send, undone in ((FakeNode({"POST /db/request": DONE}), type_in, []), (transaction_node(), play, [dry_run])):
         with fake as node:
             send(node, *lines)
-            assert [r.body for r in node.asked("&transaction=")] == [b'["SAVEPOINT rqlite_script","DELETE FROM s;","ROLLBACK TO rqlite_script"]',
-                                                                     b'["DELETE FROM t;","DELETE FROM u;"]']
+            assert [r.body for r in node.asked("&transaction=")] == [*undone, b'["DELETE FROM t;","DELETE FROM u;"]']
 
 
 def test_piped_dump_is_one_request():
