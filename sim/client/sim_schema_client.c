@@ -63,7 +63,10 @@ static void mixture_draw(struct sim_schema_client *c, bool only_reads)
         size_t count = sizeof(patterns) / sizeof(patterns[0]);
         if (only_reads)
             count = chance(c, 10) ? 4U : 3U;
-        (void)sim_schema_step_add(c, patterns[prng_below(rng, count)], true);
+        /* A snapshot refuses this check, and the model does not know when a transaction has one. */
+        const bool checks = !c->transaction && only_reads && chance(c, 3);
+        (void)sim_schema_step_add(
+            c, checks ? "PRAGMA integrity_check({t})" : patterns[prng_below(rng, count)], true);
     }
 }
 

@@ -97,8 +97,8 @@ static const struct sim_rule rules[] = {
          "{rare read}"),
     RULE("rare read", "SELECT name,sql FROM sqlite_schema WHERE tbl_name='{t}' ORDER BY name",
          "SELECT seq FROM sqlite_sequence WHERE name='{t}'", "PRAGMA table_xinfo({t})",
-         "PRAGMA foreign_key_list({t})", "PRAGMA integrity_check({t})",
-         "SELECT abs(-9223372036854775807-1)", "SELECT nothing_like_it FROM {t}", "SELECT FROM"),
+         "PRAGMA foreign_key_list({t})", "SELECT abs(-9223372036854775807-1)",
+         "SELECT nothing_like_it FROM {t}", "SELECT FROM"),
 
     RULE("control", "BEGIN", "BEGIN IMMEDIATE", "COMMIT", "END", "ROLLBACK", "{savepoint}",
          "{savepoint}", "{savepoint}"),
