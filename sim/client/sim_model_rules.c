@@ -163,8 +163,12 @@ bool sim_model_refuses(sqlite3 *model, const char *sql, bool on_stream)
         return drop_changes_children(model, sql);
     if (commits(t, sql, on_stream)) {
         /* A stream stays in its transaction until the client ends it. */
-        execute(model, on_stream ? "ROLLBACK;BEGIN" : "ROLLBACK");
-        t->state = on_stream ? ABORTED : USABLE;
+        if (on_stream) {
+            execute(model, "ROLLBACK;BEGIN");
+            t->state = ABORTED;
+        } else {
+            execute(model, "COMMIT"); /* on_commit rolls back, unless a deferred key fails first */
+        }
         return true;
     }
     if (begins_with(sql, "ROLLBACK TO"))
