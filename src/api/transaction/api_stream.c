@@ -17,6 +17,7 @@
 #include "api_stream.h"
 #include "api_json_tree.h"
 
+#include <rq/util/clamp.h>
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
@@ -403,9 +404,11 @@ uint64_t api_baton_transaction(const struct api_request *r, struct slice baton)
     return prng_hash(owner_of(r), baton.data, baton.len) | 1;
 }
 
+/* Its node may have applied nothing yet, but 0 would mean that no client can ask for the outcome. The
+ * first entry of a log is never a commit. */
 uint64_t api_baton_begin_index(struct slice baton)
 {
-    return baton_valid(baton) ? baton_field(baton, AT_INDEX, AT_DATABASE) : 0;
+    return baton_valid(baton) ? max_u64(baton_field(baton, AT_INDEX, AT_DATABASE), 1) : 0;
 }
 
 bool api_baton_has_database(struct slice baton, uint64_t database_id)

@@ -2,7 +2,7 @@
 import pytest
 
 from common import leader_first
-from harness import until, wait_leader
+from harness import until, until, wait_leader
 from harness.transactions import Database, RolledBack
 
 TABLES = ("CREATE TABLE t(n)", "INSERT INTO t VALUES(0)")
@@ -24,6 +24,20 @@ def test_a_commit_that_is_repeated_with_a_new_key_has_succeeded(cluster, first_h
     with pytest.raises(RolledBack):
         lost.commit(headers={"Idempotency-Key": "fourth"})
     assert db(READ) == [[2]]
+
+
+def test_a_transaction_that_begins_before_its_node_has_applied_anything_has_its_outcome(cluster):
+    first, *others = nodes = cluster.three()
+    wait_leader(nodes).execute("CREATE TABLE t(v)")
+    for node in nodes:
+        node.kill()
+    first.start()
+    path = "/db/transaction/" + until(lambda: first.request("POST", "/db/transaction?mode=concurrent").json()["transaction"],
+                                      "it accepts requests", ignore=[OSError, ValueError])
+    wait_leader([first, *(node.start() for node in others)])
+    assert first.request("POST", path, ["INSERT INTO t VALUES(1)"]).json()["results"][0]["rows_affected"] == 1
+    assert first.request("POST", f"{path}/commit").status == 200
+    assert first.request("POST", f"{path}/commit", headers={"Idempotency-Key": "k"}).status == 200
 
 
 def test_a_forgotten_commit_without_a_key_has_an_unknown_outcome(cluster):
