@@ -2,7 +2,7 @@
 import pytest
 
 from common import leader_first
-from harness import until, until, wait_leader
+from harness import until, wait_leader
 from harness.transactions import Database, RolledBack
 
 TABLES = ("CREATE TABLE t(n)", "INSERT INTO t VALUES(0)")
