@@ -16,7 +16,8 @@
 #include <rq/util/err.h>
 #include <rq/util/slice.h>
 
-/* X(name, "name in the file"). join-read-only and join-read-replica are synonyms. */
+/* X(name, "name in the file"). join-read-only and join-read-replica are synonyms. cdc-hwm-update is
+ * in files for rqlite, and allows nothing: members report their progress without a user. */
 #define AUTH_PERM_TABLE(X)                                                                         \
     X(ALL, "all")                                                                                  \
     X(EXECUTE, "execute")                                                                          \
@@ -33,7 +34,11 @@
     X(JOIN_READ_ONLY, "join-read-only")                                                            \
     X(JOIN_READ_REPLICA, "join-read-replica")                                                      \
     X(PAGES, "pages")                                                                              \
-    X(DATABASES, "databases")
+    X(DATABASES, "databases")                                                                      \
+    X(PROMOTE, "promote")                                                                          \
+    X(DEMOTE, "demote")                                                                            \
+    X(OPTIMIZE, "optimize")                                                                        \
+    X(CDC_HWM_UPDATE, "cdc-hwm-update")
 
 enum auth_perm_bit {
 #define AUTH_PERM_BIT_(name, text) AUTH_PERM_BIT_##name,
