@@ -34,6 +34,7 @@ endfunction()
 
 rq_fuzz(json LINK rq_json)
 rq_fuzz(http LINK rq_http)
+rq_fuzz(config LINK rq_config)
 rq_fuzz(sql LINK rq_sql rq_sqlite)
 rq_fuzz(wire LINK rq_catalog rq_wire)
 rq_fuzz(delta LINK rq_wire)
