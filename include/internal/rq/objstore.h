@@ -50,7 +50,6 @@ struct objstore_config {
      * identities are read only for the uses that download. */
     struct age_keys recipients, identities;
     bool archive_allow_plaintext; /* plain objects are read although there are identities */
-    struct err_text unused;       /* a warning about keys without an effect; "": none */
 };
 
 /* The object, and its server or directory. */

@@ -86,8 +86,6 @@ static int open_run(void *ctx)
     int rc = objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store,
                            &b->task.why);
     objstore_count_stalls(b->store, &b->stalls);
-    if (b->settings.unused.text[0] != '\0')
-        env_warn(b->env, "rqlited", "-auto-backup: %s", b->settings.unused.text);
     return rc;
 }
 

@@ -360,8 +360,6 @@ int restore_files_fetch(struct restore_files *r, struct err_text *why)
     if (rc == 0)
         rc =
             objstore_open(r->env, r->config->path, OBJSTORE_RESTORE, &r->settings, &store, &reason);
-    if (r->settings.unused.text[0] != '\0')
-        env_warn(r->env, "rqlited", "-auto-restore: %s", r->settings.unused.text);
     if (rc == 0) {
         r->outcome = has_target(r) || r->config->database.len > 0 ? RESTORE_CANNOT_START
                                                                   : RESTORE_CANNOT_DOWNLOAD;

@@ -15,37 +15,46 @@ static const char *const key_files[] = {[AGE_RECIPIENTS] = "age_recipients_file"
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
-/* A duration as text, or a number of nanoseconds. */
-static int duration_get(const struct json_value *root, const char *key, int64_t *out,
-                        struct err_text *why)
-{
-    const struct json_value *v = json_field(root, key);
-    if (!v)
-        return 0;
-    if (v->kind == JSON_VALUE_NUMBER) {
-        if (!json_value_i64(v, out))
-            *out = 0;
-        return 0;
-    }
-    if (v->kind != JSON_VALUE_STRING)
-        return err_set(why, ERR_INVALID, "invalid duration");
-    if (http_duration_parse(v->text, out) == 0)
-        return 0;
-    return err_set(why, ERR_INVALID, "time: invalid duration \"%.*s\"",
-                   (int)(v->text.len < 100 ? v->text.len : 100),
-                   v->text.len ? (const char *)v->text.data : "");
-}
+/* One file may serve backup and restore, so the keys of both are known. */
+static const struct config_key root_keys[] = {
+    {.name = "version", .type = CONFIG_INTEGER},
+    {.name = "type", .type = CONFIG_TEXT},
+    {.name = "sub", .type = CONFIG_OBJECT},
+    {.name = "interval", .type = CONFIG_DURATION},
+    {.name = "export", .type = CONFIG_BOOL},
+    {.name = "vacuum", .type = CONFIG_BOOL},
+    {.name = "no_compress", .type = CONFIG_BOOL},
+    {.name = "timestamp", .type = CONFIG_BOOL},
+    {.name = "replace", .type = CONFIG_TEXT},
+    {.name = "timeout", .type = CONFIG_DURATION},
+    {.name = "continue_on_failure", .type = CONFIG_BOOL},
+    {.name = "age_recipients_file", .type = CONFIG_TEXT},
+    {.name = "age_identity_file", .type = CONFIG_TEXT},
+    {.name = "verify_interval", .type = CONFIG_DURATION},
+    {.name = "verify_bytes_per_second", .type = CONFIG_INTEGER},
+    {.name = "archive", .type = CONFIG_BOOL},
+    {.name = "archive_allow_plaintext", .type = CONFIG_BOOL},
+    {.name = "archive_retention", .type = CONFIG_DURATION},
+    {.name = "archive_grace_period", .type = CONFIG_DURATION},
+    {.name = "archive_piece_size", .type = CONFIG_INTEGER},
+    {.name = "archive_interval", .type = CONFIG_DURATION},
+    {.name = "archive_snapshot_interval", .type = CONFIG_DURATION},
+    {.name = "archive_backlog_size", .type = CONFIG_INTEGER},
+    {.name = "archive_merge_count", .type = CONFIG_INTEGER},
+    {},
+};
+static const struct objstore_kind *const kinds[] = {&objstore_s3, &objstore_gcs, &objstore_dir,
+                                                    NULL};
 
 static int merge_count_read(const struct json_value *root, struct objstore_config *c,
                             struct err_text *why)
 {
     enum { COUNT = 360, COUNT_MAX = 10000 };
-    const struct json_value *given = json_field(root, "archive_merge_count");
-    int64_t count = COUNT;
+    const int64_t count = config_number(root, "archive_merge_count", COUNT);
 
-    if (given && (!json_value_i64(given, &count) || count < 0 || count == 1 || count > COUNT_MAX))
-        return err_set(why, ERR_INVALID, "archive_merge_count must be 0, or from 2 to %d",
-                       COUNT_MAX);
+    if (count < 0 || count == 1 || count > COUNT_MAX)
+        return config_refuse(why, root, "archive_merge_count",
+                             "archive_merge_count must be 0, or from 2 to %d", COUNT_MAX);
     c->archive_merge_count = (uint64_t)count;
     return 0;
 }
@@ -61,21 +70,18 @@ static int archive_read(const struct json_value *root, struct objstore_config *c
                 {"archive_snapshot_interval", &c->archive_snapshot_ns, DAY_S},
                 {"archive_retention", &c->archive_retention_ns, OBJSTORE_RETENTION_S}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        *rows[i].to = rows[i].default_s * (int64_t)ENV_S_NS;
-        int rc = duration_get(root, rows[i].key, rows[i].to, why);
-        if (rc != 0)
-            return rc;
+        *rows[i].to = config_number(root, rows[i].key, rows[i].default_s * (int64_t)ENV_S_NS);
         if (*rows[i].to < 10 * (int64_t)ENV_MS_NS)
-            return err_set(why, ERR_INVALID, "%s must be at least 10ms", rows[i].key);
+            return config_refuse(why, root, rows[i].key, "%s must be at least 10ms", rows[i].key);
     }
     if (c->archive_retention_ns / c->archive_interval_ns +
             c->archive_snapshot_ns / c->archive_interval_ns +
             c->archive_retention_ns / c->archive_snapshot_ns >
         OBJSTORE_ARCHIVE_OBJECTS_MAX)
-        return err_set(why, ERR_INVALID,
-                       "the archive could exceed %d objects: raise archive_interval or lower "
-                       "archive_retention",
-                       OBJSTORE_ARCHIVE_OBJECTS_MAX);
+        return config_refuse(why, root, "archive_interval",
+                             "the archive could exceed %d objects: raise archive_interval or "
+                             "lower archive_retention",
+                             OBJSTORE_ARCHIVE_OBJECTS_MAX);
     return merge_count_read(root, c, why);
 }
 
@@ -83,15 +89,22 @@ static int archive_read(const struct json_value *root, struct objstore_config *c
 static int retention_read(const struct json_value *root, struct objstore_config *c,
                           struct err_text *why)
 {
-    const int rc = duration_get(root, "archive_retention", &c->archive_retention_ns, why);
+    static const char *const of_segments[] = {"archive_interval", "archive_snapshot_interval",
+                                              "archive_backlog_size", "archive_merge_count", NULL};
 
-    if (rc != 0)
-        return rc;
+    for (const char *const *key = of_segments; *key; key++)
+        if (json_field(root, *key))
+            return config_refuse(why, root, *key,
+                                 "%s has no effect without the log archive: add \"archive\": "
+                                 "true, or remove it",
+                                 *key);
+    c->archive_retention_ns = config_number(root, "archive_retention", 0);
     if (c->archive_retention_ns < 0)
-        return err_set(why, ERR_INVALID, "archive_retention must not be negative");
+        return config_refuse(why, root, "archive_retention",
+                             "archive_retention must not be negative");
     if (c->archive_retention_ns / c->interval_ns > OBJSTORE_ARCHIVE_OBJECTS_MAX / 2)
-        return err_set(
-            why, ERR_INVALID,
+        return config_refuse(
+            why, root, "archive_retention",
             "the archive could exceed %d objects: raise interval or lower archive_retention",
             OBJSTORE_ARCHIVE_OBJECTS_MAX);
     return 0;
@@ -101,11 +114,10 @@ static int size_get(const struct json_value *root, const char *key, uint64_t *ou
                     struct err_text *why)
 {
     enum { BYTES_MIN = 4096 };
-    const struct json_value *given = json_field(root, key);
-    int64_t bytes = (int64_t)*out;
+    const int64_t bytes = config_number(root, key, (int64_t)*out);
 
-    if (given && (!json_value_i64(given, &bytes) || bytes < BYTES_MIN))
-        return err_set(why, ERR_INVALID, "%s must be a number of at least %d", key, BYTES_MIN);
+    if (bytes < BYTES_MIN)
+        return config_refuse(why, root, key, "%s must be a number of at least %d", key, BYTES_MIN);
     *out = (uint64_t)bytes;
     return 0;
 }
@@ -118,16 +130,15 @@ static int snapshots_read(const struct json_value *root, struct objstore_config 
     c->archive_piece_bytes = (uint64_t)PIECE_MIB << 20;
     c->archive_backlog_bytes = (uint64_t)BACKLOG_MIB << 20;
     c->omits_retention = !json_field(root, "archive_retention");
-    c->archive_grace_ns = GRACE_S * (int64_t)ENV_S_NS;
-    int rc = duration_get(root, "archive_grace_period", &c->archive_grace_ns, why);
-    if (rc == 0)
-        rc = size_get(root, "archive_piece_size", &c->archive_piece_bytes, why);
+    c->archive_grace_ns = config_number(root, "archive_grace_period", GRACE_S * (int64_t)ENV_S_NS);
+    int rc = size_get(root, "archive_piece_size", &c->archive_piece_bytes, why);
     if (rc == 0)
         rc = size_get(root, "archive_backlog_size", &c->archive_backlog_bytes, why);
     if (rc != 0)
         return rc;
     if (c->archive_grace_ns < 0)
-        return err_set(why, ERR_INVALID, "archive_grace_period must not be negative");
+        return config_refuse(why, root, "archive_grace_period",
+                             "archive_grace_period must not be negative");
     return c->archive ? archive_read(root, c, why) : retention_read(root, c, why);
 }
 
@@ -141,20 +152,17 @@ static int verify_read(const struct json_value *root, struct objstore_config *c,
         RATE = 10 * 1000 * 1000,
         RATE_MIN = 100 * 1000
     };
-    const struct json_value *given = json_field(root, "verify_bytes_per_second");
-    int64_t rate = RATE;
+    const int64_t rate = config_number(root, "verify_bytes_per_second", RATE);
 
-    if (given && (!json_value_i64(given, &rate) || rate < RATE_MIN))
-        return err_set(why, ERR_INVALID, "verify_bytes_per_second must be a number of at least %d",
-                       RATE_MIN);
+    if (rate < RATE_MIN)
+        return config_refuse(why, root, "verify_bytes_per_second",
+                             "verify_bytes_per_second must be a number of at least %d", RATE_MIN);
     c->verify_bytes_per_s = (uint64_t)rate;
-    c->verify_interval_ns = INTERVAL_S * (int64_t)ENV_S_NS;
-    const int rc = duration_get(root, "verify_interval", &c->verify_interval_ns, why);
-    if (rc == 0 && c->verify_interval_ns != 0 &&
-        c->verify_interval_ns < INTERVAL_MIN_MS * (int64_t)ENV_MS_NS)
-        return err_set(why, ERR_INVALID, "verify_interval must be 0, or at least %dms",
-                       INTERVAL_MIN_MS);
-    return rc;
+    c->verify_interval_ns = config_number(root, "verify_interval", INTERVAL_S * (int64_t)ENV_S_NS);
+    if (c->verify_interval_ns != 0 && c->verify_interval_ns < INTERVAL_MIN_MS * (int64_t)ENV_MS_NS)
+        return config_refuse(why, root, "verify_interval",
+                             "verify_interval must be 0, or at least %dms", INTERVAL_MIN_MS);
+    return 0;
 }
 
 static bool has_restore_settings(enum objstore_use use)
@@ -162,84 +170,86 @@ static bool has_restore_settings(enum objstore_use use)
     return use == OBJSTORE_RESTORE || use == OBJSTORE_INSPECT || use == OBJSTORE_INSPECT_OWN_KEYS;
 }
 
-static int config_read(struct json_fields *f, const struct json_value *root, enum objstore_use use,
-                       struct objstore_config *c)
+static int backup_settings_read(const struct json_value *root, struct objstore_config *c,
+                                struct err_text *why)
 {
-    *c = (struct objstore_config){.timeout_ns = RESTORE_TIMEOUT_S * (int64_t)ENV_S_NS};
-    c->vacuum = json_field_bool(f, root, "vacuum");
-    c->no_compress = json_field_bool(f, root, "no_compress");
-    c->exports = !json_field(root, "export") || json_field_bool(f, root, "export");
-    c->timestamp = json_field_bool(f, root, "timestamp");
-    c->archive = json_field_bool(f, root, "archive");
-    c->archive_allow_plaintext = json_field_bool(f, root, "archive_allow_plaintext");
-    c->continue_on_failure = json_field_bool(f, root, "continue_on_failure");
-    int rc = f->rc ? f->rc : duration_get(root, "interval", &c->interval_ns, f->why);
-    if (rc == 0)
-        rc = duration_get(root, "timeout", &c->timeout_ns, f->why);
-    if (rc == 0)
-        rc = verify_read(root, c, f->why);
-    if (rc != 0)
-        return rc;
-    if (has_restore_settings(use))
-        return c->timeout_ns > 0 ? 0 : err_set(f->why, ERR_INVALID, "invalid timeout");
+    const struct slice replace = slice_str(config_text(root, "replace"));
+
     if (c->interval_ns <= 0)
-        return err_set(f->why, ERR_INVALID, "invalid interval");
-    const struct slice replace = slice_str(json_field_text(f, root, "replace"));
-    if (f->rc == ERR_INVALID || (replace.len > 0 && (replace.len != FINGERPRINT_DIGITS ||
-                                                     !hex_parse(replace, &c->replace))))
-        return err_set(f->why, ERR_INVALID,
-                       "replace must be the 16 digits that the refused upload names");
-    if (f->rc != 0)
-        return f->rc;
+        return config_refuse(why, root, "interval",
+                             "invalid interval: set \"interval\" to a duration such as \"15m\"");
+    if (replace.len > 0 && (replace.len != FINGERPRINT_DIGITS || !hex_parse(replace, &c->replace)))
+        return config_refuse(why, root, "replace",
+                             "replace must be the 16 digits that the refused upload names");
     if (c->timestamp && !c->exports)
-        return err_set(
-            f->why, ERR_INVALID,
+        return config_refuse(
+            why, root, "timestamp",
             "timestamp needs the export: to keep earlier snapshots, set archive_retention");
-    return snapshots_read(root, c, f->why);
+    return snapshots_read(root, c, why);
 }
 
-static int keys_read(struct env *e, struct json_fields *f, const struct json_value *root,
-                     enum age_key_kind kind, struct age_keys *out)
+static int settings_read(const struct json_value *root, enum objstore_use use,
+                         struct objstore_config *c, struct err_text *why)
 {
-    const char *key = key_files[kind], *path = json_field_text(f, root, key);
+    *c = (struct objstore_config){
+        .vacuum = config_bool(root, "vacuum"),
+        .no_compress = config_bool(root, "no_compress"),
+        .exports = !json_field(root, "export") || config_bool(root, "export"),
+        .timestamp = config_bool(root, "timestamp"),
+        .archive = config_bool(root, "archive"),
+        .archive_allow_plaintext = config_bool(root, "archive_allow_plaintext"),
+        .continue_on_failure = config_bool(root, "continue_on_failure"),
+        .interval_ns = config_number(root, "interval", 0),
+        .timeout_ns = config_number(root, "timeout", 0),
+    };
+    if (c->timeout_ns == 0) /* also in rqlite */
+        c->timeout_ns = RESTORE_TIMEOUT_S * (int64_t)ENV_S_NS;
+    if (c->timeout_ns < 0)
+        return config_refuse(why, root, "timeout", "invalid timeout: it must not be negative");
+    const int rc = verify_read(root, c, why);
+    return rc != 0 || has_restore_settings(use) ? rc : backup_settings_read(root, c, why);
+}
+
+static int keys_read(struct env *e, const struct json_value *root, enum age_key_kind kind,
+                     struct age_keys *out, struct err_text *why)
+{
+    const char *key = key_files[kind], *path = config_text(root, key);
     struct err_text reason = {""};
     struct buf text;
-    if (f->rc != 0)
-        return f->rc;
     if (path[0] == '\0')
-        return err_set(f->why, ERR_INVALID, "%s is missing or empty", key);
+        return config_refuse(why, root, key, "%s is missing or empty", key);
     if (strstr(path, "AGE-SECRET-KEY-")) /* the error of the file would put it into the log */
-        return err_set(f->why, ERR_INVALID, "%s must be a path, not a key", key);
+        return config_refuse(why, root, key, "%s must be a path, not a key", key);
     buf_init(&text, OBJSTORE_CONFIG_MAX);
     int rc = env_file_load(e, path, &text, &reason);
     if (rc == 0)
         rc = age_keys_parse(buf_slice(&text), kind, out, &reason);
     buf_wipe(&text);
-    return rc ? err_set(f->why, rc, "%s: %.300s", key, reason.text) : 0;
+    if (rc != 0)
+        (void)config_refuse(why, root, key, "%s: %.300s", key, reason.text);
+    return rc;
 }
 
 /* The identity file may be named for restores, but be absent from the nodes. */
-static int keys_compare(struct env *e, struct json_fields *f, const struct json_value *root,
-                        const struct age_keys *recipients)
+static int keys_compare(struct env *e, const struct json_value *root,
+                        const struct age_keys *recipients, struct err_text *why)
 {
-    struct err_text unused;
-    struct json_fields optional = {.arena = f->arena, .why = &unused};
     struct age_keys identities = {.count = 0};
-    const bool differ = keys_read(e, &optional, root, AGE_IDENTITIES, &identities) == 0 &&
+    const bool differ = keys_read(e, root, AGE_IDENTITIES, &identities, NULL) == 0 &&
                         !age_keys_match(&identities, recipients);
 
     mem_wipe(&identities, sizeof(identities));
     if (!differ)
         return 0;
-    return err_set(f->why, ERR_INVALID,
-                   "no key of age_identity_file belongs to a key of age_recipients_file, so the "
-                   "backups could not be decrypted: `age-keygen -y FILE` prints the public keys of "
-                   "an identity file");
+    return config_refuse(why, root, key_files[AGE_IDENTITIES],
+                         "no key of age_identity_file belongs to a key of age_recipients_file, so "
+                         "the backups could not be decrypted: `age-keygen -y FILE` prints the "
+                         "public keys of an identity file");
 }
 
 /* Either key turns encryption on, so that an incomplete configuration never stores plaintext. */
-static int encryption_read(struct env *e, struct json_fields *f, const struct json_value *root,
-                           enum objstore_use use, struct objstore_config *c)
+static int encryption_read(struct env *e, const struct json_value *root, enum objstore_use use,
+                           struct objstore_config *c, struct err_text *why)
 {
     const bool has_identities = json_field(root, key_files[AGE_IDENTITIES]) != NULL;
     if (!has_identities &&
@@ -247,91 +257,97 @@ static int encryption_read(struct env *e, struct json_fields *f, const struct js
         return 0;
     const bool may_download = use != OBJSTORE_BACKUP && use != OBJSTORE_LIST;
     if (use == OBJSTORE_RESTORE || (may_download && has_identities)) {
-        const int rc = keys_read(e, f, root, AGE_IDENTITIES, &c->identities);
+        const int rc = keys_read(e, root, AGE_IDENTITIES, &c->identities, why);
         /* The identity file may be named for restores, but be absent from the nodes. */
         if (rc == 0 || use != OBJSTORE_VERIFY)
             return rc;
         c->identities = (struct age_keys){0};
     }
-    const int rc = keys_read(e, f, root, AGE_RECIPIENTS, &c->recipients);
-    return rc == 0 && !may_download ? keys_compare(e, f, root, &c->recipients) : rc;
+    const int rc = keys_read(e, root, AGE_RECIPIENTS, &c->recipients, why);
+    return rc == 0 && !may_download ? keys_compare(e, root, &c->recipients, why) : rc;
 }
 
-static int part_size_read(struct objstore *s, const struct json_value *sub, struct err_text *why)
+static int kind_read(struct objstore *s, const struct json_value *root, struct err_text *why)
 {
-    const struct json_value *part = json_field(sub, "part_size");
-    int64_t bytes = 0;
-    if (part && (!json_value_i64(part, &bytes) || bytes < 0))
-        return err_set(why, ERR_INVALID, "part_size is not a number of bytes");
-    s->part_bytes = bytes > 0 ? (uint64_t)bytes : PART_BYTES;
-    return 0;
-}
+    const char *type = config_text(root, "type");
 
-static int root_read(struct objstore *s, struct slice text, enum objstore_use use,
-                     struct objstore_config *config, struct err_text *why)
-{
-    static const struct objstore_kind *const kinds[] = {&objstore_s3, &objstore_gcs, &objstore_dir,
-                                                        NULL};
-    struct json_fields f = {.arena = &s->arena, .why = why};
-    const struct json_value *root = json_fields_parse(&f, text);
-    const struct json_value *version = json_field(root, "version"), *sub = json_field(root, "sub");
-    const char *type = json_field_text(&f, root, "type");
-    char known[512];
-    int64_t number = 0;
-
-    (void)json_value_i64(version, &number);
-    if (version && (version->kind != JSON_VALUE_NUMBER || number > 1))
-        return err_set(why, ERR_INVALID, "invalid version");
+    if (config_number(root, "version", 0) > 1)
+        return config_refuse(why, root, "version", "invalid version: it must be 1");
     for (size_t i = 0; kinds[i]; i++)
         if (strcmp(type, kinds[i]->type) == 0)
             s->kind = kinds[i];
     if (!s->kind)
-        return f.rc ? f.rc : err_set(why, ERR_INVALID, "unsupported storage type");
+        return config_refuse(why, root, "type",
+                             "unsupported storage type: set \"type\" to s3, gcs or file");
     if (!RQ_HAS_OBJECT_STORES && s->kind != &objstore_dir)
-        return err_set(why, ERR_INVALID,
-                       "the storage type \"%s\" is not supported in this build: use the type "
-                       "\"%s\", or build with -DRQ_WITH_OBJECT_STORES=ON",
-                       type, objstore_dir.type);
-    int rc = config_read(&f, root, use, config);
+        return config_refuse(why, root, "type",
+                             "the storage type \"%s\" is not supported in this build: use the "
+                             "type \"%s\", or build with -DRQ_WITH_OBJECT_STORES=ON",
+                             type, objstore_dir.type);
+    return 0;
+}
+
+static int sub_check(const struct objstore_kind *kind, const struct json_value *sub,
+                     struct err_text *why)
+{
+    for (const struct json_value *m = sub->child; m; m = m->next) {
+        for (size_t i = 0; kinds[i] && !config_key_find(kind->keys, m->key); i++) {
+            const struct config_key *other = config_key_find(kinds[i]->keys, m->key);
+            if (other)
+                return config_refuse(why, m, NULL,
+                                     "%s is a key of the type %s, not of %s: remove it, or change "
+                                     "the type",
+                                     other->name, kinds[i]->type, kind->type);
+        }
+    }
+    return config_check(sub, kind->keys, why);
+}
+
+static int root_read(struct objstore *s, const struct json_value *root, enum objstore_use use,
+                     struct objstore_config *config, struct err_text *why)
+{
+    int rc = config_check(root, root_keys, why);
+
+    rc = rc ? rc : kind_read(s, root, why);
+    rc = rc ? rc : settings_read(root, use, config, why);
     if (rc == 0 && use != OBJSTORE_INSPECT_OWN_KEYS)
-        rc = encryption_read(s->env, &f, root, use, config);
+        rc = encryption_read(s->env, root, use, config, why);
     if (rc != 0)
         return rc;
-    if (!sub || sub->kind != JSON_VALUE_OBJECT)
-        return err_set(why, ERR_INVALID, "sub is missing");
-    /* One file may serve backup and restore, so the keys of both are known. */
-    (void)snprintf(
-        known, sizeof(known),
-        "version type interval timeout vacuum no_compress timestamp replace "
-        "continue_on_failure age_recipients_file age_identity_file archive "
-        "verify_interval verify_bytes_per_second archive_grace_period archive_piece_size "
-        "export archive_retention archive_allow_plaintext %s sub %s",
-        config->archive
-            ? "archive_interval archive_snapshot_interval archive_backlog_size archive_merge_count"
-            : "",
-        s->kind->keys);
-    (void)json_keys_unused(text, known, false, &config->unused);
+    const struct json_value *sub = json_field(root, "sub");
+    if (!sub)
+        return config_refuse(why, root, "sub", "sub is missing: add the settings of the store");
+    rc = sub_check(s->kind, sub, why);
+    if (rc != 0)
+        return rc;
+    const int64_t part_bytes = config_number(sub, "part_size", 0);
+    if (part_bytes < 0)
+        return config_refuse(why, sub, "part_size", "part_size must not be negative");
+    s->part_bytes = part_bytes > 0 ? (uint64_t)part_bytes : PART_BYTES;
     if (has_restore_settings(use))
         s->list_timeout_ns = (uint64_t)config->timeout_ns;
-    rc = part_size_read(s, sub, why);
-    return rc ? rc : s->kind->open(s, sub, use, why);
+    return s->kind->open(s, sub, use, why);
+}
+
+static const char *variable_get(void *ctx, const char *name)
+{
+    return env_variable(ctx, name);
 }
 
 int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
                    struct objstore_config *config, struct objstore **out, struct err_text *why)
 {
+    const struct config_variables variables = {.get = variable_get, .ctx = e};
     struct objstore *s = mem_zalloc(sizeof(*s));
     struct err_text reason = {""};
-    struct buf root;
+    const struct json_value *root;
     if (!s)
         return err_set(why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
     s->env = e;
     arena_init(&s->arena, 8 * OBJSTORE_CONFIG_MAX);
-    buf_init(&root, 4 * OBJSTORE_CONFIG_MAX);
-    int rc = env_expand(e, text, &root);
+    int rc = config_parse(text, &variables, &s->arena, &root, &reason);
     if (rc == 0)
-        rc = root_read(s, buf_slice(&root), use, config, &reason);
-    buf_fini(&root);
+        rc = root_read(s, root, use, config, &reason);
     if (rc != 0) {
         (void)err_set(why, rc, "%s", text_or(reason.text, err_text_of(rc)));
         objstore_free(s);
@@ -355,8 +371,9 @@ static int file_parse(struct env *e, const char *path, enum objstore_use use,
     } else {
         rc = objstore_parse(e, buf_slice(&text), use, config, out, &reason);
         if (rc != 0)
-            (void)err_set(why, rc, "failed to %s: %.400s",
-                          backup ? "parse auto-backup file" : "create storage client", reason.text);
+            (void)err_set(why, rc, "failed to %s: %s: %.400s",
+                          backup ? "parse auto-backup file" : "create storage client", path,
+                          reason.text);
     }
     buf_fini(&text);
     return rc;

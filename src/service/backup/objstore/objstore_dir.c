@@ -488,11 +488,11 @@ static int dir_open(struct objstore *s, const struct json_value *sub, enum objst
     if (f.rc != 0)
         return f.rc;
     if (s->dir.dir[0] != '/')
-        return err_set(why, ERR_INVALID, "directory path must be absolute: %s", s->dir.dir);
+        return config_refuse(why, sub, "dir", "directory path must be absolute: %s", s->dir.dir);
     if (s->dir.name[0] == '\0' || strchr(s->dir.name, '/') || strchr(s->dir.name, '\\') ||
         strstr(s->dir.name, ".."))
-        return err_set(
-            why, ERR_INVALID,
+        return config_refuse(
+            why, sub, "name",
             "invalid file parameter: %s (must be a simple filename without path separators)",
             s->dir.name);
     (void)snprintf(s->destination, sizeof(s->destination), "dir:%s, file:%s", s->dir.dir,
@@ -504,9 +504,15 @@ static int dir_open(struct objstore *s, const struct json_value *sub, enum objst
     return 0;
 }
 
+static const struct config_key sub_keys[] = {
+    {.name = "dir", .type = CONFIG_TEXT},
+    {.name = "name", .type = CONFIG_TEXT},
+    {},
+};
+
 const struct objstore_kind objstore_dir = {
     .type = "file",
-    .keys = "sub.dir sub.name",
+    .keys = sub_keys,
     .open = dir_open,
     .put = dir_put,
     .stat = dir_stat,

@@ -525,7 +525,7 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
     if (f.rc != 0)
         return f.rc;
     if (s->gcs.bucket[0] == '\0' || s->gcs.name[0] == '\0')
-        return err_set(why, ERR_INVALID, "bucket and name are required");
+        return config_refuse(why, sub, NULL, "bucket and name are required");
     /* Google would refuse only the first large upload. Other servers have their own rules. */
     if (use == OBJSTORE_BACKUP && strstr(s->gcs.endpoint, ".googleapis.com") &&
         s->part_bytes % (UINT64_C(256) * 1024) != 0)
@@ -541,9 +541,19 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
     return account_read(s, credentials, why);
 }
 
+static const struct config_key sub_keys[] = {
+    {.name = "bucket", .type = CONFIG_TEXT},
+    {.name = "name", .type = CONFIG_TEXT},
+    {.name = "endpoint", .type = CONFIG_TEXT},
+    {.name = "credentials_path", .type = CONFIG_TEXT},
+    {.name = "project_id", .type = CONFIG_TEXT},
+    {.name = "part_size", .type = CONFIG_INTEGER},
+    {},
+};
+
 const struct objstore_kind objstore_gcs = {
     .type = "gcs",
-    .keys = "sub.bucket sub.name sub.endpoint sub.credentials_path sub.part_size",
+    .keys = sub_keys,
     .open = gcs_open,
     .put = gcs_put,
     .stat = gcs_stat,

@@ -11,6 +11,7 @@
 #ifndef RQ_OBJSTORE_INT_H
 #define RQ_OBJSTORE_INT_H
 
+#include <rq/config.h>
 #include <rq/env_fetch.h>
 #include <rq/http.h>
 #include <rq/json/fields.h>
@@ -223,7 +224,8 @@ struct objstore_selection {
     const char *prefix, *first;
 };
 struct objstore_kind {
-    const char *type, *keys; /* in the configuration; the keys are those for json_keys_unused */
+    const char *type;              /* in the configuration */
+    const struct config_key *keys; /* of `sub`, which is checked before open() */
     int (*open)(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                 struct err_text *why);
     int (*put)(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,

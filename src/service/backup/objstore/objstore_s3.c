@@ -711,17 +711,28 @@ static int s3_open(struct objstore *s, const struct json_value *sub, enum objsto
     if (f.rc != 0)
         return f.rc;
     if (s->s3.bucket[0] == '\0' || s->s3.path[0] == '\0')
-        return err_set(why, ERR_INVALID, "bucket and path are required");
+        return config_refuse(why, sub, NULL, "bucket and path are required");
     if (s->s3.region[0] == '\0')
         s->s3.region = text_or(objstore_region_find(s->env, &s->arena), "us-east-1");
     s->name = s->s3.path;
     return endpoint_open(s, why);
 }
 
+static const struct config_key sub_keys[] = {
+    {.name = "bucket", .type = CONFIG_TEXT},
+    {.name = "path", .type = CONFIG_TEXT},
+    {.name = "endpoint", .type = CONFIG_TEXT},
+    {.name = "region", .type = CONFIG_TEXT},
+    {.name = "access_key_id", .type = CONFIG_TEXT},
+    {.name = "secret_access_key", .type = CONFIG_TEXT},
+    {.name = "force_path_style", .type = CONFIG_BOOL},
+    {.name = "part_size", .type = CONFIG_INTEGER},
+    {},
+};
+
 const struct objstore_kind objstore_s3 = {
     .type = "s3",
-    .keys = "sub.bucket sub.path sub.endpoint sub.region sub.access_key_id "
-            "sub.secret_access_key sub.force_path_style sub.part_size",
+    .keys = sub_keys,
     .open = s3_open,
     .put = s3_put,
     .stat = s3_stat,
