@@ -29,6 +29,7 @@ enum config_type {
     CONFIG_TEXT,
     CONFIG_BOOL,
     CONFIG_INTEGER,
+    CONFIG_NUMBER,   /* it may have a fraction */
     CONFIG_DURATION, /* a text such as "15m", or nanoseconds; if positive, at least 1 ms */
     CONFIG_TEXTS,    /* an array of strings */
     CONFIG_OBJECT,

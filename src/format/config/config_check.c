@@ -12,6 +12,7 @@ static const char *const type_names[] = {
     [CONFIG_TEXT] = "a text in quotes",
     [CONFIG_BOOL] = "true or false, without quotes",
     [CONFIG_INTEGER] = "an integer, without quotes",
+    [CONFIG_NUMBER] = "a number, without quotes",
     [CONFIG_DURATION] = "a duration such as \"30s\" or \"1h30m\", with the units ms, s, m and h",
     [CONFIG_TEXTS] = "an array of texts, such as [\"a\", \"b\"]",
     [CONFIG_OBJECT] = "an object in { }",
@@ -51,6 +52,8 @@ static bool type_apply(struct config_node *node, enum config_type type)
         return v->kind == JSON_VALUE_TRUE || v->kind == JSON_VALUE_FALSE;
     case CONFIG_INTEGER:
         return integer_parse(v, &node->number);
+    case CONFIG_NUMBER:
+        return v->kind == JSON_VALUE_NUMBER;
     case CONFIG_DURATION:
         if (v->kind == JSON_VALUE_STRING)
             return http_duration_parse(v->text, &node->number) == 0;

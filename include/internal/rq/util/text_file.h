@@ -6,10 +6,10 @@
 #include <rq/util/err.h>
 #include <rq/util/slice.h>
 
+#define TEXT_FILE_MARK "\xef\xbb\xbf"
+
 /* Removes the byte order mark of UTF-8 from *content, if it has one. Returns 0; or ERR_INVALID with
  * `why`, which may be NULL, if the file is in UTF-16 or has a NUL byte for another reason. */
 int text_file_begin(struct slice *content, struct err_text *why) MUST_USE;
-/* Removes the next line from *rest, and returns it without its LF or CRLF. */
-struct slice text_file_line(struct slice *rest);
 
 #endif
