@@ -1,35 +1,29 @@
 /* auth_load.c — reads the credentials file: a JSON array of {username, password, token, perms,
  * databases, default_database} (http-api.md §16.1).
  *
- * A misinterpreted file could allow too much, so the parser is strict: it refuses repeated members,
- * missing names, invalid hashes, and text after the array. An entry without "password" has an empty
- * one, without "perms" it has no permissions. Unknown permission names are ignored, because other
- * versions may have more. */
+ * A misinterpreted file could allow too much, so whatever has no clear meaning is refused. */
 #include "auth_int.h"
 
+#include <rq/config.h>
+#include <rq/json/fields.h>
+#include <rq/util/names.h>
 #include <rq/util/text.h>
 
-#include <cjson/cJSON.h>
+enum { ARENA_BYTES_MAX = 64 * AUTH_FILE_MAX };
 
-#define REFUSE(why, ...) return err_set(why, ERR_INVALID, __VA_ARGS__)
+static const struct config_key entry_keys[] = {
+    {.name = "username", .type = CONFIG_TEXT},
+    {.name = "password", .type = CONFIG_TEXT},
+    {.name = "token", .type = CONFIG_TEXT},
+    {.name = "perms", .type = CONFIG_TEXTS},
+    {.name = "databases", .type = CONFIG_OBJECT},
+    {.name = "default_database", .type = CONFIG_TEXT},
+    {},
+};
 
-/* Finds NUL characters: cJSON's strings end there, so "ro\u0000ot" would become another user
- * name. */
-static bool holds_nul(struct slice json)
-{
-    for (size_t i = 0; i < json.len; i++) {
-        if (json.data[i] == 0)
-            return true;
-        if (json.data[i] != '\\')
-            continue;
-        if (json.len - i >= 6 && memcmp(json.data + i, "\\u0000", 6) == 0)
-            return true;
-        i++; /* the escaped character may be a backslash */
-    }
-    return false;
-}
+/* ---- permissions ----------------------------------------------------------------------------- */
 
-static uint32_t perm_of(const char *name)
+static uint32_t perm_of(struct slice name)
 {
     static const char *const names[] = {
 #define AUTH_PERM_NAME_(perm, text) text,
@@ -37,85 +31,65 @@ static uint32_t perm_of(const char *name)
 #undef AUTH_PERM_NAME_
     };
     for (uint32_t bit = 0; bit < sizeof(names) / sizeof(names[0]); bit++)
-        if (strcmp(names[bit], name) == 0)
+        if (slice_equal_str(name, names[bit]))
             return UINT32_C(1) << bit;
     return 0;
 }
 
-static int perms_parse(const cJSON *perms, uint32_t *out, int number, struct err_text *why)
+/* perms: an array, or NULL. */
+static int perms_parse(const struct json_value *perms, uint32_t *out, struct err_text *why)
 {
-    const cJSON *perm = NULL;
+#define AUTH_PERM_WORD_(perm, text) " " text
+    static const char known[] = AUTH_PERM_TABLE(AUTH_PERM_WORD_);
+#undef AUTH_PERM_WORD_
+
     *out = 0;
-    if (!perms || cJSON_IsNull(perms))
-        return 0;
-    if (!cJSON_IsArray(perms))
-        REFUSE(why, "entry %d: perms is not an array", number);
-    cJSON_ArrayForEach(perm, perms)
-    {
-        if (!cJSON_IsString(perm))
-            REFUSE(why, "entry %d: a permission is not a string", number);
-        *out |= perm_of(perm->valuestring);
+    for (const struct json_value *perm = json_first(perms); perm; perm = perm->next) {
+        if (perm_of(perm->text) == 0)
+            return config_refuse_unknown(why, perm, "permission", perm->text, known + 1);
+        *out |= perm_of(perm->text);
     }
     if (*out & (AUTH_JOIN_READ_ONLY | AUTH_JOIN_READ_REPLICA))
         *out |= AUTH_JOIN_READ_ONLY | AUTH_JOIN_READ_REPLICA;
     return 0;
 }
 
-struct entry {
-    const cJSON *username, *password, *token, *perms, *databases, *default_database;
-};
-
-static int entry_parse(const cJSON *item, struct entry *out, int number, struct err_text *why)
+/* item: a member of `databases`. */
+static int rule_parse(const struct json_value *item, struct auth_rule *out, struct err_text *why)
 {
-    const struct {
-        const char *name;
-        const cJSON **at;
-    } members[] = {{"username", &out->username},   {"password", &out->password},
-                   {"token", &out->token},         {"perms", &out->perms},
-                   {"databases", &out->databases}, {"default_database", &out->default_database}};
-    int known = 0;
-    memset(out, 0, sizeof(*out));
-    if (!cJSON_IsObject(item))
-        REFUSE(why, "entry %d is not an object", number);
-    for (const cJSON *member = item->child; member; member = member->next) {
-        for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++) {
-            if (!slice_equal_str_nocase(slice_str(member->string), members[i].name))
-                continue;
-            if (*members[i].at)
-                REFUSE(why, "entry %d: %s is given twice", number, members[i].name);
-            *members[i].at = member;
-            known++;
-        }
-    }
-    if (!cJSON_IsString(out->username) || out->username->valuestring[0] == '\0')
-        REFUSE(why, "entry %d has no username", number);
-    /* After a misspelling, anyone could log in with the empty password. */
-    if (!out->password && !out->token && strcmp(out->username->valuestring, "*") != 0 &&
-        cJSON_GetArraySize(item) > known)
-        REFUSE(why, "entry %d has an unknown key, and no \"password\"", number);
-    if (out->password && !cJSON_IsNull(out->password) && !cJSON_IsString(out->password))
-        REFUSE(why, "entry %d: password is not a string", number);
+    uint32_t perms = 0;
+
+    if (!text_copy(out->pattern, sizeof(out->pattern), item->key) ||
+        !auth_name_is_valid(out->pattern, AUTH_NAME_CHARACTERS "*?"))
+        return config_refuse(
+            why, item, NULL,
+            "a pattern has 1 to %d lower case letters, digits or characters of -_*?",
+            AUTH_DATABASE_MAX);
+    /* An empty array would look like an exception to another pattern. */
+    if (item->kind != JSON_VALUE_ARRAY || item->count == 0)
+        return config_refuse(why, item, NULL,
+                             "the pattern %s has no permission: give it an array such as "
+                             "[\"query\"], or remove it",
+                             out->pattern);
+    const int rc = perms_parse(item, &perms, why);
+    if (rc != 0)
+        return rc;
+    for (const struct json_value *perm = item->child; perm; perm = perm->next)
+        if (!(perm_of(perm->text) & (AUTH_ALL | AUTH_OF_DATA | AUTH_STATUS | AUTH_DATABASES)))
+            return config_refuse(why, perm, NULL,
+                                 "\"%s\" is not a permission for a database: move it to perms",
+                                 config_string(perm));
+    /* Without `databases`: a tenant could replace its database by one without limits. */
+    if (perms & AUTH_ALL)
+        perms |= AUTH_OF_DATA | AUTH_STATUS;
+    out->perms = (perms & (AUTH_OF_DATA | AUTH_DATABASES)) | AUTH_SHOW;
+    if (perms & AUTH_STATUS)
+        out->perms |= AUTH_RUNNING;
     return 0;
 }
 
-static int rule_add(struct auth *a, const cJSON *item, int number, struct err_text *why)
+static int rule_add(struct auth *a, const struct json_value *item, struct err_text *why)
 {
-    uint32_t perms = 0;
-    const int rc = perms_parse(item, &perms, number, why);
-
-    if (rc != 0)
-        return rc;
-    if (!auth_name_is_valid(item->string, AUTH_NAME_CHARACTERS "*?"))
-        REFUSE(why,
-               "entry %d: a pattern has 1 to %d lower case letters, digits or characters of -_*?",
-               number, AUTH_DATABASE_MAX);
-    for (const cJSON *perm = item->child; perm; perm = perm->next)
-        if (!(perm_of(perm->valuestring) &
-              (AUTH_ALL | AUTH_OF_DATA | AUTH_STATUS | AUTH_DATABASES)))
-            REFUSE(why, "entry %d: \"%.40s\" is not a permission for a database", number,
-                   perm->valuestring);
-    if (perms == 0) /* it would look like an exception to another pattern */
-        REFUSE(why, "entry %d: the pattern %s has no permission", number, item->string);
     if (a->rule_count == a->rule_cap) {
         const uint32_t cap = a->rule_cap ? a->rule_cap * 2 : 16;
         struct auth_rule *rules = mem_realloc(a->rules, cap * sizeof(*rules));
@@ -124,36 +98,29 @@ static int rule_add(struct auth *a, const cJSON *item, int number, struct err_te
         a->rules = rules;
         a->rule_cap = cap;
     }
-    struct auth_rule *rule = &a->rules[a->rule_count++];
-    (void)text_copy(rule->pattern, sizeof(rule->pattern), slice_str(item->string));
-    /* Without `databases`: a tenant could replace its database by one without limits. */
-    if (perms & AUTH_ALL)
-        perms |= AUTH_OF_DATA | AUTH_STATUS;
-    rule->perms = (perms & (AUTH_OF_DATA | AUTH_DATABASES)) | AUTH_SHOW;
-    if (perms & AUTH_STATUS)
-        rule->perms |= AUTH_RUNNING;
-    return 0;
+    return rule_parse(item, &a->rules[a->rule_count++], why);
 }
 
-static int rights_parse(struct auth *a, const struct entry *e, struct auth_rights *out, int number,
+static int rights_parse(struct auth *a, const struct json_value *entry, struct auth_rights *out,
                         struct err_text *why)
 {
-    const char *name = cJSON_GetStringValue(e->default_database);
+    const bool has_default = json_field(entry, "default_database") != NULL;
+    const char *name = config_text(entry, "default_database");
     uint32_t perms = 0;
 
-    if (e->databases && !cJSON_IsObject(e->databases))
-        REFUSE(why, "entry %d: databases is not an object", number);
-    if (e->default_database && !auth_name_is_valid(name, AUTH_NAME_CHARACTERS))
-        REFUSE(why, "entry %d: default_database is not the name of a database", number);
-    int rc = perms_parse(e->perms, &perms, number, why);
+    if (has_default && !auth_name_is_valid(name, AUTH_NAME_CHARACTERS))
+        return config_refuse(why, entry, "default_database",
+                             "default_database is not the name of a database, which has 1 to %d "
+                             "lower case letters, digits or characters of -_",
+                             AUTH_DATABASE_MAX);
+    int rc = perms_parse(json_field(entry, "perms"), &perms, why);
     *out =
         (struct auth_rights){.perms = perms & ~(uint32_t)AUTH_OF_DATA, .first_rule = a->rule_count};
-    (void)text_copy(out->default_database, sizeof(out->default_database),
-                    slice_str(text_or(name, "")));
-    a->has_default_databases |= name != NULL;
-    for (const cJSON *item = e->databases ? e->databases->child : NULL; item && rc == 0;
-         item = item->next)
-        rc = rule_add(a, item, number, why);
+    (void)text_copy(out->default_database, sizeof(out->default_database), slice_str(name));
+    a->has_default_databases |= has_default;
+    for (const struct json_value *item = json_first(json_field(entry, "databases"));
+         item && rc == 0; item = item->next)
+        rc = rule_add(a, item, why);
     out->rule_count = a->rule_count - out->first_rule;
     if (perms & AUTH_OF_DATA)
         out->default_perms = (perms & AUTH_OF_DATA) | AUTH_SHOW;
@@ -166,41 +133,26 @@ static int rights_parse(struct auth *a, const struct entry *e, struct auth_right
     return rc;
 }
 
-/* Returns the entry with that name, which is overwritten (the last one is used), or a new one. */
-static struct auth_user *user_place(struct auth *a, const struct auth_digest *name)
-{
-    for (uint32_t i = 0; i < a->user_count; i++)
-        if (auth_digest_equal(&a->users[i].name, name))
-            return &a->users[i];
-    if (a->user_count == a->user_cap) {
-        uint32_t cap = a->user_cap ? a->user_cap * 2 : 16;
-        struct auth_user *users = mem_realloc(a->users, cap * sizeof(*users));
-        if (!users)
-            return NULL;
-        a->users = users;
-        a->user_cap = cap;
-    }
-    return &a->users[a->user_count++];
-}
+/* ---- users ----------------------------------------------------------------------------------- */
 
-static int token_set(struct auth *a, struct auth_user *u, const cJSON *token, int number,
+static int token_set(const struct auth *a, const struct json_value *entry, struct auth_user *u,
                      struct err_text *why)
 {
     /* RFC 6750 §2.1 */
     static const char allowed[] =
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~+/=";
-    const char *text = cJSON_IsString(token) ? token->valuestring : "";
-    size_t len = strlen(text);
+    const char *text = config_text(entry, "token");
+    const size_t len = strlen(text);
 
-    ASSERT(!u->has_token);
     if (len < AUTH_TOKEN_MIN || len > AUTH_PASSWORD_MAX || strspn(text, allowed) != len)
-        REFUSE(why,
-               "entry %d: token must be %d to %d letters, digits or characters of -._~+/=", number,
-               AUTH_TOKEN_MIN, AUTH_PASSWORD_MAX);
+        return config_refuse(why, entry, "token",
+                             "token must be %d to %d letters, digits or characters of -._~+/=",
+                             AUTH_TOKEN_MIN, AUTH_PASSWORD_MAX);
     u->token = auth_digest_of(a->key, slice_str(text));
     for (uint32_t i = 0; i < a->user_count; i++)
         if (a->users[i].has_token && auth_digest_equal(&a->users[i].token, &u->token))
-            REFUSE(why, "entry %d: another user has the same token", number);
+            return config_refuse(why, entry, "token",
+                                 "another user has the same token: give each user its own");
     u->has_token = true;
     return 0;
 }
@@ -223,46 +175,63 @@ static bool is_unsupported_hash(struct slice password)
     return start > 0 && password.data[start - 1] == '$' && password.len - start >= DIGEST_TEXT_MIN;
 }
 
-static int user_add(struct auth *a, const struct entry *e, int number, struct err_text *why)
+static int password_set(const struct auth *a, const struct json_value *entry, struct auth_user *u,
+                        struct err_text *why)
 {
-    const struct slice name = slice_str(e->username->valuestring);
-    bool given = e->password && cJSON_IsString(e->password);
-    const struct slice password = slice_str(given ? e->password->valuestring : "");
-    struct auth_rights rights;
-    int rc = rights_parse(a, e, &rights, number, why);
-    if (rc != 0)
-        return rc;
-    if (slice_equal_str(name, "*")) {
-        if (e->token)
-            REFUSE(why, "entry %d: the user * cannot have a token", number);
-        if (e->default_database)
-            REFUSE(why, "entry %d: the user * cannot have a default_database", number);
-        a->everyone = rights;
-        return 0;
-    }
-    if (name.len > AUTH_USER_MAX || password.len > AUTH_PASSWORD_MAX)
-        REFUSE(why, "entry %d: username or password is too long", number);
+    const struct slice password = slice_str(config_text(entry, "password"));
+
+    if (password.len == 0 && !u->has_token)
+        return config_refuse(why, entry, "password",
+                             "this user has an empty password, with which anyone could log in: "
+                             "set \"password\" or \"token\"");
+    if (password.len > AUTH_PASSWORD_MAX)
+        return config_refuse(why, entry, "password", "password is too long: use at most %d bytes",
+                             AUTH_PASSWORD_MAX);
     if (is_unsupported_hash(password))
-        REFUSE(why, "entry %d: password is a hash, but not bcrypt: use mkpasswd -m bcrypt", number);
-    bool hashed = auth_is_hash(password);
-    const char *fault = hashed ? auth_hash_fault(password) : NULL;
+        return config_refuse(why, entry, "password",
+                             "password is a hash, but not bcrypt: use mkpasswd -m bcrypt");
+    u->hashed = auth_is_hash(password);
+    const char *fault = u->hashed ? auth_hash_fault(password) : NULL;
     if (fault)
-        REFUSE(why, "entry %d: password %s", number, fault);
-    const struct auth_digest digest = auth_digest_of(a->key, name);
-    struct auth_user *u = user_place(a, &digest);
-    if (!u)
-        return err_set(why, ERR_NOMEM, "out of memory");
-    memset(u, 0, sizeof(*u));
-    u->name = digest;
-    u->rights = rights;
-    u->hashed = hashed;
-    if (hashed)
+        return config_refuse(why, entry, "password", "password %s", fault);
+    if (u->hashed)
         memcpy(u->hash, password.data, AUTH_HASH_TEXT);
     else
         u->password = auth_digest_of(a->key, password);
-    u->token_only = e->token && password.len == 0;
-    return e->token ? token_set(a, u, e->token, number, why) : 0;
+    u->token_only = password.len == 0;
+    return 0;
 }
+
+static int user_add(struct auth *a, const struct json_value *entry, struct err_text *why)
+{
+    struct auth_user u = {.name =
+                              auth_digest_of(a->key, slice_str(config_text(entry, "username")))};
+    int rc = rights_parse(a, entry, &u.rights, why);
+
+    if (rc == 0 && json_field(entry, "token"))
+        rc = token_set(a, entry, &u, why);
+    rc = rc ? rc : password_set(a, entry, &u, why);
+    if (rc != 0)
+        return rc;
+    ASSERT(a->user_count < a->user_cap);
+    a->users[a->user_count++] = u;
+    return 0;
+}
+
+static int everyone_set(struct auth *a, const struct json_value *entry, struct err_text *why)
+{
+    static const char *const of_one_user[] = {"password", "token", "default_database", NULL};
+
+    for (const char *const *key = of_one_user; *key; key++)
+        if (config_text(entry, *key)[0] != '\0')
+            return config_refuse(why, entry, *key,
+                                 "the user * cannot have a %s, because it stands for all clients, "
+                                 "also those without credentials: remove it, or name the user",
+                                 *key);
+    return rights_parse(a, entry, &a->everyone, why);
+}
+
+/* ---- the file -------------------------------------------------------------------------------- */
 
 /* Select the hash with the highest cost. It is used for unknown users, so that their refusal takes
  * as long as that of the slowest existing user. */
@@ -275,20 +244,61 @@ static void decoy_choose(struct auth *a)
     }
 }
 
-static int load_array(struct auth *a, const cJSON *root, struct err_text *why)
+static int name_check(const struct json_value *entry, struct names *seen, struct err_text *why)
 {
-    const cJSON *item = NULL;
-    int number = 0;
-    if (!cJSON_IsArray(root))
-        REFUSE(why, "not a JSON array");
-    cJSON_ArrayForEach(item, root)
-    {
-        struct entry e;
-        if (++number > AUTH_USERS_MAX)
-            return err_set(why, ERR_TOO_BIG, "more than %d entries", AUTH_USERS_MAX);
-        int rc = entry_parse(item, &e, number, why);
-        if (rc == 0)
-            rc = user_add(a, &e, number, why);
+    const struct slice name = slice_str(config_text(entry, "username"));
+
+    if (name.len == 0)
+        return config_refuse(why, entry, "username", "this entry has no username: add one");
+    if (name.len > AUTH_USER_MAX)
+        return config_refuse(why, entry, "username", "username is too long: use at most %d bytes",
+                             AUTH_USER_MAX);
+    struct names_entry *first = names_add(seen, name);
+    if (first->number != 0)
+        return config_refuse(why, entry, "username",
+                             "duplicate username %s, which is also in line %u: remove one of the "
+                             "two entries",
+                             (const char *)name.data, first->number);
+    first->number = config_line(entry);
+    return 0;
+}
+
+/* Sets *out to an array of entries that have valid keys and types, and different names. */
+static int entries_parse(struct slice json, struct arena *arena, const struct json_value **out,
+                         struct err_text *why)
+{
+    struct names seen;
+
+    if (json.len > AUTH_FILE_MAX)
+        return err_set(why, ERR_TOO_BIG, "larger than %d bytes", AUTH_FILE_MAX);
+    int rc = config_parse(json, NULL, arena, out, why);
+    if (rc != 0)
+        return rc;
+    const struct json_value *root = *out;
+    if (root->kind != JSON_VALUE_ARRAY)
+        return config_refuse(why, root, NULL, "this is not a JSON array of users: put it in [ ]");
+    if (root->count > AUTH_USERS_MAX)
+        return err_set(why, ERR_TOO_BIG, "more than %d entries", AUTH_USERS_MAX);
+    if (names_init(&seen, root->count, arena) != 0)
+        return err_set(why, ERR_NOMEM, "out of memory");
+    for (const struct json_value *entry = root->child; entry && rc == 0; entry = entry->next) {
+        rc = config_check(entry, entry_keys, why);
+        rc = rc ? rc : name_check(entry, &seen, why);
+    }
+    return rc;
+}
+
+static int entries_load(struct auth *a, const struct json_value *entries, struct err_text *why)
+{
+    if (entries->count == 0)
+        return 0;
+    a->users = mem_zalloc(entries->count * sizeof(*a->users));
+    if (!a->users)
+        return err_set(why, ERR_NOMEM, "out of memory");
+    a->user_cap = entries->count;
+    for (const struct json_value *entry = entries->child; entry; entry = entry->next) {
+        const bool is_everyone = strcmp(config_text(entry, "username"), "*") == 0;
+        const int rc = is_everyone ? everyone_set(a, entry, why) : user_add(a, entry, why);
         if (rc != 0)
             return rc;
     }
@@ -296,53 +306,44 @@ static int load_array(struct auth *a, const cJSON *root, struct err_text *why)
     return 0;
 }
 
-static bool only_blanks(struct slice json, const char *from)
-{
-    for (const char *end = (const char *)json.data + json.len; from < end; from++)
-        if (*from != ' ' && *from != '\t' && *from != '\r' && *from != '\n')
-            return false;
-    return true;
-}
-
 int auth_load(struct auth *a, struct slice json, struct err_text *why)
 {
-    const char *end = NULL;
+    const struct json_value *entries = NULL;
+    struct arena arena;
+
     ASSERT(a->user_count == 0);
-    if (json.len > AUTH_FILE_MAX)
-        return err_set(why, ERR_TOO_BIG, "larger than %d bytes", AUTH_FILE_MAX);
-    if (holds_nul(json))
-        REFUSE(why, "a NUL character is in it");
-    cJSON *root =
-        json.len > 0 ? cJSON_ParseWithLengthOpts((const char *)json.data, json.len, &end, 0) : NULL;
-    if (!root || !only_blanks(json, end)) {
-        cJSON_Delete(root);
-        REFUSE(why, "not valid JSON");
-    }
-    int rc = load_array(a, root, why);
-    cJSON_Delete(root);
+    arena_init(&arena, ARENA_BYTES_MAX);
+    int rc = entries_parse(json, &arena, &entries, why);
+    if (rc == 0)
+        rc = entries_load(a, entries, why);
+    arena_fini(&arena);
     return rc;
+}
+
+static int password_copy(const struct json_value *entries, const char *user,
+                         char dst[AUTH_PASSWORD_MAX + 1])
+{
+    for (const struct json_value *entry = entries->child; entry; entry = entry->next) {
+        if (strcmp(config_text(entry, "username"), user) != 0)
+            continue;
+        const struct slice password = slice_str(config_text(entry, "password"));
+        memset(dst, 0, AUTH_PASSWORD_MAX + 1);
+        if (auth_is_hash(password))
+            return ERR_INVALID;
+        (void)text_copy(dst, AUTH_PASSWORD_MAX + 1, password);
+        return 0;
+    }
+    return ERR_NOT_FOUND;
 }
 
 int auth_password_find(struct slice json, const char *user, char dst[AUTH_PASSWORD_MAX + 1])
 {
-    cJSON *all = cJSON_ParseWithLength((const char *)json.data, json.len);
-    const cJSON *item = NULL;
-    struct err_text why;
-    struct entry e;
-    int rc = ERR_NOT_FOUND;
-    cJSON_ArrayForEach(item, all)
-    {
-        if (entry_parse(item, &e, 0, &why) != 0 || strcmp(e.username->valuestring, user) != 0)
-            continue;
-        const struct slice password =
-            slice_str(cJSON_IsString(e.password) ? e.password->valuestring : "");
-        if (password.len > AUTH_PASSWORD_MAX)
-            continue;
-        memset(dst, 0, AUTH_PASSWORD_MAX + 1);
-        rc = auth_is_hash(password) ? ERR_INVALID : 0; /* the last entry with that name is used */
-        if (rc == 0 && password.len > 0)
-            memcpy(dst, password.data, password.len);
-    }
-    cJSON_Delete(all);
+    const struct json_value *entries = NULL;
+    struct arena arena;
+
+    arena_init(&arena, ARENA_BYTES_MAX);
+    const bool is_read = entries_parse(json, &arena, &entries, NULL) == 0;
+    const int rc = is_read ? password_copy(entries, user, dst) : ERR_NOT_FOUND;
+    arena_fini(&arena);
     return rc;
 }

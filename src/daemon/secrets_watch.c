@@ -78,8 +78,11 @@ int secrets_file_load(struct secrets *s, struct secrets_file *f, struct err_text
     buf_init(&f->content, AUTH_FILE_MAX);
     int rc = env_file_load(s->env, f->path, &f->content, why);
     f->digest = digest_of(f);
-    if (rc == 0)
-        rc = f->use(s, buf_slice(&f->content), why);
+    if (rc == 0) {
+        rc = f->use(s, buf_slice(&f->content), &f->why);
+        if (rc != 0)
+            (void)err_set(why, rc, "%s: %s", f->path, f->why.text);
+    }
     content_drop(f);
     return rc;
 }
