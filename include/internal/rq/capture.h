@@ -8,11 +8,12 @@
 #define RQ_CAPTURE_H
 
 #include <rq/cdc.h>
+#include <rq/util/mem.h>
 
 struct capture {
     struct env *env;
     struct cdc_config config; /* its ctx is this struct */
-    struct cJSON *json;       /* owns the strings of a file */
+    struct arena arena;       /* owns the strings of a file */
     const char *endpoint;
     const char *ca_file, *cert_file, *key_file, *server_name; /* NULL: none */
     bool insecure;

@@ -3,15 +3,17 @@
 
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
+#include <rq/config.h>
 #include <rq/db.h>
-#include <rq/http.h>
-#include <rq/json/tree.h>
-#include <rq/json/value.h>
+#include <rq/json/fields.h>
 #include <rq/util/mem.h>
-#include <stdio.h>
-#include <strings.h>
+#include <rq/util/text.h>
 
-enum { FILE_BYTES_MAX = 64 * 1024, RETENTION_BYTES_MIN = 64 * 1024 };
+enum {
+    FILE_BYTES_MAX = 64 * 1024,
+    ARENA_BYTES_MAX = 64 * FILE_BYTES_MAX,
+    RETENTION_BYTES_MIN = 64 * 1024
+};
 
 static const struct capture defaults = {
     .config = {.batch_size = 10,
@@ -60,12 +62,15 @@ static int table_wanted(void *ctx, const char *table, bool *out)
 }
 
 /* The options give the syntax of RE2, which rqlite uses, the same meaning. */
-static int filter_compile(struct capture *c, const char *pattern, struct err_text *why)
+static int filter_compile(struct capture *c, const struct json_value *root, struct err_text *why)
 {
+    const char *pattern = config_text(root, "table_filter");
     PCRE2_UCHAR reason[160];
     PCRE2_SIZE offset;
     int code;
 
+    if (pattern[0] == '\0')
+        return 0;
     c->filter_memory = pcre2_general_context_create(filter_alloc, filter_free, NULL);
     pcre2_compile_context *context = pcre2_compile_context_create(c->filter_memory);
     if (!c->filter_memory || !context) {
@@ -81,134 +86,155 @@ static int filter_compile(struct capture *c, const char *pattern, struct err_tex
         return 0;
     }
     (void)pcre2_get_error_message(code, reason, sizeof(reason));
-    return err_set(why, ERR_INVALID, "table_filter: invalid regular expression %s: %s", pattern,
-                   (const char *)reason);
+    return config_refuse(why, root, "table_filter",
+                         "table_filter: invalid regular expression %s: %s", pattern,
+                         (const char *)reason);
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-enum kind { TEXT, BOOL, COUNT, DURATION, POLICY, OBJECT };
-static const char *const kind_names[] = {"a string",   "true or false",         "an integer",
-                                         "a duration", "linear or exponential", "an object"};
+static const struct config_key tls_keys[] = {
+    {.name = "ca_cert_file", .type = CONFIG_TEXT},
+    {.name = "cert_file", .type = CONFIG_TEXT},
+    {.name = "key_file", .type = CONFIG_TEXT},
+    {.name = "server_name", .type = CONFIG_TEXT},
+    {.name = "insecure_skip_verify", .type = CONFIG_BOOL},
+    {},
+};
+static const struct config_key root_keys[] = {
+    {.name = "endpoint", .type = CONFIG_TEXT},
+    {.name = "service_id", .type = CONFIG_TEXT},
+    {.name = "row_ids_only", .type = CONFIG_BOOL},
+    {.name = "shadow_tables", .type = CONFIG_BOOL},
+    {.name = "table_filter", .type = CONFIG_TEXT},
+    {.name = "max_batch_size", .type = CONFIG_INTEGER},
+    {.name = "max_batch_delay", .type = CONFIG_DURATION},
+    {.name = "high_watermark_interval", .type = CONFIG_DURATION},
+    {.name = "transmit_timeout", .type = CONFIG_DURATION},
+    {.name = "transmit_max_retries", .type = CONFIG_INTEGER},
+    {.name = "transmit_retry_policy", .type = CONFIG_ANY},
+    {.name = "transmit_min_backoff", .type = CONFIG_DURATION},
+    {.name = "transmit_max_backoff", .type = CONFIG_DURATION},
+    {.name = "voter_timeout", .type = CONFIG_DURATION},
+    {.name = "retention_bytes", .type = CONFIG_INTEGER},
+    {.name = "max_queue_bytes", .type = CONFIG_INTEGER},
+    {.name = "tls", .type = CONFIG_OBJECT, .keys = tls_keys},
+    {},
+};
 
-static bool is_policy(const cJSON *v, int number, const char *name, const char *long_name)
+/* As in rqlite, a number that is not positive leaves the default. */
+static void number_read(const struct json_value *root, const char *key, uint64_t *to)
 {
-    if (cJSON_IsString(v))
-        return strcasecmp(v->valuestring, name) == 0 || strcasecmp(v->valuestring, long_name) == 0;
-    return cJSON_IsNumber(v) && v->valuedouble == number;
-}
+    const int64_t number = config_number(root, key, 0);
 
-/* An empty string and a number <= 0 leave the default. Returns false if the type is wrong. */
-static bool value_read(const cJSON *v, enum kind kind, void *to)
-{
-    int64_t number = 0;
-
-    switch (kind) {
-    case TEXT:
-        if (cJSON_IsString(v) && v->valuestring[0] != '\0')
-            *(const char **)to = v->valuestring;
-        return cJSON_IsString(v);
-    case BOOL:
-        *(bool *)to = cJSON_IsTrue(v);
-        return cJSON_IsBool(v);
-    case POLICY:
-        *(bool *)to = is_policy(v, 1, "exponential", "ExponentialRetryPolicy");
-        return *(bool *)to || is_policy(v, 0, "linear", "LinearRetryPolicy");
-    case OBJECT:
-        return cJSON_IsObject(v);
-    case COUNT:
-    case DURATION:
-        break;
-    }
-    if (cJSON_IsNumber(v) && v->valuedouble > -9e18 && v->valuedouble < 9e18)
-        number = (int64_t)v->valuedouble;
-    else if (kind == COUNT || !cJSON_IsString(v) ||
-             http_duration_parse(slice_str(v->valuestring), &number) != 0)
-        return false;
     if (number > 0)
-        *(uint64_t *)to =
-            kind == DURATION && (uint64_t)number < ENV_MS_NS ? ENV_MS_NS : (uint64_t)number;
-    return cJSON_IsString(v) || (double)number == v->valuedouble;
+        *to = (uint64_t)number;
 }
 
-static int keys_read(struct capture *c, struct slice text, struct err_text *why)
+static const char *text_or_null(const struct json_value *object, const char *key)
 {
-    const cJSON *top = c->json, *tls = cJSON_GetObjectItem(top, "tls");
-    struct cdc_config *k = &c->config;
-    const char *filter = NULL;
-    const struct {
-        const cJSON *in;
-        const char *name;
-        enum kind kind;
-        void *to;
-    } keys[] = {
-        {top, "endpoint", TEXT, &c->endpoint},
-        {top, "service_id", TEXT, &k->service_id},
-        {top, "row_ids_only", BOOL, &k->row_ids_only},
-        {top, "shadow_tables", BOOL, &k->shadow_tables},
-        {top, "table_filter", TEXT, &filter},
-        {top, "max_batch_size", COUNT, &k->batch_size},
-        {top, "max_batch_delay", DURATION, &k->batch_delay_ns},
-        {top, "high_watermark_interval", DURATION, &k->watermark_interval_ns},
-        {top, "transmit_timeout", DURATION, &c->timeout_ns},
-        {top, "transmit_max_retries", COUNT, &k->attempts_max},
-        {top, "transmit_retry_policy", POLICY, &k->exponential},
-        {top, "transmit_min_backoff", DURATION, &k->backoff_min_ns},
-        {top, "transmit_max_backoff", DURATION, &k->backoff_max_ns},
-        {top, "voter_timeout", DURATION, &k->voter_timeout_ns},
-        {top, "retention_bytes", COUNT, &k->retention_bytes},
-        {top, "max_queue_bytes", COUNT, &k->queue_bytes},
-        {top, "tls", OBJECT, NULL},
-        {tls, "ca_cert_file", TEXT, &c->ca_file},
-        {tls, "cert_file", TEXT, &c->cert_file},
-        {tls, "key_file", TEXT, &c->key_file},
-        {tls, "server_name", TEXT, &c->server_name},
-        {tls, "insecure_skip_verify", BOOL, &c->insecure},
-    };
-    char known[1024];
-    size_t len = 0;
-    struct err_text unused;
+    return text_or(config_text(object, key), NULL);
+}
 
-    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
-        len += (size_t)snprintf(known + len, sizeof(known) - len, "%s%s ",
-                                keys[i].in == top ? "" : "tls.", keys[i].name);
-        const cJSON *v = cJSON_GetObjectItem(keys[i].in, keys[i].name);
-        if (v && !cJSON_IsNull(v) && !value_read(v, keys[i].kind, keys[i].to))
-            return err_set(why, ERR_INVALID, "%s must be %s", keys[i].name,
-                           kind_names[keys[i].kind]);
-    }
-    if (json_keys_unused(text, known, true, &unused))
-        env_warn(c->env, "rqlited", "-cdc-config: %s", unused.text);
-    if (!c->endpoint)
-        return err_set(why, ERR_INVALID, "endpoint is required");
-    if (k->retention_bytes < RETENTION_BYTES_MIN || k->retention_bytes > k->queue_bytes)
-        return err_set(why, ERR_INVALID, "retention_bytes must be between %d and max_queue_bytes",
-                       RETENTION_BYTES_MIN);
+static int policy_read(const struct json_value *root, bool *exponential, struct err_text *why)
+{
+    const struct json_value *policy = json_field(root, "transmit_retry_policy");
+
+    if (!policy || text_is_one_of(policy->text, "0 linear LinearRetryPolicy"))
+        return 0;
+    *exponential = text_is_one_of(policy->text, "1 exponential ExponentialRetryPolicy");
+    if (*exponential)
+        return 0;
+    return config_refuse(why, policy, NULL, "transmit_retry_policy must be linear or exponential");
+}
+
+static int tls_read(struct capture *c, const struct json_value *tls, struct err_text *why)
+{
+    c->ca_file = text_or_null(tls, "ca_cert_file");
+    c->cert_file = text_or_null(tls, "cert_file");
+    c->key_file = text_or_null(tls, "key_file");
+    c->server_name = text_or_null(tls, "server_name");
+    c->insecure = config_bool(tls, "insecure_skip_verify");
     if (!c->cert_file != !c->key_file)
-        return err_set(why, ERR_INVALID, "cert_file and key_file must be given together");
-    return filter ? filter_compile(c, filter, why) : 0;
+        return config_refuse(why, tls, NULL, "cert_file and key_file must be given together");
+    return 0;
+}
+
+static int settings_read(struct capture *c, const struct json_value *root, struct err_text *why)
+{
+    struct cdc_config *k = &c->config;
+
+    c->endpoint = text_or_null(root, "endpoint");
+    k->service_id = text_or_null(root, "service_id");
+    k->row_ids_only = config_bool(root, "row_ids_only");
+    k->shadow_tables = config_bool(root, "shadow_tables");
+    number_read(root, "max_batch_size", &k->batch_size);
+    number_read(root, "max_batch_delay", &k->batch_delay_ns);
+    number_read(root, "high_watermark_interval", &k->watermark_interval_ns);
+    number_read(root, "transmit_timeout", &c->timeout_ns);
+    number_read(root, "transmit_max_retries", &k->attempts_max);
+    number_read(root, "transmit_min_backoff", &k->backoff_min_ns);
+    number_read(root, "transmit_max_backoff", &k->backoff_max_ns);
+    number_read(root, "voter_timeout", &k->voter_timeout_ns);
+    number_read(root, "retention_bytes", &k->retention_bytes);
+    number_read(root, "max_queue_bytes", &k->queue_bytes);
+    if (!c->endpoint)
+        return config_refuse(why, root, "endpoint",
+                             "endpoint is required: set it to a URL, stdout or stream");
+    if (k->retention_bytes < RETENTION_BYTES_MIN || k->retention_bytes > k->queue_bytes)
+        return config_refuse(why, root, "retention_bytes",
+                             "retention_bytes must be between %d and max_queue_bytes",
+                             RETENTION_BYTES_MIN);
+    int rc = policy_read(root, &k->exponential, why);
+    rc = rc ? rc : tls_read(c, json_field(root, "tls"), why);
+    return rc ? rc : filter_compile(c, root, why);
+}
+
+static int content_read(struct capture *c, struct slice text, struct err_text *why)
+{
+    const struct json_value *root;
+    struct err_text reason = {""};
+    int rc = config_parse(text, NULL, &c->arena, &root, why);
+
+    rc = rc ? rc : config_check(root, root_keys, why);
+    rc = rc ? rc : settings_read(c, root, why);
+    if (rc != 0)
+        return rc;
+    rc = capture_endpoint_open(c, &reason);
+    if (rc != 0)
+        (void)config_refuse(why, root, "endpoint", "%s", reason.text);
+    return rc;
 }
 
 static int file_read(struct capture *c, const char *path, struct err_text *why)
 {
+    struct err_text reason = {""};
     struct buf text;
 
     buf_init(&text, FILE_BYTES_MAX);
     int rc = env_file_load(c->env, path, &text, why);
-    if (rc == 0)
-        c->json = json_tree_parse(buf_slice(&text));
-    if (rc == 0 && !cJSON_IsObject(c->json))
-        rc = err_set(why, ERR_INVALID, "%s is not a JSON object", path);
-    if (rc == 0)
-        rc = keys_read(c, buf_slice(&text), why);
+    if (rc == 0) {
+        rc = content_read(c, buf_slice(&text), &reason);
+        if (rc != 0)
+            (void)err_set(why, rc, "%s: %s", path, reason.text);
+    }
     buf_fini(&text);
     return rc;
+}
+
+static int value_read(struct capture *c, const char *value, struct err_text *why)
+{
+    if (!db_library_reports_rows())
+        return err_set(why, ERR_NOT_SUPPORTED, "this build of SQLite has no pre-update hook");
+    if (strcmp(value, "stdout") != 0 && strcmp(value, "stream") != 0 && !strstr(value, "://"))
+        return file_read(c, value, why);
+    c->endpoint = value;
+    return capture_endpoint_open(c, why);
 }
 
 int capture_create(struct env *e, const char *value, struct capture **out, struct err_text *why)
 {
     struct err_text reason = {""};
-    int rc = 0;
 
     *out = NULL;
     if (value[0] == '\0')
@@ -217,14 +243,8 @@ int capture_create(struct env *e, const char *value, struct capture **out, struc
     *c = defaults;
     c->env = e;
     c->config.ctx = c;
-    if (!db_library_reports_rows())
-        rc = err_set(&reason, ERR_NOT_SUPPORTED, "this build of SQLite has no pre-update hook");
-    else if (strcmp(value, "stdout") == 0 || strcmp(value, "stream") == 0 || strstr(value, "://"))
-        c->endpoint = value;
-    else
-        rc = file_read(c, value, &reason);
-    if (rc == 0)
-        rc = capture_endpoint_open(c, &reason);
+    arena_init(&c->arena, ARENA_BYTES_MAX);
+    const int rc = value_read(c, value, &reason);
     if (rc) {
         capture_destroy(c);
         return err_set(why, rc, "failed to create CDC Service: failed to create CDC config: %s",
@@ -241,6 +261,6 @@ void capture_destroy(struct capture *c)
     buf_fini(&c->masked_url);
     pcre2_code_free(c->filter);
     pcre2_general_context_free(c->filter_memory);
-    cJSON_Delete(c->json);
+    arena_fini(&c->arena);
     mem_free(c);
 }

@@ -16,19 +16,19 @@ static int config_open(struct env *e, const struct cluster_options *o, struct di
                        struct err_text *why)
 {
     struct buf json;
-    struct err_text unread;
+    struct err_text reason = {""};
     struct slice host, port = slice_of(NULL, 0);
     uint64_t number = 0;
     if (http_host_port_split(slice_str(o->raft_addr), &host, &port) == 0)
         (void)text_number(port, UINT16_MAX, &number);
     buf_init(&json, LIMIT_PEM_BYTES);
-    if (o->disco_config[0] != '\0' && env_file_load(e, o->disco_config, &json, &unread) != 0) {
-        if (!strchr("{[$", o->disco_config[strspn(o->disco_config, " \t\r\n")])) {
-            buf_fini(&json);
-            return err_set(why, ERR_INVALID, "neither JSON nor a readable file: %s", unread.text);
-        }
-        buf_reset(&json, 0);
-        (void)buf_append_str(&json, o->disco_config);
+    const char *source = o->disco_config;
+    if (source[0] == '\0' || strchr(source, '{')) { /* no message may repeat it: it has secrets */
+        (void)buf_append_str(&json, source);
+        source = "-disco-config";
+    } else if (env_file_load(e, source, &json, &reason) != 0) {
+        buf_fini(&json);
+        return err_set(why, ERR_INVALID, "neither JSON nor a readable file: %s", reason.text);
     }
     const struct disco_config config = {
         .mode = o->disco_mode,
@@ -36,13 +36,9 @@ static int config_open(struct env *e, const struct cluster_options *o, struct di
         .json = buf_slice(&json),
         .raft_port = (uint16_t)number,
     };
-    int rc;
-    if (json.failed)
-        rc = err_set(why, json.failed, "%s", err_text_of(json.failed));
-    else
-        rc = disco_create(e, &config, out, why);
+    const int rc = json.failed ? json.failed : disco_create(e, &config, out, &reason);
     buf_fini(&json);
-    return rc;
+    return rc ? err_set(why, rc, "%s: %s", source, text_or(reason.text, err_text_of(rc))) : 0;
 }
 
 static const char *refusal_of(const char *mode)

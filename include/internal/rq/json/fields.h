@@ -1,5 +1,5 @@
-/* fields.h — reads and writes small JSON objects field by field: configuration files, status
- * reports, and the messages of other services. Pure: any thread.
+/* fields.h — reads and writes small JSON objects field by field: status reports, and the
+ * messages of other services. Pure: any thread.
  *
  * The reader keeps its first error and then continues with empty values, as a struct buf does. So a
  * caller reads all fields and checks once. */

@@ -1,11 +1,11 @@
-/* disco_config.c — reads -disco-config: expands variables, parses JSON, sets defaults (daemon.md
- * §4.1–§4.3). Unknown keys are ignored. */
+/* disco_config.c — reads -disco-config, and sets the defaults (daemon.md §4.1–§4.3). */
 #include "disco_int.h"
 
-#include <rq/json/value.h>
+#include <rq/config.h>
 #include <rq/limits.h>
 #include <rq/util/base64.h>
 #include <rq/util/text.h>
+#include <rq/util/text_file.h>
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
@@ -25,50 +25,101 @@ int disco_base64_get(struct slice text, struct buf *out)
 
 /* ---- members of the JSON object -------------------------------------------------------------- */
 
-/* variable: replaces a missing or empty member; may be NULL. */
-static const char *get_text(struct json_fields *f, const struct disco_settings *s,
-                            const struct json_value *object, const char *key, const char *variable)
+/* It keeps the first refusal, so that a caller reads all members and checks once. */
+struct reading {
+    struct disco_settings *settings;
+    struct err_text *why;
+    int rc;
+};
+
+static int refuse(struct reading *r, const struct json_value *object, const char *key,
+                  const char *problem)
 {
-    const char *text = text_or(json_field_text(f, object, key),
-                               variable ? env_variable_text(s->env, variable) : "");
+    if (r->rc == 0)
+        r->rc = config_refuse(r->why, object, key, "%s %s", key, problem);
+    return r->rc;
+}
+
+/* variable: replaces a missing or empty member; may be NULL. */
+static const char *get_text(struct reading *r, const struct json_value *object, const char *key,
+                            const char *variable)
+{
+    const char *text = text_or(config_text(object, key),
+                               variable ? env_variable_text(r->settings->env, variable) : "");
     if (strlen(text) >= DISCO_TEXT_MAX)
-        (void)json_fields_fail(f, key, "is too long");
+        (void)refuse(r, object, key, "is too long");
     return text;
 }
 
-static uint64_t get_number(struct json_fields *f, const struct json_value *object, const char *key,
-                           double max, uint64_t otherwise)
-{
-    const struct json_value *v = json_field(object, key);
-    const double number = v && v->kind == JSON_VALUE_NUMBER ? json_real_parse(v->text) : -1;
-
-    if (number >= 0 && number <= max)
-        return (uint64_t)number;
-    if (v)
-        (void)json_fields_fail(f, key, "is not a number in range");
-    return otherwise;
-}
-
-static void get_pem(struct json_fields *f, const struct json_value *object, const char *key,
+static void get_pem(struct reading *r, const struct json_value *object, const char *key,
                     struct buf *dst)
 {
     buf_init(dst, DISCO_PEM_MAX);
-    if (disco_base64_get(slice_str(json_field_text(f, object, key)), dst) != 0)
-        (void)json_fields_fail(f, key, "is not base64");
+    if (disco_base64_get(slice_str(config_text(object, key)), dst) != 0)
+        (void)refuse(r, object, key, "is not base64: encode the file with `base64 -w0`");
 }
 
 /* ---- dns ------------------------------------------------------------------------------------- */
 
-static int read_dns(struct json_fields *f, const struct json_value *root, struct disco_settings *s)
+static const struct config_key dns_keys[] = {
+    {.name = "name", .type = CONFIG_TEXT},
+    {.name = "port", .type = CONFIG_INTEGER},
+    {.name = "servers", .type = CONFIG_TEXT},
+    {},
+};
+static const struct config_key dns_srv_keys[] = {
+    {.name = "name", .type = CONFIG_TEXT},
+    {.name = "service", .type = CONFIG_TEXT},
+    {.name = "servers", .type = CONFIG_TEXT},
+    {},
+};
+
+static int read_dns(struct reading *r, const struct json_value *root)
 {
-    s->name = text_or(get_text(f, s, root, "name", NULL), "rqlite");
-    s->service = text_or(get_text(f, s, root, "service", NULL), "rqlite");
-    s->servers = get_text(f, s, root, "servers", NULL);
-    s->port = (uint16_t)get_number(f, root, "port", UINT16_MAX, s->port);
-    return f->rc;
+    struct disco_settings *s = r->settings;
+    const int64_t port = config_number(root, "port", 0);
+
+    s->name = text_or(get_text(r, root, "name", NULL), "rqlite");
+    s->service = text_or(get_text(r, root, "service", NULL), "rqlite");
+    s->servers = get_text(r, root, "servers", NULL);
+    if (port < 0 || port > UINT16_MAX)
+        return refuse(r, root, "port", "must be from 1 to 65535");
+    if (port != 0) /* as in rqlite, 0 leaves the default */
+        s->port = (uint16_t)port;
+    return r->rc;
 }
 
 /* ---- consul: Consul's variables replace missing settings ------------------------------------- */
+
+static const struct config_key basic_auth_keys[] = {
+    {.name = "username", .type = CONFIG_TEXT},
+    {.name = "password", .type = CONFIG_TEXT},
+    {},
+};
+static const struct config_key tls_keys[] = {
+    {.name = "address", .type = CONFIG_TEXT},
+    {.name = "ca_file", .type = CONFIG_TEXT},
+    {.name = "ca_path", .type = CONFIG_TEXT},
+    {.name = "ca_pem", .type = CONFIG_TEXT},
+    {.name = "cert_file", .type = CONFIG_TEXT},
+    {.name = "cert_pem", .type = CONFIG_TEXT},
+    {.name = "key_file", .type = CONFIG_TEXT},
+    {.name = "key_pem", .type = CONFIG_TEXT},
+    {.name = "insecure_skip_verify", .type = CONFIG_BOOL},
+    {},
+};
+static const struct config_key consul_keys[] = {
+    {.name = "address", .type = CONFIG_TEXT},
+    {.name = "scheme", .type = CONFIG_TEXT},
+    {.name = "datacenter", .type = CONFIG_TEXT},
+    {.name = "token", .type = CONFIG_TEXT},
+    {.name = "token_file", .type = CONFIG_TEXT},
+    {.name = "namespace", .type = CONFIG_TEXT},
+    {.name = "partition", .type = CONFIG_TEXT},
+    {.name = "basic_auth", .type = CONFIG_OBJECT, .keys = basic_auth_keys},
+    {.name = "tls_config", .type = CONFIG_OBJECT, .keys = tls_keys},
+    {},
+};
 
 static bool variable_is(const struct disco_settings *s, const char *name, bool value)
 {
@@ -76,38 +127,46 @@ static bool variable_is(const struct disco_settings *s, const char *name, bool v
     return strcmp(text, value ? "1" : "0") == 0 || strcmp(text, value ? "true" : "false") == 0;
 }
 
-static void read_tls(struct json_fields *f, const struct json_value *tls, struct disco_settings *s)
+static void read_tls(struct reading *r, const struct json_value *tls)
 {
-    s->tls.server_name = get_text(f, s, tls, "address", "CONSUL_TLS_SERVER_NAME");
-    s->tls.ca_file = get_text(f, s, tls, "ca_file", "CONSUL_CACERT");
-    s->tls.ca_path = get_text(f, s, tls, "ca_path", "CONSUL_CAPATH");
-    s->tls.cert_file = get_text(f, s, tls, "cert_file", "CONSUL_CLIENT_CERT");
-    s->tls.key_file = get_text(f, s, tls, "key_file", "CONSUL_CLIENT_KEY");
-    get_pem(f, tls, "ca_pem", &s->tls.ca_pem);
-    get_pem(f, tls, "cert_pem", &s->tls.cert_pem);
-    get_pem(f, tls, "key_pem", &s->tls.key_pem);
-    s->tls.no_verify = json_field_bool(f, tls, "insecure_skip_verify") ||
-                       variable_is(s, "CONSUL_HTTP_SSL_VERIFY", false);
+    struct disco_settings *s = r->settings;
+
+    s->tls.server_name = get_text(r, tls, "address", "CONSUL_TLS_SERVER_NAME");
+    s->tls.ca_file = get_text(r, tls, "ca_file", "CONSUL_CACERT");
+    s->tls.ca_path = get_text(r, tls, "ca_path", "CONSUL_CAPATH");
+    s->tls.cert_file = get_text(r, tls, "cert_file", "CONSUL_CLIENT_CERT");
+    s->tls.key_file = get_text(r, tls, "key_file", "CONSUL_CLIENT_KEY");
+    get_pem(r, tls, "ca_pem", &s->tls.ca_pem);
+    get_pem(r, tls, "cert_pem", &s->tls.cert_pem);
+    get_pem(r, tls, "key_pem", &s->tls.key_pem);
+    s->tls.no_verify =
+        config_bool(tls, "insecure_skip_verify") || variable_is(s, "CONSUL_HTTP_SSL_VERIFY", false);
 }
 
-static int token_from_file(const char *path, struct disco_settings *s, struct err_text *why)
+static int token_from_file(struct reading *r, const struct json_value *root, const char *path)
 {
+    struct disco_settings *s = r->settings;
     struct err_text reason;
     struct buf text;
 
     buf_init(&text, LIMIT_PEM_BYTES);
     int rc = env_file_load(s->env, path, &text, &reason);
-    (void)text_copy(s->token, sizeof(s->token), buf_slice(&text));
-    s->token[strcspn(s->token, " \t\r\n")] = '\0';
-    buf_fini(&text);
+    struct slice token = buf_slice(&text);
+    if (rc == 0)
+        rc = text_file_begin(&token, &reason);
+    if (rc == 0 && !text_copy(s->token, sizeof(s->token), slice_trim(token)))
+        rc = err_set(&reason, ERR_INVALID, "the token is too long");
+    buf_wipe(&text);
+    if (rc == 0 && strpbrk(s->token, " \t\r\n"))
+        rc = err_set(&reason, ERR_INVALID, "it must contain nothing but the token");
     if (rc != 0)
-        return err_set(why, ERR_NOT_FOUND, "token file %s cannot be read: %s", path, reason.text);
+        return config_refuse(r->why, root, "token_file", "token file %s cannot be read: %s", path,
+                             reason.text);
     return 0;
 }
 
-/* scheme: applies unless the address has its own. */
-static void endpoint_add(struct json_fields *f, struct disco_settings *s, const char *scheme,
-                         struct slice address)
+/* scheme: applies unless the address has its own. Returns false if the address is too long. */
+static bool endpoint_add(struct disco_settings *s, const char *scheme, struct slice address)
 {
     char *dst = s->endpoints[s->endpoint_count++];
 
@@ -117,106 +176,123 @@ static void endpoint_add(struct json_fields *f, struct disco_settings *s, const 
         scheme = "https";
     while (address.len > 0 && address.data[address.len - 1] == '/')
         address.len--;
-    if (snprintf(dst, DISCO_TEXT_MAX, "%s://%.*s", scheme, (int)address.len,
-                 (const char *)address.data) >= DISCO_TEXT_MAX)
-        (void)json_fields_fail(f, "an address", "is too long");
+    return snprintf(dst, DISCO_TEXT_MAX, "%s://%.*s", scheme, (int)address.len,
+                    (const char *)address.data) < DISCO_TEXT_MAX;
 }
 
-static int read_consul(struct json_fields *f, const struct json_value *root,
-                       struct disco_settings *s)
+static int read_consul(struct reading *r, const struct json_value *root)
 {
+    struct disco_settings *s = r->settings;
     const struct json_value *basic = json_field(root, "basic_auth");
-    const char *address = get_text(f, s, root, "address", "CONSUL_HTTP_ADDR");
-    const char *scheme = get_text(f, s, root, "scheme", NULL);
-    const char *token = get_text(f, s, root, "token", "CONSUL_HTTP_TOKEN");
-    const char *file = get_text(f, s, root, "token_file", "CONSUL_HTTP_TOKEN_FILE");
-    const char *password = get_text(f, s, basic, "password", NULL);
+    const char *address = get_text(r, root, "address", "CONSUL_HTTP_ADDR");
+    const char *scheme = get_text(r, root, "scheme", NULL);
+    const char *token = get_text(r, root, "token", "CONSUL_HTTP_TOKEN");
+    const char *file = get_text(r, root, "token_file", "CONSUL_HTTP_TOKEN_FILE");
+    const char *password = get_text(r, basic, "password", NULL);
     const char *both = env_variable_text(s->env, "CONSUL_HTTP_AUTH"), *colon = strchr(both, ':');
 
-    if (strncmp(json_field_text(f, root, "address"), "http", 4) == 0) /* only the variable may */
-        return json_fields_fail(f, "address", "should not contain HTTP or HTTPS");
+    if (strncmp(config_text(root, "address"), "http", 4) == 0) /* only the variable may */
+        return refuse(r, root, "address", "should not contain HTTP or HTTPS: use \"scheme\"");
     scheme = text_or(scheme, variable_is(s, "CONSUL_HTTP_SSL", true) ? "https" : "http");
-    endpoint_add(f, s, scheme, slice_str(text_or(address, "127.0.0.1:8500")));
-    s->datacenter = get_text(f, s, root, "datacenter", NULL);
-    s->ns = get_text(f, s, root, "namespace", "CONSUL_NAMESPACE");
-    s->partition = get_text(f, s, root, "partition", "CONSUL_PARTITION");
-    s->user = get_text(f, s, basic, "username", NULL);
+    if (!text_is_one_of(slice_str(scheme), "http https"))
+        return refuse(r, root, "scheme", "must be http or https");
+    if (!endpoint_add(s, scheme, slice_str(text_or(address, "127.0.0.1:8500"))))
+        return refuse(r, root, "address", "is too long");
+    s->datacenter = get_text(r, root, "datacenter", NULL);
+    s->ns = get_text(r, root, "namespace", "CONSUL_NAMESPACE");
+    s->partition = get_text(r, root, "partition", "CONSUL_PARTITION");
+    s->user = get_text(r, basic, "username", NULL);
     if (s->user[0] == '\0' && colon) {
         s->user = arena_dup(&s->arena, both, (size_t)(colon - both));
         password = colon + 1;
     }
     if (!s->user)
-        return err_set(f->why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
+        return err_set(r->why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
     (void)text_copy(s->password, sizeof(s->password), slice_str(password));
     (void)text_copy(s->token, sizeof(s->token), slice_str(token));
-    read_tls(f, json_field(root, "tls_config"), s);
-    return f->rc == 0 && file[0] != '\0' ? token_from_file(file, s, f->why) : f->rc;
+    read_tls(r, json_field(root, "tls_config"));
+    return r->rc == 0 && file[0] != '\0' ? token_from_file(r, root, file) : r->rc;
 }
 
 /* ---- etcd ------------------------------------------------------------------------------------ */
 
-static int read_etcd(struct json_fields *f, const struct json_value *root, struct disco_settings *s)
-{
-    const struct json_value *endpoints = json_field(root, "endpoints");
+/* The keys of etcd's clientv3.Config, which rqlite reads. */
+static const struct config_key etcd_keys[] = {
+    {.name = "endpoints", .type = CONFIG_TEXTS},
+    {.name = "username", .type = CONFIG_TEXT},
+    {.name = "password", .type = CONFIG_TEXT},
+    {.name = "dial-timeout", .type = CONFIG_DURATION},
+    /* These need no code. No connection stays idle, a message is far below any limit, a node repeats
+     * a failed request at its own intervals, and an old etcd lacks the paths of /v3. */
+    {.name = "dial-keep-alive-time", .type = CONFIG_DURATION},
+    {.name = "dial-keep-alive-timeout", .type = CONFIG_DURATION},
+    {.name = "permit-without-stream", .type = CONFIG_BOOL},
+    {.name = "MaxCallSendMsgSize", .type = CONFIG_INTEGER},
+    {.name = "MaxCallRecvMsgSize", .type = CONFIG_INTEGER},
+    {.name = "max-unary-retries", .type = CONFIG_INTEGER},
+    {.name = "backoff-wait-between", .type = CONFIG_DURATION},
+    {.name = "backoff-jitter-fraction", .type = CONFIG_NUMBER},
+    {.name = "reject-old-cluster", .type = CONFIG_BOOL},
+    {},
+};
 
-    s->user = get_text(f, s, root, "username", NULL);
+static int read_etcd(struct reading *r, const struct json_value *root)
+{
+    struct disco_settings *s = r->settings;
+    const int64_t dial_ns = config_number(root, "dial-timeout", 0);
+
+    s->user = get_text(r, root, "username", NULL);
     (void)text_copy(s->password, sizeof(s->password),
-                    slice_str(get_text(f, s, root, "password", NULL)));
-    s->dial_timeout_ms = get_number(f, root, "dial-timeout", 3600e9, 0) / ENV_MS_NS;
-    if (endpoints && endpoints->kind != JSON_VALUE_ARRAY)
-        return json_fields_fail(f, "endpoints", "is not an array");
-    for (const struct json_value *v = json_first(endpoints); v; v = v->next) {
-        if (v->kind != JSON_VALUE_STRING)
-            return json_fields_fail(f, "an endpoint", "is not a string");
+                    slice_str(get_text(r, root, "password", NULL)));
+    if (dial_ns < 0 || dial_ns > 3600 * (int64_t)ENV_S_NS)
+        return refuse(r, root, "dial-timeout", "must be from 0 to 1h");
+    s->dial_timeout_ms = (uint64_t)dial_ns / ENV_MS_NS;
+    for (const struct json_value *v = json_first(json_field(root, "endpoints")); v; v = v->next) {
         if (s->endpoint_count == DISCO_ENDPOINTS_MAX)
-            return err_set(f->why, ERR_TOO_BIG, "too many endpoints");
-        endpoint_add(f, s, "http", v->text);
+            return config_refuse(r->why, v, NULL, "too many endpoints: list at most %d",
+                                 DISCO_ENDPOINTS_MAX);
+        if (v->text.len == 0 || !endpoint_add(s, "http", v->text))
+            return config_refuse(r->why, v, NULL, "this endpoint is empty or too long");
     }
     if (!root)
-        endpoint_add(f, s, "http", slice_str("localhost:2379"));
-    if (f->rc == 0 && s->endpoint_count == 0)
-        return err_set(f->why, ERR_INVALID, "no available endpoints");
-    return f->rc;
+        (void)endpoint_add(s, "http", slice_str("localhost:2379"));
+    if (r->rc == 0 && s->endpoint_count == 0)
+        return config_refuse(r->why, root, "endpoints",
+                             "no available endpoints: set \"endpoints\"");
+    return r->rc;
 }
 
 /* ---- all modes ------------------------------------------------------------------------------- */
 
-static const char *const known_keys[] = {
-    [DISCO_DNS] = "name port servers",
-    [DISCO_DNS_SRV] = "name service servers",
-    [DISCO_CONSUL] = "address scheme datacenter token token_file namespace partition basic_auth "
-                     "basic_auth.username basic_auth.password tls_config tls_config.address "
-                     "tls_config.ca_file tls_config.ca_path tls_config.ca_pem tls_config.cert_file "
-                     "tls_config.cert_pem tls_config.key_file tls_config.key_pem "
-                     "tls_config.insecure_skip_verify",
-    [DISCO_ETCD] = "endpoints username password dial-timeout",
+static const struct {
+    const struct config_key *keys;
+    int (*read)(struct reading *r, const struct json_value *root); /* root may be NULL */
+} modes[] = {
+    [DISCO_DNS] = {dns_keys, read_dns},
+    [DISCO_DNS_SRV] = {dns_srv_keys, read_dns},
+    [DISCO_CONSUL] = {consul_keys, read_consul},
+    [DISCO_ETCD] = {etcd_keys, read_etcd},
 };
+
+static const char *variable_get(void *ctx, const char *name)
+{
+    return env_variable(ctx, name);
+}
 
 int disco_settings_read(struct env *e, enum disco_kind kind, struct slice json, uint16_t raft_port,
                         struct disco_settings *s, struct err_text *why)
 {
-    struct buf text;
-    struct json_fields f = {.arena = &s->arena, .why = why};
+    const struct config_variables variables = {.get = variable_get, .ctx = e};
+    struct reading r = {.settings = s, .why = why};
     const struct json_value *root = NULL;
 
     s->env = e;
     s->port = raft_port;
     arena_init(&s->arena, 8 * DISCO_BODY_MAX);
-    buf_init(&text, DISCO_BODY_MAX);
-    int rc = env_expand(e, json, &text);
-    if (rc != 0)
-        (void)err_set(why, rc, "%s",
-                      rc == ERR_NOMEM ? err_text_of(rc) : "the configuration is too long");
-    else if (buf_len(&text) > 0 && !(root = json_fields_parse(&f, buf_slice(&text))))
-        rc = f.rc == ERR_NOMEM ? f.rc : err_set(why, f.rc, "not a JSON object");
-    else if (kind == DISCO_CONSUL)
-        rc = read_consul(&f, root, s);
-    else
-        rc = kind == DISCO_ETCD ? read_etcd(&f, root, s) : read_dns(&f, root, s);
+    int rc = json.len > 0 ? config_parse(json, &variables, &s->arena, &root, why) : 0;
     if (rc == 0 && root)
-        (void)json_keys_unused(buf_slice(&text), known_keys[kind], false, &s->unused);
-    buf_fini(&text);
-    return rc;
+        rc = config_check(root, modes[kind].keys, why);
+    return rc ? rc : modes[kind].read(&r, root);
 }
 
 void disco_settings_fini(struct disco_settings *s)
