@@ -3,7 +3,6 @@
 
 #include "flags_int.h"
 
-#include <rq/json/value.h>
 #include <rq/limits.h>
 #include <rq/util/mem.h>
 
@@ -41,18 +40,11 @@ static void join_as_load(struct secrets *s, struct slice json)
 
 static int credentials_use(struct secrets *s, struct slice json, struct err_text *why)
 {
-#define PERM_PATH_(name, text) " perms." text
-    static const char known[] =
-        "username password token databases default_database perms" AUTH_PERM_TABLE(PERM_PATH_);
-#undef PERM_PATH_
-    struct err_text unused;
     int rc;
     if (s->auth_queue)
         rc = auth_queue_replace(s->auth_queue, json, why);
     else
         rc = auth_queue_create(s->env, json, &s->auth_queue, why);
-    if (rc == 0 && json_keys_unused(json, known, true, &unused))
-        env_warn(s->env, "rqlited", "-auth: %s", unused.text);
     if (rc == 0 && given(s->flags->join_as))
         join_as_load(s, json);
     return rc;

@@ -259,8 +259,6 @@ int disco_create(struct env *e, const struct disco_config *config, struct disco 
         rc = err_set(why, ERR_TOO_BIG, "-disco-key is too long");
     if (rc == 0)
         rc = disco_settings_read(e, d->kind, config->json, config->raft_port, &d->settings, why);
-    if (d->settings.unused.text[0] != '\0')
-        env_warn(e, "disco", "-disco-config: %s", d->settings.unused.text);
     if (rc != 0) {
         disco_destroy(d);
         return rc;

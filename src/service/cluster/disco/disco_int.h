@@ -42,7 +42,6 @@ struct disco_settings {
     char password[DISCO_TEXT_MAX], token[DISCO_TEXT_MAX]; /* wiped at the end */
     uint64_t dial_timeout_ms;                             /* 0: default */
     struct disco_tls tls;
-    struct err_text unused; /* a warning about keys without an effect; "": none */
 };
 
 /* Fill s, which must be zeroed. Returns 0, or an error with `why`. */
