@@ -167,6 +167,7 @@ struct verdict {
     struct slice database; /* empty: one that the token does not name */
     uint32_t perms;        /* each claim can only remove some */
     bool expired, unsupported, has_unknown, states_access;
+    bool states_databases; /* otherwise the token is only for `default` */
 };
 
 /* The value of `a`, or a key of `p`. ATTACH is refused for everyone. */
@@ -246,14 +247,18 @@ static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
         const bool has_begun = (double)(now_s + CLOCK_SKEW_S) >= cJSON_GetNumberValue(claim);
         if (!has_begun)
             v->perms = 0;
+    } else if (is_named(claim, "all_databases")) {
+        v->states_databases |= cJSON_IsTrue(claim) != 0;
+        v->unsupported |= !cJSON_IsBool(claim);
     } else if (is_named(claim, "id")) {
+        v->states_databases = true;
         if (!is_database(claim, v->database))
             v->perms = 0;
     } else if (is_named(claim, "a")) {
         v->states_access = true;
         v->perms &= access_perms(v, cJSON_GetStringValue(claim));
     } else if (is_named(claim, "p")) {
-        v->states_access = true;
+        v->states_access = v->states_databases = true;
         v->perms &= scopes_perms(v, claim);
     } else if (is_named(claim, "perm")) {
         v->states_access = true;
@@ -273,15 +278,15 @@ static struct verdict verdict_for(const cJSON *claims, struct slice database, in
     for (const cJSON *claim = claims ? claims->child : NULL; claim; claim = claim->next)
         if (!cJSON_IsNull(claim))
             claim_apply(&v, claim, now_s);
+    if (!v.states_databases && !slice_equal_str(database, AUTH_DEFAULT_DATABASE))
+        v.perms = 0;
     ASSERT((v.perms & ~(uint32_t)PERMS_WRITE) == 0); /* claims only remove permissions */
     return v;
 }
 
-/* Returns true, and appends the name with its NUL, if the token is valid for the database `value`. */
-static bool name_append(const cJSON *claims, const cJSON *value, int64_t now_s, struct buf *out)
+/* Returns true, and appends the name with its NUL, if the token is valid for that database. */
+static bool name_append(const cJSON *claims, const char *name, int64_t now_s, struct buf *out)
 {
-    const char *name = cJSON_GetStringValue(value);
-
     if (!auth_name_is_valid(name, AUTH_NAME_CHARACTERS) ||
         !verdict_for(claims, slice_str(name), now_s).perms)
         return false;
@@ -294,15 +299,17 @@ static bool name_append(const cJSON *claims, const cJSON *value, int64_t now_s, 
 static bool patterns_append(const cJSON *claims, int64_t now_s, struct buf *out)
 {
     const cJSON *scopes = cJSON_GetObjectItemCaseSensitive(claims, "p");
+    const cJSON *id = cJSON_GetObjectItemCaseSensitive(claims, "id");
     bool some = verdict_for(claims, slice_str(""), now_s).perms != 0;
 
     if (some && out)
         buf_append(out, "*", sizeof("*"));
-    some |= name_append(claims, cJSON_GetObjectItemCaseSensitive(claims, "id"), now_s, out);
+    some |= name_append(claims, AUTH_DEFAULT_DATABASE, now_s, out);
+    some |= name_append(claims, cJSON_GetStringValue(id), now_s, out);
     for (const cJSON *scope = scopes ? scopes->child : NULL; scope; scope = scope->next)
         for (const cJSON *list = scope->child; list; list = list->next)
             for (const cJSON *name = list->child; name; name = name->next)
-                some |= name_append(claims, name, now_s, out);
+                some |= name_append(claims, cJSON_GetStringValue(name), now_s, out);
     return some;
 }
 
@@ -349,7 +356,7 @@ uint32_t auth_jwt_perms(struct auth_jwt *j, const struct auth_request *q, int64_
 const char *auth_jwt_fault_text(enum auth_jwt_fault fault)
 {
     static const char *const texts[] = {
-        [AUTH_JWT_OTHER] = "The token is invalid, or lacks the permission",
+        [AUTH_JWT_OTHER] = "The token is invalid, or lacks the permission for this database",
         [AUTH_JWT_EXPIRED] = "The JWT has expired",
         [AUTH_JWT_UNSUPPORTED] =
             "The JWT has a restriction that is not supported: use only the claim a, with ro or rw",
