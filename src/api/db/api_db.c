@@ -1,7 +1,7 @@
 /* api_db.c — /db/execute, /db/query, /db/request: converts the body to a payload, passes it to
  * src/node, and writes the envelope around the results (http-api.md §4–§6, §11). The results are
  * encoded by the node that has the rows. */
-#include "api_int.h"
+#include "api_auth.h"
 
 #include <rq/json/fields.h>
 #include <rq/node/version.h>
@@ -423,6 +423,21 @@ struct decoding {
     uint32_t count;
 };
 
+static bool has_evident_write(struct slice payload)
+{
+    struct slice text, statement;
+    struct wire_cmd cmd;
+    uint32_t params;
+
+    if (wire_cmd_open(payload, false, &cmd))
+        UNREACHABLE(); /* this node has built it */
+    while (wire_cmd_next(&cmd, &text, &params) == 0)
+        while (sql_split_next(&text, &statement))
+            if (sql_effect_of(statement) == SQL_EFFECT_WRITES)
+                return true;
+    return false;
+}
+
 static int payload_build(struct api_request *r, struct decoding *d, struct err_text *why)
 {
     struct api_conn *c = r->conn;
@@ -472,6 +487,8 @@ static void decode(struct api_request *r, void *state)
         }
     } else if (db_disallowed_pragma(buf_slice(&c->payload))) {
         d->has_disallowed_pragma = true;
+    } else if (r->read_only && has_evident_write(buf_slice(&c->payload))) {
+        d->rc = ERR_DENIED;
     } else {
         d->text = db_condition_refused(buf_slice(&c->payload));
         d->rc = d->text ? ERR_INVALID : 0;
@@ -483,7 +500,9 @@ static void decoded(struct api_request *r, void *state)
     const struct decoding *d = state;
 
     r->conn->api->counters[d->endpoint->statements] += d->count;
-    if (d->rc != 0)
+    if (d->rc == ERR_DENIED)
+        api_auth_refuse(r);
+    else if (d->rc != 0)
         failure_reply(r, wire_refusal(d->rc), d->text);
     else if (d->has_disallowed_pragma)
         api_db_reply_own_fault(r, wire_refusal(ERR_SQL), "disallowed pragma");
@@ -541,9 +560,19 @@ void api_db_query(struct api_request *r)
         api_db_reply_nothing(r, NULL);
 }
 
+/* The statements of a client that may only read are executed as a query, in which SQLite refuses any
+ * write. So the search for evident writes protects nothing. It gives them the status 401, after which
+ * a client asks for other credentials. A condition needs the writer. */
 void api_db_request(struct api_request *r)
 {
     static const struct endpoint endpoint = {WIRE_REQUEST, WIRE_CMD_REQUEST,
                                              API_COUNT_REQUEST_STMTS_RX};
-    db_start(r, &(struct decoding){.endpoint = &endpoint, .json = true});
+    static const struct endpoint query = {WIRE_QUERY, WIRE_CMD_QUERY, API_COUNT_REQUEST_STMTS_RX};
+    const struct api_params *p = &r->params;
+
+    if (r->read_only && (p->has_if_index || p->has_if || p->has_is))
+        api_auth_refuse(r);
+    else
+        db_start(r,
+                 &(struct decoding){.endpoint = r->read_only ? &query : &endpoint, .json = true});
 }

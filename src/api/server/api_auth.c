@@ -1,7 +1,7 @@
 /* api_auth.c — reads the Authorization header, and reports that the leader has refused the client
  * (http-api.md §11.1, §16.2). src/auth/queue checks the credentials; api_route.c defines the
  * order of checks. */
-#include "api_int.h"
+#include "api_auth.h"
 
 #include <rq/util/text.h>
 
@@ -41,12 +41,21 @@ static void refusal_log(const struct api_request *r)
         return;
     if (slice_equal_str(user, AUTH_TOKEN_USER))
         user = slice_str("(a token)");
+    else if (!auth_queue_has_user(a->auth_queue, user)) /* it may be a password or a token */
+        user = slice_str("(an unknown name)");
     env_log_limited(a->env, &a->refusals_limit, ENV_LOG_WARN, "http",
                     "refused user %.*s from %s for %.*s: %s", (int)user.len,
                     (const char *)user.data, env_stream_peer(r->conn->stream), (int)r->path_raw.len,
                     (const char *)r->path_raw.data,
                     r->auth_queue_request.fault ? auth_jwt_fault_text(r->auth_queue_request.fault)
                                                 : "wrong password or missing permission");
+}
+
+void api_auth_refuse(struct api_request *r)
+{
+    r->conn->api->counters[API_COUNT_AUTH_FAIL]++;
+    refusal_log(r);
+    api_refuse_empty(r, ERR_DENIED, true);
 }
 
 static struct auth_request auth_request_of(const struct api_request *r, uint32_t perms)
@@ -140,9 +149,7 @@ static void checked_also(struct auth_queue_request *w, enum auth_queue_result an
     } else if (answer == AUTH_QUEUE_FULL) {
         api_refuse(r, ERR_FULL, "too many passwords are being checked, try again");
     } else if (answer == AUTH_QUEUE_NO) {
-        r->conn->api->counters[API_COUNT_AUTH_FAIL]++;
-        refusal_log(r);
-        api_refuse_empty(r, ERR_DENIED, true);
+        api_auth_refuse(r);
     }
 }
 

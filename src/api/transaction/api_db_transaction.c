@@ -8,7 +8,9 @@
  *   POST   /db/transaction/ID/rollback   or DELETE /db/transaction/ID
  *
  * ID is the baton of a stream (api_stream.c), which stays the same. A request with the ID of
- * another node is relayed to it. Called by api_route.c. LOOP. */
+ * another node is relayed to it. A client that may only read has only transactions in the mode `read`,
+ * which never reach the writer. Called by api_route.c. LOOP. */
+#include "api_auth.h"
 #include "api_choice.h"
 #include "api_stream.h"
 
@@ -222,6 +224,12 @@ static void begin(struct api_request *r, const struct node_answer *found)
         api_refuse(r, ERR_INVALID, "mode must be write, concurrent, exclusive, deferred or read");
         return;
     }
+    if (r->read_only && mode == SQL_TRANSACTION_DEFERRED)
+        mode = SQL_TRANSACTION_READ;
+    if (r->read_only && mode != SQL_TRANSACTION_READ) {
+        api_auth_refuse(r);
+        return;
+    }
     struct api_stream *s = NULL;
     int rc = api_stream_open(r, true, &s);
     if (rc == 0 && !api_stream_may_begin(s))
@@ -333,7 +341,11 @@ static void outcome_database_found(struct api_request *r, const struct node_answ
 
 static void outcome_ask(struct api_request *r)
 {
-    if (r->database.len > 0)
+    if (r->read_only) /* it may have had the permission `execute` when it sent an earlier COMMIT */
+        api_db_reply_error(r, 410, key_lost,
+                           "the transaction has ended, and asking for its outcome needs the "
+                           "permission \"execute\"");
+    else if (r->database.len > 0)
         api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, outcome_database_found);
     else
         outcome_database_found(r, &(struct node_answer){0});
@@ -395,16 +407,21 @@ void api_db_transaction(struct api_request *r)
         api_refuse(r, ERR_INVALID, why.text);
         return;
     }
+    if (r->read_only && t.action == ACTION_TERMINATE) /* only its own transaction */
+        t.action = ACTION_ROLLBACK;
     struct api_stream *s =
         t.action == ACTION_TERMINATE ? api_stream_find(r, t.id) : api_stream_take(r, t.id, true);
     if (!s) {
         not_here(r, &t);
     } else if (t.action == ACTION_TERMINATE) {
         terminate(r, s);
-    } else if (t.action == ACTION_EXECUTE || t.action == ACTION_COMMIT) {
-        step_begin(r, s, &t);
-    } else {
+    } else if (t.action == ACTION_ROLLBACK) {
         api_stream_close(s);
         api_db_reply_nothing(r, NULL);
+    } else if (r->read_only && s->transaction->mode != SQL_TRANSACTION_READ) {
+        api_stream_keep(s); /* the user has lost the permission `execute` since it began */
+        api_auth_refuse(r);
+    } else {
+        step_begin(r, s, &t);
     }
 }

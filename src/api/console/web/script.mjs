@@ -52,7 +52,9 @@ function markUndone(results) {
 }
 
 async function runAlone(list, body, { level, atomic, ...options }) {
-  const endpoint = list.every((each) => each.reads) ? 'query' : session.may.query && list.some((each) => each.reads) ? 'request' : 'execute';
+  // At 'request', the node finds out which statements read. A user who may only read is not refused there.
+  const mayRead = session.may.query && (!session.may.execute || list.some((each) => each.reads));
+  const endpoint = list.every((each) => each.reads) ? 'query' : mayRead ? 'request' : 'execute';
   const together = atomic && isAtomic(list);
   const answer = await run(endpoint, body, { ...options, level: endpoint === 'execute' ? undefined : level, transaction: together });
   if (together) markUndone(answer.results);
