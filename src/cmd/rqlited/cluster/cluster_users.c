@@ -62,18 +62,25 @@ static cJSON *user_find(const cJSON *users, const char *name)
     return NULL;
 }
 
-/* Sets *out to the items of a JSON array. A node ignores unknown permissions, so they are refused here. */
-static int perms_parse(struct cluster_folder *f, const char *list, const char **out,
+/* Each is the items of a JSON array. */
+struct perms {
+    const char *plain, *of_database;
+};
+
+static int perms_parse(struct cluster_folder *f, const struct cluster_user *u, struct perms *perms,
                        struct err_text *why)
 {
-    *out = "";
-    for (struct slice rest = slice_str(list); rest.len > 0;) {
+    *perms = (struct perms){"", ""};
+    for (struct slice rest = slice_str(u->perms); rest.len > 0;) {
         const struct slice perm = text_cut(&rest, ',');
         const char *name = cluster_folder_text(f, "%.*s", (int)perm.len, (const char *)perm.data);
         if (!cluster_text_is_of(name, "abcdefghijklmnopqrstuvwxyz-") ||
             !text_is_one_of(perm, perm_names + 1))
             return err_set(why, ERR_INVALID, "\"%s\" is no permission. These exist:%s", name,
                            perm_names);
+        /* These two concern no database, and give access to none. */
+        const bool is_plain = !u->database || text_is_one_of(perm, "ui ready");
+        const char **out = is_plain ? &perms->plain : &perms->of_database;
         *out = cluster_folder_text(f, "%s%s\"%s\"", *out, **out ? "," : "", name);
     }
     return 0;
@@ -102,7 +109,8 @@ static int password_add(struct cluster_folder *f, const char *name, const char *
 static int user_append(struct cluster_folder *f, cJSON *users, const struct cluster_user *u,
                        struct err_text *why)
 {
-    const char *perms = NULL, *hash = NULL;
+    const char *hash = NULL;
+    struct perms perms;
 
     if (!cluster_text_is_of(u->name, NAME_CHARACTERS "@"))
         return err_set(why, ERR_INVALID, "a name has only letters, digits and characters of ._-@");
@@ -110,13 +118,14 @@ static int user_append(struct cluster_folder *f, cJSON *users, const struct clus
         return err_set(why, ERR_INVALID, "-database must be the name of a database, or a pattern");
     if (user_find(users, u->name))
         return err_set(why, ERR_EXISTS, "the user %s exists: choose another name", u->name);
-    int rc = perms_parse(f, u->perms, &perms, why);
+    int rc = perms_parse(f, u, &perms, why);
     rc = rc ? rc : password_add(f, u->name, &hash, why);
     if (rc != 0)
         return rc;
-    const char *rights =
-        u->database ? cluster_folder_text(f, "\"databases\":{\"%s\":[%s]}", u->database, perms)
-                    : cluster_folder_text(f, "\"perms\":[%s]", perms);
+    const char *rights = cluster_folder_text(f, "\"perms\":[%s]", perms.plain);
+    if (u->database)
+        rights = cluster_folder_text(f, "%s,\"databases\":{\"%s\":[%s]}", rights, u->database,
+                                     perms.of_database);
     if (u->database && !strpbrk(u->database, "*?"))
         rights = cluster_folder_text(f, "%s,\"default_database\":\"%s\"", rights, u->database);
     cJSON *user = cJSON_Parse(cluster_folder_text(f, "{\"username\":\"%s\",\"password\":\"%s\",%s}",
