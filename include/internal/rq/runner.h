@@ -7,6 +7,7 @@
 
 #include <rq/daemon.h>
 #include <rq/env_uv.h>
+#include <rq/util/mem.h>
 
 /* The descriptors of the process are divided between the node's files and connections. Otherwise
  * idle connections could use them all, and the node would stop at its next snapshot. */
@@ -32,12 +33,13 @@ struct runner {
     /* The rest is private. */
     struct daemon_config config;
     int status;
+    struct arena shown_args; /* the command line without its secrets */
     char executable[RUNNER_PATH_BYTES], working_dir[RUNNER_PATH_BYTES], hostname[256];
     struct api_interface interfaces[RUNNER_INTERFACES_MAX];
 };
 
-/* Creates the environment, and logs the version. f, and args, which ends with NULL: borrowed until
- * runner_fini. uv: its read_threads and io_uring are replaced according to the flags. After an
+/* Creates the environment, and logs the version. f: borrowed until runner_fini. args: ends with
+ * NULL; borrowed. uv: its read_threads and io_uring are replaced according to the flags. After an
  * error, with why, there is nothing to release. */
 int runner_init(struct runner *r, const struct flags *f, const char *const *args,
                 struct env_uv_config uv, struct err_text *why) MUST_USE;

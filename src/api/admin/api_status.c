@@ -99,7 +99,7 @@ static void status_http(cJSON *root, const struct api *a, const struct node_stat
     http_queue(http, a);
     http_tls(api_json_tree_object(http, "tls"), &a->facts);
     /* The permission "status" covers neither SQL nor other databases. */
-    api_streams_show(a, slice_str(""), http, !a->auth_queue);
+    api_streams_show(a, slice_str(""), http, false);
 }
 
 /* ---- the machine ----------------------------------------------------------------------------- */

@@ -31,8 +31,9 @@ void api_json_tree_write(struct buf *out, const cJSON *root);
 void api_json_tree_reply(struct api_request *r, cJSON *root);
 
 /* Adds "transactions": the open ones of a database (empty: `default`); absent if none of its
- * streams has a transaction, open or failed (api_stream.c). */
-void api_streams_show(const struct api *a, struct slice database, cJSON *parent, bool with_sql);
+ * streams has a transaction, open or failed (api_stream.c). with_values: the client may read that
+ * database, so it gets the SQL as it was sent. */
+void api_streams_show(const struct api *a, struct slice database, cJSON *parent, bool with_values);
 /* On the leader: returns a lease as GET /leases lists it; NULL without memory (api_leases.c). */
 cJSON *api_lease_show(struct node *n, struct catalog_lease *l);
 /* Adds store.snapshot (api_status_snapshot.c). */

@@ -17,6 +17,7 @@
 #include "api_stream.h"
 #include "api_json_tree.h"
 
+#include <rq/sql/redact.h>
 #include <rq/util/clamp.h>
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>
@@ -621,17 +622,21 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
 
 /* ---- /status --------------------------------------------------------------------------------- */
 
-static void transaction_show(cJSON *list, const struct api_stream *s, bool with_sql)
+static void transaction_show(cJSON *list, const struct api_stream *s, bool with_values)
 {
     const struct api_transaction *t = s->transaction;
+    char redacted[sizeof(t->last_statement)];
     uint64_t now = env_now_ns(s->all->api->env);
     cJSON *item = cJSON_CreateObject();
 
     api_json_tree_duration(item, "age", (int64_t)(now - t->began_ns));
     api_json_tree_text(item, "id", s->baton);
     api_json_tree_duration(item, "idle", t->pending.request ? 0 : (int64_t)(now - t->used_ns));
-    if (with_sql)
+    if (with_values)
         api_json_tree_text(item, "last_statement", t->last_statement);
+    else if (!s->all->api->auth_queue) /* the permission `status` does not include the schema */
+        api_json_tree_text(item, "last_statement",
+                           sql_redact(slice_str(t->last_statement), redacted, sizeof(redacted)));
     api_json_tree_text(
         item, "mode",
         sql_transaction_mode_name(t->is_concurrent ? SQL_TRANSACTION_CONCURRENT : t->mode));
@@ -642,7 +647,7 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
     api_json_tree_add(list, NULL, item);
 }
 
-void api_streams_show(const struct api *a, struct slice database, cJSON *parent, bool with_sql)
+void api_streams_show(const struct api *a, struct slice database, cJSON *parent, bool with_values)
 {
     const struct api_streams *all = a->streams;
     const struct catalog_record *record =
@@ -659,6 +664,6 @@ void api_streams_show(const struct api *a, struct slice database, cJSON *parent,
         if (!list)
             list = cJSON_AddArrayToObject(parent, "transactions");
         if (list && api_transaction_is_open(s->transaction))
-            transaction_show(list, s, with_sql);
+            transaction_show(list, s, with_values);
     }
 }

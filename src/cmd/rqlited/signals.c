@@ -4,6 +4,7 @@
 
 #include <rq/db.h>
 #include <rq/env_uv.h>
+#include <rq/sql/redact.h>
 
 #include <signal.h>
 #include <stdlib.h>
@@ -68,11 +69,12 @@ static void client_text_write(const char *label, struct slice text)
 static void statement_report(void)
 {
     const struct db_running running = db_running_of_thread();
+    char shown[2000];
 
     if (running.sql.len == 0)
         return;
     client_text_write("[rqlited] FATAL: the thread was executing SQL of the user \"", running.user);
-    client_text_write("\": ", running.sql);
+    client_text_write("\": ", slice_str(sql_redact(running.sql, shown, sizeof(shown))));
     (void)!write(STDERR_FILENO, "\n", 1);
 }
 

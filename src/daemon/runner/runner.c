@@ -5,6 +5,7 @@
 #include <rq/db.h>
 #include <rq/limits.h>
 #include <rq/platform.h>
+#include <rq/util/mask.h>
 
 #include <rq_commit.h>
 
@@ -58,6 +59,27 @@ int runner_log_options(const struct flags *f, struct env_uv_log *out, struct err
     return 0;
 }
 
+/* Returns a copy of args for the log and for /debug, or NULL if memory is short. */
+static const char *const *args_mask(struct arena *arena, const char *const *args)
+{
+    char masked[FLAGS_JOIN_BYTES];
+    size_t count = 0;
+
+    while (args[count])
+        count++;
+    const char **shown = arena_alloc(arena, (count + 1) * sizeof(*shown));
+    if (!shown)
+        return NULL;
+    for (size_t i = 0; i < count; i++) {
+        (void)mask_argument(args[i], masked, sizeof(masked));
+        shown[i] = arena_dup(arena, masked, strlen(masked));
+        if (!shown[i])
+            return NULL;
+    }
+    shown[count] = NULL;
+    return shown;
+}
+
 static void log_start(struct env *e, const struct flags *f, const char *const *args)
 {
     char line[2048] = "";
@@ -109,16 +131,21 @@ int runner_init(struct runner *r, const struct flags *f, const char *const *args
                 struct env_uv_config uv, struct err_text *why)
 {
     *r = (struct runner){.status = 1};
+    arena_init(&r->shown_args, SIZE_MAX / 4);
+    const char *const *shown = args_mask(&r->shown_args, args);
     r->config = (struct daemon_config){.flags = f,
                                        .version = RQ_VERSION,
                                        .working_dir = r->working_dir,
-                                       .facts = machine_inspect(r, args),
+                                       .facts = machine_inspect(r, shown),
                                        .memory = mem_plan_of(host_info_memory_max())};
     uv.read_threads = daemon_read_threads(f, r->config.facts.cpu_count);
     uv.io_uring = f->io_uring;
-    int rc = env_uv_create(&uv, &r->env, why);
+    const int rc =
+        shown ? env_uv_create(&uv, &r->env, why) : err_set(why, ERR_NOMEM, "out of memory");
     if (rc == 0)
-        log_start(r->env, f, args);
+        log_start(r->env, f, shown);
+    else
+        arena_fini(&r->shown_args);
     return rc;
 }
 
@@ -177,6 +204,7 @@ void runner_fini(struct runner *r)
 {
     env_uv_destroy(r->env);
     r->env = NULL;
+    arena_fini(&r->shown_args);
     mem_budget_release(r->config.budget);
     r->config.budget = NULL;
 }

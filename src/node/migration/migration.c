@@ -149,8 +149,10 @@ static void attempt_continue(struct migration *m)
     m->barrier_index = n->view.last_index;
     if (m->result.rc == 0)
         return;
+    /* The error of a statement or of a conflict can contain values. */
     env_log(n->env, "store", "an attempt of the migration %llu has ended: %s",
-            (unsigned long long)m->id, m->result.why.text);
+            (unsigned long long)m->id,
+            m->result.rc == ERR_SQL ? "it has failed; /migrations shows why" : m->result.why.text);
     if (!has_failed(m))
         m->not_before_ns = env_now_ns(n->env) + AGAIN_MS * ENV_MS_NS;
 }

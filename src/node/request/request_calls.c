@@ -3,6 +3,7 @@
 #include "node_int.h"
 
 #include <rq/sql/normalize.h>
+#include <rq/sql/redact.h>
 #include <rq/util/text.h>
 
 /* A larger payload is read once, when it arrives, because a list shows many requests in one turn. */
@@ -73,12 +74,32 @@ static const char *control_text(const struct request_pending *req)
     return req->args.f.step == WIRE_STEP_COMMIT && !req->args.f.repeated ? "COMMIT" : NULL;
 }
 
+/* Writes the first statement of sql without its values. If SQLite has prepared it, its call has the
+ * text that /db/statements shows. */
+static void shown_write(const struct db_calls *c, struct slice sql, char *out, size_t cap)
+{
+    struct sql_normalized normalized;
+    struct slice statement = {0};
+    size_t offset = 0;
+
+    sql.len = min_u64(sql.len, SQL_NORMALIZED_BYTES);
+    (void)sql_split_next(&sql, &statement);
+    sql_normalize(statement, NULL, &normalized);
+    for (const struct db_call *call; (call = db_calls_next(c, &offset));) {
+        if (call->id == normalized.id) {
+            (void)text_copy(out, cap, slice_of(call->text, call->text_len));
+            return;
+        }
+    }
+    (void)sql_redact(statement, out, cap);
+}
+
 NOINLINE static void slow_log(const struct request_pending *req, uint64_t run_ns, uint64_t wait_ns)
 {
     enum { SQL_BYTES_MAX = 500 };
     const struct db_calls *c = &req->cost.calls;
     struct slice sql = slice_str(text_or(control_text(req), ""));
-    char waited[80] = "", slowest[80] = "";
+    char waited[80] = "", slowest[80] = "", shown[SQL_BYTES_MAX + 1];
     uint32_t count = 1;
 
     if (c->count > 0) {
@@ -93,15 +114,15 @@ NOINLINE static void slow_log(const struct request_pending *req, uint64_t run_ns
     if (c->count > 1)
         (void)snprintf(slowest, sizeof(slowest), "; statement %u took %llu ms", c->slowest.number,
                        (unsigned long long)(c->slowest.ns / ENV_MS_NS));
+    shown_write(c, sql, shown, sizeof(shown));
     /* The many writes that wait for a slow one must not use up the lines for slow ones. */
     struct request_module *m = &req->node->request;
     env_log_limited(req->node->env, wait_ns > run_ns ? &m->wait_log : &m->slow_log, ENV_LOG_WARN,
-                    "slow", "%sa %s with %u statement%s took %llu ms%s%s%.*s%s: %.*s",
+                    "slow", "%sa %s with %u statement%s took %llu ms%s%s%.*s%s: %s",
                     req->database->label, uses_writer(req) ? "write" : "read", count,
                     count == 1 ? "" : "s", (unsigned long long)(run_ns / ENV_MS_NS), waited,
                     req->credentials ? ", user " : "", (int)req->args.f.user.len,
-                    req->credentials ? (const char *)req->credentials : "", slowest,
-                    (int)min_u64(sql.len, SQL_BYTES_MAX), (const char *)sql.data);
+                    req->credentials ? (const char *)req->credentials : "", slowest, shown);
 }
 
 /* Counts a request that has executed no statement: BEGIN, COMMIT, or one that has failed before.

@@ -2,6 +2,7 @@
  * client has lost the writer (docs/decisions/0088). Those messages may be lost. */
 #include "node_int.h"
 
+#include <rq/sql/redact.h>
 #include <rq/util/text.h>
 
 /* ---- the description ------------------------------------------------------------------------- */
@@ -41,13 +42,15 @@ const char *write_client_text(struct node *n, const struct write_client *c, stru
 {
     const struct catalog_record *record = catalog_find_id(&n->catalog, c->database_id);
     const struct wire_member *member = node_member(n, c->node);
+    char statement[sizeof(c->last_statement)];
 
     (void)err_set(out, 0, "database %s", record ? record->database.name : "(dropped)");
     part_append(out, "user", c->user);
     part_append(out, "node", member ? member->name : "");
     part_append(out, "client", c->origin.address);
     part_append(out, "program", c->origin.program);
-    part_append(out, "last statement:", c->last_statement);
+    part_append(out, "last statement:",
+                sql_redact(slice_str(c->last_statement), statement, sizeof(statement)));
     return out->text;
 }
 

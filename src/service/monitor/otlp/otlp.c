@@ -7,6 +7,7 @@
 #include <rq/json.h>
 #include <rq/json/fields.h>
 #include <rq/util/assert.h>
+#include <rq/util/mask.h>
 #include <rq/util/mem.h>
 
 enum { MESSAGE_BYTES_MAX = 256 * 1024, INTERVAL_MIN_MS = 10 };
@@ -15,7 +16,7 @@ struct otlp {
     struct env *env;
     struct otlp_config config;
     int64_t start_wall_ns;
-    char interval[32];
+    char interval[32], shown_endpoint[300];
     struct buf last;       /* the message of otlp_collect_last */
     struct err_text error; /* of the latest export; "": none */
     struct env_task task;
@@ -84,11 +85,12 @@ struct otlp *otlp_start(struct env *e, const struct otlp_config *config)
     o->config = *config;
     o->start_wall_ns = env_wall_ns(e);
     o->interval[http_duration_text(config->interval_ns, o->interval)] = '\0';
+    (void)mask_url(config->endpoint, o->shown_endpoint, sizeof(o->shown_endpoint));
     buf_init(&o->periodic, MESSAGE_BYTES_MAX);
     buf_init(&o->last, MESSAGE_BYTES_MAX);
     env_task_init(&o->task, e, o);
     timer_arm(o);
-    env_log(e, "otlp-metrics", "reporting metrics to %s every %s", config->endpoint, o->interval);
+    env_log(e, "otlp-metrics", "reporting metrics to %s every %s", o->shown_endpoint, o->interval);
     return o;
 }
 
@@ -119,7 +121,7 @@ void otlp_status(const struct otlp *o, struct buf *out)
 
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
-    json_put_text(&w, "endpoint", o->config.endpoint);
+    json_put_text(&w, "endpoint", o->shown_endpoint);
     json_put_bool(&w, "insecure", o->config.insecure);
     json_put_text(&w, "interval", o->interval);
     if (o->error.text[0] != '\0')

@@ -5,6 +5,8 @@
  * may be executing the next write. */
 #include "db_int.h"
 
+#include <rq/sql/redact.h>
+
 /* db_publish leaves further entries to db_apply if so much waits for db_capture_flush. */
 enum { LINES_BYTES_MAX = 1024 * 1024 };
 
@@ -65,6 +67,7 @@ void db_view_advance(struct db *d, const struct db_entry *e, bool complete)
 void db_view_log_schema(struct db *d, uint64_t index, struct slice commands, bool is_limited)
 {
     struct slice user, text, statement;
+    char shown[WIRE_COMMAND_TEXT_MAX];
 
     if (!d->config.start_index || index <= *d->config.start_index)
         return;
@@ -73,10 +76,10 @@ void db_view_log_schema(struct db *d, uint64_t index, struct slice commands, boo
             struct env_log_limit unused = {0};
             if (sql_changes_schema(statement))
                 env_log_limited(d->env, is_limited ? &d->view.schema_log : &unused, ENV_LOG_INFO,
-                                "schema", "%sindex %llu%s%.*s: %.*s", text_or(d->config.label, ""),
+                                "schema", "%sindex %llu%s%.*s: %s", text_or(d->config.label, ""),
                                 (unsigned long long)index, user.len > 0 ? ", user " : "",
-                                (int)user.len, (const char *)user.data, (int)statement.len,
-                                (const char *)statement.data);
+                                (int)user.len, (const char *)user.data,
+                                sql_redact_schema(statement, shown, sizeof(shown)));
         }
     }
 }
