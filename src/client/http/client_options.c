@@ -144,12 +144,13 @@ static int nodes_parse(const char *urls, struct client_options *out, struct err_
     return 0;
 }
 
-static bool any_node_has_tls(const struct client_options *o)
+static uint32_t tls_count(const struct client_options *o)
 {
+    uint32_t count = 0;
+
     for (uint32_t i = 0; i < o->config.node_count; i++)
-        if (o->nodes[i].tls)
-            return true;
-    return false;
+        count += o->nodes[i].tls;
+    return count;
 }
 
 static int duration_parse(const char *name, const char *text, uint64_t *out, struct err_text *why)
@@ -196,7 +197,11 @@ int client_options_parse(const struct client_http_options *o, struct client_opti
         rc = credentials_set(out, slice_str(user), why);
     if (rc == 0)
         rc = nodes_parse(o->url, out, why);
-    if (rc == 0 && o->ca_cert && o->ca_cert[0] && !any_node_has_tls(out))
+    if (rc == 0 && o->ca_cert && o->ca_cert[0] && tls_count(out) == 0)
         return err_set(why, ERR_INVALID, "a certificate authority needs a URL with https://");
+    if (rc == 0 && ca_cert[0] && out->authorization[0] && tls_count(out) < out->config.node_count)
+        return err_set(why, ERR_INVALID,
+                       "a certificate authority is given, but the password would be sent without "
+                       "TLS: begin each URL with https://, or unset RQLITE_CA_CERT");
     return rc;
 }

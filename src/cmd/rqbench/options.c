@@ -97,6 +97,8 @@ static const char *invalid_reason(const struct bench_options *o)
         return "-workload has statements and endpoints of its own: give no statement, -q or -x";
     if ((o->cert != NULL) != (o->key != NULL))
         return "-cert and -key must be given together";
+    if ((o->ca || o->cert) && o->user && strcmp(o->transport, "https") != 0)
+        return "a certificate is given, but the password would be sent without TLS: add -t https";
     return NULL;
 }
 

@@ -50,6 +50,11 @@ static int request_send(struct subcommand_call *call, struct slice order, struct
     if (strchr(node, ',') || strstr(node, "rqlite://") || strstr(node, "rqlites://"))
         return err_set(why, ERR_INVALID,
                        "give the URL of one node that has survived, such as https://node1:4001");
+    if ((text_or(f.tls.ca_file, NULL) || o->cert) && (f.user || strchr(node, '@')) &&
+        !slice_begins_with(slice_str(node), "https://"))
+        return err_set(why, ERR_INVALID,
+                       "a certificate is given, but the password would be sent without TLS: begin "
+                       "the address with https://, or remove -ca-cert, RQLITE_CA_CERT and -cert");
     (void)text_copy(user, sizeof(user), text_cut(&password, ':'));
     f.password = login + strlen(login) - password.len;
     (void)snprintf(url, sizeof(url), "%s%s%srecover", strstr(node, "://") ? "" : "http://", node,

@@ -118,6 +118,10 @@ int client_create(struct client **out, const struct client_settings *s, struct e
 {
     if (strcmp(s->scheme, "http") != 0 && strcmp(s->scheme, "https") != 0)
         return err_set(why, ERR_INVALID, "unsupported protocol %s: use http or https", s->scheme);
+    if (strcmp(s->scheme, "http") == 0 && s->user[0] && (s->ca_cert[0] || s->client_cert[0]))
+        return err_set(why, ERR_INVALID,
+                       "a certificate is given, but the password would be sent without TLS: use "
+                       "https:// or -s https, or remove -c, RQLITE_CA_CERT and --client-cert");
     int rc = pem_check(s->ca_cert, "-----BEGIN CERTIFICATE-----", why);
     if (rc != 0)
         return rc;

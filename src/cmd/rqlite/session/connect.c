@@ -66,7 +66,8 @@ int connect_client(struct client **out, const struct options *o, struct connect_
                    struct err_text *why)
 {
     const char *variable = getenv("RQLITE_USER");
-    const char *ca_cert = text_or(o->ca_cert, text_or(getenv("RQLITE_CA_CERT"), ""));
+    const char *ca_cert =
+        o->ca_cert ? text_or(o->ca_cert, text_or(getenv("RQLITE_CA_CERT"), "")) : "";
     bool bare_v6 = strchr(o->host, ':') && o->host[0] != '[';
     int rc = credentials_store(o->user[0] || !variable ? o->user : variable, storage, why);
 
