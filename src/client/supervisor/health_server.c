@@ -3,6 +3,8 @@
 #include "supervisor_int.h"
 
 #include <netdb.h>
+#include <netinet/in.h>
+#include <rq/http/host.h>
 
 enum { REQUEST_BYTES = 8192, RESPONSE_BYTES = 4 << 20, RETRY_MS = 10 };
 
@@ -20,6 +22,16 @@ static int listener_open(const struct addrinfo *a)
     (void)close(fd);
     errno = error;
     return -1;
+}
+
+static bool is_loopback(const struct addrinfo *a)
+{
+    const void *address = a->ai_addr;
+
+    if (a->ai_family == AF_INET6)
+        return IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *)address)->sin6_addr);
+    return ntohl(((const struct sockaddr_in *)address)->sin_addr.s_addr) >> IN_CLASSA_NSHIFT ==
+           IN_LOOPBACKNET;
 }
 
 int health_server_listen(struct health_server *h, const char *address, struct err_text *why)
@@ -41,7 +53,9 @@ int health_server_listen(struct health_server *h, const char *address, struct er
     const struct addrinfo *ipv4 = found;
     while (ipv4 && ipv4->ai_family != AF_INET)
         ipv4 = ipv4->ai_next;
-    h->listener = listener_open(ipv4 ? ipv4 : found);
+    const struct addrinfo *chosen = ipv4 ? ipv4 : found;
+    h->name = is_loopback(chosen) ? host : slice_str("");
+    h->listener = listener_open(chosen);
     if (h->listener < 0)
         rc = err_set(why, ERR_IO, "--health-addr %s: %s", address, strerror(errno));
     freeaddrinfo(found);
@@ -82,6 +96,13 @@ static void client_accept(struct health_server *h)
     buf_init(&c->response, RESPONSE_BYTES);
 }
 
+static bool accepts_host(const struct health_server *h, const struct http_message *request)
+{
+    const struct slice name = http_host_name(http_header_value(request, "Host"));
+
+    return h->name.len == 0 || http_host_is_fixed(name) || slice_equal_nocase(name, h->name);
+}
+
 /* request: NULL if it is invalid. Returns false if memory is short. */
 static bool response_put(const struct health_server *h, const struct http_message *request,
                          struct buf *out)
@@ -93,8 +114,12 @@ static bool response_put(const struct health_server *h, const struct http_messag
     struct buf body;
 
     buf_init(&body, RESPONSE_BYTES);
-    /* OPTIONS is the default method of HAProxy's checks. */
-    if (method == HTTP_METHOD_GET || method == HTTP_METHOD_HEAD || method == HTTP_METHOD_OPTIONS) {
+    if (request && !accepts_host(h, request)) {
+        status = 403;
+        (void)buf_append_str(&body,
+                             "this host name is not allowed: use the one of --health-addr\n");
+    } else if (method == HTTP_METHOD_GET || method == HTTP_METHOD_HEAD ||
+               method == HTTP_METHOD_OPTIONS) { /* the default method of HAProxy's checks */
         http_target_split(request->target, &path, &query);
         status = h->respond(h->ctx, path, &body, &type);
     }

@@ -98,6 +98,8 @@ void keeper_run(const struct supervisor_config *config, int socket);
 enum { HEALTH_CLIENTS_MAX = 32, HEALTH_POLL_COUNT = 1 + HEALTH_CLIENTS_MAX };
 struct health_server {
     int listener; /* -1: none */
+    /* On loopback, the only name in Host besides addresses and `localhost`. Empty: any is accepted. */
+    struct slice name;
     /* Appends the body for a GET, may set its content type, and returns the status. */
     int (*respond)(void *ctx, struct slice path, struct buf *body, const char **type);
     void *ctx;
