@@ -13,9 +13,9 @@ def query_path(sql, **flags):
 
 def request_bytes(sql, path, version, **flags):
     if path == "/db/query":
-        return f"GET {query_path(sql, **flags)} HTTP/{version}\r\nHost: h\r\n\r\n".encode()
+        return f"GET {query_path(sql, **flags)} HTTP/{version}\r\nHost: localhost\r\n\r\n".encode()
     body = json.dumps([sql])
-    return (f"POST {path}?{urllib.parse.urlencode(flags)} HTTP/{version}\r\nHost: h\r\nContent-Type: application/json\r\n"
+    return (f"POST {path}?{urllib.parse.urlencode(flags)} HTTP/{version}\r\nHost: localhost\r\nContent-Type: application/json\r\n"
             f"Content-Length: {len(body)}\r\n\r\n{body}").encode()
 
 

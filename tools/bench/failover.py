@@ -40,7 +40,7 @@ class Connections:
         pair = self.free.pop() if self.free else await asyncio.open_connection("127.0.0.1", self.node.http)
         connected.append(True)
         body = json.dumps(body).encode()
-        pair[1].write(b"POST %s HTTP/1.1\r\nHost: bench\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+        pair[1].write(b"POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
                       % (path.encode(), len(body), body))
         try:
             head = (await pair[0].readuntil(b"\r\n\r\n")).decode().lower()

@@ -23,14 +23,14 @@ import compare
 
 IDLE, SLOW_SENDERS, SLOW_READERS = 1000, 100, 100
 PACE_S = 0.25  # between two bytes of a slow client
-READY = b"GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n"
+READY = b"GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n"
 QUERY = b'["SELECT hex(zeroblob(131072))"]'
 QUERY64 = b'["SELECT hex(zeroblob(32768))"]'
 INSERT = b'[["INSERT INTO foo(name, age) VALUES(?, ?)", "fiona", 20]]'
 
 
 def post(path, body):
-    return b"POST %s HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body)
+    return b"POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body)
 
 
 def connect(port, receive_bytes=None):

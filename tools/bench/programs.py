@@ -47,7 +47,7 @@ def by_http(cluster, node, path, sql):
 
     def action(number):
         body = f'[["{sql}",{number}]]'
-        connection.sendall(f"POST {path} HTTP/1.1\r\nHost: n\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        connection.sendall(f"POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
         assert "error" not in json.loads(connection.recv(4096).partition(b"\r\n\r\n")[2])["results"][0]
     return action
 

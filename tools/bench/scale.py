@@ -104,7 +104,7 @@ class Bench:
     def point_load(self, node, rows, seconds, options=""):
         body = json.dumps([["SELECT id FROM fill WHERE id=?", 0]]).replace("0", "#" * len(str(rows)))
         return self.spawn(f"{self.args.tools}/point_load", node.http, 32, seconds, rows,
-                          f"POST /db/query?level=none{options} HTTP/1.1\r\nHost: h\r\n"
+                          f"POST /db/query?level=none{options} HTTP/1.1\r\nHost: localhost\r\n"
                           f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}")
 
     def rqbench(self, node, entry, seconds, *flags):

@@ -77,7 +77,7 @@ def read_chunks(s, data):
 
 
 def post(path, body, headers=b""):
-    return (b"POST " + path + b" HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n" % len(body)
+    return (b"POST " + path + b" HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n" % len(body)
             + headers + b"\r\n" + body)
 
 
@@ -109,18 +109,18 @@ def one_of(expected):
 
 # ---- cases --------------------------------------------------------------------------------------
 
-HEAD = b"GET /readyz HTTP/1.1\r\nHost: a\r\n"
+HEAD = b"GET /readyz HTTP/1.1\r\nHost: localhost\r\n"
 
 MALFORMED = [  # (bytes, status); the connection is closed after each
     (b"hello\r\n\r\n", 400),
-    (b"GET / b HTTP/1.1\r\nHost: a\r\n\r\n", 400),
+    (b"GET / b HTTP/1.1\r\nHost: localhost\r\n\r\n", 400),
     (b"GET /\r\n\r\n", 400),
-    (b"GET / HTTP/2.0\r\nHost: a\r\n\r\n", 505),
+    (b"GET / HTTP/2.0\r\nHost: localhost\r\n\r\n", 505),
     (b"GET / HTTP/1.1\r\n\r\n", 400),
     (b"GET / HTTP/1.1\nHost: a\n\n", 400),
     (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 400),
     (b"\x00" * 100, 400),
-    (HEAD + b"Host: b\r\n\r\n", 400),
+    (HEAD + b"Host: localhost\r\n\r\n", 400),
     (HEAD + b"X : a\r\n\r\n", 400),
     (HEAD + b"X: a\r\n b\r\n\r\n", 400),
     (HEAD + b"X: \x01\r\n\r\n", 400),
@@ -133,7 +133,7 @@ MALFORMED = [  # (bytes, status); the connection is closed after each
     (HEAD + b"Transfer-Encoding: chunked\r\n\r\nzz\r\n", 400),
     (HEAD + b"Transfer-Encoding: chunked\r\n\r\n1\r\nab\r\n", 400),
     (HEAD + b"Transfer-Encoding: chunked\r\n\r\nffffffffffffffffff\r\n", 413),
-    (b"GET /" + b"a" * (HEADER_BYTES_MAX + 1) + b" HTTP/1.1\r\nHost: a\r\n\r\n", [414, CLOSED]),
+    (b"GET /" + b"a" * (HEADER_BYTES_MAX + 1) + b" HTTP/1.1\r\nHost: localhost\r\n\r\n", [414, CLOSED]),
     (HEAD + b"X: " + b"a" * (HEADER_BYTES_MAX + 1) + b"\r\n\r\n", [431, CLOSED]),
     (HEAD + b"X: y\r\n" * 1000 + b"\r\n", [431, CLOSED]),
     (HEAD + b"Content-Length: %d\r\n\r\n" % (BODY_BYTES_MAX + 1), 413),
@@ -218,14 +218,14 @@ def test_bad_bodies(node):
 @pytest.mark.quick
 def test_bad_urls(node):
     for method, target, status, message in BAD_URLS:
-        got, body = exchange(node, method + b" " + target + b" HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+        got, body = exchange(node, method + b" " + target + b" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         assert got in one_of(status), (method, target)
         if message is not None:
             assert body == message, f"words of {method} {target}"
 
 
 def test_largest_header(node):
-    head = b"GET /no/such/path HTTP/1.1\r\nHost: a\r\nX: "
+    head = b"GET /no/such/path HTTP/1.1\r\nHost: localhost\r\nX: "
     tail = b"\r\n\r\n"
     status, _ = exchange(node, head + b"a" * (HEADER_BYTES_MAX - len(head) - len(tail)) + tail)
     assert status == 404, "a header of just the limit"
@@ -252,7 +252,7 @@ def test_bytewise(node):
 def test_expect_continue(node):
     body = b'["SELECT 1"]'
     with connect(node) as s:
-        s.sendall(b"POST /db/query HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\n"
+        s.sendall(b"POST /db/query HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
                   b"Content-Length: %d\r\n\r\n" % len(body))
         assert s.recv(65536)[:12] == b"HTTP/1.1 100", "100 before the body"
         s.sendall(body)
@@ -304,7 +304,7 @@ def test_idle_connections(node):
 def test_pipelined_unread(node):
     """The node stops reading from a client that does not read its responses, and continues when the client reads."""
     before = 1024 * node.memory_kb()
-    request = b"GET /debug/vars HTTP/1.1\r\nHost: a\r\nX: " + b"x" * 1000 + b"\r\n\r\n"
+    request = b"GET /debug/vars HTTP/1.1\r\nHost: localhost\r\nX: " + b"x" * 1000 + b"\r\n\r\n"
     with connect(node, timeout_s=1) as s:
         sent, blocked = 0, False
         pending = request * 10000
@@ -334,7 +334,7 @@ def test_chunked_body_too_large(node):
     """Its length is not announced: refused where it passes the limit, and memory comes back."""
     chunk = b"100000\r\n" + b" " * 0x100000 + b"\r\n"
     with connect(node, timeout_s=60) as s:
-        s.sendall(b"POST /db/execute HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n")
+        s.sendall(b"POST /db/execute HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             for _ in range(BODY_BYTES_MAX // 0x100000 + 1):
                 s.sendall(chunk)
@@ -343,7 +343,7 @@ def test_chunked_body_too_large(node):
 
 def test_many_large_bodies(node):
     """Bodies that never end, 40 MB each: together they are bounded, and others are served."""
-    head = b"POST /db/execute HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % BODY_BYTES_MAX
+    head = b"POST /db/execute HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % BODY_BYTES_MAX
     piece, sockets, refused = b" " * (1 << 20), [], 0
     for _ in range(20):
         s = connect(node, timeout_s=30)
@@ -367,7 +367,7 @@ def test_too_many_connections(node):
     wanted = CONNECTIONS_MAX + REFUSALS_MAX + 200
     if hard < wanted + 100:
         pytest.skip(f"only {hard} files may be open, {wanted + 100} are needed")
-    sockets, query = [], b"GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: a\r\n\r\n"
+    sockets, query = [], b"GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: localhost\r\n\r\n"
     for _ in range(CONNECTIONS_MAX):
         sockets.append(connect(node))
         sockets[-1].sendall(query + HEAD)  # an unused connection would be closed for a new one

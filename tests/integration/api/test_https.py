@@ -79,7 +79,7 @@ def check_byte_by_byte(node, context):
             return result
 
         step(tls.do_handshake)
-        for byte in b"GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n":
+        for byte in b"GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n":
             step(lambda b=byte: tls.write(bytes([b])))
         got = b""
         while b"leader ok" not in got:
@@ -88,7 +88,7 @@ def check_byte_by_byte(node, context):
 
 
 def check_plain_http(node):
-    for request in (b"GET /status HTTP/1.1\r\nHost: a\r\n\r\n", b"DELETE /remove HTTP/1.1\r\nHost: a\r\n\r\n"):
+    for request in (b"GET /status HTTP/1.1\r\nHost: localhost\r\n\r\n", b"DELETE /remove HTTP/1.1\r\nHost: localhost\r\n\r\n"):
         with socket.create_connection(("localhost", node.http), 5) as s:
             s.sendall(request)
             got = b""
@@ -322,7 +322,7 @@ def test_new_handshakes_delay_neither_requests_nor_begun_handshakes(cluster):
     node.pause()
     for s, hello in zip(new, hellos):
         s.sendall(hello)
-    tls.write(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+    tls.write(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
     begun.sendall(outgoing.read())
     kept.request("GET", "/version")
     node.resume()

@@ -163,7 +163,7 @@ def test_clients_disconnect_while_their_requests_are_decoded(cluster):
         else:
             client, text = socket.create_connection(("localhost", node.http)), json.dumps(body)
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            client.sendall(f"POST {route} HTTP/1.1\r\nHost: h\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
+            client.sendall(f"POST {route} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
         assert node.rows("SELECT 1") == [[1]]
         client.close()
     node.process.terminate()
@@ -181,7 +181,7 @@ def test_statements_after_a_result_that_cannot_be_encoded(cluster):
 def test_a_batch_does_not_wait_for_much_larger_requests(cluster):
     node, text = cluster.start(), json.dumps([tokens(3_000_000)])
     clients = [cluster.enter_context(socket.create_connection(("localhost", node.http))) for _ in range(16)]
-    for part in f"POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: {len(text)}\r\n\r\n{text[:-1]}", text[-1]:
+    for part in f"POST /db/query HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(text)}\r\n\r\n{text[:-1]}", text[-1]:
         for client in clients:
             client.sendall(part.encode())
     assert select.select(clients, [], [], 120)[0]
@@ -195,7 +195,7 @@ def test_large_buffers_may_use_huge_pages(cluster):
     if not os.path.exists("/sys/kernel/mm/transparent_hugepage"):
         pytest.skip("this system has no transparent huge pages")
     with socket.create_connection(("localhost", node.http)) as client:
-        client.sendall(b"POST /db/query HTTP/1.1\r\nHost: h\r\nContent-Length: 60000000\r\n\r\n" + bytes(59_000_000))
+        client.sendall(b"POST /db/query HTTP/1.1\r\nHost: localhost\r\nContent-Length: 60000000\r\n\r\n" + bytes(59_000_000))
         assert re.search(r"VmFlags:.* hg", pathlib.Path(f"/proc/{node.process.pid}/smaps").read_text())
 
 
@@ -235,7 +235,7 @@ def test_replies_of_raft_do_not_wait_behind_a_forwarded_request(cluster):
     follower = cluster.start("2", flags=[*patient, "-join", f"127.0.0.1:{port}"])
     body = json.dumps([["SELECT length(?)", "x" * 20_000_000]]).encode()
     with socket.create_connection(("127.0.0.1", follower.http)) as client:
-        client.sendall(b"POST /db/query?level=weak HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        client.sendall(b"POST /db/query?level=weak HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
         assert stalled.wait(60)
         count = len(accepted)
         leader.execute("CREATE TABLE needs_the_follower(x)")

@@ -44,7 +44,7 @@ class Raw:
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
         self.socket.settimeout(60)
         self.socket.connect(("127.0.0.1", node.http))
-        self.socket.sendall(f"GET /db/backup?{form} HTTP/1.1\r\nHost: h\r\n\r\n".encode())
+        self.socket.sendall(f"GET /db/backup?{form} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
 
         self.response = http.client.HTTPResponse(self.socket)
 

@@ -17,7 +17,7 @@ def send(node, line, body=""):
     s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     s.settimeout(60)
     s.connect(("127.0.0.1", node.http))
-    s.sendall(f"{line} HTTP/1.1\r\nHost: n\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+    s.sendall(f"{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
     return s
 
 

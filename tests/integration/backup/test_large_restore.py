@@ -16,5 +16,5 @@ def test_large_restore(way):
 @pytest.mark.parametrize("size, text", [(15 << 40, b"space"), (16 << 40, b"larger than the limit")])
 def test_only_the_disk_limits_a_load(cluster, size, text):
     with socket.create_connection(("127.0.0.1", cluster.start(flags=["-on-disk"]).http), 30) as s:
-        s.sendall(f"POST /db/load HTTP/1.1\r\nHost: h\r\nContent-Length: {size}\r\n\r\nSQLite format 3".encode() + bytes(4096))
+        s.sendall(f"POST /db/load HTTP/1.1\r\nHost: localhost\r\nContent-Length: {size}\r\n\r\nSQLite format 3".encode() + bytes(4096))
         assert text in s.recv(4096)

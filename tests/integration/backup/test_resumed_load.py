@@ -46,7 +46,7 @@ def test_only_the_right_continuation_is_loaded(node, file, encode):
 
     def interrupt():
         with socket.create_connection(("localhost", node.http)) as s:
-            s.sendall(f"POST /db/load HTTP/1.1\r\nHost: n\r\nRepr-Digest: {digest}\r\n"
+            s.sendall(f"POST /db/load HTTP/1.1\r\nHost: localhost\r\nRepr-Digest: {digest}\r\n"
                       f"Content-Length: {len(body)}\r\n\r\n".encode() + body[:CUT])
             drain(s)
         offset = int(post(b"", 0).headers["Upload-Offset"])

@@ -53,7 +53,7 @@ def flood(cluster, node, start, count):
             cluster.enter_context(s).sendall(start)
 
 
-UNFINISHED = b"POST /db/execute HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n["
+UNFINISHED = b"POST /db/execute HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n["
 
 
 @pytest.mark.parametrize("name, files", [("default", 1024), ("a", 256)])
@@ -86,7 +86,7 @@ def test_unfinished_requests_do_not_keep_others_out(cluster):
         operator.sendall(b"GET /status HTTP/1.1\r\n")
         flood(cluster, node, UNFINISHED, 120)
         sql(node, "default", "SELECT 1").result()
-        operator.sendall(b"Host: x\r\n\r\n")
+        operator.sendall(b"Host: localhost\r\n\r\n")
         assert operator.recv(4096).startswith(b"HTTP/1.1 200")
 
 

@@ -242,7 +242,7 @@ def neighbour_of(*nodes):
 def post(cluster, node, path, body, missing=0):
     s = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
     with contextlib.suppress(ConnectionError):  # a refusal can precede the end of the body
-        s.sendall(f"POST /databases/hostile{path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body) + missing}\r\n\r\n{body}".encode())
+        s.sendall(f"POST /databases/hostile{path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body) + missing}\r\n\r\n{body}".encode())
     return s
 
 
@@ -367,7 +367,7 @@ def unread_requests(node, paths):
         s.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 256)
         s.connect(("127.0.0.1", node.http))
         with contextlib.suppress(ConnectionError):
-            s.sendall("".join(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n" for path in paths).encode())
+            s.sendall("".join(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n" for path in paths).encode())
             s.recv(1)
         yield
 
@@ -438,7 +438,7 @@ def test_unread_change_streams_leave_memory(cluster):
     with neighbour_of(node), contextlib.ExitStack() as clients:
         for _ in range(30):
             s = clients.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
-            s.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+            s.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
             with s.makefile("rb") as response:
                 if b"200" in response.readline():
                     response.read(2000)
@@ -457,7 +457,7 @@ def test_a_long_url_does_not_count_for_the_database_of_the_previous_request(clus
     for size in [8 * MB] * 14 + [MB] * 16 + [100000] * 30 + [9000] * 30:
         s = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
         with contextlib.suppress(ConnectionError):
-            s.sendall(f"POST /databases/hostile/db/query HTTP/1.1\r\nHost: x\r\nContent-Length: {size + 1}\r\n\r\n".encode() + bytes(size))
+            s.sendall(f"POST /databases/hostile/db/query HTTP/1.1\r\nHost: localhost\r\nContent-Length: {size + 1}\r\n\r\n".encode() + bytes(size))
     eventually(lambda: metric(node, "memory_refusals_total") > 0, "a body is refused")
     assert kept.request("GET", f"/databases/neighbour/db/query?q=SELECT+length('{'x' * 200000}')").rows() == [[200000]]
 
@@ -472,7 +472,7 @@ def test_a_body_counts_only_for_a_database_of_its_credentials(cluster, path, use
     node = small_node(cluster, "1", ["-auth", f.name])
     for name in "hostile", "neighbour":
         assert node.request("PUT", f"/databases/{name}", user="root:p").status == 201
-    head = f"POST {path}/db/query HTTP/1.1\r\nHost: x\r\nAuthorization: Basic {base64.b64encode(user.encode()).decode()}\r\n"
+    head = f"POST {path}/db/query HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic {base64.b64encode(user.encode()).decode()}\r\n"
     for size in [8 * MB] * 14 + [MB] * 16 + [100000] * 30:
         s = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
         with contextlib.suppress(ConnectionError):

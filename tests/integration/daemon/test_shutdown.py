@@ -16,8 +16,8 @@ def idle_connections(node):
     """Opens four connections: unused, within a request head, within a body, and after a response."""
     sockets = [socket.create_connection(("127.0.0.1", node.http), 5) for _ in range(4)]
     sockets[1].sendall(b"GET /readyz HT")
-    sockets[2].sendall(b"POST /db/execute HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n[")
-    sockets[3].sendall(b"GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n")
+    sockets[2].sendall(b"POST /db/execute HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n[")
+    sockets[3].sendall(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n")
     sockets[3].recv(4096)
     return sockets
 
@@ -26,7 +26,7 @@ def stalled_connection(node):
     """Asks for more than the kernel buffers and does not read it."""
     query = json.dumps(["SELECT hex(zeroblob(8000000))"]).encode()
     s = socket.create_connection(("127.0.0.1", node.http), 5)
-    s.sendall(b"POST /db/query HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % len(query) + query)
+    s.sendall(b"POST /db/query HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % len(query) + query)
     return s
 
 

@@ -123,7 +123,7 @@ def file_with_a_costly_index(path, page_size=4096, size=5000000):
 
 def upload(cluster, node, path, body):
     client = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 30))
-    client.sendall(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+    client.sendall(f"POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
     return client
 
 

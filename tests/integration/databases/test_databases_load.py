@@ -30,7 +30,7 @@ def rows(node, name, sql=SUMMARY):
 def begin(node, line, body, headers=""):
     """Returns a connection on which half of the body was sent."""
     s = socket.create_connection(("localhost", node.http), 60)
-    s.sendall(f"{line} HTTP/1.1\r\nHost: n\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body[:len(body) // 2])
+    s.sendall(f"{line} HTTP/1.1\r\nHost: localhost\r\n{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body[:len(body) // 2])
     return s
 
 

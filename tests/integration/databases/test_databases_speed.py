@@ -63,7 +63,7 @@ def test_long_statements_leave_a_thread(cluster):
     with contextlib.ExitStack() as stack:
         for name in busy:
             connection = stack.enter_context(socket.create_connection(("localhost", node.http)))
-            connection.sendall(f"POST /databases/{name}/db/execute HTTP/1.1\r\nHost: a\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+            connection.sendall(f"POST /databases/{name}/db/execute HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
             run(node, "other", "INSERT INTO t VALUES(1, 1)")
         assert not select.select([connection], [], [], 0)[0], "the long statement has ended"
 

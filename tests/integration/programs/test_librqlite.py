@@ -722,7 +722,7 @@ def test_a_lock_that_was_given_up_at_a_frozen_node_gets_no_writer(cluster):
     lock = page_protocol.request(page_protocol.LOCK, transaction=7)
     with socket.create_connection(("127.0.0.1", follower.http), 60) as s:
         follower.pause()
-        s.sendall(b"POST /db/pages/write HTTP/1.1\r\nHost: n\r\nContent-Length: %d\r\n\r\n" % len(lock) + lock)
+        s.sendall(b"POST /db/pages/write HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % len(lock) + lock)
         s.shutdown(socket.SHUT_WR)
         follower.resume()
         assert s.recv(12) != b"HTTP/1.1 200"

@@ -76,7 +76,7 @@ def test_a_hold_cannot_name_another_database(cluster):
     victim = Transaction(node, "other")
     hold = request(HOLD, victim.version, transaction=TRANSACTION)
     with socket.create_connection(("127.0.0.1", node.http), 30) as s:
-        s.sendall(b"POST /databases/own/db/pages/write HTTP/1.1\r\nHost: n\r\nContent-Length: %d\r\n\r\n" % len(hold) + hold)
+        s.sendall(b"POST /databases/own/db/pages/write HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % len(hold) + hold)
         s.shutdown(socket.SHUT_WR)
         s.recv(1)
     assert victim.send(PART).status == 200

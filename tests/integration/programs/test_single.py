@@ -212,7 +212,7 @@ def test_reset_that_the_node_finds_by_writing(cluster, node):
     """The reply to a renewal is due before the node reads the reset of its connection. The standby must not wait for 5 s."""
     def send(operation, token):
         body = struct.pack("<BBQQQQIHH4s", 1, operation, 7, operation, token, 0, 0, holder.getsockname()[1], 4, b"host")
-        holder.sendall(b"POST /leases/app HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        holder.sendall(b"POST /leases/app HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
     with socket.create_connection(("127.0.0.1", node.http), 30) as holder:
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

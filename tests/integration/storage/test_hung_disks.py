@@ -135,7 +135,7 @@ def test_a_hung_backup_folder_fails_no_load(cluster):
     fill(node)
     file = node.request("GET", "/db/backup").body
     with socket.create_connection((node.host, node.http), LIMIT_S) as client:
-        client.sendall(b"PUT /databases/b?timeout=1s HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % len(file) + file[:-1])
+        client.sendall(b"PUT /databases/b?timeout=1s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % len(file) + file[:-1])
         time.sleep(2)
         client.sendall(file[-1:])
         assert client.recv(1000).startswith(b"HTTP/1.1 201")
