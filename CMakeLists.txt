@@ -27,7 +27,7 @@ option(RQ_LLD "link with lld if it is installed: there are more than 150 test pr
 option(RQ_SMALL "optimize for size in the modules that are not on the path of reads and writes" OFF)
 option(RQ_PORTABLE "on Linux, use the code for other systems (src/env/platform)" OFF)
 set(RQ_SANITIZE "" CACHE STRING "sanitizers, comma-separated")
-set(RQ_VERSION "v10.3.0" CACHE STRING "version of rqlite that is reported to clients")
+set(RQ_VERSION "v10.11.2") # the version of rqlite that is reported to clients
 
 include(CTest)
 include(tools/cmake/modules.cmake)

@@ -18,6 +18,7 @@
 #include "facts.h"
 #include "flags_int.h"
 #include "node_config.h"
+#include "query_log.h"
 #include "secrets.h"
 #include "start_watch.h"
 #include <rq/backup/auto_backup.h>
@@ -59,6 +60,7 @@ struct daemon {
     struct secrets secrets;
     uint32_t stop_waits; /* parts that have not stopped yet */
     struct cluster *cluster;
+    struct db_query_log query_log;
     struct capture *capture;         /* NULL: no -cdc-config */
     struct auto_backup *backup;      /* NULL: not started */
     struct past_restore *past;       /* NULL: not requested yet */
@@ -650,6 +652,7 @@ static struct node_config node_config_of(struct daemon *d, const struct raft_tim
     c.report.drain = clients_drain;
     c.report.ctx = d;
     c.db.tag = d->found.tag;
+    c.db.query_log = d->query_log;
     return c;
 }
 
@@ -897,7 +900,8 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .queue = {.capacity = positive_count(f->write_queue_capacity),
                   .batch_size = positive_count(f->write_queue_batch_size),
                   .timeout_ns = f->write_queue_timeout > 0 ? (uint64_t)f->write_queue_timeout : 0,
-                  .transaction = f->write_queue_tx},
+                  .transaction = f->write_queue_tx,
+                  .attempts_max = flags_queue_attempts(f)},
         .transactions = {.idle_ms = flags_ms(f->tx_idle_timeout),
                          .lock_idle_ms = flags_ms(f->tx_lock_idle),
                          .age_ms = flags_ms(f->tx_timeout),
@@ -954,6 +958,8 @@ int daemon_start(struct env *e, const struct daemon_config *config,
                        d->flags->http_cert[0] != '\0' ? "https" : "http", d->flags->http_adv_addr);
     flags_log_unused(e, d->flags);
     int rc = secrets_load(e, d->flags, &d->secrets, why);
+    if (rc == 0)
+        rc = query_log_load(e, d->flags->query_log, &d->query_log, why);
     if (rc == 0)
         rc = capture_create(e, d->flags->cdc_config, &d->capture, why);
     if (rc == 0 && d->capture && d->flags->embedded &&

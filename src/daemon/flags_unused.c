@@ -54,6 +54,7 @@ static void combinations_log(struct env *e, const struct flags *f)
     bool bootstraps = dns || (joins && f->bootstrap_expect > 0);
     const struct rule rules[] = {
         {"on-disk-startup raft-no-freelist-sync", true, "has no effect in this program"},
+        {"cdc-as", true, "has no effect: members report their progress without a user"},
         {"cpu-profile mem-profile trace-profile", true, "has no effect: the file stays empty"},
         {"http-ca-cert", !f->http_verify_client && (!https || f->http_no_verify),
          "has no effect without -http-verify-client, or a verified https:// address in -join"},
@@ -82,6 +83,7 @@ static void combinations_log(struct env *e, const struct flags *f)
          f->raft_non_voter, "has no effect on a read replica: set it on the voters"},
         {"auto-backup", f->raft_non_voter,
          "uploads nothing from a read replica: set it on the voters"},
+        {"query-log", strcasecmp(f->log_level, "warn") == 0, "has no effect with -log-level warn"},
         {"otlp-interval", !f->otlp_endpoint[0], "has no effect without -otlp-endpoint"},
         {"otlp-ca-cert", f->otlp_no_verify, "has no effect with -otlp-no-verify"},
     };

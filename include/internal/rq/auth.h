@@ -59,7 +59,7 @@ enum auth_perm {
     /* Any permission for any database. Required alone; wrong credentials never have it. */
     AUTH_LIST = 1 << 28,
     /* In the plain `perms` of a user, these apply only to the database `default`. */
-    AUTH_OF_DATA = AUTH_EXECUTE | AUTH_QUERY | AUTH_BACKUP | AUTH_LOAD | AUTH_PAGES,
+    AUTH_OF_DATA = AUTH_EXECUTE | AUTH_QUERY | AUTH_BACKUP | AUTH_LOAD | AUTH_PAGES | AUTH_OPTIMIZE,
 };
 
 enum {

@@ -75,7 +75,7 @@ static struct slice envelope_text(struct api_request *r, const struct envelope *
     json_object_begin(&w);
     json_key_str(&w, "results");
     if (has_error_results(r, v))
-        api_error_results_put(&w, v->error, v->marks_unknown);
+        api_error_results_put(r, &w, v->error, v->marks_unknown);
     else
         json_raw(&w, no_text);
     *split = buf_len(text);
@@ -322,7 +322,7 @@ struct endpoint {
 
 static uint32_t encode_options(const struct api_params *p, enum wire_request_kind kind)
 {
-    uint32_t options = 0;
+    uint32_t options = p->error_options;
     options |= api_params_has(p, API_FLAG_ASSOCIATIVE) ? API_ENCODE_ASSOCIATIVE : 0;
     options |= api_params_has(p, API_FLAG_BLOB_ARRAY) ? API_ENCODE_BLOB_ARRAY : 0;
     options |= api_params_has(p, API_FLAG_EXACT_BLOBS) ? API_ENCODE_EXACT_BLOBS : 0;

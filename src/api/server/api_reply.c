@@ -141,9 +141,22 @@ void api_reply_abort(struct api_request *r, const char *why)
     api_conn_close(c);
 }
 
+/* Returns false if memory is short. */
+static bool json_error_write(struct buf *body, struct slice text)
+{
+    struct json_writer w;
+
+    buf_reset(body, 4096);
+    json_writer_init(&w, body, false, 0);
+    json_object_begin(&w);
+    json_put_slice(&w, "error", text);
+    json_object_end(&w);
+    return !body->failed;
+}
+
 void api_reply_error(struct api_request *r, int status, struct wire_failure f, const char *text)
 {
-    const struct api_reply reply = {
+    struct api_reply reply = {
         .status = status,
         .failure = f,
         .content_type = API_TYPE_TEXT,
@@ -152,6 +165,11 @@ void api_reply_error(struct api_request *r, int status, struct wire_failure f, c
         .parts = {slice_str(text_or(text, err_text_of(f.rc))), slice_str("\n")},
     };
     ASSERT(f.rc != 0);
+    if (r->has_json_errors && json_error_write(&r->conn->text, reply.parts[0])) {
+        reply.content_type = API_TYPE_JSON;
+        reply.parts[0] = buf_slice(&r->conn->text);
+        reply.parts[1] = slice_of(NULL, 0);
+    }
     api_reply(r, &reply);
 }
 
@@ -325,7 +343,8 @@ struct api_request *api_op_end(struct api_op *op)
 
 /* pyrqlite and rqlite-js look for errors only in the results, and another status than 200 would make
  * gorqlite and rqlite-js repeat the write. */
-void api_error_results_put(struct json_writer *w, struct slice error, bool unknown)
+void api_error_results_put(const struct api_request *r, struct json_writer *w, struct slice error,
+                           bool unknown)
 {
     struct err_text marked;
 
@@ -336,7 +355,7 @@ void api_error_results_put(struct json_writer *w, struct slice error, bool unkno
     }
     json_array_begin(w);
     json_object_begin(w);
-    json_put_slice(w, "error", error);
+    api_error_put(w, r->params.error_options, 0, error);
     json_object_end(w);
     json_array_end(w);
 }

@@ -192,6 +192,11 @@ const char *client_address(struct client *c)
     return c->address;
 }
 
+struct slice client_url(const struct client *c)
+{
+    return buf_slice(&c->url);
+}
+
 int client_use(struct client *c, const char *host)
 {
     size_t i = 0;
