@@ -25,10 +25,10 @@ void member_advice_on_flags(const struct node *n)
                      "the ID %s is not that of a member: this data directory needs -node-id %s",
                      n->name, conf->members[i].name);
     if (self && self->replica != n->config.non_voter)
-        env_warn(n->env, "cluster",
-                 "%s. To change its role, remove it (DELETE /remove), and restart it with -join",
-                 self->replica ? "this node stays a read replica, also without -raft-non-voter"
-                               : "-raft-non-voter has no effect: this node stays a voter");
+        env_warn(n->env, "cluster", "%s changes its role",
+                 self->replica
+                     ? "this node stays a read replica, also without -raft-non-voter. POST /promote"
+                     : "-raft-non-voter has no effect: this node stays a voter. POST /demote");
 }
 
 void member_advice_check(struct node *n)

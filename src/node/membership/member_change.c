@@ -1,10 +1,12 @@
-/* member_change.c — executes joins, removals and upgrades on the leader, one at a time.
+/* member_change.c — executes joins, removals, changes of roles and upgrades on the leader, one at a
+ * time.
  *
  *   START ─► (old record of that name or address?) REMOVING ─► START
  *         ─► ADDING as learner ─► CATCHING_UP ─► PROMOTING ─► reply
  *         ─► a member at a new address: ADDING with that address ─► CATCHING_UP ─► reply
  *         ─► removal, when enough of the other voters have replied and its clients have left:
  *            REMOVING ─► reply
+ *         ─► another role, when member_role.c allows it: SETTING_ROLE ─► reply
  *         ─► new cluster version, when all members support it and have replied: UPGRADING ─► reply
  *
  * Each step is one CONF entry of Raft (thesis §4.1); a step ends when its entry is committed. A new
@@ -112,8 +114,15 @@ static bool can_commit(const struct node *n, const struct member_change *c,
            p->match >= c->catch_up_index;
 }
 
-/* Returns true if a majority of the voters other than `removed` can commit an entry. */
-static bool quorum_remains(const struct node *n, const struct member_change *c, raft_id removed)
+bool member_change_has_confirmed(const struct node *n, const struct member_change *c, raft_id id)
+{
+    const struct raft_peer_view *p = peer_of(n, id);
+
+    return p && can_commit(n, c, p);
+}
+
+bool member_change_quorum_remains(const struct node *n, const struct member_change *c,
+                                  raft_id removed)
 {
     uint32_t voters = n->view.am_voter && n->id != removed, ready = voters;
 
@@ -172,7 +181,7 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
     struct wire_conf conf = *node_conf(n);
 
     ASSERT(c->step == CHANGE_START);
-    if (!m->voter || quorum_remains(n, c, m->id)) {
+    if (!m->voter || member_change_quorum_remains(n, c, m->id)) {
         const bool is_last_voter = m->voter && conf_quorum(&conf) == 1; /* Raft refuses that */
         if (!is_last_voter && !has_drained(n, c, m->id))
             return;
@@ -346,8 +355,42 @@ static void start_upgrade(struct node *n, struct member_change *c)
     }
 }
 
+static void start_role(struct node *n, struct member_change *c)
+{
+    const struct wire_member *m = conf_member_by_name(node_conf(n), slice_str(c->name));
+    struct wire_conf conf;
+    struct err_text why;
+
+    /* Until then, the outcome of an earlier change may be open. */
+    if (!n->view.committed_in_term || !n->view.conf_committed)
+        return;
+    if (!m) {
+        change_answer(n, c, ERR_NOT_FOUND, "node not found in cluster");
+        return;
+    }
+    if (c->voter ? m->voter : m->replica) {
+        change_answer(n, c, 0, NULL);
+        return;
+    }
+    const int rc = member_role_plan(n, c, m, &conf, &why);
+    if (rc == 0)
+        change_move(n, c, &conf, CHANGE_SETTING_ROLE);
+    else if (rc != ERR_BUSY || has_waited(n, c->started_ms))
+        change_answer(n, c, rc == ERR_BUSY ? ERR_NOT_READY : rc, why.text);
+}
+
+static void role_set(struct node *n, struct member_change *c)
+{
+    env_log(n->env, "store", "node %s %s successfully", c->name, c->voter ? "promoted" : "demoted");
+    change_answer(n, c, 0, NULL);
+}
+
 static void start_change(struct node *n, struct member_change *c)
 {
+    if (c->kind == CHANGE_ROLE) {
+        start_role(n, c);
+        return;
+    }
     if (c->kind == CHANGE_UPGRADE) {
         start_upgrade(n, c);
         return;
@@ -504,6 +547,10 @@ static void change_progress(struct node *n, struct member_change *c)
         if (change_committed(n, c))
             change_answer(n, c, 0, NULL);
         return;
+    case CHANGE_SETTING_ROLE:
+        if (change_committed(n, c))
+            role_set(n, c);
+        return;
     }
 }
 
@@ -547,7 +594,7 @@ void member_change_progress(struct node *n)
         env_timer_arm(&n->membership.change_timer, CHANGE_RETRY_MS * ENV_MS_NS);
 }
 
-/* This node is no longer leader. The reason may be its own removal, which is then complete. */
+/* This node is no longer leader. The reason may be its own removal or demotion, which is then complete. */
 void member_change_on_step_down(struct node *n)
 {
     if (!list_empty(&n->membership.changes)) {
@@ -555,12 +602,15 @@ void member_change_on_step_down(struct node *n)
             LIST_ENTRY(n->membership.changes.next, struct member_change, link);
         if (c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING && change_committed(n, c))
             removed(n, c);
+        else if (c->step == CHANGE_SETTING_ROLE && change_committed(n, c))
+            role_set(n, c);
     }
     while (!list_empty(&n->membership.changes)) {
         struct member_change *c =
             LIST_ENTRY(n->membership.changes.next, struct member_change, link);
-        /* The next leader may still commit a removal that was proposed. */
-        const bool is_in_doubt = c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING;
+        /* The next leader may still commit a removal or a role that was proposed. */
+        const bool is_in_doubt = (c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING) ||
+                                 c->step == CHANGE_SETTING_ROLE;
         change_answer(n, c, is_in_doubt ? ERR_LEADERSHIP_LOST : ERR_NOT_LEADER, NULL);
     }
 }
@@ -668,6 +718,17 @@ int member_change_upgrade(struct node *n, uint32_t version, uint64_t timeout_ms,
     if (!c)
         return ERR_FULL;
     c->version = version;
+    change_submit(c, timeout_ms, done, ctx);
+    return 0;
+}
+
+int member_change_role(struct node *n, struct slice name, bool votes, uint64_t timeout_ms,
+                       node_done_fn *done, void *ctx)
+{
+    struct member_change *c = change_new(n, CHANGE_ROLE, name);
+    if (!c)
+        return ERR_FULL;
+    c->voter = votes;
     change_submit(c, timeout_ms, done, ctx);
     return 0;
 }

@@ -30,11 +30,12 @@ enum member_change_step {
     CHANGE_ADDING,
     CHANGE_CATCHING_UP,
     CHANGE_PROMOTING,
-    CHANGE_UPGRADING
+    CHANGE_UPGRADING,
+    CHANGE_SETTING_ROLE
 };
-enum member_change_kind { CHANGE_JOIN, CHANGE_REMOVAL, CHANGE_UPGRADE };
+enum member_change_kind { CHANGE_JOIN, CHANGE_REMOVAL, CHANGE_UPGRADE, CHANGE_ROLE };
 
-/* One join, removal or rise of the cluster version, on the leader. */
+/* One join, removal, change of a role or rise of the cluster version, on the leader. */
 struct member_change {
     struct list link;
     struct node *node;
@@ -65,6 +66,18 @@ int member_change_remove(struct node *n, struct slice name, uint64_t timeout_ms,
 /* Like node_upgrade, but it is not forwarded. Returns 0 or ERR_FULL. */
 int member_change_upgrade(struct node *n, uint32_t version, uint64_t timeout_ms, node_done_fn *done,
                           void *ctx);
+/* Like node_role_change. Returns 0 or ERR_FULL. */
+int member_change_role(struct node *n, struct slice name, bool votes, uint64_t timeout_ms,
+                       node_done_fn *done, void *ctx);
+/* member_role.c. Returns 0 and the configuration in which member m has the role that c requests;
+ * otherwise `why`, with ERR_BUSY if later replies of members may allow the change. */
+int member_role_plan(const struct node *n, const struct member_change *c,
+                     const struct wire_member *m, struct wire_conf *out, struct err_text *why);
+/* Returns true if the member has replied since c began, and has stored what was committed then. */
+bool member_change_has_confirmed(const struct node *n, const struct member_change *c, raft_id id);
+/* Returns true if a majority of the voters other than `removed` can commit an entry. */
+bool member_change_quorum_remains(const struct node *n, const struct member_change *c,
+                                  raft_id removed);
 void member_change_progress(struct node *n);
 /* On the leader: returns true if the member has replied within the heartbeat timeout. */
 bool member_has_recent_contact(const struct node *n, raft_id id);

@@ -273,7 +273,7 @@ bool join_is_complete(const struct node *n, bool as_voter)
 
     node_status_get(n, &s);
     const struct node_member_view *self = node_status_self(&s);
-    return s.has_leader && self && (self->voter || !as_voter) && !self->has_moved;
+    return s.has_leader && self && (self->voter || self->replica || !as_voter) && !self->has_moved;
 }
 
 void join_cancel(struct join *j)

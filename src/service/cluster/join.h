@@ -38,7 +38,8 @@ int join_start(struct env *e, struct node *n, const struct join_config *config,
 /* Returns true if the node must not exit when its time for joining is over: it is receiving data
  * from a leader, or it is a member whose vote the others may need. */
 bool join_must_go_on(const struct node *n);
-/* Returns true if the node is a member at its present address, and knows a leader. With `as_voter` it must have its vote. */
+/* Returns true if the node is a member at its present address, and knows a leader.
+ * With `as_voter` it must have its vote, unless it was demoted. */
 bool join_is_complete(const struct node *n, bool as_voter);
 /* done() will not be called. j may be NULL. Call it before the node is stopped. */
 void join_cancel(struct join *j);
