@@ -62,6 +62,13 @@ struct db_repairer {
     void *ctx;
 };
 
+/* -query-log: which statements of clients are logged. */
+struct db_query_log {
+    bool is_on;
+    bool shows_values; /* the values of parameters replace their variables */
+    uint64_t min_ns;   /* a statement that ends sooner is not logged */
+};
+
 struct db_config {
     uint64_t id;       /* of the database, for its entries; 0: `default` */
     const char *label; /* the start of its log lines; borrowed until db_close; NULL: none */
@@ -87,10 +94,11 @@ struct db_config {
     const _Atomic uint64_t *start_index; /* borrowed until db_close; NULL: 0 */
     bool concurrent_transactions;        /* -tx-concurrent */
     const char *rebuild_prefix; /* -fk-rebuild-prefix; borrowed until db_close; NULL: none */
-    uint32_t statement_cache;   /* prepared statements cached per connection; 0: none */
-    uint32_t delta_bytes;       /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
-    uint32_t cache_pages;       /* page cache of each connection in pages, >= 10 */
-    uint64_t wal_limit_bytes;   /* of the frames between two checkpoints */
+    struct db_query_log query_log;
+    uint32_t statement_cache; /* prepared statements cached per connection; 0: none */
+    uint32_t delta_bytes;     /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
+    uint32_t cache_pages;     /* page cache of each connection in pages, >= 10 */
+    uint64_t wal_limit_bytes; /* of the frames between two checkpoints */
     /* For one of many databases: */
     /* Limits the caches of each connection, and retained pages in memory; 0: no limit. */
     uint64_t share_bytes;
@@ -206,8 +214,9 @@ struct db_sink_ops {
     /* Return a value other than 0 to stop (too big, out of memory). */
     int (*row)(struct db_sink *s, const struct db_value *values, uint32_t count);
     void (*end)(struct db_sink *s, uint64_t elapsed_ns);
-    /* as_query: the statement was executed as a query. text: borrowed. */
-    void (*error)(struct db_sink *s, bool as_query, struct slice text);
+    /* as_query: the statement was executed as a query. sqlite_rc: SQLite's extended result code; 0:
+     * not known. text: borrowed. */
+    void (*error)(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text);
     /* The complete request failed; earlier results are invalid (top-level "error"). */
     void (*request_error)(struct db_sink *s, struct slice text);
 };
@@ -298,6 +307,8 @@ struct db_write {
     struct db_sink *sink; /* may be NULL for WIRE_STEP_ROLLBACK, and with of_program */
     bool qualify_columns;
     bool describe; /* the statements are described, not executed */
+    /* The outcome of a key includes the result codes of errors. Needs CLUSTER_VERSION_1_4. */
+    bool stores_codes;
     struct db_limit limit;
     struct wire_session session;
     enum wire_step step;  /* at most WIRE_STEP_ROLLBACK */

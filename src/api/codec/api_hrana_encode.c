@@ -200,9 +200,11 @@ static void failure(struct typed *t, uint8_t kind, struct slice text)
     t->outcome = (struct db_outcome){0};
 }
 
-static void typed_error(struct db_sink *s, bool as_query, struct slice text)
+static void typed_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     (void)as_query;
+    if (typed_of(s)->outcome.sqlite_rc == 0) /* a queued write reports no outcome */
+        typed_of(s)->outcome = (struct db_outcome){.sqlite_rc = sqlite_rc, .error_offset = -1};
     failure(typed_of(s), API_RECORD_STATEMENT_ERROR, text);
 }
 

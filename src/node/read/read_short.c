@@ -327,6 +327,9 @@ static bool may_be_short(const struct request_pending *req)
     /* An extension can replace any function or collation, and no limit interrupts its code. */
     if (db_extensions(d->env)->count > 0)
         return false;
+    /* An attempt can be abandoned, so it logs nothing. It takes less than any other threshold. */
+    if (d->node->config.db.query_log.is_on && d->node->config.db.query_log.min_ns == 0)
+        return false;
     if (f->kind == WIRE_PAGES || req->args.health || req->payload->len > LIMIT_SHORT_REQUEST_BYTES)
         return false;
     return !has_settings && !describes && !has_short_timeout;

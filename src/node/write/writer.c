@@ -12,10 +12,12 @@
  * Writes are lost with the leadership unless their last entry was proposed. Their requests are then
  * dispatched again. The database takes them back when it applies an entry of a newer term. */
 #include "node_int.h"
+
 #include <rq/db/journal.h>
 #include <rq/db/keys.h>
 #include <rq/db/space.h>
 #include <rq/node/clock.h>
+#include <rq/node/version.h>
 
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
 
@@ -445,6 +447,7 @@ static void batch_add(struct database *d, struct list *queue)
         .calls = request_calls(req),
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = req->args.f.step && (req->args.f.encode_options & codec->describe_option) != 0,
+        .stores_codes = node_cluster_version(d->node) >= CLUSTER_VERSION_1_4,
         .limit = {request_quota_deadline(req, d->node->config.write_timeout_ns), &req->canceled},
         .session = req->args.f.session,
         .step = req->args.f.step,

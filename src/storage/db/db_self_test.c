@@ -57,16 +57,17 @@ static void write_ignore(struct db_sink *s, int64_t last_insert_id, int64_t rows
     (void)elapsed_ns;
 }
 
-static void error_ignore(struct db_sink *s, bool as_query, struct slice text)
+static void error_ignore(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     (void)s;
     (void)as_query;
+    (void)sqlite_rc;
     (void)text;
 }
 
 static void request_error_ignore(struct db_sink *s, struct slice text)
 {
-    error_ignore(s, false, text);
+    error_ignore(s, false, 0, text);
 }
 
 static const struct db_sink_ops sink_ops = {.reset = reset_ignore,

@@ -218,8 +218,9 @@ struct db_authorizer {
      * it in the connection and does not report it. */
     uint8_t auto_vacuum;
     /* What the statements have done since the owner cleared these fields. */
-    bool temporary; /* created a temporary object */
-    bool settings;  /* set a PRAGMA of struct db_session */
+    bool temporary;      /* created a temporary object */
+    bool settings;       /* set a PRAGMA of struct db_session */
+    bool analysis_limit; /* set that PRAGMA */
     /* Properties of the statement being prepared, including triggers and foreign key actions: */
     bool statistics;      /* it changes sqlite_stat1 */
     bool triggers;        /* it uses triggers or views */
@@ -498,9 +499,10 @@ struct db_run {
     struct env *env;
     enum db_run_mode mode;
     bool qualify;
-    bool tables;            /* the sink needs the table names of the columns */
-    struct db_sink *sink;   /* NULL: results are discarded */
-    struct db_calls *calls; /* NULL: the statements are not measured */
+    bool tables;                    /* the sink needs the table names of the columns */
+    struct db_sink *sink;           /* NULL: results are discarded */
+    struct db_calls *calls;         /* NULL: the statements are not measured */
+    const struct db_config *config; /* for its query log; NULL: nothing is logged */
     uint64_t deadline_ns;
     const char *timeout_text;
     const char *rebuild_prefix;   /* see db_config */

@@ -14,6 +14,7 @@ struct db_outcome_record {
     struct db_sink sink;    /* must be the first field */
     struct db_sink *client; /* also receives the results */
     bool qualify;           /* the client requested "table.column" */
+    bool stores_codes;      /* see struct db_write */
     bool client_full;       /* the client accepts no more rows of this statement */
     enum db_note note;      /* of the next request error; 0: none */
     struct buf bytes;
@@ -21,7 +22,7 @@ struct db_outcome_record {
 void db_outcome_init(struct db_outcome_record *r);
 void db_outcome_fini(struct db_outcome_record *r);
 /* Returns the sink for one request. Run the request with db_run.tables set. */
-struct db_sink *db_outcome_begin(struct db_outcome_record *r, struct db_sink *client, bool qualify);
+struct db_sink *db_outcome_begin(struct db_outcome_record *r, const struct db_write *req);
 /* Get the recorded outcome, which is borrowed until the next begin. Beyond bytes_max, it only
  * says that it was too large. Returns 0, ERR_NOMEM. */
 int db_outcome_end(struct db_outcome_record *r, uint64_t bytes_max, struct slice *outcome);
@@ -426,6 +427,8 @@ int db_cond_evaluate(struct db *d, const struct wire_cmd *cmd, struct db_run *ru
 
 /* Around automatic maintenance: begin limits the rows that ANALYZE reads; end removes that limit,
  * and records the time of the run, also of a failed one. */
+/* After a request that has set PRAGMA analysis_limit. Returns 0 or a system error. */
+int db_analysis_limit_reset(struct db *d);
 int db_maintenance_begin(struct db *d); /* both return 0 or a system error */
 int db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns);
 

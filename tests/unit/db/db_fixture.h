@@ -130,8 +130,9 @@ static void on_end(struct db_sink *s, uint64_t elapsed)
     record_printf((struct record *)s, "end\n");
 }
 
-static void on_error(struct db_sink *s, bool as_query, struct slice text)
+static void on_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
+    (void)sqlite_rc;
     record_printf((struct record *)s, "error%s %.*s\n", as_query ? " query" : "", (int)text.len,
                   (const char *)text.data);
 }

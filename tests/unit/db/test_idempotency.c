@@ -88,7 +88,7 @@ static void test_names_are_qualified_or_the_retry_fails(void **state)
 
     (void)state;
     db_outcome_init(&record);
-    struct db_sink *sink = db_outcome_begin(&record, &client, false);
+    struct db_sink *sink = db_outcome_begin(&record, &(struct db_write){.sink = &client});
     sink->ops->columns(sink, &c);
     assert_int_equal(db_outcome_end(&record, UINT64_MAX, &outcome), 0);
     for (unsigned long k = 1; fired; k++) {

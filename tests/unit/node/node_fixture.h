@@ -76,10 +76,11 @@ static void on_changed(struct db_sink *s, int64_t id, int64_t rows, uint64_t ns)
     (void)rows;
     (void)ns;
 }
-static void on_error(struct db_sink *s, bool as_query, struct slice text)
+static void on_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     (void)s;
     (void)as_query;
+    (void)sqlite_rc;
     if (!t.statements_may_fail)
         fail_msg("%.*s", (int)text.len, (const char *)text.data);
 }

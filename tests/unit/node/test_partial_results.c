@@ -62,10 +62,11 @@ static void on_end(struct db_sink *s, uint64_t elapsed_ns)
     (void)s;
     (void)elapsed_ns;
 }
-static void on_error(struct db_sink *s, bool as_query, struct slice text)
+static void on_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     (void)s;
     (void)as_query;
+    (void)sqlite_rc;
     if (!t.interrupts)
         fail_msg("%.*s", (int)text.len, (const char *)text.data);
 }

@@ -1,7 +1,9 @@
-/* db_calls.c — measures the statements of a request for db_run.c (rq/db/calls.h). A statement begins
+/* db_calls.c — measures the statements of a request for db_run.c (rq/db/calls.h), and writes the query log. A statement begins
  * when the previous one has ended, so each needs one reading of the clock. A lack of memory loses
  * calls, but never fails a statement. */
 #include "db_int.h"
+
+#include <rq/util/clamp.h>
 
 void db_calls_reset(struct db_calls *c)
 {
@@ -47,6 +49,33 @@ NOINLINE void db_stmt_normalize(struct db_stmt *s, struct db_stmts *cache, struc
         s->bytes += normalized.len;
         cache->bytes += normalized.len;
     }
+}
+
+/* ---- the query log --------------------------------------------------------------------------- */
+
+/* Returns false if the text with its values could be far longer than a line of the log. */
+static bool is_expandable(const struct db_run *r)
+{
+    enum { BYTES_MAX = 4096 };
+    size_t bytes = r->at.sql.len;
+
+    for (uint32_t i = 0; i < r->params.count && bytes <= BYTES_MAX; i++)
+        bytes += 1 + r->params.at[i].bytes.len;
+    return bytes <= BYTES_MAX;
+}
+
+NOINLINE static void query_log(const struct db_run *r, uint64_t ns)
+{
+    enum { SHOWN_BYTES_MAX = 3000 }; /* leaves room for the duration */
+    const bool expands = r->config->query_log.shows_values && is_expandable(r);
+    char *expanded = expands ? sqlite3_expanded_sql(r->at.stmt->stmt) : NULL;
+    const struct slice sql = slice_trim(expanded ? slice_str(expanded) : r->at.sql);
+
+    env_log(r->env, "db-query", "%s%.*s%s (%llu.%03llums)", text_or(r->config->label, ""),
+            (int)min_u64(sql.len, SHOWN_BYTES_MAX), (const char *)sql.data,
+            sql.len > SHOWN_BYTES_MAX ? "..." : "", (unsigned long long)(ns / ENV_MS_NS),
+            (unsigned long long)(ns % ENV_MS_NS / 1000));
+    sqlite3_free(expanded);
 }
 
 /* ---- calls ----------------------------------------------------------------------------------- */
@@ -125,6 +154,8 @@ void db_call_end(const struct db_run *r, bool ok)
                                .max_ns = ns};
 
     r->calls->has_error |= !ok;
+    if (s && r->config && r->config->query_log.is_on && ns >= r->config->query_log.min_ns)
+        query_log(r, ns);
     /* Tools ask for the plans of the listed statements, which must not add to that list. */
     if (s ? s->is_explain : sql_begins_with(r->at.sql, "EXPLAIN"))
         return;

@@ -23,8 +23,9 @@ enum value {
     /* In a write: stored in the file. In a query: an error, because the client would lose
      * it silently. */
     VALUE_CHANGE,
-    VALUE_OPTIMIZE, /* like CHANGE, but a query ignores it */
-    VALUE_FIXED,    /* an error, unless it is the value that is always in effect */
+    VALUE_OPTIMIZE,       /* like CHANGE, but a query ignores it */
+    VALUE_ANALYSIS_LIMIT, /* like OPTIMIZE; it ends with the request */
+    VALUE_FIXED,          /* an error, unless it is the value that is always in effect */
 };
 
 struct pragma_rule {
@@ -39,7 +40,7 @@ struct pragma_rule {
 #define MANAGED " is managed by the node: leave this statement out"
 
 static const struct pragma_rule pragma_rules[] = {
-    {"analysis_limit", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
+    {"analysis_limit", PLAIN_SHOW, VALUE_ANALYSIS_LIMIT, NULL, NULL},
     {"application_id", PLAIN_SHOW, VALUE_CHANGE, NULL, NULL},
     {"auto_vacuum", PLAIN_SHOW, VALUE_CHANGE, NULL, NULL},
     {"automatic_index", PLAIN_SHOW, VALUE_IGNORED, NULL, NULL},
@@ -317,6 +318,9 @@ static int value_check(struct db_authorizer *g, const struct pragma_rule *rule, 
     case VALUE_CHANGE:
         return writes ? change_check(g, rule, value, refusal) : refuse(refusal, query_changes_text);
     case VALUE_OPTIMIZE:
+        return writes ? SQLITE_OK : SQLITE_IGNORE;
+    case VALUE_ANALYSIS_LIMIT:
+        g->analysis_limit |= writes;
         return writes ? SQLITE_OK : SQLITE_IGNORE;
     case VALUE_FIXED:
         if (!writes && is_named(rule, "query_only")) /* it is in effect */

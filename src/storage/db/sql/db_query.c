@@ -410,6 +410,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         .qualify = q->qualify_columns,
         .sink = q->step ? step_begin(r, q) : q->sink,
         .calls = q->calls,
+        .config = &r->db->config,
         .session = &r->session,
         .deadline_ns = q->deadline_ns,
         .timeout_text = q->timeout_text ? q->timeout_text : "query timeout",

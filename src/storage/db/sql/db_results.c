@@ -156,13 +156,13 @@ static void on_end(struct db_sink *s, uint64_t elapsed_ns)
         client->ops->end(client, elapsed_ns);
 }
 
-static void on_error(struct db_sink *s, bool as_query, struct slice text)
+static void on_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     struct db_results *r = results_of(s);
 
     fold_bytes(r, ITEM_ERROR, text);
     if (r->client)
-        r->client->ops->error(r->client, as_query, text);
+        r->client->ops->error(r->client, as_query, sqlite_rc, text);
 }
 
 /* Such an error ends the transaction, so it needs no digest. */

@@ -256,7 +256,7 @@ static bool fail(const struct db_run *r, bool as_query, int sqlite_rc, const cha
         (void)err_set(r->failure, 0, "%s", text);
     db_run_report_outcome(r->sink, r->conn, sqlite_rc, false);
     if (r->sink)
-        r->sink->ops->error(r->sink, as_query, db_vector_index_error(text));
+        r->sink->ops->error(r->sink, as_query, sqlite_rc, db_vector_index_error(text));
     return false;
 }
 

@@ -110,11 +110,12 @@ static int on_row(struct db_sink *s, const struct db_value *values, uint32_t cou
     return j->differs || !j->exactly; /* stop: the result is known */
 }
 
-static void on_error(struct db_sink *s, bool as_query, struct slice text)
+static void on_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     struct checker *j = checker_of(s);
 
     (void)as_query;
+    (void)sqlite_rc;
     (void)err_set(j->why, ERR_SQL, "condition: %.*s",
                   text.len < ERR_TEXT_MAX ? (int)text.len : ERR_TEXT_MAX, (const char *)text.data);
 }

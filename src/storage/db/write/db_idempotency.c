@@ -99,7 +99,7 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
         return rc;
     if (!found->known) {
         found->print = print;
-        *sink = db_outcome_begin(record, req->sink, req->qualify_columns);
+        *sink = db_outcome_begin(record, req);
         return 0;
     }
     PROBE(KEY_REPLAYED, found->print == print);

@@ -53,21 +53,22 @@ static void on_end(struct db_sink *s, [[maybe_unused]] uint64_t elapsed_ns)
     reducer_of(s)->successes++;
 }
 
-/* An error after the last statement, as of a COMMIT, becomes the error of that statement. */
-static void on_request_error(struct db_sink *s, struct slice text)
+static void on_error(struct db_sink *s, [[maybe_unused]] bool as_query, int sqlite_rc,
+                     struct slice text)
 {
     struct reducer *r = reducer_of(s);
 
     if (r->unsent == 0) /* its last statement has failed already */
         return;
     blanks_send(r, r->successes < r->unsent ? r->successes : r->unsent - 1);
-    r->client->ops->error(r->client, false, text);
+    r->client->ops->error(r->client, false, sqlite_rc, text);
     r->unsent--;
 }
 
-static void on_error(struct db_sink *s, [[maybe_unused]] bool as_query, struct slice text)
+/* An error after the last statement, as of a COMMIT, becomes the error of that statement. */
+static void on_request_error(struct db_sink *s, struct slice text)
 {
-    on_request_error(s, text);
+    on_error(s, false, 0, text);
 }
 
 static int requests_run(struct db *d, struct db_write *whole, const struct wire_cmd *cmd,

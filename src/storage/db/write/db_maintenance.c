@@ -16,6 +16,14 @@ static int analysis_limit(struct db *d, int rows)
     return db_exec_internal(&d->writer.authorizer, sql, NULL);
 }
 
+int db_analysis_limit_reset(struct db *d)
+{
+    const int rc = analysis_limit(d, 0);
+
+    d->writer.authorizer.analysis_limit = rc != 0;
+    return rc;
+}
+
 static bool is_vacuum(const struct wire_cmd *cmd)
 {
     struct wire_cmd c = *cmd;

@@ -8,6 +8,7 @@
  *              'w' i64 last_insert_id, i64 rows      'x' u8 as_query, text         an error
  *              'c' u32 count, count × (name, table, decltype: texts)
  *              'r' values, as many as there are columns
+ *              'y' u32 SQLite's result code, then as 'x'; from cluster version 3 on
  *              'X' u8 note or 0, text                the request error; earlier calls are void
  *   text:      u32 length, bytes
  *   value:     u8 type; INTEGER i64; REAL f64 bits; TEXT, BLOB as a text
@@ -154,12 +155,14 @@ static void on_end(struct db_sink *s, uint64_t elapsed_ns)
     (void)buf_append_byte(&r->bytes, 'e');
 }
 
-static void on_error(struct db_sink *s, bool as_query, struct slice text)
+static void on_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     struct db_outcome_record *r = record_of(s);
 
-    r->client->ops->error(r->client, as_query, text);
-    (void)buf_append_byte(&r->bytes, 'x');
+    r->client->ops->error(r->client, as_query, sqlite_rc, text);
+    (void)buf_append_byte(&r->bytes, r->stores_codes ? 'y' : 'x');
+    if (r->stores_codes)
+        db_append_u32(&r->bytes, (uint32_t)sqlite_rc);
     (void)buf_append_byte(&r->bytes, as_query);
     put_text(&r->bytes, text);
 }
@@ -195,7 +198,7 @@ void db_outcome_fini(struct db_outcome_record *r)
     buf_fini(&r->bytes);
 }
 
-struct db_sink *db_outcome_begin(struct db_outcome_record *r, struct db_sink *client, bool qualify)
+struct db_sink *db_outcome_begin(struct db_outcome_record *r, const struct db_write *req)
 {
     static const struct db_sink_ops ops = {
         .reset = on_reset,
@@ -210,8 +213,9 @@ struct db_sink *db_outcome_begin(struct db_outcome_record *r, struct db_sink *cl
     };
 
     r->sink.ops = &ops;
-    r->client = client;
-    r->qualify = qualify;
+    r->client = req->sink;
+    r->qualify = req->qualify_columns;
+    r->stores_codes = req->stores_codes;
     r->client_full = false;
     r->note = 0;
     buf_reset(&r->bytes, LIMIT_KEY_OUTCOME_BYTES);
@@ -323,15 +327,16 @@ static void replay_row(struct replay *p)
         p->client_full = p->client->ops->row(p->client, p->values, p->count) != 0;
 }
 
-static void replay_error(struct replay *p, bool of_request)
+static void replay_error(struct replay *p, uint8_t call)
 {
+    const int sqlite_rc = call == 'y' ? (int)(get_u32(take(p, 4)) & INT32_MAX) : 0;
     uint8_t flag = *take(p, 1);
     struct slice text = take_text(p);
 
     if (p->bad)
         return;
-    if (!of_request) {
-        p->client->ops->error(p->client, flag != 0, text);
+    if (call != 'X') {
+        p->client->ops->error(p->client, flag != 0, sqlite_rc, text);
         return;
     }
     if (flag && p->client->ops->note)
@@ -362,8 +367,9 @@ static int replay_call(struct replay *p)
         ops->end(p->client, 0);
         return 0;
     case 'x':
+    case 'y':
     case 'X':
-        replay_error(p, call == 'X');
+        replay_error(p, call);
         return 0;
     default:
         return ERR_CORRUPT;

@@ -363,6 +363,8 @@ static int body_run(struct request *exec)
     if (exec->run.dump)
         (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     int ended = maintenance ? db_maintenance_end(exec->d, &whole, exec->failed, began_ns) : 0;
+    if (ended == 0 && exec->run.authorizer->analysis_limit)
+        ended = db_analysis_limit_reset(exec->d);
     return rc ? rc : ended;
 }
 
@@ -390,6 +392,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .sink = sink,
         .calls =
             exec->cmd.flags & (WIRE_CMD_LOAD_TEXT | WIRE_CMD_MAINTENANCE) ? NULL : exec->req->calls,
+        .config = &d->config,
         .timeout_text = "execute timeout",
         .rebuild_prefix = d->config.rebuild_prefix,
         .session = &writer->session,
