@@ -12,7 +12,7 @@ static const struct cli_flag flag_table[] = {
 #define FLAG_ROW(kind, field, name, value) {name, CLI_##kind, offsetof(struct flags, field)},
     FLAGS_TABLE(FLAG_ROW)
 #undef FLAG_ROW
-    /* Older names (daemon.md §12.2, P-5). */
+    /* Other names (daemon.md §12.2, P-5). */
     {"raft-timeout", CLI_TIME, offsetof(struct flags, raft_heartbeat_timeout)},
     {"otlp-metrics-interval", CLI_TIME, offsetof(struct flags, otlp_interval)},
 };
@@ -77,6 +77,7 @@ enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct 
         /* For these two flags 0 is the default, but an error if it is given (flags_check_reap). */
         out->reap_given |= strcmp(taken->name, "raft-reap-node-timeout") == 0;
         out->reap_read_only_given |= strcmp(taken->name, "raft-reap-read-only-node-timeout") == 0;
+        out->queue_retry_given |= strcmp(taken->name, "write-queue-retry") == 0;
         out->snapshot_threshold_given |=
             strcmp(taken->name, "raft-snap") == 0 || strcmp(taken->name, "raft-snap-wal-size") == 0;
     }

@@ -14,9 +14,9 @@ enum { PATHS_BYTES_MAX = 64 * 1024 };
 static const char of_process[] = "version log-timezone cpu-profile mem-profile trace-profile";
 static const char of_http[] =
     "http-adv-addr http-allow-origin http-cert http-key http-verify-client http-verify-common-name "
-    "libsql-local-reads "
+    "http-pprof libsql-local-reads "
     "database-domain database-auto-create write-queue-capacity write-queue-batch-size "
-    "write-queue-timeout write-queue-tx";
+    "write-queue-timeout write-queue-tx write-queue-retry";
 static const char with_path[] =
     "extensions-path http-ca-cert http-cert http-key auth auth-jwt-key-file node-secret-file "
     "node-ca-cert node-cert node-key auto-backup auto-restore otlp-ca-cert otlp-cert otlp-key "

@@ -29,11 +29,13 @@ static const struct help help_table[] = {
     {"log-timezone",
      "UTC, local or a name like Europe/Berlin; unset: UTC, without an offset in text lines"},
     {"log-slow", "log requests that compute or wait for the writer this long; 0: off"},
+    {"query-log", "log statements with their values: stderr for all, or a configuration file"},
 
     {NULL, "HTTP API"},
     {"http-addr", "address the HTTP API listens on"},
     {"http-adv-addr", "address of the HTTP API that is advertised; unset: -http-addr"},
     {"http-allow-origin", "the other origin whose web pages may use the node, or *; unset: none"},
+    {"http-pprof", "serve /debug/pprof, which has only the command line"},
     {"database-domain", "the host NAME.DOMAIN chooses the database NAME; unset: no host does"},
     {"database-auto-create", "create a database at its first use, if the user may create it"},
     {"libsql-local-reads", "libSQL's clients read this node's copy, without asking the leader"},
@@ -42,6 +44,7 @@ static const struct help help_table[] = {
     {"raft-addr", "address this node listens on for other nodes"},
     {"raft-adv-addr", "address that is advertised to other nodes; unset: -raft-addr"},
     {"cluster-connect-timeout", "limit on connecting to another node"},
+    {"node-max-request-size", "largest request that another node may forward, bytes; 0: any"},
     {"compress-snap-transport", "compress snapshots that are sent to other nodes"},
 
     {NULL, "Security: users and secrets"},
@@ -128,6 +131,7 @@ static const struct help help_table[] = {
     {"write-queue-batch-size", "requests written together"},
     {"write-queue-timeout", "how long a request waits for others to be written with"},
     {"write-queue-tx", "each queued request is one transaction"},
+    {"write-queue-retry", "drop a batch after so many repetitions; unset: never"},
 
     {NULL, "Transactions over several requests"},
     {"tx-concurrent", "transactions are concurrent, unless a database has its own setting"},
@@ -153,6 +157,7 @@ static const struct help help_table[] = {
     {NULL, "Row changes and monitoring"},
     {"cdc-config",
      "capture row changes: a URL, stdout, stream (only /db/changes), or a configuration file"},
+    {"cdc-as", "accepted for compatibility; has no effect"},
     {"otlp-endpoint", "host:port of an OpenTelemetry collector (gRPC)"},
     {"otlp-interval", "export period"},
     {"otlp-insecure", "without TLS"},

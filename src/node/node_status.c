@@ -17,6 +17,7 @@ static void status_members(const struct node *n, struct node_status *out)
         memcpy(v->name, m->name, sizeof(v->name));
         memcpy(v->addr, m->addr, sizeof(v->addr));
         v->voter = m->voter;
+        v->replica = m->replica;
         v->leader = m->id == n->view.leader;
         v->self = m->id == n->id && n->view.am_member; /* not its predecessor */
         v->has_moved = v->self && strcmp(m->addr, n->raft_addr) != 0;

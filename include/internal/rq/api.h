@@ -127,7 +127,8 @@ struct api_config {
         uint32_t capacity, batch_size; /* requests; 0 has the effect of 1 */
         /* A batch waits at most this long for more requests; 0: no limit. */
         uint64_t timeout_ns;
-        bool transaction; /* each batch is one transaction */
+        bool transaction;      /* each batch is one transaction */
+        uint64_t attempts_max; /* a batch is dropped after so many have failed; 0: never */
     } queue;
     /* Transactions over several requests (docs/use/transactions.md). 0: the default in
      * rq/limits.h. */
@@ -155,6 +156,7 @@ struct api_config {
             bool lacks_credentials, lacks_https, lacks_node_credentials;
             bool lacks_backup; /* false on a read replica, which uploads nothing */
         } checklist;
+        bool serves_pprof;       /* -http-pprof */
         const char *db_path;     /* path of the SQLite file; NULL: in memory */
         const char *const *args; /* command line, NULL-terminated; borrowed until api_destroy */
         /* Interfaces of the machine; borrowed until api_destroy. */

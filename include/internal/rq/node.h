@@ -143,10 +143,11 @@ struct node_config {
         uint64_t wait_ms;      /* limit of a wait behind transactions; 0: LIMIT_WRITER_WAIT_MS */
         uint64_t abandoned_ms; /* without a request, if nothing waits; 0: LIMIT_TRANSACTION_MS */
     } transaction;
-    struct limits limits;       /* replaces db.limits */
-    size_t unpublished_bytes;   /* 0: LIMIT_UNPUBLISHED_BYTES */
-    size_t part_bytes;          /* 0: LIMIT_PART_BYTES */
-    uint64_t entry_cache_bytes; /* 0: LIMIT_ENTRY_CACHE_BYTES */
+    struct limits limits;         /* replaces db.limits */
+    uint64_t forwarded_bytes_max; /* -node-max-request-size; 0: only the other limits apply */
+    size_t unpublished_bytes;     /* 0: LIMIT_UNPUBLISHED_BYTES */
+    size_t part_bytes;            /* 0: LIMIT_PART_BYTES */
+    uint64_t entry_cache_bytes;   /* 0: LIMIT_ENTRY_CACHE_BYTES */
     struct node_snapshot_config {
         uint64_t entries; /* -raft-snap: entries between snapshots, per open database; 0: 8192 */
         /* -raft-snap-wal-size: bytes in the WAL between two snapshots; 0: not checked. */
@@ -584,7 +585,8 @@ enum cluster_conflict_kind {
 enum { NODE_SQLITE_MAX = 31 };
 struct node_member_view {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
-    bool voter, leader, self;
+    bool voter, replica; /* neither: it is joining as a voter */
+    bool leader, self;
     bool has_moved;                /* it is this node, which now has another address */
     bool has_this_directory;       /* also if this node was started with another ID */
     bool connected;                /* in either direction */

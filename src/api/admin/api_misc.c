@@ -8,6 +8,10 @@ void api_pprof(struct api_request *r)
 {
     const struct api *a = r->conn->api;
     struct buf text;
+    if (!a->facts.serves_pprof) {
+        api_refuse_empty(r, ERR_NOT_FOUND, false);
+        return;
+    }
     if (!slice_equal_str(r->path, "/debug/pprof/cmdline")) {
         api_refuse(r, ERR_NOT_FOUND, "Unknown profile");
         return;

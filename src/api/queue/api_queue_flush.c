@@ -1,6 +1,6 @@
 /* api_queue_flush.c — sends batches of queued writes to src/node. One batch is in progress at a
  * time, until src/node reports that it was applied. Each failure is followed by another attempt a
- * second later, with the same payload and the same idempotency key. So a failed attempt may have
+ * second later, unless -write-queue-retry limits them. It has the same payload and idempotency key. So a failed attempt may have
  * been written, by this leader or the next one: the batch is applied only once (rq/db.h,
  * idempotency keys). Called by api_queue_request.c, by api.c when the server stops, and by its
  * timer.
@@ -125,7 +125,9 @@ static void attempt_failed(struct api_queued *d, int rc, const char *text)
     const struct api_queue_batch *b = &d->queue.batch;
     const char *error_text = text && text[0] != '\0' ? text : err_text_of(rc);
     /* A database that still has a record was only renamed; the next attempt uses its new name. */
-    bool again = rc == ERR_NO_DATABASE ? record_of(d) != NULL : !refused_for_good(rc);
+    const bool can_succeed = rc == ERR_NO_DATABASE ? record_of(d) != NULL : !refused_for_good(rc);
+    const uint64_t attempts_max = d->queue.config.attempts_max;
+    const bool again = can_succeed && (attempts_max == 0 || d->attempts + 1 < attempts_max);
     count_failure(d, rc);
     if (!again || d->attempts % LOG_EVERY == 0)
         env_error(d->api->env, "http", "queued batch %llu of %u requests%s%s: %s%s",

@@ -93,6 +93,24 @@ static void incoming_count(struct node_counters *c, const struct wire_forward *f
     c->served.backups += kind == WIRE_BACKUP;
 }
 
+/* Replies and returns true if the request exceeds -node-max-request-size. */
+static bool size_refuses(struct incoming_request *s, size_t bytes)
+{
+    const uint64_t bytes_max = s->node->config.forwarded_bytes_max;
+    struct err_text why;
+
+    if (bytes_max == 0 || bytes <= bytes_max)
+        return false;
+    (void)err_set(&why, 0,
+                  "the forwarded request has %zu bytes, but node %s has -node-max-request-size "
+                  "%llu: raise that, or send the request directly to that node",
+                  bytes, s->node->name, (unsigned long long)bytes_max);
+    incoming_end(s, &(struct node_answer){.rc = ERR_TOO_BIG,
+                                          .outcome = WIRE_OUTCOME_NOT_EXECUTED,
+                                          .reason = why.text});
+    return true;
+}
+
 static void run_forward(struct incoming_request *s, struct slice body)
 {
     const struct peer_conns_entry *from = peer_conns_find(s->node, s->conn);
@@ -100,6 +118,8 @@ static void run_forward(struct incoming_request *s, struct slice body)
     struct wire_pages_request pages;
     struct wire_cmd cmd;
 
+    if (size_refuses(s, body.len))
+        return;
     int rc = wire_forward_get(body, &r.f);
     /* A backup is validated where it is created. A node reads pages only from its own database. */
     if (rc == 0 && r.f.kind == WIRE_PAGES)

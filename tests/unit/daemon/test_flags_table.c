@@ -20,6 +20,8 @@
     X("http-addr", TEXT, "localhost:4001")                                                         \
     X("http-adv-addr", TEXT, "")                                                                   \
     X("http-allow-origin", TEXT, "")                                                               \
+    X("http-pprof", BOOL, "false")                                                                 \
+    X("query-log", TEXT, "")                                                                       \
     X("database-domain", TEXT, "")                                                                 \
     X("database-auto-create", BOOL, "false")                                                       \
     X("libsql-local-reads", BOOL, "false")                                                         \
@@ -39,6 +41,7 @@
     X("node-verify-server-name", TEXT, "")                                                         \
     X("node-verify-common-name", TEXT, "")                                                         \
     X("cluster-connect-timeout", TIME, "30s")                                                      \
+    X("node-max-request-size", INT, "1073741824")                                                  \
     X("compress-snap-transport", BOOL, "false")                                                    \
     X("join", TEXT, "")                                                                            \
     X("join-attempts", INT, "5")                                                                   \
@@ -87,9 +90,11 @@
     X("write-queue-batch-size", INT, "128")                                                        \
     X("write-queue-timeout", TIME, "50ms")                                                         \
     X("write-queue-tx", BOOL, "false")                                                             \
+    X("write-queue-retry", INT, "0")                                                               \
     X("auto-backup", TEXT, "")                                                                     \
     X("auto-restore", TEXT, "")                                                                    \
     X("cdc-config", TEXT, "")                                                                      \
+    X("cdc-as", TEXT, "")                                                                          \
     X("otlp-endpoint", TEXT, "")                                                                   \
     X("otlp-interval", TIME, "30s")                                                                \
     X("otlp-insecure", BOOL, "false")                                                              \

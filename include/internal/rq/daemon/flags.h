@@ -19,9 +19,11 @@
     X(TEXT, log_format, "log-format", "text")                                                      \
     X(TEXT, log_timezone, "log-timezone", "")                                                      \
     X(TIME, log_slow, "log-slow", FLAGS_S)                                                         \
+    X(TEXT, query_log, "query-log", "")                                                            \
     X(TEXT, http_addr, "http-addr", "localhost:4001")                                              \
     X(TEXT, http_adv_addr, "http-adv-addr", "")                                                    \
     X(TEXT, http_allow_origin, "http-allow-origin", "")                                            \
+    X(BOOL, http_pprof, "http-pprof", false)                                                       \
     X(TEXT, database_domain, "database-domain", "")                                                \
     X(BOOL, database_auto_create, "database-auto-create", false)                                   \
     X(BOOL, libsql_local_reads, "libsql-local-reads", false)                                       \
@@ -43,6 +45,7 @@
     X(TEXT, node_verify_server_name, "node-verify-server-name", "")                                \
     X(TEXT, node_verify_common_name, "node-verify-common-name", "")                                \
     X(TIME, cluster_connect_timeout, "cluster-connect-timeout", 30 * FLAGS_S)                      \
+    X(INT, node_max_request_size, "node-max-request-size", 1073741824)                             \
     X(BOOL, compress_snap_transport, "compress-snap-transport", false)                             \
     X(TEXT, join, "join", "")                                                                      \
     X(INT, join_attempts, "join-attempts", 5)                                                      \
@@ -85,6 +88,7 @@
     X(INT, write_queue_batch_size, "write-queue-batch-size", 128)                                  \
     X(TIME, write_queue_timeout, "write-queue-timeout", 50 * FLAGS_MS)                             \
     X(BOOL, write_queue_tx, "write-queue-tx", false)                                               \
+    X(INT, write_queue_retry, "write-queue-retry", 0)                                              \
     X(TIME, tx_idle_timeout, "tx-idle-timeout", (LIMIT_TRANSACTION_IDLE_MS * FLAGS_MS))            \
     X(TIME, tx_timeout, "tx-timeout", (LIMIT_TRANSACTION_MS * FLAGS_MS))                           \
     X(INT, tx_max_open, "tx-max-open", LIMIT_TRANSACTIONS)                                         \
@@ -100,6 +104,7 @@
     X(TEXT, auto_backup, "auto-backup", "")                                                        \
     X(TEXT, auto_restore, "auto-restore", "")                                                      \
     X(TEXT, cdc_config, "cdc-config", "")                                                          \
+    X(TEXT, cdc_as, "cdc-as", "")                                                                  \
     X(TEXT, otlp_endpoint, "otlp-endpoint", "")                                                    \
     X(TIME, otlp_interval, "otlp-interval", 30 * FLAGS_S)                                          \
     X(BOOL, otlp_insecure, "otlp-insecure", false)                                                 \
@@ -130,6 +135,7 @@ struct flags { /* texts are borrowed from argv, or static */
 #undef FLAGS_FIELD_
     bool embedded; /* from flags_parse_embedded; then http_addr may be "": no HTTP */
     bool reap_given, reap_read_only_given;
+    bool queue_retry_given;        /* without -write-queue-retry there is no limit */
     bool snapshot_threshold_given; /* -raft-snap or -raft-snap-wal-size */
     char dir[FLAGS_DIR_MAX];       /* data directory, trimmed */
     char http_adv_host[256];       /* host of http_adv_addr, for the log lines after the start */
@@ -179,6 +185,14 @@ const char *flags_usage(void);
 /* Appends the flags whose name, meaning or group contains word, in any case; for "", all flags.
  * Returns false if there is none. */
 bool flags_describe(struct buf *out, const char *word);
+
+/* Returns how often a queued batch is tried at most; 0: without a limit. */
+static inline uint64_t flags_queue_attempts(const struct flags *f)
+{
+    if (!f->queue_retry_given)
+        return 0;
+    return f->write_queue_retry > 0 ? (uint64_t)f->write_queue_retry + 1 : 1;
+}
 
 /* Converts the value of a duration flag to milliseconds. A positive value gives at least 1. */
 static inline uint64_t flags_ms(int64_t ns)
