@@ -55,7 +55,7 @@ static int api_config_copy(struct api *a, const struct api_config *config)
 /* cors: a page of another origin may use the whole API. Otherwise the lists are those of rqlite. */
 static int api_common_headers(const struct api *a, bool cors, struct buf *b)
 {
-    const char *methods = "OPTIONS, GET, POST";
+    const char *methods = "OPTIONS, GET, POST, DELETE";
     const char *headers = a->auth_queue ? "Content-Type, Authorization" : "Content-Type";
 
     http_put_header(b, "X-Rqlite-Version", slice_str(a->version));
@@ -94,6 +94,7 @@ static void api_free(struct api *a)
     api_queue_destroy(a);
     api_streams_destroy(a);
     mem_free(a->activity);
+    mem_free(a->samples);
     api_conn_buffers_free_all(a);
     mem_free(a);
 }
@@ -171,6 +172,8 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
         rc = api_config_copy(a, config);
     if (rc == 0)
         rc = api_activity_create(a);
+    if (rc == 0)
+        rc = api_samples_create(a);
     if (rc == 0)
         rc = api_common_headers(a, a->allow_origin && a->allow_origin[0] != '\0',
                                 &a->headers.common);

@@ -6,6 +6,8 @@
  *   api_snapshot.c       /snapshot
  *   api_running.c        /db/running
  *   api_activity.c       /activity
+ *   api_samples.c        /metrics/samples, /metrics/metadata
+ *   api_optimize.c       /db/optimize
  *   api_writers.c        /db/writers
  *   api_applications.c   /applications
  *   api_migration.c      /db/migration, /db/execute?online, /migrations
@@ -13,7 +15,7 @@
  *   api_load.c           /db/load, /boot; api_db.c handles SQL text
  *   api_backup.c         /db/backup
  *   api_changes.c        /db/changes
- *   api_members.c        POST /leader, /remove; api_nodes.c handles GET /leader
+ *   api_members.c        POST /leader, /remove, /promote, /demote; api_nodes.c handles GET /leader
  *   api_db.c             calls api_queue_request.c, api_queue_flush.c, api_queue.c
  *   api_hrana_http.c     libSQL's protocol; api_hrana.h lists its other files
  *   api_misc.c, api_console.c, api_nodes.c, api_ready.c, api_vars.c, api_metrics.c
@@ -99,6 +101,8 @@ struct api_params { /* slices point into the query or the arena */
     /* A condition (docs/use/api.md); parsed by api_write_options.c. */
     bool has_if_index, has_if, has_is;
     struct slice q, key, ver, fmt, tables, mode, node, if_index, if_query, is_rows;
+    struct slice at, since, limit; /* their endpoints parse them */
+    uint32_t error_options;        /* API_ENCODE_ONLY_ERROR_…, from `errors` */
     enum wire_level level;
     int64_t timeout_ns; /* default 30 s */
     int64_t freshness_ns, db_timeout_ns, linearizable_timeout_ns;
@@ -163,6 +167,8 @@ enum { /* encode_options: sent with a forwarded request */
        API_ENCODE_EXACT_BLOBS = 256, /* not in rqlite */
        /* Not in rqlite, and not in NODE_ENCODE_OPTIONS_1_3. */
        API_ENCODE_EXACT_VALUES = 512,
+       API_ENCODE_ONLY_ERROR_V1 = 1024, /* errors=v1 */
+       API_ENCODE_ONLY_ERROR_V2 = 2048, /* errors=v2; not in NODE_ENCODE_OPTIONS_1_3 */
 };
 /* First byte of the codec's output. The comments describe the bytes after it. */
 enum {
@@ -194,6 +200,8 @@ struct api_column {
 };
 /* These functions take the options API_ENCODE_…. */
 void api_column_classify(struct api_column *c, uint32_t options); /* fills kind from type */
+/* Writes "error" and "error_v2" into the result of a statement (§5.7). sqlite_rc: 0: none. */
+void api_error_put(struct json_writer *w, uint32_t options, int sqlite_rc, struct slice text);
 /* Returns the type of an undeclared column from its first value. */
 const char *api_value_type(const struct db_value *v, uint32_t options);
 void api_value_write(struct json_writer *w, const struct api_column *c, const struct db_value *v,
@@ -210,6 +218,8 @@ size_t api_time_wall_text(int64_t wall_ns, char *dst);
 /* §5.6.5: convert a date, which may have a time, to RFC 3339. Returns the length, or 0 unless the
  * whole text is a valid date whose fraction fits into nine digits. */
 size_t api_time_from_text(struct slice text, char *dst);
+/* Parses the same texts into whole milliseconds since 1970. Without an offset, the time is UTC. */
+bool api_time_parse_ms(struct slice text, int64_t *out);
 
 /* ---- objects of the module ------------------------------------------------------------------- */
 
@@ -310,7 +320,8 @@ struct api_request { /* part of its connection; valid until the response */
         void (*again)(struct api_request *r); /* api_auth_also */
         bool has_database;                    /* the default database of its user was considered */
     } auth;
-    bool read_only; /* the client has the permission `query`, but not `execute` */
+    bool has_json_errors; /* api_reply_error sends {"error":…} instead of a line of text */
+    bool read_only;       /* the client has the permission `query`, but not `execute` */
     /* If its SQL fails as a whole. UNKNOWN unless it is one transaction: earlier statements are kept. */
     enum wire_outcome sql_failure_outcome;
     uint64_t started_ns;
@@ -429,6 +440,7 @@ struct api {
         struct api_turns forks, restores, searches;
     } databases;
     struct api_activity *activity; /* api_activity.c */
+    struct api_samples *samples;   /* api_samples.c */
     struct api_streams *streams;   /* api_stream.c */
     uint32_t transaction_count;    /* until api_transaction_end, also failed ones */
     struct api_transaction_config transactions;
@@ -633,7 +645,8 @@ void api_reply_json(struct api_request *r, struct slice body);
 void api_reply_location(struct api_request *r, int status, struct slice location);
 /* Writes the value of "results" for a request that failed as a whole.
  * unknown: it may have been applied. */
-void api_error_results_put(struct json_writer *w, struct slice error, bool unknown);
+void api_error_results_put(const struct api_request *r, struct json_writer *w, struct slice error,
+                           bool unknown);
 /* Begins the head of a response, and counts it. */
 static inline void api_status_put(struct api *a, struct buf *head, int status)
 {
@@ -700,6 +713,9 @@ typedef void api_relay_failed_fn(struct api_request *r, int rc);
 void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed);
 void api_relay_within(struct api_request *r, uint32_t address, uint64_t timeout_ms,
                       api_relay_failed_fn *failed);
+/* For a request that only the leader executes. Returns true on the leader. Otherwise it relays or
+ * redirects the request, or responds that there is no leader. */
+bool api_relay_unless_leader(struct api_request *r) MUST_USE;
 const char *api_relay_text(int rc); /* for the client; static */
 struct wire_failure api_relay_failure(int rc);
 
@@ -906,10 +922,17 @@ void api_vars(struct api_request *r);
 void api_metrics(struct api_request *r);
 void api_activity(struct api_request *r);
 int api_activity_create(struct api *a) MUST_USE; /* 0 or ERR_NOMEM; api_free frees it */
+int api_samples_create(struct api *a) MUST_USE;  /* the same; api_samples.c */
+void api_samples_record(struct api *a, const struct node_status *status); /* if one is due */
+void api_samples(struct api_request *r);
+void api_samples_metadata(struct api_request *r);
 void api_nodes(struct api_request *r);
 void api_leader_get(struct api_request *r); /* api_nodes.c */
 void api_leader(struct api_request *r);     /* api_members.c */
 void api_remove(struct api_request *r);
+void api_promote(struct api_request *r);
+void api_demote(struct api_request *r);
+void api_optimize(struct api_request *r);
 void api_cluster_version(struct api_request *r);
 void api_trash(struct api_request *r);
 void api_ready(struct api_request *r);

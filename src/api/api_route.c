@@ -93,6 +93,7 @@ static const struct api_route route_table[] = {
     {"/db/migration", DATABASE, EXACT, true, PUT | POST | DELETE, API_MIGRATION_PERMS,
      API_COUNT_NONE, api_migration},
     {"/db/load", CREATES, SLASH, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
+    {"/db/optimize", DATABASE, EXACT, true, POST, AUTH_OPTIMIZE, API_COUNT_NONE, api_optimize},
     {"/db/sql", DATABASE, SLASH, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
     {"/v2/pipeline", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_pipeline},
@@ -140,6 +141,8 @@ static const struct api_route route_table[] = {
     {"/auto-backup", CLUSTER, EXACT, true, POST, AUTH_BACKUP, API_COUNT_NONE, api_auto_backup},
     {"/reap", CLUSTER, EXACT, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
     {"/remove", CLUSTER, SLASH, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
+    {"/promote", CLUSTER, SLASH, true, POST, AUTH_PROMOTE, API_COUNT_NONE, api_promote},
+    {"/demote", CLUSTER, SLASH, true, POST, AUTH_DEMOTE, API_COUNT_NONE, api_demote},
     {"/recover", CLUSTER, EXACT, false, GET | POST, AUTH_REMOVE | AUTH_LOAD, API_COUNT_NONE,
      api_recover},
     {"/status", CLUSTER, SLASH, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},
@@ -152,6 +155,9 @@ static const struct api_route route_table[] = {
     {"/openapi.yaml", CLUSTER, EXACT, false, GET | HEAD, 0, API_COUNT_NONE, api_openapi},
     {"/activity", CLUSTER, EXACT, true, GET, AUTH_STATUS, API_COUNT_NONE, api_activity},
     {"/metrics", CLUSTER, EXACT, false, GET, AUTH_STATUS, API_COUNT_NONE, api_metrics},
+    {"/metrics/samples", CLUSTER, EXACT, true, GET, AUTH_STATUS, API_COUNT_NONE, api_samples},
+    {"/metrics/metadata", CLUSTER, EXACT, true, GET, AUTH_STATUS, API_COUNT_NONE,
+     api_samples_metadata},
     {"/debug/vars", CLUSTER, EXACT, true, ANY, AUTH_STATUS, API_COUNT_NONE, api_vars},
     {"/debug/pprof", CLUSTER, PREFIX, false, ANY, AUTH_STATUS, API_COUNT_NONE, api_pprof},
 };
@@ -362,7 +368,8 @@ static bool route_lacks_body(const struct api_route *route)
     return route == &lease_removal_route || route->handle == api_snapshot ||
            route->handle == api_reap || route->handle == api_auto_backup ||
            route->handle == api_migration || route->handle == api_statements ||
-           route->handle == api_running_end || route->handle == api_writers;
+           route->handle == api_running_end || route->handle == api_writers ||
+           route->handle == api_optimize;
 }
 
 /* Returns the enum api_use of a request. */

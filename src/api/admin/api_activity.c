@@ -245,6 +245,7 @@ void api_activity_record(struct api *a)
         event_add(a, "start", "Node %.*s has started with release %s", NAME_BYTES - 1, status.name,
                   text_or(a->facts.release, "unknown"));
     events_add(a, &status);
+    api_samples_record(a, &status);
     if (env_now_ns(a->env) - a->activity->last.at_ns >= SAMPLE_MS * ENV_MS_NS)
         sample_add(a, &status);
 }

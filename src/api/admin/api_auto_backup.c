@@ -1,32 +1,12 @@
 /* api_auto_backup.c — /auto-backup: makes the automatic backup now (operations.md §1.8). */
 #include "api_int.h"
 
-#include <rq/node/leader.h>
-
 #include <inttypes.h>
 #include <stdio.h>
 
-static void relay_failed(struct api_request *r, int rc)
-{
-    api_reply_error(r, 503, api_relay_failure(rc),
-                    rc == ERR_RESET
-                        ? "the leader has not responded, and may still make the backup: try again"
-                        : "the leader cannot be reached: try again");
-}
-
-/* A relayed request cannot circle: a former leader passes it on only to the leader of a later term. */
 static void not_leader_reply(struct api_request *r)
 {
-    struct node_status status;
-
-    node_status_get(r->conn->api->node, &status);
-    if (!status.has_leader)
-        api_leader_not_found(r, 503);
-    else if (status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
-        api_redirect_leader(r);
-    else if (status.role != RAFT_LEADER)
-        api_relay(r, node_leader_http_address(r->conn->api->node), relay_failed);
-    else
+    if (api_relay_unless_leader(r))
         api_refuse(
             r, ERR_NOT_READY,
             "this leader makes no backups yet: it was just elected, or it waits for a restore");

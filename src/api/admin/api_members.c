@@ -1,13 +1,14 @@
-/* api_members.c — DELETE /remove and POST /leader: change the cluster (http-api.md §14.4,
- * §14.5). */
+/* api_members.c — DELETE /remove, and POST /leader, /promote and /demote: change the cluster
+ * (http-api.md §14.4 to §14.6). */
 #include "api_int.h"
 
 #include <rq/json/value.h>
+#include <rq/node/role.h>
 #include <rq/util/text.h>
 
 struct member_op {
     struct api_op op; /* must be the first field */
-    bool stepdown;
+    bool removes;
     char served_by[WIRE_ADDR_MAX + 1]; /* Raft address of the leader, if it is another node */
 };
 
@@ -43,16 +44,22 @@ static enum wire_outcome outcome_of(int rc)
     return is_interruption ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED;
 }
 
-static void reply_failed(struct api_request *r, bool stepdown, int rc, const char *why)
+static int status_of(int rc)
+{
+    if (rc == ERR_NOT_FOUND)
+        return 404;
+    if (rc == ERR_VERSION)
+        return 409;
+    /* The node starts or stops, or has too many requests in progress: a later attempt can succeed. */
+    return rc == ERR_NOT_OPEN || rc == ERR_NOT_READY || rc == ERR_FULL ? 503 : 500;
+}
+
+static void reply_failed(struct api_request *r, int rc, const char *why)
 {
     const struct wire_failure f = {rc, outcome_of(rc)};
-    struct err_text text;
-    if (api_leader_refused(r, f))
-        return;
-    /* The node starts or stops, or has too many requests in progress: a later attempt can succeed. */
-    const bool is_temporary = rc == ERR_NOT_OPEN || rc == ERR_NOT_READY || rc == ERR_FULL;
-    (void)err_set(&text, rc, "%s%s", stepdown ? "stepdown: " : "", text_or(why, err_text_of(rc)));
-    api_reply_error(r, is_temporary ? 503 : 500, f, text.text);
+
+    if (!api_leader_refused(r, f))
+        api_reply_error(r, status_of(rc), f, why);
 }
 
 static void member_done(void *ctx, int rc, const char *why)
@@ -60,9 +67,9 @@ static void member_done(void *ctx, int rc, const char *why)
     struct member_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
     /* As in rqlite, the removal of an unknown member is no error. */
-    const bool was_unknown = !op->stepdown && rc == ERR_NOT_FOUND;
+    const bool was_unknown = op->removes && rc == ERR_NOT_FOUND;
     if (r && rc != 0 && !was_unknown) {
-        reply_failed(r, op->stepdown, rc, why);
+        reply_failed(r, rc, why);
     } else if (r) {
         const struct api_reply reply = {
             /* an empty body, like rqlite, unless nothing was removed */
@@ -94,6 +101,22 @@ static struct node_member_request member_request_of(const struct api_request *r,
     return request;
 }
 
+/* Reads the body {"id":"…"}. Returns false after sending the response. */
+static bool id_take(struct api_request *r, struct slice *id)
+{
+    uint32_t members = 0;
+    const int rc = id_parse(r->message->body, &r->conn->arena, id, &members);
+
+    r->has_json_errors = true;
+    if (rc == ERR_NOMEM)
+        api_reply_error(r, 503, wire_refusal(rc), NULL);
+    else if (rc != 0 || members != 1 || id->data == NULL)
+        api_refuse_empty(r, ERR_INVALID, true);
+    else
+        return true;
+    return false;
+}
+
 /* ---- /remove --------------------------------------------------------------------------------- */
 
 void api_remove(struct api_request *r)
@@ -101,16 +124,9 @@ void api_remove(struct api_request *r)
     struct api *a = r->conn->api;
     struct node_status status;
     struct slice id;
-    uint32_t members = 0;
-    const int parsed = id_parse(r->message->body, &r->conn->arena, &id, &members);
-    if (parsed == ERR_NOMEM) {
-        api_reply_error(r, 503, wire_refusal(parsed), NULL);
+
+    if (!id_take(r, &id))
         return;
-    }
-    if (parsed != 0 || members != 1 || id.data == NULL) {
-        api_refuse_empty(r, ERR_INVALID, true);
-        return;
-    }
     if (!a->node) {
         api_leader_not_found(r, 503);
         return;
@@ -123,6 +139,7 @@ void api_remove(struct api_request *r)
     struct member_op *op = member_op_begin(r, &status);
     if (!op)
         return;
+    op->removes = true;
     /* No node has an empty name or one that is too long. Removing it succeeds, like removing any
      * unknown node (§14.5). */
     if (id.len == 0 || id.len > WIRE_NAME_MAX) {
@@ -133,6 +150,31 @@ void api_remove(struct api_request *r)
     const int rc = node_remove(a->node, &request, member_done, op);
     if (rc != 0)
         member_done(op, rc, NULL);
+}
+
+/* ---- /promote and /demote -------------------------------------------------------------------- */
+
+static void role_change(struct api_request *r, bool votes)
+{
+    struct slice id;
+
+    if (!id_take(r, &id) || !api_relay_unless_leader(r))
+        return;
+    struct member_op *op = api_op_begin(r, sizeof(*op));
+    if (!op)
+        return;
+    node_role_change(r->conn->api->node, id, votes, api_params_timeout_ms(&r->params), member_done,
+                     op);
+}
+
+void api_promote(struct api_request *r)
+{
+    role_change(r, true);
+}
+
+void api_demote(struct api_request *r)
+{
+    role_change(r, false);
 }
 
 /* ---- POST /leader ---------------------------------------------------------------------------- */
@@ -157,7 +199,7 @@ static int stepdown_check(const struct node_status *status, struct slice id, con
     }
     if (voters < 2) {
         *why = "cannot find peer";
-        return ERR_NOT_FOUND;
+        return ERR_INVALID;
     }
     return 0;
 }
@@ -168,7 +210,6 @@ static void stepdown_wait(struct api_request *r, const struct node_status *statu
     struct member_op *op = member_op_begin(r, status);
     if (!op)
         return;
-    op->stepdown = true;
     const struct node_member_request request = member_request_of(r, id);
     int rc = node_stepdown(a->node, &request, member_done, op);
     if (rc != 0)
@@ -207,8 +248,9 @@ static void leader_post(struct api_request *r)
             return;
         }
     }
+    r->has_json_errors = true;
     if (!api_node_status(a, &status)) {
-        api_refuse(r, ERR_NOT_OPEN, "stepdown: store not open");
+        api_refuse(r, ERR_NOT_OPEN, "store not open");
         return;
     }
     bool leads = status.role == RAFT_LEADER;
@@ -230,7 +272,7 @@ static void leader_post(struct api_request *r)
     if (rc == 0)
         rc = node_stepdown(a->node, &request, ignore_done, NULL);
     if (rc != 0) {
-        reply_failed(r, true, rc, why);
+        reply_failed(r, rc, why);
         return;
     }
     const struct api_reply reply = {.status = 200, .served_by = a->adv_addr};

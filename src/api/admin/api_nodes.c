@@ -233,6 +233,7 @@ void api_nodes(struct api_request *r)
 void api_leader_get(struct api_request *r)
 {
     struct node_status status;
+    r->has_json_errors = true;
     if (!api_node_status(r->conn->api, &status) || !status.has_leader ||
         status.leader_name[0] == '\0') {
         api_leader_not_found(r, 503);

@@ -144,3 +144,13 @@ size_t api_time_from_text(struct slice text, char *dst)
     struct datetime m = {0};
     return datetime_parse(text, &m) ? datetime_text(&m, dst) : 0;
 }
+
+bool api_time_parse_ms(struct slice text, int64_t *out)
+{
+    struct datetime m = {0};
+
+    if (!datetime_parse(text, &m))
+        return false;
+    *out = (date_seconds(&m.date) - (int64_t)m.offset_minutes * 60) * 1000 + m.nanos / 1000000;
+    return true;
+}

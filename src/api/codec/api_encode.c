@@ -87,12 +87,31 @@ static void entry_empty_rows(struct encoder *e)
     json_array_end(&e->writer);
 }
 
-static void entry_error(struct encoder *e, bool as_query, struct slice text)
+void api_error_put(struct json_writer *w, uint32_t options, int sqlite_rc, struct slice text)
+{
+    if (!(options & API_ENCODE_ONLY_ERROR_V2))
+        json_put_slice(w, "error", text);
+    if (options & API_ENCODE_ONLY_ERROR_V1)
+        return;
+    json_key_str(w, "error_v2");
+    json_object_begin(w);
+    json_put_slice(w, "message", text);
+    if (sqlite_rc != 0) {
+        json_key_str(w, "sqlite");
+        json_object_begin(w);
+        json_put_i64(w, "code", sqlite_rc & 0xFF);
+        json_put_i64(w, "extended_code", sqlite_rc);
+        json_object_end(w);
+    }
+    json_object_end(w);
+}
+
+static void entry_error(struct encoder *e, bool as_query, int sqlite_rc, struct slice text)
 {
     entry_begin(e);
     if (as_query && encode_has(e, API_ENCODE_ASSOCIATIVE))
         entry_empty_rows(e);
-    json_put_slice(&e->writer, "error", text);
+    api_error_put(&e->writer, e->options, sqlite_rc, text);
     json_object_end(&e->writer);
 }
 
@@ -361,7 +380,7 @@ FLATTEN static void sink_write(struct db_sink *s, int64_t last_insert_id, int64_
 
 /* Replaces the current result by an error, even if a part of it was written or sent. The statement
  * did not start, or its columns and rows were written; the depth of the writer shows which. */
-static void sink_error(struct db_sink *s, bool as_query, struct slice text)
+static void sink_error(struct db_sink *s, bool as_query, int sqlite_rc, struct slice text)
 {
     struct encoder *e = encoder_of(s);
     if (e->out->failed)
@@ -369,11 +388,11 @@ static void sink_error(struct db_sink *s, bool as_query, struct slice text)
     if (!e->entry_parted) {
         if (e->writer.depth > 1)
             entry_undo(e);
-        entry_error(e, as_query, text);
+        entry_error(e, as_query, sqlite_rc, text);
         return;
     }
     json_array_end(&e->writer); /* a part always ends after a row */
-    json_put_slice(&e->writer, "error", text);
+    api_error_put(&e->writer, e->options, sqlite_rc, text);
     json_object_end(&e->writer);
     e->entry_parted = false;
 }
@@ -382,7 +401,7 @@ static void sink_request_error(struct db_sink *s, struct slice text)
 {
     struct encoder *e = encoder_of(s);
     if (e->parted) { /* earlier results were sent already, so the error follows them */
-        entry_error(e, true, text);
+        entry_error(e, true, 0, text);
         return;
     }
     buf_truncate(e->out, e->begun_at);

@@ -127,8 +127,10 @@ struct api_queue_result api_queue_result_of_batch(struct slice body);
 /* Removes the result of a request from that of its batch. Call it for each request, in order. */
 struct api_queue_result api_queue_result_take(struct api_queue_result *batch,
                                               const struct api_queue_member *m);
-/* Writes the array "results" of a request that was executed: empty, unless a statement has failed. */
-void api_queue_result_write(struct json_writer *w, const struct api_queue_result *result);
+/* Writes the array "results" of a request that was executed: empty, unless a statement has failed.
+ * options: as for api_error_put. */
+void api_queue_result_write(struct json_writer *w, const struct api_queue_result *result,
+                            uint32_t options);
 
 /* ---- the queue of a running server (api_queue_flush.c) --------------------------------------- */
 

@@ -40,9 +40,9 @@ static void envelope_reply(struct api_request *r, struct envelope v)
     json_object_begin(&w);
     json_key_str(&w, "results");
     if (!has_failed)
-        api_queue_result_write(&w, &v.result);
+        api_queue_result_write(&w, &v.result, r->params.error_options);
     else if (!v.own_fault)
-        api_error_results_put(&w, v.result.error, false);
+        api_error_results_put(r, &w, v.result.error, false);
     else
         json_raw(&w, slice_str("[]"));
     if (has_failed)

@@ -15,15 +15,24 @@ static struct slice error_text(struct slice record)
                                 : slice_str(err_text_of(ERR_SQL));
 }
 
-/* Removes the records of one statement. *error: len 0 if it has succeeded. Returns false at the end. */
-static bool statement_next(struct slice *records, struct slice *error)
+struct statement_error {
+    int sqlite_rc;
+    struct slice text; /* len 0: the statement has succeeded */
+};
+
+/* Removes the records of one statement. Returns false at the end. */
+static bool statement_next(struct slice *records, struct statement_error *error)
 {
     struct slice record;
     uint8_t kind;
 
     while (api_record_next(records, &kind, &record)) {
-        if (kind == API_RECORD_DONE || kind == API_RECORD_STATEMENT_ERROR) {
-            *error = kind == API_RECORD_DONE ? slice_of(NULL, 0) : error_text(record);
+        if (kind == API_RECORD_DONE) {
+            *error = (struct statement_error){0};
+            return true;
+        }
+        if (kind == API_RECORD_STATEMENT_ERROR) {
+            *error = (struct statement_error){get_u16(record.data), error_text(record)};
             return true;
         }
     }
@@ -58,7 +67,7 @@ struct api_queue_result api_queue_result_take(struct api_queue_result *batch,
                                               const struct api_queue_member *m)
 {
     struct api_queue_result own = {.records = slice_of(batch->records.data, 0)};
-    struct slice error;
+    struct statement_error error;
 
     /* A marker waits for earlier requests. Their SQL is no concern of its client. */
     if (batch->failure.rc && (m->statement_count > 0 || batch->failure.rc != ERR_SQL))
@@ -67,22 +76,24 @@ struct api_queue_result api_queue_result_take(struct api_queue_result *batch,
         if (m->is_transaction && own.error.len > 0)
             continue; /* the statement was not executed */
         if (own.error.len == 0)
-            own.error = error;
+            own.error = error.text;
         own.records.len = (size_t)(batch->records.data - own.records.data);
     }
     return own;
 }
 
-void api_queue_result_write(struct json_writer *w, const struct api_queue_result *result)
+void api_queue_result_write(struct json_writer *w, const struct api_queue_result *result,
+                            uint32_t options)
 {
-    struct slice records = result->records, error;
+    struct slice records = result->records;
+    struct statement_error error;
 
     ASSERT(result->failure.rc == 0);
     json_array_begin(w);
     while (result->error.len > 0 && statement_next(&records, &error)) {
         json_object_begin(w);
-        if (error.len > 0)
-            json_put_slice(w, "error", error);
+        if (error.text.len > 0)
+            api_error_put(w, options, error.sqlite_rc, error.text);
         json_object_end(w);
     }
     json_array_end(w);

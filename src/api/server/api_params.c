@@ -71,9 +71,9 @@ static int level_parse(struct slice text, enum wire_level *out, struct err_text 
 
 /* The names that are no flags, also those that an endpoint parses itself. */
 static const char valued_names[] =
-    "after base before db_timeout fmt fork freshness id if if_index is key last_insert_id level "
-    "limit linearizable_timeout match mode node order path q retries rows_affected tables timeout "
-    "trailing_logs until user ver wait_index";
+    "after at base before db_timeout errors fmt fork freshness id if if_index is key "
+    "last_insert_id level limit linearizable_timeout match mode node order path q retries "
+    "rows_affected since tables timeout trailing_logs until user ver wait_index";
 
 static const struct {
     const char *name;
@@ -206,6 +206,14 @@ static void condition_take(const struct param_list *list, struct api_params *out
     }
 }
 
+/* As in rqlite, any other value selects both forms, so no client can miss an error. */
+static uint32_t error_options_of(struct slice value)
+{
+    if (slice_equal_str_nocase(value, "v1"))
+        return API_ENCODE_ONLY_ERROR_V1;
+    return slice_equal_str_nocase(value, "v2") ? API_ENCODE_ONLY_ERROR_V2 : 0;
+}
+
 FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_params *out,
                              struct err_text *why)
 {
@@ -254,6 +262,14 @@ FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_par
         out->tables = p->value;
     if ((p = param_find(list, "node")) != NULL)
         out->node = p->value;
+    if ((p = param_find(list, "at")) != NULL)
+        out->at = p->value;
+    if ((p = param_find(list, "since")) != NULL)
+        out->since = p->value;
+    if ((p = param_find(list, "limit")) != NULL)
+        out->limit = p->value;
+    if ((p = param_find(list, "errors")) != NULL)
+        out->error_options = error_options_of(p->value);
     condition_take(list, out);
     out->has_timeout = param_find(list, "timeout") != NULL;
     out->has_linearizable_timeout = param_find(list, "linearizable_timeout") != NULL;

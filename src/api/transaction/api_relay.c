@@ -3,6 +3,7 @@
  * checks the credentials itself (WIRE_HTTP in rq/node.h). LOOP. */
 #include "api_choice.h"
 
+#include <rq/node/leader.h>
 #include <rq/node/version.h>
 
 struct relay {
@@ -114,6 +115,31 @@ void api_relay_within(struct api_request *r, uint32_t address, uint64_t timeout_
 void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed)
 {
     api_relay_within(r, address, LIMIT_WRITE_QUEUED_MS, failed);
+}
+
+static void leader_relay_failed(struct api_request *r, int rc)
+{
+    api_reply_error(
+        r, 503, api_relay_failure(rc),
+        rc == ERR_RESET
+            ? "the leader has not responded, and may still execute the request: try again"
+            : "the leader cannot be reached: try again");
+}
+
+/* A relayed request cannot circle: a former leader passes it on only to the leader of a later term. */
+bool api_relay_unless_leader(struct api_request *r)
+{
+    struct node_status status;
+
+    if (!api_node_status(r->conn->api, &status) || !status.has_leader)
+        api_leader_not_found(r, 503);
+    else if (status.role == RAFT_LEADER)
+        return true;
+    else if (api_params_has(&r->params, API_FLAG_REDIRECT))
+        api_redirect_leader(r);
+    else
+        api_relay(r, node_leader_http_address(r->conn->api->node), leader_relay_failed);
+    return false;
 }
 
 const char *api_relay_text(int rc)

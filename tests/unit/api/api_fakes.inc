@@ -1,11 +1,12 @@
 /* api_fakes.inc — the bodies of api_fakes.h; included by the test programs that use it. */
 
+#include <rq/node/applications.h>
 #include <rq/node/clock.h>
 #include <rq/node/health.h>
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
-#include <rq/node/applications.h>
 #include <rq/node/migration.h>
+#include <rq/node/role.h>
 #include <rq/node/version.h>
 #include <rq/node/webhook.h>
 #include <rq/node/writers.h>
@@ -533,6 +534,13 @@ int node_upgrade(struct node *n, const struct node_member_request *o,
 {
     (void)n, (void)o, (void)done, (void)ctx;
     return ERR_NOT_LEADER;
+}
+
+void node_role_change(struct node *n, struct slice name, bool votes, uint64_t timeout_ms,
+                      void (*done)(void *ctx, int rc, const char *why), void *ctx)
+{
+    (void)n, (void)name, (void)votes, (void)timeout_ms;
+    done(ctx, ERR_NOT_LEADER, NULL);
 }
 
 int node_stepdown(struct node *n, const struct node_member_request *o,

@@ -87,7 +87,7 @@ static void test_write_results_leave_out_zeros(void **state)
     r.sink->ops->write(r.sink, 0, 0, 1000);
     r.sink->ops->write(r.sink, 2, 0, 1000);
     r.sink->ops->write(r.sink, 1, 1, 1000);
-    r.sink->ops->error(r.sink, false, slice_str("no such table: zoo"));
+    r.sink->ops->error(r.sink, false, 0, slice_str("no such table: zoo"));
     run_expect(&r, "R[{},{\"last_insert_id\":2},{\"last_insert_id\":1,\"rows_affected\":1},"
                    "{\"error\":\"no such table: zoo\"}]");
 }
@@ -135,8 +135,8 @@ static void test_rows_associative_form_sorts_and_renames_the_earlier_of_equal_na
     r.sink->ops->end(r.sink, 0);
     columns(&r, 1, pet_names, pet_types);
     r.sink->ops->end(r.sink, 0);
-    r.sink->ops->error(r.sink, true, slice_str("no such table: zoo"));
-    r.sink->ops->error(r.sink, false, slice_str("near"));
+    r.sink->ops->error(r.sink, true, 0, slice_str("no such table: zoo"));
+    r.sink->ops->error(r.sink, false, 0, slice_str("near"));
     r.sink->ops->blank(r.sink, true);
     r.sink->ops->blank(r.sink, false);
     run_expect(
@@ -290,9 +290,9 @@ static void test_an_error_after_rows_discards_them(void **state)
     columns(&r, 1, name, type);
     assert_int_equal(r.sink->ops->row(r.sink, &row, 1), 0);
     assert_int_equal(r.sink->ops->row(r.sink, &endless, 1), 0);
-    r.sink->ops->error(r.sink, true, slice_str("query timeout"));
+    r.sink->ops->error(r.sink, true, 0, slice_str("query timeout"));
     columns(&r, 1, name, type);
-    r.sink->ops->error(r.sink, true, slice_str("query timeout"));
+    r.sink->ops->error(r.sink, true, 0, slice_str("query timeout"));
     run_expect(&r, "R[{},{\"error\":\"query timeout\"},{\"error\":\"query timeout\"}]");
 }
 
@@ -349,7 +349,7 @@ static void test_a_result_over_the_limit_stops_the_rows(void **state)
     for (int i = 0; i < 4 && rc == 0; i++)
         rc = r.sink->ops->row(r.sink, &row, 1);
     assert_int_equal(rc, ERR_TOO_BIG);
-    r.sink->ops->error(r.sink, true, slice_str("interrupted"));
+    r.sink->ops->error(r.sink, true, 0, slice_str("interrupted"));
     run_expect(&r, "Fresult is larger than the limit");
 }
 
@@ -395,7 +395,7 @@ static void parts_run(struct parts *p, uint32_t options, uint32_t every)
         }
         s->ops->end(s, 1000);
         part_event(p);
-        s->ops->error(s, true, slice_str("no such table: zoo"));
+        s->ops->error(s, true, 0, slice_str("no such table: zoo"));
         part_event(p);
         columns(&p->run, 3, expect_timestamp, types);
         assert_int_equal(s->ops->row(s, moments, 3), 0);
@@ -466,13 +466,13 @@ static void test_an_error_follows_rows_that_were_sent(void **state)
     struct parts p;
     (void)state;
     leave_two_rows(&p, 0, "INT");
-    p.run.sink->ops->error(p.run.sink, true, slice_str("query timeout"));
-    p.run.sink->ops->error(p.run.sink, true, slice_str("query timeout"));
+    p.run.sink->ops->error(p.run.sink, true, 0, slice_str("query timeout"));
+    p.run.sink->ops->error(p.run.sink, true, 0, slice_str("query timeout"));
     parts_expect(
         &p, "[{\"columns\":[\"c\"],\"types\":[\"int\"],\"values\":[[1],[1],[1]],\"error\":\"query "
             "timeout\"},{\"error\":\"query timeout\"}]");
     leave_two_rows(&p, API_ENCODE_ASSOCIATIVE, "INT");
-    p.run.sink->ops->error(p.run.sink, true, slice_str("query timeout"));
+    p.run.sink->ops->error(p.run.sink, true, 0, slice_str("query timeout"));
     parts_expect(
         &p,
         "[{\"types\":{\"c\":\"int\"},\"rows\":[{\"c\":1},{\"c\":1},{\"c\":1}],\"error\":\"query "

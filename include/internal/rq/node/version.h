@@ -11,12 +11,12 @@
  * reports its commit index. Any lane. */
 uint32_t node_cluster_version(const struct node *n);
 
-/* The encode_options that release 1.3 knows. It would ignore any other, so a request that has one is not
+/* The encode_options that release 1.3 knows, and the one for errors=v1, its only form. It would ignore any other, so a request that has one is not
  * sent to such a node, and fails with ERR_NOT_READY and this text. */
-enum { NODE_ENCODE_OPTIONS_1_3 = 0x1FF };
+enum { NODE_ENCODE_OPTIONS_1_3 = 0x5FF };
 #define NODE_NEWER_OPTION_TEXT                                                                     \
-    "the node that must execute this request runs a release without exact_values: finish the "     \
-    "upgrade, or omit that parameter"
+    "the node that must execute this request runs a release without exact_values and "             \
+    "errors=v2: finish the upgrade, or omit that parameter"
 
 /* Raise the cluster version to o->version, through the leader. o: borrowed for the call.
  *   returns  0: done() is called exactly once; otherwise nothing was started: ERR_NOT_READY,

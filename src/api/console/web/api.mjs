@@ -58,7 +58,7 @@ export async function text(method, path, options) {
 export const json = async (path) => parse(await text('GET', path));
 
 function failure(status, answer) {
-  const error = /^\{"results":.*"error":/.test(answer) && parse(answer).error;
+  const error = /^\{("results":.*)?"error":/.test(answer) && parse(answer).error;
   return new ApiError(status, error || answer.trim() || { 401: 'You have no permission for this.', 503: 'The node is not ready.' }[status]
     || `The node answered with status ${status}.`);
 }
