@@ -15,9 +15,11 @@ void command_toggle(struct session *s, const struct statement_words *w, bool *va
 command_fn command_nullvalue, command_output, command_prompt, command_separator, command_show,
     command_timer;
 /* command_cluster.c */
-command_fn command_expvar, command_extensions, command_leader, command_nodes, command_ready,
-    command_reap, command_remove, command_snapshot, command_status, command_stepdown,
-    command_sysdump;
+command_fn command_demote, command_expvar, command_extensions, command_leader, command_nodes,
+    command_promote, command_ready, command_reap, command_remove, command_snapshot, command_status,
+    command_stepdown, command_sysdump;
+/* command_web.c */
+command_fn command_web;
 /* command_database.c */
 command_fn command_database, command_databases;
 /* command_applications.c */

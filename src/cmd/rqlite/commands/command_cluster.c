@@ -127,6 +127,16 @@ void command_remove(struct session *s, const struct statement_words *w)
                      (const char *)buf_slice(&reply->body).data);
 }
 
+void command_promote(struct session *s, const struct statement_words *w)
+{
+    (void)change_send(s, "POST", "promote", w->all);
+}
+
+void command_demote(struct session *s, const struct statement_words *w)
+{
+    (void)change_send(s, "POST", "demote", w->all);
+}
+
 void command_stepdown(struct session *s, const struct statement_words *w)
 {
     (void)change_send(s, "POST", "leader?wait=true", w->count > 0 ? w->all : NULL);

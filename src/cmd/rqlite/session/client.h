@@ -45,6 +45,8 @@ void client_set_database(struct client *c, const char *name);
 const char *client_host(const struct client *c);
 /* "http://host:port" of that node. Valid until the next request. */
 const char *client_address(struct client *c);
+/* The URL of the last request, after any redirects. Valid until the next request. */
+struct slice client_url(const struct client *c);
 /* Makes "host:port" (copied) the current node. The others stay in the list. 0 or ERR_NOMEM. */
 int client_use(struct client *c, const char *host) MUST_USE;
 

@@ -237,7 +237,9 @@ static void unauthorized_report(struct session *s)
 void session_refused(struct session *s, const char *lead, const char *joint)
 {
     const struct client_reply *reply = client_reply(s->client);
-    const struct slice body = slice_trim(buf_slice(&reply->body));
+    const bool has_only_error = json_member(reply->json, "error") && reply->json->count == 1;
+    const struct slice body = has_only_error ? json_member_text(reply->json, "error")
+                                             : slice_trim(buf_slice(&reply->body));
 
     if (reply->status == 401) {
         enum session_outcome before = s->outcome;
