@@ -119,14 +119,15 @@ def test_running_cluster(cluster):
     assert node.rows("SELECT count(*) FROM t") == [[len(writers.acknowledged())]]
 
 
-def migrate_while(cluster, old, new, action):
-    """Calls action() between the download and the load."""
+def migrate_while(cluster, old, new, action, refuses_strong_reads=False):
+    """Calls action() between the download and the load. rqlite refuses strong reads of a user who may not write."""
     class Proxy(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
-            body = old.request("GET", self.path).body
+            is_refused = refuses_strong_reads and "level=strong" in self.path
+            body = b"" if is_refused else old.request("GET", self.path).body
             if "backup" in self.path:
                 action()
-            self.send_response(200)
+            self.send_response(401 if is_refused else 200)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
@@ -145,6 +146,18 @@ def test_a_write_at_the_target_is_kept(cluster):
     assert "is not empty" in output
     assert new.rows("SELECT * FROM mine") == [[1]]
     assert "secret" not in migrate(new, "ann:secret@localhost:4001")[1]
+
+
+def test_without_strong_reads_the_leader_shows_whether_the_copy_is_complete(cluster):
+    leader, new = cluster.start("old"), cluster.start("new")
+    replica = cluster.start("replica", flags=["-raft-non-voter", "-join", f"localhost:{leader.raft}"])
+    leader.execute("CREATE TABLE t(x)")
+    status, output = migrate_while(cluster, leader, new, lambda: leader.execute("INSERT INTO t VALUES(7)"), refuses_strong_reads=True)
+    assert status != 0, output
+    assert "so nothing was loaded" in output, output
+    status, output = migrate_while(cluster, replica, new, lambda: None, refuses_strong_reads=True)
+    assert status == 0, output
+    assert new.rows("SELECT * FROM t") == [[7]]
 
 
 def test_the_permissions_of_the_guide_suffice(cluster):

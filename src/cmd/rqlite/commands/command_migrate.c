@@ -8,6 +8,7 @@
 #include "command.h"
 
 #include "connect.h"
+#include "members.h"
 #include "reason.h"
 
 #include <rq/json/value.h>
@@ -186,45 +187,115 @@ static void from_directory(struct session *s, const char *dir)
 /* ---- from a running cluster ------------------------------------------------------------------ */
 
 struct position {
-    uint64_t read_index; /* of a strong read */
-    char write[24];      /* the index of the last write, as a text; empty: an error was printed */
+    uint64_t index;  /* of the last entry of the log */
+    bool is_of_read; /* that entry is a strong read, with which the position was found */
+    char write[24];  /* the index of the last write, as a text; empty: an error was printed */
 };
 
-/* Returns how far the log of the old cluster has advanced. A strong read appends an entry to that
- * log. The source may be a follower, so its status counts only once it has applied that entry. */
-static struct position position_of(struct session *s, struct client *source)
+/* The source may be a follower, so its status counts only once it has applied the strong read. */
+static struct position position_at_read(struct session *s, uint64_t read_index)
 {
     enum { TRIES = 100, PAUSE_US = 100 * 1000 };
+    struct position p = {.index = read_index, .is_of_read = true};
+
+    for (int i = 0; i <= TRIES; i++) {
+        const struct json_value *status = session_get(s, "status");
+        const struct json_value *store = json_member(status, "store");
+        if (json_member_u64(store, "fsm_index") >= read_index)
+            (void)text_copy(p.write, sizeof(p.write), json_member_text(store, "db_applied_index"));
+        if (!status || p.write[0] != '\0')
+            return p;
+        (void)usleep(PAUSE_US);
+    }
+    session_error(s, "%s is behind its leader, or is not a node of rqlite v10",
+                  client_address(s->client));
+    return p;
+}
+
+/* Makes the leader the current node of the client, if it is known. Returns false after an error. */
+static bool leader_choose(struct session *s)
+{
+    struct members *m = members_fetch(s, false);
+
+    if (!m)
+        return false;
+    for (const struct members_node *n = m->nodes; n < m->nodes + m->count; n++)
+        if (n->leader && members_host(s, n))
+            (void)!client_use(s->client, members_host(s, n)); /* the caller checks the role */
+    mem_free(m);
+    return true;
+}
+
+/* rqlite reports most failures with status 200. */
+static bool read_succeeds(struct session *s)
+{
+    const struct json_value *root = session_get(s, "db/query?level=linearizable&q=SELECT+1");
+
+    if (json_member(json_first(json_member(root, "results")), "values"))
+        return true;
+    if (root)
+        session_refused(s, "a read at the old cluster has failed: ", ": ");
+    return false;
+}
+
+/* Only the leader is sure to know the commit index, and only after a linearizable read. The second such
+ * read waits until that index is applied, so that a following backup contains it. */
+static struct position position_at_leader(struct session *s)
+{
+    const struct position failed = {0};
+
+    for (bool is_first = true;; is_first = false) {
+        const struct json_value *status = read_succeeds(s) ? session_get(s, "status") : NULL;
+        const struct json_value *store = json_member(status, "store");
+        const struct json_value *raft = json_member(store, "raft");
+        if (!status)
+            return failed;
+        if (slice_equal_str(json_member_text(raft, "state"), "Leader")) {
+            struct position p = {.index = json_member_u64(raft, "commit_index")};
+            (void)text_copy(p.write, sizeof(p.write), json_member_text(store, "db_applied_index"));
+            return read_succeeds(s) ? p : failed;
+        }
+        if (!is_first)
+            break;
+        if (!leader_choose(s))
+            return failed;
+    }
+    session_error(s,
+                  "the leader of the old cluster cannot be reached: give .migrate its URL, or give "
+                  "the user the permission execute, with which any node will do");
+    return failed;
+}
+
+/* Returns how far the log of the old cluster has advanced. A strong read shows that at any node, but
+ * after release 10.11.2 rqlite requires the permission `execute` for it. */
+static struct position position_of(struct session *s, struct client *source)
+{
+    const struct client_request read = {.method = "GET",
+                                        .path = "db/query?level=strong&raft_index&q=SELECT+1"};
     struct client *target = s->client;
+    struct position p = {0};
 
     client_select(s, source, source_needs);
-    const struct json_value *status = session_get(s, "db/query?level=strong&raft_index&q=SELECT+1");
-    struct position p = {.read_index = json_member_u64(status, "raft_index")};
-    for (int i = 0; status && p.write[0] == '\0'; i++) {
-        status = session_get(s, "status");
-        const struct json_value *store = json_member(status, "store");
-        if (json_member_u64(store, "fsm_index") >= p.read_index)
-            (void)text_copy(p.write, sizeof(p.write), json_member_text(store, "db_applied_index"));
-        if (status && p.write[0] == '\0' && i == TRIES) {
-            session_error(s, "%s is behind its leader, or is not a node of rqlite v10",
-                          client_address(source));
-            break;
-        }
-        if (p.write[0] == '\0')
-            (void)usleep(PAUSE_US);
-    }
+    const struct client_reply *reply = session_send(s, &read);
+    const uint64_t read_index = reply ? json_member_u64(reply->json, "raft_index") : 0;
+    if (reply && reply->status == 401)
+        p = position_at_leader(s);
+    else if (reply && read_index == 0)
+        session_refused(s, "a strong read at the old cluster gave no index: ", ": ");
+    else if (reply)
+        p = position_at_read(s, read_index);
     client_select(s, target, target_needs);
     return p;
 }
 
 /* Returns true if the old cluster has accepted no write since *p, and updates *p. db_applied_index
  * misses some writes, such as those with RETURNING (rqlite 10.3), so the only new entry of the log
- * must be the strong read of position_of. effect: the end of the error message. */
+ * may be the strong read of position_of. effect: the end of the error message. */
 static bool is_unchanged(struct session *s, struct client *source, struct position *p,
                          const char *effect)
 {
     const struct position now = position_of(s, source);
-    bool same = strcmp(p->write, now.write) == 0 && now.read_index <= p->read_index + 1;
+    bool same = strcmp(p->write, now.write) == 0 && now.index <= p->index + now.is_of_read;
 
     if (now.write[0] != '\0' && !same)
         session_error(s, "rqlite has accepted writes or strong reads during the copy, %s", effect);
@@ -248,7 +319,7 @@ static void source_copy(struct session *s, struct client *source, const char *fi
             s, source, &p,
             "so this cluster may lack writes: stop its clients, and migrate into a new cluster"))
         (void)printf("It has all writes of rqlite, up to index %llu.\n",
-                     (unsigned long long)p.read_index);
+                     (unsigned long long)p.index);
 }
 
 static void from_cluster(struct session *s, const char *url)
