@@ -88,7 +88,7 @@ static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, str
 static bool granted_for(const struct auth *a, const struct auth_user *u, uint32_t perms,
                         struct slice database)
 {
-    const uint32_t all = AUTH_DELETED_DATA | perms_for(a, &a->everyone, database) |
+    const uint32_t all = AUTH_OF_USER | AUTH_DELETED_DATA | perms_for(a, &a->everyone, database) |
                          (u ? perms_for(a, &u->rights, database) : 0);
 
     return (all & AUTH_ALL) != 0 || (perms & ~all) == 0;

@@ -49,6 +49,9 @@ enum auth_perm {
 #define AUTH_PERM_(name, text) AUTH_##name = 1 << AUTH_PERM_BIT_##name,
     AUTH_PERM_TABLE(AUTH_PERM_)
 #undef AUTH_PERM_
+    /* Required in addition where a permission for data has an effect on the whole cluster. All users
+     * have it, but no signed token. */
+    AUTH_OF_USER = 1 << 23,
     /* Required in addition where deleted data can be seen. It has no name in the file: all users
      * have it, and so do signed tokens that may write. */
     AUTH_DELETED_DATA = 1 << 24,

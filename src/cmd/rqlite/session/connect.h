@@ -18,7 +18,7 @@ struct connect_storage { /* memory that the client borrows; zeroed by the caller
 int connect_address(struct options *o, struct connect_storage *storage,
                     struct err_text *why) MUST_USE;
 /* Creates the client. Asks for a missing password on a terminal. Returns 0, or ERR_* with a
- * text. */
+ * text. If o->ca_cert is NULL, RQLITE_CA_CERT does not apply either. */
 int connect_client(struct client **out, const struct options *o, struct connect_storage *storage,
                    struct err_text *why) MUST_USE;
 /* Sends the first request of c; any response is sufficient. Sets s->supports_keys and
