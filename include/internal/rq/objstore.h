@@ -107,7 +107,7 @@ struct objstore_found {
      * reports the mark of the last such object. */
     struct objstore_mark mark;
     char version[OBJSTORE_VERSION_MAX]; /* ETag, generation, or size and checksum */
-    uint64_t bytes;                     /* only for S3 */
+    uint64_t bytes;                     /* not for a directory */
     uint64_t fingerprint;               /* changes with the object; > 1 if it exists, else 0 */
 };
 
@@ -148,7 +148,9 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
  *   wall_ns     as for objstore_stat
  *   timeout_ns  limit for a time without progress; a broken download continues until then
  *   bytes       size of the object
- *   returns     0; else why, and there may be a part of the file. run() */
+ *   returns     0: the file has the length of the object, and its checksum if the store has one
+ *               ERR_CORRUPT: the object itself does not have that checksum
+ *               another error: there may be a part of the file. All with `why`. run() */
 int objstore_get(struct objstore *s, int64_t wall_ns, const char *path, int64_t timeout_ns,
                  const atomic_bool *cancel, uint64_t *bytes, struct err_text *why) MUST_USE;
 

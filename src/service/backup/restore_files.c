@@ -309,12 +309,15 @@ static bool is_damage(int rc)
 }
 
 /* Prepares the files of all databases after the download. Damage of `default` fails the restore only
- * if there are no other databases to restore. */
-static int files_prepare(struct restore_files *r, struct objstore *store, struct err_text *why)
+ * if there are no other databases to restore. damage: what the download has found; NULL: none. */
+static int files_prepare(struct restore_files *r, struct objstore *store, const char *damage,
+                         struct err_text *why)
 {
     struct err_text reason = {""};
-    int rc = is_rebuilt(r) ? 0 : unpack(r, &reason);
+    int rc = damage ? err_set(&reason, ERR_CORRUPT, "%s", damage) : 0;
 
+    if (rc == 0 && !is_rebuilt(r))
+        rc = unpack(r, &reason);
     if (rc == 0 && !is_rebuilt(r) && r->source.has_fallback && has_damaged_header(r))
         rc = err_set(&reason, ERR_CORRUPT, "it is not a database");
     if (is_damage(rc)) /* the next download must not continue it */
@@ -376,11 +379,13 @@ int restore_files_fetch(struct restore_files *r, struct err_text *why)
                      "the export may have an older \"default\": to use it, load that object, or "
                      "restore a copy of it with another name");
     }
+    bool is_damaged = false;
     if (rc == 0 && !is_rebuilt(r)) {
         rc = objstore_get(store, 0, r->download_path, r->settings.timeout_ns, r->cancel,
                           &r->downloaded, &reason);
+        is_damaged = rc == ERR_CORRUPT;
     }
-    if (rc != 0) {
+    if (rc != 0 && !is_damaged) {
         objstore_free(store);
         (void)err_set(why, rc, "failed to %s: %.400s",
                       rebuilds || has_target(r) ? "restore from the archive"
@@ -389,7 +394,7 @@ int restore_files_fetch(struct restore_files *r, struct err_text *why)
         return rc;
     }
     r->keeps_download = false;
-    rc = files_prepare(r, store, why);
+    rc = files_prepare(r, store, is_damaged ? reason.text : NULL, why);
     objstore_free(store);
     r->outcome = rc == 0 ? RESTORE_FETCHED : RESTORE_CANNOT_START;
     return rc;

@@ -40,7 +40,7 @@ static int download_run(struct download *d)
     if (rc != 0)
         return err_set(&d->why, ERR_IO, "%s: %s", d->path, err_text_of(rc));
     rc = objstore_archive_get(a->store, d->name, d->file.file, a->timeout_ns, a->cancel, &d->why);
-    a->store_failed = d->is_incomplete = rc != 0 && rc != ERR_NOT_FOUND;
+    a->store_failed = d->is_incomplete = rc != 0 && rc != ERR_NOT_FOUND && rc != ERR_CORRUPT;
     if (rc == 0)
         d->why.text[0] = '\0'; /* an attempt may have failed */
     return rc;
