@@ -5,6 +5,7 @@
 #include <openssl/rsa.h>
 #include <rq/auth.h>
 #include <rq/util/assert.h>
+#include <rq/util/text_file.h>
 #include <stdarg.h>
 
 #define ULL unsigned long long
@@ -127,7 +128,7 @@ static void discovery_flags(const struct sim_server *v, struct sim_process *p)
     if (start == SIM_START_CONSUL) {
         flag(p, "-disco-config={\"datacenter\":\"dc 1\",\"token_file\":\"/etc/consul-token\"}");
         variable(p, "CONSUL_HTTP_ADDR", "http://consul:8500");
-        file(p, "/etc/consul-token", SIM_TOKEN "\n");
+        file(p, "/etc/consul-token", TEXT_FILE_MARK SIM_TOKEN "\r\n");
     } else if (start == SIM_START_ETCD) { /* the first endpoint does not exist */
         flag(p, "-disco-config=/etc/etcd.json");
         variable(p, "ETCD_PASSWORD", "secret");
@@ -135,7 +136,8 @@ static void discovery_flags(const struct sim_server *v, struct sim_process *p)
              "{\"endpoints\":[\"gone:2379\",\"http://etcd:2379/"
              "\"],\"username\":\"root\",\"password\":\"$ETCD_PASSWORD\"}");
     } else {
-        flag(p, "-disco-config={\"name\":\"nodes.sim\",\"service\":\"raft\",\"port\":4002}");
+        flag(p, "-disco-config={\"name\":\"nodes.sim\",%s}",
+             start == SIM_START_DNS ? "\"port\":4002" : "\"service\":\"raft\"");
     }
 }
 
@@ -195,10 +197,10 @@ static void user_add(const struct sim_server *v, struct sim_process *p, uint32_t
     };
 
     if (user == SIM_USER_COUNT)
-        text_add(p, ",{\"username\":\"*\",\"perms\":[\"unknown\"");
+        text_add(p, ",{\"username\":\"*\",\"perms\":[\"cdc-hwm-update\"");
     else
-        text_add(p, ",{\"username\":\"u%u\",\"password\":\"%s\",\"perms\":[\"unknown\"", user,
-                 password);
+        text_add(p, ",{\"username\":\"u%u\",\"password\":\"%s\",\"perms\":[\"cdc-hwm-update\"",
+                 user, password);
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         if (sim_user_perms(v->sim, v, user) >> i & 1)
             text_add(p, ",\"%s\"", names[i]);
@@ -367,7 +369,8 @@ static void capture_flags(const struct sim_plan *plan, struct sim_process *p)
              "\"endpoint\":\"%s\",\"table_filter\":\"%s\",\"row_ids_only\":%s,\"max_batch_delay\":%"
              "s,\"transmit_retry_policy\":%d,\"retention_bytes\":%d}",
              endpoints[x->sink], x->all_tables ? "" : "^led.er$", bool_text(x->row_ids_only),
-             plan->seed % 2 ? "1" : "\"200ms\"", plan->seed % 3 == 0, x->short_history ? 65536 : 0);
+             plan->seed % 2 ? "1000000" : "\"200ms\"", plan->seed % 3 == 0,
+             x->short_history ? 65536 : 0);
 }
 
 static void member_flags(const struct sim_server *v, struct sim_process *p)
