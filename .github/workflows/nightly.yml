@@ -44,7 +44,7 @@ jobs:
         if: matrix.part == 'tests'
         continue-on-error: true # the other tests still run, and the skipped ones fail the job
         run: |
-          curl -fsSL https://github.com/rqlite/rqlite/releases/download/v10.3.0/rqlite-v10.3.0-linux-amd64.tar.gz |
+          curl -fsSL https://github.com/rqlite/rqlite/releases/download/v10.11.2/rqlite-v10.11.2-linux-amd64.tar.gz |
             tar -xz --strip-components=1 -C "$RUNNER_TEMP"
           echo "RQ_RQLITE=$RUNNER_TEMP/rqlited" >>"$GITHUB_ENV"
       - run: .ci/nightly 300 ${{ matrix.part }}

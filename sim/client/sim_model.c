@@ -421,7 +421,9 @@ static void error_put(struct sim_text *out, sqlite3 *model, int rc, const struct
     if (!is_libsql(f)) {
         sim_text_add(out, "{%s\"error\":", f->associative ? "\"?rows\":[]," : "");
         sim_text_add_json(out, slice_str(text));
-        sim_text_add(out, "}");
+        sim_text_add(out, ",\"error_v2\":{\"message\":");
+        sim_text_add_json(out, slice_str(text));
+        sim_text_add(out, ",\"?sqlite\":{\"code\":%d,\"...\":0}}}", rc & 0xFF);
         return;
     }
     if (f->endpoint == SIM_CURSOR) {
@@ -447,7 +449,8 @@ static void error_put(struct sim_text *out, sqlite3 *model, int rc, const struct
 static void refusal_put(struct sim_text *out, const struct sim_form *f)
 {
     if (!is_libsql(f)) {
-        sim_text_add(out, "{%s\"error\":\"*\"}", f->associative ? "\"?rows\":[]," : "");
+        sim_text_add(out, "{%s\"error\":\"*\",\"error_v2\":{\"...\":0}}",
+                     f->associative ? "\"?rows\":[]," : "");
         return;
     }
     if (f->endpoint == SIM_CURSOR) {

@@ -68,7 +68,7 @@ static const struct sim_operator_request operations[] = {
     {"POST", "/leader?wait", "Content-Type: application/json\r\n", "{\"id\":\"n1\"}",
      .expected = {{200, ""}}, .check = SIM_CHECK_TRANSFER, .needs_quiet = true},
     {"POST", "/leader?wait", "Content-Type: application/json\r\n", "{\"id\":\"nobody\"}",
-     .expected = {{500, "node not found in cluster"}}, .needs_quiet = true},
+     .expected = {{404, "node not found in cluster"}}, .needs_quiet = true},
     {"DELETE", "/remove", NULL, "{\"id\":\"nobody\"}", .expected = {{200, "nothing was removed"}},
      .needs_quiet = true},
     {"DELETE", "/remove?redirect", NULL, "{\"id\":\"nobody\"}",
@@ -84,8 +84,11 @@ static const struct sim_operator_request others[] = {
     GET("/console/none", 404, "404 page not found"),
     {"HEAD", "/console/", NULL, NULL, .expected = {{200, ""}}},
     GET("/licenses", 200, "SQLite"),
-    GET("/debug/pprof/heap", 404, "Unknown profile"),
-    {"GET", "/debug/pprof/cmdline", NULL, NULL, .expected = {{200, ""}, {200, "rqlited"}}},
+    GET("/debug/pprof/cmdline", 404, ""),
+    GET("/metrics/samples", 200, "collection_interval"),
+    GET("/metrics/samples?at=2001-01-01T00:00:00Z&since=2001-01-01T00:00:00Z", 400, "exclusive"),
+    GET("/metrics/metadata?pretty", 200, "applied_index"),
+    {"POST", "/promote", NULL, "{\"id\":\"nobody\"}", .expected = {{404, ""}}, .needs_quiet = true},
     GET("/v3", 200, ""),
     GET("/no/such/path", 404, ""),
     {"PUT", "/db/query", NULL, NULL, .expected = {{405, ""}}},
@@ -148,8 +151,8 @@ static const struct sim_operator_request others[] = {
          "[[\"SELECT ?,?\",1],[\"SELECT 1\",{\"1\":1}],\"\",[\"SELECT "
          "?2,:a\",1,2,{\"a\":4}]]",
          200,
-         "{\"results\":[{\"error\":\"*want 2 got 1\"},{\"error\":\"*begin with a "
-         "letter\"},{\"...\":0,\"values\":[[2,4]]}]}"),
+         "{\"results\":[{\"error\":\"*want 2 got 1\",\"...\":0},{\"error\":\"*begin with a "
+         "letter\",\"...\":0},{\"...\":0,\"values\":[[2,4]]}]}"),
     {"POST", "/db/execute", "Idempotency-Key: a b\r\n", "[\"SELECT 1\"]",
      .expected = {{400, "visible ASCII"}}},
     {"POST", "/db/execute", "Idempotency-Key: a\r\nidempotency-key: b\r\n", "[\"SELECT 1\"]",
@@ -188,22 +191,25 @@ static const struct sim_operator_request others[] = {
     POST("/db/execute",
          "[\"ATTACH ':memory:' AS x\",\"VACUUM INTO 'x'\",\"SELECT load_extension('x')\"]", 200,
          "{\"results\":[{\"error\":\"ATTACH is not "
-         "supported\"},{\"error\":\"*?vacuum\"},{\"error\":\"*\"}]}"),
+         "supported\",\"...\":0},{\"error\":\"*?vacuum\",\"...\":0},{\"error\":\"*\",\"...\":0}]}"),
     POST("/db/execute",
          "[\"PRAGMA writable_schema=ON\",\"PRAGMA case_sensitive_like=1\",\"PRAGMA "
          "max_page_count=1\"]",
          200,
-         "{\"results\":[{\"error\":\"*/db/load\"},{\"error\":\"*use GLOB\"},{\"error\":\"*free "
-         "space\"}]}"),
+         "{\"results\":[{\"error\":\"*/db/load\",\"...\":0},{\"error\":\"*use "
+         "GLOB\",\"...\":0},{\"error\":\"*free "
+         "space\",\"...\":0}]}"),
     POST("/db/request",
          "[\"PRAGMA case_sensitive_like=0\",\"CREATE TEMP TABLE l(a)\",\"CREATE INDEX i ON l(a "
          "LIKE 1)\"]",
          200, "{\"results\":[\"*\",\"*\",{}]}"),
     POST("/db/query",
          "[\"PRAGMA cache_size=7\",\"PRAGMA recursive_triggers=1\",\"PRAGMA recursive_triggers\"]",
-         200, "{\"results\":[{},{\"error\":\"*that need it\"},{\"...\":0,\"values\":[[0]]}]}"),
+         200,
+         "{\"results\":[{},{\"error\":\"*that need it\",\"...\":0},{\"...\":0,\"values\":[[0]]}]}"),
     POST("/db/query", "[\"PRAGMA user_version=1\",\"VACUUM\"]", 200,
-         "{\"results\":[{\"error\":\"*query operation\"},{\"error\":\"*query operation\"}]}"),
+         "{\"results\":[{\"error\":\"*query operation\",\"...\":0},{\"error\":\"*query "
+         "operation\",\"...\":0}]}"),
     POST("/db/request", "[\"PRAGMA recursive_triggers=1\",\"PRAGMA recursive_triggers\"]", 200,
          "\"values\":[[1]]"),
     POST("/db/request",

@@ -132,6 +132,8 @@ static const char *const matchers[][2] = {
     {"duration", "(?:\\d+h)?(?:\\d+m)?\\d+(?:\\.\\d+)?(?:ns|µs|ms|s)"},
     {"date", "\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\d(?:\\.\\d+)?(?:Z|[+-]\\d\\d:\\d\\d)"},
     {"any", ".*"},
+    {"v2", ",\"error_v2\":\\{\"message\":\"(?:[^\"\\\\\\n]|\\\\.)+\""
+           "(?:,\"sqlite\":\\{\"code\":\\d+,\"extended_code\":\\d+\\})?\\}"},
     {"counts", "(?:\"last_insert_id\":-?\\d+,?)?(?:\"rows_affected\":\\d+)?"},
     {"flat", "[^][{}]*"},
     {"list", "\\[[^]]*\\]"},

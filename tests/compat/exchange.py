@@ -23,6 +23,7 @@ In bodies, paths and headers
                {self.id} the id. {server}: the expected X-Rqlite-Served-By of a request that the leader serves.
     @name      (alone in a body line) a body kept before with "keep name"
 In expected ones also matchers: <secs> <int> <positive> <19 digits> <julian> <8 HEX> <text> <duration> <date> <2 bytes> <any>;
+<v2> is the member "error_v2" that follows the "error" of a result, with its comma;
 <int:n> matches and names it; a second <int:n> in the same text must be the same, and {n} or {n+1} further down in the exchange
 stand for the number.
 
@@ -58,6 +59,7 @@ MATCHERS = {
     "duration": rb"(?:[0-9]+h)?(?:[0-9]+m)?[0-9]+(?:\.[0-9]+)?(?:ns|\xc2\xb5s|ms|s)",
     "date": rb"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?(?:Z|[+-][0-9]{2}:[0-9]{2})",
     "any": rb".*",
+    "v2": rb',"error_v2":\{"message":"(?:[^"\\\n]|\\.)+"(?:,"sqlite":\{"code":[0-9]+,"extended_code":[0-9]+\})?\}',
 }
 COUNTED = {"digits": rb"[0-9]{%d}", "HEX": rb"[0-9A-F]{%d}", "bytes": rb".{%d}"}
 MARK = re.compile(r"<(?:(\d+) (digits|HEX|bytes)|(" + "|".join(MATCHERS) + r"))(?::([a-z]+))?>")
@@ -427,7 +429,7 @@ class Player:
         """Checks the headers of http-api.md §1.3. The response to a protocol error (bad request line) has none of them."""
         if answer.status in (400, 408, 413, 431, 501, 505) and answer.get("X-Rqlite-Version") is None:
             return
-        for name, pattern in (("X-Rqlite-Version", r"v?\d.*"), ("Access-Control-Allow-Methods", "OPTIONS, GET, POST"),
+        for name, pattern in (("X-Rqlite-Version", r"v?\d.*"), ("Access-Control-Allow-Methods", "OPTIONS, GET, POST, DELETE"),
                               ("Access-Control-Allow-Headers", "Content-Type(, Authorization)?"),
                               ("Date", r"(Mon|Tue|Wed|Thu|Fri|Sat|Sun), \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d GMT")):
             if not re.fullmatch(pattern, answer.get(name) or ""):

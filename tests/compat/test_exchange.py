@@ -14,7 +14,7 @@ def matches(text, data):
 
 
 def answer(status=200, body=b"", **headers):
-    common = {"X-Rqlite-Version": "v10.3.0", "Access-Control-Allow-Methods": "OPTIONS, GET, POST",
+    common = {"X-Rqlite-Version": "v10.11.2", "Access-Control-Allow-Methods": "OPTIONS, GET, POST, DELETE",
               "Access-Control-Allow-Headers": "Content-Type", "Date": "Sat, 21 Nov 2026 15:00:00 GMT"}
     return exchange.Answer(status, list({**common, **{k.replace("_", "-"): v for k, v in headers.items()}}.items()), body)
 

@@ -107,8 +107,8 @@ def test_leader_authorizes(cluster):
     transaction = request_as(follower, "POST", "/db/transaction", "mary:s").json()["transaction"]
     denied = request_as(follower, "POST", f"/db/transaction/{transaction}", "mary:s", create)
     assert (denied.status, denied.headers["X-Rqlite-Outcome"]) == (401, "rolled-back")
-    check_response(request_as(follower, "DELETE", "/remove", "mary:s", '{"id":"nobody"}'), 401, "remote remove node not authorized\n")
-    check_response(request_as(follower, "POST", "/leader?wait", "mary:s"), 401, "remote stepdown not authorized\n")
+    check_response(request_as(follower, "DELETE", "/remove", "mary:s", '{"id":"nobody"}'), 401, '{"error":"remote remove node not authorized"}')
+    check_response(request_as(follower, "POST", "/leader?wait", "mary:s"), 401, '{"error":"remote stepdown not authorized"}')
     check_response(request_as(follower, "GET", "/db/query?level=none&q=SELECT+1", "mary:s"), 200)
     check_response(request_as(follower, "POST", "/db/execute", None, create), 401, "")
     check_response(request_as(follower, "POST", "/db/execute?queue", None, create), 401, "")

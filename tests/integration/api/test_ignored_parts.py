@@ -161,7 +161,7 @@ def test_a_transfer_of_leadership_follows_its_body_of_any_type(cluster):
     leader = wait_leader(nodes)
     one, other = (n for n in nodes if n is not leader)
     for asked in leader, one:
-        assert asked.request("POST", "/leader", '{"id": "nobody"}').status == 500
+        assert asked.request("POST", "/leader", '{"id": "nobody"}').status == 404
         assert asked.request("POST", "/leader", other.name + "!", headers=TEXT).status == 400
     assert leader.request("POST", "/leader?wait", json.dumps({"id": other.name})).status == 200
     until(lambda: leader_of(nodes) is other, "the named node leads", 10)

@@ -66,7 +66,7 @@ def start_node(cluster, *flags):
     """Starts a node on which all endpoints work."""
     backup = cluster.write_json("backup.json", {"type": "file", "interval": "1h", "archive": True,
                                                 "sub": {"dir": os.path.join(cluster.root, "backups"), "name": "db"}})
-    return cluster.start(flags=["-auto-backup", backup, "-cdc-config", cluster.write_json("cdc.json", {"endpoint": "stream"}), *flags])
+    return cluster.start(flags=["-auto-backup", backup, "-cdc-config", cluster.write_json("cdc.json", {"endpoint": "stream"}), "-http-pprof", *flags])
 
 
 def create_pets(node, prefix=""):
@@ -187,8 +187,8 @@ def undescribed_fields(document, schema, value, path=""):
 def test_the_examples_work_and_their_responses_are_described(cluster, document, operations):
     node = start_node(cluster)
     create_pets(node)
-    # These need an ID, a moment or a binary message, which no example can give. A transfer needs a second node.
-    without_example = re.compile(r".*\{id\}.*|(POST|DELETE) /trash|.* /db/migration|POST /(leader|recover|db/restore|db/pages/.*|leases/.*)")
+    # These need an ID, a moment or a binary message, which no example can give. A transfer and a role need a second node.
+    without_example = re.compile(r".*\{id\}.*|(POST|DELETE) /trash|.* /db/migration|POST /(leader|promote|demote|recover|db/restore|db/pages/.*|leases/.*)")
     wrong = []
     for operation in operations:
         if without_example.fullmatch(f"{operation.method} {operation.path}"):

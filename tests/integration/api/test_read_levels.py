@@ -170,7 +170,7 @@ def test_limits(c):
     assert f'"read tcp {raft(c.leader)}: i/o timeout"' in given.text, f"forwarded: {given}"
     for node, levels in ((c.leader, LEVELS), (follower, LEVELS), (c.replica, ("none", "weak"))):
         for level in levels:
-            given = node.request("POST", f"/db/query?level={level}&db_timeout=100ms", [SLOW % 100000000, "SELECT 1"])
+            given = node.request("POST", f"/db/query?level={level}&db_timeout=100ms&errors=v1", [SLOW % 100000000, "SELECT 1"])
             assert given.text == '{"results":[{"error":"query timeout"},{"error":"query timeout"}]}', f"db_timeout, {level} on {node.name}: {given}"
 
 

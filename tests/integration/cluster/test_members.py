@@ -202,10 +202,10 @@ def test_transfer_to_a_chosen_node(cluster):
     leader = wait_leader(nodes)
     answer = leader.request("POST", "/leader?wait", {"id": leader.name})
     assert answer.status == 500, answer.body
-    assert answer.body == b"stepdown: cannot step down to the current Leader\n", answer.body
+    assert answer.body == b'{"error":"cannot step down to the current Leader"}', answer.body
     answer = leader.request("POST", "/leader?wait", {"id": "nobody"})
-    assert answer.status == 500, answer.body
-    assert answer.body == b"stepdown: node not found in cluster\n", answer.body
+    assert answer.status == 404, answer.body
+    assert answer.body == b'{"error":"node not found in cluster"}', answer.body
 
 
 def test_leadership_transfer_at_shutdown(cluster):

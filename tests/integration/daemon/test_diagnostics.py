@@ -354,7 +354,7 @@ def check_licenses(node, binary):
 
 
 def test_single_node(cluster):
-    node = cluster.node("solo").start()
+    node = cluster.node("solo", flags=["-http-pprof"]).start()
     seen_early = False
     while not seen_early:  # http-api.md §19: 200 as soon as the process listens
         try:

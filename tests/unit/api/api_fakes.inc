@@ -576,7 +576,8 @@ void fake_reset(void)
     fake.status.role = RAFT_LEADER;
     fake.status.db.applied_term = 1;
     fake.status.store_id = 77;
-    fake.queue = (struct api_queue_config){1024, 128, 50 * ENV_MS_NS, false};
+    fake.queue = (struct api_queue_config){
+        .capacity = 1024, .batch_size = 128, .timeout_ns = 50 * ENV_MS_NS};
     strcpy(fake.status.leader_name, "n1");
     strcpy(fake.status.leader_addr, "127.0.0.1:4002");
     strcpy(fake.status.leader_api_url, "http://leader:4001");

@@ -15,6 +15,9 @@
 
 #include "api_fakes.inc"
 
+/* Both forms of an error without result codes. */
+#define ERRORS(text) "\"error\":\"" text "\",\"error_v2\":{\"message\":\"" text "\"}"
+
 #define UNUSED __attribute__((unused))
 
 static UNUSED struct api *api;

@@ -166,9 +166,10 @@ static void test_the_leader_may_refuse(void **state)
     fake.status.role = RAFT_FOLLOWER;
     fake.order_rc = ERR_DENIED;
     expect_has(ask_as("DELETE", "/remove", MARY, "{\"id\":\"n1\"}"),
-               "\r\n\r\nremote remove node not authorized\n");
+               "\r\n\r\n{\"error\":\"remote remove node not authorized\"}");
     assert_string_equal(fake.order_user, "mary");
-    expect_has(ask_as("POST", "/leader?wait", BOB, ""), "\r\n\r\nremote stepdown not authorized\n");
+    expect_has(ask_as("POST", "/leader?wait", BOB, ""),
+               "\r\n\r\n{\"error\":\"remote stepdown not authorized\"}");
     assert_string_equal(fake.order_user, "bob");
 }
 

@@ -157,7 +157,7 @@ static void test_a_request_is_canceled_if_its_client_seems_disconnected(void **s
     fake_pass(100);
     assert_int_equal(fake.canceled, 1);
     expect_has(fake_written(&conn),
-               "{\"results\":[{\"error\":\"outcome unknown: canceled\"}],\"error\":\"canceled\"}");
+               "{\"results\":[{" ERRORS("outcome unknown: canceled") "}],\"error\":\"canceled\"}");
     assert_true(conn.finished);
 }
 
@@ -360,7 +360,7 @@ static void test_every_answer_has_the_common_headers(void **state)
     expect_has(answer, "HTTP/1.1 404 Not Found\r\n");
     expect_has(answer, "\r\nX-Rqlite-Version: v10.3.0\r\n");
     expect_has(answer, "\r\nX-RQLITE-RAFT-ADDR: h:4002\r\n");
-    expect_has(answer, "\r\nAccess-Control-Allow-Methods: OPTIONS, GET, POST\r\n");
+    expect_has(answer, "\r\nAccess-Control-Allow-Methods: OPTIONS, GET, POST, DELETE\r\n");
     expect_has(answer, "\r\nAccess-Control-Allow-Headers: Content-Type\r\n");
     expect_has(answer, "\r\nDate: Thu, 04 Mar 2021 05:06:07 GMT\r\n");
     expect_has(answer, "\r\nContent-Length: 0\r\n\r\n");
@@ -454,14 +454,18 @@ static void test_failures_of_the_whole_request(void **state)
     one_answer("/db/execute", ERR_NO_LEADER, "", "503", "leader not found\n");
     one_answer("/db/execute?redirect", ERR_NO_LEADER, "", "500", "leader not found\n");
     one_answer("/db/execute", ERR_NOT_LEADER, "", "200",
-               "{\"results\":[{\"error\":\"not leader\"}],\"error\":\"not leader\"}");
-    one_answer("/db/execute", ERR_LEADERSHIP_LOST, NULL, "200",
-               "{\"results\":[{\"error\":\"outcome unknown: leadership lost while committing "
-               "log\"}],\"error\":\"leadership lost while committing log\"}");
+               "{\"results\":[{" ERRORS("not leader") "}],\"error\":\"not leader\"}");
+    one_answer(
+        "/db/execute", ERR_LEADERSHIP_LOST, NULL, "200",
+        "{\"results\":[{" ERRORS(
+            "outcome unknown: leadership lost while committing log") "}],\"error\":\"leadership "
+                                                                     "lost while committing "
+                                                                     "log\"}");
     one_answer("/db/query", ERR_STALE, NULL, "200", "{\"results\":[],\"error\":\"stale read\"}");
     one_answer("/db/query", ERR_REFUSED, "dial tcp a:1: connect: connection refused", "200",
-               "{\"results\":[{\"error\":\"outcome unknown: dial tcp a:1: connect: connection "
-               "refused\"}],\"error\":\"dial tcp a:1: connect: connection refused\"}");
+               "{\"results\":[{" ERRORS("outcome unknown: dial tcp a:1: connect: connection "
+                                        "refused") "}],\"error\":\"dial tcp a:1: connect: "
+                                                   "connection refused\"}");
     one_answer("/db/execute", ERR_FULL, NULL, "Retry-After: 1\r\n",
                "too many requests in progress, try again\n");
     one_answer("/db/execute", 0, "Tcontext deadline exceeded", "200",
@@ -499,7 +503,7 @@ static void test_refusals_at_once(void **state)
     api_node_set(api, NULL);
     assert_string_equal(
         body_of(get("/db/query?q=SELECT+1")),
-        "{\"results\":[{\"error\":\"store not open\"}],\"error\":\"store not open\"}");
+        "{\"results\":[{" ERRORS("store not open") "}],\"error\":\"store not open\"}");
     expect_has(get("/db/backup?noleader"), "store not open\n");
     expect_has(get("/readyz"), "[+]node ok\n[+]leader does not exist");
     expect_has(get("/nodes"), "store nodes: store not open\n");

@@ -7,6 +7,9 @@
 
 #include <cmocka.h>
 
+/* Both forms of an error without result codes. */
+#define ERRORS(text) "\"error\":\"" text "\",\"error_v2\":{\"message\":\"" text "\"}"
+
 struct run {
     struct buf out;
     struct db_sink *sink;
@@ -88,8 +91,9 @@ static void test_write_results_leave_out_zeros(void **state)
     r.sink->ops->write(r.sink, 2, 0, 1000);
     r.sink->ops->write(r.sink, 1, 1, 1000);
     r.sink->ops->error(r.sink, false, 0, slice_str("no such table: zoo"));
-    run_expect(&r, "R[{},{\"last_insert_id\":2},{\"last_insert_id\":1,\"rows_affected\":1},"
-                   "{\"error\":\"no such table: zoo\"}]");
+    run_expect(&r,
+               "R[{},{\"last_insert_id\":2},{\"last_insert_id\":1,\"rows_affected\":1},{" ERRORS(
+                   "no such table: zoo") "}]");
 }
 
 static void test_associative_writes_are_marked_by_null_rows(void **state)
@@ -140,12 +144,10 @@ static void test_rows_associative_form_sorts_and_renames_the_earlier_of_equal_na
     r.sink->ops->blank(r.sink, true);
     r.sink->ops->blank(r.sink, false);
     run_expect(
-        &r,
-        "R[{\"types\":{\"id\":\"integer\",\"kg\":\"real\",\"name\":\"text\"},"
-        "\"rows\":[{\"id\":1,\"kg\":20.0,\"name\":\"rex\"}]},"
-        "{\"types\":{\"a\":\"integer\",\"a:1\":\"integer\"},\"rows\":[{\"a\":2,\"a:1\":1}]},"
-        "{\"types\":{\"id\":\"integer\"},\"rows\":[]},"
-        "{\"rows\":[],\"error\":\"no such table: zoo\"},{\"error\":\"near\"},{\"rows\":[]},{}]");
+        &r, "R[{\"types\":{\"id\":\"integer\",\"kg\":\"real\",\"name\":\"text\"},\"rows\":[{\"id\":"
+            "1,\"kg\":20.0,\"name\":\"rex\"}]},{\"types\":{\"a\":\"integer\",\"a:1\":\"integer\"},"
+            "\"rows\":[{\"a\":2,\"a:1\":1}]},{\"types\":{\"id\":\"integer\"},\"rows\":[]},{"
+            "\"rows\":[]," ERRORS("no such table: zoo") "},{" ERRORS("near") "},{\"rows\":[]},{}]");
 }
 
 static void test_pretty_is_indented_for_its_place_in_the_envelope(void **state)
@@ -293,7 +295,7 @@ static void test_an_error_after_rows_discards_them(void **state)
     r.sink->ops->error(r.sink, true, 0, slice_str("query timeout"));
     columns(&r, 1, name, type);
     r.sink->ops->error(r.sink, true, 0, slice_str("query timeout"));
-    run_expect(&r, "R[{},{\"error\":\"query timeout\"},{\"error\":\"query timeout\"}]");
+    run_expect(&r, "R[{},{" ERRORS("query timeout") "},{" ERRORS("query timeout") "}]");
 }
 
 static void test_infinity_is_a_number_that_overflows(void **state)
@@ -468,15 +470,12 @@ static void test_an_error_follows_rows_that_were_sent(void **state)
     leave_two_rows(&p, 0, "INT");
     p.run.sink->ops->error(p.run.sink, true, 0, slice_str("query timeout"));
     p.run.sink->ops->error(p.run.sink, true, 0, slice_str("query timeout"));
-    parts_expect(
-        &p, "[{\"columns\":[\"c\"],\"types\":[\"int\"],\"values\":[[1],[1],[1]],\"error\":\"query "
-            "timeout\"},{\"error\":\"query timeout\"}]");
+    parts_expect(&p, "[{\"columns\":[\"c\"],\"types\":[\"int\"],\"values\":[[1],[1],[1]]," ERRORS(
+                         "query timeout") "},{" ERRORS("query timeout") "}]");
     leave_two_rows(&p, API_ENCODE_ASSOCIATIVE, "INT");
     p.run.sink->ops->error(p.run.sink, true, 0, slice_str("query timeout"));
-    parts_expect(
-        &p,
-        "[{\"types\":{\"c\":\"int\"},\"rows\":[{\"c\":1},{\"c\":1},{\"c\":1}],\"error\":\"query "
-        "timeout\"}]");
+    parts_expect(&p, "[{\"types\":{\"c\":\"int\"},\"rows\":[{\"c\":1},{\"c\":1},{\"c\":1}]," ERRORS(
+                         "query timeout") "}]");
 }
 
 static void test_a_request_error_is_last_if_a_part_was_sent(void **state)
@@ -486,8 +485,8 @@ static void test_a_request_error_is_last_if_a_part_was_sent(void **state)
     leave_two_rows(&p, 0, "INT");
     p.run.sink->ops->end(p.run.sink, 1);
     p.run.sink->ops->request_error(p.run.sink, slice_str("too late"));
-    parts_expect(&p, "[{\"columns\":[\"c\"],\"types\":[\"int\"],\"values\":[[1],[1],[1]]},{"
-                     "\"error\":\"too late\"}]");
+    parts_expect(&p, "[{\"columns\":[\"c\"],\"types\":[\"int\"],\"values\":[[1],[1],[1]]},{" ERRORS(
+                         "too late") "}]");
 }
 
 int main(void)

@@ -92,7 +92,7 @@ static void test_status_answers_before_the_store_is_open(void **state)
     api_node_set(api, NULL);
     assert_string_equal(get("/status?key=store"), "{\"open\":false}");
     assert_string_equal(get("/nodes"), "store nodes: store not open\n");
-    assert_string_equal(get("/leader"), "leader not found\n");
+    assert_string_equal(get("/leader"), "{\"error\":\"leader not found\"}");
     assert_non_null(strstr(get("/metrics"), "\nrqlited_store_open 0\n"));
     assert_non_null(strstr(get("/debug/vars"), "\"store\": {"));
 }
@@ -234,7 +234,7 @@ static void test_methods_of_storage(void **state)
     expect("POST", "/licenses", "", 405, "");
     expect("GET", "/licenses/", "", 404, "");
     expect("POST", "/metrics", "", 405, "");
-    expect("GET", "/debug/pprof/heap", "", 404, "Unknown profile\n");
+    expect("GET", "/debug/pprof/heap", "", 404, "");
 }
 
 static void test_an_item_that_cannot_be_added_is_freed(void **state)

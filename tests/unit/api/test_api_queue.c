@@ -15,7 +15,8 @@ static struct api_queue q;
 
 static void queue_make(uint32_t capacity, uint32_t batch_size, uint64_t timeout_ns)
 {
-    const struct api_queue_config config = {capacity, batch_size, timeout_ns, false};
+    const struct api_queue_config config = {
+        .capacity = capacity, .batch_size = batch_size, .timeout_ns = timeout_ns};
     api_queue_init(&q, &config, START);
 }
 
@@ -272,7 +273,7 @@ static void test_the_key_names_store_start_and_batch(void **state)
 
 static void test_a_batch_can_be_one_transaction(void **state)
 {
-    const struct api_queue_config config = {10, 1, 0, true};
+    const struct api_queue_config config = {.capacity = 10, .batch_size = 1, .transaction = true};
     struct wire_cmd c;
     (void)state;
     api_queue_init(&q, &config, START);

@@ -8,7 +8,8 @@ static const char no_errors[] = {API_BODY_HRANA, '\0'};
 static int start(uint32_t capacity, uint32_t batch_size)
 {
     fake_reset();
-    fake.queue = (struct api_queue_config){capacity, batch_size, 50 * ENV_MS_NS, false};
+    fake.queue = (struct api_queue_config){
+        .capacity = capacity, .batch_size = batch_size, .timeout_ns = 50 * ENV_MS_NS};
     api = fake_api();
     for (int i = 0; i < 4; i++)
         fake_connect(&conns[i]);
@@ -297,8 +298,9 @@ static void test_a_permanent_failure_does_not_block_the_queue(void **state)
     fake_turn();
     fake_pass(50);
     fake_reply(ERR_TOO_BIG, "larger than the limit");
-    assert_string_equal(body_of(answer(0)), "{\"results\":[{\"error\":\"larger than the "
-                                            "limit\"}],\"error\":\"larger than the limit\"}");
+    assert_string_equal(body_of(answer(0)),
+                        "{\"results\":[{" ERRORS(
+                            "larger than the limit") "}],\"error\":\"larger than the limit\"}");
     post(0, "&wait", "[\"B\"]");
     fake_turn();
     fake_pass(50);

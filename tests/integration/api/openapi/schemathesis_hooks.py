@@ -9,7 +9,8 @@ SERVER_ERRORS = [
     # rqlite has these statuses for these mistakes of the client.
     ("/db/backup", 500, "invalid backup format"),
     ("/boot", 503, r"^EOF|^line \d+: "),
-    ("/leader", 500, "stepdown: (cannot find peer|node not found in cluster|cannot step down to the current Leader)"),
+    ("/leader", 500, "cannot find peer|cannot step down to the current Leader"),
+    ("/demote", 500, "is the only voter"),
     ("/remove", 500, "need at least one voter"),
     # sqld has this status for a statement that fails in version 1 of its protocol.
     ("/v1/execute", 500, "SQLite error: "),
@@ -22,6 +23,7 @@ REFUSALS = [
     # Rules about several parameters or fields.
     "freshness_strict requires freshness", "is requires if", "a queued write cannot have", "^no statements", "^no value for",
     "a migration does not support the parameter", "dropped and renamed need", "tables requires fmt=sql",
+    "at and since are mutually exclusive",
     "last_insert_id and rows_affected cannot be used with",
     "do not support X-Rqlite-Lease", "except an if_index above 0", "expected Repr-Digest", "the request names two databases",
     '"at" requires "from"', 'send "settings" in a PATCH without', 'the body must have "name"',
@@ -110,7 +112,7 @@ def is_lenient_by_design(case):
             return True
         if name not in known or isinstance(value, (list, dict)):  # an unknown name is ignored, and a value may be repeated
             return True
-    if any(case.query.get(name) == "" for name in ("until", "mode", "level", "fmt", "ver")):  # an empty value counts as absent
+    if any(case.query.get(name) == "" for name in ("until", "mode", "level", "fmt", "ver", "at", "since", "limit")):  # an empty value counts as absent
         return True
     if {"queue", "wait"} <= case.query.keys() and "Missing request body" in str(case.meta.phase.data.description):
         return True  # it waits for the earlier queued writes (http-api.md §12.1)
