@@ -106,6 +106,7 @@ paths:
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
         - $ref: "#/components/parameters/exact_values"
+        - $ref: "#/components/parameters/errors"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
         - $ref: "#/components/parameters/phases"
@@ -166,6 +167,7 @@ paths:
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
         - $ref: "#/components/parameters/exact_values"
+        - $ref: "#/components/parameters/errors"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
@@ -209,6 +211,7 @@ paths:
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
         - $ref: "#/components/parameters/exact_values"
+        - $ref: "#/components/parameters/errors"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
@@ -265,6 +268,7 @@ paths:
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
         - $ref: "#/components/parameters/exact_values"
+        - $ref: "#/components/parameters/errors"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/raft_index"
         - $ref: "#/components/parameters/timings"
@@ -391,6 +395,7 @@ paths:
         - $ref: "#/components/parameters/blob_array"
         - $ref: "#/components/parameters/exact_blobs"
         - $ref: "#/components/parameters/exact_values"
+        - $ref: "#/components/parameters/errors"
         - $ref: "#/components/parameters/qualify_columns"
         - $ref: "#/components/parameters/timings"
         - $ref: "#/components/parameters/pretty"
@@ -1045,6 +1050,45 @@ paths:
                     format: int64
         "503": {$ref: "#/components/responses/Unavailable"}
 
+  /db/optimize:
+    post:
+      operationId: optimize
+      tags: [SQL]
+      summary: Update the statistics of the query planner
+      x-permissions: [optimize]
+      description: The leader analyzes the tables whose statistics are missing or outdated (http-api.md §13.6).
+      parameters:
+        - $ref: "#/components/parameters/database"
+        - name: limit
+          in: query
+          description: About how many rows of each index are read. 0 reads all of them.
+          schema: {type: integer, minimum: 0, maximum: 2147483647, default: 1000}
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/redirect"
+      responses:
+        "200":
+          description: The statistics are up to date.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [tables_optimized]
+                properties:
+                  tables_optimized: {type: integer}
+        "301": {$ref: "#/components/responses/Redirect"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoDatabase"}
+        "500":
+          description: The analysis has failed.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+          content:
+            text/plain:
+              schema: {type: string}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
   /db/history:
     get:
       operationId: searchHistory
@@ -1403,7 +1447,7 @@ paths:
               schema: {$ref: "#/components/schemas/Member"}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
-        "503": {$ref: "#/components/responses/Unavailable"}
+        "503": {$ref: "#/components/responses/MembershipUnavailable"}
     post:
       operationId: transferLeadership
       tags: [Cluster]
@@ -1430,17 +1474,9 @@ paths:
         "301": {$ref: "#/components/responses/Redirect"}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
-        "500":
-          description: >-
-            The transfer has timed out, or there is no other voter. As in rqlite, an unknown ID and the ID of the leader
-            also get this status.
-          headers:
-            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
-            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
-          content:
-            text/plain:
-              schema: {type: string}
-        "503": {$ref: "#/components/responses/Unavailable"}
+        "404": {$ref: "#/components/responses/NoMember"}
+        "500": {$ref: "#/components/responses/MembershipFailed"}
+        "503": {$ref: "#/components/responses/MembershipUnavailable"}
 
   /remove:
     delete:
@@ -1455,7 +1491,7 @@ paths:
         required: true
         content:
           application/json:
-            schema: {$ref: "#/components/schemas/Removal"}
+            schema: {$ref: "#/components/schemas/MemberId"}
             example: {id: node-3}
       responses:
         "200":
@@ -1463,23 +1499,64 @@ paths:
             If the body is empty, the member was removed. If no member has this ID, a text says that nothing was
             removed.
         "301": {$ref: "#/components/responses/Redirect"}
-        "400":
-          description: The request is invalid. The response to an invalid body is empty.
-          headers:
-            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
-            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+        "400": {$ref: "#/components/responses/InvalidMember"}
         "401": {$ref: "#/components/responses/Unauthorized"}
-        "500":
-          description: >-
-            The member is the last voter, the other voters would have no quorum, or the leader is not available
-            (http-api.md §14.5).
-          headers:
-            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
-            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
-          content:
-            text/plain:
-              schema: {type: string}
-        "503": {$ref: "#/components/responses/Unavailable"}
+        "500": {$ref: "#/components/responses/MembershipFailed"}
+        "503": {$ref: "#/components/responses/MembershipUnavailable"}
+
+  /promote:
+    post:
+      operationId: promoteNode
+      tags: [Cluster]
+      summary: Make a read replica a voter
+      x-permissions: [promote]
+      description: The request can be repeated (http-api.md §14.8).
+      parameters:
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/redirect"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/MemberId"}
+            example: {id: node-3}
+      responses:
+        "200":
+          description: The member is a voter.
+        "301": {$ref: "#/components/responses/Redirect"}
+        "400": {$ref: "#/components/responses/InvalidMember"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoMember"}
+        "409": {$ref: "#/components/responses/RolesNotSupported"}
+        "500": {$ref: "#/components/responses/MembershipFailed"}
+        "503": {$ref: "#/components/responses/MembershipUnavailable"}
+
+  /demote:
+    post:
+      operationId: demoteNode
+      tags: [Cluster]
+      summary: Make a voter a read replica
+      x-permissions: [demote]
+      description: The request can be repeated (http-api.md §14.8).
+      parameters:
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/redirect"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/MemberId"}
+            example: {id: node-3}
+      responses:
+        "200":
+          description: The member is a read replica.
+        "301": {$ref: "#/components/responses/Redirect"}
+        "400": {$ref: "#/components/responses/InvalidMember"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/NoMember"}
+        "409": {$ref: "#/components/responses/RolesNotSupported"}
+        "500": {$ref: "#/components/responses/MembershipFailed"}
+        "503": {$ref: "#/components/responses/MembershipUnavailable"}
 
   /recover:
     get:
@@ -1705,6 +1782,87 @@ paths:
               schema: {type: string}
         "401": {$ref: "#/components/responses/Unauthorized"}
 
+  /metrics/samples:
+    get:
+      operationId: getMetricSamples
+      tags: [Node]
+      summary: Get this node's metrics of the last half hour
+      x-permissions: [status]
+      parameters:
+        - name: at
+          in: query
+          description: Return only the last sample at or before this time (RFC 3339).
+          schema: {type: string, format: date-time}
+        - name: since
+          in: query
+          description: Return only the samples after this time. It excludes `at`.
+          schema: {type: string, format: date-time}
+        - $ref: "#/components/parameters/pretty"
+      responses:
+        "200":
+          description: The samples (http-api.md §15.7).
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [cdc_enabled, collection_interval, id, start_time, time, values]
+                properties:
+                  cdc_enabled: {type: boolean}
+                  collection_interval: {type: string}
+                  id: {type: string, description: The ID of this node.}
+                  start_time: {type: string, format: date-time}
+                  time: {type: string, format: date-time}
+                  values:
+                    description: The samples, oldest first.
+                    type: array
+                    items:
+                      type: object
+                      required: [timestamp, values]
+                      properties:
+                        timestamp: {type: string, format: date-time}
+                        values:
+                          description: The values by name space and name, as in `/metrics/metadata`.
+                          type: object
+                          additionalProperties: {type: object}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404":
+          description: There is no sample at or before `at`.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+          content:
+            text/plain:
+              schema: {type: string}
+        "503": {$ref: "#/components/responses/Unavailable"}
+
+  /metrics/metadata:
+    get:
+      operationId: getMetricMetadata
+      tags: [Node]
+      summary: Describe the metrics of the samples
+      x-permissions: [status]
+      parameters:
+        - $ref: "#/components/parameters/pretty"
+      responses:
+        "200":
+          description: The metrics by name space and name.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties:
+                  type: object
+                  additionalProperties:
+                    type: object
+                    required: [type, unit, description]
+                    properties:
+                      type: {type: string, enum: [counter, gauge, info]}
+                      unit: {type: string, description: "A code of UCUM, such as `By`. It is empty for a count."}
+                      description: {type: string}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+
   /debug/vars:
     get:
       operationId: getCounters
@@ -1739,6 +1897,11 @@ paths:
             text/plain:
               schema: {type: string}
         "401": {$ref: "#/components/responses/Unauthorized"}
+        "404":
+          description: The node was started without `-http-pprof`.
+          headers:
+            X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+            X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
 
   /snapshot:
     post:
@@ -2747,6 +2910,13 @@ components:
       in: query
       description: Put the name of the table before each column name (http-api.md §6.6).
       schema: {$ref: "#/components/schemas/Flag"}
+    errors:
+      name: errors
+      in: query
+      description: >-
+        With `v1`, the result of a failed statement has only `error`, and with `v2` only `error_v2`. Otherwise it has
+        both (http-api.md §5.7).
+      schema: {type: string}
     raft_index:
       name: raft_index
       in: query
@@ -3007,6 +3177,45 @@ components:
       headers:
         X-Rqlite-Error: {$ref: "#/components/headers/Error"}
         X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    NoMember:
+      description: No member has this ID.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/MembershipError"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    MembershipFailed:
+      description: The change is not possible, or its outcome is unknown. The text gives the reason.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/MembershipError"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    MembershipUnavailable:
+      description: There is no leader, or the nodes that the change needs do not reply. Try again.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/MembershipError"}
+        text/plain:
+          schema: {type: string}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    RolesNotSupported:
+      description: The cluster version is below 3.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/MembershipError"}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    InvalidMember:
+      description: The request is invalid. The response to an invalid body is empty.
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     PagesFailure:
       description: >-
         The request has failed. The status is 400 for an invalid message, 404 for an unknown database, 409 for a
@@ -3192,8 +3401,21 @@ components:
           type: [array, "null"]
           items: {type: object, additionalProperties: {$ref: "#/components/schemas/ResultValue"}}
         error:
-          description: Present if the statement has failed.
+          description: Present if the statement has failed, unless `errors` is `v2`.
           type: string
+        error_v2:
+          description: Present if the statement has failed, unless `errors` is `v1`.
+          type: object
+          required: [message]
+          properties:
+            message: {type: string}
+            sqlite:
+              description: SQLite's result codes, if they are known.
+              type: object
+              required: [code, extended_code]
+              properties:
+                code: {type: integer}
+                extended_code: {type: integer}
         time:
           description: With `timings`, the seconds that the statement took.
           type: number
@@ -3854,7 +4076,12 @@ components:
         id:
           description: The ID of the voter that should become the leader.
           type: [string, "null"]
-    Removal:
+    MembershipError:
+      type: object
+      required: [error]
+      properties:
+        error: {type: string}
+    MemberId:
       additionalProperties: false
       type: object
       required: [id]

@@ -1,5 +1,5 @@
 /* api_members.c — DELETE /remove, and POST /leader, /promote and /demote: change the cluster
- * (http-api.md §14.4 to §14.6). */
+ * (http-api.md §14.4, §14.5, §14.8). */
 #include "api_int.h"
 
 #include <rq/json/value.h>
