@@ -72,7 +72,7 @@ int backup_note_load(const struct archive_access *a, const char *name, backup_no
     if (rc == 0)
         rc = parse(slice_of(bytes, len), take, ctx);
     mem_free(bytes);
-    if (rc == 0 || rc == ERR_NOT_FOUND)
+    if (rc == 0 || rc == ERR_NOT_FOUND || rc == ERR_CORRUPT)
         return 0;
     return err_set(why, rc, "%s: %s", name, text_or(reason.text, err_text_of(rc)));
 }

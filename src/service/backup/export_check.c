@@ -184,6 +184,11 @@ static int object_read(struct attempt *t, struct err_text *why)
         finding_set(t, PROBLEM | UPLOAD_AGAIN, "it is listed, but the store cannot send it");
         return 0;
     }
+    if (rc == ERR_CORRUPT) {
+        t->check->was_read = true;
+        finding_set(t, PROBLEM | UPLOAD_AGAIN, why->text);
+        return 0;
+    }
     if (rc == 0)
         rc = download_sum(t);
     return rc ? rc : download_examine(t);

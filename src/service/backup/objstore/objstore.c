@@ -570,7 +570,9 @@ static int put_expected(struct objstore *s, const struct objstore_put *p,
     if (refusal != ERR_STALE && refusal != ERR_NOT_SUPPORTED)
         return refusal;
     rc = stat_named(s, p->name, &now, l, why);
-    if (rc != 0 || objstore_mark_equal(&now.mark, p->mark))
+    /* A damaged backup that is being replaced has the same mark. */
+    if (rc != 0 ||
+        (objstore_mark_equal(&now.mark, p->mark) && !objstore_is_unchanged(&now, p->expected)))
         return rc; /* the response to an earlier attempt was lost */
     if (now.hidden && (refusal == ERR_STALE || strcmp(p->name, s->name) == 0))
         return err_set(why, ERR_DENIED,
@@ -598,6 +600,15 @@ static int put_marked(struct objstore *s, const struct objstore_put *p,
     return rc;
 }
 
+int objstore_put_sum(const struct objstore *s, struct objstore_put *p,
+                     const struct objstore_limits *l, struct err_text *why)
+{
+    const int rc =
+        s->kind == &objstore_dir ? 0 : objstore_file_copy(p->file, p->bytes, NULL, &p->sum, l);
+
+    return rc ? err_set(why, rc, "the backup cannot be read: %s", err_text_of(rc)) : 0;
+}
+
 int objstore_put(struct objstore *s, const struct objstore_upload *upload,
                  const atomic_bool *cancel, struct err_text *why)
 {
@@ -612,6 +623,8 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
     if (rc != 0)
         (void)err_set(why, rc, "%s: %s", upload->path, err_text_of(rc));
     else
+        rc = objstore_put_sum(s, &p, &l, why);
+    if (rc == 0)
         rc = put_marked(s, &p, &l, why);
     env_file_close(p.file);
     buf_fini(&b);

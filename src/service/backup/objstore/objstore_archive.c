@@ -58,8 +58,10 @@ int objstore_archive_put(struct objstore *s, const char *name, struct env_file *
     const struct objstore_limits l = {.env = s->env, .cancel = cancel, .stalls = s->stalls};
     char full[NAME_BYTES];
     int rc = name_make(s, name, full, why);
-    const struct objstore_put p = {
+    struct objstore_put p = {
         .name = full, .archive = true, .file = from, .bytes = bytes, .mark = &mark};
+    if (rc == 0)
+        rc = objstore_put_sum(s, &p, &l, why);
     return rc ? rc : s->kind->put(s, &p, &l, why);
 }
 

@@ -495,6 +495,11 @@ static int dir_open(struct objstore *s, const struct json_value *sub, enum objst
             why, sub, "name",
             "invalid file parameter: %s (must be a simple filename without path separators)",
             s->dir.name);
+    if (text_is_one_of(slice_str(s->dir.name), metadata_name))
+        return config_refuse(
+            why, sub, "name",
+            "invalid file parameter: %s is reserved for internal use; choose another name",
+            s->dir.name);
     (void)snprintf(s->destination, sizeof(s->destination), "dir:%s, file:%s", s->dir.dir,
                    s->dir.name);
     s->name = s->dir.name;

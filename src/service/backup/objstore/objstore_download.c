@@ -5,6 +5,8 @@
  * the strong ETag of the first response (RFC 9110 §15.3.7.3). Otherwise the download begins again.
  * The client compares them, because not all servers check If-Range or If-Match.
  *
+ * A download is complete if it has the length of the object, and the checksum that the store gives for it.
+ *
  * An incomplete file ends with a trailer, at the offset where the object will end:
  *
  *   | received bytes | hole | check u32 | CRC32C of the received bytes u32 | their count u64 | ETag |
@@ -21,6 +23,7 @@
 
 enum { SUM_AT = 4, COUNT_AT = 8, ETAG_AT = 16, TRAILER_BYTES = ETAG_AT + OBJSTORE_VERSION_MAX };
 enum { STEP_BYTES = 1024 * 1024, SAVE_BYTES = 16 * STEP_BYTES };
+enum { WHOLE_ATTEMPTS = 3 }; /* of a download that arrives, but is not the object */
 
 static bool can_continue(const struct objstore_download *d)
 {
@@ -83,7 +86,8 @@ static int saved_read(struct objstore_download *d, uint64_t size)
 static int discard(struct objstore_download *d)
 {
     d->bytes = d->total = d->sum = 0;
-    d->etag[0] = '\0';
+    d->etag[0] = d->checksum.text[0] = '\0';
+    d->lacks_length = false;
     return env_file_truncate(d->file, 0);
 }
 
@@ -105,6 +109,56 @@ static bool lacks_room(const struct objstore_download *d)
     return d->room != 0 && d->total > d->room;
 }
 
+/* Without a length, a response that was cut can look like one that has ended. Returns 0; ERR_EOF;
+ * ERR_CORRUPT; an error of the store. */
+static int content_check(struct objstore *s, const char *name, const struct objstore_download *d,
+                         struct err_text *why)
+{
+    struct objstore_found found = {.exists = false};
+
+    if (d->lacks_length) {
+        const int rc = s->kind->stat(s, name, &found, &d->limits, why);
+        if (rc != 0)
+            return rc;
+        if (!found.exists || found.bytes != d->bytes)
+            return err_set(why, ERR_EOF,
+                           "%.200s: the response has %" PRIu64
+                           " bytes, but the object has %" PRIu64,
+                           name, d->bytes, found.bytes);
+    }
+    if (objstore_checksum_allows(&d->checksum, d->sum))
+        return 0;
+    return err_set(why, ERR_CORRUPT, "it is damaged: it does not have the checksum of its upload");
+}
+
+/* Only the same wrong bytes twice in a row count as damage of the object, because callers then give it up. */
+static int get_checked(struct objstore *s, const char *name, struct objstore_download *d,
+                       struct err_text *why)
+{
+    uint32_t wrong_sum = 0;
+
+    for (int attempt = 1, last_rc = 0;; attempt++) {
+        objstore_limits_renew(&d->limits);
+        int rc = s->kind->get(s, name, d, why);
+        if (rc != 0)
+            return rc;
+        rc = content_check(s, name, d, why);
+        if (rc != ERR_EOF && rc != ERR_CORRUPT)
+            return rc;
+        const bool is_damaged = rc == ERR_CORRUPT && last_rc == rc && wrong_sum == d->sum;
+        last_rc = rc;
+        wrong_sum = d->sum;
+        d->most = 0;
+        const int failed = discard(d);
+        if (failed)
+            return err_set(why, failed, "the file for the download: %s", err_text_of(failed));
+        if (is_damaged || (attempt == WHOLE_ATTEMPTS && rc == ERR_EOF))
+            return rc;
+        if (attempt == WHOLE_ATTEMPTS)
+            return err_set(why, ERR_IO, "%.200s: each download arrives with other damage", name);
+    }
+}
+
 int objstore_download_run(struct objstore *s, const char *name, struct objstore_download *d,
                           struct err_text *why)
 {
@@ -115,8 +169,7 @@ int objstore_download_run(struct objstore *s, const char *name, struct objstore_
     if (d->path && env_disk_free(s->env, d->path, &free_bytes) == 0)
         d->room = free_bytes + d->bytes;
     d->pace = s->pace.bytes_per_s ? &s->pace : NULL;
-    objstore_limits_renew(&d->limits);
-    rc = s->kind->get(s, name, d, why);
+    rc = get_checked(s, name, d, why);
     if (lacks_room(d))
         return err_set(why, ERR_NOSPC,
                        "no space: the object has %" PRIu64 " bytes, but only %" PRIu64 " are free",
@@ -176,12 +229,39 @@ const char *objstore_download_range(struct objstore_download *d)
     return d->range;
 }
 
-static bool is_the_rest(const struct objstore_download *d, const struct objstore_exchange *x)
+static bool has_range(const struct objstore_exchange *x, uint64_t first, uint64_t total)
 {
     char range[sizeof(x->content_range)];
-    (void)snprintf(range, sizeof(range), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, d->bytes,
-                   d->total - 1, d->total);
-    return strcmp(x->etag, d->etag) == 0 && strcmp(x->content_range, range) == 0;
+
+    (void)snprintf(range, sizeof(range), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, first, total - 1,
+                   total);
+    return strcmp(x->content_range, range) == 0;
+}
+
+/* Decides whether the body of a response is the object, or the rest of it. Some servers send a range with
+ * the status 200. */
+static int response_accept(const struct objstore_exchange *x, int status)
+{
+    struct objstore_download *d = x->download;
+    uint64_t length = 0;
+    const bool has_length = text_number(slice_str(x->length), INT64_MAX, &length);
+
+    if (status == STATUS_OK && (x->content_range[0] == '\0' || has_range(x, 0, length))) {
+        const int rc = discard(d);
+        if (rc != 0)
+            return rc;
+        memcpy(d->etag, x->etag, sizeof(d->etag));
+        d->total = has_length ? length : 0;
+        d->lacks_length = !has_length;
+    } else if (status == STATUS_BAD_RANGE || strcmp(x->etag, d->etag) != 0 ||
+               !has_range(x, d->bytes, d->total)) {
+        d->bytes = 0;
+        return ERR_UNREACHABLE;
+    }
+    if (x->checksum.text[0] != '\0')
+        d->checksum = x->checksum;
+    d->accepted = true;
+    return 0;
 }
 
 int objstore_download_receive(void *exchange, int status, struct slice bytes)
@@ -190,19 +270,8 @@ int objstore_download_receive(void *exchange, int status, struct slice bytes)
     struct objstore_download *d = x->download;
     if (status != STATUS_OK && status != STATUS_PARTIAL_CONTENT && status != STATUS_BAD_RANGE)
         return buf_append_slice(&x->answer, bytes);
-    if (!d->accepted && status == STATUS_OK) {
-        int rc = discard(d);
-        if (rc != 0)
-            return rc;
-        memcpy(d->etag, x->etag, sizeof(d->etag));
-        if (!text_number(slice_str(x->length), INT64_MAX, &d->total))
-            d->total = 0;
-    } else if (!d->accepted && (status == STATUS_BAD_RANGE || !is_the_rest(d, x))) {
-        d->bytes = 0;
-        return ERR_UNREACHABLE;
-    }
-    d->accepted = true;
-    return objstore_download_write(d, bytes);
+    const int rc = d->accepted ? 0 : response_accept(x, status);
+    return rc ? rc : objstore_download_write(d, bytes);
 }
 
 int objstore_download_end(struct objstore_exchange *x, int *status, struct err_text *why)
@@ -210,7 +279,7 @@ int objstore_download_end(struct objstore_exchange *x, int *status, struct err_t
     const struct objstore_download *d = x->download;
     /* A response without a body has not been examined yet. */
     int rc = objstore_download_receive(x, *status, slice_of(NULL, 0));
-    if (rc != 0 || (d->accepted && d->bytes < d->total))
+    if (rc != 0 || (d->accepted && !d->lacks_length && d->bytes != d->total))
         return err_set(why, ERR_UNREACHABLE, "the response lacks a part of the object");
     if (d->accepted)
         *status = STATUS_OK;

@@ -8,7 +8,9 @@
  *   up to part_size    POST ?uploadType=multipart
  *   larger             POST ?uploadType=resumable ─► URL of a session ─► PUT for each part
  *
- * An object becomes visible with its last byte. The server discards an abandoned session. */
+ * An object becomes visible with its last byte, and only if it has the CRC32C in its metadata
+ * (https://docs.cloud.google.com/storage/docs/data-validation). The server discards an abandoned
+ * session. */
 #include "objstore_int.h"
 
 #include <inttypes.h>
@@ -27,7 +29,7 @@ enum {
 };
 static const char token_url[] = "https://oauth2.googleapis.com/token";
 static const char scope[] = "https://www.googleapis.com/auth/devstorage.read_write";
-#define BOUNDARY "rqlited-3c9d1f7a5e8b2046"
+static const char checksum_header[] = "x-goog-hash";
 #define JSON_TYPE "application/json; charset=UTF-8"
 #define OBJECT_TYPE "application/octet-stream"
 
@@ -119,36 +121,29 @@ static int token_keep(struct objstore *s, struct slice answer, int64_t now_s, st
     (void)json_value_i64(json_field(root, "expires_in"), &life_s);
     if (rc == 0 && text[0] == '\0')
         rc = err_set(why, ERR_PROTOCOL, "%s gave no access token", s->gcs.token_url);
-    mem_free(s->gcs.token);
     const size_t cap = strlen(text) + sizeof("Bearer ");
-    s->gcs.token = rc == 0 ? mem_alloc(cap) : NULL;
-    if (s->gcs.token)
-        (void)snprintf(s->gcs.token, cap, "Bearer %s", text);
-    else if (rc == 0)
-        rc = ERR_NOMEM;
-    s->gcs.token_until_s = now_s + (life_s > 0 ? life_s : TOKEN_LIFE_S) - TOKEN_MARGIN_S;
+    char *token = rc == 0 ? mem_alloc(cap) : NULL;
+    if (token) {
+        (void)snprintf(token, cap, "Bearer %s", text);
+        mem_free(s->gcs.token);
+        s->gcs.token = token;
+        s->gcs.token_until_s = now_s + (life_s > 0 ? life_s : TOKEN_LIFE_S);
+    }
     arena_fini(&a);
-    return rc;
+    return token || rc ? rc : ERR_NOMEM;
 }
 
-static int refused(const struct objstore_exchange *x, struct err_text *why)
+/* Returns rc, and describes the response in `why`. */
+static int failure_of(const struct objstore_exchange *x, int rc, struct err_text *why)
 {
     const struct slice text = buf_slice(&x->answer);
-    int rc = ERR_PROTOCOL;
 
-    if (x->status == STATUS_NOT_FOUND)
-        rc = ERR_NOT_FOUND;
-    else if (x->status == STATUS_PRECONDITION_FAILED)
-        rc = ERR_STALE;
-    else if (x->status == STATUS_UNAUTHORIZED)
-        rc = ERR_DENIED;
-    else if (x->status == STATUS_INSUFFICIENT_STORAGE && strcmp(x->method, "GET") != 0)
-        rc = ERR_NOSPC;
     return err_set(why, rc, "%s %.*s: status %ld: %.*s", x->method, (int)strcspn(x->url, "?"),
                    x->url, x->status, (int)(text.len < 200 ? text.len : 200),
                    text.len ? (const char *)text.data : "");
 }
 
+/* One attempt. After ERR_UNREACHABLE, the request that needs the token is repeated, and with it this one. */
 static int token_get(struct objstore *s, const struct objstore_limits *l, struct err_text *why)
 {
     int64_t now_s = env_wall_ns(l->env) / (int64_t)ENV_S_NS;
@@ -164,9 +159,11 @@ static int token_get(struct objstore *s, const struct objstore_limits *l, struct
     objstore_header_add(&x, "content-type", "application/x-www-form-urlencoded");
     if (rc == 0)
         rc = objstore_http(&x, l, why);
-    if (rc == 0)
-        rc = x.status == STATUS_OK ? token_keep(s, buf_slice(&x.answer), now_s, why)
-                                   : refused(&x, why);
+    if (rc == 0 && x.status == STATUS_OK)
+        rc = token_keep(s, buf_slice(&x.answer), now_s, why);
+    else if (rc == 0)
+        rc =
+            failure_of(&x, objstore_http_error(&x) == ERR_BUSY ? ERR_UNREACHABLE : ERR_DENIED, why);
     buf_fini(&form);
     buf_fini(&x.answer);
     return rc;
@@ -180,15 +177,16 @@ struct call {
     struct err_text *why;
     struct objstore_exchange x;
     struct buf url;
-    const char *content_type; /* NULL: no body */
-    char upload_bytes[24];    /* of the session that the request begins; "": none */
+    char content_type[80]; /* "": no body */
+    char upload_bytes[24]; /* of the session that the request begins; "": none */
 };
 
 /* Begins the URL with that of an object, or with that of all objects if name is NULL. */
 static void call_init(struct call *c, struct objstore *s, const char *method, const char *name,
                       const struct objstore_limits *l, struct err_text *why)
 {
-    *c = (struct call){.s = s, .l = l, .why = why, .x.method = method};
+    *c = (struct call){
+        .s = s, .l = l, .why = why, .x = {.method = method, .checksum_header = checksum_header}};
     buf_init(&c->x.answer, OBJSTORE_ANSWER_MAX);
     buf_init(&c->url, TEXT_MAX);
     (void)buf_printf(&c->url, "%s%s/storage/v1/b/", s->gcs.endpoint,
@@ -206,19 +204,32 @@ static int call_end(struct call *c, int rc)
     return rc;
 }
 
-/* The key of the account may have been replaced since the last token. */
+static bool has_token(const struct objstore *s, int64_t for_s, const struct objstore_limits *l)
+{
+    return s->gcs.token && env_wall_ns(l->env) / (int64_t)ENV_S_NS + for_s < s->gcs.token_until_s;
+}
+
+/* The key of the account may have been replaced since the last token. If no new token is given, the
+ * present one is used as long as it is valid. */
 static int token_renew(struct objstore *s, const struct objstore_limits *l, struct err_text *why)
 {
-    if (s->gcs.token && env_wall_ns(l->env) / (int64_t)ENV_S_NS < s->gcs.token_until_s)
+    if (has_token(s, TOKEN_MARGIN_S, l))
         return 0;
     if (s->credentials_renew)
         s->credentials_renew(s);
-    return token_get(s, l, why);
+    const int rc = token_get(s, l, why);
+    return rc != ERR_CANCELED && has_token(s, 0, l) ? 0 : rc;
 }
 
-static int call_attempt(void *ctx)
+/* Without Accept-Encoding, Google unpacks an object that is stored with the encoding gzip. The response
+ * then has no length, and its checksum is that of other bytes. */
+static void media_headers_add(struct objstore_exchange *x)
 {
-    struct call *c = ctx;
+    objstore_header_add(x, "accept-encoding", "gzip");
+}
+
+static int call_send(struct call *c)
+{
     int rc = token_renew(c->s, c->l, c->why);
     if (rc != 0)
         return rc;
@@ -226,7 +237,9 @@ static int call_attempt(void *ctx)
     const char *range = objstore_download_range(c->x.download);
     if (range)
         objstore_header_add(&c->x, "range", range);
-    if (c->content_type)
+    if (c->x.download)
+        media_headers_add(&c->x);
+    if (c->content_type[0] != '\0')
         objstore_header_add(&c->x, "content-type", c->content_type);
     if (c->upload_bytes[0] != '\0')
         objstore_header_add(&c->x, "x-upload-content-length", c->upload_bytes);
@@ -234,7 +247,29 @@ static int call_attempt(void *ctx)
     rc = objstore_http(&c->x, c->l, c->why);
     if (rc == 0 && c->x.status == STATUS_UNAUTHORIZED)
         c->s->gcs.token_until_s = 0;
+    /* A limit of the rate can have the status of a missing permission. */
+    if (rc == 0 && c->x.status == STATUS_FORBIDDEN)
+        c->x.may_succeed_later = text_contains(buf_slice(&c->x.answer), "ateLimitExceeded\"");
     return rc;
+}
+
+/* A token can be revoked, or expire by another clock. */
+static int call_attempt(void *ctx)
+{
+    struct call *c = ctx;
+    const int rc = call_send(c);
+
+    return rc == 0 && c->x.status == STATUS_UNAUTHORIZED ? call_send(c) : rc;
+}
+
+static int refused(const struct objstore_exchange *x, struct err_text *why)
+{
+    if (x->status == STATUS_PRECONDITION_FAILED)
+        return failure_of(x, ERR_STALE, why);
+    /* After a download, ERR_NOSPC means that the local disk is full. */
+    if (x->status == STATUS_INSUFFICIENT_STORAGE && strcmp(x->method, "GET") != 0)
+        return failure_of(x, ERR_NOSPC, why);
+    return failure_of(x, objstore_http_error(x), why);
 }
 
 static int call_run(struct call *c)
@@ -248,12 +283,20 @@ static int call_run(struct call *c)
 
 /* ---- uploads --------------------------------------------------------------------------------- */
 
+/* The JSON API has checksums without a prefix. */
+static const char *value_of(const struct objstore_checksum *c)
+{
+    return c->text + strlen(OBJSTORE_CHECKSUM_PREFIX);
+}
+
 static void metadata_put(const struct objstore_put *p, struct buf *out)
 {
+    const struct objstore_checksum checksum = objstore_checksum_of(p->sum);
     struct json_writer w;
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
     json_put_text(&w, "name", p->name);
+    json_put_text(&w, "crc32c", value_of(&checksum));
     json_key_str(&w, "metadata");
     json_object_begin(&w);
     json_put_text(&w, "rqlite-auto-backup-id", p->mark->id);
@@ -262,17 +305,25 @@ static void metadata_put(const struct objstore_put *p, struct buf *out)
     json_object_end(&w);
 }
 
+/* The content must not contain the boundary (RFC 2046 §5.1.1), so that is chosen at random when the
+ * content is fixed. If they matched nevertheless, the checksum would fail the upload. */
 static int put_whole(struct call *c, const struct objstore_put *p, struct buf *head)
 {
-    (void)buf_append_str(head, "--" BOUNDARY "\r\nContent-Type: " JSON_TYPE "\r\n\r\n");
+    const uint64_t high = env_random_u64(c->l->env), low = env_random_u64(c->l->env);
+    char boundary[2 * 16 + 1], tail[sizeof(boundary) + 8];
+
+    (void)snprintf(boundary, sizeof(boundary), "%016" PRIx64 "%016" PRIx64, high, low);
+    (void)snprintf(c->content_type, sizeof(c->content_type), "multipart/related; boundary=%s",
+                   boundary);
+    (void)snprintf(tail, sizeof(tail), "\r\n--%s--\r\n", boundary);
+    (void)buf_printf(head, "--%s\r\nContent-Type: " JSON_TYPE "\r\n\r\n", boundary);
     metadata_put(p, head);
-    (void)buf_append_str(head, "\r\n--" BOUNDARY "\r\nContent-Type: " OBJECT_TYPE "\r\n\r\n");
-    c->content_type = "multipart/related; boundary=" BOUNDARY;
-    c->x.body = (struct env_fetch_body){.head = buf_slice(head),
-                                        .file = p->file,
-                                        .len = p->bytes,
-                                        .tail = slice_str("\r\n--" BOUNDARY "--\r\n")};
-    return head->failed ? head->failed : call_run(c);
+    (void)buf_printf(head, "\r\n--%s\r\nContent-Type: " OBJECT_TYPE "\r\n\r\n", boundary);
+    c->x.body = (struct env_fetch_body){
+        .head = buf_slice(head), .file = p->file, .len = p->bytes, .tail = slice_str(tail)};
+    const int rc = head->failed ? head->failed : call_run(c);
+    c->x.body = (struct env_fetch_body){.len = 0};
+    return rc;
 }
 
 struct session {
@@ -353,7 +404,7 @@ static int put_parts(struct call *c, const struct objstore_put *p, struct buf *h
     buf_init(&url, TEXT_MAX);
     metadata_put(p, head);
     (void)snprintf(c->upload_bytes, sizeof(c->upload_bytes), "%" PRIu64, p->bytes);
-    c->content_type = JSON_TYPE;
+    (void)text_copy(c->content_type, sizeof(c->content_type), slice_str(JSON_TYPE));
     c->x.body.head = buf_slice(head);
     c->x.location = &url;
     int rc = head->failed ? head->failed : call_run(c);
@@ -370,6 +421,28 @@ static int put_parts(struct call *c, const struct objstore_put *p, struct buf *h
     return rc;
 }
 
+/* The last response describes the new object. A gateway can send the status 200 with another body, and an
+ * emulator may not verify checksums. */
+static int stored_check(const struct call *c, const struct objstore_put *p)
+{
+    const struct objstore_checksum checksum = objstore_checksum_of(p->sum);
+    struct arena a;
+    struct json_fields f = {.arena = &a};
+
+    arena_init(&a, OBJSTORE_ANSWER_MAX);
+    const struct json_value *root = json_fields_parse(&f, buf_slice(&c->x.answer));
+    const char *stored = json_field_text(&f, root, "crc32c");
+    const bool differs = stored[0] != '\0' && strcmp(stored, value_of(&checksum)) != 0;
+    arena_fini(&a);
+    if (f.rc != 0)
+        return err_set(c->why, f.rc == ERR_NOMEM ? f.rc : ERR_PROTOCOL,
+                       "%.200s: the response does not confirm the upload", p->name);
+    if (differs)
+        return err_set(c->why, ERR_IO, "%.200s: the server has stored other bytes than were sent",
+                       p->name);
+    return 0;
+}
+
 static int gcs_put(struct objstore *s, const struct objstore_put *p,
                    const struct objstore_limits *l, struct err_text *why)
 {
@@ -384,9 +457,13 @@ static int gcs_put(struct objstore *s, const struct objstore_put *p,
         http_percent_encode(&c.url, slice_str(p->expected->exists ? p->expected->version : "0"),
                             false);
     }
+    if (text_or(s->gcs.kms_key, NULL)) {
+        (void)buf_append_str(&c.url, "&kmsKeyName=");
+        http_percent_encode(&c.url, slice_str(s->gcs.kms_key), false);
+    }
     int rc = whole ? put_whole(&c, p, &head) : put_parts(&c, p, &head);
     buf_fini(&head);
-    return call_end(&c, rc);
+    return call_end(&c, rc ? rc : stored_check(&c, p));
 }
 
 /* ---- other requests -------------------------------------------------------------------------- */
@@ -402,6 +479,8 @@ static int found_read(struct slice json, struct objstore_found *out, struct err_
                     slice_str(json_field_text(&f, root, "generation")));
     out->mark = objstore_mark_read(&f, json_field(root, "metadata"), "rqlite-auto-backup-id",
                                    "rqlite-auto-backup-cluster");
+    if (!text_number(json_member_text(root, "size"), INT64_MAX, &out->bytes))
+        out->bytes = 0;
     out->exists = f.rc == 0;
     arena_fini(&a);
     return f.rc;
@@ -415,7 +494,7 @@ static int gcs_stat(struct objstore *s, const char *name, struct objstore_found 
     int rc = call_run(&c);
     if (rc == 0)
         rc = found_read(buf_slice(&c.x.answer), out, why);
-    out->hidden = c.x.status == STATUS_FORBIDDEN;
+    out->hidden = c.x.status == STATUS_FORBIDDEN && !c.x.may_succeed_later;
     return call_end(&c, out->hidden || c.x.status == STATUS_NOT_FOUND ? 0 : rc);
 }
 
@@ -440,7 +519,9 @@ static int gcs_get_prepare(struct objstore *s, const char *name, struct objstore
         return call_end(&c, rc);
     const char *token = arena_dup(a, s->gcs.token, strlen(s->gcs.token));
     *x = (struct objstore_exchange){.method = "GET",
-                                    .url = arena_dup(a, buf_slice(&c.url).data, buf_len(&c.url))};
+                                    .url = arena_dup(a, buf_slice(&c.url).data, buf_len(&c.url)),
+                                    .checksum_header = checksum_header};
+    media_headers_add(x);
     objstore_header_add(x, "authorization", token);
     return call_end(&c, token && x->url ? 0 : ERR_NOMEM);
 }
@@ -455,7 +536,8 @@ static int gcs_remove(struct objstore *s, const char *name, const struct objstor
 }
 
 /* {"items": [{"name": …}, …], "nextPageToken": …} */
-static int page_read(struct slice json, struct buf *token, struct objstore_visitor v)
+static int page_read(struct slice json, struct buf *token, struct objstore_visitor v,
+                     struct err_text *why)
 {
     struct arena a;
 
@@ -463,9 +545,13 @@ static int page_read(struct slice json, struct buf *token, struct objstore_visit
     const struct json_value *root = json_value_parse(json, &a);
     for (const struct json_value *o = json_first(json_member(root, "items")); o; o = o->next)
         v.visit(v.ctx, json_member_text(o, "name"));
-    int rc = root ? buf_append_slice(token, json_member_text(root, "nextPageToken")) : ERR_PROTOCOL;
+    const bool is_list = root && root->kind == JSON_VALUE_OBJECT && !json_member(root, "error") &&
+                         buf_append_slice(token, json_member_text(root, "nextPageToken")) == 0;
     arena_fini(&a);
-    return rc;
+    if (is_list)
+        return 0;
+    return err_set(why, ERR_EOF,
+                   "the server sent an incomplete list of objects, or memory is short");
 }
 
 static int gcs_list(struct objstore *s, struct objstore_selection selection, struct buf *token,
@@ -488,53 +574,71 @@ static int gcs_list(struct objstore *s, struct objstore_selection selection, str
     buf_truncate(token, 0);
     int rc = call_run(&c);
     if (rc == 0)
-        rc = page_read(buf_slice(&c.x.answer), token, v);
+        rc = page_read(buf_slice(&c.x.answer), token, v, why);
     return call_end(&c, rc);
 }
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
+/* The file is Google's, so it has more keys than these. */
 static int account_read(struct objstore *s, const char *path, struct err_text *why)
 {
+    const struct json_value *root = NULL;
+    struct err_text reason = {""};
     struct buf text;
+
     buf_init(&text, 2 * OBJSTORE_CONFIG_MAX);
     int rc = env_file_load(s->env, path, &text, NULL);
+    if (rc == 0)
+        rc = config_parse(buf_slice(&text), NULL, &s->arena, &root, &reason);
+    buf_wipe(&text);
     if (rc != 0)
-        (void)err_set(why, rc, "failed to read credentials file %s: %s", path, err_text_of(rc));
-    struct json_fields f = {.arena = &s->arena, .why = why, .rc = rc};
-    const struct json_value *root = json_fields_parse(&f, buf_slice(&text));
+        return err_set(why, rc, "failed to read credentials file %s: %s", path,
+                       text_or(reason.text, err_text_of(rc)));
+    struct json_fields f = {.arena = &s->arena, .why = why};
     s->gcs.email = json_field_text(&f, root, "client_email");
     s->gcs.private_key = json_field_text(&f, root, "private_key");
     s->gcs.token_url = text_or(json_field_text(&f, root, "token_uri"), token_url);
-    buf_fini(&text);
     if (s->gcs.email[0] == '\0' || s->gcs.private_key[0] == '\0')
         return json_fields_fail(&f, path, "is not the key file of a service account");
     return f.rc;
 }
 
+/* projects/P/locations/L/keyRings/R/cryptoKeys/K. Google uses the primary version, so none may follow. */
+static bool is_kms_key(struct slice name)
+{
+    static const char *const labels[] = {"projects/", "locations/", "keyRings/", "cryptoKeys/"};
+
+    if (name.data[name.len - 1] == '/')
+        return false;
+    for (size_t i = 0; i < sizeof(labels) / sizeof(labels[0]); i++)
+        if (!text_take(&name, labels[i]) || text_cut(&name, '/').len == 0)
+            return false;
+    return name.len == 0;
+}
+
 static int gcs_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                     struct err_text *why)
 {
-    struct json_fields f = {.arena = &s->arena, .why = why};
-
-    s->gcs.bucket = json_field_text(&f, sub, "bucket");
-    s->gcs.name = json_field_text(&f, sub, "name");
-    s->gcs.endpoint =
-        text_or(json_field_text(&f, sub, "endpoint"), "https://storage.googleapis.com");
-    const char *credentials = json_field_text(&f, sub, "credentials_path");
-    if (f.rc != 0)
-        return f.rc;
+    s->gcs.bucket = config_text(sub, "bucket");
+    s->gcs.name = config_text(sub, "name");
+    s->gcs.endpoint = text_or(config_text(sub, "endpoint"), "https://storage.googleapis.com");
+    const char *credentials = config_text(sub, "credentials_path");
+    s->gcs.kms_key = config_text(sub, "kms_key_name");
+    if (s->gcs.kms_key[0] != '\0' && !is_kms_key(slice_str(s->gcs.kms_key)))
+        return config_refuse(
+            why, sub, "kms_key_name",
+            "kms_key_name must have the form projects/P/locations/L/keyRings/R/cryptoKeys/K");
     if (s->gcs.bucket[0] == '\0' || s->gcs.name[0] == '\0')
         return config_refuse(why, sub, NULL, "bucket and name are required");
     /* Google would refuse only the first large upload. Other servers have their own rules. */
     if (use == OBJSTORE_BACKUP && strstr(s->gcs.endpoint, ".googleapis.com") &&
         s->part_bytes % (UINT64_C(256) * 1024) != 0)
-        return err_set(why, ERR_INVALID, "part_size must be a multiple of 262144 (256 KiB)");
-    size_t len = strlen(s->gcs.endpoint);
-    if (s->gcs.endpoint[len - 1] == '/')
-        s->gcs.endpoint = arena_dup(&s->arena, s->gcs.endpoint, len - 1);
-    if (!s->gcs.endpoint)
-        return ERR_NOMEM;
+        return config_refuse(why, sub, "part_size",
+                             "part_size must be a multiple of 262144 (256 KiB)");
+    const int rc = objstore_endpoint_parse(s->gcs.endpoint, &s->arena, &s->gcs.endpoint, why);
+    if (rc != 0)
+        return rc;
     (void)snprintf(s->destination, sizeof(s->destination), "gs://%s/%s", s->gcs.bucket,
                    s->gcs.name);
     s->name = s->gcs.name;
@@ -546,8 +650,9 @@ static const struct config_key sub_keys[] = {
     {.name = "name", .type = CONFIG_TEXT},
     {.name = "endpoint", .type = CONFIG_TEXT},
     {.name = "credentials_path", .type = CONFIG_TEXT},
-    {.name = "project_id", .type = CONFIG_TEXT},
+    {.name = "project_id", .type = CONFIG_TEXT}, /* no request for an object needs it */
     {.name = "part_size", .type = CONFIG_INTEGER},
+    {.name = "kms_key_name", .type = CONFIG_TEXT},
     {},
 };
 

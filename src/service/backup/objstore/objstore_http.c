@@ -28,6 +28,16 @@ static void value_keep(struct slice value, char *out, size_t cap)
         (void)text_copy(out, cap, value);
 }
 
+/* value: a list of checksums of several kinds. */
+static void checksum_keep(struct slice value, struct objstore_checksum *out)
+{
+    while (value.len > 0) {
+        const struct slice one = slice_trim(text_cut(&value, ','));
+        if (slice_begins_with(one, OBJSTORE_CHECKSUM_PREFIX))
+            value_keep(one, out->text, sizeof(out->text));
+    }
+}
+
 static void on_header(void *ctx, struct slice name, struct slice value)
 {
     struct objstore_exchange *x = ctx;
@@ -47,6 +57,10 @@ static void on_header(void *ctx, struct slice name, struct slice value)
         value_keep(value, x->mark.id, sizeof(x->mark.id));
     if (slice_equal_str(name, "x-amz-meta-x-rqlite-auto-backup-cluster"))
         value_keep(value, x->mark.cluster, sizeof(x->mark.cluster));
+    if (x->checksum_header && slice_equal_str(name, x->checksum_header))
+        checksum_keep(value, &x->checksum);
+    if (slice_equal_str(name, "x-amz-bucket-region"))
+        value_keep(value, x->region, sizeof(x->region));
 }
 
 /* A silent connection ends early enough for another attempt. */
@@ -91,6 +105,8 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
     if (x->download || l->timeout_ns != 0)
         silence_limit(&f, l);
     x->content_range[0] = x->range[0] = x->etag[0] = x->length[0] = '\0';
+    x->checksum.text[0] = x->region[0] = '\0';
+    x->may_succeed_later = false;
     memset(&x->mark, 0, sizeof(x->mark));
     buf_reset(&x->answer, OBJSTORE_ANSWER_MAX);
     int rc;
@@ -123,6 +139,17 @@ bool objstore_http_is_passing(int rc, long status)
             status != STATUS_INSUFFICIENT_STORAGE);
 }
 
+int objstore_http_error(const struct objstore_exchange *x)
+{
+    if (x->may_succeed_later || objstore_http_is_passing(0, x->status))
+        return ERR_BUSY;
+    if (x->status == STATUS_NOT_FOUND)
+        return ERR_NOT_FOUND;
+    if (x->status == STATUS_FORBIDDEN || x->status == STATUS_UNAUTHORIZED)
+        return ERR_DENIED;
+    return ERR_PROTOCOL;
+}
+
 bool objstore_pause(uint64_t ms, const struct objstore_limits *l)
 {
     const uint64_t now_ns = env_now_ns(l->env), ns = ms * ENV_MS_NS;
@@ -151,7 +178,7 @@ int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exch
         rc = once(ctx);
         if (stalls)
             atomic_fetch_sub(stalls, 1);
-        if (!objstore_http_is_passing(rc, x->status))
+        if (!objstore_http_is_passing(rc, x->status) && !(rc == 0 && x->may_succeed_later))
             return rc;
         if (x->download && x->download->most > received) {
             received = x->download->most;

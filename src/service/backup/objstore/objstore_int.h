@@ -4,7 +4,9 @@
  *   objstore_prefetch.c                                small objects, several at a time
  *   objstore_marks.c objstore_versions.c               for S3: lost metadata; a bucket as of a time
  *   objstore_s3.c objstore_gcs.c objstore_dir.c        the three kinds of stores
+ *   objstore_s3_response.c                             errors and listings of S3
  *   objstore_keys.c                                    keys for S3, found as AWS programs do
+ *   objstore_profile.c                                 the settings that AWS programs share
  *   objstore_http.c                                    one request
  *   objstore_download.c objstore_progress.c            its body as a file
  *   objstore_sign.c objstore_text.c objstore_xml.c     pure: signatures, times, XML */
@@ -38,6 +40,7 @@ enum {
     STATUS_FORBIDDEN = 403,
     STATUS_NOT_FOUND = 404,
     STATUS_REQUEST_TIMEOUT = 408,
+    STATUS_CONFLICT = 409,
     STATUS_PRECONDITION_FAILED = 412,
     STATUS_BAD_RANGE = 416,
     STATUS_TOO_MANY = 429,
@@ -64,6 +67,18 @@ int64_t objstore_time_parse(struct slice text);
 /* name with the time before its last element (operations.md §1.5): "a/20130524000000_b". wall_ns 0:
  * name. */
 void objstore_stamp(struct buf *out, const char *name, int64_t wall_ns);
+/* "crc32c=" and the four bytes, big-endian, in base64, as in Google's header X-Goog-Hash. */
+#define OBJSTORE_CHECKSUM_PREFIX "crc32c="
+struct objstore_checksum {
+    char text[sizeof(OBJSTORE_CHECKSUM_PREFIX) + 8]; /* "": none */
+};
+struct objstore_checksum objstore_checksum_of(uint32_t sum);
+/* Returns true if c is that of the CRC32C `sum`, or if it is empty. */
+bool objstore_checksum_allows(const struct objstore_checksum *c, uint32_t sum);
+/* Sets *out to the address of a server, in a: with https:// unless it has a scheme, and without a '/' at
+ * its end. Returns 0, or an error with `why`. */
+int objstore_endpoint_parse(const char *given, struct arena *a, const char **out,
+                            struct err_text *why) MUST_USE;
 
 /* ---- signature version 4 --------------------------------------------------------------------- */
 
@@ -121,20 +136,24 @@ struct objstore_download { /* zeroed at first, except for file, path and limits 
     struct objstore_pace *pace; /* NULL: no limit */
     uint32_t sum, name_sum;     /* CRC32C of `bytes`; of store and name */
     char etag[OBJSTORE_VERSION_MAX], range[32];
-    bool accepted; /* the body of the current response goes to the file */
+    struct objstore_checksum checksum; /* of the whole object, according to the store */
+    bool accepted;                     /* the body of the current response goes to the file */
+    bool lacks_length;                 /* the response does not say how long the object is */
 };
 
-enum { OBJSTORE_HEADERS_MAX = 12 };
+enum { OBJSTORE_HEADERS_MAX = 16, OBJSTORE_REGION_MAX = 64 };
 struct objstore_exchange {
     const char *method;
     const char *url;
     struct env_fetch_header headers[OBJSTORE_HEADERS_MAX];
     size_t header_count;
     struct env_fetch_body body;
-    uint64_t parts_done; /* of the upload that this request continues */
-    uint64_t work_ms;    /* the server may be silent for so much longer than usual */
+    uint64_t parts_done;         /* of the upload that this request continues */
+    uint64_t work_ms;            /* the server may be silent for so much longer than usual */
+    const char *checksum_header; /* the response may have the checksum of the object in it */
     /* response */
     long status;
+    bool may_succeed_later; /* the failure is temporary, although its status does not show that */
     /* At most OBJSTORE_ANSWER_MAX bytes; the caller calls buf_init and buf_fini. */
     struct buf answer;
     struct objstore_download *download; /* gets the object; NULL: it is stored in `answer` */
@@ -143,6 +162,8 @@ struct objstore_exchange {
     char etag[OBJSTORE_VERSION_MAX];
     char length[24];           /* Content-Length */
     struct objstore_mark mark; /* x-amz-meta-x-rqlite-auto-backup-id, …-cluster */
+    struct objstore_checksum checksum;
+    char region[OBJSTORE_REGION_MAX]; /* x-amz-bucket-region */
 };
 /* The strings are borrowed. */
 void objstore_header_add(struct objstore_exchange *x, const char *name, const char *value);
@@ -155,6 +176,9 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
 
 /* Returns true for a temporary failure of the network (rc) or of the server (status). */
 bool objstore_http_is_passing(int rc, long status);
+/* Returns the error for a response that is no success: ERR_BUSY if the failure is temporary, ERR_NOT_FOUND,
+ * ERR_DENIED, or ERR_PROTOCOL. Callers do without a listing after the last three. */
+int objstore_http_error(const struct objstore_exchange *x);
 /* Wait in a job. false: the time is up, or the work was canceled. */
 bool objstore_pause(uint64_t ms, const struct objstore_limits *l);
 uint64_t objstore_attempts(const struct objstore_exchange *x);
@@ -166,7 +190,8 @@ int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exch
 
 /* ---- downloads; all run() -------------------------------------------------------------------- */
 
-/* Replace the content of d->file by an object, or complete a saved part of it. */
+/* Replace the content of d->file by an object, or complete a saved part of it. The results are those of
+ * objstore_get. */
 int objstore_download_run(struct objstore *s, const char *name, struct objstore_download *d,
                           struct err_text *why) MUST_USE;
 int objstore_download_write(struct objstore_download *d, struct slice bytes) MUST_USE;
@@ -179,19 +204,40 @@ const char *objstore_download_range(struct objstore_download *d);
 int objstore_download_receive(void *exchange, int status, struct slice bytes) MUST_USE;
 int objstore_download_end(struct objstore_exchange *x, int *status, struct err_text *why) MUST_USE;
 
-/* ---- keys for S3 ----------------------------------------------------------------------------- */
+/* ---- settings and keys of AWS; all run() ----------------------------------------------------- */
+
+struct objstore_profile {
+    struct env *env;
+    const char *name;
+    struct arena arena;               /* for the files and for all returned texts */
+    struct slice credentials, config; /* the shared files; empty if they do not exist */
+    int rc; /* not 0: values may be missing, because a file is unreadable or lacks the profile */
+    struct err_text why;
+};
+void objstore_profile_init(struct objstore_profile *p, struct env *e);
+void objstore_profile_fini(struct objstore_profile *p);
+/* Returns the value of the variable, which may be NULL, else that of the key in the profile, else "". */
+const char *objstore_profile_value(struct objstore_profile *p, const char *variable,
+                                   const char *key);
+/* Returns p->rc, with `why`. Call it before a missing value leads to another server or account. */
+int objstore_profile_check(const struct objstore_profile *p, struct err_text *why) MUST_USE;
+enum objstore_service { OBJSTORE_SERVICE_S3, OBJSTORE_SERVICE_STS };
+/* Gets the address that the variables or the profile give for a service; "": none. */
+int objstore_profile_endpoint(struct objstore_profile *p, enum objstore_service service,
+                              const char **url, struct err_text *why) MUST_USE;
+/* Appends the address of Amazon's own service. */
+void objstore_profile_amazon_url(struct objstore_profile *p, enum objstore_service service,
+                                 const char *region, struct buf *out);
 
 struct objstore_key_cache { /* zeroed at first */
     struct arena arena;     /* memory for the keys */
     struct objstore_keys keys;
-    int64_t expires_s; /* Unix time; 0: they do not expire */
-    bool known;
+    /* Unix times: until which the keys are valid, and from which new ones are looked for. */
+    int64_t expires_s, renew_s;
 };
-/* region: for the token service. 0; ERR_NOT_FOUND: there are none. run() */
+/* Makes c->keys valid keys. region: for the token service. 0; ERR_NOT_FOUND: there are none. */
 int objstore_keys_find(struct objstore_key_cache *c, const char *region,
                        const struct objstore_limits *l, struct err_text *why) MUST_USE;
-/* Region of the environment or the shared configuration; "": none. In a. run() */
-const char *objstore_region_find(struct env *e, struct arena *a);
 
 /* id and cluster of a JSON object that has them below these keys. The mark is empty if there is no
  * id. */
@@ -207,11 +253,15 @@ struct objstore_put {
     bool archive; /* an object of the log archive, not the backup */
     struct env_file *file;
     uint64_t bytes;
+    uint32_t sum; /* CRC32C of those bytes; see objstore_put_sum */
     const struct objstore_mark *mark;
     /* NULL: no condition. If the object is different, put() returns ERR_STALE, or ERR_NOT_SUPPORTED
      * if the server refuses conditions. With objstore.unconditional only the client compares. */
     const struct objstore_found *expected;
 };
+/* Sets p->sum, unless the store is a directory, which does not use it. run() */
+int objstore_put_sum(const struct objstore *s, struct objstore_put *p,
+                     const struct objstore_limits *l, struct err_text *why) MUST_USE;
 static inline bool objstore_is_unchanged(const struct objstore_found *a,
                                          const struct objstore_found *b)
 {
@@ -247,6 +297,17 @@ struct objstore_kind {
 };
 extern const struct objstore_kind objstore_s3, objstore_gcs, objstore_dir;
 
+/* Gives an error with the status 200 a status that fits, and sets x->may_succeed_later. x->answer must not
+ * be a part of an object. Pure. */
+void objstore_s3_status_correct(struct objstore_exchange *x);
+/* Returns the error for a response that is no success. `why` gets the code and message of the server. Pure. */
+int objstore_s3_refusal(const struct objstore *s, const char *key,
+                        const struct objstore_exchange *x, bool has_condition,
+                        struct err_text *why) MUST_USE;
+/* Reads a response to ListObjectsV2, as objstore_kind.list does. ERR_EOF: it is incomplete; ERR_PROTOCOL: it
+ * is no list. Pure. */
+int objstore_s3_page_read(struct slice xml, struct buf *token, struct objstore_visitor v,
+                          struct err_text *why) MUST_USE;
 /* Compute the CRC32C of an object of this size, by downloading it. run() */
 int objstore_s3_sum(struct objstore *s, const char *name, uint64_t bytes, uint32_t *sum,
                     const struct objstore_limits *l, struct err_text *why) MUST_USE;
@@ -352,6 +413,7 @@ struct objstore {
     bool unconditional; /* the server has refused a condition that was met */
     struct {            /* as configured */
         const char *id, *secret, *region, *bucket, *path, *endpoint;
+        const char *encryption, *kms_key; /* on the server; NULL or "": the bucket's default */
         bool path_style;
         struct objstore_key_cache keys;
         struct objstore_found summed; /* the last object whose checksum was computed */
@@ -361,8 +423,9 @@ struct objstore {
     } s3;
     struct {
         const char *bucket, *name, *endpoint, *email, *private_key, *token_url;
-        char *token; /* "Bearer …"; NULL: none yet */
-        int64_t token_until_s;
+        const char *kms_key;   /* NULL or "": the bucket's default */
+        char *token;           /* "Bearer …"; NULL: none yet */
+        int64_t token_until_s; /* Unix time at which it expires */
     } gcs;
     struct {
         const char *dir, *name;

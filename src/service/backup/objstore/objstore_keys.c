@@ -8,7 +8,8 @@
  *      the container service
  *   5. the instance metadata service, version 2
  *
- * Temporary keys are requested again a few minutes before they expire. */
+ * Temporary keys are requested again a few minutes before they expire. If that fails, they are used
+ * as long as they are valid. */
 #include "objstore_int.h"
 
 #include <rq/util/text.h>
@@ -17,71 +18,25 @@
 
 enum {
     EXPIRY_MARGIN_S = 5 * 60,
+    RENEWAL_PAUSE_S = 30, /* between two attempts within that margin */
     FILE_BYTES_MAX = 1024 * 1024,
     PATH_BYTES = 4096,
     LOCAL_LIMIT_S = 5, /* for services of this machine */
 };
 
-/* ---- files ----------------------------------------------------------------------------------- */
+struct search {
+    struct objstore_key_cache *found;
+    struct objstore_profile profile;
+    const char *region;
+    const struct objstore_limits *l;
+    struct err_text why;
+};
 
 /* Returns a copy without surrounding white space; "" if memory is short. */
 static const char *keep(struct arena *a, struct slice text)
 {
     text = slice_trim(text);
     return text_or(arena_dup(a, text.data, text.len), "");
-}
-
-/* Returns true if the line begins the section of the profile: "[name]" or "[profile name]". */
-static bool begins_profile(struct slice line, const char *profile)
-{
-    if (line.len < 2 || line.data[line.len - 1] != ']')
-        return false;
-    struct slice name = slice_trim(slice_of(line.data + 1, line.len - 2));
-    (void)text_take(&name, "profile ");
-    return slice_equal_str(slice_trim(name), profile);
-}
-
-/* Value of key in the section of the profile, in a; "": there is none. */
-static const char *ini_value(struct slice text, const char *profile, const char *key,
-                             struct arena *a)
-{
-    for (bool within = false; text.len > 0;) { /* a comment begins with neither '[' nor the key */
-        struct slice line = slice_trim(text_cut(&text, '\n'));
-        if (line.len > 0 && line.data[0] == '[')
-            within = begins_profile(line, profile);
-        else if (within && slice_equal_str(slice_trim(text_cut(&line, '=')), key))
-            return keep(a, line);
-    }
-    return "";
-}
-
-/* From the shared credentials file, else from the shared configuration file. */
-static const char *profile_value(struct env *e, const char *key, struct arena *a)
-{
-    static const char *const files[][2] = {{"AWS_SHARED_CREDENTIALS_FILE", "credentials"},
-                                           {"AWS_CONFIG_FILE", "config"}};
-    const char *profile = text_or(env_variable_text(e, "AWS_PROFILE"), "default");
-    const char *value = "";
-    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]) && value[0] == '\0'; i++) {
-        char path[PATH_BYTES];
-        struct buf text;
-        (void)snprintf(path, sizeof(path), "%s", env_variable_text(e, files[i][0]));
-        if (path[0] == '\0')
-            (void)snprintf(path, sizeof(path), "%s/.aws/%s", env_variable_text(e, "HOME"),
-                           files[i][1]);
-        buf_init(&text, FILE_BYTES_MAX + 1);
-        if (env_file_load(e, path, &text, NULL) == 0 && buf_len(&text) > 0)
-            value = ini_value(buf_slice(&text), profile, key, a);
-        buf_fini(&text);
-    }
-    return value;
-}
-
-const char *objstore_region_find(struct env *e, struct arena *a)
-{
-    const char *region =
-        text_or(env_variable_text(e, "AWS_REGION"), env_variable_text(e, "AWS_DEFAULT_REGION"));
-    return region[0] != '\0' ? region : profile_value(e, "region", a);
 }
 
 /* ---- services -------------------------------------------------------------------------------- */
@@ -107,18 +62,34 @@ static int ask(struct objstore_exchange *x, const struct objstore_limits *l, str
         return rc;
     struct arena a;
     arena_init(&a, OBJSTORE_ANSWER_MAX);
-    rc = err_set(why, ERR_DENIED, "%s %s: status %ld %.100s %.200s", x->method, x->url, x->status,
-                 objstore_xml(buf_slice(&x->answer), "Code", &a),
-                 objstore_xml(buf_slice(&x->answer), "Message", &a));
+    rc = objstore_http_error(x) == ERR_BUSY ? ERR_BUSY : ERR_DENIED;
+    (void)err_set(why, rc, "%s %s: status %ld %.100s %.200s", x->method, x->url, x->status,
+                  objstore_xml(buf_slice(&x->answer), "Code", &a),
+                  objstore_xml(buf_slice(&x->answer), "Message", &a));
     arena_fini(&a);
     return rc;
 }
 
-/* POST AssumeRoleWithWebIdentity; the response is XML. */
-static int assume_role(struct objstore_key_cache *c, const char *role, const char *token_path,
-                       const char *session, const char *region, const struct objstore_limits *l,
-                       struct err_text *why)
+static int token_service_find(struct search *s, struct buf *url)
 {
+    const char *endpoint;
+    const int rc = objstore_profile_endpoint(&s->profile, OBJSTORE_SERVICE_STS, &endpoint, &s->why);
+
+    if (rc != 0)
+        return rc;
+    if (endpoint[0] != '\0')
+        return buf_printf(url, "%s%s", strstr(endpoint, "://") ? "" : "https://", endpoint);
+    objstore_profile_amazon_url(&s->profile, OBJSTORE_SERVICE_STS, s->region, url);
+    return buf_append_byte(url, '/');
+}
+
+/* POST AssumeRoleWithWebIdentity; the response is XML. */
+static int assume_role(struct search *s, const char *role, const char *token_path,
+                       const char *session)
+{
+    struct objstore_key_cache *c = s->found;
+    const struct objstore_limits *l = s->l;
+    struct err_text *why = &s->why;
     struct objstore_exchange x = {.method = "POST"};
     struct buf token, form, url;
     buf_init(&token, FILE_BYTES_MAX + 1);
@@ -134,13 +105,8 @@ static int assume_role(struct objstore_key_cache *c, const char *role, const cha
     http_percent_encode(&form, slice_str(text_or(session, "rqlited")), false);
     (void)buf_append_str(&form, "&WebIdentityToken=");
     http_percent_encode(&form, slice_trim(buf_slice(&token)), false);
-    const char *endpoint = text_or(env_variable_text(l->env, "AWS_ENDPOINT_URL_STS"),
-                                   env_variable_text(l->env, "AWS_ENDPOINT_URL"));
-    if (endpoint[0] != '\0')
-        (void)buf_printf(&url, "%s", endpoint);
-    else
-        (void)buf_printf(&url, "https://sts.%s.amazonaws.com%s/", region,
-                         strncmp(region, "cn-", 3) == 0 ? ".cn" : "");
+    if (rc == 0)
+        rc = token_service_find(s, &url);
     x.url = text_terminate(&url);
     if (rc == 0)
         rc = form.failed ? form.failed : url.failed;
@@ -214,12 +180,10 @@ static int ask_container(struct objstore_key_cache *c, const struct objstore_lim
 }
 
 /* A session token, the name of the role, its keys. */
-static int ask_instance(struct objstore_key_cache *c, const struct objstore_limits *l,
-                        struct err_text *why)
+static int ask_instance(struct objstore_key_cache *c, const char *base,
+                        const struct objstore_limits *l, struct err_text *why)
 {
     static const char role_path[] = "latest/meta-data/iam/security-credentials/";
-    const char *base = text_or(env_variable_text(l->env, "AWS_EC2_METADATA_SERVICE_ENDPOINT"),
-                               "http://169.254.169.254");
     const char *slash = base[strlen(base) - 1] == '/' ? "" : "/";
     char url[PATH_BYTES];
     struct objstore_exchange x = {.method = "PUT", .url = url};
@@ -248,64 +212,133 @@ static int ask_instance(struct objstore_key_cache *c, const struct objstore_limi
 
 /* ---- search order ---------------------------------------------------------------------------- */
 
-static int search(struct objstore_key_cache *c, const char *region, const struct objstore_limits *l,
-                  struct err_text *why)
+static bool are_complete(const struct objstore_keys *keys)
 {
-    struct arena *a = &c->arena;
-    struct objstore_limits local = *l;
-    uint64_t local_end_ns = env_now_ns(l->env) + LOCAL_LIMIT_S * ENV_S_NS;
-    const char *role = env_variable_text(l->env, "AWS_ROLE_ARN");
-    const char *token_path = env_variable_text(l->env, "AWS_WEB_IDENTITY_TOKEN_FILE");
-    const char *session = env_variable_text(l->env, "AWS_ROLE_SESSION_NAME");
-    c->keys = (struct objstore_keys){
-        .id = text_or(env_variable_text(l->env, "AWS_ACCESS_KEY_ID"),
-                      env_variable_text(l->env, "AWS_ACCESS_KEY")),
-        .secret = text_or(env_variable_text(l->env, "AWS_SECRET_ACCESS_KEY"),
-                          env_variable_text(l->env, "AWS_SECRET_KEY")),
-        .token = env_variable_text(l->env, "AWS_SESSION_TOKEN"),
-    };
-    if (c->keys.id[0] != '\0' && c->keys.secret[0] != '\0')
-        return 0;
-    if (role[0] != '\0' && token_path[0] != '\0')
-        return assume_role(c, role, token_path, session, region, l, why);
-    c->keys = (struct objstore_keys){
-        .id = profile_value(l->env, "aws_access_key_id", a),
-        .secret = profile_value(l->env, "aws_secret_access_key", a),
-        .token = profile_value(l->env, "aws_session_token", a),
-    };
-    if (c->keys.id[0] != '\0' && c->keys.secret[0] != '\0')
-        return 0;
-    role = profile_value(l->env, "role_arn", a);
-    token_path = profile_value(l->env, "web_identity_token_file", a);
-    if (role[0] != '\0' && token_path[0] != '\0')
-        return assume_role(c, role, token_path, profile_value(l->env, "role_session_name", a),
-                           region, l, why);
+    return keys->id[0] != '\0' && keys->secret[0] != '\0';
+}
+
+static const char *profile_keep(struct search *s, const char *key)
+{
+    return keep(&s->found->arena, slice_str(objstore_profile_value(&s->profile, NULL, key)));
+}
+
+static int machine_search(struct search *s)
+{
+    struct env *e = s->l->env;
+    struct objstore_limits local = *s->l;
+    const uint64_t local_end_ns = env_now_ns(e) + LOCAL_LIMIT_S * ENV_S_NS;
+
     if (local.deadline_ns == 0 || local.deadline_ns > local_end_ns)
         local.deadline_ns = local_end_ns;
-    if (env_variable_text(l->env, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")[0] != '\0' ||
-        env_variable_text(l->env, "AWS_CONTAINER_CREDENTIALS_FULL_URI")[0] != '\0')
-        return ask_container(c, &local, why);
-    if (strcasecmp(env_variable_text(l->env, "AWS_EC2_METADATA_DISABLED"), "true") == 0)
-        return err_set(why, ERR_NOT_FOUND,
+    if (env_variable_text(e, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")[0] != '\0' ||
+        env_variable_text(e, "AWS_CONTAINER_CREDENTIALS_FULL_URI")[0] != '\0')
+        return ask_container(s->found, &local, &s->why);
+    if (strcasecmp(env_variable_text(e, "AWS_EC2_METADATA_DISABLED"), "true") == 0)
+        return err_set(&s->why, ERR_NOT_FOUND,
                        "the configuration, the environment and the shared files have none");
-    return ask_instance(c, &local, why);
+    const char *base = objstore_profile_value(&s->profile, "AWS_EC2_METADATA_SERVICE_ENDPOINT",
+                                              "ec2_metadata_service_endpoint");
+    return ask_instance(s->found, text_or(base, "http://169.254.169.254"), &local, &s->why);
+}
+
+/* If the profile names an account in another way, the account of the machine is the wrong one. */
+static int profile_search(struct search *s)
+{
+    static const char *const unsupported[] = {"role_arn", "credential_process", "sso_session",
+                                              "sso_start_url", "login_session"};
+    struct objstore_profile *p = &s->profile;
+    const char *role = objstore_profile_value(p, NULL, "role_arn");
+    const char *token_path = objstore_profile_value(p, NULL, "web_identity_token_file");
+
+    s->found->keys = (struct objstore_keys){
+        .id = profile_keep(s, "aws_access_key_id"),
+        .secret = profile_keep(s, "aws_secret_access_key"),
+        .token = profile_keep(s, "aws_session_token"),
+    };
+    if (are_complete(&s->found->keys))
+        return 0;
+    if (role[0] != '\0' && token_path[0] != '\0')
+        return assume_role(s, role, token_path,
+                           objstore_profile_value(p, NULL, "role_session_name"));
+    for (size_t i = 0; i < sizeof(unsupported) / sizeof(unsupported[0]); i++)
+        if (objstore_profile_value(p, NULL, unsupported[i])[0] != '\0')
+            return err_set(&s->why, ERR_NOT_FOUND,
+                           "the AWS profile %.100s gets its keys through %s, which is not "
+                           "supported: give it keys or web_identity_token_file, or set AWS_PROFILE",
+                           p->name, unsupported[i]);
+    const int rc = objstore_profile_check(p, &s->why);
+    return rc ? rc : machine_search(s);
+}
+
+static int search(struct search *s)
+{
+    struct env *e = s->l->env;
+    const char *role = env_variable_text(e, "AWS_ROLE_ARN");
+    const char *token_path = env_variable_text(e, "AWS_WEB_IDENTITY_TOKEN_FILE");
+
+    s->found->keys = (struct objstore_keys){
+        .id = text_or(env_variable_text(e, "AWS_ACCESS_KEY_ID"),
+                      env_variable_text(e, "AWS_ACCESS_KEY")),
+        .secret = text_or(env_variable_text(e, "AWS_SECRET_ACCESS_KEY"),
+                          env_variable_text(e, "AWS_SECRET_KEY")),
+        .token = env_variable_text(e, "AWS_SESSION_TOKEN"),
+    };
+    if (are_complete(&s->found->keys))
+        return 0;
+    if (token_path[0] == '\0')
+        return profile_search(s);
+    if (role[0] == '\0')
+        return err_set(&s->why, ERR_NOT_FOUND, "AWS_WEB_IDENTITY_TOKEN_FILE needs AWS_ROLE_ARN");
+    return assume_role(s, role, token_path, env_variable_text(e, "AWS_ROLE_SESSION_NAME"));
+}
+
+/* ---- renewal --------------------------------------------------------------------------------- */
+
+static int64_t now_s(const struct objstore_limits *l)
+{
+    return env_wall_ns(l->env) / (int64_t)ENV_S_NS;
+}
+
+/* After an error, the cache is unchanged. */
+static int renew(struct objstore_key_cache *c, const char *region, const struct objstore_limits *l,
+                 struct err_text *why)
+{
+    struct objstore_key_cache found = {.expires_s = 0};
+    struct search s = {.found = &found, .region = region, .l = l};
+
+    arena_init(&found.arena, 4 * FILE_BYTES_MAX);
+    objstore_profile_init(&s.profile, l->env);
+    int rc = search(&s);
+    objstore_profile_fini(&s.profile);
+    if (rc == 0 && !are_complete(&found.keys))
+        rc = err_set(&s.why, ERR_NOT_FOUND, "the response contains no keys");
+    if (rc != 0) {
+        arena_fini(&found.arena);
+        return err_set(why, rc, "no credentials for S3 were found: %.400s", s.why.text);
+    }
+    arena_fini(&c->arena);
+    *c = found;
+    if (c->expires_s == 0)
+        c->expires_s = INT64_MAX;
+    return 0;
 }
 
 int objstore_keys_find(struct objstore_key_cache *c, const char *region,
                        const struct objstore_limits *l, struct err_text *why)
 {
-    int64_t now_s = env_wall_ns(l->env) / (int64_t)ENV_S_NS;
     struct err_text reason = {""};
-    if (c->known && (c->expires_s == 0 || now_s < c->expires_s - EXPIRY_MARGIN_S))
+
+    if (now_s(l) < c->renew_s && now_s(l) < c->expires_s)
         return 0;
-    arena_fini(&c->arena);
-    arena_init(&c->arena, 4 * FILE_BYTES_MAX);
-    c->expires_s = 0;
-    int rc = search(c, region, l, &reason);
-    if (rc == 0 && (c->keys.id[0] == '\0' || c->keys.secret[0] == '\0'))
-        rc = err_set(&reason, ERR_NOT_FOUND, "the response contains no keys");
-    c->known = rc == 0;
-    if (rc == 0 || rc == ERR_CANCELED)
+    const int rc = renew(c, region, l, &reason);
+    if (rc == ERR_CANCELED)
         return rc;
-    return err_set(why, rc, "no credentials for S3 were found: %.400s", reason.text);
+    if (rc != 0 && now_s(l) >= c->expires_s)
+        return err_set(why, rc, "%s", reason.text);
+    if (rc != 0)
+        env_warn(l->env, "uploader", "the present keys stay in use: %s", reason.text);
+    c->renew_s = c->expires_s - EXPIRY_MARGIN_S;
+    if (c->renew_s <= now_s(l))
+        c->renew_s = now_s(l) + RENEWAL_PAUSE_S;
+    return 0;
 }

@@ -118,12 +118,9 @@ int objstore_marks_add(struct objstore *s, const struct objstore_put *p, struct 
 {
     char name[OBJSTORE_MARKS_NAME_MAX];
     struct buf marks;
-    uint32_t sum = 0;
     int rc = marks_list(s, &marks, l, why);
-    if (rc == 0)
-        rc = objstore_file_copy(p->file, p->bytes, NULL, &sum, l);
     struct listed m, own = {.bytes = p->bytes,
-                            .sum = sum,
+                            .sum = p->sum,
                             .cluster = strtoull(p->mark->cluster, NULL, 16),
                             .id = strtoull(p->mark->id, NULL, 10),
                             .mark = *p->mark};

@@ -3,6 +3,7 @@
  * the reason. */
 #include "objstore_int.h"
 
+#include <rq/util/crc.h>
 #include <rq/util/text.h>
 
 static_assert((int)OBJSTORE_PREFETCH_MAX <= (int)ENV_FETCH_ALL_MAX, "one call sends them all");
@@ -52,12 +53,12 @@ static bool slot_prepare(struct objstore *s, struct objstore_prefetched *p, cons
 static bool has_whole_object(const struct env_fetch *request)
 {
     const struct objstore_exchange *x = request->ctx;
+    const struct slice content = buf_slice(request->answer);
     uint64_t announced;
 
-    if (request->status != STATUS_OK)
-        return false;
-    return !text_number(slice_str(x->length), INT64_MAX, &announced) ||
-           announced == buf_len(request->answer);
+    return request->status == STATUS_OK &&
+           text_number(slice_str(x->length), INT64_MAX, &announced) && announced == content.len &&
+           objstore_checksum_allows(&x->checksum, crc32c(0, content.data, content.len));
 }
 
 void objstore_prefetch(struct objstore *s, const char *const *names, size_t count,

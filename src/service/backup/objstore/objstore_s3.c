@@ -6,7 +6,8 @@
  *
  * An object becomes visible with the last request, so a failure never replaces a good backup.
  * Each request is repeated separately (objstore_http_repeat). The server compares each body with
- * its hash. The last request has the condition: If-Match, or If-None-Match for a new object. */
+ * its SHA-256 and its MD5. The last request has the condition: If-Match, or If-None-Match for a new
+ * object. The CRC32C of the whole object is stored as metadata, which downloads are compared with. */
 #include "objstore_int.h"
 
 #include <arpa/inet.h>
@@ -22,8 +23,10 @@ enum {
     PARTS_MAX = 10000, /* of the protocol */
     URL_MAX = 16 * 1024,
     ABORT_LIMIT_S = 2,
-    JOIN_PART_MS = 100, /* a server can need minutes to join the parts */
+    JOIN_PART_MS = 100,    /* a server can need minutes to join the parts */
+    CONFLICT_ATTEMPTS = 3, /* of a whole upload in parts */
 };
+static const char checksum_header[] = "x-amz-meta-x-rqlite-auto-backup-hash";
 
 /* ---- address --------------------------------------------------------------------------------- */
 
@@ -34,6 +37,16 @@ static bool is_number_address(const char *host) /* with a port or without */
 
     return host[0] == '[' || (text_copy(copy, sizeof(copy), slice_of(host, strcspn(host, ":"))) &&
                               inet_pton(AF_INET, copy, &v4) == 1);
+}
+
+/* A wildcard certificate covers only one label. */
+static bool can_be_in_host(const char *bucket, bool tls)
+{
+    const size_t len = strlen(bucket);
+
+    return len >= 3 && len <= 63 &&
+           strspn(bucket, "abcdefghijklmnopqrstuvwxyz0123456789-.") == len &&
+           !(tls && strchr(bucket, '.'));
 }
 
 struct address {
@@ -49,8 +62,8 @@ static int address_of(const struct objstore *s, const char *key, struct address 
     const char *host = scheme_end + 3;
     size_t host_len = strcspn(host, "/");
     bool tls = strncmp(s->s3.endpoint, "https", 5) == 0;
-    bool in_path = s->s3.path_style || is_number_address(host) ||
-                   (tls && strchr(s->s3.bucket, '.')); /* a wildcard covers only one label */
+    bool in_path =
+        s->s3.path_style || is_number_address(host) || !can_be_in_host(s->s3.bucket, tls);
     buf_init(&a->url, URL_MAX);
     buf_init(&a->host, URL_MAX);
     if (!in_path)
@@ -81,7 +94,8 @@ struct call {
     struct err_text *why;
     const char *key;
     struct buf query;                      /* sorted, each name with '=' */
-    const struct objstore_mark *mark;      /* stored with the object; NULL: none */
+    const struct objstore_put *creates;    /* the object that the request begins; NULL: none */
+    struct objstore_checksum checksum;     /* of that object */
     const struct objstore_found *expected; /* the condition; NULL: none */
     const char *range;                     /* RFC 9110 §14.2; NULL: the whole object */
     char hash[OBJSTORE_HASH_HEX];
@@ -101,7 +115,11 @@ static int call_end(struct call *c, int rc)
 static struct call call_of(struct objstore *s, const char *method, const char *key,
                            const struct objstore_limits *l, struct err_text *why)
 {
-    struct call c = {.s = s, .l = l, .why = why, .key = key, .x.method = method};
+    struct call c = {.s = s,
+                     .l = l,
+                     .why = why,
+                     .key = key,
+                     .x = {.method = method, .checksum_header = checksum_header}};
 
     buf_init(&c.query, URL_MAX);
     buf_init(&c.x.answer, OBJSTORE_ANSWER_MAX);
@@ -115,29 +133,39 @@ static const char *text_keep(struct arena *arena, const struct buf *text)
     return text->failed ? NULL : arena_dup(arena, buf_slice(text).data, buf_len(text));
 }
 
+static void header_add_if_set(struct objstore_exchange *x, const char *name, const char *value)
+{
+    if (value && value[0] != '\0')
+        objstore_header_add(x, name, value);
+}
+
+/* They are in the order of their names, for the signature. */
 static void headers_set(struct call *c, const char *host, const char *time, const char *token)
 {
     struct objstore_exchange *x = &c->x;
 
     x->header_count = 0;
-    if (c->md5[0] != '\0')
-        objstore_header_add(x, "content-md5", c->md5);
+    header_add_if_set(x, "content-md5", c->md5);
     objstore_header_add(x, "host", host);
     if (c->expected && !c->expected->exists)
         objstore_header_add(x, "if-none-match", "*");
-    else if (c->expected && c->expected->version[0] != '\0')
-        objstore_header_add(x, "if-match", c->expected->version);
-    const char *range = c->range ? c->range : objstore_download_range(x->download);
-    if (range)
-        objstore_header_add(x, "range", range);
+    else if (c->expected)
+        header_add_if_set(x, "if-match", c->expected->version);
+    header_add_if_set(x, "range", c->range ? c->range : objstore_download_range(x->download));
     objstore_header_add(x, "x-amz-content-sha256", c->hash);
     objstore_header_add(x, "x-amz-date", time);
-    if (c->mark) {
-        objstore_header_add(x, "x-amz-meta-x-rqlite-auto-backup-cluster", c->mark->cluster);
-        objstore_header_add(x, "x-amz-meta-x-rqlite-auto-backup-id", c->mark->id);
+    if (c->creates && c->creates->mark) {
+        const struct objstore_mark *mark = c->creates->mark;
+        c->checksum = objstore_checksum_of(c->creates->sum);
+        objstore_header_add(x, "x-amz-meta-x-rqlite-auto-backup-cluster", mark->cluster);
+        objstore_header_add(x, checksum_header, c->checksum.text);
+        objstore_header_add(x, "x-amz-meta-x-rqlite-auto-backup-id", mark->id);
     }
-    if (token[0] != '\0')
-        objstore_header_add(x, "x-amz-security-token", token);
+    header_add_if_set(x, "x-amz-security-token", token);
+    if (c->creates) { /* S3 refuses these headers in other requests */
+        header_add_if_set(x, "x-amz-server-side-encryption", c->s->s3.encryption);
+        header_add_if_set(x, "x-amz-server-side-encryption-aws-kms-key-id", c->s->s3.kms_key);
+    }
 }
 
 /* Sets the URL and the headers of c->x. Their texts are in c and in the arena. */
@@ -215,19 +243,6 @@ static int call_prepare(struct call *c, struct arena *arena)
     return rc;
 }
 
-/* S3 reports a stalled body with status 400, and a failure to join parts with status 200. */
-static void status_correct(struct objstore_exchange *x)
-{
-    const struct slice answer = buf_slice(&x->answer);
-    if (strcmp(x->method, "GET") == 0) /* the answer may be a part of an object */
-        return;
-    if (text_contains(answer, "<Code>RequestTimeout<"))
-        x->status = STATUS_REQUEST_TIMEOUT;
-    if (x->status == STATUS_OK &&
-        (text_contains(answer, "<Code>InternalError<") || text_contains(answer, "<Code>SlowDown<")))
-        x->status = STATUS_SERVER_ERROR;
-}
-
 static int call_send(struct call *c)
 {
     struct arena arena;
@@ -237,8 +252,8 @@ static int call_send(struct call *c)
     if (rc == 0)
         rc = objstore_http(&c->x, c->l, c->why);
     arena_fini(&arena);
-    if (rc == 0)
-        status_correct(&c->x);
+    if (rc == 0 && !c->range)
+        objstore_s3_status_correct(&c->x);
     return rc;
 }
 
@@ -247,7 +262,7 @@ static bool keys_renew(struct call *c)
 {
     struct objstore_keys keys;
 
-    c->s->s3.keys.known = false;
+    c->s->s3.keys.renew_s = 0;
     if (c->s->credentials_renew)
         c->s->credentials_renew(c->s);
     return keys_get(c, &keys) == 0 && keys_hash(&keys) != c->keys_hash;
@@ -265,76 +280,9 @@ static int call_attempt(void *ctx)
     return rc == 0 && may_have_old_keys && keys_renew(c) ? call_send(c) : rc;
 }
 
-/* AWS has no quotas, so other servers have their own codes: Ceph, NooBaa, and two of MinIO. */
-static bool is_store_full(const struct objstore_exchange *x, const char *code)
-{
-    static const char *const codes[] = {"QuotaExceeded", "ObjectQuotaExceeded",
-                                        "XMinioAdminBucketQuotaExceeded", "XMinioStorageFull"};
-
-    /* After a download, ERR_NOSPC means that the local disk is full. */
-    if (strcmp(x->method, "PUT") != 0 && strcmp(x->method, "POST") != 0)
-        return false;
-    for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++)
-        if (strcmp(code, codes[i]) == 0)
-            return true;
-    return x->status == STATUS_INSUFFICIENT_STORAGE;
-}
-
-/* `code` is the element Code of the response, or "". */
-static int error_of_refusal(const struct call *c, const char *code)
-{
-    const long status = c->x.status;
-
-    if (c->expected && status == STATUS_NOT_IMPLEMENTED)
-        return ERR_NOT_SUPPORTED;
-    if (c->expected &&
-        (status == STATUS_PRECONDITION_FAILED || strcmp(code, "PreconditionFailed") == 0))
-        return ERR_STALE;
-    if (is_store_full(&c->x, code))
-        return ERR_NOSPC;
-    if (objstore_http_is_passing(0, status))
-        return ERR_BUSY;
-    if (status == STATUS_NOT_FOUND)
-        return ERR_NOT_FOUND;
-    if (status == STATUS_FORBIDDEN || status == STATUS_UNAUTHORIZED)
-        return ERR_DENIED;
-    return ERR_PROTOCOL;
-}
-
-/* Code and message of the server, if it sent some. */
-static int refused(const struct call *c)
-{
-    const struct objstore_exchange *x = &c->x;
-    struct arena a;
-    arena_init(&a, OBJSTORE_ANSWER_MAX);
-    const char *code = objstore_xml(buf_slice(&x->answer), "Code", &a);
-    const char *message = objstore_xml(buf_slice(&x->answer), "Message", &a);
-    const int rc = error_of_refusal(c, code);
-    (void)err_set(c->why, rc, "%s %.200s: status %ld%s%.64s%s%.160s", x->method,
-                  text_or(c->key, "the bucket"), x->status, code[0] ? ", " : "", code,
-                  message[0] ? ": " : "", message);
-    arena_fini(&a);
-    return rc;
-}
-
-static void text_append(void *out, struct slice text)
-{
-    (void)buf_append_slice(out, text);
-}
-
 static void text_append_encoded(void *out, struct slice text)
 {
     http_percent_encode(out, text, false);
-}
-
-static void element_found(void *found, struct slice text)
-{
-    *(bool *)found |= text.len > 0;
-}
-
-static void is_false(void *found, struct slice text)
-{
-    *(bool *)found = slice_equal_str(text, "false");
 }
 
 /* Returns 0 if the server executed the request. */
@@ -345,7 +293,29 @@ static int call_run(struct call *c)
         return rc;
     if (c->range && c->x.status == STATUS_PARTIAL_CONTENT)
         return 0;
-    return c->x.status == STATUS_OK || c->x.status == STATUS_NO_CONTENT ? 0 : refused(c);
+    if (c->x.status == STATUS_OK ||
+        (c->x.status == STATUS_NO_CONTENT && strcmp(c->x.method, "GET") != 0))
+        return 0;
+    return objstore_s3_refusal(c->s, c->key, &c->x, c->expected != NULL, c->why);
+}
+
+/* name: with its '=', and after a '&' unless it is the first. An empty value adds nothing. */
+static void parameter_add(struct call *c, const char *name, const char *value)
+{
+    if (value[0] == '\0')
+        return;
+    (void)buf_append_str(&c->query, name);
+    http_percent_encode(&c->query, slice_str(value), false);
+}
+
+/* A call that reads an object, or the version that it had at the chosen time. */
+static struct call read_of(struct objstore *s, const char *method, const char *name,
+                           const struct objstore_limits *l, struct err_text *why)
+{
+    struct call c = call_of(s, method, name, l, why);
+
+    parameter_add(&c, "versionId=", objstore_versions_id(&s->s3.versions, name));
+    return c;
 }
 
 /* S3 also returns 403 for a missing object, if the account may not list the bucket. */
@@ -364,7 +334,7 @@ static int stat_run(struct call *c, struct objstore_found *out)
 static int s3_stat(struct objstore *s, const char *name, struct objstore_found *out,
                    const struct objstore_limits *l, struct err_text *why)
 {
-    struct call c = call_of(s, "HEAD", name, l, why);
+    struct call c = read_of(s, "HEAD", name, l, why);
     return stat_run(&c, out);
 }
 
@@ -383,7 +353,7 @@ static int put_whole(struct objstore *s, const struct objstore_put *p,
                      const struct objstore_limits *l, struct err_text *why)
 {
     struct call c = call_of(s, "PUT", p->name, l, why);
-    c.mark = p->mark;
+    c.creates = p;
     c.expected = s->unconditional ? NULL : p->expected;
     return call_end(&c, put_range(&c, p->file, 0, p->bytes));
 }
@@ -393,15 +363,17 @@ struct parts {
     const struct objstore_put *p;
     const struct objstore_limits *l;
     struct err_text *why;
-    struct buf upload; /* "uploadId=…", encoded */
-    struct buf list;   /* XML for the last request */
+    struct buf upload;            /* "uploadId=…", encoded */
+    struct buf list;              /* XML for the last request */
+    struct objstore_found before; /* the object, directly before the last request */
+    bool has_conflict;            /* that request has met another one for the object */
 };
 
 static int parts_begin(struct parts *m)
 {
     struct call c = call_of(m->s, "POST", m->p->name, m->l, m->why);
     (void)buf_append_str(&c.query, "uploads=");
-    c.mark = m->p->mark;
+    c.creates = m->p;
     int rc = call_run(&c);
     (void)buf_append_str(&m->upload, "uploadId=");
     size_t before = buf_len(&m->upload);
@@ -426,8 +398,8 @@ static int part_put(struct parts *m, uint32_t number, uint64_t offset, uint64_t 
     return call_end(&c, rc);
 }
 
-/* The response can be an error with status 200. If an earlier response was lost, the server does
- * not know the upload any more. So check the object. */
+/* If an earlier response was lost, the server does not know the upload any more. So after a failure,
+ * the object is checked. It must have changed, because a damaged one can have the same mark. */
 static int parts_end(struct parts *m, uint64_t count)
 {
     (void)buf_append_str(&m->list, "</CompleteMultipartUpload>");
@@ -441,29 +413,26 @@ static int parts_end(struct parts *m, uint64_t count)
     c.x.body.head = buf_slice(&m->list);
     objstore_hash(c.x.body.head, c.hash);
     int rc = call_run(&c);
-    bool has_error = false;
-    (void)objstore_xml_each(buf_slice(&c.x.answer), "Code", element_found, &has_error);
-    if (rc == 0 && has_error)
-        rc = refused(&c);
+    m->has_conflict = c.x.status == STATUS_CONFLICT;
     rc = call_end(&c, rc);
     if (rc == 0 || rc == ERR_CANCELED)
         return rc;
     struct err_text ignored;
     struct objstore_found now;
     bool done = s3_stat(m->s, m->p->name, &now, m->l, &ignored) == 0 &&
-                objstore_mark_equal(&now.mark, m->p->mark);
+                objstore_mark_equal(&now.mark, m->p->mark) &&
+                !objstore_is_unchanged(&now, &m->before);
     return done ? 0 : rc;
 }
 
 /* The parts can take hours, and some servers ignore the condition of the last request. */
-static int object_compare(const struct parts *m, uint64_t count)
+static int object_compare(struct parts *m, uint64_t count)
 {
     struct call c = call_of(m->s, "HEAD", m->p->name, m->l, m->why);
-    struct objstore_found now;
 
     c.x.parts_done = count;
-    int rc = stat_run(&c, &now);
-    if (rc == 0 && !objstore_is_unchanged(&now, m->p->expected))
+    int rc = stat_run(&c, &m->before);
+    if (rc == 0 && m->p->expected && !objstore_is_unchanged(&m->before, m->p->expected))
         return err_set(m->why, ERR_STALE, "the object has changed during the upload");
     return rc;
 }
@@ -483,62 +452,52 @@ static void parts_drop(struct parts *m)
     (void)call_end(&c, call_run(&c));
 }
 
-static int put_parts(struct objstore *s, const struct objstore_put *p,
-                     const struct objstore_limits *l, struct err_text *why)
+static int put_parts(struct parts *m)
 {
-    struct parts m = {.s = s, .p = p, .l = l, .why = why};
+    const struct objstore *s = m->s;
+    const struct objstore_put *p = m->p;
     uint64_t least = (p->bytes + PARTS_MAX - 1) / PARTS_MAX;
     uint64_t part = least > s->part_bytes ? least : s->part_bytes;
     uint32_t number = 0;
-    buf_init(&m.upload, URL_MAX / 2);
-    buf_init(&m.list, 8 * 1024 * 1024);
+    buf_init(&m->upload, URL_MAX / 2);
+    buf_init(&m->list, 8 * 1024 * 1024);
     (void)buf_append_str(
-        &m.list, "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
-    int rc = parts_begin(&m);
+        &m->list, "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
+    int rc = parts_begin(m);
     bool begun = rc == 0;
     for (uint64_t at = 0; rc == 0 && at < p->bytes; at += part)
-        rc = part_put(&m, ++number, at, p->bytes - at < part ? p->bytes - at : part);
-    if (rc == 0 && p->expected)
-        rc = object_compare(&m, number);
+        rc = part_put(m, ++number, at, p->bytes - at < part ? p->bytes - at : part);
     if (rc == 0)
-        rc = parts_end(&m, number);
+        rc = object_compare(m, number);
+    if (rc == 0)
+        rc = parts_end(m, number);
     if (rc != 0 && begun)
-        parts_drop(&m);
-    buf_fini(&m.upload);
-    buf_fini(&m.list);
+        parts_drop(m);
+    buf_fini(&m->upload);
+    buf_fini(&m->list);
     return rc;
 }
 
+/* After a conflict, S3 requires a new upload of all parts. */
 static int s3_put(struct objstore *s, const struct objstore_put *p, const struct objstore_limits *l,
                   struct err_text *why)
 {
-    return p->bytes <= s->part_bytes ? put_whole(s, p, l, why) : put_parts(s, p, l, why);
+    if (p->bytes <= s->part_bytes)
+        return put_whole(s, p, l, why);
+    for (int attempt = 1;; attempt++) {
+        struct parts m = {.s = s, .p = p, .l = l, .why = why};
+        const int rc = put_parts(&m);
+        if (rc == 0 || !m.has_conflict || attempt == CONFLICT_ATTEMPTS)
+            return rc;
+    }
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* name: with its '=', and after a '&' unless it is the first. An empty value adds nothing. */
-static void parameter_add(struct call *c, const char *name, const char *value)
-{
-    if (value[0] == '\0')
-        return;
-    (void)buf_append_str(&c->query, name);
-    http_percent_encode(&c->query, slice_str(value), false);
-}
-
-static struct call get_of(struct objstore *s, const char *name, const struct objstore_limits *l,
-                          struct err_text *why)
-{
-    struct call c = call_of(s, "GET", name, l, why);
-
-    parameter_add(&c, "versionId=", objstore_versions_id(&s->s3.versions, name));
-    return c;
-}
-
 static int s3_get(struct objstore *s, const char *name, struct objstore_download *d,
                   struct err_text *why)
 {
-    struct call c = get_of(s, name, &d->limits, why);
+    struct call c = read_of(s, "GET", name, &d->limits, why);
     c.x.download = d;
     return call_end(&c, call_run(&c));
 }
@@ -550,7 +509,7 @@ static int s3_get_prepare(struct objstore *s, const char *name, struct objstore_
 
     if (!c)
         return ERR_NOMEM;
-    *c = get_of(s, name, l, why);
+    *c = read_of(s, "GET", name, l, why);
     const int rc = call_end(c, c->query.failed ? c->query.failed : call_prepare(c, a));
     *x = c->x;
     return rc;
@@ -584,11 +543,6 @@ static int s3_remove(struct objstore *s, const char *name, const struct objstore
     return call_end(&c, call_run(&c));
 }
 
-static void is_no_such_key(void *found, struct slice code)
-{
-    *(bool *)found = slice_equal_str(code, "NoSuchKey");
-}
-
 /* Writes an empty object if it has an ETag that no object has. ERR_STALE: the server checks that. */
 static int put_with_false_condition(struct objstore *s, const char *name,
                                     const struct objstore_limits *l, struct err_text *why)
@@ -596,13 +550,10 @@ static int put_with_false_condition(struct objstore *s, const char *name,
     static const struct objstore_found other = {.exists = true,
                                                 .version = "\"00000000000000000000000000000000\""};
     struct call c = call_of(s, "PUT", name, l, why);
-    bool key_is_missing = false; /* 404 is also the status for a missing bucket */
 
+    c.creates = &(struct objstore_put){.name = name};
     c.expected = s->unconditional ? NULL : &other;
-    int rc = put_range(&c, NULL, 0, 0);
-    if (rc == ERR_NOT_FOUND)
-        (void)objstore_xml_each(buf_slice(&c.x.answer), "Code", is_no_such_key, &key_is_missing);
-    return call_end(&c, key_is_missing ? ERR_STALE : rc);
+    return call_end(&c, put_range(&c, NULL, 0, 0));
 }
 
 /* Some servers check If-Match only if the object exists, so a write that succeeds is repeated. */
@@ -619,7 +570,8 @@ int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct o
     return rc;
 }
 
-/* ListObjectsV2. 500 long keys fit into OBJSTORE_ANSWER_MAX. */
+/* ListObjectsV2. 500 long keys fit into OBJSTORE_ANSWER_MAX. XML cannot carry all characters, so without
+ * the encoding one such key would hide all others. */
 static int s3_list(struct objstore *s, struct objstore_selection selection, struct buf *token,
                    struct objstore_visitor v, const struct objstore_limits *l, struct err_text *why)
 {
@@ -630,26 +582,14 @@ static int s3_list(struct objstore *s, struct objstore_selection selection, stru
         http_percent_encode(&c.query, buf_slice(token), false);
         (void)buf_append_byte(&c.query, '&');
     }
-    (void)buf_append_str(&c.query, "delimiter=%2F&list-type=2&max-keys=500&prefix=");
+    (void)buf_append_str(&c.query,
+                         "delimiter=%2F&encoding-type=url&list-type=2&max-keys=500&prefix=");
     http_percent_encode(&c.query, slice_str(selection.prefix), false);
     parameter_add(&c, "&start-after=", buf_len(token) == 0 ? selection.first : "");
-    int rc = call_run(&c);
-    const struct slice xml = buf_slice(&c.x.answer);
-    bool is_last = false;
-    buf_truncate(token, 0);
-    bool valid = rc == 0 && objstore_xml_each(xml, "IsTruncated", is_false, &is_last);
-    if (valid && !is_last)
-        valid = objstore_xml_each(xml, "NextContinuationToken", text_append, token) &&
-                !token->failed && buf_len(token) > 0;
-    /* Its root tells a list that cannot be parsed now from the response of a server that cannot
-     * list at all. */
-    if (rc == 0 && !(valid && objstore_xml_each(xml, "Key", v.visit, v.ctx)))
-        rc = err_set(why, text_contains(xml, "<ListBucketResult") ? ERR_EOF : ERR_PROTOCOL,
-                     "the server sent an incomplete list of objects, or memory is short");
-    return call_end(&c, rc);
+    const int rc = call_run(&c);
+    return call_end(&c, rc ? rc : objstore_s3_page_read(buf_slice(&c.x.answer), token, v, why));
 }
 
-/* XML cannot carry all characters, so without the encoding one such key would hide all versions for ever. */
 int objstore_s3_versions(struct objstore *s, const struct objstore_versions_query *q,
                          struct buf *out, const struct objstore_limits *l, struct err_text *why)
 {
@@ -669,53 +609,98 @@ int objstore_s3_versions(struct objstore *s, const struct objstore_versions_quer
 
 /* ---- configuration --------------------------------------------------------------------------- */
 
-static int endpoint_open(struct objstore *s, struct err_text *why)
+static int amazon_open(struct objstore *s, struct objstore_profile *profile)
 {
-    const char *given =
-        text_or(s->s3.endpoint, text_or(env_variable(s->env, "AWS_ENDPOINT_URL_S3"),
-                                        env_variable_text(s->env, "AWS_ENDPOINT_URL")));
-    char text[OBJSTORE_DESTINATION_MAX];
-    size_t len;
+    struct buf url;
+
+    buf_init(&url, OBJSTORE_DESTINATION_MAX);
+    objstore_profile_amazon_url(profile, OBJSTORE_SERVICE_S3, s->s3.region, &url);
+    s->s3.endpoint = text_keep(&s->arena, &url);
+    const int rc = url.failed;
+    buf_fini(&url);
+    return rc || s->s3.endpoint ? rc : ERR_NOMEM;
+}
+
+/* Completes the region and the endpoint from the settings that AWS programs share. */
+static int endpoint_find(struct objstore *s, struct objstore_profile *profile, struct err_text *why)
+{
+    const char *given = s->s3.endpoint;
+    const char *shared = text_or(env_variable(s->env, "AWS_REGION"),
+                                 objstore_profile_value(profile, "AWS_DEFAULT_REGION", "region"));
+    const char *region = text_or(s->s3.region, text_or(shared, "us-east-1"));
+    int rc = 0;
+
+    s->s3.region = arena_dup(&s->arena, region, strlen(region));
+    if (!s->s3.region)
+        return ERR_NOMEM;
     if (given[0] == '\0')
-        len = (size_t)snprintf(text, sizeof(text), "https://s3.%s.amazonaws.com%s", s->s3.region,
-                               strncmp(s->s3.region, "cn-", 3) == 0 ? ".cn" : "");
-    else
-        len = (size_t)snprintf(text, sizeof(text), "%s%s", strstr(given, "://") ? "" : "https://",
-                               given);
-    if (len >= sizeof(text))
-        return err_set(why, ERR_TOO_BIG, "endpoint is too long");
-    while (len > 0 && text[len - 1] == '/')
-        text[--len] = '\0';
-    if (strncmp(text, "http://", 7) != 0 && strncmp(text, "https://", 8) != 0)
-        return err_set(why, ERR_INVALID, "endpoint %s is neither http:// nor https://", text);
-    const char *at = given[0] == '\0' ? "s3:/" : text;
-    if ((size_t)snprintf(s->destination, sizeof(s->destination), "%s/%s/%s", at, s->s3.bucket,
+        rc = objstore_profile_endpoint(profile, OBJSTORE_SERVICE_S3, &given, why);
+    if (rc == 0 && given[0] == '\0')
+        rc = amazon_open(s, profile);
+    else if (rc == 0)
+        rc = objstore_endpoint_parse(given, &s->arena, &s->s3.endpoint, why);
+    if (rc != 0)
+        return rc;
+    if ((size_t)snprintf(s->destination, sizeof(s->destination), "%s/%s/%s",
+                         given[0] == '\0' ? "s3:/" : s->s3.endpoint, s->s3.bucket,
                          s->s3.path) >= sizeof(s->destination))
         return err_set(why, ERR_TOO_BIG, "bucket and path are too long");
-    s->s3.endpoint = arena_dup(&s->arena, text, len);
-    return s->s3.endpoint ? 0 : ERR_NOMEM;
+    return 0;
+}
+
+static int endpoint_open(struct objstore *s, struct err_text *why)
+{
+    struct objstore_profile profile;
+
+    objstore_profile_init(&profile, s->env);
+    const int rc = endpoint_find(s, &profile, why);
+    objstore_profile_fini(&profile);
+    return rc;
+}
+
+static int encryption_check(const struct objstore *s, const struct json_value *sub,
+                            struct err_text *why)
+{
+    const char *kind = s->s3.encryption, *key = s->s3.kms_key;
+    const bool uses_kms = strcmp(kind, "aws:kms") == 0 || strcmp(kind, "aws:kms:dsse") == 0;
+
+    if (kind[0] != '\0' && !uses_kms && strcmp(kind, "AES256") != 0)
+        return config_refuse(why, sub, "server_side_encryption",
+                             "server_side_encryption must be AES256, aws:kms or aws:kms:dsse");
+    if (key[0] != '\0' && !uses_kms)
+        return config_refuse(
+            why, sub, "sse_kms_key_id",
+            "sse_kms_key_id needs the server_side_encryption aws:kms or aws:kms:dsse");
+    if (strpbrk(key, " \t\r\n")) /* it is sent as a header */
+        return config_refuse(why, sub, "sse_kms_key_id",
+                             "sse_kms_key_id must not contain white space");
+    return 0;
 }
 
 static int s3_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,
                    struct err_text *why)
 {
-    struct json_fields f = {.arena = &s->arena, .why = why};
-    (void)use;
-    s->s3.id = json_field_text(&f, sub, "access_key_id");
-    s->s3.secret = json_field_text(&f, sub, "secret_access_key");
-    s->s3.region = json_field_text(&f, sub, "region");
-    s->s3.bucket = json_field_text(&f, sub, "bucket");
-    s->s3.path = json_field_text(&f, sub, "path");
-    s->s3.endpoint = json_field_text(&f, sub, "endpoint");
-    s->s3.path_style = json_field_bool(&f, sub, "force_path_style");
-    if (f.rc != 0)
-        return f.rc;
+    s->s3.id = config_text(sub, "access_key_id");
+    s->s3.secret = config_text(sub, "secret_access_key");
+    s->s3.region = config_text(sub, "region");
+    s->s3.bucket = config_text(sub, "bucket");
+    s->s3.path = config_text(sub, "path");
+    s->s3.endpoint = config_text(sub, "endpoint");
+    s->s3.path_style = config_bool(sub, "force_path_style");
+    s->s3.encryption = config_text(sub, "server_side_encryption");
+    s->s3.kms_key = config_text(sub, "sse_kms_key_id");
     if (s->s3.bucket[0] == '\0' || s->s3.path[0] == '\0')
         return config_refuse(why, sub, NULL, "bucket and path are required");
-    if (s->s3.region[0] == '\0')
-        s->s3.region = text_or(objstore_region_find(s->env, &s->arena), "us-east-1");
     s->name = s->s3.path;
-    return endpoint_open(s, why);
+    int rc = encryption_check(s, sub, why);
+    rc = rc ? rc : endpoint_open(s, why);
+    /* Amazon would refuse only the first large upload. Other servers have their own rules. */
+    if (rc == 0 && use == OBJSTORE_BACKUP &&
+        slice_begins_with(slice_str(s->destination), "s3://") &&
+        (s->part_bytes < UINT64_C(5) << 20 || s->part_bytes > UINT64_C(5) << 30))
+        return config_refuse(why, sub, "part_size",
+                             "part_size must be from 5 MiB to 5 GiB for Amazon S3");
+    return rc;
 }
 
 static const struct config_key sub_keys[] = {
@@ -727,6 +712,8 @@ static const struct config_key sub_keys[] = {
     {.name = "secret_access_key", .type = CONFIG_TEXT},
     {.name = "force_path_style", .type = CONFIG_BOOL},
     {.name = "part_size", .type = CONFIG_INTEGER},
+    {.name = "server_side_encryption", .type = CONFIG_TEXT},
+    {.name = "sse_kms_key_id", .type = CONFIG_TEXT},
     {},
 };
 

@@ -1,7 +1,9 @@
 /* objstore_text.c — pure functions for the texts of configurations, requests and responses. */
 #include "objstore_int.h"
 
+#include <openssl/evp.h>
 #include <rq/util/date.h>
+#include <rq/util/endian.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 
@@ -18,6 +20,42 @@ struct objstore_mark objstore_mark_read(struct json_fields *f, const struct json
         mark.id[0] != '\0' && f->rc == 0)
         return mark;
     return (struct objstore_mark){"", ""};
+}
+
+/* ---- checksums ------------------------------------------------------------------------------- */
+
+struct objstore_checksum objstore_checksum_of(uint32_t sum)
+{
+    struct objstore_checksum c = {OBJSTORE_CHECKSUM_PREFIX};
+    uint8_t bytes[sizeof(sum)];
+
+    put_be32(bytes, sum);
+    (void)EVP_EncodeBlock((uint8_t *)c.text + strlen(c.text), bytes, sizeof(bytes));
+    return c;
+}
+
+bool objstore_checksum_allows(const struct objstore_checksum *c, uint32_t sum)
+{
+    return c->text[0] == '\0' || strcmp(c->text, objstore_checksum_of(sum).text) == 0;
+}
+
+/* ---- addresses ------------------------------------------------------------------------------- */
+
+int objstore_endpoint_parse(const char *given, struct arena *a, const char **out,
+                            struct err_text *why)
+{
+    char text[OBJSTORE_DESTINATION_MAX];
+    size_t len =
+        (size_t)snprintf(text, sizeof(text), "%s%s", strstr(given, "://") ? "" : "https://", given);
+
+    if (len >= sizeof(text))
+        return err_set(why, ERR_TOO_BIG, "endpoint is too long");
+    while (len > 0 && text[len - 1] == '/')
+        text[--len] = '\0';
+    if (strncmp(text, "http://", 7) != 0 && strncmp(text, "https://", 8) != 0)
+        return err_set(why, ERR_INVALID, "endpoint %s is neither http:// nor https://", text);
+    *out = arena_dup(a, text, len);
+    return *out ? 0 : ERR_NOMEM;
 }
 
 /* ---- times ----------------------------------------------------------------------------------- */

@@ -205,9 +205,13 @@ int objstore_versions_exist(struct objstore *s, const char *folder, bool *exist,
                             const struct objstore_limits *l, struct err_text *why)
 {
     const struct objstore_versions_query query = {.prefix = folder, .omits_subfolders = true};
-    struct page page = {.all = NULL};
-    const int rc = page_read(s, query, &page, l, why);
+    struct page page = {.is_truncated = true};
+    int rc = 0;
 
+    /* A page may be empty although others follow. */
+    for (uint32_t count = 0; rc == 0 && page.is_truncated && page.position == 0; count++)
+        rc = count < PAGES_MAX ? page_read(s, query, &page, l, why)
+                               : err_set(why, ERR_TOO_BIG, "the list of versions is too long");
     *exist = page.position > 0;
     return rc == ERR_DENIED || rc == ERR_PROTOCOL || rc == ERR_NOT_FOUND ? 0 : rc;
 }
