@@ -440,6 +440,9 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
             member_change_on_drain(n, from, f->kind);
         return;
+    case WIRE_ENTRIES_REQ:
+    case WIRE_ENTRIES_RES:
+        return;
     case WIRE_FORWARD_REQ:
     case WIRE_JOIN_REQ:
     case WIRE_NOTIFY_REQ:

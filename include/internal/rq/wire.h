@@ -79,6 +79,9 @@ enum wire_kind {
     WIRE_SEEN_AT,      /* struct wire_seen_at */
     WIRE_DRAIN_REQ,    /* the leader is about to remove the receiver: no body */
     WIRE_DRAIN_RES,    /* sent only when its clients have left: no body */
+    /* The following kinds need CLUSTER_VERSION_1_4 on both ends of the connection. */
+    WIRE_ENTRIES_REQ, /* entry_fetch.c describes these two */
+    WIRE_ENTRIES_RES,
     WIRE_KIND_MAX_
 };
 

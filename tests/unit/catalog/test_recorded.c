@@ -190,6 +190,8 @@ static void body_check(enum wire_kind kind, struct slice body)
     case WIRE_IDENTITY_REQ:
     case WIRE_DRAIN_REQ:
     case WIRE_DRAIN_RES:
+    case WIRE_ENTRIES_REQ:
+    case WIRE_ENTRIES_RES:
     case WIRE_KIND_MAX_:
         break;
     }
