@@ -25,7 +25,7 @@ def batch(node, *requests):
     """Sends (flags, statements) concurrently, so that they fill one batch. Returns the results of each."""
     assert len(requests) == BATCH_SIZE
     with concurrent.futures.ThreadPoolExecutor(BATCH_SIZE) as pool:
-        responses = list(pool.map(lambda each: node.request("POST", "/db/execute?queue&wait&" + each[0], each[1], 30), requests))
+        responses = list(pool.map(lambda each: node.request("POST", "/db/execute?queue&wait&errors=v1&" + each[0], each[1], 30), requests))
     assert all("sequence_number" in response.json() for response in responses), responses
     return [response.json()["results"] for response in responses]
 
