@@ -194,7 +194,7 @@ if(RQ_HAS_MOUNT)
 else()
   add_library(rq_mount_fuse INTERFACE)
 endif()
-rq_module(shell DIR src/cmd/rqlite SUBDIRS terminal session commands input run DEPS rq_mount_fuse rq_supervisor rq_shell_text rq_fetch rq_client_http rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
+rq_module(shell DIR src/cmd/rqlite SUBDIRS terminal session commands input run DEPS rq_mount_fuse rq_supervisor rq_shell_text rq_platform rq_fetch rq_client_http rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
 rq_module(bench DIR src/cmd/rqbench DEPS rq_env_uv rq_tls rq_http_client rq_json rq_cli rq_wire rq_util m)
 
 # The simulator.

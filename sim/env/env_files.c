@@ -205,13 +205,12 @@ int env_files_protect(struct env *env, const char *path, bool on)
     return report_result(e, disk_protect(e->disk, path, on), 0);
 }
 
-int env_files_copy_mode(struct env_file *file, struct env_file *model)
+int env_files_copy_mode(struct env *env, const char *path, const char *model)
 {
-    struct sim_env *e = env_of(file->env);
+    struct sim_env *e = env_of(env);
 
-    report_call(e, "copy_mode", NULL, file_of(file)->inode->id, 0);
-    file_of(file)->inode->protected = file_of(model)->inode->protected;
-    return report_result(e, 0, 0);
+    report_call(e, "copy_mode", path, 0, 0);
+    return report_result(e, disk_copy_mode(e->disk, path, model), 0);
 }
 
 int env_files_range_lock(struct env_file *file, enum env_file_lock lock, uint64_t offset,

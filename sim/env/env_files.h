@@ -44,7 +44,7 @@ int env_files_rename(struct env *e, const char *from, const char *to);
 int env_files_link(struct env *e, const char *from, const char *to);
 int env_files_stat(struct env *e, const char *path, struct env_file_facts *out);
 int env_files_protect(struct env *e, const char *path, bool on);
-int env_files_copy_mode(struct env_file *f, struct env_file *model);
+int env_files_copy_mode(struct env *e, const char *path, const char *model);
 int env_files_range_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset,
                          uint64_t len);
 int env_files_map(struct env_file *f, uint64_t offset, size_t len, void **out);

@@ -162,6 +162,7 @@ int disk_rename(struct sim_disk *d, const char *from, const char *to) MUST_USE;
 int disk_link(struct sim_disk *d, const char *from, const char *to) MUST_USE;
 int disk_stat(struct sim_disk *d, const char *path, struct env_file_facts *out) MUST_USE;
 int disk_protect(struct sim_disk *d, const char *path, bool on) MUST_USE;
+int disk_copy_mode(struct sim_disk *d, const char *path, const char *model);
 int disk_remove(struct sim_disk *d, const char *path) MUST_USE;
 int disk_rmdir(struct sim_disk *d, const char *path);
 int disk_mkdir(struct sim_disk *d, const char *path) MUST_USE;

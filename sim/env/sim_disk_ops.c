@@ -268,6 +268,15 @@ int disk_protect(struct sim_disk *d, const char *path, bool on)
     return 0;
 }
 
+int disk_copy_mode(struct sim_disk *d, const char *path, const char *model)
+{
+    char p[SIM_PATH_MAX];
+    disk_path(model, p);
+    const struct sim_entry *en = disk_entry(d, p);
+
+    return en && en->cache ? disk_protect(d, path, en->cache->protected) : ERR_NOT_FOUND;
+}
+
 int disk_remove(struct sim_disk *d, const char *path)
 {
     char p[SIM_PATH_MAX];

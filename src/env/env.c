@@ -137,7 +137,7 @@ int env_file_open(struct env *e, const char *path, unsigned flags, struct env_fi
     ASSERT(path[0] != '\0');
     ASSERT(flags < 2 * ENV_FILE_SCRATCH);
     ASSERT(!(flags & ENV_FILE_SHARED) || (flags & ENV_FILE_READONLY));
-    ASSERT(!(flags & (ENV_FILE_EXCLUSIVE | ENV_FILE_PUBLIC)) || (flags & ENV_FILE_CREATE));
+    ASSERT(!(flags & ENV_FILE_EXCLUSIVE) || (flags & ENV_FILE_CREATE));
     ASSERT(!(flags & ENV_FILE_READONLY) || !(flags & ENV_FILE_CREATE));
     struct env_disk *disk = env_disk_of(e, path);
     atomic_uint *running = env_disk_begin(disk);
@@ -257,11 +257,11 @@ int env_file_protect(struct env *e, const char *path, bool on)
     return env_disk_end(running, ops_of(e)->file_protect(e, path, on));
 }
 
-int env_file_copy_mode(struct env_file *f, struct env_file *model)
+int env_file_copy_mode(struct env *e, const char *path, const char *model)
 {
-    ASSERT(f->env == model->env);
-    atomic_uint *running = env_disk_begin(f->disk);
-    return env_disk_end(running, ops_of(f->env)->sharing.copy_mode(f, model));
+    ASSERT(path != NULL && model != NULL);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->sharing.copy_mode(e, path, model));
 }
 
 int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len)

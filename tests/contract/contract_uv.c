@@ -280,12 +280,12 @@ static void job_modes(struct contract *c)
 
     (void)snprintf(public_path, sizeof(public_path), "%s-public", folder_text);
     (void)snprintf(private_path, sizeof(private_path), "%s-private", folder_text);
-    CHECK(env_file_open(c->env, public_path, ENV_FILE_CREATE | ENV_FILE_PUBLIC, &public_file) == 0);
+    CHECK(env_file_open(c->env, public_path, ENV_FILE_CREATE, &public_file) == 0);
     CHECK(env_file_open(c->env, private_path, ENV_FILE_CREATE, &private_file) == 0);
-    CHECK(mode_of(public_path) == 0644);
+    CHECK(chmod(public_path, 0644) == 0);
     CHECK(mode_of(private_path) == 0600);
     CHECK(env_file_protect(c->env, public_path, true) == 0);
-    CHECK(env_file_copy_mode(private_file, public_file) == 0);
+    CHECK(env_file_copy_mode(c->env, private_path, public_path) == 0);
     CHECK(mode_of(private_path) == 0444);
     env_file_close(public_file);
     env_file_close(private_file);

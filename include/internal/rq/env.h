@@ -136,17 +136,16 @@ enum {
     ENV_FILE_CREATE = 1,
     ENV_FILE_EXCLUSIVE = 2, /* with CREATE: ERR_EXISTS if the file exists */
     ENV_FILE_READONLY = 4,
-    ENV_FILE_PUBLIC = 8, /* with CREATE: a new file has mode 0644, less the umask */
     /* With READONLY: the file may be opened once more. Nobody may lock it meanwhile, because closing
      * any descriptor releases the locks of the process. */
-    ENV_FILE_SHARED = 16,
+    ENV_FILE_SHARED = 8,
     /* Ask the operating system to drop the clean pages of the file from its cache. After a failed sync,
      * such pages can have bytes that are not on the disk, and that no later sync writes (Rebello et al.,
      * USENIX ATC 2020). Unsynced writes stay. Some systems ignore the request. */
-    ENV_FILE_RELOAD = 32,
+    ENV_FILE_RELOAD = 16,
     /* The file is overwritten often, and never synced. So only what extends it is sent to the disk early;
      * the rest is left to env_file_write_back or to the operating system. */
-    ENV_FILE_SCRATCH = 64,
+    ENV_FILE_SCRATCH = 32,
 };
 /* Open a file. Returns 0 and *out, which env_file_close frees; ERR_NOT_FOUND, ERR_EXISTS,
  * ERR_NOSPC, ERR_IO, ERR_NOMEM: nothing is open. New files have mode 0600. */
@@ -193,8 +192,9 @@ int env_file_stat(struct env *e, const char *path, struct env_file_facts *out) M
 /* Remove (on) or restore write permission for future opens, except by root. Returns 0,
  * ERR_NOT_FOUND, ERR_IO. */
 int env_file_protect(struct env *e, const char *path, bool on) MUST_USE;
-/* Give f the mode of `model`, and also its owner if the process may. Returns 0, ERR_IO. */
-int env_file_copy_mode(struct env_file *f, struct env_file *model) MUST_USE;
+/* Give a file the mode of `model`, and also its owner and group as far as the process may. Returns 0,
+ * ERR_NOT_FOUND: there is no model; ERR_IO. */
+int env_file_copy_mode(struct env *e, const char *path, const char *model) MUST_USE;
 /* Set the advisory lock of len >= 1 bytes at offset, which may be after the end of the file. It
  * replaces the locks that f has on these bytes, and conflicts with the fcntl(2) locks of other
  * processes. It never waits. Closing f releases its locks. f is not READONLY. Returns 0; ERR_BUSY:
@@ -209,7 +209,7 @@ int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset,
 int env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out) MUST_USE;
 /* ERR_NOT_FOUND if it does not exist. */
 int env_file_remove(struct env *e, const char *path) MUST_USE;
-/* Create a directory and its missing parents (mode 0755), and sync the parents. Returns 0 also if
+/* Create a directory and its missing parents (mode 0700), and sync the parents. Returns 0 also if
  * it exists. */
 int env_dir_create(struct env *e, const char *path) MUST_USE;
 /* The same, but its own name is durable only after env_dir_sync of its parent. */

@@ -110,7 +110,7 @@ struct env_ops {
     int (*file_stat)(struct env *, const char *, struct env_file_facts *);
     int (*file_protect)(struct env *, const char *, bool);
     struct { /* env_file_* for a file that other processes use */
-        int (*copy_mode)(struct env_file *, struct env_file *);
+        int (*copy_mode)(struct env *, const char *, const char *);
         int (*lock)(struct env_file *, enum env_file_lock, uint64_t, uint64_t);
         int (*map)(struct env_file *, uint64_t, size_t, void **);
     } sharing;

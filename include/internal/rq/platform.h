@@ -27,6 +27,10 @@ struct stat;
 /* Sends a state such as "READY=1" to systemd, if it has started this process. */
 void platform_notify_service_manager(const char *state);
 
+/* Gives a file the mode of `model`, and its owner and group as far as the process may. Errors are ignored,
+ * because some file systems have no modes. */
+void platform_copy_mode(const char *path, const struct stat *model);
+
 /* ---- processors (docs/decisions/0068) -------------------------------------------------------- */
 
 /* Returns the first processor that this thread may use; -1: it has no other, or cannot choose. */

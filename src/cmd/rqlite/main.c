@@ -130,7 +130,7 @@ static void run_arguments(struct session *s, const struct options *o)
             run_text(s, slice_str(run->text));
             continue;
         }
-        FILE *f = strcmp(run->text, "-") == 0 ? stdin : session_open(s, run->text, "rb");
+        FILE *f = strcmp(run->text, "-") == 0 ? stdin : session_open(s, run->text);
         if (f)
             run_file(s, f, run->text);
         if (f && f != stdin)

@@ -377,7 +377,7 @@ int uv_env_file_rename(struct env *e, const char *from, const char *to);
 int uv_env_file_link(struct env *e, const char *from, const char *to);
 int uv_env_file_stat(struct env *e, const char *path, struct env_file_facts *out);
 int uv_env_file_protect(struct env *e, const char *path, bool on);
-int uv_env_file_copy_mode(struct env_file *f, struct env_file *model);
+int uv_env_file_copy_mode(struct env *e, const char *path, const char *model);
 int uv_env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len);
 int uv_env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out);
 int uv_env_dir_remove(struct env *e, const char *path);

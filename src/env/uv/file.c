@@ -156,7 +156,7 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
     memcpy(f->path, path, path_bytes);
     f->base.env = e;
     f->is_scratch = (flags & ENV_FILE_SCRATCH) != 0;
-    f->fd = open_again(path, how, flags & ENV_FILE_PUBLIC ? 0644 : 0600);
+    f->fd = open_again(path, how, 0600);
     if (f->fd < 0) {
         /* Certificates are read every second; their reader logs an error once. */
         int rc;
@@ -375,18 +375,15 @@ int uv_env_file_remove(struct env *e, const char *path)
 
 /* ---- files that other processes use ---------------------------------------------------------- */
 
-int uv_env_file_copy_mode(struct env_file *f, struct env_file *model)
+int uv_env_file_copy_mode(struct env *e, const char *path, const char *model)
 {
     struct stat st;
 
-    if (!may_use_disk(f->env))
+    if (!may_use_disk(e))
         return ERR_IO;
-    if (fstat(fd_of(model), &st) != 0)
-        return file_failed(model, "stat");
-    /* Some file systems have no modes or owners, and refuse these calls. */
-    (void)!fchmod(fd_of(f), st.st_mode & 0777);
-    if (geteuid() == 0)
-        (void)!fchown(fd_of(f), st.st_uid, st.st_gid);
+    if (stat(model, &st) != 0)
+        return path_failed(e, "stat", model);
+    platform_copy_mode(path, &st);
     return 0;
 }
 
@@ -446,7 +443,7 @@ static int dir_create_one(struct env *e, const char *path)
     char parent[PATH_BYTES];
     struct stat st;
 
-    bool made = PLATFORM_RETRY(mkdir(path, 0755)) == 0;
+    bool made = PLATFORM_RETRY(mkdir(path, 0700)) == 0;
     if (!made && errno != EEXIST)
         return path_failed(e, "mkdir", path);
     if (!made && stat(path, &st) != 0)
@@ -487,7 +484,7 @@ int uv_env_dir_create_unsynced(struct env *e, const char *path)
 {
     if (!may_use_disk(e))
         return ERR_IO;
-    return PLATFORM_RETRY(mkdir(path, 0755)) == 0 ? 0 : uv_env_dir_create(e, path);
+    return PLATFORM_RETRY(mkdir(path, 0700)) == 0 ? 0 : uv_env_dir_create(e, path);
 }
 
 static bool plain_file(DIR *dir, const struct dirent *entry)

@@ -206,10 +206,13 @@ static int second_name(struct snapshot_store *store, const char *from, const cha
 
     /* A crash during a move in the other direction has left both names. Only `to` is known to be
      * durable, so it must not be removed. */
-    if (env_file_stat(store->env, from, &source) == 0 &&
-        env_file_stat(store->env, to, &target) == 0 && source.inode == target.inode)
+    const bool replaces = env_file_stat(store->env, to, &target) == 0;
+    if (replaces && env_file_stat(store->env, from, &source) == 0 && source.inode == target.inode)
         return 0;
-    int rc = env_file_remove(store->env, to);
+    /* The operator may have chosen who can read the file. */
+    int rc = replaces ? env_file_copy_mode(store->env, from, to) : 0;
+    if (rc == 0)
+        rc = env_file_remove(store->env, to);
     if (rc && rc != ERR_NOT_FOUND)
         return rc;
     rc = env_file_link(store->env, from, to);

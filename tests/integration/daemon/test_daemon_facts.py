@@ -45,7 +45,7 @@ def test_what_a_first_start_creates(cluster):
     have = set(os.listdir(node.folder))
     assert {"db.sqlite", "raft"} <= have, have
     assert os.path.isdir(os.path.join(node.folder, "raft")), have
-    assert os.stat(node.folder).st_mode & 0o777 == 0o755, "the folder's mode"
+    assert os.stat(node.folder).st_mode & 0o777 == 0o700, "the folder's mode"
 
 
 def test_raft_log_level(cluster):

@@ -325,7 +325,7 @@ def test_downloads():
         assert b"backup file written successfully" in play(node, ".backup f", folder=folder).out
         with open(path, "rb") as f:
             assert f.read() == database  # S4.45
-        assert oct(os.stat(path).st_mode & 0o777) == "0o644"  # S1.12.8
+        assert oct(os.stat(path).st_mode & 0o777) == "0o600"  # S1.12.8
         play(node, ".dump f a, b,,", '.dump "g h" c', ".dump f x", folder=folder)
         assert [r.path for r in node.asked()][1:] == ["/db/backup?fmt=sql&tables=a%2Cb", "/db/backup?fmt=sql&tables=c",  # S4.44 S1.12.9
                                                       "/db/backup?fmt=sql&tables=x"]

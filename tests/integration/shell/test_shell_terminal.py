@@ -254,7 +254,7 @@ def test_first_session_with_a_node(cluster, home):
     s.type("BEGIN\n").shows("*>").type("DELETE FROM foo;\n").shows("sec)\n" + s.prompt.replace(">", "*>"))
     s.type("ROLLBACK; DELETE FROM foo;\n").shows("[y/n]").type("n\n").shows("*>")
     enter("ROLLBACK")
-    enter(".top", "ERR! this shell has no .top: use .hosts SECONDS")
+    enter("\\dt", "ERR! this shell has no \\dt: use .tables")
     s.type(".dump foo\n").until(lambda t: "foo is a table" in t.screen.text())
     assert not os.path.exists(os.path.join(home, "foo"))
     s.leave()

@@ -3,6 +3,7 @@
 #include "members.h"
 
 #include "reason.h"
+#include "target.h"
 
 #include <rq/json/value.h>
 #include <rq/util/mem.h>
@@ -194,7 +195,7 @@ void command_sysdump(struct session *s, const struct statement_words *w)
     struct members *m = members_fetch(s, false);
     if (!m)
         return;
-    FILE *f = fopen(w->all, "wb");
+    FILE *f = target_direct(w->all, false);
     for (size_t i = 0; f && i < m->count; i++)
         if (m->nodes[i].address[0] != '\0')
             dump_node(s, f, m->nodes[i].address);

@@ -161,7 +161,7 @@ static FILE *source_open(struct session *s, const char *path, enum source *kind)
 {
     char head[sizeof(magic) - 1] = "";
     struct stat facts;
-    FILE *f = session_open(s, path, "rb");
+    FILE *f = session_open(s, path);
     if (!f)
         return NULL;
     if (fread(head, 1, sizeof(head), f) < sizeof(head) && ferror(f)) {

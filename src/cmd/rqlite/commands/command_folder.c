@@ -149,22 +149,6 @@ static bool names_fetch(struct folder *f, struct buf *all)
     return ok && !all->failed;
 }
 
-/* Makes the names in a directory durable. */
-static int directory_sync(const char *dir, const char *suffix, struct err_text *why)
-{
-    char path[PATH_MAX];
-    int rc = 0;
-
-    (void)snprintf(path, sizeof(path), "%s%s", dir, suffix);
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
-    /* The user may lack the right to read a parent, and some file systems cannot sync a directory. */
-    if (fd < 0 ? errno != EACCES : fsync(fd) != 0 && errno != EINVAL)
-        rc = err_set(why, ERR_IO, "sync %s: %s", dir, reason_of(errno));
-    if (fd >= 0)
-        (void)close(fd);
-    return rc;
-}
-
 static int list_write(const struct folder *f, const struct buf *list, struct err_text *why)
 {
     struct target t;
@@ -180,9 +164,7 @@ static int list_write(const struct folder *f, const struct buf *list, struct err
         return rc;
     }
     rc = target_commit(&t, why);
-    if (rc == 0)
-        rc = directory_sync(f->dir, "", why);
-    return rc ? rc : directory_sync(f->dir, "/..", why);
+    return rc ? rc : target_name_sync(f->dir, why);
 }
 
 static void listed_save(struct folder *f, const struct buf *all)
@@ -190,7 +172,7 @@ static void listed_save(struct folder *f, const struct buf *all)
     struct err_text why;
     struct buf list;
 
-    if (mkdir(f->dir, 0777) != 0) {
+    if (mkdir(f->dir, 0700) != 0) {
         session_error(f->session, "cannot create the new folder %s: %s", f->dir, reason_of(errno));
         return;
     }

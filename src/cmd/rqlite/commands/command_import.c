@@ -576,7 +576,7 @@ void command_import(struct session *s, const struct statement_words *w)
         m.format = format_of(w->words[i]);
     if (!options_take(&m, w))
         return;
-    m.file = session_open(s, m.path, "rb");
+    m.file = session_open(s, m.path);
     if (!m.file)
         return;
     import_run(&m);

@@ -38,7 +38,7 @@ void command_log(struct session *s, const struct statement_words *w)
     FILE *f = NULL;
 
     if (strcmp(w->all, "off") != 0) {
-        f = session_open(s, w->all, "ab");
+        f = session_create(s, w->all, true);
         if (!f)
             return;
     }

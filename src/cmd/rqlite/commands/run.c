@@ -247,29 +247,11 @@ static const struct command shell_commands[] = {
     {"exit", NULL, .run = command_exit, .traits = NO_ARGUMENT},
     {0}};
 
-/* Commands of release 1.2, and of psql. */
-static const struct command absent_commands[] = {
-    {".align", .successor = ".mode table --align"},
-    {".begin", .successor = "BEGIN"},
-    {".columns", .successor = ".describe NAME"},
-    {".commit", .successor = "COMMIT"},
-    {".fav", .successor = ".run, or .save -d NAME"},
-    {".freshness", .successor = ".consistency none DURATION"},
-    {".maxrows", .successor = ".mode table --maxrows N"},
-    {".ping", .successor = ".ready"},
-    {".rollback", .successor = "ROLLBACK"},
-    {".set", .successor = ".param set NAME VALUE"},
-    {".top", .successor = ".hosts SECONDS"},
-    {".triggers", .successor = ".describe"},
-    {".views", .successor = ".describe"},
-    {".wrap", .successor = ".mode table --wrap N"},
-    {".writetime", .successor = ".timer"},
-    {"\\?", .successor = ".help"},
-    {"\\d", .successor = ".describe"},
-    {"\\dt", .successor = ".tables"},
-    {"\\l", .successor = ".databases"},
-    {"\\q", .successor = ".quit"},
-    {0}};
+/* What users of psql type. */
+static const struct command psql_commands[] = {
+    {"\\?", .successor = ".help"},    {"\\d", .successor = ".describe"},
+    {"\\dt", .successor = ".tables"}, {"\\l", .successor = ".databases"},
+    {"\\q", .successor = ".quit"},    {0}};
 
 /* The commands for one task, in the order of .help. Each list ends with an empty entry. */
 static const struct group {
@@ -286,7 +268,7 @@ static const struct group {
     {"Choose how requests are sent", request_commands},
     {"Write scripts", script_commands},
     {"The shell itself", shell_commands},
-    {"", absent_commands},
+    {"", psql_commands},
 };
 enum { GROUP_COUNT = sizeof(groups) / sizeof(groups[0]) };
 
@@ -395,7 +377,7 @@ static void command_read(struct session *s, const struct statement_words *w)
         session_error(s, "%s: .read is nested more than %d times", w->all, READ_DEPTH_MAX);
         return;
     }
-    FILE *f = session_open(s, w->all, "rb");
+    FILE *f = session_open(s, w->all);
     if (!f)
         return;
     s->read_depth++;

@@ -7,6 +7,7 @@
 #include "interrupt.h"
 #include "pager.h"
 #include "reason.h"
+#include "target.h"
 #include "terminal.h"
 
 #include <rq/shell_text/statement.h>
@@ -157,19 +158,27 @@ void session_say(struct session *s)
 
 /* ---- target of results ----------------------------------------------------------------------- */
 
-FILE *session_open(struct session *s, const char *path, const char *mode)
+static FILE *opened(struct session *s, FILE *f, const char *path)
 {
-    FILE *f = fopen(path, mode);
     if (!f)
         session_error(s, "open %s: %s", path, reason_of(errno));
     return f;
 }
 
+FILE *session_open(struct session *s, const char *path)
+{
+    return opened(s, fopen(path, "rb"), path);
+}
+
+FILE *session_create(struct session *s, const char *path, bool append)
+{
+    return opened(s, target_direct(path, append), path);
+}
+
 void session_output(struct session *s, const char *path, bool append)
 {
     bool standard = !path || path[0] == '\0' || strcmp(path, "stdout") == 0;
-    const char *mode = append ? "ab" : "wb";
-    FILE *target = standard ? stdout : session_open(s, path, mode);
+    FILE *target = standard ? stdout : session_create(s, path, append);
 
     if (!target)
         return;

@@ -200,8 +200,9 @@ void session_write_table(struct session *s, struct slice json);
  * does not change. */
 void session_output(struct session *s, const char *path, bool append);
 
-/* Like fopen, but prints the error. */
-FILE *session_open(struct session *s, const char *path, const char *mode);
+/* These two print the error if they return NULL. */
+FILE *session_open(struct session *s, const char *path); /* for reading */
+FILE *session_create(struct session *s, const char *path, bool append);
 
 /* Creates a random idempotency key. Returns false if the system has no random numbers. */
 bool session_key_make(char key[SESSION_KEY_MAX]);

@@ -58,7 +58,7 @@ void submit_sql(struct session *s, struct slice sql)
 bool submit_load(struct session *s, const char *path, struct buf *sql)
 {
     char piece[4096];
-    FILE *f = session_open(s, path, "rb");
+    FILE *f = session_open(s, path);
     if (!f)
         return false;
     while (!sql->failed) {

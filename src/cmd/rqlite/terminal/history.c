@@ -143,7 +143,6 @@ void past_fini(struct past *p)
         (void)unlink(p->path);
     } else if (p->path && access(p->path, F_OK) == 0 && target_open(&t, p->path, &why) == 0) {
         HistEvent event;
-        (void)fchmod(fileno(t.file), 0600);
         (void)history(p->entries, &event, H_CLEAR);
         load(p);
         for (int found = history(p->entries, &event, H_LAST); found >= 0;

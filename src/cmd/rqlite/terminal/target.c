@@ -1,9 +1,13 @@
-/* target.c — replaces a file atomically. */
+/* target.c — creates and replaces the files that the shell writes. */
 #include "target.h"
 
 #include "reason.h"
 
+#include <rq/platform.h>
+
 #include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -14,24 +18,48 @@ static int errno_report(struct err_text *why, const char *verb, const char *path
     return err_set(why, ERR_IO, "%s %s: %s", verb, path, reason_of(errno));
 }
 
+FILE *target_direct(const char *path, bool append)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | (append ? O_APPEND : O_TRUNC), 0600);
+    FILE *f = fd < 0 ? NULL : fdopen(fd, append ? "ab" : "wb");
+
+    if (fd >= 0 && !f)
+        (void)close(fd);
+    return f;
+}
+
+int target_name_sync(const char *path, struct err_text *why)
+{
+    char copy[PATH_MAX];
+    int rc = 0;
+
+    (void)snprintf(copy, sizeof(copy), "%s", path);
+    const char *parent = dirname(copy);
+    const int fd = open(parent, O_RDONLY | O_CLOEXEC);
+    /* The user may lack the right to read the parent, and some file systems cannot sync a directory. */
+    if (fd < 0 ? errno != EACCES : fsync(fd) != 0 && errno != EINVAL)
+        rc = errno_report(why, "sync", parent);
+    if (fd >= 0)
+        (void)close(fd);
+    return rc;
+}
+
 int target_open(struct target *t, const char *path, struct err_text *why)
 {
-    struct stat facts;
-    bool replace = stat(path, &facts) != 0 || S_ISREG(facts.st_mode);
-    const mode_t mask = umask(0); /* the mask can only be read by setting it */
+    struct stat old;
+    const bool exists = stat(path, &old) == 0;
 
-    (void)umask(mask);
-    *t = (struct target){.path = path};
-    if (replace) {
-        (void)snprintf(t->temporary, sizeof(t->temporary), "%s.XXXXXX", path);
-        const int fd = mkstemp(t->temporary);
-        t->file = NULL;
-        if (fd >= 0) {
-            (void)fchmod(fd, 0644 & ~mask);
-            t->file = fdopen(fd, "wb");
-        }
+    *t = (struct target){};
+    if (!realpath(path, t->path))
+        (void)snprintf(t->path, sizeof(t->path), "%s", path);
+    if (exists && !S_ISREG(old.st_mode)) {
+        t->file = target_direct(path, false);
     } else {
-        t->file = fopen(path, "wb");
+        (void)snprintf(t->temporary, sizeof(t->temporary), "%s.XXXXXX", t->path);
+        const int fd = mkstemp(t->temporary);
+        if (fd >= 0 && exists)
+            platform_copy_mode(t->temporary, &old);
+        t->file = fd < 0 ? NULL : fdopen(fd, "wb");
     }
     return t->file ? 0 : errno_report(why, "open", path);
 }
@@ -48,7 +76,7 @@ int target_commit(struct target *t, struct err_text *why)
         rc = errno_report(why, "rename", t->path);
     if (rc != 0 && t->temporary[0])
         (void)unlink(t->temporary);
-    return rc;
+    return rc == 0 && t->temporary[0] ? target_name_sync(t->path, why) : rc;
 }
 
 void target_abort(struct target *t)

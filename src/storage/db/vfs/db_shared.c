@@ -171,8 +171,7 @@ static int main_open(struct db_files *f, bool create)
     ASSERT(!store->exists);
     int rc = create ? 0 : env_file_protect(f->env, f->path, false);
     if (rc == 0)
-        rc = env_file_open(f->env, f->path, create ? ENV_FILE_CREATE | ENV_FILE_PUBLIC : 0,
-                           &store->file);
+        rc = env_file_open(f->env, f->path, create ? ENV_FILE_CREATE : 0, &store->file);
     store->exists = rc == 0;
     return rc ? rc : env_file_protect(f->env, f->path, true);
 }
@@ -228,7 +227,7 @@ static int sidecar_create(struct db_files *f, const char *suffix, unsigned flags
     (void)snprintf(path, sizeof(path), "%s%s", f->path, suffix);
     if (rc == 0)
         rc = env_file_open(f->env, path, flags | ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, out);
-    return rc ? rc : env_file_copy_mode(*out, f->stores[DB_SLOT_MAIN].file);
+    return rc ? rc : env_file_copy_mode(f->env, path, f->path);
 }
 
 static int index_begin(struct db_files *f)
@@ -257,7 +256,7 @@ static int index_from_spare(struct db_files *f)
     f->shared.index = NULL;
     rc = env_file_open(f->env, path, 0, &f->shared.index);
     if (rc == 0)
-        rc = env_file_copy_mode(f->shared.index, f->stores[DB_SLOT_MAIN].file);
+        rc = env_file_copy_mode(f->env, path, f->path);
     return rc ? rc : index_begin(f);
 }
 
