@@ -109,7 +109,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
     known |= path_of_default(c, path, plain, sizeof(plain));
     for (size_t i = 0; i < sizeof(permanent) / sizeof(permanent[0]); i++)
         known = known || fnmatch(permanent[i], plain, 0) == 0;
-    if (c->server->sim->upgrade.raised_index != 0)
+    if (c->server->sim->upgrade.raised_index != 0 || c->server->release.skips)
         known = known || fnmatch("data/format.*", path, 0) == 0;
     /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */
     if (c->server->sim->plan.disk.profile == SIM_DISK_WEIRD || sim_may_have_damage(c->server))

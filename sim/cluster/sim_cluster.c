@@ -91,6 +91,8 @@ static struct version_range versions_of(const struct sim_server *v)
 
     if (v->release.runs_newer)
         range.max = SIM_NEWER_VERSION;
+    if (v->release.runs_newer && v->release.skips)
+        range.min = SIM_NEWER_VERSION;
     return range;
 }
 
@@ -422,6 +424,7 @@ static void on_halt(void *ctx, struct host *h, const char *reason)
         return;
     sim_evaluated(s, SIM_N4);
     world_trace(s->world, "halt %s: %s", v->name, reason);
+    v->release.refusals += strstr(reason, "cluster version") != NULL;
     /* a full disk prevents the start */
     bool no_room = !v->open && sim_disk_config(host_disk(h))->quota_bytes;
     if (!v->halt_expected && !no_room)

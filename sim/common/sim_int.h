@@ -128,7 +128,8 @@ struct sim_release {
     bool installs_newer; /* at its next start */
     bool runs_newer;     /* in its current or last incarnation */
     bool ran_newer;      /* in any incarnation */
-    uint32_t refusals;   /* how often the older release has refused its data directory */
+    bool skips;          /* the newer release only reads the version of this build */
+    uint32_t refusals;   /* how often a release has refused to run because of the cluster version */
 };
 struct sim_upgrade {
     struct prng rng;

@@ -21,6 +21,8 @@ void sim_version_inspect(struct sim *s, struct sim_server *v, const struct raft_
 {
     struct sim_upgrade *u = &s->upgrade;
 
+    if (v->release.skips) /* it needs no confirmation, and its scenario checks the version */
+        return;
     if (node_cluster_version(v->node) == SIM_NEWER_VERSION) {
         if (u->raised_index == 0)
             rise_check(s, view->conf);

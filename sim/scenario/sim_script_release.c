@@ -221,4 +221,53 @@ static const struct sim_scenario minority = {
     .play = play_minority,
 };
 
-const struct sim_scenario *const sim_scripts_of_releases[] = {&rolling, &majority, &minority, NULL};
+/* ---- a release that only reads the version of the cluster ------------------------------------ */
+
+static void version_exclude(struct sim_script *g, uint32_t other)
+{
+    char part[32];
+
+    (void)snprintf(part, sizeof(part), "\"version\":%u", other);
+    sim_evaluated(g->sim, SIM_V1);
+    for (struct sim_server *v = g->sim->servers; v < g->sim->servers + g->sim->plan.node_count; v++)
+        if (!state_lacks(g, v, part))
+            sim_violate(g->sim, SIM_V1, "%s has the cluster version %u", v->name, other);
+}
+
+static void play_skipping(struct sim_script *g, struct sim_server *first)
+{
+    struct sim_server *const servers = g->sim->servers, *end = servers + g->sim->plan.node_count;
+
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(first), ELECTION, 4);
+    first->release.skips = first->halt_expected = true;
+    restart_with(g, first, true);
+    sim_script_pass(g, ELECTION);
+    if (first->release.refusals == 0)
+        sim_violate(g->sim, SIM_V1, "%s runs beside nodes whose version it does not write",
+                    first->name);
+    first->halt_expected = false;
+    roll_back(g, first, false);
+    version_exclude(g, SIM_NEWER_VERSION);
+
+    sim_script_watch(g, 0, 0, 6);
+    for (struct sim_server *v = servers; v < end; v++)
+        sim_script_kill(g, v);
+    for (struct sim_server *v = servers; v < end; v++) {
+        v->release.skips = true;
+        restart_with(g, v, true);
+    }
+    settle(g);
+    version_exclude(g, CLUSTER_VERSION_MAX);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario skipping = {
+    .name = "release_skips_a_version",
+    .text = "a release that only reads the cluster's version stops beside its nodes, and raises it "
+            "after a stop of all",
+    .nodes = 3,
+    .play = play_skipping,
+};
+
+const struct sim_scenario *const sim_scripts_of_releases[] = {&rolling, &majority, &minority,
+                                                              &skipping, NULL};

@@ -115,6 +115,7 @@ static void tick(struct node *n)
     watch_log(n);
     watch_databases(n);
     concurrent_tick(n);
+    member_change_raise_old_version(n);
     member_change_progress(n);
     member_change_resume(n);
     member_reap_check(n);

@@ -59,8 +59,9 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     struct node *n = ctx;
 
     ASSERT(!peer_conns_find(n, c));
-    if (peer_rpc_on_inquiry_connect(n, c, h))
+    if (peer_rpc_on_inquiry_connect(n, c))
         return 0; /* the other node may belong to any cluster, so nothing else uses the connection */
+    cluster_version_check_peer(n, h);
     int rc = handshake_check(n, h);
     if (rc)
         return rc;
@@ -171,6 +172,16 @@ static void on_rejected(void *ctx, raft_id member, peer_conn c, const struct wir
     if (answer->cluster_id != 0 && node_member(n, member))
         succession_on_refusal(n, slice_str(node_member(n, member)->addr));
     cluster_conflict_rejected(n, member, c, answer);
+}
+
+static void on_incompatible(void *ctx, peer_conn c, const struct wire_hello *h)
+{
+    const struct wire_answer answer = {
+        .rc = ERR_VERSION,
+        .text = slice_str("its release has no cluster version in common with this one")};
+
+    cluster_version_check_peer(ctx, h);
+    on_rejected(ctx, 0, c, &answer);
 }
 
 static void on_receiving(void *ctx, peer_conn c)
@@ -509,6 +520,7 @@ const struct peer_events node_peer_events = {
     .lost = on_lost,
     .refused = on_refused,
     .drained = on_drained,
+    .incompatible = on_incompatible,
     .refusing = on_refusing,
     .rejected = on_rejected,
 };

@@ -69,7 +69,7 @@ int node_recover(struct node *n, const struct node_recovery *recovery)
     do
         conf.cluster_id = env_random_u64(n->env);
     while (conf.cluster_id == 0);
-    conf.version = (uint32_t)max_u64(cluster_version_latest(n), CLUSTER_VERSION_1_3);
+    conf.version = cluster_version_least(n);
     conf.former[0] = (struct wire_former){.cluster_id = old->cluster_id,
                                           .last_index = n->view.last_index,
                                           .last_term = n->view.last_term};

@@ -37,7 +37,7 @@ static void status_members(const struct node *n, struct node_status *out)
 static struct node_versions status_versions(const struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
-    struct node_versions v = {.current = node_cluster_version(n),
+    struct node_versions v = {.current = cluster_version_committed(n),
                               .supported = n->config.replication.versions};
     uint64_t common = conf ? v.supported.max : 0;
 

@@ -48,7 +48,7 @@ def back_up(node):
 
 
 def remove_and_migrate(node, prefix):
-    """Leaves a database in the trash, one whose migration has switched, and one with an open migration. It needs cluster version 2."""
+    """Leaves a database in the trash, one whose migration has switched, and one with an open migration."""
     removed, migrated, migrating = names = [f"{prefix}-{name}" for name in ("removed", "migrated", "migrating")]
     for name in names:
         call(node, "PUT", f"/databases/{name}")

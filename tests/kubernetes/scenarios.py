@@ -1,7 +1,6 @@
 """Follows docs/use/deploy/kubernetes.md on a real Kubernetes. pytest does not collect this file by itself: use tests/kubernetes/run."""
 import contextlib
 import json
-import os
 import pathlib
 import subprocess
 
@@ -153,7 +152,7 @@ def test_restarts(here):
 
 def test_upgrade_with_tls(here):
     install = here.commands_of("Install").replace("helm install", "helm install --set image.tag=previous")
-    here.sh(install.replace('"version": 1,', '"version": 1, "continue_on_failure": true,'))  # release 1.2 needs it for an empty bucket
+    here.sh(install)
     before = here.pod_ids()
     with Load(Service(here), "upgrade from the previous release, with TLS"):
         here.follow("Upgrade the nodes")
@@ -163,25 +162,14 @@ def test_upgrade_with_tls(here):
     assert "so that they name one of" in here.refusal("change --set tls.certManager.issuer=ours")
 
 
-def test_upgrade_from_the_manifest(here):
-    previous = pathlib.Path(os.environ["PREVIOUS_SOURCES"], "docs/use/deploy")
-    here.sh(f"sed 's/image: rqlited:[0-9.]*/image: rqlited:previous/' {previous}/kubernetes.yaml > kubernetes.yaml")
-    here.sh("".join(here.commands_of(heading, previous / "kubernetes.md") for heading in ("Create the secrets", "Start the cluster")))
-    service, before = Service(here, user="rqlite-app", ca=None), here.pod_ids()
-
-    upgrade = here.commands_of("Upgrade from the manifest of release 1.2")
-    install = upgrade[upgrade.index("helm install"):]
-    assert "set tls.enabled=false" in here.refusal(install.replace("tls.enabled=false,", ""))
-    assert "will not overwrite it" in here.refusal(install.replace("auth.existingSecret=rqlite-auth,", ""))
-    with Load(service, "upgrade from the previous release, without TLS") as load:
-        here.sh(upgrade)
-        assert not before & here.pod_ids()
-        assert "is now 3" in here.sh("admin -e '.upgrade 3'")
-    assert "Problems: 0" in here.follow("Check the backup")
+def test_turn_on_tls(here):
+    here.sh(here.commands_of("Install").replace("helm install", "helm install --set tls.enabled=false"))
+    with Load(Service(here, ca=None), "a restart without TLS") as load:
+        here.sh("kubectl rollout restart statefulset rqlite && kubectl rollout status statefulset rqlite --timeout=10m")
 
     assert "stop all nodes first" in here.refusal("change --set tls.enabled=true")
     here.follow("Turn on TLS later")
-    load.check_rows(Service(here, user="rqlite-app"))
+    load.check_rows(Service(here))
 
 
 def test_disasters(here):

@@ -40,8 +40,7 @@ uint32_t client_http_node(const struct client_http *client);
 /* Returns the URL of that node, without credentials; borrowed until client_http_destroy. */
 const char *client_http_url(const struct client_http *client);
 
-/* Returns whether the user may commit, if the last successful request was a SYNC or WAIT. A node of release 1.2
- * reports no restriction. */
+/* Returns whether the user may commit, if the last successful request was a SYNC or WAIT. */
 enum client_access { CLIENT_ACCESS_UNKNOWN, CLIENT_ACCESS_READ, CLIENT_ACCESS_WRITE };
 enum client_access client_http_access(const struct client_http *client);
 

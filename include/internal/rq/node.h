@@ -626,7 +626,7 @@ struct node_status {
     uint64_t cluster_id;                             /* 0: the node has no entry and no snapshot */
     uint64_t store_id;
     struct node_versions {
-        uint32_t current; /* node_cluster_version */
+        uint32_t current; /* the highest that is known to be committed */
         uint32_t pending; /* a higher one in the log, not known to be committed; 0: none */
         uint32_t
             available; /* the highest that all members are known to support; at least current */

@@ -49,6 +49,9 @@ struct peer_events {
     /* An open connection that this node had dialled was lost without BYE, and the next dial was
      * refused or reset: the member's process has probably crashed. */
     void (*refused)(void *ctx, raft_id member);
+    /* The other end has no protocol version in common with this node, and the connection is about to close.
+     * May be NULL. hello: borrowed. */
+    void (*incompatible)(void *ctx, peer_conn c, const struct wire_hello *hello);
     /* The handshake of an accepted connection is refused, by this module or by handshake_done(),
      * with reason rc. Returns the code that is sent to the other end, and fills the text. hello:
      * borrowed. */

@@ -73,7 +73,6 @@ enum wire_kind {
     WIRE_WRITER_LOST, /* the leader has taken the writer from a client (rq/wire/replay.h) */
     WIRE_UPGRADE_REQ, /* raise the cluster version (struct wire_upgrade) */
     WIRE_UPGRADE_RES,
-    /* The following kinds need CLUSTER_VERSION_1_3 on both ends of the connection. */
     WIRE_IDENTITY_REQ, /* no body; the sender may belong to any cluster */
     WIRE_IDENTITY_RES, /* struct wire_identity */
     WIRE_SEEN_AT,      /* struct wire_seen_at */
@@ -221,8 +220,8 @@ struct wire_join {
     /* NOTIFY: request a bootstrap reservation: the receiver must not bootstrap with another node.
      * false: the reservation is not needed any more. */
     bool reserve;
-    bool restores;   /* NOTIFY: the new cluster must wait for a backup. Needs CLUSTER_VERSION_1_3 */
-    uint64_t serial; /* NOTIFY: increases with each message of this data directory */
+    bool restores;               /* NOTIFY: the new cluster must wait for a backup */
+    uint64_t serial;             /* NOTIFY: increases with each message of this data directory */
     struct slice user, password; /* user.len 0: no credentials */
 };
 int wire_join_put(struct buf *out, const struct wire_join *j);
@@ -622,7 +621,7 @@ struct wire_load {
     struct wire_settings settings; /* the database keeps those that are not given */
     /* With has_settings: the build that has computed indexes which were not checked; else 0. */
     uint16_t index_build;
-    /* CHUNK, INSTALL: the load belongs to an online migration, and needs CLUSTER_VERSION_1_3. Its chunks
+    /* CHUNK, INSTALL: the load belongs to an online migration. Its chunks
      * have whole pages in any order, and may replace earlier ones. `at` and `digest` then refer to the
      * bytes of all chunks, not to the file. */
     struct wire_load_migration {

@@ -104,7 +104,7 @@ void api_lease(struct api_request *r)
     if (r->message->method == HTTP_METHOD_POST) {
         const struct node *node = r->conn->api->node;
         const struct version_range formats =
-            wire_lease_formats(node ? node_cluster_version(node) : CLUSTER_VERSION_FIRST);
+            wire_lease_formats(node ? node_cluster_version(node) : CLUSTER_VERSION_MIN);
         struct err_text refusal;
 
         if (wire_format_is_refused(r->message->body, formats, &refusal)) {

@@ -323,10 +323,6 @@ static void change_propose(struct api_request *r, const struct node_answer *foun
     r->database_id = d.id;
     buf_init(&statements, WIRE_MIGRATION_STATEMENTS_MAX);
     int rc = options_parse(r, &o, &why);
-    if (rc == 0 && node_cluster_version(r->conn->api->node) < CLUSTER_VERSION_1_3)
-        rc = err_set(&why, ERR_INVALID,
-                     "online migrations need cluster version 2: confirm the upgrade with POST "
-                     "/cluster-version");
     if (rc == 0 && m->state == WIRE_MIGRATION_RUNNING &&
         api_params_has(&r->params, API_FLAG_ONLINE))
         rc = statements_read(r, &statements, &why);

@@ -28,12 +28,6 @@ static void removal_propose(struct api_request *r, const struct node_answer *fou
 
     if (!api_database_record(r, found, &d))
         return;
-    if (node_cluster_version(node) < CLUSTER_VERSION_1_3) {
-        api_refuse(r, ERR_INVALID,
-                   "the trash needs cluster version 2: confirm the upgrade with POST "
-                   "/cluster-version, or drop the database with DELETE");
-        return;
-    }
     if (version_count(node_catalog(node), d.name) >= VERSIONS_MAX) {
         api_refuse(r, ERR_TOO_BIG,
                    "the trash has 2000 databases with this name: drop this one with DELETE");

@@ -260,7 +260,7 @@ static void handle(struct api_request *r, bool writes)
 {
     const struct node *node = r->conn->api->node;
     const struct version_range formats =
-        wire_pages_formats(node ? node_cluster_version(node) : CLUSTER_VERSION_FIRST);
+        wire_pages_formats(node ? node_cluster_version(node) : CLUSTER_VERSION_MIN);
     struct err_text refusal;
     struct wire_pages_request q;
 

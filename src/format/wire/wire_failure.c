@@ -104,8 +104,7 @@ enum wire_outcome wire_outcome_parse(struct slice name)
     return WIRE_OUTCOME_UNKNOWN;
 }
 
-/* A proxy can send any status of 5xx after the node has executed the request (RFC 9110 §15.6). 409 and
- * 410 are the responses of release 1.2 to a repeated COMMIT. */
+/* A proxy can send any status of 5xx after the node has executed the request (RFC 9110 §15.6). */
 static struct wire_failure failure_of_status(int status)
 {
     if (status >= 502 && status <= 504)
@@ -114,10 +113,6 @@ static struct wire_failure failure_of_status(int status)
         return (struct wire_failure){ERR_IO, WIRE_OUTCOME_UNKNOWN};
     if (status == 421)
         return wire_refusal(ERR_WRONG_CLUSTER);
-    if (status == 409)
-        return (struct wire_failure){ERR_ABORTED, WIRE_OUTCOME_ROLLED_BACK};
-    if (status == 410)
-        return (struct wire_failure){ERR_KEY_LOST, WIRE_OUTCOME_UNKNOWN};
     return wire_refusal(status >= 400 ? ERR_INVALID : 0);
 }
 

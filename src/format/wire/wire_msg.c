@@ -77,11 +77,6 @@ static int32_t take_rc(struct wire_reader *r)
     return rc;
 }
 
-static bool has_start_id(const struct wire_hello *h)
-{
-    return h->protocol_max >= 9;
-}
-
 int wire_hello_put(struct buf *out, const struct wire_hello *h)
 {
     ASSERT(h->store_id != 0 && h->id != 0);
@@ -98,15 +93,14 @@ int wire_hello_put(struct buf *out, const struct wire_hello *h)
     wire_give_text(out, h->api_url, WIRE_ADDR_MAX);
     wire_give_text(out, h->version, WIRE_TEXT_MAX);
     wire_give_text(out, h->sqlite, WIRE_TEXT_MAX);
-    if (has_start_id(h))
-        wire_give_u64(out, h->start_id);
+    wire_give_u64(out, h->start_id);
     return out->failed;
 }
 
 size_t wire_hello_bytes(const struct wire_hello *h)
 {
-    return 2 * 2 + 5 * 8 + 5 * 2 + h->name.len + h->raft_addr.len + h->api_url.len +
-           h->version.len + h->sqlite.len + (has_start_id(h) ? 8 : 0);
+    return 2 * 2 + 6 * 8 + 5 * 2 + h->name.len + h->raft_addr.len + h->api_url.len +
+           h->version.len + h->sqlite.len;
 }
 
 int wire_hello_get(struct slice body, struct wire_hello *h)
@@ -125,7 +119,7 @@ int wire_hello_get(struct slice body, struct wire_hello *h)
     h->api_url = wire_take_text(&r, WIRE_ADDR_MAX);
     h->version = wire_take_text(&r, WIRE_TEXT_MAX);
     h->sqlite = wire_take_text(&r, WIRE_TEXT_MAX);
-    h->start_id = has_start_id(h) ? wire_take_u64(&r) : 0;
+    h->start_id = wire_take_u64(&r);
     if (h->protocol_min == 0 || h->protocol_min > h->protocol_max)
         r.bad = true;
     if (h->store_id == 0 || h->id == 0)

@@ -461,7 +461,6 @@ int fs_cluster_rename(struct fs *fs, const char *name, const char *path, struct 
                   why);
 }
 
-/* A node of release 1.2 refuses this body. It would ignore a parameter of DELETE. */
 int fs_cluster_remove(struct fs *fs, const char *name, struct err_text *why)
 {
     const struct request r = {.method = "PATCH",

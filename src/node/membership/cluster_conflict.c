@@ -16,6 +16,7 @@
  * Both sides log each refusal at once, and then once a minute while it continues. */
 #include "node_int.h"
 #include <rq/node/identity.h>
+#include <rq/node/version.h>
 #include <rq/util/crc.h>
 
 enum { PROBE_MS = 2000, PROBE_TIMEOUT_MS = 2000, LOG_AGAIN_MS = 60 * 1000, LOG_OTHER_MS = 5000 };
@@ -303,8 +304,8 @@ int cluster_conflict_refusing(struct node *n, int rc, const struct wire_hello *h
     if (rc == ERR_IDENTITY)
         rc = identity_text(n, h, why);
     else if (rc == ERR_VERSION)
-        (void)cluster_version_refusal(h->name, wire_hello_versions(h),
-                                      n->replication.version.committed, why);
+        (void)cluster_version_refusal(h->name, wire_hello_versions(h), node_cluster_version(n),
+                                      why);
     else
         (void)err_set(why, rc, "%s", err_text_of(rc));
     (void)err_set(&text, rc, "refusing node %.*s at %.*s: %s", (int)h->name.len,

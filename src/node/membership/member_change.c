@@ -54,8 +54,7 @@ int member_change_propose(struct node *n, const struct wire_conf *conf)
     struct raft_conf numbers;
     struct wire_conf proposed = *conf;
 
-    /* A recovery by release 1.2 has left a configuration without the version of the log. */
-    proposed.version = (uint32_t)max_u64(conf->version, cluster_version_latest(n));
+    proposed.version = (uint32_t)max_u64(conf->version, cluster_version_least(n));
     wire_conf_to_raft(conf, n->id, n->store_id, &numbers);
     return raft_driver_step_conf(n, &(struct raft_in){.kind = RAFT_IN_CONF, .u.conf = &numbers},
                                  &proposed);
@@ -154,8 +153,7 @@ static bool has_drained(struct node *n, const struct member_change *c, raft_id i
         return true;
     if (id == n->id)
         return own_clients_have_left(n);
-    if (!member_has_recent_contact(n, id) ||
-        peer_protocol_of(n->peers, conn) < WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_3)
+    if (!member_has_recent_contact(n, id))
         return true;
     (void)!peer_send(n->peers, conn, WIRE_DRAIN_REQ, 0, slice_of(NULL, 0)); /* it is repeated */
     return false;
@@ -294,10 +292,10 @@ static void remove_unknown(struct node *n, struct member_change *c)
 /* The handshake is not enough: the version may have risen while the join waited in the queue. */
 static bool join_is_refused_for_version(struct node *n, struct member_change *c)
 {
-    const uint32_t version = cluster_version_latest(n);
+    const uint32_t version = cluster_version_least(n);
     struct err_text why;
 
-    if (version == 0 || version_range_has(c->supported, version))
+    if (version_range_has(c->supported, version))
         return false;
     const int rc = cluster_version_refusal(slice_str(c->name), c->supported, version, &why);
     change_answer(n, c, rc, why.text);
@@ -383,6 +381,12 @@ static void role_set(struct node *n, struct member_change *c)
 {
     env_log(n->env, "store", "node %s %s successfully", c->name, c->voter ? "promoted" : "demoted");
     change_answer(n, c, 0, NULL);
+}
+
+void member_change_raise_old_version(struct node *n)
+{
+    if (n->view.role == RAFT_LEADER && cluster_version_latest(n) < cluster_version_least(n))
+        (void)member_change_propose(n, node_conf(n)); /* the next tick repeats it */
 }
 
 static void start_change(struct node *n, struct member_change *c)

@@ -79,6 +79,8 @@ bool member_change_has_confirmed(const struct node *n, const struct member_chang
 bool member_change_quorum_remains(const struct node *n, const struct member_change *c,
                                   raft_id removed);
 void member_change_progress(struct node *n);
+/* On a leader: raises a cluster version that this build only reads to the lowest that it writes. */
+void member_change_raise_old_version(struct node *n);
 /* On the leader: returns true if the member has replied within the heartbeat timeout. */
 bool member_has_recent_contact(const struct node *n, raft_id id);
 /* Returns true if a removal of `name` would start at once, and that member is not joining. */
@@ -158,7 +160,7 @@ struct peer_rpc {
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx);
 /* Handles the handshake of a connection of node_inquire. Returns false if c is not one. */
-bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c, const struct wire_hello *h);
+bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c);
 /* Like node_meta; wire_meta.reading concerns this database. */
 int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint64_t timeout_ms,
                   void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),

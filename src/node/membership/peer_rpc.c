@@ -109,10 +109,8 @@ static int rpc_send(struct peer_rpc *rpc, const struct node_member_request *requ
                               .addr = slice_str(n->raft_addr),
                               .store_id = n->store_id,
                               .voter = !n->config.non_voter,
-                              .reserve = rpc->kind == RPC_RESERVE};
-        j.restores =
-            rpc->kind != RPC_JOIN && n->config.awaits_restore &&
-            peer_protocol_of(n->peers, rpc->conn) >= WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_3;
+                              .reserve = rpc->kind == RPC_RESERVE,
+                              .restores = rpc->kind != RPC_JOIN && n->config.awaits_restore};
         if (n->config.peers.join_user) {
             j.user = slice_str(n->config.peers.join_user);
             j.password = slice_str(n->config.peers.join_password);
@@ -270,16 +268,13 @@ int node_inquire(struct node *n, const char *raft_addr, node_identity_fn *done, 
     return rc;
 }
 
-bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c, const struct wire_hello *h)
+bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c)
 {
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn != c || rpc->kind != RPC_IDENTITY)
             continue;
-        if (wire_hello_versions(h).max < CLUSTER_VERSION_1_3)
-            rpc_end(rpc, ERR_VERSION, NULL, "it runs a release before 1.3");
-        else
-            (void)rpc_send(rpc, NULL);
+        (void)rpc_send(rpc, NULL);
         return true;
     }
     return false;

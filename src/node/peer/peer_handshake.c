@@ -135,6 +135,8 @@ int peer_handshake_check(const struct peer_conn_state *conn, const struct wire_h
     *protocol = wire_protocol_common(config->protocol_min, config->protocol_max, h);
     if (*protocol == 0) {
         foreign_log(conn->set, h);
+        if (conn->set->events->incompatible)
+            conn->set->events->incompatible(conn->set->ctx, conn->number, h);
         return ERR_VERSION;
     }
     if (h->cluster_id != 0 && !conn->is_anonymous && contradicts(self->cluster_id, h->cluster_id))

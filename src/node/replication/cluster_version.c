@@ -11,7 +11,7 @@ int cluster_version_check_stored(const struct node *n, uint32_t version, struct 
 {
     const struct version_range own = n->config.replication.versions;
 
-    if (version_range_has(own, version))
+    if (version <= own.max)
         return 0;
     return err_set(
         why, ERR_VERSION,
@@ -33,6 +33,11 @@ uint32_t cluster_version_at(const struct node *n, uint64_t index)
 uint32_t cluster_version_latest(const struct node *n)
 {
     return cluster_version_at(n, UINT64_MAX);
+}
+
+uint32_t cluster_version_least(const struct node *n)
+{
+    return (uint32_t)max_u64(cluster_version_latest(n), n->config.replication.versions.min);
 }
 
 void cluster_version_note(struct node *n, uint64_t index, uint32_t version)
@@ -68,14 +73,37 @@ void cluster_version_update(struct node *n)
             peer_conn_close(n->peers, r->conns[i].conn);
 }
 
+uint32_t cluster_version_committed(const struct node *n)
+{
+    return (uint32_t)max_u64(n->replication.version.committed, CLUSTER_VERSION_FIRST);
+}
+
 uint32_t node_cluster_version(const struct node *n)
 {
-    const uint32_t committed = n->replication.version.committed;
-
-    return committed ? committed : n->config.replication.versions.min;
+    return (uint32_t)max_u64(cluster_version_committed(n), n->config.replication.versions.min);
 }
 
 /* ---- other nodes ----------------------------------------------------------------------------- */
+
+/* Together with such a member, this node would raise the version without a confirmation. It has not
+ * exchanged a Raft message with it yet, so the former release can take its place again. A node that catches
+ * up from the beginning of an old log passes that version too, but is no member in those entries. */
+void cluster_version_check_peer(struct node *n, const struct wire_hello *h)
+{
+    const uint32_t version = cluster_version_latest(n);
+    struct err_text text;
+
+    if (version == cluster_version_least(n) || !n->view.am_member ||
+        h->cluster_id != n->cluster_id || !node_member(n, h->id) ||
+        !version_range_has(wire_hello_versions(h), version))
+        return;
+    (void)err_set(
+        &text, 0,
+        "node %.*s is running with cluster version %u, which this release does not write; "
+        "nothing was changed. Either " CLUSTER_VERSION_REMEDY,
+        (int)h->name.len, (const char *)h->name.data, version);
+    env_halt(n->env, text.text);
+}
 
 struct version_range cluster_version_of_member(const struct node *n, raft_id id)
 {

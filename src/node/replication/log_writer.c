@@ -285,17 +285,18 @@ static void log_take_range(struct node *n)
 void log_writer_start_next(struct node *n)
 {
     struct log_writer *l = &n->replication.log;
+    const uint32_t version = cluster_version_committed(n);
 
     if (l->hard_pending) /* it needs no space */
         env_timer_disarm(&l->retry);
     bool has_work = l->hard_pending || l->range_pending || l->reset_pending || l->compact_pending;
-    has_work |= node_cluster_version(n) > l->run_version;
+    has_work |= version > l->run_version;
     if (n->phase != NODE_OPEN || l->busy || !has_work || env_timer_armed(&l->retry) ||
         n->view.defers)
         return;
 
     /* Copies the pending work, except entries, into the job. */
-    l->run_version = node_cluster_version(n);
+    l->run_version = version;
     l->run_hard = l->hard_pending;
     l->run_hard_value = l->hard;
     l->run_settings = l->settings;

@@ -102,8 +102,7 @@ void peer_conns_addresses_tell(struct node *n, const struct peer_conns_entry *to
 {
     const bool is_lasting = to->is_permanent || to->conn == peer_conn_of(n->peers, to->id);
 
-    if (!is_lasting || !node_member(n, to->id) ||
-        peer_protocol_of(n->peers, to->conn) < WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_3)
+    if (!is_lasting || !node_member(n, to->id))
         return;
     for (uint32_t i = 0; i < n->replication.conn_count; i++) {
         const struct peer_conns_entry *k = &n->replication.conns[i];

@@ -277,6 +277,13 @@ void cluster_version_truncate(struct node *n, uint64_t index);
 /* These two return the version at an index, and at the end of the log; 0: there is none. */
 uint32_t cluster_version_at(const struct node *n, uint64_t index);
 uint32_t cluster_version_latest(const struct node *n);
+/* Returns the lowest version that a new configuration may have. */
+uint32_t cluster_version_least(const struct node *n);
+/* Unlike node_cluster_version(), this can be a version that the build only reads. */
+uint32_t cluster_version_committed(const struct node *n);
+/* Ends the process if the cluster still has a version that this build only reads, and h is from a member
+ * that runs with that version. */
+void cluster_version_check_peer(struct node *n, const struct wire_hello *h);
 /* After each step of Raft, before its entries are applied. */
 void cluster_version_update(struct node *n);
 /* Returns the versions that a member supports; zeros if this node has no connection to it. */

@@ -11,6 +11,7 @@
 #include "probe.h"
 #include <rq/cluster.h>
 #include <rq/http_client.h>
+#include <rq/node/version.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 #include <strings.h>
@@ -109,6 +110,8 @@ static void join_failed(struct join *j, int rc, const char *why)
                  lacks_user ? " (did you forget to set -join-as?)" : "");
     else
         env_warn(j->env, "cluster-bootstrap", "failed to notify all targets: %s: %s", addr, why);
+    if (rc == ERR_VERSION && why != is_rqlite)
+        env_warn(j->env, "cluster-join", "if that cluster has version 1, " CLUSTER_VERSION_REMEDY);
     if (!j->first_rc)
         j->first_rc = rc;
     join_next(j, addr);

@@ -37,7 +37,7 @@ def hello(identity, name=UNKNOWN_NODE, protocol=(10, 12)):
     """identity: SQLite's, and the id that belongs to UNKNOWN_NODE."""
     sqlite, number = identity
     return frame(HELLO, struct.pack("<HHQQQQQ", *protocol, 0, 77, number, 0, 0) + text(name) + text("localhost:1") +
-                 text("http://localhost:1") + text("v10.0.0") + text(sqlite) + bytes(8 if protocol[1] >= 9 else 0))
+                 text("http://localhost:1") + text("v10.0.0") + text(sqlite) + bytes(8))
 
 
 def command(sql, kind, flags):
@@ -260,16 +260,16 @@ def test_other_versions(cluster):
     """A handshake with unsupported versions gets a reply with the supported ones; the node logs the refusal with the peer's
     name. A wider range is accepted"""
     identity = identity_of(cluster)
-    for name, lowest, highest in (("from-the-future", 13, 14), ("from-the-past", 4, 9)):
+    for name, lowest, highest in (("from-the-future", 13, 14), ("from-the-past", 4, 10)):
         node = cluster.node(f"with-{name}").start()  # a node logs few refusals in a short time
         node.wait_ready()
         conn = Connection(node.raft)
         conn.send(hello(identity, name, (lowest, highest)))
         kind, body = conn.frame()
         assert kind == HELLO, f"its own versions: {body[:4]}"
-        assert struct.unpack("<HH", body[:4]) == (10, 12), f"its own versions: {body[:4]}"
+        assert struct.unpack("<HH", body[:4]) == (11, 12), f"its own versions: {body[:4]}"
         conn.close()
-        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 10 to 12"
+        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 11 to 12"
         eventually(lambda: message in node.log(), node.tail)
     conn = Connection(node.raft)
     conn.send(hello(identity, protocol=(1, 12)))

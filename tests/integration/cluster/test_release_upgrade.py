@@ -24,6 +24,7 @@ from integration.formats.test_fixtures import tool
 
 # libsql-experimental has no build for Python 3.14, so these run with Debian's Python.
 SQLALCHEMY = ["sqlalchemy==2.0.59", "typing-extensions==4.16.0", "sqlalchemy-libsql==0.2.0", "libsql-experimental==0.0.55"]
+MIN = fixtures.numbers()["version.h CLUSTER_VERSION_MIN"]
 OLD = fixtures.numbers()["version.h CLUSTER_VERSION_MAX"]
 NEW = OLD + 1
 GUIDE = "docs/use/upgrade.md"
@@ -97,7 +98,7 @@ def test_upgrade_rollback_and_confirmation(cluster):
     install(one, new)
     install(two, new)
     take_snapshots(nodes)
-    wait_refused(three, NEW, f"node 3 supports cluster versions 1 to {OLD}")
+    wait_refused(three, NEW, f"node 3 supports cluster versions {MIN} to {OLD}")
     install(three, new)
     take_snapshots(nodes)
     check_new_formats(nodes, {"frame"})
@@ -109,11 +110,11 @@ def test_upgrade_rollback_and_confirmation(cluster):
     take_snapshots(nodes)
     check_new_formats(nodes, {"frame", "entry", "snapshot"})
     eventually(lambda: [m.get("cluster_version_max") for m in one.members("?progress").values()] == [NEW] * 3, "the versions in /nodes")
-    assert one.status("store.cluster_version") == {"available": NEW, "max": NEW, "min": 1, "version": NEW}
+    assert one.status("store.cluster_version") == {"available": NEW, "max": NEW, "min": MIN, "version": NEW}
     assert f"\nrqlited_cluster_version {NEW}\n" in one.request("GET", "/metrics").text
 
     late = cluster.node("4", flags=["-join", f"localhost:{one.raft}", "-join-attempts", "1"])
-    late.start().exits_with(1, f"the cluster version is {NEW}, but node 4 supports versions 1 to {OLD}")
+    late.start().exits_with(1, f"the cluster version is {NEW}, but node 4 supports versions {MIN} to {OLD}")
     assert len(one.members()) == 3
     stop(two)
     check_refused_untouched(two)
@@ -150,7 +151,7 @@ def test_new_cluster_has_the_highest_common_version(cluster, second, version):
 def test_permissions_and_invalid_requests(cluster):
     node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status"]},
                                                    {"username": "operator", "password": "p", "perms": ["status", "remove"]}))
-    assert state_of(node) == {"version": OLD, "available": OLD, "nodes": [{"id": "1", "connected": True, "min": 1, "max": OLD}]}
+    assert state_of(node) == {"version": OLD, "available": OLD, "nodes": [{"id": "1", "connected": True, "min": MIN, "max": OLD}]}
     assert confirm(node, 1).status == 401
     for version, status in ((OLD, 200), (NEW, 409), (0, 400), (2**32 + 1, 400), ("1", 400), (None, 400)):
         assert confirm(node, version, user="operator:p").status == status
@@ -160,10 +161,11 @@ def test_permissions_and_invalid_requests(cluster):
 @pytest.mark.slow
 @pytest.mark.xdist_group("port_4001")
 def test_guide(cluster, tmp_path):
-    """The guide shows the upgrade from version 1 to 2, so both numbers are raised for these two programs."""
+    """The guide shows the upgrade from release 1.3 to 1.4, so its versions are raised by one for these two programs."""
     guide = tmp_path / "guide.md"
-    guide.write_text(re.sub(r'(1 to |version is (?:now )?|version |upgrade |"(?:version|available|max)": ?)([12])\b',
-                            lambda found: f"{found[1]}{int(found[2]) - 1 + OLD}", pathlib.Path(ROOT, GUIDE).read_text()))
+    text = re.sub(r'([12] to |version is (?:now )?|version |upgrade |"(?:version|available|max)": ?)([23])\b',
+                  lambda found: f"{found[1]}{int(found[2]) - 2 + OLD}", pathlib.Path(ROOT, GUIDE).read_text())
+    guide.write_text(text.replace("1 to ", f"{MIN} to "))
     with Terminal(tmp_path) as terminal:
         nodes = [cluster.start(str(i + 1), (4001 + 2 * i, 4002 + 2 * i), ["-join", "localhost:4002"] if i else []) for i in range(3)]
         try:

@@ -5,11 +5,16 @@
 
 #include <rq/node.h>
 
-/* Returns the highest cluster version that this node knows to be committed; the lowest supported one
- * if it knows none. Formats up to this version may be stored, and sent on any connection. The value
+/* Returns the highest cluster version that this node knows to be committed, but at least the lowest
+ * supported one. Formats up to this version may be stored, and sent on any connection. The value
  * never falls while the node runs. After a start it is that of the stored catalog, until a leader
  * reports its commit index. Any lane. */
 uint32_t node_cluster_version(const struct node *n);
+
+/* The remedy for a running cluster whose version is below CLUSTER_VERSION_MIN. */
+#define CLUSTER_VERSION_REMEDY                                                                     \
+    "run all nodes with release 1.3 and confirm it with `.upgrade 2`; or stop all nodes, and "     \
+    "then start them with this release"
 
 /* The encode_options that release 1.3 knows, and the one for errors=v1, its only form. It would ignore any other, so a request that has one is not
  * sent to such a node, and fails with ERR_NOT_READY and this text. */

@@ -31,7 +31,7 @@ enum wire_incomplete {
     WIRE_BEING_CREATED = 1, /* it is dropped if that load fails */
     WIRE_NOT_RESTORED,      /* its backup was unusable; it stays until an operator acts */
     WIRE_DROPPED_MEANWHILE, /* only in a backup or a restore, during which it was dropped */
-    /* It has its content, but only an operator can bring it back. Needs CLUSTER_VERSION_1_3. */
+    /* It has its content, but only an operator can bring it back. */
     WIRE_IN_TRASH,
 };
 #define WIRE_TRASH_PREFIX "trash-" /* with its id, this is the name of such a database */
@@ -42,10 +42,10 @@ enum wire_catalog_operation {
     WIRE_CATALOG_CREATE = 1,
     WIRE_CATALOG_ALTER,
     WIRE_CATALOG_DROP,
-    WIRE_CATALOG_SOURCE, /* records what a restore has read; its name is `default` */
-    WIRE_CATALOG_GRANT,  /* gives the lease with this name to a holder (docs/decisions/0090) */
-    WIRE_CATALOG_REVOKE, /* leaves it without a holder */
-    WIRE_CATALOG_MIGRATE, /* changes the online migration of the database; needs CLUSTER_VERSION_1_3 */
+    WIRE_CATALOG_SOURCE,  /* records what a restore has read; its name is `default` */
+    WIRE_CATALOG_GRANT,   /* gives the lease with this name to a holder (docs/decisions/0090) */
+    WIRE_CATALOG_REVOKE,  /* leaves it without a holder */
+    WIRE_CATALOG_MIGRATE, /* changes the online migration of the database */
 };
 
 enum { WIRE_LEASE_HOST_MAX = 63 };

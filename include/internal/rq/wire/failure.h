@@ -43,7 +43,7 @@ const char *wire_outcome_name(enum wire_outcome outcome);
 /* Returns the outcome with this name. A missing or unknown name promises nothing: UNKNOWN. */
 enum wire_outcome wire_outcome_parse(struct slice name);
 /* Returns the failure that a response describes; rc is 0 if the request has succeeded. code, outcome:
- * the values of the two headers; empty if they are absent, as from a proxy or an older release. Then
+ * the values of the two headers; empty if they are absent, as from a proxy or from rqlite. Then
  * only the status counts. */
 struct wire_failure wire_failure_of_response(int status, struct slice code, struct slice outcome);
 /* Returns the failure of an attempt without a complete response. */

@@ -23,8 +23,8 @@
  *   READ              u32 number and content of each available page
  *   COMPARE           u32 number and digest of pages, ascending
  *
- * A HOLD has the id of its host in the place of the checksum; release 1.2 sends 0 there, and ignores it. The
- * body of the response to a HOLD is no reply, and has no meaning.
+ * A HOLD has the id of its host in the place of the checksum, or 0. The body of the response to
+ * a HOLD is no reply, and has no meaning.
  *
  * A large commit is a series of PARTs and a COMMIT with the same version and page count. Its pages
  * are in ascending order and have no neighbors. */

@@ -10,10 +10,9 @@
 #include <stdint.h>
 
 enum {
-    CLUSTER_VERSION_FIRST = 1, /* the formats of release 1.2 */
-    CLUSTER_VERSION_MIN = 1,
-    CLUSTER_VERSION_1_3 = 2, /* the formats of release 1.3 */
-    CLUSTER_VERSION_1_4 = 3, /* the formats of release 1.4 */
+    CLUSTER_VERSION_FIRST = 1, /* the formats of release 1.2, which are only read */
+    CLUSTER_VERSION_MIN = 2,   /* those of release 1.3: the oldest that this build writes */
+    CLUSTER_VERSION_1_4 = 3,   /* the formats of release 1.4 */
     CLUSTER_VERSION_MAX = 3,
 };
 

@@ -19,7 +19,7 @@ function lagText({ lag_ms: ms, state }) {
   return ms ? h('span', { class: 'warn' }, seconds(ms / 1000)) : 'none';
 }
 
-// The holder of a lease may be unknown to the leader: after an election, or if it has release 1.2.
+// The holder of a lease may be unknown to the leader after an election.
 function hostsOf({ hosts, lease }) {
   return lease && !hosts.some((each) => each.host === lease.holder) ? [{ host: lease.holder }, ...hosts] : hosts;
 }

@@ -96,7 +96,6 @@ uint64_t archive_lineage_unused(const struct archive_listing *c, uint64_t cluste
 uint64_t archive_lineage_current(const struct archive_listing *c, uint64_t export_id);
 
 struct archive_claimant { /* what a confirmed leader knows besides its lineage */
-    uint32_t version;     /* of its cluster */
     uint64_t last_change; /* of any database; 0: it has no data */
     uint64_t conf_index;
     uint64_t

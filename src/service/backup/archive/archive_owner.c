@@ -80,7 +80,7 @@ static struct archive_claim epoch_begin(const struct archive_listing *c,
 
 /* ---- rivals ---------------------------------------------------------------------------------- */
 
-/* A former owner of release 1.2, or one that has failed meanwhile, stores no claim as a rival. But its
+/* A former owner that has failed meanwhile stores no claim as a rival. But its
  * objects show whether it has uploaded more than was restored. */
 uint64_t archive_owner_rival(const struct archive_listing *c)
 {
@@ -194,7 +194,7 @@ struct archive_decision archive_owner_decide(const struct archive_listing *c,
     const uint64_t successor_id = archive_owner_successor(self->authentic, l->cluster_id);
     const uint64_t owner_id = owner ? owner->branch_id : unclaimed_owner(c, l);
     const bool is_own = owner_id == l->branch_id && (!owner || archive_lineage_has_claim(l, owner));
-    const bool may_claim = self->version >= CLUSTER_VERSION_1_3 && self->last_change != 0;
+    const bool may_claim = self->last_change != 0;
     struct archive_decision d = {.verdict = ARCHIVE_YIELDS, .rival_id = owner_id};
 
     if (successor_id != 0)

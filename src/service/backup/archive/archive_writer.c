@@ -670,14 +670,12 @@ static void object_upload(struct archive *a, struct archive_object o)
     archive_upload_begin(&a->upload, a->store, &o);
 }
 
-/* At most one in each round, after all that is more urgent. A leader of release 1.2 would not keep the entries,
- * and its restores do not expect segments to vanish. */
+/* At most one in each round, after all that is more urgent. */
 static void merge_begin(struct archive *a)
 {
     const struct archive_run *run = &a->summary.run;
 
-    if (!run->is_due || !a->settings.archive || a->finish.is_requested ||
-        node_cluster_version(a->node) < CLUSTER_VERSION_1_3) {
+    if (!run->is_due || !a->settings.archive || a->finish.is_requested) {
         retention_begin(a);
         return;
     }
@@ -855,16 +853,14 @@ static void yield(struct archive *a, uint64_t rival_id)
 {
     struct err_text why;
 
-    (void)err_set(
-        &why, 0,
-        "the store belongs to %s %016" PRIx64 ", so nothing is uploaded. To keep its "
-        "backup, use another place. To replace it, %srun: rqlited recover -replace "
-        "%016" PRIx64 " URL",
-        archive_is_branch_of(rival_id, a->lineage.cluster_id) ? "another history of this cluster,"
-                                                              : "the cluster",
-        rival_id,
-        node_cluster_version(a->node) < CLUSTER_VERSION_1_3 ? "confirm the upgrade and " : "",
-        rival_id);
+    (void)err_set(&why, 0,
+                  "the store belongs to %s %016" PRIx64 ", so nothing is uploaded. To keep its "
+                  "backup, use another place. To replace it, run: rqlited recover -replace "
+                  "%016" PRIx64 " URL",
+                  archive_is_branch_of(rival_id, a->lineage.cluster_id)
+                      ? "another history of this cluster,"
+                      : "the cluster",
+                  rival_id, rival_id);
     fail(a, why.text);
 }
 
@@ -899,8 +895,7 @@ static void ownership_decide(struct archive *a)
 {
     enum { CLAIMS_MAX = 3 }; /* one is enough unless another cluster claims the store at once */
     struct ownership *o = &a->owner;
-    const struct archive_claimant self = {.version = node_cluster_version(a->node),
-                                          .last_change =
+    const struct archive_claimant self = {.last_change =
                                               catalog_last_change(node_catalog(a->node), 0),
                                           .conf_index = a->position.conf_index,
                                           .ordered_id = o->ordered_id,
