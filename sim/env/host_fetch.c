@@ -296,6 +296,10 @@ int host_resolve(struct env *e, const struct env_resolve *r, const atomic_bool *
     if (rc == 0 && x->response.status != 200)
         rc = ERR_NOT_FOUND;
     for (struct slice text = buf_slice(&x->response.body); rc == 0 && line_next(&text, &line);) {
+        if (line.len == 0) {
+            r->unresolved(r->ctx, "a target has no address");
+            continue;
+        }
         int len = snprintf(addr, sizeof(addr), "%.*s", (int)line.len, (const char *)line.data);
         if (!r->srv)
             (void)snprintf(addr + len, sizeof(addr) - (size_t)len, ":%u", (unsigned)r->port);

@@ -30,7 +30,8 @@ const char *sim_peer_header(const struct sim_peer_request *r, const char *name);
 struct sim_peer_response { /* initialised and empty */
     int status;            /* for env_resolve: 200 or 404 */
     struct buf headers;    /* lines "name: value\n", names in lower case */
-    struct buf body;       /* for env_resolve: lines "host\n", or "host:port\n" for SRV */
+    /* For env_resolve: lines "host\n"; for SRV "host:port\n", or "\n" if a target has no address. */
+    struct buf body;
 };
 
 /* Each request meets at most one of the faults, with these chances in parts per million. */

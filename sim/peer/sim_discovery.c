@@ -1,5 +1,5 @@
 /* sim_discovery.c — DNS with a record for each running voter, as a headless service of Kubernetes
- * has; and the one key that rqlited keeps in Consul or etcd. */
+ * has, and with an SRV target without an address for each other voter; and the one key that rqlited keeps in Consul or etcd. */
 #include "sim_peers.h"
 #include <rq/json/tree.h>
 #include <rq/util/base64.h>
@@ -15,6 +15,8 @@ void sim_dns_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_
         if (host_up(s->servers[i].host))
             (void)buf_printf(&out->body, "%.*s\n", (int)(srv ? strlen(addr) : strcspn(addr, ":")),
                              addr);
+        else if (srv)
+            (void)buf_append_byte(&out->body, '\n');
     }
     out->status = buf_len(&out->body) ? 200 : 404;
 }
@@ -52,6 +54,8 @@ void sim_consul_serve(void *ctx, const struct sim_peer_request *r, struct sim_pe
     }
 }
 
+#define HEADER "\"header\":{\"revision\":\"1\"}" /* each response of etcd has one */
+
 /* The record stays in base64. Members with the default value are omitted from a response.
  * https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/ */
 void sim_etcd_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out)
@@ -66,19 +70,21 @@ void sim_etcd_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer
 
     out->status = 200;
     if (strcmp(r->path, "/v3/auth/authenticate") == 0)
-        (void)buf_append_str(&out->body, "{\"token\":\"" SIM_TOKEN "\"}");
+        (void)buf_append_str(&out->body, "{" HEADER ",\"token\":\"" SIM_TOKEN "\"}");
+    else if (sim_peer_header(r, "Authorization")[0] == '\0')
+        out->status = 400;
     else if (strcmp(sim_peer_header(r, "Authorization"), SIM_TOKEN) != 0 ||
              prng_chance_ppm(&s->peers->rng, 50000)) /* a token expires */
         out->status = 401;
     else if (value)
         (void)buf_append_str(&out->body,
                              record_write(s, slice_str(value), conditional) && conditional
-                                 ? "{\"succeeded\":true}"
-                                 : "{}");
+                                 ? "{" HEADER ",\"succeeded\":true}"
+                                 : "{" HEADER "}");
     else if (record.len > 0)
-        (void)buf_printf(&out->body, "{\"kvs\":[{\"value\":\"%.*s\"}]}", (int)record.len,
+        (void)buf_printf(&out->body, "{" HEADER ",\"kvs\":[{\"value\":\"%.*s\"}]}", (int)record.len,
                          (const char *)record.data);
     else
-        (void)buf_append_str(&out->body, "{}");
+        (void)buf_append_str(&out->body, "{" HEADER "}");
     cJSON_Delete(request);
 }

@@ -33,7 +33,7 @@ void sim_webhook_serve(void *ctx, const struct sim_peer_request *r, struct sim_p
     bool refuses =
         !s->faults_over && s->plan.family[SIM_FAMILY_PEER] && prng_chance_ppm(rng, 50000);
 
-    out->status = (int)(refuses ? PICK(rng, 204, 400, 500) : PICK(rng, 200, 202));
+    out->status = (int)(refuses ? PICK(rng, 204, 302, 500) : PICK(rng, 200, 202));
     if (!refuses)
         envelope_take(s, r->body);
 }

@@ -42,6 +42,9 @@ bool disco_is_dns(const struct disco *d);
 typedef void disco_addrs_fn(void *ctx, int rc, const char *const *addrs, uint32_t count,
                             const char *why);
 int disco_lookup(struct disco *d, disco_addrs_fn *done, void *ctx) MUST_USE;
+/* Returns how many further nodes the last successful lookup has listed, but cannot give: SRV targets
+ * without an address, and addresses beyond DISCO_ADDRS_MAX. They may be members of a cluster. */
+uint32_t disco_missing_count(const struct disco *d);
 
 /* consul-kv, etcd-kv: the leader, or the node that bootstraps the cluster. */
 struct disco_record {

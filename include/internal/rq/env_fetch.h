@@ -18,10 +18,9 @@ struct env_fetch_header {
 
 /* For https. A text that is NULL or empty is not set. */
 struct env_fetch_tls {
-    /* Neither, and no ca_pem: the authorities of the system, or of SSL_CERT_FILE and SSL_CERT_DIR.
-     */
-    const char *ca_file, *ca_dir;
-    bool system_ca_dir; /* without ca_dir, the directory of the system is trusted too */
+    /* Without it and ca_pem: the authorities of the system, or of SSL_CERT_FILE and SSL_CERT_DIR. */
+    const char *ca_file;
+    bool system_ca_dir; /* the directory of the system is trusted too */
     const char *cert_file, *key_file;
     struct slice ca_pem, cert_pem, key_pem; /* instead of the files */
     const char *server_name;                /* verified instead of the host of the URL */
@@ -46,10 +45,14 @@ struct env_fetch {
     /* Limits for the whole request, for the connection, and for a time without any byte in either
      * direction. 0: none; at least one of timeout_ms and stall_ms is set. */
     uint64_t timeout_ms, connect_ms, stall_ms;
-    bool http1;             /* never HTTP/2, which https uses otherwise if the server offers it */
-    bool http2;             /* as gRPC needs it: without TLS too, and never through a proxy */
-    bool follows_redirects; /* with the same method and body; never from https to http */
-    bool keeps_connection;  /* for the next request to this server */
+    bool http1;            /* never HTTP/2, which https uses otherwise if the server offers it */
+    bool http2;            /* as gRPC needs it: without TLS too, and never through a proxy */
+    bool keeps_connection; /* for the next request to this server */
+    /* Repeats the request after the statuses 307 and 308, which keep the method and the body (RFC
+     * 9110 §15.4); never from https to http. Another origin gets neither the password nor the client
+     * certificate, but all headers. The time limits apply to each request. The callbacks and `answer`
+     * must be NULL. */
+    bool follows_redirects;
 
     /* Called for each header and trailer of the response; name is in lower case. May be NULL. */
     void (*on_header)(void *ctx, struct slice name, struct slice value);
@@ -89,6 +92,8 @@ struct env_resolve {
     const char *servers; /* "host:port,…"; "": those of the system */
     /* Called for each address, in any order: "10.0.0.1:4002" or "[::1]:4002". */
     void (*found)(void *ctx, const char *addr);
+    /* srv: called for each target whose lookup has failed. That is no error of env_resolve. */
+    void (*unresolved)(void *ctx, const char *why);
     void *ctx;
 };
 

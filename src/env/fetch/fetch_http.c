@@ -10,7 +10,6 @@
 #include <strings.h>
 
 enum {
-    REDIRECTS_MAX = 10,
     SEND_BUFFER_BYTES = 256 * 1024,
     HEADER_LINE_MAX = 1024 * 1024, /* of a request */
     HEADER_NAME_MAX = 128,         /* of a response; headers with a longer name are ignored */
@@ -43,7 +42,7 @@ static size_t body_send(char *to, size_t size, size_t count, void *ctx)
     return t->callback_rc ? CURL_READFUNC_ABORT : got;
 }
 
-/* libcurl sends the body again after a redirect, or if a kept connection was closed. */
+/* libcurl sends the body again if a kept connection was closed. */
 static int body_seek(void *ctx, curl_off_t offset, int origin)
 {
     struct transfer *t = ctx;
@@ -145,7 +144,6 @@ static void tls_set(CURL *c, const struct env_fetch_tls *tls)
     else
         text_set(c, CURLOPT_CAPATH, getenv("SSL_CERT_DIR"));
     text_set(c, CURLOPT_CAINFO, tls->ca_file);
-    text_set(c, CURLOPT_CAPATH, tls->ca_dir);
     text_set(c, CURLOPT_SSLCERT, tls->cert_file);
     text_set(c, CURLOPT_SSLKEY, tls->key_file);
     pem_set(c, CURLOPT_CAINFO_BLOB, tls->ca_pem);
@@ -204,7 +202,7 @@ static int headers_set(struct transfer *t)
     return rc;
 }
 
-/* Every method with a body is a POST for libcurl, which would turn a redirected PUT into a GET. */
+/* Every method with a body is a POST for libcurl. */
 static void body_set(struct transfer *t)
 {
     const struct env_fetch_body *b = &t->f->body;
@@ -255,9 +253,6 @@ static int protocol_set(CURL *c, const struct env_fetch *f)
     bool https = strncasecmp(f->url, "https://", 8) == 0;
 
     (void)curl_easy_setopt(c, CURLOPT_PROTOCOLS_STR, https ? "https" : "http,https");
-    (void)curl_easy_setopt(c, CURLOPT_FOLLOWLOCATION, f->follows_redirects ? 1L : 0L);
-    (void)curl_easy_setopt(c, CURLOPT_MAXREDIRS, (long)REDIRECTS_MAX);
-    (void)curl_easy_setopt(c, CURLOPT_POSTREDIR, (long)CURL_REDIR_POST_ALL);
     if (f->http1)
         (void)curl_easy_setopt(c, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     if (f->http2 || is_local(f->url))
@@ -379,8 +374,8 @@ static int perform(struct transfer *t, CURLM *multi, const atomic_bool *cancel, 
     return rc ? rc : t->callback_rc;
 }
 
-int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *stream,
-               const atomic_bool *cancel, struct err_text *why)
+int fetch_http_once(struct fetch *client, struct env_fetch *f, struct fetch_stream *stream,
+                    const atomic_bool *cancel, struct err_text *why)
 {
     int rc = fetch_libraries_start(client, why);
     if (rc)

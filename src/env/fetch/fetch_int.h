@@ -1,5 +1,5 @@
-/* fetch_int.h — private functions of the fetch module. fetch_http.c and fetch_dns.c call fetch.c.
- */
+/* fetch_int.h — private functions of the fetch module. fetch_redirect.c calls fetch_http.c;
+ * that and fetch_dns.c call fetch.c. */
 #ifndef RQ_FETCH_INT_H
 #define RQ_FETCH_INT_H
 
@@ -21,5 +21,9 @@ struct fetch_handles {
 struct fetch_handles fetch_handles_take(struct fetch *client, bool kept);
 /* Closes the handles, or keeps them for the next fetch_handles_take. */
 void fetch_handles_release(struct fetch *client, struct fetch_handles h, bool keep);
+
+/* Like fetch_http, but a redirect is a response like any other. */
+int fetch_http_once(struct fetch *client, struct env_fetch *f, struct fetch_stream *stream,
+                    const atomic_bool *cancel, struct err_text *why) MUST_USE;
 
 #endif

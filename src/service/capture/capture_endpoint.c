@@ -48,6 +48,11 @@ static int http_post(void *ctx, uint64_t cluster_id, struct slice body, const at
         return ERR_UNREACHABLE;
     if (f.status == 200 || f.status == 202)
         return 0;
+    if (f.status / 100 == 3)
+        return err_set(why, ERR_REFUSED,
+                       "status %d; only the redirects 307 and 308 are followed: configure the URL "
+                       "that receives the changes, and its credentials",
+                       f.status);
     return err_set(why, ERR_REFUSED, "status %d; only 200 and 202 are a success", f.status);
 }
 

@@ -51,7 +51,7 @@ class Receiver:
         self.groups, self.faults, self.down, self.requests = [], [], False, 0
         self.direct = serve(self.store)
         self.failing = serve(self.forward)
-        self.url = serve(lambda _: ((301, 302, 303, 307, 308)[self.requests % 5], {"Location": self.failing}))
+        self.url = serve(lambda _: ((307, 308)[self.requests % 2], {"Location": self.failing}))
 
     has_schema = False  # otherwise it drops the groups that create tables
 

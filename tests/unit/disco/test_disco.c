@@ -186,12 +186,16 @@ static void test_consul_answers(void **state)
     assert_string_equal(why.text, "Consul returned 500: no");
     assert_int_equal(answer(disco_consul_answer, DISCO_READ, 200, "[{\"Value\":\"Zm9v\"}]", &v), 0);
     expect_buf(&v, "foo");
-    static const char *const bad[] = {"", "[]", "{}", "[{\"Value\":null}]", "[{\"Value\":\"*\"}]"};
+    static const char *const bad[] = {"", "[]", "{}", "[{\"Value\":7}]", "[{\"Value\":\"*\"}]"};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
         assert_int_not_equal(answer(disco_consul_answer, DISCO_READ, 200, bad[i], &v), 0);
     assert_int_equal(answer(disco_consul_answer, DISCO_CLAIM, 200, "true\n", &v), 0);
     assert_int_equal(answer(disco_consul_answer, DISCO_CLAIM, 200, "false", &v), ERR_EXISTS);
     assert_int_equal(answer(disco_consul_answer, DISCO_WRITE, 403, "", &v), ERR_DENIED);
+    assert_int_equal(answer(disco_consul_answer, DISCO_CLAIM, 200, "<html>", &v), ERR_PROTOCOL);
+    buf_reset(&v, 0);
+    assert_int_equal(answer(disco_consul_answer, DISCO_READ, 200, "[{\"Value\":null}]", &v), 0);
+    expect_buf(&v, "");
     buf_fini(&v);
 }
 
@@ -219,6 +223,8 @@ static void test_etcd_requests(void **state)
     expect_buf(&x.body, "{\"name\":\"u\\\"\",\"password\":\"p\"}");
 }
 
+#define OF_ETCD(members) "{\"header\":{}," members "}"
+
 static void test_etcd_answers(void **state)
 {
     struct buf v;
@@ -226,22 +232,51 @@ static void test_etcd_answers(void **state)
     buf_init(&v, 1000);
     assert_int_equal(answer(disco_etcd_answer, DISCO_READ, 200, "{\"header\":{}}", &v),
                      ERR_NOT_FOUND);
+    assert_int_equal(answer(disco_etcd_answer, DISCO_READ, 200, OF_ETCD("\"kvs\":[{}]"), &v), 0);
+    expect_buf(&v, "");
     assert_int_equal(
-        answer(disco_etcd_answer, DISCO_READ, 200, "{\"kvs\":[{\"value\":\"Zm9v\"}]}", &v), 0);
+        answer(disco_etcd_answer, DISCO_READ, 200, OF_ETCD("\"kvs\":[{\"value\":\"Zm9v\"}]"), &v),
+        0);
     expect_buf(&v, "foo");
-    assert_int_equal(answer(disco_etcd_answer, DISCO_READ, 200, "{\"kvs\":[{}]}", &v),
-                     ERR_PROTOCOL);
     assert_int_equal(answer(disco_etcd_answer, DISCO_READ, 200, "nonsense", &v), ERR_PROTOCOL);
     assert_int_equal(answer(disco_etcd_answer, DISCO_READ, 401, "", &v), ERR_DENIED);
-    assert_int_equal(answer(disco_etcd_answer, DISCO_CLAIM, 200, "{\"succeeded\":true}", &v), 0);
+    assert_int_equal(answer(disco_etcd_answer, DISCO_READ, 403, "", &v), ERR_DENIED);
+    assert_int_equal(answer(disco_etcd_answer, DISCO_CLAIM, 200, OF_ETCD("\"succeeded\":true"), &v),
+                     0);
     assert_int_equal(answer(disco_etcd_answer, DISCO_CLAIM, 200, "{\"header\":{}}", &v),
                      ERR_EXISTS);
-    assert_int_equal(answer(disco_etcd_answer, DISCO_WRITE, 200, "{}", &v), 0);
+    assert_int_equal(answer(disco_etcd_answer, DISCO_WRITE, 200, "{\"header\":{}}", &v), 0);
     buf_reset(&v, 0);
-    assert_int_equal(answer(disco_etcd_answer, DISCO_LOGIN, 200, "{\"token\":\"t\"}", &v), 0);
+    assert_int_equal(answer(disco_etcd_answer, DISCO_LOGIN, 200, OF_ETCD("\"token\":\"t\""), &v),
+                     0);
     expect_buf(&v, "t");
-    assert_int_equal(answer(disco_etcd_answer, DISCO_LOGIN, 200, "{}", &v), ERR_PROTOCOL);
+    assert_int_equal(answer(disco_etcd_answer, DISCO_LOGIN, 200, "{\"header\":{}}", &v),
+                     ERR_PROTOCOL);
+    buf_reset(&v, 0);
+    assert_int_equal(answer(disco_etcd_answer, DISCO_MEMBERS, 200,
+                            OF_ETCD("\"members\":[{\"clientURLs\":[\"a\",\"b\"]},{},"
+                                    "{\"clientURLs\":[\"c\"],\"isLearner\":true}]"),
+                            &v),
+                     0);
+    expect_buf(&v, "a\nb\n");
     buf_fini(&v);
+}
+
+static void test_the_empty_object_of_another_server_is_no_answer_of_etcd(void **state)
+{
+    (void)state;
+    for (enum disco_operation o = DISCO_READ; o <= DISCO_CLAIM; o++)
+        assert_int_equal(answer(disco_etcd_answer, o, 200, "{}", &x.body), ERR_PROTOCOL);
+}
+
+static void test_a_key_that_consul_would_redirect_is_refused(void **state)
+{
+    static const char *const keys[] = {"", "/a", "a/", "a//b", ".", "a/../b"};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++)
+        assert_int_equal(disco_consul_key_check(keys[i], &why), ERR_INVALID);
+    assert_int_equal(disco_consul_key_check("a b/.c/d..", &why), 0);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -256,6 +291,8 @@ int main(void)
         TEST(test_consul_answers),
         TEST(test_etcd_requests),
         TEST(test_etcd_answers),
+        TEST(test_the_empty_object_of_another_server_is_no_answer_of_etcd),
+        TEST(test_a_key_that_consul_would_redirect_is_refused),
     };
     if (env_uv_create(&(struct env_uv_config){.read_threads = 1}, &env, &why) != 0)
         return 1;

@@ -18,12 +18,15 @@ struct disco {
     char key[DISCO_TEXT_MAX / 2];
     struct disco_settings settings;
 
-    struct env_task task; /* its job owns the fields from here to `token` while it runs */
+    struct env_task
+        task; /* its job owns the fields from here to `token`, and the endpoints, while it runs */
     struct disco_addrs found;
     enum disco_operation operation;
-    struct buf value;  /* the record as JSON */
-    uint32_t endpoint; /* the one that is tried first */
-    struct buf token;  /* of etcd; empty: none */
+    struct buf value;          /* the record as JSON */
+    uint32_t endpoint;         /* the one that is tried first */
+    uint32_t configured_count; /* of the endpoints; the others are members of etcd */
+    uint64_t sync_due_ns;
+    struct buf token; /* of etcd; empty: none */
 
     struct disco_addrs addrs; /* last result */
     const char *addr_texts[DISCO_ADDRS_MAX];
@@ -56,17 +59,21 @@ static void note_outcome(struct disco *d, int rc)
 static void log_addrs(struct disco *d)
 {
     struct buf text;
-    bool same = d->found.count == d->addrs.count;
+    bool same =
+        d->found.count == d->addrs.count && d->found.missing_count == d->addrs.missing_count;
     for (uint32_t i = 0; same && i < d->found.count; i++)
         same = strcmp(d->found.at[i], d->addrs.at[i]) == 0;
     if (same)
         return;
     d->addrs = d->found;
+    const char *component = d->kind == DISCO_DNS ? "disco-dns" : "disco-dnssrv";
+    if (d->addrs.missing_count > 0)
+        env_warn(d->env, component, "no address for %u of the listed nodes: %s",
+                 d->addrs.missing_count, d->addrs.missing_why.text);
     buf_init(&text, DISCO_BODY_MAX);
     for (uint32_t i = 0; i < d->addrs.count; i++)
         (void)buf_printf(&text, "%s%s", i > 0 ? " " : "", d->addrs.at[i]);
-    env_log(d->env, d->kind == DISCO_DNS ? "disco-dns" : "disco-dnssrv", "resolved addresses: [%s]",
-            text_terminate(&text));
+    env_log(d->env, component, "resolved addresses: [%s]", text_terminate(&text));
     buf_fini(&text);
 }
 
@@ -78,6 +85,8 @@ static void lookup_done(void *ctx)
     note_outcome(d, rc);
     if (rc == 0)
         log_addrs(d);
+    if (rc == 0 && d->found.missing_count > 0)
+        (void)text_copy(d->last_error, sizeof(d->last_error), slice_str(d->found.missing_why.text));
     for (uint32_t i = 0; i < d->addrs.count; i++)
         d->addr_texts[i] = d->addrs.at[i];
     d->addrs_done(d->ctx, rc, d->addr_texts, rc == 0 ? d->addrs.count : 0, d->task.why.text);
@@ -97,7 +106,10 @@ static int record_get(struct slice json, struct disco_record *out, struct err_te
         valid = v && v->kind == JSON_VALUE_STRING && text_copy(texts[i], DISCO_TEXT_MAX, v->text);
     }
     arena_fini(&a);
-    return valid ? 0 : err_set(why, ERR_PROTOCOL, "the record is not understood");
+    return valid ? 0
+                 : err_set(why, ERR_PROTOCOL,
+                           "the record is not that of a node: choose another -disco-key, or delete "
+                           "the key if no cluster uses it");
 }
 
 static void kv_done(void *ctx)
@@ -152,13 +164,18 @@ int disco_lookup(struct disco *d, disco_addrs_fn *done, void *ctx)
     return 0;
 }
 
+uint32_t disco_missing_count(const struct disco *d)
+{
+    return d->addrs.missing_count;
+}
+
 /* ---- consul, etcd ---------------------------------------------------------------------------- */
 
-/* Sends one request to the current endpoint. *status: of its response; 0: none. */
-static int kv_ask(struct disco *d, enum disco_operation operation, long *status)
+/* Sends one request to the current endpoint. result: replaced by what the operation returns. *status: of
+ * the response; 0: none. */
+static int kv_ask(struct disco *d, enum disco_operation operation, struct buf *result, long *status)
 {
     const struct disco_settings *s = &d->settings;
-    struct buf *result = operation == DISCO_LOGIN ? &d->token : &d->value;
     struct disco_exchange x = {.status = 0};
 
     buf_init(&x.body, DISCO_BODY_MAX);
@@ -169,8 +186,9 @@ static int kv_ask(struct disco *d, enum disco_operation operation, long *status)
     if (d->kind == DISCO_CONSUL)
         rc = disco_consul_ask(s, d->key, operation, buf_slice(&d->value), &x);
     else
-        rc = disco_etcd_ask(s, s->endpoints[d->endpoint], text_terminate(&d->token), d->key,
-                            operation, buf_slice(&d->value), &x);
+        rc = disco_etcd_ask(s, s->endpoints[d->endpoint],
+                            text_or(s->etcd_token, text_terminate(&d->token)), d->key, operation,
+                            buf_slice(&d->value), &x);
     d->task.why.text[0] = '\0';
     if (rc == 0)
         rc = disco_fetch(s, &d->task.cancel, &x, &d->task.why);
@@ -183,6 +201,40 @@ static int kv_ask(struct disco *d, enum disco_operation operation, long *status)
     return rc;
 }
 
+static bool has_endpoint(const struct disco_settings *s, struct slice url)
+{
+    for (uint32_t i = 0; i < s->endpoint_count; i++)
+        if (slice_equal_str(url, s->endpoints[i]))
+            return true;
+    return false;
+}
+
+/* Makes the members of etcd further endpoints, after the configured ones. Only those with the scheme of
+ * the current endpoint are taken, so that the password is never sent without TLS by surprise. */
+static void endpoints_sync(struct disco *d)
+{
+    struct disco_settings *s = &d->settings;
+    const bool has_tls = slice_begins_with(slice_str(s->endpoints[d->endpoint]), "https://");
+    [[gnu::cleanup(buf_fini)]] struct buf urls;
+    long status;
+
+    buf_init(&urls, DISCO_BODY_MAX);
+    if (s->sync_interval_ns == 0 || env_now_ns(d->env) < d->sync_due_ns)
+        return;
+    d->sync_due_ns = env_now_ns(d->env) + s->sync_interval_ns;
+    if (kv_ask(d, DISCO_MEMBERS, &urls, &status) != 0)
+        return;
+    s->endpoint_count = d->configured_count;
+    for (struct slice rest = buf_slice(&urls);
+         rest.len > 0 && s->endpoint_count < DISCO_ENDPOINTS_MAX;) {
+        const struct slice url = text_cut(&rest, '\n');
+        if (slice_begins_with(url, has_tls ? "https://" : "http://") && !has_endpoint(s, url) &&
+            text_copy(s->endpoints[s->endpoint_count], DISCO_TEXT_MAX, url))
+            s->endpoint_count++;
+    }
+    d->endpoint %= s->endpoint_count;
+}
+
 static int kv_run(void *ctx)
 {
     struct disco *d = ctx;
@@ -190,14 +242,16 @@ static int kv_run(void *ctx)
 
     ASSERT(!disco_is_dns(d));
     for (uint32_t tried = 1;; tried++) {
-        int rc = kv_ask(d, d->operation, &status);
+        int rc = kv_ask(d, d->operation, &d->value, &status);
         /* etcd returns 400 without a token, and 401 for an old one. */
         if (d->kind == DISCO_ETCD && d->settings.user[0] != '\0' &&
             (status == 400 || status == 401)) {
-            rc = kv_ask(d, DISCO_LOGIN, &status);
+            rc = kv_ask(d, DISCO_LOGIN, &d->token, &status);
             if (rc == 0)
-                rc = kv_ask(d, d->operation, &status);
+                rc = kv_ask(d, d->operation, &d->value, &status);
         }
+        if (rc == 0)
+            endpoints_sync(d);
         const bool reached = rc == 0 || rc == ERR_NOT_FOUND || rc == ERR_EXISTS || rc == ERR_DENIED;
         if (reached || rc == ERR_CANCELED || tried == d->settings.endpoint_count)
             return rc;
@@ -257,12 +311,15 @@ int disco_create(struct env *e, const struct disco_config *config, struct disco 
         rc = err_set(why, ERR_INVALID, "unknown mode");
     if (rc == 0 && !text_copy(d->key, sizeof(d->key), slice_str(config->key)))
         rc = err_set(why, ERR_TOO_BIG, "-disco-key is too long");
+    if (rc == 0 && d->kind == DISCO_CONSUL)
+        rc = disco_consul_key_check(d->key, why);
     if (rc == 0)
         rc = disco_settings_read(e, d->kind, config->json, config->raft_port, &d->settings, why);
     if (rc != 0) {
         disco_destroy(d);
         return rc;
     }
+    d->configured_count = d->settings.endpoint_count;
     *out = d;
     return 0;
 }

@@ -14,6 +14,20 @@ static void put_parameter(struct buf *out, bool *first, const char *name, const 
     *first = false;
 }
 
+/* The key is a part of a path, and Consul redirects each request whose path it would simplify. */
+int disco_consul_key_check(const char *key, struct err_text *why)
+{
+    char path[DISCO_TEXT_MAX];
+
+    (void)snprintf(path, sizeof(path), "/%s/", key);
+    if (strstr(path, "//") || strstr(path, "/./") || strstr(path, "/../"))
+        return err_set(why, ERR_INVALID,
+                       "-disco-key \"%s\" is no key of Consul: use names with single slashes "
+                       "between them, as in apps/rqlite",
+                       key);
+    return 0;
+}
+
 int disco_consul_ask(const struct disco_settings *s, const char *key,
                      enum disco_operation operation, struct slice value, struct disco_exchange *x)
 {
@@ -47,7 +61,9 @@ static int value_of(const struct disco_exchange *x, struct buf *value, struct er
     arena_init(&a, DISCO_BODY_MAX);
     const struct json_value *v =
         json_member(json_first(json_value_parse(buf_slice(&x->answer), &a)), "Value");
-    int rc = v && v->kind == JSON_VALUE_STRING ? disco_base64_get(v->text, value) : ERR_PROTOCOL;
+    int rc = ERR_PROTOCOL;
+    if (v && (v->kind == JSON_VALUE_STRING || v->kind == JSON_VALUE_NULL)) /* null: empty */
+        rc = disco_base64_get(v->kind == JSON_VALUE_STRING ? v->text : slice_str(""), value);
     arena_fini(&a);
     return rc ? err_set(why, rc, "Consul's response is invalid") : 0;
 }
@@ -64,7 +80,9 @@ int disco_consul_answer(enum disco_operation operation, const struct disco_excha
                        (int)(body.len < 200 ? body.len : 200), (const char *)body.data);
     if (operation == DISCO_READ)
         return value_of(x, value, why);
-    if (body.len >= 4 && memcmp(body.data, "true", 4) == 0)
+    if (slice_begins_with(body, "true"))
         return 0;
-    return err_set(why, ERR_EXISTS, "Consul did not write");
+    if (slice_begins_with(body, "false"))
+        return err_set(why, ERR_EXISTS, "Consul did not write");
+    return err_set(why, ERR_PROTOCOL, "Consul's response is invalid");
 }

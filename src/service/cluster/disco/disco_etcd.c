@@ -50,7 +50,8 @@ int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const c
     static const char *const paths[] = {[DISCO_READ] = "/v3/kv/range",
                                         [DISCO_WRITE] = "/v3/kv/put",
                                         [DISCO_CLAIM] = "/v3/kv/txn",
-                                        [DISCO_LOGIN] = "/v3/auth/authenticate"};
+                                        [DISCO_LOGIN] = "/v3/auth/authenticate",
+                                        [DISCO_MEMBERS] = "/v3/cluster/member/list"};
     x->method = "POST";
     (void)snprintf(x->url, sizeof(x->url), "%s%s", endpoint, paths[operation]);
     x->headers[0] = (struct env_fetch_header){"Content-Type", "application/json"};
@@ -72,8 +73,26 @@ int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const c
     case DISCO_LOGIN:
         put_login(s, &x->body);
         break;
+    case DISCO_MEMBERS:
+        (void)buf_append_str(&x->body, "{}");
+        break;
     }
     return x->body.failed;
+}
+
+/* A learner refuses the requests of clients. */
+static int members_read(const struct json_value *members, struct buf *out)
+{
+    for (const struct json_value *m = json_first(members); m; m = m->next) {
+        if (json_member_is_true(m, "isLearner"))
+            continue;
+        for (const struct json_value *u = json_first(json_member(m, "clientURLs")); u;
+             u = u->next) {
+            (void)buf_append_slice(out, u->text);
+            (void)buf_append_byte(out, '\n');
+        }
+    }
+    return out->failed;
 }
 
 static int answer_read(enum disco_operation operation, const struct json_value *root,
@@ -89,8 +108,12 @@ static int answer_read(enum disco_operation operation, const struct json_value *
     if (operation == DISCO_LOGIN)
         return token.len > 0 ? buf_append_slice(value, token)
                              : err_set(why, ERR_PROTOCOL, "etcd's response contains no token");
-    if (operation == DISCO_READ && (text.len == 0 || disco_base64_get(text, value) != 0))
-        return pair ? err_set(why, ERR_PROTOCOL, "etcd's response is invalid") : ERR_NOT_FOUND;
+    if (operation == DISCO_MEMBERS)
+        return members_read(json_member(root, "members"), value);
+    if (operation == DISCO_READ && !pair)
+        return ERR_NOT_FOUND;
+    if (operation == DISCO_READ && disco_base64_get(text, value) != 0)
+        return err_set(why, ERR_PROTOCOL, "etcd's response is invalid");
     return 0;
 }
 
@@ -98,15 +121,21 @@ int disco_etcd_answer(enum disco_operation operation, const struct disco_exchang
                       struct buf *value, struct err_text *why)
 {
     const struct slice body = buf_slice(&x->answer);
+    if (x->status == 404)
+        return err_set(why, ERR_UNREACHABLE,
+                       "etcd returned 404 for %s: use the client port of etcd 3.4 or later, and "
+                       "set enable-grpc-gateway there",
+                       x->url);
     if (x->status != 200)
-        return err_set(why, x->status == 401 ? ERR_DENIED : ERR_UNREACHABLE,
+        return err_set(why, x->status == 401 || x->status == 403 ? ERR_DENIED : ERR_UNREACHABLE,
                        "etcd returned %ld: %.*s", x->status, (int)(body.len < 200 ? body.len : 200),
                        (const char *)body.data);
     struct arena a;
     arena_init(&a, DISCO_BODY_MAX);
     const struct json_value *root = json_value_parse(body, &a);
     int rc;
-    if (root && root->kind == JSON_VALUE_OBJECT)
+    /* The empty object of another server would read as "no record" and as "written". */
+    if (json_member(root, "header"))
         rc = answer_read(operation, root, value, why);
     else
         rc = err_set(why, ERR_PROTOCOL, "etcd's response is invalid");

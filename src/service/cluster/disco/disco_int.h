@@ -38,7 +38,9 @@ struct disco_settings {
     /* consul: one endpoint. etcd: several */
     char endpoints[DISCO_ENDPOINTS_MAX][DISCO_TEXT_MAX]; /* "http://host:port" */
     uint32_t endpoint_count;
+    uint64_t sync_interval_ns; /* after which etcd is asked for its members; 0: never */
     const char *user, *datacenter, *ns, *partition;
+    const char *etcd_token;                               /* instead of a login; "": none */
     char password[DISCO_TEXT_MAX], token[DISCO_TEXT_MAX]; /* wiped at the end */
     uint64_t dial_timeout_ms;                             /* 0: default */
     struct disco_tls tls;
@@ -54,6 +56,8 @@ void disco_settings_fini(struct disco_settings *s);
 struct disco_addrs {
     uint32_t count;
     char at[DISCO_ADDRS_MAX][DISCO_TEXT_MAX];
+    uint32_t missing_count;      /* see disco_missing_count */
+    struct err_text missing_why; /* of one of them */
 };
 /* Blocks for a few seconds at most, and ends soon after *abort is set. Returns 0, or an error with
  * `why`. */
@@ -76,8 +80,10 @@ int disco_fetch(const struct disco_settings *s, const atomic_bool *abort, struct
 
 /* ---- requests and replies -------------------------------------------------------------------- */
 
-enum disco_operation { DISCO_READ, DISCO_WRITE, DISCO_CLAIM, DISCO_LOGIN };
+enum disco_operation { DISCO_READ, DISCO_WRITE, DISCO_CLAIM, DISCO_LOGIN, DISCO_MEMBERS };
 
+/* Returns 0, or ERR_INVALID and why if Consul cannot store a record under the key. */
+int disco_consul_key_check(const char *key, struct err_text *why) MUST_USE;
 /* Create the request for op on the record of the key. value: the record as JSON, only for WRITE and
  * CLAIM. */
 int disco_consul_ask(const struct disco_settings *s, const char *key,
@@ -90,7 +96,8 @@ int disco_consul_answer(enum disco_operation operation, const struct disco_excha
 int disco_etcd_ask(const struct disco_settings *s, const char *endpoint, const char *token,
                    const char *key, enum disco_operation operation, struct slice value,
                    struct disco_exchange *x) MUST_USE;
-/* LOGIN: the token is appended to value. ERR_DENIED: the token is invalid. */
+/* LOGIN: the token is appended to value. MEMBERS: the URLs of the members are, each with a line end.
+ * ERR_DENIED: the token is invalid, or its user lacks the permission. */
 int disco_etcd_answer(enum disco_operation operation, const struct disco_exchange *x,
                       struct buf *value, struct err_text *why) MUST_USE;
 
