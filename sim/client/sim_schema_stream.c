@@ -299,7 +299,7 @@ void sim_schema_stream_expect(struct sim_schema_client *c, struct sim_text *out)
     if (c->form.endpoint == SIM_CURSOR) {
         sim_text_add(out, "[{\"baton\":\"*\",\"base_url\":null}");
         batch_expect(c, c->items, out, NULL);
-        sim_text_add(out, "]");
+        sim_text_add(out, ",{\"type\":\"replication_index\",\"replication_index\":null}]");
         return;
     }
     sim_text_add(out, "{\"baton\":%s,\"base_url\":null,\"results\":[",

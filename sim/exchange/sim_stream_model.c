@@ -305,7 +305,9 @@ static void cursor_post(struct stream *x, const char *entries)
         x->player,
         "POST /v3/cursor | {\"baton\":\"{baton}\"%s}\n200\nhas \"baton\":\"<text:baton>\"",
         sim_text_str(&x->request));
-    sim_text_add(&expected, "[\"*\",%s%snull]", entries, *entries ? "," : "");
+    sim_text_add(&expected,
+                 "[\"*\",%s%s{\"type\":\"replication_index\",\"replication_index\":null},null]",
+                 entries, *entries ? "," : "");
     sim_text_add(&got, "[%snull]", sim_text_str(&x->player->response.body));
     for (char *c = got.data; (c = strchr(c, '\n'));)
         *c = ',';

@@ -41,6 +41,9 @@ enum hrana_form {
     HRANA_FORM_V1_EXECUTE,
     HRANA_FORM_V1_BATCH,
     HRANA_FORM_SOCKET,
+    /* POST /, which is older than Hrana. Its statements become a batch, whose last step is a ROLLBACK
+     * that the client has not sent. */
+    HRANA_FORM_STATEMENTS,
 };
 
 /* SQL text, or the id of a text that is stored in the stream. */

@@ -7,6 +7,7 @@
  *   api_hrana.c          executes requests on a stream, one after the other
  *   api_hrana_plan.c     reads their SQL, and decides how each step is executed
  *   api_hrana_answer.c   writes the body of the response
+ *   api_hrana_plain.c    its columns and rows for POST /
  *   api_hrana_encode.c   part of the codec: converts rows to records */
 #ifndef RQ_API_HRANA_H
 #define RQ_API_HRANA_H
@@ -31,7 +32,7 @@ struct api_hrana_error {
 struct api_hrana_answer {
     enum hrana_form form;
     int32_t request_id;   /* FORM_SOCKET */
-    int status;           /* FORM_V1_…: of the response */
+    int status;           /* FORM_V1_…, FORM_STATEMENTS: of the response */
     struct buf out;       /* at most LIMIT_HRANA_ANSWER_BYTES; also stores an error of the buffer */
     struct buf errors;    /* step_errors of a batch */
     enum hrana_kind kind; /* of the current request */
@@ -39,6 +40,8 @@ struct api_hrana_answer {
     uint32_t step;        /* batch: number of the current step */
     size_t request_at;    /* length of out before the current request */
     size_t begun_at;      /* … before the current result */
+    size_t previous_at;   /* … before the previous one */
+    bool failed;          /* a request has failed as a whole */
     bool columns;         /* the columns of the current result are written */
     bool rows;            /* … at least one row */
     bool want_rows;
@@ -67,6 +70,10 @@ void api_hrana_description(struct api_hrana_answer *a, struct slice json);
 /* Writes the result of GET_AUTOCOMMIT. */
 void api_hrana_autocommit(struct api_hrana_answer *a, bool autocommit);
 
+/* Each appends the JSON of a record in the form of POST /. An error is stored in `out`. */
+void api_hrana_plain_columns(struct buf *out, struct slice json);
+void api_hrana_plain_row(struct buf *out, struct slice json);
+
 /* Writes {"message":…,"code":…}. whole: the message is repeated in a member `error`, for responses
  * with another status than 200. */
 void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, bool whole);
@@ -79,6 +86,8 @@ static inline struct api_hrana_error api_hrana_error_of(const char *code, const 
 }
 /* Returns why the credentials of r were refused. */
 struct api_hrana_error api_hrana_error_of_credentials(const struct api_request *r);
+
+void api_hrana_statements(struct api_request *r); /* POST / */
 
 /* ---- planning (api_hrana_plan.c) ------------------------------------------------------------- */
 

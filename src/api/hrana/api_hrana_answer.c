@@ -138,6 +138,11 @@ static bool is_v1(const struct api_hrana_answer *a)
     return a->form == HRANA_FORM_V1_EXECUTE || a->form == HRANA_FORM_V1_BATCH;
 }
 
+static bool is_plain(const struct api_hrana_answer *a)
+{
+    return a->form == HRANA_FORM_STATEMENTS;
+}
+
 /* Begins the object around a response or an error. type: "ok" or "error". */
 static void envelope_begin(struct api_hrana_answer *a, const char *type)
 {
@@ -158,6 +163,7 @@ static bool has_result(enum hrana_kind kind)
 
 static void result_begin(struct api_hrana_answer *a)
 {
+    a->previous_at = a->begun_at;
     a->begun_at = buf_len(&a->out);
     a->columns = a->rows = false;
     a->want_rows = true;
@@ -169,7 +175,9 @@ void api_hrana_begin(struct api_hrana_answer *a, enum hrana_kind kind)
     a->step = 0;
     buf_reset(&a->errors, 64 * 1024);
     a->request_at = buf_len(&a->out);
-    if (is_v1(a)) {
+    if (is_plain(a)) {
+        buf_append_byte(&a->out, '[');
+    } else if (is_v1(a)) {
         buf_append_str(&a->out, "{\"result\":");
     } else if (!is_cursor(a)) {
         envelope_begin(a, "ok");
@@ -177,20 +185,25 @@ void api_hrana_begin(struct api_hrana_answer *a, enum hrana_kind kind)
         buf_append_str(&a->out, hrana_kind_name(kind));
         buf_append_str(&a->out, has_result(kind) ? "\",\"result\":" : "\"");
     }
-    if (!is_cursor(a) && kind == HRANA_BATCH)
+    if (!is_cursor(a) && !is_plain(a) && kind == HRANA_BATCH)
         buf_append_str(&a->out, "{\"step_results\":[");
     result_begin(a);
 }
 
 void api_hrana_end(struct api_hrana_answer *a)
 {
-    if (!is_cursor(a) && a->kind == HRANA_BATCH) {
-        buf_append_str(&a->out, "],\"step_errors\":[");
-        buf_append_slice(&a->out, buf_slice(&a->errors));
-        buf_append_str(&a->out, "]}");
-    }
-    if (!is_cursor(a))
+    if (is_plain(a)) {
+        if (a->step > 0 && !a->out.failed) /* the ROLLBACK is not the client's */
+            buf_truncate(&a->out, a->previous_at);
+        buf_append_byte(&a->out, ']');
+    } else if (!is_cursor(a)) {
+        if (a->kind == HRANA_BATCH) {
+            buf_append_str(&a->out, "],\"step_errors\":[");
+            buf_append_slice(&a->out, buf_slice(&a->errors));
+            buf_append_str(&a->out, "]}");
+        }
         buf_append_str(&a->out, is_v1(a) ? "}" : "}}");
+    }
     a->count++;
 }
 
@@ -198,11 +211,12 @@ void api_hrana_fail(struct api_hrana_answer *a, const struct api_hrana_error *e)
 {
     if (!is_cursor(a) && !a->out.failed)
         buf_truncate(&a->out, a->request_at);
-    if (is_v1(a)) {
+    a->failed = true;
+    if (is_v1(a) || is_plain(a)) {
         bool of_client = strncmp(e->code, "SQL_", 4) == 0 || strcmp(e->code, "ARGS_INVALID") == 0 ||
                          strcmp(e->code, "BLOCKED") == 0;
         a->status = of_client ? 400 : 500;
-        api_hrana_error_write(&a->out, e, false);
+        api_hrana_error_write(&a->out, e, is_plain(a));
     } else {
         envelope_begin(a, "error");
         buf_append_str(&a->out, "\"error\":");
@@ -247,8 +261,11 @@ void api_hrana_columns(struct api_hrana_answer *a, struct slice json)
     if (is_cursor(a))
         buf_printf(&a->out, "{\"type\":\"step_begin\",\"step\":%u,\"cols\":", a->step);
     else
-        buf_append_str(&a->out, "{\"cols\":");
-    buf_append_slice(&a->out, json);
+        buf_append_str(&a->out, is_plain(a) ? "{\"results\":{\"columns\":" : "{\"cols\":");
+    if (is_plain(a))
+        api_hrana_plain_columns(&a->out, json);
+    else
+        buf_append_slice(&a->out, json);
     buf_append_str(&a->out, is_cursor(a) ? "}\n" : ",\"rows\":[");
     a->columns = true;
 }
@@ -261,7 +278,10 @@ void api_hrana_row(struct api_hrana_answer *a, struct slice json)
         buf_append_str(&a->out, "{\"type\":\"row\",\"row\":");
     else if (a->rows)
         buf_append_byte(&a->out, ',');
-    buf_append_slice(&a->out, json);
+    if (is_plain(a))
+        api_hrana_plain_row(&a->out, json);
+    else
+        buf_append_slice(&a->out, json);
     if (is_cursor(a))
         buf_append_str(&a->out, "}\n");
     a->rows = true;
@@ -273,6 +293,11 @@ void api_hrana_done(struct api_hrana_answer *a, int64_t changes, const int64_t *
         return;
     if (!a->columns)
         api_hrana_columns(a, slice_str("[]"));
+    if (is_plain(a)) {
+        buf_printf(&a->out, "],\"rows_written\":%lld}}", (long long)changes);
+        step_over(a, NULL);
+        return;
+    }
     buf_append_str(&a->out, is_cursor(a) ? "{\"type\":\"step_end\"" : "]");
     buf_printf(&a->out, ",\"affected_row_count\":%lld,\"last_insert_rowid\":", (long long)changes);
     if (last_insert_rowid)
@@ -293,7 +318,10 @@ void api_hrana_error(struct api_hrana_answer *a, const struct api_hrana_error *e
     } else if (!a->out.failed) {
         buf_truncate(&a->out, a->begun_at);
         element_begin(a);
-        buf_append_str(&a->out, "null");
+        if (is_plain(a))
+            api_hrana_error_write(&a->out, e, true);
+        else
+            buf_append_str(&a->out, "null");
     }
     step_over(a, e);
 }

@@ -24,6 +24,10 @@ enum {
 /* Clients read the body only if the content type is exactly this one. */
 static const char json_type[] = "application/json";
 
+/* Over HTTP, this line tells a complete cursor from one that was cut off. A WebSocket has `done` for
+ * that, and @libsql/client refuses the entry there. */
+static const char cursor_end[] = "{\"type\":\"replication_index\",\"replication_index\":null}\n";
+
 static void refuse(struct api_request *r, int status, struct wire_failure f,
                    const struct api_hrana_error *e)
 {
@@ -180,7 +184,10 @@ static void executed(struct api_request *r, const struct api_hrana_result *resul
         (void)snprintf(head, sizeof(head), "{\"baton\":%s,\"base_url\":null%s", baton,
                        cursor ? "}\n" : ",\"results\":[");
         reply.parts[0] = slice_str(head);
-        reply.parts[2] = slice_str(cursor ? "" : "]}");
+        if (!cursor)
+            reply.parts[2] = slice_str("]}");
+        else if (!result->answer->failed) /* else the error is the last line */
+            reply.parts[2] = slice_str(cursor_end);
     } else {
         api_stream_close(result->stream);
     }
@@ -329,6 +336,11 @@ void api_hrana_v1_execute(struct api_request *r)
 void api_hrana_v1_batch(struct api_request *r)
 {
     start(r, HRANA_FORM_V1_BATCH);
+}
+
+void api_hrana_statements(struct api_request *r)
+{
+    start(r, HRANA_FORM_STATEMENTS);
 }
 
 /* ---- other endpoints ------------------------------------------------------------------------- */

@@ -314,6 +314,21 @@ static int root_read(const struct parse *p, struct slice text, struct json_value
     return rc;
 }
 
+/* Only stored texts and a further close need no connection. */
+static int close_check(const struct parse *p, const struct hrana_body *body)
+{
+    bool is_closed = false;
+
+    for (uint32_t i = 0; i < body->count; i++) {
+        const enum hrana_kind kind = body->requests[i].kind;
+        if (kind == HRANA_CLOSE)
+            is_closed = true;
+        else if (is_closed && kind != HRANA_STORE_SQL && kind != HRANA_CLOSE_SQL)
+            return refuse(p, "a request follows close: make close the last one");
+    }
+    return 0;
+}
+
 int hrana_parse(struct slice body, enum hrana_form form, struct arena *arena,
                 struct hrana_body *out, struct err_text *why)
 {
@@ -328,7 +343,7 @@ int hrana_parse(struct slice body, enum hrana_form form, struct arena *arena,
                             *list = hrana_member(root, "requests");
     if (baton && baton->kind != JSON_VALUE_STRING)
         return refuse(&p, "baton must be a string");
-    if (baton)
+    if (baton && form != HRANA_FORM_STATEMENTS)
         out->baton = baton->text;
     const bool has_list = list && list->kind == JSON_VALUE_ARRAY;
     uint32_t count = 1;
@@ -340,6 +355,8 @@ int hrana_parse(struct slice body, enum hrana_form form, struct arena *arena,
     memset(out->requests, 0, (count + 1) * sizeof(*out->requests));
     if (form != HRANA_FORM_PIPELINE) {
         out->count = 1;
+        if (form == HRANA_FORM_STATEMENTS)
+            return hrana_statements_read(root, arena, out->requests, why);
         return request_read(&p, root, form == HRANA_FORM_V1_EXECUTE ? HRANA_EXECUTE : HRANA_BATCH,
                             out->requests);
     }
@@ -347,7 +364,7 @@ int hrana_parse(struct slice body, enum hrana_form form, struct arena *arena,
         return refuse(&p, "requests must be an array");
     for (const struct json_value *n = list->child; rc == 0 && n; n = n->next)
         rc = request_read(&p, n, kind_of(n, false), &out->requests[out->count++]);
-    return rc;
+    return rc ? rc : close_check(&p, out);
 }
 
 /* ---- messages on a WebSocket ----------------------------------------------------------------- */
