@@ -1,6 +1,7 @@
 /* sim_memory.c — the memory budget of a simulated node. Its caches have a few pages, so that they evict
  * in ordinary runs. The allocator of the simulator counts no work, so some nodes get a load that stands
- * for large requests: memory is then short, and the page cache must give way. */
+ * for large requests: memory is then short, and the page cache must give way. The limit of some
+ * nodes rises and falls while they run. */
 #include "sim_operator.h"
 
 enum {
@@ -31,19 +32,34 @@ static void load_set(struct sim_server *v, bool is_on)
     (void)mem_leave(outer);
 }
 
-void sim_memory_begin(struct sim_server *v)
+static struct mem_plan plan_of(const struct sim_server *v, uint64_t limit_bytes)
 {
     static const uint64_t cache_pages[] = {2, 8, 32, 128};
     const uint64_t given_pages = v->plan->page_cache_pages;
-    struct mem_plan plan = mem_plan_of(LIMIT_BYTES);
+    struct mem_plan plan = mem_plan_of(limit_bytes);
 
     plan.page_cache = (given_pages ? given_pages : cache_pages[draw(v, 1) % 4]) * PAGE_BYTES;
     plan.write_cache = draw(v, 2) % 2 * 16 * PAGE_BYTES;
+    return plan;
+}
+
+void sim_memory_begin(struct sim_server *v)
+{
+    const struct mem_plan plan = plan_of(v, LIMIT_BYTES);
+
     v->process->memory = (struct sim_memory){.budget = mem_budget_create(&plan)};
 }
 
 void sim_memory_on_applied(struct sim_server *v, uint64_t index)
 {
+    const bool is_doubled = draw(v, 4) % 4 == 0 && index / PERIOD_ENTRIES % 2 == 1;
+    const uint64_t limit_bytes = (uint64_t)LIMIT_BYTES << is_doubled;
+
+    if (limit_bytes != v->process->memory.budget->plan.limit) {
+        const struct mem_plan plan = plan_of(v, limit_bytes);
+        load_set(v, false); /* its size depends on the plan */
+        mem_budget_replan(v->process->memory.budget, &plan);
+    }
     load_set(v, draw(v, 3) % 4 == 0 && index % PERIOD_ENTRIES >= PERIOD_ENTRIES - SHORT_ENTRIES);
 }
 

@@ -140,6 +140,20 @@ static void room_make(struct mem_budget *b)
         mem_trim();
 }
 
+void mem_budget_replan(struct mem_budget *b, const struct mem_plan *plan)
+{
+    const bool shrinks = plan->limit < b->plan.limit;
+
+    ASSERT(plan->limit > 0);
+    b->plan.limit = plan->limit;
+#define SHARE_SET(name) b->plan.name = plan->name;
+    MEM_PLAN_SHARES(SHARE_SET)
+#undef SHARE_SET
+    mem_budget_fit_cache(b);
+    if (shrinks)
+        mem_trim();
+}
+
 /* ---- pages ----------------------------------------------------------------------------------- */
 
 uint64_t mem_budget_pages_max(const struct mem_budget *b)

@@ -32,7 +32,6 @@ struct shard {
 };
 
 struct page_cache {
-    uint64_t bytes_max;
     uint32_t shard_count;
     _Atomic uint32_t shard_pages; /* the present limit of each shard */
     _Atomic uint64_t files, damaged;
@@ -210,7 +209,6 @@ struct page_cache *page_cache_create(uint64_t bytes_max)
     const bool is_small =
         bytes_max / PAGE_CACHE_PAGE_BYTES < (uint64_t)SHARDS_MAX * SHARD_PAGES_MIN;
 
-    c->bytes_max = bytes_max;
     c->shard_count = is_small ? 1 : SHARDS_MAX;
     for (uint32_t i = 0; i < c->shard_count; i++)
         c->shards[i] = (struct shard){.mutex = PTHREAD_MUTEX_INITIALIZER};
@@ -281,8 +279,7 @@ void page_cache_offer(struct page_cache *c, struct page_cache_key key, const voi
 
 uint64_t page_cache_resize(struct page_cache *c, uint64_t bytes_max)
 {
-    const uint64_t pages =
-        min_u64(bytes_max, c->bytes_max) / PAGE_CACHE_PAGE_BYTES / c->shard_count;
+    const uint64_t pages = bytes_max / PAGE_CACHE_PAGE_BYTES / c->shard_count;
     const uint32_t count_max = (uint32_t)min_u64(pages, INT32_MAX / SHARDS_MAX);
     uint64_t freed = 0;
 

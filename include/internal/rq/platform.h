@@ -113,8 +113,6 @@ int64_t platform_modified_ns(const struct stat *st); /* Unix time of the last wr
 const uint8_t *platform_hardware_address(const struct sockaddr *a);
 /* Returns the memory of this process in bytes: resident and mapped. 0: unknown. */
 void platform_memory(uint64_t *resident, uint64_t *mapped);
-/* Returns the lowest memory limit of the process's control groups in bytes; UINT64_MAX: none. */
-uint64_t platform_memory_limit(void);
 /* Returns the number of open descriptors of this process; 0: unknown. */
 uint64_t platform_descriptor_count(void);
 

@@ -2,6 +2,8 @@
 #include "host_info.h"
 
 #include <rq/platform.h>
+#include <rq/platform/limits.h>
+#include <rq/util/clamp.h>
 
 #include <arpa/inet.h>
 #include <ifaddrs.h>
@@ -117,14 +119,16 @@ uint32_t host_info_interfaces(struct api_interface *out, uint32_t max)
 
 uint64_t host_info_memory_max(void)
 {
-    long pages = sysconf(_SC_PHYS_PAGES), page = sysconf(_SC_PAGESIZE);
-    uint64_t machine = pages > 0 && page > 0 ? (uint64_t)pages * (uint64_t)page : 0;
-    uint64_t cgroup = platform_memory_limit();
-    uint64_t lowest = cgroup < machine ? cgroup : machine;
+    /* An operator can set memory.high to almost nothing for a while, to reclaim memory. */
+    constexpr uint64_t least_bytes = 16 * 1024 * 1024;
+    const long pages = sysconf(_SC_PHYS_PAGES), page = sysconf(_SC_PAGESIZE);
+    const uint64_t machine = pages > 0 && page > 0 ? (uint64_t)pages * (uint64_t)page : 0;
+    uint64_t lowest = min_u64(machine, platform_memory_limit(""));
     struct rlimit data;
-    if (getrlimit(RLIMIT_DATA, &data) == 0 && (uint64_t)data.rlim_cur < lowest)
-        return (uint64_t)data.rlim_cur;
-    return lowest;
+
+    if (getrlimit(RLIMIT_DATA, &data) == 0)
+        lowest = min_u64(lowest, (uint64_t)data.rlim_cur);
+    return lowest ? max_u64(lowest, least_bytes) : 0;
 }
 
 static uint64_t ns_of(struct timeval t)

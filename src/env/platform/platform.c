@@ -331,60 +331,6 @@ void platform_memory(uint64_t *resident, uint64_t *mapped)
     *mapped = pages_mapped * page;
 }
 
-/* Reads a number from a file; UINT64_MAX if there is no file or no number ("max"). */
-static uint64_t number_in(const char *path)
-{
-    unsigned long long v = 0;
-    FILE *f = fopen(path, "re");
-    bool found = f && fscanf(f, "%llu", &v) == 1;
-    if (f)
-        fclose(f);
-    return found ? v : UINT64_MAX;
-}
-
-/* Returns the lowest limit of a control group and its parents. path: relative to root; the function
- * changes it. */
-static uint64_t cgroup_limit(const char *root, char *path, const char *file)
-{
-    uint64_t lowest = UINT64_MAX;
-    for (;;) {
-        char name[4096 + 128];
-        (void)snprintf(name, sizeof(name), "%s%s/%s", root, path, file);
-        uint64_t v = number_in(name);
-        if (v < lowest)
-            lowest = v;
-        char *slash = strrchr(path, '/');
-        if (!slash)
-            return lowest;
-        *slash = '\0';
-    }
-}
-
-uint64_t platform_memory_limit(void)
-{
-    char line[4096];
-    uint64_t lowest = UINT64_MAX;
-    FILE *f = fopen("/proc/self/cgroup", "re"); /* hierarchy:controllers:/path */
-    while (f && fgets(line, sizeof(line), f)) {
-        char *controllers = strchr(line, ':'),
-             *path = controllers ? strchr(controllers + 1, ':') : NULL;
-        if (!path)
-            continue;
-        path[strcspn(path, "\n")] = '\0';
-        *path++ = '\0';
-        uint64_t v = UINT64_MAX;
-        if (controllers[1] == '\0')
-            v = cgroup_limit("/sys/fs/cgroup", path, "memory.max");
-        else if (strstr(controllers + 1, "memory"))
-            v = cgroup_limit("/sys/fs/cgroup/memory", path, "memory.limit_in_bytes");
-        if (v < lowest)
-            lowest = v;
-    }
-    if (f)
-        fclose(f);
-    return lowest;
-}
-
 /* Since Linux 6.2 the size of the directory is that number. */
 uint64_t platform_descriptor_count(void)
 {
@@ -579,11 +525,6 @@ void platform_memory(uint64_t *resident, uint64_t *mapped)
 
     *resident = uv_resident_set_memory(&bytes) == 0 ? bytes : 0;
     *mapped = 0;
-}
-
-uint64_t platform_memory_limit(void)
-{
-    return UINT64_MAX;
 }
 
 uint64_t platform_descriptor_count(void)

@@ -6,6 +6,7 @@
  * longer counts as one of them: another one is woken, or started. */
 #include "env_uv_int.h"
 
+#include <rq/platform/limits.h>
 #include <rq/util/clamp.h>
 
 enum { LONG_US = 1000, WIDTH_MAX = 8 };
@@ -139,7 +140,7 @@ void uv_env_pool_on_done(struct uv_env *u)
 void uv_env_pool_start(struct uv_env *u)
 {
     struct uv_pool *p = &u->pool;
-    const unsigned others = uv_available_parallelism() - 1; /* the loop needs a processor too */
+    const unsigned others = platform_cpu_count("") - 1; /* the loop needs a processor too */
 
     p->width = (unsigned)clamp_u64(others, 1, WIDTH_MAX);
     list_init(&p->running);

@@ -2,6 +2,8 @@
  * logs its refusals (docs/decisions/0067). */
 #include "node_int.h"
 
+#include <rq/util/clamp.h>
+
 enum {
     SHRINK_MS = 200,
     IDLE_MS = 2000, /* then a database is closed for the memory of its connections */
@@ -47,6 +49,13 @@ static void caches_free(struct database *d)
             db_reader_shrink(d->read.readers[i].reader);
 }
 
+/* These two are outside of the budget. Each gives up what is too much when it gets a new item. */
+static void uncounted_caches_fit(struct node *n, const struct mem_plan *plan)
+{
+    n->replication.cache.bytes_max = min_u64(n->config.entry_cache_bytes, plan->entry_cache);
+    n->request.statements.bytes_max = plan->statement_tables;
+}
+
 void database_memory_check(struct node *n)
 {
     struct database_memory *m = &n->databases.memory;
@@ -55,6 +64,7 @@ void database_memory_check(struct node *n)
     if (!b)
         return;
     mem_budget_fit_cache(b);
+    uncounted_caches_fit(n, &b->plan);
     const uint64_t refusals = b->refusals;
     const bool refused = refusals != m->refusals;
     if (refused)

@@ -8,6 +8,8 @@
  * not survive that. */
 #include "node_int.h"
 
+#include <rq/db/memory.h>
+
 enum { OPEN_RETRY_MS = 1000, FRAMES_MAX = 64, FRAME_WAIT_MS = 10 * 1000 };
 /* Clients can keep all places in use. Entries must be applied and snapshots sent nevertheless. */
 enum { EXTRA_PLACES = 2, PLACE_WAIT_MS = 1000 };
@@ -289,7 +291,8 @@ static void open_done(struct env_job *job)
 static uint64_t share_bytes(const struct node *n)
 {
     enum { UNLIMITED_DATABASES = 4, MIN_BYTES = 256 * 1024 };
-    const uint64_t bytes = n->config.db.memory.pooled_caches / n->config.limits.open_databases;
+    const uint64_t bytes =
+        db_memory_plan(&n->config.db)->pooled_caches / n->config.limits.open_databases;
 
     if (n->databases.count <= UNLIMITED_DATABASES)
         return 0; /* no limit */

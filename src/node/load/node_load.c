@@ -15,6 +15,7 @@
  * A database other than `default` adds FINDING at the beginning and, if the load creates it, COMPLETING
  * after the installation (node_load_database.c). The jobs are in node_load_file.c. */
 #include "node_load_int.h"
+#include <rq/db/memory.h>
 #include <rq/node/version.h>
 
 enum { PROGRESS_S = 10 };
@@ -188,7 +189,7 @@ static void execute_start(struct node_load *u)
                                       .temp_dir = u->database->dir,
                                       .space = &u->database->space,
                                       .settings = settings,
-                                      .memory_bytes = n->config.db.memory.write,
+                                      .memory_bytes = db_memory_plan(&n->config.db)->write,
                                       .timeout_ns = node_load_statement_ns(u),
                                       .canceled = &u->canceled};
     node_load_job_submit(u, node_load_execute_run);

@@ -4,6 +4,7 @@
  * The next start removes the files of a crashed process. */
 #include "node_load_int.h"
 #include <rq/db/erase.h>
+#include <rq/db/memory.h>
 #include <rq/snapshot_store.h>
 #include <rq/util/crc.h>
 
@@ -225,8 +226,8 @@ static struct db_import_limits limits_of(const struct node_load *u)
     const uint64_t room = u->total + u->space.spare_bytes;
 
     return (struct db_import_limits){
-        .memory_bytes = c->memory.write,
-        .cache_bytes = mem_budget_cache_max(c->budget, c->memory.check_cache),
+        .memory_bytes = db_memory_plan(c)->write,
+        .cache_bytes = mem_budget_cache_max(c->budget, db_memory_plan(c)->check_cache),
         .timeout_ns = u->long_job.statement_ns,
         .copy_bytes = room < u->space.bytes_max ? room : u->space.bytes_max,
         .real_digits = u->file_facts.settings.real_digits,

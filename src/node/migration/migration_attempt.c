@@ -11,6 +11,7 @@
  * long releases it, and becomes an ordinary one. After any failure, REMOVING follows. */
 #include "migration_attempt_int.h"
 
+#include <rq/db/memory.h>
 #include <rq/node/version.h>
 #include <rq/util/text.h>
 
@@ -517,8 +518,9 @@ static void config_set(struct migration_attempt *a)
         .load_id = env_random_u64(n->env) | UINT64_C(1) << 63 | 1, /* as in node_load_begin */
         .path = a->path,
         .has_history = node_cluster_version(n) >= CLUSTER_VERSION_1_4,
-        .limits = {.memory_bytes = c->memory.write,
-                   .cache_bytes = mem_budget_cache_max(c->budget, c->memory.check_cache) / 4,
+        .limits = {.memory_bytes = db_memory_plan(c)->write,
+                   .cache_bytes =
+                       mem_budget_cache_max(c->budget, db_memory_plan(c)->check_cache) / 4,
                    .timeout_ns = timeout_ns ? timeout_ns + (a->file_bytes >> 20) * ENV_S_NS : 0,
                    .copy_bytes = limit_bytes ? a->file_bytes + 2 * limit_bytes : LIMIT_LOAD_BYTES,
                    .canceled = &a->canceled}};

@@ -1,6 +1,8 @@
 /* request_memory.c — the accounts of the databases in the memory budget (docs/decisions/0067). */
 #include "node_int.h"
 
+#include <rq/db/memory.h>
+
 uint64_t node_database_id(const struct node *n, struct slice name)
 {
     if (name.len == 0 || slice_equal_str(name, WIRE_DEFAULT_DATABASE))
@@ -55,6 +57,6 @@ const char *node_memory_refusal(const struct node *n, struct slice database, str
         "not enough memory: the database \"%.*s\" would exceed its share of the node's budget "
         "of %llu MB; try again later, or with less data at a time",
         (int)name.len, (const char *)name.data,
-        (unsigned long long)n->config.db.memory.budget >> 20);
+        (unsigned long long)db_memory_plan(&n->config.db)->budget >> 20);
     return out->text;
 }

@@ -4,6 +4,8 @@
  * indexes, so that database holds little memory, and delays no other. */
 #include "node_int.h"
 
+#include <rq/db/memory.h>
+
 enum { FIRST_CAP = 8, KEEP_CAP = 4096, HELD_SHARE = 4 };
 
 struct database_slot *database_slot_new(struct node *n, struct catalog_record *record)
@@ -284,9 +286,9 @@ uint64_t database_wal_memory_limit(const struct database *d)
 {
     const struct db_config *c = &d->node->config.db;
     const uint64_t used = (uint64_t)d->apply.state.page_count * WIRE_PAGE_BYTES;
-    const uint64_t spare = c->memory.budget - min_u64(used, c->memory.budget);
+    const uint64_t budget = db_memory_plan(c)->budget, spare = budget - min_u64(used, budget);
 
     if (d->on_disk)
         return UINT64_MAX;
-    return min_u64(c->memory.wal, max_u64(spare / 2, 2 * c->wal_limit_bytes));
+    return min_u64(db_memory_plan(c)->wal, max_u64(spare / 2, 2 * c->wal_limit_bytes));
 }

@@ -20,6 +20,7 @@
  * of all others, it does not wait for later statements while writes are being refused. */
 #include "node_int.h"
 #include <rq/cdc/space.h>
+#include <rq/db/memory.h>
 #include <rq/sql.h>
 
 enum { CHECK_MS = 1000, PAUSE_MS = 10000 };
@@ -121,7 +122,7 @@ static bool memory_is_low(const struct database *d)
 
     ASSERT(db->freelist_count <= db->page_count);
     const uint64_t used = (db->page_count - db->freelist_count) * WIRE_PAGE_BYTES + db->wal_bytes;
-    return !d->on_disk && used > d->node->config.db.memory.database;
+    return !d->on_disk && used > db_memory_plan(&d->node->config.db)->database;
 }
 
 uint64_t disk_reserve_idle_ms(const struct node *n)
@@ -363,7 +364,7 @@ static bool is_allowed(const struct log_entry *e)
  * freed first. */
 static uint64_t load_bytes_max(const struct database *d)
 {
-    const struct mem_plan *plan = &d->node->config.db.memory;
+    const struct mem_plan *plan = db_memory_plan(&d->node->config.db);
 
     return min_u64(plan->database_write, plan->budget);
 }

@@ -93,8 +93,6 @@ static void share_apply(struct db_config *c)
         c->cache_pages = (uint32_t)(c->share_bytes / DB_PAGE_BYTES);
     if (c->statement_cache > c->share_bytes / STATEMENT_BYTES)
         c->statement_cache = (uint32_t)(c->share_bytes / STATEMENT_BYTES);
-    if (c->memory.write_cache > c->share_bytes)
-        c->memory.write_cache = c->share_bytes;
 }
 
 static int db_init(struct db *d, struct env *e, const struct db_config *config,

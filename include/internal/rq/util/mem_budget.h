@@ -31,7 +31,7 @@ struct mem_account {
 };
 
 struct mem_budget {
-    struct mem_plan plan; /* constant */
+    struct mem_plan plan; /* changed only by mem_budget_replan */
     struct page_cache *cache;
     uint64_t (*cache_resize)(struct page_cache *c, uint64_t bytes_max); /* private, like the next */
     void (*cache_destroy)(struct page_cache *c);
@@ -50,6 +50,9 @@ void mem_tune(uint64_t limit_bytes);
 
 /* plan: copied. Returns NULL if its limit is unknown. */
 struct mem_budget *mem_budget_create(const struct mem_plan *plan) MUST_USE;
+/* The limit of the process has changed. What is in use stays valid, and further work is refused while it
+ * exceeds the new shares. plan: copied; its limit is known. One thread at a time. */
+void mem_budget_replan(struct mem_budget *b, const struct mem_plan *plan);
 /* No thread may use b afterwards. It is freed with its last block. b may be NULL. */
 void mem_budget_release(struct mem_budget *b);
 /* Returns the account with this key, valid as long as b; NULL if b is NULL. With thousands of busy

@@ -46,12 +46,14 @@
 
 #define MEM_UNLIMITED UINT64_MAX
 
+/* The fields are atomic because the plan of a budget changes while other threads use it
+ * (mem_budget_replan). Two fields can then be of different limits for a moment. */
 struct mem_plan {
-    uint64_t limit; /* 0: unknown */
-#define MEM_PLAN_FIELD_(name) uint64_t name;
+    _Atomic uint64_t limit; /* 0: unknown */
+#define MEM_PLAN_FIELD_(name) _Atomic uint64_t name;
     MEM_PLAN_SHARES(MEM_PLAN_FIELD_)
 #undef MEM_PLAN_FIELD_
-    /* How many of these the memory allows: their small blocks are not counted. */
+    /* How many of these the memory at the start allows: their small blocks are not counted. */
     uint64_t open_databases, http_connections;
 };
 

@@ -49,7 +49,7 @@ void page_cache_put(struct page_cache *c, struct page_cache_key key, const void 
 enum { PAGE_CACHE_OFFERS_PER_EVICTION = 127 };
 void page_cache_offer(struct page_cache *c, struct page_cache_key key, const void *page);
 
-/* Changes the limit, up to that of page_cache_create. Returns the bytes that this has freed. */
+/* Changes the limit. Returns the bytes that this has freed. */
 uint64_t page_cache_resize(struct page_cache *c, uint64_t bytes_max);
 struct page_cache_stat page_cache_stat(struct page_cache *c);
 

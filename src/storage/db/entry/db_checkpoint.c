@@ -9,6 +9,8 @@
  * Readers of this process prevent no checkpoint (db_pin.c). */
 #include "db_int.h"
 
+#include <rq/db/memory.h>
+
 enum { OTHER_READERS_WAIT_MS = 20, KEPT_BLOCKS_PER_FRAME = 32 };
 
 static bool may_write_main(const struct db_files *f)
@@ -34,7 +36,7 @@ static void wal_shrink(struct db *d, struct db_files *f)
     const uint64_t keep = d->config.wal_limit_bytes + d->config.wal_limit_bytes / 2;
 
     sqlite3_mutex_enter(f->mutex);
-    const bool is_long = f->stores[DB_SLOT_WAL].size > keep + d->config.memory.wal_spare;
+    const bool is_long = f->stores[DB_SLOT_WAL].size > keep + db_memory_plan(&d->config)->wal_spare;
     sqlite3_mutex_leave(f->mutex);
     if (is_long && db_files_wal_shorten(f, keep) == 0 && !f->on_disk)
         mem_trim(); /* malloc would keep the memory */

@@ -18,6 +18,8 @@
  * become too old, so it needs no repair. */
 #include "db_int.h"
 
+#include <rq/db/memory.h>
+#include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
@@ -74,9 +76,8 @@ void db_versions_reset(struct db *d)
     v->ring = NULL;
     v->changed_at = NULL;
     v->first = v->count = v->page_cap = 0;
-    v->cap = (uint32_t)d->config.limits.former_pages;
-    if (v->cap > d->config.memory.older_pages / DB_PAGE_BYTES)
-        v->cap = (uint32_t)(d->config.memory.older_pages / DB_PAGE_BYTES);
+    v->cap = (uint32_t)min_u64(d->config.limits.former_pages,
+                               db_memory_plan(&d->config)->older_pages / DB_PAGE_BYTES);
     v->env = d->env;
     v->from = v->floor = v->noted = d->view.state.last_index;
     atomic_store(&v->published, d->view.state.last_index);

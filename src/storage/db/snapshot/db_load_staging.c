@@ -20,6 +20,8 @@
  * the snapshot stores it (db_load_order.c).
  */
 #include "db_int.h"
+#include <rq/db/memory.h>
+#include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 
 static bool may_use_files(const struct db *d)
@@ -53,8 +55,7 @@ static uint64_t memory_bytes_allowed(const struct db *d, const struct db_load_st
 
     if (!may_use_files(d))
         return UINT64_MAX;
-    if (d->config.memory.load_chunks < max)
-        max = d->config.memory.load_chunks;
+    max = min_u64(max, db_memory_plan(&d->config)->load_chunks);
     if (mem_budget_is_short(d->config.budget))
         max = p->to - p->from + DB_PAGE_BYTES - 1;
     return max - max % DB_PAGE_BYTES;

@@ -1,6 +1,9 @@
 /* db_conn.c — opens a connection with the settings of this module, and executes internal SQL. */
 #include "db_int.h"
 
+#include <rq/db/memory.h>
+#include <rq/util/clamp.h>
+
 /* SQLite's code alone never shows that the machine has failed: a client's schema can make any
  * statement fail, also with SQLITE_CORRUPT or SQLITE_IOERR. Pages with valid checksums are equal on
  * all nodes, so neither a stop nor a repair would help. */
@@ -118,7 +121,8 @@ static int tokenizer_replace(sqlite3 *conn)
  * SQLite 3.40 turns spilling off if the number is a multiple of 256, so it is turned on afterwards. */
 static int write_cache_set(sqlite3 *conn, const struct db_config *config)
 {
-    const uint64_t pages = config->memory.write_cache / DB_PAGE_BYTES;
+    const uint64_t share = config->share_bytes ? config->share_bytes : UINT64_MAX;
+    const uint64_t pages = min_u64(db_memory_plan(config)->write_cache, share) / DB_PAGE_BYTES;
     char sql[64];
 
     if (pages <= config->cache_pages)

@@ -10,6 +10,9 @@
  * time to change them and the content. */
 #include "db_int.h"
 
+#include <rq/db/memory.h>
+#include <rq/util/clamp.h>
+
 enum { SWEEP_STEP = 1024, SPACE_CHECK_PAGES = 256 };
 
 /* ---- the tables: the caller holds the mutex of the files ------------------------------------- */
@@ -408,8 +411,7 @@ int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_c
     uint64_t memory_bytes = config->limits.retained_bytes / LIMIT_SHARE;
 
     ASSERT(!f->wal.retained.changing);
-    if (memory_bytes > config->memory.older_pages)
-        memory_bytes = config->memory.older_pages;
+    memory_bytes = min_u64(memory_bytes, db_memory_plan(config)->older_pages);
     if (config->share_bytes && memory_bytes > config->share_bytes)
         memory_bytes = config->share_bytes;
     f->wal.retained = (struct db_retained){

@@ -1,6 +1,7 @@
 /* db_limit.c — limits time, memory and disk space of a write. The VFS checks the space for its
  * pages (struct db_wal_room), the allocator its memory (db_heap_limit). */
 #include "db_int.h"
+#include <rq/db/memory.h>
 #include <rq/db/pause.h>
 #include <rq/util/clamp.h>
 
@@ -10,13 +11,13 @@ enum { MEMORY_MIN_BYTES = 16 * 1024 * 1024 };
  * third part is for SQLite's own needs and for the entries. */
 static uint64_t memory_max(struct db *d)
 {
-    const uint64_t all = d->config.memory.limit;
+    const uint64_t all = db_memory_plan(&d->config)->limit;
     const uint64_t stored = d->view.reported.main_bytes + d->view.reported.wal_bytes;
 
     if (all == 0)
         return 0; /* no limit */
     if (d->config.on_disk)
-        return d->config.memory.write;
+        return db_memory_plan(&d->config)->write;
     return max_u64((all - min_u64(all, stored)) / 3, MEMORY_MIN_BYTES);
 }
 
