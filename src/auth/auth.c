@@ -106,11 +106,6 @@ bool auth_grants(const struct auth *a, const struct auth_request *q)
     return granted(a, user_find(a, q->user), q);
 }
 
-bool auth_has_user(const struct auth *a, struct slice name)
-{
-    return user_find(a, name) != NULL;
-}
-
 struct slice auth_default_database(const struct auth *a, const struct auth_request *q)
 {
     const struct auth_user *u = a->has_default_databases ? client_find(a, q) : NULL;

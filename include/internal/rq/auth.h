@@ -118,7 +118,6 @@ enum auth_decision auth_decide(struct auth *a, const struct auth_request *q,
 /* Returns true if the user, with a correct password, has all of q->perms. Includes the permissions of
  * all users ("*"). */
 bool auth_grants(const struct auth *a, const struct auth_request *q);
-bool auth_has_user(const struct auth *a, struct slice name);
 /* Returns the database for requests of this user that name none, borrowed from a; empty: `default`.
  * It does not check a password. */
 struct slice auth_default_database(const struct auth *a, const struct auth_request *q);

@@ -73,7 +73,6 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
                                       struct auth_queue_request *w);
 /* Returns true if auth_queue_ask would return AUTH_QUEUE_YES at once. It starts no job. */
 bool auth_queue_allows_now(struct auth_queue *queue, const struct auth_request *q);
-bool auth_queue_has_user(const struct auth_queue *queue, struct slice name); /* queue may be NULL */
 /* Like auth_default_database; the result is valid until auth_queue_replace. queue may be NULL. */
 struct slice auth_queue_default_database(const struct auth_queue *queue,
                                          const struct auth_request *q);

@@ -39,10 +39,9 @@ static void refusal_log(const struct api_request *r)
 
     if (user.len == 0)
         return;
-    if (slice_equal_str(user, AUTH_TOKEN_USER))
+    /* Other services take a token as a name without a password, so some clients send it that way. */
+    if (slice_equal_str(user, AUTH_TOKEN_USER) || api_auth_password(r).len == 0)
         user = slice_str("(a token)");
-    else if (!auth_queue_has_user(a->auth_queue, user)) /* it may be a password or a token */
-        user = slice_str("(an unknown name)");
     env_log_limited(a->env, &a->refusals_limit, ENV_LOG_WARN, "http",
                     "refused user %.*s from %s for %.*s: %s", (int)user.len,
                     (const char *)user.data, env_stream_peer(r->conn->stream), (int)r->path_raw.len,

@@ -370,11 +370,6 @@ static bool token_allows(struct auth_queue *queue, const struct auth_request *q,
     return (q->perms & ~auth_jwt_perms(queue->jwt, q, now_s, NULL, fault)) == 0;
 }
 
-bool auth_queue_has_user(const struct auth_queue *queue, struct slice name)
-{
-    return queue && auth_has_user(queue->auth, name);
-}
-
 bool auth_queue_allows_now(struct auth_queue *queue, const struct auth_request *q)
 {
     struct auth_hash hash;
