@@ -4,6 +4,7 @@
 #include <rq/json.h>
 #include <rq/util/assert.h>
 #include <rq/util/text.h>
+#include <rq/util/text_file.h>
 
 enum {
     TEXT_MAX = 16 * 1024 * 1024,
@@ -303,6 +304,8 @@ static int setup_add(struct workload *w, struct slice sql, struct err_text *why)
 int workload_parse(struct workload *w, struct slice text, struct err_text *why)
 {
     struct err_text reason;
+    if (text_file_begin(&text, why) != 0)
+        return ERR_INVALID;
     for (uint32_t number = 1; text.len > 0; number++) {
         struct slice line = slice_trim(text_cut(&text, '\n'));
         if (line.len == 0 || line.data[0] == '#')

@@ -4,6 +4,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
+#include <rq/util/text_file.h>
 
 #include <errno.h>
 #include <fcntl.h>
@@ -130,6 +131,17 @@ int cluster_folder_read(struct cluster_folder *f, const char *name, struct slice
         return err_set(why, file->content.failed, "%s is too large", file->path);
     *out = slice_of(text, buf_len(&file->content));
     return 0;
+}
+
+int cluster_folder_read_text(struct cluster_folder *f, const char *name, struct slice *out,
+                             struct err_text *why)
+{
+    struct err_text reason;
+    const int rc = cluster_folder_read(f, name, out, why);
+
+    if (rc == 0 && text_file_begin(out, &reason) != 0)
+        return err_set(why, ERR_INVALID, "%s/%s: %s", f->path, name, reason.text);
+    return rc;
 }
 
 struct buf *cluster_folder_add(struct cluster_folder *f, const char *name)

@@ -36,6 +36,9 @@ const char *cluster_folder_random(struct cluster_folder *f, size_t bytes);
 bool cluster_folder_has(struct cluster_folder *f, const char *name);
 int cluster_folder_read(struct cluster_folder *f, const char *name, struct slice *out,
                         struct err_text *why) MUST_USE;
+/* The same for a file that may have been saved by an editor: *out has no byte order mark. */
+int cluster_folder_read_text(struct cluster_folder *f, const char *name, struct slice *out,
+                             struct err_text *why) MUST_USE;
 
 /* Each returns an empty buffer for the content; its errors are reported by cluster_folder_close.
  * If a file to be added exists, nothing is written, so keys are always added, never replaced. */

@@ -90,7 +90,7 @@ static int words_append(struct cluster_folder *f, const char *name, struct clust
 {
     static const char spaces[] = " \t\r\n";
     struct slice content;
-    const int rc = cluster_folder_read(f, name, &content, why);
+    const int rc = cluster_folder_read_text(f, name, &content, why);
 
     if (rc != 0)
         return rc;
@@ -190,7 +190,7 @@ int cluster_node_certify(struct cluster_folder *f, const char *id, uint64_t days
     int rc = cluster_command_read(f, id, &command, why);
 
     if (rc == 0 && cluster_folder_has(f, "names"))
-        rc = cluster_folder_read(f, "names", &names, why);
+        rc = cluster_folder_read_text(f, "names", &names, why);
     if (rc != 0)
         return rc;
     certificate.names = cluster_folder_text(

@@ -3,6 +3,7 @@
 #include <rq/age.h>
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
+#include <rq/util/text_file.h>
 
 enum { KEY_DIGITS = 52, CHECK_DIGITS = 6, RADIX = 32 };
 
@@ -106,6 +107,8 @@ int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *o
     struct err_text unsupported = {""};
 
     out->count = 0;
+    if (text_file_begin(&text, why) != 0)
+        return ERR_INVALID;
     for (size_t number = 1; text.len > 0; number++) {
         const struct slice line = slice_trim(text_cut(&text, '\n'));
         if (line.len == 0 || line.data[0] == '#')
