@@ -1,7 +1,7 @@
 /* api_recover.c — /recover: shows the plan of a recovery, or orders it (daemon.md §8). */
 #include "api_int.h"
 
-#include <rq/json/fields.h>
+#include <rq/config.h>
 #include <rq/node/leader.h>
 #include <rq/util/hex.h>
 
@@ -32,20 +32,20 @@ static void recovery_done(void *ctx, int rc, const char *text)
 
 static bool order_parse(struct api_request *r, struct api_recovery_order *out)
 {
-    struct json_fields f = {.arena = &r->conn->arena};
-    struct json_value *root;
-    struct err_text unused;
+    static const struct config_key keys[] = {{.name = "replace", .type = CONFIG_ANY},
+                                             {.name = "lost", .type = CONFIG_TEXT},
+                                             {.name = "accept_loss", .type = CONFIG_BOOL},
+                                             {}};
+    const struct json_value *root;
     const struct slice body = r->message->body;
 
     if (body.len > LIMIT_LOOP_DECODE_BYTES ||
-        json_keys_unused(body, "replace lost accept_loss", false, &unused))
+        config_parse(body, NULL, &r->conn->arena, &root, NULL) != 0 ||
+        config_check(root, keys, NULL) != 0)
         return false;
-    if (json_value_read(body, JSON_VALUE_UNIQUE, &r->conn->arena, &root))
-        return false;
-    out->lost = slice_str(json_field_text(&f, root, "lost"));
-    out->accepts_loss = json_field_bool(&f, root, "accept_loss");
-    return f.rc == 0 && hex_parse(json_member_text(root, "replace"), &out->replace_id) &&
-           out->replace_id != 0;
+    out->lost = slice_str(config_text(root, "lost"));
+    out->accepts_loss = config_bool(root, "accept_loss");
+    return hex_parse(json_member_text(root, "replace"), &out->replace_id) && out->replace_id != 0;
 }
 
 void api_recover(struct api_request *r)

@@ -52,12 +52,4 @@ struct slice json_member_text(const struct json_value *v, const char *key);
 /* Non-negative integer member, also in a string; 0 if it is absent or no integer. */
 uint64_t json_member_u64(const struct json_value *v, const char *key);
 
-/* Finds the keys of a configuration file that its reader does not use.
- *   known     the paths of the used keys, separated by spaces: "type sub sub.dir". Array indexes
- *             are not part of a path. What a key contains is checked only if a path leads into it;
- *             the strings of an array then count as keys
- *   any_case  the reader ignores the case of keys
- *   returns   true, and a sentence that names them; false: none, or the text cannot be read */
-bool json_keys_unused(struct slice text, const char *known, bool any_case, struct err_text *out);
-
 #endif
