@@ -45,6 +45,11 @@ struct cluster_config {
 /* Returns true if an element of -join begins with http:// or https://, in any case. Pure. */
 bool cluster_address_is_url(const char *address);
 
+/* Reads the configuration of the discovery, if there is one and it is no pipe, and sends nothing.
+ * Returns 0, or an error with the text after "clustering failure: ". It blocks. */
+int cluster_discovery_check(struct env *e, const struct cluster_options *o,
+                            struct err_text *why) MUST_USE;
+
 /* Calls either ready() or failed() once, in a later turn, unless cluster_stop is called before.
  * create_cluster() may be called before. */
 int cluster_start(struct env *e, struct node *n, const struct cluster_config *config,

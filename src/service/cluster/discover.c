@@ -29,6 +29,9 @@ static int config_open(struct env *e, const struct cluster_options *o, struct di
     } else if (env_file_load(e, source, &json, &reason) != 0) {
         buf_fini(&json);
         return err_set(why, ERR_INVALID, "neither JSON nor a readable file: %s", reason.text);
+    } else if (buf_len(&json) == 0) { /* the defaults would hide that its template has failed */
+        buf_fini(&json);
+        return err_set(why, ERR_INVALID, "%s is empty: fill it, or omit -disco-config", source);
     }
     const struct disco_config config = {
         .mode = o->disco_mode,
@@ -56,6 +59,17 @@ int discover_open(struct env *e, const struct cluster_options *o, struct disco *
     struct err_text reason = {""};
     int rc = config_open(e, o, out, &reason);
     return rc == 0 ? 0 : err_set(why, rc, "%s%s", refusal_of(o->disco_mode), reason.text);
+}
+
+int cluster_discovery_check(struct env *e, const struct cluster_options *o, struct err_text *why)
+{
+    struct disco *disco = NULL;
+
+    if (o->disco_mode[0] == '\0' || env_file_is_pipe(e, text_or(o->disco_config, NULL)))
+        return 0;
+    const int rc = discover_open(e, o, &disco, why);
+    disco_destroy(disco);
+    return rc;
 }
 
 /* ---- reports --------------------------------------------------------------------------------- */
