@@ -124,6 +124,7 @@ nav:
 
       - For operators:
           - reference/daemon.md
+          - reference/configuration.md
           - reference/operations.md
           - reference/backup-costs.md
           - reference/cluster-folder.md

@@ -258,6 +258,8 @@ def test_configuration_of_the_nodes_on_another_machine(cluster):
     b.config.write_text(json.dumps({"age_identity_file": "/absent/$NOT_SET", **settings}, indent=1))
     refused = b.run("verify")
     assert refused.returncode == 1
-    assert "variable in line 2 of the JSON configuration is not set" in refused.stderr
+    assert "line 2, column 32: this variable is not set" in refused.stderr
     assert "NOT_SET" not in refused.stderr, "it could be part of a password"
+    b.config.write_text(json.dumps({"age_identity_file": "/absent/key", **settings}))
+    assert b.run("verify").returncode == 1
     assert b.restore()[0]["ok"]

@@ -346,11 +346,11 @@ def test_duplicate_id(cluster):
 
 
 BAD = {
-    "[]": "need at least one voter in configuration: {[]}",
+    "[]": "need at least one voter in configuration",
     "{": "failed to read peers file: ",
-    '[{"id":"x","address":"h:1","non_voter":true}]': "need at least one voter in configuration: {[{Nonvoter x h:1}]}",
-    '[{"id":"","address":"h:1"}]': "empty ID in configuration: {[{Voter  h:1}]}",
-    '[{"id":"x"}]': "empty address in configuration: {Voter x }",
+    '[{"id":"x","address":"h:1","non_voter":true}]': "need at least one voter in configuration",
+    '[{"id":"","address":"h:1"}]': "empty ID in configuration",
+    '[{"id":"x"}]': "empty address in configuration",
     '[{"id":"x","address":"h:1"},{"id":"x","address":"h:2"}]': "found duplicate ID in configuration: x",
     '[{"id":"x","address":"h:1"},{"id":"y","address":"h:1"}]': "found duplicate address in configuration: h:1",
     '[{"id":"x","address":"http://h:1"}]': "protocol specified in address: http://h:1",

@@ -160,4 +160,4 @@ def test_hash_that_is_not_bcrypt(cluster, method):
     hashed = subprocess.check_output(["mkpasswd", "-m", method, "secret"], text=True, timeout=30).strip()
     plain = "$5$kQ7!vR2#mZ9$wX4&nB8*tL1^pD6@hF3%"  # as a password manager generates it
     users = cluster.write_json("users", [{"username": "a", "password": plain}, {"username": "b", "password": hashed}])
-    cluster.node("1", flags=["-auth", users]).start().exits_with(1, "entry 2: password is a hash, but not bcrypt")
+    cluster.node("1", flags=["-auth", users]).start().exits_with(1, "password is a hash, but not bcrypt")

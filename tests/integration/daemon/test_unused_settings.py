@@ -1,6 +1,4 @@
-"""A flag, or a key of a configuration file, takes effect, is refused, or is named in a warning (daemon.md §1.4)."""
-import os
-import pathlib
+"""A flag takes effect, is refused, or is named in a warning (daemon.md §1.4)."""
 import re
 
 import pytest
@@ -10,10 +8,6 @@ from harness import eventually
 
 def warned_flags(node):
     return sorted(re.findall(r"\[WARN\] (-[a-z-]+) ", node.log()))
-
-
-def unused_keys(node):
-    return dict(re.findall(r"\[WARN\] (\S+): these keys .* no effect: (.*)", node.log()))
 
 
 def test_flags_without_effect_are_named(cluster):
@@ -30,31 +24,6 @@ def test_flags_without_effect_are_named(cluster):
 @pytest.mark.parametrize("port", ["http", "node"])
 def test_client_certificates_need_tls(cluster, port):
     cluster.node("1", flags=[f"-{port}-verify-client"]).start().exits_with(1, f"-{port}-verify-client needs -{port}-cert", 10)
-
-
-def test_misspelled_password_key_is_refused(cluster):
-    flags = cluster.credentials("users.json", {"username": "ann", "pasword": "tiger", "perms": ["all"]})
-    cluster.node("1", flags=flags).start().exits_with(1, 'entry 1 has an unknown key, and no "password"', 10)
-
-
-def test_keys_without_effect_are_named(cluster):
-    store = cluster.write_json("store.json", {"type": "file", "interval": "1h", "archiv": True, "archive_interval": "1h", "continue_on_failure": True,
-                                              "sub": {"dir": f"{cluster.root}/store", "name": "db", "bucket": "b"}})
-    capture = cluster.write_json("cdc.json", {"Endpoint": "stream", "tables": ["t"], "tls": {"server_name": "n", "ca": "c"}})
-    users = cluster.credentials("users.json", {"Username": "*", "perms": ["all", "Query"], "expires": 1})
-    node = cluster.node("1", flags=["-auto-backup", store, "-auto-restore", store, "-cdc-config", capture, *users, "-bootstrap-expect=1",
-                                    "-disco-mode=dns", '-disco-config={"name":"n","service":"s"}'])
-    node.env = {"RQLITE_DISCO_DNS_HOSTS": f"localhost:{node.raft}"}
-    os.mkdir(f"{cluster.root}/store")
-    node.start().wait_ready()
-    eventually(lambda: "-auto-backup" in unused_keys(node), node.tail)
-    of_store = '"archiv", "archive_interval", "sub.bucket"'
-    assert unused_keys(node) == {"-auto-backup": of_store, "-auto-restore": of_store, "-cdc-config": '"tables", "tls.ca"',
-                                 "-auth": '"perms.Query", "expires"', "-disco-config": '"service"'}
-    node.terminate()
-    pathlib.Path(node.folder, "raft", "peers.json").write_text(f'[{{"id": "1", "address": "localhost:{node.raft}", "voter": true}}]')
-    node.start().wait_ready()
-    assert unused_keys(node)["peers.json"] == '"voter"'
 
 
 def test_another_id_for_a_directory_is_explained(cluster):

@@ -102,26 +102,32 @@ static void test_two_nodes_of_a_process_can_hash_at_once(void **state)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-static void test_malformed_files_are_refused_with_the_entry(void **state)
+static void test_malformed_files_are_refused_with_the_position(void **state)
 {
     (void)state;
-    expect_refused("", "not valid JSON");
-    expect_refused("[", "not valid JSON");
+    expect_refused("", "ends too early");
+    expect_refused("[", "ends too early");
     expect_refused("[] []", "not valid JSON");
     expect_refused("{}", "not a JSON array");
-    expect_refused("null", "not a JSON array");
-    expect_refused("[7]", "entry 1 is not an object");
-    expect_refused("[{\"username\":\"a\"},{\"password\":\"x\"}]", "entry 2 has no username");
-    expect_refused("[{\"username\":\"\"}]", "entry 1 has no username");
-    expect_refused("[{\"username\":1}]", "entry 1 has no username");
-    expect_refused("[{\"username\":\"a\",\"password\":1}]", "entry 1: password is not a string");
-    expect_refused("[{\"username\":\"a\",\"perms\":\"all\"}]", "entry 1: perms is not an array");
-    expect_refused("[{\"username\":\"a\",\"perms\":[1]}]", "entry 1: a permission is not a string");
+    expect_refused("null", "not valid JSON");
+    expect_refused("[7]", "line 1, column 2: this must be an object");
+    expect_refused("[{\"username\":\"a\"},\n{\"password\":\"x\"}]",
+                   "line 2, column 1: this entry has no username");
+    expect_refused("[{\"username\":\"\"}]", "has no username");
+    expect_refused("[{\"username\":1}]", "username must be a text");
+    expect_refused("[{\"username\":\"a\",\"password\":1}]", "column 18: password must be a text");
+    expect_refused("[{\"username\":\"a\",\"perms\":\"all\"}]", "perms must be an array");
+    expect_refused("[{\"username\":\"a\",\"perms\":[1]}]", "perms must be an array of texts");
     expect_refused("[{\"username\":\"a\",\"perms\":[],\"Perms\":[\"all\"]}]",
-                   "entry 1: perms is given twice");
+                   "the key \"Perms\" is already in line 1");
+    expect_refused("[{\"username\":\"*\",\"perms\":[\"qeury\"]}]",
+                   "column 27: unknown permission \"qeury\": did you mean \"query\"?");
+    expect_refused("[{\"username\":\"*\",\"databases\":{\"a\":[\"all\"],\"a\":[\"query\"]}}]",
+                   "the key \"a\" is already");
+    expect_refused("[{\"username\":\"*\",\"databases\":{\"a\":[7]}}]", "unknown permission");
     expect_refused("[{\"username\":\"ro\\u0000ot\"}]", "NUL");
     expect_refused("[{\"username\":\"a\",\"password\":\"$2b$04$short\"}]",
-                   "entry 1: password begins as a bcrypt hash");
+                   "column 18: password begins as a bcrypt hash");
     expect_refused("[{\"username\":\"a\",\"password\":\"$2b$31$"
                    "abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW\"}]",
                    "takes too long");
@@ -133,37 +139,49 @@ static void test_malformed_files_are_refused_with_the_entry(void **state)
 
 static void test_an_entry_inherits_nothing(void **state)
 {
-    struct auth *a = load(
-        "[{\"username\":\"root\",\"password\":\"x\",\"perms\":[\"all\"]},{\"username\":\"bob\"},"
-        "{\"username\":\"eve\",\"password\":null,\"perms\":null}]");
+    struct auth *a = load("[{\"username\":\"root\",\"password\":\"x\",\"perms\":[\"all\"]},"
+                          "{\"username\":\"bob\",\"password\":\"x\"},"
+                          "{\"username\":\"eve\",\"password\":\"x\",\"perms\":null}]");
     (void)state;
     assert_true(may(a, "root", "x", AUTH_QUERY));
     assert_false(may(a, "bob", "x", AUTH_QUERY));
-    assert_false(may(a, "bob", "", AUTH_QUERY));
-    assert_false(may(a, "eve", "", AUTH_QUERY));
+    assert_false(may(a, "eve", "x", AUTH_QUERY));
     auth_destroy(a);
 }
 
-static void test_the_last_entry_of_a_name_wins(void **state)
+static void test_only_everyone_and_users_with_a_token_need_no_password(void **state)
 {
-    struct auth *a = load("[{\"username\":\"bob\",\"password\":\"old\",\"perms\":[\"all\"]},"
-                          "{\"username\":\"bob\",\"password\":\"new\",\"perms\":[\"query\"]}]");
     (void)state;
-    assert_false(may(a, "bob", "old", AUTH_QUERY));
-    assert_true(may(a, "bob", "new", AUTH_QUERY));
-    assert_false(may(a, "bob", "new", AUTH_EXECUTE));
+    expect_refused("[{\"username\":\"a\",\"password\":\"\"}]", "empty password");
+    expect_refused("[{\"username\":\"a\",\"password\":null}]", "empty password");
+    expect_refused("[{\"username\":\"a\",\"token\":null}]", "empty password");
+    expect_refused("[{\"username\":\"a\",\"token\":\"\"}]", "token must be");
+    expect_refused("[{\"username\":\"*\",\"password\":\"x\"}]", "cannot have a password");
+    struct auth *a = load("[{\"username\":\"*\",\"password\":\"\"},{\"username\":\"a\","
+                          "\"password\":\"\",\"token\":\"0123456789abcdef\",\"perms\":[\"all\"]}]");
+    assert_false(may(a, "a", "", AUTH_QUERY));
     auth_destroy(a);
+}
+
+static void test_a_repeated_user_is_refused(void **state)
+{
+    (void)state;
+    expect_refused("[{\"username\":\"bob\",\"password\":\"old\"},\n"
+                   "{\"username\":\"bob\",\"password\":\"new\"}]",
+                   "line 2, column 2: duplicate username bob, which is also in line 1");
+    expect_refused("[{\"username\":\"*\"},{\"username\":\"*\"}]", "duplicate username *");
 }
 
 static void test_running_out_of_memory_loads_nothing(void **state)
 {
     (void)state;
-    for (unsigned long n = 1; n < 3; n++) {
+    for (unsigned long n = 1; n <= 3; n++) {
         struct auth *a = NULL;
         struct err_text why;
         mem_fault_arm(n);
-        assert_int_equal(auth_create(slice_str("[{\"username\":\"bob\"}]"), key, &a, &why),
-                         ERR_NOMEM);
+        assert_int_equal(
+            auth_create(slice_str("[{\"username\":\"bob\",\"password\":\"x\"}]"), key, &a, &why),
+            ERR_NOMEM);
         mem_fault_arm(0);
         assert_null(a);
     }
@@ -174,7 +192,7 @@ static void test_running_out_of_memory_loads_nothing(void **state)
 static void test_plain_passwords_are_compared_byte_for_byte(void **state)
 {
     struct auth *a = load("[{\"username\":\"bob\",\"password\":\"s\",\"perms\":[\"query\","
-                          "\"status\",\"nonsense\"]}]");
+                          "\"status\"]}]");
     (void)state;
     assert_true(may(a, "bob", "s", AUTH_QUERY));
     assert_true(may(a, "bob", "s", AUTH_QUERY | AUTH_STATUS));
@@ -192,9 +210,8 @@ static void test_plain_passwords_are_compared_byte_for_byte(void **state)
 
 static void test_public_permissions_need_no_correct_password(void **state)
 {
-    struct auth *a =
-        load("[{\"username\":\"bob\",\"password\":\"s\",\"perms\":[\"query\"]},"
-             "{\"username\":\"*\",\"password\":\"x\",\"perms\":[\"ready\",\"execute\"]}]");
+    struct auth *a = load("[{\"username\":\"bob\",\"password\":\"s\",\"perms\":[\"query\"]},"
+                          "{\"username\":\"*\",\"perms\":[\"ready\",\"execute\"]}]");
     (void)state;
     assert_true(may(a, "", "", AUTH_READY));
     assert_true(may(a, "bob", "wrong", AUTH_READY));
@@ -420,14 +437,14 @@ static void test_permissions_for_databases(void **state)
         {"", "public", "", AUTH_QUERY, true},
         {"", "", "", AUTH_QUERY, false},
     };
-    struct auth *a = load("[{\"username\":\"t\",\"perms\":[\"query\"],"
+    struct auth *a = load("[{\"username\":\"t\",\"password\":\"s\",\"perms\":[\"query\"],"
                           "\"databases\":{\"a-*\":[\"all\"],\"a-?\":[\"databases\"]}},"
-                          "{\"username\":\"m\",\"perms\":[\"databases\"]},"
+                          "{\"username\":\"m\",\"password\":\"s\",\"perms\":[\"databases\"]},"
                           "{\"username\":\"*\",\"databases\":{\"public\":[\"query\"]}}]");
 
     (void)state;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        const struct auth_request q = {slice_str(rows[i].user), slice_str(""), rows[i].perms,
+        const struct auth_request q = {slice_str(rows[i].user), slice_str("s"), rows[i].perms,
                                        slice_str(rows[i].database), slice_str(rows[i].new_name)};
         if ((auth_decide(a, &q, &hash) == AUTH_DECISION_YES) != rows[i].granted)
             fail_msg("row %zu", i);
@@ -435,7 +452,7 @@ static void test_permissions_for_databases(void **state)
     assert_true(may(a, "", "", AUTH_LIST));
     assert_false(may(a, "m", "wrong", AUTH_LIST));
     auth_destroy(a);
-    expect_refused("[{\"username\":\"t\",\"databases\":[\"a\"]}]", "not an object");
+    expect_refused("[{\"username\":\"t\",\"databases\":[\"a\"]}]", "must be an object");
     expect_refused("[{\"username\":\"t\",\"databases\":{\"A\":[\"all\"]}}]", "a pattern has");
     expect_refused("[{\"username\":\"t\",\"databases\":{\"a\":[\"join\"]}}]", "for a database");
     expect_refused("[{\"username\":\"t\",\"databases\":{\"a\":[]}}]", "no permission");
@@ -448,9 +465,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_digests_are_siphash_of_128_bits),
         cmocka_unit_test(test_two_nodes_of_a_process_can_hash_at_once),
-        cmocka_unit_test(test_malformed_files_are_refused_with_the_entry),
+        cmocka_unit_test(test_malformed_files_are_refused_with_the_position),
         cmocka_unit_test(test_an_entry_inherits_nothing),
-        cmocka_unit_test(test_the_last_entry_of_a_name_wins),
+        cmocka_unit_test(test_only_everyone_and_users_with_a_token_need_no_password),
+        cmocka_unit_test(test_a_repeated_user_is_refused),
         cmocka_unit_test(test_running_out_of_memory_loads_nothing),
         cmocka_unit_test(test_plain_passwords_are_compared_byte_for_byte),
         cmocka_unit_test(test_public_permissions_need_no_correct_password),

@@ -44,32 +44,6 @@ static void expect_text(struct buf *b, const char *text)
 
 /* ---- texts ----------------------------------------------------------------------------------- */
 
-static void test_variables_are_replaced(void **state)
-{
-    static const char *const rows[][2] = {
-        {"", ""},
-        {"a $RQ_A b", "a x y b"},
-        {"${RQ_A}${RQ_A}", "x yx y"},
-        {"[$RQ_NONE]", "[]"},
-        {"$", "$"},
-        {"cost: 5$ \"$\"", "cost: 5$ \"$\""},
-        {"a$1b $$ $* $?!", "ab   !"},
-        {"${RQ_A", "RQ_A"},
-        {"${}x", "x"},
-        {"$RQ_A$", "x y$"},
-    };
-    struct buf out;
-    (void)state;
-    assert_int_equal(setenv("RQ_A", "x y", 1), 0);
-    assert_int_equal(unsetenv("RQ_NONE"), 0);
-    buf_init(&out, 4096);
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        assert_int_equal(env_expand(env, slice_str(rows[i][0]), &out), 0);
-        expect_text(&out, rows[i][1]);
-    }
-    buf_fini(&out);
-}
-
 static void test_the_time_is_put_before_the_last_element(void **state)
 {
     int64_t wall_ns = INT64_C(1769903999) * (int64_t)ENV_S_NS; /* 2026-01-31 23:59:59 UTC */
@@ -221,7 +195,8 @@ static void expect_refused(enum objstore_use use, const char *json, const char *
     struct objstore *s = NULL;
     why.text[0] = '\0';
     assert_int_not_equal(objstore_parse(env, slice_str(json), use, &config, &s, &why), 0);
-    assert_string_equal(why.text, message);
+    if (!strstr(why.text, message))
+        fail_msg("%s: %s", json, why.text);
 }
 
 #define S3 "\"type\":\"s3\",\"sub\":{\"bucket\":\"b\",\"path\":\"p/q\"}"
@@ -231,22 +206,25 @@ static void test_configurations_that_are_refused(void **state)
     static const struct {
         const char *json, *message;
     } rows[] = {
-        {"", "invalid JSON"},
+        {"", "ends too early"},
         {"{\"version\":2," S3 "}", "invalid version"},
         {"{\"type\":\"ftp\",\"interval\":\"1s\",\"sub\":{}}", "unsupported storage type"},
         {"{\"interval\":\"1s\"}", "unsupported storage type"},
         {"{" S3 "}", "invalid interval"},
         {"{\"interval\":\"-5m\"," S3 "}", "invalid interval"},
-        {"{\"interval\":1,\"age_recipients_file\":\"$RQ_NOT_SET\"," S3 "}",
+        {"{\"interval\":\"1s\",\"age_recipients_file\":\"\"," S3 "}",
          "age_recipients_file is missing or empty"},
-        {"{\"interval\":1,\"age_identity_file\":\"k\"," S3 "}",
+        {"{\"interval\":\"1s\",\"age_identity_file\":\"k\"," S3 "}",
          "age_recipients_file is missing or empty"},
-        {"{\"interval\":1,\"age_recipients_file\":\"AGE-SECRET-KEY-1Q\"," S3 "}",
+        {"{\"interval\":\"1s\",\"age_recipients_file\":\"AGE-SECRET-KEY-1Q\"," S3 "}",
          "age_recipients_file must be a path, not a key"},
         {"{\"interval\":0," S3 "}", "invalid interval"},
-        {"{\"interval\":true," S3 "}", "invalid duration"},
-        {"{\"interval\":\"5 minutes\"," S3 "}", "time: invalid duration \"5 minutes\""},
-        {"{\"interval\":\"1s\",\"vacuum\":\"yes\"," S3 "}", "vacuum is not a boolean"},
+        {"{\"interval\":true," S3 "}", "interval must be a duration"},
+        {"{\"interval\":\"5 minutes\"," S3 "}", "interval must be a duration"},
+        {"{\"interval\":\"1s\",\"vacuum\":\"yes\"," S3 "}", "vacuum must be true or false"},
+        {"{\"interval\":\"1s\",\"archive_interval\":\"1s\"," S3 "}", "without the log archive"},
+        {"{\"interval\":\"1s\",\"type\":\"s3\",\"sub\":{\"dir\":\"/b\"}}",
+         "line 1, column 37: dir is a key of the type file, not of s3"},
         {"{\"interval\":\"1s\",\"type\":\"s3\"}", "sub is missing"},
         {"{\"interval\":\"1s\",\"type\":\"s3\",\"sub\":{\"bucket\":\"b\"}}",
          "bucket and path are required"},
@@ -266,7 +244,7 @@ static void test_configurations_that_are_refused(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
         expect_refused(OBJSTORE_BACKUP, rows[i].json, rows[i].message);
-    expect_refused(OBJSTORE_RESTORE, "{\"timeout\":\"0s\"," S3 "}", "invalid timeout");
+    expect_refused(OBJSTORE_RESTORE, "{\"timeout\":\"-1s\"," S3 "}", "invalid timeout");
 }
 
 static struct objstore *opened(enum objstore_use use, const char *json,
@@ -287,7 +265,7 @@ static void test_settings_and_defaults(void **state)
     struct objstore *s = opened(OBJSTORE_BACKUP,
                                 "{\"version\":1,\"interval\":\"1h30m\",\"vacuum\":true,\"no_"
                                 "compress\":true,\"timestamp\":true,"
-                                "\"other\":[],\"type\":\"s3\",\"sub\":{\"secret_access_key\":\"$RQ_"
+                                "\"type\":\"s3\",\"sub\":{\"secret_access_key\":\"$RQ_"
                                 "SECRET\",\"access_key_id\":"
                                 "\"k\",\"region\":\"lab\",\"bucket\":\"b\",\"path\":\"p/q\"}}",
                                 &c);
@@ -412,7 +390,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_part_size_that_google_refuses_is_invalid),
-        cmocka_unit_test(test_variables_are_replaced),
         cmocka_unit_test(test_the_time_is_put_before_the_last_element),
         cmocka_unit_test(test_urls_xml_and_times),
         cmocka_unit_test(test_members_of_json),

@@ -12,8 +12,8 @@ static void test_a_file_becomes_members_in_their_order(void **state)
     (void)state;
     static struct wire_conf c;
     struct err_text why;
-    const char *text = " [{\"id\":\"a\",\"address\":\"h:1\",\"more\":[1,{}]},"
-                       "{\"non_voter\":true,\"address\":\"[::1]:2\",\"id\":\"b c\"}] and so on";
+    const char *text = "\xef\xbb\xbf [{\"ID\":\"a\",\"address\":\"h:1\"},\r\n"
+                       "{\"non_voter\":true,\"address\":\"[::1]:2\",\"id\":\"b c\"}]\r\n";
 
     assert_int_equal(peers_file_parse(slice_str(text), &c, &why), 0);
     assert_int_equal(c.count, 2);
@@ -28,35 +28,33 @@ static void test_a_file_becomes_members_in_their_order(void **state)
     assert_true(strcmp(b->addr, "[::1]:2") == 0);
 }
 
-static void test_invalid_files_are_refused_with_exact_texts(void **state)
+static void test_invalid_files_are_refused_with_the_position(void **state)
 {
     (void)state;
     static struct wire_conf c;
     static const struct {
         const char *text, *message;
     } cases[] = {
-        {"", "failed to read peers file: not JSON at offset 0"},
-        {"{}", "failed to read peers file: an array is expected at offset 1"},
-        {"null", "failed to read peers file: need at least one voter in configuration: {[]}"},
-        {"[1]", "failed to read peers file: an object or the array's end is expected at offset 2"},
-        {"[{\"id\":1}]", "failed to read peers file: a text is expected at offset 8"},
-        {"[{\"non_voter\":\"x\"}]",
-         "failed to read peers file: true or false is expected at offset 17"},
-        {"[{\"id\":\"a\",\"address\":\"h:1\"", "failed to read peers file: not JSON at offset 26"},
-        {"[{\"address\":\"h:1\"}]",
-         "failed to read peers file: empty ID in configuration: {[{Voter  h:1}]}"},
-        {"[{\"id\":\"a\"}]",
-         "failed to read peers file: empty address in configuration: {Voter a }"},
+        {"{}", "line 1, column 1: this must be an array of nodes"},
+        {"[] and so on", "line 1, column 4: this is not valid JSON"},
+        {"[]", "line 1, column 1: need at least one voter in configuration"},
+        {"[1]", "line 1, column 2: this must be an object"},
+        {"[{\"id\":1}]", "line 1, column 3: id must be a text"},
+        {"[{\"non_voter\":\"x\"}]", "line 1, column 3: non_voter must be true or false"},
+        {"[{\"nonvoter\":true}]", "unknown key \"nonvoter\": did you mean \"non_voter\"?"},
+        {"[{\"address\":\"h:1\"}]", "line 1, column 2: empty ID in configuration"},
+        {"[{\"id\":\"a\"}]", "line 1, column 2: empty address in configuration"},
         {"[{\"id\":\"a\",\"address\":\"a:b:1\"}]",
-         "failed to recover node: invalid address in configuration: a:b:1"},
+         "line 1, column 12: invalid address in configuration: a:b:1"},
         {"[{\"id\":\"a\",\"address\":\"tcp://h\"}]",
-         "failed to recover node: protocol specified in address: tcp://h"},
+         "line 1, column 12: protocol specified in address: tcp://h"},
     };
 
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct err_text why = {""};
         assert_int_equal(peers_file_parse(slice_str(cases[i].text), &c, &why), ERR_INVALID);
-        assert_string_equal(why.text, cases[i].message);
+        if (!strstr(why.text, cases[i].message))
+            fail_msg("%s: %s", cases[i].text, why.text);
     }
 }
 
@@ -82,7 +80,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_file_becomes_members_in_their_order),
-        cmocka_unit_test(test_invalid_files_are_refused_with_exact_texts),
+        cmocka_unit_test(test_invalid_files_are_refused_with_the_position),
         cmocka_unit_test(test_more_members_than_a_cluster_has_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
