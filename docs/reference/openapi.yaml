@@ -247,10 +247,10 @@ paths:
       operationId: request
       tags: [SQL]
       summary: Read and write
-      x-permissions: [query, execute]
+      x-permissions: [query]
       description: >-
         Accepts any mix of reads and writes. If all statements only read, the request runs like `/db/query`. Otherwise
-        the leader executes all of them (http-api.md §6.3).
+        the leader executes all of them (http-api.md §6.3), which also needs the permission `execute`.
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/idempotency_key"
@@ -344,9 +344,10 @@ paths:
       operationId: beginTransaction
       tags: [Transactions]
       summary: Begin a transaction
-      x-permissions: [query, execute]
+      x-permissions: [query]
       description: >-
         The later requests of the transaction can go to any node. They must have the same credentials and database.
+        Modes other than `read` and `deferred`, and any write, also need the permission `execute`.
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/last_insert_id"
@@ -357,6 +358,7 @@ paths:
             `write` takes the writer of the database at the first statement, and `deferred` takes it at the first write.
             `concurrent` lets other writes run between its requests, and `exclusive` never does. `read` only reads.
           schema: {type: string, enum: [write, concurrent, exclusive, deferred, read], default: write}
+          example: deferred
       responses:
         "200":
           description: The transaction is open.
@@ -387,7 +389,7 @@ paths:
       operationId: executeInTransaction
       tags: [Transactions]
       summary: Run statements in a transaction
-      x-permissions: [query, execute]
+      x-permissions: [query]
       parameters:
         - $ref: "#/components/parameters/transaction_id"
         - $ref: "#/components/parameters/database"
@@ -422,8 +424,10 @@ paths:
       operationId: endTransaction
       tags: [Transactions]
       summary: End the transaction of any user
-      x-permissions: [query, execute]
-      description: Rolls back a transaction that `/db/running` lists, even while one of its requests is running.
+      x-permissions: [query]
+      description: >-
+        Rolls back a transaction that `/db/running` lists, even while one of its requests is running. Without the
+        permission `execute`, it is like `rollback`, and ends only the user's own transaction.
       parameters:
         - $ref: "#/components/parameters/transaction_id"
         - $ref: "#/components/parameters/database"
@@ -451,7 +455,7 @@ paths:
       operationId: commitTransaction
       tags: [Transactions]
       summary: Commit a transaction
-      x-permissions: [query, execute]
+      x-permissions: [query]
       description: >-
         Send an `Idempotency-Key`. If the response is lost, you can then repeat the request on any node to learn the
         outcome.
@@ -510,7 +514,7 @@ paths:
       operationId: rollBackTransaction
       tags: [Transactions]
       summary: Roll back a transaction
-      x-permissions: [query, execute]
+      x-permissions: [query]
       parameters:
         - $ref: "#/components/parameters/transaction_id"
         - $ref: "#/components/parameters/database"
@@ -938,7 +942,7 @@ paths:
       x-permissions: [backup]
       description: >-
         Responds when the object store has all writes that were acknowledged before the request. The user needs the
-        permission for all databases (operations.md §1.8).
+        permission for `default`, and a signed token does not suffice (operations.md §1.8).
       parameters:
         - $ref: "#/components/parameters/redirect"
       responses:
@@ -1892,7 +1896,7 @@ paths:
       x-permissions: [status]
       responses:
         "200":
-          description: The arguments of the process, separated by NUL bytes.
+          description: The arguments of the process without their secrets, separated by NUL bytes.
           content:
             text/plain:
               schema: {type: string}

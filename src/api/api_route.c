@@ -23,7 +23,9 @@ enum {
 };
 enum {
     OR_READ_ONLY = 1 << 30, /* beside the bits of enum auth_perm: see api_auth_check */
-    PERMS_OF_LIBSQL = AUTH_QUERY | AUTH_EXECUTE | OR_READ_ONLY,
+    OF_LIBSQL = 1 << 29,    /* no permission: the endpoint responds in the format of libSQL */
+    PERMS_OF_SQL = AUTH_QUERY | AUTH_EXECUTE | OR_READ_ONLY,
+    PERMS_OF_LIBSQL = PERMS_OF_SQL | OF_LIBSQL,
 };
 
 static void root_handle(struct api_request *r)
@@ -74,9 +76,8 @@ static const struct api_route route_table[] = {
     {"/console", CLUSTER, PREFIX, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
     {"/db/execute", CREATES, SLASH, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, execute_handle},
     {"/db/query", CREATES, SLASH, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
-    {"/db/request", CREATES, SLASH, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
-     api_db_request},
-    {"/db/transaction", DATABASE, EXACT, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/db/request", CREATES, SLASH, true, POST, PERMS_OF_SQL, API_COUNT_REQUESTS, api_db_request},
+    {"/db/transaction", DATABASE, EXACT, true, POST, PERMS_OF_SQL, API_COUNT_REQUESTS,
      api_db_transaction},
     {"/db/pages/read", CREATES, EXACT, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE,
      api_pages_read},
@@ -138,7 +139,8 @@ static const struct api_route route_table[] = {
     {"/boot", ONLY_DEFAULT, EXACT, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
     {"/snapshot", CLUSTER, EXACT, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
      api_snapshot},
-    {"/auto-backup", CLUSTER, EXACT, true, POST, AUTH_BACKUP, API_COUNT_NONE, api_auto_backup},
+    {"/auto-backup", CLUSTER, EXACT, true, POST, AUTH_BACKUP | AUTH_OF_USER, API_COUNT_NONE,
+     api_auto_backup},
     {"/reap", CLUSTER, EXACT, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
     {"/remove", CLUSTER, SLASH, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
     {"/promote", CLUSTER, SLASH, true, POST, AUTH_PROMOTE, API_COUNT_NONE, api_promote},
@@ -164,11 +166,10 @@ static const struct api_route route_table[] = {
 
 /* The paths that follow /db/transaction/ID. */
 static const struct api_route transaction_routes[] = {
-    {"", DATABASE, EXACT, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"", DATABASE, EXACT, true, POST | DELETE, PERMS_OF_SQL, API_COUNT_REQUESTS,
      api_db_transaction},
-    {"/commit", DATABASE, EXACT, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
-     api_db_transaction},
-    {"/rollback", DATABASE, EXACT, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/commit", DATABASE, EXACT, true, POST, PERMS_OF_SQL, API_COUNT_REQUESTS, api_db_transaction},
+    {"/rollback", DATABASE, EXACT, true, POST, PERMS_OF_SQL, API_COUNT_REQUESTS,
      api_db_transaction},
 };
 
@@ -329,6 +330,7 @@ static bool route_choose(struct api_request *r)
     /* The routes that manage a database refuse a header that names another one. */
     if (r->has_prefix && r->route->scope == CLUSTER)
         return api_choose_by_headers(r);
+    r->auth.has_database = true; /* a tenant's default database gives it no right in the cluster */
     return true;
 }
 
@@ -515,7 +517,8 @@ static void route_authorize(struct api_request *r)
     if (perms == 0)
         route_handle(r);
     else
-        api_auth_check(r, perms & ~(uint32_t)OR_READ_ONLY, perms & OR_READ_ONLY, route_authorized);
+        api_auth_check(r, perms & ~(uint32_t)(OR_READ_ONLY | OF_LIBSQL), perms & OR_READ_ONLY,
+                       route_authorized);
 }
 
 static void parse_failed(struct api_request *r, int rc, const char *why_invalid)
