@@ -95,12 +95,11 @@ command_fn command_consistency, command_queue, command_timeout;
 command_fn command_licenses, command_version;
 /* command_connect.c */
 command_fn command_connect, command_use;
-/* Creates a client for a URL, with the TLS options of the session. storage: borrowed as long as the
- * client exists. *level, unless level is NULL: that of the URL, or NULL. Returns false after
- * printing an error. user: credentials for a URL without any; may be NULL. */
-bool command_connect_client(struct session *s, const char *url, const char *user,
-                            struct connect_storage *storage, struct client **out,
-                            const char **level);
+/* Creates a client for a second server, with the TLS options of the session. storage: borrowed as long
+ * as the client exists. user: credentials for a URL without any; may be NULL. Returns false after
+ * printing an error. */
+bool command_connect_source(struct session *s, const char *url, const char *user,
+                            struct connect_storage *storage, struct client **out);
 /* command_members.c */
 command_fn command_hosts, command_verify;
 

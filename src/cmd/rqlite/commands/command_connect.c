@@ -26,42 +26,47 @@ static struct options options_kept(const struct client_settings *c)
                             .timeout_ms = c->timeout_ms};
 }
 
-bool command_connect_client(struct session *s, const char *url, const char *user,
-                            struct connect_storage *storage, struct client **out,
-                            const char **level)
+bool command_connect_source(struct session *s, const char *url, const char *user,
+                            struct connect_storage *storage, struct client **out)
 {
     struct options o = options_kept(client_settings_of(s->client));
     struct err_text why;
 
     o.user = user ? user : "";
-    if (options_url_parse(&o, url, storage->url, &why) != 0 ||
-        connect_client(out, &o, storage, &why) != 0) {
-        session_error(s, "%s", why.text);
-        return false;
+    int rc = options_url_parse(&o, url, storage->url, &why);
+    /* The certificates of the session protect the password of its cluster. They do not concern a
+     * second server for which the user has named both http:// and other credentials. */
+    if (o.user[0] && strcmp(o.scheme, "http") == 0) {
+        o.ca_cert = NULL;
+        o.client_cert = o.client_key = "";
     }
-    if (level)
-        *level = o.level;
-    return true;
+    rc = rc ? rc : connect_client(out, &o, storage, &why);
+    if (rc != 0)
+        session_error(s, "%s", why.text);
+    return rc == 0;
 }
 
 void command_connect(struct session *s, const struct statement_words *w)
 {
     struct connect_storage *storage = mem_zalloc(sizeof(*storage));
+    struct options o = options_kept(client_settings_of(s->client));
     struct client *c = NULL;
-    const char *level = NULL;
+    struct err_text why;
 
     if (w->count != 1) {
         session_error(s, "please specify one address, such as http://host:4001");
     } else if (!storage) {
         session_error(s, "out of memory");
-    } else if (command_connect_client(s, w->all, NULL, storage, &c, &level) &&
-               connect_greet(s, c, "")) {
+    } else if (options_url_parse(&o, w->all, storage->url, &why) != 0 ||
+               connect_client(&c, &o, storage, &why) != 0) {
+        session_error(s, "%s", why.text);
+    } else if (connect_greet(s, c, "")) {
         client_destroy(s->client);
         mem_free(s->storage);
         s->client = c;
         s->storage = storage;
-        if (level)
-            command_consistency(s, &(struct statement_words){.count = 1, .all = level});
+        if (o.level)
+            command_consistency(s, &(struct statement_words){.count = 1, .all = o.level});
         return;
     }
     client_destroy(c);

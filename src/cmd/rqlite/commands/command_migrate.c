@@ -329,7 +329,7 @@ static void from_cluster(struct session *s, const char *url)
     struct connect_storage storage = {.url = ""};
     struct client *source = NULL;
 
-    if (!command_connect_client(s, url, getenv("RQLITE_MIGRATE_USER"), &storage, &source, NULL))
+    if (!command_connect_source(s, url, getenv("RQLITE_MIGRATE_USER"), &storage, &source))
         return;
     (void)snprintf(file, sizeof(file), "%s/rqlite-migrate-XXXXXX", folder ? folder : "/var/tmp");
     int fd = mkstemp(file);
