@@ -2364,6 +2364,50 @@ paths:
             text/plain:
               schema: {type: string}
         "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: runStatements
+      tags: [libSQL]
+      summary: Run statements with plain JSON values
+      x-permissions: [query]
+      description: >-
+        The statements run in order, up to the first error. They are one transaction only between `BEGIN` and `COMMIT`.
+        Writes also need the permission `execute`.
+      parameters:
+        - $ref: "#/components/parameters/database"
+        - $ref: "#/components/parameters/db_timeout"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [statements]
+              properties:
+                statements:
+                  type: array
+                  items:
+                    type: [string, object]
+                    required: [q]
+                    additionalProperties: false
+                    properties:
+                      q: {type: string}
+                      params: {type: [array, object, "null"]}
+            example: {statements: [{q: "SELECT * FROM pet WHERE id = ?", params: [1]}]}
+      responses:
+        "200":
+          description: For each statement, an object with `results` or with `error`; `null` after an error.
+          content:
+            application/json:
+              schema: {type: array, items: {type: [object, "null"]}}
+        "400": {$ref: "#/components/responses/HranaBadRequest"}
+        "401": {$ref: "#/components/responses/HranaUnauthorized"}
+        "404": {$ref: "#/components/responses/HranaNoDatabase"}
+        "500":
+          description: The request as a whole has failed.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/HranaError"}
+        "503": {$ref: "#/components/responses/HranaUnavailable"}
 
   /v3/pipeline:
     post:
@@ -2442,7 +2486,8 @@ paths:
         "200":
           description: >-
             One JSON object per line, although the content type is `application/json`. The first line has `baton`. Each
-            other line has the `type` `step_begin`, `row`, `step_end`, `step_error` or `error`.
+            other line has the `type` `step_begin`, `row`, `step_end` or `step_error`. The last line has the `type`
+            `replication_index`, or `error` if the batch as a whole has failed.
         "400": {$ref: "#/components/responses/HranaBadRequest"}
         "401": {$ref: "#/components/responses/HranaUnauthorized"}
         "404": {$ref: "#/components/responses/HranaNoDatabase"}

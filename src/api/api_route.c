@@ -4,6 +4,7 @@
  * tests/integration/api/test_openapi.py compares the routes with docs/reference/openapi.yaml. */
 #include "api_databases.h"
 #include "api_health.h"
+#include "api_hrana.h"
 #include "api_statements.h"
 #include <rq/node/identity.h>
 #include <rq/node/leases.h>
@@ -232,6 +233,8 @@ static void path_refuse(struct api_request *r)
         api_refuse_empty(r, ERR_NOT_FOUND, false);
 }
 
+static const struct api_route root_post_route = {
+    "/", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS, api_hrana_statements};
 static const struct api_route database_route = {
     "/databases/NAME",          CLUSTER,        EXACT,          true,
     GET | PUT | PATCH | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
@@ -325,6 +328,8 @@ static bool route_choose(struct api_request *r)
             return false;
         }
     }
+    if (r->route->handle == root_handle && r->message->method == HTTP_METHOD_POST)
+        r->route = &root_post_route;
     if (route_is_of_database(r->route))
         return api_choose_by_headers(r) && api_choose_by_host(r, route_is_of_libsql(r));
     /* The routes that manage a database refuse a header that names another one. */
