@@ -30,6 +30,8 @@ enum { RUNNER_PATH_BYTES = 4096, RUNNER_INTERFACES_MAX = 64 };
 struct runner {
     struct env *env;       /* from runner_init until runner_fini */
     struct daemon *daemon; /* from runner_start until runner_run returns */
+    /* The caller may set it after runner_init. */
+    void (*memory_limit_changed)(uint64_t bytes);
     /* The rest is private. */
     struct daemon_config config;
     int status;

@@ -120,6 +120,7 @@ static int run(const struct flags *f, const struct env_uv_log *log, const char *
     if (runner_init(&runner, f, args, (struct env_uv_config){.log = *log}, &why) != 0)
         return outcome_report(FLAGS_REFUSED, &why);
     mem_tune(runner.config.memory.limit);
+    runner.memory_limit_changed = mem_tune;
     profiles_create(f);
     int rc = descriptors_reserve(runner.env, &descriptors, &why);
     if (rc == 0)

@@ -1,4 +1,5 @@
 /* runner.c — creates the libuv environment, and runs one daemon in it. */
+#include <rq/platform/limits.h>
 #include <rq/runner.h>
 
 #include "host_info.h"
@@ -98,8 +99,6 @@ static void log_start(struct env *e, const struct flags *f, const char *const *a
 /* The result points into r. */
 static struct api_facts machine_inspect(struct runner *r, const char *const *args)
 {
-    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-
     if (uv_exepath(r->executable, &(size_t){sizeof(r->executable)}) != 0)
         r->executable[0] = '\0';
     if (gethostname(r->hostname, sizeof(r->hostname) - 1) != 0)
@@ -123,7 +122,7 @@ static struct api_facts machine_inspect(struct runner *r, const char *const *arg
         .pid = (uint32_t)getpid(),
         .ppid = (uint32_t)getppid(),
         .page_size = (uint32_t)sysconf(_SC_PAGESIZE),
-        .cpu_count = cpus > 0 ? (uint32_t)cpus : 1,
+        .cpu_count = platform_cpu_count(""),
     };
 }
 
@@ -172,6 +171,23 @@ static uint32_t http_connections(uint32_t by_descriptors, const struct mem_plan 
                                                      : by_descriptors;
 }
 
+/* Kubernetes and systemd can change the limit of a running process. */
+static void memory_limit_follow(struct env_timer *t)
+{
+    const struct runner *r = t->ctx;
+    const uint64_t limit = host_info_memory_max();
+
+    env_timer_arm(t, ENV_S_NS);
+    if (limit == 0 || limit == r->config.budget->plan.limit)
+        return;
+    const struct mem_plan plan = mem_plan_of(limit);
+    env_log(r->env, "rqlited", "the memory limit is now %llu MB, and the budget %llu MB",
+            (unsigned long long)limit >> 20, (unsigned long long)plan.budget >> 20);
+    mem_budget_replan(r->config.budget, &plan);
+    if (r->memory_limit_changed)
+        r->memory_limit_changed(limit);
+}
+
 int runner_start(struct runner *r, const struct descriptors *descriptors,
                  const struct daemon_observer *observer, struct err_text *why)
 {
@@ -193,7 +209,13 @@ int runner_start(struct runner *r, const struct descriptors *descriptors,
 
 int runner_run(struct runner *r)
 {
+    struct env_timer memory_timer;
+
+    env_timer_init(&memory_timer, r->env, memory_limit_follow, r);
+    if (r->config.budget)
+        env_timer_arm(&memory_timer, ENV_S_NS);
     env_uv_run(r->env);
+    env_timer_disarm(&memory_timer);
     if (!env_uv_halt_reason(r->env))
         daemon_destroy(r->daemon);
     r->daemon = NULL;

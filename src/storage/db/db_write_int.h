@@ -276,6 +276,8 @@ struct db_writer {
     } deferred_keys;       /* of the schema */
     uint64_t schema_bytes; /* db_schema_bytes when it was last measured; 0 without a budget */
     uint64_t cache_ns;     /* when the page cache was emptied */
+    /* mem_plan.write_cache when the connection was opened. */
+    uint64_t write_cache_bytes;
     struct db_limit limit;
     int64_t heap_bytes; /* what earlier steps of the transaction have not freed */
     int limit_rc;       /* ERR_TIMEOUT or ERR_CANCELED: the limit was reached */

@@ -11,6 +11,7 @@
  * The queries of a transaction (db_query.step) leave their read transaction open. */
 #include "db_int.h"
 
+#include <rq/db/memory.h>
 #include <rq/sql/message.h>
 #include <rq/wire/session.h>
 
@@ -113,7 +114,9 @@ void db_reader_close(struct db_reader *r)
 
 static uint64_t memory_max(const struct db_reader *r)
 {
-    return r->db->config.memory.limit ? r->db->config.memory.query : 0; /* 0: no limit */
+    const struct mem_plan *plan = db_memory_plan(&r->db->config);
+
+    return plan->limit ? plan->query : 0; /* 0: no limit */
 }
 
 /* Until db_heap_limit(0), this thread works for a query: large sorts go to temporary files. */

@@ -12,6 +12,8 @@
 #include "db_joined.h"
 #include "sql/db_capture_int.h"
 
+#include <rq/db/memory.h>
+
 enum {
     JOIN_NS = 20 * 1000 * 1000, /* for the batch, and then for the write that joins it last */
     DELETE_EXTRA_PAGES = 256,
@@ -548,6 +550,8 @@ static int indexes_renew(struct db *d, struct err_text *why)
 /* Opening reads the schema. A deletion must be possible also when the memory budget is used up. */
 static int writer_open_for(struct db *d, const struct db_batch *b, struct err_text *why)
 {
+    if (d->writer.conn && d->writer.write_cache_bytes != db_memory_plan(&d->config)->write_cache)
+        db_writer_close(d); /* the limit of the process has changed */
     if (d->writer.conn)
         return 0;
     if (b->count > 0 && !only_deletes(b->writes))

@@ -5,6 +5,7 @@
  * they have read. */
 #include "db_change_int.h"
 #include <rq/db/journal.h>
+#include <rq/db/memory.h>
 
 enum { KEEP_BYTES = 64 * 1024, JOURNAL_BYTES_MAX = 8 * 1024 * 1024 /* of one entry */ };
 
@@ -100,6 +101,7 @@ static int connect(struct db *d, struct err_text *why)
 
     ASSERT(!writer->conn);
     db_context_statement();
+    writer->write_cache_bytes = db_memory_plan(&d->config)->write_cache;
     int rc = db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &writer->conn, why);
     if (rc && db_exec_context()->machine_rc == 0)
         return ERR_SQL;
