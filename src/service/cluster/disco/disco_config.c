@@ -121,10 +121,16 @@ static const struct config_key consul_keys[] = {
     {},
 };
 
-static bool variable_is(const struct disco_settings *s, const char *name, bool value)
+/* A value that means neither is refused: it could be meant to turn TLS on. */
+static bool variable_bool(struct reading *r, const char *name, bool otherwise)
 {
-    const char *text = env_variable_text(s->env, name);
-    return strcmp(text, value ? "1" : "0") == 0 || strcmp(text, value ? "true" : "false") == 0;
+    const struct slice text = slice_str(env_variable_text(r->settings->env, name));
+
+    if (text.len == 0)
+        return otherwise;
+    if (r->rc == 0 && !text_is_one_of(text, "1 t true 0 f false"))
+        r->rc = err_set(r->why, ERR_INVALID, "the variable %s must be true or false", name);
+    return text_is_one_of(text, "1 t true");
 }
 
 static void read_tls(struct reading *r, const struct json_value *tls)
@@ -139,8 +145,8 @@ static void read_tls(struct reading *r, const struct json_value *tls)
     get_pem(r, tls, "ca_pem", &s->tls.ca_pem);
     get_pem(r, tls, "cert_pem", &s->tls.cert_pem);
     get_pem(r, tls, "key_pem", &s->tls.key_pem);
-    s->tls.no_verify =
-        config_bool(tls, "insecure_skip_verify") || variable_is(s, "CONSUL_HTTP_SSL_VERIFY", false);
+    s->tls.no_verify = config_bool(tls, "insecure_skip_verify") ||
+                       !variable_bool(r, "CONSUL_HTTP_SSL_VERIFY", true);
 }
 
 static int token_from_file(struct reading *r, const struct json_value *root, const char *path)
@@ -165,18 +171,21 @@ static int token_from_file(struct reading *r, const struct json_value *root, con
     return 0;
 }
 
-/* scheme: applies unless the address has its own. Returns false if the address is too long. */
-static bool endpoint_add(struct disco_settings *s, const char *scheme, struct slice address)
+/* has_tls: https also if the address says http. Returns false if the address is empty, is too long, or
+ * has another scheme. */
+static bool endpoint_add(struct disco_settings *s, bool has_tls, struct slice address)
 {
     char *dst = s->endpoints[s->endpoint_count++];
 
-    if (text_take(&address, "http://"))
-        scheme = "http";
     if (text_take(&address, "https://"))
-        scheme = "https";
+        has_tls = true;
+    else
+        (void)text_take(&address, "http://");
     while (address.len > 0 && address.data[address.len - 1] == '/')
         address.len--;
-    return snprintf(dst, DISCO_TEXT_MAX, "%s://%.*s", scheme, (int)address.len,
+    if (address.len == 0 || text_contains(address, ":/"))
+        return false;
+    return snprintf(dst, DISCO_TEXT_MAX, "%s://%.*s", has_tls ? "https" : "http", (int)address.len,
                     (const char *)address.data) < DISCO_TEXT_MAX;
 }
 
@@ -187,24 +196,30 @@ static int read_consul(struct reading *r, const struct json_value *root)
     const char *address = get_text(r, root, "address", "CONSUL_HTTP_ADDR");
     const char *scheme = get_text(r, root, "scheme", NULL);
     const char *token = get_text(r, root, "token", "CONSUL_HTTP_TOKEN");
-    const char *file = get_text(r, root, "token_file", "CONSUL_HTTP_TOKEN_FILE");
+    /* A file precedes a token, but the configuration precedes the variables. */
+    const bool has_own_token = config_text(root, "token")[0] != '\0';
+    const char *file =
+        get_text(r, root, "token_file", has_own_token ? NULL : "CONSUL_HTTP_TOKEN_FILE");
     const char *password = get_text(r, basic, "password", NULL);
-    const char *both = env_variable_text(s->env, "CONSUL_HTTP_AUTH"), *colon = strchr(both, ':');
+    const char *both = env_variable_text(s->env, "CONSUL_HTTP_AUTH");
 
     if (strncmp(config_text(root, "address"), "http", 4) == 0) /* only the variable may */
         return refuse(r, root, "address", "should not contain HTTP or HTTPS: use \"scheme\"");
-    scheme = text_or(scheme, variable_is(s, "CONSUL_HTTP_SSL", true) ? "https" : "http");
+    scheme = text_or(scheme, variable_bool(r, "CONSUL_HTTP_SSL", false) ? "https" : "http");
     if (!text_is_one_of(slice_str(scheme), "http https"))
         return refuse(r, root, "scheme", "must be http or https");
-    if (!endpoint_add(s, scheme, slice_str(text_or(address, "127.0.0.1:8500"))))
-        return refuse(r, root, "address", "is too long");
+    if (!endpoint_add(s, slice_equal_str_nocase(slice_str(scheme), "https"),
+                      slice_str(text_or(address, "127.0.0.1:8500"))))
+        return refuse(r, root, "address",
+                      "or CONSUL_HTTP_ADDR must be HOST:PORT; Unix sockets are not supported");
     s->datacenter = get_text(r, root, "datacenter", NULL);
     s->ns = get_text(r, root, "namespace", "CONSUL_NAMESPACE");
     s->partition = get_text(r, root, "partition", "CONSUL_PARTITION");
     s->user = get_text(r, basic, "username", NULL);
-    if (s->user[0] == '\0' && colon) {
-        s->user = arena_dup(&s->arena, both, (size_t)(colon - both));
-        password = colon + 1;
+    if (s->user[0] == '\0' && both[0] != '\0') {
+        const size_t len = strcspn(both, ":");
+        s->user = arena_dup(&s->arena, both, len);
+        password = both + len + (both[len] == ':');
     }
     if (!s->user)
         return err_set(r->why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
@@ -221,7 +236,9 @@ static const struct config_key etcd_keys[] = {
     {.name = "endpoints", .type = CONFIG_TEXTS},
     {.name = "username", .type = CONFIG_TEXT},
     {.name = "password", .type = CONFIG_TEXT},
+    {.name = "token", .type = CONFIG_TEXT},
     {.name = "dial-timeout", .type = CONFIG_DURATION},
+    {.name = "auto-sync-interval", .type = CONFIG_DURATION},
     /* These need no code. No connection stays idle, a message is far below any limit, a node repeats
      * a failed request at its own intervals, and an old etcd lacks the paths of /v3. */
     {.name = "dial-keep-alive-time", .type = CONFIG_DURATION},
@@ -240,22 +257,32 @@ static int read_etcd(struct reading *r, const struct json_value *root)
 {
     struct disco_settings *s = r->settings;
     const int64_t dial_ns = config_number(root, "dial-timeout", 0);
+    const int64_t sync_ns = config_number(root, "auto-sync-interval", 0);
 
     s->user = get_text(r, root, "username", NULL);
     (void)text_copy(s->password, sizeof(s->password),
                     slice_str(get_text(r, root, "password", NULL)));
+    s->etcd_token = config_text(root, "token");
+    if (s->etcd_token[0] != '\0' && s->user[0] != '\0')
+        return refuse(r, root, "token", "replaces username and password: remove one of them");
+    if (strpbrk(s->etcd_token, " \t\r\n"))
+        return refuse(r, root, "token", "must not contain white space");
     if (dial_ns < 0 || dial_ns > 3600 * (int64_t)ENV_S_NS)
         return refuse(r, root, "dial-timeout", "must be from 0 to 1h");
     s->dial_timeout_ms = (uint64_t)dial_ns / ENV_MS_NS;
+    if (sync_ns < 0)
+        return refuse(r, root, "auto-sync-interval", "must not be negative");
+    s->sync_interval_ns = (uint64_t)sync_ns;
     for (const struct json_value *v = json_first(json_field(root, "endpoints")); v; v = v->next) {
         if (s->endpoint_count == DISCO_ENDPOINTS_MAX)
             return config_refuse(r->why, v, NULL, "too many endpoints: list at most %d",
                                  DISCO_ENDPOINTS_MAX);
-        if (v->text.len == 0 || !endpoint_add(s, "http", v->text))
-            return config_refuse(r->why, v, NULL, "this endpoint is empty or too long");
+        if (!endpoint_add(s, false, v->text))
+            return config_refuse(r->why, v, NULL,
+                                 "an endpoint must be HOST:PORT, or a URL with http or https");
     }
     if (!root)
-        (void)endpoint_add(s, "http", slice_str("localhost:2379"));
+        (void)endpoint_add(s, false, slice_str("localhost:2379"));
     if (r->rc == 0 && s->endpoint_count == 0)
         return config_refuse(r->why, root, "endpoints",
                              "no available endpoints: set \"endpoints\"");
