@@ -14,6 +14,7 @@
 #include <rq/node/speed.h>
 #include <rq/util/text.h>
 
+#include "config_files.h"
 #include "data_dir.h"
 #include "facts.h"
 #include "flags_int.h"
@@ -966,6 +967,9 @@ int daemon_start(struct env *e, const struct daemon_config *config,
         strcmp(d->capture->config.sink_name, "stdout") == 0)
         rc = err_set(why, ERR_INVALID,
                      "-cdc-config: stdout is only for rqlited, not for the library");
+    const struct cluster_options cluster = cluster_options_of(d->flags);
+    if (rc == 0)
+        rc = config_files_check(e, d->flags, &cluster, why);
     if (rc == 0)
         rc = daemon_open_api(d, why);
     if (rc != 0) {
