@@ -215,7 +215,7 @@ static void auth_flags(const struct sim_server *v, struct sim_process *p)
     if (hashed % 2 == 0) { /* as during a rotation: each node proves one of two secrets */
         flag(p, "-node-secret-file=/etc/secret");
         file(p, "/etc/secret",
-             v->at % 2 ? "the first secret\nthe second secret\n"
+             v->at % 2 ? TEXT_FILE_MARK "the first secret\nthe second secret\n"
                        : " the second secret\r\n\nthe first secret");
     }
     flag(p, "-auth=/etc/users.json");

@@ -4,6 +4,7 @@
 #include "auth_int.h"
 
 #include <rq/util/base64.h>
+#include <rq/util/text_file.h>
 
 #include <cjson/cJSON.h>
 #include <openssl/err.h>
@@ -75,9 +76,11 @@ static bool pem_read(struct auth_jwt *j, struct slice text)
 int auth_jwt_create(struct slice text, const uint8_t key[AUTH_KEY_BYTES], struct auth_jwt **out,
                     struct err_text *why)
 {
-    struct auth_jwt *j = mem_zalloc(sizeof(*j));
     uint8_t raw[AUTH_JWT_MAX];
 
+    if (text_file_begin(&text, why) != 0)
+        return ERR_INVALID;
+    struct auth_jwt *j = mem_zalloc(sizeof(*j));
     if (!j)
         return err_set(why, ERR_NOMEM, "out of memory");
     memcpy(j->cache_key, key, AUTH_KEY_BYTES);

@@ -70,9 +70,9 @@ enum { PEER_SECRETS_MAX = 4, PEER_SECRET_MIN = 16, PEER_SECRET_MAX = 256 };
 struct peer_secrets {
     uint32_t count;
     struct peer_secret {
-        uint8_t bytes[PEER_SECRET_MAX];
+        uint8_t bytes[PEER_SECRET_MAX + 3];
         size_t len;
-    } at[PEER_SECRETS_MAX];
+    } at[2 * PEER_SECRETS_MAX]; /* each with and without a byte order mark */
 };
 /* text: one secret on each line; borrowed. White space around a secret and empty lines are ignored.
  * Returns 0 with count >= 1, or ERR_INVALID with `why`. Pure. */

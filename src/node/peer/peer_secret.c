@@ -13,28 +13,48 @@
 #include <rq/util/assert.h>
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
+#include <rq/util/text_file.h>
 
 #include <openssl/crypto.h>
 #include <openssl/hmac.h>
 
 enum { PROOF_BYTES = 32 };
 
+static void secret_add(struct peer_secrets *out, struct slice line, bool with_mark)
+{
+    struct peer_secret *secret = &out->at[out->count++];
+    const size_t start = with_mark ? strlen(TEXT_FILE_MARK) : 0;
+
+    memcpy(secret->bytes, TEXT_FILE_MARK, start);
+    memcpy(secret->bytes + start, line.data, line.len);
+    secret->len = start + line.len;
+}
+
+/* A node of release 1.3 takes a byte order mark for a part of the first secret, and so do the tags
+ * in its backups. So each secret is accepted with and without the mark, and the first is proved as
+ * the file has it. */
 int peer_secrets_parse(struct slice text, struct peer_secrets *out, struct err_text *why)
 {
+    const size_t file_bytes = text.len;
+
     out->count = 0;
-    while (text.len > 0) {
+    if (text_file_begin(&text, why) != 0)
+        return ERR_INVALID;
+    const bool has_mark = text.len < file_bytes;
+    for (uint32_t number = 1; text.len > 0; number++) {
         const struct slice line = slice_trim(text_cut(&text, '\n'));
         if (line.len == 0)
             continue;
         if (line.len < PEER_SECRET_MIN || line.len > PEER_SECRET_MAX)
             return err_set(
                 why, ERR_INVALID,
-                "a secret must have %d to %d characters; `openssl rand -hex 32` makes one",
-                PEER_SECRET_MIN, PEER_SECRET_MAX);
-        if (out->count == PEER_SECRETS_MAX)
-            return err_set(why, ERR_INVALID, "there are more than %d secrets", PEER_SECRETS_MAX);
-        memcpy(out->at[out->count].bytes, line.data, line.len);
-        out->at[out->count++].len = line.len;
+                "line %u: a secret must have %d to %d characters; `openssl rand -hex 32` makes one",
+                number, PEER_SECRET_MIN, PEER_SECRET_MAX);
+        if (out->count == 2 * PEER_SECRETS_MAX)
+            return err_set(why, ERR_INVALID, "line %u: there are more than %d secrets: remove one",
+                           number, PEER_SECRETS_MAX);
+        secret_add(out, line, has_mark);
+        secret_add(out, line, !has_mark);
     }
     return out->count > 0 ? 0 : err_set(why, ERR_INVALID, "the file contains no secret");
 }
