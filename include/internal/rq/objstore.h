@@ -67,6 +67,9 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out,
                   struct err_text *why) MUST_USE;
 void objstore_free(struct objstore *s); /* may be NULL */
+/* Checks only the keys and the types in a tree of config_parse. Returns 0 or ERR_INVALID. Pure. */
+struct json_value;
+int objstore_config_check(const struct json_value *root, struct err_text *why) MUST_USE;
 /* For OBJSTORE_BACKUP: creates a file in the directory of a store of the type "file". Returns 0, also if the
  * disk is full or the store has another type; else an error with `why`. run() */
 int objstore_write_test(struct objstore *s, struct err_text *why) MUST_USE;

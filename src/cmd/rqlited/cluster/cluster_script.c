@@ -2,10 +2,11 @@
  * has the files that the flags of the node name, so no other key leaves the folder. */
 #include "cluster_int.h"
 
+#include <rq/config.h>
+#include <rq/json/fields.h>
+#include <rq/objstore.h>
 #include <rq/util/base64.h>
 #include <rq/util/text.h>
-
-#include <cjson/cJSON.h>
 
 enum { FILES_MAX = 32 };
 
@@ -76,11 +77,11 @@ struct needs {
     const char *directory; /* of the backup; NULL: none */
 };
 
-/* path: NULL or "": none. An absolute path is that of a file which the host has. */
+/* path: "": none. An absolute path is that of a file which the host has. */
 static int file_note(struct cluster_folder *f, const char *path, struct needs *needs,
                      struct err_text *why)
 {
-    if (!path || path[0] == '\0' || path[0] == '/')
+    if (path[0] == '\0' || path[0] == '/')
         return 0;
     if (!cluster_text_is_of(path, NAME_CHARACTERS))
         return err_set(why, ERR_INVALID,
@@ -95,15 +96,12 @@ static int file_note(struct cluster_folder *f, const char *path, struct needs *n
     return 0;
 }
 
-static const char *member_text(const cJSON *object, const char *key)
-{
-    return cJSON_GetStringValue(cJSON_GetObjectItem(object, key));
-}
-
 /* Notes what the file of -auto-backup or -auto-restore names. */
 static int store_note(struct cluster_folder *f, const char *name, bool is_written,
                       struct needs *needs, struct err_text *why)
 {
+    const struct json_value *root;
+    struct err_text reason;
     struct slice text;
 
     if (name[0] == '\0' || name[0] == '/')
@@ -111,21 +109,23 @@ static int store_note(struct cluster_folder *f, const char *name, bool is_writte
     int rc = cluster_folder_read(f, name, &text, why);
     if (rc != 0)
         return rc;
-    cJSON *root = cJSON_ParseWithLength((const char *)text.data, text.len);
-    if (!root)
-        return err_set(why, ERR_INVALID, "%s/%s is not valid JSON", f->path, name);
-    const cJSON *sub = cJSON_GetObjectItem(root, "sub");
-    const char *directory = is_written ? member_text(sub, "dir") : NULL;
-    rc = file_note(f, member_text(root, "age_recipients_file"), needs, why);
-    rc = rc ? rc : file_note(f, member_text(root, "age_identity_file"), needs, why);
-    rc = rc ? rc : file_note(f, member_text(sub, "credentials_path"), needs, why);
-    if (rc == 0 && directory && !cluster_text_is_of(directory, PATH_CHARACTERS))
-        rc = err_set(why, ERR_INVALID, "dir in %s/%s must have no spaces or special characters",
-                     f->path, name);
-    if (directory)
-        needs->directory = cluster_folder_text(f, "%s", directory);
-    cJSON_Delete(root);
-    return rc;
+    /* Variables have their values only on the host. */
+    rc = config_parse(text, NULL, &f->texts, &root, &reason);
+    rc = rc ? rc : objstore_config_check(root, &reason);
+    if (rc != 0)
+        return err_set(why, rc, "%s/%s: %s", f->path, name, reason.text);
+    const struct json_value *sub = json_field(root, "sub");
+    const char *directory = is_written ? config_text(sub, "dir") : "";
+    rc = file_note(f, config_text(root, "age_recipients_file"), needs, why);
+    rc = rc ? rc : file_note(f, config_text(root, "age_identity_file"), needs, why);
+    rc = rc ? rc : file_note(f, config_text(sub, "credentials_path"), needs, why);
+    if (rc != 0 || directory[0] == '\0')
+        return rc;
+    if (!cluster_text_is_of(directory, PATH_CHARACTERS))
+        return err_set(why, ERR_INVALID, "dir in %s/%s must have no spaces or special characters",
+                       f->path, name);
+    needs->directory = directory;
+    return 0;
 }
 
 static int needs_find(struct cluster_folder *f, const struct flags *g, struct needs *needs,
@@ -174,7 +174,7 @@ static int owner_read(struct cluster_folder *f, const char *id, const char **out
                       struct err_text *why)
 {
     struct slice text;
-    const int rc = cluster_folder_read(f, "id", &text, why);
+    const int rc = cluster_folder_read_text(f, "id", &text, why);
 
     if (rc != 0)
         return rc;

@@ -93,7 +93,7 @@ static int retention_read(const struct json_value *root, struct objstore_config 
                                               "archive_backlog_size", "archive_merge_count", NULL};
 
     for (const char *const *key = of_segments; *key; key++)
-        if (json_field(root, *key))
+        if (json_field(root, *key) && !json_field(root, "archive"))
             return config_refuse(why, root, *key,
                                  "%s has no effect without the log archive: add \"archive\": "
                                  "true, or remove it",
@@ -267,24 +267,12 @@ static int encryption_read(struct env *e, const struct json_value *root, enum ob
     return rc == 0 && !may_download ? keys_compare(e, root, &c->recipients, why) : rc;
 }
 
-static int kind_read(struct objstore *s, const struct json_value *root, struct err_text *why)
+static const struct objstore_kind *kind_find(const char *type)
 {
-    const char *type = config_text(root, "type");
-
-    if (config_number(root, "version", 0) > 1)
-        return config_refuse(why, root, "version", "invalid version: it must be 1");
     for (size_t i = 0; kinds[i]; i++)
         if (strcmp(type, kinds[i]->type) == 0)
-            s->kind = kinds[i];
-    if (!s->kind)
-        return config_refuse(why, root, "type",
-                             "unsupported storage type: set \"type\" to s3, gcs or file");
-    if (!RQ_HAS_OBJECT_STORES && s->kind != &objstore_dir)
-        return config_refuse(why, root, "type",
-                             "the storage type \"%s\" is not supported in this build: use the "
-                             "type \"%s\", or build with -DRQ_WITH_OBJECT_STORES=ON",
-                             type, objstore_dir.type);
-    return 0;
+            return kinds[i];
+    return NULL;
 }
 
 static int sub_check(const struct objstore_kind *kind, const struct json_value *sub,
@@ -303,23 +291,41 @@ static int sub_check(const struct objstore_kind *kind, const struct json_value *
     return config_check(sub, kind->keys, why);
 }
 
+int objstore_config_check(const struct json_value *root, struct err_text *why)
+{
+    const int rc = config_check(root, root_keys, why);
+
+    if (rc != 0)
+        return rc;
+    const struct objstore_kind *kind = kind_find(config_text(root, "type"));
+    const struct json_value *sub = json_field(root, "sub");
+    if (config_number(root, "version", 0) > 1)
+        return config_refuse(why, root, "version", "invalid version: it must be 1");
+    if (!kind)
+        return config_refuse(why, root, "type",
+                             "unsupported storage type: set \"type\" to s3, gcs or file");
+    if (!RQ_HAS_OBJECT_STORES && kind != &objstore_dir)
+        return config_refuse(why, root, "type",
+                             "the storage type \"%s\" is not supported in this build: use the "
+                             "type \"%s\", or build with -DRQ_WITH_OBJECT_STORES=ON",
+                             kind->type, objstore_dir.type);
+    if (!sub)
+        return config_refuse(why, root, "sub", "sub is missing: add the settings of the store");
+    return sub_check(kind, sub, why);
+}
+
 static int root_read(struct objstore *s, const struct json_value *root, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
-    int rc = config_check(root, root_keys, why);
+    int rc = objstore_config_check(root, why);
 
-    rc = rc ? rc : kind_read(s, root, why);
     rc = rc ? rc : settings_read(root, use, config, why);
     if (rc == 0 && use != OBJSTORE_INSPECT_OWN_KEYS)
         rc = encryption_read(s->env, root, use, config, why);
     if (rc != 0)
         return rc;
+    s->kind = kind_find(config_text(root, "type"));
     const struct json_value *sub = json_field(root, "sub");
-    if (!sub)
-        return config_refuse(why, root, "sub", "sub is missing: add the settings of the store");
-    rc = sub_check(s->kind, sub, why);
-    if (rc != 0)
-        return rc;
     const int64_t part_bytes = config_number(sub, "part_size", 0);
     if (part_bytes < 0)
         return config_refuse(why, sub, "part_size", "part_size must not be negative");
@@ -372,8 +378,9 @@ static int file_parse(struct env *e, const char *path, enum objstore_use use,
         rc = objstore_parse(e, buf_slice(&text), use, config, out, &reason);
         if (rc != 0)
             (void)err_set(why, rc, "failed to %s: %s: %.400s",
-                          backup ? "parse auto-backup file" : "create storage client", path,
-                          reason.text);
+                          has_restore_settings(use) ? "create storage client"
+                                                    : "parse auto-backup file",
+                          path, reason.text);
     }
     buf_fini(&text);
     return rc;
