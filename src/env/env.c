@@ -548,6 +548,12 @@ bool env_file_is_pipe(struct env *e, const char *path)
     return path && env_file_stat(e, path, &facts) == 0 && facts.kind == ENV_KIND_OTHER;
 }
 
+const char *env_variable_text(struct env *e, const char *name)
+{
+    const char *value = env_variable(e, name);
+    return value ? value : "";
+}
+
 int env_file_load(struct env *e, const char *path, struct buf *out, struct err_text *why)
 {
     ASSERT(path != NULL);

@@ -310,9 +310,6 @@ void env_listener_close(struct env_listener *l); /* frees l; accepted() is not c
  * run(). */
 const char *env_variable(struct env *e, const char *name);
 const char *env_variable_text(struct env *e, const char *name); /* the same; "": it is not set */
-/* Append text to out, with $NAME and ${NAME} replaced by the values of environment variables
- * (docs/reference/operations.md §1.1). Returns 0 or out->failed. LOOP and run(). */
-int env_expand(struct env *e, struct slice text, struct buf *out) MUST_USE;
 /* Append a small file of the operator, such as a configuration or a certificate, to out; the
  * maximum size of out is the limit. The file may be a pipe. Returns 0; ERR_TOO_BIG, or an
  * error of env_file_open, with a text such as "open PATH: no such file or directory"; then out may
