@@ -315,6 +315,7 @@ if(BUILD_TESTING)
   rq_tests(archive LINK rq_api rq_env_sim LONG archive)
   target_include_directories(archive_test_archive PRIVATE $<TARGET_PROPERTY:rq_node,RQ_FOLDERS>) # its model reads applied entries
   rq_tests(backup LINK rq_env_sim LONG auto)
+  rq_tests(recovery)
   rq_tests(cluster LINK rq_api rq_env_sim LONG bootstrap_loop)
   rq_tests(daemon LINK rq_env_sim)
   rq_tests(embed)

@@ -131,7 +131,7 @@ def test_bad_files(cluster):
     """D9.11"""
     broken = cluster.credentials("broken.json", {"username": "bob", "perms": "all"})
     missing = ["-auth", os.path.join(cluster.root, "none.json")]
-    for name, flags, message in [("broken", broken, "failed to get credential store: entry 1: perms is not an array"),
+    for name, flags, message in [("broken", broken, "broken.json: line 1, column 22: perms must be an array"),
                                ("missing", missing, "none.json: no such file or directory")]:
         node = cluster.node(name, flags=flags).start()
         assert node.process.wait(20) == 1, f"exit status {node.process.returncode}"

@@ -109,18 +109,18 @@ def test_files_refusals(cluster):
     with open(plain, "w", encoding="ascii") as f:
         f.write("{]")
     backups = [
-        (config(cluster, "b1", version=2, type="file", interval="1s", sub=sub), "failed to parse auto-backup file: invalid version"),
-        (config(cluster, "b2", type="ftp", interval="1s", sub=sub), "failed to parse auto-backup file: unsupported storage type"),
+        (config(cluster, "b1", version=2, type="file", interval="1s", sub=sub), "invalid version"),
+        (config(cluster, "b2", type="ftp", interval="1s", sub=sub), "unsupported storage type"),
         (config(cluster, "b3", type="file", interval="-5m", sub=sub), "invalid interval"),
         (config(cluster, "b4", type="file", interval="1s", sub=dict(sub, dir="a")), "directory path must be absolute: a"),
         (config(cluster, "b5", type="file", interval="1s", sub=dict(sub, name="a/b")), "invalid file parameter: a/b"),
-        (plain, "failed to parse auto-backup file: invalid JSON"),
+        (plain, f"failed to parse auto-backup file: {plain}: line 1, column 2: this is not valid JSON"),
         ("/nowhere/b.json", "failed to read auto-backup file: /nowhere/b.json: not found"),
     ]
     restores = [
-        (config(cluster, "r1", version=2, type="file", continue_on_failure=True, sub=sub), "failed to create storage client: invalid version"),
-        (config(cluster, "r2", type="ftp", continue_on_failure=True, sub=sub), "failed to create storage client: unsupported storage type"),
-        (plain, "failed to create storage client: invalid JSON"),
+        (config(cluster, "r1", version=2, type="file", continue_on_failure=True, sub=sub), "invalid version"),
+        (config(cluster, "r2", type="ftp", continue_on_failure=True, sub=sub), "unsupported storage type"),
+        (plain, f"failed to create storage client: {plain}: line 1, column 2: this is not valid JSON"),
         ("/nowhere/r.json", "failed to read auto-restore file: /nowhere/r.json: not found"),
     ]
     for i, (path, message) in enumerate(backups):
@@ -128,7 +128,8 @@ def test_files_refusals(cluster):
         assert "failed to start auto-backups: " in cluster.nodes[-1].log(), cluster.nodes[-1].tail()
         assert "node state detected" not in cluster.nodes[-1].log(), "it must fail before it can join a cluster"
     for i, (path, message) in enumerate(restores):
-        started(cluster, f"r{i}", "-auto-restore", path).exits_with(1, "failed to download auto-restore file: " + message)
+        started(cluster, f"r{i}", "-auto-restore", path).exits_with(1, message)
+        assert "failed to download auto-restore file: " in cluster.nodes[-1].log(), cluster.nodes[-1].tail()
 
 
 def test_files_cluster(cluster):

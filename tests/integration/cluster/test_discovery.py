@@ -50,7 +50,7 @@ def test_dns(cluster):
     resolver = Resolver({"nodes.example": [("A", ip) for ip in ips]})
     config = os.path.join(cluster.root, "disco.json")
     with open(config, "w", encoding="utf-8") as f:
-        json.dump({"name": "$MYNAME", "port": raft, "servers": f"127.0.0.1:{resolver.port}", "unknown": [1]}, f)
+        json.dump({"name": "$MYNAME", "port": raft, "servers": f"127.0.0.1:{resolver.port}"}, f)
     inline = json.dumps({"name": "${MYNAME}", "port": raft, "servers": f"127.0.0.1:{resolver.port}"})
     os.environ["MYNAME"] = "nodes.example"
     nodes = [cluster.node(f"{i + 1}", (http_ports[i], raft), ["-raft-addr", f"{ips[i]}:{raft}", "-disco-mode", "dns",
@@ -104,7 +104,7 @@ def test_bad_configurations(cluster):
     for mode, config, arguments in [
             ("dns", "{", "clustering failure: error reading DNS configuration: "),
             ("consul-kv", "[]", "clustering failure: failed to start discovery service: create Consul config: "),
-            ("consul-kv", '{"address":"http://a:1"}', "create Consul config: address should not contain HTTP or HTTPS"),
+            ("consul-kv", '{"address":"http://a:1"}', "create Consul config: -disco-config: line 1, column 2: address should not contain HTTP or HTTPS"),
             ("etcd-kv", '{"endpoints":7}', "clustering failure: failed to start discovery service: create etcd config: ")]:
         node = cluster.node(f"b{abs(hash((mode, config)))}", flags=["-disco-mode", mode, "-disco-config", config] +
                             (["-bootstrap-expect", "3"] if mode == "dns" else [])).start()

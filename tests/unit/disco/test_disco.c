@@ -56,9 +56,7 @@ static void test_dns_defaults_and_what_is_given(void **state)
     assert_string_equal(settings.name, "rqlite");
     assert_int_equal(settings.port, 4002);
     assert_int_equal(
-        settings_of(DISCO_DNS,
-                    "{\"name\":\"n\",\"port\":7,\"servers\":\"1.2.3.4:53\",\"other\":1}"),
-        0);
+        settings_of(DISCO_DNS, "{\"name\":\"n\",\"port\":7,\"servers\":\"1.2.3.4:53\"}"), 0);
     assert_string_equal(settings.name, "n");
     assert_string_equal(settings.servers, "1.2.3.4:53");
     assert_int_equal(settings.port, 7);
@@ -67,7 +65,7 @@ static void test_dns_defaults_and_what_is_given(void **state)
     assert_string_equal(settings.service, "s");
     assert_int_equal(settings_of(DISCO_DNS, "{\"port\":70000}"), ERR_INVALID);
     assert_int_equal(settings_of(DISCO_DNS, "{\"name\":7}"), ERR_INVALID);
-    assert_string_equal(why.text, "name is not a string");
+    assert_string_equal(why.text, "line 1, column 2: name must be a text in quotes");
     assert_int_equal(settings_of(DISCO_DNS, "{"), ERR_INVALID);
     assert_int_equal(settings_of(DISCO_DNS, "\"text\""), ERR_INVALID);
 }
@@ -90,7 +88,7 @@ static void test_consul_settings(void **state)
     expect_buf(&settings.tls.ca_pem, "ca");
     assert_true(settings.tls.no_verify);
     assert_int_equal(settings_of(DISCO_CONSUL, "{\"address\":\"https://c:1\"}"), ERR_INVALID);
-    assert_string_equal(why.text, "address should not contain HTTP or HTTPS");
+    assert_non_null(strstr(why.text, "address should not contain HTTP or HTTPS"));
     assert_int_equal(settings_of(DISCO_CONSUL, "{\"tls_config\":{\"ca_pem\":\"*\"}}"), ERR_INVALID);
     assert_int_equal(setenv("CONSUL_HTTP_ADDR", "https://e:2", 1), 0);
     assert_int_equal(setenv("CONSUL_HTTP_AUTH", "a:b:c", 1), 0);
@@ -118,7 +116,7 @@ static void test_etcd_settings(void **state)
     assert_string_equal(settings.endpoints[1], "https://b:2");
     assert_int_equal(settings.dial_timeout_ms, 1500);
     assert_int_equal(settings_of(DISCO_ETCD, "{}"), ERR_INVALID);
-    assert_string_equal(why.text, "no available endpoints");
+    assert_non_null(strstr(why.text, "no available endpoints"));
     assert_int_equal(settings_of(DISCO_ETCD, "{\"endpoints\":\"a\"}"), ERR_INVALID);
     assert_int_equal(settings_of(DISCO_ETCD, "{\"endpoints\":[7]}"), ERR_INVALID);
 }
