@@ -1,6 +1,7 @@
 /* api.c — creates, starts and stops the HTTP server. */
 #include "api_int.h"
 
+#include <rq/http/host.h>
 #include <rq/node/writers.h>
 #include <rq/util/text.h>
 
@@ -21,12 +22,14 @@ static int api_config_copy(struct api *a, const struct api_config *config)
     if (!a->bind_addr || !a->adv_addr || !a->raft_addr || !a->version)
         return ERR_NOMEM;
     a->allow_origin = config->allow_origin;
+    a->allow_hosts = config->allow_hosts;
     a->databases.domain = text_or(config->database_domain, NULL);
     a->facts = config->facts;
     a->monitor = config->monitor;
     a->history = config->history;
     /* These still point to memory of the caller. Each may be NULL. */
     const char **texts[] = {&a->allow_origin,
+                            &a->allow_hosts,
                             &a->databases.domain,
                             &a->facts.release,
                             &a->facts.dir,
@@ -190,6 +193,8 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     }
     if (a->listener)
         env_log(e, "http", "service listening on %s", env_listener_addr(a->listener));
+    if (!a->listener || !http_host_is_loopback(env_listener_addr(a->listener)))
+        a->allow_hosts = NULL;
     *out = a;
     return 0;
 }

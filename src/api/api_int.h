@@ -380,6 +380,7 @@ struct api {
     struct env_listener *listener;
     struct arena arena; /* holds the strings below */
     const char *bind_addr, *adv_addr, *raft_addr, *version, *allow_origin;
+    const char *allow_hosts; /* as in api_config, but also NULL if the port is not on loopback */
     struct api_monitor monitor;
     struct api_history history;
     struct api_facts facts;

@@ -2,10 +2,47 @@
  * api_route.c for every request.
  *
  * CORS only keeps a page from reading a response. A browser still sends a POST of a form, and opens
- * a WebSocket, so without this check any page could use a node that the browser can reach. */
+ * a WebSocket, so without this check any page could use a node that the browser can reach. A site
+ * that points its own name at the node passes that check, so the name in Host is checked too. */
 #include "api_int.h"
 
+#include <rq/http/host.h>
 #include <rq/util/text.h>
+
+/* ---- Host ------------------------------------------------------------------------------------ */
+
+static bool is_configured_host(const struct api *a, struct slice name)
+{
+    const char *const addresses[] = {a->bind_addr, a->adv_addr, a->raft_addr};
+
+    for (size_t i = 0; i < sizeof(addresses) / sizeof(addresses[0]); i++)
+        if (slice_equal_nocase(name, http_host_name(slice_str(addresses[i]))))
+            return true;
+    for (struct slice rest = slice_str(a->allow_hosts); rest.len > 0;) {
+        const struct slice allowed = http_host_name(slice_trim(text_cut(&rest, ',')));
+        if (slice_equal_str(allowed, "*") || slice_equal_nocase(name, allowed))
+            return true;
+    }
+    return a->databases.domain && http_host_is_in(name, slice_str(a->databases.domain));
+}
+
+static bool is_foreign_host(const struct api_request *r)
+{
+    const struct api *a = r->conn->api;
+
+    if (!a->allow_hosts)
+        return false;
+    const struct slice name = http_host_name(http_header_value(r->message, "Host"));
+    if (http_host_is_fixed(name) || is_configured_host(a, name))
+        return false;
+    /* A request that a member has relayed has no address, and was checked there. */
+    if (!http_host_is_loopback(env_stream_peer(r->conn->stream)))
+        return false;
+    /* A page has no credentials, so it gains nothing if every database demands some. */
+    return auth_queue_allows_now(a->auth_queue, &(struct auth_request){.perms = AUTH_LIST});
+}
+
+/* ---- Origin ---------------------------------------------------------------------------------- */
 
 /* Returns true if the origin is a scheme followed by this host and port. */
 static bool origin_is_of(struct slice origin, struct slice host)
@@ -23,7 +60,7 @@ static bool is_own_page(const struct http_message *m, struct slice origin)
            http_header_find(m, "X-Rqlite-Console") != NULL;
 }
 
-bool api_origin_refuses(struct api_request *r)
+static bool is_foreign_origin(const struct api_request *r)
 {
     const struct slice origin = http_header_value(r->message, "Origin");
     const char *allowed = r->conn->api->allow_origin;
@@ -33,10 +70,20 @@ bool api_origin_refuses(struct api_request *r)
     if (allowed && (strcmp(allowed, "*") == 0 || slice_equal_str(origin, allowed)))
         return false;
     /* A browser loads the scripts of the console with an Origin, but without the console's header. */
-    if (slice_begins_with(r->path, API_CONSOLE_STATIC))
-        return false;
-    /* Not 401: no credentials can make up for the origin. */
-    api_reply_error(r, 403, wire_refusal(ERR_DENIED),
-                    "this origin is not allowed: see -http-allow-origin");
-    return true;
+    return !slice_begins_with(r->path, API_CONSOLE_STATIC);
+}
+
+bool api_origin_refuses(struct api_request *r)
+{
+    const char *refusal = NULL;
+
+    if (is_foreign_host(r))
+        refusal =
+            "this host name is not allowed: use localhost, or start the node with the name in "
+            "-http-allow-host";
+    else if (is_foreign_origin(r))
+        refusal = "this origin is not allowed: see -http-allow-origin";
+    if (refusal) /* not 401: no credentials can make up for it */
+        api_reply_error(r, 403, wire_refusal(ERR_DENIED), refusal);
+    return refusal != NULL;
 }

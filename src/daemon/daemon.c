@@ -895,6 +895,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .raft_addr = f->raft_adv_addr,
         .version = d->config.version,
         .allow_origin = f->http_allow_origin,
+        .allow_hosts = f->http_verify_client ? NULL : f->http_allow_host,
         .database_domain = f->database_domain,
         .creates_databases = f->database_auto_create,
         .libsql_local_reads = f->libsql_local_reads,

@@ -13,6 +13,7 @@ enum { PATHS_BYTES_MAX = 64 * 1024 };
  * need an HTTP port; and those whose value is a path. */
 static const char of_process[] = "version log-timezone cpu-profile mem-profile trace-profile";
 static const char of_http[] =
+    "http-allow-host "
     "http-adv-addr http-allow-origin http-cert http-key http-verify-client http-verify-common-name "
     "http-pprof libsql-local-reads "
     "database-domain database-auto-create write-queue-capacity write-queue-batch-size "

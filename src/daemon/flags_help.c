@@ -36,6 +36,7 @@ static const struct help help_table[] = {
     {"http-adv-addr", "address of the HTTP API that is advertised; unset: -http-addr"},
     {"http-allow-origin", "the other origin whose web pages may use the node, or *; unset: none"},
     {"http-pprof", "serve /debug/pprof, which has only the command line"},
+    {"http-allow-host", "further host names of a node on loopback without credentials, or *"},
     {"database-domain", "the host NAME.DOMAIN chooses the database NAME; unset: no host does"},
     {"database-auto-create", "create a database at its first use, if the user may create it"},
     {"libsql-local-reads", "libSQL's clients read this node's copy, without asking the leader"},

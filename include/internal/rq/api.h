@@ -119,6 +119,8 @@ struct api_config {
     const char *raft_addr;    /* value of X-RQLITE-RAFT-ADDR */
     const char *version;      /* "v10.…" */
     const char *allow_origin; /* NULL: no header */
+    /* Further names in Host for a port on loopback, with commas between them. NULL: any name. */
+    const char *allow_hosts;
     const char
         *database_domain;     /* the host NAME.domain chooses a database; NULL or "": none does */
     bool creates_databases;   /* at their first use */

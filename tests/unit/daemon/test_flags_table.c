@@ -22,6 +22,7 @@
     X("http-allow-origin", TEXT, "")                                                               \
     X("http-pprof", BOOL, "false")                                                                 \
     X("query-log", TEXT, "")                                                                       \
+    X("http-allow-host", TEXT, "")                                                                 \
     X("database-domain", TEXT, "")                                                                 \
     X("database-auto-create", BOOL, "false")                                                       \
     X("libsql-local-reads", BOOL, "false")                                                         \

@@ -24,6 +24,7 @@
     X(TEXT, http_adv_addr, "http-adv-addr", "")                                                    \
     X(TEXT, http_allow_origin, "http-allow-origin", "")                                            \
     X(BOOL, http_pprof, "http-pprof", false)                                                       \
+    X(TEXT, http_allow_host, "http-allow-host", "")                                                \
     X(TEXT, database_domain, "database-domain", "")                                                \
     X(BOOL, database_auto_create, "database-auto-create", false)                                   \
     X(BOOL, libsql_local_reads, "libsql-local-reads", false)                                       \
