@@ -3,6 +3,7 @@
 #include "flags_int.h"
 
 #include <rq/util/assert.h>
+#include <rq/util/mask.h>
 #include <rq/util/text.h>
 
 #include <stdio.h>
@@ -44,13 +45,13 @@ const struct cli_flag *flags_row_find(const char *name, size_t len)
 static enum flags_outcome refuse_rest(int argc, const char *const *argv, int at,
                                       struct err_text *why)
 {
-    char rest[300] = "";
+    char rest[300] = "", shown[sizeof(rest)], dir[150];
     size_t len = 0;
     for (int i = at + 1; i < argc && len < sizeof(rest); i++)
         len += (size_t)snprintf(rest + len, sizeof(rest) - len, "%s%s", i > at + 1 ? " " : "",
-                                argv[i]);
-    err_set(why, ERR_INVALID, "arguments after data directory (%.150s) are not accepted ([%s])",
-            argv[at], rest);
+                                mask_argument(argv[i], shown, sizeof(shown)));
+    err_set(why, ERR_INVALID, "arguments after data directory (%s) are not accepted ([%s])",
+            mask_argument(argv[at], dir, sizeof(dir)), rest);
     return FLAGS_PLAIN;
 }
 

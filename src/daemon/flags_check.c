@@ -5,6 +5,7 @@
 #include <rq/archive.h>
 #include <rq/cluster.h>
 #include <rq/http.h>
+#include <rq/util/mask.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>
 #include <strings.h>
@@ -68,6 +69,26 @@ static int check_extensions(const struct flags *f, bool (*path_exists)(const cha
         if (!path_exists(path))
             REFUSE(why, "extension path does not exist: %s", path);
     }
+    return 0;
+}
+
+/* Later errors would repeat the value, which may be the content of the file, with its secrets. */
+static int check_files(const struct flags *f, bool (*path_exists)(const char *path),
+                       struct err_text *why)
+{
+    const bool is_webhook = strstr(f->cdc_config, "://") && !strchr(f->cdc_config, '{');
+    const struct {
+        const char *name, *path;
+    } files[] = {{"auth", f->auth},
+                 {"auto-backup", f->auto_backup},
+                 {"auto-restore", f->auto_restore},
+                 {"cdc-config", is_webhook ? "" : f->cdc_config}};
+    char shown[1024];
+
+    for (size_t i = 0; path_exists && i < sizeof(files) / sizeof(files[0]); i++)
+        if (strcmp(mask_argument(files[i].path, shown, sizeof(shown)), files[i].path) != 0 &&
+            !path_exists(files[i].path))
+            REFUSE(why, "-%s needs the name of a file, not %.200s", files[i].name, shown);
     return 0;
 }
 
@@ -138,6 +159,8 @@ static int join_split(struct flags *f, struct err_text *why)
     size_t len = strlen(f->join);
     if (len >= sizeof(f->join_text))
         REFUSE(why, "-join is too long");
+    if (strchr(f->join, '@')) /* they would not be used, but every message would show them */
+        REFUSE(why, "-join must not contain credentials: use -auth and -join-as");
     memcpy(f->join_text, f->join, len + 1);
     char *at = f->join_text;
     while (len > 0 && at != NULL) {
@@ -275,6 +298,8 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct e
                           domain[strcspn(domain, ":/*, ")] != '\0'))
         REFUSE(why, "-database-domain must be a name like db.example.com, without a port");
     int rc = check_extensions(f, path_exists, why); /* 2 */
+    if (rc == 0)
+        rc = check_files(f, path_exists, why);
     if (rc == 0)
         rc = check_pairs(f, why);
     if (rc != 0)

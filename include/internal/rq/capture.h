@@ -18,9 +18,9 @@ struct capture {
     const char *ca_file, *cert_file, *key_file, *server_name; /* NULL: none */
     bool insecure;
     uint64_t timeout_ns;
-    void *filter;          /* a pcre2_code; NULL: all tables */
-    void *filter_memory;   /* a pcre2_general_context; NULL: no filter */
-    struct buf masked_url; /* the endpoint without its password, NUL-terminated; may be empty */
+    void *filter;         /* a pcre2_code; NULL: all tables */
+    void *filter_memory;  /* a pcre2_general_context; NULL: no filter */
+    char masked_url[320]; /* the endpoint as /status shows it; may be empty */
 };
 
 /* value: borrowed until capture_destroy; "": *out is NULL. Reads files, so call it only at the

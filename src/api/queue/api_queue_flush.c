@@ -11,6 +11,7 @@
 
 #include <rq/node/version.h>
 #include <rq/node/writers.h>
+#include <rq/sql/redact.h>
 
 enum {
     RETRY_MS = 1000,
@@ -22,9 +23,11 @@ enum {
 
 /* ---- end of an attempt ----------------------------------------------------------------------- */
 
-static void failure_log(struct api_queued *d, uint64_t sequence, struct slice error)
+static void failure_log(struct api_queued *d, uint64_t sequence, const struct api_queue_result *own)
 {
     enum { SHOWN_BYTES_MAX = 400 };
+    const bool is_of_sql = own->failure.rc == 0 || own->failure.rc == ERR_SQL;
+    const struct slice error = is_of_sql ? sql_redact_error(own->error) : own->error;
 
     env_log_limited(d->api->env, &d->api->databases.queue_failures_limit, ENV_LOG_WARN, "http",
                     "queued write %llu%s%s has an error: %.*s", (unsigned long long)sequence,
@@ -46,7 +49,7 @@ static bool requests_end(struct api_queued *d, struct api_queue_result result)
         has_failed = true;
         d->api->counters[API_COUNT_QUEUED_REQUESTS_FAILED]++;
         if (!is_reported)
-            failure_log(d, m.sequence, own.error);
+            failure_log(d, m.sequence, &own);
     }
     return has_failed;
 }

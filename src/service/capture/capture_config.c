@@ -258,7 +258,6 @@ void capture_destroy(struct capture *c)
 {
     if (!c)
         return;
-    buf_fini(&c->masked_url);
     pcre2_code_free(c->filter);
     pcre2_general_context_free(c->filter_memory);
     arena_fini(&c->arena);

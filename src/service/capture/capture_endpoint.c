@@ -7,6 +7,7 @@
 
 #include <rq/env_fetch.h>
 #include <rq/limits.h>
+#include <rq/util/mask.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -84,27 +85,15 @@ static bool host_port_is_valid(const char *host)
     return port <= UINT16_MAX && strcspn(rest, "/?#") == 0;
 }
 
-/* Sets masked_url: the endpoint without its password, and with a path. */
-static int url_mask(struct capture *c, struct err_text *why)
+static bool url_is_valid(const char *url)
 {
-    const char *url = c->endpoint, *authority = strstr(url, "://") + 3;
-    const char *path = authority + strcspn(authority, "/?#");
-    const char *at = memchr(authority, '@', (size_t)(path - authority));
-    const char *colon = at ? memchr(authority, ':', (size_t)(at - authority)) : NULL;
-    const char *shown = colon ? at : url;
-    bool valid = host_port_is_valid(at ? at + 1 : authority);
+    const char *authority = strstr(url, "://") + 3;
+    const char *at = memchr(authority, '@', strcspn(authority, "/?#"));
 
     for (const char *p = url; *p != '\0'; p++)
-        valid = valid && (uint8_t)*p > ' ' && *p != 0x7f;
-    if (!valid)
-        return err_set(why, ERR_INVALID, "endpoint is not a valid URL");
-    buf_init(&c->masked_url, strlen(url) + sizeof("xxxxx/") + 1);
-    if (colon)
-        (void)buf_printf(&c->masked_url, "%.*s:xxxxx", (int)(colon - url), url);
-    (void)buf_append(&c->masked_url, shown, (size_t)(path - shown));
-    (void)buf_append_str(&c->masked_url, *path == '/' ? "" : "/");
-    int rc = buf_append(&c->masked_url, path, strlen(path) + 1);
-    return rc ? err_set(why, rc, "%s", err_text_of(rc)) : 0;
+        if ((uint8_t)*p <= ' ' || *p == 0x7f)
+            return false;
+    return host_port_is_valid(at ? at + 1 : authority);
 }
 
 /* The files are read again for each connection. */
@@ -128,10 +117,11 @@ int capture_endpoint_open(struct capture *c, struct err_text *why)
 {
     if (strncasecmp(c->endpoint, "https://", 8) == 0 ||
         strncasecmp(c->endpoint, "http://", 7) == 0) {
-        int rc = url_mask(c, why);
+        if (!url_is_valid(c->endpoint))
+            return err_set(why, ERR_INVALID, "endpoint is not a valid URL");
         c->config.post = http_post;
-        c->config.sink_name = (const char *)buf_slice(&c->masked_url).data;
-        return rc ? rc : tls_check(c, why);
+        c->config.sink_name = mask_url(c->endpoint, c->masked_url, sizeof(c->masked_url));
+        return tls_check(c, why);
     }
     if (strcasecmp(c->endpoint, "stdout") == 0)
         c->config.post = stdout_post;

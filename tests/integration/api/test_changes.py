@@ -121,7 +121,7 @@ def changes(node, query):
 def test_delivery(cluster):
     r = Receiver()
     node = start(cluster, "one", {"endpoint": r.url.replace("//", "//u:secret@"), "service_id": "s"}, "-on-disk")
-    assert "u:xxxxx@" in status(node)["sink"], status(node)
+    assert "//xxxxx@" in status(node)["sink"], status(node)
     r.faults = [201, 204, 301, 400, 500]  # O3.12
     insert(node)
     r.wait(1)
@@ -240,8 +240,8 @@ def test_nofollow_has_acknowledged_writes(cluster):
     index = changes(node, "after=0")[-1]["index"]
     body = '["INSERT INTO a VALUES(12345)"]'
     with socket.create_connection(("127.0.0.1", node.http), 30) as s:  # pipelined, so the second request follows at once
-        s.sendall(f"POST /db/execute HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}"
-                  f"GET /db/changes?nofollow&after={index} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
+        s.sendall(f"POST /db/execute HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}"
+                  f"GET /db/changes?nofollow&after={index} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".encode())
         responses = s.makefile("rb").read()
     assert b":12345" in responses, responses
     stop(node)

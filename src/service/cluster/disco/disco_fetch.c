@@ -3,6 +3,7 @@
 
 #include <rq/http.h>
 #include <rq/util/clamp.h>
+#include <rq/util/mask.h>
 #include <rq/util/text.h>
 
 enum { TOTAL_MS = 5000, CONNECT_MS = 3000 };
@@ -95,7 +96,11 @@ int disco_fetch(const struct disco_settings *s, const atomic_bool *abort, struct
     if (rc == 0)
         rc = env_fetch(s->env, &f, abort, &reason);
     x->status = rc ? 0 : f.status;
-    return rc ? err_set(why, rc, "%s %s: %s", x->method, x->url, reason.text) : 0;
+    if (rc == 0)
+        return 0;
+    char masked[sizeof(x->url)];
+    const char *url = strchr(x->url, '@') ? mask_url(x->url, masked, sizeof(masked)) : x->url;
+    return err_set(why, rc, "%s %s: %s", x->method, url, reason.text);
 }
 
 /* ---- DNS ------------------------------------------------------------------------------------- */
