@@ -352,9 +352,10 @@ struct api_drain { /* api_drain.c */
     } phase;
     bool has_balancer;
     uint64_t since_ns, limit_ns; /* of the present wait */
+    uint64_t request_ns;         /* the last request of a client for a database; 0: none */
     struct api_removal {         /* api_drain_for_removal */
         uint64_t until_ns;       /* the node is not ready until then */
-        bool awaits_balancers;   /* else it waits for streams */
+        bool awaits_balancers;   /* else it waits for requests and streams to end */
     } removal;
     struct env_timer timer;
     void (*done)(void *ctx);
@@ -792,6 +793,8 @@ static inline void api_latency_add(const struct api_request *r, const struct nod
 static inline int api_submit(struct api *a, const struct node_request *request,
                              node_reply_fn *reply, void *ctx, uint64_t *ticket)
 {
+    if (!request->health)
+        a->drain.request_ns = env_now_ns(a->env);
     return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_OPEN;
 }
 

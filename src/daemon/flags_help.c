@@ -54,6 +54,8 @@ static const struct help help_table[] = {
                           "signed, as libSQL's server does"},
     {"node-secret-file",
      "file with a secret that other nodes must know; during a rotation, several on separate lines"},
+    {"raft-insecure", "let nodes without a secret connect to the Raft port, although this node has "
+                      "credentials or -node-secret-file"},
 
     {NULL, "Security: TLS"},
     {"http-cert", "PEM certificate; with -http-key the API uses HTTPS"},

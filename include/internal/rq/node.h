@@ -59,7 +59,13 @@ struct node_config {
         /* Their environment (tls_net); NULL: that of the node. Borrowed until node_destroy. */
         struct env *net;
         const struct peer_secrets *secrets; /* as in struct peer_config */
-        uint32_t accepted_max;              /* on raft_bind; 0: LIMIT_PEER_CONNECTIONS */
+        bool secret_is_optional;            /* as in struct peer_config */
+        /* No user can permit a join or a notice, so its sender must have proven the secret. */
+        bool joins_need_secret;
+        /* Programs without credentials can connect. While this node has a leader, it therefore ignores
+         * the Raft messages of other nodes that are not members. */
+        bool distrusts_strangers;
+        uint32_t accepted_max; /* on raft_bind; 0: LIMIT_PEER_CONNECTIONS */
         /* -cluster-connect-timeout: for nodes that are not members yet; 0: 30 s. Members are
          * dialled repeatedly, for at most 2 s each time. */
         uint64_t connect_timeout_ms;
@@ -522,13 +528,18 @@ bool node_bootstrap_awaits_restore(const struct node *n);
 /* Returns true if a handshake in the last minute has shown that a cluster may exist already. The caller
  * must not create one then. */
 bool node_bootstrap_is_postponed(const struct node *n);
-enum { NODE_FOUND_BY_MS = 20 * 1000 };
+/* Request a reservation from the node at raft_addr, which may be this one. done() is called exactly
+ * once. rc 0: it is in no cluster, and will help no other node to create one; ERR_BUSY: it refuses. */
+int node_reserve(struct node *n, const char *raft_addr, uint64_t timeout_ms,
+                 void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
+/* Reservations expire, so the caller must have the last one NODE_RESERVE_BY_MS after its first request. */
+enum { NODE_RESERVE_BY_MS = 20 * 1000, NODE_FOUND_BY_MS = 20 * 1000 };
 /* Request a reservation from all of them: they will bootstrap only with this node. done() is called
  * exactly once. rc 0: granted; the result of node_bootstrap_members is valid for NODE_FOUND_BY_MS,
  * and the bootstrap must begin within that time, or a new reservation is necessary. ERR_BUSY:
- * another node bootstraps, or will; ERR_TIMEOUT: it took too long; other errors: a node was not
- * reached and was removed from the set. Immediate ERR_BUSY, ERR_NOT_READY: incomplete, a request is
- * running, or not open. timeout_ms: for each node. */
+ * another node bootstraps, or will; other errors: a node was not reached and was removed from the
+ * set. Immediate ERR_BUSY, ERR_NOT_READY: incomplete, a request is running, or not open. timeout_ms:
+ * for each node. */
 int node_bootstrap_start(struct node *n, uint64_t timeout_ms,
                          void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 

@@ -38,6 +38,7 @@
     X(TEXT, raft_adv_addr, "raft-adv-addr", "")                                                    \
     X(TEXT, auth_jwt_key_file, "auth-jwt-key-file", "")                                            \
     X(TEXT, node_secret_file, "node-secret-file", "")                                              \
+    X(BOOL, raft_insecure, "raft-insecure", false)                                                 \
     X(TEXT, node_ca_cert, "node-ca-cert", "")                                                      \
     X(TEXT, node_cert, "node-cert", "")                                                            \
     X(TEXT, node_key, "node-key", "")                                                              \
