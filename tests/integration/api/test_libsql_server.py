@@ -401,7 +401,7 @@ def test_long_tokens_work_on_every_route(cluster):
 def test_tokens(cluster):
     old, new, path = Key(cluster, "old"), Key(cluster, "new"), pathlib.Path(cluster.root, "keys")
     path.write_bytes(old.raw + b"\n")
-    nodes = cluster.three(["-auth-jwt-key-file", str(path)])
+    nodes = cluster.three(["-auth-jwt-key-file", str(path), *cluster.secret()])
     node = next(node for node in nodes if node is not wait_leader(nodes))
     now = int(time.time())
     assert execute(node, "CREATE TABLE t(a)", token=old.sign(exp=now + 600)) == []
