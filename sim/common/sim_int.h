@@ -622,6 +622,8 @@ bool sim_members_learner_is_too_slow(struct sim *s);
  * disk. */
 void sim_members_rejoin_missing(struct sim *s); /* restart them with -join */
 bool sim_members_settled(struct sim *s);
+/* Returns true if v may be a read replica, although its plan is that of a voter. */
+bool sim_members_was_demoted(const struct sim_server *v);
 
 /* sim_node_leave.c */
 void sim_node_leave_create(struct sim *s);

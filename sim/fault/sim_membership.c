@@ -1,9 +1,10 @@
 /* sim_membership.c — removes members by name through any node, also the leader and two at once, and
- * adds them again later with the data on their disk.
+ * adds them again later with the data on their disk. Sometimes a voter is only demoted, and promoted later.
  *
  * At least one voter remains. A removed node continues to run, because it may not have received the
  * removal. */
 #include "sim_int.h"
+#include <rq/node/role.h>
 #include <rq/util/assert.h>
 #include <rq/util/clamp.h>
 #include <stdlib.h>
@@ -16,15 +17,23 @@ struct removal {
     struct sim_server *by, *member;
 };
 
+struct role_order {
+    struct sim_server *leader, *member;
+    bool votes;
+};
+
 struct sim_members {
     bool healed;            /* sim_members_heal has brought all nodes back */
     bool had_longest_pause; /* of a leader's writer, during sim_members_await */
     struct prng rng;
     struct removal removals[SIM_NODES_MAX]; /* the last removal requested through each node */
     bool away[SIM_NODES_MAX];               /* removal requested, rejoin not requested yet */
+    struct role_order roles[SIM_NODES_MAX][SIM_NODES_MAX]; /* the last one, by leader and member */
+    bool was_demoted[SIM_NODES_MAX]; /* its demotion was requested at some time */
     struct member_back {
         struct sim *sim;
         struct sim_server *server;
+        bool is_demoted; /* instead of removed */
     } back[SIM_NODES_MAX];
 };
 
@@ -56,6 +65,44 @@ void sim_membership_remove(struct sim *s, struct sim_server *by, struct sim_serv
         host_post(by->host, 0, removal_run, r);
 }
 
+/* ---- roles ----------------------------------------------------------------------------------- */
+
+static void role_changed(void *ctx, int rc, const char *why)
+{
+    struct sim *s = ctx;
+
+    (void)why;
+    s->result->families[SIM_FAMILY_MEMBER] += rc == 0;
+}
+
+static void role_run(struct env *e, void *ctx)
+{
+    const struct role_order *o = ctx;
+
+    (void)e;
+    if (o->leader->node && o->leader->open)
+        node_role_change(o->leader->node, slice_str(o->member->name), o->votes, 5000, role_changed,
+                         o->leader->sim);
+}
+
+/* Does nothing while there is no leader. */
+static void role_request(struct sim *s, struct sim_server *member, bool votes)
+{
+    struct sim_server *leader = sim_leader(s);
+
+    if (!leader || !host_up(leader->host))
+        return;
+    struct role_order *o = &s->members->roles[leader->at][member->at];
+    *o = (struct role_order){leader, member, votes};
+    s->members->was_demoted[member->at] |= !votes;
+    host_post(leader->host, 0, role_run, o);
+}
+
+bool sim_members_was_demoted(const struct sim_server *v)
+{
+    return v->sim->members->was_demoted[v->at];
+}
+
 /* ---- rejoin ---------------------------------------------------------------------------------- */
 
 static void back(void *ctx)
@@ -63,7 +110,11 @@ static void back(void *ctx)
     struct member_back *b = ctx;
 
     b->sim->members->away[b->server->at] = false;
-    if (!b->sim->members->healed) /* a restart would disturb the final checks */
+    if (b->sim->members->healed) /* a restart would disturb the final checks */
+        return;
+    if (sim_members_was_demoted(b->server))
+        role_request(b->sim, b->server, true);
+    if (!b->is_demoted)
         sim_server_rejoin(b->server);
 }
 
@@ -88,8 +139,12 @@ static bool remove_one(struct sim *s, struct sim_server *member)
     if (!member || (voters <= 1 && sim_conf_votes(s, member)))
         return false;
     m->away[member->at] = true;
-    sim_membership_remove(s, by, member);
-    m->back[member->at] = (struct member_back){s, member};
+    const bool demotes = !member->plan->replica && prng_chance_ppm(&m->rng, 250000);
+    if (demotes)
+        role_request(s, member, false);
+    else
+        sim_membership_remove(s, by, member);
+    m->back[member->at] = (struct member_back){s, member, demotes};
     world_after(s->world, prng_range(&m->rng, 1, 40) * timeout_ns / 4, back, &m->back[member->at]);
     return true;
 }
@@ -230,7 +285,10 @@ void sim_members_rejoin_missing(struct sim *s)
     (void)sim_go(s, 10 * ENV_S_NS, has_leader);
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         struct sim_server *v = &s->servers[i];
-        if (!is_back(s, v) || v->rejoins)
+        if (sim_members_was_demoted(v) && sim_conf_has(s, v) && !sim_conf_votes(s, v) &&
+            !v->rejoins)
+            role_request(s, v, true);
+        else if (!is_back(s, v) || v->rejoins)
             sim_server_rejoin(v);
         else if (v->open)
             (void)host_call(v->host, shutdown_inspect, v);
