@@ -318,7 +318,7 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32
     char path[PATH_BYTES];
 
     int rc = format_marker_check(e, dir, version_max, &reason);
-    rc = rc ? rc : old_directory_check(e, dir, &reason);
+    rc = rc ? rc : old_directory_check_start(e, dir, &reason);
     if (rc)
         return err_set(why, rc, "failed to open store: %s", reason.text);
     rc = env_dir_list(e, path_of(&c, "raft", path), raft_visit, &c);

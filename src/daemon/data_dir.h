@@ -23,7 +23,7 @@ struct data_dir {
  *   returns  0 and *out; otherwise why contains the complete log line
  *            ERR_EXISTS: files of another program were found, and nothing was changed
  *            ERR_VERSION: the same for data of a cluster version above version_max, or from before
- *            release 1.2 */
+ *            release 1.0 */
 int data_dir_claim(struct env *e, const char *dir, const struct flags *f, uint32_t version_max,
                    struct data_dir *out, struct err_text *why) MUST_USE;
 

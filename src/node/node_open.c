@@ -10,6 +10,7 @@
  * the entries that this contains. If the saved index is beyond the log, a catch-up ended just before a
  * crash: the log is then deleted, as it would have been without the crash. */
 #include "node_int.h"
+#include <rq/node/old_directory.h>
 #include <rq/snapshot_store.h>
 
 static int entry_refuse_newer(struct node *n, uint64_t index)
@@ -145,15 +146,31 @@ static int open_snapshot(struct node *n)
     return rc;
 }
 
+/* *converts: the position is from the snapshot of release 1.0 or 1.1, and not stored yet. */
+static int open_catalog(struct node *n, bool *converts)
+{
+    int rc = old_directory_rename(n->env, n->dir, &n->start.why);
+
+    rc = rc ? rc : catalog_save_load(n, &n->start.why);
+    if (rc || n->saved.term != 0)
+        return rc;
+    rc = old_directory_position(n->env, n->dir, &n->catalog, &n->saved, &n->start.why);
+    *converts = n->saved.index > 0;
+    return rc;
+}
+
 /* The log must continue at the saved index. */
-static int fit_log(struct node *n)
+static int fit_log(struct node *n, bool converts)
 {
     struct log_store_recovered *recovered = &n->start.recovered;
-    const uint64_t index = n->saved.index, term = n->saved.term;
+    const uint64_t index = n->saved.index;
     const uint64_t log_term =
         recovered->compacted_index == index ? recovered->compacted_term : n->start.saved_term;
 
-    if (recovered->compacted_index > index)
+    if (converts && n->saved.term == 0)
+        n->saved.term = log_term;
+    const uint64_t term = n->saved.term;
+    if (recovered->compacted_index > index || (index > 0 && term == 0))
         return err_set(&n->start.why, ERR_CORRUPT,
                        "%.300s/databases: the catalog is missing, or older than the log. Put it "
                        "back; or empty the data directory and join the cluster again",
@@ -161,7 +178,7 @@ static int fit_log(struct node *n)
     const bool agrees = log_term == term;
     PROBE(INSTALL_INTERRUPTED, !agrees);
     /* The last sync of the catalog may have failed, so it is stored again before the log is deleted. */
-    int rc = agrees ? 0 : catalog_save_store_again(n, &n->start.why);
+    int rc = agrees && !converts ? 0 : catalog_save_store_again(n, &n->start.why);
     if (rc)
         return rc;
     /* The node knew this term, but crashed before it was durable. So it has sent no vote in it. */
@@ -207,6 +224,16 @@ static int log_check_length(struct node *n)
         n->dir, (unsigned long long)recovered->last_index, (unsigned long long)stored);
 }
 
+/* The configurations of a former cluster precede all others. */
+static void former_confs_drop(struct node *n)
+{
+    const struct wire_conf *latest = node_conf(n);
+    const uint64_t cluster_id = n->start.recovered.identity.cluster_id;
+
+    if (latest && old_directory_conf_is_former(latest, &n->saved.conf, cluster_id))
+        conf_list_truncate(&n->replication.confs, n->saved.index + 1);
+}
+
 /* Release 1.2 kept the configuration of a recovery in this file, until its first leader had appended one. */
 static int old_recovery_check(struct node *n, const char *log_dir)
 {
@@ -222,7 +249,7 @@ static int old_recovery_check(struct node *n, const char *log_dir)
         return 0;
     return err_set(&n->start.why, ERR_VERSION,
                    "%.300s is in a recovery that release 1.2 has begun: run the node with that "
-                   "release until its cluster has a leader",
+                   "release until its cluster accepts writes",
                    n->dir);
 }
 
@@ -285,6 +312,7 @@ static int open_log(struct node *n)
 {
     char path[DB_PATH_MAX + 32];
     struct log_store_config config = {.dir = path};
+    bool converts = false;
 
     ASSERT(!n->locks.directory);
     int rc = env_dir_create(n->env, n->dir);
@@ -298,7 +326,7 @@ static int open_log(struct node *n)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_load_remove_leftovers(n);
     migration_remove_leftovers(n);
-    rc = catalog_save_load(n, &n->start.why);
+    rc = open_catalog(n, &converts);
     if (rc == 0)
         rc = open_snapshot(n);
     if (rc)
@@ -312,9 +340,11 @@ static int open_log(struct node *n)
     config.spare_count = spare_count(n);
     rc = replay_log(n, &config);
     if (rc == 0)
-        rc = fit_log(n);
-    if (rc == 0)
-        rc = old_recovery_check(n, path);
+        rc = fit_log(n, converts);
+    if (rc)
+        return rc;
+    former_confs_drop(n);
+    rc = old_recovery_check(n, path);
     if (rc == 0)
         rc = succession_open(n, &n->start.why);
     if (rc == 0)

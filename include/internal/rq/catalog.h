@@ -124,9 +124,9 @@ struct catalog_files {
 void catalog_database_dir(const char *data_dir, uint64_t id, char *out, size_t cap);
 /* Read the stored catalog into c, whose index is 0. f: with env and data_dir. Delete no log entry because of
  * it before it was stored again: its last sync may have failed.
- *   returns  0 and *saved, which has zeros if no catalog was stored; ERR_VERSION: it is from
- *            release 1.1 or a newer release; ERR_CORRUPT: both copies are damaged; the errors of
- *            files. why names them. */
+ *   returns  0 and *saved, which has zeros if no catalog was stored, and only an index if release 1.1
+ *            has stored it; ERR_VERSION: it is from a newer release; ERR_CORRUPT: both copies are
+ *            damaged; the errors of files. why names them. */
 int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalog_position *saved,
                        struct err_text *why) MUST_USE;
 /* Store the result of catalog_encode durably. saved: the stored snapshots of its databases contain all

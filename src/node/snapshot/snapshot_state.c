@@ -3,8 +3,8 @@
  *   | 'RQS3' | database id | unused | db state … |
  *     u32      u64           u64
  *
- * A database keeps a snapshot of release 1.1 until it changes, also in a converted directory, on a new
- * member and in backups. So the layouts of that release are still read:
+ * A database keeps a snapshot of release 1.0 or 1.1 until it changes, also in a converted directory, on
+ * a new member and in backups. So the layouts of those releases are read too:
  *
  *   | 'RQS1' | conf index or database id | conf bytes | conf … | db state … |
  *   | 'RQS2' | conf index                | conf bytes | conf … | db state … | first database index | */
@@ -26,23 +26,30 @@ int snapshot_state_encode(const struct snapshot_state *state, struct buf *out)
     return buf_append_slice(out, state->db_state);
 }
 
-static int previous_decode(struct slice bytes, uint32_t magic, struct snapshot_state *out)
+static bool is_previous(struct slice bytes)
 {
-    const size_t tail_bytes = magic == MAGIC_2 ? sizeof(uint64_t) : 0;
-    struct wire_conf conf;
+    return bytes.len >= sizeof(uint32_t) &&
+           (get_u32(bytes.data) == MAGIC_1 || get_u32(bytes.data) == MAGIC_2);
+}
+
+static int previous_decode(struct slice bytes, struct snapshot_state *out,
+                           struct snapshot_state_raft *raft)
+{
+    const size_t tail_bytes = get_u32(bytes.data) == MAGIC_2 ? sizeof(uint64_t) : 0;
 
     if (bytes.len < PREVIOUS_HEAD_BYTES + tail_bytes)
         return ERR_CORRUPT;
     const size_t conf_bytes = get_u32(bytes.data + PREVIOUS_AT_CONF_BYTES);
     const struct slice body =
         slice_of(bytes.data + PREVIOUS_HEAD_BYTES, bytes.len - PREVIOUS_HEAD_BYTES - tail_bytes);
-    if (conf_bytes > body.len || wire_conf_get(slice_of(body.data, conf_bytes), &conf))
+    if (conf_bytes > body.len || wire_conf_get(slice_of(body.data, conf_bytes), &raft->conf))
         return ERR_CORRUPT;
-    if (conf.version != CLUSTER_VERSION_FIRST) /* these layouts are older than any other */
+    if (raft->conf.version != CLUSTER_VERSION_FIRST) /* these layouts are older than any other */
         return ERR_CORRUPT;
+    raft->conf_index = get_u64(bytes.data + PREVIOUS_AT_CONF_INDEX);
+    raft->first_database_index = tail_bytes ? get_u64(body.data + body.len) : 0;
     /* Only `default` had members. The others had their id in place of the index. */
-    out->database_id =
-        conf.count > 0 ? WIRE_DEFAULT_ID : get_u64(bytes.data + PREVIOUS_AT_CONF_INDEX);
+    out->database_id = raft->conf.count > 0 ? WIRE_DEFAULT_ID : raft->conf_index;
     out->db_state = slice_of(body.data + conf_bytes, body.len - conf_bytes);
     return 0;
 }
@@ -52,14 +59,21 @@ int snapshot_state_decode(struct slice bytes, struct snapshot_state *out)
     *out = (struct snapshot_state){0};
     if (bytes.len < sizeof(uint32_t))
         return ERR_CORRUPT;
-    const uint32_t magic = get_u32(bytes.data);
-    if (magic == MAGIC_1 || magic == MAGIC_2)
-        return previous_decode(bytes, magic, out);
-    if (magic != MAGIC) /* the record around it has a checksum, so this is no damage */
+    if (is_previous(bytes))
+        return previous_decode(bytes, out, &(struct snapshot_state_raft){0});
+    if (get_u32(bytes.data) !=
+        MAGIC) /* the record around it has a checksum, so this is no damage */
         return ERR_VERSION;
     if (bytes.len < HEAD_BYTES)
         return ERR_CORRUPT;
     out->database_id = get_u64(bytes.data + AT_DATABASE);
     out->db_state = slice_of(bytes.data + HEAD_BYTES, bytes.len - HEAD_BYTES);
     return 0;
+}
+
+int snapshot_state_decode_raft(struct slice bytes, struct snapshot_state_raft *out)
+{
+    if (!is_previous(bytes))
+        return ERR_NOT_FOUND;
+    return previous_decode(bytes, &(struct snapshot_state){0}, out);
 }

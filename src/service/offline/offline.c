@@ -44,7 +44,7 @@ static int directory_check(const struct offline *o, struct err_text *why)
     if (rc)
         return rc;
     if (exists(o, "raft.db") ||
-        !(exists(o, "raft") || exists(o, "snapshot") || exists(o, "databases")))
+        !(exists(o, "raft") || exists(o, o->default_snapshot_name) || exists(o, "databases")))
         return err_set(why, ERR_NOT_FOUND, "%s is not a data directory of this program", dir);
     return 0;
 }
@@ -58,7 +58,9 @@ static int catalog_read(struct opening *s)
     bool has_bad_copy;
 
     (void)catalog_add_default(&s->catalog);
-    const int rc = catalog_files_read(&files, &s->catalog, &s->saved, &has_bad_copy, s->why);
+    int rc = catalog_files_read(&files, &s->catalog, &s->saved, &has_bad_copy, s->why);
+    if (rc == 0 && s->saved.term == 0)
+        rc = old_directory_position(o->config.env, o->config.dir, &s->catalog, &s->saved, s->why);
     if (offline_is_damage(rc)) {
         offline_report(o, OFFLINE_PROBLEM, NULL, "%s", s->why->text);
         s->saved = (struct catalog_position){0};
@@ -185,7 +187,7 @@ static int database_describe(struct opening *s, struct found_database *d)
     const struct snapshot_reader_facts *facts = snapshot_reader_facts(reader);
     d->shown.index = d->shown.snapshot_index = facts->metadata.index;
     d->shown.bytes = (uint64_t)facts->metadata.set[SNAPSHOT_MAIN].page_count * WIRE_PAGE_BYTES;
-    (void)offline_path(o, id, "snapshot", path);
+    (void)offline_path(o, id, offline_snapshot_name(o, id), path);
     if (facts->metadata.index < least_index) {
         offline_report(o, OFFLINE_PROBLEM, d, "%s: the snapshot of entry %" PRIu64 " is missing",
                        path, least_index);
@@ -257,6 +259,7 @@ int offline_open(const struct offline_config *config, struct offline **out, stru
     struct opening s = {.offline = o, .why = &reason};
 
     o->config = *config;
+    o->default_snapshot_name = old_directory_snapshot_name(config->env, config->dir);
     buf_init(&s.ids, CATALOG_BYTES_MAX);
     int rc = directory_check(o, &reason);
     rc = rc ? rc : offline_log_open(o, &reason);

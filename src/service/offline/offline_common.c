@@ -65,6 +65,11 @@ const char *offline_path(const struct offline *o, uint64_t id, const char *name,
     return out;
 }
 
+const char *offline_snapshot_name(const struct offline *o, uint64_t id)
+{
+    return id == WIRE_DEFAULT_ID ? o->default_snapshot_name : "snapshot";
+}
+
 static int state_decode(const struct snapshot_metadata *m, uint64_t id, const char *dir,
                         struct snapshot_state *state, struct err_text *why)
 {
@@ -89,8 +94,9 @@ int offline_snapshot_open(const struct offline *o, uint64_t id, struct snapshot_
 
     *out = NULL;
     *state = (struct snapshot_state){0};
-    int rc = snapshot_reader_open(o->config.env, offline_path(o, id, "snapshot", dir),
-                                  offline_path(o, id, "db.sqlite", main_path), out, why);
+    int rc =
+        snapshot_reader_open(o->config.env, offline_path(o, id, offline_snapshot_name(o, id), dir),
+                             offline_path(o, id, "db.sqlite", main_path), out, why);
     if (rc == 0 && snapshot_reader_facts(*out)->metadata.index > 0)
         rc = state_decode(&snapshot_reader_facts(*out)->metadata, id, dir, state, why);
     if (rc) {

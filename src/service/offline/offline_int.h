@@ -32,7 +32,8 @@ struct found_database {
 struct offline {
     struct offline_config config;
     struct offline_node node;
-    struct log_store *log; /* NULL: there is none */
+    const char *default_snapshot_name; /* of the folder with the snapshot of `default` */
+    struct log_store *log;             /* NULL: there is none */
     /* One for each entry. At first the id of its database; after offline_log_link, the index of the
      * next entry of that database, or 0. */
     uint64_t *links;
@@ -67,6 +68,8 @@ struct found_database *offline_find(const struct offline *o, uint64_t id); /* NU
 /* Writes the path of a name in the directory of a database, and returns out. */
 const char *offline_path(const struct offline *o, uint64_t id, const char *name,
                          char out[OFFLINE_PATH_BYTES]);
+/* Returns the name of the folder with its snapshot. */
+const char *offline_snapshot_name(const struct offline *o, uint64_t id);
 /* As snapshot_reader_open. *state borrows from *out; it is zeroed if there is no snapshot. */
 int offline_snapshot_open(const struct offline *o, uint64_t id, struct snapshot_reader **out,
                           struct snapshot_state *state, struct err_text *why) MUST_USE;

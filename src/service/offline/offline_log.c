@@ -7,6 +7,7 @@
 #include "offline_int.h"
 
 #include <rq/log_store/read_only.h>
+#include <rq/node/old_directory.h>
 #include <rq/util/newer.h>
 
 int offline_log_open(struct offline *o, struct err_text *why)
@@ -96,11 +97,12 @@ struct scan {
 static int entry_classify(void *ctx, uint64_t index, const struct wire_entry *e)
 {
     const struct scan *s = ctx;
+    struct offline_node *node = &s->offline->node;
     uint64_t *link = offline_link(s->offline, index);
     struct wire_conf conf;
     struct wire_cmd cmd;
 
-    s->offline->node.last_term = e->term;
+    node->last_term = e->term;
     *link = LINK_NO_EFFECT;
     if (e->kind == RAFT_ENTRY_CONF && index > s->conf_index) {
         const int rc = wire_conf_get(e->payload, &conf);
@@ -108,7 +110,8 @@ static int entry_classify(void *ctx, uint64_t index, const struct wire_entry *e)
             return rc;
         if (conf.version > CLUSTER_VERSION_MAX)
             return ERR_VERSION;
-        s->offline->node.conf = conf;
+        if (!old_directory_conf_is_former(&conf, &node->conf, node->identity.cluster_id))
+            node->conf = conf;
     }
     if (e->kind != RAFT_ENTRY_NORMAL)
         return 0;

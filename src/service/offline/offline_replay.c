@@ -372,17 +372,15 @@ static int database_save(struct replay *r, struct env_file *file)
     return rc;
 }
 
-enum { MAIN_NAME_BYTES = sizeof("snapshot/0123456789abcdef.main") };
+enum { MAIN_NAME_BYTES = sizeof("0123456789abcdef.main") };
 
 static void main_file_seen(void *newest, const char *name)
 {
     struct slice suffix = slice_str(name);
-    char path[MAIN_NAME_BYTES];
 
-    (void)snprintf(path, sizeof(path), "snapshot/%.21s", name);
     if (text_cut(&suffix, '.').len == 16 && slice_equal_str(suffix, "main") &&
-        strcmp(path, newest) > 0)
-        memcpy(newest, path, sizeof(path));
+        strcmp(name, newest) > 0)
+        memcpy(newest, name, MAIN_NAME_BYTES);
 }
 
 /* Without a record nothing can be verified or applied, but the main file is still an SQLite database.
@@ -390,12 +388,15 @@ static void main_file_seen(void *newest, const char *name)
 static struct env_file *unverified_open(struct replay *r)
 {
     struct offline_database *d = &r->database->shown;
-    char name[MAIN_NAME_BYTES] = "", path[OFFLINE_PATH_BYTES];
+    const char *folder = offline_snapshot_name(r->offline, d->record.id);
+    char newest[MAIN_NAME_BYTES] = "", name[64] = "db.sqlite", path[OFFLINE_PATH_BYTES];
     struct env_file *file = NULL;
 
-    (void)!env_dir_list(r->env, offline_path(r->offline, d->record.id, "snapshot", path),
-                        main_file_seen, name);
-    (void)offline_path(r->offline, d->record.id, text_or(name, "db.sqlite"), path);
+    (void)!env_dir_list(r->env, offline_path(r->offline, d->record.id, folder, path),
+                        main_file_seen, newest);
+    if (newest[0] != '\0')
+        (void)snprintf(name, sizeof(name), "%s/%s", folder, newest);
+    (void)offline_path(r->offline, d->record.id, name, path);
     d->state = OFFLINE_MISSING;
     d->index = 0;
     if (env_file_open(r->env, path, ENV_FILE_READONLY | ENV_FILE_SHARED, &file) == 0 &&

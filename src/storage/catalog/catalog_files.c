@@ -7,8 +7,8 @@
  *            u32      u32      u64      u64           u64      2 × u64
  *
  * The checksum covers what follows it. Later formats keep the places of the checksum and the length, and
- * seed the checksum with their magic too, so that this program can tell them from damage. For the same
- * reason it verifies the checksums of release 1.1, whose 'RQC1' and 'RQC2' it refuses.
+ * seed the checksum with their magic too, so that this program can tell them from damage. The formats
+ * of release 1.1 are only read: 'RQC2' has no position, and 'RQC1' has no origin either.
  *
  * The copies follow rq/util/two_copies.h. A load writes nothing, and a store can be repeated after a
  * failure. So either copy can be the one that is not durable, and a store begins with that one. The
@@ -20,7 +20,6 @@
 #include <rq/util/hex.h>
 #include <rq/util/mem.h>
 #include <rq/util/newer.h>
-#include <rq/util/older.h>
 #include <rq/util/search.h>
 #include <rq/util/two_copies.h>
 #include <stdio.h>
@@ -151,14 +150,13 @@ static int copies_decode(struct catalog_files *f, const struct copy copies[2], s
         f->weak_copy = two_copies_other(durable);
 
     const struct copy *copy = &copies[durable];
-    if (get_u32(copy->head) == MAGIC_1 || get_u32(copy->head) == MAGIC_2)
-        return err_set(why, ERR_VERSION, "%.200s " OLDER_TEXT, f->data_dir);
     f->number = copy->number;
     saved->index = get_u64(copy->head + AT_SAVED);
-    f->origin = (struct catalog_origin){.index = get_u64(copy->head + AT_ORIGIN),
-                                        .term = get_u64(copy->head + AT_ORIGIN + 8)};
+    if (get_u32(copy->head) != MAGIC_1)
+        f->origin = (struct catalog_origin){.index = get_u64(copy->head + AT_ORIGIN),
+                                            .term = get_u64(copy->head + AT_ORIGIN + 8)};
     struct slice rest = slice_of(copy->bytes, copy->len);
-    if (catalog_position_take(&rest, saved) != 0)
+    if (get_u32(copy->head) == MAGIC && catalog_position_take(&rest, saved) != 0)
         return ERR_CORRUPT;
     return catalog_merge(c, rest, true) == 0 ? 0 : ERR_CORRUPT;
 }

@@ -53,8 +53,6 @@ static int entry_apply(struct db *d, struct db_entry *e, struct err_text *why)
     if (wire_cmd_loads(&cmd))
         return load_apply(d, e, &cmd, why);
     wire_delta_open(&cmd, &delta);
-    if ((delta.flags & WIRE_DELTA_LAST) && db_replicated_format_check(delta.state, why))
-        return ERR_VERSION;
     if (delta.flags & WIRE_DELTA_FILE)
         return db_replace_vacuumed(d, e, &delta, why);
     if (d->writer.term)

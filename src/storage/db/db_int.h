@@ -51,9 +51,6 @@ struct db_replicated {
 };
 enum { DB_REPLICATED_BYTES = sizeof(struct db_replicated) };
 void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES]);
-/* Returns 0, or ERR_VERSION with why: the state has an earlier format. That must not count as damage,
- * which the node would try to repair. */
-int db_replicated_format_check(struct slice bytes, struct err_text *why);
 /* Decodes the state of the entry or the snapshot with this index. Returns false if it is invalid. */
 bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated *r);
 void db_replicated_resolve(struct db_replicated *r, uint64_t index); /* replaces DB_THIS_ENTRY */

@@ -46,15 +46,17 @@ static int file_open(struct env *e, const char *path, struct env_file **out, str
 
 static int head_read(struct snapshot_reader *r, struct err_text *why)
 {
-    static const char *const names[] = {"record.a", "record.b", "journal"};
+    /* Release 1.0 named the journal `cut`. */
+    static const char *const names[] = {"record.a", "record.b", "journal", "cut"};
     struct snapshot_store *store = r->store;
-    struct env_file **files[] = {&store->record[COPY_A], &store->record[COPY_B], &store->journal};
+    struct env_file **files[] = {&store->record[COPY_A], &store->record[COPY_B], &store->journal,
+                                 &store->journal};
     struct snapshot_records found = {.good = {false}};
     int rc = 0;
 
     for (size_t i = 0; rc == 0 && i < sizeof(names) / sizeof(names[0]); i++) {
         char *path = snapshot_path_of(store, names[i]);
-        rc = file_open(store->env, path, files[i], why);
+        rc = *files[i] ? 0 : file_open(store->env, path, files[i], why);
         mem_free(path);
     }
     rc = rc ? rc : snapshot_records_inspect(store, &found, why);
@@ -125,14 +127,19 @@ static struct snapshot_reader *reader_create(struct env *e, const char *dir)
     return r;
 }
 
-bool snapshot_has_version_1(struct env *e, const char *dir)
+int snapshot_version_1_read(struct env *e, const char *dir, uint64_t *index, uint64_t *term,
+                            struct buf *state)
 {
     struct snapshot_reader *r = reader_create(e, dir);
     struct err_text ignored;
-    const bool is_v1 = head_read(r, &ignored) == 0 && r->head->is_v1;
+    int rc = head_read(r, &ignored);
 
+    if (rc == 0)
+        rc = r->head->is_v1 ? buf_append_slice(state, r->facts.metadata.state) : ERR_NOT_FOUND;
+    *index = r->facts.metadata.index;
+    *term = r->facts.metadata.term;
     snapshot_reader_close(r);
-    return is_v1;
+    return rc;
 }
 
 int snapshot_position_read(struct env *e, const char *dir, uint64_t *index, uint64_t *term)

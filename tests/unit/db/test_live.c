@@ -717,8 +717,14 @@ static void test_a_file_that_is_too_short_is_refused(void **state)
     assert_null(node.db);
 }
 
-static void test_a_state_of_an_earlier_format_is_no_damage(void **state)
+static void test_a_state_of_release_1_0_is_read(void **state)
 {
+    enum {
+        MISSING_BYTES = 5 * 8,
+        TAIL_BYTES = 64
+    }; /* commit numbers and settings; what follows them */
+    struct db_state opened;
+
     (void)state;
     struct db_source source = {.page = kept_page, .main_sums = kept.sums};
 
@@ -727,16 +733,18 @@ static void test_a_state_of_an_earlier_format_is_no_damage(void **state)
     db_close(node.db);
     node.db = NULL;
     source.metadata = kept.metadata;
-    source.metadata.state.len -= 5 * sizeof(uint64_t); /* without commit numbers and settings */
-    assert_int_equal(db_open(node.env, &node.config, &source, &node.db, &why), ERR_VERSION);
-    assert_non_null(strstr(why.text, "was written by an earlier rqlited"));
+    uint8_t *tail = kept.state + kept.metadata.state.len - TAIL_BYTES;
+    memmove(tail - MISSING_BYTES, tail, TAIL_BYTES);
+    source.metadata.state.len -= MISSING_BYTES;
+    assert_int_equal(db_open(node.env, &node.config, &source, &node.db, &why), 0);
+    db_state(node.db, &opened);
+    assert_int_equal(opened.transaction_index, kept.metadata.index);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_a_state_of_an_earlier_format_is_no_damage, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(test_a_state_of_release_1_0_is_read, setup, teardown),
         cmocka_unit_test_setup_teardown(test_the_main_file_has_the_state_of_the_snapshot, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_a_page_changed_after_the_snapshot_is_copied, setup,

@@ -50,6 +50,11 @@ static void expect_previous_layout(const char *magic, uint64_t number, const str
     put_u64(tail, 9);
     if (strcmp(magic, "RQS2") == 0)
         assert_int_equal(buf_append(&bytes, tail, sizeof(tail)), 0);
+    struct snapshot_state_raft raft;
+    assert_int_equal(snapshot_state_decode_raft(buf_slice(&bytes), &raft), 0);
+    assert_int_equal(raft.conf.count, conf->count);
+    assert_int_equal(raft.conf_index, number);
+    assert_int_equal(raft.first_database_index, strcmp(magic, "RQS2") == 0 ? 9 : 0);
     expect_decoded(&bytes, s);
 }
 

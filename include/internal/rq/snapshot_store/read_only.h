@@ -15,14 +15,14 @@ int snapshot_reader_open(struct env *e, const char *dir, const char *main_path,
                          struct snapshot_reader **out, struct err_text *why) MUST_USE;
 void snapshot_reader_close(struct snapshot_reader *r); /* r may be NULL */
 
-/* Returns true if release 1.1 has stored the snapshot in dir; false also if there is none, or if its record
- * cannot be read. It does not open the main file, so it is safe beside a running node. */
-bool snapshot_has_version_1(struct env *e, const char *dir);
-
-/* Reads the last entry of the snapshot in dir, as safely; zeros: it has none. Returns 0 or an error of
- * snapshot_reader_open. */
+/* Reads the last entry of the snapshot in dir; zeros: it has none. It does not open the main file, so it
+ * is safe beside a running node. Returns 0 or an error of snapshot_reader_open. */
 int snapshot_position_read(struct env *e, const char *dir, uint64_t *index,
                            uint64_t *term) MUST_USE;
+/* The same for a snapshot that release 1.0 or 1.1 has stored, whose state it appends to `state`. Returns
+ * ERR_NOT_FOUND if dir has no such snapshot. */
+int snapshot_version_1_read(struct env *e, const char *dir, uint64_t *index, uint64_t *term,
+                            struct buf *state) MUST_USE;
 
 struct snapshot_reader_facts {
     struct snapshot_metadata metadata;

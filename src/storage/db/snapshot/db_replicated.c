@@ -37,27 +37,23 @@ uint64_t db_commit_number(const struct db_replicated *before)
     return before->last_index + 1;
 }
 
-/* The oldest format that is still read. Its missing fields are zeros. */
-enum { BYTES_WITHOUT_SETTINGS = offsetof(struct db_replicated, settings) };
-
-int db_replicated_format_check(struct slice bytes, struct err_text *why)
-{
-    if (bytes.len >= BYTES_WITHOUT_SETTINGS)
-        return 0;
-    return err_set(why, ERR_VERSION,
-                   "the database was written by an earlier rqlited, whose format this program "
-                   "cannot read");
-}
+/* The states of these releases end earlier. */
+enum {
+    BYTES_OF_1_0 = offsetof(struct db_replicated, last_index),
+    BYTES_OF_1_1 = offsetof(struct db_replicated, settings),
+};
 
 bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated *r)
 {
-    if (bytes.len != DB_REPLICATED_BYTES && bytes.len != BYTES_WITHOUT_SETTINGS)
+    if (bytes.len != DB_REPLICATED_BYTES && bytes.len != BYTES_OF_1_0 && bytes.len != BYTES_OF_1_1)
         return false;
-    *r = (struct db_replicated){0};
+    *r = (struct db_replicated){.last_index = DB_THIS_ENTRY};
     for (size_t at = 0; at < bytes.len; at += sizeof(uint64_t)) {
         uint64_t field = get_u64(bytes.data + at);
         memcpy((uint8_t *)r + at, &field, sizeof(field));
     }
+    if (bytes.len == BYTES_OF_1_0) /* it has left SQLite's default, which 1.1 has changed */
+        r->settings = wire_settings_pack((struct wire_settings){.real_digits = FILE_DIGITS_EXACT});
     db_replicated_resolve(r, index);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         if (r->files[i].page_count == 0 || r->files[i].page_count > UINT32_MAX / 2)
@@ -71,7 +67,7 @@ bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated 
 /* ---- settings -------------------------------------------------------------------------------- */
 
 /* The first change of a database stores all settings. So one with content and without settings is
- * from an earlier build, and keeps the behaviour of that build. */
+ * from release 1.1, and keeps the behaviour of that release. */
 struct wire_settings db_settings_stored(const struct db_config *config,
                                         const struct db_replicated *r)
 {

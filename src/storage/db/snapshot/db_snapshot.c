@@ -101,8 +101,6 @@ static int replicated_of(const struct db_snapshot_metadata *m, struct db_replica
     if (m->state.len < other_bytes || (magic != STATE_MAGIC && magic != MIGRATED_MAGIC))
         return ERR_CORRUPT;
     const struct slice bytes = slice_of(m->state.data + 4, m->state.len - other_bytes);
-    if (db_replicated_format_check(bytes, why))
-        return ERR_VERSION;
     if (!db_replicated_get(bytes, m->index, r))
         return ERR_CORRUPT;
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
