@@ -61,8 +61,8 @@ int snapshot_state_decode(struct slice bytes, struct snapshot_state *out)
         return ERR_CORRUPT;
     if (is_previous(bytes))
         return previous_decode(bytes, out, &(struct snapshot_state_raft){0});
-    if (get_u32(bytes.data) !=
-        MAGIC) /* the record around it has a checksum, so this is no damage */
+    const uint32_t magic = get_u32(bytes.data);
+    if (magic != MAGIC) /* the record around it has a checksum, so this is no damage */
         return ERR_VERSION;
     if (bytes.len < HEAD_BYTES)
         return ERR_CORRUPT;

@@ -107,7 +107,8 @@ def test_the_directory_of_a_node(cluster, release, on_disk, end):
 def test_the_directories_of_a_cluster(cluster, release, on_disk, end):
     """The first directory lacks all writes."""
     nodes = old_nodes(cluster, release, release.flags(on_disk), 3)
-    nodes.sort(key=lambda node, leader=wait_leader(nodes): node is leader)
+    leader = wait_leader(nodes)
+    nodes.sort(key=lambda node: node is leader)
     stop(nodes[0], end)
     expected = old_data.record(nodes[-1], release)
     for node in nodes[1:]:
@@ -193,12 +194,12 @@ def test_a_new_member_receives_old_snapshots_and_entries(cluster, release):
 
 
 @each(WITH_PAGES)
-def test_a_converted_node_is_backed_up(cluster, release):
-    node, = old_nodes(cluster, release, release.flags(True))
+def test_an_upgraded_node_continues_its_backups(cluster, release):
+    config = archive_config(cluster)
+    node, = old_nodes(cluster, release, [*release.flags(True), "-auto-backup", config])
     expected = old_data.record(node, release)
+    eventually(lambda: int(node.status("auto_backups.archive.last_index")), node.tail)
     node.kill()
-    config = fixtures.backup_config(cluster, interval="1h", archive=True)
-    node.flags += ["-auto-backup", config]
     back_up(upgrade([node])[0])
     node.kill()
     assert old_data.content(cluster.start("new", flags=["-auto-restore", config])) == expected["databases"]
