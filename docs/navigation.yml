@@ -85,6 +85,7 @@ nav:
       - Maintain:
           - use/operations.md
           - use/upgrade.md
+          - use/old-data.md
           - use/members.md
           - use/replace-node.md
           - use/leader.md
