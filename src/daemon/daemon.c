@@ -761,6 +761,9 @@ static void state_run(struct env_job *job)
     struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
     const uint32_t version_max =
         d->config.cluster_version_max ? d->config.cluster_version_max : CLUSTER_VERSION_MAX;
+    const struct cluster_options cluster = cluster_options_of(d->flags);
+    if (config_files_check(d->env, d->flags, &cluster, &d->state_error) != 0)
+        return;
     d->claim_rc = data_dir_claim(d->env, d->dir, d->flags, version_max, &d->found, &d->state_error);
     if (d->claim_rc != 0 || backup_config_check(d) != 0)
         return;
@@ -968,9 +971,6 @@ int daemon_start(struct env *e, const struct daemon_config *config,
         strcmp(d->capture->config.sink_name, "stdout") == 0)
         rc = err_set(why, ERR_INVALID,
                      "-cdc-config: stdout is only for rqlited, not for the library");
-    const struct cluster_options cluster = cluster_options_of(d->flags);
-    if (rc == 0)
-        rc = config_files_check(e, d->flags, &cluster, why);
     if (rc == 0)
         rc = daemon_open_api(d, why);
     if (rc != 0) {
