@@ -7,7 +7,7 @@
 #include <rq/daemon/flags.h>
 
 /* Reads -auto-backup, -auto-restore and -disco-config. Returns 0, or ERR_INVALID with the text of
- * the fatal log line. It blocks: LOOP, while the program starts. */
+ * the fatal log line. run() */
 int config_files_check(struct env *e, const struct flags *f, const struct cluster_options *cluster,
                        struct err_text *why) MUST_USE;
 

@@ -46,7 +46,7 @@ struct cluster_config {
 bool cluster_address_is_url(const char *address);
 
 /* Reads the configuration of the discovery, if there is one and it is no pipe, and sends nothing.
- * Returns 0, or an error with the text after "clustering failure: ". It blocks. */
+ * Returns 0, or an error with the text after "clustering failure: ". run() */
 int cluster_discovery_check(struct env *e, const struct cluster_options *o,
                             struct err_text *why) MUST_USE;
 
