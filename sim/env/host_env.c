@@ -295,6 +295,7 @@ static const struct env_ops host_env_ops = {
     .stream_pending = net_pending,
     .stream_peer = net_peer,
     .stream_finish = net_finish,
+    .stream_require_finish = net_require_finish,
     .stream_close = net_close,
     .listen = net_listen,
     .listener_addr = net_listener_addr,

@@ -410,7 +410,8 @@ void end_release(struct end *en)
         en->kernel_closed = true;
         return;
     }
-    if (in->arrived > in->delivered) {
+    const bool is_finished = out->fin_wanted && end_pending(en) == 0;
+    if (in->arrived > in->delivered || (en->requires_finish && !is_finished)) {
         end_reset_peer(en);
         return;
     }

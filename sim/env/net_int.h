@@ -29,6 +29,7 @@ struct end {
     uint64_t incarnation;
     enum end_state state;
     bool close_called;
+    bool requires_finish;
     bool kernel_closed; /* the kernel has no such connection: it replies to segments with a reset */
     bool app_closed;    /* the owner reads no more data */
     bool reading, deliver_posted, opened_posted, closed_posted, linger_posted, ended_reported;

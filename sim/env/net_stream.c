@@ -218,6 +218,11 @@ void net_finish(struct env_stream *s)
     end_finish_progress(en);
 }
 
+void net_require_finish(struct env_stream *s)
+{
+    note_end(s, "require_finish")->requires_finish = true;
+}
+
 void sim_stream_shutdown(struct env_stream *s)
 {
     struct end *en = note_end(s, "shutdown");

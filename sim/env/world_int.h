@@ -218,6 +218,7 @@ int net_write(struct env_stream *, const struct slice *, size_t, size_t);
 size_t net_pending(const struct env_stream *);
 const char *net_peer(const struct env_stream *);
 void net_finish(struct env_stream *);
+void net_require_finish(struct env_stream *);
 void net_close(struct env_stream *);
 int net_listen(struct env *, const char *, void (*)(void *, struct env_stream *), void *,
                struct env_listener **, struct err_text *);

@@ -438,6 +438,12 @@ void env_stream_finish(struct env_stream *s)
     ops_of_owned(s)->stream_finish(s);
 }
 
+void env_stream_require_finish(struct env_stream *s)
+{
+    if (ops_of_owned(s)->stream_require_finish)
+        ops_of_owned(s)->stream_require_finish(s);
+}
+
 void env_stream_close(struct env_stream *s)
 {
     ops_of_owned(s)->stream_close(s);

@@ -285,6 +285,9 @@ const char *env_stream_peer(const struct env_stream *s);
  * for this, env_uv reads for up to a second before closed(). Only closed() is called from now on.
  * The owner should limit the duration with a timer and env_stream_close. */
 void env_stream_finish(struct env_stream *s);
+/* From now on, the peer gets FIN only after env_stream_finish has sent all output. Any other end, also that of
+ * this process, resets the connection. For a message whose end is the end of the stream. */
+void env_stream_require_finish(struct env_stream *s);
 /* Discard pending output and close immediately. Allowed after env_stream_finish; a second close is
  * a bug. */
 void env_stream_close(struct env_stream *s);

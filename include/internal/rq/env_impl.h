@@ -133,6 +133,7 @@ struct env_ops {
     size_t (*stream_pending)(const struct env_stream *);
     const char *(*stream_peer)(const struct env_stream *);
     void (*stream_finish)(struct env_stream *);
+    void (*stream_require_finish)(struct env_stream *); /* NULL: it is no TCP connection */
     void (*stream_close)(struct env_stream *);
     int (*listen)(struct env *, const char *, void (*)(void *, struct env_stream *), void *,
                   struct env_listener **, struct err_text *);

@@ -56,7 +56,7 @@ static void backup_over(struct api_request *r)
 }
 
 /* Returns the size of the SQLite file that begins with these bytes; 0: it is no such file. With
- * HTTP/1.0, which proxies use, only the length shows that a backup is incomplete.
+ * HTTP/1.0, the length shows an incomplete backup even behind a relay that hides a reset.
  * Source: https://sqlite.org/fileformat2.html §1.3 */
 static uint64_t file_bytes(struct slice start)
 {

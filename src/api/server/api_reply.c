@@ -106,6 +106,8 @@ void api_reply_begin(struct api_request *r, const struct api_reply *reply)
         http_put_header(&c->out, "Transfer-Encoding", slice_str("chunked"));
     else if (reply->total_bytes > 0)
         http_put_header_u64(&c->out, "Content-Length", reply->total_bytes);
+    else /* only a reset can show that the body is incomplete (RFC 9112 §8) */
+        env_stream_require_finish(c->stream);
     reply_head_end(&c->out, r, r->chunked && reply_keeps(r));
     chunk_head(r, reply->parts[0].len + reply->parts[1].len);
     const struct slice parts[] = {reply->parts[0], reply->parts[1],

@@ -70,6 +70,7 @@ static const struct env_ops net_ops = {
     .stream_pending = tls_stream_pending,
     .stream_peer = tls_stream_peer,
     .stream_finish = tls_stream_finish,
+    .stream_require_finish = tls_stream_require_finish,
     .stream_close = tls_stream_close,
     .listen = tls_listen,
     .listener_addr = tls_listener_addr,

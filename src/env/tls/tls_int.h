@@ -147,6 +147,7 @@ void tls_stream_read_stop(struct env_stream *base);
 size_t tls_stream_pending(const struct env_stream *base);
 const char *tls_stream_peer(const struct env_stream *base);
 void tls_stream_finish(struct env_stream *base);
+void tls_stream_require_finish(struct env_stream *base);
 void tls_stream_close(struct env_stream *base);
 /* Process an accepted transport stream; accepted() transfers the TLS stream to the owner. */
 void tls_stream_accept(struct tls *t, struct env_stream *under,

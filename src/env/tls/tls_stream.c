@@ -654,6 +654,14 @@ void tls_stream_finish(struct env_stream *base)
     under_finish(s, BROKEN_MS);
 }
 
+/* Many clients accept a FIN without close_notify as the end. */
+void tls_stream_require_finish(struct env_stream *base)
+{
+    const struct tls_stream *s = stream_of(base);
+    if (s->under && s->state == TLS_OPEN)
+        env_stream_require_finish(s->under);
+}
+
 void tls_stream_close(struct env_stream *base)
 {
     struct tls_stream *s = stream_of(base);

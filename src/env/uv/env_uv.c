@@ -158,6 +158,7 @@ static const struct env_ops uv_ops = {
     .stream_pending = uv_env_stream_pending,
     .stream_peer = uv_env_stream_peer,
     .stream_finish = uv_env_stream_finish,
+    .stream_require_finish = uv_env_stream_require_finish,
     .stream_close = uv_env_stream_close,
     .listen = uv_env_listen,
     .listener_addr = uv_env_listener_addr,

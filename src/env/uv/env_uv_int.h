@@ -450,6 +450,7 @@ struct uv_stream {
     bool closing;   /* env_stream_close was called, or finish has ended */
     bool retrying;  /* tcp is being closed, then the next address is tried */
     bool close_called;
+    bool resets; /* closing the socket resets the connection */
     char peer[UV_ADDR_TEXT_BYTES];
 };
 struct uv_stream *uv_env_stream_new(struct uv_env *u); /* NULL: out of memory */
@@ -467,6 +468,7 @@ int uv_env_stream_write(struct env_stream *s, const struct slice *parts, size_t 
 size_t uv_env_stream_pending(const struct env_stream *s);
 const char *uv_env_stream_peer(const struct env_stream *s);
 void uv_env_stream_finish(struct env_stream *s);
+void uv_env_stream_require_finish(struct env_stream *s);
 void uv_env_stream_close(struct env_stream *s);
 
 /* listen.c */

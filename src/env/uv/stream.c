@@ -309,8 +309,30 @@ static void on_shutdown(uv_shutdown_t *req, int status)
         env_timer_arm(&s->linger, STREAM_LINGER_MS * ENV_MS_NS);
 }
 
+/* With a linger time of 0, the kernel resets the connection when its socket is closed, and discards the
+ * output that it still has. */
+static void resets_set(struct uv_stream *s, bool resets)
+{
+    const struct linger linger = {.l_onoff = resets};
+    uv_os_fd_t fd;
+
+    if (s->resets != resets && uv_fileno((uv_handle_t *)&s->tcp, &fd) == 0)
+        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+    s->resets = resets;
+}
+
+void uv_env_stream_require_finish(struct env_stream *base)
+{
+    struct uv_stream *s = stream_of(base);
+
+    uv_env_check_loop(s->u);
+    ASSERT(!s->finishing);
+    resets_set(s, true);
+}
+
 static void start_shutdown(struct uv_stream *s)
 {
+    resets_set(s, false);
     s->shutdown.data = s;
     if (uv_shutdown(&s->shutdown, transport(s), on_shutdown) != 0)
         start_close(s);
