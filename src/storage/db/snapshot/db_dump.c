@@ -14,10 +14,12 @@
  *     with that command, and only those of existing indexes.
  *
  * PRAGMAs are used as statements, because a table of the user can hide a pragma_ table. */
+#include "db_dump_check.h"
 #include "db_int.h"
 
 enum section { HEAD, OBJECTS, ROWS, OVER };
 enum part { PART_VIRTUAL, PART_TABLE, PART_SEQUENCE, PART_OTHER, PART_STATISTICS };
+enum { ROW_PIECE_BYTES = 256 };
 enum { AT_PART, AT_NAME, AT_TABLE, AT_SQL }; /* the columns of objects_sql */
 
 static const char objects_sql[] =
@@ -40,13 +42,13 @@ struct db_dump {
     bool analyzed;  /* the text contains sqlite_stat1 */
     /* Section ROWS: */
     sqlite3_stmt *rows;
-    char *insert;        /* text before the values of a row */
-    char *insert_rowid;  /* the same with the rowid, which is column 0 of rows; NULL: not there */
-    int64_t last_rowid;  /* SQLite would give the next row this value plus one */
-    bool by_table;       /* column 0 is the name of a table */
-    int column_count;    /* of those that are written */
-    int column;          /* the next one to write; -1: between two rows */
-    struct buf not_null; /* a byte for each written column except the rowid; 1: it is NOT NULL */
+    char *insert;       /* text before the values of a row */
+    char *insert_rowid; /* the same with the rowid, which is column 0 of rows; NULL: not there */
+    int64_t last_rowid; /* SQLite would give the next row this value plus one */
+    bool by_table;      /* column 0 is the name of a table */
+    int column_count;   /* of those that are written */
+    int column;         /* the next one to write; -1: between two rows */
+    struct db_dump_check *check;
     struct db_dump_value value;
 };
 
@@ -60,7 +62,6 @@ struct db_dump *db_dump_new(sqlite3 *conn, const struct db *db, const struct sli
         return NULL;
     *d = (struct db_dump){.conn = conn, .db = db, .is_partial = table_count > 0};
     buf_init(&d->tables, LIMIT_ENTRY_BYTES);
-    buf_init(&d->not_null, LIMIT_ENTRY_BYTES);
     for (uint32_t i = 0; i < table_count; i++) {
         (void)buf_append_slice(&d->tables, tables[i]);
         (void)buf_append_byte(&d->tables, 0);
@@ -76,6 +77,8 @@ static void rows_end(struct db_dump *d)
     (void)sqlite3_finalize(d->rows);
     sqlite3_free(d->insert);
     sqlite3_free(d->insert_rowid);
+    db_dump_check_free(d->check);
+    d->check = NULL;
     d->rows = NULL;
     d->insert = d->insert_rowid = NULL;
     d->section = OBJECTS;
@@ -88,7 +91,6 @@ void db_dump_free(struct db_dump *d)
     rows_end(d);
     (void)sqlite3_finalize(d->objects);
     buf_fini(&d->tables);
-    buf_fini(&d->not_null);
     mem_free(d);
 }
 
@@ -107,8 +109,8 @@ static int sqlite_failure(const struct db_dump *d, int rc, struct err_text *why)
 static int unrestorable(const char *table, const char *reason, struct err_text *why)
 {
     return err_set(why, ERR_SQL,
-                   "table %s cannot be restored from SQL text: %s; make a binary backup, or select "
-                   "other tables",
+                   "table %s cannot be restored from SQL text: %s; make a binary backup, correct "
+                   "the table, or select other tables",
                    table, reason);
 }
 
@@ -269,19 +271,17 @@ static int definitions_check(const struct db_dump *d, struct err_text *why)
 static const char *const rowid_names[] = {"rowid", "_rowid_", "oid"};
 enum { ROWID_NAME_COUNT = sizeof(rowid_names) / sizeof(rowid_names[0]) };
 
-/* Lists the columns that an INSERT accepts, and separately the virtual generated ones. *rowid: a
- * name of the rowid that no column has; NULL if there is none, or if the rowid would be one column
- * too many. */
-static int columns_read(struct db_dump *d, const char *table, sqlite3_str *list,
-                        sqlite3_str *computed, const char **rowid, struct err_text *why)
+/* Lists the columns that an INSERT accepts. *rowid: a name of the rowid that no column has; NULL if
+ * there is none, or if the rowid would be one column too many. */
+static int columns_read(struct db_dump *d, const char *table, sqlite3_str *list, const char **rowid,
+                        struct err_text *why)
 {
-    enum { AT_COLUMN = 1, AT_NOT_NULL = 3, AT_HIDDEN = 6, HIDDEN_VIRTUAL = 2 };
+    enum { AT_COLUMN = 1, AT_HIDDEN = 6 };
     bool taken[ROWID_NAME_COUNT] = {false};
     sqlite3_stmt *s = NULL;
     int count = 0;
 
     d->column_count = 0;
-    buf_truncate(&d->not_null, 0);
     int rc = prepare(d, &s, why, "PRAGMA table_xinfo(%Q)", table);
     while (rc == 0) {
         rc = next_row(d, s, why);
@@ -289,13 +289,9 @@ static int columns_read(struct db_dump *d, const char *table, sqlite3_str *list,
             break;
         for (size_t i = 0; i < ROWID_NAME_COUNT; i++)
             taken[i] |= sqlite3_stricmp(text_of(s, AT_COLUMN), rowid_names[i]) == 0;
-        if (sqlite3_column_int(s, AT_HIDDEN) == 0) {
+        if (sqlite3_column_int(s, AT_HIDDEN) == 0)
             sqlite3_str_appendf(list, "%s\"%w\"", d->column_count++ ? "," : "",
                                 text_of(s, AT_COLUMN));
-            (void)buf_append_byte(&d->not_null, sqlite3_column_int(s, AT_NOT_NULL) != 0);
-        }
-        if (sqlite3_column_int(s, AT_HIDDEN) == HIDDEN_VIRTUAL)
-            sqlite3_str_appendf(computed, ",\"%w\"", text_of(s, AT_COLUMN));
         count++;
     }
     *rowid = NULL;
@@ -318,50 +314,49 @@ static bool rowid_is_hidden(const struct db_dump *d, const char *table, const ch
     return hidden;
 }
 
+/* rc: of a function of db_dump_check.h. */
+static int check_result(const struct db_dump *d, int rc, struct err_text *why)
+{
+    if (rc == SQLITE_CONSTRAINT)
+        return unrestorable(text_of(d->objects, AT_NAME), db_dump_check_finding(d->check), why);
+    return rc == SQLITE_OK ? 0 : sqlite_failure(d, rc, why);
+}
+
 /* Enters the section ROWS. by_table: the table is sqlite_sequence or sqlite_stat1, in which each
- * row describes another table, and is dumped only with that table. Virtual generated columns are
- * selected but not written: if their expression fails for a row, its INSERT would fail too. */
+ * row describes another table, and is dumped only with that table. */
 static int rows_begin(struct db_dump *d, const char *table, bool by_table, struct err_text *why)
 {
-    sqlite3_str *list = sqlite3_str_new(d->conn), *computed_list = sqlite3_str_new(d->conn);
+    sqlite3_str *list = sqlite3_str_new(d->conn), *checked_list = sqlite3_str_new(d->conn);
     const char *rowid = NULL;
 
     ASSERT(!d->insert_rowid);
     ASSERT(d->section == OBJECTS);
-    int rc = columns_read(d, table, list, computed_list, &rowid, why);
-    char *columns = sqlite3_str_finish(list), *computed = sqlite3_str_finish(computed_list);
+    int rc = columns_read(d, table, list, &rowid, why);
+    char *columns = sqlite3_str_finish(list);
     if (rc == 0 && !by_table && rowid && rowid_is_hidden(d, table, rowid)) {
         d->insert_rowid =
             sqlite3_mprintf("INSERT INTO \"%w\"(%s,%s) VALUES(", table, rowid, columns);
         d->column_count++;
     }
     d->insert = sqlite3_mprintf("INSERT INTO \"%w\" VALUES(", table);
-    if (rc == 0 && (!d->insert || !columns || d->not_null.failed))
+    const struct db_dump_table facts = {table, text_of(d->objects, AT_SQL),
+                                        d->insert_rowid ? 1 : 0};
+    if (rc == 0)
+        rc = check_result(d, db_dump_check_begin(d->conn, facts, checked_list, &d->check), why);
+    if (rc == 0 && (!d->insert || !columns || sqlite3_str_errcode(checked_list)))
         rc = sqlite_failure(d, SQLITE_NOMEM, why);
+    char *checked = sqlite3_str_finish(checked_list);
     if (rc == 0) /* with an index the rows would be in the order of the index */
         rc = prepare(d, &d->rows, why, "SELECT %s%s%s%s FROM \"%w\" NOT INDEXED",
                      d->insert_rowid ? rowid : "", d->insert_rowid ? "," : "", columns,
-                     computed ? computed : "", table);
+                     checked ? checked : "", table);
     sqlite3_free(columns);
-    sqlite3_free(computed);
+    sqlite3_free(checked);
     d->section = ROWS;
     d->by_table = by_table;
     d->last_rowid = 0;
     d->column = -1;
     return rc;
-}
-
-/* A loaded file can have such a row. Its INSERT would fail, or an ON CONFLICT clause would omit or
- * change the row. No PRAGMA switches NOT NULL off. */
-static bool row_violates_not_null(const struct db_dump *d)
-{
-    const struct slice not_null = buf_slice(&d->not_null);
-    const int first = d->insert_rowid ? 1 : 0;
-
-    for (size_t i = 0; i < not_null.len; i++)
-        if (not_null.data[i] && sqlite3_column_type(d->rows, first + (int)i) == SQLITE_NULL)
-            return true;
-    return false;
 }
 
 /* The rowid is written only if SQLite would not choose the same one. */
@@ -377,34 +372,42 @@ static void row_begin(struct db_dump *d, struct buf *out)
     db_dump_value_begin(&d->value, d->rows, d->column++, out);
 }
 
-/* Writes the next piece: a chunk of a long value, the end of a row, a value, or the start of a
- * row. */
+static int row_next(struct db_dump *d, struct buf *out, struct err_text *why)
+{
+    int rc = next_row(d, d->rows, why);
+
+    if (rc == ERR_EOF) {
+        rc = check_result(d, db_dump_check_end(d->check), why);
+        rows_end(d);
+    } else if (rc == ERR_SQL) {
+        rc = unrestorable(text_of(d->objects, AT_NAME), sqlite3_errmsg(d->conn), why);
+    } else if (rc == 0 && (!d->by_table || !d->is_partial || wanted(d, text_of(d->rows, 0)))) {
+        row_begin(d, out);
+    }
+    return rc;
+}
+
+/* Writes the next piece: the start of a row, its values up to a long one or to its end, or a chunk of
+ * a long value. */
 static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
     ASSERT(d->column <= d->column_count);
     if (d->value.rest.len > 0) {
         db_dump_value_continue(&d->value, out);
-    } else if (d->column == d->column_count) {
-        d->column = -1;
-        (void)buf_append_str(out, ");\n");
-    } else if (d->column >= 0) {
+        return 0;
+    }
+    if (d->column < 0)
+        return row_next(d, out, why);
+    const size_t end = buf_len(out) + ROW_PIECE_BYTES;
+    while (d->column < d->column_count) {
         (void)buf_append_byte(out, ',');
         db_dump_value_begin(&d->value, d->rows, d->column++, out);
-    } else {
-        int rc = next_row(d, d->rows, why);
-        if (rc == ERR_EOF)
-            rows_end(d);
-        else if (rc)
-            return rc == ERR_SQL
-                       ? unrestorable(text_of(d->objects, AT_NAME), sqlite3_errmsg(d->conn), why)
-                       : rc;
-        else if (row_violates_not_null(d))
-            return unrestorable(text_of(d->objects, AT_NAME), "a NOT NULL column contains NULL",
-                                why);
-        else if (!d->by_table || !d->is_partial || wanted(d, text_of(d->rows, 0)))
-            row_begin(d, out);
+        if (d->value.rest.len > 0 || buf_len(out) >= end)
+            return 0;
     }
-    return 0;
+    d->column = -1;
+    (void)buf_append_str(out, ");\n");
+    return check_result(d, db_dump_check_row(d->check, d->rows), why);
 }
 
 /* ---- the schema ------------------------------------------------------------------------------ */

@@ -90,18 +90,19 @@ void db_dump_value_continue(struct db_dump_value *v, struct buf *out)
 
 void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column, struct buf *out)
 {
-    int type = sqlite3_column_type(row, column);
+    sqlite3_value *value = sqlite3_column_value(row, column);
+    const int type = sqlite3_value_type(value);
 
     ASSERT(v->rest.len == 0);
     if (type == SQLITE_NULL) {
         (void)buf_append_str(out, "NULL");
     } else if (type == SQLITE_INTEGER) {
-        (void)buf_append_i64(out, sqlite3_column_int64(row, column));
+        (void)buf_append_i64(out, sqlite3_value_int64(value));
     } else if (type == SQLITE_FLOAT) {
-        put_real(sqlite3_column_double(row, column), out);
+        put_real(sqlite3_value_double(value), out);
     } else {
-        const void *bytes = sqlite3_column_blob(row, column);
-        v->rest = slice_of(bytes, bytes ? (size_t)sqlite3_column_bytes(row, column) : 0);
+        const void *bytes = sqlite3_value_blob(value);
+        v->rest = slice_of(bytes, bytes ? (size_t)sqlite3_value_bytes(value) : 0);
         v->cast = type == SQLITE_TEXT && !is_plain(v->rest);
         v->hex = type == SQLITE_BLOB || v->cast;
         if (v->cast)
