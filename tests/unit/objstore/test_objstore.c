@@ -230,7 +230,7 @@ static void test_configurations_that_are_refused(void **state)
          "bucket and path are required"},
         {"{\"interval\":\"1s\",\"type\":\"s3\",\"sub\":{\"bucket\":\"b\",\"path\":\"p\","
          "\"endpoint\":\"ftp://h\"}}",
-         "endpoint ftp://h is neither http:// nor https://"},
+         "column 61: endpoint is neither http:// nor https://"},
         {"{\"interval\":\"1s\",\"type\":\"file\",\"sub\":{\"dir\":\"a\",\"name\":\"n\"}}",
          "directory path must be absolute: a"},
         {"{\"interval\":\"1s\",\"type\":\"file\",\"sub\":{\"dir\":\"/tmp\",\"name\":\"a/b\"}}",

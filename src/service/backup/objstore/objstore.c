@@ -314,6 +314,18 @@ int objstore_config_check(const struct json_value *root, struct err_text *why)
     return sub_check(kind, sub, why);
 }
 
+/* The kinds parse it again, because it can also come from a variable or a profile. */
+static int endpoint_check(struct objstore *s, const struct json_value *sub, struct err_text *why)
+{
+    const char *endpoint = config_text(sub, "endpoint");
+    struct err_text reason = {""};
+
+    if (endpoint[0] == '\0')
+        return 0;
+    const int rc = objstore_endpoint_parse(endpoint, &s->arena, &endpoint, &reason);
+    return rc == 0 || rc == ERR_NOMEM ? rc : config_refuse(why, sub, "endpoint", "%s", reason.text);
+}
+
 static int root_read(struct objstore *s, const struct json_value *root, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
@@ -332,7 +344,8 @@ static int root_read(struct objstore *s, const struct json_value *root, enum obj
     s->part_bytes = part_bytes > 0 ? (uint64_t)part_bytes : PART_BYTES;
     if (has_restore_settings(use))
         s->list_timeout_ns = (uint64_t)config->timeout_ns;
-    return s->kind->open(s, sub, use, why);
+    rc = endpoint_check(s, sub, why);
+    return rc ? rc : s->kind->open(s, sub, use, why);
 }
 
 static const char *variable_get(void *ctx, const char *name)

@@ -53,7 +53,8 @@ int objstore_endpoint_parse(const char *given, struct arena *a, const char **out
     while (len > 0 && text[len - 1] == '/')
         text[--len] = '\0';
     if (strncmp(text, "http://", 7) != 0 && strncmp(text, "https://", 8) != 0)
-        return err_set(why, ERR_INVALID, "endpoint %s is neither http:// nor https://", text);
+        return err_set(why, ERR_INVALID,
+                       "endpoint is neither http:// nor https://: use one of them");
     *out = arena_dup(a, text, len);
     return *out ? 0 : ERR_NOMEM;
 }
