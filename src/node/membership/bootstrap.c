@@ -7,7 +7,8 @@
  * expected, these sets can differ. Two separate sets must not both create a cluster. So a node
  * creates a cluster only with the reservations of all members of its set, and each node grants one
  * reservation at a time. Reservations are requested in the order of member ids, including the
- * node's own, so that of two nodes with the same set the first one gets all.
+ * node's own, so that of two nodes with the same set the first one gets all. Before that, the node
+ * needs the reservations of a majority of its list of addresses (src/service/cluster/majority.c).
  *
  * A reservation ends when its holder sends a normal NOTIFY with a later serial number, or when it
  * expires, because the holder may have crashed. The holder renews it in time, creates the cluster
@@ -30,9 +31,10 @@
 #include "node_int.h"
 
 /* The node that grants a reservation counts RESERVATION_MS from the arrival of the request. The
- * holder counts from its first request: COLLECT_MS for all reservations, then NODE_FOUND_BY_MS
- * (node.h) until it starts to create the cluster. */
-enum { PUSH_MS = 50, PUSH_COUNT = 100, RESERVATION_MS = 60 * 1000, COLLECT_MS = 20 * 1000 };
+ * holder counts from its first request: NODE_RESERVE_BY_MS for all reservations, then
+ * NODE_FOUND_BY_MS (node.h) until it starts to create the cluster. */
+enum { PUSH_MS = 50, PUSH_COUNT = 100, RESERVATION_MS = 60 * 1000 };
+static_assert(NODE_RESERVE_BY_MS + NODE_FOUND_BY_MS < RESERVATION_MS);
 
 /* Long enough for a restart of the member. The wait must end, because the creator of a cluster can be
  * lost before any other node has joined it. */
@@ -102,10 +104,14 @@ bool node_bootstrap_is_postponed(const struct node *n)
     return env_now_ns(n->env) < n->membership.bootstrap.waits_until_ns;
 }
 
+static bool knows_no_cluster(const struct node *n)
+{
+    return !node_has_cluster(n) && n->view.leader == 0 && !node_bootstrap_is_postponed(n);
+}
+
 static bool may_bootstrap(const struct node *n)
 {
-    return n->config.bootstrap_expect > 0 && !node_has_cluster(n) && n->view.leader == 0 &&
-           !node_bootstrap_is_postponed(n);
+    return n->config.bootstrap_expect > 0 && knows_no_cluster(n);
 }
 
 void bootstrap_on_raft_message(struct node *n)
@@ -152,7 +158,8 @@ void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hell
 
 /* ---- requests of other nodes ----------------------------------------------------------------- */
 
-/* Grants or renews this node's reservation for the node with store_id. Returns 0 or ERR_BUSY. */
+/* Grants or renews this node's reservation for the node with store_id. Returns 0 or ERR_BUSY. A
+ * list can also name nodes that only wait to join, such as read replicas, so they grant one too. */
 static int reserve(struct node *n, uint64_t store_id, uint64_t serial)
 {
     struct bootstrap_state *state = &n->membership.bootstrap;
@@ -162,7 +169,7 @@ static int reserve(struct node *n, uint64_t store_id, uint64_t serial)
         state->reserved_for = 0;
     const bool is_taken = state->reserved_for != 0 && state->reserved_for != store_id;
     const bool is_outdated = state->reserved_for == store_id && serial < state->reserved_serial;
-    if (!may_bootstrap(n) || is_taken || is_outdated)
+    if (!knows_no_cluster(n) || is_taken || is_outdated)
         return ERR_BUSY;
     state->reserved_for = store_id;
     state->reserved_serial = serial;
@@ -235,6 +242,10 @@ void bootstrap_on_notice(struct node *n, const struct wire_join *j, node_done_fn
     int rc = 0;
 
     n->counters.served.notifies++;
+    if (!j->voter) { /* only the permission of a read replica was checked */
+        done(ctx, ERR_DENIED, err_text_of(ERR_DENIED));
+        return;
+    }
     n->membership.bootstrap.has_restorer |= j->restores;
     if (j->reserve) {
         rc = reserve(n, j->store_id, j->serial);
@@ -272,6 +283,7 @@ static int self_arrive(struct node *n, node_done_fn *done, void *ctx)
 
 struct notice { /* a NOTIFY request of this node, until the reply arrives */
     struct node *node;
+    enum peer_rpc_kind kind;
     node_done_fn *done;
     void *ctx;
 };
@@ -279,29 +291,42 @@ struct notice { /* a NOTIFY request of this node, until the reply arrives */
 static void notice_answered(void *ctx, int rc, const char *why)
 {
     struct notice notified = *(struct notice *)ctx;
+    struct node *n = notified.node;
 
     mem_free(ctx);
     if (rc == ERR_EXISTS) { /* the address belongs to this node */
-        rc = self_arrive(notified.node, notified.done, notified.ctx);
-        if (rc == 0)
+        const bool reserves = notified.kind == RPC_RESERVE;
+        rc = reserves ? reserve(n, n->store_id, 1) : self_arrive(n, notified.done, notified.ctx);
+        if (rc == 0 && !reserves)
             return;
         why = err_text_of(rc);
     }
     notified.done(notified.ctx, rc, why);
 }
 
+static int notice_send(const struct notice *notice, const char *raft_addr, uint64_t timeout_ms)
+{
+    struct notice *kept = mem_alloc(sizeof(*kept));
+
+    if (!kept)
+        return ERR_NOMEM;
+    *kept = *notice;
+    int rc = peer_rpc_dial(kept->node, kept->kind, raft_addr, timeout_ms, notice_answered, kept);
+    if (rc)
+        mem_free(kept);
+    return rc;
+}
+
 int node_notify(struct node *n, const char *raft_addr, uint64_t timeout_ms, node_done_fn *done,
                 void *ctx)
 {
-    struct notice *notified = mem_zalloc(sizeof(*notified));
+    return notice_send(&(struct notice){n, RPC_NOTIFY, done, ctx}, raft_addr, timeout_ms);
+}
 
-    if (!notified)
-        return ERR_NOMEM;
-    *notified = (struct notice){n, done, ctx};
-    int rc = peer_rpc_dial(n, RPC_NOTIFY, raft_addr, timeout_ms, notice_answered, notified);
-    if (rc)
-        mem_free(notified);
-    return rc;
+int node_reserve(struct node *n, const char *raft_addr, uint64_t timeout_ms, node_done_fn *done,
+                 void *ctx)
+{
+    return notice_send(&(struct notice){n, RPC_RESERVE, done, ctx}, raft_addr, timeout_ms);
 }
 
 /* ---- reservations for this node -------------------------------------------------------------- */
@@ -388,11 +413,6 @@ static void collect_next(struct node *n)
         collect_end(n, ERR_BUSY, "another cluster was created");
         return;
     }
-    /* The first reservation could expire too soon. */
-    if (env_now_ns(n->env) - state->began_ns > COLLECT_MS * ENV_MS_NS) {
-        collect_end(n, ERR_TIMEOUT, "the reservations took too long");
-        return;
-    }
     if (!m) {
         collect_end(n, 0, "");
         return;
@@ -422,7 +442,6 @@ int node_bootstrap_start(struct node *n, uint64_t timeout_ms, node_done_fn *done
     state->ctx = ctx;
     state->timeout_ms = timeout_ms;
     state->got_count = 0;
-    state->began_ns = env_now_ns(n->env);
     env_timer_init(&state->timer, n->env, collect_timer_fired, n);
     env_timer_arm(&state->timer, 0);
     return 0;

@@ -1,15 +1,18 @@
 /* bootstrap_loop.c — contacts the target nodes again and again until there is a leader.
  *
- *            ┌──────────────────────── 1–2 s ◄──────────────────────────────────────────────┐
- *            ▼                                                                              │
- *   WAITING ─► LOOKING ─► JOINING ─► NOTIFYING ─► (set complete?) GATHERING ─► FOUNDING ─► WAITING
- *      └── leader known: done          └── joined: done            └── refused ─────────────┘
+ *      ┌──────────────────────────────── 1–2 s ◄──────────────────────────────────────────┐
+ *      ▼                                                                                  │
+ *   WAITING ─► LOOKUP ─► JOINING ─► NOTIFYING ─► (set complete?) POLLING ─► GATHERING ─► CREATING
+ *      └── leader known: done  └── joined: done                     └── refused ┴─► WAITING
+ *
+ * POLLING collects the reservations of a majority of the addresses, and GATHERING those of the set.
  *
  * While it waits, it checks several times a second if there is a leader, and if notices of other
  * nodes have completed the set. Each pass first tries to join, so that the same command line
  * creates, restarts and extends a cluster. */
 #include "bootstrap_loop.h"
 
+#include "majority.h"
 #include <rq/node/identity.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -22,6 +25,7 @@ enum boot_step {
     BOOT_LOOKUP,
     BOOT_JOINING,
     BOOT_NOTIFYING,
+    BOOT_POLLING,
     BOOT_GATHERING, /* node_bootstrap_start is running and cannot be canceled */
     BOOT_CREATING,  /* the node is created again with the first configuration */
 };
@@ -37,11 +41,14 @@ struct bootstrap_loop {
     const char *const *addrs;
     uint32_t count;
     struct join *join;
+    struct majority *majority;
     uint32_t passes;
+    uint32_t minorities; /* polls that have found no majority */
     struct env_timer watch;
     uint64_t end_ns;    /* time limit; 0: none */
     uint64_t pass_ns;   /* WAITING: start of the next pass */
     uint64_t gather_ns; /* earliest time of the next request for reservations */
+    uint64_t polled_ns; /* start of the last such request */
 };
 
 static void boot_end(struct bootstrap_loop *b, int rc, const char *message)
@@ -51,6 +58,7 @@ static void boot_end(struct bootstrap_loop *b, int rc, const char *message)
     bool must_report = !b->canceled;
     env_timer_disarm(&b->watch);
     join_cancel(b->join);
+    majority_cancel(b->majority);
     mem_free(b);
     if (must_report)
         events->done(ctx, rc, message);
@@ -76,6 +84,30 @@ static bool may_create(struct bootstrap_loop *b)
     return is_allowed;
 }
 
+static struct join_config join_config_of(const struct bootstrap_loop *b, enum join_purpose purpose)
+{
+    const bool is_due = b->passes == REPORT_FIRST || b->passes % REPORT_EVERY == 0;
+
+    return (struct join_config){
+        .purpose = purpose,
+        .addrs = b->addrs,
+        .count = b->count,
+        .https = b->config.https,
+        .attempts = 1,
+        .connect_timeout_ms = b->config.connect_timeout_ms,
+        .anonymous = b->config.anonymous,
+        .creating = true,
+        .report = is_due && purpose != JOIN_RESERVE,
+    };
+}
+
+/* The next pass starts at its normal time: a refused node must continue to send notices. */
+static void boot_refused(struct bootstrap_loop *b, uint64_t pause_ms)
+{
+    b->gather_ns = env_now_ns(b->env) + pause_ms * ENV_MS_NS;
+    b->step = BOOT_WAITING;
+}
+
 static void boot_reserved(void *ctx, int rc, const char *why)
 {
     struct bootstrap_loop *b = ctx;
@@ -85,26 +117,45 @@ static void boot_reserved(void *ctx, int rc, const char *why)
         boot_end(b, ERR_CANCELED, "");
         return;
     }
-    if (rc != 0 || !node_bootstrap_members(b->node, &initial_members)) {
-        b->gather_ns = env_now_ns(b->env) + REFUSED_MS * ENV_MS_NS;
-        /* The next pass starts at its normal time: a refused node must continue to send notices. */
-        b->step = BOOT_WAITING;
+    const bool is_late = env_now_ns(b->env) - b->polled_ns > NODE_RESERVE_BY_MS * ENV_MS_NS;
+    if (rc != 0 || is_late || !node_bootstrap_members(b->node, &initial_members)) {
+        boot_refused(b, REFUSED_MS);
         return;
     }
     b->step = BOOT_CREATING;
     b->events->create_cluster(b->ctx, &initial_members);
 }
 
-/* Requests the reservations of all nodes. Returns 0 if the requests were started. */
+static void boot_polled(void *ctx, int rc, const char *why)
+{
+    struct bootstrap_loop *b = ctx;
+
+    b->majority = NULL;
+    if (rc == ERR_REFUSED) {
+        if (b->minorities++ % REPORT_EVERY == 0)
+            env_log(b->env, "cluster-bootstrap", "creating no cluster yet: %s", why);
+        boot_refused(b, PASS_MS);
+    } else if (rc == 0 && node_bootstrap_start(b->node, RESERVATION_MS, boot_reserved, b) == 0) {
+        b->step = BOOT_GATHERING;
+    } else {
+        boot_refused(b, REFUSED_MS);
+    }
+}
+
+/* Begins to request the reservations. Returns 0 if the requests were started. */
 static int boot_gather(struct bootstrap_loop *b)
 {
+    const struct join_config config = join_config_of(b, JOIN_RESERVE);
     struct wire_conf initial_members;
-    if (!b->config.voter || env_now_ns(b->env) < b->gather_ns ||
+
+    if (!b->config.voter || b->count == 0 || env_now_ns(b->env) < b->gather_ns ||
         !node_bootstrap_members(b->node, &initial_members) || !may_create(b))
         return ERR_NOT_READY;
-    int rc = node_bootstrap_start(b->node, RESERVATION_MS, boot_reserved, b);
-    if (rc == 0)
-        b->step = BOOT_GATHERING;
+    int rc = majority_start(b->env, b->node, &config, boot_polled, b, &b->majority);
+    if (rc == 0) {
+        b->step = BOOT_POLLING;
+        b->polled_ns = env_now_ns(b->env);
+    }
     return rc;
 }
 
@@ -120,17 +171,8 @@ void bootstrap_loop_reopened(struct bootstrap_loop *b, struct node *n)
 static int boot_visit(struct bootstrap_loop *b, enum join_purpose purpose,
                       void (*done)(void *ctx, int rc, const char *addr))
 {
-    const struct join_config config = {
-        .purpose = purpose,
-        .addrs = b->addrs,
-        .count = b->count,
-        .https = b->config.https,
-        .attempts = 1,
-        .connect_timeout_ms = b->config.connect_timeout_ms,
-        .anonymous = b->config.anonymous,
-        .creating = true,
-        .report = b->passes == REPORT_FIRST || b->passes % REPORT_EVERY == 0,
-    };
+    const struct join_config config = join_config_of(b, purpose);
+
     return join_start(b->env, b->node, &config, done, b, &b->join);
 }
 

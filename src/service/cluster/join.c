@@ -1,5 +1,5 @@
 /* join.c — sends join requests or notices to a list of nodes. JOIN_MEMBER repeats the list until
- * one request succeeds; JOIN_NOTIFY contacts each node once.
+ * one request succeeds; the other purposes contact each node once.
  *
  *   next address ─► URL? resolve ─► node_join ─► ok: done(0)
  *        ▲                │ failed      │ failed
@@ -34,7 +34,7 @@ struct join {
     struct join_config config;
     uint32_t at;
     int64_t round;
-    int first_rc; /* JOIN_NOTIFY: the first failure */
+    int first_rc; /* the first failure */
     bool asking, canceled;
     bool refused;                /* a node has replied with a permanent error */
     struct http_client *resolve; /* asks a URL for its Raft address; NULL: not running */
@@ -61,7 +61,7 @@ static void join_next(struct join *j, const char *addr)
         return;
     }
     j->at = 0;
-    if (j->config.purpose == JOIN_NOTIFY)
+    if (j->config.purpose != JOIN_MEMBER)
         join_end(j, j->first_rc, addr);
     else if (++j->round >= j->config.attempts)
         join_end(j, j->refused ? ERR_DENIED : ERR_REFUSED, addr);
@@ -149,7 +149,7 @@ static void join_joined(void *ctx, int rc, const char *why)
         return;
     if (rc != 0)
         join_failed(j, rc, why);
-    else if (j->config.purpose == JOIN_NOTIFY)
+    else if (j->config.purpose != JOIN_MEMBER)
         join_next(j, j->config.addrs[j->at]);
     else
         join_end(j, 0, j->config.addrs[j->at]);
@@ -161,6 +161,8 @@ static void join_ask(struct join *j, const char *raft_addr)
     int rc;
     if (j->config.purpose == JOIN_NOTIFY)
         rc = node_notify(j->node, raft_addr, NOTIFY_MS, join_joined, j);
+    else if (j->config.purpose == JOIN_RESERVE)
+        rc = node_reserve(j->node, raft_addr, NOTIFY_MS, join_joined, j);
     else
         rc =
             node_join(j->node, raft_addr, j->config.connect_timeout_ms + ANSWER_MS, join_joined, j);
@@ -197,11 +199,21 @@ static void join_resolved(void *ctx, const struct http_client_reply *reply)
     }
 }
 
-/* url: http[s]://[user[:password]@]host[:port][/…] */
+/* A URL is http[s]://[user[:password]@]host[:port][/…]. */
+struct slice join_authority(const char *addr)
+{
+    const char *rest = cluster_address_is_url(addr) ? strstr(addr, "://") + 3 : addr;
+    struct slice authority = slice_of(rest, strcspn(rest, "/?#"));
+
+    while (memchr(authority.data, '@', authority.len))
+        (void)text_cut(&authority, '@');
+    return authority;
+}
+
 static int join_resolve(struct join *j, const char *url)
 {
-    const char *rest = strstr(url, "://") + 3;
-    struct slice authority = slice_of(rest, strcspn(rest, "/?#")), host, port;
+    const struct slice authority = join_authority(url);
+    struct slice host, port;
     const struct http_client_target target = {
         .env = j->env,
         .net = strncasecmp(url, "https:", 6) == 0 ? j->config.https : j->env,
@@ -211,8 +223,6 @@ static int join_resolve(struct join *j, const char *url)
 
     if (!target.net)
         return ERR_NOT_SUPPORTED;
-    while (memchr(authority.data, '@', authority.len))
-        (void)text_cut(&authority, '@');
     const int len = snprintf(j->http_addr, sizeof(j->http_addr), "%.*s%s", (int)authority.len,
                              (const char *)authority.data,
                              http_host_port_split(authority, &host, &port) == 0 ? "" : ":4001");

@@ -9,8 +9,9 @@
 struct join;
 
 enum join_purpose {
-    JOIN_MEMBER, /* until one request succeeds */
-    JOIN_NOTIFY, /* notify all nodes */
+    JOIN_MEMBER,  /* until one request succeeds */
+    JOIN_NOTIFY,  /* notify all nodes */
+    JOIN_RESERVE, /* request a reservation of all nodes (node_reserve) */
 };
 struct join_config {
     enum join_purpose purpose;
@@ -19,7 +20,7 @@ struct join_config {
     const char *const *addrs;
     uint32_t count;
     struct env *https; /* for https:// addresses; NULL: there are none */
-    int64_t attempts;  /* passes over the list; JOIN_NOTIFY: one */
+    int64_t attempts;  /* passes over the list, for JOIN_MEMBER */
     int64_t interval_ns;
     uint64_t delay_ns; /* before the first pass */
     uint64_t connect_timeout_ms;
@@ -30,11 +31,13 @@ struct join_config {
 };
 
 /* done() is called exactly once, in a later turn, unless join_cancel is called before. addr: the
- * address that succeeded. JOIN_NOTIFY: rc is the first error. JOIN_MEMBER: ERR_DENIED if a node
- * has refused the request, ERR_REFUSED after other failures. */
+ * address that succeeded. JOIN_MEMBER: rc is ERR_DENIED if a node has refused the request,
+ * ERR_REFUSED after other failures. For the other purposes, rc is the first error. */
 int join_start(struct env *e, struct node *n, const struct join_config *config,
                void (*done)(void *ctx, int rc, const char *addr), void *ctx,
                struct join **out) MUST_USE;
+/* Returns "host[:port]" of an element of join_config.addrs, borrowed from it. */
+struct slice join_authority(const char *addr);
 /* Returns true if the node must not exit when its time for joining is over: it is receiving data
  * from a leader, or it is a member whose vote the others may need. */
 bool join_must_go_on(const struct node *n);

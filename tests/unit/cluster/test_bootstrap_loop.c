@@ -241,6 +241,16 @@ static void test_more_nodes_than_expected_bootstrap_one_cluster(void **state)
     }
 }
 
+/* Two sets of two can be complete at once, but only one can have a majority of the list. */
+static void test_a_small_expectation_bootstraps_one_cluster(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS / 2; seed++) {
+        set_up_world(seed, 5, 5, 2);
+        expect_one_cluster_of_all();
+    }
+}
+
 /* Those that are not on the list join. */
 static void test_an_unlisted_node_joins(void **state)
 {
@@ -315,27 +325,39 @@ static void start_range(uint32_t first, uint32_t end)
     }
 }
 
-/* A cluster of three grows to six while two of its members are down. The third has no leader, so no
- * join succeeds, and the new nodes alone are as many as expected. */
-static void test_new_nodes_wait_for_a_cluster_without_a_leader(void **state)
+/* A cluster of three grows to six while some of its members are down. There is no leader, so no join
+ * succeeds, and the new nodes alone are as many as expected. */
+static void grow_while_down(uint32_t down_count)
 {
-    (void)state;
-    for (uint64_t seed = 1; seed <= SEEDS / 3; seed++) {
-        set_up_world(seed, 6, 6, 3);
+    for (uint64_t seed = 1; seed <= SEEDS / 6; seed++) {
+        set_up_world(seed, 6, 3, 3);
         for (uint32_t i = 3; i < 6; i++)
             t.machines[i].stays_down = true;
         while (!t.machines[0].done || !t.machines[1].done || !t.machines[2].done)
             run_judged(1000);
-        for (uint32_t i = 0; i < 2; i++) {
+        for (uint32_t i = 0; i < down_count; i++) {
             host_crash(t.machines[i].host, HOST_CRASH_PROCESS);
             t.machines[i].node = NULL;
         }
+        t.listed = 6;
         start_range(3, 6);
         run_judged(90 * 1000);
-        start_range(0, 2);
+        start_range(0, down_count);
         run_judged(1000);
         expect_one_cluster_of_all();
     }
+}
+
+static void test_new_nodes_wait_for_a_cluster_without_a_leader(void **state)
+{
+    (void)state;
+    grow_while_down(2);
+}
+
+static void test_new_nodes_wait_for_a_cluster_that_is_down(void **state)
+{
+    (void)state;
+    grow_while_down(3);
 }
 
 static int group_set_up(void **state)
@@ -349,10 +371,12 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_expected_nodes_bootstrap_one_cluster),
         cmocka_unit_test(test_more_nodes_than_expected_bootstrap_one_cluster),
+        cmocka_unit_test(test_a_small_expectation_bootstraps_one_cluster),
         cmocka_unit_test(test_an_unlisted_node_joins),
         cmocka_unit_test(test_crashes_during_bootstrap),
         cmocka_unit_test(test_a_reservation_for_a_crashed_node_expires),
         cmocka_unit_test(test_new_nodes_wait_for_a_cluster_without_a_leader),
+        cmocka_unit_test(test_new_nodes_wait_for_a_cluster_that_is_down),
     };
     return cmocka_run_group_tests(tests, group_set_up, NULL);
 }
