@@ -217,6 +217,8 @@ static void auth_flags(const struct sim_server *v, struct sim_process *p)
         file(p, "/etc/secret",
              v->at % 2 ? TEXT_FILE_MARK "the first secret\nthe second secret\n"
                        : " the second secret\r\n\nthe first secret");
+    } else {
+        flag(p, "-raft-insecure");
     }
     flag(p, "-auth=/etc/users.json");
     flag(p, "-join-as=%s", v->role == SIM_ROLE_INTRUDER ? "reader" : "member");
@@ -411,8 +413,11 @@ void sim_operator_configure(struct sim_server *v)
     }
     if (v->role == SIM_ROLE_RESTORED)
         flag(p, "-auto-restore=/etc/backup.json");
-    for (const char *const *more = v->more.flags; more && *more; more++)
+    for (const char *const *more = v->more.flags; more && *more; more++) {
         flag(p, "%s", *more);
+        if (strncmp(*more, "-auth", 5) == 0) /* no simulated host has a loopback address */
+            flag(p, "-raft-insecure");
+    }
     if (v->more.secret) {
         flag(p, "-node-secret-file=/etc/secret");
         file(p, "/etc/secret", v->more.secret);

@@ -247,7 +247,7 @@ static int check_cluster(struct flags *f, struct err_text *why)
     return rc;
 }
 
-/* ---- 25–33 ----------------------------------------------------------------------------------- */
+/* ---- 25–34 ----------------------------------------------------------------------------------- */
 
 static int check_otlp(const struct flags *f, struct err_text *why)
 {
@@ -289,6 +289,20 @@ static int check_disco(const struct flags *f, struct err_text *why)
     REFUSE(why, "disco mode must be one of consul-kv, etcd-kv, dns, or dns-srv"); /* 33 */
 }
 
+static int check_raft_port(const struct flags *f, struct err_text *why)
+{
+    const bool is_open = !flags_checks_nodes(f) && !flags_is_loopback(f->raft_addr);
+
+    if (flags_has_credentials(f) && is_open && !f->raft_insecure) /* 34 */
+        REFUSE(why,
+               "clients need credentials, but anyone who can reach the Raft port %.100s could read "
+               "and change all data: add -node-secret-file with the same file on all nodes "
+               "(`openssl rand -hex 32` makes a secret), or -node-verify-client. If the other "
+               "nodes run without these, or only they can reach the port, add -raft-insecure",
+               f->raft_addr);
+    return 0;
+}
+
 int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct err_text *why)
 {
     if (f->dir[0] == '\0') /* 1 */
@@ -317,5 +331,7 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct e
         rc = check_cluster(f, why);
     if (rc == 0)
         rc = check_otlp(f, why);
-    return rc != 0 ? rc : check_disco(f, why);
+    if (rc == 0)
+        rc = check_disco(f, why);
+    return rc != 0 ? rc : check_raft_port(f, why);
 }

@@ -30,13 +30,17 @@ bool flags_http_is_public(const struct flags *f)
     return flags_has_http(f) && !flags_is_loopback(f->http_addr);
 }
 
+bool flags_has_credentials(const struct flags *f)
+{
+    return f->auth[0] != '\0' || f->auth_jwt_key_file[0] != '\0' || f->http_verify_client;
+}
+
 bool flags_http_is_open(const struct flags *f)
 {
-    return flags_http_is_public(f) && f->auth[0] == '\0' && f->auth_jwt_key_file[0] == '\0' &&
-           !f->http_verify_client;
+    return flags_http_is_public(f) && !flags_has_credentials(f);
 }
 
 bool flags_checks_nodes(const struct flags *f)
 {
-    return f->node_secret_file[0] != '\0' || f->node_verify_client;
+    return (f->node_secret_file[0] != '\0' && !f->raft_insecure) || f->node_verify_client;
 }

@@ -25,9 +25,10 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path),
 
 /* Copies the host of HOST:PORT to out, without brackets, and returns out. "": it has another form. */
 const char *flags_host_of(const char *addr, char *out, size_t cap);
-bool flags_http_is_public(const struct flags *f); /* other machines can reach the HTTP port */
-bool flags_http_is_open(const struct flags *f);   /* and they need no credentials */
-bool flags_checks_nodes(const struct flags *f);   /* the Raft port admits only nodes */
+bool flags_has_credentials(const struct flags *f); /* clients need some */
+bool flags_http_is_public(const struct flags *f);  /* other machines can reach the HTTP port */
+bool flags_http_is_open(const struct flags *f);    /* and they need no credentials */
+bool flags_checks_nodes(const struct flags *f);    /* the Raft port admits only nodes */
 
 bool flags_join_by_https(const struct flags *f); /* -join has such an address */
 /* Logs a warning for each flag that has no effect, or whose value is replaced. */

@@ -2,6 +2,8 @@
  */
 #include "node_config.h"
 
+#include "flags_int.h"
+
 #include <rq/limits.h>
 #include <rq/util/clamp.h>
 
@@ -82,6 +84,19 @@ enum node_raft_log node_config_raft_log(const char *text)
     return NODE_RAFT_LOG_INFO;
 }
 
+static struct node_peers_config peers_config(const struct flags *f, const struct daemon_config *c)
+{
+    const bool has_credentials = flags_has_credentials(f);
+
+    return (struct node_peers_config){
+        .secret_is_optional = f->raft_insecure,
+        .joins_need_secret = has_credentials && f->auth[0] == '\0' && !f->node_verify_client,
+        .distrusts_strangers = has_credentials && !flags_checks_nodes(f) && !f->raft_insecure,
+        .accepted_max = c->peer_max,
+        .connect_timeout_ms = flags_ms(f->cluster_connect_timeout),
+    };
+}
+
 struct node_config node_config_of_flags(const struct flags *f, const struct daemon_config *c,
                                         const struct raft_timeouts *timing)
 {
@@ -90,8 +105,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .name = f->node_id,
         .raft_bind = f->raft_addr,
         .raft_addr = f->raft_adv_addr,
-        .peers = {.accepted_max = c->peer_max,
-                  .connect_timeout_ms = flags_ms(f->cluster_connect_timeout)},
+        .peers = peers_config(f, c),
         .version = c->facts.release,
         .codec = api_codec(),
         .non_voter = f->raft_non_voter,

@@ -61,7 +61,8 @@ static int node_secrets_use(struct secrets *s, struct slice text, struct err_tex
     return rc;
 }
 
-/* Without -auth, anyone may do what a cluster and its monitoring need. */
+/* Without -auth, monitoring needs no token. A join needs no user either: it gets here only from a node
+ * with the secret or a verified certificate (node_config.peers.joins_need_secret). */
 static int jwt_keys_use(struct secrets *s, struct slice text, struct err_text *why)
 {
     static const char everyone[] =
@@ -186,12 +187,16 @@ static void exposure_log(struct env *e, const struct flags *f)
                  f->http_addr);
     if (flags_checks_nodes(f))
         return;
-    if (given(f->auth) || given(f->auth_jwt_key_file))
-        env_warn(
-            e, "rqlited",
-            "-auth does not protect the traffic between nodes: anyone who can reach %s can read "
-            "and change all data; use -node-secret-file or -node-verify-client",
-            f->raft_addr);
+    if (f->raft_insecure)
+        env_warn(e, "rqlited",
+                 "with -raft-insecure, anyone who can reach %s can read and change all data; give "
+                 "all nodes -node-secret-file, and then remove that flag",
+                 f->raft_addr);
+    else if (flags_has_credentials(f))
+        env_warn(e, "rqlited",
+                 "once this cluster has several nodes, a program on this machine that poses as one "
+                 "at %s can read and change all data; use -node-secret-file or -node-verify-client",
+                 f->raft_addr);
     else if (!flags_is_loopback(f->raft_addr))
         env_warn(e, "rqlited",
                  "the Raft port is not protected: anyone who can reach %s can read and change all "

@@ -105,6 +105,7 @@ static int create_peers(struct node *n)
         .backoff_min_ms = 20,
         .backoff_max_ms = 1000,
         .secrets = n->config.peers.secrets,
+        .secret_is_optional = n->config.peers.secret_is_optional,
         .hello_timeout_ms = NODE_HANDSHAKE_MS,
         .idle_timeout_ms = 2000,
         .receiving_ms = (n->config.lease_timeout_ms + 4) / 5,

@@ -390,6 +390,103 @@ static void pages_frame(struct node *n, const struct peer_conns_entry *from,
     }
 }
 
+/* Returns true if the configuration has the sender, with its data directory, and it is no copy. */
+static bool is_member(const struct node *n, const struct peer_conns_entry *from)
+{
+    return node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original;
+}
+
+/* A node that has missed a change of members must be able to follow a leader that it does not know. It can
+ * wait for that until it has lost its present leader. */
+static bool may_send_raft(const struct node *n, const struct peer_conns_entry *from)
+{
+    const bool has_other_leader = n->view.leader != 0 && n->view.leader != from->id;
+
+    if (from->original)
+        return false;
+    return is_member(n, from) || !has_other_leader || !n->config.peers.distrusts_strangers;
+}
+
+/* Returns false if a frame of this kind is ignored, because of its sender. */
+static bool may_send(const struct node *n, const struct peer_conns_entry *from, enum wire_kind kind)
+{
+    switch (kind) {
+    case WIRE_RAFT:
+        return may_send_raft(n, from);
+    /* These read data, or change the state of this node, and have no credentials. */
+    case WIRE_SNAPSHOT_REQ:
+    case WIRE_PAGE_REQ:
+    case WIRE_CATALOG_REQ:
+    case WIRE_ENTRIES_REQ:
+    case WIRE_ENTRIES_RES:
+    case WIRE_CDC:
+    case WIRE_WRITER_LOST:
+    case WIRE_HANDOVER:
+    case WIRE_HEALTH:
+    case WIRE_SEEN_AT:
+    case WIRE_DRAIN_REQ:
+    case WIRE_DRAIN_RES:
+        return is_member(n, from);
+    /* forwarded_request.c checks the credentials in these. */
+    case WIRE_FORWARD_REQ:
+    case WIRE_JOIN_REQ:
+    case WIRE_NOTIFY_REQ:
+    case WIRE_REMOVE_REQ:
+    case WIRE_STEPDOWN_REQ:
+    case WIRE_UPGRADE_REQ:
+    /* These tell a stranger only who this node is, its indexes and its time. */
+    case WIRE_IDENTITY_REQ:
+    case WIRE_META_REQ:
+    case WIRE_INDEX_REQ:
+    case WIRE_SPEED:
+    case WIRE_PING:
+    /* These have an effect only as a part of an exchange that has begun. */
+    case WIRE_FORWARD_RES:
+    case WIRE_FORWARD_PART:
+    case WIRE_FORWARD_PULL:
+    case WIRE_SNAPSHOT_RES:
+    case WIRE_PAGE_RES:
+    case WIRE_CATALOG_RES:
+    case WIRE_INDEX_RES:
+    case WIRE_JOIN_RES:
+    case WIRE_NOTIFY_RES:
+    case WIRE_REMOVE_RES:
+    case WIRE_STEPDOWN_RES:
+    case WIRE_UPGRADE_RES:
+    case WIRE_META_RES:
+    case WIRE_IDENTITY_RES:
+    case WIRE_REFUSED:
+    case WIRE_PONG:
+        return true;
+    case WIRE_HELLO: /* handled by src/node/peer */
+    case WIRE_BYE:
+    case WIRE_CHALLENGE:
+    case WIRE_KIND_MAX_:
+        break;
+    }
+    return false;
+}
+
+/* A request to join, or a notice of a bootstrap. */
+static void admission_frame(struct node *n, peer_conn c, const struct wire_frame *f)
+{
+    static const char text[] =
+        "unauthorized: this cluster requires credentials, but has no users (-auth), so a node can "
+        "join only if all have -node-secret-file or -node-verify-client";
+    const struct wire_answer denial = {.rc = ERR_DENIED, .text = slice_str(text)};
+
+    if (!n->config.peers.joins_need_secret || peer_has_proven_secret(n->peers, c)) {
+        forwarded_request_run(n, c, f);
+        return;
+    }
+    struct buf *out = peer_frame_begin(
+        n->peers, c, f->kind == WIRE_JOIN_REQ ? WIRE_JOIN_RES : WIRE_NOTIFY_RES, f->stream);
+    if (!out)
+        return;
+    (void)wire_answer_put(out, &denial);
+    (void)peer_frame_send(n->peers, c);
+}
+
 static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
 {
     struct node *n = ctx;
@@ -405,7 +502,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         peer_conn_close(n->peers, c); /* it was opened before this node had entries */
         return;
     }
-    if (from->original && (f->kind == WIRE_RAFT || f->kind == WIRE_CDC))
+    if (!may_send(n, from, f->kind))
         return;
     switch (f->kind) {
     case WIRE_RAFT:
@@ -424,39 +521,35 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         catalog_fetch_on_frame(n, from, f);
         return;
     case WIRE_WRITER_LOST:
-        if (node_member(n, from->id) && !peer_conns_is_another(n, from))
-            write_client_on_frame(n, f->body);
+        write_client_on_frame(n, f->body);
         return;
     case WIRE_HANDOVER:
-        if (node_member(n, from->id) && !peer_conns_is_another(n, from))
-            concurrent_on_handover(n, f->body);
+        concurrent_on_handover(n, f->body);
         return;
     case WIRE_HEALTH:
-        if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
-            node_health_on_report(n, from->id, f->body);
+        node_health_on_report(n, from->id, f->body);
         return;
     case WIRE_CDC:
-        if (node_member(n, from->id) && !peer_conns_is_another(n, from))
-            node_capture_on_message(n, from->id, f->body);
+        node_capture_on_message(n, from->id, f->body);
         return;
     case WIRE_IDENTITY_REQ:
         node_identity_reply(n, c, f->stream);
         return;
     case WIRE_SEEN_AT:
-        if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
-            peer_conns_on_seen_at(n, f->body);
+        peer_conns_on_seen_at(n, f->body);
         return;
     case WIRE_DRAIN_REQ:
     case WIRE_DRAIN_RES:
-        if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
-            member_change_on_drain(n, from, f->kind);
+        member_change_on_drain(n, from, f->kind);
         return;
     case WIRE_ENTRIES_REQ:
     case WIRE_ENTRIES_RES:
         return;
-    case WIRE_FORWARD_REQ:
     case WIRE_JOIN_REQ:
     case WIRE_NOTIFY_REQ:
+        admission_frame(n, c, f);
+        return;
+    case WIRE_FORWARD_REQ:
     case WIRE_REMOVE_REQ:
     case WIRE_STEPDOWN_REQ:
     case WIRE_UPGRADE_REQ:
@@ -504,7 +597,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_PONG:
         member_clock_on_reply(n, from, f->body);
         return;
-    case WIRE_HELLO: /* handled by src/node/peer */
+    case WIRE_HELLO:
     case WIRE_BYE:
     case WIRE_IDENTITY_RES:
     case WIRE_CHALLENGE:

@@ -84,6 +84,7 @@ uint64_t peer_secret_tag(const struct peer_secret *secret, struct slice text);
 struct peer_config {
     /* Borrowed until peer_set_destroy; the owner may replace the content. NULL: no secret. */
     const struct peer_secrets *secrets;
+    bool secret_is_optional; /* connections with nodes that have none are accepted too */
     uint16_t protocol_min, protocol_max; /* supported protocol versions; 0: all that wire.h lists */
     /* Environment for streams and listeners (tls_net); NULL: the environment of the set. Borrowed
      * until peer_set_destroy. */
@@ -154,6 +155,10 @@ bool peer_dial_has_failed(const struct peer_set *s, raft_id member);
 /* Returns the negotiated protocol version; 0: no such connection, or the handshake is
  * incomplete. */
 uint16_t peer_protocol_of(const struct peer_set *s, peer_conn c);
+/* Returns true if the connection is open, and the other end has proven that it knows a secret. */
+bool peer_has_proven_secret(const struct peer_set *s, peer_conn c);
+/* Returns true if the connection is established, but its handshake is incomplete. */
+bool peer_awaits_handshake(const struct peer_set *s, peer_conn c);
 /* Dial any address once, for at most timeout_ms (join, state of a node outside of the cluster).
  * Returns 0 and the connection: handshake_done() and later lost() follow, or only lost().
  * ERR_INVALID, ERR_NOMEM: no event follows. */

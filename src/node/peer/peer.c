@@ -192,6 +192,20 @@ uint16_t peer_protocol_of(const struct peer_set *s, peer_conn c)
     return conn ? conn->protocol : 0;
 }
 
+bool peer_has_proven_secret(const struct peer_set *s, peer_conn c)
+{
+    const struct peer_conn_state *conn = open_conn(s, c);
+
+    return conn && conn->challenged;
+}
+
+bool peer_awaits_handshake(const struct peer_set *s, peer_conn c)
+{
+    const struct peer_conn_state *conn = peer_conn_table_find(s, c);
+
+    return conn && conn->state == PEER_HANDSHAKE;
+}
+
 const char *peer_remote_addr(const struct peer_set *s, peer_conn c)
 {
     const struct peer_conn_state *conn = peer_conn_table_find(s, c);

@@ -228,7 +228,8 @@ static int handshake_take(struct peer_conn_state *conn, struct slice body)
     return 0;
 }
 
-/* The other end sent the reason why it refuses the connection. Returns the reason of the end. */
+/* The other end sent the reason why it refuses the connection. Returns the reason of the end, or 0 if
+ * the handshake continues without the secret. */
 static int handshake_rejected(struct peer_conn_state *conn, struct slice body)
 {
     struct peer_set *s = conn->set;
@@ -238,6 +239,11 @@ static int handshake_rejected(struct peer_conn_state *conn, struct slice body)
     /* Only the accepting end refuses. One with another secret cannot prove its ERR_DENIED. */
     if (!conn->dialled || wire_answer_get(body, &a) || a.rc == 0 || (!proven && a.rc != ERR_DENIED))
         return ERR_PROTOCOL;
+    if (s->config.secrets && s->config.secret_is_optional && !conn->challenged &&
+        !conn->is_declined) {
+        conn->is_declined = true;
+        return peer_handshake_put(conn);
+    }
     conn->rejection_reported = true;
     s->events->rejected(s->ctx, conn->target ? conn->target->id : 0, conn->number, &a);
     return a.rc;
@@ -253,7 +259,7 @@ static int frame_take(struct peer_conn_state *conn, const struct wire_frame *f)
 
     if (conn->state == PEER_HANDSHAKE && f->kind == WIRE_CHALLENGE) {
         if (!conn->set->config.secrets)
-            return handshake_deny(conn);
+            return peer_handshake_decline(conn);
         int rc = peer_secret_challenge_take(conn, f->body);
         if (rc)
             return rc;

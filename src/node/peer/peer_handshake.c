@@ -40,7 +40,7 @@ int peer_handshake_put(struct peer_conn_state *conn)
     };
 
     ASSERT(!conn->was_open);
-    ASSERT(conn->challenged == (conn->set->config.secrets != NULL));
+    ASSERT(conn->challenged || !conn->set->config.secrets || conn->set->config.secret_is_optional);
     if (conn->is_anonymous) {
         h.name = slice_str("(anonymous)");
         h.id = wire_member_id(h.name);
@@ -162,28 +162,34 @@ int peer_handshake_refuse(struct peer_conn_state *conn, int rc, const struct wir
     return failed ? failed : peer_output_flush(conn);
 }
 
-static const char *denial_text(const struct peer_conn_state *conn)
-{
-    if (!conn->set->config.secrets)
-        return "only the connecting node has -node-secret-file";
-    if (conn->challenged)
-        return "the nodes have different secrets in -node-secret-file";
-    return "the connecting node lacks -node-secret-file";
-}
-
 /* The reply has no proof and no facts about the cluster: anyone can cause it. */
-int peer_handshake_deny(struct peer_conn_state *conn)
+static int denial_send(struct peer_conn_state *conn, const char *text)
 {
-    struct peer_set *s = conn->set;
-    const char *text = denial_text(conn);
     const struct wire_answer a = {.rc = ERR_DENIED, .text = slice_str(text)};
 
     ASSERT(conn->state == PEER_HANDSHAKE);
-    env_log_limited(s->env, &s->denied_limit, ENV_LOG_WARN, "cluster",
-                    "refusing a connection from %s: %s", env_stream_peer(conn->stream), text);
     (void)wire_answer_put(peer_output_begin(conn, WIRE_REFUSED, 0), &a);
     int failed = peer_output_commit(conn);
     return failed ? failed : peer_output_flush(conn);
+}
+
+int peer_handshake_deny(struct peer_conn_state *conn)
+{
+    struct peer_set *s = conn->set;
+    const char *text = conn->challenged ? "the nodes have different secrets in -node-secret-file"
+                                        : "the connecting node lacks -node-secret-file";
+
+    env_log_limited(s->env, &s->denied_limit, ENV_LOG_WARN, "cluster",
+                    "refusing a connection from %s: %s", env_stream_peer(conn->stream), text);
+    return denial_send(conn, text);
+}
+
+int peer_handshake_decline(struct peer_conn_state *conn)
+{
+    if (conn->dialled || conn->is_declined)
+        return ERR_PROTOCOL;
+    conn->is_declined = true;
+    return denial_send(conn, "only the connecting node has -node-secret-file");
 }
 
 void peer_self_copy(struct peer_self *dst, const struct peer_self *src)

@@ -55,6 +55,7 @@ struct peer_conn_state {
     raft_id id;              /* the other end; 0 before the handshake */
     uint16_t protocol;       /* negotiated version; 0 before the handshake */
     bool challenged;         /* the other end's WIRE_CHALLENGE has arrived */
+    bool is_declined;        /* the accepting end has no secret, and has declined the challenge */
     uint8_t challenges[2][PEER_CHALLENGE_BYTES]; /* of the accepting end, of the dialling end */
     raft_id expect_id;
     uint64_t expect_store_id;
@@ -157,7 +158,7 @@ int peer_secret_challenge_take(struct peer_conn_state *conn,
                                struct slice body); /* 0, ERR_PROTOCOL */
 /* peer_output_commit for a frame of the handshake. After the challenges it appends the proof. */
 int peer_secret_commit(struct peer_conn_state *conn);
-/* Returns true if there is no secret, or if the body ends with a valid proof, which it removes. */
+/* Returns true if this node requires no proof, or if the body ends with a valid one, which it removes. */
 bool peer_secret_verify(const struct peer_conn_state *conn, struct slice *body);
 
 /* ---- peer_handshake.c: WIRE_HELLO ------------------------------------------------------------ */
@@ -175,6 +176,8 @@ int peer_handshake_check(const struct peer_conn_state *conn, const struct wire_h
 int peer_handshake_refuse(struct peer_conn_state *conn, int rc, const struct wire_hello *h);
 /* The same for an accepted connection whose other end has not proven the same secret. */
 int peer_handshake_deny(struct peer_conn_state *conn);
+/* Replies to a challenge that this node has no secret. The handshake continues. Returns 0 or an error. */
+int peer_handshake_decline(struct peer_conn_state *conn);
 void peer_self_copy(struct peer_self *dst, const struct peer_self *src);
 void peer_self_free(struct peer_self *self);
 

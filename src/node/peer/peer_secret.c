@@ -8,7 +8,11 @@
  *                                 ◄──  WIRE_HELLO or WIRE_REFUSED, and proof
  *
  * A proof is the HMAC-SHA256 (RFC 2104) of the sender's role, both challenges and the body before
- * the proof. So it cannot be replayed, reflected, or attached to another WIRE_HELLO. */
+ * the proof. So it cannot be replayed, reflected, or attached to another WIRE_HELLO.
+ *
+ * An accepting end without a secret replies to the challenge with WIRE_REFUSED. If the secret of the
+ * dialling end is optional, that end continues with a WIRE_HELLO without a proof. Two nodes that both
+ * have a secret always exchange proofs, so a wrong secret shows while it is still optional. */
 #include "peer_int.h"
 #include <rq/util/assert.h>
 #include <rq/util/endian.h>
@@ -72,7 +76,7 @@ int peer_secret_challenge(struct peer_conn_state *conn)
 int peer_secret_challenge_take(struct peer_conn_state *conn, struct slice body)
 {
     ASSERT(conn->state == PEER_HANDSHAKE);
-    if (conn->challenged || body.len != PEER_CHALLENGE_BYTES)
+    if (conn->challenged || conn->is_declined || body.len != PEER_CHALLENGE_BYTES)
         return ERR_PROTOCOL;
     memcpy(conn->challenges[!conn->dialled], body.data, body.len);
     conn->challenged = true;
@@ -124,9 +128,9 @@ bool peer_secret_verify(const struct peer_conn_state *conn, struct slice *body)
     const struct peer_secrets *secrets = conn->set->config.secrets;
     uint8_t proof[PROOF_BYTES];
 
-    if (!secrets)
-        return true;
-    if (!conn->challenged || body->len < PROOF_BYTES)
+    if (!conn->challenged)
+        return !secrets || conn->set->config.secret_is_optional;
+    if (body->len < PROOF_BYTES)
         return false;
     const struct slice proven = slice_of(body->data, body->len - PROOF_BYTES);
     for (uint32_t i = 0; i < secrets->count; i++) {

@@ -11,14 +11,17 @@ struct peer_conns_entry *peer_conns_find(struct node *n, peer_conn c)
     return NULL;
 }
 
-/* Returns the newest connection that the member has opened and keeps open; 0: none. */
+/* Returns the newest connection that the member has opened and keeps open; 0: none. A leader has the latest
+ * configuration, and must send no entries to a node that only has the name of a member. */
 static peer_conn accepted_from(const struct node *n, raft_id member)
 {
     peer_conn newest = 0;
 
     for (uint32_t i = 0; i < n->replication.conn_count; i++) {
         const struct peer_conns_entry *k = &n->replication.conns[i];
-        if (k->id == member && k->is_permanent && !k->original && k->conn > newest)
+        if (k->id != member || !k->is_permanent || k->original || k->conn < newest)
+            continue;
+        if (n->view.role != RAFT_LEADER || !peer_conns_is_another(n, k))
             newest = k->conn;
     }
     return newest;

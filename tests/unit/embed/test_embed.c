@@ -70,6 +70,10 @@ static void test_a_wrong_option_gets_its_text_and_creates_nothing(void **state)
         assert_true(seen.stops == 0);
         assert_true(access("n1", F_OK) != 0);
     }
+    EXPECT(try_open(1, OPTIONS("-auth=users", "-raft-addr=0.0.0.0:1", "-raft-adv-addr=localhost:1"),
+                    NULL, &node),
+           OPTION, "add -node-secret-file");
+    assert_true(access("n1", F_OK) != 0);
     EXPECT(rqlite_node_open("", NULL, NULL, &node), OPTION, "required");
     EXPECT(rqlite_node_open(text("%01000d", 0), NULL, NULL, &node), OPTION, "too long");
 }

@@ -92,6 +92,7 @@
 {{- $reasons := dict
   "auth|join-as|node-secret-file" "use the values of auth"
   "(http|node)-(cert|key)|node-ca-cert|node-no-verify|node-verify-(client|server-name)" "use the values of tls"
+  "raft-insecure" "the nodes of the chart always have a secret, which this flag would make optional"
   "http-verify-client" "the probes have no certificate"
   "auto-backup|auto-restore" "use the values of backup"
   "bootstrap-expect|raft-non-voter|raft-cluster-remove-shutdown" "use replicas and readReplicas"
