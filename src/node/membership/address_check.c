@@ -4,7 +4,7 @@
  *
  * The check opens a connection and closes it. This resolves the name and, with TLS, verifies the
  * certificate of the other node. It does not matter if the connection succeeds: a node can be
- * announced before it is reachable. Called by member_change.c and bootstrap.c. */
+ * announced before it is reachable. Called by join_check.c and bootstrap.c. */
 #include "node_int.h"
 
 enum { CHECKS_MAX = 64, CHECK_MS = 3000 };

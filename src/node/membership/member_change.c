@@ -216,6 +216,7 @@ static void start_join(struct node *n, struct member_change *c)
     const struct wire_conf *now = node_conf(n);
     const struct wire_member *same_name = conf_member_by_name(now, slice_str(c->name));
     const struct wire_member *same_addr = find_addr(now, c->addr);
+    struct err_text why;
 
     if (same_name && strcmp(same_name->addr, c->addr) == 0 && same_name->store_id == c->store_id &&
         (same_name->voter || same_name->replica)) {
@@ -225,22 +226,22 @@ static void start_join(struct node *n, struct member_change *c)
         change_answer(n, c, 0, NULL);
         return;
     }
+    /* A demoted member still has the flags of a voter. */
+    if (same_name && same_name->store_id == c->store_id && same_name->replica)
+        c->voter = false;
+    const int rc = join_check_members(c, &why);
+    if (rc) {
+        change_answer(n, c, rc, why.text);
+        return;
+    }
     /* A member that has moved keeps its log and its vote. Its new address may be the former one of
      * another member that has moved too, so nothing is removed. */
     if (same_name && same_name->store_id == c->store_id && same_name->replica != c->voter) {
         change_address(n, c, same_name);
         return;
     }
-    /* Another data directory may take over the name of a lost member, but not of a running one. */
-    const bool has_other_directory =
-        same_name && same_name->store_id && same_name->store_id != c->store_id;
-    if (has_other_directory && member_has_recent_contact(n, same_name->id)) {
-        change_answer(n, c, ERR_IDENTITY, "a node with this ID is alive and in the cluster");
-        return;
-    }
     /* The former owner of the address is removed first, while the joining node still votes. */
-    const bool addr_taken = same_addr && same_addr != same_name;
-    if (addr_taken && (!same_name || same_addr->id != n->id)) {
+    if (same_addr && same_addr != same_name) {
         change_remove(n, c, same_addr);
         return;
     }
@@ -654,7 +655,7 @@ static void change_queue(struct node *n, struct member_change *c)
     env_timer_arm(&n->membership.change_timer, 0);
 }
 
-static void address_checked(void *ctx, int rc, const char *why)
+static void join_checked(void *ctx, int rc, const char *why)
 {
     struct member_change *c = ctx;
 
@@ -682,13 +683,10 @@ void member_change_on_request(struct node *n, peer_conn conn, const struct wire_
     c->voter = j.voter;
     c->conn = conn;
     c->stream = f->stream;
-    if (n->view.role != RAFT_LEADER) {
+    if (n->view.role == RAFT_LEADER)
+        join_check_start(c, join_checked);
+    else
         change_queue(n, c); /* the reply contains the address of the leader */
-        return;
-    }
-    int rc = address_check(n, c->addr, address_checked, c);
-    if (rc)
-        change_answer(n, c, rc, NULL);
 }
 
 static void change_submit(struct member_change *c, uint64_t timeout_ms, node_done_fn *done,

@@ -47,7 +47,13 @@ struct member_change {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     char removed_name[WIRE_NAME_MAX + 1]; /* in CHANGE_REMOVING */
     uint64_t store_id;
-    uint64_t start_id;       /* of the joining node */
+    uint64_t start_id;     /* of the joining node */
+    struct join_findings { /* join_check.c */
+        bool is_reached;   /* the joining node has answered at its address */
+        /* Not 0: the member with the same name has this store id, and does not run at its address. */
+        uint64_t absent_store_id;
+        node_done_fn *done;
+    } findings;
     uint64_t conf_index;     /* entry of the current step */
     uint64_t catch_up_index; /* the commit index when the step began */
     uint64_t started_ms;     /* its last entry into CHANGE_START; 0: it waits in the queue */
@@ -100,6 +106,15 @@ void member_change_on_drain(struct node *n, const struct peer_conns_entry *from,
                             enum wire_kind kind);
 /* Handles a request to join. */
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
+
+/* ---- join_check.c ---------------------------------------------------------------------------- */
+
+/* Finds out who runs at the addresses that the join c concerns. c must stay valid until done(c, …) runs,
+ * which happens once, possibly within this call. With an error, the join must be refused. */
+void join_check_start(struct member_change *c, node_done_fn *done);
+/* Returns 0 if the join may take the place of the members that have its name or address now; else an error
+ * with `why`. */
+int join_check_members(const struct member_change *c, struct err_text *why) MUST_USE;
 
 /* ---- leader_transfer.c ----------------------------------------------------------------------- */
 
@@ -154,11 +169,15 @@ struct peer_rpc {
     node_identity_fn *identity_done;
     void *ctx;
     uint64_t database_id; /* META */
+    int silent_rc;        /* the result of a timeout during the handshake */
 };
 
 /* Sends a request on a new connection. Returns 0 if done() will be called, in a later turn. */
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx);
+/* Like node_inquire. If a process accepts the connection, but does not answer, done() gets silent_rc. */
+int peer_rpc_inquire(struct node *n, const char *raft_addr, int silent_rc, node_identity_fn *done,
+                     void *ctx);
 /* Handles the handshake of a connection of node_inquire. Returns false if c is not one. */
 bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c);
 /* Like node_meta; wire_meta.reading concerns this database. */
@@ -260,7 +279,6 @@ struct bootstrap_state {
     node_done_fn *done; /* NULL: not collecting */
     void *ctx;
     uint64_t timeout_ms;
-    uint64_t began_ns;            /* first request */
     uint64_t got[RAFT_NODES_MAX]; /* store ids of the nodes that have granted one */
     uint32_t got_count;
     uint64_t target;        /* store id of the receiver of the current request */

@@ -45,9 +45,11 @@ static void rpc_end(struct peer_rpc *rpc, int rc, const struct wire_meta *meta, 
 static void rpc_timed_out(struct env_timer *t)
 {
     struct peer_rpc *rpc = t->ctx;
+    const bool is_silent = peer_awaits_handshake(rpc->node->peers, rpc->conn);
 
     rpc->node->counters.asks_timed_out++;
-    rpc_end(rpc, ERR_TIMEOUT, NULL, "timeout waiting for node to respond");
+    rpc_end(rpc, is_silent ? rpc->silent_rc : ERR_TIMEOUT, NULL,
+            "timeout waiting for node to respond");
 }
 
 static struct peer_rpc *rpc_new(struct node *n, enum peer_rpc_kind kind, uint64_t timeout_ms,
@@ -61,6 +63,7 @@ static struct peer_rpc *rpc_new(struct node *n, enum peer_rpc_kind kind, uint64_
     list_init(&rpc->link);
     rpc->node = n;
     rpc->kind = kind;
+    rpc->silent_rc = ERR_TIMEOUT;
     rpc->ctx = ctx;
     env_timer_init(&rpc->timer, n->env, rpc_timed_out, rpc);
     env_timer_arm(&rpc->timer, timeout_ms * ENV_MS_NS);
@@ -257,10 +260,17 @@ static void leader_answered(struct peer_rpc *rpc, struct slice body)
 
 int node_inquire(struct node *n, const char *raft_addr, node_identity_fn *done, void *ctx)
 {
+    return peer_rpc_inquire(n, raft_addr, ERR_TIMEOUT, done, ctx);
+}
+
+int peer_rpc_inquire(struct node *n, const char *raft_addr, int silent_rc, node_identity_fn *done,
+                     void *ctx)
+{
     struct peer_rpc *rpc = rpc_new(n, RPC_IDENTITY, NODE_INQUIRY_MS, ctx);
     if (!rpc)
         return n->phase == NODE_OPEN ? ERR_FULL : ERR_NOT_READY;
     rpc->identity_done = done;
+    rpc->silent_rc = silent_rc;
     rpc->own_conn = true;
     const int rc = peer_dial_anonymously(n->peers, raft_addr, NODE_INQUIRY_MS, &rpc->conn);
     if (rc)
