@@ -249,8 +249,9 @@ static void play_shrink(struct sim_script *g, struct sim_server *leader)
                       *asked = sim_script_other(g, leader, 2);
     int status;
 
+    const uint32_t checks_before = s->plan.seed % 4 < 2 ? 10 : 1; /* one shows no interval */
     for (uint32_t i = 0, refused = 0; refused < 3 && !s->result->violated; i++) {
-        if (i == 10)
+        if (i == checks_before)
             sim_membership_remove(s, asked, v);
         refused += !check_passes(s, v);
         if (refused < 3)

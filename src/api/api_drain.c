@@ -4,7 +4,7 @@
  *   BALANCERS ─► STREAMS ─► CONNECTIONS ─► ENDED
  *
  * A phase with nothing to wait for takes no time. A node that is about to be removed from its cluster
- * makes the first two waits too. LOOP. */
+ * makes the first two waits too, and also waits for its requests to end. LOOP. */
 #include "api_choice.h"
 #include "api_int.h"
 
@@ -126,6 +126,16 @@ void api_drain_skip(struct api *a)
     a->drain.limit_ns = 0;
 }
 
+/* A balancer whose checks are irregular, or have only just begun, is not recognized. The requests that it
+ * still sends show it. Without any check, no balancer can notice that the node is not ready. */
+static bool requests_still_arrive(const struct api_drain *d, uint64_t now_ns)
+{
+    enum { QUIET_MS = 2000 };
+    const bool was_checked = d->checkers[0].last_ns != 0;
+
+    return was_checked && d->request_ns != 0 && now_ns - d->request_ns < QUIET_MS * ENV_MS_NS;
+}
+
 bool api_drain_for_removal(struct api *a, uint64_t limit_ms)
 {
     enum { NOTICE_MS = 5000 }; /* by then, a removed node has noticed that it has no leader */
@@ -146,7 +156,8 @@ bool api_drain_for_removal(struct api *a, uint64_t limit_ms)
             return false;
         d->removal.awaits_balancers = false;
         d->since_ns = now_ns;
-        keep_alive_end(a);
     }
-    return now_ns >= d->since_ns + d->limit_ns || !api_streams_are_active(a);
+    keep_alive_end(a);
+    return now_ns >= d->since_ns + d->limit_ns ||
+           (!api_streams_are_active(a) && !requests_still_arrive(d, now_ns));
 }
