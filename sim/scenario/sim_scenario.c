@@ -14,7 +14,7 @@ const struct sim_scenario *sim_scenario_at(size_t i)
         sim_scripts_of_api,          sim_scripts_of_backups,     sim_scripts_of_stops,
         sim_scripts_of_slowness,     sim_scripts_of_leases,      sim_scripts_of_releases,
         sim_scripts_of_exports,      sim_scripts_of_operators,   sim_scripts_of_migrations,
-        sim_scripts_of_reads};
+        sim_scripts_of_reads,        sim_scripts_of_admission};
 
     for (size_t k = 0; k < sizeof(lists) / sizeof(lists[0]); k++)
         for (const struct sim_scenario *const *at = lists[k]; *at; at++)

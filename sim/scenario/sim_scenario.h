@@ -30,6 +30,7 @@ extern const struct sim_scenario *const sim_scripts_of_time[];
 extern const struct sim_scenario *const sim_scripts_of_members[];
 extern const struct sim_scenario *const sim_scripts_of_learners[];
 extern const struct sim_scenario *const sim_scripts_of_addresses[];
+extern const struct sim_scenario *const sim_scripts_of_admission[];
 extern const struct sim_scenario *const sim_scripts_of_sql[];
 extern const struct sim_scenario *const sim_scripts_of_requests[];
 extern const struct sim_scenario *const sim_scripts_of_state[];
