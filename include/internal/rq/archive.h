@@ -133,13 +133,16 @@ struct archive_listing {
     struct archive_claims claims;
     struct archive_object *at; /* mem_free frees it */
     size_t count, cap;
-    /* Objects of release 1.1, which are neither read nor removed; those of further databases. */
-    size_t old_count, old_manifest_count;
+    struct archive_old { /* objects of release 1.1 or earlier, which are neither read nor removed */
+        size_t count;
+        uint64_t cluster_id, ms; /* of the one with the latest time */
+    } old;
     int failed; /* private */
 };
 #define ARCHIVE_OLD_FORMAT_TEXT                                                                    \
-    "the folder .archive has objects of rqlited 1.1, which this program does not read: restore "   \
-    "them with rqlited 1.1, and then run that node with release 1.2 first"
+    "the folder .archive has objects of rqlited 1.1 or earlier, which this program does not "      \
+    "read: save their data with tools/convert-old-data from the source tree "                      \
+    "(docs/use/old-data.md)"
 #define ARCHIVE_DELETED_TEXT                                                                       \
     "had a backup, whose objects were deleted: -restore-as-of TIME reads the bucket as it was "    \
     "before"
@@ -388,17 +391,26 @@ int archive_plan_make(struct archive_access *a, const struct archive_listing *c,
                       struct err_text *why) MUST_USE;
 
 struct archive_dropped {
-    struct slice name; /* borrowed */
+    /* Set by the caller after archive_dropped_init. */
     uint64_t cluster_id;
     uint64_t absent_index; /* no database has the name at this committed index */
     bool has_log;          /* segments are being uploaded */
     uint64_t wait_ms;      /* for them to reach absent_index */
-    uint64_t index;        /* result */
+    /* Results. */
+    uint64_t id;          /* of the database */
+    uint64_t named_index; /* the last one at which it is known to have had the name */
+    uint64_t index;       /* the last moment that has it, possibly in the trash */
+    /* Private. */
+    struct slice name;
+    struct buf present_ids;
 };
-/* Find the index before the last drop of a database with this name; among snapshots without segments,
- * the newest one that has the name. run()
- *   returns  0; ERR_NO_DATABASE; ERR_TIMEOUT; ERR_NOT_FOUND: segments before the drop are missing;
- *            the errors of archive_object_read */
+/* name: borrowed. present: the catalog of a running cluster, which sets absent_index; copied; may be NULL. */
+void archive_dropped_init(struct archive_dropped *d, struct slice name,
+                          const struct catalog *present);
+void archive_dropped_fini(struct archive_dropped *d);
+/* Find the database that was last dropped or moved to the trash under this name. Call it once. run()
+ *   returns  0; ERR_NO_DATABASE; ERR_TIMEOUT; ERR_NOT_FOUND: segments that could change the result are
+ *            missing; ERR_INVALID: it is in the trash of `present`; the errors of archive_object_read */
 int archive_dropped_find(struct archive_access *a, struct archive_dropped *d,
                          struct err_text *why) MUST_USE;
 
@@ -410,9 +422,10 @@ struct archive_restore_config { /* all borrowed */
     struct archive_plan *plan; /* receives what was restored; may be NULL */
 
     /* One database, if `all` is NULL. */
-    struct slice database; /* its name at the target; empty: `default` */
-    uint64_t database_id;  /* is used if no database had that name; 0: none */
-    const char *path;      /* the SQLite file to create; it must not exist, and is not synced */
+    struct slice database; /* its name at the target; empty: only database_id counts */
+    /* Is used if no database had that name. Without a name, 0 is `default`, and it may be in the trash. */
+    uint64_t database_id;
+    const char *path; /* the SQLite file to create; it must not exist, and is not synced */
     struct wire_database *record; /* receives its record at the target; may be NULL */
 
     /* Zeroed; receives the catalog at the target. Each database without WIRE_DATABASE_INCOMPLETE gets

@@ -225,19 +225,23 @@ static void database_show(void *ctx, const struct wire_database *d, uint64_t ind
 {
     struct tool *t = ctx;
     struct json_writer *w = t->call->json;
-    const bool is_missing = d->settings[WIRE_DATABASE_INCOMPLETE] != 0;
+    const bool is_in_trash = wire_database_is_in_trash(d);
+    const bool is_missing = d->settings[WIRE_DATABASE_INCOMPLETE] != 0 && !is_in_trash;
+    const char *name = is_in_trash ? d->trash.former_name : d->name;
 
-    subcommand_print(t->call, "  %s%s", d->name, is_missing ? ", without content" : "");
+    subcommand_print(t->call, "  %s%s", name, is_missing ? ", without content" : "");
+    if (is_in_trash)
+        subcommand_print(t->call, ", moved to the trash at index %" PRIu64, d->altered_index);
     if (is_dropped)
         subcommand_print(t->call, ", dropped after index %" PRIu64, index);
     subcommand_print(t->call, "\n");
     if (!w)
         return;
     json_object_begin(w);
-    json_put_text(w, "name", d->name);
+    json_put_text(w, "name", name);
     json_put_u64(w, "id", d->id);
     json_put_u64(w, "last_index", index);
-    json_put_bool(w, "dropped", is_dropped);
+    json_put_bool(w, "dropped", is_dropped || is_in_trash);
     json_put_bool(w, "missing", is_missing);
     output_folder_record_write(d, w);
     json_object_end(w);
@@ -444,7 +448,9 @@ static int clusters_examine(struct tool *t, bool only_manifests, struct err_text
     archive_report_fini(&report);
     if (rc == 0)
         choice_show(t);
-    if (t->listing.old_count > 0)
+    if (rc == 0)
+        rc = archive_lineage_old_check(&t->listing, t->target.cluster_id, why);
+    if (rc == 0 && t->listing.old.count > 0)
         env_warn(t->access.env, "archive", ARCHIVE_OLD_FORMAT_TEXT);
     if (rc != 0 || v->cluster_id != 0)
         return rc;
@@ -584,11 +590,13 @@ static int all_restore(struct tool *t, struct archive_restore_config config,
 static int dropped_restore(struct tool *t, struct archive_restore_config config,
                            struct err_text *why)
 {
-    struct archive_dropped d = {.name = config.database,
-                                .cluster_id = config.plan->manifest.cluster_id,
-                                .absent_index = config.plan->index};
-    const int rc = archive_dropped_find(&t->access, &d, why);
+    struct archive_dropped d;
 
+    archive_dropped_init(&d, config.database, NULL);
+    d.cluster_id = config.plan->manifest.cluster_id;
+    d.absent_index = config.plan->index;
+    const int rc = archive_dropped_find(&t->access, &d, why);
+    archive_dropped_fini(&d);
     if (rc == ERR_NO_DATABASE)
         return err_set(why, ERR_NO_DATABASE,
                        "the backup has no database \"%s\": `rqlited backup list` shows the names",
@@ -596,7 +604,9 @@ static int dropped_restore(struct tool *t, struct archive_restore_config config,
     if (rc != 0)
         return rc;
     subcommand_print(t->call, "The database %s was dropped after index %" PRIu64 ".\n",
-                     t->options->database, d.index);
+                     t->options->database, d.named_index);
+    config.database = slice_str("");
+    config.database_id = d.id;
     config.target.kind = ARCHIVE_TARGET_INDEX;
     config.target.index = d.index;
     config.target.cluster_id = config.plan->manifest.cluster_id;

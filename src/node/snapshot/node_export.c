@@ -197,9 +197,10 @@ static void entries_get(struct node *n, struct node_export *x, uint64_t first, u
         log_reader_start(&x->reader, n, first, (uint32_t)(end - first), PART_BYTES);
         return;
     }
-    for (uint64_t i = first; i <= last && buf_len(&x->bytes) < PART_BYTES; i++) {
+    for (uint64_t i = first; i <= last; i++) {
         const struct log_entry *e = entry_cache_get(cache, i);
-        if (!e)
+        /* A large entry is alone in its part, which must fit into a frame. */
+        if (!e || (i > first && buf_len(&x->bytes) + e->len > PART_BYTES))
             break;
         entry_put(x, i, e);
     }
@@ -217,6 +218,13 @@ void node_export_history(struct node *n, uint64_t first, uint64_t last, node_exp
 {
     n->snapshot->history.reader.optional = true;
     entries_get(n, part_begin(&n->snapshot->history, done, ctx), first, last);
+}
+
+void node_export_serve(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
+                       void *ctx)
+{
+    n->snapshot->served.reader.optional = true;
+    entries_get(n, part_begin(&n->snapshot->served, done, ctx), first, last);
 }
 
 void node_export_history_cancel(struct node *n)

@@ -154,6 +154,11 @@ bool node_export_uses(const struct database *d);
 bool node_export_last_begin(struct node *n);
 void node_export_last_cancel(struct node *n);
 
+/* ---- entry_fetch.c --------------------------------------------------------------------------- */
+
+/* Handles WIRE_ENTRIES_REQ and WIRE_ENTRIES_RES of a member. */
+void entry_fetch_on_frame(struct node *n, peer_conn c, const struct wire_frame *frame);
+
 /* ---- catalog_save.c, catalog_fetch.c --------------------------------------------------------- */
 
 enum {

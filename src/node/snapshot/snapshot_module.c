@@ -17,7 +17,8 @@ bool snapshot_module_has_jobs(const struct node *n)
 {
     const struct snapshot_module *m = n->snapshot;
 
-    return m->catalog.busy || m->segment.reader.busy || m->history.reader.busy;
+    return m->catalog.busy || m->segment.reader.busy || m->history.reader.busy ||
+           m->served.reader.busy;
 }
 
 /* ---- one database ---------------------------------------------------------------------------- */

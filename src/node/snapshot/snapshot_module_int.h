@@ -4,6 +4,7 @@
 #define RQ_SNAPSHOT_MODULE_INT_H
 
 #include "node_int.h"
+#include <rq/node/entry_fetch.h>
 #include <rq/node/export.h>
 #include <rq/snapshot_store.h>
 
@@ -379,6 +380,24 @@ uint64_t node_export_rounds(const struct database *d);
 void node_export_stop(struct database *d);
 void node_export_close(struct database *d); /* APPLY */
 
+/* As node_export_entries, for another member. */
+void node_export_serve(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
+                       void *ctx);
+
+/* ---- entry_fetch.c --------------------------------------------------------------------------- */
+
+struct entry_fetch {
+    entry_fetch_fn *done; /* NULL: no call is pending */
+    void *ctx;
+    uint64_t first, last;
+    uint32_t
+        position; /* in the configuration; the next call begins with the member that has replied */
+    uint32_t asked_count;
+    struct env_timer timer;
+    peer_conn conn, served_conn; /* of the request of this node; of the one that it serves */
+    uint32_t stream, served_stream;
+};
+
 /* ---- catalog_save.c, catalog_fetch.c --------------------------------------------------------- */
 
 struct catalog_save {
@@ -461,7 +480,8 @@ struct snapshot_module {
     struct catalog_save catalog;
     struct catalog_fetch fetch;
     struct node_export image, segment; /* for the backup; `segment` also has what the log keeps */
-    struct node_export history;
+    struct node_export history, served;
+    struct entry_fetch entry_fetch;
 };
 
 #endif

@@ -63,9 +63,11 @@ static int dropped_rebuild(struct archive_restore_config *c, struct archive_drop
     if (rc != 0)
         return rc;
     env_log(c->access.env, "store", "restoring the dropped database %.*s as of index %llu",
-            (int)d->name.len, (const char *)d->name.data, (unsigned long long)d->index);
+            (int)d->name.len, (const char *)d->name.data, (unsigned long long)d->named_index);
     c->target.kind = ARCHIVE_TARGET_INDEX;
     c->target.index = d->index;
+    c->database = slice_str("");
+    c->database_id = d->id;
     if (!d->has_log) { /* then only its last upload is promised */
         c->outdated = database_outdated;
         c->ctx = c->access.env;
@@ -162,6 +164,7 @@ static int clean_run(void *ctx)
     env_file_close(p->file);
     p->file = NULL;
     buf_reset(&p->part, 0);
+    archive_dropped_fini(&p->dropped);
     (void)!env_file_remove(p->env, p->path); /* it may not exist */
     return 0;
 }
@@ -323,8 +326,8 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
         .database_id = now ? now->database.id : 0,
         .record = &p->record,
         .is_online = true};
-    p->dropped = (struct archive_dropped){
-        .name = p->past.from, .absent_index = catalog->index, .wait_ms = past->load.timeout_ms};
+    archive_dropped_init(&p->dropped, p->past.from, catalog);
+    p->dropped.wait_ms = past->load.timeout_ms;
     ASSERT(p->past.load.done != NULL);
     p->busy = true;
     p->waits = 0;

@@ -2,7 +2,8 @@
  *
  *   choose the source ─► download and unpack the export, rebuild from the archive, or both ─► check
  *
- * The export and the archive both have `default`, so each can replace a damaged copy in the other. */
+ * The export and the archive both have `default`, so an export that is not older can replace a damaged copy
+ * in the archive. */
 #include "restore_files.h"
 
 #include "export_file.h"
@@ -243,7 +244,7 @@ static void database_omitted(void *ctx, const struct wire_database *d, const cha
         env_warn(r->env, "archive", "the database default is restored in full from the export: %s",
                  why);
         r->source.uses_export = true;
-        r->source.uses_archive = r->source.has_fallback = false; /* it is being read already */
+        r->source.uses_archive = r->source.has_older_default = false; /* it is being read already */
     } else {
         (void)err_set(&r->damage, 0, "%s", why);
     }
@@ -318,23 +319,15 @@ static int files_prepare(struct restore_files *r, struct objstore *store, const 
 
     if (rc == 0 && !is_rebuilt(r))
         rc = unpack(r, &reason);
-    if (rc == 0 && !is_rebuilt(r) && r->source.has_fallback && has_damaged_header(r))
+    if (rc == 0 && !is_rebuilt(r) && r->source.has_older_default && has_damaged_header(r))
         rc = err_set(&reason, ERR_CORRUPT, "it is not a database");
     if (is_damage(rc)) /* the next download must not continue it */
         (void)!env_file_remove(r->env, r->download_path);
-    if (is_damage(rc) && r->source.has_fallback) {
-        env_error(r->env, "store",
-                  "the export is unusable, so \"default\" is restored from the archive, which may "
-                  "be older: %s",
-                  text_or(reason.text, err_text_of(rc)));
-        (void)!env_file_remove(r->env, r->path);
-        r->source.uses_export = false;
-        r->source.export_index = 0;
-        r->origin = DB_ORIGIN_UNKNOWN;
-        rc = rebuild(r, store, &reason);
-        if (rc != 0)
-            return err_set(why, rc, "failed to preload auto-restore data: %.400s", reason.text);
-    }
+    if (is_damage(rc) && r->source.has_older_default)
+        return err_set(why, rc,
+                       "failed to preload auto-restore data: the export is unusable: %.250s. The "
+                       "archive has an older \"default\": to accept that, give -restore-to latest",
+                       text_or(reason.text, err_text_of(rc)));
     const int others_rc = rc == 0 || is_damage(rc) ? others_fetch(r, store, why) : 0;
     if (rc == 0 && others_rc != 0)
         return others_rc;

@@ -47,7 +47,7 @@ static int content_read(struct store_check *c, struct objstore *store,
     rc = archive_listing_read(listing, store, &c->task.cancel, &c->task.why);
     if (rc != 0 && (rc != ERR_DENIED || export.hidden))
         return rc;
-    c->has_backup = listing->count + listing->old_count > 0 ||
+    c->has_backup = listing->count + listing->old.count > 0 ||
                     (export.exists && export.fingerprint != settings->replace) ||
                     (settings->timestamp && objstore_oldest_stamp(store, &c->task.cancel) != 0);
     c->is_deleted = false;

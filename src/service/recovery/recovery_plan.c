@@ -79,7 +79,7 @@ static void takeover_compare(const struct facts *f, uint64_t cluster_id, struct 
                       "%016" PRIx64
                       " disputes the store, and may have writes that this cluster lacks",
                       rival_id);
-    else if (c->count + c->old_count + c->claims.count == 0)
+    else if (c->count + c->old.count + c->claims.count == 0)
         (void)err_set(
             &p->loss, 0,
             "the store has no backup to compare. If it had one, it may have later writes: "

@@ -52,6 +52,10 @@ uint64_t archive_owner_successor(const struct archive_claims *claims, uint64_t c
 int archive_claim_read(const struct archive_access *a, const struct archive_claim *claim,
                        struct wire_conf *out, struct err_text *why) MUST_USE;
 
+/* Returns ERR_VERSION if objects of release 1.1 or earlier may have newer data than a restore would get,
+ * else 0. cluster_id: the branch that was chosen; 0: none. */
+int archive_lineage_old_check(const struct archive_listing *c, uint64_t cluster_id,
+                              struct err_text *why) MUST_USE;
 /* Set target->cluster_id, unless it is set or the archive is empty.
  *   export_id  the cluster of the export, which decides in an archive without claims; 0: unknown
  *   returns    0; ERR_INVALID: the operator must choose, and why lists the choices */

@@ -40,6 +40,8 @@ struct export_check {
     struct archive_finding
         finding; /* its text is "": none. Its object has the kind ARCHIVE_KINDS */
     struct export_defect defect;
+    /* That of the note, if the object has the content of that upload or is unreadable; else zeros. */
+    struct objstore_mark noted_mark;
 };
 /* Returns 0, also with a finding; or an error of the store or of files. */
 int export_check_run(struct export_check *c, struct err_text *why) MUST_USE;

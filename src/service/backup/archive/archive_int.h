@@ -42,7 +42,8 @@ void archive_log_names(uint64_t cluster_id, uint64_t last, char prefix[ARCHIVE_N
                        char first[ARCHIVE_NAME_MAX]);
 /* Returns the cluster version in a name, whatever the form of its other parts. */
 uint16_t archive_name_version(struct slice name);
-bool archive_name_is_old(struct slice name); /* of release 1.1 */
+/* Returns true for the name of an object of release 1.1 or earlier, and then sets its cluster and its time. */
+bool archive_name_parse_old(struct slice name, uint64_t *cluster_id, uint64_t *ms);
 /* Returns the first index that a manifest can restore. Without segments, several databases are only
  * known to have their changes up to its base. */
 static inline uint64_t archive_manifest_moment(const struct archive_object *m)
@@ -185,7 +186,11 @@ void archive_merge_remove(const struct archive_access *a, struct archive_listing
 
 /* ---- archive_summary.c ----------------------------------------------------------------------- */
 
-enum { ARCHIVE_RANGES_MAX = 64 };
+enum { ARCHIVE_RANGES_MAX = 64, ARCHIVE_HOLES_MAX = 8 };
+/* The entries base + 1 .. last, which are missing before a stored segment. */
+struct archive_hole {
+    uint64_t base, last;
+};
 /* What the store contains. */
 struct archive_summary {
     uint64_t branch_id;
@@ -197,14 +202,18 @@ struct archive_summary {
     struct archive_object complete;      /* see archive_listing_complete; last 0: none */
     struct archive_run run;              /* the log must keep its entries */
     uint64_t gaps;
-    bool needs_other_keys; /* to restore the newest moment */
-    uint64_t ms;           /* time of the last listing or upload */
+    uint32_t hole_count;
+    struct archive_hole holes[ARCHIVE_HOLES_MAX]; /* the newest, ascending */
+    bool needs_other_keys;                        /* to restore the newest moment */
+    uint64_t ms;                                  /* time of the last listing or upload */
     uint32_t range_count;
     struct archive_range ranges[ARCHIVE_RANGES_MAX]; /* the newest, of all clusters */
 };
 /* id: of the cluster. The caller sets s->ms and s->run afterwards. */
 void archive_summary_make(struct archive_summary *s, const struct archive_listing *c, uint64_t id,
                           const struct objstore_config *settings);
+/* Returns the first hole that begins at this base or later; NULL: none. */
+const struct archive_hole *archive_summary_hole(const struct archive_summary *s, uint64_t base);
 bool archive_has_other_keys(const struct objstore_config *settings, const struct archive_object *o);
 /* Writes the object of archive_status. error: "" for none. */
 void archive_summary_write(const struct archive_summary *s, const struct archive_counters *c,
@@ -311,7 +320,7 @@ enum archive_outcome {
     ARCHIVE_STORED,
     ARCHIVE_FAILED,     /* with `why`; the store may have the object */
     ARCHIVE_UNREADABLE, /* with `why`: the node cannot read the source */
-    ARCHIVE_COMPACTED,  /* the log no longer has the entries of the segment */
+    ARCHIVE_COMPACTED,  /* no connected member has the entries of the segment */
     ARCHIVE_TERM_OVER,
 };
 struct archive_upload_config { /* all borrowed */

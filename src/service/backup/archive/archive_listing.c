@@ -307,10 +307,9 @@ static void listed(void *ctx, struct slice name)
         c->failed = ERR_VERSION;
     } else if (c->failed == 0 && archive_object_parse(name, &o)) {
         c->failed = append(c, &o);
-    } else if (archive_name_is_old(name)) {
-        c->old_count++;
-        (void)text_cut(&name, '.');
-        c->old_manifest_count += slice_begins_with(name, "backup-manifest");
+    } else if (archive_name_parse_old(name, &o.cluster_id, &o.ms)) {
+        if (c->old.count++ == 0 || o.ms > c->old.ms)
+            c->old = (struct archive_old){c->old.count, o.cluster_id, o.ms};
     }
 }
 

@@ -120,9 +120,15 @@ bool archive_object_parse(struct slice name, struct archive_object *out)
     return is_plausible(out) && slice_equal_str(name, archive_object_name(out, text));
 }
 
-/* Those names began with a cluster and two numbers of 20 digits. */
-bool archive_name_is_old(struct slice name)
+/* Those names began with the cluster, two indexes of 20 digits, and the time. */
+bool archive_name_parse_old(struct slice name, uint64_t *cluster_id, uint64_t *ms)
 {
-    return name.len > 58 && name.data[16] == '-' && memcmp(name.data + 17, "00", 2) == 0 &&
-           name.data[37] == '-' && name.data[58] == '-';
+    enum { INDEX_DIGITS = 20 };
+    const struct slice cluster = text_cut(&name, '-');
+    const struct slice base = text_cut(&name, '-');
+    const struct slice last = text_cut(&name, '-');
+
+    return cluster.len == 2 * sizeof(*cluster_id) && hex_parse(cluster, cluster_id) &&
+           base.len == INDEX_DIGITS && last.len == INDEX_DIGITS &&
+           text_number(text_cut(&name, '-'), UINT64_MAX, ms);
 }

@@ -50,7 +50,8 @@ static int refuse_after(const struct planner *p, uint64_t index)
     char name[ARCHIVE_NAME_MAX];
 
     if (index == 0)
-        return err_set(p->why, ERR_NOT_FOUND, "it has no snapshot before the target");
+        return err_set(p->why, ERR_NOT_FOUND, "it has no snapshot before the target%s",
+                       p->listing->old.count > 0 ? "; " ARCHIVE_OLD_FORMAT_TEXT : "");
     if (p->segments.begin == p->segments.end && (p->manifests.end[-1].flags & ARCHIVE_STANDALONE))
         return err_set(p->why, ERR_NOT_FOUND,
                        "without \"archive\": true it has only the moments of its snapshots: the "
@@ -283,8 +284,6 @@ static int plan_time(const struct planner *p)
 
 static int refuse_without_manifest(const struct planner *p)
 {
-    if (p->listing->old_count > 0)
-        return err_set(p->why, ERR_NOT_FOUND, ARCHIVE_OLD_FORMAT_TEXT);
     if (p->segments.begin < p->segments.end)
         return err_set(
             p->why, ERR_NOT_FOUND,
@@ -301,7 +300,9 @@ int archive_plan_make(struct archive_access *a, const struct archive_listing *c,
                       struct archive_target target, struct archive_plan *out, struct err_text *why)
 {
     *out = (struct archive_plan){.index = 0};
-    const int rc = archive_lineage_choose(c, 0, &target, why);
+    int rc = archive_lineage_old_check(c, target.cluster_id, why);
+    if (rc == 0)
+        rc = archive_lineage_choose(c, 0, &target, why);
     if (rc != 0)
         return rc;
     const struct planner p = {

@@ -459,14 +459,17 @@ static int database_choose(struct restore *r)
 {
     const struct archive_restore_config *c = r->config;
 
-    if (c->database.len == 0 || slice_equal_str(c->database, WIRE_DEFAULT_DATABASE))
+    if (c->database.len == 0 ? c->database_id == WIRE_DEFAULT_ID
+                             : slice_equal_str(c->database, WIRE_DEFAULT_DATABASE))
         return 0;
     const int rc = segments_read(r, r->plan.manifest.base, archive_catalog_apply, r->catalog);
     if (rc != 0)
         return rc;
-    const struct catalog_record *found = catalog_find(r->catalog, c->database);
+    struct catalog_record *found = catalog_find(r->catalog, c->database);
     if (!found && c->database_id != 0)
         found = catalog_find_id(r->catalog, c->database_id);
+    if (found && c->database.len == 0 && wire_database_is_in_trash(&found->database))
+        found->database.settings[WIRE_DATABASE_INCOMPLETE] = 0;
     if (found && found->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
         return err_set(r->why, ERR_NOT_FOUND,
                        "the database \"%s\" was unavailable at that moment: choose an earlier one, "
@@ -649,6 +652,8 @@ static int database_restore(struct restore *r, struct catalog_record *record)
         return 0;
     if (c->record)
         *c->record = *d;
+    if (c->record && d->trash.since_ns != 0)
+        (void)text_copy(c->record->name, sizeof(d->name), slice_str(d->trash.former_name));
     archive_restore_path(c->dir, d->id, path, sizeof(path));
     r->why->text[0] = '\0';
     r->access.store_failed = false;

@@ -296,7 +296,8 @@ static bool image_begin(struct archive_snapshot *s, struct wire_database *r)
     const bool is_distrusted = distrusted_find(s, r->id) < s->distrusted_count;
     const bool is_bad = newest && is_distrusted;
 
-    if ((now.flags & ARCHIVE_STANDALONE) && r->settings[WIRE_DATABASE_INCOMPLETE])
+    if ((now.flags & ARCHIVE_STANDALONE) && r->settings[WIRE_DATABASE_INCOMPLETE] &&
+        !wire_database_is_in_trash(r))
         return false;
     record_set_image(s, r, newest);
     if (r->last_index <= r->image_index && !is_bad)

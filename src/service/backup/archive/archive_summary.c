@@ -23,6 +23,33 @@ bool archive_has_other_keys(const struct objstore_config *settings, const struct
     return o->keys != age_keys_tag(&settings->recipients) || o->encrypted != (o->keys != 0);
 }
 
+/* The retention removes the oldest segments, but not the snapshots of exports with a time. */
+static bool is_kept_for_export(const struct archive_range *g, struct archive_span segments)
+{
+    return g->first == g->last &&
+           (segments.begin == segments.end || g->last < segments.begin->base);
+}
+
+/* A gap follows a range if a later segment exists, or only a later snapshot that segments will follow. */
+static void gap_note(struct archive_summary *s, const struct archive_range *g,
+                     struct archive_span segments)
+{
+    const struct archive_object *next = segments.begin;
+
+    if (g->last >= s->index) {
+        s->gaps += g->last < s->reach && !(s->manifest.flags & ARCHIVE_STANDALONE);
+        return;
+    }
+    s->gaps++;
+    while (next < segments.end && next->base <= g->last)
+        next++;
+    if (next == segments.end)
+        return;
+    if (s->hole_count == ARCHIVE_HOLES_MAX)
+        memmove(s->holes, s->holes + 1, --s->hole_count * sizeof(s->holes[0]));
+    s->holes[s->hole_count++] = (struct archive_hole){g->last, next->base};
+}
+
 void archive_summary_make(struct archive_summary *s, const struct archive_listing *c, uint64_t id,
                           const struct objstore_config *settings)
 {
@@ -51,11 +78,19 @@ void archive_summary_make(struct archive_summary *s, const struct archive_listin
     if (s->index == 0 && !(s->manifest.flags & ARCHIVE_STANDALONE))
         s->index = s->manifest.base;
     for (size_t at = 0; archive_listing_range(c, &at, &g);) {
-        const bool is_kept_for_export = settings->timestamp && g.first == g.last;
         range_keep(s, &g);
-        if (g.cluster_id == id && !g.is_standalone && !is_kept_for_export)
-            s->gaps += g.last < s->index;
+        if (g.cluster_id == id && !g.is_standalone &&
+            !(settings->timestamp && is_kept_for_export(&g, segments)))
+            gap_note(s, &g, segments);
     }
+}
+
+const struct archive_hole *archive_summary_hole(const struct archive_summary *s, uint64_t base)
+{
+    for (uint32_t i = 0; i < s->hole_count; i++)
+        if (s->holes[i].base >= base)
+            return &s->holes[i];
+    return NULL;
 }
 
 /* ---- /status --------------------------------------------------------------------------------- */

@@ -2,11 +2,13 @@
  *
  *   get a part from the node ⇄ append it to a local file ─► upload the file ─► remove it
  *
- * An object has only what the node has seen committed as the leader of the object's term. The local file
- * never uses the reserve of the disk, and is removed whatever the outcome. */
+ * An object has only what was committed when the node was the leader of the object's term. Entries that its
+ * log lacks come from another member. The local file never uses the reserve of the disk, and is removed
+ * whatever the outcome. */
 #include "archive_int.h"
 
 #include <rq/node.h>
+#include <rq/node/entry_fetch.h>
 #include <rq/node/version.h>
 #include <rq/util/text.h>
 
@@ -179,6 +181,47 @@ static void part_take(struct archive_upload *u, const struct node_export_part *p
     env_task_run(&u->task, ENV_LANE_READ, append_run, appended);
 }
 
+/* The entries that have arrived are still worth a segment, unless that was to replace others. */
+static void entries_lack(struct archive_upload *u)
+{
+    if (u->object.last > u->object.base && u->object.merged_count == 0)
+        send_begin(u);
+    else
+        end(u, ARCHIVE_COMPACTED);
+}
+
+static void fetched_examine(void *ctx, const struct db_entry *e, uint64_t ms)
+{
+    struct node_export_part *p = ctx;
+
+    if (e->index != ++p->index)
+        p->rc = ERR_CORRUPT;
+    const int64_t ns = (int64_t)(ms * ENV_MS_NS);
+    if (ns > p->latest_ns)
+        p->latest_ns = ns;
+    if (ns > 0 && (p->earliest_ns == 0 || ns < p->earliest_ns))
+        p->earliest_ns = ns;
+}
+
+static void entries_fetched(void *ctx, struct slice entries)
+{
+    struct archive_upload *u = ctx;
+    struct buf bytes;
+    struct node_export_part p = {.bytes = &bytes, .index = u->object.last};
+    const bool is_valid = entries.len > 0 &&
+                          archive_entries_visit(entries, fetched_examine, &p) == 0 && p.rc == 0 &&
+                          p.index <= u->index;
+
+    buf_init(&bytes, NODE_EXPORT_PART_MAX);
+    if (!node_export_leads(u->config.node, u->object.term))
+        end(u, ARCHIVE_TERM_OVER);
+    else if (is_valid && buf_append_slice(&bytes, entries) == 0)
+        part_take(u, &p);
+    else
+        entries_lack(u);
+    buf_fini(&bytes);
+}
+
 /* An upload ends with its term. A later image could have entries of the next leader, which would take
  * them for those of another history. */
 static void part_received(void *ctx, const struct node_export_part *p)
@@ -194,7 +237,7 @@ static void part_received(void *ctx, const struct node_export_part *p)
                        clamp_u64(busy_ns / 4, BUSY_MIN_MS * ENV_MS_NS, BUSY_MAX_MS * ENV_MS_NS),
                        part_request);
     } else if (p->rc == ERR_NOT_FOUND && !is_image) {
-        end(u, ARCHIVE_COMPACTED);
+        entry_fetch_begin(u->config.node, u->object.last + 1, u->index, entries_fetched, u);
     } else if (p->rc != 0) {
         (void)err_set(&u->why, p->rc, "cannot read the %s of this node: %s",
                       is_image ? "snapshot" : "log", err_text_of(p->rc));

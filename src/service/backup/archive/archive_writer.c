@@ -1,7 +1,8 @@
 /* archive_writer.c — the uploader: decides what the leader stores and removes, in rounds
  * (docs/reference/operations.md §12.1).
  *
- *   look ─► a quorum confirms the leader ─► claim ─► segment ─► end marker ─► merge ─► retention ─► begin a snapshot
+ *   look ─► a quorum confirms the leader ─► claim ─► segment ─► end marker ─► fill holes ─► merge ─► retention
+ *   ─► begin a snapshot
  *
  * With "archive": true there is a round in each archive_interval. Otherwise there are no segments, and
  * rounds run on request, and now and then to notice another owner. While nothing changes, most rounds are left
@@ -9,12 +10,13 @@
  * one. A load starts rounds early, and waits for them unless they fail.
  *
  * The store is the only durable state: a new leader continues after what it lists. Followers only look at
- * the store, to keep the entries that they would have to upload as leader, and to notice that uploads have
+ * the store, to keep the entries that it lacks, and to notice that uploads have
  * stopped. */
 #include "archive_int.h"
 
 #include <rq/node.h>
 #include <rq/node/clock.h>
+#include <rq/node/entry_fetch.h>
 #include <rq/node/recovery.h>
 #include <rq/node/version.h>
 #include <rq/util/prng.h>
@@ -126,6 +128,7 @@ struct archive {
     enum { ROUND_PAUSED, ROUND_SOON, ROUND_RUNNING } round;
     uint64_t listed_ns;
     bool lacks_entries;      /* the log does not continue the archive */
+    uint64_t fill_base;      /* this round has tried the holes that begin before it; 0: none */
     uint64_t archived_bytes; /* see node_export_pace */
     uint64_t failures, failures_in_row, success_ms, vanished_ms;
     struct err_text error;     /* of the last round */
@@ -225,12 +228,21 @@ static uint64_t listing_hash(const struct archive *a)
     return prng_hash(0, fields, sizeof(fields));
 }
 
+/* Returns the base of the oldest entries that a leader may still upload, if this node has those from
+ * least_base on. */
+static uint64_t needed_base(const struct archive_summary *s, uint64_t least_base)
+{
+    const struct archive_hole *hole = archive_summary_hole(s, least_base);
+
+    return min_u64(s->run.count > 0 ? s->run.base : s->index, hole ? hole->base : UINT64_MAX);
+}
+
 /* Reads less than all objects. *is_enough: the rest of the listing can be assumed to be current. */
 static int listing_update(struct archive *a, bool *is_enough)
 {
     const struct archive_summary *s = &a->found;
     const uint64_t before = listing_hash(a);
-    const uint64_t index = s->run.count > 0 ? s->run.base : s->end.last;
+    const uint64_t index = min_u64(needed_base(s, 0), s->end.last);
     const int rc =
         a->schedule.look == LOOK_CLAIMS
             ? archive_claims_read(&a->listing.claims, a->store, &a->task.cancel, &a->task.why)
@@ -486,6 +498,7 @@ static void fail(struct archive *a, const char *why)
 
 static void end_as_follower(struct archive *a)
 {
+    a->lacks_entries = false;
     a->failures_in_row = a->snapshot.failures_in_row = a->snapshot.after_ns = 0;
     a->error.text[0] = a->snapshot.error.text[0] = a->key_error.text[0] = '\0';
     round_end(a, ERR_NOT_LEADER);
@@ -586,7 +599,7 @@ static void summary_publish(struct archive *a)
     a->key_error = a->found_key_error;
     if (!a->settings.archive)
         return;
-    node_export_keep(a->node, a->summary.run.count > 0 ? a->summary.run.base : a->summary.index,
+    node_export_keep(a->node, needed_base(&a->summary, node_export_first_index(a->node) - 1),
                      min_u64(a->spare_bytes / 4, a->settings.archive_backlog_bytes));
     if (a->summary.index >= a->position.index)
         a->archived_bytes = a->position.proposed_bytes;
@@ -686,6 +699,21 @@ static void merge_begin(struct archive *a)
                                              .merged_count = run->count});
 }
 
+/* A member that has the entries of a hole may have returned. Each round asks once for each hole. */
+static void hole_fill(struct archive *a)
+{
+    const struct archive_hole *hole = archive_summary_hole(&a->summary, a->fill_base);
+
+    if (!hole || !a->settings.archive || a->finish.is_requested) {
+        merge_begin(a);
+        return;
+    }
+    a->fill_base = hole->base + 1;
+    a->upload.piece_bytes = a->settings.archive_piece_bytes;
+    object_upload(a, (struct archive_object){
+                         .kind = ARCHIVE_SEGMENT, .base = hole->base, .last = hole->last});
+}
+
 static uint64_t idle_pause_max_ns(const struct archive *a)
 {
     return min_u64(IDLE_ROUNDS * (uint64_t)a->settings.archive_interval_ns, IDLE_S * ENV_S_NS);
@@ -728,7 +756,7 @@ static void end_mark(struct archive *a)
     if (differs && end.last != 0 && end.last >= s->end.last)
         object_upload(a, end);
     else
-        merge_begin(a);
+        hole_fill(a);
 }
 
 static void segment_upload(struct archive *a, uint64_t base, uint64_t last)
@@ -741,7 +769,7 @@ static void segment_upload(struct archive *a, uint64_t base, uint64_t last)
                                              .merged_count = a->replaced.merged_count});
 }
 
-/* The log does not have the entries after this index, so the archive continues at a later snapshot. The
+/* No connected member has the entries after this index, so the archive continues at a later snapshot. The
  * segments after that snapshot do not wait for the end of its upload. */
 static void gap_skip(struct archive *a, uint64_t index)
 {
@@ -758,7 +786,7 @@ static void gap_skip(struct archive *a, uint64_t index)
     if (a->summary.index != 0)
         env_error(a->env, "archive",
                   "the archive has a gap between index %" PRIu64 " and %" PRIu64
-                  ": the log no longer contains these entries",
+                  ": no connected member has these entries",
                   a->summary.index, base);
     segment_upload(a, base, a->position.index);
 }
@@ -798,10 +826,12 @@ static void upload_done(void *ctx)
     }
     switch (u->outcome) {
     case ARCHIVE_STORED:
-        if (u->object.kind == ARCHIVE_END)
-            submit(a, add_run, merge_begin);
+        if (is_merge)
+            submit(a, add_run, retention_begin);
+        else if (u->object.kind == ARCHIVE_END || a->fill_base != 0)
+            submit(a, add_run, hole_fill);
         else
-            submit(a, add_run, is_merge ? retention_begin : segment_next);
+            submit(a, add_run, segment_next);
         break;
     case ARCHIVE_FAILED:
     case ARCHIVE_UNREADABLE:
@@ -813,6 +843,8 @@ static void upload_done(void *ctx)
     case ARCHIVE_COMPACTED:
         if (a->replaced.last != 0)
             segment_next(a);
+        else if (a->fill_base != 0)
+            hole_fill(a);
         else
             gap_skip(a, u->object.base);
         break;
@@ -1024,6 +1056,7 @@ static void round_begin(void *ctx)
     a->has_expired_objects = false;
     a->may_change_keys = a->snapshot.state == SNAPSHOT_NONE;
     a->owner.claims_in_round = 0;
+    a->fill_base = 0;
     a->position = now;
     if (a->summary.branch_id != 0)
         a->position.cluster_id = a->summary.branch_id;
@@ -1131,6 +1164,7 @@ void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx)
     archive_upload_stop(&a->upload, &a->task);
     archive_snapshot_stop(a->snapshot.uploader, &a->task);
     node_export_cancel(a->node);
+    entry_fetch_cancel(a->node);
     a->node = NULL;
 }
 
@@ -1180,6 +1214,8 @@ struct archive_counters archive_counters(const struct archive *a)
             c.parents = a->owner.parents;
         c.rival_id = a->owner.decision.rival_id;
     }
+    /* The listing shows such a gap only when the snapshot after it is stored. */
+    c.gaps += now.leads && a->lacks_entries && s->index != 0 && s->reach <= s->index;
     if (now.leads)
         c.lag = now.index - min_u64(s->reach, now.index) + c.is_partial;
     else
