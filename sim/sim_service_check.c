@@ -8,6 +8,7 @@
 #include "sim_tenant_model.h"
 #include <inttypes.h>
 #include <rq/node/export.h>
+#include <rq/node/version.h>
 #include <rq/util/date.h>
 #include <stdlib.h>
 #include <string.h>
@@ -66,6 +67,51 @@ static const struct wire_database *undelivered_tenant(struct sim *s)
     return NULL;
 }
 
+/* A damaged file of the log cannot be read, and a member of an earlier release is not asked. */
+static bool can_supply(struct sim_server *v, const struct sim_server *leader, uint64_t index)
+{
+    const struct sim *s = v->sim;
+
+    if (!v->node || !v->open || node_export_first_index(v->node) > index ||
+        sim_was_injected(s, SIM_FAMILY_ROT) || sim_was_injected(s, SIM_FAMILY_FLIP))
+        return false;
+    return v == leader || node_cluster_version(leader->node) >= CLUSTER_VERSION_1_4;
+}
+
+static bool reports_gap(struct sim_server *leader)
+{
+    int status = 0;
+    char *text =
+        sim_single_request(leader->sim, leader, "GET", "/status?key=auto_backups.archive.gaps", "",
+                           5 * ENV_S_NS, &status);
+    const bool has_gap = text && status == 200 && strtoull(text, NULL, 10) > 0;
+
+    free(text);
+    return has_gap;
+}
+
+/* The archive has reached `index`. It may have a gap before that only if no member has the first missing entry,
+ * and the leader must report it. Returns what is wrong; NULL: nothing. */
+static const char *gap_finding(struct sim_server *leader, uint64_t index)
+{
+    struct sim *s = leader->sim;
+    const uint64_t cluster = node_export_position(leader->node).cluster_id;
+    bool has_gap = false;
+    struct sim_range r;
+
+    if (s->plan.services.timestamp) /* the snapshots of its exports outlast their segments */
+        return NULL;
+    for (size_t i = 0; i < s->peers->store.count; i++) {
+        if (!sim_store_range(&s->peers->store, i, &r) || r.cluster != cluster || r.last >= index)
+            continue;
+        has_gap = true;
+        for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+            if (can_supply(v, leader, r.last + 1))
+                return "the archive, with a gap whose entries a member has,";
+    }
+    return has_gap && !reports_gap(leader) ? "the archive, with a gap that /status hides," : NULL;
+}
+
 /* Returns the service that lacks the last row of the ledger, or the index; NULL: none. */
 static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
 {
@@ -93,7 +139,9 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
         return "the backup file";
     for (size_t i = 0; i < store->count; i++)
         archived = sim_store_range(store, i, &r) && r.last > archived ? r.last : archived;
-    return sim_store_is_remote(x) && x->archive && archived < index ? "the archive" : NULL;
+    if (!sim_store_is_remote(x) || !x->archive)
+        return NULL;
+    return archived < index || !sim_leader(s) ? "the archive" : gap_finding(sim_leader(s), index);
 }
 
 /* Writes a request for the changes that the leader must deliver next. Returns false if its watermark

@@ -1,4 +1,4 @@
-/* sim_script_backup.c — scenarios for the verification of backups; oracle B3. Each lost
+/* sim_script_backup.c — scenarios for the verification of backups (oracle B3) and for gaps (L6). Each lost
  * object is put back after its round, so that the checks at the end of the run apply as usual. */
 #include "sim_copy.h"
 #include "sim_peers.h"
@@ -527,4 +527,85 @@ static const struct sim_scenario restarts = {
     .play = play_restarts,
 };
 
-const struct sim_scenario *const sim_scripts_of_backups[] = {&losses, &restarts, NULL};
+/* ---- a leader that lacks entries ------------------------------------------------------------- */
+
+enum { ELECTION_UNITS = 20, ABSENCE_UNITS = 10, UPLOAD_MS = 15000 };
+
+static void plan_lack(struct sim_plan *p)
+{
+    p->services = (struct sim_services){.store = SIM_STORE_S3,
+                                        .archive = true,
+                                        .backup_ms = 1000,
+                                        .archive_ms = 200,
+                                        .archive_snapshot_ms = 86400000,
+                                        .retention_ms = 86400000};
+    for (uint32_t i = 0; i < p->node_count; i++) {
+        p->nodes[i].snapshot_entries = 10;
+        /* A member that gets a snapshot deletes its log, so the first leader must not need one. */
+        p->nodes[i].snapshot_trailing = i == 0 ? 10 : 10000;
+        p->nodes[i].segment_bytes = 4096;
+    }
+}
+
+/* Returns the end of the oldest range; 0: there is none. */
+static uint64_t oldest_reach(const struct sim *s)
+{
+    uint64_t index = 0;
+    struct sim_range r;
+
+    for (size_t i = 0; i < s->peers->store.count; i++)
+        if (sim_store_range(&s->peers->store, i, &r) && (index == 0 || r.last < index))
+            index = r.last;
+    return index;
+}
+
+/* In odd seeds the only member with the entries is down until the archive has continued after them. */
+static void play_lack(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    const bool is_down = s->plan.seed % 2;
+    bool others_lack = true;
+
+    sim_script_watch(g, sim_script_all(g), ELECTION_UNITS, 6);
+    sim_script_pass_ms(g, 2000);
+    s->peers->all[0]->faults.refused_ppm = 1000000;
+    for (uint32_t k = 0; k < 2; k++) {
+        struct sim_server *v = sim_script_other(g, leader, k);
+        sim_script_kill(g, v);
+        sim_script_pass(g, ABSENCE_UNITS);
+        sim_script_restart(g, v);
+        sim_script_pass(g, ABSENCE_UNITS);
+        others_lack &= v->open && node_export_first_index(v->node) > oldest_reach(s) + 1;
+    }
+    const bool is_met = others_lack && oldest_reach(s) != 0 && sim_leader(s) == leader;
+    const uint64_t index = is_met ? node_export_position(leader->node).index : 0;
+    if (is_down)
+        sim_script_kill(g, leader);
+    else
+        sim_server_transfer(leader);
+    sim_script_pass(g, ABSENCE_UNITS);
+    s->peers->all[0]->faults.refused_ppm = 0;
+    sim_script_pass_ms(g, UPLOAD_MS);
+    if (is_down) {
+        sim_script_restart(g, leader);
+        sim_script_pass_ms(g, UPLOAD_MS);
+    }
+    if (!is_met)
+        return;
+    sim_script_met(g);
+    if (oldest_reach(s) < index)
+        sim_violate(s, SIM_L6,
+                    "the archive has a gap after index %" PRIu64 ", although %s had the entries",
+                    oldest_reach(s), leader->name);
+}
+
+static const struct sim_scenario lack = {
+    .name = "leader_lacks_unarchived_entries",
+    .text =
+        "the followers catch up from snapshots while the store is down, and one becomes the leader",
+    .nodes = 3,
+    .plan = plan_lack,
+    .play = play_lack,
+};
+
+const struct sim_scenario *const sim_scripts_of_backups[] = {&losses, &restarts, &lack, NULL};

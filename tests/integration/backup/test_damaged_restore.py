@@ -95,17 +95,24 @@ def test_databases_that_fail_integrity_check_are_restored_on_every_route(cluster
     assert [findings(node, name) for name in ("default", "a", "fork", "past")] == [found] * 4
 
 
+def newest_export(cluster):
+    """A restore that names an export with a time reads that file, whoever has changed it."""
+    return max(pathlib.Path(cluster.root, "store").glob("*_db"))
+
+
 def test_a_replaced_file_of_default_does_not_make_the_others_foreign(cluster):
-    path = configure(cluster, no_compress=True)
+    path = configure(cluster, no_compress=True, timestamp=True)
     node = cluster.start("n", flags=["-auto-backup", path])
     populate(node)
     damage(node, "a")
+    write(node, "default", "x")
     backed_up(node)
     expected = state(node)
     node.kill()
-    with contextlib.closing(sqlite3.connect(os.path.join(cluster.root, "store", "db"))) as db:
+    stored = newest_export(cluster)
+    with contextlib.closing(sqlite3.connect(stored)) as db:
         db.execute("CREATE TABLE repaired(v)")
-    assert state(cluster.start("new", flags=["-auto-restore", path])) == expected
+    assert state(cluster.start("new", flags=["-auto-restore", configure(cluster, stored.name)])) == expected
 
 
 def test_a_copied_backup_is_restored_as_it_was(cluster):
@@ -185,7 +192,7 @@ def test_the_archive_replaces_a_damaged_export(cluster):
     flip(os.path.join(cluster.root, "store", "db"))
     new = cluster.start("new", flags=["-auto-restore", path])
     assert state(new) == expected
-    assert "the export is unusable" in new.log()
+    assert "[WARN] the export " in new.log()
 
 
 def test_a_damaged_header_of_age_concerns_only_default(cluster):
@@ -247,15 +254,15 @@ def test_a_load_can_be_told_to_accept_a_damaged_file(cluster, tmp_path):
 
 
 def restore_with_unreadable_schema(cluster, pack):
-    path = configure(cluster, no_compress=True)
+    path = configure(cluster, no_compress=True, timestamp=True)
     node = cluster.start("n", flags=["-auto-backup", path])
     populate(node)
     write(node, "default", "x")
     backed_up(node)
     node.kill()
-    stored = pathlib.Path(cluster.root, "store", "db")
+    stored = newest_export(cluster)
     stored.write_bytes(pack(stored.read_bytes().replace(b"CREATE TABLE", b"CREATE CHAIR")))
-    return cluster.start("new", flags=["-auto-restore", path])
+    return cluster.start("new", flags=["-auto-restore", configure(cluster, stored.name)])
 
 
 def test_a_changed_file_without_a_checksum_is_not_restored(cluster):

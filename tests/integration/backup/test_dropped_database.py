@@ -1,5 +1,9 @@
 """A dropped database is restored by its name (docs/use/dropped-database.md)."""
+import contextlib
 import os
+import sqlite3
+
+import pytest
 
 from integration.databases.test_databases_backup import ARCHIVE, archived, call, configure, objects, populate, state, write
 from integration.databases.test_databases_shell import shell
@@ -53,3 +57,85 @@ def test_without_the_log_it_returns_as_of_the_last_backup(cluster):
     expected = state(node)
     shell(node, ".database drop a --yes", ".backup --now", ".database restore a")
     assert state(node) == expected
+
+
+BOTH_FORMS = pytest.mark.parametrize("keys", [pytest.param(ARCHIVE, id="log"), pytest.param({}, id="snapshots")])
+
+
+def created(node, name, value):
+    call(node, "PUT", f"/{name}", status=201)
+    write(node, name, value)
+
+
+def trashed(node, name):
+    """Returns the body of a request for it."""
+    found = {"id": call(node, "GET", f"/{name}").json()["id"]}
+    call(node, "PATCH", f"/{name}", {"trash": True})
+    return found
+
+
+def back_up(node):
+    assert node.request("POST", "/auto-backup", None, 60).status == 200
+
+
+def saved(cluster, node, name):
+    """Returns the rows that `rqlited backup restore` finds under a name."""
+    folder = f"{cluster.root}/out{len(os.listdir(cluster.root))}"
+    status, _, error = cluster.run("backup", "restore", "-database", name, node.flags[1], folder)
+    assert status == 0, error
+    with contextlib.closing(sqlite3.connect(f"{folder}/{name}.sqlite")) as db:
+        return [v for v, in db.execute("SELECT v FROM t")]
+
+
+@BOTH_FORMS
+def test_a_database_from_the_trash_counts_as_dropped_when_it_was_removed(cluster, keys):
+    node = start(cluster, **keys)
+    call(node, "DELETE", "/a")
+    back_up(node)
+    created(node, "a", "second")
+    second, first_b = trashed(node, "a"), trashed(node, "b")
+    assert f".database undelete {second['id']}" in call(node, "POST", "/a/db/restore", status=400).text
+    created(node, "b", "later")
+    back_up(node)
+    assert saved(cluster, node, "a") == ["second"]
+    call(node, "DELETE", "/b")
+    for gone in (second, first_b):
+        back_up(node)
+        assert node.request("DELETE", "/trash", gone).status == 200
+    for value in "xy":  # without the log, these replace all snapshots that have no grace period
+        write(node, "c", value)
+        back_up(node)
+    assert cluster.run("backup", "verify", node.flags[1])[0] == 0
+    assert saved(cluster, node, "a") == ["second"]
+    shell(node, ".database restore a", ".database restore b")
+    assert [state(node)[name][0] for name in "ab"] == [["second"], ["later"]]
+
+
+@BOTH_FORMS
+def test_a_database_that_lives_under_another_name_was_not_dropped(cluster, keys):
+    node = start(cluster, **keys)
+    expected = state(node)["a"]
+    call(node, "DELETE", "/a")
+    created(node, "a", "returns")
+    returning = trashed(node, "a")
+    created(node, "a", "renamed")
+    back_up(node)
+    assert node.request("POST", "/trash", {**returning, "name": "returned"}).status == 200
+    call(node, "PATCH", "/a", {"name": "renamed"})
+    shell(node, ".database restore a")
+    assert state(node)["a"] == expected
+
+
+def test_a_gap_after_a_drop_may_hide_a_later_database(cluster):
+    node = start(cluster, **ARCHIVE | {"archive_interval": "1h"})
+    call(node, "DELETE", "/a")
+    back_up(node)
+    before = objects(cluster, "*.log")
+    created(node, "a", "second")
+    call(node, "DELETE", "/a")
+    back_up(node)
+    node.kill()
+    for path in objects(cluster, "*.log") - before:
+        os.remove(path)
+    status, _, error = cluster.run("backup", "restore", "-database", "a", node.flags[1], f"{cluster.root}/out")
+    assert status == 1 and "a later database with this name may be missing" in error, error

@@ -153,10 +153,10 @@ def test_the_objects_of_release_1_1_are_refused_and_stay(cluster):
     old = pathlib.Path(cluster.root, "store/db.archive", f"{1:016x}-{5:020}-{5:020}-1790000000000-2.backup-manifest")
     old.parent.mkdir(parents=True)
     old.touch()
-    cluster.node("a", flags=["-auto-restore", path, "-restore-to", "latest"]).start().exits_with(1, "restore them with rqlited 1.1")
+    cluster.node("a", flags=["-auto-restore", path, "-restore-to", "latest"]).start().exits_with(1, "tools/convert-old-data")
     export = pathlib.Path(cluster.root, "store/db")
     export.write_text("CREATE TABLE t(v);")
-    cluster.node("b", flags=["-auto-restore", path]).start().exits_with(1, "restore them with rqlited 1.1")
+    cluster.node("b", flags=["-auto-restore", path]).start().exits_with(1, "tools/convert-old-data")
     export.unlink()
     node = cluster.start_then_add("n", ["-auto-backup", path])
     for value in "xy":

@@ -104,7 +104,7 @@ def test_only_a_current_export_replaces_a_lost_image(cluster):
     assert state(cluster.start("other", flags=["-auto-restore", configure(cluster)]))["default"] == "not restored"
 
 
-def test_the_archive_replaces_a_newer_export_whose_first_byte_is_damaged(cluster):
+def test_only_the_operator_replaces_a_damaged_export_by_an_older_archive(cluster):
     node, path = started(cluster)
     folder = f"{cluster.root}/store/db.archive"
     older, expected = shutil.copytree(folder, f"{cluster.root}/older"), state(node)
@@ -115,9 +115,8 @@ def test_the_archive_replaces_a_newer_export_whose_first_byte_is_damaged(cluster
     os.rename(older, folder)
     with open(f"{cluster.root}/store/db", "r+b") as export:
         export.write(b"\x1e")
-    new = cluster.start("new", flags=["-auto-restore", path])
-    assert state(new) == expected
-    assert "the export is unusable" in new.log()
+    cluster.node("refused", flags=["-auto-restore", path]).start().exits_with(1, "give -restore-to latest")
+    assert state(cluster.start("new", flags=["-auto-restore", path, "-restore-to", "latest"])) == expected
 
 
 def test_a_restored_cluster_backs_up_to_an_empty_place_without_a_write(cluster):

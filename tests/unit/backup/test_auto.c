@@ -415,15 +415,25 @@ static void test_an_archive_that_stays_behind_is_old(void **state)
     world_destroy(t.world);
 }
 
-static void test_a_gap_in_the_archive_is_damage(void **state)
+static void counters_get(struct env *e, void *counters)
+{
+    (void)e;
+    auto_backup_counters(t.backup, counters);
+}
+
+static void test_lost_segments_are_uploaded_again_from_the_log(void **state)
 {
     (void)state;
     begin_with_archive("5s", "0s");
     objects_erase(".log");
     host_crash(t.host, HOST_CRASH_PROCESS); /* a new leader lists the store */
     host_start(t.host, boot, NULL);
-    (void)world_run_for(t.world, ENV_S_NS);
-    raise_await(HEALTH_BACKUP_DAMAGED, "has a gap");
+    (void)world_run_for(t.world, 30 * ENV_S_NS);
+    struct api_transfers counters = {.archive_gaps = 1};
+    (void)host_call(t.host, counters_get, &counters);
+    assert_true(counters.archive_index > 0);
+    assert_int_equal(counters.archive_gaps, 0);
+    assert_false(is_raised(HEALTH_BACKUP_DAMAGED, ""));
     world_destroy(t.world);
 }
 
@@ -467,7 +477,7 @@ int main(void)
         cmocka_unit_test(test_a_failing_backup_becomes_old),
         cmocka_unit_test(test_damage_is_still_reported_after_its_repair),
         cmocka_unit_test(test_an_archive_that_stays_behind_is_old),
-        cmocka_unit_test(test_a_gap_in_the_archive_is_damage),
+        cmocka_unit_test(test_lost_segments_are_uploaded_again_from_the_log),
         cmocka_unit_test(test_a_backup_that_cannot_be_restored_is_old),
         cmocka_unit_test(test_a_late_or_failed_verification_is_reported),
         cmocka_unit_test(test_crashes_at_any_time),

@@ -1,0 +1,80 @@
+"""A restore refuses if the store may have newer data than it would get (docs/reference/operations.md §2)."""
+import json
+import os
+import pathlib
+import shutil
+
+import pytest
+
+from integration.backup.test_increments import back_up
+from integration.databases.test_databases_backup import ARCHIVE, configure, objects, state, write
+
+TOOL = "tools/convert-old-data"
+FUTURE_MS = 4102444800000
+
+
+def exported_then_archived(cluster):
+    """Returns the configuration of a store whose archive has a row that its export lacks, and the state with that row."""
+    path = configure(cluster, interval="1h", **ARCHIVE)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    write(node, "default", "exported")
+    back_up(node)
+    write(node, "default", "only archived")
+    expected = state(node)
+    node.terminate()
+    return path, expected
+
+
+def refused(cluster, message, *flags):
+    cluster.node(f"refused{len(cluster.nodes)}", flags=["-auto-restore", *flags]).start().exits_with(1, message)
+
+
+def old_object(cluster, cluster_id, ms, ending):
+    old = pathlib.Path(cluster.root, "store/db.archive", f"{cluster_id}-{5:020}-{900:020}-{ms}-2{ending}")
+    old.parent.mkdir(exist_ok=True)
+    old.touch()
+    return old
+
+
+@pytest.mark.parametrize("ending", [".log", pytest.param("-77.snapshot", marks=pytest.mark.slow), pytest.param("-0badc0de.log.age", marks=pytest.mark.slow)])
+def test_an_archive_of_an_old_release_is_not_passed_over(cluster, ending):
+    path, expected = exported_then_archived(cluster)
+    own = os.path.basename(objects(cluster, "*.manifest").pop())[:16]
+    upgraded = old_object(cluster, own, FUTURE_MS, ending)
+    assert state(cluster.start("upgraded", flags=["-auto-restore", path])) == expected
+    upgraded.unlink()
+
+    old_object(cluster, "1" * 16, FUTURE_MS, ending)
+    refused(cluster, TOOL, path)
+    for tool in (["list", path], ["verify", path], ["restore", path, f"{cluster.root}/out"]):
+        status, _, error = cluster.run("backup", *tool)
+        assert status == 1 and TOOL in error, error
+    assert cluster.run("backup", "restore", "-restore-cluster", own, path, f"{cluster.root}/chosen")[0] == 0
+
+    shutil.rmtree(f"{cluster.root}/store/db.archive")
+    old_object(cluster, own, 1790000000000, ending)
+    refused(cluster, TOOL, configure(cluster, continue_on_failure=True))
+    refused(cluster, TOOL, path, "-restore-database", "default")
+
+
+def test_an_export_that_has_lost_its_mark_does_not_replace_a_newer_archive(cluster):
+    path, expected = exported_then_archived(cluster)
+    os.remove(f"{cluster.root}/store/METADATA.json")
+    assert state(cluster.start("new", flags=["-auto-restore", path])) == expected
+
+
+def test_the_operator_chooses_between_the_archive_and_a_foreign_export(cluster):
+    path, expected = exported_then_archived(cluster)
+    export = pathlib.Path(cluster.root, "store/db")
+    export.write_text("CREATE TABLE t(v);")
+    refused(cluster, "either may be newer", path)
+    export.with_name("METADATA.json").write_text(json.dumps({"id": "7", "name": str(export), "timestamp": 1}))  # as rqlite writes it
+    refused(cluster, "either may be newer", path)
+    assert state(cluster.start("new", flags=["-auto-restore", path, "-restore-to", "latest"])) == expected
+
+
+def test_segments_without_their_manifest_show_that_the_export_is_old(cluster):
+    path, _ = exported_then_archived(cluster)
+    for name in objects(cluster, "*.manifest") | objects(cluster, "*.end"):
+        os.remove(name)
+    refused(cluster, "the manifest is missing", path)
