@@ -155,6 +155,8 @@ static int download_examine(struct attempt *t)
     if (rc != 0 && rc != ERR_DENIED && rc != ERR_INVALID && rc != ERR_CORRUPT)
         return rc;
     c->was_read = true;
+    if (t->has_note && (has_same_content || rc != 0))
+        c->noted_mark = t->note.mark;
     c->is_undecrypted = rc == ERR_DENIED && !c->requires_key;
     if (has_same_bytes && (has_same_content || c->is_undecrypted))
         return 0;
@@ -186,6 +188,8 @@ static int object_read(struct attempt *t, struct err_text *why)
     }
     if (rc == ERR_CORRUPT) {
         t->check->was_read = true;
+        if (t->has_note)
+            t->check->noted_mark = t->note.mark;
         finding_set(t, PROBLEM | UPLOAD_AGAIN, why->text);
         return 0;
     }
@@ -272,6 +276,7 @@ int export_check_run(struct export_check *c, struct err_text *why)
     for (int i = 0; rc == 0 && was_replaced && i < ATTEMPTS; i++) {
         t = (struct attempt){.check = c};
         c->finding = (struct archive_finding){.object.kind = ARCHIVE_KINDS};
+        c->noted_mark = (struct objstore_mark){.id = ""};
         c->defect.exists = c->was_read = c->is_undecrypted = false;
         rc = attempt_run(&t, why);
         was_replaced = false;
