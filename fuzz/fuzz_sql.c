@@ -4,6 +4,7 @@
 #include "fuzz_int.h"
 
 #include <rq/sql/normalize.h>
+#include <rq/sql/redact.h>
 #include <rq/util/assert.h>
 #include <sqlite3.h>
 
@@ -99,9 +100,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct slice text = slice_of(data, size);
     struct sql_pragma pragma;
+    char shown[64];
 
     check_tokens(text);
     check_normalized(text);
+    (void)sql_redact(text, shown, sizeof(shown));
+    (void)sql_redact_schema(text, shown, sizeof(shown));
     (void)sql_classify_all(text);
     (void)sql_pragma_parse(text, &pragma);
     compare_with_sqlite(up_to_nul(text));

@@ -20,7 +20,7 @@ The names below are the core, which needs only the standard library. A failed ch
     mount         `rqlite mount`, and programs in it transactions those over several requests
     applications  Gitea and other finished programs  increments   three languages count on mounts
     slowness      slow disks, links and CPUs         fixtures     the recorded data of each release
-    hosts         namespaces with their own systemd
+    hosts         namespaces with their own systemd  tokens       signed tokens
 """
 from .client import NETWORK_ERRORS, Client, Response
 from .cluster import Cluster, content, leader_of, start_all, wait_equal, wait_equal_bytes, wait_leader, wait_members

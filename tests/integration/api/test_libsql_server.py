@@ -12,6 +12,7 @@ import pytest
 
 from harness import eventually, until, wait_leader
 from harness.certificates import Certificates
+from harness.tokens import Key, key_and_flags
 from harness.websocket import BINARY, PING, PONG, WebSocket, frame
 
 
@@ -177,7 +178,7 @@ def test_what_is_not_supported_is_refused_and_writes_nothing(cluster):
     for step in {"condition": {"type": "and"}, **write}, {"stmt": {"sql": sql, "want_rows": 0}}:
         assert node.request("POST", "/v1/batch", {"batch": {"steps": [step]}}).status == 400
     assert node.rows("SELECT * FROM t") == []
-    for headers in {"x-namespace": "default"}, {"x-namespace-bin": "ZGVmYXVsdA"}, {"Host": "default.localhost"}, {"Host": "db.example.com"}:
+    for headers in {"x-namespace": "default"}, {"x-namespace-bin": "ZGVmYXVsdA"}, {"Host": "default.localhost"}, {"Host": "127.0.0.1"}:
         assert node.request("POST", "/v1/execute", write, headers=headers).status == 200
     endless = "WITH RECURSIVE c AS (SELECT 1 UNION ALL SELECT 1 FROM c) SELECT count(*) FROM c"
     assert "timeout" in node.request("POST", "/v1/execute?db_timeout=50ms", {"stmt": {"sql": endless}}).text
@@ -323,30 +324,6 @@ def test_socket_with_tls_and_a_password(cluster):
 
 
 # ---- tokens ----
-
-class Key:
-    def __init__(self, cluster, name):
-        self.path = f"{cluster.root}/{name}.key"
-        subprocess.run(["openssl", "genpkey", "-algorithm", "ed25519", "-out", self.path], check=True)
-        self.pem = subprocess.check_output(["openssl", "pkey", "-in", self.path, "-pubout"])
-        self.raw = encode(base64.b64decode(self.pem.splitlines()[1])[-32:])
-
-    def sign(self, **claims):
-        text = pathlib.Path(self.path + ".text")
-        text.write_bytes(encode(b'{"alg":"EdDSA","typ":"JWT"}') + b"." + encode(json.dumps(claims).encode()))
-        signature = subprocess.check_output(["openssl", "pkeyutl", "-sign", "-rawin", "-inkey", self.path, "-in", text])
-        return (text.read_bytes() + b"." + encode(signature)).decode()
-
-
-def encode(data):
-    return base64.urlsafe_b64encode(data).rstrip(b"=")
-
-
-def key_and_flags(cluster):
-    key, path = Key(cluster, "key"), pathlib.Path(cluster.root, "keys")
-    path.write_bytes(key.pem)
-    return key, ["-auth-jwt-key-file", str(path)]
-
 
 @pytest.mark.needs("openssl")
 def test_each_claim_restricts_a_token(cluster):

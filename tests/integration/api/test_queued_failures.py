@@ -86,7 +86,7 @@ def test_a_failure_that_no_client_waits_for_is_logged_and_counted(follower):
     assert follower.request("POST", "/db/execute?queue&wait", []).json()["results"] == []
     assert values(follower, "SELECT balance FROM account") == [7, 13]
     assert (failures(), follower.counter("http.queued_executions_failed")) == (before + 1, batches + 1)
-    until(lambda: f"queued write {numbers[1]} has an error: {OVERDRAFT}" in follower.log(), "the failure is logged", 10)
+    until(lambda: f"queued write {numbers[1]} has an error: CHECK constraint failed\n" in follower.log(), "the failure is logged", 10)
 
 
 @pytest.mark.slow

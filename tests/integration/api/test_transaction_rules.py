@@ -371,7 +371,7 @@ def test_streams_do_not_displace_a_transaction(node):
 def test_a_client_closes_during_a_statement(node):
     body = json.dumps({"requests": [{"type": "execute", "stmt": {"sql": s}} for s in ("BEGIN", ENDLESS)]})
     with socket.create_connection(("127.0.0.1", node.http), 30) as s:
-        s.sendall(f"POST /v2/pipeline HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {ANN}\r\n"
+        s.sendall(f"POST /v2/pipeline HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {ANN}\r\n"
                   f"Content-Length: {len(body)}\r\n\r\n{body}".encode())
         until(lambda: "count(*)" in request(node, "/db/running", method="GET"), lambda: "the statement runs")
         s.shutdown(socket.SHUT_WR)

@@ -10,9 +10,9 @@ import sqlite3
 import pytest
 
 from harness import ROOT, librqlite, until
+from harness.tokens import key_and_flags
 from harness.websocket import WebSocket
 from integration.api.test_auth import HASH_OF_SECRET
-from integration.api.test_libsql_server import key_and_flags
 
 GUIDE = pathlib.Path(ROOT, "docs/reference/databases.md").read_text(encoding="utf-8")
 USERS = [*json.loads(re.search(r"## Permissions.*?```json(.*?)```", GUIDE, re.S)[1]),
@@ -101,7 +101,8 @@ def test_tokens(cluster):
     key, flags = key_and_flags(cluster)
     node = guarded(cluster, flags)
     both = {"rw": {"ns": ["acme", "*"]}, "ro": {"ns": ["other"]}}
-    for claims, reads, writes in (({}, NAMES, NAMES), ({"id": "acme"}, ["acme"], ["acme"]), ({"id": "acme", "a": "ro"}, ["acme"], []),
+    for claims, reads, writes in (({}, ["default"], ["default"]), ({"all_databases": True}, NAMES, NAMES),
+                                  ({"id": "acme"}, ["acme"], ["acme"]), ({"id": "acme", "a": "ro"}, ["acme"], []),
                                   ({"p": both}, ["acme", "other"], ["acme"]), ({"id": "other", "p": both}, ["other"], [])):
         token = key.sign(**claims)
         assert listed(node, token) == reads, claims
@@ -157,7 +158,7 @@ def unread(cluster, node, request, *statements):
     """Sends a request, and returns its socket."""
     body = json.dumps(statements) if statements else ""
     s = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 30))
-    s.sendall(f"{request} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+    s.sendall(f"{request} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
     return s
 
 

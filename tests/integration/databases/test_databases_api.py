@@ -13,7 +13,7 @@ from harness.websocket import WebSocket
 @pytest.fixture(scope="module")
 def nodes(shared_cluster):
     """The leader comes first."""
-    three = shared_cluster.three(["-database-domain", "db.test", "-tx-lock-idle", "60s", "-tx-lock-timeout", "60s"])
+    three = shared_cluster.three(["-database-domain", "db.test", "-http-allow-host", "a.xdb.test", "-tx-lock-idle", "60s", "-tx-lock-timeout", "60s"])
     leader = wait_leader(three)
     return [leader] + [node for node in three if node is not leader]
 

@@ -223,7 +223,7 @@ def test_a_node_that_dies_of_a_signal_logs_the_user_and_the_statement(cluster, r
                                             {"username": "ann", "password": "secret", "perms": ["all"]}))
     with pytest.raises(NETWORK_ERRORS):
         node.request("POST", path, ["SELECT 1", "SELECT\nstack(1000000)"], user="ann:secret")
-    node.exits_with(-signal.SIGSEGV, 'the thread was executing SQL of the user "ann": SELECT stack(1000000)\n')
+    node.exits_with(-signal.SIGSEGV, 'the thread was executing SQL of the user "ann": SELECT stack(?)\n')
 
 
 def test_a_connection_that_sqlite_refuses_to_close_stops_nothing(cluster, rot13):

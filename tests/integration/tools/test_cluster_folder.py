@@ -131,8 +131,10 @@ def test_users_and_tokens(folder):
         return {"user": None, "headers": {"Authorization": "Bearer " + folder.run("token", *options).strip()}}
 
     folder.run("add-user", "reader", "-perms", "query")
-    folder.run("add-user", "tenant", "-perms", "query,execute", "-database", "shop")
+    folder.run("add-user", "tenant", "-perms", "query,execute,ui", "-database", "shop")
+    folder.refuses("not a permission for a database", "add-user", "other", "-perms", "query,remove", "-database", "shop")
     reload([node], "reloaded ")
+    assert node.request("GET", "/console/", user=folder.user("tenant")).status == 200
     assert folder.user("reader").split(":")[1] not in (folder.path / "users.json").read_text()
     assert may("default", user=folder.user("reader")) == [True, False]
     assert [may(name, user=folder.user("tenant")) for name in ("shop", "default")] == [[True, True], [False, False]]

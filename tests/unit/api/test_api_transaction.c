@@ -82,7 +82,7 @@ static void test_each_statement_is_sent_once(void **state)
                                                             .session.last_insert_rowid = 7}),
                "{\"results\":[{}]}");
     expect_has(ask("GET", "/status", "", NULL),
-               "\"last_statement\":\"SELECT 1\",\"mode\":"
+               "\"last_statement\":\"SELECT ?\",\"mode\":"
                "\"write\",\"state\":\"writing\",\"statements\":1}");
     post("", "", "[\"DELETE FROM t\"]");
     assert_int_equal(asked().statement_count, 1);
