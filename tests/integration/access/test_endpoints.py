@@ -20,6 +20,7 @@ OWN_VALUE, OTHER_NAME, OTHER_VALUE = "value-of-default", "rival", "value-of-anot
 # without credentials, for a user with the permission `query`, and for the token {"a":"ro"}. Requests have the body of body_of().
 TABLE = """
 ANY     /                           302 302 302
+POST    /                           401 200 200
 ANY     /console                    301 301 301
 GET     /console/static/*           404 404 404
 HEAD    /console/static/*           404 404 404
@@ -153,9 +154,11 @@ def body_of(method, path):
         return {"batch": {"steps": [{"stmt": {"sql": sql}} for sql in statements]}}
     if path == "/applications":
         return {"id": "1", "host": "h", "state": "active", "directory": "/srv", "database": "default"}
+    if path == "/":
+        return {"statements": statements}
     if path == "/v1/execute":
         return {"stmt": {"sql": statements[1]}}
-    return statements if path in ("/", "/db/execute", "/db/query", "/db/request", "/db/sql", "/db/transaction/*") else None
+    return statements if path in ("/db/execute", "/db/query", "/db/request", "/db/sql", "/db/transaction/*") else None
 
 
 def bearer(token):

@@ -84,11 +84,11 @@ def test_a_node_that_cannot_reach_a_service_or_refuses_a_flag_shows_no_marker(cl
              ["-cdc-config", json.dumps({"endpoint": f"http://{server}/hush_inline"})],
              ["-auth", '[{"username": "al", "password": "hush_inline"}]'], ["-auto-backup", json.dumps({"type": "s3", "sub": stores(server)["s3"]})],
              ["data", "-cdc-config", f"http://al:hush_late@{server}"],
-             *(["-auto-restore", cluster.write_json(f"{kind}.json", {"type": kind, "sub": sub})] for kind, sub in stores(server).items())]
+             *(["-auto-backup", cluster.write_json(f"{kind}.json", {"type": kind, "interval": "1h", "sub": sub})] for kind, sub in stores(server).items())]
     found = []
     for i, flags in enumerate(cases):
         node = cluster.node(str(i), flags=flags).start()
-        until(lambda node=node: not node.running() or re.search(r"\[WARN\].*(failed|trying)", node.log()), node.tail)
+        until(lambda node=node: not node.running() or re.search(r"\[WARN\].*(failed|creating no cluster)", node.log()), node.tail)
         found += eventually(lambda node=node: [leaks(node)], node.tail)[0]
         node.kill()
     assert found == []

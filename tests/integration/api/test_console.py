@@ -732,6 +732,10 @@ def test_permissions(stage):
         views = page.run("return [...document.querySelectorAll('header nav a')].map((e) => e.innerText)")
         assert views == ["Data", "SQL", "Connect"], f"offered to a reader: {views}"
         assert "CSV" not in page.text("main"), "import is offered to a reader"
+        stage.sql_view("BEGIN; SELECT 'in a ' || 'transaction'")
+        assert "in a transaction" in page.text(".results"), page.text(".results")
+        stage.sql("COMMIT")
+        stage.sql("PRAGMA user_version = 1", ".results .error")
         page.click("=Sign out")
         page.type("dialog input[name=username]", "root")
         page.type("dialog input[name=password]", "tiger")
