@@ -50,6 +50,9 @@ int objstore_endpoint_parse(const char *given, struct arena *a, const char **out
 
     if (len >= sizeof(text))
         return err_set(why, ERR_TOO_BIG, "endpoint is too long");
+    if (strpbrk(text, "@?")) /* no store would accept them, but every message would show them */
+        return err_set(why, ERR_INVALID,
+                       "endpoint must have no credentials and no query: use the keys for them");
     while (len > 0 && text[len - 1] == '/')
         text[--len] = '\0';
     if (strncmp(text, "http://", 7) != 0 && strncmp(text, "https://", 8) != 0)
