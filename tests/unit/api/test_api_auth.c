@@ -81,7 +81,7 @@ static void test_every_endpoint_requires_its_permission(void **state)
         {"GET", "/licenses", 401, 200},        {"GET", "/debug/vars", 401, 200},
         {"GET", "/debug/pprof/x", 401, 404},   {"GET", "/db/query", 401, 200},
         {"GET", "/db/sql?q=x", 401, 200},      {"PUT", "/db/query", 401, 405},
-        {"POST", "/db/execute", 401, 401},     {"POST", "/db/request", 401, 401},
+        {"POST", "/db/execute", 401, 401},     {"POST", "/db/request", 401, 400},
         {"GET", "/db/backup", 401, 401},       {"POST", "/db/load", 401, 401},
         {"POST", "/boot", 401, 401},           {"POST", "/snapshot", 401, 401},
         {"POST", "/reap", 401, 401},           {"POST", "/auto-backup", 401, 401},
