@@ -13,8 +13,6 @@ CREDENTIALS = [
     {"username": "mary", "password": "s", "perms": ["query", "status"]},
     {"username": "*", "password": "", "perms": ["ready"]},
     {"username": "both", "password": "s", "perms": ["query", "execute"]},
-    {"username": "twice", "password": "first", "perms": ["all"]},
-    {"username": "twice", "password": "second", "perms": ["query"]},
     {"username": "none", "password": "s"},
     {"username": "colon", "password": "a:b c", "perms": ["query"]},
 ] + [{"username": p, "password": "s", "perms": [p]} for p in PERMISSIONS]  # a user for each, of the same name

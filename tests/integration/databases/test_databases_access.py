@@ -31,8 +31,9 @@ def ask(node, user, request, body=None):
 
 
 def guarded(cluster, flags=(), users=()):
-    """A node whose databases each have their name in the table t."""
-    node = cluster.start(flags=[*cluster.credentials("users.json", *USERS, *users), *flags])
+    """A node whose databases each have their name in the table t. `users` replace those of the same name."""
+    by_name = {user["username"]: user for user in (*USERS, *users)}
+    node = cluster.start(flags=[*cluster.credentials("users.json", *by_name.values()), *flags])
     for name in NAMES:
         assert name == "default" or ask(node, "root", f"PUT /databases/{name}").status == 201
         ask(node, "root", f"POST /databases/{name}/db/execute", [f"CREATE TABLE t AS SELECT '{name}' v"]).result()
