@@ -22,7 +22,7 @@ CATALOG_COMMAND = bytes([2, 9])  # its version and its kind
 FRAME_KINDS = fixtures.frame_kinds()
 FRAME_BYTES_MAX = 9000  # for the two pages of a migration
 # The recording may lack these kinds, which need damage, a failure or a feature that its cluster does not have.
-RARE_FRAMES = {f"WIRE_{name}" for name in "CDC CHALLENGE FORWARD_PART FORWARD_PULL HEALTH PAGE_REQ PAGE_RES WRITER_LOST".split()}
+RARE_FRAMES = {f"WIRE_{name}" for name in "CDC CHALLENGE ENTRIES_REQ ENTRIES_RES FORWARD_PART FORWARD_PULL HEALTH PAGE_REQ PAGE_RES WRITER_LOST".split()}
 
 
 def call(node, method, path, body=None):
