@@ -14,7 +14,7 @@ IN_PARTS = {"part_size": 4096}
 KMS_KEY = "projects/p/locations/eu/keyRings/r/cryptoKeys/k"
 VALUE = "the only value"
 
-both_kinds = pytest.mark.parametrize("kind", KINDS)
+both_kinds = pytest.mark.parametrize("kind", ["s3", pytest.param("gcs", marks=pytest.mark.slow)])
 
 
 def configure(cluster, store, sub=None):
@@ -223,6 +223,16 @@ def test_an_export_that_is_damaged_in_the_store_is_not_restored(cluster, kind):
     path = only_export(cluster, store)
     store.objects["db"] = spoiled(store.objects["db"])
     restoring(cluster, path).exits_with(1, "failed to preload auto-restore data: it is damaged")
+
+
+def test_the_archive_replaces_a_damaged_export(cluster):
+    store = MemoryStore(cluster)
+    path = configure(cluster, store)
+    backed_up(cluster, path).kill()
+    store.objects["db"] = spoiled(store.objects["db"])
+    store.metadata["db"]["x-amz-meta-x-rqlite-auto-backup-id"] = "1000"  # it is newer than the archive
+    assert restored_rows(cluster, path) == [VALUE]
+    assert "the export is unusable" in cluster.nodes[-1].log()
 
 
 @pytest.mark.parametrize("cuts", [1, 100], ids=["once", "always"])
