@@ -671,7 +671,7 @@ static int encryption_check(const struct objstore *s, const struct json_value *s
         return config_refuse(
             why, sub, "sse_kms_key_id",
             "sse_kms_key_id needs the server_side_encryption aws:kms or aws:kms:dsse");
-    if (strpbrk(key, " \t\r\n")) /* it is sent as a header */
+    if (key[strcspn(key, " \t\r\n")] != '\0') /* it is sent as a header */
         return config_refuse(why, sub, "sse_kms_key_id",
                              "sse_kms_key_id must not contain white space");
     return 0;
