@@ -20,12 +20,14 @@
 #define SIM_BACKUP_PATH "backups/" SIM_BACKUP_NAME
 #define SIM_SITE_FOLDER "site/" /* of sim_site.h, whose own oracles replace B1 */
 #define SIM_STORE_KEY "SIMULATEDKEY"
+#define SIM_KMS_KEY "projects/p/locations/l/keyRings/r/cryptoKeys/k" /* for both kinds of stores */
 #define SIM_TOKEN "simulated-token" /* for every service that wants one */
 
 struct sim_object {
     char name[256], id[64], cluster[64];
-    uint64_t version; /* S3: a hash of the content; GCS: the generation */
-    uint8_t *bytes;   /* malloc'ed */
+    char checksum[16]; /* CRC32C of the upload, in base64; "": none */
+    uint64_t version;  /* S3: a hash of the content; GCS: the generation */
+    uint8_t *bytes;    /* malloc'ed */
     size_t len;
     struct archive_object fields; /* of its name; cluster_id 0: it is not in the archive */
     bool is_late; /* it has arrived after a manifest with its index or a higher one */
@@ -89,7 +91,7 @@ void sim_store_fill(struct sim *s); /* adds a backup of rqlite, or of another cl
 void sim_store_on_log(void *sim, struct host *h, const char *component, const char *line);
 void sim_store_fini(struct sim_store *store);
 struct sim_object *sim_store_find(struct sim_store *store, const char *name); /* NULL: none */
-/* Creates or replaces an object. o: its name, id and cluster. Returns the stored object. */
+/* Creates or replaces an object. o: its name, id, cluster and checksum. Returns the stored object. */
 const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
                                        struct slice bytes);
 void sim_store_lose(struct sim_store *store, struct sim_object *o); /* without a request */

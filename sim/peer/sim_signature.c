@@ -24,9 +24,12 @@ static const char *hash_of(struct slice bytes, char out[HEX_MAX])
  * which it sends them. */
 static bool is_sorted(const char *list, char separator)
 {
-    for (const char *next; (next = strchr(list, separator)); list = next + 1)
-        if (strcmp(list, next + 1) > 0)
+    for (const char *next; (next = strchr(list, separator)); list = next + 1) {
+        const size_t len = strcspn(list, "=;&"), next_len = strcspn(next + 1, "=;&");
+        const int order = strncmp(list, next + 1, len < next_len ? len : next_len);
+        if (order > 0 || (order == 0 && len > next_len))
             return false;
+    }
     return true;
 }
 

@@ -1,17 +1,22 @@
 /* sim_store_api.c — the HTTP interfaces of the store, with the one bucket "b":
  * https://docs.aws.amazon.com/AmazonS3/latest/API/ and
- * https://cloud.google.com/storage/docs/json_api/v1/objects. Lists have short pages. */
+ * https://cloud.google.com/storage/docs/json_api/v1/objects. Lists have short pages. Each upload must have a
+ * checksum, which is verified, and the configured key for encryption. */
 #define _GNU_SOURCE /* memmem */
 #include "sim_peers.h"
 #include <inttypes.h>
+#include <openssl/evp.h>
 #include <rq/http.h>
 #include <rq/json/tree.h>
 #include <rq/util/assert.h>
+#include <rq/util/crc.h>
 #include <rq/util/date.h>
+#include <rq/util/endian.h>
 #include <rq/util/mem.h>
 #include <stdlib.h>
 
 enum { PARAMS_MAX = 8, PAGE_OBJECTS = 25, KEY_LIFE_S = 305 };
+#define HASH_HEADER "x-amz-meta-x-rqlite-auto-backup-hash"
 
 struct call {
     struct sim *sim;
@@ -21,7 +26,7 @@ struct call {
     struct arena arena;
     struct http_param params[PARAMS_MAX];
     uint32_t param_count;
-    struct sim_object object; /* of the request: its name, id and cluster */
+    struct sim_object object; /* of the request: its name, id, cluster and checksum */
 };
 
 /* prefix: of the path, before the name of the object. */
@@ -60,6 +65,20 @@ static const char *param(struct call *c, const char *key)
 static bool is_method(const struct call *c, const char *method)
 {
     return strcmp(c->request->method, method) == 0;
+}
+
+/* Returns true now and then, while the store is disturbed. */
+static bool has_fault(const struct call *c)
+{
+    struct sim_peers *p = c->sim->peers;
+
+    return p->all[0]->faults.slow_ns > 0 && prng_chance_ppm(&p->rng, 100000);
+}
+
+static void bit_flip(const struct call *c, struct buf *bytes)
+{
+    if (buf_len(bytes) > 0)
+        bytes->data[bytes->start + prng_below(&c->sim->peers->rng, buf_len(bytes))] ^= 1;
 }
 
 /* Calls put() for one page of the names with the prefix. after: the last name of the page before,
@@ -104,16 +123,20 @@ static int s3_error(struct call *c, int status, const char *code)
 static void s3_name_put(struct buf *out, const char *name, bool first)
 {
     (void)first;
-    (void)buf_append_str(out, "<Contents>");
-    xml_put(out, "Key", name);
-    (void)buf_append_str(out, "</Contents>");
+    (void)buf_append_str(out, "<Contents><Key>");
+    http_percent_encode(out, slice_str(name), true);
+    (void)buf_append_str(out, "</Key></Contents>");
 }
 
 static int s3_list(struct call *c)
 {
     struct buf *body = &c->out->body;
 
-    (void)buf_append_str(body, "<ListBucketResult>");
+    if (!param(c, "encoding-type"))
+        sim_violate(c->sim, SIM_N6, "a listing does not ask for encoded keys");
+    if (has_fault(c))
+        return s3_error(c, 200, "InternalError");
+    (void)buf_append_str(body, "<ListBucketResult><EncodingType>url</EncodingType>");
     const char *token = param(c, "continuation-token");
     const char *next = page_put(c, token ? token : param(c, "start-after"), s3_name_put);
     xml_put(body, "IsTruncated", next ? "true" : "false");
@@ -131,6 +154,8 @@ static int s3_write(struct call *c, const struct sim_object *head, struct slice 
 
     if ((match[0] || only_new) && c->sim->plan.services.refuses_conditions)
         return s3_error(c, 501, "NotImplemented");
+    if ((match[0] || only_new) && has_fault(c))
+        return s3_error(c, 409, "ConditionalRequestConflict");
     if (match[0] && !old)
         return s3_error(c, 404, "NoSuchKey");
     if (old && (only_new || (match[0] && strtoull(match + 1, NULL, 16) != old->version)))
@@ -175,7 +200,8 @@ static uint64_t part_version(const struct buf *part)
     return prng_hash(0, buf_slice(part).data, buf_len(part));
 }
 
-/* The object consists of the listed parts. A failure can come with status 200. */
+/* The object consists of the listed parts. A failure can come with status 200, and a conflict ends
+ * the upload. */
 static int s3_upload_end(struct call *c, struct sim_upload *u)
 {
     const char *list = arena_dup(&c->arena, c->request->body.data, c->request->body.len);
@@ -187,6 +213,10 @@ static int s3_upload_end(struct call *c, struct sim_upload *u)
     if (c->sim->plan.family[SIM_FAMILY_PEER] && !c->sim->faults_over &&
         prng_chance_ppm(&c->sim->peers->rng, 100000))
         return s3_error(c, 200, "InternalError");
+    if (has_fault(c)) { /* the response ends while the server keeps the connection alive */
+        (void)buf_append_str(&c->out->body, "  ");
+        return 200;
+    }
     buf_init(&whole, SIZE_MAX);
     while (status == 0 && (list = strstr(list + 1, "<Part>"))) {
         if (sscanf(list, "<Part><PartNumber>%u</PartNumber><ETag>\"%" SCNx64, &number, &version) ==
@@ -197,7 +227,9 @@ static int s3_upload_end(struct call *c, struct sim_upload *u)
             status = s3_error(c, 400, "InvalidPart");
     }
     status = status ? status : s3_write(c, &u->object, buf_slice(&whole));
-    u->open = status != 200;
+    u->open = status != 200 && status != 409;
+    if (status == 200)
+        (void)buf_append_str(&c->out->body, "<CompleteMultipartUploadResult/>");
     buf_fini(&whole);
     return status;
 }
@@ -223,8 +255,9 @@ static int s3_upload(struct call *c, size_t id)
     return 200;
 }
 
-/* Of the ranges, only "bytes=N-" is supported; a server may ignore any (RFC 9110 §14.2). */
-static int object_send(struct call *c, const struct sim_object *o)
+/* Of the ranges, only "bytes=N-" is supported; a server may ignore any (RFC 9110 §14.2).
+ * checksum_header: NULL if there is none. Bytes are damaged only if the client can notice it. */
+static int object_send(struct call *c, const struct sim_object *o, const char *checksum_header)
 {
     const char *range = sim_peer_header(c->request, "range");
     size_t from = range[0] && range[strlen(range) - 1] == '-'
@@ -240,6 +273,11 @@ static int object_send(struct call *c, const struct sim_object *o)
                          o->len);
     if (is_method(c, "GET"))
         (void)buf_append(&c->out->body, o->bytes + from, o->len - from);
+    if (checksum_header && o->checksum[0]) {
+        (void)buf_printf(&c->out->headers, "%s: crc32c=%s\n", checksum_header, o->checksum);
+        if (has_fault(c))
+            bit_flip(c, &c->out->body);
+    }
     if (c->store->broken_downloads > 0 && !range[0] && buf_len(&c->out->body) > 1) {
         c->store->broken_downloads--;
         c->store->broken_len = o->len;
@@ -247,6 +285,19 @@ static int object_send(struct call *c, const struct sim_object *o)
     }
     c->store->continued_downloads += from > 0;
     return from > 0 ? 206 : 200;
+}
+
+static void s3_upload_check(const struct call *c)
+{
+    const struct sim_peer_request *r = c->request;
+    uint8_t md5[16], text[25];
+
+    if (!is_method(c, "PUT"))
+        return;
+    (void)EVP_Digest(r->body.data, r->body.len, md5, NULL, EVP_md5(), NULL);
+    (void)EVP_EncodeBlock(text, md5, sizeof(md5));
+    if (strcmp(sim_peer_header(r, "content-md5"), (const char *)text) != 0)
+        sim_violate(c->sim, SIM_N6, "the upload of %s lacks its MD5", c->object.name);
 }
 
 static int s3_answer(struct call *c)
@@ -261,6 +312,9 @@ static int s3_answer(struct call *c)
     if (!sim_s3_signature_is_valid(r))
         sim_violate(c->sim, SIM_N6, "wrong signature for S3: %s %s?%s", r->method, r->path,
                     r->query);
+    s3_upload_check(c);
+    if (is_method(c, "PUT") && has_fault(c))
+        return s3_error(c, 400, "BadDigest");
     if (param(c, "list-type"))
         return s3_list(c);
     if (param(c, "versions"))
@@ -282,7 +336,7 @@ static int s3_answer(struct call *c)
     if (o->cluster[0] && !c->sim->plan.services.loses_metadata)
         (void)buf_printf(&c->out->headers, "x-amz-meta-x-rqlite-auto-backup-cluster: %s\n",
                          o->cluster);
-    return object_send(c, o);
+    return object_send(c, o, c->sim->plan.services.loses_metadata ? NULL : HASH_HEADER);
 }
 
 static bool is_refused(const struct sim *s, const struct sim_peer_request *r)
@@ -313,6 +367,7 @@ void sim_s3_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_r
                    sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-id"));
     (void)snprintf(c.object.cluster, sizeof(c.object.cluster), "%s",
                    sim_peer_header(r, "x-amz-meta-x-rqlite-auto-backup-cluster"));
+    (void)sscanf(sim_peer_header(r, HASH_HEADER), "crc32c=%15s", c.object.checksum);
     out->status = is_refused(ctx, r) ? 403 : scripted_refusal(&c);
     if (out->status == 0)
         out->status = s3_answer(&c);
@@ -335,14 +390,16 @@ static int gcs_list(struct call *c)
     return 200;
 }
 
-/* Removes everything up to the end of `mark` from *text. */
-static bool skip_past(struct slice *text, const char *mark)
+/* Returns the text before `mark`, and removes both from *text. Its data is NULL without a mark. */
+static struct slice take_until(struct slice *text, const char *mark)
 {
-    const uint8_t *at = memmem(text->data, text->len, mark, strlen(mark));
+    const uint8_t *at = text->len ? memmem(text->data, text->len, mark, strlen(mark)) : NULL;
 
-    if (at)
-        *text = slice_of(at + strlen(mark), text->len - (size_t)(at - text->data) - strlen(mark));
-    return at != NULL;
+    if (!at)
+        return slice_of(NULL, 0);
+    const struct slice before = slice_of(text->data, (size_t)(at - text->data));
+    *text = slice_of(at + strlen(mark), text->len - before.len - strlen(mark));
+    return before;
 }
 
 static void text_get(char *out, size_t cap, const cJSON *object, const char *key)
@@ -364,7 +421,10 @@ static uint64_t gcs_head_read(struct call *c, struct slice text)
              "rqlite-auto-backup-id");
     text_get(head->cluster, sizeof(head->cluster), cJSON_GetObjectItem(json, "metadata"),
              "rqlite-auto-backup-cluster");
+    text_get(head->checksum, sizeof(head->checksum), json, "crc32c");
     cJSON_Delete(json);
+    if (!head->checksum[0])
+        sim_violate(c->sim, SIM_N6, "the upload of %s has no checksum", head->name);
     return generation ? strtoull(generation, NULL, 10) : UINT64_MAX;
 }
 
@@ -372,27 +432,39 @@ static int gcs_store(struct call *c, const struct sim_object *head, uint64_t gen
                      struct slice bytes)
 {
     const struct sim_object *old = sim_store_find(c->store, head->name);
+    uint8_t sum[4], checksum[9];
 
+    put_be32(sum, crc32c(0, bytes.data, bytes.len));
+    (void)EVP_EncodeBlock(checksum, sum, sizeof(sum));
+    if (strcmp(head->checksum, (const char *)checksum) != 0)
+        return 400;
     if (generation != UINT64_MAX && generation != (old ? old->version : 0))
         return 412;
     (void)sim_store_put(c->sim, head, bytes);
-    (void)buf_append_str(&c->out->body, "{}");
+    (void)buf_printf(&c->out->body, "{\"crc32c\":\"%s\"}", head->checksum);
     return 200;
 }
 
-/* The body is multipart/related (RFC 2387): the metadata as JSON, then the content. */
+/* The body is multipart/related (RFC 2387): the metadata as JSON, then the content. Each ends at the first
+ * boundary (RFC 2046 §5.1.1). */
 static int gcs_write(struct call *c)
 {
     const char *boundary = strstr(sim_peer_header(c->request, "content-type"), "boundary=");
     struct slice rest = c->request->body;
+    char delimiter[80];
 
-    if (!boundary || !skip_past(&rest, "\r\n\r\n"))
+    if (!boundary || !take_until(&rest, "\r\n\r\n").data)
         return 400;
-    const uint64_t generation = gcs_head_read(c, rest);
-    size_t end_len = strlen("\r\n----\r\n") + strlen(boundary + strlen("boundary="));
-    if (!skip_past(&rest, "\r\n\r\n") || rest.len < end_len)
+    (void)snprintf(delimiter, sizeof(delimiter), "\r\n--%s", boundary + strlen("boundary="));
+    const struct slice head = take_until(&rest, delimiter);
+    if (!head.data || !take_until(&rest, "\r\n\r\n").data)
         return 400;
-    return gcs_store(c, &c->object, generation, slice_of(rest.data, rest.len - end_len));
+    const uint64_t generation = gcs_head_read(c, head);
+    struct slice content = take_until(&rest, delimiter);
+    if (!content.data || !slice_begins_with(rest, "--"))
+        return 400;
+    content.len -= content.len > 0 && has_fault(c);
+    return gcs_store(c, &c->object, generation, content);
 }
 
 static int gcs_session_begin(struct call *c)
@@ -415,8 +487,10 @@ static int gcs_session(struct call *c, size_t id)
         return 400;
     struct sim_upload *u = &c->store->uploads[id];
     struct buf *bytes = upload_part(u, 0);
-    if (!u->open)
+    if (!u->open) {
+        (void)buf_printf(&c->out->body, "{\"crc32c\":\"%s\"}", u->object.checksum);
         return 200;
+    }
     if (part.len > 0 && strtoull(range + strlen("bytes "), NULL, 10) == buf_len(bytes))
         (void)buf_append(bytes, part.data,
                          prng_chance_ppm(&c->sim->peers->rng, 200000) ? (part.len + 1) / 2
@@ -449,7 +523,7 @@ static int gcs_answer(struct call *c)
         return 204;
     }
     if (param(c, "alt"))
-        return object_send(c, o);
+        return object_send(c, o, "x-goog-hash");
     (void)buf_printf(&c->out->body,
                      "{\"generation\":\"%" PRIu64
                      "\",\"metadata\":{\"rqlite-auto-backup-id\":\"%s\",\"rqlite-auto-backup-"
