@@ -336,6 +336,7 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
         text_add(p,
                  "\"type\":\"s3\",\"sub\":{\"endpoint\":\"" SIM_STORE_URL
                  "\",\"force_path_style\":true,\"bucket\":\"b\",\"path\":\"" SIM_BACKUP_PATH
+                 "\",\"server_side_encryption\":\"aws:kms\",\"sse_kms_key_id\":\"" SIM_KMS_KEY
                  "\",\"part_size\":%u%s}}",
                  x->part_bytes,
                  x->keys == SIM_KEYS_CONFIG
@@ -346,6 +347,7 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
         text_add(p,
                  "\"type\":\"gcs\",\"sub\":{\"endpoint\":\"" SIM_STORE_URL
                  "/\",\"bucket\":\"b\",\"name\":\"" SIM_BACKUP_PATH
+                 "\",\"kms_key_name\":\"" SIM_KMS_KEY
                  "\",\"credentials_path\":\"/etc/account.json\",\"part_size\":%u}}",
                  x->part_bytes);
         account_file(p);

@@ -81,6 +81,15 @@ static void bit_flip(const struct call *c, struct buf *bytes)
         bytes->data[bytes->start + prng_below(&c->sim->peers->rng, buf_len(bytes))] ^= 1;
 }
 
+/* Like the policy of a bucket. The stores of scripts and of the second site have none. */
+static void encryption_check(const struct call *c, const char *name, const char *key)
+{
+    if (sim_store_is_remote(&c->sim->plan.services) &&
+        !slice_begins_with(slice_str(name), SIM_SITE_FOLDER) &&
+        !(key && strcmp(key, SIM_KMS_KEY) == 0))
+        sim_violate(c->sim, SIM_N6, "%s is not encrypted with the configured key", name);
+}
+
 /* Calls put() for one page of the names with the prefix. after: the last name of the page before,
  * or NULL. Returns that name for the next page; NULL: this is the last one. */
 static const char *page_put(struct call *c, const char *after,
@@ -290,8 +299,17 @@ static int object_send(struct call *c, const struct sim_object *o, const char *c
 static void s3_upload_check(const struct call *c)
 {
     const struct sim_peer_request *r = c->request;
+    const char *kind = sim_peer_header(r, "x-amz-server-side-encryption");
+    const bool is_part = strstr(r->query, "uploadId=") != NULL;
     uint8_t md5[16], text[25];
 
+    if (strstr(r->query, "uploads=") || (is_method(c, "PUT") && !is_part))
+        encryption_check(c, c->object.name,
+                         strcmp(kind, "aws:kms") == 0
+                             ? sim_peer_header(r, "x-amz-server-side-encryption-aws-kms-key-id")
+                             : NULL);
+    else if (kind[0])
+        sim_violate(c->sim, SIM_N6, "%s %s?%s asks for encryption", r->method, r->path, r->query);
     if (!is_method(c, "PUT"))
         return;
     (void)EVP_Digest(r->body.data, r->body.len, md5, NULL, EVP_md5(), NULL);
@@ -425,6 +443,7 @@ static uint64_t gcs_head_read(struct call *c, struct slice text)
     cJSON_Delete(json);
     if (!head->checksum[0])
         sim_violate(c->sim, SIM_N6, "the upload of %s has no checksum", head->name);
+    encryption_check(c, head->name, param(c, "kmsKeyName"));
     return generation ? strtoull(generation, NULL, 10) : UINT64_MAX;
 }
 
