@@ -42,6 +42,21 @@ def test_a_target_without_an_address_does_not_block_a_join(cluster):
     assert "no address for 1 of the listed nodes" in second.log()
 
 
+@pytest.mark.slow
+def test_targets_without_an_address_count_against_a_new_cluster(cluster):
+    """They may be members of a cluster that is down."""
+    ports = [free_ports(2) for _ in range(2)]
+    targets = [*((raft, "node.example") for _, raft in ports), (4002, "gone-1.example"), (4002, "gone-2.example")]
+    table = {SERVICE: [("SRV", t) for t in targets], "node.example": [("A", "127.0.0.1")]}
+    resolver = closing(cluster, Resolver(table))
+    nodes = [srv_node(cluster, name, pair, resolver, 2).start() for name, pair in zip("12", ports)]
+    until(lambda: any("only 2 of 4 listed addresses" in node.log() for node in nodes), "the refusal", 10)
+    assert not any(node.ready() for node in nodes)
+    table[SERVICE].pop()
+    for node in nodes:
+        node.wait_ready()
+
+
 @pytest.mark.parametrize(("count", "like_consul"), [(5, True), (50, False)])
 def test_a_long_list_of_targets_arrives_whole(cluster, count, like_consul):
     """Consul needs EDNS, and a truncated reply needs TCP. No node listens on the port of the targets."""
