@@ -40,6 +40,7 @@ struct bootstrap_loop {
     bool canceled;
     const char *const *addrs;
     uint32_t count;
+    uint32_t missing_count; /* listed nodes that are not in addrs */
     struct join *join;
     struct majority *majority;
     uint32_t passes;
@@ -151,7 +152,8 @@ static int boot_gather(struct bootstrap_loop *b)
     if (!b->config.voter || b->count == 0 || env_now_ns(b->env) < b->gather_ns ||
         !node_bootstrap_members(b->node, &initial_members) || !may_create(b))
         return ERR_NOT_READY;
-    int rc = majority_start(b->env, b->node, &config, boot_polled, b, &b->majority);
+    int rc =
+        majority_start(b->env, b->node, &config, b->missing_count, boot_polled, b, &b->majority);
     if (rc == 0) {
         b->step = BOOT_POLLING;
         b->polled_ns = env_now_ns(b->env);
@@ -202,12 +204,13 @@ static void boot_joined(void *ctx, int rc, const char *addr)
 }
 
 void bootstrap_loop_targets(struct bootstrap_loop *b, int rc, const char *const *addrs,
-                            uint32_t count)
+                            uint32_t count, uint32_t missing_count)
 {
     ASSERT(b->step == BOOT_LOOKUP);
     ASSERT(!b->canceled);
     b->addrs = addrs;
     b->count = count;
+    b->missing_count = missing_count;
     b->step = BOOT_JOINING;
     if (rc != 0 || count == 0 || boot_visit(b, JOIN_MEMBER, boot_joined) != 0)
         boot_wait(b);
@@ -220,7 +223,7 @@ static void boot_pass(struct bootstrap_loop *b)
     if (b->events->lookup)
         b->events->lookup(b->ctx);
     else
-        bootstrap_loop_targets(b, 0, b->config.addrs, b->config.count);
+        bootstrap_loop_targets(b, 0, b->config.addrs, b->config.count, 0);
 }
 
 /* ---- checks between passes ------------------------------------------------------------------- */

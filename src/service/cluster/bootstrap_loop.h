@@ -33,9 +33,10 @@ struct boot_config {
 int bootstrap_loop_start(struct env *e, struct node *n, const struct boot_config *config,
                          const struct boot_events *events, void *ctx,
                          struct bootstrap_loop **out) MUST_USE;
-/* Result of lookup(). rc != 0: the lookup failed. addrs: borrowed until the next lookup(). */
+/* Result of lookup(). rc != 0: the lookup failed. addrs: borrowed until the next lookup().
+ * missing_count: see disco_missing_count. */
 void bootstrap_loop_targets(struct bootstrap_loop *b, int rc, const char *const *addrs,
-                            uint32_t count);
+                            uint32_t count, uint32_t missing_count);
 void bootstrap_loop_reopened(struct bootstrap_loop *b, struct node *n);
 /* Neither done() nor create_cluster() will be called. b may be NULL. Call it before the node is
  * stopped. */

@@ -145,7 +145,7 @@ static void lookup_done(void *ctx, int rc, const char *const *addrs, uint32_t co
     if (rc != 0)
         env_warn(c->env, "cluster-bootstrap", "provider lookup failed %s", why);
     if (c->boot)
-        bootstrap_loop_targets(c->boot, rc, addrs, count);
+        bootstrap_loop_targets(c->boot, rc, addrs, count, disco_missing_count(c->disco));
 }
 
 static void boot_lookup(void *ctx)
@@ -153,7 +153,7 @@ static void boot_lookup(void *ctx)
     struct cluster *c = ctx;
     int rc = disco_lookup(c->disco, lookup_done, c);
     if (rc != 0)
-        bootstrap_loop_targets(c->boot, rc, NULL, 0);
+        bootstrap_loop_targets(c->boot, rc, NULL, 0, 0);
 }
 
 static void go_boot(struct cluster *c)

@@ -7,7 +7,7 @@
  *
  * A list can have each node twice, with IPv4 and with IPv6, and a node may listen on only one of them. So
  * each family is counted separately. Either suffices, but it must reach more than half of the larger one.
- * A host name counts for both. */
+ * A host name counts for both, and so does a node whose address is unknown. */
 #include "majority.h"
 
 #include <rq/util/assert.h>
@@ -93,8 +93,8 @@ static int addr_compare(const void *a, const void *b)
 }
 
 int majority_start(struct env *e, struct node *n, const struct join_config *config,
-                   void (*done)(void *ctx, int rc, const char *why), void *ctx,
-                   struct majority **out)
+                   uint32_t missing_count, void (*done)(void *ctx, int rc, const char *why),
+                   void *ctx, struct majority **out)
 {
     const size_t bytes = config->count * sizeof(config->addrs[0]);
     struct majority *m = mem_alloc(sizeof(*m) + bytes);
@@ -104,6 +104,7 @@ int majority_start(struct env *e, struct node *n, const struct join_config *conf
     if (!m)
         return ERR_NOMEM;
     *m = (struct majority){.env = e, .node = n, .config = *config, .done = done, .ctx = ctx};
+    m->listed = (struct tally){.ipv4 = missing_count, .ipv6 = missing_count};
     memcpy((void *)m->addrs, (const void *)config->addrs, bytes);
     qsort((void *)m->addrs, config->count, sizeof(m->addrs[0]), addr_compare);
     for (uint32_t i = 0; i < config->count; i++) {
