@@ -459,6 +459,11 @@ static int ask_node(struct client *c, const struct client_request *r, const char
             log_line("following a redirect from '", address,
                      "' without credentials: its target is not in the list of hosts");
         int rc = exchange(c, r, with_credentials, why);
+        /* A gateway can redirect to its login page, which answers any request with 200. */
+        if (rc == 0 && redirects > 0 && c->reply.status / 100 == 2 && c->reply.version[0] == '\0')
+            return err_set(why, ERR_INVALID,
+                           "%s redirects to a server that is no node: use the address of a node",
+                           address);
         if (rc != 0 || c->reply.status != 301 || buf_len(&c->location) == 0)
             return rc;
         struct slice from = buf_slice(&c->url), to = buf_slice(&c->location);
