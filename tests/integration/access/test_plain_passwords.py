@@ -63,6 +63,13 @@ def test_a_program_refuses(server, ca, tmp_path, command):
     assert "secret" not in done.stdout + done.stderr
 
 
+def test_the_shell_uses_a_named_server_without_tls_anonymously(server, ca):
+    os.environ.update(RQLITE_USER=USER, RQLITE_CA_CERT=ca[0], RQLITE_HOST="https://127.0.0.1:1")
+    subprocess.run([program("rqlite"), f"http://127.0.0.1:{server.port}", "-e", ".status"], capture_output=True, timeout=10, check=True)
+    assert server.requests
+    assert passwords_received(server) == []
+
+
 def test_librqlite_refuses(server, ca):
     with pytest.raises(sqlite3.OperationalError):
         librqlite.connect(f"http://127.0.0.1:{server.port},https://127.0.0.1:{server.port}", user=USER, ca_cert=ca[0], timeout="1s").execute("VACUUM")

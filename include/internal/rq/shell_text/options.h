@@ -36,7 +36,7 @@ struct options {
 
     const char *url;   /* first positional argument with "//"; NULL if there is none */
     bool target_given; /* host, port or scheme is on the command line */
-    bool scheme_given; /* -s is on the command line */
+    bool scheme_given; /* by -s or by a URL */
 };
 
 /* Fill *o with the defaults, then with argv[1] and following.

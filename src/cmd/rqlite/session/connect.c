@@ -69,7 +69,10 @@ int connect_client(struct client **out, const struct options *o, struct connect_
     const char *ca_cert =
         o->ca_cert ? text_or(o->ca_cert, text_or(getenv("RQLITE_CA_CERT"), "")) : "";
     bool bare_v6 = strchr(o->host, ':') && o->host[0] != '[';
-    int rc = credentials_store(o->user[0] || !variable ? o->user : variable, storage, why);
+    /* Beside a CA, RQLITE_USER is for servers with TLS, and the user has asked for one without. */
+    const bool is_other_server = ca_cert[0] && o->scheme_given && strcmp(o->scheme, "http") == 0;
+    const bool uses_variable = variable && !o->user[0] && !is_other_server;
+    int rc = credentials_store(uses_variable ? variable : o->user, storage, why);
 
     if (rc != 0)
         return rc;

@@ -70,6 +70,7 @@ static int scheme_take(struct options *o, char *scheme, struct err_text *why)
         o->scheme = scheme;
     else
         return err_set(why, ERR_INVALID, "unsupported protocol %s", scheme);
+    o->scheme_given = true;
     return 0;
 }
 
