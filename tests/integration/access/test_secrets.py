@@ -8,7 +8,8 @@ from harness import eventually, until
 from harness.fake_node import FakeNode, Reply
 
 MARKER = re.compile(r"hush\w*|7654321", re.I)
-DIAGNOSTICS = ["/status", "/debug/vars", "/debug/pprof/cmdline", "/metrics", "/health", "/activity", "/metrics/samples", "/nodes?nonvoters", "/readyz", "/db/statements?all"]
+DIAGNOSTICS = ["/status", "/debug/vars", "/debug/pprof/cmdline", "/metrics", "/health", "/activity", "/metrics/samples", "/nodes?nonvoters", "/readyz",
+               "/db/statements?all"]
 
 
 @pytest.fixture

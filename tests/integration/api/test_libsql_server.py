@@ -1,11 +1,9 @@
 """The endpoints of libSQL's server (docs/reference/libsql.md). Expected codes and texts are those of sqld 0.24.33."""
-import base64
 import contextlib
 import json
 import pathlib
 import signal
 import ssl
-import subprocess
 import time
 
 import pytest

@@ -133,8 +133,8 @@ static inline bool http(int i, const char *target, const char *body, const char 
                              .sin_port = htons((uint16_t)(HTTP_PORT + i)),
                              .sin_addr.s_addr = inet_addr(host)};
     const char *request =
-        text("%s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n%s", target,
-             strlen(body), body);
+        text("%s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n%s",
+             target, strlen(body), body);
     char response[16384] = "";
     const int fd = socket(AF_INET, SOCK_STREAM, 0);
 
