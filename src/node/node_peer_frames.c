@@ -544,8 +544,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         return;
     case WIRE_ENTRIES_REQ:
     case WIRE_ENTRIES_RES:
-        if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
-            entry_fetch_on_frame(n, c, f);
+        entry_fetch_on_frame(n, c, f);
         return;
     case WIRE_JOIN_REQ:
     case WIRE_NOTIFY_REQ:

@@ -199,7 +199,7 @@ def test_the_change_stream_of_a_removed_user_ends(cluster):
     node = cluster.start(flags=[*cluster.credentials("users.json", everyone, {**user("bob"), "perms": ["query"]}), "-cdc-config", "stream"])
     node.execute("CREATE TABLE t(x)")
     with socket.create_connection(("127.0.0.1", node.http), 10) as stream:
-        stream.sendall(b"GET /db/changes HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer bob:bob's password\r\n\r\n")
+        stream.sendall(b"GET /db/changes HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer bob:bob's password\r\n\r\n")
         assert stream.recv(12) == b"HTTP/1.1 200"
         change_files([node], lambda: cluster.credentials("users.json", everyone), "reloaded ", hangup=True)
         node.execute("INSERT INTO t VALUES('private')")
