@@ -37,6 +37,11 @@ def archive_config(cluster):
                                   archive_snapshot_interval="1h")
 
 
+def wait_archived(node):
+    index = int(node.status("store.raft.applied_index"))
+    eventually(lambda: int(node.status("auto_backups.archive.last_index")) >= index, node.tail, 60)
+
+
 def stop(node, end):
     node.terminate() if end == "stopped" else node.kill()
 
@@ -129,8 +134,7 @@ def test_a_log_archive(cluster, release, on_disk, end):
     config = archive_config(cluster)
     node, = old_nodes(cluster, release, [*release.flags(on_disk), "-auto-backup", config])
     expected = old_data.record(node, release)["databases"]
-    index = node.status("store.raft.applied_index")
-    eventually(lambda: int(node.status("auto_backups.archive.last_index")) >= int(index), node.tail, 60)
+    wait_archived(node)
     if release >= "1.2":
         back_up(node)
     stop(node, end)
@@ -198,7 +202,7 @@ def test_an_upgraded_node_continues_its_backups(cluster, release):
     config = archive_config(cluster)
     node, = old_nodes(cluster, release, [*release.flags(True), "-auto-backup", config])
     expected = old_data.record(node, release)
-    eventually(lambda: int(node.status("auto_backups.archive.last_index")), node.tail)
+    wait_archived(node)
     node.kill()
     back_up(upgrade([node])[0])
     node.kill()
@@ -281,11 +285,21 @@ def test_the_tool_refuses_before_it_writes(cluster, release):
         assert not list(pathlib.Path(cluster.root).glob("saved*"))
 
 
+def test_an_archive_of_1_1_is_not_converted_in_part_by_1_0(cluster):
+    release, config = Release("1.1"), archive_config(cluster)
+    node, = old_nodes(cluster, release, [*release.flags(False), "-auto-backup", config])
+    old_data.write(node, release)
+    wait_archived(node)
+    node.kill()
+    done = convert(cluster, "archive", config, "--release=1.0")
+    assert (done.returncode, "failed to restore from the archive" in done.stderr) == (1, True), done.stderr
+
+
 def test_an_archive_of_sql_is_not_converted_with_the_wrong_program_or_without_its_flag(cluster):
     release, config = Release("0.9"), archive_config(cluster)
     node, = old_nodes(cluster, release, [*release.flags(False), "-auto-backup", config])
     node.execute("CREATE TABLE t(v)")
-    eventually(lambda: node.status("auto_backups.archive.last_index"), node.tail)
+    wait_archived(node)
     node.kill()
     for argument, message in ("--release=1.1", "has no archive"), ("--release=0.9", "Add --foreign-keys=on"):
         done = convert(cluster, "archive", config, argument)
