@@ -48,10 +48,10 @@ struct env_fetch {
     bool http1;            /* never HTTP/2, which https uses otherwise if the server offers it */
     bool http2;            /* as gRPC needs it: without TLS too, and never through a proxy */
     bool keeps_connection; /* for the next request to this server */
-    /* Repeats the request after the statuses 307 and 308, which keep the method and the body (RFC
-     * 9110 §15.4); never from https to http. Another origin gets neither the password nor the client
-     * certificate, but all headers. The time limits apply to each request. The callbacks and `answer`
-     * must be NULL. */
+    /* Repeats the request after the statuses 307 and 308, which keep the method and the body
+     * (RFC 9110 §15.4); never from https to http. Another origin gets neither the password nor the
+     * client certificate, but all headers. The time limits apply to each request. The callbacks and
+     * `answer` must be NULL. */
     bool follows_redirects;
 
     /* Called for each header and trailer of the response; name is in lower case. May be NULL. */

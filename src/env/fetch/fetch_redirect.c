@@ -74,7 +74,8 @@ static int request_redirect(struct env_fetch *request, const char *location, cha
         request->tls.cert_pem = request->tls.key_pem = slice_of(NULL, 0);
     }
     curl_free(*url);
-    *url = user_set(to, is_same_origin ? from : NULL) ? part_of(to, CURLUPART_URL) : NULL;
+    const bool is_complete = user_set(to, is_same_origin ? from : NULL);
+    *url = is_complete ? part_of(to, CURLUPART_URL) : NULL;
     request->url = *url;
     return *url ? 0 : err_set(why, ERR_NOMEM, "%s", err_text_of(ERR_NOMEM));
 }
