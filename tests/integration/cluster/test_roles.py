@@ -1,9 +1,10 @@
 """/promote and /demote (http-api.md §14.8)."""
 import subprocess
 
-from harness import eventually, program, start_all, wait_leader
+from harness import eventually, free_ports, program, start_all, wait_leader
 
-QUICK = ["-raft-heartbeat-timeout", "300ms", "-raft-election-timeout", "300ms", "-raft-leader-lease-timeout", "300ms"]
+QUICK = ["-raft-heartbeat-timeout", "300ms", "-raft-election-timeout", "300ms", "-raft-leader-lease-timeout", "300ms",
+         "-join-interval", "100ms", "-join-attempts", "300"]
 
 
 def voters(node):
@@ -55,6 +56,11 @@ def test_a_demoted_node_restarts_with_the_flags_of_a_voter(cluster):
     follower.start().wait_ready()
     assert follower.name not in voters(follower)
     assert "POST /promote changes its role" in follower.log_since_start()
+    follower.terminate()
+    [follower.raft] = free_ports(1)
+    follower.start().wait_ready()
+    member = wait_leader(nodes).members()[follower.name]
+    assert (member["addr"], member["voter"]) == (f"localhost:{follower.raft}", False)
 
 
 def test_no_change_stops_the_cluster(cluster):
