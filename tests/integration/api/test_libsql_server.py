@@ -358,7 +358,7 @@ def test_a_read_only_token_sees_no_deleted_data(cluster):
 @pytest.mark.needs("openssl")
 def test_long_tokens_work_on_every_route(cluster):
     key, flags = key_and_flags(cluster)
-    nodes = cluster.three(flags)
+    nodes = cluster.three([*flags, *cluster.secret()])
     leader = wait_leader(nodes)
     node, other = (node for node in nodes if node is not leader)
     token = key.sign(sub="x" * 6040)
