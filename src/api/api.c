@@ -21,15 +21,15 @@ static int api_config_copy(struct api *a, const struct api_config *config)
     a->version = copy_string(&a->arena, config->version);
     if (!a->bind_addr || !a->adv_addr || !a->raft_addr || !a->version)
         return ERR_NOMEM;
-    a->allow_origin = config->allow_origin;
-    a->allow_hosts = config->allow_hosts;
+    a->allowed.origin = config->allow_origin;
+    a->allowed.hosts = config->allow_hosts;
     a->databases.domain = text_or(config->database_domain, NULL);
     a->facts = config->facts;
     a->monitor = config->monitor;
     a->history = config->history;
     /* These still point to memory of the caller. Each may be NULL. */
-    const char **texts[] = {&a->allow_origin,
-                            &a->allow_hosts,
+    const char **texts[] = {&a->allowed.origin,
+                            &a->allowed.hosts,
                             &a->databases.domain,
                             &a->facts.release,
                             &a->facts.dir,
@@ -78,8 +78,8 @@ static int api_common_headers(const struct api *a, bool cors, struct buf *b)
     http_put_header(b, "Access-Control-Allow-Headers", slice_str(headers));
     if (a->auth_queue)
         http_put_header(b, "Access-Control-Allow-Credentials", slice_str("true"));
-    if (a->allow_origin && a->allow_origin[0] != '\0')
-        http_put_header(b, "Access-Control-Allow-Origin", slice_str(a->allow_origin));
+    if (a->allowed.origin && a->allowed.origin[0] != '\0')
+        http_put_header(b, "Access-Control-Allow-Origin", slice_str(a->allowed.origin));
     return b->failed;
 }
 
@@ -106,7 +106,7 @@ static void api_stopped_run(struct env_turn *t)
 {
     struct api *a = t->ctx;
     ASSERT(a->conn_count == 0);
-    ASSERT(a->stopped_reported);
+    ASSERT(a->stopped.reported);
     a->stopped.done(a->stopped.ctx);
 }
 
@@ -114,10 +114,10 @@ static void api_stopped_run(struct env_turn *t)
  * was the last event that a stop waits for. */
 static void api_conn_removed(struct api *a)
 {
-    if (!a->stopping || a->stopped_reported || a->conn_count > 0 || a->jobs[0].running ||
+    if (!a->stopping || a->stopped.reported || a->conn_count > 0 || a->jobs[0].running ||
         a->jobs[1].running || !api_queue_idle(a))
         return;
-    a->stopped_reported = true;
+    a->stopped.reported = true;
     api_streams_close_all(a); /* frees the leader's writer while the node still runs */
     env_timer_disarm(&a->stopped.grace);
     env_turn_schedule(&a->stopped.turn);
@@ -178,7 +178,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     if (rc == 0)
         rc = api_samples_create(a);
     if (rc == 0)
-        rc = api_common_headers(a, a->allow_origin && a->allow_origin[0] != '\0',
+        rc = api_common_headers(a, a->allowed.origin && a->allowed.origin[0] != '\0',
                                 &a->headers.common);
     if (rc == 0)
         rc = api_common_headers(a, true, &a->headers.preflight);
@@ -194,7 +194,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     if (a->listener)
         env_log(e, "http", "service listening on %s", env_listener_addr(a->listener));
     if (!a->listener || !http_host_is_loopback(env_listener_addr(a->listener)))
-        a->allow_hosts = NULL;
+        a->allowed.hosts = NULL;
     *out = a;
     return 0;
 }

@@ -380,8 +380,11 @@ struct api {
     struct auth_queue *auth_queue;
     struct env_listener *listener;
     struct arena arena; /* holds the strings below */
-    const char *bind_addr, *adv_addr, *raft_addr, *version, *allow_origin;
-    const char *allow_hosts; /* as in api_config, but also NULL if the port is not on loopback */
+    const char *bind_addr, *adv_addr, *raft_addr, *version;
+    struct { /* as in api_config */
+        const char *origin;
+        const char *hosts; /* also NULL if the port is not on loopback */
+    } allowed;
     struct api_monitor monitor;
     struct api_history history;
     struct api_facts facts;
@@ -453,8 +456,9 @@ struct api {
 
     int64_t backup_wall_ns; /* end of the last backup through this node; 0: none */
     struct api_drain drain;
-    bool stopping, stopped_reported;
+    bool stopping;
     struct {
+        bool reported;
         struct env_timer grace; /* of api_stop */
         struct env_turn turn;
         void (*done)(void *ctx);

@@ -18,7 +18,7 @@ static bool is_configured_host(const struct api *a, struct slice name)
     for (size_t i = 0; i < sizeof(addresses) / sizeof(addresses[0]); i++)
         if (slice_equal_nocase(name, http_host_name(slice_str(addresses[i]))))
             return true;
-    for (struct slice rest = slice_str(a->allow_hosts); rest.len > 0;) {
+    for (struct slice rest = slice_str(a->allowed.hosts); rest.len > 0;) {
         const struct slice allowed = http_host_name(slice_trim(text_cut(&rest, ',')));
         if (slice_equal_str(allowed, "*") || slice_equal_nocase(name, allowed))
             return true;
@@ -30,7 +30,7 @@ static bool is_foreign_host(const struct api_request *r)
 {
     const struct api *a = r->conn->api;
 
-    if (!a->allow_hosts)
+    if (!a->allowed.hosts)
         return false;
     const struct slice name = http_host_name(http_header_value(r->message, "Host"));
     if (http_host_is_fixed(name) || is_configured_host(a, name))
@@ -63,7 +63,7 @@ static bool is_own_page(const struct http_message *m, struct slice origin)
 static bool is_foreign_origin(const struct api_request *r)
 {
     const struct slice origin = http_header_value(r->message, "Origin");
-    const char *allowed = r->conn->api->allow_origin;
+    const char *allowed = r->conn->api->allowed.origin;
 
     if (origin.len == 0 || is_own_page(r->message, origin))
         return false;

@@ -81,8 +81,8 @@ static void http_tls(cJSON *tls, const struct api_facts *f)
 static void status_http(cJSON *root, const struct api *a, const struct node_status *s)
 {
     cJSON *http = api_json_tree_object(root, "http");
-    if (a->allow_origin && a->allow_origin[0] != '\0')
-        api_json_tree_text(http, "allow_origin", a->allow_origin);
+    if (a->allowed.origin && a->allowed.origin[0] != '\0')
+        api_json_tree_text(http, "allow_origin", a->allowed.origin);
     api_json_tree_text(http, "auth", a->auth_queue ? "enabled" : "disabled");
     api_json_tree_text(http, "bind_addr",
                        a->listener ? env_listener_addr(a->listener) : a->bind_addr);
