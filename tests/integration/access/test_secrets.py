@@ -1,11 +1,13 @@
 """Logs and diagnostics contain no secret and no value of a user. Each input has a marker, and all outputs are searched for it."""
 import json
+import pathlib
 import re
 
 import pytest
 
 from harness import eventually, until
 from harness.fake_node import FakeNode, Reply
+from harness.mount import Mount
 
 MARKER = re.compile(r"hush\w*|7654321", re.I)
 DIAGNOSTICS = ["/status", "/debug/vars", "/debug/pprof/cmdline", "/metrics", "/health", "/activity", "/metrics/samples", "/nodes?nonvoters", "/readyz",
@@ -93,3 +95,16 @@ def test_a_node_that_cannot_reach_a_service_or_refuses_a_flag_shows_no_marker(cl
         found += eventually(lambda node=node: [leaks(node)], node.tail)[0]
         node.kill()
     assert found == []
+
+
+@pytest.mark.fuse
+def test_a_mount_shows_no_password_of_its_url(cluster, server):
+    node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready"]},
+                                                   {"username": "al", "password": "hush_mount", "perms": ["all"]}))
+    mount = Mount(cluster, f"http://al:hush_mount@127.0.0.1:{node.http}", flags=["--single", "app", "--", "sleep", "600"]).start()
+    mount.connect()("CREATE TABLE t(a DEFAULT 'hush_schema')")
+    refused = Mount(cluster, f"http://al:hush_wrong@{server}", "refused").launch()
+    until(lambda: not refused.running() or "[WARN]" in refused.log(), refused.tail)
+    applications = node.request("GET", "/applications", user="al:hush_mount").text
+    assert MARKER.findall(mount.log() + refused.log() + applications + pathlib.Path("/proc/self/mounts").read_text()) == []
+    assert leaks(node, "al:hush_mount") == []
