@@ -58,7 +58,7 @@ TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 ONLY_FOR = {
     "rq/fetch.h": {"env_uv", "fetch", "shell"},
     "rq/env_impl.h": {"env", "fetch", "env_uv", "env_sim", "tls", "node"},
-    "rq/platform.h": {"platform", "env_uv", "runner", "embed", "process", "supervisor"},
+    "rq/platform.h": {"platform", "env_uv", "runner", "embed", "process", "supervisor", "shell"},
     "rq/env_uv.h": {"env_uv", "runner", "embed", "process", "supervisor", "mount_fuse", "bench"},
 }
 
