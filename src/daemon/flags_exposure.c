@@ -2,6 +2,7 @@
 #include "flags_int.h"
 
 #include <rq/http.h>
+#include <rq/http/host.h>
 #include <rq/util/text.h>
 
 #include <string.h>
@@ -18,11 +19,7 @@ const char *flags_host_of(const char *addr, char *out, size_t cap)
 
 bool flags_is_loopback(const char *addr)
 {
-    char host[256];
-
-    (void)flags_host_of(addr, host, sizeof(host));
-    return text_is_one_of(slice_str(host), "localhost ::1") ||
-           (strncmp(host, "127.", 4) == 0 && strspn(host, "0123456789.") == strlen(host));
+    return http_host_is_loopback(addr);
 }
 
 bool flags_http_is_public(const struct flags *f)
