@@ -13,6 +13,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 enum { KEY_FILE_BYTES_MAX = 1024 * 1024, MB = 1000 * 1000 };
 
@@ -666,6 +667,24 @@ static int result_save(struct tool *t, const struct archive_plan *plan, struct s
     return rc;
 }
 
+/* The export goes on while uploads of the archive fail. The files stay those of one moment. */
+static void newer_export_report(struct tool *t, const struct archive_plan *plan)
+{
+    const struct archive_access *a = &t->access;
+    struct objstore_found found = {.exists = false};
+    struct err_text unused;
+
+    if (t->target.kind != ARCHIVE_TARGET_NONE || !t->settings.exports ||
+        strcmp(text_or(t->options->database, WIRE_DEFAULT_DATABASE), WIRE_DEFAULT_DATABASE) != 0 ||
+        objstore_stat(a->store, 0, a->timeout_ns, &found, a->cancel, &unused) != 0 || !found.exists)
+        return;
+    const uint64_t index = strtoull(found.mark.id, NULL, 10);
+    if (strtoull(found.mark.cluster, NULL, 16) == plan->manifest.cluster_id &&
+        index > max_u64(plan->index, plan->manifest.last))
+        env_warn(a->env, "archive", "the export %s has a newer \"default\", of index %" PRIu64,
+                 objstore_destination(a->store), index);
+}
+
 static int databases_restore(struct tool *t, struct err_text *why)
 {
     struct archive_plan plan = {.index = 0};
@@ -687,6 +706,8 @@ static int databases_restore(struct tool *t, struct err_text *why)
     json_array_end(&w);
     if (rc == 0)
         rc = list.failed ? list.failed : result_save(t, &plan, buf_slice(&list), why);
+    if (rc == 0)
+        newer_export_report(t, &plan);
     buf_fini(&list);
     return rc;
 }

@@ -59,7 +59,9 @@ def test_an_archive_of_an_old_release_is_not_passed_over(cluster, ending):
 
 def test_an_export_that_has_lost_its_mark_does_not_replace_a_newer_archive(cluster):
     path, expected = exported_then_archived(cluster)
-    os.remove(f"{cluster.root}/store/METADATA.json")
+    store = pathlib.Path(cluster.root, "store")
+    for mark in (store / "METADATA.json", *store.glob(".db..mark-*")):
+        mark.unlink()
     assert state(cluster.start("new", flags=["-auto-restore", path])) == expected
 
 
