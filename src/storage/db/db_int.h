@@ -377,7 +377,7 @@ struct db_dump_value {
     bool hex;          /* it is written as X'…' */
     bool cast;         /* it is a text that is written in hex, within a CAST */
 };
-void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column, struct buf *out);
+void db_dump_value_begin(struct db_dump_value *v, sqlite3_value *value, struct buf *out);
 void db_dump_value_continue(struct db_dump_value *v, struct buf *out);
 
 /* db_dump.c: the database as SQL text, from a connection that holds a read transaction. */

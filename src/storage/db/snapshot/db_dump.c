@@ -48,6 +48,8 @@ struct db_dump {
     bool by_table;      /* column 0 is the name of a table */
     int column_count;   /* of those that are written */
     int column;         /* the next one to write; -1: between two rows */
+    sqlite3_value **values; /* of the current row, because each sqlite3_column_ call takes time */
+    int value_count;
     struct db_dump_check *check;
     struct db_dump_value value;
 };
@@ -78,6 +80,8 @@ static void rows_end(struct db_dump *d)
     sqlite3_free(d->insert);
     sqlite3_free(d->insert_rowid);
     db_dump_check_free(d->check);
+    mem_free(d->values);
+    d->values = NULL;
     d->check = NULL;
     d->rows = NULL;
     d->insert = d->insert_rowid = NULL;
@@ -352,6 +356,10 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
                      checked ? checked : "", table);
     sqlite3_free(columns);
     sqlite3_free(checked);
+    d->value_count = sqlite3_column_count(d->rows);
+    d->values = mem_alloc((size_t)d->value_count * sizeof(sqlite3_value *));
+    if (rc == 0 && !d->values)
+        rc = sqlite_failure(d, SQLITE_NOMEM, why);
     d->section = ROWS;
     d->by_table = by_table;
     d->last_rowid = 0;
@@ -362,14 +370,16 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
 /* The rowid is written only if SQLite would not choose the same one. */
 static void row_begin(struct db_dump *d, struct buf *out)
 {
-    int64_t rowid = d->insert_rowid ? sqlite3_column_int64(d->rows, 0) : 0;
+    for (int i = 0; i < d->value_count; i++)
+        d->values[i] = sqlite3_column_value(d->rows, i);
+    int64_t rowid = d->insert_rowid ? sqlite3_value_int64(d->values[0]) : 0;
     bool with_rowid = d->insert_rowid && rowid != d->last_rowid + 1;
 
     ASSERT(d->column == -1);
     (void)buf_append_str(out, with_rowid ? d->insert_rowid : d->insert);
     d->last_rowid = rowid;
     d->column = d->insert_rowid && !with_rowid ? 1 : 0;
-    db_dump_value_begin(&d->value, d->rows, d->column++, out);
+    db_dump_value_begin(&d->value, d->values[d->column++], out);
 }
 
 static int row_next(struct db_dump *d, struct buf *out, struct err_text *why)
@@ -387,8 +397,7 @@ static int row_next(struct db_dump *d, struct buf *out, struct err_text *why)
     return rc;
 }
 
-/* Writes the next piece: the start of a row, its values up to a long one or to its end, or a chunk of
- * a long value. */
+/* Writes the next piece: a row up to a long value or to its end, or a chunk of a long value. */
 static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
     ASSERT(d->column <= d->column_count);
@@ -396,18 +405,21 @@ static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
         db_dump_value_continue(&d->value, out);
         return 0;
     }
-    if (d->column < 0)
-        return row_next(d, out, why);
+    if (d->column < 0) {
+        const int rc = row_next(d, out, why);
+        if (rc != 0 || d->column < 0 || d->value.rest.len > 0)
+            return rc;
+    }
     const size_t end = buf_len(out) + ROW_PIECE_BYTES;
     while (d->column < d->column_count) {
         (void)buf_append_byte(out, ',');
-        db_dump_value_begin(&d->value, d->rows, d->column++, out);
+        db_dump_value_begin(&d->value, d->values[d->column++], out);
         if (d->value.rest.len > 0 || buf_len(out) >= end)
             return 0;
     }
     d->column = -1;
     (void)buf_append_str(out, ");\n");
-    return check_result(d, db_dump_check_row(d->check, d->rows), why);
+    return check_result(d, db_dump_check_row(d->check, d->values), why);
 }
 
 /* ---- the schema ------------------------------------------------------------------------------ */

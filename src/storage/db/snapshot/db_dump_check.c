@@ -7,9 +7,9 @@
 
 #include "db_int.h"
 #include <rq/util/clamp.h>
-#include <rq/util/prng.h>
+#include <rq/util/endian.h>
 
-enum { SLOT_BITS_MIN = 10, PROBES_MAX = 256, SLOTS_BYTES_MAX = 64 * 1024 * 1024 };
+enum { GROUPS = 64, GROUP_MIN = 16, PROBES_MAX = 256, HASHES_MAX = 8 * 1024 * 1024 };
 enum { ANY_TYPE = 0xff };
 enum {
     PART_NUMBER = 1,
@@ -33,12 +33,11 @@ struct key_part {
     enum { COLLATION_BINARY, COLLATION_BUILT_IN, COLLATION_OTHER } collation;
 };
 
-/* A set with linear probing. The high bits of a hash choose its slot, and 0 is a free one. */
-struct hashes {
-    uint64_t *slots;
-    unsigned bits;
-    size_t count;
-    uint64_t pending; /* it is added with the next one, when its slot is in the cache; 0: none */
+/* Some hashes, none of which is 0. They are compared only at the end, and a group at a time, because one large set
+ * would miss the cache for each row. */
+struct group {
+    uint64_t *hashes;
+    size_t count, cap;
 };
 
 struct unique_key {
@@ -49,7 +48,7 @@ struct unique_key {
     int condition_position; /* of the WHERE of a partial index; -1: none */
     char *sort_sql;         /* it returns a row if two keys are equal */
     bool needs_sort;
-    struct hashes hashes;
+    struct group groups[GROUPS]; /* by the high bits of a hash */
 };
 
 struct db_dump_check {
@@ -62,7 +61,7 @@ struct db_dump_check {
     int limited_count;
     int next_position;
     struct unique_key *keys;
-    size_t slots_bytes; /* of all keys */
+    size_t hashes_cap; /* of all groups */
     struct err_text finding;
 };
 
@@ -72,7 +71,8 @@ void db_dump_check_free(struct db_dump_check *c)
         return;
     for (const struct unique_key *k = c->keys; k; k = k->next) {
         sqlite3_free(k->sort_sql);
-        mem_free(k->hashes.slots);
+        for (const struct group *g = k->groups; g < k->groups + GROUPS; g++)
+            mem_free(g->hashes);
     }
     arena_fini(&c->arena);
     mem_free(c);
@@ -348,57 +348,72 @@ int db_dump_check_begin(sqlite3 *conn, struct db_dump_table table, sqlite3_str *
 
 /* ---- hashes ---------------------------------------------------------------------------------- */
 
-/* Returns false if the set has the hash, or may have it. */
-static bool slot_fill(struct hashes *h, uint64_t hash)
+/* Returns false if there is no memory for it. */
+static bool group_add(struct db_dump_check *c, struct group *g, uint64_t hash)
 {
-    const size_t mask = ((size_t)1 << h->bits) - 1;
-
-    for (size_t i = 0, at = hash >> (64 - h->bits); i < PROBES_MAX; i++, at = (at + 1) & mask) {
-        if (h->slots[at] == hash)
+    if (g->count == g->cap) {
+        const size_t more = max_u64(g->cap, GROUP_MIN);
+        uint64_t *grown = c->hashes_cap + more <= HASHES_MAX
+                              ? mem_realloc(g->hashes, (g->cap + more) * sizeof(hash))
+                              : NULL;
+        if (!grown)
             return false;
-        if (h->slots[at] == 0) {
-            h->slots[at] = hash;
-            h->count++;
+        g->hashes = grown;
+        g->cap += more;
+        c->hashes_cap += more;
+    }
+    g->hashes[g->count++] = hash;
+    return true;
+}
+
+/* slots: a set with linear probing, whose size is a power of two. Returns false if it may have the hash already. */
+static bool slot_fill(uint64_t *slots, size_t size, uint64_t hash)
+{
+    for (size_t i = 0; i < PROBES_MAX; i++) {
+        uint64_t *slot = &slots[(hash + i) & (size - 1)];
+        if (*slot == hash)
+            return false;
+        if (*slot == 0) {
+            *slot = hash;
             return true;
         }
     }
     return false;
 }
 
-static size_t slots_bytes_of(const struct hashes *h)
+/* Returns false if a hash repeats, or if that is not known. */
+static bool group_is_distinct(const struct group *g)
 {
-    return h->slots ? sizeof(*h->slots) << h->bits : 0;
+    if (g->count < 2)
+        return true;
+    const size_t size = 4 * g->cap;
+    uint64_t *slots = mem_zalloc(size * sizeof(*slots));
+    bool is_distinct = slots != NULL;
+
+    for (size_t i = 0; is_distinct && i < g->count; i++)
+        is_distinct = slot_fill(slots, size, g->hashes[i]);
+    mem_free(slots);
+    return is_distinct;
 }
 
-static bool hashes_grow(struct db_dump_check *c, struct hashes *h)
+/* prng_hash would take a tenth of the time of a dump. A weak hash can only cause a needless sort. */
+static uint64_t word_hash(uint64_t seed, uint64_t word)
 {
-    struct hashes grown = {.bits = h->slots ? h->bits + 1 : SLOT_BITS_MIN, .pending = h->pending};
-    const size_t bytes = sizeof(*h->slots) << grown.bits, old_bytes = slots_bytes_of(h);
-    bool has_all = true;
+    const uint64_t product = ((seed ^ word) + 1) * UINT64_C(0x9e3779b97f4a7c15);
 
-    if (c->slots_bytes - old_bytes + bytes <= SLOTS_BYTES_MAX)
-        grown.slots = mem_zalloc(bytes);
-    if (!grown.slots)
-        return false;
-    for (size_t i = 0; i < old_bytes / sizeof(*h->slots); i++)
-        if (h->slots[i] != 0)
-            has_all &= slot_fill(&grown, h->slots[i]);
-    mem_free(h->slots);
-    *h = grown;
-    c->slots_bytes += bytes - old_bytes;
-    return has_all;
+    return product ^ product >> 32;
 }
 
-/* Returns false if the hashes cannot show that the keys differ. */
-static bool hashes_add(struct db_dump_check *c, struct hashes *h, uint64_t hash)
+static uint64_t bytes_hash(uint64_t seed, struct slice bytes)
 {
-    const bool is_full = 3 * h->count * sizeof(*h->slots) >= 2 * slots_bytes_of(h);
+    uint64_t tail = bytes.len;
+    size_t at = 0;
 
-    if ((is_full && !hashes_grow(c, h)) || (h->pending != 0 && !slot_fill(h, h->pending)))
-        return false;
-    h->pending = hash;
-    __builtin_prefetch(&h->slots[hash >> (64 - h->bits)]);
-    return true;
+    for (; bytes.len - at >= sizeof(seed); at += sizeof(seed))
+        seed = word_hash(word_hash(seed, get_u64(bytes.data + at)), 0);
+    for (; at < bytes.len; at++)
+        tail = tail << 8 | bytes.data[at];
+    return word_hash(seed, tail);
 }
 
 /* It serves both NOCASE, which stops at a NUL, and RTRIM. */
@@ -413,7 +428,7 @@ static uint64_t folded_hash(uint64_t seed, struct slice text)
         const size_t count = min_u64(len - at, sizeof(folded));
         for (size_t i = 0; i < count; i++)
             folded[i] = text.data[at + i] | ('a' - 'A');
-        seed = prng_hash(seed, folded, count);
+        seed = bytes_hash(seed, slice_of(folded, count));
     }
     return seed;
 }
@@ -429,46 +444,46 @@ static uint64_t real_bits(double value)
     return bits;
 }
 
-static uint64_t part_hash(uint64_t seed, const struct key_part *p, sqlite3_value *v)
+static uint64_t part_hash(uint64_t seed, const struct key_part *p, sqlite3_value *v, int type)
 {
-    const enum affinity affinity = p->column.affinity;
-    int type = affinity == AFFINITY_NUMBER ? sqlite3_value_numeric_type(v) : sqlite3_value_type(v);
-
-    if (affinity == AFFINITY_TEXT && type != SQLITE_BLOB)
+    if (p->column.affinity == AFFINITY_NUMBER && type == SQLITE_TEXT)
+        type = sqlite3_value_numeric_type(v);
+    if (p->column.affinity == AFFINITY_TEXT && type != SQLITE_BLOB)
         type = SQLITE_TEXT;
     if (type == SQLITE_INTEGER)
-        return prng_mix(seed, (uint64_t)sqlite3_value_int64(v));
+        return word_hash(seed, (uint64_t)sqlite3_value_int64(v));
     if (type == SQLITE_FLOAT)
-        return prng_mix(seed, real_bits(sqlite3_value_double(v)));
+        return word_hash(seed, real_bits(sqlite3_value_double(v)));
     const void *data = sqlite3_value_blob(v);
     const struct slice bytes = slice_of(data, data ? (size_t)sqlite3_value_bytes(v) : 0);
     if (type == SQLITE_TEXT && p->collation == COLLATION_BUILT_IN)
         return folded_hash(seed, bytes);
-    return prng_hash(seed, bytes.data, bytes.len);
+    return bytes_hash(seed, bytes);
 }
 
 /* Returns 0 if the row cannot conflict with another one. */
-static uint64_t key_hash(const struct unique_key *k, sqlite3_stmt *row)
+static uint64_t key_hash(const struct unique_key *k, sqlite3_value *const *row)
 {
     uint64_t hash = 0;
 
-    if (k->condition_position >= 0 && !sqlite3_column_int(row, k->condition_position))
+    if (k->condition_position >= 0 && !sqlite3_value_int(row[k->condition_position]))
         return 0;
     for (const struct key_part *p = k->parts; p < k->parts + k->part_count; p++) {
-        sqlite3_value *v = sqlite3_column_value(row, p->column.position);
-        if (sqlite3_value_type(v) == SQLITE_NULL)
+        sqlite3_value *v = row[p->column.position];
+        const int type = sqlite3_value_type(v);
+        if (type == SQLITE_NULL)
             return 0;
-        hash = part_hash(hash, p, v);
+        hash = part_hash(hash, p, v, type);
     }
-    return hash | 1;
+    return word_hash(hash, 0) | UINT64_C(1) << 32;
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-int db_dump_check_row(struct db_dump_check *c, sqlite3_stmt *row)
+int db_dump_check_row(struct db_dump_check *c, sqlite3_value *const *row)
 {
     for (const struct column *x = c->limited; x < c->limited + c->limited_count; x++) {
-        const int type = sqlite3_column_type(row, x->position);
+        const int type = sqlite3_value_type(row[x->position]);
         if (x->types >> type & 1)
             continue;
         (void)err_set(&c->finding, 0,
@@ -480,7 +495,7 @@ int db_dump_check_row(struct db_dump_check *c, sqlite3_stmt *row)
     for (struct unique_key *k = c->keys; k; k = k->next) {
         const uint64_t hash = k->needs_sort ? 0 : key_hash(k, row);
         if (hash != 0)
-            k->needs_sort = !hashes_add(c, &k->hashes, hash);
+            k->needs_sort = !group_add(c, &k->groups[hash / (UINT64_MAX / GROUPS + 1)], hash);
     }
     return SQLITE_OK;
 }
@@ -491,11 +506,9 @@ int db_dump_check_end(struct db_dump_check *c)
 
     for (struct unique_key *k = c->keys; rc == SQLITE_OK && k; k = k->next) {
         sqlite3_stmt *s = NULL;
-        const uint64_t pending = k->hashes.pending;
-        const bool is_proven = !k->needs_sort && (pending == 0 || slot_fill(&k->hashes, pending));
-        mem_free(k->hashes.slots);
-        k->hashes.slots = NULL;
-        if (is_proven)
+        for (const struct group *g = k->groups; !k->needs_sort && g < k->groups + GROUPS; g++)
+            k->needs_sort = !group_is_distinct(g);
+        if (!k->needs_sort)
             continue;
         rc = sqlite3_prepare_v2(c->conn, k->sort_sql, -1, &s, NULL);
         if (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW) {

@@ -22,7 +22,7 @@ struct db_dump_table {
 int db_dump_check_begin(sqlite3 *conn, struct db_dump_table table, sqlite3_str *more,
                         struct db_dump_check **out);
 /* Call it for each row after its values were used, because it may convert them. */
-int db_dump_check_row(struct db_dump_check *c, sqlite3_stmt *row);
+int db_dump_check_row(struct db_dump_check *c, sqlite3_value *const *row);
 int db_dump_check_end(struct db_dump_check *c); /* after the last row */
 const char *db_dump_check_finding(const struct db_dump_check *c);
 void db_dump_check_free(struct db_dump_check *c); /* c may be NULL */

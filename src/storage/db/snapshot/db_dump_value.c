@@ -88,9 +88,8 @@ void db_dump_value_continue(struct db_dump_value *v, struct buf *out)
     v->rest.len = 0;
 }
 
-void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column, struct buf *out)
+void db_dump_value_begin(struct db_dump_value *v, sqlite3_value *value, struct buf *out)
 {
-    sqlite3_value *value = sqlite3_column_value(row, column);
     const int type = sqlite3_value_type(value);
 
     ASSERT(v->rest.len == 0);
