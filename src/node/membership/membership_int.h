@@ -175,6 +175,9 @@ struct peer_rpc {
 /* Sends a request on a new connection. Returns 0 if done() will be called, in a later turn. */
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx);
+/* Sends a request to the leader, which is another node. Returns 0 if done() will be called. */
+int peer_rpc_to_leader(struct node *n, enum peer_rpc_kind kind, const struct node_member_request *o,
+                       node_done_fn *done, void *ctx);
 /* Like node_inquire. If a process accepts the connection, but does not answer, done() gets silent_rc. */
 int peer_rpc_inquire(struct node *n, const char *raft_addr, int silent_rc, node_identity_fn *done,
                      void *ctx);

@@ -1,7 +1,6 @@
 /* peer_rpc.c — sends requests to other nodes: join, notify, remove a member, step down, upgrade,
  * member information, identity. Each request has a timer and a connection, and done() is called exactly once. */
 #include "node_int.h"
-#include <rq/node/version.h>
 #include <rq/util/endian.h>
 
 enum { RPC_HOPS_MAX = 10 };
@@ -307,9 +306,8 @@ static void identity_answered(struct peer_rpc *rpc, struct slice body)
 
 /* ---- remove, step down, meta ----------------------------------------------------------------- */
 
-/* Sends a request to the leader, which is another node. */
-static int rpc_to_leader(struct node *n, enum peer_rpc_kind kind,
-                         const struct node_member_request *o, node_done_fn *done, void *ctx)
+int peer_rpc_to_leader(struct node *n, enum peer_rpc_kind kind, const struct node_member_request *o,
+                       node_done_fn *done, void *ctx)
 {
     if (n->view.leader == 0)
         return ERR_NO_LEADER;
@@ -331,38 +329,6 @@ static int rpc_to_leader(struct node *n, enum peer_rpc_kind kind,
     if (rc)
         rpc_free(rpc);
     return rc;
-}
-
-int node_remove(struct node *n, const struct node_member_request *o, node_done_fn *done, void *ctx)
-{
-    if (n->phase != NODE_OPEN)
-        return ERR_NOT_READY;
-    if (o->name.len == 0 || o->name.len > WIRE_NAME_MAX)
-        return ERR_INVALID;
-    if (n->view.role == RAFT_LEADER)
-        return member_change_remove(n, o->name, o->timeout_ms, done, ctx);
-    return rpc_to_leader(n, RPC_REMOVE, o, done, ctx);
-}
-
-int node_stepdown(struct node *n, const struct node_member_request *o, node_done_fn *done,
-                  void *ctx)
-{
-    if (n->phase != NODE_OPEN)
-        return ERR_NOT_READY;
-    if (o->name.len > WIRE_NAME_MAX)
-        return ERR_NOT_FOUND;
-    if (n->view.role == RAFT_LEADER)
-        return node_transfer(n, o->name, done, ctx);
-    return rpc_to_leader(n, RPC_STEPDOWN, o, done, ctx);
-}
-
-int node_upgrade(struct node *n, const struct node_member_request *o, node_done_fn *done, void *ctx)
-{
-    if (n->phase != NODE_OPEN)
-        return ERR_NOT_READY;
-    if (n->view.role == RAFT_LEADER)
-        return member_change_upgrade(n, o->version, o->timeout_ms, done, ctx);
-    return rpc_to_leader(n, RPC_UPGRADE, o, done, ctx);
 }
 
 void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
