@@ -142,6 +142,8 @@ def test_a_log_archive(cluster, release, on_disk, end):
         if release >= "1.2":
             assert old_data.content(cluster.start("new", flags=["-auto-restore", config, "-restore-to", "latest"])) == expected
         else:
+            for name, target in ("refused", []), ("refused-latest", ["-restore-to", "latest"]):
+                cluster.node(name, flags=["-auto-restore", config, *target]).start().exits_with(1, "tools/convert-old-data")
             assert converted(cluster, "archive", config, "--release", release.name, "--foreign-keys=on") == expected
 
 
