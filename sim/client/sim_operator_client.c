@@ -221,9 +221,7 @@ static void ready_check(struct sim_operator_client *c, const struct raft_view *n
     require(c, has_rows_of_leader(c), "it is ready, but lacks rows");
     require(c, now->durable_index >= leader->commit_index, "it is ready, but lacks entries");
     if (now->conf_index == c->before.conf_index)
-        require(c,
-                now->am_voter || c->actor.server->plan->replica ||
-                    sim_members_was_demoted(c->actor.server),
+        require(c, now->am_voter || c->actor.server->plan->replica || c->actor.server->was_demoted,
                 "it is ready, but has no vote");
 }
 

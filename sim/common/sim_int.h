@@ -162,6 +162,7 @@ struct sim_server {
     raft_id old_id;             /* member id before the replacement; 0: none */
     const char *build;          /* reported as the build of its SQLite; NULL: the real one */
     bool rejoins;               /* it starts with -join until it has joined */
+    bool was_demoted;           /* it may be a read replica, although its plan is that of a voter */
     bool stays_down; /* damaged beyond its own repair: stays down, within the fault budget */
     bool wiped;      /* its disk was replaced by an empty one; false again when it can vote */
     bool damaged;    /* bits of its durable log were flipped: recovery may refuse to start */
@@ -622,8 +623,6 @@ bool sim_members_learner_is_too_slow(struct sim *s);
  * disk. */
 void sim_members_rejoin_missing(struct sim *s); /* restart them with -join */
 bool sim_members_settled(struct sim *s);
-/* Returns true if v may be a read replica, although its plan is that of a voter. */
-bool sim_members_was_demoted(const struct sim_server *v);
 
 /* sim_node_leave.c */
 void sim_node_leave_create(struct sim *s);

@@ -29,7 +29,6 @@ struct sim_members {
     struct removal removals[SIM_NODES_MAX]; /* the last removal requested through each node */
     bool away[SIM_NODES_MAX];               /* removal requested, rejoin not requested yet */
     struct role_order roles[SIM_NODES_MAX][SIM_NODES_MAX]; /* the last one, by leader and member */
-    bool was_demoted[SIM_NODES_MAX]; /* its demotion was requested at some time */
     struct member_back {
         struct sim *sim;
         struct sim_server *server;
@@ -94,13 +93,8 @@ static void role_request(struct sim *s, struct sim_server *member, bool votes)
         return;
     struct role_order *o = &s->members->roles[leader->at][member->at];
     *o = (struct role_order){leader, member, votes};
-    s->members->was_demoted[member->at] |= !votes;
+    member->was_demoted |= !votes;
     host_post(leader->host, 0, role_run, o);
-}
-
-bool sim_members_was_demoted(const struct sim_server *v)
-{
-    return v->sim->members->was_demoted[v->at];
 }
 
 /* ---- rejoin ---------------------------------------------------------------------------------- */
@@ -112,7 +106,7 @@ static void back(void *ctx)
     b->sim->members->away[b->server->at] = false;
     if (b->sim->members->healed) /* a restart would disturb the final checks */
         return;
-    if (sim_members_was_demoted(b->server))
+    if (b->server->was_demoted)
         role_request(b->sim, b->server, true);
     if (!b->is_demoted)
         sim_server_rejoin(b->server);
@@ -285,8 +279,7 @@ void sim_members_rejoin_missing(struct sim *s)
     (void)sim_go(s, 10 * ENV_S_NS, has_leader);
     for (uint32_t i = 0; i < s->plan.node_count; i++) {
         struct sim_server *v = &s->servers[i];
-        if (sim_members_was_demoted(v) && sim_conf_has(s, v) && !sim_conf_votes(s, v) &&
-            !v->rejoins)
+        if (v->was_demoted && sim_conf_has(s, v) && !sim_conf_votes(s, v) && !v->rejoins)
             role_request(s, v, true);
         else if (!is_back(s, v) || v->rejoins)
             sim_server_rejoin(v);
