@@ -2,6 +2,7 @@
 import base64
 import os
 import pathlib
+import threading
 
 import pytest
 
@@ -92,30 +93,12 @@ def test_a_wrong_secret_shows_while_it_is_optional(cluster):
     cluster.node("2", flags=[*other, *join(first)]).start().exits_with(1, "different secrets", 10)
 
 
-def restart_each(nodes, change):
-    for node in nodes:
-        node.terminate()
-        change(node)
-        node.start().wait_ready()
-        wait_members(nodes, len(nodes))
+class Balancer:
+    """Stands for a node of Writers. It sends each write once, to the next node that is not restarting."""
+    name, abandoned = "balancer", False
 
-
-def write_through_all(nodes):
-    """Like a client with a list of nodes. It tries another node only if it cannot connect, or gets no response."""
-    def send(_, number):
-        for node in nodes[number % 3:] + nodes:
-            if node.settled():
-                try:
-                    return node.request("POST", "/db/execute", [["INSERT OR IGNORE INTO t VALUES(?)", number]])
-                except ConnectionError:
-                    continue
-        raise AssertionError("no node is ready")
-    return send
-
-
-class AnyClient:
-    """Stands for the node of Writers, which sends its writes itself."""
-    name, abandoned = "any", False
+    def __init__(self, nodes):
+        self.nodes, self.restarting, self.lock = nodes, None, threading.Lock()
 
     def client(self, _):
         return self
@@ -125,6 +108,21 @@ class AnyClient:
 
     close = connect
 
+    def request(self, method, path, body):
+        with self.lock:
+            serving = [node for node in self.nodes if node is not self.restarting]
+            return serving[body[0][1] % len(serving)].request(method, path, body)
+
+    def restart_each(self, change):
+        for node in self.nodes:
+            with self.lock:
+                self.restarting = node
+            node.terminate()
+            change(node)
+            node.start().wait_ready()
+            wait_members(self.nodes, len(self.nodes))
+        self.restarting = None
+
 
 @pytest.mark.parametrize("release", ["this", *(["previous"] if os.environ.get("RQ_PREVIOUS") else [])])
 def test_a_secret_is_introduced_without_an_outage(cluster, release):
@@ -133,7 +131,7 @@ def test_a_secret_is_introduced_without_an_outage(cluster, release):
     if release == "previous":
         cluster.binary = old = os.path.abspath(os.environ["RQ_PREVIOUS"] + "/rqlited")
     nodes = cluster.expecting(3, more=[*users(cluster), "-shutdown-timeout=200ms", *([WAIVER] if release == "this" else [])])
-    start_all([expose(node) for node in nodes])[0].execute("CREATE TABLE t(number UNIQUE)")
+    start_all([expose(node) for node in nodes])[0].execute("CREATE TABLE t(number)")
     cluster.binary = new
 
     def upgrade(node):
@@ -144,11 +142,13 @@ def test_a_secret_is_introduced_without_an_outage(cluster, release):
         node.binary = old
         node.flags.remove(WAIVER)
 
-    with Writers([AnyClient()], send=write_through_all(nodes), pause_s=0.01) as writers:
+    balancer = Balancer(nodes)
+    with Writers([balancer], pause_s=0.01) as writers:
         for change in (upgrade, roll_back, upgrade) if release == "previous" else ():
-            restart_each(nodes, change)
-        restart_each(nodes, lambda node: node.flags.extend(cluster.secret()))
-        restart_each(nodes, lambda node: node.flags.remove(WAIVER))
+            balancer.restart_each(change)
+        balancer.restart_each(lambda node: node.flags.extend(cluster.secret()))
+        balancer.restart_each(lambda node: node.flags.remove(WAIVER))
+    assert writers.acknowledged()
     assert not writers.failed()
     wait_equal(nodes)
     check_outcomes(dict.fromkeys(writers.acknowledged(), "ok"), [row[0] for row in nodes[0].rows("SELECT number FROM t")])
