@@ -96,8 +96,8 @@ static void api_free(struct api *a)
     arena_fini(&a->arena);
     api_queue_destroy(a);
     api_streams_destroy(a);
-    mem_free(a->activity);
-    mem_free(a->samples);
+    mem_free(a->recent.activity);
+    mem_free(a->recent.samples);
     api_conn_buffers_free_all(a);
     mem_free(a);
 }

@@ -202,6 +202,10 @@ struct api_column {
 void api_column_classify(struct api_column *c, uint32_t options); /* fills kind from type */
 /* Writes "error" and "error_v2" into the result of a statement (§5.7). sqlite_rc: 0: none. */
 void api_error_put(struct json_writer *w, uint32_t options, int sqlite_rc, struct slice text);
+/* Writes the value of "results" for a request that failed as a whole.
+ * unknown: it may have been applied. */
+void api_error_results_put(const struct api_request *r, struct json_writer *w, struct slice error,
+                           bool unknown);
 /* Returns the type of an undeclared column from its first value. */
 const char *api_value_type(const struct db_value *v, uint32_t options);
 void api_value_write(struct json_writer *w, const struct api_column *c, const struct db_value *v,
@@ -444,10 +448,12 @@ struct api {
         struct env_log_limit queue_failures_limit;
         struct api_turns forks, restores, searches;
     } databases;
-    struct api_activity *activity; /* api_activity.c */
-    struct api_samples *samples;   /* api_samples.c */
-    struct api_streams *streams;   /* api_stream.c */
-    uint32_t transaction_count;    /* until api_transaction_end, also failed ones */
+    struct {                           /* what has happened lately */
+        struct api_activity *activity; /* api_activity.c */
+        struct api_samples *samples;   /* api_samples.c */
+    } recent;
+    struct api_streams *streams; /* api_stream.c */
+    uint32_t transaction_count;  /* until api_transaction_end, also failed ones */
     struct api_transaction_config transactions;
     /* Nanoseconds from request to response, for requests that src/node handled. */
     struct {
@@ -649,10 +655,6 @@ static inline struct node_answer api_refusal(int rc)
 void api_reply_empty(struct api_request *r, int status); /* status: below 400 */
 void api_reply_json(struct api_request *r, struct slice body);
 void api_reply_location(struct api_request *r, int status, struct slice location);
-/* Writes the value of "results" for a request that failed as a whole.
- * unknown: it may have been applied. */
-void api_error_results_put(const struct api_request *r, struct json_writer *w, struct slice error,
-                           bool unknown);
 /* Begins the head of a response, and counts it. */
 static inline void api_status_put(struct api *a, struct buf *head, int status)
 {

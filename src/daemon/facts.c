@@ -20,7 +20,7 @@ void facts_of_flags(const struct flags *f, struct api_facts *facts)
         .lacks_https = flags_http_is_public(f) && f->http_cert[0] == '\0',
         .lacks_node_credentials = !flags_is_loopback(f->raft_addr) && !flags_checks_nodes(f),
         .lacks_backup = f->auto_backup[0] == '\0' && !f->raft_non_voter};
-    facts->serves_pprof = f->http_pprof;
+    facts->process.serves_pprof = f->http_pprof;
     facts->node_tls = f->node_cert[0] != '\0';
     facts->captures = f->cdc_config[0] != '\0';
     facts->foreign_keys = f->fk;

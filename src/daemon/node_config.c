@@ -93,6 +93,8 @@ static struct node_peers_config peers_config(const struct flags *f, const struct
         .joins_need_secret = has_credentials && f->auth[0] == '\0' && !f->node_verify_client,
         .distrusts_strangers = has_credentials && !flags_checks_nodes(f) && !f->raft_insecure,
         .accepted_max = c->peer_max,
+        .forwarded_bytes_max =
+            f->node_max_request_size > 0 ? (uint64_t)f->node_max_request_size : 0,
         .connect_timeout_ms = flags_ms(f->cluster_connect_timeout),
     };
 }
@@ -137,8 +139,6 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
                    .open_databases = open_databases(f->db_max_open, c),
                    .database_idle_ms = f->db_idle_timeout > 0 ? flags_ms(f->db_idle_timeout)
                                                               : INT64_MAX / ENV_MS_NS},
-        .forwarded_bytes_max =
-            f->node_max_request_size > 0 ? (uint64_t)f->node_max_request_size : 0,
         .entry_cache_bytes = c->memory.entry_cache,
         .reader_count = reader_count(f->db_max_ro_conns),
         .reader_jobs = short_read_jobs(c->facts.cpu_count),

@@ -158,13 +158,13 @@ struct api_config {
             bool lacks_credentials, lacks_https, lacks_node_credentials;
             bool lacks_backup; /* false on a read replica, which uploads nothing */
         } checklist;
-        bool serves_pprof;       /* -http-pprof */
         const char *db_path;     /* path of the SQLite file; NULL: in memory */
         const char *const *args; /* command line, NULL-terminated; borrowed until api_destroy */
         /* Interfaces of the machine; borrowed until api_destroy. */
         const struct api_interface *interfaces;
         uint32_t interface_count;
         struct api_process_facts {
+            bool serves_pprof; /* -http-pprof */
             /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
             void (*memory)(uint64_t *resident, uint64_t *mapped);
             void (*usage)(

@@ -65,6 +65,8 @@ struct node_config {
         /* Programs without credentials can connect. While this node has a leader, it therefore ignores
          * the Raft messages of other nodes that are not members. */
         bool distrusts_strangers;
+        /* -node-max-request-size; 0: only the other limits apply. */
+        uint64_t forwarded_bytes_max;
         uint32_t accepted_max; /* on raft_bind; 0: LIMIT_PEER_CONNECTIONS */
         /* -cluster-connect-timeout: for nodes that are not members yet; 0: 30 s. Members are
          * dialled repeatedly, for at most 2 s each time. */
@@ -149,11 +151,10 @@ struct node_config {
         uint64_t wait_ms;      /* limit of a wait behind transactions; 0: LIMIT_WRITER_WAIT_MS */
         uint64_t abandoned_ms; /* without a request, if nothing waits; 0: LIMIT_TRANSACTION_MS */
     } transaction;
-    struct limits limits;         /* replaces db.limits */
-    uint64_t forwarded_bytes_max; /* -node-max-request-size; 0: only the other limits apply */
-    size_t unpublished_bytes;     /* 0: LIMIT_UNPUBLISHED_BYTES */
-    size_t part_bytes;            /* 0: LIMIT_PART_BYTES */
-    uint64_t entry_cache_bytes;   /* 0: LIMIT_ENTRY_CACHE_BYTES */
+    struct limits limits;       /* replaces db.limits */
+    size_t unpublished_bytes;   /* 0: LIMIT_UNPUBLISHED_BYTES */
+    size_t part_bytes;          /* 0: LIMIT_PART_BYTES */
+    uint64_t entry_cache_bytes; /* 0: LIMIT_ENTRY_CACHE_BYTES */
     struct node_snapshot_config {
         uint64_t entries; /* -raft-snap: entries between snapshots, per open database; 0: 8192 */
         /* -raft-snap-wal-size: bytes in the WAL between two snapshots; 0: not checked. */

@@ -114,7 +114,7 @@ static void reading_take(const struct api *a, struct reading *out)
 
 static void sample_add(const struct api *a, const struct node_status *status)
 {
-    struct api_activity *t = a->activity;
+    struct api_activity *t = a->recent.activity;
     const struct reading *before = &t->last;
     uint64_t resident = 0, mapped = 0;
     struct reading now;
@@ -144,7 +144,7 @@ static void sample_add(const struct api *a, const struct node_status *status)
 PRINTF_LIKE(3, 4)
 static struct event *event_add(const struct api *a, const char *kind, const char *format, ...)
 {
-    struct event *e = &a->activity->events[a->activity->event_count++ % EVENTS_MAX];
+    struct event *e = &a->recent.activity->events[a->recent.activity->event_count++ % EVENTS_MAX];
     va_list args;
 
     *e = (struct event){.at_ns = env_now_ns(a->env), .kind = kind, .severity = "info"};
@@ -218,7 +218,7 @@ static void beginning_add(const struct api *a, const struct fact *f, bool was_me
 
 static void events_add(const struct api *a, const struct node_status *status)
 {
-    struct facts *before = &a->activity->facts, now;
+    struct facts *before = &a->recent.activity->facts, now;
     bool was_member = false;
 
     facts_collect(a, status, &now);
@@ -241,21 +241,21 @@ void api_activity_record(struct api *a)
 
     if (!a || !api_node_status(a, &status))
         return;
-    if (a->activity->event_count == 0)
+    if (a->recent.activity->event_count == 0)
         event_add(a, "start", "Node %.*s has started with release %s", NAME_BYTES - 1, status.name,
                   text_or(a->facts.release, "unknown"));
     events_add(a, &status);
     api_samples_record(a, &status);
-    if (env_now_ns(a->env) - a->activity->last.at_ns >= SAMPLE_MS * ENV_MS_NS)
+    if (env_now_ns(a->env) - a->recent.activity->last.at_ns >= SAMPLE_MS * ENV_MS_NS)
         sample_add(a, &status);
 }
 
 int api_activity_create(struct api *a)
 {
-    a->activity = mem_zalloc(sizeof(*a->activity));
-    if (!a->activity)
+    a->recent.activity = mem_zalloc(sizeof(*a->recent.activity));
+    if (!a->recent.activity)
         return ERR_NOMEM;
-    reading_take(a, &a->activity->last);
+    reading_take(a, &a->recent.activity->last);
     return 0;
 }
 
@@ -349,8 +349,8 @@ void api_activity(struct api_request *r)
     buf_init(&own, BODY_BYTES_MAX);
     json_writer_init(&w, &own, false, 0);
     json_object_begin(&w);
-    samples_put(&w, a->activity, now_ns);
-    events_put(&w, a->activity, now_ns);
+    samples_put(&w, a->recent.activity, now_ns);
+    events_put(&w, a->recent.activity, now_ns);
     jobs_put(&w, a, &status);
     json_object_end(&w);
     if (api_params_has(&r->params, API_FLAG_LOCAL))

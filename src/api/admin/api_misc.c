@@ -8,7 +8,7 @@ void api_pprof(struct api_request *r)
 {
     const struct api *a = r->conn->api;
     struct buf text;
-    if (!a->facts.serves_pprof) {
+    if (!a->facts.process.serves_pprof) {
         api_refuse_empty(r, ERR_NOT_FOUND, false);
         return;
     }

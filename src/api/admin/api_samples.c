@@ -169,7 +169,7 @@ static void values_take(const struct api *a, const struct node_status *status, s
 
 void api_samples_record(struct api *a, const struct node_status *status)
 {
-    struct api_samples *t = a->samples;
+    struct api_samples *t = a->recent.samples;
     const uint64_t now_ns = env_now_ns(a->env), interval_ns = INTERVAL_S * ENV_S_NS;
 
     if (now_ns < t->due_ns)
@@ -185,8 +185,8 @@ void api_samples_record(struct api *a, const struct node_status *status)
 
 int api_samples_create(struct api *a)
 {
-    a->samples = mem_zalloc(sizeof(*a->samples));
-    return a->samples ? 0 : ERR_NOMEM;
+    a->recent.samples = mem_zalloc(sizeof(*a->recent.samples));
+    return a->recent.samples ? 0 : ERR_NOMEM;
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -255,7 +255,7 @@ static void samples_reply(struct api_request *r, const char *node_name, uint64_t
     json_key_str(&w, "values");
     json_array_begin(&w);
     for (uint64_t number = first; number < end; number++) {
-        const struct sample *s = sample_at(a->samples, number);
+        const struct sample *s = sample_at(a->recent.samples, number);
         json_object_begin(&w);
         time_put(&w, "timestamp", s->wall_ms * (int64_t)ENV_MS_NS);
         json_key_str(&w, "values");
@@ -276,7 +276,7 @@ static void samples_reply(struct api_request *r, const char *node_name, uint64_t
 
 void api_samples(struct api_request *r)
 {
-    const struct api_samples *t = r->conn->api->samples;
+    const struct api_samples *t = r->conn->api->recent.samples;
     const struct slice at = r->params.at, since = r->params.since;
     struct node_status status;
     int64_t wall_ms = INT64_MIN;

@@ -106,6 +106,25 @@ void api_error_put(struct json_writer *w, uint32_t options, int sqlite_rc, struc
     json_object_end(w);
 }
 
+/* pyrqlite and rqlite-js look for errors only in the results, and another status than 200 would make
+ * gorqlite and rqlite-js repeat the write. */
+void api_error_results_put(const struct api_request *r, struct json_writer *w, struct slice error,
+                           bool unknown)
+{
+    struct err_text marked;
+
+    if (unknown) { /* the error of a statement would mean that it was rolled back */
+        (void)err_set(&marked, 0, "outcome unknown: %.*s", (int)error.len,
+                      (const char *)error.data);
+        error = slice_str(marked.text);
+    }
+    json_array_begin(w);
+    json_object_begin(w);
+    api_error_put(w, r->params.error_options, 0, error);
+    json_object_end(w);
+    json_array_end(w);
+}
+
 static void entry_error(struct encoder *e, bool as_query, int sqlite_rc, struct slice text)
 {
     entry_begin(e);

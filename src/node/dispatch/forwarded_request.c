@@ -96,7 +96,7 @@ static void incoming_count(struct node_counters *c, const struct wire_forward *f
 /* Replies and returns true if the request exceeds -node-max-request-size. */
 static bool size_refuses(struct incoming_request *s, size_t bytes)
 {
-    const uint64_t bytes_max = s->node->config.forwarded_bytes_max;
+    const uint64_t bytes_max = s->node->config.peers.forwarded_bytes_max;
     struct err_text why;
 
     if (bytes_max == 0 || bytes <= bytes_max)

@@ -14,6 +14,8 @@
  * §4.2.1). */
 #include "node_int.h"
 
+#include <rq/node/role.h>
+
 enum {
     CHANGE_LIMIT_MS = 60 * 1000,
     CHANGE_LEAST_MS = 1000,
@@ -113,15 +115,8 @@ static bool can_commit(const struct node *n, const struct member_change *c,
            p->match >= c->catch_up_index;
 }
 
-bool member_change_has_confirmed(const struct node *n, const struct member_change *c, raft_id id)
-{
-    const struct raft_peer_view *p = peer_of(n, id);
-
-    return p && can_commit(n, c, p);
-}
-
-bool member_change_quorum_remains(const struct node *n, const struct member_change *c,
-                                  raft_id removed)
+/* Returns true if a majority of the voters other than `removed` can commit an entry. */
+static bool quorum_remains(const struct node *n, const struct member_change *c, raft_id removed)
 {
     uint32_t voters = n->view.am_voter && n->id != removed, ready = voters;
 
@@ -179,7 +174,7 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
     struct wire_conf conf = *node_conf(n);
 
     ASSERT(c->step == CHANGE_START);
-    if (!m->voter || member_change_quorum_remains(n, c, m->id)) {
+    if (!m->voter || quorum_remains(n, c, m->id)) {
         const bool is_last_voter = m->voter && conf_quorum(&conf) == 1; /* Raft refuses that */
         if (!is_last_voter && !has_drained(n, c, m->id))
             return;
@@ -371,7 +366,10 @@ static void start_role(struct node *n, struct member_change *c)
         change_answer(n, c, 0, NULL);
         return;
     }
-    const int rc = member_role_plan(n, c, m, &conf, &why);
+    const struct raft_peer_view *p = peer_of(n, m->id);
+    const bool is_ready =
+        c->voter ? p && can_commit(n, c, p) : !m->voter || quorum_remains(n, c, m->id);
+    const int rc = member_role_plan(n, m, c->voter, is_ready, &conf, &why);
     if (rc == 0)
         change_move(n, c, &conf, CHANGE_SETTING_ROLE);
     else if (rc != ERR_BUSY || has_waited(n, c->started_ms))
@@ -724,15 +722,24 @@ int member_change_upgrade(struct node *n, uint32_t version, uint64_t timeout_ms,
     return 0;
 }
 
-int member_change_role(struct node *n, struct slice name, bool votes, uint64_t timeout_ms,
-                       node_done_fn *done, void *ctx)
+void node_role_change(struct node *n, struct slice name, bool votes, uint64_t timeout_ms,
+                      node_done_fn *done, void *ctx)
 {
+    if (n->phase != NODE_OPEN) {
+        done(ctx, ERR_NOT_READY, NULL);
+        return;
+    }
+    if (name.len == 0 || name.len > WIRE_NAME_MAX) {
+        done(ctx, ERR_NOT_FOUND, "node not found in cluster");
+        return;
+    }
     struct member_change *c = change_new(n, CHANGE_ROLE, name);
-    if (!c)
-        return ERR_FULL;
+    if (!c) {
+        done(ctx, ERR_FULL, NULL);
+        return;
+    }
     c->voter = votes;
     change_submit(c, timeout_ms, done, ctx);
-    return 0;
 }
 
 static void resumed(void *ctx, int rc, const char *why)

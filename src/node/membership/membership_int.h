@@ -72,18 +72,10 @@ int member_change_remove(struct node *n, struct slice name, uint64_t timeout_ms,
 /* Like node_upgrade, but it is not forwarded. Returns 0 or ERR_FULL. */
 int member_change_upgrade(struct node *n, uint32_t version, uint64_t timeout_ms, node_done_fn *done,
                           void *ctx);
-/* Like node_role_change. Returns 0 or ERR_FULL. */
-int member_change_role(struct node *n, struct slice name, bool votes, uint64_t timeout_ms,
-                       node_done_fn *done, void *ctx);
-/* member_role.c. Returns 0 and the configuration in which member m has the role that c requests;
- * otherwise `why`, with ERR_BUSY if later replies of members may allow the change. */
-int member_role_plan(const struct node *n, const struct member_change *c,
-                     const struct wire_member *m, struct wire_conf *out, struct err_text *why);
-/* Returns true if the member has replied since c began, and has stored what was committed then. */
-bool member_change_has_confirmed(const struct node *n, const struct member_change *c, raft_id id);
-/* Returns true if a majority of the voters other than `removed` can commit an entry. */
-bool member_change_quorum_remains(const struct node *n, const struct member_change *c,
-                                  raft_id removed);
+/* member_role.c. Returns 0 and the configuration in which member m has its new role; otherwise `why`,
+ * with ERR_BUSY if only is_ready is missing: the voters of that configuration could commit it. */
+int member_role_plan(const struct node *n, const struct wire_member *m, bool votes, bool is_ready,
+                     struct wire_conf *out, struct err_text *why);
 void member_change_progress(struct node *n);
 /* On a leader: raises a cluster version that this build only reads to the lowest that it writes. */
 void member_change_raise_old_version(struct node *n);
