@@ -20,6 +20,8 @@ CASES = [
     ("CREATE TABLE t(a, b); CREATE UNIQUE INDEX i ON t(b ASC, substr(a, 1, 1) COLLATE NOCASE DESC)", "VALUES('xy', 1), ('Xz', 1)", "UNIQUE index i"),
     ("CREATE TABLE t(a, b); CREATE UNIQUE INDEX i ON t(a + b ASC /* ) */) WHERE b > 0 -- end", "VALUES(2, 1), (1, 2)", "UNIQUE index i"),
     ("CREATE TABLE t(a, b); CREATE UNIQUE INDEX i ON t(a) WHERE b", "VALUES(1, 0.5), (1, 0), (1, NULL)", None),
+    ("CREATE TABLE t(a, b); CREATE UNIQUE INDEX i ON t(b ->> 'id') WHERE a", """VALUES(1, '{"id":1}'), (0, 'no JSON')""", None),
+    ("CREATE TABLE t(a, b); CREATE UNIQUE INDEX i ON t(b ->> 0) WHERE json_valid(b)", "VALUES(1, 'no JSON'), (2, '[1]'), (3, '[1, 2]')", "UNIQUE index i"),
     ("CREATE TABLE t(a, b, c AS (a + b) UNIQUE)", "VALUES(2, 1), (1, 2)", "UNIQUE"),
     ("CREATE TABLE t(a, b, c AS (a + b) NOT NULL)", "VALUES(2, NULL)", "NULL: c"),
     ("CREATE TABLE t(a NOT NULL, b)", "VALUES(NULL, 1)", "NULL: a"),

@@ -228,9 +228,17 @@ static void sort_term_put(const struct column *column, sqlite3_str *terms)
 
 struct key_texts {
     struct sql_tokens definition; /* at the next term */
+    struct slice where;           /* of a partial index; else "1" */
     sqlite3_str *more;            /* see db_dump_check_begin */
     sqlite3_str *terms, *filter;  /* of sort_sql */
 };
+
+/* The expression of a partial index may fail for the rows that are not in it. */
+static void expression_put(const struct key_texts *t, struct slice term, sqlite3_str *out)
+{
+    sqlite3_str_appendf(out, "CASE WHEN %.*s THEN %.*s END", (int)t->where.len, t->where.data,
+                        (int)term.len, term.data);
+}
 
 /* s: at a row of PRAGMA index_xinfo. */
 static void key_part_add(struct db_dump_check *c, struct unique_key *k, sqlite3_stmt *s,
@@ -248,9 +256,12 @@ static void key_part_add(struct db_dump_check *c, struct unique_key *k, sqlite3_
         sqlite3_str_appendf(t->filter, " AND \"%w\" NOTNULL", p->column.name);
     } else {
         p->column = (struct column){.position = c->next_position++};
-        sqlite3_str_appendf(t->more, ",(%.*s)", (int)term.len, term.data);
+        sqlite3_str_appendall(t->more, ",");
+        expression_put(t, term, t->more);
         sqlite3_str_append(t->terms, (const char *)term.data, (int)term.len);
-        sqlite3_str_appendf(t->filter, " AND (%.*s) NOTNULL", (int)term.len, term.data);
+        sqlite3_str_appendall(t->filter, " AND ");
+        expression_put(t, term, t->filter);
+        sqlite3_str_appendall(t->filter, " NOTNULL");
     }
     sqlite3_str_appendf(t->terms, ") COLLATE \"%w\"", collation);
     p->collation = COLLATION_OTHER;
@@ -275,10 +286,15 @@ static int key_read(struct db_dump_check *c, sqlite3_stmt *parts, size_t count,
     do
         token = sql_tokens_next(&t.definition);
     while (token.kind != SQL_TOKEN_END && !slice_equal_str(token.text, "("));
+    struct sql_tokens rest = t.definition;
+    (void)sql_tokens_until(&rest, NULL);
+    (void)sql_tokens_next(&rest); /* the end of the list */
+    const bool is_partial = sql_tokens_take(&rest, "WHERE");
+    const struct slice where = is_partial ? sql_tokens_until(&rest, NULL) : slice_str("1");
+    t.where = where;
     for (; count > 0 && sqlite3_step(parts) == SQLITE_ROW; count--)
         key_part_add(c, k, parts, &t);
-    if (sql_tokens_take(&t.definition, "WHERE")) {
-        const struct slice where = sql_tokens_until(&t.definition, NULL);
+    if (is_partial) {
         k->condition_position = c->next_position++;
         sqlite3_str_appendf(more, ",iif(%.*s,1,0)", (int)where.len, where.data);
         sqlite3_str_appendf(t.filter, " AND (%.*s)", (int)where.len, where.data);
