@@ -133,9 +133,9 @@ struct archive_listing {
     struct archive_claims claims;
     struct archive_object *at; /* mem_free frees it */
     size_t count, cap;
-    struct archive_old { /* objects of release 1.1 or earlier, which are neither read nor removed */
+    struct { /* objects of release 1.1 or earlier, which are neither read nor removed */
         size_t count;
-        uint64_t cluster_id, ms; /* of the one with the latest time */
+        uint64_t ms; /* the latest of their times */
     } old;
     int failed; /* private */
 };

@@ -40,9 +40,12 @@ def old_object(cluster, cluster_id, ms, ending):
 def test_an_archive_of_an_old_release_is_not_passed_over(cluster, ending):
     path, expected = exported_then_archived(cluster)
     own = os.path.basename(objects(cluster, "*.manifest").pop())[:16]
-    upgraded = old_object(cluster, own, FUTURE_MS, ending)
+    upgraded = old_object(cluster, own, 1790000000000, ending)
     assert state(cluster.start("upgraded", flags=["-auto-restore", path])) == expected
+    rolled_back = old_object(cluster, own, FUTURE_MS, ending)
+    refused(cluster, TOOL, path)
     upgraded.unlink()
+    rolled_back.unlink()
 
     old_object(cluster, "1" * 16, FUTURE_MS, ending)
     refused(cluster, TOOL, path)

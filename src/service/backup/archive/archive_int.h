@@ -42,8 +42,8 @@ void archive_log_names(uint64_t cluster_id, uint64_t last, char prefix[ARCHIVE_N
                        char first[ARCHIVE_NAME_MAX]);
 /* Returns the cluster version in a name, whatever the form of its other parts. */
 uint16_t archive_name_version(struct slice name);
-/* Returns true for the name of an object of release 1.1 or earlier, and then sets its cluster and its time. */
-bool archive_name_parse_old(struct slice name, uint64_t *cluster_id, uint64_t *ms);
+/* Returns true for the name of an object of release 1.1 or earlier, and then sets its time. */
+bool archive_name_parse_old(struct slice name, uint64_t *ms);
 /* Returns the first index that a manifest can restore. Without segments, several databases are only
  * known to have their changes up to its base. */
 static inline uint64_t archive_manifest_moment(const struct archive_object *m)

@@ -254,15 +254,15 @@ static int choices_report(const struct archive_listing *c, const struct archive_
     return ERR_INVALID;
 }
 
-/* A cluster never returns to such a release, so its own snapshot is newer whatever the clocks were. */
+/* An operator can return to such a release with a copy of the directory, so its objects can be the newest
+ * ones also after an upgrade. Only the choice of a cluster overrides their time. */
 int archive_lineage_old_check(const struct archive_listing *c, uint64_t cluster_id,
                               struct err_text *why)
 {
     if (c->old.count == 0 || archive_listing_newest(c, cluster_id, ARCHIVE_MANIFEST))
         return 0;
     for (const struct archive_object *o = c->at; cluster_id == 0 && o < c->at + c->count; o++)
-        if (o->kind == ARCHIVE_MANIFEST &&
-            (archive_is_branch_of(o->cluster_id, c->old.cluster_id) || o->ms > c->old.ms))
+        if (o->kind == ARCHIVE_MANIFEST && o->ms > c->old.ms)
             return 0;
     return err_set(why, ERR_VERSION, ARCHIVE_OLD_FORMAT_TEXT);
 }

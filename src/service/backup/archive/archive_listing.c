@@ -307,9 +307,9 @@ static void listed(void *ctx, struct slice name)
         c->failed = ERR_VERSION;
     } else if (c->failed == 0 && archive_object_parse(name, &o)) {
         c->failed = append(c, &o);
-    } else if (archive_name_parse_old(name, &o.cluster_id, &o.ms)) {
-        if (c->old.count++ == 0 || o.ms > c->old.ms)
-            c->old = (struct archive_old){c->old.count, o.cluster_id, o.ms};
+    } else if (archive_name_parse_old(name, &o.ms)) {
+        c->old.count++;
+        c->old.ms = max_u64(c->old.ms, o.ms);
     }
 }
 

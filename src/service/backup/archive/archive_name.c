@@ -121,14 +121,14 @@ bool archive_object_parse(struct slice name, struct archive_object *out)
 }
 
 /* Those names began with the cluster, two indexes of 20 digits, and the time. */
-bool archive_name_parse_old(struct slice name, uint64_t *cluster_id, uint64_t *ms)
+bool archive_name_parse_old(struct slice name, uint64_t *ms)
 {
     enum { INDEX_DIGITS = 20 };
     const struct slice cluster = text_cut(&name, '-');
     const struct slice base = text_cut(&name, '-');
     const struct slice last = text_cut(&name, '-');
+    uint64_t id;
 
-    return cluster.len == 2 * sizeof(*cluster_id) && hex_parse(cluster, cluster_id) &&
-           base.len == INDEX_DIGITS && last.len == INDEX_DIGITS &&
-           text_number(text_cut(&name, '-'), UINT64_MAX, ms);
+    return cluster.len == 2 * sizeof(id) && hex_parse(cluster, &id) && base.len == INDEX_DIGITS &&
+           last.len == INDEX_DIGITS && text_number(text_cut(&name, '-'), UINT64_MAX, ms);
 }
