@@ -102,7 +102,7 @@ static bool refused_for_good(int rc)
     return rc == ERR_TOO_BIG || rc == ERR_INVALID || rc == ERR_DENIED || rc == ERR_SQL;
 }
 
-/* The batch was refused because of its statements; nothing was written. One of its requests may be
+/* The batch was refused because of its statements or its size; nothing was written. One of its requests may be
  * the only reason. */
 static void attempt_refused(struct api_queued *d, const char *text)
 {
@@ -165,7 +165,10 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
     ASSERT(d->ticket != 0);
     d->ticket = 0;
     d->in_doubt |= answer->rc != 0 && !wire_changed_nothing(answer->outcome);
-    if (answer->rc == ERR_SQL || (answer->rc == ERR_NOMEM && no_memory_attempt_count(d))) {
+    const bool is_too_large =
+        answer->rc == ERR_TOO_BIG && d->queue.batch.request_count > 1 && !d->in_doubt;
+    if (answer->rc == ERR_SQL || is_too_large ||
+        (answer->rc == ERR_NOMEM && no_memory_attempt_count(d))) {
         attempt_refused(d, answer->text);
         return;
     }

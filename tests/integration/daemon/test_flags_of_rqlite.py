@@ -43,6 +43,9 @@ def test_a_forwarded_request_beyond_the_limit_is_refused(cluster):
     assert "node 1 has -node-max-request-size 10000" in refused.text
     leader.execute("INSERT INTO t VALUES(?)", "y" * 100000)
     assert replica.rows("SELECT length(v) FROM t", "linearizable") == [[100000]]
+    for query in ["queue"] * 30 + ["queue&wait"]:  # together they exceed the limit
+        assert replica.request("POST", f"/db/execute?{query}", [["INSERT INTO t VALUES(?)", "x" * 1000]]).status == 200
+    assert leader.rows("SELECT count(*) FROM t") == [[32]]
 
 
 @pytest.mark.slow
