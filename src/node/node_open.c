@@ -156,6 +156,11 @@ static int open_catalog(struct node *n, bool *converts)
         return rc;
     rc = old_directory_position(n->env, n->dir, &n->catalog, &n->saved, &n->start.why);
     *converts = n->saved.index > 0;
+    if (*converts)
+        env_warn(
+            n->env, "store",
+            "converting the data directory of release 1.0 or 1.1. That release cannot read it "
+            "afterwards, and its nodes cannot connect to this one: upgrade all nodes together");
     return rc;
 }
 
@@ -259,9 +264,17 @@ static int address_check_own(struct node *n)
 {
     const struct wire_member *self = node_member(n, n->id);
 
-    if (n->config.start.may_move || n->config.start.awaits_recovery || !self ||
-        self->store_id != n->store_id || strcmp(self->addr, n->raft_addr) == 0 ||
-        (self->voter && conf_quorum(node_conf(n)) == 1))
+    if (n->config.start.awaits_recovery || !self || self->store_id != n->store_id ||
+        strcmp(self->addr, n->raft_addr) == 0)
+        return 0;
+    /* The leader would refuse the move, and this voter would run where no member can reach it. */
+    if (self->voter && n->config.non_voter)
+        return err_set(&n->start.why, ERR_IDENTITY,
+                       "this node has the ID of member %.100s, which is a voter at %.100s. To move "
+                       "that member, start it without -raft-non-voter. To add a read replica, use "
+                       "an empty directory",
+                       self->name, self->addr);
+    if (n->config.start.may_move || (self->voter && conf_quorum(node_conf(n)) == 1))
         return 0;
     return err_set(&n->start.why, ERR_IDENTITY,
                    "the Raft address of this node is %.100s, but its cluster has %.100s for it. To "

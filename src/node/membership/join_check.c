@@ -159,6 +159,21 @@ static int replacement_check(const struct member_change *c, const struct wire_me
     return 0;
 }
 
+/* Only the address of a member changes. Members can exchange their addresses, so a voter may take any. A
+ * read replica waits until the voter has moved too, because it must not lock that one out. */
+static int move_check(const struct member_change *c, struct err_text *why)
+{
+    const struct wire_conf *conf = node_conf(c->node);
+
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++)
+        if (!c->voter && m->voter && strcmp(m->addr, c->addr) == 0)
+            return err_set(why, ERR_ADDRESS,
+                           "this node has the address of member %.100s, which is a voter: give "
+                           "this node its own -raft-adv-addr",
+                           m->name);
+    return 0;
+}
+
 int join_check_members(const struct member_change *c, struct err_text *why)
 {
     const struct wire_conf *conf = node_conf(c->node);
@@ -167,8 +182,8 @@ int join_check_members(const struct member_change *c, struct err_text *why)
         namesake && namesake->store_id == c->store_id ? namesake : NULL;
     int rc = 0;
 
-    if (self && self->replica != c->voter) /* only its address changes */
-        return 0;
+    if (self && self->replica != c->voter)
+        return move_check(c, why);
     if (self && (self->voter || self->replica)) /* a learner has no role yet */
         return refuse_for_role(c, self, why);
     for (const struct wire_member *m = conf->members; !rc && m < conf->members + conf->count; m++)

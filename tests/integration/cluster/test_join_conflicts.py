@@ -43,6 +43,18 @@ def test_a_stopped_member_is_not_replaced_by_another_role(cluster):
         member.start().wait_ready()
 
 
+def test_a_replica_does_not_move_to_the_address_of_a_stopped_voter(cluster):
+    one, _, voter = cluster.three_by_join()
+    replica = cluster.start("replica", flags=[REPLICA, "-join", f"localhost:{one.raft}"])
+    members = {name: member["addr"] for name, member in one.members().items()}
+    voter.terminate()
+    replica.terminate()
+    replica.raft = voter.raft
+    replica.start()
+    eventually(lambda: f"has the address of member {voter.name}, which is a voter" in replica.log(), replica.tail)
+    assert {name: member["addr"] for name, member in one.members().items()} == members
+
+
 def test_a_node_that_is_not_at_its_address_replaces_no_member(cluster):
     one, _, three = cluster.three_by_join()
     three.terminate()

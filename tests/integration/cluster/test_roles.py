@@ -63,6 +63,17 @@ def test_a_demoted_node_restarts_with_the_flags_of_a_voter(cluster):
     assert (member["addr"], member["voter"]) == (f"localhost:{follower.raft}", False)
 
 
+def test_a_promoted_node_moves_only_with_the_flags_of_a_voter(cluster):
+    voter, promoted = voter_and_replica(cluster)
+    assert change(voter, "promote", "replica").status == 200
+    promoted.terminate()
+    [promoted.raft] = free_ports(1)
+    promoted.start().exits_with(1, "start it without -raft-non-voter")
+    promoted.flags.remove("-raft-non-voter")
+    promoted.start().wait_ready()
+    eventually(lambda: voter.members()["replica"]["addr"] == f"localhost:{promoted.raft}", voter.tail)
+
+
 def test_no_change_stops_the_cluster(cluster):
     first, second, third = cluster.three(QUICK)
     assert change(first, "demote", "3").status == 200
