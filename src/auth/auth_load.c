@@ -166,6 +166,8 @@ static bool is_unsupported_hash(struct slice password)
     static const char alphabet[] =
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789./+";
 
+    if (text_take(&password, "{SHA}")) /* of htpasswd -s */
+        return password.len >= DIGEST_TEXT_MIN;
     if (!text_take(&password, "$") ||
         !text_is_one_of(text_cut(&password, '$'), "1 5 6 7 y gy apr1 argon2d argon2i argon2id"))
         return false;
@@ -184,6 +186,9 @@ static int password_set(const struct auth *a, const struct json_value *entry, st
         return config_refuse(why, entry, "password",
                              "this user has an empty password, with which anyone could log in: "
                              "set \"password\" or \"token\"");
+    if (password.len > 0 && strchr(config_text(entry, "username"), ':'))
+        return config_refuse(why, entry, "username",
+                             "a username with a colon cannot log in with a password: change it");
     if (password.len > AUTH_PASSWORD_MAX)
         return config_refuse(why, entry, "password", "password is too long: use at most %d bytes",
                              AUTH_PASSWORD_MAX);

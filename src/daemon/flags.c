@@ -65,6 +65,15 @@ static void nearest_suggest(const char *argument, struct err_text *why)
         err_set(why, ERR_INVALID, "%.400s\nDid you mean -%s?", error.text, nearest);
 }
 
+/* Without one of these, the node has less protection, or restores something else. */
+static bool needs_value(const struct cli_flag *flag)
+{
+    return text_is_one_of(slice_str(flag->name),
+                          "auth auth-jwt-key-file node-secret-file http-cert node-cert auto-backup "
+                          "auto-restore restore-to restore-index restore-database restore-cluster "
+                          "restore-as-of");
+}
+
 enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct flags *out,
                              struct err_text *why)
 {
@@ -75,6 +84,8 @@ enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct 
         const enum cli_outcome parsed = cli_flag_parse(&flags, argc, argv, at, out, &taken, why);
         if (parsed != CLI_STORED)
             return parsed;
+        if (needs_value(taken) && cli_flag_refuse_empty(taken, out, why) != 0)
+            return CLI_BAD;
         /* For these two flags 0 is the default, but an error if it is given (flags_check_reap). */
         out->reap_given |= strcmp(taken->name, "raft-reap-node-timeout") == 0;
         out->reap_read_only_given |= strcmp(taken->name, "raft-reap-read-only-node-timeout") == 0;

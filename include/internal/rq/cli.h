@@ -42,5 +42,9 @@ enum cli_outcome {
 enum cli_outcome cli_flag_parse(const struct cli_flags *flags, int argc, const char *const *argv,
                                 int *at, void *out, const struct cli_flag **taken,
                                 struct err_text *why);
+/* For a flag that was just stored, and whose absence has a meaning of its own: returns ERR_INVALID with `why`
+ * if its text is empty, as an unset variable of a script gives. */
+int cli_flag_refuse_empty(const struct cli_flag *taken, const void *out,
+                          struct err_text *why) MUST_USE;
 
 #endif

@@ -140,7 +140,9 @@ static enum cli_outcome option_parse(struct run *r, int argc, const char *const 
     }
     for (size_t i = 0; i < own.count; i++)
         table[i] = r->tool->options[i].flag;
-    return cli_flag_parse(&own, argc, argv, at, options, &taken, &r->why);
+    const enum cli_outcome outcome = cli_flag_parse(&own, argc, argv, at, options, &taken, &r->why);
+    return outcome == CLI_STORED && cli_flag_refuse_empty(taken, options, &r->why) != 0 ? CLI_BAD
+                                                                                        : outcome;
 }
 
 /* Returns CLI_STORED, CLI_HELP, or CLI_BAD with r->why. */

@@ -193,3 +193,13 @@ enum cli_outcome cli_flag_parse(const struct cli_flags *flags, int argc, const c
     }
     return value_store(*taken, value, out, why) == 0 ? CLI_STORED : CLI_BAD;
 }
+
+int cli_flag_refuse_empty(const struct cli_flag *taken, const void *out, struct err_text *why)
+{
+    const void *field = (const char *)out + taken->offset;
+
+    if (taken->kind != CLI_TEXT || (*(const char *const *)field)[0] != '\0')
+        return 0;
+    return err_set(why, ERR_INVALID, "-%s is empty: give it a value, or omit the flag",
+                   taken->name);
+}

@@ -31,6 +31,8 @@ REFUSALS = {
     "repeated user": ("-auth", [ANN, ANN], "line 10, column 5: duplicate username ann, which is also in line 2"),
     "unknown permission": ("-auth", [ANN | {"perms": ["Query"]}], 'line 6, column 7: unknown permission "Query": did you mean "query"?'),
     "unknown key of a user": ("-auth", [ANN | {"expires": 1}], 'line 8, column 5: unknown key "expires"'),
+    "hash of htpasswd": ("-auth", [ANN | {"password": "{SHA}" + "A" * 27 + "="}], "line 4, column 5: password is a hash, but not bcrypt"),
+    "colon": ("-auth", [ANN | {"username": "a:b"}], "line 3, column 5: a username with a colon cannot log in"),
     "comma": ("-auth", json.dumps([ANN])[:-1] + "\n,]", "line 2, column 1: JSON allows no comma before ]"),
     "misspelled encryption": ("-auto-backup", store(age_recipient_file="k"),
                               'line 4, column 3: unknown key "age_recipient_file": did you mean "age_recipients_file"?'),
@@ -109,3 +111,11 @@ def test_invalid_credentials_are_not_reloaded(cluster):
     saved(cluster, path, [{"username": "ann", "password": ""}])
     eventually(lambda: "previous content stays in use: line 4, column 5: this user has an empty password" in node.log(), node.tail)
     node.execute("CREATE TABLE t(v)")
+
+
+def test_the_empty_value_of_an_unset_variable_is_refused(cluster):
+    folder = f"{cluster.root}/unused"
+    for command in ["-auth", ""], ["-auto-backup="], ["-auto-restore", "file", "-restore-to", ""], ["backup", "restore", "-restore-index", "", "file"]:
+        status, _, errors = cluster.run(*command, folder)
+        assert (status, "is empty: give it a value" in errors) == (2, True), errors
+    assert not os.path.exists(folder)
