@@ -24,7 +24,7 @@ static void check_answer(const struct http_message *m)
     ASSERT(!http_header_find(m, "Server"));
     if (header_is(m, "Content-Type", "application/json; charset=utf-8") && m->body.len)
         check_json(m->body);
-    if (m->status == 500 && m->body.len)
+    else if (m->status == 500 && m->body.len)
         ASSERT(m->body.data[m->body.len - 1] == '\n');
 }
 

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <rq/env_uv.h>
+#include <rq/platform.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -282,7 +283,7 @@ static void job_modes(struct contract *c)
     (void)snprintf(private_path, sizeof(private_path), "%s-private", folder_text);
     CHECK(env_file_open(c->env, public_path, ENV_FILE_CREATE, &public_file) == 0);
     CHECK(env_file_open(c->env, private_path, ENV_FILE_CREATE, &private_file) == 0);
-    CHECK(chmod(public_path, 0644) == 0);
+    CHECK(PLATFORM_RETRY(chmod(public_path, 0644)) == 0);
     CHECK(mode_of(private_path) == 0600);
     CHECK(env_file_protect(c->env, public_path, true) == 0);
     CHECK(env_file_copy_mode(c->env, private_path, public_path) == 0);

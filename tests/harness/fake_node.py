@@ -25,6 +25,10 @@ class Reply:
         self.body = body if isinstance(body, bytes) else json.dumps(body).encode()
 
 
+def conflict():
+    return Reply(409, {"error": "conflict: x"}, {"X-Rqlite-Error": "ABORTED", "X-Rqlite-Outcome": "rolled-back"})
+
+
 def rows(columns, *values):
     return Reply(body={"results": [{"columns": columns, "types": ["text"] * len(columns), "values": values}]})
 

@@ -290,7 +290,8 @@ def test_no_leader(c):
     for method, path, body in (("POST", "/db/execute", ["SELECT 1"]), ("POST", "/leader?wait", None),
                                ("DELETE", "/remove", {"id": "x"})):
         given = alone.request(method, path, body)
-        assert (given.status, given.text) == (503, "leader not found\n"), f"{path}: {given}"
+        text = "leader not found\n" if path == "/db/execute" else '{"error":"leader not found"}'
+        assert (given.status, given.text) == (503, text), f"{path}: {given}"
     assert alone.counter("http.leader_not_found") == before + 11
     time.sleep(0.1)  # the replica got heartbeats until the leader stepped down
     for node in (alone, c.replica):

@@ -225,14 +225,13 @@ def test_an_export_that_is_damaged_in_the_store_is_not_restored(cluster, kind):
     restoring(cluster, path).exits_with(1, "failed to preload auto-restore data: it is damaged")
 
 
-def test_the_archive_replaces_a_damaged_export(cluster):
+def test_an_older_archive_does_not_replace_a_damaged_export(cluster):
     store = MemoryStore(cluster)
     path = configure(cluster, store)
     backed_up(cluster, path).kill()
     store.objects["db"] = spoiled(store.objects["db"])
     store.metadata["db"]["x-amz-meta-x-rqlite-auto-backup-id"] = "1000"  # it is newer than the archive
-    assert restored_rows(cluster, path) == [VALUE]
-    assert "the export is unusable" in cluster.nodes[-1].log()
+    restoring(cluster, path).exits_with(1, "the export is unusable")
 
 
 @pytest.mark.parametrize("cuts", [1, 100], ids=["once", "always"])

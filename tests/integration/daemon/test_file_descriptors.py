@@ -100,7 +100,7 @@ def test_dns_discovery_works_with_over_1024_descriptors(cluster):
         node = cluster.node(mode, wrapper=many_descriptors())
         with contextlib.closing(Resolver({"n.example": [("A", "127.0.0.1")],
                                           "_db._tcp.n.example": [("SRV", (node.raft, "n.example"))]})) as resolver:
-            config = {"name": "n.example", "port": node.raft, "service": "db", "servers": f"127.0.0.1:{resolver.port}"}
+            config = {"name": "n.example", "servers": f"127.0.0.1:{resolver.port}", **({"port": node.raft} if mode == "dns" else {"service": "db"})}
             node.flags = ["-disco-mode", mode, "-bootstrap-expect", "2", "-disco-config", json.dumps(config)]
             node.start()
             found = f"[127.0.0.1:{node.raft}]"

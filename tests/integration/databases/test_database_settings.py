@@ -5,6 +5,7 @@ import gzip
 import os
 import pathlib
 import re
+import shutil
 import sqlite3
 import subprocess
 
@@ -298,6 +299,7 @@ def test_a_file_in_place_of_the_backup_brings_its_digits(cluster):
     backed_up(node)
     file = call(node, "GET", "default/db/backup").body
     node.kill()
+    shutil.rmtree(f"{cluster.root}/store/db.archive")
     pathlib.Path(cluster.root, "store", "db").write_bytes(gzip.compress(file[:84] + bytes(8) + file[92:]))
     assert cluster.start("new", flags=["-auto-restore", path]).rows("PRAGMA integrity_check") == [["ok"]]
 

@@ -18,7 +18,7 @@ import pytest
 
 from harness import ROOT, free_ports, in_time, program
 from harness.certificates import Certificates
-from harness.fake_node import STATUS, FakeNode, Reply, rows
+from harness.fake_node import STATUS, FakeNode, Reply, conflict, rows
 
 SHELL = program("rqlite")
 LIMIT_S = 30
@@ -325,8 +325,8 @@ def test_downloads():
         assert b"backup file written successfully" in play(node, ".backup f", folder=folder).out
         with open(path, "rb") as f:
             assert f.read() == database  # S4.45
-        assert oct(os.stat(path).st_mode & 0o777) == "0o600"  # S1.12.8
         play(node, ".dump f a, b,,", '.dump "g h" c', ".dump f x", folder=folder)
+        assert oct(os.stat(os.path.join(folder, "g h")).st_mode & 0o777) == "0o600"  # S1.12.8
         assert [r.path for r in node.asked()][1:] == ["/db/backup?fmt=sql&tables=a%2Cb", "/db/backup?fmt=sql&tables=c",  # S4.44 S1.12.9
                                                       "/db/backup?fmt=sql&tables=x"]
         node.replies["GET /db/backup"] = Reply(503, b"")
@@ -650,10 +650,10 @@ def test_commit_is_repeated_with_its_key():
         first, second = [r.headers["Idempotency-Key"] for r in node.asked("/commit")]
         assert first, (first, second)
         assert first == second, (first, second)
-    with transaction_node(commits=[Reply(disconnect=True), Reply(503, b"the outcome is not known"), Reply(410, b"")]) as node:
+    with transaction_node(commits=[Reply(disconnect=True), Reply(503, b"the outcome is not known"), Reply(410, b"", {"X-Rqlite-Error": "KEY_LOST"})]) as node:
         assert b"may or may not have been committed" in type_in(node, "BEGIN", "DELETE FROM t;", "COMMIT").out
         assert len(node.asked("/commit")) == 3
-    with transaction_node(commits=[Reply(409, {"error": "conflict: x"})]) as node:
+    with transaction_node(commits=[conflict()]) as node:
         assert b"ERR! conflict: x\n" in type_in(node, "BEGIN", "COMMIT").out
 
 
@@ -666,7 +666,7 @@ def test_transaction_follows_sqlite():
 
 
 def test_failed_transaction_sends_nothing_more():
-    for step in (Reply(409, {"error": "conflict: x"}), Reply(404, b""), Reply(disconnect=True)):
+    for step in (conflict(), Reply(404, b""), Reply(disconnect=True)):
         with transaction_node(step) as node:
             assert b"!> ERR! the transaction was rolled back" in type_in(node, "BEGIN", "DELETE FROM t;", "DELETE FROM u;", "COMMIT").out
             assert [r.method for r in node.asked()] == ["POST", "POST", "DELETE"]

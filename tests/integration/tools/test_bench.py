@@ -10,7 +10,7 @@ import time
 import pytest
 
 from harness import free_ports, program
-from harness.fake_node import FakeNode, Reply
+from harness.fake_node import FakeNode, Reply, conflict
 
 pytestmark = pytest.mark.quick
 
@@ -123,8 +123,8 @@ def test_retries_results_and_pauses():
     def row(value):
         return Reply(body={"results": [{"values": [[value, 0]]}]})
 
-    conflict, path = Reply(status=409), "/db/transaction"
-    steps, commits = iter([row(7), conflict, row(-8), GOOD, row(9), GOOD, *[conflict] * 3, GOOD]), iter([conflict, GOOD])
+    lost, path = conflict(), "/db/transaction"
+    steps, commits = iter([row(7), lost, row(-8), GOOD, row(9), GOOD, *[lost] * 3, GOOD]), iter([lost, GOOD])
     with FakeNode({f"POST {path}": Reply(body={"transaction": "x"}), f"POST {path}/x": lambda _: next(steps),
                    f"POST {path}/x/commit": lambda _: next(commits), f"POST {path}/x/rollback": GOOD}) as node:
         done = run_workload(node.port, f"1 {path} SELECT 1\n+ SELECT :result(1), :seq, :result(1)",
