@@ -297,8 +297,9 @@ static int check_raft_port(const struct flags *f, struct err_text *why)
         REFUSE(why,
                "clients need credentials, but anyone who can reach the Raft port %.100s could read "
                "and change all data: add -node-secret-file with the same file on all nodes "
-               "(`openssl rand -hex 32` makes a secret), or -node-verify-client. If the other "
-               "nodes run without these, or only they can reach the port, add -raft-insecure",
+               "(`openssl rand -hex 32` makes a secret), or -node-verify-client with "
+               "-node-ca-cert. If the other nodes run without these, or only they can reach the "
+               "port, add -raft-insecure",
                f->raft_addr);
     return 0;
 }

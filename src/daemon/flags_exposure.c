@@ -37,7 +37,15 @@ bool flags_http_is_open(const struct flags *f)
     return flags_http_is_public(f) && !flags_has_credentials(f);
 }
 
+/* Anyone can get a certificate from one of the authorities that the system trusts. */
+bool flags_checks_node_certificates(const struct flags *f)
+{
+    return f->node_verify_client &&
+           (f->node_ca_cert[0] != '\0' || f->node_verify_common_name[0] != '\0');
+}
+
 bool flags_checks_nodes(const struct flags *f)
 {
-    return (f->node_secret_file[0] != '\0' && !f->raft_insecure) || f->node_verify_client;
+    return (f->node_secret_file[0] != '\0' && !f->raft_insecure) ||
+           flags_checks_node_certificates(f);
 }

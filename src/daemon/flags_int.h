@@ -29,6 +29,7 @@ bool flags_has_credentials(const struct flags *f); /* clients need some */
 bool flags_http_is_public(const struct flags *f);  /* other machines can reach the HTTP port */
 bool flags_http_is_open(const struct flags *f);    /* and they need no credentials */
 bool flags_checks_nodes(const struct flags *f);    /* the Raft port admits only nodes */
+bool flags_checks_node_certificates(const struct flags *f); /* it does so by their certificates */
 
 bool flags_join_by_https(const struct flags *f); /* -join has such an address */
 /* Logs a warning for each flag that has no effect, or whose value is replaced. */

@@ -65,7 +65,8 @@ static void combinations_log(struct env *e, const struct flags *f)
         {"node-ca-cert", f->node_no_verify && !f->node_verify_client,
          "has no effect with -node-no-verify"},
         {"raft-insecure",
-         !f->node_secret_file[0] && (f->node_verify_client || !flags_has_credentials(f)),
+         !f->node_secret_file[0] &&
+             (flags_checks_node_certificates(f) || !flags_has_credentials(f)),
          "has no effect with -node-verify-client, or without credentials and -node-secret-file"},
         {"join-as", !f->auth[0], "has no effect without -auth, which has the password"},
         {"join-attempts join-interval", bootstraps,

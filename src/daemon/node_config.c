@@ -90,7 +90,8 @@ static struct node_peers_config peers_config(const struct flags *f, const struct
 
     return (struct node_peers_config){
         .secret_is_optional = f->raft_insecure,
-        .joins_need_secret = has_credentials && f->auth[0] == '\0' && !f->node_verify_client,
+        .joins_need_secret =
+            has_credentials && f->auth[0] == '\0' && !flags_checks_node_certificates(f),
         .distrusts_strangers = has_credentials && !flags_checks_nodes(f) && !f->raft_insecure,
         .accepted_max = c->peer_max,
         .forwarded_bytes_max =

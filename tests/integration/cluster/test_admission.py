@@ -51,6 +51,11 @@ def test_an_open_port_is_refused_before_anything_is_written(cluster, credentials
     assert not os.path.exists(node.folder)
 
 
+def test_certificates_of_public_authorities_do_not_protect_the_port(cluster):
+    flags = [flag for flag in tls(cluster, "node") if "-ca-cert" not in flag]
+    expose(cluster.node("1", flags=[*tokens(cluster), *flags])).start().exits_with(1, "-node-verify-client with -node-ca-cert", 10)
+
+
 @pytest.mark.parametrize("protection", ["secret", "certificate"])
 def test_a_cluster_with_only_tokens_admits_nodes_by_their_proof(cluster, protection):
     flags = [*tokens(cluster), *(cluster.secret() if protection == "secret" else tls(cluster, "node"))]
