@@ -145,7 +145,7 @@ def conditions_are_checked_at_apply(nodes):
     assert stale.status == 412, f"if_index: {stale}"
     error = post(follower, condition("SELECT * FROM nowhere"), update)
     failure = {"error": "condition: no such table: nowhere"}
-    assert error.json() | {"raft_index": 0} == {"results": [failure | {"error_v2": {"message": failure["error"]}}], **failure, "raft_index": 0}, f"error: {error}"
+    assert error.json() | {"raft_index": 0} == {"results": [failure | {"error_v2": {"message": failure["error"]}}], **failure, "raft_index": 0}, error
     for path in (condition("DELETE FROM doc"), "/db/execute?queue&if_index=1"):
         bad = post(follower, path, update)
         assert bad.status == 400, f"{path}: {bad}"

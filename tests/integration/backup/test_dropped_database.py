@@ -138,4 +138,4 @@ def test_a_gap_after_a_drop_may_hide_a_later_database(cluster):
     for path in objects(cluster, "*.log") - before:
         os.remove(path)
     status, _, error = cluster.run("backup", "restore", "-database", "a", node.flags[1], f"{cluster.root}/out")
-    assert status == 1 and "a later database with this name may be missing" in error, error
+    assert (status, "a later database with this name may be missing" in error) == (1, True), error

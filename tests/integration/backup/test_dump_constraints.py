@@ -59,7 +59,7 @@ def test_a_dump_loads_or_names_the_violated_constraint(cluster):
         dump = node.request("GET", "/db/backup?fmt=sql&tables=t")
         if cause:
             assert dump.status == 500, definition
-            assert cause in dump.text and "table t " in dump.text and "binary backup" in dump.text, (definition, dump.text)
+            assert all(part in dump.text for part in (cause, "table t ", "binary backup")), (definition, dump.text)
         else:
             assert dump.status == 200, (definition, dump.text)
             count = node.rows("SELECT count(rowid) FROM t NOT INDEXED")

@@ -51,7 +51,7 @@ def test_an_archive_of_an_old_release_is_not_passed_over(cluster, ending):
     refused(cluster, TOOL, path)
     for tool in (["list", path], ["verify", path], ["restore", path, f"{cluster.root}/out"]):
         status, _, error = cluster.run("backup", *tool)
-        assert status == 1 and TOOL in error, error
+        assert (status, TOOL in error) == (1, True), error
     assert cluster.run("backup", "restore", "-restore-cluster", own, path, f"{cluster.root}/chosen")[0] == 0
 
     shutil.rmtree(f"{cluster.root}/store/db.archive")

@@ -39,8 +39,8 @@ def test_new_files_are_private(cluster, flags):
         recording.write(node, name, "secret")
     recording.call(node, "POST", "/snapshot")
     recording.call(node, "POST", "/auto-backup")
-    shell(node, root / "shell", ".log log", ".backup --all folder", ".use shop", ".backup backup", ".dump dump", ".export t.csv SELECT * FROM t", ".sysdump status",
-          ".output output", "SELECT * FROM t;")
+    shell(node, root / "shell", ".log log", ".backup --all folder", ".use shop", ".backup backup", ".dump dump", ".export t.csv SELECT * FROM t",
+          ".sysdump status", ".output output", "SELECT * FROM t;")
     assert len(os.listdir(root / "shell")) == 7
     assert [path for folder in ("node", "shell", "other", "store") for path in open_to_others(root / folder)] == []
 

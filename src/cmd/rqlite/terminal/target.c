@@ -21,7 +21,7 @@ static int errno_report(struct err_text *why, const char *verb, const char *path
 FILE *target_direct(const char *path, bool append)
 {
     const int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | (append ? O_APPEND : O_TRUNC), 0600);
-    FILE *f = fd < 0 ? NULL : fdopen(fd, append ? "ab" : "wb");
+    FILE *f = fd < 0 ? NULL : fdopen(fd, "wb");
 
     if (fd >= 0 && !f)
         (void)close(fd);
