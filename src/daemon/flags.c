@@ -65,12 +65,13 @@ static void nearest_suggest(const char *argument, struct err_text *why)
         err_set(why, ERR_INVALID, "%.400s\nDid you mean -%s?", error.text, nearest);
 }
 
-/* Without one of these, the node has less protection, or restores something else. */
+/* Without one of these, the node has less protection, or restores something else. -auto-backup
+ * and -auto-restore are not among them: an empty value cancels an earlier one for a single node. */
 static bool needs_value(const struct cli_flag *flag)
 {
     return text_is_one_of(slice_str(flag->name),
-                          "auth auth-jwt-key-file node-secret-file http-cert node-cert auto-backup "
-                          "auto-restore restore-to restore-index restore-database restore-cluster "
+                          "auth auth-jwt-key-file node-secret-file http-cert node-cert "
+                          "restore-to restore-index restore-database restore-cluster "
                           "restore-as-of");
 }
 

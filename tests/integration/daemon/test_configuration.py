@@ -115,7 +115,7 @@ def test_invalid_credentials_are_not_reloaded(cluster):
 
 def test_the_empty_value_of_an_unset_variable_is_refused(cluster):
     folder = f"{cluster.root}/unused"
-    for command in ["-auth", ""], ["-auto-backup="], ["-auto-restore", "file", "-restore-to", ""], ["backup", "restore", "-restore-index", "", "file"]:
+    for command in ["-auth", ""], ["-node-secret-file="], ["-auto-restore", "file", "-restore-to", ""], ["backup", "restore", "-restore-index", "", "file"]:
         status, _, errors = cluster.run(*command, folder)
         assert (status, "is empty: give it a value" in errors) == (2, True), errors
     assert not os.path.exists(folder)
