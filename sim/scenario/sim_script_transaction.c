@@ -134,6 +134,8 @@ static const struct sim_scenario transactions = {
 
 static void sign_ups_plan(struct sim_plan *p)
 {
+    for (uint32_t i = 0; i < p->node_count; i++) /* each open transaction keeps a connection */
+        p->nodes[i].reader_count = 100;
     p->only_sign_ups = true;
     p->transaction_client_count = SIM_TRANSACTION_CLIENTS_MAX;
     p->think_ns = 10 * ENV_MS_NS;
