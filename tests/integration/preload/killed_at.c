@@ -18,7 +18,7 @@ static void count(void)
         (void)raise(SIGKILL);
 }
 
-ssize_t pwrite64(int fd, const void *src, size_t len, off64_t offset)
+ssize_t pwrite64(int fd, const void *src, size_t len, off_t offset)
 {
     count();
     return syscall(SYS_pwrite64, fd, src, len, offset);
