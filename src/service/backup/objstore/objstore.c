@@ -122,6 +122,20 @@ static int size_get(const struct json_value *root, const char *key, uint64_t *ou
     return 0;
 }
 
+/* Milliseconds or seconds, read as nanoseconds, would remove the history. */
+static int period_check(const struct json_value *root, const char *key, int64_t interval_ns,
+                        struct err_text *why)
+{
+    const int64_t ns = config_number(root, key, 0);
+
+    if (ns <= 0 || ns >= interval_ns || json_field(root, key)->kind != JSON_VALUE_NUMBER)
+        return 0;
+    return config_refuse(why, root, key,
+                         "%s is shorter than interval, because a bare number counts nanoseconds: "
+                         "write it with its unit, such as \"168h\"",
+                         key);
+}
+
 static int snapshots_read(const struct json_value *root, struct objstore_config *c,
                           struct err_text *why)
 {
@@ -134,6 +148,10 @@ static int snapshots_read(const struct json_value *root, struct objstore_config 
     int rc = size_get(root, "archive_piece_size", &c->archive_piece_bytes, why);
     if (rc == 0)
         rc = size_get(root, "archive_backlog_size", &c->archive_backlog_bytes, why);
+    if (rc == 0)
+        rc = period_check(root, "archive_retention", c->interval_ns, why);
+    if (rc == 0)
+        rc = period_check(root, "archive_grace_period", c->interval_ns, why);
     if (rc != 0)
         return rc;
     if (c->archive_grace_ns < 0)
@@ -326,6 +344,15 @@ static int endpoint_check(struct objstore *s, const struct json_value *sub, stru
     return rc == 0 || rc == ERR_NOMEM ? rc : config_refuse(why, sub, "endpoint", "%s", reason.text);
 }
 
+static int bucket_check(const struct json_value *sub, struct err_text *why)
+{
+    if (!strchr(config_text(sub, "bucket"), '/'))
+        return 0;
+    return config_refuse(why, sub, "bucket",
+                         "bucket must be only the name, without s3://, gs:// or a slash: put a "
+                         "folder before the name of the object instead");
+}
+
 static int root_read(struct objstore *s, const struct json_value *root, enum objstore_use use,
                      struct objstore_config *config, struct err_text *why)
 {
@@ -345,6 +372,7 @@ static int root_read(struct objstore *s, const struct json_value *root, enum obj
     if (has_restore_settings(use))
         s->list_timeout_ns = (uint64_t)config->timeout_ns;
     rc = endpoint_check(s, sub, why);
+    rc = rc ? rc : bucket_check(sub, why);
     return rc ? rc : s->kind->open(s, sub, use, why);
 }
 
