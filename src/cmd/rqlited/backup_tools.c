@@ -6,6 +6,7 @@
 #include <rq/archive/lineage.h>
 #include <rq/archive/verify.h>
 #include <rq/backup/export_check.h>
+#include <rq/backup/newer_export.h>
 #include <rq/catalog.h>
 #include <rq/db.h>
 #include <rq/util/clamp.h>
@@ -13,7 +14,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 enum { KEY_FILE_BYTES_MAX = 1024 * 1024, MB = 1000 * 1000 };
 
@@ -33,6 +33,8 @@ struct tool {
     struct archive_verifier verifier;
     const char *temp_dir;
     char download_path[DB_PATH_MAX];
+    char export_path[DB_PATH_MAX];
+    uint64_t export_index;   /* of that file, which replaces the archive's `default`; 0: none */
     uint64_t bytes;          /* that were read */
     int64_t stamp_s;         /* in the name of the export that the file names; 0: none */
     uint64_t restored_index; /* by the verification of the current cluster; 0: none */
@@ -118,6 +120,7 @@ static int tool_open(struct tool *t, struct subcommand_call *call, struct err_te
     if (strlen(t->temp_dir) > DB_PATH_MAX / 2)
         return err_set(why, ERR_NAME_TOO_LONG, "the path of the folder is too long");
     (void)snprintf(t->download_path, sizeof(t->download_path), "%s/download", t->temp_dir);
+    (void)snprintf(t->export_path, sizeof(t->export_path), "%s/export", t->temp_dir);
     a->identities = t->settings.identities;
     a->allow_plaintext = t->settings.archive_allow_plaintext;
     a->timeout_ns = t->settings.timeout_ns;
@@ -565,6 +568,19 @@ static int database_save(struct tool *t, const struct wire_database *d, const ch
     return 0;
 }
 
+static bool is_from_export(const struct tool *t, const struct wire_database *d)
+{
+    return d->id == WIRE_DEFAULT_ID && t->export_index != 0;
+}
+
+static bool database_is_skipped(void *ctx, const struct wire_database *d)
+{
+    const struct tool *t = ctx;
+
+    return is_from_export(t, d) || t->options->database;
+}
+
+/* With -database, it saves only the `default` of the export. */
 static int all_restore(struct tool *t, struct archive_restore_config config,
                        struct json_writer *list, struct err_text *why)
 {
@@ -572,6 +588,7 @@ static int all_restore(struct tool *t, struct archive_restore_config config,
     char path[DB_PATH_MAX];
 
     config.all = &all;
+    config.skips = database_is_skipped;
     config.omitted = database_omitted;
     config.omits_without_space = true;
     int rc = archive_restore(&config, why);
@@ -579,8 +596,10 @@ static int all_restore(struct tool *t, struct archive_restore_config config,
         const struct wire_database *d = &all.by_name[i]->database;
         const uint64_t state = d->settings[WIRE_DATABASE_INCOMPLETE];
         archive_restore_path(t->temp_dir, d->id, path, sizeof(path));
-        if (state != WIRE_BEING_CREATED && state != WIRE_DROPPED_MEANWHILE &&
-            state != WIRE_IN_TRASH)
+        if (is_from_export(t, d))
+            rc = database_save(t, d, t->export_path, list, why);
+        else if (!database_is_skipped(t, d) && state != WIRE_BEING_CREATED &&
+                 state != WIRE_DROPPED_MEANWHILE && state != WIRE_IN_TRASH)
             rc = database_save(t, d, path, list, why);
     }
     catalog_fini(&all);
@@ -654,6 +673,11 @@ static int result_save(struct tool *t, const struct archive_plan *plan, struct s
         subcommand_print(t->call,
                          "Each database is as of its own upload, up to index %" PRIu64 ".\n",
                          plan->manifest.last);
+    if (t->export_index != 0)
+        subcommand_print(t->call,
+                         "The database default is from the export, of index %" PRIu64
+                         ". For the archive alone, give -restore-to latest.\n",
+                         t->export_index);
     if (t->call->json)
         result_write(plan, list, t->call->json);
     buf_init(&text, SIZE_MAX / 2);
@@ -667,22 +691,15 @@ static int result_save(struct tool *t, const struct archive_plan *plan, struct s
     return rc;
 }
 
-/* The export goes on while uploads of the archive fail. The files stay those of one moment. */
-static void newer_export_report(struct tool *t, const struct archive_plan *plan)
+static int export_fetch(struct tool *t, struct err_text *why)
 {
-    const struct archive_access *a = &t->access;
-    struct objstore_found found = {.exists = false};
-    struct err_text unused;
+    const char *name = text_or(t->options->database, WIRE_DEFAULT_DATABASE);
 
     if (t->target.kind != ARCHIVE_TARGET_NONE || !t->settings.exports ||
-        strcmp(text_or(t->options->database, WIRE_DEFAULT_DATABASE), WIRE_DEFAULT_DATABASE) != 0 ||
-        objstore_stat(a->store, 0, a->timeout_ns, &found, a->cancel, &unused) != 0 || !found.exists)
-        return;
-    const uint64_t index = strtoull(found.mark.id, NULL, 10);
-    if (strtoull(found.mark.cluster, NULL, 16) == plan->manifest.cluster_id &&
-        index > max_u64(plan->index, plan->manifest.last))
-        env_warn(a->env, "archive", "the export %s has a newer \"default\", of index %" PRIu64,
-                 objstore_destination(a->store), index);
+        strcmp(name, WIRE_DEFAULT_DATABASE) != 0)
+        return 0;
+    return newer_export_fetch(&t->access, t->target.cluster_id, t->export_path, &t->export_index,
+                              why);
 }
 
 static int databases_restore(struct tool *t, struct err_text *why)
@@ -701,13 +718,15 @@ static int databases_restore(struct tool *t, struct err_text *why)
     buf_init(&list, SIZE_MAX / 2);
     json_writer_init(&w, &list, true, 1);
     json_array_begin(&w);
-    int rc =
-        t->options->database ? one_restore(t, config, &w, why) : all_restore(t, config, &w, why);
+    int rc = export_fetch(t, why);
+    if (rc == 0 && t->options->database && t->export_index == 0)
+        rc = one_restore(t, config, &w, why);
+    else if (rc == 0)
+        rc = all_restore(t, config, &w, why);
+    plan.manifest.last = max_u64(plan.manifest.last, t->export_index);
     json_array_end(&w);
     if (rc == 0)
         rc = list.failed ? list.failed : result_save(t, &plan, buf_slice(&list), why);
-    if (rc == 0)
-        newer_export_report(t, &plan);
     buf_fini(&list);
     return rc;
 }

@@ -113,7 +113,6 @@ def test_only_the_operator_replaces_a_damaged_export_by_an_older_archive(cluster
     node.kill()
     shutil.rmtree(folder)
     os.rename(older, folder)
-    assert 'has a newer "default"' in cluster.run("backup", "restore", path, f"{cluster.root}/out")[2]
     with open(f"{cluster.root}/store/db", "r+b") as export:
         export.write(b"\x1e")
     cluster.node("refused", flags=["-auto-restore", path]).start().exits_with(1, "give -restore-to latest")

@@ -1,13 +1,16 @@
 """A restore refuses if the store may have newer data than it would get (docs/reference/operations.md §2)."""
+import contextlib
 import json
 import os
 import pathlib
 import shutil
+import sqlite3
+import tempfile
 
 import pytest
 
 from integration.backup.test_increments import back_up
-from integration.databases.test_databases_backup import ARCHIVE, configure, objects, state, write
+from integration.databases.test_databases_backup import ARCHIVE, call, configure, objects, state, write
 
 TOOL = "tools/convert-old-data"
 FUTURE_MS = 4102444800000
@@ -75,6 +78,7 @@ def test_the_operator_chooses_between_the_archive_and_a_foreign_export(cluster):
     refused(cluster, "either may be newer", path)
     export.with_name("METADATA.json").write_text(json.dumps({"id": "7", "name": str(export), "timestamp": 1}))  # as rqlite writes it
     refused(cluster, "either may be newer", path)
+    assert "either may be newer" in saved(cluster, path)
     assert state(cluster.start("new", flags=["-auto-restore", path, "-restore-to", "latest"])) == expected
 
 
@@ -83,3 +87,44 @@ def test_segments_without_their_manifest_show_that_the_export_is_old(cluster):
     for name in objects(cluster, "*.manifest") | objects(cluster, "*.end"):
         os.remove(name)
     refused(cluster, "the manifest is missing", path)
+
+
+def saved(cluster, path, *flags):
+    """Returns the rows of each database that `rqlited backup restore` saves, or its error."""
+    folder = pathlib.Path(tempfile.mkdtemp(dir=cluster.root))
+    status, _, error = cluster.run("backup", "restore", *flags, path, str(folder))
+    if status != 0:
+        assert list(folder.iterdir()) == []
+        return error
+    rows = {}
+    for file in folder.glob("*.sqlite"):
+        with contextlib.closing(sqlite3.connect(file)) as db:
+            rows[file.stem] = [v for v, in db.execute("SELECT v FROM t")]
+    return rows
+
+
+@pytest.mark.parametrize("keys", [pytest.param(ARCHIVE, id="log"), pytest.param({"no_compress": True}, id="snapshots")])
+def test_the_tool_saves_an_export_that_is_newer_than_the_archive(cluster, keys):
+    path = configure(cluster, interval="1h", **keys)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    call(node, "PUT", "/a", status=201)
+    write(node, "a", "of a")
+    write(node, "default", "archived")
+    back_up(node)
+    node.terminate()
+    store = pathlib.Path(cluster.root, "store")
+    older = shutil.copytree(store / "db.archive", f"{cluster.root}/older")
+    node.start().wait_ready()
+    write(node, "default", "exported")
+    back_up(node)
+    node.kill()
+    shutil.rmtree(store / "db.archive")
+    os.rename(older, store / "db.archive")
+
+    assert saved(cluster, path) == {"a": ["of a"], "default": ["archived", "exported"]}
+    assert saved(cluster, path, "-database", "default") == {"default": ["archived", "exported"]}
+    with open(store / "db", "r+b") as export:
+        export.write(b"\x1e")
+    assert "give -restore-to latest" in saved(cluster, path)
+    assert saved(cluster, path, "-database", "a") == {"a": ["of a"]}
+    assert saved(cluster, path, "-restore-to", "latest") == {"a": ["of a"], "default": ["archived"]}
