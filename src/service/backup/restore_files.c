@@ -344,6 +344,18 @@ static int files_prepare(struct restore_files *r, struct objstore *store, const 
                    text_or(reason.text, err_text_of(rc)));
 }
 
+static void dropped_mention(const struct restore_files *r, struct err_text *why)
+{
+    const struct slice name = r->config->database;
+    const struct err_text reason = *why;
+
+    if (name.len > 0)
+        (void)err_set(why, 0,
+                      "%.150s. If it was dropped, give -restore-index the index that `rqlited "
+                      "backup list` shows for it, or run `rqlited backup restore -database %.*s`",
+                      reason.text, (int)name.len, (const char *)name.data);
+}
+
 int restore_files_fetch(struct restore_files *r, struct err_text *why)
 {
     struct objstore *store = NULL;
@@ -367,6 +379,8 @@ int restore_files_fetch(struct restore_files *r, struct err_text *why)
     if (rebuilds) {
         r->outcome = RESTORE_CANNOT_START;
         rc = rebuild(r, store, &reason);
+        if (rc == ERR_NO_DATABASE)
+            dropped_mention(r, &reason);
         if ((rc != 0 || r->damage.text[0] != '\0') && r->source.export_index != 0)
             env_warn(r->env, "archive",
                      "the export may have an older \"default\": to use it, load that object, or "

@@ -125,10 +125,10 @@ static void choose_with_export(struct env *e, const struct archive_listing *c,
                  (unsigned long long)out->target.cluster_id);
         return;
     }
-    if (export_cluster != 0)
-        out->export_index = strtoull(export->mark.id, NULL, 10);
     if (!wants_default(database))
         return;
+    if (export_cluster != 0)
+        out->export_index = strtoull(export->mark.id, NULL, 10);
     if (export->exists)
         out->uses_export = has_time || export_cluster == 0 ||
                            out->export_index > archived_index(c, export_cluster);
