@@ -920,7 +920,16 @@ paths:
           application/json:
             schema: {$ref: "#/components/schemas/Restore"}
       responses:
-        "200": {$ref: "#/components/responses/Done"}
+        "200":
+          description: The database is restored.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  notice:
+                    type: string
+                    description: Which database and backup a restore without a body has used, if the log archive does not cover the drop.
         "400":
           description: The request is invalid, there is no log archive, or the archive does not contain this moment.
           headers:

@@ -85,6 +85,8 @@ struct api_past {      /* borrowed for the call */
     /* As wire_catalog_change.given. A created database gets the other limits of that moment. */
     uint8_t given_limits;
     struct node_load_args load; /* receives that content; of its functions, only done() is used */
+    /* Needed without `at`, until done() or the cancellation: gets archive_dropped.notice. */
+    struct err_text *notice;
 };
 /* POST /auto-backup. rc 0: the store has all changes up to index; ERR_NOT_LEADER; else why, borrowed. */
 typedef void api_backup_done_fn(void *ctx, int rc, uint64_t index, const char *why);

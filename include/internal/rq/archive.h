@@ -400,9 +400,12 @@ struct archive_dropped {
     uint64_t id;          /* of the database */
     uint64_t named_index; /* the last one at which it is known to have had the name */
     uint64_t index;       /* the last moment that has it, possibly in the trash */
+    /* For the user: which database and moment this is, if no log shows that they are the last; else "". */
+    struct err_text notice;
     /* Private. */
     struct slice name;
     struct buf present_ids;
+    uint64_t known_id, known_index; /* of the last drop that `present` remembers; zeros: none */
 };
 /* name: borrowed. present: the catalog of a running cluster, which sets absent_index; copied; may be NULL. */
 void archive_dropped_init(struct archive_dropped *d, struct slice name,
@@ -410,7 +413,8 @@ void archive_dropped_init(struct archive_dropped *d, struct slice name,
 void archive_dropped_fini(struct archive_dropped *d);
 /* Find the database that was last dropped or moved to the trash under this name. Call it once. run()
  *   returns  0; ERR_NO_DATABASE; ERR_TIMEOUT; ERR_NOT_FOUND: segments that could change the result are
- *            missing; ERR_INVALID: it is in the trash of `present`; the errors of archive_object_read */
+ *            missing, or `present` has dropped a later one that no backup has; ERR_INVALID: it is in the
+ *            trash of `present`; the errors of archive_object_read */
 int archive_dropped_find(struct archive_access *a, struct archive_dropped *d,
                          struct err_text *why) MUST_USE;
 

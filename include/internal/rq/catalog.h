@@ -39,12 +39,23 @@ struct catalog_record {
     struct statement_table *statements;
 };
 
+/* A database that was dropped, or has moved to the trash. */
+struct catalog_removal {
+    uint64_t id;
+    uint64_t named_index; /* the last one at which it had the name; 0: this is no removal */
+    char name[WIRE_DATABASE_MAX + 1];
+};
+
 /* Zeros are a catalog without any database. */
 struct catalog {
     uint64_t index; /* it contains the entries up to here; the owner advances it */
     uint64_t
         first_index; /* of the first creation of a database, lease or migration; 0: there was none */
     uint64_t dropped_index; /* of the last drop by catalog_apply; it is not encoded */
+    struct catalog_drops {  /* private: the latest drops by catalog_apply; they are not encoded */
+        struct catalog_removal *ring;
+        uint64_t total;
+    } drops;
     uint32_t count, cap;
     struct catalog_record **by_id, **by_name; /* both ascending */
     /* Called before the record of a dropped database is freed. It must not use the catalog. May be
@@ -72,6 +83,13 @@ const struct wire_database *catalog_trash_next(const struct catalog *c, uint32_t
 /* Returns the last known entry that has changed the catalog, or a database with at least this id; 0:
  * none has. It visits all these records. */
 uint64_t catalog_last_change(const struct catalog *c, uint64_t least_id);
+
+/* d: the last record of a database, which it still has at `index`. Returns zeros if it has no content, because
+ * a failed attempt to create or restore a database must not hide an earlier one. */
+struct catalog_removal catalog_removal_of(const struct wire_database *d, uint64_t index);
+/* Returns the dropped database that had this name last; zeros: none is known. c knows only the latest drops that
+ * it has applied itself, so this differs between nodes. */
+struct catalog_removal catalog_last_drop(const struct catalog *c, struct slice name);
 
 /* Apply a committed entry of kind WIRE_CMD_CATALOG. index: above c->index, which becomes equal to it.
  *   returns  0; otherwise nothing else has changed, and why has a text for the client: ERR_EXISTS,

@@ -9,6 +9,8 @@
 #include <rq/util/text.h>
 #include <stdio.h>
 
+#define NOTICE_BODY "{\"notice\":\"%s\"}"
+
 static const char too_many_text[] = "too many loads are in progress, try again";
 
 struct load_op {
@@ -20,6 +22,7 @@ struct load_op {
     struct api_database_plan plan; /* of a new database */
     struct slice database;  /* of the request, while the permission for plan.from is checked */
     struct api_past wanted; /* of a creation or a restore; without `at`, only its load */
+    struct err_text notice; /* see wanted.notice */
     struct api_turn turn;
 };
 
@@ -351,8 +354,11 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
     struct api_request *r = api_op_end(&op->op);
     const struct wire_failure f = {rc, outcome};
     api_catalog_fn *created = op->plan.created;
+    char body[sizeof(op->notice.text) + sizeof(NOTICE_BODY)] = "{}";
 
     (void)served_by;
+    if (op->notice.text[0] != '\0') /* it has no character that JSON escapes */
+        (void)snprintf(body, sizeof(body), NOTICE_BODY, op->notice.text);
     mem_free(op);
     if (rc && !wire_changed_nothing(outcome))
         reply_message(r, 500, f, "", why, ": the request may have succeeded nevertheless");
@@ -362,7 +368,7 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
         api_reply(r,
                   &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
                                       .content_type = API_TYPE_JSON,
-                                      .parts = {slice_str("{}")}});
+                                      .parts = {slice_str(body)}});
     else
         api_database_failed(r, f, why);
 }
@@ -432,6 +438,7 @@ void api_load_past(struct api_request *r, struct slice at, const struct node_ans
     past.load.database_id = found->rc ? 0 : found->database_id;
     past.load.done = creation_done;
     past.load.ctx = op;
+    past.notice = &op->notice;
     op->wanted = past;
     turn_take(op, &r->conn->api->databases.restores, past_begin);
 }

@@ -625,6 +625,10 @@ static int dropped_restore(struct tool *t, struct archive_restore_config config,
         return rc;
     subcommand_print(t->call, "The database %s was dropped after index %" PRIu64 ".\n",
                      t->options->database, d.named_index);
+    if (d.notice.text[0] != '\0')
+        subcommand_print(t->call, "%s\n", d.notice.text);
+    if (d.notice.text[0] != '\0' && t->call->json)
+        json_put_text(t->call->json, "notice", d.notice.text);
     config.database = slice_str("");
     config.database_id = d.id;
     config.target.kind = ARCHIVE_TARGET_INDEX;

@@ -239,6 +239,8 @@ static void rebuilt(void *ctx)
             WIRE_OUTCOME_NOT_EXECUTED, p->task.why.text);
         return;
     }
+    if (p->past.at.len == 0)
+        *p->past.notice = p->dropped.notice;
     wire_database_limits_inherit(ask.settings, p->past.given_limits, p->record.settings);
     if (ask.path.len == 0 && slice_equal_str(ask.database, p->record.name))
         ask.path = slice_str(p->record.path);

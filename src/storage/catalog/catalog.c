@@ -15,6 +15,7 @@
 
 enum { HEAD_BYTES = 20, FIRST_CAP = 16, POINTER_BYTES = sizeof(struct catalog_record *) };
 enum { HAS_LEASES = 1 << 30, HAS_MIGRATIONS = 1 << 29 };
+enum { DROPS_MAX = 1000 };
 
 void catalog_fini(struct catalog *c)
 {
@@ -22,6 +23,7 @@ void catalog_fini(struct catalog *c)
         mem_free(c->by_id[i]);
     mem_free(c->by_id);
     mem_free(c->by_name);
+    mem_free(c->drops.ring);
     catalog_leases_fini(&c->leases);
     catalog_migrations_fini(&c->migrations);
 }
@@ -241,6 +243,38 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
     return 0;
 }
 
+struct catalog_removal catalog_removal_of(const struct wire_database *d, uint64_t index)
+{
+    const bool is_in_trash = wire_database_is_in_trash(d);
+    struct catalog_removal r = {.id = d->id,
+                                .named_index = is_in_trash ? d->altered_index - 1 : index};
+
+    if (d->settings[WIRE_DATABASE_INCOMPLETE] && !is_in_trash)
+        return (struct catalog_removal){};
+    (void)text_copy(r.name, sizeof(r.name),
+                    slice_str(is_in_trash ? d->trash.former_name : d->name));
+    return r;
+}
+
+static void drop_remember(struct catalog_drops *drops, struct catalog_removal r)
+{
+    if (!drops->ring)
+        drops->ring = mem_must_zalloc(DROPS_MAX * sizeof(*drops->ring));
+    drops->ring[drops->total++ % DROPS_MAX] = r;
+}
+
+struct catalog_removal catalog_last_drop(const struct catalog *c, struct slice name)
+{
+    struct catalog_removal last = {};
+
+    for (size_t i = 0; i < c->drops.total && i < DROPS_MAX; i++) {
+        const struct catalog_removal *r = &c->drops.ring[i];
+        if (r->named_index > last.named_index && slice_equal_str(name, r->name))
+            last = *r;
+    }
+    return last;
+}
+
 int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
                   struct err_text *why)
 {
@@ -273,6 +307,7 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
         r->database.created_ns = cmd->wall_ns;
         record_link(c, r, change.name);
     } else if (change.operation == WIRE_CATALOG_DROP) {
+        drop_remember(&c->drops, catalog_removal_of(&r->database, index - 1));
         catalog_migrations_remove(&c->migrations, r->database.id);
         record_unlink(c, r);
         record_drop(c, r);
@@ -416,6 +451,8 @@ int catalog_merge(struct catalog *c, struct slice encoded, bool own)
     if (catalog_find_id(c, WIRE_DEFAULT_ID) && !catalog_find_id(&next, WIRE_DEFAULT_ID))
         (void)catalog_add_default(&next);
     records_adopt(c, &next, own);
+    next.drops = c->drops;
+    c->drops = (struct catalog_drops){};
     catalog_fini(c);
     *c = next;
     return 0;

@@ -1,6 +1,7 @@
 """A dropped database is restored by its name (docs/use/dropped-database.md)."""
 import contextlib
 import os
+import re
 import sqlite3
 
 import pytest
@@ -139,3 +140,55 @@ def test_a_gap_after_a_drop_may_hide_a_later_database(cluster):
         os.remove(path)
     status, _, error = cluster.run("backup", "restore", "-database", "a", node.flags[1], f"{cluster.root}/out")
     assert (status, "a later database with this name may be missing" in error) == (1, True), error
+
+
+def renamed_from_b(node):
+    call(node, "PATCH", "/b", {"name": "a"})
+
+
+def written_after_the_backup(node):
+    created(node, "a", "second")
+
+
+def never_written(node):
+    call(node, "PUT", "/a", status=201)
+    back_up(node)
+
+
+@pytest.mark.parametrize("successor", [renamed_from_b, written_after_the_backup, never_written])
+def test_an_earlier_database_does_not_stand_in_for_one_that_no_backup_has(cluster, successor):
+    node = start(cluster)
+    call(node, "DELETE", "/a")
+    back_up(node)
+    successor(node)
+    call(node, "DELETE", "/a")
+    for value in "xy":  # these replace all snapshots that have no grace period
+        write(node, "default", value)
+        back_up(node)
+    refusal = call(node, "POST", "/a/db/restore", status=400).text
+    call(node, "GET", "/a", status=404)
+    flags = re.search(r"`rqlited backup restore (.*) FILE FOLDER`", refusal)[1].split()
+    assert cluster.run("backup", "restore", *flags, node.flags[1], f"{cluster.root}/out")[0] == 0
+    with contextlib.closing(sqlite3.connect(f"{cluster.root}/out/a.sqlite")) as db:
+        assert db.execute("SELECT v FROM t").fetchall() == [("of a",)]
+
+
+def test_without_the_log_the_result_names_the_database_and_its_backup(cluster):
+    node = start(cluster)
+    notice = {name: rf"database {name} with the id {call(node, 'GET', f'/{name}').json()['id']}, created at 2\S+Z, as of index \d+ in the backup of 2\S+Z"
+              for name in "ab"}
+    shell(node, ".database drop a --yes", ".database drop b --yes", ".backup --now")
+    assert re.search(notice["a"], cluster.run("backup", "restore", "-database", "a", node.flags[1], f"{cluster.root}/out")[1])
+    assert re.search(notice["a"], shell(node, ".database restore a"))
+    assert re.search(notice["b"], call(node, "POST", "/b/db/restore").json()["notice"])
+
+
+def test_a_new_node_names_the_way_to_a_dropped_database(cluster):
+    node = start(cluster)
+    shell(node, ".database drop a --yes", ".backup --now")
+    flags = ["-auto-restore", node.flags[1], "-restore-database", "a"]
+    refused = cluster.node("refused", flags=flags).start()
+    refused.exits_with(1, "If it was dropped, give -restore-index")
+    assert 'older "default"' not in refused.tail()
+    index = re.search(r"  a, dropped after index (\d+)", cluster.run("backup", "list", node.flags[1])[1])[1]
+    assert state(cluster.start("new", flags=[*flags, "-restore-index", index]))["default"][0] == ["of a"]

@@ -70,10 +70,12 @@ export class DatabasesView {
 
   create() { this.askName('Create a database', 'Create', null, (name) => change('PUT', name)); }
 
-  restore() {
-    this.askName('Restore a dropped database', 'Restore',
+  async restore() {
+    let notice;
+    await this.askName('Restore a dropped database', 'Restore',
       h('p', {}, 'With the log archive it returns as it was at its drop; otherwise as in the last automatic backup that has it. The history of "default" lists the drops.'),
-      (name) => change('POST', `${name}/db/restore?timeout=2m`), 'Its name');
+      async (name) => { ({ notice } = JSON.parse(await text('POST', `/databases/${name}/db/restore?timeout=2m`))); }, 'Its name');
+    if (notice) await dialog('The database is restored', [h('p', {}, notice)]);
   }
 
   fork(from) {

@@ -96,6 +96,14 @@ void command_archive_restore(struct session *s, const char *name)
 
     (void)snprintf(path, sizeof(path), "databases/%s/db/restore?timeout=%lldms", name,
                    (long long)(s->requests.timeout_ms ? s->requests.timeout_ms : WAIT_MS));
-    if (post_and_wait(s, path) && !s->batch)
+    const struct client_reply *reply = post_and_wait(s, path);
+    if (!reply)
+        return;
+    if (!s->batch)
         (void)printf("The database %s was restored as the automatic backup last had it.\n", name);
+    if (!json_member(reply->json, "notice"))
+        return;
+    member_put(&s->text, "", reply->json, "notice");
+    (void)buf_append_byte(&s->text, '\n');
+    session_say(s);
 }

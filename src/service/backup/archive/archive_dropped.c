@@ -3,7 +3,10 @@
  *
  * A database is removed when it is dropped or moves to the trash. Only its last record counts, so one that
  * was renamed, or has returned from the trash, was not removed under its former name. The search goes back
- * from one manifest to the previous one, so a recent removal needs only the recent segments. */
+ * from one manifest to the previous one, so a recent removal needs only the recent segments.
+ *
+ * Without segments, a database can get the name and be dropped between two manifests. Only a node that has
+ * applied that drop knows of it, so the result also says which database it is. */
 #include "archive_int.h"
 
 #include <rq/catalog.h>
@@ -17,12 +20,11 @@ struct search {
     struct buf later_ids;
     uint64_t later_index;
     uint64_t gap_index; /* the end of the newest gap; 0: none was met */
+    /* The end of the newest stretch after a manifest without segments; 0: none was met. */
+    uint64_t unlogged_index;
+    uint64_t created_ms; /* of the result */
+    uint64_t backup_ms;  /* of its manifest, if that has no segments; else 0 */
 };
-
-static bool has_content(const struct wire_database *d)
-{
-    return !d->settings[WIRE_DATABASE_INCOMPLETE] || wire_database_is_in_trash(d);
-}
 
 static void ids_append(struct buf *ids, const struct catalog *c)
 {
@@ -41,25 +43,18 @@ static bool ids_contain(struct slice ids, uint64_t id)
     return false;
 }
 
-/* A failed attempt to create or restore a database must not hide the one with content. */
-static bool is_candidate(const struct archive_dropped *result, const struct wire_database *d)
-{
-    const char *name = wire_database_is_in_trash(d) ? d->trash.former_name : d->name;
-
-    return has_content(d) && slice_equal_str(result->name, name);
-}
-
-/* d: the last record of a database, which it still has at `index`. */
-static void candidate_note(struct archive_dropped *result, const struct wire_database *d,
+/* d: the last record of a database, which it still has at `index`. Returns true if it is the result now. */
+static bool candidate_note(struct archive_dropped *result, const struct wire_database *d,
                            uint64_t index)
 {
-    const uint64_t named_index = wire_database_is_in_trash(d) ? d->altered_index - 1 : index;
+    const struct catalog_removal r = catalog_removal_of(d, index);
 
-    if (named_index <= result->named_index)
-        return;
-    result->id = d->id;
-    result->named_index = named_index;
+    if (r.named_index <= result->named_index || !slice_equal_str(result->name, r.name))
+        return false;
+    result->id = r.id;
+    result->named_index = r.named_index;
     result->index = index;
+    return true;
 }
 
 void archive_dropped_init(struct archive_dropped *d, struct slice name,
@@ -73,8 +68,10 @@ void archive_dropped_init(struct archive_dropped *d, struct slice name,
     ids_append(&d->present_ids, present);
     uint32_t position = 0;
     for (const struct wire_database *x; (x = catalog_trash_next(present, &position));)
-        if (is_candidate(d, x))
-            candidate_note(d, x, 0);
+        (void)candidate_note(d, x, 0);
+    const struct catalog_removal known = catalog_last_drop(present, name);
+    d->known_id = known.id;
+    d->known_index = known.named_index;
 }
 
 void archive_dropped_fini(struct archive_dropped *d)
@@ -82,22 +79,30 @@ void archive_dropped_fini(struct archive_dropped *d)
     buf_fini(&d->present_ids);
 }
 
+static void record_note(struct search *s, const struct wire_database *d, uint64_t index,
+                        uint64_t backup_ms)
+{
+    if (!candidate_note(s->result, d, index))
+        return;
+    s->created_ms = archive_ms(d->created_ns);
+    s->backup_ms = backup_ms;
+}
+
 static void drop_note(struct catalog *c, struct catalog_record *r)
 {
-    const struct search *s = (struct search *)c;
-
-    if (is_candidate(s->result, &r->database))
-        candidate_note(s->result, &r->database, c->index - 1);
+    record_note((struct search *)c, &r->database, c->index - 1, 0);
 }
 
 /* Notes the databases of the catalog at `index` that nothing later has. */
-static void rest_note(const struct search *s, uint64_t index)
+static void rest_note(struct search *s, uint64_t index, uint64_t backup_ms)
 {
     for (uint32_t i = 0; i < s->catalog.count; i++) {
         const struct wire_database *d = &s->catalog.by_id[i]->database;
-        if (is_candidate(s->result, d) && d->id <= s->later_index &&
+        const struct catalog_removal r = catalog_removal_of(d, index);
+        /* The name is compared first, because the search of the ids is linear. */
+        if (slice_equal_str(s->result->name, r.name) && d->id <= s->later_index &&
             !ids_contain(buf_slice(&s->later_ids), d->id))
-            candidate_note(s->result, d, index);
+            record_note(s, d, index, backup_ms);
     }
 }
 
@@ -122,9 +127,11 @@ static int section_search(struct archive_access *a, const struct archive_listing
     if (rc == 0)
         rc = archive_segments_read(a, c, replay, why);
     if (rc == 0)
-        rest_note(s, max_u64(replay.to, archive_manifest_moment(m)));
+        rest_note(s, max_u64(replay.to, archive_manifest_moment(m)), has_log ? 0 : m->ms);
     if (has_log && reach < s->later_index)
         s->gap_index = max_u64(s->gap_index, s->later_index);
+    if (!has_log)
+        s->unlogged_index = max_u64(s->unlogged_index, s->later_index);
     catalog_fini(&s->catalog);
     buf_fini(&s->later_ids);
     s->later_ids = ids;
@@ -155,6 +162,35 @@ static int listing_await(struct archive_access *a, struct archive_listing *c,
     }
 }
 
+static int unsaved_refuse(const struct archive_dropped *d, struct err_text *why)
+{
+    char moment[48] = "";
+
+    if (d->index == d->named_index) /* in the trash, it has no name at its last moment */
+        (void)snprintf(moment, sizeof(moment), " -restore-index %" PRIu64, d->index);
+    return err_set(why, ERR_NOT_FOUND,
+                   "no backup has the last database with this name (id %" PRIu64
+                   ") under that name. There is an earlier one (id %" PRIu64
+                   "): to get it, run `rqlited backup restore -database %.*s%s FILE FOLDER`",
+                   d->known_id, d->id, (int)d->name.len, (const char *)d->name.data, moment);
+}
+
+static void notice_write(const struct search *s)
+{
+    struct archive_dropped *d = s->result;
+    char created[ARCHIVE_TIME_MAX], saved[ARCHIVE_TIME_MAX];
+
+    (void)err_set(&d->notice, 0,
+                  "This is the database %.*s with the id %" PRIu64
+                  ", created at %s, as of index %" PRIu64 "%s%s. "
+                  "Without the log archive, the backup cannot show later writes, or a later "
+                  "database with this name.",
+                  (int)d->name.len, (const char *)d->name.data, d->id,
+                  archive_time_text(s->created_ms, created), d->named_index,
+                  s->backup_ms ? " in the backup of " : "",
+                  s->backup_ms ? archive_time_text(s->backup_ms, saved) : "");
+}
+
 static int result_check(const struct search *s, struct err_text *why)
 {
     const struct archive_dropped *d = s->result;
@@ -167,13 +203,16 @@ static int result_check(const struct search *s, struct err_text *why)
                        "the last database with this name is still in the trash: bring it back with "
                        "`.database undelete %" PRIu64 "`",
                        d->id);
-    if (s->gap_index <= d->named_index)
-        return 0;
-    return err_set(why, ERR_NOT_FOUND,
-                   "it has a gap before the drop or after it, so the last writes or a later "
-                   "database with this name may be missing; to accept that, give `.database fork`, "
-                   "\"at\" or -restore-index the index %" PRIu64,
-                   d->named_index);
+    if (s->gap_index > d->named_index)
+        return err_set(
+            why, ERR_NOT_FOUND,
+            "it has a gap before the drop or after it, so the last writes or a later "
+            "database with this name may be missing; to accept that, give `.database fork`, "
+            "\"at\" or -restore-index the index %" PRIu64,
+            d->named_index);
+    if (d->known_id != d->id && d->known_index > d->named_index)
+        return unsaved_refuse(d, why);
+    return 0;
 }
 
 int archive_dropped_find(struct archive_access *a, struct archive_dropped *d, struct err_text *why)
@@ -197,5 +236,8 @@ int archive_dropped_find(struct archive_access *a, struct archive_dropped *d, st
     }
     buf_fini(&s.later_ids);
     mem_free(c.at);
-    return rc ? rc : result_check(&s, why);
+    rc = rc ? rc : result_check(&s, why);
+    if (rc == 0 && s.unlogged_index > d->named_index)
+        notice_write(&s);
+    return rc;
 }
