@@ -3270,7 +3270,12 @@ components:
         X-Rqlite-Error: {$ref: "#/components/headers/Error"}
         X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     InvalidMember:
-      description: The request is invalid. The response to an invalid body is empty.
+      description: The request is invalid. The text gives the reason.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/MembershipError"}
+        text/plain:
+          schema: {type: string}
       headers:
         X-Rqlite-Error: {$ref: "#/components/headers/Error"}
         X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}

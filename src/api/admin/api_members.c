@@ -111,7 +111,8 @@ static bool id_take(struct api_request *r, struct slice *id)
     if (rc == ERR_NOMEM)
         api_reply_error(r, 503, wire_refusal(rc), NULL);
     else if (rc != 0 || members != 1 || id->data == NULL)
-        api_refuse_empty(r, ERR_INVALID, true);
+        api_reply_error(r, 400, wire_refusal(ERR_INVALID),
+                        "the body must be {\"id\": \"name\"}, with the ID of a node in quotes");
     else
         return true;
     return false;

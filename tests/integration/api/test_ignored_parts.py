@@ -79,7 +79,9 @@ def test_a_value_that_would_be_lost_fails_its_statement(node, path, body, reason
     ("GET", "/nodes?ver=3", None, "ver must be"),
     ("POST", "/snapshot", '{"trailing_logs": 5}', "cannot have a body"),
     ("PUT", "/databases/new", '{"limits": {"size": 1000000, "size": 0}}', "repeated keys"),
-    ("DELETE", "/remove", '{"id": "x"}{"id": "y"}', "")])
+    ("DELETE", "/remove", '{"id": "x"}{"id": "y"}', "the body must be"),
+    ("POST", "/promote", "{}", "the body must be"),
+    ("POST", "/demote", '{"id": 3}', "the ID of a node in quotes")])
 def test_an_option_that_would_be_lost_is_refused(node, method, path, body, reason):
     check_refused(node, node.request(method, path, body), reason)
 
