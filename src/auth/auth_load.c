@@ -186,6 +186,11 @@ static int password_set(const struct auth *a, const struct json_value *entry, st
         return config_refuse(why, entry, "password",
                              "this user has an empty password, with which anyone could log in: "
                              "set \"password\" or \"token\"");
+    if (config_has_variable(json_field(entry, "password")))
+        return config_refuse(why, entry, "password",
+                             "this file has no variables, so anyone could guess this password: "
+                             "write the password itself or its bcrypt hash, or \\u0024 for a "
+                             "dollar sign that is part of it");
     if (password.len > 0 && strchr(config_text(entry, "username"), ':'))
         return config_refuse(why, entry, "username",
                              "a username with a colon cannot log in with a password: change it");

@@ -56,6 +56,9 @@ bool config_bool(const struct json_value *object, const char *key);
 int64_t config_number(const struct json_value *object, const char *key, int64_t otherwise);
 /* Returns the text of a string. */
 const char *config_string(const struct json_value *string);
+/* Returns true if the string is written as "$NAME" or contains "${…}", whether or not variables
+ * were replaced. string may be NULL. */
+bool config_has_variable(const struct json_value *string);
 /* Returns the line in which the value, or its key, begins. */
 uint32_t config_line(const struct json_value *v);
 

@@ -17,6 +17,7 @@ struct config_node {
     struct json_value value;   /* the text of a string is followed by a NUL */
     struct config_place place; /* of the key; of the value, if it has no key */
     int64_t number;            /* of an integer or a duration, after config_check */
+    bool has_variable;         /* see config_has_variable */
 };
 
 static inline const struct config_node *config_node_of(const struct json_value *v)

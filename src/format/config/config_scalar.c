@@ -78,6 +78,26 @@ static int variable_read(struct config_parser *p, const char **value)
     return 0;
 }
 
+/* source: a string as it stands between its quotes. A $NAME within other text does not count,
+ * because many passwords have one. */
+static bool has_variable(struct slice source)
+{
+    for (size_t at = 0; at + 1 < source.len; at++)
+        if (source.data[at] == '$' && source.data[at + 1] == '{')
+            return memchr(source.data + at, '}', source.len - at) != NULL;
+    if (!text_take(&source, "$") || source.len == 0 || source.data[0] <= '9')
+        return false;
+    for (size_t at = 0; at < source.len; at++)
+        if (!is_name_character(source.data[at]))
+            return false;
+    return true;
+}
+
+bool config_has_variable(const struct json_value *string)
+{
+    return string && config_node_of(string)->has_variable;
+}
+
 /* ---- strings --------------------------------------------------------------------------------- */
 
 static int string_refuse(const struct config_parser *p, int failure)
@@ -221,8 +241,12 @@ static int bare_variable_read(struct config_parser *p, struct json_value *v)
 int config_scalar_read(struct config_parser *p, struct json_value *v)
 {
     if (p->rest.len > 0 && p->rest.data[0] == '"') {
+        const uint8_t *source = p->rest.data + 1;
+        const int rc = string_read(p, p->variables != NULL, &v->text);
         v->kind = JSON_VALUE_STRING;
-        return string_read(p, p->variables != NULL, &v->text);
+        ((struct config_node *)v)->has_variable =
+            rc == 0 && has_variable(slice_of(source, (size_t)(p->rest.data - source) - 1));
+        return rc;
     }
     if (variable_begins(p, 0))
         return bare_variable_read(p, v);

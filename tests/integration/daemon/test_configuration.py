@@ -32,6 +32,9 @@ REFUSALS = {
     "unknown permission": ("-auth", [ANN | {"perms": ["Query"]}], 'line 6, column 7: unknown permission "Query": did you mean "query"?'),
     "unknown key of a user": ("-auth", [ANN | {"expires": 1}], 'line 8, column 5: unknown key "expires"'),
     "hash of htpasswd": ("-auth", [ANN | {"password": "{SHA}" + "A" * 27 + "="}], "line 4, column 5: password is a hash, but not bcrypt"),
+    "variable as password": ("-auth", [ANN | {"password": "${hunter2}"}], "line 4, column 5: this file has no variables"),
+    "variable without braces": ("-auth", [ANN | {"password": "$hunter2"}], "line 4, column 5: this file has no variables"),
+    "variable in a password": ("-auth", [ANN | {"password": "a-${PW:-hunter2}"}], "line 4, column 5: this file has no variables"),
     "colon": ("-auth", [ANN | {"username": "a:b"}], "line 3, column 5: a username with a colon cannot log in"),
     "comma": ("-auth", json.dumps([ANN])[:-1] + "\n,]", "line 2, column 1: JSON allows no comma before ]"),
     "misspelled encryption": ("-auto-backup", store(age_recipient_file="k"),
@@ -119,3 +122,11 @@ def test_the_empty_value_of_an_unset_variable_is_refused(cluster):
         status, _, errors = cluster.run(*command, folder)
         assert (status, "is empty: give it a value" in errors) == (2, True), errors
     assert not os.path.exists(folder)
+
+
+def test_a_password_can_have_dollar_signs(cluster):
+    written = {"${PW}": r"\u0024{PW}", "$PW": r"\u0024PW", "pa$word": "pa$word", "$ecret!": "$ecret!", "$1": "$1"}
+    users = ",".join(f'{{"username": "u{i}", "password": "{text}", "perms": ["query"]}}' for i, text in enumerate(written.values()))
+    node = cluster.start(flags=["-auth", saved(cluster, "users.json", f'[{users}, {{"username": "*", "perms": ["ready", "status"]}}]')])
+    for i, password in enumerate(written):
+        assert node.request("GET", "/db/query?q=SELECT+1", user=f"u{i}:{password}").status == 200, password
