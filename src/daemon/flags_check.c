@@ -5,7 +5,6 @@
 #include <rq/archive.h>
 #include <rq/cluster.h>
 #include <rq/http.h>
-#include <rq/util/mask.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>
 #include <strings.h>
@@ -69,26 +68,6 @@ static int check_extensions(const struct flags *f, bool (*path_exists)(const cha
         if (!path_exists(path))
             REFUSE(why, "extension path does not exist: %s", path);
     }
-    return 0;
-}
-
-/* Later errors would repeat the value, which may be the content of the file, with its secrets. */
-static int check_files(const struct flags *f, bool (*path_exists)(const char *path),
-                       struct err_text *why)
-{
-    const bool is_webhook = strstr(f->cdc_config, "://") && !strchr(f->cdc_config, '{');
-    const struct {
-        const char *name, *path;
-    } files[] = {{"auth", f->auth},
-                 {"auto-backup", f->auto_backup},
-                 {"auto-restore", f->auto_restore},
-                 {"cdc-config", is_webhook ? "" : f->cdc_config}};
-    char shown[1024];
-
-    for (size_t i = 0; path_exists && i < sizeof(files) / sizeof(files[0]); i++)
-        if (strcmp(mask_argument(files[i].path, shown, sizeof(shown)), files[i].path) != 0 &&
-            !path_exists(files[i].path))
-            REFUSE(why, "-%s needs the name of a file, not %.200s", files[i].name, shown);
     return 0;
 }
 
@@ -247,7 +226,7 @@ static int check_cluster(struct flags *f, struct err_text *why)
     return rc;
 }
 
-/* ---- 25–34 ----------------------------------------------------------------------------------- */
+/* ---- 25–35 ----------------------------------------------------------------------------------- */
 
 static int check_otlp(const struct flags *f, struct err_text *why)
 {
@@ -304,6 +283,45 @@ static int check_raft_port(const struct flags *f, struct err_text *why)
     return 0;
 }
 
+static bool cdc_names_file(const char *value)
+{
+    const bool is_webhook = strstr(value, "://") && !strchr(value, '{');
+
+    return !is_webhook && strcmp(value, "stdout") != 0 && strcmp(value, "stream") != 0;
+}
+
+/* A value that names no file may be a secret that belongs into the file, so nothing may repeat it. */
+static int check_files(struct flags *f, bool (*path_exists)(const char *path), struct err_text *why)
+{
+    const bool reads_disco_file = given(f->disco_mode) && !strchr(f->disco_config, '{');
+    const struct {
+        const char *name, *path;
+    } files[] = {{"auth", f->auth},
+                 {"auth-jwt-key-file", f->auth_jwt_key_file},
+                 {"node-secret-file", f->node_secret_file},
+                 {"auto-backup", f->auto_backup},
+                 {"cdc-config", cdc_names_file(f->cdc_config) ? f->cdc_config : ""},
+                 {"disco-config", reads_disco_file ? f->disco_config : ""},
+                 {"http-cert", f->http_cert},
+                 {"http-key", f->http_key},
+                 {"node-cert", f->node_cert},
+                 {"node-key", f->node_key},
+                 {"otlp-cert", f->otlp_cert},
+                 {"otlp-key", f->otlp_key}};
+
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
+        if (given(files[i].path) && !path_exists(files[i].path)) /* 35 */
+            REFUSE(why,
+                   "-%s: no such file: give the path of an existing file. The value is not shown, "
+                   "because it may be a secret",
+                   files[i].name);
+    /* A member that has its data starts without this file. */
+    f->lacks_restore_file = given(f->auto_restore) && !path_exists(f->auto_restore);
+    if (f->lacks_restore_file)
+        f->auto_restore = "<the value of -auto-restore>";
+    return 0;
+}
+
 int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct err_text *why)
 {
     if (f->dir[0] == '\0') /* 1 */
@@ -313,8 +331,6 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct e
                           domain[strcspn(domain, ":/*, ")] != '\0'))
         REFUSE(why, "-database-domain must be a name like db.example.com, without a port");
     int rc = check_extensions(f, path_exists, why); /* 2 */
-    if (rc == 0)
-        rc = check_files(f, path_exists, why);
     if (rc == 0)
         rc = check_pairs(f, why);
     if (rc != 0)
@@ -334,5 +350,7 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct e
         rc = check_otlp(f, why);
     if (rc == 0)
         rc = check_disco(f, why);
-    return rc != 0 ? rc : check_raft_port(f, why);
+    if (rc == 0)
+        rc = check_raft_port(f, why);
+    return rc == 0 && path_exists ? check_files(f, path_exists, why) : rc;
 }

@@ -7,6 +7,7 @@
 #include <rq/limits.h>
 #include <rq/platform.h>
 #include <rq/util/mask.h>
+#include <rq/util/text.h>
 
 #include <rq_commit.h>
 
@@ -33,11 +34,11 @@
 #define ARCH "unknown"
 #endif
 
-/* Another error than ENOENT is reported, with its reason, when the path is opened. */
+/* Other errors are reported, with its reason, when the path is opened. */
 bool runner_path_exists(const char *path)
 {
     struct stat st;
-    return stat(path, &st) == 0 || errno != ENOENT;
+    return stat(path, &st) == 0 || (errno != ENOENT && errno != ENAMETOOLONG && errno != ENOTDIR);
 }
 
 void runner_version_text(char *out, size_t cap)
@@ -60,8 +61,21 @@ int runner_log_options(const struct flags *f, struct env_uv_log *out, struct err
     return 0;
 }
 
+/* Returns the value of -auto-restore within args[i], or NULL. */
+static const char *restore_value_find(const char *const *args, size_t i)
+{
+    struct slice rest = slice_str(args[i]);
+
+    if (text_take(&rest, "-auto-restore=") || text_take(&rest, "--auto-restore="))
+        return (const char *)rest.data;
+    if (i > 0 && text_is_one_of(slice_str(args[i - 1]), "-auto-restore --auto-restore"))
+        return args[i];
+    return NULL;
+}
+
 /* Returns a copy of args for the log and for /debug, or NULL if memory is short. */
-static const char *const *args_mask(struct arena *arena, const char *const *args)
+static const char *const *args_mask(struct arena *arena, const struct flags *f,
+                                    const char *const *args)
 {
     char masked[FLAGS_JOIN_BYTES];
     size_t count = 0;
@@ -72,7 +86,12 @@ static const char *const *args_mask(struct arena *arena, const char *const *args
     if (!shown)
         return NULL;
     for (size_t i = 0; i < count; i++) {
-        (void)mask_argument(args[i], masked, sizeof(masked));
+        const char *hidden = f->lacks_restore_file ? restore_value_find(args, i) : NULL;
+        if (hidden)
+            (void)snprintf(masked, sizeof(masked), "%.*s%s", (int)(hidden - args[i]), args[i],
+                           f->auto_restore);
+        else
+            (void)mask_argument(args[i], masked, sizeof(masked));
         shown[i] = arena_dup(arena, masked, strlen(masked));
         if (!shown[i])
             return NULL;
@@ -131,7 +150,7 @@ int runner_init(struct runner *r, const struct flags *f, const char *const *args
 {
     *r = (struct runner){.status = 1};
     arena_init(&r->shown_args, SIZE_MAX / 4);
-    const char *const *shown = args_mask(&r->shown_args, args);
+    const char *const *shown = args_mask(&r->shown_args, f, args);
     r->config = (struct daemon_config){.flags = f,
                                        .version = RQ_VERSION,
                                        .working_dir = r->working_dir,

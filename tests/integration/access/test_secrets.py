@@ -108,3 +108,24 @@ def test_a_mount_shows_no_password_of_its_url(cluster, server):
     applications = node.request("GET", "/applications", user="al:hush_mount").text
     assert MARKER.findall(mount.log() + refused.log() + applications + pathlib.Path("/proc/self/mounts").read_text()) == []
     assert leaks(node, "al:hush_mount") == []
+
+
+def test_a_secret_in_place_of_a_file_is_not_repeated(cluster):
+    there = cluster.write_json("there.json", [])
+    others = {"-auth": [], "-auth-jwt-key-file": [], "-node-secret-file": [], "-auto-backup": [], "-auto-restore": [], "-cdc-config": [],
+              "-disco-config": ["-disco-mode=consul-kv"], "-http-key": ["-http-cert", there], "-node-key": ["-node-cert", there],
+              "-otlp-key": ["-otlp-cert", there, "-otlp-endpoint=localhost:1"]}
+    for flag, more in others.items():
+        for given in [flag, "host/h?token=hush"], [f"-{flag}=hush{'0' * 300}"]:
+            node = cluster.node(f"n{len(cluster.nodes)}", flags=[*more, *given]).start()
+            node.exits_with(1, f"{flag}>: not found" if flag == "-auto-restore" else f"{flag}: no such file")
+            assert "hush" not in node.log(), flag
+
+
+def test_a_member_does_not_show_a_missing_file_of_restores(cluster):
+    node = cluster.start()
+    assert node.request("POST", "/db/execute", ["CREATE TABLE t(v)"]).status == 200
+    node.terminate()
+    node.flags = ["-auto-restore", "hush"]
+    node.start().wait_ready()
+    assert "hush" not in node.log() + node.request("GET", "/status").text + node.request("GET", "/debug/vars").text

@@ -132,7 +132,7 @@ def test_bad_files(cluster):
     broken = cluster.credentials("broken.json", {"username": "bob", "perms": "all"})
     missing = ["-auth", os.path.join(cluster.root, "none.json")]
     for name, flags, message in [("broken", broken, "broken.json: line 1, column 22: perms must be an array"),
-                               ("missing", missing, "none.json: no such file or directory")]:
+                               ("missing", missing, "-auth: no such file")]:
         node = cluster.node(name, flags=flags).start()
         assert node.process.wait(20) == 1, f"exit status {node.process.returncode}"
         assert message in node.log(), f"the log does not contain {message!r}: {node.tail()}"

@@ -224,7 +224,7 @@ def test_options(cluster):
 def test_refusals(cluster):
     for i, (config, message, *flags) in enumerate([
             ("stdout", "non-voting", "-raft-non-voter"),  # O3.16
-            ("ftp://x", 'unsupported scheme "ftp"'), ("/none", "failed to create CDC config: open /none"),
+            ("ftp://x", 'unsupported scheme "ftp"'), ("/none", "-cdc-config: no such file"),
             ("http://[::x]/", "not a valid URL"),
             ({}, "endpoint is required"), ({"endpoint": "stdout", "table_filter": "a\\"}, "table_filter"),
             ({"endpoint": "stdout", "max_batch_delay": "soon"}, "max_batch_delay must be a duration")]):

@@ -246,7 +246,7 @@ def check_bad_starts(cluster, server, certificates):
         ("emptycert", ["-http-cert", os.devnull, "-http-key", server[1]], f"{os.devnull} is empty"),
         ("emptyca", ["-http-cert", server[0], "-http-key", server[1], "-http-verify-client", "-http-ca-cert", os.devnull],
          f"{os.devnull} is empty"),
-        ("nocert", ["-http-cert", missing, "-http-key", server[1]], "failed to start HTTP server: open"),
+        ("nocert", ["-http-cert", missing, "-http-key", server[1]], "-http-cert: no such file"),
         ("wrongkey", ["-http-cert", server[0], "-http-key", certificates.ca[1]],
          "failed to start HTTP server: private key: key values mismatch"),
         ("half", ["-http-cert", server[0]], "either both -http-cert and -http-key must be set, or neither"),

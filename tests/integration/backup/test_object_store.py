@@ -115,13 +115,12 @@ def test_files_refusals(cluster):
         (config(cluster, "b4", type="file", interval="1s", sub=dict(sub, dir="a")), "directory path must be absolute: a"),
         (config(cluster, "b5", type="file", interval="1s", sub=dict(sub, name="a/b")), "invalid file parameter: a/b"),
         (plain, f"failed to parse auto-backup file: {plain}: line 1, column 2: this is not valid JSON"),
-        ("/nowhere/b.json", "failed to read auto-backup file: /nowhere/b.json: not found"),
     ]
     restores = [
         (config(cluster, "r1", version=2, type="file", continue_on_failure=True, sub=sub), "invalid version"),
         (config(cluster, "r2", type="ftp", continue_on_failure=True, sub=sub), "unsupported storage type"),
         (plain, f"failed to create storage client: {plain}: line 1, column 2: this is not valid JSON"),
-        ("/nowhere/r.json", "failed to read auto-restore file: /nowhere/r.json: not found"),
+        ("/nowhere/r.json", "failed to read auto-restore file: <the value of -auto-restore>: not found"),
     ]
     for i, (path, message) in enumerate(backups):
         started(cluster, f"b{i}", "-auto-backup", path).exits_with(1, message)

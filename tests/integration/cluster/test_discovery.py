@@ -103,7 +103,7 @@ def test_bad_configurations(cluster):
     """§4.1, D4.7"""
     for mode, config, arguments in [
             ("dns", "{", "clustering failure: error reading DNS configuration: "),
-            ("consul-kv", "[]", "clustering failure: failed to start discovery service: create Consul config: "),
+            ("consul-kv", "[{}]", "clustering failure: failed to start discovery service: create Consul config: "),
             ("consul-kv", '{"address":"http://a:1"}', "create Consul config: -disco-config: line 1, column 2: address should not contain HTTP or HTTPS"),
             ("etcd-kv", '{"endpoints":7}', "clustering failure: failed to start discovery service: create etcd config: ")]:
         node = cluster.node(f"b{abs(hash((mode, config)))}", flags=["-disco-mode", mode, "-disco-config", config] +

@@ -143,7 +143,7 @@ def test_names(cluster, certs):
 def test_refused_at_start(cluster, certs):
     for flags, message in ((["-node-cert", certs.ca[0]], "either both -node-cert and -node-key must be set, or neither"),
                          (["-node-ca-cert", certs.ca[0]], "failed to create cluster client: "),
-                         (["-node-cert", "/nowhere.pem", "-node-key", certs.ca[1]], "failed to start node mux: ")):
+                         (["-node-cert", "/nowhere.pem", "-node-key", certs.ca[1]], "-node-cert: no such file")):
         node = cluster.node(f"bad{len(cluster.nodes)}", flags=flags).start()
         node.process.wait(20)
         assert node.process.returncode == 1, f"{flags}: {node.process.returncode} {node.log()}"

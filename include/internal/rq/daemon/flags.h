@@ -135,7 +135,8 @@ struct flags { /* texts are borrowed from argv, or static */
 #define FLAGS_FIELD_(kind, field, name, value) flags_type_##kind field;
     FLAGS_TABLE(FLAGS_FIELD_)
 #undef FLAGS_FIELD_
-    bool embedded; /* from flags_parse_embedded; then http_addr may be "": no HTTP */
+    bool embedded;           /* from flags_parse_embedded; then http_addr may be "": no HTTP */
+    bool lacks_restore_file; /* then auto_restore is a placeholder, which messages may show */
     bool reap_given, reap_read_only_given;
     bool queue_retry_given;        /* without -write-queue-retry there is no limit */
     bool snapshot_threshold_given; /* -raft-snap or -raft-snap-wal-size */
@@ -157,7 +158,7 @@ enum flags_outcome {
     FLAGS_MISSING, /* log the error, exit 1 */
 };
 
-/* Parses argv, without the program name. path_exists: used for -extensions-path; may be NULL. After
+/* Parses argv, without the program name. path_exists: for flags that name files; may be NULL. After
  * an error, why contains the text. */
 enum flags_outcome flags_parse(int argc, const char *const *argv,
                                bool (*path_exists)(const char *path), struct flags *out,
