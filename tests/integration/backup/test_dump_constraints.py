@@ -5,6 +5,7 @@ import sqlite3
 from integration.backup.test_dumps import database_file, load
 
 MANY = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3000) SELECT i, i FROM n"
+WIDE = f"CREATE TABLE t(a, b, {', '.join(f'c{i}' for i in range(1997))})"
 # The definition; the rows, which are inserted without its constraints; the cause, or None if the dump must load.
 CASES = [
     ("CREATE TABLE t(a UNIQUE, b)", "VALUES(1, 1), (1.0, 2)", "UNIQUE"),
@@ -29,6 +30,15 @@ CASES = [
     ("CREATE TABLE t(a ANY, b ANY, c INT AS (b)) STRICT", "VALUES(1, 'y')", "INT column t.c"),
     ("CREATE TABLE t(a ANY UNIQUE, b REAL) STRICT", "VALUES('1', 1), (1, NULL)", None),
     ("CREATE TABLE t(a INT, strict INT CHECK (a > 5))", "VALUES(1, 'y')", None),
+    ("CREATE TABLE t(a, b); CREATE INDEX i ON t(a, b ->> 0)", "VALUES(1, '[1]'), (NULL, 'no JSON')", "malformed JSON"),
+    ("CREATE TABLE t(a, b); CREATE INDEX i ON t(a) WHERE b ->> 0", "VALUES(1, 'no JSON')", "malformed JSON"),
+    ("CREATE TABLE t(a, b); CREATE INDEX i ON t(b ->> 0 DESC) WHERE a", "VALUES(1, '[1]'), (1, '[1]'), (0, 'no JSON')", None),
+    ("CREATE TABLE t(a, asc); CREATE UNIQUE INDEX i ON t(a + asc, a - asc ASC)", "VALUES(1, 2), (2, 1)", None),
+    ("CREATE TABLE t(a, asc); CREATE UNIQUE INDEX i ON t(a + asc)", "VALUES(1, 2), (2, 1)", "UNIQUE index i"),
+    (f"{WIDE}; CREATE UNIQUE INDEX i ON t(a + 1, b + 1) WHERE a", "VALUES(1, 1), (1, 2), (1, NULL), (1, NULL), (0, 0), (0, 0)", None),
+    (f"{WIDE}; CREATE UNIQUE INDEX i ON t(a + 1, a + b)", "VALUES(1, 2), (1, 2)", "UNIQUE index i"),
+    (f"{WIDE}; CREATE INDEX i ON t(a + 1, b ->> 0)", "VALUES(1, '[1]'), (1, '[1]')", None),
+    (f"{WIDE}; CREATE INDEX i ON t(a + 1, b ->> 0)", "VALUES(1, '[1]'), (NULL, 'no JSON')", "malformed JSON"),
 ]
 
 
@@ -44,8 +54,8 @@ def sqlite_keeps_all(definition, rows):
     with contextlib.closing(sqlite3.connect(":memory:")) as db:
         db.executescript(f"{definition}\n; PRAGMA ignore_check_constraints = ON;")
         try:
-            db.execute(f"INSERT OR ABORT INTO t {rows}")
-        except sqlite3.IntegrityError:
+            db.execute(f"INSERT OR ABORT INTO t{'(a, b)' if WIDE in definition else ''} {rows}")
+        except (sqlite3.IntegrityError, sqlite3.OperationalError):
             return False
         return True
 
@@ -66,3 +76,12 @@ def test_a_dump_loads_or_names_the_violated_constraint(cluster):
             assert load(node, database_file(cluster, "CREATE TABLE other(v)")) is None
             assert load(node, dump.body) is None, definition
             assert node.rows("SELECT count(*) FROM t") == count, definition
+
+
+def test_a_table_without_rowid_is_not_read_from_an_index(cluster):
+    node = cluster.start()
+    content = database_file(cluster, """CREATE TABLE t(a PRIMARY KEY, b) WITHOUT ROWID; INSERT INTO t VALUES(1, 2), (3, 4);
+        CREATE INDEX i ON t(b) WHERE b > 2; PRAGMA writable_schema = ON;
+        UPDATE sqlite_schema SET sql = 'CREATE INDEX i ON t(b)' WHERE name = 'i';""")
+    assert load(node, content, "/db/load?no_integrity_check") is None
+    assert node.request("GET", "/db/backup?fmt=sql").text.count("INSERT INTO") == 2

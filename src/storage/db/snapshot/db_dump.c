@@ -350,10 +350,10 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
     if (rc == 0 && (!d->insert || !columns || sqlite3_str_errcode(checked_list)))
         rc = sqlite_failure(d, SQLITE_NOMEM, why);
     char *checked = sqlite3_str_finish(checked_list);
-    if (rc == 0) /* with an index the rows would be in the order of the index */
-        rc = prepare(d, &d->rows, why, "SELECT %s%s%s%s FROM \"%w\" NOT INDEXED",
-                     d->insert_rowid ? rowid : "", d->insert_rowid ? "," : "", columns,
-                     checked ? checked : "", table);
+    if (rc == 0)
+        rc = prepare(d, &d->rows, why, "SELECT %s%s%s%s FROM %s", d->insert_rowid ? rowid : "",
+                     d->insert_rowid ? "," : "", columns, checked ? checked : "",
+                     db_dump_check_source(d->check));
     sqlite3_free(columns);
     sqlite3_free(checked);
     d->value_count = sqlite3_column_count(d->rows);

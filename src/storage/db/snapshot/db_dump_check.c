@@ -2,7 +2,10 @@
  *
  * An index cannot show that its keys are unique, because it may lack rows. Sorting the keys can, but takes
  * longer than the dump. So each key is hashed as its row passes, in such a way that equal keys have equal
- * hashes. SQLite sorts them only if a hash repeats, or if there is no memory for all hashes. */
+ * hashes. The expressions of all indexes are computed in the same pass, because CREATE INDEX will compute them.
+ *
+ * If that pass cannot decide, a query for the one index does: if a hash repeats, if there is no memory for all
+ * hashes, or if the rows have no room for more columns. */
 #include "db_dump_check.h"
 
 #include "db_int.h"
@@ -11,6 +14,7 @@
 
 enum { GROUPS = 64, GROUP_MIN = 16, PROBES_MAX = 256, HASHES_MAX = 8 * 1024 * 1024 };
 enum { ANY_TYPE = 0xff };
+enum { INDEX_NAME = 1, INDEX_UNIQUE, INDEX_ORIGIN, INDEX_PARTIAL }; /* in PRAGMA index_list */
 enum {
     PART_NUMBER = 1,
     PART_DESCENDING = 3,
@@ -40,27 +44,31 @@ struct group {
     size_t count, cap;
 };
 
-struct unique_key {
-    struct unique_key *next;
+/* Of an index that is unique, is partial or has expressions. */
+struct key {
+    struct key *next;
     const char *index;
+    bool is_unique;
     struct key_part *parts;
     int part_count;
-    int condition_position; /* of the WHERE of a partial index; -1: none */
-    char *sort_sql;         /* it returns a row if two keys are equal */
-    bool needs_sort;
+    char *terms;            /* the parts as the result of a query */
+    struct slice where;     /* of a partial index; else "1" */
+    int condition_position; /* of that WHERE; -1: none */
+    bool needs_query;
     struct group groups[GROUPS]; /* by the high bits of a hash */
 };
 
 struct db_dump_check {
     sqlite3 *conn;
     const char *table;
+    char *source; /* see db_dump_check_source */
     struct arena arena;
     struct column *columns; /* all of the table, by their number */
     int column_count;
     struct column *limited; /* those that may not have all types */
     int limited_count;
     int next_position;
-    struct unique_key *keys;
+    struct key *keys;
     size_t hashes_cap; /* of all groups */
     struct err_text finding;
 };
@@ -69,11 +77,12 @@ void db_dump_check_free(struct db_dump_check *c)
 {
     if (!c)
         return;
-    for (const struct unique_key *k = c->keys; k; k = k->next) {
-        sqlite3_free(k->sort_sql);
+    for (const struct key *k = c->keys; k; k = k->next) {
+        sqlite3_free(k->terms);
         for (const struct group *g = k->groups; g < k->groups + GROUPS; g++)
             mem_free(g->hashes);
     }
+    sqlite3_free(c->source);
     arena_fini(&c->arena);
     mem_free(c);
 }
@@ -83,13 +92,21 @@ const char *db_dump_check_finding(const struct db_dump_check *c)
     return c->finding.text;
 }
 
+const char *db_dump_check_source(const struct db_dump_check *c)
+{
+    return c->source;
+}
+
 /* ---- the schema ------------------------------------------------------------------------------ */
 
-/* format: for sqlite3_mprintf, with one name. */
-static int prepare(const struct db_dump_check *c, const char *format, const char *name,
-                   sqlite3_stmt **out)
+/* format: as for sqlite3_mprintf. */
+static int prepare(const struct db_dump_check *c, sqlite3_stmt **out, const char *format, ...)
 {
-    char *sql = sqlite3_mprintf(format, name);
+    va_list args;
+
+    va_start(args, format);
+    char *sql = sqlite3_vmprintf(format, args);
+    va_end(args);
     const int rc = sql ? sqlite3_prepare_v2(c->conn, sql, -1, out, NULL) : SQLITE_NOMEM;
 
     sqlite3_free(sql);
@@ -166,22 +183,22 @@ static int column_add(struct db_dump_check *c, sqlite3_stmt *s, bool is_strict, 
 }
 
 /* The options of a table follow its last parenthesis. */
-static bool is_strict_table(const char *definition)
+static bool has_option(const char *definition, const char *word)
 {
     struct sql_tokens t;
-    bool is_strict = false;
+    bool is_found = false;
 
     sql_tokens_init(&t, slice_str(definition));
     for (struct sql_token x; (x = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
-        is_strict = !slice_equal_str(x.text, ")") && (is_strict || sql_token_is(x, "STRICT"));
-    return is_strict;
+        is_found = !slice_equal_str(x.text, ")") && (is_found || sql_token_is(x, word));
+    return is_found;
 }
 
 static int columns_read(struct db_dump_check *c, bool is_strict, sqlite3_str *more)
 {
     sqlite3_stmt *s = NULL;
     size_t count = 0;
-    int rc = prepare(c, "PRAGMA table_xinfo(%Q)", c->table, &s);
+    int rc = prepare(c, &s, "PRAGMA table_xinfo(%Q)", c->table);
 
     while (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
         count++;
@@ -202,20 +219,30 @@ static int columns_read(struct db_dump_check *c, bool is_strict, sqlite3_str *mo
     return finish(s, rc);
 }
 
-/* Takes the next term of the list in a CREATE INDEX, and the comma or parenthesis after it. */
-static struct slice term_take(struct sql_tokens *t, bool is_descending)
+static bool is_expression(const struct db_dump_check *c, struct slice text)
+{
+    sqlite3_stmt *s = NULL;
+    const int rc = prepare(c, &s, "SELECT (%.*s) FROM \"%w\"", (int)text.len, text.data, c->table);
+
+    return finish(s, rc) != SQLITE_ERROR;
+}
+
+/* Takes the next term of the list in a CREATE INDEX, and the comma or parenthesis after it. A final ASC can
+ * also be a name, which only SQLite can tell. */
+static struct slice term_take(const struct db_dump_check *c, struct sql_tokens *t,
+                              bool is_descending)
 {
     struct slice term = sql_tokens_until(t, ",");
     const struct sql_token last = sql_last_token(term);
 
     (void)sql_tokens_next(t);
-    if (is_descending || sql_token_is(last, "ASC"))
+    if (is_descending || (sql_token_is(last, "ASC") && !is_expression(c, term)))
         term.len -= last.text.len;
     return term;
 }
 
 /* Appends a part of a key as the INSERT will store it. */
-static void sort_term_put(const struct column *column, sqlite3_str *terms)
+static void stored_term_put(const struct column *column, sqlite3_str *terms)
 {
     static const char *const formats[] = {
         [AFFINITY_NONE] = "\"%w\"",
@@ -228,40 +255,40 @@ static void sort_term_put(const struct column *column, sqlite3_str *terms)
 
 struct key_texts {
     struct sql_tokens definition; /* at the next term */
-    struct slice where;           /* of a partial index; else "1" */
     sqlite3_str *more;            /* see db_dump_check_begin */
-    sqlite3_str *terms, *filter;  /* of sort_sql */
+    sqlite3_str *terms;
 };
 
-/* The expression of a partial index may fail for the rows that are not in it. */
-static void expression_put(const struct key_texts *t, struct slice term, sqlite3_str *out)
+/* Adds an expression to the query for the rows, and returns its position. That of a partial index may fail for
+ * the rows that are not in the index. */
+static int expression_select(struct db_dump_check *c, struct key *k, struct slice expression,
+                             sqlite3_str *more)
 {
-    sqlite3_str_appendf(out, "CASE WHEN %.*s THEN %.*s END", (int)t->where.len, t->where.data,
-                        (int)term.len, term.data);
+    if (c->next_position >= sqlite3_limit(c->conn, SQLITE_LIMIT_COLUMN, -1)) {
+        k->needs_query = true;
+        return -1;
+    }
+    sqlite3_str_appendf(more, ",CASE WHEN %.*s THEN %.*s END", (int)k->where.len, k->where.data,
+                        (int)expression.len, expression.data);
+    return c->next_position++;
 }
 
 /* s: at a row of PRAGMA index_xinfo. */
-static void key_part_add(struct db_dump_check *c, struct unique_key *k, sqlite3_stmt *s,
+static void key_part_add(struct db_dump_check *c, struct key *k, sqlite3_stmt *s,
                          struct key_texts *t)
 {
     const int number = sqlite3_column_int(s, PART_NUMBER);
     const char *collation = text_of(s, PART_COLLATION);
-    const struct slice term = term_take(&t->definition, sqlite3_column_int(s, PART_DESCENDING));
+    const struct slice term = term_take(c, &t->definition, sqlite3_column_int(s, PART_DESCENDING));
     struct key_part *p = &k->parts[k->part_count++];
 
     sqlite3_str_appendall(t->terms, k->part_count > 1 ? ",(" : "(");
     if (number >= 0 && number < c->column_count) {
         p->column = c->columns[number];
-        sort_term_put(&p->column, t->terms);
-        sqlite3_str_appendf(t->filter, " AND \"%w\" NOTNULL", p->column.name);
+        stored_term_put(&p->column, t->terms);
     } else {
-        p->column = (struct column){.position = c->next_position++};
-        sqlite3_str_appendall(t->more, ",");
-        expression_put(t, term, t->more);
+        p->column = (struct column){.position = expression_select(c, k, term, t->more)};
         sqlite3_str_append(t->terms, (const char *)term.data, (int)term.len);
-        sqlite3_str_appendall(t->filter, " AND ");
-        expression_put(t, term, t->filter);
-        sqlite3_str_appendall(t->filter, " NOTNULL");
     }
     sqlite3_str_appendf(t->terms, ") COLLATE \"%w\"", collation);
     p->collation = COLLATION_OTHER;
@@ -269,17 +296,16 @@ static void key_part_add(struct db_dump_check *c, struct unique_key *k, sqlite3_
         p->collation = COLLATION_BINARY;
     else if (is_like(collation, "NOCASE") || is_like(collation, "RTRIM"))
         p->collation = COLLATION_BUILT_IN;
-    k->needs_sort |= p->collation == COLLATION_OTHER;
+    k->needs_query |= k->is_unique && p->collation == COLLATION_OTHER;
 }
 
-/* parts: PRAGMA index_xinfo, whose first `count` rows are the key. definition: may be empty if the index has
- * neither expressions nor a WHERE. */
+/* parts: PRAGMA index_xinfo, whose first `count` rows are the key. definition: in c->arena; may be empty if the
+ * index has neither expressions nor a WHERE. */
 static int key_read(struct db_dump_check *c, sqlite3_stmt *parts, size_t count,
                     const char *definition, sqlite3_str *more)
 {
-    struct unique_key *k = c->keys;
-    struct key_texts t = {
-        .more = more, .terms = sqlite3_str_new(c->conn), .filter = sqlite3_str_new(c->conn)};
+    struct key *k = c->keys;
+    struct key_texts t = {.more = more, .terms = sqlite3_str_new(c->conn)};
     struct sql_token token;
 
     sql_tokens_init(&t.definition, slice_str(definition));
@@ -290,76 +316,85 @@ static int key_read(struct db_dump_check *c, sqlite3_stmt *parts, size_t count,
     (void)sql_tokens_until(&rest, NULL);
     (void)sql_tokens_next(&rest); /* the end of the list */
     const bool is_partial = sql_tokens_take(&rest, "WHERE");
-    const struct slice where = is_partial ? sql_tokens_until(&rest, NULL) : slice_str("1");
-    t.where = where;
+    k->where = is_partial ? sql_tokens_until(&rest, NULL) : slice_str("1");
+    k->condition_position = is_partial ? expression_select(c, k, slice_str("1"), more) : -1;
     for (; count > 0 && sqlite3_step(parts) == SQLITE_ROW; count--)
         key_part_add(c, k, parts, &t);
-    if (is_partial) {
-        k->condition_position = c->next_position++;
-        sqlite3_str_appendf(more, ",iif(%.*s,1,0)", (int)where.len, where.data);
-        sqlite3_str_appendf(t.filter, " AND (%.*s)", (int)where.len, where.data);
-    }
-    char *terms = sqlite3_str_finish(t.terms), *filter = sqlite3_str_finish(t.filter);
-    if (terms && filter)
-        k->sort_sql = sqlite3_mprintf(
-            "SELECT 1 FROM \"%w\" NOT INDEXED WHERE 1%s GROUP BY %s HAVING count(*)>1", c->table,
-            filter, terms);
-    sqlite3_free(terms);
-    sqlite3_free(filter);
-    return k->sort_sql ? SQLITE_OK : SQLITE_NOMEM;
+    k->terms = sqlite3_str_finish(t.terms);
+    return k->terms ? SQLITE_OK : SQLITE_NOMEM;
 }
 
-/* Adds the key of the index at this row of PRAGMA index_list. Its definition is only read if necessary,
- * because that scans the schema. */
+/* Reads it only if it is needed, because that scans the schema. */
+static int definition_read(struct db_dump_check *c, const char *index, const char **out)
+{
+    sqlite3_stmt *s = NULL;
+    int rc = prepare(c, &s, "SELECT sql FROM sqlite_schema WHERE type='index' AND name=%Q", index);
+
+    if (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
+        *out = text_keep(c, s, 0);
+    return finish(s, *out ? rc : SQLITE_NOMEM);
+}
+
+/* Adds the key of the index at this row of PRAGMA index_list, unless no row can fail for it. */
 static int key_add(struct db_dump_check *c, sqlite3_stmt *listed, sqlite3_str *more)
 {
-    enum { AT_NAME = 1, AT_PARTIAL = 4 };
-    struct unique_key *k = arena_alloc(&c->arena, sizeof(*k));
-    const char *index = text_keep(c, listed, AT_NAME);
-    bool needs_definition = sqlite3_column_int(listed, AT_PARTIAL);
-    sqlite3_stmt *parts = NULL, *s = NULL;
+    const bool is_unique = sqlite3_column_int(listed, INDEX_UNIQUE);
+    bool has_expressions = sqlite3_column_int(listed, INDEX_PARTIAL);
+    const char *definition = "";
+    sqlite3_stmt *parts = NULL;
     size_t count = 0;
 
-    if (!k || !index)
-        return SQLITE_NOMEM;
-    *k = (struct unique_key){.next = c->keys, .index = index, .condition_position = -1};
-    c->keys = k;
-    int rc = prepare(c, "PRAGMA index_xinfo(%Q)", index, &parts);
+    int rc = prepare(c, &parts, "PRAGMA index_xinfo(%Q)", text_of(listed, INDEX_NAME));
     for (; rc == SQLITE_OK && sqlite3_step(parts) == SQLITE_ROW &&
            sqlite3_column_int(parts, PART_IS_KEY);
          count++)
-        needs_definition |= sqlite3_column_int(parts, PART_NUMBER) < 0;
+        has_expressions |= sqlite3_column_int(parts, PART_NUMBER) < 0;
     if (rc == SQLITE_OK)
         rc = sqlite3_reset(parts);
-    k->parts = arena_alloc(&c->arena, count * sizeof(*k->parts));
-    if (!k->parts)
+    if (rc != SQLITE_OK || (!is_unique && !has_expressions))
+        return finish(parts, rc);
+    struct key *k = arena_alloc(&c->arena, sizeof(*k));
+    if (!k)
+        return finish(parts, SQLITE_NOMEM);
+    *k = (struct key){.next = c->keys,
+                      .index = text_keep(c, listed, INDEX_NAME),
+                      .is_unique = is_unique,
+                      .parts = arena_alloc(&c->arena, count * sizeof(*k->parts))};
+    c->keys = k;
+    if (!k->index || !k->parts)
         rc = SQLITE_NOMEM;
-    if (rc == SQLITE_OK && needs_definition)
-        rc = prepare(c, "SELECT sql FROM sqlite_schema WHERE type='index' AND name=%Q", index, &s);
+    if (rc == SQLITE_OK && has_expressions)
+        rc = definition_read(c, k->index, &definition);
     if (rc == SQLITE_OK)
-        rc = key_read(c, parts, count, s && sqlite3_step(s) == SQLITE_ROW ? text_of(s, 0) : "",
-                      more);
-    return finish(parts, finish(s, rc));
+        rc = key_read(c, parts, count, definition, more);
+    return finish(parts, rc);
 }
 
 int db_dump_check_begin(sqlite3 *conn, struct db_dump_table table, sqlite3_str *more,
                         struct db_dump_check **out)
 {
-    enum { AT_UNIQUE = 2 };
     struct db_dump_check *c = *out = mem_zalloc(sizeof(*c));
+    const bool has_rowid = !has_option(table.definition, "WITHOUT");
     sqlite3_stmt *s = NULL;
 
     if (!c)
         return SQLITE_NOMEM;
     *c = (struct db_dump_check){.conn = conn, .table = table.name, .next_position = table.first};
     arena_init(&c->arena, LIMIT_ENTRY_BYTES);
-    int rc = columns_read(c, is_strict_table(table.definition), more);
+    if (has_rowid)
+        c->source = sqlite3_mprintf("\"%w\" NOT INDEXED", table.name);
+    int rc = columns_read(c, has_option(table.definition, "STRICT"), more);
     if (rc == SQLITE_OK)
-        rc = prepare(c, "PRAGMA index_list(%Q)", table.name, &s);
-    while (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
-        if (sqlite3_column_int(s, AT_UNIQUE))
-            rc = key_add(c, s, more);
-    return finish(s, rc);
+        rc = prepare(c, &s, "PRAGMA index_list(%Q)", table.name);
+    while (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW) {
+        /* SQLite ignores NOT INDEXED for a table without a rowid. */
+        if (!c->source && !has_rowid && strcmp(text_of(s, INDEX_ORIGIN), "pk") == 0)
+            c->source =
+                sqlite3_mprintf("\"%w\" INDEXED BY \"%w\"", table.name, text_of(s, INDEX_NAME));
+        rc = key_add(c, s, more);
+    }
+    rc = finish(s, rc);
+    return rc == SQLITE_OK && !c->source ? SQLITE_NOMEM : rc;
 }
 
 /* ---- hashes ---------------------------------------------------------------------------------- */
@@ -397,17 +432,23 @@ static bool slot_fill(uint64_t *slots, size_t size, uint64_t hash)
     return false;
 }
 
-/* Returns false if a hash repeats, or if that is not known. */
-static bool group_is_distinct(const struct group *g)
+/* Returns false if a hash repeats, or if that is not known. The groups share one set, because new memory costs
+ * more than the comparison. */
+static bool hashes_are_distinct(const struct key *k)
 {
-    if (g->count < 2)
-        return true;
-    const size_t size = 4 * g->cap;
-    uint64_t *slots = mem_zalloc(size * sizeof(*slots));
-    bool is_distinct = slots != NULL;
+    size_t size = 0;
 
-    for (size_t i = 0; is_distinct && i < g->count; i++)
-        is_distinct = slot_fill(slots, size, g->hashes[i]);
+    for (const struct group *g = k->groups; g < k->groups + GROUPS; g++)
+        size = max_u64(size, 4 * g->cap);
+    if (size == 0)
+        return true;
+    uint64_t *slots = mem_alloc(size * sizeof(*slots));
+    bool is_distinct = slots != NULL;
+    for (const struct group *g = k->groups; is_distinct && g < k->groups + GROUPS; g++) {
+        memset(slots, 0, size * sizeof(*slots));
+        for (size_t i = 0; is_distinct && i < g->count; i++)
+            is_distinct = slot_fill(slots, size, g->hashes[i]);
+    }
     mem_free(slots);
     return is_distinct;
 }
@@ -478,7 +519,7 @@ static uint64_t part_hash(uint64_t seed, const struct key_part *p, sqlite3_value
 }
 
 /* Returns 0 if the row cannot conflict with another one. */
-static uint64_t key_hash(const struct unique_key *k, sqlite3_value *const *row)
+static uint64_t key_hash(const struct key *k, sqlite3_value *const *row)
 {
     uint64_t hash = 0;
 
@@ -508,31 +549,61 @@ int db_dump_check_row(struct db_dump_check *c, sqlite3_value *const *row)
                       x->name);
         return SQLITE_CONSTRAINT;
     }
-    for (struct unique_key *k = c->keys; k; k = k->next) {
-        const uint64_t hash = k->needs_sort ? 0 : key_hash(k, row);
+    for (struct key *k = c->keys; k; k = k->next) {
+        const uint64_t hash = k->needs_query || !k->is_unique ? 0 : key_hash(k, row);
         if (hash != 0)
-            k->needs_sort = !group_add(c, &k->groups[hash / (UINT64_MAX / GROUPS + 1)], hash);
+            k->needs_query = !group_add(c, &k->groups[hash / (UINT64_MAX / GROUPS + 1)], hash);
     }
     return SQLITE_OK;
+}
+
+/* A unique key gives only the values that repeat, any other key gives all. */
+static int key_query_prepare(const struct db_dump_check *c, const struct key *k, sqlite3_stmt **out)
+{
+    sqlite3_str *text = sqlite3_str_new(c->conn);
+
+    sqlite3_str_appendf(text, "SELECT %s FROM %s WHERE %.*s", k->terms, c->source,
+                        (int)k->where.len, k->where.data);
+    if (k->is_unique) {
+        for (int i = 1; i <= k->part_count; i++)
+            sqlite3_str_appendf(text, "%s%d", i > 1 ? "," : " GROUP BY ", i);
+        sqlite3_str_appendall(text, " HAVING count(*)>1");
+    }
+    char *sql = sqlite3_str_finish(text);
+    const int rc = sql ? sqlite3_prepare_v2(c->conn, sql, -1, out, NULL) : SQLITE_NOMEM;
+    sqlite3_free(sql);
+    return rc;
+}
+
+static bool has_null(sqlite3_stmt *s)
+{
+    for (int i = 0; i < sqlite3_column_count(s); i++)
+        if (sqlite3_column_type(s, i) == SQLITE_NULL)
+            return true;
+    return false;
+}
+
+static int key_query(struct db_dump_check *c, const struct key *k)
+{
+    sqlite3_stmt *s = NULL;
+    int rc = key_query_prepare(c, k, &s);
+
+    while (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW)
+        if (k->is_unique && !has_null(s))
+            rc = err_set(&c->finding, SQLITE_CONSTRAINT,
+                         "two rows have the same key in the UNIQUE index %s", k->index);
+    rc = finish(s, rc);
+    if (rc == SQLITE_ERROR)
+        rc = err_set(&c->finding, SQLITE_CONSTRAINT, "%s", sqlite3_errmsg(c->conn));
+    return rc;
 }
 
 int db_dump_check_end(struct db_dump_check *c)
 {
     int rc = SQLITE_OK;
 
-    for (struct unique_key *k = c->keys; rc == SQLITE_OK && k; k = k->next) {
-        sqlite3_stmt *s = NULL;
-        for (const struct group *g = k->groups; !k->needs_sort && g < k->groups + GROUPS; g++)
-            k->needs_sort = !group_is_distinct(g);
-        if (!k->needs_sort)
-            continue;
-        rc = sqlite3_prepare_v2(c->conn, k->sort_sql, -1, &s, NULL);
-        if (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW) {
-            (void)err_set(&c->finding, 0, "two rows have the same key in the UNIQUE index %s",
-                          k->index);
-            rc = SQLITE_CONSTRAINT;
-        }
-        rc = finish(s, rc);
-    }
+    for (const struct key *k = c->keys; rc == SQLITE_OK && k; k = k->next)
+        if (k->needs_query || !hashes_are_distinct(k))
+            rc = key_query(c, k);
     return rc;
 }

@@ -1,6 +1,6 @@
-/* db_dump_check.h — finds the rows of a table whose INSERT would fail when a dump is loaded, or which an ON
- * CONFLICT clause would omit or change. A file that was loaded without a check, or the pages of a program, can
- * have such rows. No PRAGMA switches NOT NULL, STRICT or UNIQUE off.
+/* db_dump_check.h — finds the rows of a table whose INSERT or CREATE INDEX would fail when a dump is loaded, or
+ * which an ON CONFLICT clause would omit or change. A file that was loaded without a check, or the pages of a
+ * program, can have such rows. No PRAGMA switches NOT NULL, STRICT or UNIQUE off.
  *
  * The functions return a result code of SQLite. With SQLITE_CONSTRAINT, db_dump_check_finding has the cause;
  * otherwise the connection has it. */
@@ -21,6 +21,8 @@ struct db_dump_table {
  * comma. *out must be freed also after an error. */
 int db_dump_check_begin(sqlite3 *conn, struct db_dump_table table, sqlite3_str *more,
                         struct db_dump_check **out);
+/* Returns the table for the FROM of that query, such that no index supplies its rows, values or order. */
+const char *db_dump_check_source(const struct db_dump_check *c);
 /* Call it for each row after its values were used, because it may convert them. */
 int db_dump_check_row(struct db_dump_check *c, sqlite3_value *const *row);
 int db_dump_check_end(struct db_dump_check *c); /* after the last row */
