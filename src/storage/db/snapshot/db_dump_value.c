@@ -71,6 +71,27 @@ static bool is_plain(struct slice text)
                              !memchr(text.data, '\r', text.len) && utf8_valid(text));
 }
 
+/* Most texts are short, and have only printable ASCII without quotes. Writes such a text in one
+ * pass, or returns false and writes nothing. */
+static bool put_simple(struct slice text, struct buf *out)
+{
+    uint8_t *to = text.len <= CHUNK_BYTES ? buf_reserve(out, text.len + 2) : NULL;
+    uint8_t unusual = 0;
+
+    if (!to)
+        return false;
+    for (size_t i = 0; i < text.len; i++) {
+        const uint8_t c = text.data[i];
+        unusual |= ((int8_t)c < ' ') | (c == '\'');
+        to[i + 1] = c;
+    }
+    if (unusual)
+        return false;
+    to[0] = to[text.len + 1] = '\'';
+    buf_commit(out, text.len + 2);
+    return true;
+}
+
 void db_dump_value_continue(struct db_dump_value *v, struct buf *out)
 {
     size_t len = v->rest.len < CHUNK_BYTES ? v->rest.len : CHUNK_BYTES;
@@ -101,7 +122,10 @@ void db_dump_value_begin(struct db_dump_value *v, sqlite3_value *value, struct b
         put_real(sqlite3_value_double(value), out);
     } else {
         const void *bytes = sqlite3_value_blob(value);
-        v->rest = slice_of(bytes, bytes ? (size_t)sqlite3_value_bytes(value) : 0);
+        const struct slice all = slice_of(bytes, bytes ? (size_t)sqlite3_value_bytes(value) : 0);
+        if (type == SQLITE_TEXT && put_simple(all, out))
+            return;
+        v->rest = all;
         v->cast = type == SQLITE_TEXT && !is_plain(v->rest);
         v->hex = type == SQLITE_BLOB || v->cast;
         if (v->cast)
