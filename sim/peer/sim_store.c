@@ -229,7 +229,10 @@ bool sim_store_has_one_clock(const struct sim *s, uint64_t cluster)
         const struct archive_object *o = &store->objects[i].fields;
         if (o->cluster_id != cluster || o->kind == ARCHIVE_IMAGE)
             continue;
-        if (term != 0 && o->term != term && s->plan.node_count > 1)
+        /* A leader also uploads entries of its predecessors. */
+        const bool has_earlier_entries =
+            o->base > 1 && sim_raft_committed_term(s, o->base) != o->term;
+        if (((term != 0 && o->term != term) || has_earlier_entries) && s->plan.node_count > 1)
             return false;
         term = o->term;
     }
