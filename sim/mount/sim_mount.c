@@ -333,6 +333,25 @@ static bool all_ended(struct sim *s)
     return true;
 }
 
+static bool last_row_send(struct sim *s, struct sim_server *v)
+{
+    int status = 0;
+
+    free(sim_single_request(s, v, "POST", "/db/execute",
+                            "[\"INSERT OR IGNORE INTO child(id) VALUES(" SIM_MOUNT_LAST_ROW ")\"]",
+                            5 * ENV_S_NS, &status));
+    return status == 200;
+}
+
+/* With a low limit, the mounts can have all connections that the leader allows to their database. */
+static void last_row_write(struct sim *s)
+{
+    bool is_written = last_row_send(s, sim_leader(s));
+
+    for (uint32_t i = 0; !is_written && s->plan.connection_max && i < s->plan.node_count; i++)
+        is_written = last_row_send(s, &s->servers[i]);
+}
+
 void sim_mounts_check_final(struct sim *s)
 {
     static const char *const missing[] = {[SIM_MOUNT_FINAL] = "open its database",
@@ -341,16 +360,12 @@ void sim_mounts_check_final(struct sim *s)
                                           [SIM_MOUNT_WROTE] = "shorten its WAL",
                                           [SIM_MOUNT_SERVED] = "stop"};
     const uint64_t end_ns = world_now_ns(s->world) + SERVES_WITHIN_S * ENV_S_NS;
-    int status;
 
     for (uint32_t i = 0; i < s->plan.mount_count; i++)
         s->programs.mounts[i]->progress = SIM_MOUNT_FINAL;
     while (!all_ended(s) && world_now_ns(s->world) < end_ns && !s->result->violated) {
         if (sim_go(s, ENV_S_NS, all_opened) && sim_leader(s))
-            free(sim_single_request(s, sim_leader(s), "POST", "/db/execute",
-                                    "[\"INSERT OR IGNORE INTO child(id) VALUES(" SIM_MOUNT_LAST_ROW
-                                    ")\"]",
-                                    5 * ENV_S_NS, &status));
+            last_row_write(s);
         (void)sim_go(s, 2 * ENV_S_NS, all_ended);
     }
     for (uint32_t i = 0; i < s->plan.mount_count; i++) {
