@@ -52,7 +52,7 @@ static void test_a_wrong_option_gets_its_text_and_creates_nothing(void **state)
         {"-log-level=loud", "-log-level must"},
         {"stray", "\"stray\" is not an option"},
         {"", "is not an option"},
-        {"-auth=missing.json", "/missing.json"},
+        {"-auth=missing.json", "-auth: no such file"},
         {"-extensions-path=/,missing", "/missing"},
         {"-h", "only for rqlited"},
         {"-version", "only for rqlited"},
