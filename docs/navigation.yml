@@ -120,6 +120,7 @@ nav:
           - reference/library.md
           - reference/clients.md
           - reference/from-rqlite.md
+          - reference/import.md
           - reference/console.md
           - reference/shell-and-tools.md
 

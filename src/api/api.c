@@ -115,7 +115,7 @@ static void api_stopped_run(struct env_turn *t)
 static void api_conn_removed(struct api *a)
 {
     if (!a->stopping || a->stopped.reported || a->conn_count > 0 || a->jobs[0].running ||
-        a->jobs[1].running || !api_queue_idle(a))
+        a->jobs[1].running || !list_empty(&a->imports) || !api_queue_idle(a))
         return;
     a->stopped.reported = true;
     api_streams_close_all(a); /* frees the leader's writer while the node still runs */
@@ -163,6 +163,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     api_turns_init(&a->databases.forks, e);
     api_turns_init(&a->databases.restores, e);
     api_turns_init(&a->databases.searches, e);
+    list_init(&a->imports);
     list_init(&a->jobs[0].waiting);
     list_init(&a->jobs[1].waiting);
     list_init(&a->spare.stores);

@@ -452,6 +452,7 @@ struct api {
         struct api_activity *activity; /* api_activity.c */
         struct api_samples *samples;   /* api_samples.c */
     } recent;
+    struct list imports;         /* api_import.c */
     struct api_streams *streams; /* api_stream.c */
     uint32_t transaction_count;  /* until api_transaction_end, also failed ones */
     struct api_transaction_config transactions;
@@ -974,7 +975,8 @@ void api_db_reply_own_fault(struct api_request *r, struct wire_failure f, const 
 uint32_t api_db_encode_options(const struct api_request *r); /* of a REQUEST */
 uint16_t api_db_cmd_flags(const struct api_request *r);
 void api_db_transaction(struct api_request *r); /* api_db_transaction.c */
-void api_pages_read(struct api_request *r);     /* api_pages.c */
+void api_import(struct api_request *r);
+void api_pages_read(struct api_request *r); /* api_pages.c */
 void api_pages_write(struct api_request *r);
 /* Restores r->database to the time or index `at`. found: the id of the database, or
  * ERR_NO_DATABASE. */

@@ -95,6 +95,8 @@ static const struct api_route route_table[] = {
     {"/db/migration", DATABASE, EXACT, true, PUT | POST | DELETE, API_MIGRATION_PERMS,
      API_COUNT_NONE, api_migration},
     {"/db/load", CREATES, SLASH, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
+    {"/db/import", DATABASE, EXACT, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_NONE,
+     api_import},
     {"/db/optimize", DATABASE, EXACT, true, POST, AUTH_OPTIMIZE, API_COUNT_NONE, api_optimize},
     {"/db/sql", DATABASE, SLASH, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
     {"/v2/pipeline", DATABASE, EXACT, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,

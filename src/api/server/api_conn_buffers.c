@@ -48,6 +48,8 @@ bool api_body_streams(const void *api, const struct http_message *m, struct slic
         path = slice_of(path.data + 1, path.len - 1);
     if (named && path.len == 0 && m->method == HTTP_METHOD_PUT)
         return start.len == 0 || api_body_is_sqlite(start) || gzip_is_start(start);
+    if (m->method == HTTP_METHOD_POST && slice_equal_str(path, "/db/import"))
+        return true;
     bool loads = text_take(&path, load);
     if (m->method != HTTP_METHOD_POST || (!loads && !slice_equal_str(path, boot)))
         return false;

@@ -5,6 +5,7 @@
 #include "node_load_int.h"
 #include <rq/db/erase.h>
 #include <rq/db/memory.h>
+#include <rq/node/upload.h>
 #include <rq/snapshot_store.h>
 #include <rq/util/crc.h>
 
@@ -29,6 +30,12 @@ static void files_remove(const struct node *n, uint32_t place)
     (void)!env_file_remove(n->env, pages);
 }
 
+void node_upload_path(const struct node *n, uint32_t place, char out[NODE_UPLOAD_PATH_MAX])
+{
+    ASSERT(place < NODE_UPLOADS);
+    (void)snprintf(out, NODE_UPLOAD_PATH_MAX, "%s/" FILE_PREFIX "upload%u", n->dir, place);
+}
+
 static void leftover_note(void *found, const char *name)
 {
     *(bool *)found |= slice_begins_with(slice_str(name), FILE_PREFIX);
@@ -38,9 +45,15 @@ void node_load_remove_leftovers(struct node *n)
 {
     bool found = false;
 
-    if (env_dir_list(n->env, n->dir, leftover_note, &found) || found)
-        for (uint32_t place = 0; place < NODE_LOADS; place++)
-            files_remove(n, place);
+    if (env_dir_list(n->env, n->dir, leftover_note, &found) == 0 && !found)
+        return;
+    for (uint32_t place = 0; place < NODE_LOADS; place++)
+        files_remove(n, place);
+    for (uint32_t place = 0; place < NODE_UPLOADS; place++) {
+        char path[NODE_UPLOAD_PATH_MAX];
+        node_upload_path(n, place, path);
+        (void)!env_file_remove(n->env, path);
+    }
 }
 
 struct offer_paths {

@@ -44,6 +44,8 @@ GET     /db/history                 401 401 401
 PUT     /db/migration               401 401 401
 POST    /db/migration               401 401 401
 DELETE  /db/migration               401 401 401
+POST    /db/import                  401 401 401
+DELETE  /db/import                  401 401 401
 POST    /db/optimize                401 401 401
 POST    /db/load                    401 401 401
 GET     /db/sql                     401 200 200

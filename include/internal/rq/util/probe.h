@@ -75,7 +75,9 @@
     X(STEP_LOST, "transaction: the reply to a step is lost, and it may be sent again")             \
     X(STEP_BLOCKED, "transaction: a step waits for a claim")                                       \
     X(HANDOVER_USED, "transaction: a new leader has the reservations of its predecessor")          \
-    X(COMMIT_FORBIDDEN, "transaction: a question for its outcome forbids a later commit")
+    X(COMMIT_FORBIDDEN, "transaction: a question for its outcome forbids a later commit")          \
+    X(IMPORT_BATCH_REPEATED, "import: a batch is repeated with the next leader")                   \
+    X(IMPORT_BATCH_FOUND, "import: a question for its outcome finds that a batch has committed")
 
 enum probe_id {
 #define PROBE_ENUM_(name, text) PROBE_##name,

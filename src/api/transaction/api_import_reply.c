@@ -1,0 +1,168 @@
+/* api_import_reply.c — what the client of an import gets, and the end of the import. */
+#include "api_import.h"
+
+#include <rq/util/text.h>
+
+enum { PROGRESS_MS = 250 };
+
+static struct json_writer line_begin(const struct api_import *m, struct buf *out)
+{
+    struct json_writer w;
+
+    buf_init(out, LIMIT_ENTRY_BYTES);
+    json_writer_init(&w, out, false, 0);
+    json_object_begin(&w);
+    json_key_str(&w, "imported");
+    json_u64(&w, m->imported);
+    return w;
+}
+
+static struct slice line_end(struct json_writer *w)
+{
+    json_object_end(w);
+    (void)buf_append_byte(w->out, '\n');
+    return buf_slice(w->out);
+}
+
+static void number_put(struct json_writer *w, const char *key, uint64_t value)
+{
+    json_key_str(w, key);
+    json_u64(w, value);
+}
+
+static void text_put(struct json_writer *w, const char *key, struct slice text)
+{
+    json_key_str(w, key);
+    json_string(w, text);
+}
+
+/* ---- progress -------------------------------------------------------------------------------- */
+
+static void progress_send(struct env_timer *timer)
+{
+    struct api_import *m = timer->ctx;
+    struct api_request *r = &m->op.conn->request;
+    const bool is_checking = m->phase == API_IMPORT_CHECKING;
+    struct buf text;
+
+    env_timer_arm(timer, PROGRESS_MS * ENV_MS_NS);
+    if (r->part_due) /* the client has not read the last line */
+        return;
+    struct json_writer w = line_begin(m, &text);
+    text_put(&w, "phase", slice_str(is_checking ? "checking" : "inserting"));
+    number_put(&w, "done", is_checking ? m->facts.bytes : m->batch.sent);
+    number_put(&w, "total", is_checking ? m->received_bytes : m->facts.rows);
+    const struct slice line = line_end(&w);
+    if (!text.failed && r->in_parts)
+        api_reply_part(r, line);
+    else if (!text.failed)
+        api_reply_begin(r, &(struct api_reply){.status = 200,
+                                               .content_type = "application/x-ndjson",
+                                               .no_sniff = true,
+                                               .parts = {line}});
+    buf_fini(&text);
+}
+
+static void part_sent(struct api_op *op)
+{
+    (void)op; /* the timer sends the next one */
+}
+
+void api_import_progress_begin(struct api_import *m)
+{
+    m->op.part_sent = part_sent;
+    env_timer_init(&m->progress_timer, m->api->env, progress_send, m);
+    env_timer_arm(&m->progress_timer, PROGRESS_MS * ENV_MS_NS);
+}
+
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void import_free(void *import)
+{
+    struct api_import *m = import;
+    struct api *a = m->api;
+
+    list_remove(&m->link);
+    import_destroy(m->work.reader);
+    import_step_fini(&m->work.step);
+    import_step_fini(&m->batch.step);
+    buf_fini(&m->work.received);
+    arena_fini(&m->arena);
+    mem_free(m);
+    a->conn_removed(a);
+}
+
+void api_import_end(struct api_import *m)
+{
+    ASSERT(m->phase != API_IMPORT_ENDED);
+    ASSERT(!m->op.conn);
+    m->phase = API_IMPORT_ENDED;
+    api_transaction_end(m->batch.transaction);
+    m->batch.transaction = NULL;
+    if (m->op.part_sent)
+        env_timer_disarm(&m->progress_timer);
+    env_task_stop(&m->task, api_import_remove_run, import_free, m);
+}
+
+static void respond(struct api_import *m, struct wire_failure f, struct json_writer *w)
+{
+    struct api_request *r = api_op_end(&m->op);
+    const struct slice line = line_end(w);
+
+    if (r->ticket)
+        node_abandon(m->api->node, r->ticket);
+    r->ticket = 0;
+    api_import_end(m);
+    if (w->out->failed)
+        api_conn_close(r->conn);
+    else if (r->in_parts)
+        api_reply_end(r, line, slice_of(NULL, 0));
+    else
+        api_reply(r, &(struct api_reply){.status = f.rc ? err_http_status(f.rc) : 200,
+                                         .failure = f,
+                                         .content_type = API_TYPE_JSON,
+                                         .parts = {line}});
+    buf_fini(w->out);
+}
+
+void api_import_succeed(struct api_import *m)
+{
+    struct buf text;
+    struct json_writer w = line_begin(m, &text);
+
+    number_put(&w, "rows", m->facts.rows);
+    if (m->facts.header_line)
+        number_put(&w, "header", m->facts.header_line);
+    if (m->facts.create.len > 0)
+        text_put(&w, "create", m->facts.create);
+    if (m->is_dry_run)
+        import_preview_write(m->work.reader, &m->work.step, &w);
+    respond(m, (struct wire_failure){0}, &w);
+}
+
+static enum wire_outcome outcome_of(const struct api_import *m)
+{
+    if (m->batch.is_in_doubt || m->imported > m->options.after)
+        return WIRE_OUTCOME_UNKNOWN;
+    return m->phase < API_IMPORT_INSERTING ? WIRE_OUTCOME_NOT_EXECUTED : WIRE_OUTCOME_ROLLED_BACK;
+}
+
+void api_import_fail(struct api_import *m, int rc, const char *text)
+{
+    /* Unlike in the results of a query, an error of SQL must not have the status 200. */
+    const struct wire_failure f = {rc == ERR_SQL ? ERR_INVALID : rc, outcome_of(m)};
+    struct buf line;
+    struct json_writer w = line_begin(m, &line);
+
+    if (m->batch.is_in_doubt)
+        number_put(&w, "in_doubt", m->batch.end - m->imported);
+    text_put(&w, "error", slice_str(text_or(text, err_text_of(rc))));
+    text_put(&w, "code", slice_str(wire_failure_code(f.rc)));
+    text_put(&w, "outcome", slice_str(wire_outcome_name(f.outcome)));
+    respond(m, f, &w);
+}
+
+void api_import_fail_by_job(struct api_import *m)
+{
+    api_import_fail(m, m->task.rc, m->task.why.text);
+}
