@@ -3,7 +3,6 @@
  * terminal. */
 #include "fuzz_int.h"
 
-#include <rq/shell_text/csv.h>
 #include <rq/shell_text/highlight.h>
 #include <rq/shell_text/options.h>
 #include <rq/shell_text/params.h>
@@ -89,43 +88,6 @@ static void check_colors(struct slice input)
     buf_fini(&colored);
 }
 
-/* Records of a file that arrives in pieces: a sum over fields and lines, and the outcome. */
-static uint64_t csv_sum(struct slice input, size_t piece, int *outcome)
-{
-    struct csv_reader r;
-    size_t given = 0, done = 0, used;
-    uint64_t sum = 0;
-
-    csv_init(&r, ',');
-    for (;;) {
-        *outcome =
-            csv_next(&r, slice_of(input.data + done, given - done), given == input.len, &used);
-        ASSERT(used <= given - done);
-        done += used;
-        if (*outcome < 0 || (*outcome == 0 && given == input.len))
-            break;
-        if (*outcome == 0)
-            given = input.len - given < piece ? input.len : given + piece;
-        for (size_t i = 0; *outcome == 1 && i < r.fields_count; i++) {
-            sum = sum * 31 + r.fields[i].text.len * 2 + r.fields[i].quoted + r.line;
-            for (size_t k = 0; k < r.fields[i].text.len; k++)
-                sum = sum * 31 + r.fields[i].text.data[k];
-        }
-    }
-    csv_fini(&r);
-    return sum;
-}
-
-static void check_csv(struct slice input)
-{
-    int whole, pieces;
-    if (input.len == 0)
-        return;
-    uint64_t sum = csv_sum(input, input.len, &whole);
-    ASSERT(csv_sum(input, 1 + input.data[0] % 7, &pieces) == sum);
-    ASSERT(pieces == whole);
-}
-
 /* What is bound goes into a request: it must be JSON. */
 static void check_params(struct slice input)
 {
@@ -187,7 +149,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_reply(slice_of(data, size));
     check_typed(slice_of(data, size));
     check_colors(slice_of(data, size));
-    check_csv(slice_of(data, size));
     check_params(slice_of(data, size));
     check_address(slice_of(data, size));
     return 0;

@@ -23,8 +23,6 @@ enum sql_message sql_message_of(struct slice error)
         return SQL_MESSAGE_BARE_CONSTRAINT;
     if (slice_begins_with(error, "unrecognized token"))
         return SQL_MESSAGE_BAD_TOKEN;
-    if (slice_begins_with(error, "no such table:"))
-        return SQL_MESSAGE_NO_TABLE;
     if (slice_begins_with(error, function_start) && ends_with(error, function_end))
         return SQL_MESSAGE_NO_FUNCTION;
     if (ends_with(error, ": syntax error"))

@@ -111,20 +111,6 @@ def test_a_migration_is_repeated_at_the_only_node(cluster):
     assert "1 applied, 0 had it already, 0 failed" in output
 
 
-@pytest.mark.parametrize("reply, advice", [
-    (failure("LEADERSHIP_LOST", "unknown", 200), "--skip 4 if they were, and with --skip 2 if not"),
-    (Reply(body={"results": [], "error": "without headers, as from rqlite"}), "--skip 4 if they were"),
-    (Reply(disconnect=True), "records 3 to 4 may or may not have been imported"),
-    (failure("NOSPC", "not-executed"), "to go on behind them: --skip 2")], ids=["unknown", "no_headers", "silence", "refused"])
-def test_an_import_does_not_send_a_failed_batch_again(tmp_path, reply, advice):
-    (tmp_path / "t.csv").write_text("v\n1\n2\n3\n4\n5\n")
-    replies = [DONE, reply]
-    with FakeNode({"GET /status": Reply(body={"store": {}}), "POST /db/execute": lambda _: replies.pop(0) if replies else DONE}) as node:
-        output = shell_start([node.port], "-e", f".import --batch 2 {tmp_path}/t.csv t").communicate(timeout=LIMIT_S)[0]
-        assert len(node.asked("execute")) == 2
-    assert advice in output
-
-
 def test_an_internal_read_does_not_leave_a_node_that_has_queued_writes(tmp_path):
     status, queued = Reply(body={"http": {"idempotency_keys": True}, "store": {}}), Reply(body={"results": [], "sequence_number": 1})
     with (FakeNode({"GET /status": status, "POST /db/query": Reply(disconnect=True), "POST /db/execute": queued}) as first,

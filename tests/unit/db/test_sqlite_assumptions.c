@@ -404,7 +404,6 @@ static void expect_finding(const char *sql, const char *line, enum sql_finding f
 static void test_the_texts_for_unknown_names(void **state)
 {
     (void)state;
-    expect_message("INSERT INTO absent VALUES(1)", SQL_MESSAGE_NO_TABLE);
     expect_message("SELECT Info", SQL_MESSAGE_OTHER);
     expect_message("INSERT INTO t VALUES(Inf, 1)", SQL_MESSAGE_NO_COLUMN_INF);
     run("CREATE INDEX i ON t(abs(n))");

@@ -11,7 +11,6 @@ enum sql_message {
     SQL_MESSAGE_SYNTAX,     /* the grammar does not allow a token */
     SQL_MESSAGE_BAD_TOKEN,  /* characters form no token, such as a string without its end */
     SQL_MESSAGE_INCOMPLETE, /* the statement ends too early */
-    SQL_MESSAGE_NO_TABLE,
     SQL_MESSAGE_NO_COLLATION,
     SQL_MESSAGE_NO_FUNCTION,     /* the schema uses a function that is not defined */
     SQL_MESSAGE_NO_COLUMN_INF,   /* some programs write infinity as Inf, which is a name in SQL */

@@ -114,9 +114,9 @@ static const struct command result_commands[] = {
     {0}};
 
 static const struct command copy_commands[] = {
-    {".import FILE TABLE [--create] [--skip N]",
-     "Insert the rows of a CSV, TSV or JSON lines file; also --csv, --tsv, --jsonl, --columns A,B, "
-     "--batch N",
+    {".import FILE TABLE [--create] [--batch ROWS]",
+     "Insert the rows of a CSV, TSV or JSON file; also --dry-run, --encoding, --separator, "
+     "--header, --columns, --null, --decimal, --dates, --after",
      .run = command_import, .traits = NO_TRANSACTION | NO_SETTINGS},
     {".export FILE [MODE] SQL", "Write the result of a query to FILE", .run = command_export,
      .traits = RAW_TEXT},

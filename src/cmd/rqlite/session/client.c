@@ -223,6 +223,7 @@ struct exchange {
     uint64_t file_bytes;
     char code[32], outcome[32]; /* the headers of a failure */
     unsigned versions;          /* X-Rqlite-Version headers */
+    atomic_bool is_canceled;    /* with request->watch, in place of Ctrl-C */
     int io_error;               /* errno of the file or the download */
 };
 
@@ -255,14 +256,36 @@ static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
 
 /* Stores a part of a response. Of a download it also keeps the first and the last bytes, by which
  * the caller checks that the file is complete. */
+/* Passes the complete lines of progress to the watch, and leaves the rest in the body. */
+static void progress_lines_take(struct exchange *x)
+{
+    struct client *c = x->client;
+
+    for (;;) {
+        struct slice rest = buf_slice(&c->reply.body);
+        const struct slice line = text_cut(&rest, '\n');
+        arena_reset(&c->json);
+        const struct json_value *json = json_value_parse(line, &c->json);
+        if (line.len == buf_len(&c->reply.body) || !json_member(json, "phase"))
+            return;
+        x->progress.label = NULL; /* the watch has its own */
+        x->request->watch->progress(x->request->watch->ctx, json);
+        buf_consume(&c->reply.body, line.len + 1);
+    }
+}
+
 static int body_write(void *ctx, struct slice bytes)
 {
     struct exchange *x = ctx;
     struct client_download *d = &x->client->reply.download;
     const size_t moved = bytes.len < sizeof(d->last) ? bytes.len : sizeof(d->last);
 
-    if (!x->request->download || x->fetch.status != 200)
-        return buf_append_slice(&x->client->reply.body, bytes);
+    if (!x->request->download || x->fetch.status != 200) {
+        const int rc = buf_append_slice(&x->client->reply.body, bytes);
+        if (rc == 0 && x->request->watch)
+            progress_lines_take(x);
+        return rc;
+    }
     for (size_t i = 0; i < bytes.len && d->size + i < sizeof(d->first); i++)
         d->first[d->size + i] = bytes.data[i];
     memmove(d->last, d->last + moved, sizeof(d->last) - moved);
@@ -301,7 +324,10 @@ static void on_header(void *ctx, struct slice name, struct slice value)
 static void on_progress(void *ctx, uint64_t sent, uint64_t received, uint64_t expected)
 {
     struct exchange *x = ctx;
+    const struct client_watch *watch = x->request->watch;
 
+    if (watch && interrupt_pending() && !watch->interrupt(watch->ctx, x->client->file_was_sent))
+        x->is_canceled = true;
     if (x->request->download)
         x->progress.total = expected;
     progress_at(&x->progress, x->request->file ? sent : received);
@@ -370,9 +396,9 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
                 .cert_file = has_certificate ? s->client_cert : NULL,
                 .key_file = has_certificate ? s->client_key : NULL,
                 .no_verify = s->insecure},
-        /* Transfers of files have no time limit, but a download must make progress. */
+        /* Transfers of files have no time limit, but a download or a watch must make progress. */
         .timeout_ms = r->file || r->download ? 0 : (uint64_t)s->timeout_ms,
-        .stall_ms = r->download ? (uint64_t)s->timeout_ms : 0,
+        .stall_ms = r->download || r->watch ? (uint64_t)s->timeout_ms : 0,
         /* A machine that is down refuses no connection, so the nodes share the time. */
         .connect_ms = ((uint64_t)s->timeout_ms + c->host_count - 1) / c->host_count,
         .http1 = true,
@@ -389,7 +415,8 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
     buf_truncate(&c->location, 0);
     arena_reset(&c->json);
     progress_begin(&x.progress, r->label, stream.body_bytes);
-    int rc = fetch_http(c->fetch, &x.fetch, &stream, interrupt_flag(), why);
+    int rc =
+        fetch_http(c->fetch, &x.fetch, &stream, r->watch ? &x.is_canceled : interrupt_flag(), why);
     progress_end(&x.progress);
     c->reply.follows_lost_attempt = stream.send_count > 1;
     c->reply.is_untrusted = rc == ERR_IDENTITY;
@@ -403,6 +430,11 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
     (void)text_copy(c->reply.status_text, sizeof(c->reply.status_text),
                     slice_str(stream.status_text));
     c->reply.json = json_value_parse(buf_slice(&c->reply.body), &c->json);
+    if (r->watch && c->reply.status == 200 && json_member(c->reply.json, "code")) {
+        c->reply.has_code = true;
+        c->reply.failure = wire_failure_of_response(200, json_member_text(c->reply.json, "code"),
+                                                    json_member_text(c->reply.json, "outcome"));
+    }
     return 0;
 }
 
@@ -664,7 +696,6 @@ static int send_resumable(struct client *c, const struct client_request *r, stru
     struct client_request rest = *r;
 
     rest.file_offset = resume_offset_fetch(c, r, 0);
-    c->file_was_sent = false;
     for (int idle = 0, restarts = 0;;) {
         const uint64_t before = rest.file_offset;
         if (before)
@@ -695,6 +726,7 @@ static int send_resumable(struct client *c, const struct client_request *r, stru
 
 int client_send(struct client *c, const struct client_request *r, struct err_text *why)
 {
+    c->file_was_sent = false;
     const int rc = r->digest ? send_resumable(c, r, why) : ask_nodes(c, r, why);
 
     if (rc != 0) {

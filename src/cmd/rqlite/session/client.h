@@ -50,6 +50,15 @@ struct slice client_url(const struct client *c);
 /* Makes "host:port" (copied) the current node. The others stay in the list. 0 or ERR_NOMEM. */
 int client_use(struct client *c, const char *host) MUST_USE;
 
+/* For a response of JSON lines. Its last line is the result, and those before have a "phase". */
+struct client_watch {
+    void (*progress)(void *ctx, const struct json_value *line);
+    /* Ctrl-C was pressed. Returns true, and clears that, if the request continues.
+     * was_sent: a node may have the whole file. */
+    bool (*interrupt)(void *ctx, bool was_sent);
+    void *ctx;
+};
+
 struct client_request {
     const char *method;       /* "GET", "POST", … */
     const char *path;         /* path after the prefix, with its query: "db/request?timings=" */
@@ -68,6 +77,7 @@ struct client_request {
     bool chunked;       /* send the file without a Content-Length */
     FILE *download;    /* receives the body of a response with status 200; NULL: reply->body does */
     const char *label; /* of a progress line; NULL: none */
+    const struct client_watch *watch; /* NULL: none */
 };
 /* What is known of a download without reading its file again, which may be a pipe. */
 struct client_download {
