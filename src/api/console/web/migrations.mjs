@@ -1,10 +1,13 @@
-// migrations — the online migrations that run, wait for a person, or have failed.
+// migrations — the online migrations that run, wait for a person, have failed, or have ended within the last day.
 import { count, h } from './dom.mjs';
 import { monitor } from './monitor.mjs';
 
-const LEVELS = { running: 'good', failed: 'bad' };
+const LEVELS = { running: 'good', switched: 'good', failed: 'bad' };
+const ENDS = { switched: 'complete', canceled: 'the database is unchanged' };
+const ENDED_SHOWN_MS = 24 * 3600 * 1000;
 
-function progressText({ phase, done, total, rounds, fork }) {
+function progressText({ state, phase, done, total, rounds, fork }) {
+  if (state in ENDS) return ENDS[state];
   if (!phase) return fork ? `its fork is ${fork}` : '–';
   if (phase === 'executing' && total) return `executing statement ${done + 1} of ${total}`;
   if (phase === 'catching up') return `catching up, round ${rounds}`;
@@ -21,7 +24,7 @@ function rows(migration) {
 }
 
 export function migrationsParts() {
-  const shown = (monitor.migrations?.migrations ?? []).filter(({ state }) => state !== 'switched' && state !== 'canceled');
+  const shown = (monitor.migrations?.migrations ?? []).filter(({ state, since }) => !(state in ENDS) || Date.now() - Date.parse(since) < ENDED_SHOWN_MS);
   const titles = ['Database', 'State', 'Since', 'Progress', 'Rows written meanwhile'];
   if (shown.length === 0) return [];
   return [h('h2', {}, 'Migrations'),

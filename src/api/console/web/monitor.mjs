@@ -27,6 +27,15 @@ function details() {
     get('/activity?')]);
 }
 
+function fail(error) {
+  monitor.error = error;
+  monitor.health = { level: 'bad', short: 'No answer', title: error, notes: [] };
+  for (const listener of listeners) listener();
+}
+
+// The node has stopped answering. No request of the monitor need be waiting for it at that moment.
+export const showSilence = () => fail('This node does not answer.');
+
 async function ask() {
   try {
     const [{ nodes }, status, numbers, more] = await Promise.all([json('/nodes?ver=2&nonvoters&progress&timeout=2s'), json('/status'), text('GET', '/metrics'),
@@ -37,8 +46,9 @@ async function ask() {
     monitor.health = health((await json('/health?noleader')).conditions, nodes);
     monitor.error = null;
   } catch (error) {
-    monitor.error = error.status === 0 ? 'This node does not answer.' : error.message;
-    monitor.health = { level: 'bad', short: 'No answer', title: monitor.error, notes: [] };
+    if (error.status === 0) showSilence();
+    else fail(error.message);
+    return;
   }
   for (const listener of listeners) listener();
 }
