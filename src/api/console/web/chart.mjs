@@ -1,8 +1,10 @@
 // chart — lines over time or numbers, and bars for names, as SVG.
-import { count, h, svg } from './dom.mjs';
+import { count, h, plural, svg } from './dom.mjs';
+import { full, isNumber } from './stored.mjs';
 
 const [LEFT, TOP, BOTTOM] = [56, 10, 22]; // pixels around the drawing
-const POINTS_MAX = 800;
+const SERIES_MAX = 8; // console.css has as many colours
+const BAR_ROWS_MAX = 40;
 const RESULT_HEIGHT = 300;
 
 // Round steps that divide 0..max into at most four parts.
@@ -28,6 +30,21 @@ function frame(label, width, height, low, high, format) {
   return [picture, y];
 }
 
+// Of the points within one pixel, only the first, the lowest, the highest and the last change the picture. Gaps stay.
+export function thinned(points, pixelOf) {
+  const kept = [];
+  for (let from = 0, to; from < points.length; from = to) {
+    const isSame = (point) => pixelOf(point[0]) === pixelOf(points[from][0]) && Number.isFinite(point[1]) === Number.isFinite(points[from][1]);
+    let [lowest, highest] = [from, from];
+    for (to = from + 1; to < points.length && isSame(points[to]); to++) {
+      if (points[to][1] < points[lowest][1]) lowest = to;
+      if (points[to][1] > points[highest][1]) highest = to;
+    }
+    for (const i of new Set([from, Math.min(lowest, highest), Math.max(lowest, highest), to - 1])) kept.push(points[i]);
+  }
+  return kept;
+}
+
 // series: [{name, points: [[x, y], ...]}] with ascending x; a y that is null or infinite is a gap
 export function lines(label, series, { width = 640, height = 160, format = short, formatX, minimum = 1 } = {}) {
   const all = series.flatMap((each) => each.points);
@@ -39,13 +56,12 @@ export function lines(label, series, { width = 640, height = 160, format = short
   const [picture, y] = frame(label, width, height, Number.isFinite(low) ? low : 0, high, format);
   const x = (value) => LEFT + ((value - first) / (last - first || 1)) * (width - LEFT - 4);
   series.forEach(({ points }, n) => {
-    const step = Math.ceil(points.length / POINTS_MAX);
     let path = '';
     let pen = 'M';
-    for (let i = 0; i < points.length; i += step) {
-      if (!Number.isFinite(points[i][1])) pen = 'M';
+    for (const [at, value] of thinned(points, (each) => Math.round(x(each)))) {
+      if (!Number.isFinite(value)) pen = 'M';
       else {
-        path += `${pen}${x(points[i][0]).toFixed(1)} ${y(points[i][1]).toFixed(1)}${pen === 'M' ? 'h0' : ''}`; // h0: a single point is visible
+        path += `${pen}${x(at).toFixed(1)} ${y(value).toFixed(1)}${pen === 'M' ? 'h0' : ''}`; // h0: a single point is visible
         pen = 'L';
       }
     }
@@ -61,42 +77,61 @@ export function lines(label, series, { width = 640, height = 160, format = short
   return picture;
 }
 
-// rows: [[name, value], ...]
-export function bars(label, rows, whole) {
-  const shown = rows.slice(0, 40);
-  const values = shown.map((row) => row[1]).filter(Number.isFinite);
-  const [picture, y] = frame(label, whole, RESULT_HEIGHT, Math.min(0, ...values), Math.max(0, ...values), short);
-  const width = (whole - LEFT) / shown.length;
+const asNumber = (value) => (value === null ? null : Number(value));
+
+// A group of bars for each row. names: of the series; rows: [[name, value of each series, ...], ...]
+function bars(label, names, rows, whole) {
+  const numbers = rows.flatMap((row) => row.slice(1)).map(asNumber).filter(Number.isFinite);
+  const [picture, y] = frame(label, whole, RESULT_HEIGHT, Math.min(0, ...numbers), Math.max(0, ...numbers), short);
+  const width = (whole - LEFT) / rows.length;
+  const barWidth = (width * 0.76) / names.length;
   const every = Math.ceil(56 / width);
-  shown.forEach(([name, value], i) => {
-    const drawn = Number.isFinite(value) ? value : 0;
-    const [top, bottom] = [y(Math.max(0, drawn)), y(Math.min(0, drawn))];
-    const title = svg('title');
-    title.textContent = `${name}: ${value}`;
-    picture.append(svg('rect', { x: LEFT + i * width + width * 0.12, y: top, width: width * 0.76, height: Math.max(1, bottom - top), rx: 2 }, title));
+  rows.forEach(([name, ...values], i) => {
+    values.forEach((value, n) => {
+      const number = asNumber(value);
+      if (!Number.isFinite(number)) return;
+      const [top, bottom] = [y(Math.max(0, number)), y(Math.min(0, number))];
+      picture.append(svg('rect', { x: LEFT + (i + 0.12) * width + n * barWidth, y: top, width: barWidth, height: Math.max(1, bottom - top), rx: 2, class: `line-${n}` },
+        svg('title', {}, `${name}, ${names[n]}: ${value}`)));
+    });
     if (i % every === 0) {
-      const text = svg('text', { x: LEFT + (i + 0.5) * width, y: RESULT_HEIGHT - 5, 'text-anchor': 'middle' });
-      text.textContent = String(name).slice(0, Math.floor((width * every) / 6.5));
-      picture.append(text);
+      picture.append(svg('text', { x: LEFT + (i + 0.5) * width, y: RESULT_HEIGHT - 5, 'text-anchor': 'middle' }, name.slice(0, Math.floor((width * every) / 6.5))));
     }
   });
   return picture;
 }
 
-// The chart of a result whose first column is what, and whose others are numbers; null if there is none to draw.
-export function ofResult({ columns, rows }) {
+// A time without a zone is in UTC, as for SQLite's functions. NaN if the value is no time.
+function timeOf(value) {
+  const [, day, time = '00:00', zone = 'Z'] = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d[:.\d]*) ?(Z|[-+]\d\d:\d\d)?)?$/.exec(value) ?? [];
+  return day ? Date.parse(`${day}T${time}${zone}`) : NaN;
+}
+
+// A picture, and a sentence about the rows that it lacks. shown: indexes of the columns to draw.
+function drawn(label, { columns, rows }, shown) {
   const width = Math.min(1100, innerWidth - 36);
-  const numeric = columns.map((_, c) => rows.some((row) => row[c] !== null)
-    && rows.every((row) => row[c] === null || typeof row[c] === 'number' || typeof row[c] === 'bigint'));
-  const shown = columns.map((_, c) => c).filter((c) => c > 0 && numeric[c]).slice(0, 4);
+  const firsts = rows.map((row) => row[0]).filter((value) => value !== null);
+  const positionOf = firsts.every(isNumber) ? Number : timeOf;
+  if (firsts.some((value) => Number.isNaN(positionOf(value)))) {
+    const groups = rows.slice(0, BAR_ROWS_MAX).map((row) => [full(row[0] ?? 'NULL'), ...shown.map((c) => row[c])]);
+    return [bars(label, shown.map((c) => columns[c]), groups, width), rows.length > BAR_ROWS_MAX && `The first ${BAR_ROWS_MAX} rows.`];
+  }
+  const placed = rows.filter((row) => row[0] !== null).map((row) => [positionOf(row[0]), row]).filter(([at]) => Number.isFinite(at)).sort(([a], [b]) => a - b);
+  const series = shown.map((c) => ({ name: columns[c], points: placed.map(([at, row]) => [at, asNumber(row[c])]) }));
+  const formatX = (position) => full(placed.find(([at]) => at === position)[1][0]);
+  return [lines(label, series, { width, height: RESULT_HEIGHT, formatX, minimum: -Infinity }),
+    placed.length < rows.length && `Without ${plural(rows.length - placed.length, 'row')} whose ${columns[0]} is NULL or infinite.`];
+}
+
+// The chart of a result whose first column is what, and whose others are numbers; null if there is none to draw. It names all that it leaves out.
+export function ofResult(result) {
+  const { columns, rows } = result;
+  const others = columns.map((_, c) => c).slice(1);
+  const isNumeric = (c) => rows.some((row) => row[c] !== null) && rows.every((row) => row[c] === null || isNumber(row[c]));
+  const shown = others.filter(isNumeric).slice(0, SERIES_MAX);
   if (rows.length < 2 || !shown.length) return null;
-  const time = !numeric[0] && rows.every((row) => /^\d{4}-\d\d-\d\d/.test(row[0]) && !Number.isNaN(Date.parse(row[0])));
-  const legend = h('p', { class: 'legend' }, shown.map((c, n) => h('span', { class: `line-${n}` }, columns[c])));
-  const label = `${shown.map((c) => columns[c]).join(', ')} by ${columns[0]}, ${count(rows.length)} rows`;
-  if (!numeric[0] && !time) return h('figure', {}, bars(label, rows.map((row) => [row[0], Number(row[shown[0]] ?? 0)]), width), rows.length > 40 && h('figcaption', {}, 'The first 40 rows'));
-  const at = (row) => (time ? Date.parse(row[0]) : Number(row[0]));
-  const points = rows.filter((row) => row[0] !== null && Number.isFinite(at(row))).sort((a, b) => at(a) - at(b));
-  const series = shown.map((c) => ({ name: columns[c], points: points.map((row) => [at(row), row[c] === null ? null : Number(row[c])]) }));
-  const formatX = time ? (value) => new Date(value).toISOString().slice(0, 10) : short;
-  return h('figure', {}, legend, lines(label, series, { width, height: RESULT_HEIGHT, formatX, minimum: -Infinity }));
+  const omitted = others.filter((c) => !shown.includes(c)).map((c) => columns[c]);
+  const [picture, omittedRows] = drawn(`${shown.map((c) => columns[c]).join(', ')} by ${columns[0]}, ${count(rows.length)} rows`, result, shown);
+  return h('figure', {}, h('p', { class: 'legend' }, shown.map((c, n) => h('span', { class: `line-${n}` }, columns[c]))), picture,
+    h('figcaption', { class: 'muted' }, omittedRows, omitted.length > 0 && ` Not drawn: ${omitted.join(', ')}.`));
 }

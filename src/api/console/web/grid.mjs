@@ -1,53 +1,45 @@
 // grid — a table of any length: only the rows in view are elements. Moved through by keyboard, copied as cells.
-import { bytes, copy, count, h } from './dom.mjs';
+import { bytes, count, h, tell } from './dom.mjs';
+import { copyCells } from './output.mjs';
+import { full, isBlob, isInvalidText, isNumber, sortKey } from './stored.mjs';
+
+export { isBlob, isNumber };
 
 const ROW = 30; // pixels; as in console.css
 const MARGIN = 8; // rows above and below the view
 const TEXT_MAX = 300; // characters of a value that are shown
 
-export const isBlob = Array.isArray;
-export const isNumber = (value) => typeof value === 'number' || typeof value === 'bigint';
+// Unicode has a picture for each control character. A real line end would make its row higher than ROW.
+const picture = (control) => (control === '\n' ? '↵' : String.fromCharCode(0x2400 + control.charCodeAt(0)));
 
 // A value in one line, as in a cell.
-export function brief(value) {
-  if (value === null || value === undefined) return 'NULL';
+function brief(value) {
+  if (value === null) return 'NULL';
   if (isBlob(value)) return `BLOB ${value.cut ? 'over ' : ''}${bytes(value.length)}`;
-  const text = String(value);
-  return text.length > TEXT_MAX ? `${text.slice(0, TEXT_MAX)}…` : text;
+  const text = full(value);
+  return (text.length > TEXT_MAX ? `${text.slice(0, TEXT_MAX)}…` : text).replace(/[\0-\x1f]/g, picture);
 }
-
-// The whole value, as it is copied.
-export function full(value) {
-  if (value === null || value === undefined) return '';
-  return isBlob(value) ? value.map((byte) => byte.toString(16).padStart(2, '0')).join('') : String(value);
-}
-
-const compare = (a, b) => {
-  const rank = (v) => (v === null ? 0 : isNumber(v) || typeof v === 'boolean' ? 1 : isBlob(v) ? 3 : 2); // as SQLite orders types
-  if (rank(a) !== rank(b)) return rank(a) - rank(b);
-  if (a === b || a === null) return 0;
-  return a < b ? -1 : 1;
-};
 
 // The order of rows by one column, as indexes.
 export function sorted(rows, column, down) {
-  const order = rows.map((_, i) => i);
-  return order.sort((a, b) => (compare(rows[a][column], rows[b][column]) || a - b) * (down ? -1 : 1));
+  const keys = rows.map((row) => sortKey(row[column]));
+  const compare = ([classA, a], [classB, b]) => classA - classB || (a > b) - (a < b);
+  return rows.map((_, i) => i).sort((a, b) => (compare(keys[a], keys[b]) || a - b) * (down ? -1 : 1));
 }
 
 let grids = 0;
 
 export class Grid {
   // label     text for screen readers
-  // columns   [{name, type, note, link}]; link(value): address of the row it refers to
-  // rows      arrays of values; may grow: then call changed()
+  // columns   [{name, type, note, link}]; link(row): address of the row that it refers to, or null
+  // rows      arrays of values
   // sort      {column, down} or null; onsort(column, down): show the rows in another order
-  // filters   one text per column, or null: no filters; onfilter(texts)
+  // filters   one text per column, or null: no filters; onfilter(column, text)
   // onopen    (row, column): Enter, or a double click
+  // wholeRows (top, bottom): these rows or a promise of them, if `rows` may have only the start of a value
   constructor(options) {
-    Object.assign(this, { sort: null, filters: null, ...options });
+    Object.assign(this, { sort: null, filters: null, wholeRows: (top, bottom) => this.rows.slice(top, bottom + 1), ...options });
     this.id = `grid-${grids++}`;
-    this.row = this.column = this.fromRow = this.fromColumn = 0;
     this.top = h('tr', { class: 'space', 'aria-hidden': 'true' }, h('td', { colspan: this.columns.length + 1 }));
     this.bottom = this.top.cloneNode(true);
     this.body = h('tbody');
@@ -63,38 +55,42 @@ export class Grid {
     this.element = h('div', { class: 'grid', onscroll: () => { this.frame ??= requestAnimationFrame(() => this.draw()); } }, this.table);
     this.observer = new ResizeObserver(() => this.draw());
     this.observer.observe(this.element);
-    this.changed();
+    this.show({});
   }
 
   head() {
-    const sorting = (i) => (this.sort?.column === i ? (this.sort.down ? 'descending' : 'ascending') : undefined);
-    const titles = this.columns.map(({ name, type, note }, i) => h('th', { scope: 'col', 'aria-sort': sorting(i), title: note ?? type },
-      h('button', { type: 'button', tabindex: '-1', onclick: () => this.onsort?.(i, sorting(i) === 'ascending') },
+    this.titles = this.columns.map(({ name, type, note }, i) => h('th', { scope: 'col', title: note ?? type },
+      h('button', { type: 'button', tabindex: '-1', onclick: () => this.onsort?.(i, this.sort?.column === i && !this.sort.down) },
         h('span', {}, name), h('small', {}, type ?? ''))));
-    const rows = [h('tr', {}, h('th', { class: 'number', scope: 'col' }, h('span', { class: 'offscreen' }, 'Row')), titles)];
+    const rows = [h('tr', {}, h('th', { class: 'number', scope: 'col' }, h('span', { class: 'offscreen' }, 'Row')), this.titles)];
     if (this.filters) {
       rows.push(h('tr', { class: 'filters' }, h('td'), this.columns.map(({ name }, i) => h('td', {}, h('input', {
         type: 'search', value: this.filters[i] ?? '', placeholder: 'Filter', 'aria-label': `Filter ${name}`, title: 'text, =text, >5, null, !null',
         onkeydown: (event) => event.stopPropagation(),
-        onchange: (event) => { this.filters[i] = event.target.value; this.onfilter(this.filters); },
+        onchange: (event) => this.onfilter(i, event.target.value),
       })))));
     }
     return rows;
   }
 
-  // More rows came, or others.
-  changed() {
+  // Shows other rows: {rows, sort, offset}. The head stays, and with it what the user is typing into a filter.
+  show(content) {
+    Object.assign(this, content);
+    this.row = this.column = this.fromRow = this.fromColumn = 0;
+    this.table.classList.remove('used');
     this.table.setAttribute('aria-rowcount', this.rows.length + 1);
-    if (!this.widths || this.measured < 50) this.measure();
+    for (const title of this.titles) title.ariaSort = null;
+    if (this.sort) this.titles[this.sort.column].ariaSort = this.sort.down ? 'descending' : 'ascending';
+    if (!this.widths || this.rows.length) this.measure();
+    this.element.scrollTop = 0;
     this.draw(true);
   }
 
   measure() {
     const sample = this.rows.slice(0, 100);
-    this.measured = sample.length;
     const digits = String(this.rows.length + (this.offset ?? 0)).length;
-    this.widths = this.columns.map(({ name, type }, i) => {
-      const longest = sample.reduce((most, row) => Math.max(most, brief(row[i]).length), 0);
+    this.widths = this.columns.map(({ name, type, link }, i) => {
+      const longest = sample.reduce((most, row) => Math.max(most, brief(row[i]).length), 0) + (link ? 4 : 0);
       return Math.round(Math.min(Math.max(longest * 7.9, name.length * 8.2 + (type?.length ?? 0) * 7 + 14, this.filters ? 84 : 48), 340)) + 24;
     });
     const number = Math.max(44, digits * 8 + 20);
@@ -123,10 +119,10 @@ export class Grid {
   line(r) {
     const cells = this.columns.map(({ link }, c) => {
       const value = this.rows[r][c];
-      const kind = value === null ? 'null' : isBlob(value) ? 'blob' : isNumber(value) ? 'numeric' : undefined;
-      const target = value !== null && link?.(value);
+      const kind = value === null ? 'null' : isBlob(value) || isInvalidText(value) ? 'blob' : isNumber(value) ? 'numeric' : undefined;
+      const target = link?.(this.rows[r]);
       return h('td', { id: `${this.id}-${r}-${c}`, class: kind, 'data-row': r, 'data-column': c },
-        brief(value), target && h('a', { href: target, tabindex: '-1', title: 'Go to the row it refers to', 'aria-label': 'Go to the row it refers to' }, '↗'));
+        target && h('a', { href: target, tabindex: '-1', title: 'Go to the row it refers to', 'aria-label': 'Go to the row it refers to' }, '↗'), brief(value));
     });
     return h('tr', { 'aria-rowindex': r + 2 }, h('th', { class: 'number', scope: 'row' }, count(r + 1 + (this.offset ?? 0))), cells);
   }
@@ -189,7 +185,7 @@ export class Grid {
       this.reveal();
     } else if (event.key === 'Enter' && this.rows.length) this.onopen?.(this.row, this.column);
     else if ((event.key === 'Delete' || event.key === 'Backspace') && this.ondelete && this.rows.length) this.ondelete(this.range());
-    else if (event.key.toLowerCase() === 'c' && (event.ctrlKey || event.metaKey) && !getSelection().toString()) this.copy();
+    else if (event.key.toLowerCase() === 'c' && (event.ctrlKey || event.metaKey) && !getSelection().toString()) this.copy().catch((error) => tell(`Nothing was copied. ${error.message}`));
     else if (event.key.toLowerCase() === 'a' && (event.ctrlKey || event.metaKey)) {
       [this.fromRow, this.fromColumn, this.row, this.column] = [0, 0, this.rows.length - 1, this.columns.length - 1];
       this.mark();
@@ -198,10 +194,10 @@ export class Grid {
   }
 
   // The selected cells, for a spreadsheet.
-  copy() {
+  async copy() {
     const [top, bottom, left, right] = this.range();
-    const single = top === bottom && left === right;
-    const cell = (value) => (single ? full(value) : full(value).replace(/[\t\r\n]+/g, ' '));
-    copy(this.rows.slice(top, bottom + 1).map((row) => row.slice(left, right + 1).map(cell).join('\t')).join('\n')).then(() => this.table.focus());
+    const rows = await this.wholeRows(top, bottom);
+    await copyCells(rows.map((row) => row.slice(left, right + 1)));
+    this.table.focus();
   }
 }

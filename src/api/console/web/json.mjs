@@ -1,22 +1,26 @@
-// json — JSON with exact integers: those beyond 2^53 become BigInt, and are written with all their digits.
+// json — JSON with exact numbers: integers beyond 2^53 become BigInt, and are written with all their digits.
 
-const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?/gs;
-
-export function parse(text) {
-  if (!/\d{16}/.test(text)) return JSON.parse(text);
-  let found = false;
-  const marked = text.replace(TOKENS, (token) => {
-    if (token.length < 16 || !/^-?\d+$/.test(token) || Number.isSafeInteger(Number(token))) return token;
-    found = true;
-    return `{"$int":"${token}"}`;
-  });
-  return found ? JSON.parse(marked, (key, value) => (value?.$int ? BigInt(value.$int) : value)) : JSON.parse(text);
-}
-
-// A number as it was typed: 5.0 stays REAL.
+// A REAL with its text, where a number of JavaScript would lose it: 5.0 would become 5, and 9e999 Infinity.
 export class Digits {
   constructor(text) { this.text = text; }
+
+  toString() { return this.text; }
+
+  valueOf() { return Number(this.text); }
 }
+
+function exactInteger(_, value, { source }) {
+  return typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value;
+}
+
+function exactNumber(key, value, context) {
+  const exact = exactInteger(key, value, context);
+  return typeof exact === 'number' && String(exact) !== context.source ? new Digits(context.source) : exact;
+}
+
+// A reviver makes parsing several times slower, so it is used only for a text that may need it.
+export const parse = (text) => JSON.parse(text, /\d{16}/.test(text) ? exactInteger : undefined);
+const parseRows = (text) => JSON.parse(text, /\d{16}|\.0[,\]]|9e999/.test(text) ? exactNumber : undefined);
 
 export function stringify(value) {
   if (typeof value === 'bigint') return String(value);
@@ -45,8 +49,8 @@ export class ResultReader {
 
   // text: complete rows, each with a comma before or behind it
   emit(text) {
-    const list = text.replace(/^[\s,]+|[\s,]+$/g, '');
-    if (list) this.rows(this.result, parse(`[${list}]`));
+    const list = text.slice(text.indexOf('['), text.lastIndexOf(']') + 1);
+    if (list) this.rows(this.result, parseRows(`[${list}]`));
   }
 
   feed(text) {

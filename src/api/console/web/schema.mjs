@@ -1,5 +1,6 @@
 // schema — tables, views, their columns and foreign keys, as the page last read them.
 import { query } from './api.mjs';
+import { folded } from './sql.mjs';
 
 export const schema = { objects: new Map(), names: [], ignoresLinks: false }; // by name: {name, type, kind, sql, columns, links, indexes, triggers, key}
 const listeners = new Set();
@@ -13,6 +14,19 @@ const querySchema = (queries) => query(queries).catch((error) => {
   if (error.status !== 503) throw error;
   return query(queries, { level: 'none' });
 });
+
+// Adds the foreign keys to their tables: {table, from: [names], to: [names]}, with the names that the parent table has.
+// A name in `to` is undefined if that table or column does not exist.
+function addLinks(objects, rows) {
+  const parents = new Map([...objects.values()].map((each) => [folded(each.name), each]));
+  for (const [table, id, from, target, to] of rows) {
+    if (!objects.has(table)) continue;
+    const parent = parents.get(folded(target));
+    const link = objects.get(table).links[id] ??= { table: parent?.name ?? target, from: [], to: [] };
+    link.from.push(from);
+    link.to.push(parent?.columns.find((each) => (to === null ? each.key === link.from.length : folded(each.name) === folded(to)))?.name);
+  }
+}
 
 export async function readSchema() {
   const [objects, kinds, columns, links, [[enforced]], views] = await querySchema([
@@ -34,7 +48,7 @@ export async function readSchema() {
     // hidden: 1 of a virtual table, 2 and 3 generated
     if (hidden !== 1) found.get(table)?.columns.push({ name, type, notNull: Boolean(notNull), preset, key, generated: hidden > 1 });
   }
-  for (const [table, id, from, target, to] of links) found.get(table)?.links.push({ id, from, table: target, to });
+  addLinks(found, links);
   for (const [type, name, table, sql] of objects) {
     if (type === 'index') found.get(table)?.indexes.push({ name, sql });
     if (type === 'trigger') found.get(table)?.triggers.push({ name, sql });

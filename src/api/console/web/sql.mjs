@@ -1,4 +1,5 @@
 // sql — enough of SQLite's syntax to colour it, to divide it into statements, and to write values and names.
+import { hex, isInvalidText } from './stored.mjs';
 
 const KEYWORDS = new Set(('ABORT ACTION ADD AFTER ALL ALTER ALWAYS ANALYZE AND AS ASC ATTACH AUTOINCREMENT BEFORE BEGIN BETWEEN BY CASCADE '
   + 'CASE CAST CHECK COLLATE COLUMN COMMIT CONFLICT CONSTRAINT CREATE CROSS CURRENT CURRENT_DATE CURRENT_TIME CURRENT_TIMESTAMP DATABASE DEFAULT '
@@ -105,7 +106,9 @@ export function statements(text) {
 // The statements between two positions of a text. Those that are not a whole statement of the text have `partial`.
 export function selected(text, from, to) {
   const whole = new Map(statements(text).map((each) => [each.start, each.last]));
-  return statements(text.slice(from, to)).map((each) => ({ ...each, partial: whole.get(from + each.start) !== from + each.last }));
+  return statements(text.slice(from, to))
+    .map((each) => ({ ...each, start: from + each.start, end: from + each.end, last: from + each.last }))
+    .map((each) => ({ ...each, partial: whole.get(each.start) !== each.last }));
 }
 
 // The statement that contains the position or ends on its line, otherwise the next one.
@@ -118,15 +121,14 @@ export function statementAt(text, caret) {
 // A name as SQL text; quoted only if it must be.
 export const name = (text) => (/^[a-z_][a-z0-9_]*$/i.test(text) && !KEYWORDS.has(text.toUpperCase()) ? text : `"${text.replaceAll('"', '""')}"`);
 
-const hex = (list) => Array.from(list, (byte) => byte.toString(16).padStart(2, '0')).join('');
+// SQLite ignores the case of ASCII letters in names, and of no others.
+export const folded = (text) => text.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
 
-// A value of a result as SQL text. BLOBs are arrays of bytes.
+// A value of a result as SQL text.
 export function literal(value) {
   if (value === null || value === undefined) return 'NULL';
-  if (typeof value === 'boolean') return value ? '1' : '0';
   if (Array.isArray(value)) return `x'${hex(value)}'`;
-  if (value === Infinity) return '9e999';
-  if (value === -Infinity) return '-9e999';
+  if (isInvalidText(value)) return `CAST(x'${hex(value.text)}' AS TEXT)`;
   if (typeof value !== 'string') return String(value);
   if (value.includes('\0')) return `CAST(x'${hex(new TextEncoder().encode(value))}' AS TEXT)`;
   return `'${value.replaceAll("'", "''")}'`;
@@ -143,16 +145,34 @@ export function affinity(type) {
 
 export const isNumber = (text) => /^\s*[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?\s*$/i.test(text);
 
+const LITERAL = /^(?:'[^']*(?:''[^']*)*'|x'(?:[\da-f]{2})*'|CAST\(x'(?:[\da-f]{2})*' AS TEXT\))$/i;
+const DATE_START = /^\d{4}(?:$|-\d\d)/;
+
+// Compares with a year, a month, a day or a time, each of which includes all its moments. A column of dates can hold both text and numbers, and SQLite
+// sorts every number before every text, so each is compared with its own kind.
+function dateCondition(column, operator, date) {
+  // Without the hyphen, the affinity of the column would make a number of a year. A tilde sorts after everything that can continue a date.
+  const start = isNumber(date) ? `${date}-` : date;
+  const bound = operator === '<=' || operator === '>' ? `${date}~` : start;
+  const ofText = `typeof(${column}) = 'text' AND ${column} ${operator} ${literal(bound)}`;
+  return isNumber(date) ? `(${ofText} OR typeof(${column}) <> 'text' AND ${column} ${operator} ${date})` : ofText;
+}
+
 // The condition for what a user typed into the filter of a column, or '' for none:
-//   42, text    equal for numbers, else: contains       =x !=x >x >=x <x <=x    compared       null, !null
-export function condition(column, type, typed) {
+//   42, text    equal for numbers, else: contains       =x !=x >x >=x <x <=x    compared; x may be a literal of SQL       null, !null
+export function condition(columnName, type, typed) {
+  const column = name(columnName);
+  const kind = affinity(type);
+  const isMixed = kind === 'NUMERIC' || kind === 'BLOB'; // the affinities of dates, and of expressions in views
   const text = typed.trim();
-  const [, operator, rest] = /^(=|!=|<>|>=|<=|>|<)?([^]*)$/.exec(text);
-  const value = isNumber(rest) && affinity(type) !== 'TEXT' ? rest.trim() : literal(rest.trim());
+  const [, operator, rest] = /^(=|!=|<>|>=|<=|>|<)?\s*([^]*)$/.exec(text);
+  const isNumeric = isNumber(rest) && kind !== 'TEXT';
   if (text === '') return '';
-  if (/^null$/i.test(text)) return `${name(column)} IS NULL`;
-  if (/^!null$/i.test(text)) return `${name(column)} IS NOT NULL`;
-  if (operator) return `${name(column)} ${operator} ${value}`;
-  if (isNumber(text) && affinity(type) !== 'TEXT') return `${name(column)} = ${value}`;
-  return `${name(column)} LIKE ${literal(`%${text.replace(/[\\%_]/g, '\\$&')}%`)} ESCAPE '\\'`;
+  if (/^null$/i.test(text)) return `${column} IS NULL`;
+  if (/^!null$/i.test(text)) return `${column} IS NOT NULL`;
+  if (isMixed && /^[<>]=?$/.test(operator) && DATE_START.test(rest)) return dateCondition(column, operator, rest);
+  if (operator) return `${column} ${operator} ${isNumeric || LITERAL.test(rest) ? rest : literal(rest)}`;
+  const contains = `${column} LIKE ${literal(`%${text.replace(/[\\%_]/g, '\\$&')}%`)} ESCAPE '\\'`;
+  if (!isNumeric) return contains;
+  return isMixed ? `(${column} = ${text} OR typeof(${column}) = 'text' AND ${contains})` : `${column} = ${text}`;
 }

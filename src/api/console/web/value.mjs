@@ -1,12 +1,12 @@
 // value — shows one value in full: text, JSON, BLOB.
-import { bytes, copy, dialog, download, h } from './dom.mjs';
-import { full, isBlob } from './grid.mjs';
+import { bytes, dialog, download, h } from './dom.mjs';
+import { copyCells } from './output.mjs';
+import { hex, isBlob, isInvalidText } from './stored.mjs';
 
 function asJson(text) {
   if (typeof text !== 'string' || !/^\s*[[{]/.test(text)) return null;
   try {
-    if (!JSON.rawJSON && /\d{16}/.test(text)) return null; // this browser would round the number
-    return JSON.stringify(JSON.parse(text, (_, value, parsed) => (typeof value === 'number' && JSON.rawJSON ? JSON.rawJSON(parsed.source) : value)), null, 2);
+    return JSON.stringify(JSON.parse(text, (_, value, parsed) => (typeof value === 'number' ? JSON.rawJSON(parsed.source) : value)), null, 2);
   } catch {
     return null;
   }
@@ -19,8 +19,8 @@ function dump(list) {
   const lines = [];
   for (let i = 0; i < Math.min(list.length, 1024); i += 16) {
     const part = list.slice(i, i + 16);
-    const hex = part.map((byte) => byte.toString(16).padStart(2, '0')).join(' ').padEnd(47);
-    lines.push(`${i.toString(16).padStart(6, '0')}  ${hex}  ${part.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·')).join('')}`);
+    const digits = part.map((byte) => hex([byte])).join(' ').padEnd(47);
+    lines.push(`${i.toString(16).padStart(6, '0')}  ${digits}  ${part.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·')).join('')}`);
   }
   if (list.length > 1024) lines.push('…');
   return lines.join('\n');
@@ -28,7 +28,7 @@ function dump(list) {
 
 // Elements that show a BLOB: its size, and the picture if it is one, else its bytes.
 export function blobParts(list) {
-  const start = full(list.slice(0, 4));
+  const start = hex(list.slice(0, 4));
   const image = IMAGES.find(([, head]) => start.startsWith(head))?.[0];
   const content = new Blob([new Uint8Array(list)], { type: image ?? 'application/octet-stream' });
   const picture = image && h('img', { src: URL.createObjectURL(content), alt: 'The BLOB as a picture', onload: (event) => URL.revokeObjectURL(event.target.src) });
@@ -36,10 +36,18 @@ export function blobParts(list) {
     picture || h('pre', { class: 'dump', tabindex: '0' }, dump(list))];
 }
 
-export function showValue(column, value) {
+// The kind of a value in words, and the elements that show it.
+function described(value) {
+  const block = (text) => h('pre', { class: 'value', tabindex: '0' }, text);
+  if (value === null) return ['NULL', block('NULL')];
+  if (isBlob(value)) return ['BLOB', blobParts(value)];
+  if (isInvalidText(value)) return ['text that is not valid UTF-8', blobParts(value.text)];
+  if (typeof value !== 'string') return ['number', block(String(value))];
   const json = asJson(value);
-  const kind = value === null ? 'NULL' : isBlob(value) ? 'BLOB' : json ? 'JSON' : typeof value === 'string' ? `text, ${value.length} characters` : 'number';
-  const body = isBlob(value) ? blobParts(value) : h('pre', { class: 'value', tabindex: '0' }, value === null ? 'NULL' : json ?? String(value));
-  return dialog(column, [h('p', { class: 'muted' }, kind), body], [['copy', 'Copy', ''], ['', 'Close', 'primary']],
-    () => copy(full(value)).then(() => ' ').then(() => ''));
+  return json ? ['JSON', block(json)] : [`text, ${value.length} characters`, block(value)];
+}
+
+export function showValue(column, value) {
+  const [kind, body] = described(value);
+  return dialog(column, [h('p', { class: 'muted' }, kind), body], [['copy', 'Copy', ''], ['', 'Close', 'primary']], () => copyCells([[value]]).then(() => ''));
 }

@@ -23,7 +23,9 @@ export class HistoryView {
 
   show() {
     const { match, user, until } = this.fields;
-    this.query = new URLSearchParams({ match: match.value, user: user.value, until: until.value && new Date(until.value).toISOString(), limit: PAGE_ROWS });
+    // The list shows whole seconds, so the search includes all of the chosen one.
+    const end = until.value && new Date(Date.parse(until.value) + 999).toISOString();
+    this.query = new URLSearchParams({ match: match.value, user: user.value, until: end, limit: PAGE_ROWS });
     this.rows.replaceChildren();
     this.loading = Promise.resolve(this.loading).then(() => this.load()); // the node serves one search at a time
   }

@@ -2,11 +2,11 @@
 import { ApiError, run } from './api.mjs';
 import { ofResult } from './chart.mjs';
 import { code } from './code.mjs';
-import { line } from './csv.mjs';
-import { count, dialog, download, h, plural, seconds, select, tell } from './dom.mjs';
+import { count, dialog, h, plural, seconds, select, tell } from './dom.mjs';
 import { Editor } from './editor.mjs';
 import { Grid, sorted } from './grid.mjs';
-import { Digits, stringify } from './json.mjs';
+import { Digits } from './json.mjs';
+import { downloadResult, guardOption } from './output.mjs';
 import { readSchema } from './schema.mjs';
 import { isAtomic, refusal, runScript } from './script.mjs';
 import { isNumber, selected, statementAt, statements } from './sql.mjs';
@@ -43,6 +43,8 @@ function parameter(typed) {
 }
 
 const positional = (variable) => variable.startsWith('?');
+// Each statement of the editor has its own positional variables. n: its index in `all`.
+const fieldName = (variable, n, all) => (positional(variable) && all.length > 1 ? `${n + 1}: ${variable}` : variable);
 
 // Rows of (id, parent, …, detail) as a nested list.
 export function planTree(rows) {
@@ -129,7 +131,7 @@ export class SqlView {
     if (!this.variables) return;
     const found = text.length > 50000 ? [] : statements(text);
     this.atomicLabel.hidden = !isAtomic(found);
-    const names = [...new Set(found.flatMap(({ variables }, n) => variables.map((each) => (positional(each) && found.length > 1 ? `${n + 1}: ${each}` : each))))];
+    const names = [...new Set(found.flatMap(({ variables }, n) => variables.map((each) => fieldName(each, n, found))))];
     if (names.join() === this.names) return;
     this.names = names.join();
     this.variables.hidden = names.length === 0;
@@ -139,15 +141,18 @@ export class SqlView {
     }))));
   }
 
-  // A statement as the API takes it: with its parameters, if it has any.
-  bound({ text, variables }, n, several) {
-    if (!variables.length) return text;
-    if (variables.every(positional)) {
+  // Statements of the editor as the API takes them: with their parameters, if they have any.
+  bound(list) {
+    const all = list.some((each) => each.variables.length) ? statements(this.editor.value) : [];
+    return list.map(({ text, variables, start }) => {
+      if (!variables.length) return text;
+      const n = all.findLastIndex((each) => each.start <= start);
+      const valueOf = (variable) => parameter(this.typed[fieldName(variable, n, all)] ?? '');
+      if (!variables.every(positional)) return [text, Object.fromEntries(variables.map((each) => [each.slice(1), valueOf(each)]))];
       const values = [];
-      for (const each of variables) values[Number(each.slice(1)) - 1] = parameter(this.typed[several ? `${n + 1}: ${each}` : each] ?? '');
+      for (const each of variables) values[Number(each.slice(1)) - 1] = valueOf(each);
       return [text, ...Array.from(values, (value) => value ?? null)];
-    }
-    return [text, Object.fromEntries(variables.map((each) => [each.slice(1), parameter(this.typed[each] ?? '')]))];
+    });
   }
 
   // ---- running
@@ -163,7 +168,7 @@ export class SqlView {
     if (!list.length || this.stop) return;
     const refused = refusal(list);
     if (!refused && !await confirmed(list)) return;
-    const body = list.map((each, n) => this.bound(each, n, list.length > 1));
+    const body = this.bound(list);
     await this.busy(async (signal, since) => {
       if (refused) throw new ApiError(0, `${refused} Nothing was run.`);
       let drawn = 0;
@@ -212,7 +217,7 @@ export class SqlView {
     if (!statement || this.stop) return;
     await this.busy(async (signal) => {
       const text = statement.first === 'EXPLAIN' ? statement.text : `EXPLAIN QUERY PLAN ${statement.text}`;
-      const { results: [result] } = await run('query', [text], { level: 'none', signal });
+      const { results: [result] } = await run('query', this.bound([{ ...statement, text }]), { level: 'none', signal });
       if (result.error) throw new ApiError(200, result.error);
       this.state.textContent = '';
       this.results.replaceChildren(h('h2', {}, 'Query plan'), planTree(result.rows));
@@ -251,45 +256,43 @@ export class SqlView {
     if (lost) return [h('p', { class: 'done' }, lost)];
     if (!result.columns) return [h('p', { class: 'done' }, outcome(result, list[n]), h('small', { class: 'muted' }, times))];
     const { columns, types, rows } = result;
-    const grid = (shown, sort) => {
-      const made = new Grid({
-        label: `Result, ${plural(rows.length, 'row')}`, columns: columns.map((each, i) => ({ name: each, type: types?.[i] })), rows: shown, sort,
-        onsort: (column, down) => {
-          const next = grid(sorted(rows, column, down).map((i) => rows[i]), { column, down });
-          made.element.replaceWith(next.element);
-        },
-        onopen: (r, c) => showValue(columns[c], shown[r][c]),
-      });
-      return made;
-    };
-    const place = h('div', { class: 'fill' }, grid(rows, null).element);
+    const grid = new Grid({
+      label: `Result, ${plural(rows.length, 'row')}`, columns: columns.map((each, i) => ({ name: each, type: types?.[i] })), rows,
+      onsort: (column, down) => grid.show({ rows: sorted(rows, column, down).map((i) => rows[i]), sort: { column, down } }),
+      onopen: (r, c) => showValue(columns[c], grid.rows[r][c]),
+    });
+    const place = h('div', { class: 'fill' }, grid.element);
     const chart = ofResult(result);
     const toggle = chart && h('button', {
       'aria-pressed': 'false', onclick: (event) => {
         const on = event.target.getAttribute('aria-pressed') === 'false';
         event.target.setAttribute('aria-pressed', String(on));
-        place.replaceChildren(on ? chart : grid(rows, null).element);
+        place.replaceChildren(on ? chart : grid.element);
       },
     }, 'Chart');
-    const file = (kind) => h('button', { onclick: () => this.download(kind, result, cut && { statement: body[n], reads: list[n].reads }).catch((error) => tell(error.message)) }, kind);
+    const problem = h('p', { class: 'error', role: 'alert', hidden: true });
+    const file = (kind) => h('button', {
+      onclick: async ({ target }) => {
+        target.disabled = problem.hidden = true;
+        try {
+          downloadResult(kind, cut ? await this.readAll(list[n], body[n]) : result);
+        } catch (error) {
+          Object.assign(problem, { hidden: false, textContent: `No file was saved. ${error.message}` });
+        }
+        target.disabled = false;
+      },
+    }, kind);
     return [h('div', { class: 'bar' }, h('span', {}, `${cut ? 'First ' : ''}${plural(rows.length, 'row')}`), h('small', { class: 'muted' }, times), h('span', { class: 'gap' }),
-      toggle, file('CSV'), file('JSON')), place];
+      guardOption(), toggle, file('CSV'), file('JSON')), problem, place];
   }
 
-  // The rows as a file. If they did not fit the page, their query runs again. A write never does.
-  async download(kind, { columns, rows }, again) {
-    const write = (list) => (kind === 'CSV' ? list.map(line).join('') : list.map((row) => `${stringify(Object.fromEntries(columns.map((each, i) => [each, row[i]])))}`).join(',\n'));
-    let parts = [];
-    if (again?.reads) {
-      tell('Reading all rows…');
-      const { results: [all] } = await run('query', [again.statement], { level: this.level.value });
-      if (all.error) throw new ApiError(200, all.error);
-      rows = all.rows;
-    } else if (again) tell(`The file has only the first ${plural(rows.length, 'row')}, because the statement writes and is not repeated.`);
-    for (let i = 0; i < rows.length; i += 10000) parts.push(write(rows.slice(i, i + 10000)));
-    if (kind === 'CSV') parts.unshift(line(columns));
-    else parts = ['[\n', parts.join(',\n'), '\n]\n'];
-    download(`result.${kind.toLowerCase()}`, parts, kind === 'CSV' ? 'text/csv' : 'application/json');
+  // Runs a query again whose rows did not fit the page.
+  async readAll(statement, bound) {
+    if (!statement.reads) throw new Error('The page has only the first rows, and it does not repeat a statement that writes. Read the rows with a SELECT.');
+    tell('Reading all rows…');
+    const { results: [all] } = await run('query', [bound], { level: this.level.value });
+    if (all.error) throw new ApiError(200, all.error);
+    return all;
   }
 
   // ---- history
