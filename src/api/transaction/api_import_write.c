@@ -115,8 +115,7 @@ static void batch_rolled_back(struct api_import *m)
     (void)err_set(&why, 0, "%s%s", m->batch.failure.why.text,
                   suggests_batches ? ". --batch ROWS divides an import into shorter transactions"
                                    : "");
-    /* ERR_ABORTED would tell a client that its earlier attempts have changed nothing either. */
-    api_import_fail(m, rc == ERR_ABORTED ? ERR_BUSY : rc, why.text);
+    api_import_fail(m, rc, why.text);
 }
 
 /* A statement may have failed only because an earlier request has imported the same rows.

@@ -369,7 +369,7 @@ def test_import_keeps_every_value(cluster):
         f.write(text)
     for table, path in (("file", "in.csv"), ("pipe", "/dev/stdin")):
         assert shell.run("-e", f".import {path} {table} --create --batch 2", input=text.encode())[0] == 0
-        assert shell.node.rows(f"SELECT * FROM {table} WHERE rowid = 4") == [[*last[:-2], -2**63, 2.5]]
+        assert shell.node.rows(f"SELECT * FROM {table} WHERE rowid = 4") == [[*last[:4], 2**53 + 1, *last[5:7], -2**63, 2.5]]
         assert shell.node.rows(f"SELECT count(*), max(whole) FROM {table}") == [[4, 9007199254740993]]
     lines = b'{"a":0.12345678901234567,"b":0.12345678901234566}\n{"a":12345678901234567891,"b":1}\n'
     assert shell.run("-e", ".import --jsonl /dev/stdin lines --create", input=lines)[0] == 0

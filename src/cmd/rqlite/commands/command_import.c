@@ -140,17 +140,19 @@ static bool on_interrupt(void *import, bool was_sent)
     return true;
 }
 
-static void on_progress(void *import, const struct json_value *line)
+static void on_line(void *import, const struct json_value *line)
 {
     struct import *m = import;
     const bool is_inserting = slice_equal_str(json_member_text(line, "phase"), "inserting");
     const uint64_t done = json_member_u64(line, "done");
 
+    m->imported = max_u64(m->imported, json_member_u64(line, "imported"));
+    if (!json_member(line, "phase"))
+        return;
     if (!m->progress.label || is_inserting != m->is_inserting)
         progress_begin(&m->progress, is_inserting ? "inserting" : "checking",
                        json_member_u64(line, "total"));
     m->is_inserting = is_inserting;
-    m->imported = max_u64(m->imported, json_member_u64(line, "imported"));
     m->progress.rows = is_inserting ? done : 0;
     progress_at(&m->progress, done);
     if (m->is_interrupted && !m->is_canceled)
@@ -205,7 +207,6 @@ static void failure_print(struct import *m, int rc, const struct err_text *why)
     const struct slice error = json_member_text(result, "error");
     const bool was_lost = rc == ERR_RESET || (rc == ERR_CANCELED && m->was_sent);
 
-    m->imported = max_u64(m->imported, json_member_u64(result, "imported"));
     if (m->is_interrupted || rc == ERR_CANCELED)
         session_interrupted(m->session, false);
     else if (json_member(result, "imported"))
@@ -224,7 +225,7 @@ static void failure_print(struct import *m, int rc, const struct err_text *why)
 
 static void import_send(struct import *m, FILE *file)
 {
-    const struct client_watch watch = {on_progress, on_interrupt, m};
+    const struct client_watch watch = {on_line, on_interrupt, m};
     const struct client_request r = {.method = "POST",
                                      .path = text_terminate(&m->url),
                                      .content_type = "application/octet-stream",

@@ -269,7 +269,7 @@ static void progress_lines_take(struct exchange *x)
         if (line.len == buf_len(&c->reply.body) || !json_member(json, "phase"))
             return;
         x->progress.label = NULL; /* the watch has its own */
-        x->request->watch->progress(x->request->watch->ctx, json);
+        x->request->watch->line(x->request->watch->ctx, json);
         buf_consume(&c->reply.body, line.len + 1);
     }
 }
@@ -355,6 +355,22 @@ static int error_convert(const struct exchange *x, int rc, bool sent, struct err
     return err_set(why, ERR_UNREACHABLE, "%.*s: %s", host_len, host, cause.text);
 }
 
+/* After a line of progress, the status can no longer show a failure. And batches that the response
+ * counts are no reason to repeat the request. */
+static void last_line_take(struct client *c, const struct client_watch *watch)
+{
+    const struct json_value *result = c->reply.json;
+
+    watch->line(watch->ctx, result);
+    if (!json_member(result, "code"))
+        return;
+    c->reply.has_code = true;
+    c->reply.failure = wire_failure_of_response(c->reply.status, json_member_text(result, "code"),
+                                                json_member_text(result, "outcome"));
+    if (!json_member(result, "in_doubt"))
+        c->reply.failure.outcome = WIRE_OUTCOME_ROLLED_BACK;
+}
+
 /* Sends the request to c->url. Returns like client_send; ERR_UNREACHABLE: nothing was sent. */
 static int exchange(struct client *c, const struct client_request *r, bool with_credentials,
                     struct err_text *why)
@@ -430,11 +446,8 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
     (void)text_copy(c->reply.status_text, sizeof(c->reply.status_text),
                     slice_str(stream.status_text));
     c->reply.json = json_value_parse(buf_slice(&c->reply.body), &c->json);
-    if (r->watch && c->reply.status == 200 && json_member(c->reply.json, "code")) {
-        c->reply.has_code = true;
-        c->reply.failure = wire_failure_of_response(200, json_member_text(c->reply.json, "code"),
-                                                    json_member_text(c->reply.json, "outcome"));
-    }
+    if (r->watch && json_member(c->reply.json, "imported"))
+        last_line_take(c, r->watch);
     return 0;
 }
 
