@@ -8,6 +8,7 @@
  * The steps of a batch from BEGIN to COMMIT (a span) are one request. Other transactions use
  * api_transaction.c. LOOP thread; the steps of a large body are planned in jobs. */
 #include "api_hrana.h"
+#include "api_activity.h"
 #include "api_hrana_record.h"
 
 #include <rq/util/endian.h>
@@ -364,7 +365,7 @@ static void replied(void *ctx, const struct node_answer *a)
     else if (a->rc == 0 && a->session.own)
         h->stream->session = a->session;
     r->ticket = 0;
-    api_latency_add(r, a);
+    api_activity_count(r, a, h->node_request_failed);
     if (a->rc == ERR_CANCELED) {
         canceled(h, a);
         return;

@@ -10,6 +10,7 @@
  * ID is the baton of a stream (api_stream.c), which stays the same. A request with the ID of
  * another node is relayed to it. A client that may only read has only transactions in the mode `read`,
  * which never reach the writer. Called by api_route.c. LOOP. */
+#include "api_activity.h"
 #include "api_auth.h"
 #include "api_choice.h"
 #include "api_stream.h"
@@ -108,7 +109,7 @@ static void step_replied(void *ctx, const struct node_answer *answer)
     const struct wire_failure rollback = {t->cause ? t->cause : ERR_ABORTED,
                                           WIRE_OUTCOME_ROLLED_BACK};
 
-    api_latency_add(r, &a);
+    api_activity_count_results(r, &a);
     if (was_aborted)
         why = t->why;
     /* SQLite keeps the transaction open after it has refused a COMMIT. */

@@ -11,6 +11,7 @@
  *   HOLD     api_pages_hold.c
  *
  * Called by api_route.c. LOOP. */
+#include "api_activity.h"
 #include "api_transaction.h"
 
 #include <rq/node/identity.h>
@@ -233,7 +234,7 @@ static void replied(void *ctx, const struct node_answer *a)
 
     r->ticket = 0;
     if (a->raft_index && wire_pages_has_changes(p->request.operation))
-        api_latency_add(r, a); /* programs execute their reads themselves */
+        api_activity_count(r, a, false); /* programs execute their reads themselves */
     if (a->rc == 0 && p->request.operation == WIRE_PAGES_WAIT && watch_begin(p, a))
         return;
     if (a->rc || p->request.operation != WIRE_PAGES_LOCK)

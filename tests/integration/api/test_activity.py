@@ -85,3 +85,22 @@ def test_a_long_read_on_another_node_and_in_another_database(cluster):
         assert here.request("DELETE", path.replace("node=", "node=no"), user="root:r").status == 404
         assert here.request("DELETE", path, user="root:r").status == 200
         assert "ended by an operator" in answer.result().text
+
+
+def test_a_request_with_a_failed_statement_is_a_failure(cluster):
+    leader = wait_leader(nodes := cluster.three())
+    node = next(n for n in nodes if n is not leader)
+    node.execute("CREATE TABLE t(error UNIQUE); INSERT INTO t VALUES('\"error\":')")
+    duplicate = "INSERT INTO t SELECT * FROM t"
+    for path in ("execute", "execute?transaction", "execute?errors=v2&pretty", "request?associative"):
+        assert '"error' in node.request("POST", f"/db/{path}", [duplicate]).text
+    node.request("POST", "/db/query", ["SELECT nope"])
+    node.request("POST", "/v2/pipeline", {"requests": [{"type": "execute", "stmt": {"sql": duplicate}}]})
+    for path in ("query?associative", "query"):
+        node.request("POST", f"/db/{path}", ["SELECT error FROM t"])
+
+    def totals():
+        samples = node.request("GET", "/activity?local").json()["samples"]
+        return sum(samples["reads"]) >= 2 and [sum(samples[name]) for name in ("writes", "reads", "failed")]
+
+    assert eventually(totals, node.tail, 60) == [1, 2, 6]
