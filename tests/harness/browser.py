@@ -1,20 +1,21 @@
-"""Chromium for tests: Selenium, and selectors that find what a user sees."""
+"""A browser for tests: Selenium, and selectors that find what a user sees. It is Chromium, or Firefox with RQ_BROWSER=firefox."""
 import os
 import shutil
 
 from selenium import webdriver
-from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.keys import Keys
 
+from . import packages
 from .wait import until
 
+GECKODRIVER = "geckodriver=0.37.1"  # Debian has none
 # Without these Chromium connects to hosts of its maker.
 OFFLINE = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic", "--no-first-run",
            "--disable-default-apps", "--disable-features=Translate,OptimizationHints,MediaRouter"]
 
 
-class Browser:
-    """One window. Use as a context manager: the processes and the profile are removed afterwards."""
+class Chromium:
+    """What WebDriver leaves to each browser."""
 
     def __init__(self):
         options = webdriver.ChromeOptions()
@@ -25,8 +26,61 @@ class Browser:
             options.add_argument("--no-sandbox")  # Chromium refuses to run as root otherwise
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         options.ignore_local_proxy_environment_variables()
+        self.driver = webdriver.Chrome(options=options, service=webdriver.ChromeService(shutil.which("chromedriver")))
+
+    def size(self, width, height):
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600})
+
+    def colours(self, scheme):
+        self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+
+    def clear_cache(self):
+        self.driver.execute_cdp_cmd("Network.clearBrowserCache", {})
+
+    def take_messages(self):
+        return [entry["message"] for entry in self.driver.get_log("browser")]
+
+
+class Firefox:
+    """Like Chromium."""
+
+    def __init__(self):
+        options = webdriver.FirefoxOptions()
+        options.binary_location = os.path.realpath(shutil.which("firefox-esr"))
+        options.add_argument("--headless")
+        options.enable_bidi = True
+        options.ignore_local_proxy_environment_variables()
+        service = webdriver.FirefoxService(f"{packages.conda('geckodriver', [GECKODRIVER])}/geckodriver", service_args=["--allow-system-access"])
+        self.driver = webdriver.Firefox(options=options, service=service)
+        self.messages = []
+        self.driver.script.add_javascript_error_handler(lambda entry: self.messages.append(entry.text))
+        self.driver.script.add_console_message_handler(lambda entry: self.messages.append(entry.text))
+
+    def run_in_browser(self, script):
+        with self.driver.context(self.driver.CONTEXT_CHROME):
+            self.driver.execute_script(script)
+
+    def size(self, width, height):
+        self.driver.browsing_context.set_viewport(context=self.driver.current_window_handle, viewport={"width": width, "height": height})
+
+    def colours(self, scheme):
+        self.run_in_browser(f"Services.prefs.setIntPref('layout.css.prefers-color-scheme.content-override', {['dark', 'light'].index(scheme)})")
+
+    def clear_cache(self):
+        self.run_in_browser("Services.cache2.clear()")
+
+    def take_messages(self):
+        taken, self.messages = self.messages, []
+        return taken
+
+
+class Browser:
+    """One window. Use as a context manager: the processes and the profile are removed afterwards."""
+
+    def __init__(self):
+        self.product = {"chromium": Chromium, "firefox": Firefox}[os.environ.get("RQ_BROWSER", "chromium")]()
+        self.driver = self.product.driver
         self.messages = []  # that go() has read, for log()
-        self.driver = webdriver.Chrome(options=options, service=Service(shutil.which("chromedriver")))
 
     def __enter__(self):
         return self
@@ -34,18 +88,15 @@ class Browser:
     def __exit__(self, *_):
         self.driver.quit()
 
-    def devtools(self, command, **parameters):
-        return self.driver.execute_cdp_cmd(command, parameters)
-
     # ---- the page
 
     def go(self, url):
         """Chromium aborts its requests when another test adds a network interface. The page is then loaded again."""
         self.driver.get(url)
         for _ in range(5):
-            messages = self.driver.get_log("browser")
+            messages = self.product.take_messages()
             self.messages += messages
-            if not any("ERR_NETWORK_CHANGED" in entry["message"] for entry in messages):
+            if not any("ERR_NETWORK_CHANGED" in message for message in messages):
                 return
             self.driver.refresh()
 
@@ -54,10 +105,13 @@ class Browser:
         return self.driver.execute_script(script, *arguments)
 
     def size(self, width, height):
-        self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=width < 600)
+        self.product.size(width, height)
 
     def colours(self, scheme):
-        self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
+        self.product.colours(scheme)
+
+    def clear_cache(self):
+        self.product.clear_cache()
 
     def picture(self, path):
         assert self.driver.save_screenshot(path)
@@ -65,7 +119,7 @@ class Browser:
     def log(self):
         """Messages of the page since the last call: errors of scripts and of the content security policy."""
         earlier, self.messages = self.messages, []
-        return [entry["message"] for entry in earlier + self.driver.get_log("browser")]
+        return earlier + self.product.take_messages()
 
     # ---- what a user does. selector: CSS, or "=text" for the innermost visible element with exactly this text
 

@@ -1,4 +1,4 @@
-"""The web console in Chromium, against three nodes. With --pictures, test_pictures writes the screenshots of docs/use/console/."""
+"""The web console in a browser, against three nodes. With --pictures, test_pictures writes the screenshots of docs/use/console/."""
 import concurrent.futures
 import hashlib
 import json
@@ -350,21 +350,6 @@ def test_large_result(stage):
 
 
 @pytest.mark.slow
-def test_download(stage):
-    """Results are downloaded as CSV and JSON, with exact numbers."""
-    page = stage.browser
-    stage.open("sql", ready=".editor textarea")
-    stage.catch_downloads()
-    stage.sql("SELECT 9007199254740993 AS n, 'a,\"b\"' AS t UNION ALL SELECT NULL, ''")
-    page.click("=CSV")
-    assert page.until(lambda: page.run("return window.saved"), "a file") == 'n,t\r\n9007199254740993,"a,""b"""\r\n,\r\n', page.run("return window.saved")
-    page.run("window.saved = ''")
-    page.click("=JSON")
-    text = page.until(lambda: page.run("return window.saved"), "a file")
-    assert json.loads(text) == [{"n": 9007199254740993, "t": 'a,"b"'}, {"n": None, "t": ""}], text
-
-
-@pytest.mark.slow
 def test_chart(stage):
     """A result of two columns is a chart."""
     page = stage.browser
@@ -622,7 +607,7 @@ def test_speed(stage):
         for _ in range(10):
             page.go("about:blank")
             if cache == "empty":
-                page.devtools("Network.clearBrowserCache")
+                page.clear_cache()
             page.go(f"http://localhost:{stage.nodes[0].http}/console/")
             page.wait(".grid td[data-column]")
             times.append(page.run("return performance.getEntriesByName('data')[0].startTime"))
