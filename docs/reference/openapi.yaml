@@ -3739,7 +3739,7 @@ components:
               type: array
               items: {type: integer, format: int64}
             failed:
-              description: Their requests that failed because of the cluster.
+              description: Their requests that failed because of the cluster, or in which a statement failed.
               type: array
               items: {type: integer, format: int64}
             write_p99_us:

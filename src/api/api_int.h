@@ -786,16 +786,6 @@ api_node_request(const struct api_request *r, enum wire_request_kind kind, struc
                                        .user = api_auth_user(r),
                                        .password = api_auth_password(r)}};
 }
-/* Counts the last answer to a read or write of r, unless it has failed. A transaction counts once, at its
- * end. */
-static inline void api_latency_add(const struct api_request *r, const struct node_answer *answer)
-{
-    struct api *a = r->conn->api;
-
-    if (answer->rc == 0 && !answer->in_transaction)
-        histogram_add(answer->raft_index ? &a->latency.write : &a->latency.read,
-                      env_now_ns(a->env) - r->started_ns);
-}
 /* Like node_submit, but returns ERR_NOT_OPEN while there is no node. */
 static inline int api_submit(struct api *a, const struct node_request *request,
                              node_reply_fn *reply, void *ctx, uint64_t *ticket)

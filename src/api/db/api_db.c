@@ -1,6 +1,7 @@
 /* api_db.c — /db/execute, /db/query, /db/request: converts the body to a payload, passes it to
  * src/node, and writes the envelope around the results (http-api.md §4–§6, §11). The results are
  * encoded by the node that has the rows. */
+#include "api_activity.h"
 #include "api_auth.h"
 
 #include <rq/json/fields.h>
@@ -303,7 +304,7 @@ static void db_replied(void *ctx, const struct node_answer *answer)
     ASSERT(r->ticket != 0);
     if (!answer->more) {
         r->ticket = 0;
-        api_latency_add(r, answer);
+        api_activity_count_results(r, answer);
     }
     if (r->in_parts)
         part_reply(r, answer);
