@@ -43,6 +43,29 @@ static struct json_value *add(struct builder *b, struct arena *arena, const stru
     return v;
 }
 
+static bool is_foldable(const struct builder *b, enum json_event event)
+{
+    return (event == JSON_OBJECT_BEGIN || event == JSON_ARRAY_BEGIN) && b->depth >= 2 &&
+           b->open[b->depth]->kind == JSON_VALUE_ARRAY &&
+           b->open[b->depth - 1]->kind == JSON_VALUE_ARRAY;
+}
+
+/* Adds the array or object that starts with this event as its text. The reader keeps a syntax
+ * error for its next event. Returns false if memory is short. */
+static bool add_folded(struct builder *b, struct arena *arena, struct json_reader *r,
+                       enum json_event event)
+{
+    const size_t start = r->at - 1;
+    struct json_value *v = add(b, arena, r, event);
+
+    if (!v)
+        return false;
+    b->depth--;
+    if (json_skip(r) != JSON_ERROR)
+        v->text = slice_of(r->input.data + start, r->at - start);
+    return true;
+}
+
 /* Returns 0; ERR_INVALID if the object has a key twice; ERR_NOMEM. */
 static int keys_check(const struct json_value *object, struct arena *arena)
 {
@@ -82,11 +105,12 @@ int json_value_read(struct slice text, unsigned flags, struct arena *arena, stru
             if (rc)
                 return rc;
         }
+        const bool folds = flags & JSON_VALUE_FOLDED && is_foldable(&b, event);
         if (event == JSON_KEY)
             b.key = r.text;
         else if (event == JSON_OBJECT_END || event == JSON_ARRAY_END)
             b.depth--;
-        else if (!add(&b, arena, &r, event))
+        else if (folds ? !add_folded(&b, arena, &r, event) : !add(&b, arena, &r, event))
             return ERR_NOMEM;
     }
     *out = root;

@@ -29,6 +29,9 @@ struct json_value {
 enum {
     JSON_VALUE_UNIQUE = 1, /* no object may have a key twice */
     JSON_VALUE_FINITE = 2, /* no number may exceed the range of a double */
+    /* An array or object within two arrays, such as a BLOB in a row, gets its JSON as `text`, and no
+     * items. An item takes much more memory than its JSON. */
+    JSON_VALUE_FOLDED = 4,
 };
 /* Read one document.
  *   text, arena  borrowed as long as *out is used: its texts point into both
