@@ -5,6 +5,7 @@
 
 #include <rq/util/date.h>
 #include <rq/util/text.h>
+#include <rq/util/word.h>
 
 #include <inttypes.h>
 #include <limits.h>
@@ -59,6 +60,16 @@ static uint64_t certificate_days(const struct tool *t)
     return t->days ? t->days : CERTIFICATE_DAYS;
 }
 
+/* Returns the path of the folder as a word of sh, valid as long as the folder. */
+static const char *folder_word(struct tool *t)
+{
+    [[gnu::cleanup(buf_fini)]] struct buf word;
+
+    buf_init(&word, SIZE_MAX / 4);
+    word_put(&word, slice_str(t->folder.path));
+    return cluster_folder_text(&t->folder, "%s", text_terminate(&word));
+}
+
 static void install_command_print(struct tool *t, const struct cluster_node *n)
 {
     const int host_len = (int)(strrchr(n->http_addr, ':') - n->http_addr);
@@ -66,10 +77,10 @@ static void install_command_print(struct tool *t, const struct cluster_node *n)
 
     if (flags_is_loopback(n->http_addr))
         (void)buf_printf(&t->output, "  (cd %s && rqlited $(cat flags node-%s.flags) data%s) &\n",
-                         t->folder.path, n->id, n->id);
+                         folder_word(t), n->id, n->id);
     else
         (void)buf_printf(&t->output, "  rqlited cluster script %s %s | ssh root@%.*s sh\n",
-                         t->folder.path, n->id, host_len - 2 * brackets, n->http_addr + brackets);
+                         folder_word(t), n->id, host_len - 2 * brackets, n->http_addr + brackets);
 }
 
 static void reinstall_print(struct tool *t)
@@ -141,12 +152,12 @@ static int shell_settings_add(struct tool *t, const struct nodes *nodes, struct 
 
 static void next_steps_print(struct tool *t, const struct nodes *nodes)
 {
-    const char *path = t->folder.path;
+    const char *path = folder_word(t);
 
     (void)buf_printf(&t->output,
                      "Created %s. It has all keys, so keep it secret, and keep a copy.\n"
                      "Start the nodes:\n",
-                     path);
+                     t->folder.path);
     for (size_t i = 0; i < nodes->count; i++)
         install_command_print(t, &nodes->at[i]);
     (void)buf_printf(&t->output, "Connect:\n  . %s/admin.env && rqlite\n", path);

@@ -2,6 +2,7 @@
 #include "recovery_int.h"
 
 #include <rq/util/text.h>
+#include <rq/util/word.h>
 
 #include <inttypes.h>
 
@@ -75,22 +76,6 @@ static void action_put(struct buf *out, const struct facts *f, const struct plan
         (void)buf_append_str(out, "The backup has no later writes.\n");
     else
         (void)buf_append_str(out, "This node has no -auto-backup, so no backup was compared.\n");
-}
-
-/* For a POSIX shell. */
-static void word_put(struct buf *out, struct slice word)
-{
-    static const char plain[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789,.:/_-";
-    bool is_plain = true;
-
-    for (size_t i = 0; i < word.len; i++)
-        is_plain &= memchr(plain, word.data[i], sizeof(plain) - 1) != NULL;
-    (void)buf_append_str(out, is_plain ? "" : "'");
-    for (size_t i = 0; i < word.len; i++)
-        (void)buf_append_slice(out, word.data[i] == '\'' ? slice_str("'\\''")
-                                                         : slice_of(word.data + i, 1));
-    (void)buf_append_str(out, is_plain ? "" : "'");
 }
 
 static void command_put(struct buf *out, const struct plan *p, const char *api_url)

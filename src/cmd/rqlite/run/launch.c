@@ -13,6 +13,7 @@
 #include <rq/supervisor.h>
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
+#include <rq/util/word.h>
 #include <rq/wire/catalog.h>
 #include <rq/wire/sqlite_variant.h>
 #include <sqlite3.h>
@@ -27,7 +28,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { VALUES_MAX = 16, TARGET_MAX = 128, TEXT_MAX = 64 * 1024, COMMAND_MAX = 5 * PATH_MAX + 64 };
+enum { VALUES_MAX = 16, TARGET_MAX = 128, TEXT_MAX = 64 * 1024 };
 
 static const char usage[] =
     "Usage: rqlite run [OPTIONS] --db FILE=URL[,URL...] [--] PROGRAM [ARGUMENTS]\n"
@@ -333,21 +334,6 @@ static int file_checkpoint(struct launch *l, const char *path)
     return rc;
 }
 
-/* Writes the command of the shell that loads a file. Its words are quoted as those of sh. */
-static void command_format(char command[COMMAND_MAX], const char *path, uint64_t if_index)
-{
-    char *at = command + snprintf(command, COMMAND_MAX, ".restore --if-index %llu '",
-                                  (unsigned long long)if_index);
-
-    for (; *path; path++) {
-        if (*path == '\'')
-            at = stpcpy(at, "'\"'\"'");
-        else
-            *at++ = *path;
-    }
-    (void)stpcpy(at, "'");
-}
-
 /* Runs one step of the import of a file. A child process runs the shell, so that the user sees its
  * progress and its messages. */
 static int shell_run(struct launch *l, const char *path, const char *url, const char *command)
@@ -370,6 +356,18 @@ static int shell_run(struct launch *l, const char *path, const char *url, const 
                        "shell, and move the file away",
                        path);
     return 0;
+}
+
+static int restore_run(struct launch *l, const char *path, const char *url, uint64_t if_index)
+{
+    [[gnu::cleanup(buf_fini)]] struct buf command;
+
+    buf_init(&command, TEXT_MAX);
+    (void)buf_printf(&command, ".restore --if-index %llu ", (unsigned long long)if_index);
+    word_put(&command, slice_str(path));
+    const char *text = text_terminate(&command);
+    return command.failed ? err_set(&l->why, command.failed, "out of memory")
+                          : shell_run(l, path, url, text);
 }
 
 /* Gets an index of the log at which the database is empty. Fails if it has a table by now. */
@@ -396,7 +394,7 @@ static int empty_index_get(struct launch *l, const char *path, const char *url, 
  * another host may start to write at any time. urls: only the first one is used. */
 static int file_import(struct launch *l, const char *path, const char *urls)
 {
-    char command[COMMAND_MAX], renamed[PATH_MAX + 16], url[TEXT_MAX];
+    char renamed[PATH_MAX + 16], url[TEXT_MAX];
     uint64_t index = 0;
     int rc = file_checkpoint(l, path);
 
@@ -410,8 +408,7 @@ static int file_import(struct launch *l, const char *path, const char *urls)
     rc = rc ? rc : empty_index_get(l, path, url, &index);
     if (rc)
         return rc;
-    command_format(command, path, index ? index : 1); /* a load refuses the index 0 */
-    rc = shell_run(l, path, url, command);
+    rc = restore_run(l, path, url, index ? index : 1); /* a load refuses the index 0 */
     if (rc == 0 && rename(path, renamed) != 0)
         return system_error(l, renamed);
     return rc;
