@@ -2,44 +2,11 @@
  * this program and in the sqlite3 program of any version. Called by db_dump.c. Large values are
  * written in chunks. */
 #include "db_int.h"
-#include <math.h>
+#include <rq/sql/real.h>
 #include <rq/util/hex.h>
 #include <rq/util/utf8.h>
-#include <stdlib.h>
 
 enum { CHUNK_BYTES = 16 * 1024 };
-
-/* Writes v with the fewest digits, from 15 on, that are safe. SQLite does not round correctly when
- * it reads a number that is almost in the middle between two doubles. So the text must also give v
- * if its distance from v were a quarter larger. */
-static void put_digits(double v, struct buf *out)
-{
-    char text[40];
-
-    for (int digits = 15; digits <= 19; digits++) {
-        (void)snprintf(text, sizeof(text), "%.*g", digits, v);
-        long double read = strtold(text, NULL);
-        if ((double)(read + (read - v) / 4) == v)
-            break;
-    }
-    (void)buf_append_str(out, text);
-    if (text[strcspn(text, ".e")] == '\0')
-        (void)buf_append_str(out, ".0");
-}
-
-static void put_real(double v, struct buf *out)
-{
-    if (isinf(v)) {
-        (void)buf_append_str(out, v > 0 ? "9e999" : "-9e999");
-    } else if (v != 0 && fabs(v) < 1e-280) {
-        /* Older versions read the smallest numbers inexactly. A division by 2^62 is exact. */
-        put_digits(ldexp(v, 3 * 62), out);
-        for (int i = 0; i < 3; i++)
-            (void)buf_append_str(out, "/4611686018427387904");
-    } else {
-        put_digits(v, out);
-    }
-}
 
 static void put_hex(struct slice bytes, struct buf *out)
 {
@@ -119,7 +86,7 @@ void db_dump_value_begin(struct db_dump_value *v, sqlite3_value *value, struct b
     } else if (type == SQLITE_INTEGER) {
         (void)buf_append_i64(out, sqlite3_value_int64(value));
     } else if (type == SQLITE_FLOAT) {
-        put_real(sqlite3_value_double(value), out);
+        sql_real_put(out, sqlite3_value_double(value));
     } else {
         const void *bytes = sqlite3_value_blob(value);
         const struct slice all = slice_of(bytes, bytes ? (size_t)sqlite3_value_bytes(value) : 0);
