@@ -35,6 +35,8 @@ FLATTEN void api_column_classify(struct api_column *c, uint32_t options)
 
 const char *api_value_type(const struct db_value *v, uint32_t options)
 {
+    if (options & API_ENCODE_EXACT_VALUES) /* a client could not tell it from a declared type */
+        return "";
     switch (v->type) {
     case DB_INTEGER:
         return "integer";
@@ -43,7 +45,7 @@ const char *api_value_type(const struct db_value *v, uint32_t options)
     case DB_TEXT:
         return "text";
     case DB_BLOB: /* §5.6.4: rqlite sends it as a string */
-        return !(options & API_ENCODE_EXACT_VALUES) && utf8_valid(v->bytes) ? "text" : "blob";
+        return utf8_valid(v->bytes) ? "text" : "blob";
     case DB_NULL:
         break;
     }

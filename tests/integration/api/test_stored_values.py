@@ -53,6 +53,11 @@ def test_the_type_of_an_expression_says_that_its_bytes_are_base64(follower):
     assert follower.rows("VALUES('text'), (x'ff')") == [["text"], [[255]]]
 
 
+def test_exact_values_reports_only_declared_types(follower):
+    types = [stored(follower, column, "1", "exact_values", expression)[0] for column, expression in (("flag", None), ("untyped", None), ("r", "r + 1"))]
+    assert types == ["boolean", "", ""]
+
+
 def test_exact_values_keeps_a_text_that_looks_like_a_blob(follower):
     for flags, kind in ("", "blob"), ("exact_values", "text"):
         assert follower.request("POST", "/db/query?" + flags, [["SELECT typeof(?)", "x'41'"]]).rows() == [[kind]]
