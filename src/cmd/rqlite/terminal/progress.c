@@ -1,6 +1,8 @@
 /* progress.c — prints the progress of a long task. */
 #include "progress.h"
 
+#include "notice.h"
+
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
@@ -47,15 +49,17 @@ void progress_at(struct progress *p, uint64_t done)
     p->visible = true;
     amount_text(amount, sizeof(amount), shown, p->rows ? p->unit : NULL);
     amount_text(rate, sizeof(rate), shown / seconds, p->rows ? p->unit : NULL);
+    (void)fputc('\r', stderr);
+    notice_print(stderr, "%s: ", p->label);
     if (p->total == 0 || done > p->total) {
-        (void)fprintf(stderr, "\r%s: %s, %s/s\x1b[K", p->label, amount, rate);
+        (void)fprintf(stderr, "%s, %s/s\x1b[K", amount, rate);
         return;
     }
     double share = (double)done / (double)p->total;
     for (int i = 0; i < BAR; i++)
         bar[i] = i < (int)(share * (double)BAR) ? '#' : '.';
-    (void)fprintf(stderr, "\r%s: [%s] %3.0f%%, %s, %s/s, %.0f s left\x1b[K", p->label, bar,
-                  share * 100, amount, rate, share > 0 ? seconds * (1 / share - 1) : 0);
+    (void)fprintf(stderr, "[%s] %3.0f%%, %s, %s/s, %.0f s left\x1b[K", bar, share * 100, amount,
+                  rate, share > 0 ? seconds * (1 / share - 1) : 0);
 }
 
 void progress_end(struct progress *p)
