@@ -6,6 +6,7 @@
 #include <rq/util/text.h>
 
 #define BLOB_START "{\"$blob\":\""
+#define TEXT_START "{\"$text\":\"" /* a text that is not valid UTF-8 */
 
 static int begin(struct import *m, struct err_text *why)
 {
@@ -155,14 +156,15 @@ static bool spaces_remove(struct arena *arena, struct slice *json)
     return out != NULL;
 }
 
-/* An array or an object is stored as its text, unless it stands for a BLOB. */
+/* An array or an object is stored as its text, unless it has bytes in base64. */
 static int nested_value(struct import *m, struct slice json, struct wire_param *out)
 {
     if (!spaces_remove(&m->json.arena, &json))
         return ERR_NOMEM;
     *out = (struct wire_param){.type = WIRE_TEXT, .bytes = json};
     m->json.wraps_rows |= slice_begins_with(json, "[{");
-    if (!text_take(&json, BLOB_START))
+    const bool is_blob = text_take(&json, BLOB_START);
+    if (!is_blob && !text_take(&json, TEXT_START))
         return 0;
     const struct slice base64 = text_cut(&json, '"');
     uint8_t *bytes = arena_alloc(&m->json.arena, base64.len + 1);
@@ -170,7 +172,8 @@ static int nested_value(struct import *m, struct slice json, struct wire_param *
     if (!bytes)
         return ERR_NOMEM;
     if (slice_equal_str(json, "}") && base64_decode(base64, bytes, base64.len, &len))
-        *out = (struct wire_param){.type = WIRE_BLOB, .bytes = slice_of(bytes, len)};
+        *out = (struct wire_param){.type = is_blob ? WIRE_BLOB : WIRE_TEXT,
+                                   .bytes = slice_of(bytes, len)};
     return 0;
 }
 
