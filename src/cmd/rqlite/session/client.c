@@ -1,5 +1,6 @@
 /* client.c — selects the node for each request, and repeats the request at the next one. */
 #include "client.h"
+#include "notice.h"
 #include "progress.h"
 
 #include "interrupt.h"
@@ -445,8 +446,11 @@ static int exchange(struct client *c, const struct client_request *r, bool with_
         wire_failure_of_response(x.fetch.status, slice_str(x.code), slice_str(x.outcome));
     (void)text_copy(c->reply.status_text, sizeof(c->reply.status_text),
                     slice_str(stream.status_text));
-    c->reply.json = json_value_parse(buf_slice(&c->reply.body), &c->json);
-    if (r->watch && json_member(c->reply.json, "imported"))
+    struct json_value *json; /* NULL after an error */
+    (void)!json_value_read(buf_slice(&c->reply.body), r->has_exact_values ? JSON_VALUE_FOLDED : 0,
+                           &c->json, &json);
+    c->reply.json = json;
+    if (r->watch && json_member(json, "imported"))
         last_line_take(c, r->watch);
     return 0;
 }
@@ -460,7 +464,7 @@ static void log_line(const char *before, const char *text, const char *after)
     struct tm parts;
 
     (void)strftime(stamp, sizeof(stamp), "%Y/%m/%d %H:%M:%S", localtime_r(&now, &parts));
-    (void)fprintf(stderr, "[client] %s %s%s%s\n", stamp, before, text, after);
+    notice_print(stderr, "[client] %s %s%s%s\n", stamp, before, text, after);
 }
 
 static struct slice without_ending(struct slice text, const char *ending)
@@ -667,7 +671,9 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
         if (rc == ERR_RESET && c->reply.timed_out && node_responds(c))
             return err_set(why, rc, "%s; the time limit has ended: raise it with -t or .timeout",
                            a.lost.text);
-        const bool repeats = may_repeat && has_time(c, &a);
+        const bool is_final =
+            rc == 0 && r->has_exact_values && client_lacks_exact_values(&c->reply);
+        const bool repeats = may_repeat && !is_final && has_time(c, &a);
         if (repeats || (may_repeat && rc != 0)) {
             repetition_announce(c, &a, why->text);
             if (!c->keeps_node)
@@ -757,6 +763,12 @@ void client_node_keep(struct client *c, bool keeps)
 const struct client_reply *client_reply(const struct client *c)
 {
     return &c->reply;
+}
+
+bool client_lacks_exact_values(const struct client_reply *reply)
+{
+    return reply->status == 503 &&
+           text_contains(buf_slice(&reply->body), "a release without exact_values");
 }
 
 struct slice client_reply_version(const struct client_reply *reply)

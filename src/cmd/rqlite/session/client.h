@@ -70,7 +70,10 @@ struct client_request {
     bool detects_repetition;  /* its own SQL prevents that, as a key would */
     bool in_transaction;      /* it ends a transaction of /db/transaction */
     bool never_waits;         /* each node is tried at most once, and the first response is final */
-    FILE *file;               /* sent before body, from file_offset; NULL: none */
+    /* The path has that flag. The response is read with JSON_VALUE_FOLDED, and the request is not
+     * repeated after client_lacks_exact_values. */
+    bool has_exact_values;
+    FILE *file; /* sent before body, from file_offset; NULL: none */
     uint64_t file_offset;
     const char *digest; /* Repr-Digest: an interrupted transfer is continued; NULL: none */
     bool accepts_204;   /* session_fetch takes the status 204 as a success too */
@@ -113,6 +116,8 @@ void client_node_keep(struct client *c, bool keeps);
 /* The response to the last request. Its content is valid until the next request. */
 const struct client_reply *client_reply(const struct client *c);
 
+/* Returns true if the node has refused exact_values, because its leader runs release 1.3. */
+bool client_lacks_exact_values(const struct client_reply *reply);
 /* Returns the version of the server for display, from its response to GET /status: the release of
  * rqlited, or X-Rqlite-Version if the response names no release. The text is valid as long as the
  * reply, and is not escaped. */
