@@ -36,9 +36,16 @@ static bool needs_guard(struct slice text, enum column_kind kind)
     return is_formula(text) || slice_begins_with(text, CSV_GUARD);
 }
 
+/* In TSV, an import cannot tell such a field from rows with stray quotes. */
+static bool looks_like_rows(struct slice text, const struct csv_style *style)
+{
+    return slice_equal_str(style->separator, "\t") && text_contains(text, "\t") &&
+           (text_contains(text, "\n") || text_contains(text, "\r"));
+}
+
 /* A backslash with a dot ends the data of PostgreSQL's COPY. An import looks for each of the usual
  * separators, so all of them are quoted. */
-static bool needs_quotes(struct slice text, const struct csv_style *style)
+bool csv_needs_quotes(struct slice text, const struct csv_style *style)
 {
     uint8_t room[NUMBER_TEXT_MAX];
     const struct number n = number_parse(text, 0, room);
@@ -60,11 +67,12 @@ static bool needs_quotes(struct slice text, const struct csv_style *style)
 void csv_text_put(struct buf *out, struct slice text, struct slice declared_type,
                   const struct csv_style *style)
 {
-    const bool is_quoted = needs_quotes(text, style);
+    const bool is_quoted = csv_needs_quotes(text, style);
 
     if (is_quoted)
         (void)buf_append_byte(out, '"');
-    if (style->guards && needs_guard(text, column_kind_of(declared_type)))
+    if (style->guards &&
+        (needs_guard(text, column_kind_of(declared_type)) || looks_like_rows(text, style)))
         (void)buf_append_str(out, CSV_GUARD);
     while (text.len > 0) {
         const uint8_t *quote = memchr(text.data, '"', text.len);

@@ -153,7 +153,8 @@ static unsigned form_of_field(const struct import_options *o, struct csv_field f
         return FORM_BLOB;
     if (is_guarded)
         return FORM_GUARDED_TEXT;
-    if (csv_field_is_blank(&field) || (!field.is_quoted && value_is_null(o, field.text)))
+    if (csv_field_is_blank(&field) ||
+        (!field.is_quoted && slice_equal(field.text, value_null_text(o))))
         return 0;
     const struct number n = number_parse(field.text, o->decimal, room);
     if (n.form == NUMBER_INTEGER && !n.has_prefix)

@@ -3,6 +3,7 @@
 #include "import_csv.h"
 #include "import_text.h"
 
+#include <rq/import/csv_value.h>
 #include <rq/util/mem.h>
 
 void csv_init(struct csv_reader *r, uint8_t separator, enum import_quotes quotes)
@@ -56,7 +57,7 @@ static enum csv_result quoting_learn(struct csv_reader *r, struct slice text, bo
 {
     const bool has_separator = memchr(text.data, r->separator, text.len) != NULL;
 
-    if (has_separator && has_line_end)
+    if (has_separator && has_line_end && !slice_begins_with(text, CSV_GUARD))
         return CSV_DOUBTFUL_QUOTE;
     const bool needs_quotes = has_separator || has_line_end || memchr(text.data, '"', text.len);
     r->quoting = needs_quotes ? CSV_QUOTING_PROVEN : CSV_QUOTING_SEEN;

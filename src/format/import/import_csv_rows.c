@@ -1,6 +1,7 @@
 /* import_csv_rows.c — the header and the rows of a CSV or TSV file. */
 #include "import_int.h"
 
+#include <rq/import/csv_value.h>
 #include <rq/util/text.h>
 
 #define QUOTES_TEXT "use --quotes off if quotes have no meaning in this file"
@@ -46,6 +47,16 @@ static int record_read(struct import *m, struct err_text *why)
         if (rc)
             return rc;
     }
+}
+
+/* Notes a field whose writer quotes without a reason. */
+static void quotes_note(struct import *m, struct csv_field f)
+{
+    const struct csv_style style = {.separator = slice_of(&m->csv.layout.separator, 1),
+                                    .null_text = value_null_text(&m->options)};
+
+    (void)value_unguard(&m->options, &f);
+    m->csv.has_needless_quotes |= f.is_quoted && !csv_needs_quotes(f.text, &style);
 }
 
 /* ---- the header ------------------------------------------------------------------------------ */
@@ -100,7 +111,7 @@ static int header_take(struct import *m, struct err_text *why)
 
     for (size_t i = 0, width = csv_width(r); rc == 0 && i < width; i++) {
         struct csv_field f = r->fields[i];
-        m->csv.has_bare_name |= !f.is_quoted && f.text.len > 0;
+        quotes_note(m, f);
         if (!value_unguard(&m->options, &f))
             f.text = slice_trim(f.text);
         /* pandas and R write the numbers of the rows without a name. */
@@ -222,21 +233,6 @@ static bool repeats_header(const struct import *m)
     return names > 1;
 }
 
-/* A word needs no quotes, so its writer quotes without a reason. */
-static bool is_word(struct slice text)
-{
-    for (size_t i = 0; i < text.len; i++)
-        if (slice_byte_lower(text.data[i]) < 'a' || slice_byte_lower(text.data[i]) > 'z')
-            return false;
-    return text.len > 0 && !slice_equal_str(text, "NULL");
-}
-
-static void quoting_note(struct import *m, struct csv_field f)
-{
-    m->csv.has_bare_value = !f.is_quoted && f.text.len > 0;
-    m->csv.has_quoted_word |= f.is_quoted && is_word(f.text);
-}
-
 static int check(struct import *m, struct err_text *why)
 {
     const int rc = shape_check(m, why);
@@ -254,8 +250,9 @@ static int check(struct import *m, struct err_text *why)
         if (!column_is_inserted(c))
             continue;
         const struct csv_field f = m->csv.reader.fields[c->field];
+        m->csv.has_bare_value |= !f.is_quoted && f.text.len > 0;
         if (!m->csv.has_bare_value)
-            quoting_note(m, f);
+            quotes_note(m, f);
         if (m->columns.are_new) {
             column_survey_field(c, &m->options, f, m->pass.line);
         } else if (c->kind != COLUMN_TEXT && c->kind != COLUMN_ANY) { /* those take any value */
@@ -289,8 +286,7 @@ static int finish(struct import *m, struct err_text *why)
     const struct import_csv_rows *csv = &m->csv;
 
     (void)why;
-    m->rules.quotes_mean_text =
-        csv->has_bare_value || (csv->has_bare_name && !csv->has_quoted_word);
+    m->rules.quotes_mean_text = csv->has_bare_value || !csv->has_needless_quotes;
     if (m->rules.quotes_mean_text)
         m->facts.rows += csv->quoted_empty_rows;
     return 0;

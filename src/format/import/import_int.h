@@ -49,7 +49,7 @@ struct import {
         struct csv_reader reader;
         size_t field_count; /* of the header, up to its last name */
         struct buf unnamed; /* for each of those fields: 1 if it must be empty */
-        bool has_bare_value, has_quoted_word, has_bare_name;
+        bool has_bare_value, has_needless_quotes;
         uint64_t quoted_empty_rows;
     } csv;
 

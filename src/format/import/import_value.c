@@ -285,9 +285,9 @@ bool value_unguard(const struct import_options *o, struct csv_field *field)
     return !o->is_raw && text_take(&field->text, CSV_GUARD);
 }
 
-bool value_is_null(const struct import_options *o, struct slice text)
+struct slice value_null_text(const struct import_options *o)
 {
-    return slice_equal(text, o->has_null_text ? o->null_text : slice_str("NULL"));
+    return o->has_null_text ? o->null_text : slice_str("NULL");
 }
 
 static enum value_fault text_value(struct slice text, struct wire_param *out)
@@ -345,7 +345,7 @@ enum value_fault value_of_field(struct value_rules *rules, enum column_kind kind
         return !field.is_quoted && blob_is_literal(field.text) ? blob_decode(rules, field.text, out)
                                                                : text_value(field.text, out);
     const bool is_text = kind == COLUMN_TEXT || (field.is_quoted && rules->quotes_mean_text);
-    if ((value_is_null(o, field.text) && (is_typed || !field.is_quoted)) ||
+    if ((slice_equal(field.text, value_null_text(o)) && (is_typed || !field.is_quoted)) ||
         ((is_typed || !is_text) && csv_field_is_blank(&field))) {
         *out = (struct wire_param){.type = WIRE_NULL};
         return VALUE_GOOD;

@@ -57,6 +57,6 @@ const char *value_fault_text(enum value_fault fault);
 
 /* Removes the guard from the field, and returns true, if it has one. */
 bool value_unguard(const struct import_options *o, struct csv_field *field);
-bool value_is_null(const struct import_options *o, struct slice text);
+struct slice value_null_text(const struct import_options *o);
 
 #endif

@@ -145,6 +145,7 @@ def test_quotes_in_tsv(cluster):
     node = cluster.start()
     assert imported(node, None, 'a\tb\n1\t"Big Joe\n2\t5" nail\n3\t"x"\n') == [[1, '"Big Joe'], [2, '5" nail'], [3, '"x"']]
     assert imported(node, None, 'a\tb\n1\t"say ""x"""\n2\t"p\tq\nr"\n') == [[1, 'say "x"'], [2, "p\tq\nr"]]
+    assert imported(node, None, 'a\tb\n1\t"\u2035p\tq\nr"\n') == [[1, "p\tq\nr"]]
 
 
 def test_values_follow_the_type_of_their_column(cluster):
@@ -160,6 +161,7 @@ def test_values_follow_the_type_of_their_column(cluster):
     assert "digits" in refusal(node, typed, "i\n12345678901234567891\n")
     assert imported(node, typed, "i\nabout 5\n", keep_text="")[0][0] == "about 5"
     assert imported(node, None, "f,g\n'=1+1,\u2035=1+1\n") == [["'=1+1", "=1+1"]]
+    assert imported(node, None, '"2026"\n""\n"12"\n') == [[""], ["12"]]
     assert imported(node, None, "f\n\u2035=1+1\n", raw="") == [["\u2035=1+1"]]
     assert imported(node, None, '{"a":{"$blob":"AP8="},"b":{"k": [1, " <"]},"c":1}\n{"c":"1"}') == [[[0, 255], '{"k":[1," <"]}', 1], [None, None, "1"]]
 

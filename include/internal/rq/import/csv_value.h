@@ -20,5 +20,6 @@ void csv_text_put(struct buf *out, struct slice text, struct slice declared_type
                   const struct csv_style *style);
 void csv_blob_put(struct buf *out, struct slice bytes, struct slice declared_type,
                   const struct csv_style *style);
+bool csv_needs_quotes(struct slice text, const struct csv_style *style);
 
 #endif
