@@ -45,6 +45,8 @@ tags:
     description: Read and write with one request.
   - name: Transactions
     description: Keep a transaction open over several requests (http-api.md §22.9).
+  - name: Import
+    description: Add the rows of a CSV, TSV or JSON file to a table (import.md).
   - name: Databases
     description: Create, list, change and drop named databases.
   - name: Backups
@@ -529,6 +531,149 @@ paths:
         "404": {$ref: "#/components/responses/NoTransaction"}
         "502": {$ref: "#/components/responses/OutcomeUnknown"}
         "503": {$ref: "#/components/responses/Unavailable"}
+
+  /db/import:
+    post:
+      operationId: importFile
+      tags: [Import]
+      summary: Import a file into a table
+      x-permissions: [query, execute]
+      description: >-
+        The node checks the whole file before it inserts a row. Without `batch`, an import that fails leaves no rows. With
+        an `Idempotency-Key`, a repeated request imports only the batches that are missing. This operation refuses an
+        unknown parameter.
+      parameters:
+        - $ref: "#/components/parameters/database"
+        - $ref: "#/components/parameters/idempotency_key"
+        - name: table
+          in: query
+          required: true
+          description: The table that gets the rows.
+          schema: {type: string, minLength: 1}
+          example: pet
+        - name: create
+          in: query
+          description: Create the table, with types that keep the values of the file.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - name: dry_run
+          in: query
+          description: Only check the file, and return its first rows. The constraints of the table are not tested.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - name: batch
+          in: query
+          description: Commit after so many rows. The earlier batches stay if the import fails.
+          schema: {type: integer, format: int64, minimum: 1}
+        - name: after
+          in: query
+          description: Leave out so many rows, because an earlier request has imported them.
+          schema: {type: integer, format: int64, minimum: 0}
+        - name: progress
+          in: query
+          description: Send a line of progress every 0.25 s.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - name: name
+          in: query
+          description: The name of the file. An extension such as `.tsv` or `.jsonl` states its format.
+          schema: {type: string}
+        - name: format
+          in: query
+          description: By default, the name or the start of the file decides.
+          schema: {type: string, enum: [csv, json]}
+        - name: encoding
+          in: query
+          description: The encoding, such as `windows-1252`, unless the file has a byte order mark.
+          schema: {type: string, pattern: "^[^/,]+$", maxLength: 40, default: UTF-8}
+        - name: separator
+          in: query
+          description: By default, it is the one with which the file is a table. With `none`, the file has one column.
+          schema: {type: string, enum: [comma, ",", semicolon, ";", tab, "\t", '\t', space, "|", ":", none]}
+        - name: quotes
+          in: query
+          description: Whether double quotes enclose fields.
+          schema: {type: string, enum: ["on", "off"]}
+        - name: header
+          in: query
+          description: The line of the header. The lines above it are left out.
+          schema: {type: integer, format: int64, minimum: 1}
+        - name: columns
+          in: query
+          description: >-
+            The names of the fields, such as `a,,c`. A field without a name is left out. The file then has no header,
+            unless `header` is given. In JSON, these are the members to import.
+          schema: {type: string}
+        - name: "null"
+          in: query
+          description: The field that means NULL.
+          schema: {type: string, default: "NULL"}
+        - name: decimal
+          in: query
+          description: The decimal mark of numbers such as `1.234,50` and `1,234.50`.
+          schema: {type: string, enum: [comma, ",", point, "."]}
+        - name: dates
+          in: query
+          description: The order of day, month and year in dates that are converted to the form `2026-12-31`.
+          schema: {type: string, enum: [dmy, mdy, ymd]}
+        - name: keep_text
+          in: query
+          description: Store a field as text if it does not fit its column, instead of refusing the file.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - name: raw
+          in: query
+          description: Keep the guard of an export (U+2035) at the start of a field.
+          schema: {$ref: "#/components/schemas/Flag"}
+        - $ref: "#/components/parameters/db_timeout"
+        - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/retries"
+      requestBody:
+        description: Any content type is accepted, except `multipart/form-data`.
+        content:
+          application/octet-stream:
+            schema:
+              description: CSV, TSV, a JSON array of objects, or JSON lines. It may be compressed with gzip.
+              type: string
+              format: binary
+            example: |
+              name,kg
+              mia,4.5
+      responses:
+        "200":
+          description: >-
+            The import has succeeded. If it has sent lines of progress, the last line is the result, which can also be
+            an error.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Import"}
+              example: {imported: 1, rows: 1, header: 1}
+            application/x-ndjson:
+              schema: {$ref: "#/components/schemas/Import"}
+        "400": {$ref: "#/components/responses/ImportFailure"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/ImportFailure"}
+        "409": {$ref: "#/components/responses/ImportFailure"}
+        "413": {$ref: "#/components/responses/ImportFailure"}
+        "500": {$ref: "#/components/responses/ImportFailure"}
+        "503": {$ref: "#/components/responses/ImportFailure"}
+    delete:
+      operationId: cancelImport
+      tags: [Import]
+      summary: Cancel an import
+      x-permissions: [query, execute]
+      description: >-
+        Send it to the node that runs the import, as the same user. The response of the import itself says how far it
+        has come.
+      parameters:
+        - $ref: "#/components/parameters/database"
+        - name: Idempotency-Key
+          in: header
+          required: true
+          description: The key of the import.
+          schema: {type: string, pattern: "^[!-~]+$", maxLength: 255}
+      responses:
+        "200": {$ref: "#/components/responses/Done"}
+        "400": {$ref: "#/components/responses/ImportFailure"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "404": {$ref: "#/components/responses/ImportFailure"}
+        "503": {$ref: "#/components/responses/ImportFailure"}
 
   /databases:
     get:
@@ -3202,6 +3347,18 @@ components:
       headers:
         X-Rqlite-Error: {$ref: "#/components/headers/Error"}
         X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
+    ImportFailure:
+      description: >-
+        The request has failed. The status is 400 for an option, a line or a row that is refused, 404 for an unknown
+        database or key, 409 if it was canceled or rolled back, 413 above a limit, 500 for a fault of the disk, and 503 if the
+        cluster is not available or busy.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Import"}
+        text/plain: {}
+      headers:
+        X-Rqlite-Error: {$ref: "#/components/headers/Error"}
+        X-Rqlite-Outcome: {$ref: "#/components/headers/Outcome"}
     Migration:
       description: The record of the migration.
       content:
@@ -3410,6 +3567,48 @@ components:
           required: [text]
           properties:
             text: {type: array, items: {type: integer, minimum: 0, maximum: 255}}
+    Import:
+      description: The result or the progress of an import. A request that is refused before it begins has only `error`.
+      type: object
+      properties:
+        imported:
+          description: The rows that are committed, including those of `after`.
+          type: integer
+        rows:
+          description: After success, the rows of the file.
+          type: integer
+        header:
+          description: After success, the line of the header, if the file has one.
+          type: integer
+        create:
+          description: After success with `create`, the statement that creates the table.
+          type: string
+        columns:
+          description: With `dry_run`, the columns that get values.
+          type: array
+          items: {type: string}
+        sample:
+          description: With `dry_run`, up to five rows. Long values are cut.
+          type: array
+          items: {type: array, items: {$ref: "#/components/schemas/Value"}}
+        error:
+          description: Why the import has failed. For a fault of the file, it names the line and the option that helps.
+          type: string
+        code: {$ref: "#/components/schemas/ErrorCode"}
+        outcome: {$ref: "#/components/schemas/Outcome"}
+        in_doubt:
+          description: After a failure, so many further rows may have been committed.
+          type: integer
+        phase:
+          description: In a line of progress, what the node does. `checking` counts bytes, and `inserting` counts rows.
+          type: string
+          enum: [checking, inserting]
+        done:
+          description: How far the phase has come.
+          type: integer
+        total:
+          description: The value of `done` at the end of the phase.
+          type: integer
     Results:
       type: object
       required: [results]

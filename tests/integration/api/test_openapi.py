@@ -26,7 +26,6 @@ UNDESCRIBED_ROUTES = {
     "/console", "/console/static/",  # a redirect to the console, and the files that its page loads
     "/v3-protobuf", "/wal_log.ReplicationLog/", "/proxy.Proxy/", "/info", "/export/", "/pull-updates",  # they only say "not supported"
 }
-INTERNAL_PARAMETERS = {"raw"}  # one node collects /db/statements from another
 
 Route = collections.namedtuple("Route", "methods of_database")
 Operation = collections.namedtuple("Operation", "method path parameters definition")
@@ -99,7 +98,7 @@ def routes_in_source():
 
 
 def parameters_in_source():
-    """Returns the names of all query parameters that the module api reads."""
+    """Returns the names of all query parameters that the modules api and import read."""
     api = ROOT / "src/api"
     flags = re.search(r"#define API_FLAG_TABLE.*?\n\n", (api / "api_int.h").read_text(), re.S)[0]
     common = (api / "server/api_params.c").read_text()
@@ -107,6 +106,7 @@ def parameters_in_source():
     for file in api.rglob("*.c"):
         if "query_raw" in (text := file.read_text()):  # it parses parameters of its own
             names += re.findall(r'(?:\bp->key|\'=\'\)), "(\w+)"', text) + re.findall(r'text_take\(&value, "(\w+)="', text)
+    names += re.findall(r'\bp->key, "(\w+)"', (ROOT / "src/format/import/import_options.c").read_text())
     return set(names)
 
 
@@ -118,7 +118,7 @@ def test_paths_and_methods_are_those_of_the_source(operations):
 
 @pytest.mark.quick
 def test_query_parameters_are_those_of_the_source(operations):
-    assert {p["name"] for o in operations for p in o.parameters if p["in"] == "query"} == parameters_in_source() - INTERNAL_PARAMETERS
+    assert {p["name"] for o in operations for p in o.parameters if p["in"] == "query"} == parameters_in_source()
 
 
 @pytest.mark.quick
@@ -187,8 +187,10 @@ def undescribed_fields(document, schema, value, path=""):
 def test_the_examples_work_and_their_responses_are_described(cluster, document, operations):
     node = start_node(cluster)
     create_pets(node)
-    # These need an ID, a moment or a binary message, which no example can give. A transfer and a role need a second node.
-    without_example = re.compile(r".*\{id\}.*|(POST|DELETE) /trash|.* /db/migration|POST /(leader|promote|demote|recover|db/restore|db/pages/.*|leases/.*)")
+    # These need an ID, a moment, a binary message or a running import, which no example can give.
+    # A transfer and a role need a second node.
+    without_example = re.compile(r".*\{id\}.*|(POST|DELETE) /trash|.* /db/migration|DELETE /db/import"
+                                 r"|POST /(leader|promote|demote|recover|db/restore|db/pages/.*|leases/.*)")
     wrong = []
     for operation in operations:
         if without_example.fullmatch(f"{operation.method} {operation.path}"):

@@ -37,6 +37,7 @@ REFUSALS = [
     '"at" must be an index', "must be a size like", "must be a duration of at least", "path must be a relative path", "^until must be",
     "directory must be an absolute path",
     "a parameter is too long",  # the node counts bytes, and the schema counts characters
+    r'^{"imported":\d+,"error":"(?!the option|an import has no option)', "takes a text without NUL",  # the file or the table of an import
     'the body must be ."replace"',  # 0 is no id of a cluster
     # The state of the cluster.
     "idempotency key was used for a different request", "first fork the base",
