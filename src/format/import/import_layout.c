@@ -16,6 +16,9 @@ struct reading {
     struct layout wide;
     size_t field_count;
     size_t agreeing, disagreeing; /* later records with as many fields, and the others */
+    /* `wide` may itself be a title with a separator in its text, and this line the header; or 0. */
+    uint64_t rival_header_line;
+    bool is_wide_set_off; /* as a title would be */
     bool has_title;
     bool is_title_set_off; /* by empty fields or an empty line, so it cannot be a header itself */
 };
@@ -68,6 +71,33 @@ static struct layout layout_of(const struct sample *s, const struct csv_reader *
     return (struct layout){r->separator, s->line, padded > 0 && padded + 1 >= csv_width(r)};
 }
 
+static bool may_be_header(const struct csv_reader *r)
+{
+    uint8_t room[NUMBER_TEXT_MAX];
+
+    for (size_t i = 0, width = csv_width(r); i < width; i++)
+        if (number_parse(r->fields[i].text, 0, room).form != NUMBER_NONE)
+            return false;
+    return true;
+}
+
+/* Notes a record after the first wide one. */
+static void later_record_note(const struct sample *s, const struct csv_reader *r,
+                              struct reading *out)
+{
+    const bool is_next = out->agreeing + out->disagreeing == 0;
+
+    if (csv_width(r) == 0) {
+        /* CR CR LF is one line end that Windows has translated twice. */
+        const bool ends_same_line = s->text.data[-1] == '\r' && slice_begins_with(s->text, "\r\n");
+        out->is_wide_set_off |= is_next && !ends_same_line;
+        return;
+    }
+    if (is_next && out->is_wide_set_off && may_be_header(r))
+        out->rival_header_line = s->line;
+    *(r->field_count == out->field_count ? &out->agreeing : &out->disagreeing) += 1;
+}
+
 static void record_note(const struct sample *s, const struct csv_reader *r, size_t bytes,
                         struct reading *out)
 {
@@ -78,11 +108,11 @@ static void record_note(const struct sample *s, const struct csv_reader *r, size
         out->named = layout_of(s, r, bytes);
     }
     if (out->field_count > 0) {
-        if (width > 0)
-            *(r->field_count == out->field_count ? &out->agreeing : &out->disagreeing) += 1;
+        later_record_note(s, r, out);
     } else if (width > 1) {
         out->wide = layout_of(s, r, bytes);
         out->field_count = r->field_count;
+        out->is_wide_set_off = slice_begins_with(s->text, "# ");
     } else if (width == 1) {
         out->has_title = true;
         out->is_title_set_off = r->field_count > 1 || slice_begins_with(s->text, "#");
@@ -126,13 +156,20 @@ enum rank {
 
 static enum rank rank_of(const struct reading *r)
 {
-    const bool has_doubtful_title = r->has_title && !r->is_title_set_off;
+    const bool has_doubtful_title =
+        r->has_title && (!r->is_title_set_off || r->agreeing + r->disagreeing == 0);
 
     if (r->field_count == 0)
         return RANK_NO_TABLE;
     if (has_doubtful_title)
         return r->agreeing > r->disagreeing ? RANK_AFTER_DOUBTFUL_TITLE : RANK_NO_TABLE;
     return r->disagreeing == 0 ? RANK_TABLE : RANK_FAULTY_TABLE;
+}
+
+/* Returns true if a is a table whose header b would drop as a title. */
+static bool has_rows_above(const struct reading *a, const struct reading *b)
+{
+    return a->agreeing > 0 && a->disagreeing == 0 && a->wide.first_line < b->wide.first_line;
 }
 
 /* Returns a positive number if a is the better reading, and 0 if nothing decides. */
@@ -142,6 +179,8 @@ static int readings_compare(const struct reading *a, const struct reading *b)
         return a->names > b->names ? 1 : -1;
     if (a->names > 0) /* the header has one name, and the earlier separator is the usual one */
         return -1;
+    if (has_rows_above(a, b) || has_rows_above(b, a))
+        return has_rows_above(a, b) ? 1 : -1;
     if (rank_of(a) != rank_of(b))
         return (int)rank_of(a) - (int)rank_of(b);
     if (rank_of(a) == RANK_TABLE)
@@ -232,5 +271,12 @@ int layout_find(const struct import_options *o, const struct columns *columns, s
                        "if they are a title, or --separator none if the file has one column",
                        (unsigned long long)best.wide.first_line, best.field_count,
                        (unsigned long long)best.wide.first_line);
+    else if (columns->are_new && best.rival_header_line && rank_of(&best) > RANK_NO_TABLE)
+        return err_set(why, ERR_INVALID,
+                       "line %llu can be the header or a title: use --header %llu if it is the "
+                       "header, or --header %llu if it is a title",
+                       (unsigned long long)best.wide.first_line,
+                       (unsigned long long)best.wide.first_line,
+                       (unsigned long long)best.rival_header_line);
     return 0;
 }
