@@ -193,7 +193,7 @@ static int options_parse(struct api_import *m, struct slice query, struct err_te
                   : ERR_NOMEM;
 
     for (const struct http_param *p = params; rc == 0 && p < params + count; p++) {
-        m->is_dry_run |= slice_equal_str(p->key, "dry_run");
+        m->is_dry_run |= slice_equal_str(p->key, "dry_run") && !text_is_one_of(p->value, "false 0");
         if (!text_is_one_of(p->key, "dry_run progress timeout db_timeout retries pretty"))
             rc = import_option_set(&m->options, p->key, p->value, why);
         if (rc == ERR_NOT_FOUND)

@@ -152,6 +152,8 @@ static void asking_failed(struct api_import *m, int rc)
 
     if (!is_final && env_now_ns(m->api->env) < m->batch.asks_until_ns && !m->api->stopping)
         env_task_after(&m->task, ASK_PAUSE_MS * ENV_MS_NS, outcome_ask);
+    else if (!is_final && rc && !m->batch.is_in_doubt) /* the file may not be to blame */
+        api_import_fail(m, rc, NULL);
     else
         api_import_fail(m, m->batch.failure.rc, m->batch.failure.why.text);
 }
