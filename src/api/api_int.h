@@ -377,6 +377,13 @@ void api_checkers_note(const struct api_request *r); /* r is a health check */
 /* Returns true if a balancer may still take this node for ready. */
 bool api_checkers_send_requests(const struct api_drain *d, uint64_t now_ns);
 
+enum { API_TICKETS_MAX = 256 };
+struct api_tickets {                  /* api_console_ticket.c */
+    uint64_t issuer;                  /* identifies this process; 0: it has issued none yet */
+    uint64_t unused[API_TICKETS_MAX]; /* their numbers; 0: a free place */
+    uint32_t next;                    /* the place of the next one */
+};
+
 struct api {
     struct env *env;
     struct node *node; /* NULL: none yet */
@@ -463,6 +470,7 @@ struct api {
 
     int64_t backup_wall_ns; /* end of the last backup through this node; 0: none */
     struct api_drain drain;
+    struct api_tickets tickets;
     bool stopping;
     struct {
         bool reported;

@@ -2,6 +2,7 @@
  * §1.5). Called through struct api's dispatch pointer.
  *
  * tests/integration/api/test_openapi.py compares the routes with docs/reference/openapi.yaml. */
+#include "api_console.h"
 #include "api_databases.h"
 #include "api_health.h"
 #include "api_hrana.h"
@@ -74,6 +75,11 @@ static const struct api_route route_table[] = {
     {"", DATABASE, EXACT, false, ANY, 0, API_COUNT_NONE, root_handle},
     {"/console", CLUSTER, EXACT, false, ANY, 0, API_COUNT_UI, api_console_slash},
     {API_CONSOLE_STATIC, CLUSTER, PREFIX, false, GET | HEAD, 0, API_COUNT_UI, api_console},
+    {"/console/access/", CLUSTER, PREFIX, true, GET, AUTH_UI, API_COUNT_NONE, api_console_access},
+    {"/console/tickets", CLUSTER, EXACT, true, POST, AUTH_UI, API_COUNT_NONE,
+     api_console_ticket_issue},
+    {"/console/tickets/", CLUSTER, PREFIX, true, DELETE, AUTH_UI, API_COUNT_NONE,
+     api_console_ticket_withdraw},
     {"/console", CLUSTER, PREFIX, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
     {"/db/execute", CREATES, SLASH, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, execute_handle},
     {"/db/query", CREATES, SLASH, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
@@ -481,7 +487,7 @@ static void method_refuse(struct api_request *r)
 
 static void route_handle(struct api_request *r)
 {
-    if (!token_read(r) || route_refuses(r) || route_lacks_data(r))
+    if (!api_console_ticket_take(r) || !token_read(r) || route_refuses(r) || route_lacks_data(r))
         return;
     const bool method_is_allowed = r->route->methods & (1 << r->message->method);
     if (!method_is_allowed)

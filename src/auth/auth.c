@@ -155,8 +155,9 @@ static struct auth_digest pair_digest(const struct auth *a, const struct auth_re
 enum auth_decision auth_decide(struct auth *a, const struct auth_request *q, struct auth_hash *hash)
 {
     ASSERT(q->perms != 0);
-    /* The content of a list depends on the user, so its password must be checked. */
-    if (granted(a, NULL, q) && (q->perms != AUTH_LIST || q->user.len == 0))
+    /* What these two return depends on the user, so its password must be checked. */
+    const bool is_personal = q->perms == AUTH_LIST || q->perms == AUTH_OF_USER;
+    if (granted(a, NULL, q) && (!is_personal || q->user.len == 0))
         return AUTH_DECISION_YES; /* permitted to all users, even with wrong credentials */
     if (q->user.len == 0 || q->user.len > AUTH_USER_MAX || q->password.len > AUTH_PASSWORD_MAX ||
         (q->password.len > 0 && memchr(q->password.data, 0, q->password.len)))

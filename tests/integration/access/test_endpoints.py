@@ -24,6 +24,9 @@ POST    /                           401 200 200
 ANY     /console                    301 301 301
 GET     /console/static/*           404 404 404
 HEAD    /console/static/*           404 404 404
+GET     /console/access/*           401 401 401
+POST    /console/tickets            401 401 401
+DELETE  /console/tickets/*          401 401 401
 GET     /console*                   401 401 401
 HEAD    /console*                   401 401 401
 POST    /db/execute                 401 401 401
