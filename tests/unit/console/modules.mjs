@@ -2,9 +2,8 @@
 import assert from 'node:assert/strict';
 import { Digits, parse, ResultReader, stringify } from '../../../src/api/console/web/json.mjs';
 import { ticks } from '../../../src/api/console/web/chart.mjs';
-import { delimiter, line, parse as parseCsv } from '../../../src/api/console/web/csv.mjs';
-import { columnType, plan } from '../../../src/api/console/web/import.mjs';
-import { deleteSql, insertSql, typedLiteral, updateSql } from '../../../src/api/console/web/edit.mjs';
+import { typedLiteral, withLineEnds } from '../../../src/api/console/web/field.mjs';
+import { deleteSql, insertSql, updateSql } from '../../../src/api/console/web/edit.mjs';
 import { health } from '../../../src/api/console/web/health.mjs';
 import { events, remember, running, series } from '../../../src/api/console/web/activity.mjs';
 import { condition, literal, name, selected, statementAt, statements, tokens } from '../../../src/api/console/web/sql.mjs';
@@ -113,13 +112,6 @@ const tests = {
     assert.equal(condition('n', 'REAL', ' '), '');
   },
 
-  commaSeparatedValues() {
-    assert.equal(line(['a', 'b,c', 'd"e', null, 5n, 'f\ng', [1]]), "a,\"b,c\",\"d\"\"e\",,5,\"f\ng\",x'01'\r\n");
-    assert.deepEqual(parseCsv('a;b\r\n"1;""x""\r\ny";\n\n"";2'), [['a', 'b'], ['1;"x"\r\ny', null], ['', '2']]);
-    assert.deepEqual(parseCsv('\ufeffa,b\n1,'), [['a', 'b'], ['1', null]]);
-    assert.equal(delimiter('a\tb,c\td'), '\t');
-    assert.throws(() => parseCsv('a\n"b'), /line 2/);
-  },
   onlyConditionsDecideTheLevel() {
     const nodes = [{ reachable: true }, { reachable: true }, { reachable: true, behind: 7 }];
     const slow = { name: 'cpu_slow', node: '2', severity: 'warning', cause: 'it is late', remedy: 'Wait.' };
@@ -156,23 +148,21 @@ const tests = {
   },
 
   rowsAsStatements() {
-    const table = { name: 'order', key: ['id'] };
+    const table = { name: 'order', key: ['id'], columns: [{ name: 'id' }, { name: 'a' }, { name: 'made', generated: true }] };
     const column = (type) => ({ type });
     assert.equal(updateSql(table, [5n], [{ column: 'a', old: "x'y", sql: '2' }]), 'UPDATE "order" SET a = 2 WHERE id = 5 AND a IS \'x\'\'y\'');
-    assert.equal(deleteSql(table, [[1], [2]]), 'DELETE FROM "order" WHERE id IN (1, 2)');
-    assert.equal(deleteSql({ name: 't', key: ['a', 'b'] }, [[1, 'x']]), "DELETE FROM t WHERE (a = 1 AND b = 'x')");
+    assert.equal(deleteSql(table, [[1], [2]], [[1, 'x', 0], [2, null, 0]]), 'DELETE FROM "order" WHERE id = 1 AND (a) IS (\'x\')\n  OR id = 2 AND (a) IS (NULL)');
+    assert.equal(deleteSql({ name: 't', key: ['a', 'b'], columns: [{ name: 'a' }, { name: 'b' }] }, [[1, 'x']], [[1, 'x']]), "DELETE FROM t WHERE a = 1 AND b = 'x'");
     assert.equal(insertSql(table, []), 'INSERT INTO "order" DEFAULT VALUES');
     assert.deepEqual([['5', 'INTEGER'], ['5', 'TEXT'], ['5x', 'REAL'], ['1e3', 'REAL']].map(([text, type]) => typedLiteral(text, column(type))), ['5', "'5'", "'5x'", '1e3']);
     assert.deepEqual([typedLiteral('5', column(''), 'text'), typedLiteral('5', column(''), 4)], ["'5'", '5']);
   },
 
-  importsArePlanned() {
-    const rows = parseCsv('id,code\n1,007\n12345678901234567890,8');
-    assert.equal(plan(rows, true, 'new').create, 'CREATE TABLE new (id TEXT, code TEXT)');
-    assert.deepEqual([['1', null], ['1', '2.5'], ['+1'], [null], ['1', 'a'], ['-9']].map(columnType), ['INTEGER', 'REAL', 'TEXT', 'TEXT', 'TEXT', 'INTEGER']);
-    const existing = { name: 'old', columns: [{ name: 'ID' }, { name: 'made', generated: true }, { name: 'code' }] };
-    assert.equal(plan(rows, true, 'old', existing).insert, 'INSERT INTO old (ID, code) VALUES (?, ?)');
-    assert.throws(() => plan(parseCsv('id,nope\n1,2'), true, 'old', existing), /no column nope/);
+  anEditedTextKeepsItsLineEnds() {
+    const old = 'a\r\nb\nc\rd';
+    assert.deepEqual(['a\nb\nc\nd', 'A\nb\nc\nD', 'a\nnew\nb\nc\nd', 'a\nc\nd', 'a\nb\nc\nd\ne'].map((typed) => withLineEnds(typed, old)),
+      [old, 'A\r\nb\nc\rD', 'a\r\nnew\nb\nc\rd', 'a\r\nc\rd', 'a\r\nb\nc\rd\re']);
+    assert.equal(withLineEnds('x\ny', 'x'), 'x\ny');
   },
 };
 

@@ -1,10 +1,12 @@
 // app — starts the page: signs in, divides it into views, and follows the address.
-import { database, json, learnPermissions, request, run, session, signedIn, signIn, signOut } from './api.mjs';
+import { database, json, run, session, signedIn } from './api.mjs';
 import { code } from './code.mjs';
-import { dialog, h } from './dom.mjs';
-import { monitor, onMonitor, refresh } from './monitor.mjs';
+import { dialog, h, ignoreRepeatedInput } from './dom.mjs';
+import { monitor, onMonitor, refresh, showSilence } from './monitor.mjs';
+import { watchNode } from './reach.mjs';
 import { onSchema, readSchema, schema } from './schema.mjs';
 import { transactionBar } from './transaction.mjs';
+import { authorize, signIn, signOut } from './user.mjs';
 import { ClusterView } from './view_cluster.mjs';
 import { ConnectView } from './view_connect.mjs';
 import { DataView } from './view_data.mjs';
@@ -18,7 +20,7 @@ const VIEWS = [
   { id: 'sql', title: 'SQL', may: 'query', or: 'execute', Type: SqlView },
   { id: 'statements', title: 'Statements', may: 'statements', Type: StatementsView },
   { id: 'history', title: 'History', may: 'backup', Type: HistoryView },
-  { id: 'databases', title: 'Databases', may: 'databases', or: 'choose', Type: DatabasesView },
+  { id: 'databases', title: 'Databases', may: 'choose', or: 'upkeep', Type: DatabasesView },
   { id: 'cluster', title: 'Cluster', may: 'status', Type: ClusterView },
   { id: 'connect', title: 'Connect', may: 'query', or: 'execute', Type: ConnectView },
 ];
@@ -51,36 +53,6 @@ function themeButton() {
   return button;
 }
 
-// ---- signing in
-
-async function askForPassword(text) {
-  const user = h('input', { name: 'username', autocomplete: 'username', autofocus: true, required: true });
-  const password = h('input', { name: 'password', type: 'password', autocomplete: 'current-password' });
-  for (;;) {
-    const answer = await dialog('Sign in', [text && h('p', {}, text), h('label', {}, 'User', user), h('label', {}, 'Password', password)], [['in', 'Sign in', 'primary']], async () => {
-      signIn(user.value, password.value);
-      if ((await request('HEAD', '/console/')).status !== 401) return '';
-      signOut();
-      return 'User or password are wrong, or the user lacks the permission "ui".';
-    });
-    if (answer) return;
-  }
-}
-
-async function hasOtherDatabases() {
-  const { databases } = await json('/databases?limit=2&level=none');
-  return databases.some((each) => each.name !== 'default');
-}
-
-async function authorize() {
-  if ((await request('HEAD', '/console/')).status === 401) {
-    signOut();
-    await askForPassword('This cluster asks for a password.');
-  }
-  await learnPermissions();
-  session.may.choose = database !== null || session.may.databases || await hasOtherDatabases().catch(() => false);
-}
-
 // ---- views
 
 let views = [];
@@ -110,11 +82,18 @@ function open() {
   view.made.show(decoded(name), new URLSearchParams(given));
 }
 
+async function hasOtherDatabases() {
+  const { databases } = await json('/databases?limit=2&level=none');
+  return databases.some((each) => each.name !== 'default');
+}
+
 // Only the list and the cluster remain, so that the user can choose another database.
 function leaveDatabase(error) {
   if (database === null) throw error;
   for (const name of ['query', 'execute', 'backup', 'load', 'statements']) session.may[name] = false;
   main.before(h('p', { class: 'error', role: 'alert' }, error.message));
+  // The database may be restored or created, here or by another client.
+  setInterval(() => readSchema().then(() => document.querySelector('dialog[open]') || location.reload(), () => {}), 2000);
 }
 
 async function enforceForeignKeys() {
@@ -137,11 +116,29 @@ function foreignKeysWarning() {
   return warning;
 }
 
+function reportSilence() {
+  const banner = h('p', { class: 'error silent', role: 'alert' }, 'This node does not answer. What the page shows may be out of date.');
+  watchNode((isReachable) => {
+    if (isReachable) {
+      banner.remove();
+      refresh();
+    } else {
+      main.before(banner);
+      showSilence();
+    }
+  });
+}
+
 async function start() {
   document.querySelector('.tools').append(themeButton());
   main.before(transactionBar());
+  reportSilence();
+  ignoreRepeatedInput();
   const early = readSchema().then(() => true, () => false); // most clusters ask for no password
   await authorize();
+  const { may } = session;
+  may.choose = database !== null || may.create || await hasOtherDatabases().catch(() => false);
+  may.upkeep = may.backup || may.load;
   main.before(foreignKeysWarning());
   if (session.may.query && !(await early)) await readSchema().catch(leaveDatabase);
   views = VIEWS.filter((view) => session.may[view.may] || session.may[view.or]);
@@ -155,9 +152,8 @@ async function start() {
     });
   }
   if (database) tools.prepend(h('a', { href: '#databases', class: 'chosen', title: `Database ${database}` }, database));
-  if (signedIn()) {
-    tools.append(h('button', { title: `Signed in as ${session.user}`, onclick: () => { signOut(); location.reload(); } }, 'Sign out'));
-  }
+  if (signedIn()) tools.append(h('button', { title: `Signed in as ${session.user}`, onclick: signOut }, 'Sign out'));
+  else if (session.guarded) tools.append(h('button', { onclick: signIn }, 'Sign in…'));
   for (const view of views) view.link = h('a', { href: `#${view.id}` }, view.title);
   document.querySelector('header nav').replaceChildren(...views.map((view) => view.link));
   if (!views.length) main.replaceChildren(h('p', { class: 'empty' }, 'This user may neither read nor write.'));

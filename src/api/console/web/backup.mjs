@@ -1,7 +1,7 @@
-// backup — all databases as one tar file (POSIX ustar) with the files of the shell's `.backup --all`, and the way back.
+// backup — downloads and loads a database, or all databases as one tar file (POSIX ustar) with the files of the shell's `.backup --all`.
 //
 // The content of a database is only ever a Blob, which the browser moves to its disk when it is large.
-import { request, text } from './api.mjs';
+import { failure, received, request, text } from './api.mjs';
 
 const LIST = 'databases.json';
 const BLOCK = 512;
@@ -57,47 +57,58 @@ async function listAll() {
   return all;
 }
 
-// Returns the tar file of all databases that this user can see; throws unless it has each. progress(text) may throw to cancel.
-export async function saveAll(folder, progress) {
+// parameters: of /db/backup. job: as in job.mjs.
+export async function readBackup(name, parameters, job) {
+  job.step();
+  const response = await request('GET', `/databases/${name}/db/backup?${parameters}`, { signal: job.signal });
+  if (!response.ok) throw await failure(response);
+  const blob = await received(response.blob(), job.signal);
+  if (parameters !== 'fmt=sql' && !await isWholeDatabase(blob)) throw new Error('The response is incomplete.');
+  return blob;
+}
+
+// Returns the tar file of all databases that this user can see; throws unless it has each.
+export async function saveAll(folder, job) {
+  job.step();
   const all = await listAll();
   const parts = [];
   const databases = [];
   for (const { name, id } of all) {
-    progress(`Reading ${name}, ${databases.length + 1} of ${all.length}…`);
+    job.report(`Reading ${name}, ${databases.length + 1} of ${all.length}…`, databases.length / all.length);
     try {
-      const response = await request('GET', `/databases/${name}/db/backup?fmt=delete`);
-      if (!response.ok) throw new Error((await response.text()).trim() || `The node answered with status ${response.status}.`);
-      const blob = await response.blob();
-      if (!await isWholeDatabase(blob)) throw new Error('The response is incomplete.');
+      const blob = await readBackup(name, 'fmt=delete', job);
       const { id: idNow, limits, settings, path } = await get(`/databases/${name}`);
       if (idNow !== id || !settings) throw new Error('It was replaced meanwhile, or its settings cannot be read now.');
       parts.push(...tarParts(`${folder}/${name}.sqlite`, blob));
       databases.push({ name, size: blob.size, limits, settings, path });
     } catch (error) {
+      job.signal.throwIfAborted();
       throw new Error(`Nothing was saved, because of the database ${name}: ${error.message}`);
     }
   }
-  progress('');
+  job.signal.throwIfAborted();
   return new Blob([...parts, ...tarParts(`${folder}/${LIST}`, new Blob([JSON.stringify({ databases })])), new Uint8Array(2 * BLOCK)]);
 }
 
 // ---- restore
 
-async function send(method, path, body) {
+async function send(method, path, body, job) {
   const options = body instanceof Blob ? { body, type: 'application/octet-stream' } : { body: JSON.stringify(body), type: 'application/json' };
-  const answer = JSON.parse(await text(method, path, options));
-  const error = answer.error ?? answer.results?.[0]?.error;
+  const answer = JSON.parse(await text(method, path, { ...options, job }));
+  const error = answer.error ?? answer.results?.find((each) => each.error)?.error;
   if (error) throw new Error(error);
 }
 
+export const load = (name, file, job) => send('POST', `/databases/${name}/db/load`, file, job);
+
 // Limits and settings are sent only if they differ, because the user may lack the permission.
-async function restoreOne({ name, size, limits, settings = {}, path: mounted }, blob) {
+async function restoreOne({ name, size, limits, settings = {}, path: mounted }, blob, job) {
   const path = `/databases/${name}`;
   const old = await get(path).catch((error) => { if (error.status !== 404) throw error; });
   const exceeds = size >= old?.limits.size + 4096; // a database can be larger than its limit, which a load would not accept
   if (exceeds) await send('PATCH', path, { limits: { size } });
   try {
-    await (old ? send('POST', `${path}/db/load`, blob) : send('PUT', path, blob));
+    await (old ? load(name, blob, job) : send('PUT', path, blob, job));
   } finally {
     if (exceeds) await send('PATCH', path, { limits: { size: old.limits.size } });
   }
@@ -108,8 +119,11 @@ async function restoreOne({ name, size, limits, settings = {}, path: mounted }, 
   if (changed) await send('POST', `${path}/db/execute`, [`PRAGMA rqlite_settings='${changed.replaceAll("'", "''")}'`]);
 }
 
-// Returns the number of databases. It changes nothing if a file is missing, and stops at the first failure. progress: as for saveAll.
-export async function restoreAll(tar, progress) {
+export const namesIn = async (tar) => JSON.parse(await (await tarFiles(tar)).get(LIST).text()).databases.map((each) => each.name);
+
+// Returns the number of databases. It changes nothing if a file is missing, and stops at the first failure.
+export async function restoreAll(tar, job) {
+  job.step();
   const files = await tarFiles(tar);
   if (!files.has(LIST)) throw new Error(`This is not a complete backup of all databases: it has no ${LIST}.`);
   const { databases, format = 1 } = JSON.parse(await files.get(LIST).text());
@@ -120,9 +134,11 @@ export async function restoreAll(tar, progress) {
   }
   databases.sort((a, b) => (a.name === 'default') - (b.name === 'default')); // a node cannot close `default` to get memory for the others
   for (const [i, each] of databases.entries()) {
-    progress(`Restoring ${each.name}, ${i + 1} of ${databases.length}…`);
-    await restoreOne(each, files.get(`${each.name}.sqlite`)).catch((error) => {
-      throw new Error(`Only ${i} of ${databases.length} databases were restored. ${each.name}: ${error.message}`);
+    job.report(`Restoring ${each.name}, ${i + 1} of ${databases.length}…`, i / databases.length);
+    await restoreOne(each, files.get(`${each.name}.sqlite`), job).catch((error) => {
+      const isCanceled = error.name === 'AbortError';
+      if (isCanceled && i === 0) throw error;
+      throw new Error(`Only ${i} of ${databases.length} databases were restored. ${isCanceled ? `Canceled before ${each.name}.` : `${each.name}: ${error.message}`}`);
     });
   }
   return databases.length;

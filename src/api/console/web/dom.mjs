@@ -1,6 +1,8 @@
 // dom — creates elements. Data becomes text nodes and attributes only, never markup.
+import { Job } from './job.mjs';
 
 // h('button', {class: 'primary', onclick: run, disabled: false}, 'Run'): attributes that are false, null or undefined are left out.
+/** @type {<K extends keyof HTMLElementTagNameMap>(tag: K, attributes?: Record<string, any>, ...children: any[]) => HTMLElementTagNameMap[K]} */
 export function h(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
@@ -41,35 +43,84 @@ export function select(label, options, attributes = {}) {
 }
 
 // A modal dialog. The promise resolves with the value of the button that closed it, or '' after Escape.
-// buttons: [[value, text, class], ...]; check(value) may return a promise: a text keeps the dialog open and is shown.
+// buttons: [[value, text, class], ...]; check(value, job) may return a promise: a text keeps the dialog open and is shown.
+// While check runs, Escape and the button without a value cancel its job (job.mjs), and the dialog stays until the outcome is known.
+/** @type {(title: string, body: any, buttons?: string[][], check?: (value: string, job: Job) => any) => Promise<string>} */
 export function dialog(title, body, buttons = [['', 'Close', '']], check = () => '') {
   return new Promise((resolve) => {
     const problem = h('p', { class: 'error', role: 'alert', hidden: true });
-    const close = async (value, button) => {
-      if (value) {
-        button.disabled = true;
-        problem.hidden = true;
-        const text = await Promise.resolve(value).then(check).catch((error) => error.message);
-        button.disabled = false;
-        if (text) {
-          problem.textContent = text;
-          problem.hidden = false;
+    const progress = h('p', { class: 'progress muted', role: 'status', hidden: true });
+    const content = h('div', { class: 'body' }, body);
+    let job = null;
+    let result = '';
+    const setJob = (next) => {
+      job = next;
+      content.inert = Boolean(job);
+      for (const button of box.querySelectorAll('.buttons button')) button.disabled = Boolean(job && button.value);
+      progress.hidden = true;
+    };
+    const close = (value) => {
+      result = value;
+      box.close();
+    };
+    const submit = async (value) => {
+      const focused = document.activeElement;
+      const own = new Job((text, share) => {
+        if (job !== own) return;
+        progress.hidden = false;
+        progress.replaceChildren(text, h('progress', { 'aria-label': 'Progress', ...(Number.isFinite(share) && { value: share }) }));
+      });
+      setJob(own);
+      problem.hidden = true;
+      const outcome = await Promise.resolve().then(() => check(value, own)).catch((error) => error);
+      setJob(null);
+      if (outcome?.name === 'AbortError') {
+        tell('Canceled. Nothing was changed.');
+        close('');
+      } else if (outcome) {
+        Object.assign(problem, { textContent: outcome.message ?? outcome, hidden: false });
+        focused.focus();
+      } else {
+        close(own.signal.aborted ? dialog(title, h('p', { role: 'alert' }, 'It was too late to cancel: this has been carried out.')).then(() => value) : value);
+      }
+    };
+    const press = (value) => {
+      if (job) job.cancel();
+      else if (value) submit(value);
+      else close('');
+    };
+    const box = h('dialog', {
+      'aria-label': title,
+      onkeydown: (event) => {
+        if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) box.querySelector('[type=submit]')?.click();
+        event.stopPropagation();
+      },
+      onclose: () => {
+        if (job) { // a page cannot always prevent that Escape closes a dialog
+          box.showModal();
+          job.cancel();
           return;
         }
-      }
-      box.close(value);
-    };
-    const box = h('dialog', { 'aria-label': title, onkeydown: (event) => {
-      if (event.key === 'Enter' && (event.ctrlKey || event.metaKey) && !event.repeat) box.querySelector('[type=submit]')?.click();
-      event.stopPropagation();
-    }, onclose: () => { box.remove(); resolve(box.returnValue); } },
-      h('form', { onsubmit: (event) => event.preventDefault() }, h('h2', {}, title), h('div', { class: 'body' }, body), problem,
+        box.remove();
+        resolve(result);
+      },
+    }, h('form', { onsubmit: (event) => event.preventDefault() }, h('h2', {}, title), content, progress, problem,
       h('div', { class: 'buttons' }, buttons.map(([value, text, kind]) => h('button', {
-        type: /primary|danger/.test(kind) ? 'submit' : 'button', class: kind, onclick: (event) => close(value, event.currentTarget),
+        type: /primary|danger/.test(kind) ? 'submit' : 'button', class: kind, value, onclick: () => press(value),
       }, text)))));
     document.body.append(box);
     box.showModal();
   });
+}
+
+// A fast write is complete before the second click of a double click, or before a held key repeats. Neither may start another one.
+export function ignoreRepeatedInput() {
+  const ignore = (event) => {
+    event.preventDefault();
+    event.stopPropagation();
+  };
+  addEventListener('click', (event) => event.detail > 1 && event.target.closest('button.primary, dialog .buttons button') && ignore(event), true);
+  addEventListener('keydown', (event) => event.repeat && event.key === 'Enter' && (event.ctrlKey || event.metaKey || !event.target.matches('textarea')) && ignore(event), true);
 }
 
 let toast;

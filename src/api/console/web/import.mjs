@@ -1,105 +1,203 @@
-// import — rows of a CSV file become rows of a table.
-import { run } from './api.mjs';
+// import — the dialog that sends a file to POST /db/import (docs/reference/import.md). Only the node reads the file.
+import { ApiError, failure, newKey, received, repeated, request, requestOnce } from './api.mjs';
 import { code } from './code.mjs';
-import { parse } from './csv.mjs';
-import { count, dialog, h, plural, tell } from './dom.mjs';
-import { stringify } from './json.mjs';
+import { count, dialog, h, plural, select, tell } from './dom.mjs';
+import { parse } from './json.mjs';
 import { schema } from './schema.mjs';
-import { isNumber, name } from './sql.mjs';
+import { full } from './stored.mjs';
 import { refuseInTransaction } from './transaction.mjs';
 
-const REQUEST_BYTES = 8e6;
-const REQUEST_STATEMENTS = 100000; // LIMIT_STATEMENTS of the server
+const PREVIEW_BYTES_MAX = 16e6; // a preview sends the whole file
+const CANCEL_PAUSE_MS = 100;
+const TYPE = 'application/octet-stream';
 
-// The narrowest type that keeps every value: 007 is text, and so is a number with more digits than SQLite has.
-export function columnType(values) {
-  const given = values.filter((value) => value !== null);
-  if (!given.length || !given.every(isNumber) || given.some((value) => /^\s|\s$|^[-+]?0\d|^\+/.test(value))) return 'TEXT';
-  if (given.every((value) => /^-?\d{1,18}$/.test(value))) return 'INTEGER';
-  return given.some((value) => value.replace(/e.*|\D/gi, '').length > 15) ? 'TEXT' : 'REAL';
+// ---- options
+
+const choice = (...values) => values.map((each) => [each, each]);
+
+// The name of the parameter, its meaning, and for a list its values, or for a text an example. The node's errors name it as --name.
+const OPTIONS = [
+  ['encoding', 'Encoding', 'UTF-8, or as windows-1252'],
+  ['format', 'Format', choice('csv', 'json'), '--csv, --json'],
+  ['separator', 'Separator', choice('comma', 'semicolon', 'tab', 'space', '|', ':', 'none'), '--separator, --tsv'],
+  ['quotes', 'Quotes enclose fields', choice('on', 'off')],
+  ['header', 'Line of the header', 'automatic'],
+  ['columns', 'Names of the fields', 'from the header, or as a,,c'],
+  ['null', 'Field that means NULL', 'NULL'],
+  ['decimal', 'Decimal mark', [['comma', 'comma: 1.234,50'], ['point', 'point: 1,234.50']]],
+  ['dates', 'Convert dates', [['dmy', 'dmy: 31.12.2026'], ['mdy', 'mdy: 12/31/2026'], ['ymd', 'ymd: 2026/12/31']]],
+  ['batch', 'Rows per transaction', 'all, or as 100000'],
+  ['after', 'Rows to leave out', '0'],
+  ['keep_text', 'Store as text what does not fit its column'],
+  ['raw', 'Keep the guard ‵ at the start of a field'],
+];
+
+function optionLabel([name, title, values, flag = `--${name.replace('_', '-')}`]) {
+  const caption = h('span', {}, title, ' ', h('code', { class: 'muted' }, flag));
+  if (!values) return h('label', { class: 'check' }, h('input', { type: 'checkbox', name }), ' ', caption);
+  return h('label', {}, caption, Array.isArray(values) ? select(title, [['', 'not set'], ...values], { name })
+    : h('input', { name, placeholder: values, autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' }));
 }
 
-// {create, insert, rows} for a table: of its own columns if it exists, else of a new one.
-export function plan(rows, titled, target, existing) {
-  const width = rows.reduce((most, row) => Math.max(most, row.length), 0);
-  const titles = Array.from({ length: width }, (_, i) => (titled && rows[0][i]?.trim()) || `column_${i + 1}`);
-  const body = titled ? rows.slice(1) : rows;
-  let columns = titles;
-  if (existing) {
-    const own = existing.columns.filter((column) => !column.generated).map((column) => column.name);
-    columns = titled ? titles.map((title) => own.find((each) => each.toLowerCase() === title.toLowerCase())) : own.slice(0, width);
-    const missing = titled ? titles.filter((_, i) => !columns[i]) : [];
-    if (missing.length) throw new Error(`${existing.name} has no column ${missing.join(', ')}.`);
-    if (columns.length < width) throw new Error(`The file has ${width} columns, ${existing.name} has ${own.length}.`);
+// ---- requests
+
+// The last line of a response, which is the result. progress(line) gets the others.
+async function resultOf(response, progress, signal) {
+  if (!response.ok && !response.headers.get('Content-Type')?.includes('json')) throw await failure(response);
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = ''; ;) {
+    const { value, done } = await received(reader.read(), signal);
+    if (done && rest.startsWith('{"error"')) return parse(rest);
+    if (done) throw response.ok ? new ApiError(0, 'The connection ended before the result.', true) : await failure(response);
+    const lines = (rest + value).split('\n');
+    rest = lines.pop();
+    for (const line of lines.map(parse)) {
+      if (!line.phase) return line;
+      progress?.(line);
+    }
   }
-  const create = existing ? null : `CREATE TABLE ${name(target)} (${columns.map((column, i) => `${name(column)} ${columnType(body.map((row) => row[i] ?? null))}`).join(', ')})`;
-  const insert = `INSERT INTO ${name(target)} (${columns.map(name).join(', ')}) VALUES (${columns.map(() => '?').join(', ')})`;
-  return { create, insert, rows: body.map((row) => columns.map((_, i) => row[i] ?? null)) };
 }
 
-async function send({ create, insert, rows }, progress) {
-  refuseInTransaction();
-  let batch = create ? [create] : [];
-  let size = 0;
-  let sent = 0;
-  const flush = async () => {
-    const { results } = await run('execute', batch, { transaction: true });
-    const failed = results.find((each) => each.error);
-    if (failed) throw new Error(`${failed.error}${sent ? `. The first ${count(sent)} rows are in the table.` : '. Nothing was imported.'}`);
-    sent += batch.length - (batch[0] === create ? 1 : 0);
-    progress(sent);
-    batch = [];
-    size = 0;
+// Behind a balancer, the request may need several attempts to reach the node that runs the import.
+async function cancelAtNode(key, isRunning) {
+  while (isRunning() && !await request('DELETE', '/db/import', { key }).then((response) => response.ok, () => false)) {
+    await new Promise((resolve) => { setTimeout(resolve, CANCEL_PAUSE_MS); });
+  }
+}
+
+// Resolves to the result, which may have an error. Sending it again with the same key imports only what is missing.
+async function send(file, parameters, key, job) {
+  let isRunning = true;
+  const stop = () => {
+    cancelAtNode(key, () => isRunning);
+    return true; // the result says whether it was too late
   };
-  for (const row of rows) {
-    batch.push([insert, ...row]);
-    size += stringify(row).length + insert.length;
-    if (size > REQUEST_BYTES || batch.length === REQUEST_STATEMENTS) await flush();
+  const progress = ({ phase, done, total }) => job.report(phase === 'checking' ? 'Checking the file…' : `Inserting: ${count(done)} of ${plural(total, 'row')}`, done / total);
+  job.report('Sending the file…');
+  try {
+    return await resultOf(await requestOnce('POST', `/db/import?${parameters}&progress`, { body: file, type: TYPE, key, job, stop }), progress);
+  } finally {
+    isRunning = false;
   }
-  if (batch.length) await flush();
+}
+
+// ---- the dialog
+
+function previewParts({ columns = [], sample = [], rows, create }) {
+  const table = h('table', { class: 'plain' }, h('thead', {}, h('tr', {}, columns.map((each) => h('th', { scope: 'col' }, each)))),
+    h('tbody', {}, sample.map((row) => h('tr', {}, row.map((value) => h('td', { class: value === null && 'muted' }, full(value ?? 'NULL')))))));
+  return [h('p', {}, `The file has ${plural(rows, 'row')}.`), sample.length > 0 && h('div', { class: 'scroll', tabindex: '0' }, table), create && code(create)].filter(Boolean);
+}
+
+class ImportForm {
+  #previewing = new AbortController();
+  #doubt = null; // {parameters, key} of an attempt whose outcome is unknown
+
+  constructor(table) {
+    this.file = h('input', { type: 'file', accept: '.csv,.tsv,.txt,.json,.jsonl,.ndjson,.gz', 'aria-label': 'File', autofocus: true, onchange: () => this.#fileChosen() });
+    this.target = h('input', { name: 'table', value: table?.name ?? '', list: 'import-tables', autocomplete: 'off', spellcheck: 'false', oninput: () => this.#targetChanged() });
+    this.create = h('input', { type: 'checkbox', name: 'create' });
+    this.options = h('details', {}, h('summary', {}, 'Options'), h('div', { class: 'options' }, OPTIONS.map(optionLabel)));
+    this.after = this.options.querySelector('[name=after]');
+    this.place = h('div', { class: 'import' });
+    this.element = h('div', {
+      class: 'import',
+      oninput: ({ target }) => target.matches('input[name]') && this.#preview(),
+      onchange: ({ target }) => target.matches('select') && this.#preview(),
+    },
+      h('label', {}, 'CSV, TSV or JSON, also compressed with gzip', this.file), h('label', {}, 'Into table', this.target),
+      h('datalist', { id: 'import-tables' }, schema.names.map((each) => h('option', { value: each }))),
+      h('label', { class: 'check' }, this.create, ' Create the table ', h('code', { class: 'muted' }, '--create')), this.options, this.place);
+    this.changed = ''; // the table that has got rows, or may have
+    this.rows = 0; // that the last attempt has imported
+  }
+
+  get #existing() { return schema.names.find((each) => each.toLowerCase() === this.target.value.toLowerCase()); }
+
+  get #parameters() {
+    const given = [...this.element.querySelectorAll('[name]')].filter((each) => (each.type === 'checkbox' ? each.checked : each.value !== ''));
+    return String(new URLSearchParams([['name', this.file.files[0].name], ...given.map((each) => [each.name, each.type === 'checkbox' ? '' : each.value])]));
+  }
+
+  #fileChosen() {
+    if (!this.target.value && this.file.files.length) {
+      this.target.value = this.file.files[0].name.replace(/(\.\w+)?(\.gz)?$/i, '').replace(/[^\p{L}\p{N}]+/gu, '_');
+      this.#targetChanged();
+    }
+    this.#preview();
+  }
+
+  #targetChanged() {
+    this.create.checked = !this.#existing;
+    this.after.value = '';
+  }
+
+  #explained(error) {
+    if (/--\w/.test(error)) this.options.open = true;
+    return error;
+  }
+
+  async #preview() {
+    const [file] = this.file.files;
+    const show = (...parts) => this.place.replaceChildren(...parts);
+    this.endPreview();
+    const { signal } = this.#previewing = new AbortController();
+    if (!file || !this.target.value) return show();
+    if (file.size > PREVIEW_BYTES_MAX) return show(h('p', { class: 'muted' }, 'The file is too large for a preview. It is checked before anything is written.'));
+    show(h('p', { class: 'muted' }, 'Checking the file…'));
+    await new Promise((resolve) => { setTimeout(resolve, 200); }); // for the next letter
+    const result = await request('POST', `/db/import?${this.#parameters}&dry_run`, { body: file, type: TYPE, signal })
+      .then((response) => resultOf(response, null, signal)).catch((error) => ({ error: error.message }));
+    if (signal.aborted) return undefined;
+    return result.error ? show(h('p', { class: 'error', role: 'alert' }, this.#explained(result.error))) : show(...previewParts(result));
+  }
+
+  endPreview() { this.#previewing.abort(); }
+
+  // As the check of dialog().
+  async submit(job) {
+    const [file] = this.file.files;
+    if (!file || !this.target.value) return 'Choose a file and a table.';
+    refuseInTransaction();
+    // A browser cannot send a file that was saved again since it was chosen, and reports that as a failure of the network.
+    if (!await file.slice(0, 1).arrayBuffer().catch(() => null)) return 'The file has changed since you chose it. Choose it again.';
+    this.endPreview();
+    this.place.replaceChildren();
+    const parameters = this.#parameters;
+    if (this.#doubt?.parameters !== parameters) this.#doubt = null;
+    const key = this.#doubt?.key ?? newKey();
+    const attempt = () => send(file, parameters, key, job).catch((error) => {
+      if (error.inDoubt) this.#doubt = { parameters, key };
+      throw error;
+    });
+    const result = await repeated(attempt).catch((error) => {
+      if (!this.#doubt) throw error;
+      return { error: error.name === 'AbortError' ? 'The connection broke' : error.message };
+    });
+    if (result.in_doubt) this.#doubt = { parameters, key };
+    this.rows = result.imported - Number(this.after.value);
+    if (!result.error || this.#doubt || this.rows > 0) this.changed = this.#existing ?? this.target.value;
+    return result.error ? this.#problemOf(result, job) : '';
+  }
+
+  #problemOf({ error, code: errorCode, imported }, job) {
+    const cause = this.#explained(error).replace(/\.?$/, '.');
+    if (this.#doubt) return `${cause} It is unknown how many rows were imported. Click Import again with the same file and options: no row is imported twice.`;
+    if (!imported) {
+      if (errorCode === 'ABORTED') job.signal.throwIfAborted();
+      return `${cause} Nothing was imported.`;
+    }
+    this.after.value = imported;
+    this.options.open = true;
+    return `${cause} The first ${plural(imported, 'row')} of the file are in the table. Import continues after them; if you correct the file, choose it again.`;
+  }
 }
 
 // table: the one that is open, or undefined. Resolves to the name of the table that got rows, or ''.
 export async function importFile(table) {
-  let rows = null;
-  let ready = null;
-  const file = h('input', { type: 'file', accept: '.csv,.tsv,.txt,text/csv', 'aria-label': 'CSV file', autofocus: true });
-  const titled = h('input', { type: 'checkbox', checked: true });
-  const target = h('input', { value: table?.name ?? '', list: 'import-tables', autocomplete: 'off', spellcheck: 'false' });
-  const place = h('div', { class: 'import' });
-  const progress = h('p', { class: 'muted', role: 'status' });
-  const update = () => {
-    ready = null;
-    if (!rows?.length || !target.value) {
-      place.replaceChildren();
-      return;
-    }
-    try {
-      ready = plan(rows, titled.checked, target.value, schema.objects.get(target.value));
-      place.replaceChildren(h('div', { class: 'scroll', tabindex: '0' }, h('table', { class: 'plain' }, h('tbody', {}, ready.rows.slice(0, 4).map((row) => h('tr', {}, row.map((value) => h('td', {}, value ?? 'NULL'))))))),
-        code([ready.create, `${ready.insert} -- ${plural(ready.rows.length, 'row')}`].filter(Boolean).join(';\n')));
-    } catch (error) {
-      place.replaceChildren(h('p', { class: 'error', role: 'alert' }, error.message));
-    }
-  };
-  file.onchange = async () => {
-    try {
-      rows = parse(await file.files[0].text());
-      if (!target.value) target.value = file.files[0].name.replace(/\.\w+$/, '').replace(/\W+/g, '_');
-      update();
-    } catch (error) {
-      rows = null;
-      place.replaceChildren(h('p', { class: 'error', role: 'alert' }, error.message));
-    }
-  };
-  titled.onchange = target.oninput = update;
-  const answer = await dialog('Import a CSV file', [file, h('label', { class: 'field' }, 'Into table (a new name creates it)', target), h('datalist', { id: 'import-tables' }, schema.names.map((each) => h('option', { value: each }))),
-    h('label', { class: 'check' }, titled, ' The first line has the names of the columns'), place, progress], [['', 'Cancel', ''], ['yes', 'Import', 'primary']], async () => {
-    if (!ready) return 'Choose a file and a table.';
-    await send(ready, (sent) => { progress.textContent = `${count(sent)} of ${plural(ready.rows.length, 'row')}`; });
-    return '';
-  });
-  if (!answer) return '';
-  tell(`${plural(ready.rows.length, 'row')} imported`);
-  return target.value;
+  const form = new ImportForm(table);
+  const done = await dialog('Import a file', form.element, [['', 'Cancel', ''], ['yes', 'Import', 'primary']], (_, job) => form.submit(job));
+  form.endPreview();
+  if (done) tell(`${plural(form.rows, 'row')} imported`);
+  return form.changed;
 }

@@ -22,7 +22,7 @@ const transaction = (each) => ({
 
 async function end({ kind, verb, path, sql, effect }) {
   const done = await dialog(`${verb} this ${kind}?`, [sql && code(sql), h('p', {}, effect)], [['', 'Cancel', ''], ['yes', `${verb} ${kind}`, 'danger']],
-    () => text('DELETE', path).then(() => ''));
+    (_, job) => text('DELETE', path, { job }).then(() => ''));
   if (done) tell(`The ${kind} was ended`);
   refresh();
 }

@@ -3,9 +3,8 @@
 //   open ─► committed, rolled back, or unknown (the commit was not confirmed)
 //   open ─► failed ─► rolled back
 // A failed transaction stays until the user ends it, so that no statement that was meant for it runs alone.
-import { ApiError, request, run, text } from './api.mjs';
+import { ApiError, failure, received, request, run } from './api.mjs';
 import { h, tell } from './dom.mjs';
-import { parse } from './json.mjs';
 import { readSchema } from './schema.mjs';
 
 let current = null; // {id, state, reason, busy}
@@ -25,8 +24,11 @@ export function refuseInTransaction() {
   if (current) throw new Error('A transaction is open, and this change would not be part of it. Commit or roll back first.');
 }
 
+// If the browser repeats this request, the first transaction stays empty, and ends at its idle timeout.
 export async function begin({ mode }) {
-  change({}, { id: parse(await text('POST', `/db/transaction?mode=${mode}`)).transaction, state: 'open' });
+  const response = await request('POST', `/db/transaction?mode=${mode}`);
+  if (!response.ok) throw await failure(response);
+  change({}, { id: (await received(response.json())).transaction, state: 'open' });
 }
 
 // If this request is lost, the node ends the transaction at its idle timeout.
@@ -59,7 +61,6 @@ export async function commit() {
   const of = current;
   change(of, { busy: true });
   try {
-    // A browser repeats a request if a kept connection breaks. With the key it gets the first outcome.
     await run(`transaction/${of.id}/commit`, [], { key: `console-${of.id}` });
     change(of, { state: 'committed' });
   } catch (error) {
@@ -67,7 +68,7 @@ export async function commit() {
       change(of, { busy: false });
       throw new ApiError(200, `Not committed; the transaction is still open. ${error.message}`);
     }
-    const refused = error.status >= 400 && error.status < 500;
+    const refused = error.status === 409 || (error.status >= 400 && error.status < 500 && !error.inDoubt);
     change(of, { state: refused ? 'rolled back' : 'unknown' });
     throw new ApiError(error.status, `${refused ? 'Not committed, nothing was changed.' : 'The transaction may or may not have been committed.'} ${reasonOf(error)}`);
   }
@@ -94,7 +95,7 @@ export function transactionBar() {
     bar.className = `bar transaction${open ? '' : ' failed'}`;
     if (open) {
       bar.replaceChildren(h('p', { role: 'status' }, h('strong', {}, 'A transaction is open.'), ' Only the SQL view sees its changes. ',
-        'After its first write, other writes wait for it. It is rolled back if you close this page, and by default after a minute without a statement, or after 2 seconds if another write waits.'),
+        'After its first write, other writes wait for it. It is rolled back if you close this page, and by default after a minute without a statement, or after 10 seconds if another write waits.'),
       h('button', { class: 'primary', disabled: current.busy, onclick: commitNow }, 'Commit'), h('button', { disabled: current.busy, onclick: rollBack }, 'Roll back'));
     } else if (current) {
       bar.replaceChildren(h('p', { role: 'alert' }, h('strong', {}, 'The transaction was rolled back, and nothing was changed.'), ` ${current.reason} Close this to run statements again.`),

@@ -28,7 +28,7 @@ async function end(each) {
   const noun = each.kind === 'program' ? 'transaction' : each.kind;
   const done = await dialog(`End this ${noun}?`, [each.last_statement && code(each.last_statement), h('p', {}, origin(each)),
     h('p', {}, 'Unless it has just committed, its changes are discarded, and its client gets an error.')], [['', 'Cancel', ''], ['yes', `End ${noun}`, 'danger']],
-  () => text('DELETE', `/db/writers/${each.id}?all`).then(() => ''));
+  (_, job) => text('DELETE', `/db/writers/${each.id}?all`, { job }).then(() => ''));
   if (done) tell(`The ${noun} was ended`);
   refresh();
 }
