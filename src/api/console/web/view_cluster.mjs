@@ -1,26 +1,16 @@
 // view_cluster — members, the state of the cluster in words, graphs, and what an operator does.
-import { database, json, located, request, session, signedIn, text } from './api.mjs';
+import { database, session, text } from './api.mjs';
 import { applicationsParts } from './applications.mjs';
 import { migrationsParts } from './migrations.mjs';
-import { isTar, restoreAll, saveAll } from './backup.mjs';
-import { bytes, count, dialog, download, duration, h, plural, seconds, select, tell, update } from './dom.mjs';
+import { bytes, count, dialog, duration, h, plural, seconds, tell, update } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
 import { runningParts } from './running.mjs';
-import { readSchema } from './schema.mjs';
 import { eventsParts, graphsParts, jobsParts } from './timeline.mjs';
+import { upkeepButtons } from './upkeep.mjs';
 import { writersParts } from './writers.mjs';
 
 const ICONS = { good: '✓', warn: '!', bad: '✕' };
 const address = (url) => url?.replace(/^https?:\/\//, '');
-
-// A line in a dialog, and the function that writes it. Closing the dialog ends the work at its next step.
-function progressLine() {
-  const line = h('p', { class: 'muted', role: 'status' });
-  return [line, (words) => {
-    if (!line.isConnected) throw new Error('Canceled.');
-    line.textContent = words;
-  }];
-}
 
 export class ClusterView {
   constructor() {
@@ -33,7 +23,7 @@ export class ClusterView {
     this.jobs = h('div', { class: 'jobs' });
     this.events = h('div', { class: 'events' });
     this.facts = h('div');
-    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, this.upkeep(), this.applications, this.running, this.writers,
+    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, upkeepButtons(), this.applications, this.running, this.writers,
       this.jobs, this.graphs, this.events, this.facts);
     onMonitor(() => this.element.isConnected && this.draw());
   }
@@ -104,7 +94,7 @@ export class ClusterView {
 
   async lead(member) {
     const done = await dialog(`Make node ${member.id} the leader?`, h('p', {}, 'Writes wait for less than a second while the leader changes. Nothing is lost.'), [['', 'Cancel', ''], ['yes', 'Make leader', 'primary']],
-      () => text('POST', '/leader?wait', { type: 'application/json', body: JSON.stringify({ id: member.id }) }).then(() => ''));
+      (_, job) => text('POST', '/leader?wait', { job, type: 'application/json', body: JSON.stringify({ id: member.id }) }).then(() => ''));
     if (done) tell(`Node ${member.id} leads`);
     refresh();
   }
@@ -116,7 +106,7 @@ export class ClusterView {
       member.voter && `${plural(voters, 'voting node')} ${voters === 1 ? 'remains' : 'remain'}: ${voters < 3 ? 'the cluster then tolerates no failure.' : `the cluster then tolerates the failure of ${Math.floor((voters - 1) / 2)}.`}`,
       member.leader && 'It is the leader now: another node takes over first.', 'To bring it back, delete its directory and start it with -join.'];
     const done = await dialog(`Remove node ${member.id} from the cluster?`, effects.filter(Boolean).map((each) => h('p', {}, each)), [['', 'Cancel', ''], ['yes', `Remove node ${member.id}`, 'danger']],
-      () => text('DELETE', '/remove', { type: 'application/json', body: JSON.stringify({ id: member.id }) }).then(() => ''));
+      (_, job) => text('DELETE', '/remove', { job, type: 'application/json', body: JSON.stringify({ id: member.id }) }).then(() => ''));
     if (done) tell(`Node ${member.id} was removed`);
     refresh();
   }
@@ -146,96 +136,4 @@ export class ClusterView {
     ];
     update(this.facts, h('h2', {}, `Node ${store.node_id}, which serves this page`), h('dl', { class: 'facts' }, facts.filter(([, value]) => value).map(([title, value]) => h('div', {}, h('dt', {}, title), h('dd', {}, value)))));
   }
-
-  // ---- upkeep
-
-  upkeep() {
-    const { may } = session;
-    return h('div', { class: 'upkeep' },
-      may.backup && h('button', { onclick: () => this.backup() }, 'Download backup…'),
-      may.autoBackup && h('button', { onclick: () => this.backUpNow() }, 'Back up now…'),
-      may.load && h('button', { onclick: () => this.restore() }, 'Restore…'),
-      may.load && may.choose && h('button', { onclick: () => this.restoreAll() }, 'Restore all…'),
-      may.snapshot && h('button', { onclick: () => this.snapshot() }, 'Take snapshot…'));
-  }
-
-  async backup() {
-    const several = await json('/databases?limit=1&level=none').then((page) => Boolean(page.next), () => true);
-    const only = several ? `Only ${database ?? 'the default database'}: ` : '';
-    const choice = select('Format', [...(several ? [['all', 'All databases: SQLite files in a tar file']] : []), ['', `${only}SQLite file`], ['?fmt=sql', `${only}SQL text`]],
-      { value: several && !database ? 'all' : '' });
-    const size = monitor.metrics && !database && !several ? ` The database has ${bytes(monitor.metrics.get('db_bytes'))}.` : '';
-    const stamp = new Date().toISOString().slice(0, 16).replace(/[:T]/g, '-');
-    const [line, progress] = progressLine();
-    if (!await dialog('Download a backup?', [h('p', {}, `The leader sends a consistent copy of ${several ? 'each' : 'the whole'} database. Reads and writes continue.${size}`),
-      h('label', {}, 'Format', choice), line], [['', 'Cancel', ''], ['yes', 'Download', 'primary']],
-    async () => choice.value === 'all' && download(`backup-${stamp}.tar`, await saveAll(`backup-${stamp}`, progress)))) return;
-    const format = choice.value;
-    if (format === 'all') return;
-    const name = `${database ?? 'backup'}-${stamp}.${format ? 'sql' : 'sqlite'}`;
-    if (!signedIn()) { // straight to the disk
-      h('a', { href: located(`/db/backup${format}`), download: name }).click();
-      return;
-    }
-    tell('Reading the database…');
-    try {
-      const response = await request('GET', `/db/backup${format}`);
-      if (!response.ok) throw new Error((await response.text()).trim() || 'The backup failed.');
-      download(name, await response.blob());
-    } catch (error) {
-      tell(error.message);
-    }
-  }
-
-  async backUpNow() {
-    await dialog('Back up now?', h('p', {}, 'The leader stores the changes of all databases in the automatic backup. Reads and writes continue.'),
-      [['', 'Cancel', ''], ['yes', 'Back up', 'primary']], async () => {
-        tell(`The backup has all changes up to index ${JSON.parse(await text('POST', '/auto-backup')).index}`);
-        return '';
-      });
-    refresh();
-  }
-
-  async restore() {
-    const file = h('input', { type: 'file', 'aria-label': 'File' });
-    const sure = h('input', { type: 'checkbox' });
-    const done = await dialog(`Restore ${database ?? 'a database'}`, [
-      h('p', {}, 'A SQLite file replaces the whole database on all nodes: all tables and rows of now are lost. Download a backup first. SQL text is executed on top of what is there.'),
-      file, h('label', { class: 'check' }, sure, ' Replace the database with this file'),
-    ], [['', 'Cancel', ''], ['yes', 'Restore', 'danger']], async () => {
-      if (!file.files.length) return 'Choose a file.';
-      if (await isTar(file.files[0])) return 'This is a tar file: use "Restore all…".';
-      if (!sure.checked) return 'Confirm that the database may be replaced.';
-      const answer = await text('POST', '/db/load', { body: file.files[0], type: 'application/octet-stream' });
-      const { error, results } = JSON.parse(answer);
-      return error ?? results?.find((each) => each.error)?.error ?? '';
-    });
-    if (!done) return;
-    tell('The database was restored');
-    readSchema().catch(() => {});
-  }
-
-  async restoreAll() {
-    const file = h('input', { type: 'file', accept: '.tar', 'aria-label': 'File' });
-    const sure = h('input', { type: 'checkbox' });
-    const [line, progress] = progressLine();
-    await dialog('Restore all databases', [
-      h('p', {}, 'Each database in the tar file is created or replaced, with its settings and limits. Its present tables and rows are lost. Other databases stay as they are.'),
-      file, h('label', { class: 'check' }, sure, ' Replace the databases with those of this file'), line,
-    ], [['', 'Cancel', ''], ['yes', 'Restore', 'danger']], async () => {
-      if (!file.files.length) return 'Choose a file.';
-      if (!sure.checked) return 'Confirm that the databases may be replaced.';
-      tell(`${plural(await restoreAll(file.files[0], progress), 'database was', 'databases were')} restored`);
-      return '';
-    });
-    readSchema().catch(() => {});
-  }
-
-  async snapshot() {
-    const done = await dialog('Take a snapshot?', h('p', {}, 'This node saves its database and deletes the part of the log that is no longer needed. It does so by itself, too; by hand it is useful before an upgrade. Reads and writes go on.'),
-      [['', 'Cancel', ''], ['yes', 'Take snapshot', 'primary']], () => text('POST', '/snapshot').then(() => ''));
-    if (done) tell('The snapshot is complete');
-    refresh();
-  }
 }
-

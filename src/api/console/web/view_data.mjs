@@ -72,7 +72,7 @@ export class DataView {
     else if (schema.names.length) this.main.replaceChildren(h('div', { class: 'bar' }, this.pick), h('p', { class: 'empty' }, `There is no table or view "${path}".`));
     else {
       this.main.replaceChildren(h('div', { class: 'empty' }, h('h1', {}, 'No tables yet'), h('p', {}, 'Create the first one in ', h('a', { href: '#sql' }, 'SQL'), ':'),
-        code('CREATE TABLE pets (id INTEGER PRIMARY KEY, name TEXT);'), session.may.execute && h('button', { onclick: () => this.import() }, 'Import a CSV file…')));
+        code('CREATE TABLE pets (id INTEGER PRIMARY KEY, name TEXT);'), session.may.execute && h('button', { onclick: () => this.import() }, 'Import a file…')));
     }
   }
 
@@ -153,7 +153,7 @@ export class DataView {
   }
 
   delete([top, bottom]) {
-    if (this.rows.length) this.change(deleteRows(this.table, this.keys.slice(top, bottom + 1)));
+    if (this.rows.length) this.change(deleteRows(this.table, this.keys.slice(top, bottom + 1), this.rows.slice(top, bottom + 1)));
   }
 
   // Reads the rows again if a dialog changed some, and returns to the cell.

@@ -11,6 +11,7 @@ import { readSchema } from './schema.mjs';
 import { isAtomic, refusal, runScript } from './script.mjs';
 import { isNumber, selected, statementAt, statements } from './sql.mjs';
 import { onTransaction, transaction } from './transaction.mjs';
+import { keep, recall } from './user.mjs';
 import { showValue } from './value.mjs';
 
 const ROWS_MAX = 100000; // read into the page; a download has no limit
@@ -21,19 +22,6 @@ const LEVELS = [
 // A longer text is not stored at all: its first part could end with half of a statement.
 const HISTORY_TEXT_MAX = 10000;
 const EDITOR_TEXT_MAX = 100000;
-
-const load = (key, preset) => {
-  try {
-    return JSON.parse(localStorage.getItem(key)) ?? preset;
-  } catch {
-    return preset;
-  }
-};
-const save = (key, value) => {
-  try {
-    localStorage.setItem(key, JSON.stringify(value));
-  } catch { /* full or switched off: the page works without */ }
-};
 
 // What was typed for a variable: 5, 5.0, null, 'text' or text.
 function parameter(typed) {
@@ -91,7 +79,7 @@ export class SqlView {
   constructor() {
     this.typed = {}; // values of variables
     this.editor = new Editor({
-      label: 'SQL', value: load('rqlite-sql', 'SELECT name, type, sql\nFROM sqlite_schema\nORDER BY name;'), onchange: (text) => this.changed(text),
+      label: 'SQL', value: recall('rqlite-sql', 'SELECT name, type, sql\nFROM sqlite_schema\nORDER BY name;'), onchange: (text) => this.changed(text),
     });
     this.level = select('Read level', LEVELS, { value: '' });
     this.atomic = h('input', { type: 'checkbox', checked: true });
@@ -127,7 +115,7 @@ export class SqlView {
 
   changed(text) {
     clearTimeout(this.saving);
-    this.saving = setTimeout(() => save('rqlite-sql', text.length > EDITOR_TEXT_MAX ? '' : text), 500);
+    this.saving = setTimeout(() => keep('rqlite-sql', text.length > EDITOR_TEXT_MAX ? '' : text), 500);
     if (!this.variables) return;
     const found = text.length > 50000 ? [] : statements(text);
     this.atomicLabel.hidden = !isAtomic(found);
@@ -299,12 +287,12 @@ export class SqlView {
 
   remember(sql, failed) {
     if (sql.length > HISTORY_TEXT_MAX) return;
-    const list = load('rqlite-history', []).filter((each) => each.sql !== sql);
-    save('rqlite-history', [{ sql, at: Date.now(), failed }, ...list].slice(0, HISTORY_MAX));
+    const list = recall('rqlite-history', []).filter((each) => each.sql !== sql);
+    keep('rqlite-history', [{ sql, at: Date.now(), failed }, ...list].slice(0, HISTORY_MAX));
   }
 
   history() {
-    const list = load('rqlite-history', []);
+    const list = recall('rqlite-history', []);
     const items = h('ul', { class: 'history' });
     const fill = (word) => items.replaceChildren(...list.filter((each) => each.sql.toLowerCase().includes(word)).map((each) => h('li', {}, h('button', {
       type: 'button', onclick: () => { this.editor.value = each.sql; items.closest('dialog').close(); this.editor.area.focus(); },
@@ -313,7 +301,7 @@ export class SqlView {
     return dialog('History', list.length ? [h('input', {
       type: 'search', placeholder: 'Search', 'aria-label': 'Search the history', autofocus: true, oninput: (event) => fill(event.target.value.toLowerCase()),
     }), items] : h('p', { class: 'muted' }, 'Statements that you run are listed here. They are kept in this browser only.'),
-    list.length ? [['clear', 'Clear', ''], ['', 'Close', 'primary']] : undefined, () => { save('rqlite-history', []); });
+    list.length ? [['clear', 'Clear', ''], ['', 'Close', 'primary']] : undefined, () => { keep('rqlite-history', []); });
   }
 }
 
