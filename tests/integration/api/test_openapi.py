@@ -24,6 +24,7 @@ METHODS = {"GET", "POST", "PUT", "PATCH", "DELETE"}
 UNDESCRIBED_ROUTES = {
     "",  # the same as /
     "/console", "/console/static/",  # a redirect to the console, and the files that its page loads
+    "/console/access/", "/console/tickets", "/console/tickets/",  # only for that page, which is of the same release
     "/v3-protobuf", "/wal_log.ReplicationLog/", "/proxy.Proxy/", "/info", "/export/", "/pull-updates",  # they only say "not supported"
 }
 
