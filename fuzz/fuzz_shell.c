@@ -11,11 +11,18 @@
 #include <rq/shell_text/statement.h>
 #include <rq/util/assert.h>
 
+/* The shell passes all that it writes to a terminal through print_escaped. */
 static void check_escaped(const struct buf *out)
 {
-    const struct slice text = buf_slice(out);
+    struct buf escaped;
+
+    buf_init(&escaped, SIZE_MAX / 8);
+    print_escaped(&escaped, buf_slice(out));
+    const struct slice text = buf_slice(&escaped);
     for (size_t i = 0; i < text.len; i++)
         ASSERT(text.data[i] >= 0x20 || text.data[i] == '\n' || text.data[i] == '\t');
+    ASSERT(print_is_harmless(text));
+    buf_fini(&escaped);
 }
 
 static void check_json(const struct json_value *v)
@@ -44,13 +51,19 @@ static void check_reply(struct slice input)
     arena_init(&arena, SIZE_MAX / 2);
     buf_init(&out, 1 << 24);
     const struct json_value *root = json_value_parse(input, &arena);
-    for (int mode = 0; root && mode < PRINT_MODES; mode++) {
-        const struct print_style style = {
-            .mode = (enum print_mode)mode, .null_text = "NULL", .headers = true, .escape = true};
+    struct json_value *result;
+    ASSERT((json_value_read(input, JSON_VALUE_FOLDED, &arena, &result) == 0) == (root != NULL));
+    for (int mode = 0; result && mode < PRINT_MODES; mode++) {
+        const struct print_style style = {.mode = (enum print_mode)mode,
+                                          .null_text = "NULL",
+                                          .generated = slice_of("a", 2),
+                                          .headers = true,
+                                          .guards = input.len % 2 == 0,
+                                          .escape = true};
         buf_reset(&out, 1 << 16);
-        if (!print_result(&out, root, &style))
+        if (!print_result(&out, result, &style))
             ASSERT(buf_len(&out) == 0);
-        else if (mode != PRINT_INSERT && mode != PRINT_JSON && mode != PRINT_JSONL)
+        else
             check_escaped(&out);
     }
     if (root) {

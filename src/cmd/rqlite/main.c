@@ -312,7 +312,7 @@ int main(int argc, char **argv)
         return usage_failure(&o, "", why.text);
     session_init(&s);
     s.version = RQ_RELEASE;
-    s.style.escape = isatty(STDOUT_FILENO);
+    s.raw = o.raw;
     s.on_screen = isatty(STDOUT_FILENO) && terminal_is_usable();
     s.style.mode = s.on_screen ? PRINT_TABLE : PRINT_COLUMN;
     int status = 1;

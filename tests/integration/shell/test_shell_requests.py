@@ -24,6 +24,7 @@ SHELL = program("rqlite")
 LIMIT_S = 30
 DONE = Reply(body={"results": [{"last_insert_id": 3, "rows_affected": 2, "time": 8e-05}]})
 ONE = rows(["one"], [1])
+FLAGS = "&timings=&blob_array=&exact_blobs=&exact_values="
 
 
 class Played:
@@ -183,9 +184,8 @@ def test_statements():
         assert [json.loads(r.body) for r in node.asked()] == [[long]]  # S4.22
         del node.requests[:]
         play(node, ".consistency strong", ".blobarray on", ".timer on", "SELECT 1", ".tables", ".forcewrites on", "SELECT 1")
-        assert [r.path.split("&q=")[0] for r in node.asked()] == [  # S4.65 S1.12.2 S1.13.1 S1.19.1
-            "/db/request?level=strong&timings=&blob_array=", "/db/query?level=strong&timings=&blob_array=",
-            "/db/execute?level=strong&timings=&blob_array="]
+        assert [re.sub("&q=[^&]*", "", r.path) for r in node.asked()] == [  # S4.65 S1.12.2 S1.13.1 S1.19.1
+            f"/db/{endpoint}?level=strong{FLAGS}" for endpoint in ("request", "query", "execute")]
         for prefix in ("/rq/", "rq", "/rq"):  # S1.2.2
             play(node, flags=["-P", prefix])
             assert node.requests[-1].path == "/rq/status"
@@ -398,7 +398,7 @@ def test_request_settings():
     with FakeNode({"POST /db/request": ONE, "GET /licenses": Reply(body=b"MIT\x1b"), "GET /readyz": Reply(hang=True)}) as node:
         played = play(node, "SELECT 1", ".consistency none 1s strict", ".timeout 9", "SELECT 1", ".licenses", ".timeout 20ms", ".ready")
         assert [r.path for r in node.asked("/db/")] == \
-            ["/db/request?level=linearizable&timings=", "/db/request?level=none&freshness=1000ms&freshness_strict=&timeout=9000ms&timings="]
+            ["/db/request?level=linearizable" + FLAGS, "/db/request?level=none&freshness=1000ms&freshness_strict=&timeout=9000ms" + FLAGS]
         assert "MIT\\x1b\n" in after_banner(played)
         assert "ERR!" in after_banner(played)
 
@@ -410,7 +410,7 @@ def test_connect():
         assert "ERR! Unable to connect" in after_banner(played)
         assert b"s3cret" not in played.out, "the password is shown"
         assert [(r.path, r.headers.get("Authorization")) for r in second.asked()] == \
-            [("/db/request?level=linearizable&timings=", None), ("/db/request?level=strong&timings=", "Basic bWU6czNjcmV0")]
+            [("/db/request?level=linearizable" + FLAGS, None), ("/db/request?level=strong" + FLAGS, "Basic bWU6czNjcmV0")]
 
 
 def test_members():

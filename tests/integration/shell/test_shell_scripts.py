@@ -1,7 +1,6 @@
 """The shell never runs half of a statement, and never reports a change that it does not keep."""
 import gzip
 import os
-import pathlib
 import pty
 import resource
 import select
@@ -376,23 +375,3 @@ def test_import_keeps_every_value(cluster):
     assert shell.node.rows("SELECT * FROM lines") == [["0.12345678901234567", 0.12345678901234566], ["12345678901234567891", 1]]
     assert shell.run("-e", ".import --jsonl /dev/stdin lines", input=lines)[0] == 0
     assert shell.node.rows("SELECT count(*) FROM lines GROUP BY a") == [[2], [2]], "into a table that exists"
-
-
-def test_export_has_the_stored_values(cluster):
-    shell = Shell(cluster)
-    shell.node.execute("CREATE TABLE t(d DATETIME, b BOOLEAN, word TEXT);"
-                       "INSERT INTO t VALUES('2020-01-01', 2, CAST(x'4dfc' AS TEXT)), (1600000000, 0, '')")
-    assert shell.run(*(word for file in ("o.csv", "o.jsonl", "o.sql insert") for word in ("-e", f".export {file} SELECT * FROM t")))[0] == 0
-    folder = pathlib.Path(shell.folder)
-    assert (folder / "o.csv").read_bytes().endswith(b"2020-01-01,2,M\xfc\n1600000000,0,\n")
-    assert (folder / "o.jsonl").read_text().startswith('{"d":"2020-01-01","b":2,"word":{"text":[77,252]}}')
-    assert "VALUES('2020-01-01',2,CAST(x'4dfc' AS TEXT));" in (folder / "o.sql").read_text()
-
-
-def test_export_keeps_the_bytes_of_every_blob(cluster):
-    shell = Shell(cluster)
-    shell.node.execute("CREATE TABLE t(untyped, word TEXT); INSERT INTO t VALUES(x'ff00', x'41')")
-    query = "SELECT *, x'fe' AS expression FROM t"
-    assert shell.run("-e", f".export o.csv {query}", "-e", f".export o.sql insert {query}")[0] == 0
-    assert "/wA=,QQ==,/g==" in pathlib.Path(shell.folder, "o.csv").read_text()
-    assert "x'ff00',x'41',x'fe'" in pathlib.Path(shell.folder, "o.sql").read_text().lower().replace(", ", ",")

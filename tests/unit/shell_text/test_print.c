@@ -28,8 +28,8 @@ static void shows(const char *json, struct print_style style, const char *expect
 
     arena_init(&arena, 1 << 20);
     buf_init(&out, 1 << 20);
-    const struct json_value *result = json_value_parse(slice_str(json), &arena);
-    assert_non_null(result);
+    struct json_value *result;
+    assert_int_equal(json_value_read(slice_str(json), JSON_VALUE_FOLDED, &arena, &result), 0);
     assert_true(print_result(&out, result, &style));
     assert_int_equal(out.failed, 0);
     (void)buf_append_byte(&out, '\0');
@@ -52,7 +52,7 @@ static void test_column(void **state)
           "+----+--------------+-------+---------+\n"
           "| 3  | né           | NULL  |         |\n"
           "+----+--------------+-------+---------+\n");
-    shows("{\"columns\":[\"word\"],\"values\":[[\"né\"],[\"日本\"],[\"a\\nbcdef\"],[[1,2]]]}",
+    shows("{\"columns\":[\"word\"],\"values\":[[\"né\"],[\"日本\"],[\"a\\nbcdef\"],[[1]]]}",
           style_of("table"),
           "+-------+\n"
           "| word  |\n"
@@ -64,7 +64,7 @@ static void test_column(void **state)
           "| a     |\n"
           "| bcdef |\n"
           "+-------+\n"
-          "| [1 2] |\n"
+          "| x'01' |\n"
           "+-------+\n");
 }
 
@@ -72,9 +72,9 @@ static void test_column(void **state)
 static void test_plain_modes(void **state)
 {
     (void)state;
-    shows(
-        reply, style_of("csv"),
-        "id,name,score,note\n1,fiona,3.5,NULL\n2,\"O'Neil, \"\"Jo\"\"\",-2,a<b & c\n3,né,NULL,\n");
+    shows(reply, style_of("csv"),
+          "id,name,score,note\n1,fiona,3.5,NULL\n2,\"O'Neil, \"\"Jo\"\"\",-2,a<b & "
+          "c\n3,né,NULL,\"\"\n");
     shows("{\"columns\":[\"a\"],\"values\":[[\"a b\"],[\" "
           "a\"],[\"a,b\"],[\"\\\\.\"],[\"NULL\"],[\"a\\rb\"]]}",
           style_of("csv"), "a\na b\n\" a\"\n\"a,b\"\n\"\\.\"\n\"NULL\"\n\"a\rb\"\n");
@@ -124,6 +124,50 @@ static void test_control_characters_do_not_reach_a_terminal(void **state)
     style.escape = true;
     shows("{\"columns\":[\"a\\u001b\"],\"values\":[[\"\\u001b[2J\\u009b\\u007f\"]]}", style,
           "a\\x1b\n\\x1b[2J\\x9b\\x7f\n");
+}
+
+static void test_repeated_names_become_unique(void **state)
+{
+    static const char repeated[] =
+        "{\"columns\":[\"a\",\"A\",\"a:1\",\"a\"],\"values\":[[1,2,3,4]]}";
+    struct print_style file = style_of("csv");
+    (void)state;
+
+    shows(repeated, style_of("jsonl"), "{\"a\":1,\"A:2\":2,\"a:1\":3,\"a:3\":4}\n");
+    shows(repeated, style_of("insert"),
+          "INSERT INTO \"table\"(\"a\",\"A:2\",\"a:1\",\"a:3\") VALUES(1,2,3,4);\n");
+    shows(repeated, file, "a,A,a:1,a\n1,2,3,4\n");
+    file.guards = true;
+    shows(repeated, file, "a,A:2,a:1,a:3\n1,2,3,4\n");
+}
+
+static void test_markdown_shows_markup_as_text(void **state)
+{
+    (void)state;
+    shows("{\"columns\":[\"a|b_c\"],\"values\":[[\"<b>&\"],[\"`*_\\\\|\"],[\"[a](b)\"],"
+          "[\"a\\r\\nb\\rc\\n\"]]}",
+          style_of("markdown"),
+          "| a\\|b_c          |\n"
+          "|-----------------|\n"
+          "| &lt;b&gt;&amp;  |\n"
+          "| \\`\\*\\_\\\\\\|      |\n"
+          "| \\[a\\](b)        |\n"
+          "| a<br>b<br>c<br> |\n");
+}
+
+static void test_escapes_keep_the_values_of_json_and_insert(void **state)
+{
+    static const char hidden[] =
+        "{\"columns\":[\"a\"],\"values\":[[\"\\u009b\\u202e\"],[{\"text\":[77,155]}]]}";
+    struct print_style screen = style_of("list");
+    (void)state;
+
+    shows(hidden, style_of("jsonl"), "{\"a\":\"\\u009b\\u202e\"}\n{\"a\":{\"$text\":\"TZs=\"}}\n");
+    shows(hidden, style_of("insert"),
+          "INSERT INTO \"table\"(\"a\") VALUES(CAST(x'c29be280ae' AS TEXT));\n"
+          "INSERT INTO \"table\"(\"a\") VALUES(CAST(x'4d9b' AS TEXT));\n");
+    screen.escape = true;
+    shows(hidden, screen, "a\n\\x9b\\u202e\nM\\x9b\n");
 }
 
 static void test_nested(void **state)
@@ -188,6 +232,9 @@ int main(void)
         cmocka_unit_test(test_json_keeps_columns_and_numbers),
         cmocka_unit_test(test_no_rows),
         cmocka_unit_test(test_control_characters_do_not_reach_a_terminal),
+        cmocka_unit_test(test_repeated_names_become_unique),
+        cmocka_unit_test(test_markdown_shows_markup_as_text),
+        cmocka_unit_test(test_escapes_keep_the_values_of_json_and_insert),
         cmocka_unit_test(test_nested),
     };
     width_locale_init();

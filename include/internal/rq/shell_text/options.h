@@ -28,7 +28,7 @@ struct options {
     const char *topic; /* of the help: the subcommand, or the word after "help"; NULL: none */
 
     const char *database, *mode, *output, *level; /* NULL if not given */
-    bool batch, interactive, bail, transaction, no_history, no_color, quiet;
+    bool batch, interactive, bail, transaction, no_history, no_color, quiet, raw;
     struct options_run run[OPTIONS_RUN_MAX]; /* in the order given */
     size_t run_count;
     const char *const *online; /* the arguments after the word "online"; NULL if there is none */

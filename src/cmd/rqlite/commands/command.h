@@ -12,6 +12,8 @@ typedef void command_fn(struct session *s, const struct statement_words *w);
 
 /* command_setting.c */
 void command_toggle(struct session *s, const struct statement_words *w, bool *value); /* on, off */
+/* The work of .output and .once. Returns false after printing a message. */
+bool command_output_choose(struct session *s, const struct statement_words *w, bool may_append);
 command_fn command_nullvalue, command_output, command_prompt, command_separator, command_show,
     command_timer;
 /* command_cluster.c */

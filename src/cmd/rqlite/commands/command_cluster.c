@@ -2,6 +2,7 @@
 #include "command.h"
 #include "members.h"
 
+#include "notice.h"
 #include "reason.h"
 #include "target.h"
 
@@ -74,7 +75,7 @@ void command_extensions(struct session *s, const struct statement_words *w)
 
     (void)w;
     for (const struct json_value *name = json_first(names); name; name = name->next)
-        (void)printf("%.*s\n", (int)name->text.len, (const char *)name->text.data);
+        notice_print(stdout, "%.*s\n", (int)name->text.len, (const char *)name->text.data);
 }
 
 /* ---- changes of the cluster ------------------------------------------------------------------ */
@@ -124,7 +125,7 @@ void command_remove(struct session *s, const struct statement_words *w)
 
     const struct client_reply *reply = change_send(s, "DELETE", "remove", w->all);
     if (reply && buf_len(&reply->body))
-        (void)printf("%.*s", (int)buf_len(&reply->body),
+        notice_print(stdout, "%.*s", (int)buf_len(&reply->body),
                      (const char *)buf_slice(&reply->body).data);
 }
 

@@ -2,6 +2,8 @@
  * (docs/reference/shell-and-tools.md §1.12). */
 #include "command.h"
 
+#include "notice.h"
+
 #include <rq/http.h>
 #include <rq/json/value.h>
 #include <rq/util/text.h>
@@ -58,11 +60,20 @@ static bool arguments_parse(const struct statement_words *w, struct search *s)
     return true;
 }
 
-/* Keeps a command on one line, and keeps its control characters from the terminal. */
+/* Keeps a command on one line. */
 static void text_put(struct buf *out, struct slice text)
 {
-    for (size_t i = 0; i < text.len; i++)
-        (void)buf_append_byte(out, text.data[i] < ' ' || text.data[i] == 0x7F ? ' ' : text.data[i]);
+    while (text.len > 0) {
+        size_t len = 0;
+        while (len < text.len && !slice_byte_is_space(text.data[len]))
+            len++;
+        print_escaped(out, slice_of(text.data, len));
+        if (len < text.len) {
+            (void)buf_append_byte(out, ' ');
+            len++;
+        }
+        text = slice_of(text.data + len, text.len - len);
+    }
 }
 
 static void page_print(struct session *session, const struct json_value *page, struct search *s)
@@ -86,8 +97,8 @@ static void page_print(struct session *session, const struct json_value *page, s
     s->first_index = json_member_u64(page, "first_index");
     const struct slice unreadable = json_member_text(page, "unreadable");
     if (unreadable.len > 0)
-        (void)fprintf(stderr, "older commands cannot be read: %.*s\n", (int)unreadable.len,
-                      (const char *)unreadable.data);
+        notice_print(stderr, "older commands cannot be read: %.*s\n", (int)unreadable.len,
+                     (const char *)unreadable.data);
 }
 
 static bool page_fetch(struct session *session, struct search *s)

@@ -1,6 +1,8 @@
 /* command_param.c — .param: values for the parameters of the following statements. */
 #include "command.h"
 
+#include "notice.h"
+
 void command_param(struct session *s, const struct statement_words *w)
 {
     const char *verb = w->count > 0 ? w->words[0] : "list", *name = w->count > 1 ? w->words[1] : "";
@@ -11,7 +13,7 @@ void command_param(struct session *s, const struct statement_words *w)
     if (strcmp(verb, "list") == 0 && w->count <= 1) {
         const char *json;
         for (size_t i = 0; params_at(&s->params, i, &name, &json); i++)
-            (void)printf("%s = %s\n", name, json);
+            notice_print(stdout, "%s = %s\n", name, json);
     } else if (strcmp(verb, "clear") == 0 && w->count == 1) {
         params_clear(&s->params);
     } else if (strcmp(verb, "unset") == 0 && w->count == 2) {

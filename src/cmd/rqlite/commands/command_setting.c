@@ -1,6 +1,7 @@
 /* command_setting.c — dot-commands that print or change a setting. */
 #include "command.h"
 
+#include "notice.h"
 #include "prompt.h"
 
 /* ---- on and off ------------------------------------------------------------------------------ */
@@ -32,7 +33,7 @@ static void text_setting(struct session *s, const struct statement_words *w, cha
                          size_t cap)
 {
     if (w->count == 0)
-        (void)puts(value);
+        notice_print(stdout, "%s\n", value);
     else if (strlen(w->all) >= cap)
         session_error(s, "the text is longer than %zu bytes", cap - 1);
     else
@@ -62,14 +63,38 @@ void command_separator(struct session *s, const struct statement_words *w)
     s->style.separator = s->separator[0] ? s->separator : NULL;
 }
 
+/* ---- the target of results ------------------------------------------------------------------- */
+
+/* Without options, the name of the file needs no quotes. */
+bool command_output_choose(struct session *s, const struct statement_words *w, bool may_append)
+{
+    const char *path = NULL;
+    bool appends = false, is_raw = false;
+    size_t paths = 0;
+
+    for (size_t i = 0; i < w->count; i++) {
+        if (may_append && i + 1 < w->count && strcmp(w->words[i], "-a") == 0) {
+            appends = true;
+        } else if (strcmp(w->words[i], "--raw") == 0) {
+            is_raw = true;
+        } else {
+            path = w->words[i];
+            paths++;
+        }
+    }
+    if ((appends || is_raw) && paths != 1) {
+        session_error(s, "usage: %s [--raw] FILE", may_append ? ".output [-a]" : ".once");
+        return false;
+    }
+    if (!session_output(s, paths == 1 ? path : w->all, appends))
+        return false;
+    s->out_is_raw = is_raw;
+    return true;
+}
+
 void command_output(struct session *s, const struct statement_words *w)
 {
-    bool append = w->count > 1 && strcmp(w->words[0], "-a") == 0;
-
-    if (append && w->count > 2)
-        session_error(s, "usage: .output -a FILE");
-    else
-        session_output(s, append ? w->words[1] : w->all, append);
+    (void)command_output_choose(s, w, true);
 }
 
 /* ---- overview -------------------------------------------------------------------------------- */
@@ -96,10 +121,10 @@ void command_show(struct session *s, const struct statement_words *w)
         (void)puts("  headers: off");
     (void)printf("  mode: %s\n", print_mode_name(s->style.mode));
     if (strcmp(s->null_text, "NULL") != 0)
-        (void)printf("  nullvalue: %s\n", s->null_text);
-    (void)printf("  output: %s\n", s->out_name);
+        notice_print(stdout, "  nullvalue: %s\n", s->null_text);
+    notice_print(stdout, "  output: %s\n", s->out_name);
     if (s->style.separator)
-        (void)printf("  separator: %s\n", s->separator);
+        notice_print(stdout, "  separator: %s\n", s->separator);
     (void)printf("  timer: %s\n", on_off(s->timer));
     if (s->input.echo)
         (void)puts("  echo: on");

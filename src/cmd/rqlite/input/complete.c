@@ -37,10 +37,13 @@ static bool begins_with(const char *text, struct slice begin)
     return begin.len == 0 || strncasecmp(text, (const char *)begin.data, begin.len) == 0;
 }
 
-/* Add a candidate once. */
+/* Add a candidate once, unless the terminal would obey a character of it. */
 static void add(struct buf *out, const char *text, size_t len)
 {
     const struct slice all = buf_slice(out);
+
+    if (!print_is_harmless(slice_of(text, len)))
+        return;
     for (size_t at = 0; at < all.len; at += strlen((const char *)all.data + at) + 1)
         if (slice_equal_str(slice_of(text, len), (const char *)all.data + at))
             return;

@@ -44,6 +44,8 @@ void prompt_build(const struct session *s, bool more, char prompt[PROMPT_MAX])
         (void)text_copy(prompt + len, PROMPT_MAX - len, part);
         len = strlen(prompt);
     }
+    if (!print_is_harmless(slice_str(prompt))) /* a server reports the address of each member */
+        (void)snprintf(prompt, PROMPT_MAX, "%s> ", marks[s->transaction.state]);
     if (more)
         (void)snprintf(prompt, PROMPT_MAX, "%*s", (int)width_of(slice_str(prompt)), "...> ");
 }

@@ -16,7 +16,6 @@
 #include <rq/shell_text/plan.h>
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
-#include <rq/util/mem.h>
 #include <rq/util/text.h>
 #include <rq/util/utf8.h>
 #include <sqlite3.h>
@@ -72,12 +71,8 @@ static void put_result(struct session *s, const struct json_value *result, bool 
         put_write(s, result, counts);
         return;
     }
-    struct arena strings;
-    arena_init(&strings, SIZE_MAX / 4);
-    stored_strings_make(s, result, &strings);
     if (!session_put_rows(s, result))
         session_error(s, "the response is not one of rqlite's: its rows do not fit its columns");
-    arena_fini(&strings);
     if (s->timer && !s->exporting)
         (void)buf_printf(&s->text, "Run Time: %.6f seconds\n", seconds_of(result));
 }
@@ -177,12 +172,14 @@ static bool send_and_print(struct session *s, const struct client_request *r,
                            enum request_kind kind)
 {
     const struct session_counters counters = s->requests.counters;
-    /* Only a request of an open transaction names its node. Its refusal is handled below. */
-    const struct client_reply *reply = r->address ? session_send(s, r) : session_fetch(s, r);
+    const struct client_reply *reply = stored_send(s, r);
     if (!reply)
         return false;
     if (reply->status != 200) {
-        transaction_refused(s);
+        if (r->address) /* only a request of an open transaction names its node */
+            transaction_refused(s);
+        else
+            session_refused(s, "server responded with ", ": ");
         return false;
     }
     const struct json_value *results = results_of(s);
@@ -212,6 +209,7 @@ static bool run_request(struct session *s, const struct client_request *r, enum 
 
 /* ---- statements ------------------------------------------------------------------------------ */
 
+/* Ends the path of a request with has_exact_values. */
 static void put_flags(const struct session *s, struct buf *path)
 {
     const struct session_requests *r = &s->requests;
@@ -223,10 +221,7 @@ static void put_flags(const struct session *s, struct buf *path)
         (void)buf_printf(path, "&timeout=%lldms", (long long)r->timeout_ms);
     if (s->writetime)
         (void)buf_append_str(path, "&timings=");
-    if (s->blobarray || s->style.mode == PRINT_INSERT)
-        (void)buf_append_str(path, "&blob_array=");
-    if (stored_is_wanted(s))
-        (void)buf_append_str(path, "&exact_values="); /* rqlite ignores it */
+    (void)buf_append_str(path, STORED_BLOB_FLAGS STORED_EXACT_FLAG);
 }
 
 bool query_send(struct session *s, const char *path, struct slice body)
@@ -247,7 +242,8 @@ static void send_statements(struct session *s, struct slice body, bool writes,
                             enum request_kind kind)
 {
     struct session_transaction *t = &s->transaction;
-    struct client_request r = {.method = "POST", .body = body, .once = true};
+    struct client_request r = {
+        .method = "POST", .body = body, .once = true, .has_exact_values = true};
     char key[SESSION_KEY_MAX];
     struct buf path;
 
@@ -263,8 +259,8 @@ static void send_statements(struct session *s, struct slice body, bool writes,
         if (kind != REQUEST_PRAGMA)
             counters_put(s, &path);
     }
-    put_flags(s, &path);
     (void)buf_append_str(&path, kind == REQUEST_TRANSACTION ? "&transaction=" : "");
+    put_flags(s, &path);
     r.path = text_terminate(&path);
     /* Without results it is unknown if the statement is part of the transaction. */
     if (!run_request(s, &r, kind) && r.address)
@@ -597,6 +593,8 @@ void query_run(struct session *s, struct slice sql)
     if (run_setting(s, sql))
         return;
     foreign_keys_check(s, sql);
+    if (s->style.mode == PRINT_INSERT && statement_returns_rows(sql))
+        stored_generated_update(s);
     unsigned failures = s->failures;
     bool commits = savepoint_track(s, sql);
     /* Outside of a transaction, a temporary table ends with its request. A script that copies rows
@@ -663,10 +661,11 @@ void query_show(struct session *s, const char *sql)
     }
     buf_init(&path, 1 << 16);
     (void)buf_printf(&path, "db/query?level=%s", s->level);
-    put_flags(s, &path);
     (void)buf_append_str(&path, "&q=");
     http_percent_encode(&path, slice_str(sql), false);
-    const struct client_request r = {.method = "GET", .path = text_terminate(&path)};
+    put_flags(s, &path);
+    const struct client_request r = {
+        .method = "GET", .path = text_terminate(&path), .has_exact_values = true};
     if (path.failed)
         session_error(s, "the argument is too long");
     else

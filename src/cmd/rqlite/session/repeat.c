@@ -2,6 +2,7 @@
 #include "repeat.h"
 
 #include "interrupt.h"
+#include "notice.h"
 #include "progress.h"
 
 #include <rq/shell_text/statement.h>
@@ -47,7 +48,9 @@ static void heading_print(struct session *s, struct slice title, double seconds)
     if (s->out != stdout || s->batch)
         return;
     (void)strftime(stamp, sizeof(stamp), "%H:%M:%S", localtime_r(&now, &parts));
-    (void)printf("%s%s, every %g s: %.*s\n", s->on_screen ? "\x1b[H\x1b[2J" : "", stamp, seconds,
+    if (s->on_screen)
+        (void)fputs("\x1b[H\x1b[2J", stdout);
+    notice_print(stdout, "%s, every %g s: %.*s\n", stamp, seconds,
                  (int)(title.len > 200 ? 200 : title.len), (const char *)title.data);
 }
 

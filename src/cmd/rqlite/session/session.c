@@ -15,6 +15,8 @@
 #include <rq/util/mem.h>
 
 #include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 void session_init(struct session *s)
 {
@@ -29,6 +31,7 @@ void session_init(struct session *s)
     buf_init(&s->transaction.batch.json, SIZE_MAX / 4);
     buf_init(&s->transaction.batch.kinds, SIZE_MAX / 4);
     buf_init(&s->transaction.batch.text, SIZE_MAX / 4);
+    buf_init(&s->generated, SIZE_MAX / 4);
     buf_init(&s->last, SIZE_MAX / 4);
     buf_init(&s->text, SIZE_MAX / 4);
     params_init(&s->params);
@@ -44,6 +47,7 @@ void session_fini(struct session *s)
     buf_fini(&s->transaction.batch.json);
     buf_fini(&s->transaction.batch.kinds);
     buf_fini(&s->transaction.batch.text);
+    buf_fini(&s->generated);
     buf_fini(&s->last);
     buf_fini(&s->text);
     mem_free(s->storage);
@@ -101,10 +105,23 @@ void session_error(struct session *s, const char *format, ...)
     session_fail(s, SESSION_FAILED);
 }
 
+static void text_escape(struct buf *text)
+{
+    struct buf escaped;
+
+    buf_init(&escaped, text->max_bytes);
+    print_escaped(&escaped, buf_slice(text));
+    if (text->failed)
+        escaped.failed = text->failed;
+    buf_fini(text);
+    *text = escaped;
+}
+
 static void text_write(struct session *s, FILE *f, bool paged)
 {
+    if (isatty(fileno(f)))
+        text_escape(&s->text);
     const struct slice text = buf_slice(&s->text);
-
     if (s->text.failed)
         session_error(s, "out of memory: the result is not shown completely");
     if (text.len > 0 && !(paged && pager_show(text)))
@@ -115,7 +132,7 @@ static void text_write(struct session *s, FILE *f, bool paged)
 void session_write(struct session *s)
 {
     text_write(s, s->out, s->out == stdout && s->pager);
-    if (fflush(s->out) == 0)
+    if (fflush(s->out) == 0 && !ferror(s->out))
         return;
     if (s->out == stdout) { /* the reader of a pipe has closed it */
         s->leaving = true;
@@ -129,9 +146,15 @@ void session_write(struct session *s)
 bool session_put_rows(struct session *s, const struct json_value *result)
 {
     struct print_style style = s->style;
+    struct stat target;
 
     if (s->omits_empty && !json_first(json_member(result, "values")))
         return true;
+    style.blob_array = s->blobarray;
+    style.generated = buf_slice(&s->generated);
+    style.escape = isatty(fileno(s->out));
+    style.guards =
+        !s->raw && !s->out_is_raw && fstat(fileno(s->out), &target) == 0 && S_ISREG(target.st_mode);
     if (s->on_screen && s->out == stdout)
         style.screen_columns = terminal_columns();
     return print_result(&s->text, result, &style);
@@ -175,18 +198,20 @@ FILE *session_create(struct session *s, const char *path, bool append)
     return opened(s, target_direct(path, append), path);
 }
 
-void session_output(struct session *s, const char *path, bool append)
+bool session_output(struct session *s, const char *path, bool append)
 {
     bool standard = !path || path[0] == '\0' || strcmp(path, "stdout") == 0;
     FILE *target = standard ? stdout : session_create(s, path, append);
 
     if (!target)
-        return;
+        return false;
     if (s->out != stdout && fclose(s->out) != 0)
         session_error(s, "write %s: not everything could be written", s->out_name);
     mem_free(s->out_name);
     s->out = target;
     s->out_name = mem_must_strdup(standard ? "stdout" : path);
+    s->out_is_raw = false;
+    return true;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */

@@ -138,6 +138,7 @@ struct session {
     char level[16];        /* read consistency */
     struct print_style style;
     char null_text[64], separator[16], table[128]; /* style borrows them */
+    struct buf generated;                          /* see print_style and stored_generated_update */
 
     struct params params; /* .param */
     bool explain;         /* show the plan of each statement */
@@ -149,6 +150,8 @@ struct session {
     struct buf text;  /* output that is being composed */
     FILE *out;        /* results; stdout or the file of .output */
     char *out_name;   /* "stdout" or the path; owned */
+    bool raw;         /* --raw on the command line: no file gets guards */
+    bool out_is_raw;  /* --raw of the command that has chosen `out` */
     FILE *errors;     /* stdout, as rqlite; stderr with --batch */
     FILE *log;        /* the file of .log; owned; NULL: none */
     bool color;       /* errors is a terminal that may show colours */
@@ -187,18 +190,19 @@ void session_log(struct session *s, struct slice message);
 void session_fail(struct session *s, enum session_outcome outcome);
 /* Returns true while further inputs of a script may run. */
 bool session_continues(const struct session *s);
-/* Both write s->text and empty it: to the output file of results, or to standard output. */
+/* Both write s->text and empty it: to the output file of results, or to standard output. A terminal
+ * gets no control characters. */
 void session_write(struct session *s);
 void session_say(struct session *s);
-/* Appends a result to s->text, fitted to the screen if it is written there. Returns like
+/* Appends a result to s->text, in the form for its target: a screen, a pipe or a file. Returns like
  * print_result. */
 bool session_put_rows(struct session *s, const struct json_value *result) MUST_USE;
 /* Writes a result that the shell has composed: JSON with "columns" and "values". */
 void session_write_table(struct session *s, struct slice json);
 
-/* Writes results to another file from now on; NULL: to standard output. After a failure the file
- * does not change. */
-void session_output(struct session *s, const char *path, bool append);
+/* Writes results to another file from now on; NULL: to standard output. After a failure, which
+ * returns false, the file does not change. */
+bool session_output(struct session *s, const char *path, bool append);
 
 /* These two print the error if they return NULL. */
 FILE *session_open(struct session *s, const char *path); /* for reading */

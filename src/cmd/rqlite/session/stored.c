@@ -1,52 +1,64 @@
 /* stored.c — see stored.h. */
 #include "stored.h"
 
-#include <rq/util/base64.h>
+#include <rq/util/assert.h>
 #include <rq/util/text.h>
 
-bool stored_is_wanted(const struct session *s)
+const struct client_reply *stored_send(struct session *s, const struct client_request *r)
 {
-    return s->exporting || s->style.mode == PRINT_INSERT;
+    const struct client_reply *reply = session_send(s, r);
+
+    if (!reply || !r->has_exact_values || s->exporting || !client_lacks_exact_values(reply))
+        return reply;
+    const size_t len = strlen(r->path) - strlen(STORED_EXACT_FLAG);
+    struct client_request older = *r;
+    char *path = mem_must_strdup(r->path);
+    ASSERT(strcmp(path + len, STORED_EXACT_FLAG) == 0);
+    path[len] = '\0';
+    older.path = path;
+    reply = session_send(s, &older);
+    mem_free(path);
+    return reply;
 }
 
-/* If memory is short, v remains as it is. */
-static void string_make(struct json_value *v, const struct json_value *array, bool as_base64,
-                        struct arena *a)
+/* Returns the first row of the result; NULL if there is none, or if the request has failed. */
+static const struct json_value *first_row_fetch(struct session *s, const struct client_request *r)
 {
-    struct buf bytes, encoded;
-    uint64_t byte;
+    struct err_text ignored;
 
-    buf_init(&bytes, SIZE_MAX / 4);
-    buf_init(&encoded, SIZE_MAX / 4);
-    for (const struct json_value *b = json_first(array); b; b = b->next)
-        (void)buf_append_byte(&bytes, text_number(b->text, UINT8_MAX, &byte) ? (uint8_t)byte : 0);
-    if (as_base64)
-        (void)base64_append(&encoded, buf_slice(&bytes));
-    const struct slice text = buf_slice(as_base64 ? &encoded : &bytes);
-    uint8_t *kept = bytes.failed || encoded.failed ? NULL : arena_alloc(a, text.len + 1);
-    if (kept) {
-        memcpy(kept, text.len ? text.data : (const uint8_t *)"", text.len);
-        *v = (struct json_value){
-            .next = v->next, .text = slice_of(kept, text.len), .kind = JSON_VALUE_STRING};
-    }
-    buf_fini(&bytes);
-    buf_fini(&encoded);
+    if (client_send(s->client, r, &ignored))
+        return NULL;
+    const struct json_value *results = json_member(client_reply(s->client)->json, "results");
+    return json_first(json_member(json_first(results), "values"));
 }
 
-void stored_strings_make(const struct session *s, const struct json_value *result, struct arena *a)
+bool stored_is_ignored(struct session *s)
 {
-    const enum print_mode mode = s->style.mode;
-    const bool needs_utf8 = mode == PRINT_JSON || mode == PRINT_JSONL;
+    const struct client_request r = {.method = "POST",
+                                     .path = "db/query?level=none" STORED_EXACT_FLAG,
+                                     .body = slice_str("[\"SELECT x'41'\"]")};
+    const struct json_value *blob = json_first(first_row_fetch(s, &r));
 
-    if (!s->exporting || mode == PRINT_INSERT)
+    return blob && blob->kind != JSON_VALUE_ARRAY;
+}
+
+void stored_generated_update(struct session *s)
+{
+    [[gnu::cleanup(buf_fini)]] struct buf body;
+    char path[64];
+
+    buf_init(&body, 1 << 16);
+    buf_reset(&s->generated, 1 << 16);
+    if (!s->style.table)
         return;
-    for (const struct json_value *row = json_first(json_member(result, "values")); row;
+    (void)snprintf(path, sizeof(path), "db/query?level=%s", s->level);
+    (void)buf_append_str(&body, "[[\"SELECT name FROM pragma_table_xinfo(?) WHERE hidden > 1\",");
+    print_json_string(&body, slice_str(s->style.table));
+    (void)buf_append_str(&body, "]]");
+    const struct client_request r = {.method = "POST", .path = path, .body = buf_slice(&body)};
+    for (const struct json_value *row = first_row_fetch(s, &r); row && row->child;
          row = row->next) {
-        for (struct json_value *v = row->child; v; v = v->next) {
-            if (v->kind == JSON_VALUE_ARRAY && !s->blobarray)
-                string_make(v, v, true, a);
-            else if (v->kind == JSON_VALUE_OBJECT && !needs_utf8)
-                string_make(v, json_member(v, "text"), false, a);
-        }
+        (void)buf_append_slice(&s->generated, row->child->text);
+        (void)buf_append_byte(&s->generated, '\0');
     }
 }

@@ -1,14 +1,20 @@
-/* stored.h — results with the flag exact_values, for output that must have the stored values. */
+/* stored.h — requests that let the shell show and write values as they are stored. */
 #ifndef RQ_SHELL_STORED_H
 #define RQ_SHELL_STORED_H
 
 #include "session.h"
 
-#include <rq/util/mem.h>
+/* They end the path of each request for rows. rqlite knows only the first, and release 1.3 the first two. */
+#define STORED_BLOB_FLAGS "&blob_array=&exact_blobs="
+#define STORED_EXACT_FLAG "&exact_values="
 
-/* Returns true for .export, and for the mode insert. */
-bool stored_is_wanted(const struct session *s);
-/* Replaces the arrays of bytes in a result by the strings that the mode writes, which are in the arena. */
-void stored_strings_make(const struct session *s, const struct json_value *result, struct arena *a);
+/* Like session_send. If a request with has_exact_values reaches a leader of release 1.3, it is sent
+ * again without that flag, unless it is for .export. */
+const struct client_reply *stored_send(struct session *s, const struct client_request *r);
+/* Returns true if the current node ignores exact_values. It prints nothing. */
+bool stored_is_ignored(struct session *s);
+/* Sets s->generated to the generated columns in the table of the mode insert. They take no values.
+ * It prints nothing. */
+void stored_generated_update(struct session *s);
 
 #endif

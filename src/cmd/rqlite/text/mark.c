@@ -47,7 +47,7 @@ static void part_put(struct buf *out, struct slice text, size_t columns)
     for (size_t used = 0; text.len > 0;) {
         const struct slice before = text;
         const uint32_t c = width_next_char(&text);
-        const bool is_control = c < 0x20 || (c >= 0x7f && c < 0xa0);
+        const bool is_control = width_is_control(c);
         used += is_control ? 1 : width_of_char(c);
         if (used > columns)
             return;

@@ -54,6 +54,8 @@ static const struct option table[] = {
      "Stop a script at its first error; --bail=false continues"},
     {0, "transaction", KIND_BOOL, FIELD(transaction), NULL,
      "Send all SQL of -e and -f as one transaction"},
+    {0, "raw", KIND_BOOL, FIELD(raw), NULL,
+     "Write files of CSV and TSV without the guard against formulas"},
     {0, "no-history", KIND_BOOL, FIELD(no_history), NULL, "Do not read or write the history file"},
     {0, "no-color", KIND_BOOL, FIELD(no_color), NULL, "No colours on a terminal"},
     {0, "quiet", KIND_BOOL, FIELD(quiet), NULL, "No banner"},

@@ -19,7 +19,7 @@ struct frame {
     const char *bar;      /* between the cells of a row, and at both ends */
     bool line_after_each; /* middle is written after every data row */
     bool fits_screen;     /* see print_style.screen_columns */
-    bool flat;            /* a line break is written as <br> */
+    bool is_markdown;     /* a cell has one line, and markup in it is escaped */
 };
 
 static const struct frame frames[] = {
@@ -37,7 +37,7 @@ static const struct frame frames[] = {
                    .bottom = {"└", "─", "┴", "┘"},
                    .bar = "│",
                    .fits_screen = true},
-    [PRINT_MARKDOWN] = {.middle = {"|", "-", "|", "|"}, .bar = "|", .flat = true},
+    [PRINT_MARKDOWN] = {.middle = {"|", "-", "|", "|"}, .bar = "|", .is_markdown = true},
 };
 
 /* Removes and returns the first line, but at most limit display columns, and at least one
@@ -76,24 +76,45 @@ static void put_line(struct buf *out, struct frame_line line, const size_t *widt
     (void)buf_append_byte(out, '\n');
 }
 
+static bool is_alphanumeric(uint8_t c)
+{
+    return (c >= '0' && c <= '9') || (slice_byte_lower(c) >= 'a' && slice_byte_lower(c) <= 'z');
+}
+
+/* Escapes what has a meaning within a cell of Markdown. An underscore within a word has none. */
+static void put_markdown(struct buf *out, struct slice text)
+{
+    static const char *const replacements[256] = {
+        ['<'] = "&lt;", ['>'] = "&gt;", ['&'] = "&amp;", ['\n'] = "<br>", ['\r'] = "<br>",
+        ['|'] = "\\|",  ['`'] = "\\`",  ['\\'] = "\\\\", ['*'] = "\\*",   ['_'] = "\\_",
+        ['['] = "\\[",  [']'] = "\\]",  ['~'] = "\\~",   ['$'] = "\\$"};
+
+    for (size_t i = 0; i < text.len; i++) {
+        const uint8_t c = text.data[i], next = i + 1 < text.len ? text.data[i + 1] : 0;
+        const bool is_in_word =
+            c == '_' && i > 0 && is_alphanumeric(text.data[i - 1]) && is_alphanumeric(next);
+        if (!replacements[c] || is_in_word)
+            (void)buf_append_byte(out, c);
+        else if (c != '\r' || next != '\n')
+            (void)buf_append_str(out, replacements[c]);
+    }
+}
+
 /* Returns the text of a cell; valid until text changes. */
 static struct slice cell_text(struct buf *text, const struct json_value *v,
-                              const struct print_style *style, bool flat)
+                              const struct print_style *style, bool is_markdown)
 {
+    struct buf plain;
+
     buf_reset(text, 1 << 16);
-    print_plain(text, v, style);
-    if (!flat || !buf_len(text) || !memchr(buf_slice(text).data, '\n', buf_len(text)))
+    if (!is_markdown) {
+        print_plain(text, v, style);
         return buf_slice(text);
-    struct slice rest = buf_slice(text);
-    struct buf joined;
-    buf_init(&joined, text->max_bytes);
-    while (rest.len > 0) {
-        (void)buf_append_slice(&joined, text_cut(&rest, '\n'));
-        if (rest.len > 0)
-            (void)buf_append_str(&joined, "<br>");
     }
-    buf_fini(text);
-    *text = joined;
+    buf_init(&plain, text->max_bytes);
+    print_plain(&plain, v, style);
+    put_markdown(text, buf_slice(&plain));
+    buf_fini(&plain);
     return buf_slice(text);
 }
 
@@ -125,7 +146,7 @@ static size_t limit_of(const struct table *t, size_t column)
 {
     const struct print_layout *l = &t->style->layout;
 
-    if (t->frame->flat)
+    if (t->frame->is_markdown)
         return 0;
     return column < PRINT_WIDTHS_MAX && l->widths[column] > 0 ? l->widths[column] : t->wrap;
 }
@@ -136,7 +157,7 @@ static void put_row(struct buf *out, struct table *t, const struct json_value *r
     size_t i = 0;
 
     for (const struct json_value *v = row->child; v; v = v->next, i++)
-        t->rest[i] = cell_text(&t->cells[i], v, t->style, t->frame->flat);
+        t->rest[i] = cell_text(&t->cells[i], v, t->style, t->frame->is_markdown);
     while (more) {
         more = false;
         (void)buf_append_str(out, t->frame->bar);
@@ -156,7 +177,7 @@ static void measure_row(struct table *t, const struct json_value *row)
     size_t i = 0;
 
     for (const struct json_value *v = row->child; v; v = v->next, i++) {
-        struct slice text = cell_text(&t->cells[i], v, t->style, t->frame->flat);
+        struct slice text = cell_text(&t->cells[i], v, t->style, t->frame->is_markdown);
         do {
             const size_t width = width_of(take_part(&text, limit_of(t, i)));
             t->widths[i] = width > t->widths[i] ? width : t->widths[i];

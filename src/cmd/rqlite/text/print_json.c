@@ -1,28 +1,42 @@
 /* print_json.c — modes json and jsonl: objects in the order of the columns, numbers as sent. */
 #include "print_int.h"
 
-#include <rq/util/text.h>
+#include <rq/shell_text/width.h>
+#include <rq/util/base64.h>
+
+/* Returns the length of the start of the text that needs no escape. */
+static size_t plain_len(struct slice text)
+{
+    struct slice rest = text;
+
+    while (rest.len > 0) {
+        const size_t len = text.len - rest.len;
+        const uint32_t c = width_next_char(&rest);
+        if (c == '"' || c == '\\' || width_is_control(c))
+            return len;
+    }
+    return text.len;
+}
 
 void print_json_string(struct buf *out, struct slice text)
 {
     static const char short_names[] = "btnvfr"; /* \b … \r; \v has no short form */
-    size_t from = 0;
 
     (void)buf_append_byte(out, '"');
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        if (c >= 0x20 && c != '"' && c != '\\' && c != 0x7f)
-            continue;
-        (void)buf_append(out, text.data + from, i - from);
-        from = i + 1;
+    while (text.len > 0) {
+        const size_t plain = plain_len(text);
+        (void)buf_append(out, text.data, plain);
+        text = slice_of(text.data + plain, text.len - plain);
+        if (text.len == 0)
+            break;
+        const uint32_t c = width_next_char(&text);
         if (c == '"' || c == '\\')
-            (void)buf_printf(out, "\\%c", c);
+            (void)buf_printf(out, "\\%c", (char)c);
         else if (c >= '\b' && c <= '\r' && c != '\v')
             (void)buf_printf(out, "\\%c", short_names[c - '\b']);
         else
             (void)buf_printf(out, "\\u%04x", c);
     }
-    (void)buf_append(out, text.len ? text.data + from : NULL, text.len - from);
     (void)buf_append_byte(out, '"');
 }
 
@@ -53,42 +67,45 @@ void print_json_value(struct buf *out, const struct json_value *v)
     (void)buf_append_byte(out, v->kind == JSON_VALUE_ARRAY ? ']' : '}');
 }
 
-/* Writes the column names as JSON strings, one per line. A repeated name becomes name:1, name:2,
- * … */
-static void put_keys(struct buf *keys, const struct json_value *first)
+/* An import reads these objects (docs/reference/import.md). */
+static void put_base64(struct buf *out, const char *key, struct slice bytes)
 {
-    for (const struct json_value *c = first; c; c = c->next) {
-        unsigned same = 0;
-        for (const struct json_value *before = first; before != c; before = before->next)
-            same += slice_equal(before->text, c->text);
-        print_json_string(keys, c->text);
-        if (same && !keys->failed) {
-            buf_truncate(keys, buf_len(keys) - 1); /* the closing quote */
-            (void)buf_printf(keys, ":%u\"", same);
-        }
-        (void)buf_append_byte(keys, '\n');
-    }
+    (void)buf_printf(out, "{\"%s\":\"", key);
+    (void)base64_append(out, bytes);
+    (void)buf_append_str(out, "\"}");
+}
+
+static void put_cell(struct buf *out, const struct json_value *v, const struct print_style *style)
+{
+    struct print_cell c;
+
+    print_cell_init(&c, v, out);
+    if (c.kind == PRINT_CELL_BLOB && style->blob_array)
+        print_blob_array(out, c.bytes, ",");
+    else if (c.kind == PRINT_CELL_BLOB)
+        put_base64(out, "$blob", c.bytes);
+    else if (v->kind == JSON_VALUE_OBJECT)
+        put_base64(out, "$text", c.bytes);
+    else
+        print_json_value(out, v);
+    print_cell_fini(&c);
 }
 
 void print_objects(struct buf *out, struct print_parts p, const struct print_style *style)
 {
     const struct json_value *first = json_first(p.columns) ? json_first(p.rows) : NULL;
     const bool lines = style->mode == PRINT_JSONL;
-    struct buf keys;
 
-    buf_init(&keys, out->max_bytes);
-    put_keys(&keys, json_first(p.columns));
-    out->failed = keys.failed ? keys.failed : out->failed;
     if (!lines)
         (void)buf_append_str(out, first ? "[\n" : "[]\n");
     for (const struct json_value *row = first; row; row = row->next) {
-        struct slice rest = buf_slice(&keys);
+        const struct json_value *name = p.columns->child;
         (void)buf_append_str(out, lines ? "{" : "  {");
-        for (const struct json_value *v = row->child; v; v = v->next) {
+        for (const struct json_value *v = row->child; v; v = v->next, name = name->next) {
             (void)buf_append_str(out, lines ? "" : "\n    ");
-            (void)buf_append_slice(out, text_cut(&rest, '\n'));
+            print_json_string(out, name->text);
             (void)buf_append_str(out, lines ? ":" : ": ");
-            print_json_value(out, v);
+            put_cell(out, v, style);
             (void)buf_append_str(out, v->next ? "," : "");
         }
         if (lines)
@@ -98,5 +115,4 @@ void print_objects(struct buf *out, struct print_parts p, const struct print_sty
         else
             (void)buf_append_str(out, "\n  }\n]\n");
     }
-    buf_fini(&keys);
 }

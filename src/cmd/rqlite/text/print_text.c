@@ -1,19 +1,43 @@
-/* print_text.c — prints single values as text, and nested documents. */
+/* print_text.c — prints text for a terminal, and nested documents. */
 #include "print_int.h"
 
 #include <rq/shell_text/width.h>
+
+/* Removes the first character of the text. Returns true if a terminal may get it; otherwise *c is
+ * its code point, or the invalid byte. */
+static bool harmless_take(struct slice *text, uint32_t *c)
+{
+    const struct slice before = *text;
+
+    *c = width_next_char(text);
+    if (before.data[0] >= 0x80 && before.len - text->len == 1) {
+        *c = before.data[0];
+        return false;
+    }
+    return *c == '\n' || *c == '\t' || !width_is_control(*c);
+}
 
 void print_escaped(struct buf *out, struct slice text)
 {
     while (text.len > 0) {
         const struct slice before = text;
-        uint32_t c = width_next_char(&text);
-        if ((c < 0x20 && c != '\n' && c != '\t') || (c >= 0x7f && c < 0xa0))
-            (void)buf_printf(out, "\\x%02x", c);
-        else
+        uint32_t c;
+        if (harmless_take(&text, &c))
             (void)buf_append(out, before.data, before.len - text.len);
+        else
+            (void)buf_printf(out, c <= UINT8_MAX ? "\\x%02x" : "\\u%04x", c);
     }
 }
+
+bool print_is_harmless(struct slice text)
+{
+    for (uint32_t c; text.len > 0;)
+        if (!harmless_take(&text, &c))
+            return false;
+    return true;
+}
+
+/* ---- nested documents ------------------------------------------------------------------------ */
 
 /* Returns the member with the next key after `after` in byte order; NULL: no more. */
 static const struct json_value *next_by_key(const struct json_value *object,
@@ -52,18 +76,6 @@ static void print_item(struct buf *out, const struct json_value *v)
         (void)buf_append_byte(out, ']');
     }
 }
-
-void print_plain(struct buf *out, const struct json_value *v, const struct print_style *style)
-{
-    if (v->kind == JSON_VALUE_NULL)
-        (void)buf_append_str(out, style->null_text);
-    else if (v->kind == JSON_VALUE_STRING && style->escape)
-        print_escaped(out, v->text);
-    else
-        print_item(out, v);
-}
-
-/* ---- nested documents ------------------------------------------------------------------------ */
 
 static void print_members(struct buf *out, const struct json_value *object, int indent,
                           const char *only)

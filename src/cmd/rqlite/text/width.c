@@ -34,6 +34,12 @@ uint32_t width_next_char(struct slice *text)
     return c;
 }
 
+bool width_is_control(uint32_t c)
+{
+    return c < 0x20 || (c >= 0x7f && c < 0xa0) || (c >= 0x2028 && c <= 0x202e) ||
+           (c >= 0x2066 && c <= 0x2069);
+}
+
 size_t width_of_char(uint32_t c)
 {
     if (c < 0x7f)
