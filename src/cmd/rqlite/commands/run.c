@@ -107,9 +107,11 @@ static const struct command result_commands[] = {
     {".timer [on|off]", "Show how long statements take", .run = command_timer},
     {".changes [on|off]", "Show the last insert ID after writes", TOGGLE(changes)},
     {".pager [on|off]", "Show long results with $PAGER, or less", TOGGLE(pager)},
-    {".output FILE", "Write results to FILE; -a FILE appends; without FILE: to the screen again",
+    {".output FILE",
+     "Write results to FILE; -a appends; --raw omits the guards of csv and tsv; without FILE: to "
+     "the screen again",
      .run = command_output},
-    {".once FILE", "Write the next result to FILE", .run = command_once,
+    {".once FILE", "Write the next result to FILE; also --raw", .run = command_once,
      .needs = "an output file for the next result"},
     {0}};
 
@@ -118,8 +120,9 @@ static const struct command copy_commands[] = {
      "Insert the rows of a CSV, TSV or JSON file; also --dry-run, --encoding, --separator, "
      "--header, --columns, --null, --decimal, --dates, --after",
      .run = command_import, .traits = NO_TRANSACTION | NO_SETTINGS},
-    {".export FILE [MODE] SQL", "Write the result of a query to FILE", .run = command_export,
-     .traits = RAW_TEXT},
+    {".export FILE [MODE] SQL",
+     "Write the result of a query to FILE; MODE can be insert TABLE; also --raw",
+     .run = command_export, .traits = RAW_TEXT},
     {".backup FILE",
      "Copy the database to FILE; --all FOLDER [PATTERN] copies many; --now makes the automatic "
      "backup",
@@ -360,8 +363,8 @@ static void command_exit(struct session *s, const struct statement_words *w)
 
 static void command_once(struct session *s, const struct statement_words *w)
 {
-    session_output(s, w->all, false);
-    s->once = s->out != stdout;
+    if (command_output_choose(s, w, false))
+        s->once = s->out != stdout;
 }
 
 /* The output of .recover in the sqlite3 program begins with ".dbconfig defensive off". */
