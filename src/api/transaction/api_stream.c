@@ -15,6 +15,7 @@
  *
  * LOOP thread. */
 #include "api_stream.h"
+#include "api_import.h"
 #include "api_json_tree.h"
 
 #include <rq/sql/redact.h>
@@ -610,6 +611,8 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
         visit(ctx, "bytes of the record of a transaction", s->transaction->record.counted_bytes,
               a->limits.record_bytes);
     }
+    for (const struct list *l = a->imports.next; l != &a->imports; l = l->next)
+        transactions += LIST_ENTRY(l, struct api_import, link)->batch.transaction != NULL;
     visit(ctx, "streams", count, a->limits.streams);
     visit(ctx, "counted streams", all->count, count);
     visit(ctx, "bytes of stored texts", text_bytes, LIMIT_STREAMS_TEXT_BYTES);
