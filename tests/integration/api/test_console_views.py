@@ -161,10 +161,12 @@ def test_variables_reach_a_plan_and_a_single_statement(console):
     page.run("const area = document.querySelector('.editor textarea'); area.focus(); area.setSelectionRange(15, 15)")
     page.click("=Plan")
     page.wait_text(".plan", "SCAN sqlite_schema")
-    console.write("SELECT ?;\nSELECT ?")
+    console.write("SELECT ?;\nSELECT ? || $1 || :a || $1")
+    page.type(".variables label:nth-child(3) input", "x")
+    page.type(".variables label:nth-child(4) input", "y")
     page.run("document.querySelector('.editor textarea').focus()")
     page.keys("Control", "Shift", "Enter")
-    console.wait_column(["2"])
+    console.wait_column(["2xyx"])
 
 
 def test_rows_with_many_lines_can_be_scrolled(console):

@@ -3,8 +3,6 @@ import { bytes, count, h, tell } from './dom.mjs';
 import { copyCells } from './output.mjs';
 import { full, isBlob, isInvalidText, isNumber, sortKey } from './stored.mjs';
 
-export { isBlob, isNumber };
-
 const ROW = 30; // pixels; as in console.css
 const MARGIN = 8; // rows above and below the view
 const TEXT_MAX = 300; // characters of a value that are shown

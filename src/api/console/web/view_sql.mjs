@@ -135,10 +135,8 @@ export class SqlView {
     return list.map(({ text, variables, start }) => {
       if (!variables.length) return text;
       const n = all.findLastIndex((each) => each.start <= start);
-      const valueOf = (variable) => parameter(this.typed[fieldName(variable, n, all)] ?? '');
-      if (!variables.every(positional)) return [text, Object.fromEntries(variables.map((each) => [each.slice(1), valueOf(each)]))];
-      const values = [];
-      for (const each of variables) values[Number(each.slice(1)) - 1] = valueOf(each);
+      const values = []; // by slot, because the API takes no name such as $1. A name gets the next free one.
+      for (const each of variables) values[positional(each) ? Number(each.slice(1)) - 1 : values.length] = parameter(this.typed[fieldName(each, n, all)] ?? '');
       return [text, ...Array.from(values, (value) => value ?? null)];
     });
   }
