@@ -569,7 +569,7 @@ int db_import_rewrite(struct env *e, const char *path, const char *into,
 /* Reasons why SQL text is not loaded. */
 #define DB_DUMP_EMPTY_TEXT "the body contains no SQL statement"
 #define DB_DUMP_NUL_TEXT                                                                           \
-    "the body contains NUL bytes: it is neither a SQLite database file nor SQL text"
+    "the body contains NUL bytes: it is neither a SQLite database file nor SQL text in UTF-8"
 #define DB_DUMP_ROLLBACK_TEXT                                                                      \
     "the dump is incomplete: it ends with ROLLBACK; use .recover of the sqlite3 program"
 #define DB_DUMP_UNENDED_TEXT                                                                       \

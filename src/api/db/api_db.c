@@ -6,7 +6,7 @@
 
 #include <rq/json/fields.h>
 #include <rq/node/version.h>
-#include <rq/sql.h>
+#include <rq/sql/script.h>
 #include <rq/util/endian.h>
 #include <rq/util/utf8.h>
 #include <rq/wire/session.h>
@@ -439,18 +439,30 @@ static bool has_evident_write(struct slice payload)
     return false;
 }
 
+static int load_payload_build(struct slice sql, struct buf *payload)
+{
+    const size_t skipped = sql_dump_preamble_bytes(sql);
+    struct buf changed;
+
+    sql = slice_of(sql.data + skipped, sql.len - skipped);
+    buf_init(&changed, SIZE_MAX / 4);
+    if (sql_implied_insert(sql, &changed))
+        sql = buf_slice(&changed);
+    const int rc = changed.failed
+                       ? changed.failed
+                       : api_body_plain(sql, WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, payload);
+    buf_fini(&changed);
+    return rc;
+}
+
 static int payload_build(struct api_request *r, struct decoding *d, struct err_text *why)
 {
     struct api_conn *c = r->conn;
     int rc = 0;
 
     if (d->load_refused) {
-        const size_t skipped = sql_dump_preamble_bytes(d->sql);
         d->text = d->load_refused(d->sql);
-        if (d->text)
-            return ERR_INVALID;
-        return api_body_plain(slice_of(d->sql.data + skipped, d->sql.len - skipped),
-                              WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, &c->payload);
+        return d->text ? ERR_INVALID : load_payload_build(d->sql, &c->payload);
     }
     if (!d->json && !utf8_valid(d->sql)) {
         d->text = "string field contains invalid UTF-8";

@@ -3,7 +3,7 @@
  * has stored the last ones, so a client that is faster than the disk has to wait. SQL text that
  * fits into one write is handled in api_db.c. */
 #include "api_databases.h"
-#include <rq/sql.h>
+#include <rq/sql/script.h>
 #include <rq/util/base64.h>
 #include <rq/util/gzip.h>
 #include <rq/util/text.h>
@@ -171,6 +171,8 @@ static const char *text_refused(struct slice body)
                "curl --data-binary @FILE";
     if (memchr(body.data, 0, body.len))
         return DB_DUMP_NUL_TEXT;
+    if (sql_comment_hides_line(body))
+        return SQL_HIDDEN_LINE_TEXT;
     if (sql_classify(body) == SQL_CLASS_EMPTY)
         return DB_DUMP_EMPTY_TEXT;
     if (is_failed_dump(body))

@@ -21,6 +21,10 @@ enum sql_message sql_message_of(struct slice error)
         return SQL_MESSAGE_NO_COLUMN_INF;
     if (slice_equal_str(error, "constraint failed"))
         return SQL_MESSAGE_BARE_CONSTRAINT;
+    if (slice_equal_str(error, "FOREIGN KEY constraint failed") ||
+        slice_begins_with(error, "foreign key mismatch") ||
+        slice_begins_with(error, "no such table: main."))
+        return SQL_MESSAGE_NO_PARENT;
     if (slice_begins_with(error, "unrecognized token"))
         return SQL_MESSAGE_BAD_TOKEN;
     if (slice_begins_with(error, function_start) && ends_with(error, function_end))

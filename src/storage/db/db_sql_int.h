@@ -474,7 +474,7 @@ static inline bool db_values_equal(sqlite3_value *a, sqlite3_value *b)
 
 enum db_run_mode { DB_RUN_EXECUTE, DB_RUN_REQUEST, DB_RUN_QUERY };
 struct db_run_at { /* position in the text */
-    struct slice rest;
+    struct slice text, rest;
     uint32_t from;        /* parameters used by the statements before */
     bool ran;             /* there was a statement */
     struct db_stmt *stmt; /* the running statement; NULL: between two statements */
@@ -492,6 +492,7 @@ struct db_run_at { /* position in the text */
     struct slice sql; /* of the statement */
     uint64_t rows_returned;
 };
+struct db_dump_keys;
 struct db_run {
     sqlite3 *conn;
     struct db_stmts *stmts;
@@ -517,6 +518,8 @@ struct db_run {
     bool as_autocommit;       /* also stop if a failed statement may not have been undone */
     bool dump;                /* statements that only dumps contain are accepted */
     struct err_text *failure; /* receives the first error, if it is empty; may be NULL */
+    struct db_dump_keys *dump_keys; /* NULL: no foreign key is postponed */
+    bool names_line; /* the error of a text with several lines begins with "line N: " */
     /* From here on, the SQL of a request without a session only sets PRAGMAs. May be NULL. */
     const uint8_t *last_settings;
     struct db_params params;

@@ -405,6 +405,12 @@ static void test_the_texts_for_unknown_names(void **state)
 {
     (void)state;
     expect_message("SELECT Info", SQL_MESSAGE_OTHER);
+    run("PRAGMA foreign_keys=ON; CREATE TABLE child(n REFERENCES parent(n))");
+    expect_message("INSERT INTO child VALUES(1)", SQL_MESSAGE_NO_PARENT);
+    run("CREATE TABLE parent(n)");
+    expect_message("INSERT INTO child VALUES(1)", SQL_MESSAGE_NO_PARENT);
+    run("CREATE UNIQUE INDEX parent_n ON parent(n)");
+    expect_message("INSERT INTO child VALUES(1)", SQL_MESSAGE_NO_PARENT);
     expect_message("INSERT INTO t VALUES(Inf, 1)", SQL_MESSAGE_NO_COLUMN_INF);
     run("CREATE INDEX i ON t(abs(n))");
     definition_replace("i", "CREATE INDEX i ON t(own(n))");

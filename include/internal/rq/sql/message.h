@@ -16,6 +16,8 @@ enum sql_message {
     SQL_MESSAGE_NO_COLUMN_INF,   /* some programs write infinity as Inf, which is a name in SQL */
     SQL_MESSAGE_SHADOW_TRIGGER,  /* the defensive mode refuses a trigger on a shadow table */
     SQL_MESSAGE_BARE_CONSTRAINT, /* a constraint without a description has failed */
+    /* A row has no parent, or the table or the index of its parent is missing. */
+    SQL_MESSAGE_NO_PARENT,
 };
 /* error: a text of sqlite3_errmsg. */
 enum sql_message sql_message_of(struct slice error);

@@ -5,7 +5,11 @@
  * The text is read in pieces, so memory depends on its longest statement only. Its statements are
  * accepted and refused as in a write. The first error ends the work, and the caller removes the
  * file: nothing of the text is kept. */
+#include "db_dump_keys.h"
 #include "db_int.h"
+
+#include <rq/sql/script.h>
+#include <rq/util/lines.h>
 
 enum { PIECE_BYTES = 1024 * 1024, REPORT_MS = 10 * 1000 };
 
@@ -17,6 +21,8 @@ struct dump_run {
     uint64_t line; /* of the first byte of `unexecuted` */
     uint64_t reported_ns;
     bool ran, rolled_back; /* there was a statement; the last one was ROLLBACK */
+    enum sql_implied implied;
+    struct db_dump_keys keys;
     struct db_temp temp;
     struct db_authorizer authorizer;
     struct db_stmts stmts;
@@ -46,29 +52,19 @@ static int on_progress(void *ctx)
 /* Removes the first len bytes of x->unexecuted, and counts their lines. */
 static void consume(struct dump_run *x, size_t len)
 {
-    const uint8_t *at = buf_slice(&x->unexecuted).data, *end = at + len;
-
     ASSERT(len <= buf_len(&x->unexecuted));
-    for (;;) {
-        const uint8_t *newline = memchr(at, '\n', (size_t)(end - at));
-        if (!newline)
-            break;
-        x->line++;
-        at = newline + 1;
-    }
+    x->line += lines_count(slice_of(buf_slice(&x->unexecuted).data, len));
     buf_consume(&x->unexecuted, len);
 }
 
-/* statement: part of x->unexecuted. */
-static int statement_run(struct dump_run *x, struct slice statement, struct err_text *why)
+static int sql_run(struct dump_run *x, struct slice sql, struct err_text *why)
 {
     bool ok = false;
 
     ASSERT(x->failure.text[0] == '\0'); /* the first error ends the text */
-    consume(x, (size_t)(statement.data - buf_slice(&x->unexecuted).data));
     if (x->config->timeout_ns)
         x->run.deadline_ns = env_now_ns(x->run.env) + x->config->timeout_ns;
-    int rc = db_run_text(&x->run, statement, &ok);
+    int rc = db_run_text(&x->run, sql, &ok);
     db_exec_context()->running.sql.len = 0; /* the buffer will move */
     if (is_canceled(x))
         return err_set(why, ERR_CANCELED, "canceled");
@@ -77,6 +73,24 @@ static int statement_run(struct dump_run *x, struct slice statement, struct err_
                        db_context_error_text(rc));
     if (!ok)
         return err_set(why, ERR_SQL, "line %llu: %s", (unsigned long long)x->line, x->failure.text);
+    return 0;
+}
+
+/* statement: part of x->unexecuted. */
+static int statement_run(struct dump_run *x, struct slice statement, struct err_text *why)
+{
+    const uint8_t *start = buf_slice(&x->unexecuted).data;
+    const size_t skipped = (size_t)(statement.data - start);
+    const char *control = sql_implied_follow(&x->implied, statement);
+
+    if (sql_comment_hides_line(slice_of(start, skipped + statement.len)))
+        return err_set(why, ERR_INVALID, SQL_HIDDEN_LINE_TEXT);
+    consume(x, skipped);
+    int rc = control ? sql_run(x, slice_str(control), why) : 0;
+    if (rc == 0)
+        rc = sql_run(x, statement, why);
+    if (rc)
+        return rc;
     x->ran = true;
     x->rolled_back =
         sql_classify(statement) == SQL_CLASS_TRANSACTION && sql_has_word(statement, "ROLLBACK");
@@ -131,8 +145,12 @@ static int text_run(struct dump_run *x, struct err_text *why)
     if (rc)
         return rc;
     ASSERT(x->offset == x->size);
+    if (sql_comment_hides_line(buf_slice(&x->unexecuted)))
+        return err_set(why, ERR_INVALID, SQL_HIDDEN_LINE_TEXT);
     if (!x->ran)
         return err_set(why, ERR_INVALID, DB_DUMP_EMPTY_TEXT);
+    if (x->implied == SQL_IMPLIED_OPEN && (rc = sql_run(x, slice_str("COMMIT"), why)))
+        return rc;
     if (!sqlite3_get_autocommit(x->run.conn))
         return err_set(why, ERR_SQL, DB_DUMP_UNENDED_TEXT);
     return x->rolled_back ? err_set(why, ERR_INVALID, DB_DUMP_ROLLBACK_TEXT) : 0;
@@ -169,7 +187,7 @@ static int schema_check(struct dump_run *x, struct err_text *why)
 int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t *bytes,
                    struct err_text *why)
 {
-    struct dump_run x = {.config = config, .line = 1};
+    struct dump_run x = {.config = config, .line = 1, .implied = SQL_IMPLIED_START};
     struct db_import_file *file = NULL;
 
     buf_init(&x.unexecuted, (size_t)2 * LIMIT_DUMP_STATEMENT_BYTES);
@@ -185,6 +203,7 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
                             .mode = DB_RUN_EXECUTE,
                             .timeout_text = "execute timeout",
                             .dump = true,
+                            .dump_keys = &x.keys,
                             .must_stop = must_stop,
                             .on_progress = on_progress,
                             .must_stop_ctx = &x,

@@ -12,9 +12,11 @@
  *   EXECUTE    SELECT (stepped once), DML    DML with RETURNING
  *   REQUEST    DML, other changes            all reads, EXPLAIN, RETURNING
  *   QUERY      (a change is an error)        all statements */
+#include "db_dump_keys.h"
 #include "db_int.h"
 #include <rq/sql/message.h>
 #include <rq/sql/variables.h>
+#include <rq/util/lines.h>
 
 enum { RUN_COLUMNS_SMALL = 32 };
 enum { EXPLAIN_OPCODE = 1, EXPLAIN_P4 = 5 }; /* columns; https://sqlite.org/opcode.html */
@@ -248,6 +250,17 @@ void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, b
     sink->ops->outcome(sink, &o);
 }
 
+/* Returns the error with the line of its statement, or NULL. Free it with sqlite3_free. */
+static char *error_with_line(const struct db_run_at *at, struct slice error)
+{
+    const uint8_t *start = sql_first_token(at->sql).text.data;
+
+    if (!start || lines_count(slice_trim(at->text)) == 0)
+        return NULL;
+    const uint64_t line = 1 + lines_count(slice_of(at->text.data, (size_t)(start - at->text.data)));
+    return sqlite3_mprintf("line %llu: %.*s", (unsigned long long)line, (int)error.len, error.data);
+}
+
 /* Ends a statement that failed for another reason than a failure of the machine. */
 static bool fail(const struct db_run *r, bool as_query, int sqlite_rc, const char *text)
 {
@@ -255,8 +268,12 @@ static bool fail(const struct db_run *r, bool as_query, int sqlite_rc, const cha
     if (r->failure && r->failure->text[0] == '\0')
         (void)err_set(r->failure, 0, "%s", text);
     db_run_report_outcome(r->sink, r->conn, sqlite_rc, false);
-    if (r->sink)
-        r->sink->ops->error(r->sink, as_query, sqlite_rc, db_vector_index_error(text));
+    if (!r->sink)
+        return false;
+    const struct slice error = db_vector_index_error(text);
+    char *located = r->names_line ? error_with_line(&r->at, error) : NULL;
+    r->sink->ops->error(r->sink, as_query, sqlite_rc, located ? slice_str(located) : error);
+    sqlite3_free(located);
     return false;
 }
 
@@ -780,7 +797,7 @@ static bool run_on(struct db_run *r)
 }
 
 /* Executes the next statement of the text. Returns false if it failed. */
-static bool run_next(struct db_run *r)
+static bool statement_run(struct db_run *r)
 {
     struct db_run_at *at = &r->at;
 
@@ -807,6 +824,31 @@ static bool run_next(struct db_run *r)
         db_stmt_normalize(at->stmt, r->stmts, r->authorizer, at->sql);
     at->ran = true;
     return statement_begin(r) ? run_on(r) : statement_over(r, false);
+}
+
+NOINLINE static bool dump_statement_run(struct db_run *r)
+{
+    struct err_text why = {"out of memory"};
+    bool postpones;
+
+    r->at.sql = r->at.rest;
+    db_context_statement();
+    const int rc = db_dump_keys_follow(r->dump_keys, r->authorizer, r->at.rest, &postpones, &why);
+    if (db_exec_context()->machine_rc)
+        return false;
+    if (rc != SQLITE_OK)
+        return fail(r, false, rc, rc == SQLITE_INTERRUPT ? r->timeout_text : why.text);
+    if (!postpones)
+        return statement_run(r);
+    db_foreign_keys_set(r->conn, false);
+    const bool ok = statement_run(r);
+    db_foreign_keys_set(r->conn, true);
+    return ok;
+}
+
+static bool run_next(struct db_run *r)
+{
+    return r->dump_keys ? dump_statement_run(r) : statement_run(r);
 }
 
 /* Ends a text that has only comments. Returns false if it has values. */
@@ -856,7 +898,7 @@ int db_run_text(struct db_run *r, struct slice sql, bool *ok)
     if (!*ok || sql.len == 0)
         return 0; /* an empty text has no result */
     memset(&r->at, 0, sizeof(r->at));
-    r->at.rest = sql;
+    r->at.text = r->at.rest = sql;
     *ok = run_next(r);
     return run_text(r, ok);
 }

@@ -1,6 +1,7 @@
 /* db_request.c — executes one write on the writer's connection. Called by db_batch.c.
  *
  *   its key ─► its session ─► its condition ─► its statements */
+#include "db_dump_keys.h"
 #include "db_int.h"
 
 #include <rq/wire/session.h>
@@ -339,6 +340,17 @@ static int alone_run(struct request *exec)
     return rc ? rc : db_roll_back(exec->d);
 }
 
+/* Only a text that runs alone has its own COMMIT, before which the postponed keys are checked. */
+static int dump_run(struct request *exec)
+{
+    struct db_dump_keys keys = {};
+
+    exec->run.dump_keys = &keys;
+    const int rc = alone_run(exec);
+    exec->run.dump_keys = NULL;
+    return rc;
+}
+
 static int body_run(struct request *exec)
 {
     bool transaction = (exec->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
@@ -354,7 +366,7 @@ static int body_run(struct request *exec)
         (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
     if (rc == 0) {
         if (exec->place == DB_ALONE)
-            rc = alone_run(exec);
+            rc = exec->run.dump ? dump_run(exec) : alone_run(exec);
         else if (transaction)
             rc = savepoint_run(exec);
         else
@@ -402,6 +414,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .plans_changed = &exec->plans_changed,
         .in_transaction = exec->place != DB_ALONE,
         .dump = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
+        .names_line = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
         .failure = &exec->failure,
         .must_stop = must_stop,
         .on_progress = db_limit_on_progress,

@@ -1,5 +1,7 @@
 """SQL text for /db/load, and scripts of the shell. Both stop at their first error, and keep their settings to themselves."""
+import itertools
 import json
+import re
 import subprocess
 
 from harness import program
@@ -11,6 +13,11 @@ from .trial import same
 
 def text_of(statements):
     return "".join(statement.sql + ";\n" for statement in statements)
+
+
+def without_implied_transaction(statements):
+    """A script that begins with this PRAGMA is one transaction, which SQLite does not know."""
+    return list(itertools.dropwhile(lambda statement: "defer_foreign_keys" in statement.sql, statements))
 
 
 def predict(trial, statements):
@@ -25,10 +32,13 @@ def predict(trial, statements):
 
 
 def load(trial):
-    statements = [statement.without_parameters() for statement in trial.script()]
+    statements = without_implied_transaction(statement.without_parameters() for statement in trial.script())
+    if not statements:
+        return
     expected, _ = predict(trial, statements)
     response = trial.post(trial.pick(trial.clients), "/db/load", text_of(statements).encode()).json()
-    trial.check_error(expected, response.get("error") or response["results"][0].get("error"))
+    error = response.get("error") or response["results"][0].get("error")
+    trial.check_error(expected, error and re.sub(r"^line \d+: ", "", error))
     trial.check_content()
 
 
@@ -45,6 +55,7 @@ def shell(trial):
         statements = [statement for statement in statements if not statement.setting]
     if any(statement.setting for statement in statements):  # a transaction with settings cannot return rows
         statements = [statement for statement in statements if not statement.only_reads]
+    statements = without_implied_transaction(statements)
     expected, results = predict(trial, statements)
     command = [program("rqlite"), "--port", str(trial.pick(trial.clients).port), "--mode", "jsonl", "--file", "-"]
     done = subprocess.run(command, input=text_of(statements), capture_output=True, text=True, timeout=60, check=False)
