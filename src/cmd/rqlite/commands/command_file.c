@@ -1,6 +1,7 @@
 /* command_file.c — dot-commands that copy the database from or to a file. */
 #include "command.h"
 
+#include "committed.h"
 #include "interrupt.h"
 #include "progress.h"
 #include "query.h"
@@ -156,8 +157,7 @@ void command_dump(struct session *s, const struct statement_words *w)
 
 enum source { SOURCE_TEXT, SOURCE_SQLITE, SOURCE_GZIP };
 
-/* Opens a file and determines its kind. Returns NULL after printing a message. */
-static FILE *source_open(struct session *s, const char *path, enum source *kind)
+static FILE *file_open(struct session *s, const char *path, enum source *kind)
 {
     char head[sizeof(magic) - 1] = "";
     struct stat facts;
@@ -180,6 +180,17 @@ static FILE *source_open(struct session *s, const char *path, enum source *kind)
     }
     (void)fclose(f);
     return NULL;
+}
+
+/* Opens the content to be loaded, and determines its kind. Returns NULL after printing a message. */
+static FILE *source_open(struct session *s, const char *path, enum source *kind)
+{
+    FILE *f = file_open(s, path, kind);
+
+    if (!f || *kind != SOURCE_SQLITE || !committed_needs_copy(path))
+        return f;
+    (void)fclose(f);
+    return committed_copy(s, path);
 }
 
 /* Checks that the server is a node. Returns false after printing a message. */
