@@ -3,6 +3,7 @@
 
 #include "committed.h"
 #include "interrupt.h"
+#include "notice.h"
 #include "progress.h"
 #include "query.h"
 #include "reason.h"
@@ -14,6 +15,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
+#include <rq/util/word.h>
 
 #include <errno.h>
 #include <openssl/evp.h>
@@ -130,6 +132,20 @@ static void put_tables(struct buf *path, const struct statement_words *w)
     }
 }
 
+static void table_refuse(struct session *s, const char *table)
+{
+    struct buf quoted;
+
+    buf_init(&quoted, 1 << 20);
+    word_put(&quoted, slice_str(table));
+    const char *word = text_terminate(&quoted);
+    session_error(s,
+                  "%s is a table, but .dump takes a file first: enter .dump FILE %s, or ./%s for a "
+                  "file of that name",
+                  table, word, word);
+    buf_fini(&quoted);
+}
+
 void command_dump(struct session *s, const struct statement_words *w)
 {
     const bool names_tables = w->count > 1;
@@ -137,11 +153,7 @@ void command_dump(struct session *s, const struct statement_words *w)
 
     /* In the sqlite3 program, the first argument is a table. */
     if (s->input.typed && query_has_table(s, w->words[0])) {
-        session_error(
-            s,
-            "%s is a table, but .dump takes a file first: enter .dump FILE %s, or ./%s for a "
-            "file of that name",
-            w->words[0], w->words[0], w->words[0]);
+        table_refuse(s, w->words[0]);
         return;
     }
     buf_init(&path, 1 << 20);
@@ -214,7 +226,7 @@ static void number_print(const char *label, struct slice digits)
 {
     if (digits.len == 0)
         digits = slice_str("0");
-    (void)printf("%s: %.*s\n", label, (int)digits.len, (const char *)digits.data);
+    notice_print(stdout, "%s: %.*s\n", label, (int)digits.len, (const char *)digits.data);
 }
 
 static void say_restored(struct session *s, const struct json_value *root, enum source kind)
@@ -226,8 +238,8 @@ static void say_restored(struct session *s, const struct json_value *root, enum 
     const struct slice rows = json_member_text(first, "rows_affected");
     if (top || error) {
         const struct slice text = top ? top->text : error->text;
-        (void)fprintf(s->errors, "%s%.*s\n", top ? "ERR! " : "Error: ", (int)text.len,
-                      (const char *)text.data);
+        notice_print(s->errors, "%s%.*s\n", top ? "ERR! " : "Error: ", (int)text.len,
+                     (const char *)text.data);
         session_fail(s, SESSION_FAILED);
     } else if (!results && kind != SOURCE_SQLITE) {
         session_error(s, "unexpected results length: 0");
