@@ -125,7 +125,7 @@ def test_apply_is_atomic_and_reports_failures(cluster, setting):
     rows(node, "t2", "CREATE TABLE u(n)")
     file.write_text(setting + "BEGIN; DELETE FROM p; COMMIT; CREATE TABLE u(n); CREATE TRIGGER g AFTER INSERT ON u BEGIN SELECT 1; END -- last")
     apply = f'.apply "{file}" t*'
-    assert shell(node, apply, status=1) == f"ERR! t2: table u already exists\n{file}: 2 applied, 0 had it already, 1 failed; the same command continues\n"
+    assert shell(node, apply, status=1) == f"ERR! t2: line 1: table u already exists\n{file}: 2 applied, 0 had it already, 1 failed; the same command continues\n"
     assert rows(node, "t2", "SELECT * FROM p") == rows(node, "other", "SELECT * FROM p") == [[1]]
     rows(node, "t2", "DROP TABLE u")
     assert "1 applied, 2 had it already, 0 failed\n" in shell(node, ".timeout 1m", apply)
@@ -170,7 +170,7 @@ def test_apply_takes_the_folders_of_prisma_and_drizzle(cluster, layout):
     add("13_last", "DROP TABLE c")
     assert f"a: {orphan.relative_to('m')}: CHECK constraint failed: rows would violate a foreign key" in shell(node, ".apply m a", status=1)
     assert rows(node, "a", "SELECT * FROM c") == [[1]]
-    add("13_last.down.", "DROP TABLE p")
+    add("14_other.down.", "DROP TABLE p")
     assert "seems to undo" in shell(node, ".apply m a", status=1)
 
 

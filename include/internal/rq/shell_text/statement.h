@@ -13,6 +13,8 @@ struct sqlite3;
 bool statement_is_open(struct sqlite3 *parser, struct slice text);
 /* True if a semicolon ends the last statement, or the text contains only closed comments. */
 bool statement_is_terminated(struct slice text);
+/* The same for a text that follows a semicolon in the body of a trigger. */
+bool statement_terminates_trigger(struct slice text);
 /* True if the text ends inside a quote, a comment or the body of a trigger. */
 bool statement_is_cut(struct slice text);
 
@@ -24,6 +26,9 @@ struct statement_scan {
 };
 /* line: one whole line, with or without its end. */
 void statement_scan_line(struct statement_scan *scan, struct slice line);
+/* Scans a line and appends it to text. Outside of quotes, a CR that ends it becomes a LF, because
+ * SQLite would continue a comment after it. Returns like buf_append. */
+int statement_line_append(struct statement_scan *scan, struct slice line, struct buf *text);
 
 /* Like sql_split_next, but a trigger extends to its END even if it has a syntax error, as for
  * sqlite3_complete. So no part of its body is taken for a statement. */

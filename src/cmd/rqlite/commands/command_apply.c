@@ -5,24 +5,19 @@
 #include "databases.h"
 #include "foreign_keys.h"
 #include "interrupt.h"
-#include "migration.h"
+#include "migration_history.h"
+#include "notice.h"
 #include "progress.h"
 
-#include <dirent.h>
-#include <errno.h>
-#include <limits.h>
 #include <pthread.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
 #include <rq/wire.h>
-#include <stdlib.h>
-#include <unistd.h>
 
 enum { JOBS_DEFAULT = 8, JOBS_MAX = 64, NAME_BYTES = WIRE_DATABASE_MAX + 1, NAMES_MAX = 1 << 28 };
 
 struct run {
-    struct migration *migrations; /* in their order */
-    size_t migration_count;
+    struct migration_list migrations;
     const struct online_options *online; /* NULL: they are ordinary writes */
     struct buf names;                    /* NAME_BYTES each */
     size_t count;
@@ -31,7 +26,8 @@ struct run {
     struct session *session;
     struct progress progress;
     size_t taken, applied, skipped, failed;
-    bool unreachable; /* no node responds, so no further database is tried */
+    bool unreachable;                /* no node responds, so no further database is tried */
+    const struct migration *refused; /* the last one whose refusal was shown */
 };
 
 struct job {
@@ -39,55 +35,6 @@ struct job {
     struct client *client;
     pthread_t thread;
 };
-
-/* ---- the files ------------------------------------------------------------------------------- */
-
-/* Orders by the number at the start of the name, so that 10 follows 9. */
-static int entries_compare(const struct dirent **a, const struct dirent **b)
-{
-    const unsigned long long x = strtoull((*a)->d_name, NULL, 10),
-                             y = strtoull((*b)->d_name, NULL, 10);
-
-    if (x != y)
-        return x < y ? -1 : 1;
-    return strcmp((*a)->d_name, (*b)->d_name);
-}
-
-/* Adds NAME.sql or NAME/migration.sql, and ignores other entries. Returns false after a message. */
-static bool entry_read(struct run *r, const char *folder, const char *name)
-{
-    const bool is_sql = strcmp(text_or(strrchr(name, '.'), ""), ".sql") == 0;
-    char file[2 * PATH_MAX];
-
-    (void)snprintf(file, sizeof(file), "%s/%s%s", folder, name, is_sql ? "" : "/" MIGRATION_FILE);
-    if (name[0] == '.' ||
-        (!is_sql && access(file, F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR)))
-        return true;
-    return migration_read(r->session, file, true, r->online, &r->migrations[r->migration_count++]);
-}
-
-/* path: a file or a folder. Returns false after a message. */
-static bool migrations_read(struct run *r, const char *path)
-{
-    struct dirent **entries = NULL;
-    const int count = scandir(path, &entries, NULL, entries_compare);
-    bool ok = true;
-
-    r->migrations = mem_must_zalloc((count > 0 ? (size_t)count : 1) * sizeof(*r->migrations));
-    if (count < 0)
-        return migration_read(r->session, path, false, r->online,
-                              &r->migrations[r->migration_count++]);
-    for (int i = 0; i < count; i++) {
-        ok = ok && entry_read(r, path, entries[i]->d_name);
-        free(entries[i]);
-    }
-    free((void *)entries);
-    if (r->migration_count == 0)
-        session_error(r->session, "%s has no NAME.sql and no NAME/" MIGRATION_FILE, path);
-    return ok && r->migration_count > 0;
-}
-
-/* ---- the databases --------------------------------------------------------------------------- */
 
 static void name_put(struct buf *names, const struct json_value *database)
 {
@@ -97,41 +44,94 @@ static void name_put(struct buf *names, const struct json_value *database)
     (void)buf_append(names, name, sizeof(name));
 }
 
-/* Counts and shows the result of database_migrate for one database. The caller holds the mutex. */
-static void outcome_note(struct run *r, const char *name, int rc, const struct err_text *why)
+/* What has become of one database. */
+struct outcome {
+    int rc; /* as for migration_apply */
+    struct err_text why;
+    const struct migration *refused; /* the database lacks it, and was left as it is; or NULL */
+    bool warns; /* one has run without foreign keys, and has not asked for that */
+};
+
+/* Counts and shows an outcome. The caller holds the mutex. */
+static void outcome_note(struct run *r, const char *name, const struct outcome *o)
 {
-    r->applied += rc == 0;
-    r->skipped += rc == ERR_EXISTS;
-    r->unreachable |= rc == ERR_UNREACHABLE;
-    if (rc == ERR_SQL || rc == ERR_UNREACHABLE) {
-        r->failed++;
+    const bool has_failed = o->rc == ERR_SQL || o->rc == ERR_UNREACHABLE;
+
+    r->applied += o->rc == 0;
+    r->skipped += o->rc == ERR_EXISTS;
+    r->failed += has_failed;
+    r->unreachable |= o->rc == ERR_UNREACHABLE;
+    if (has_failed || o->warns)
         progress_end(&r->progress);
-        session_error(r->session, "%s: %s", name, why->text);
+    if (o->warns)
+        foreign_keys_warn(name);
+    if (has_failed && !o->refused)
+        session_error(r->session, "%s: %s", name, o->why.text);
+    if (o->refused && o->refused != r->refused) {
+        session_error(r->session, "%s was not applied: %s", o->refused->file,
+                      o->refused->refusal.text);
+        r->refused = o->refused;
     }
     r->progress.rows = r->applied + r->skipped + r->failed;
     progress_at(&r->progress, r->progress.rows);
 }
 
-/* Applies the migrations that the chosen database lacks, up to the first failure. Returns as
- * migration_apply. *warns: one has run without foreign keys, and has not asked for that. */
-static int database_migrate(const struct run *r, struct client *c, bool *warns,
-                            struct err_text *why)
+static int failure_set(const struct run *r, const struct migration *m, int rc, const char *cause,
+                       struct outcome *o)
+{
+    if (r->migrations.count > 1)
+        return err_set(&o->why, rc, "%s: %s", m->name, cause);
+    return err_set(&o->why, rc, "%s", cause);
+}
+
+/* Returns 0 if all that the database lacks can be applied, or else ERR_SQL. */
+static int states_check(const struct run *r, const enum migration_state *states, struct outcome *o)
+{
+    for (size_t i = 0; i < r->migrations.count; i++) {
+        const struct migration *m = r->migrations.at[i];
+        if (states[i] != MIGRATION_STATE_APPLIED && m->refusal.text[0]) {
+            o->refused = m;
+            return ERR_SQL;
+        }
+        if (states[i] == MIGRATION_STATE_CHANGED)
+            return failure_set(r, m, ERR_SQL, MIGRATION_CHANGED_TEXT, o);
+    }
+    return 0;
+}
+
+/* Applies the missing migrations, up to the first failure. Returns as migration_apply. */
+static int missing_apply(const struct run *r, struct client *c, const enum migration_state *states,
+                         struct outcome *o)
 {
     int result = ERR_EXISTS;
     struct err_text cause = {""};
 
-    for (const struct migration *m = r->migrations; m < r->migrations + r->migration_count; m++) {
-        const int rc = migration_apply(m, c, &cause);
+    for (size_t i = 0; i < r->migrations.count; i++) {
+        const struct migration *m = r->migrations.at[i];
+        const int rc =
+            states[i] == MIGRATION_STATE_MISSING ? migration_apply(m, c, &cause) : ERR_EXISTS;
         if (rc == ERR_EXISTS)
             continue;
-        if (rc && r->migration_count > 1)
-            return err_set(why, rc, "%s: %s", m->name, cause.text);
         if (rc)
-            return err_set(why, rc, "%s", cause.text);
-        *warns = *warns || (!m->is_text && foreign_keys_are_ignored(c));
+            return failure_set(r, m, rc, cause.text, o);
+        o->warns = o->warns || (!m->sets_foreign_keys && foreign_keys_are_ignored(c));
         result = 0;
     }
     return result;
+}
+
+static struct outcome database_migrate(const struct run *r, struct client *c)
+{
+    enum migration_state *states = mem_must_zalloc(r->migrations.count * sizeof(*states));
+    struct outcome o = {};
+
+    o.rc = migration_history_read(&r->migrations, c, states, &o.why);
+    if (o.rc == 0)
+        o.rc = states_check(r, states, &o);
+    if (o.rc == 0)
+        o.rc = missing_apply(r, c, states, &o);
+    mem_free(states);
+    return o;
 }
 
 /* The thread of a job: takes one database after another. It releases the mutex for its requests. */
@@ -139,21 +139,15 @@ static void *job_run(void *ctx)
 {
     const struct job *j = ctx;
     struct run *r = j->run;
-    struct err_text why;
 
     (void)pthread_mutex_lock(&r->mutex);
     while (r->taken < r->count && !r->unreachable && !interrupt_pending()) {
         const char *name = (const char *)buf_slice(&r->names).data + r->taken++ * NAME_BYTES;
         (void)pthread_mutex_unlock(&r->mutex);
         client_set_database(j->client, name);
-        bool warns = false;
-        const int rc = database_migrate(r, j->client, &warns, &why);
+        const struct outcome outcome = database_migrate(r, j->client);
         (void)pthread_mutex_lock(&r->mutex);
-        if (warns) {
-            progress_end(&r->progress);
-            foreign_keys_warn(name);
-        }
-        outcome_note(r, name, rc, &why);
+        outcome_note(r, name, &outcome);
     }
     (void)pthread_mutex_unlock(&r->mutex);
     return NULL;
@@ -195,8 +189,8 @@ static void apply_all(struct run *r, const char *file, size_t jobs)
     if (interrupt_pending() && r->online)
         (void)puts("A migration that has begun continues: `.online cancel` ends it.");
     const size_t left = r->count - r->applied - r->skipped - r->failed;
-    (void)printf("%s: %zu applied, %zu had it already, %zu failed", file, r->applied, r->skipped,
-                 r->failed);
+    notice_print(stdout, "%s: %zu applied, %zu had it already, %zu failed", file, r->applied,
+                 r->skipped, r->failed);
     if (left > 0)
         (void)printf(", %zu left", left);
     (void)puts(left > 0 || r->failed > 0 ? "; the same command continues" : "");
@@ -235,16 +229,15 @@ void command_apply(struct session *s, const struct statement_words *w)
         return;
     }
     buf_init(&r.names, NAMES_MAX);
-    if (migrations_read(&r, w->words[0]) && databases_list(s, w->words[1], name_put, &r.names)) {
+    if (migration_list_read(s, w->words[0], r.online, &r.migrations) &&
+        databases_list(s, w->words[1], name_put, &r.names)) {
         r.count = buf_len(&r.names) / NAME_BYTES;
         if (r.count > 0)
             apply_all(&r, w->words[0], (size_t)jobs);
         else
             session_error(s, "no database matches '%s': .databases lists them", w->words[1]);
     }
-    for (size_t i = 0; i < r.migration_count; i++)
-        migration_fini(&r.migrations[i]);
-    mem_free(r.migrations);
+    migration_list_fini(&r.migrations);
     buf_fini(&r.names);
     (void)pthread_mutex_destroy(&r.mutex);
 }

@@ -5,9 +5,11 @@
 #include "settings.h"
 #include "target.h"
 
+#include <rq/limits.h>
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
 #include <rq/util/assert.h>
+#include <rq/util/lines.h>
 
 #include <errno.h>
 #include <limits.h>
@@ -16,6 +18,22 @@
 #include <unistd.h>
 
 enum { MEMORY_BYTES_MAX = 16 << 20 }; /* of text; a longer one goes to the temporary file */
+enum { OWN_STATEMENTS_MAX = 8 };      /* that the shell adds to a request */
+
+bool batch_is_large(size_t count, size_t bytes)
+{
+    return count > LIMIT_STATEMENTS - OWN_STATEMENTS_MAX || bytes > MEMORY_BYTES_MAX;
+}
+
+uint64_t batch_text_append(struct buf *text, struct slice sql)
+{
+    const bool is_terminated = statement_is_terminated(sql);
+    const bool shares_line_end = sql.len > 0 && sql.data[sql.len - 1] == '\r';
+
+    (void)buf_append_slice(text, sql);
+    (void)buf_append_str(text, is_terminated ? "\n" : "\n;\n");
+    return lines_count(sql) + (is_terminated ? 1 : 2) - shares_line_end;
+}
 
 void batch_reset(struct session_batch *b)
 {

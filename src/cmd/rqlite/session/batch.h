@@ -10,6 +10,12 @@
 
 #include "session.h"
 
+#define BATCH_LARGE_TEXT "more than 16 MB or about 100,000 statements"
+/* Returns true if so many statements, with so many bytes in all, must be sent as text. */
+bool batch_is_large(size_t count, size_t bytes);
+/* Appends a statement to a text for /db/load. Returns the number of lines that it takes. */
+uint64_t batch_text_append(struct buf *text, struct slice sql);
+
 /* Starts s->transaction.batch. transaction: otherwise it is for one statement, sent as text. */
 void batch_begin(struct session *s, bool transaction);
 /* Appends a statement. Returns false after printing a message; the batch must not be sent then. */

@@ -19,17 +19,28 @@ bool statement_is_cut(struct slice text)
     return open;
 }
 
-bool statement_is_terminated(struct slice text)
+/* before: puts sqlite3_complete into the state in which the text begins. */
+static bool is_complete_after(const char *before, struct slice text)
 {
     struct buf copy;
 
     buf_init(&copy, SIZE_MAX / 4);
-    (void)buf_append_byte(&copy, ';'); /* makes a text without statements complete */
+    (void)buf_append_str(&copy, before);
     (void)buf_append_slice(&copy, text);
     (void)buf_append_byte(&copy, '\0');
-    bool terminated = !copy.failed && sqlite3_complete((const char *)copy.data);
+    bool complete = !copy.failed && sqlite3_complete((const char *)copy.data);
     buf_fini(&copy);
-    return terminated;
+    return complete;
+}
+
+bool statement_is_terminated(struct slice text)
+{
+    return is_complete_after(";", text); /* makes a text without statements complete */
+}
+
+bool statement_terminates_trigger(struct slice text)
+{
+    return is_complete_after("CREATE TRIGGER;", text);
 }
 
 void statement_scan_line(struct statement_scan *scan, struct slice line)
@@ -60,6 +71,16 @@ void statement_scan_line(struct statement_scan *scan, struct slice line)
     }
 }
 
+int statement_line_append(struct statement_scan *scan, struct slice line, struct buf *text)
+{
+    statement_scan_line(scan, line);
+    const bool is_quoted = scan->closer != 0 && scan->closer != '*';
+    if (is_quoted || line.len == 0 || line.data[line.len - 1] != '\r')
+        return buf_append_slice(text, line);
+    (void)buf_append(text, line.data, line.len - 1);
+    return buf_append_byte(text, '\n');
+}
+
 bool statement_next(struct slice *rest, struct slice *statement)
 {
     struct slice more;
@@ -67,9 +88,12 @@ bool statement_next(struct slice *rest, struct slice *statement)
     if (!sql_split_next(rest, statement))
         return false;
     /* The semicolons in the body of a trigger do not end its statement. */
-    if (sql_begins_with(*statement, "CREATE EXPLAIN"))
-        while (!statement_is_terminated(*statement) && sql_split_next(rest, &more))
-            statement->len = (size_t)(more.data + more.len - statement->data);
+    bool is_open =
+        sql_begins_with(*statement, "CREATE EXPLAIN") && !statement_is_terminated(*statement);
+    while (is_open && sql_split_next(rest, &more)) {
+        statement->len = (size_t)(more.data + more.len - statement->data);
+        is_open = !statement_terminates_trigger(more);
+    }
     return true;
 }
 
