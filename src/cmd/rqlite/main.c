@@ -142,10 +142,12 @@ static void run_arguments(struct session *s, const struct options *o)
 static void commit_forced(struct session *s)
 {
     bool forced = s->transaction.forced;
+    const unsigned failures = s->failures;
 
     s->transaction.forced = false;
     if (forced && !s->input.stopped)
         query_run(s, slice_str("COMMIT"));
+    run_failure_locate(s, failures);
 }
 
 /* Runs a line or a paste. The settings of a paste end with it, or with its transaction. */
@@ -181,7 +183,7 @@ static void run_input(struct session *s, const struct options *o)
     s->input.past = s->interactive ? &in.past : NULL;
     s->input.stopped = s->input.stopped && !s->interactive;
     s->scripted = !s->interactive;
-    run_lines_init(&lines);
+    run_lines_init(&lines, s->interactive ? NULL : RUN_PIPE_NAME);
     while (s->interactive ? !s->leaving : session_continues(s)) {
         s->input.direct = false;
         /* A dump from a pipe would get a prompt for each row. */

@@ -5,14 +5,17 @@
 #include "command.h"
 #include "confirm.h"
 #include "interrupt.h"
+#include "notice.h"
 #include "query.h"
 #include "queue.h"
 #include "reason.h"
 #include "settings.h"
 #include "submit.h"
 
+#include <rq/util/lines.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
+#include <rq/util/text_file.h>
 #include <stddef.h>
 
 #include <errno.h>
@@ -532,9 +535,9 @@ void run_text(struct session *s, struct slice text)
 
 /* ---- many inputs ----------------------------------------------------------------------------- */
 
-void run_lines_init(struct run_lines *l)
+void run_lines_init(struct run_lines *l, const char *file)
 {
-    *l = (struct run_lines){0};
+    *l = (struct run_lines){.file = file};
     buf_init(&l->text, SIZE_MAX / 4);
 }
 
@@ -547,6 +550,7 @@ void run_lines_clear(struct run_lines *l)
 {
     buf_reset(&l->text, 1 << 16);
     l->scan = (struct statement_scan){0};
+    l->trigger_bytes = 0;
 }
 
 /* Ends a script whose rest cannot be read. */
@@ -556,6 +560,29 @@ static void lines_abort(struct session *s, struct run_lines *l)
     s->input.stopped = true;
 }
 
+void run_failure_locate(struct session *s, unsigned failures)
+{
+    const struct place *place = &s->input.place;
+    const unsigned long long line = place->line;
+
+    if (s->failures != failures && place->file[0] != '\0' && !s->interrupted) {
+        (void)fflush(stdout);
+        /* A pipe that goes on after errors gets the output of rqlite's shell, and nothing else. */
+        if (!session_continues(s))
+            notice_print(stderr, "%s: stopped at line %llu\n", place->file, line);
+        else if (strcmp(place->file, RUN_PIPE_NAME) != 0)
+            notice_print(s->errors, "%s: error at line %llu\n", place->file, line);
+    }
+    s->input.place.file[0] = '\0';
+}
+
+static void place_set(struct session *s, const struct run_lines *l, uint64_t line)
+{
+    (void)text_copy(s->input.place.file, sizeof(s->input.place.file),
+                    slice_str(text_or(l->file, "")));
+    s->input.place.line = line;
+}
+
 /* Runs the collected lines. The last line of a dump that sqlite3 could not complete is valid SQL,
  * so it is reported here; otherwise the script would succeed without loading anything. */
 static void lines_run(struct session *s, struct run_lines *l)
@@ -563,6 +590,7 @@ static void lines_run(struct session *s, struct run_lines *l)
     static const char failed_dump[] = "ROLLBACK; -- due to errors";
     const struct slice text = slice_trim(buf_slice(&l->text));
 
+    place_set(s, l, l->first);
     run_text(s, text);
     if (slice_equal_str(text, failed_dump))
         session_error(s, "the dump is incomplete: it ends with ROLLBACK; use .recover of the "
@@ -570,14 +598,40 @@ static void lines_run(struct session *s, struct run_lines *l)
     run_lines_clear(l);
 }
 
+static void line_command_run(struct session *s, const struct run_lines *l, struct slice command)
+{
+    const unsigned failures = s->failures;
+
+    submit_implied_end(s);
+    if (s->failures != failures)
+        return;
+    run_text(s, command);
+    place_set(s, l, l->count); /* .read has changed it */
+}
+
+/* Call it when the text ends with a semicolon. Each byte is tested only once, so that a trigger
+ * without its END does not take quadratic time. */
+static bool lines_are_terminated(struct run_lines *l)
+{
+    const struct slice text = buf_slice(&l->text);
+    const size_t tested = l->trigger_bytes;
+
+    l->trigger_bytes = text.len;
+    if (tested == 0)
+        return statement_is_terminated(text);
+    return statement_terminates_trigger(slice_of(text.data + tested, text.len - tested));
+}
+
 /* Adds a line, which includes its end, and runs the text if it is a command or a semicolon ends it.
  * A command is recognized only between statements. */
-static void lines_add(struct session *s, struct run_lines *l, struct slice line)
+static void line_add(struct session *s, struct run_lines *l, struct slice line)
 {
     bool first = buf_len(&l->text) == 0;
 
-    if (first)
-        (void)text_take(&line, "\xef\xbb\xbf"); /* a byte order mark */
+    if (first) {
+        (void)text_take(&line, TEXT_FILE_MARK);
+        l->first = l->count;
+    }
     const struct slice trimmed = slice_trim(line);
     if (line.len > 0 && memchr(line.data, '\0', line.len)) {
         session_error(s, "the input contains a NUL byte, so it is not SQL text: convert UTF-16 to "
@@ -585,17 +639,27 @@ static void lines_add(struct session *s, struct run_lines *l, struct slice line)
         lines_abort(s, l);
     } else if (first && trimmed.len > 0 &&
                (trimmed.data[0] == '.' || command_find(first_word(trimmed)))) {
-        run_text(s, trimmed);
-    } else if (buf_append_slice(&l->text, line) != 0) {
+        line_command_run(s, l, trimmed);
+    } else if (statement_line_append(&l->scan, line, &l->text) != 0) {
         session_error(s, "out of memory: the statement was not sent");
         lines_abort(s, l);
-    } else {
-        statement_scan_line(&l->scan, line);
-        if (!l->scan.closer && !l->scan.last && !s->input.typed)
-            run_lines_clear(l); /* only comments */
-        else if (!l->scan.closer && l->scan.last == ';' &&
-                 statement_is_terminated(buf_slice(&l->text)))
-            lines_run(s, l);
+    } else if (!l->scan.closer && !l->scan.last && !s->input.typed) {
+        run_lines_clear(l); /* only comments */
+    } else if (!l->scan.closer && l->scan.last == ';' && lines_are_terminated(l)) {
+        lines_run(s, l);
+    }
+}
+
+static void lines_add(struct session *s, struct run_lines *l, struct slice block)
+{
+    if (l->file && l->count == 0)
+        s->input.implied =
+            s->transaction.state == SESSION_TRANSACTION_NONE ? SQL_IMPLIED_START : SQL_IMPLIED_NONE;
+    while (block.len > 0 && session_continues(s)) {
+        const unsigned failures = s->failures;
+        place_set(s, l, ++l->count);
+        line_add(s, l, lines_take(&block));
+        run_failure_locate(s, failures);
     }
 }
 
@@ -621,16 +685,6 @@ static bool ends_with_line(struct session *s, struct slice sql)
     }
     /* Not every terminal marks a paste, so the waiting input may be the rest of a write. */
     return !s->input.waiting || statement_kind_of(sql) != STATEMENT_WRITE;
-}
-
-/* Removes the first line, with its end, from text and returns it. */
-static struct slice take_line(struct slice *text)
-{
-    const uint8_t *end = memchr(text->data, '\n', text->len);
-    const struct slice line =
-        slice_of(text->data, end ? (size_t)(end + 1 - text->data) : text->len);
-    *text = slice_of(text->data + line.len, text->len - line.len);
-    return line;
 }
 
 /* Returns true if a typed line was meant to follow a statement that only lacks its semicolon. SQLite
@@ -673,8 +727,7 @@ void run_block(struct session *s, struct run_lines *l, struct slice block)
         (void)buf_append_byte(&l->text, '\n');
         return;
     }
-    while (block.len > 0 && session_continues(s))
-        lines_add(s, l, take_line(&block));
+    lines_add(s, l, block);
     /* Each test parses the whole text, so a long text of many lines needs its semicolon. */
     if (s->interactive && buf_len(&l->text) > 0 &&
         (first || buf_len(&l->text) <= TESTED_BYTES_MAX) && ends_with_line(s, buf_slice(&l->text)))
@@ -683,8 +736,14 @@ void run_block(struct session *s, struct run_lines *l, struct slice block)
 
 void run_lines_end(struct session *s, struct run_lines *l)
 {
+    const unsigned failures = s->failures;
+
     if (session_continues(s))
         lines_run(s, l);
+    if (session_continues(s))
+        submit_implied_end(s);
+    s->input.implied = SQL_IMPLIED_NONE;
+    run_failure_locate(s, failures);
     run_lines_clear(l);
 }
 
@@ -692,19 +751,15 @@ static void run_lines_of(struct session *s, FILE *f, const char *name)
 {
     struct run_lines lines;
     char *line = NULL;
-    size_t cap = 0, number = 0;
+    size_t cap = 0;
 
-    run_lines_init(&lines);
+    run_lines_init(&lines, name);
     while (session_continues(s)) {
         const ssize_t len = getline(&line, &cap, f);
         /* After a read error, getline returns the incomplete line, which must not run. */
         if (len < 0 || ferror(f) || interrupt_pending())
             break;
-        const unsigned failures = s->failures;
-        number++;
         lines_add(s, &lines, slice_of(line, (size_t)len));
-        if (!session_continues(s) && s->failures != failures)
-            (void)fprintf(stderr, "%s: stopped at line %zu\n", name, number);
     }
     if (interrupt_pending()) {
         session_interrupted(s, false);

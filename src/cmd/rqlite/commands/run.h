@@ -8,10 +8,17 @@
 
 /* Joins lines until a statement is complete (docs/reference/shell-and-tools.md §1.11). */
 struct run_lines {
-    struct buf text;            /* the collected lines, with their ends */
-    struct statement_scan scan; /* private */
+    struct buf text; /* the collected lines, with their ends */
+
+    /* private */
+    struct statement_scan scan;
+    size_t trigger_bytes; /* the text is within a trigger after so many bytes; 0: not known */
+    const char *file;
+    uint64_t count, first; /* of all lines so far; the number of the first one in `text` */
 };
-void run_lines_init(struct run_lines *l);
+#define RUN_PIPE_NAME "stdin"
+/* file: the name of the script for messages, borrowed until run_lines_fini; NULL at a terminal. */
+void run_lines_init(struct run_lines *l, const char *file);
 void run_lines_fini(struct run_lines *l);
 /* Discards the collected lines. */
 void run_lines_clear(struct run_lines *l);
@@ -27,6 +34,10 @@ void run_block(struct session *s, struct run_lines *l, struct slice block);
 /* Executes a file, up to its end or until the session ends. Its PRAGMA settings end with it, and a
  * transaction that it leaves open is an error. name: for messages. */
 void run_file(struct session *s, FILE *f, const char *name);
+
+/* Prints the line of the statement that has failed, if it is from a script and s->failures has changed
+ * from `failures`. */
+void run_failure_locate(struct session *s, unsigned failures);
 
 /* Returns the synopsis of the n-th dot-command, for completion; NULL after the last. */
 const char *run_command_synopsis(size_t n);

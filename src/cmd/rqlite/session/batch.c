@@ -8,6 +8,7 @@
 #include <rq/limits.h>
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
+#include <rq/sql/message.h>
 #include <rq/util/assert.h>
 #include <rq/util/lines.h>
 
@@ -42,6 +43,8 @@ void batch_reset(struct session_batch *b)
     buf_reset(&b->json, 1 << 16);
     buf_reset(&b->kinds, 1 << 16);
     buf_reset(&b->text, 1 << 16);
+    line_map_fini(&b->json_places);
+    line_map_fini(&b->text_places);
     *b = (struct session_batch){.json = b->json, .kinds = b->kinds, .text = b->text};
 }
 
@@ -53,6 +56,9 @@ void batch_begin(struct session *s, bool transaction)
     b->load = !transaction || s->settings.given;
     settings_put(s, &b->text);
     (void)buf_append_str(&b->text, transaction ? "BEGIN;\n" : "");
+    b->text_line = 1 + lines_count(buf_slice(&b->text));
+    line_map_init(&b->json_places);
+    line_map_init(&b->text_places);
 }
 
 /* Moves the text from memory to the temporary file. Returns false after printing a message. */
@@ -80,12 +86,11 @@ static bool batch_check(struct session *s, const struct session_batch *b)
         session_error(s, "out of memory: nothing was sent");
     else if (b->load && b->has_params)
         session_error(s, "values of .param cannot be sent with PRAGMA settings, invalid UTF-8 or a "
-                         "transaction of more than 16 MB: write them into the SQL");
+                         "transaction of " BATCH_LARGE_TEXT ": write them into the SQL");
     else if (b->load && b->has_reads)
-        session_error(
-            s,
-            "nothing was sent: a write or transaction with PRAGMA settings, invalid UTF-8 or more "
-            "than 16 MB cannot return rows; run the query separately");
+        session_error(s,
+                      "nothing was sent: a write or transaction with PRAGMA settings, invalid "
+                      "UTF-8 or " BATCH_LARGE_TEXT " cannot return rows; run the query separately");
     else
         return true;
     return false;
@@ -103,10 +108,11 @@ bool batch_add(struct session *s, struct slice sql)
     struct session_batch *b = &s->transaction.batch;
     bool changes_rows = statement_changes_rows(sql);
 
-    (void)buf_append_slice(&b->text, sql);
-    (void)buf_append_str(&b->text, statement_is_terminated(sql) ? "\n" : "\n;\n");
-    bool large = buf_len(&b->text) > MEMORY_BYTES_MAX;
-    b->load = b->load || large || !utf8_valid(sql);
+    line_map_add(&b->text_places, b->text_line, &s->input.place);
+    b->text_line += batch_text_append(&b->text, sql);
+    const bool is_full = buf_len(&b->text) > MEMORY_BYTES_MAX;
+    b->load = b->load || batch_is_large(b->count + 1, buf_len(&b->text)) || !utf8_valid(sql);
+    b->has_references |= sql_begins_with(sql, "CREATE") && sql_has_word(sql, "REFERENCES");
     b->has_params = b->has_params || params_are_used(&s->params, sql);
     /* A PRAGMA foreign_key_check at the end does not count as a read, because query.c can repeat it
      * after COMMIT. It does count as soon as another statement follows it. */
@@ -117,12 +123,13 @@ bool batch_add(struct session *s, struct slice sql)
     (void)snprintf(b->check, sizeof(b->check), "%.*s", is_check ? (int)sql.len : 0,
                    (const char *)sql.data);
     if (!b->load) {
+        line_map_add(&b->json_places, b->count, &s->input.place);
         (void)buf_append_byte(&b->json, b->count ? ',' : '[');
         params_statement(&s->params, sql, &b->json);
         (void)buf_append_byte(&b->kinds, changes_rows ? SESSION_BATCH_ROWS : SESSION_BATCH_OTHER);
     }
     b->count++;
-    return batch_check(s, b) && (!large || spool_write(s, b));
+    return batch_check(s, b) && (!is_full || spool_write(s, b));
 }
 
 /* Unlike a ROLLBACK, a savepoint is allowed with the parameter `transaction`. Without that parameter,
@@ -145,15 +152,44 @@ void batch_undo(struct session_batch *b)
     buf_fini(&b->kinds);
     b->json = json;
     b->kinds = kinds;
+    b->is_undone = true;
 }
 
 bool batch_finish(struct session *s, bool transaction)
 {
     struct session_batch *b = &s->transaction.batch;
 
-    (void)buf_append_byte(&b->json, ']');
-    (void)buf_append_str(&b->text, transaction ? "COMMIT;" : "");
-    (void)buf_append_str(&b->text, s->load_tail);
+    if (b->load) {
+        line_map_add(&b->text_places, b->text_line, &s->input.place);
+        (void)buf_append_str(&b->text, transaction ? "COMMIT;" : "");
+        (void)buf_append_str(&b->text, s->load_tail);
+    } else {
+        (void)buf_append_byte(&b->json, ']');
+    }
     settings_used(s);
     return batch_check(s, b);
+}
+
+/* ---- errors ---------------------------------------------------------------------------------- */
+
+struct slice batch_error_locate(struct session *s, struct slice error, size_t index)
+{
+    const struct session_batch *b = &s->transaction.batch;
+
+    if (b->load)
+        (void)line_map_find(&b->text_places, line_map_take_line(&error), &s->input.place);
+    else if (index - b->is_undone < b->count)
+        (void)line_map_find(&b->json_places, index - b->is_undone, &s->input.place);
+    return error;
+}
+
+bool batch_becomes_dump(struct session *s, struct slice error)
+{
+    struct session_batch *b = &s->transaction.batch;
+
+    if (b->load || b->is_undone || b->has_params || b->has_reads || !b->has_references ||
+        sql_message_of(error) != SQL_MESSAGE_NO_PARENT)
+        return false;
+    b->load = true;
+    return true;
 }

@@ -27,4 +27,11 @@ void batch_reset(struct session_batch *b);
 /* Makes the request undo its statements after it has executed them. It must be JSON, and have some. */
 void batch_undo(struct session_batch *b);
 
+/* Makes the failed statement the place of the input. index: of the result that has the error;
+ * SIZE_MAX for an error of the request. Returns the error without the line in the sent text. */
+struct slice batch_error_locate(struct session *s, struct slice error, size_t index);
+/* Call it when the request has failed and changed nothing. Returns true if it must be sent again as
+ * text, because only /db/load fills a new table before the tables to which that refers. */
+bool batch_becomes_dump(struct session *s, struct slice error);
+
 #endif

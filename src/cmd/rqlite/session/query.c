@@ -86,9 +86,12 @@ static const struct json_value *results_of(struct session *s)
     const struct json_value *error = json_member(root, "error"),
                             *results = json_member(root, "results");
 
-    if (error)
-        session_error(s, "%.*s", (int)error->text.len, (const char *)error->text.data);
-    else if (!results || results->kind != JSON_VALUE_ARRAY)
+    if (error) {
+        const struct slice text = batch_error_locate(s, error->text, SIZE_MAX);
+        session_error(s, "%.*s", (int)text.len, (const char *)text.data);
+        return NULL;
+    }
+    if (!results || results->kind != JSON_VALUE_ARRAY)
         session_error(s, "the response is not one of rqlite's: is %s a node?",
                       client_address(s->client));
     else
@@ -118,15 +121,19 @@ static void put_transaction(struct session *s, const struct json_value *results)
     const struct session_batch *b = &s->transaction.batch;
     size_t i = 0;
 
-    for (const struct json_value *item = results->child; item; item = item->next) {
+    for (const struct json_value *item = results->child; item; item = item->next, i++) {
+        const struct slice error = json_member_text(item, "error");
         if (!json_member(item, "error"))
             continue;
-        put_failure(s, json_member_text(item, "error"), slice_of(NULL, 0));
+        if (batch_becomes_dump(s, error))
+            return;
+        put_failure(s, batch_error_locate(s, error, i), slice_of(NULL, 0));
         session_write(s);
         session_error(s, "%s", rolled_back_text);
         return;
     }
     if (!b->load) {
+        i = 0;
         for (const struct json_value *item = results->child; item; item = item->next, i++)
             if (kind_at(b, i) != SESSION_BATCH_QUIET)
                 put_result(s, item, kind_at(b, i) == SESSION_BATCH_ROWS);
@@ -146,7 +153,7 @@ static void put_results(struct session *s, const struct json_value *results, enu
     else if (kind == REQUEST_OWN && error)
         session_error(s, "%.*s", (int)error->text.len, (const char *)error->text.data);
     else if (error)
-        put_failure(s, error->text,
+        put_failure(s, batch_error_locate(s, error->text, SIZE_MAX),
                     kind == REQUEST_QUIET ? slice_of(NULL, 0) : buf_slice(&s->last));
     else if (kind != REQUEST_QUIET)
         put_result(s, results->child, kind == REQUEST_ROWS);
@@ -414,6 +421,16 @@ static void commit_text(struct session *s)
         send_one(s, slice_str(check), REQUEST_ONE);
 }
 
+static void commit_batch(struct session *s)
+{
+    const struct session_batch *b = &s->transaction.batch;
+
+    if (!b->load && batch_finish(s, true))
+        send_statements(s, buf_slice(&b->json), true, REQUEST_TRANSACTION);
+    if (b->load) /* also after batch_becomes_dump */
+        commit_text(s);
+}
+
 static void run_commit(struct session *s)
 {
     struct session_transaction *t = &s->transaction;
@@ -426,10 +443,8 @@ static void run_commit(struct session *s)
         session_error(s, "%s", rolled_back_text);
     else if (t->batch.count == 0)
         settings_used(s);
-    else if (t->batch.load)
-        commit_text(s);
-    else if (batch_finish(s, true))
-        send_statements(s, buf_slice(&t->batch.json), true, REQUEST_TRANSACTION);
+    else
+        commit_batch(s);
     transaction_drop(s);
 }
 
@@ -442,8 +457,8 @@ static void run_rollback(struct session *s)
     if (t->state == SESSION_TRANSACTION_COLLECTING && s->input.typed) {
         say_line(s, "transaction dropped, nothing was sent");
     } else if (has_collected && t->batch.load) {
-        session_error(s, "nothing was sent: a transaction with PRAGMA settings, invalid UTF-8 or "
-                         "more than 16 MB cannot be executed and then rolled back");
+        session_error(s, "nothing was sent: a transaction with PRAGMA settings, invalid UTF-8 "
+                         "or " BATCH_LARGE_TEXT " cannot be executed and then rolled back");
     } else if (has_collected) {
         batch_undo(&t->batch);
         if (batch_finish(s, true))

@@ -12,9 +12,11 @@
 #define RQ_SHELL_SESSION_H
 
 #include "client.h"
+#include "line_map.h"
 
 #include <rq/shell_text/params.h>
 #include <rq/shell_text/print.h>
+#include <rq/sql/script.h>
 
 /* Exit status of a script (docs/reference/shell-and-tools.md §1.18). */
 enum session_outcome {
@@ -54,6 +56,11 @@ struct session_batch {
     struct buf kinds; /* without `load`: an enum session_batch_kind for each statement, as a byte */
     FILE *spool;      /* the first part of a long text; owned; NULL: none */
     struct buf text;  /* the rest of the text */
+
+    bool has_references; /* one of them creates a table with a foreign key */
+    bool is_undone;      /* see batch_undo */
+    uint64_t text_line;  /* at which the next statement will begin in the text */
+    struct line_map json_places, text_places;
 };
 
 struct session_transaction {
@@ -108,6 +115,9 @@ struct session_input {
     bool hinted;             /* the user was told that a statement needs its semicolon */
     bool multiline;          /* only a semicolon ends a statement */
     char prompt[64];         /* format, see prompt.h; "": the default */
+
+    struct place place; /* of the running input; after an error, of the statement that has failed */
+    enum sql_implied implied; /* the transaction that the running script implies */
 };
 
 struct session_requests {

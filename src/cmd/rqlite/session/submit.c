@@ -6,15 +6,40 @@
 #include "reason.h"
 
 #include <rq/shell_text/statement.h>
-#include <rq/sql.h>
+#include <rq/sql/script.h>
+#include <rq/util/lines.h>
 
 #include <errno.h>
+
+void submit_implied_end(struct session *s)
+{
+    if (s->input.implied != SQL_IMPLIED_OPEN)
+        return;
+    s->input.implied = SQL_IMPLIED_NONE;
+    query_run(s, slice_str("COMMIT"));
+}
+
+/* Begins or commits the implied transaction. It cannot return rows, so a query ends it too. */
+static void implied_follow(struct session *s, struct slice statement)
+{
+    if (s->input.implied == SQL_IMPLIED_NONE)
+        return;
+    if (statement_returns_rows(statement)) {
+        submit_implied_end(s);
+        s->input.implied = SQL_IMPLIED_NONE;
+        return;
+    }
+    const char *control = sql_implied_follow(&s->input.implied, statement);
+    if (control)
+        query_run(s, slice_str(control));
+}
 
 /* Runs the statements of one input up to the first that fails. */
 static void run_statements(struct session *s, struct slice sql)
 {
     const unsigned failures = s->failures;
     const bool typed = s->input.typed, once = s->once && !s->exporting;
+    const uint8_t *counted = sql.data;
     struct slice statement;
 
     if (sql_classify(sql) == SQL_CLASS_EMPTY)
@@ -22,6 +47,12 @@ static void run_statements(struct session *s, struct slice sql)
     while (!s->leaving && statement_next(&sql, &statement)) {
         /* Several statements on a line are a script. */
         s->input.typed = s->input.typed && sql_classify(sql) == SQL_CLASS_EMPTY;
+        if (s->failures == failures) {
+            s->input.place.line +=
+                lines_count(slice_of(counted, (size_t)(statement.data - counted)));
+            counted = statement.data;
+            implied_follow(s, statement);
+        }
         if (s->failures == failures)
             query_run(s, statement);
         else

@@ -8,6 +8,8 @@
 void submit_sql(struct session *s, struct slice sql);
 /* Appends a file to sql, up to the limit of that buffer. Returns false after printing a message. */
 bool submit_load(struct session *s, const char *path, struct buf *sql);
+/* Commits the transaction that the script has implied (rq/sql/script.h), if that is open. */
+void submit_implied_end(struct session *s);
 
 enum { SUBMIT_FILE_BYTES_MAX = 1 << 24 };
 
