@@ -4,12 +4,15 @@
 #include "fuzz_int.h"
 
 #include <rq/shell_text/highlight.h>
+#include <rq/shell_text/migration_file.h>
 #include <rq/shell_text/options.h>
 #include <rq/shell_text/params.h>
 #include <rq/shell_text/plan.h>
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/statement.h>
+#include <rq/sql/script.h>
 #include <rq/util/assert.h>
+#include <rq/util/lines.h>
 
 /* The shell passes all that it writes to a terminal through print_escaped. */
 static void check_escaped(const struct buf *out)
@@ -137,6 +140,24 @@ static void check_typed(struct slice input)
     arena_fini(&arena);
 }
 
+/* Errors name lines, so the changes to a migration or a dump must not add any before its end. */
+static void check_migration(struct slice input)
+{
+    struct migration_name name = migration_name_parse(input);
+    struct buf sql;
+
+    ASSERT(migration_version_compare(name.version, name.version) == 0);
+    buf_init(&sql, SIZE_MAX / 8);
+    struct err_text why;
+    if (migration_text_read(input, &sql, &name.tool, &why) == 0)
+        ASSERT(lines_count(buf_slice(&sql)) <= lines_count(input));
+    buf_reset(&sql, 1 << 16);
+    (void)sql_comment_hides_line(input);
+    if (sql_implied_insert(input, &sql))
+        ASSERT(lines_count(buf_slice(&sql)) <= lines_count(input) + 1);
+    buf_fini(&sql);
+}
+
 static void check_address(struct slice input)
 {
     static char storage[OPTIONS_URL_MAX];
@@ -161,6 +182,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     check_reply(slice_of(data, size));
     check_typed(slice_of(data, size));
+    check_migration(slice_of(data, size));
     check_colors(slice_of(data, size));
     check_params(slice_of(data, size));
     check_address(slice_of(data, size));
