@@ -43,7 +43,8 @@ export function refusal(list) {
 async function load(list, signal) {
   const answer = parse(await text('POST', '/db/load', { body: list.map((each) => `${each.text};\n`).join(''), type: 'text/plain', signal }));
   const error = answer.error ?? answer.results.find((each) => each.error)?.error;
-  if (error) throw new ApiError(200, `${error}\nThe script has stopped. A transaction that was open is rolled back; statements before it are kept.`);
+  // The node's line is that of the joined statements, not of the editor.
+  if (error) throw new ApiError(200, `${error.replace(/^line \d+: /, '')}\nThe script has stopped. A transaction that was open is rolled back; statements before it are kept.`);
   return { whole: true, results: [{ message: 'The script has run to its end. Its PRAGMA settings have ended with it; results of its statements are not shown.' }] };
 }
 
