@@ -246,6 +246,27 @@ static void check_bytes(struct sim *s)
     }
 }
 
+/* ---- C21 ------------------------------------------------------------------------------------- */
+
+/* One node is enough, because S2 has compared their files. */
+static void check_imports(struct sim *s)
+{
+    for (int round = 0; round < COPY_ROUNDS && !s->result->violated; round++) {
+        struct sim_server *v = sim_leader(s);
+        int status = 0;
+        char *file =
+            v ? sim_single_request(s, v, "GET", "/db/backup", "", 20 * ENV_S_NS, &status) : NULL;
+        const bool is_taken = file && status == 200;
+        if (is_taken)
+            sim_import_client_check(s, slice_of(file, sim_single_request_len(s)));
+        free(file);
+        if (is_taken)
+            return;
+        (void)sim_go(s, AGAIN_S * ENV_S_NS, NULL);
+    }
+    sim_violate(s, SIM_L1, "the leader serves no backup with the imported tables");
+}
+
 /* ---- C2–C7, C9, C10 -------------------------------------------------------------------------- */
 
 /* Parses the pairs in {"values":[[1,5],[2,7],…]}. The caller frees the result. */
@@ -390,6 +411,8 @@ void sim_final_check_final(struct sim *s)
         return;
     world_net(s->world)->cut = SIM_SPLIT_WHOLE; /* fewer events for the large responses */
     check_bytes(s);
+    if (s->files.importer)
+        check_imports(s);
     sim_tenants_check_final(s);
     free(check_equal(s, "SELECT+*+FROM+ledger+ORDER+BY+n"));
     free(check_equal(s, "SELECT+*+FROM+kv+ORDER+BY+k"));

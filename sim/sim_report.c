@@ -272,6 +272,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_C12:
     case SIM_C16:
     case SIM_C17:
+    case SIM_C21:
     case SIM_A1:
     case SIM_L5:
     case SIM_D1:

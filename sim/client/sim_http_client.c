@@ -328,7 +328,8 @@ static struct sim_asked asked_of(const struct sim_http_client *t, struct slice r
 
     return (struct sim_asked){
         .at_ns = world_now_ns(t->sim->world),
-        .has_stream = is_libsql || text_contains(requests, "/db/transaction"),
+        .has_stream = is_libsql || text_contains(requests, "/db/transaction") ||
+                      text_contains(requests, "/db/import"),
         .is_queued = text_contains(requests, "?queue") || text_contains(requests, "&queue"),
         .has_key = text_contains(requests, "Idempotency-Key"),
         .has_freshness = text_contains(requests, "freshness="),

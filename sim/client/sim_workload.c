@@ -162,7 +162,7 @@ int64_t sim_clients_value(struct sim *s)
 void sim_clients_check_wait(struct sim *s, uint64_t sent_ns)
 {
     uint64_t waited_ms = (world_now_ns(s->world) - sent_ns) / ENV_MS_NS;
-    uint64_t holders = s->plan.transaction_client_count + s->plan.generates_sql +
+    uint64_t holders = s->plan.transaction_client_count + s->plan.generates_sql + s->plan.imports +
                        s->plan.mount_count + s->plan.application_count;
     uint64_t limit_ms = 2 * holders * s->plan.holder_ms + WAIT_SLACK_MS +
                         WAIT_SYNCS * s->plan.disk.sync_ns / ENV_MS_NS +

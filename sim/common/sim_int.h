@@ -30,6 +30,7 @@
  *      sim_workload.c                HTTP clients: operations and histories (sim_workload_int.h)
  *      sim_load_client.c             a client that loads databases
  *      sim_backup_client.c           a client that makes backups, and oracle S6
+ *      sim_import_client.c           a client that imports files into tables, oracle C21
  *      sim_schema_client.c           a client with generated SQL and a model, oracle C16
  *      sim_operator_client.c         a client for the other endpoints and invalid requests, C17
  *      sim_change_client.c           a client that follows /db/changes
@@ -291,8 +292,9 @@ struct sim {
     struct sim_upgrade upgrade;
     struct clients_shared *shared;
     struct sim_file_clients {
-        struct sim_load_client *loader;  /* NULL: none */
-        struct sim_backup_client *saver; /* NULL: none */
+        struct sim_load_client *loader;     /* NULL: none */
+        struct sim_backup_client *saver;    /* NULL: none */
+        struct sim_import_client *importer; /* NULL: none */
     } files;
     struct sim_page_client *page_client;         /* NULL: none */
     struct sim_schema_client *schema_client;     /* NULL: none */
@@ -458,6 +460,12 @@ bool sim_loader_is_busy(const struct sim *s);
 /* sim_backup_client.c */
 void sim_saver_create(struct sim *s);
 void sim_saver_destroy(struct sim *s);
+
+/* sim_import_client.c */
+void sim_import_client_create(struct sim *s);
+void sim_import_client_destroy(struct sim *s);
+/* Compares a database file with the responses, after the clients have stopped. */
+void sim_import_client_check(struct sim *s, struct slice database);
 
 /* sim_page_client.c */
 void sim_page_client_create(struct sim *s);

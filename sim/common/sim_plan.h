@@ -157,7 +157,11 @@ struct sim_plan {
     /* Of all nodes; 0: not small (sim_limits.c). */
     struct limits limits;
     uint32_t connection_max, transaction_max, queue_capacity, queue_batch_size, stream_idle_ms;
-    bool generates_sql, operates; /* sim_schema_client.c, sim_operator_client.c */
+    struct {                /* further clients */
+        bool generates_sql; /* sim_schema_client.c */
+        bool operates;      /* sim_operator_client.c */
+        bool imports;       /* sim_import_client.c */
+    };
     bool unusual_http; /* clients also send chunks, read slowly, and close their side early */
     enum sim_storage_case_kind storage_case;
     bool half_partitioned; /* after the faults one node stays half partitioned; the others must
