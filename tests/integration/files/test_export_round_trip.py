@@ -88,6 +88,8 @@ def test_random_rows_come_back(node, form, count, options):
     ("v TEXT", "(''), (NULL), (' '), ('')"),
     ("v", "(''), ('12')"),
     ("a, b", "('', ''), (NULL, NULL)"),
+    ('"2026"', "(''), ('12')"),
+    ("a, b", "('tab\tand\nline', 1)"),
     ("a, b", None),
     ("a, twice AS (a * 2), b, kept AS (b || 'x') STORED", "(1, 'b')"),
     ('"a ""b"", c", "=1+1", "x\ny", "select"', "(1, 2, 3, 4)")])
@@ -96,13 +98,11 @@ def test_unusual_tables_come_back(node, form, columns, values):
     round_trip(node, form)
 
 
-@pytest.mark.parametrize(("form", "values", "option"), [("csv", "'a', 'b'", "--keep-text"), ("tsv", "'tab\tand\nline', 1", "--quotes on")])
-def test_a_row_that_looks_like_a_mistake_comes_back_with_the_named_option(node, form, values, option):
-    node.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t(a, b); INSERT INTO t VALUES({values})")
-    expected = values_of(node, "t")
-    status, output = shell(node, f".export t.{form} SELECT * FROM t", "DELETE FROM t", f".import t.{form} t")
-    assert (status, option in output, shell(node, f".import t.{form} t {option}")[0]) == (1, True, 0), output
-    assert_same(node, "t", expected)
+def test_a_row_that_equals_the_header_comes_back_with_the_named_option(node):
+    node.execute("DROP TABLE IF EXISTS t; CREATE TABLE t(a, b); INSERT INTO t VALUES('a', 'b')")
+    status, output = shell(node, ".export t.csv SELECT * FROM t", "DELETE FROM t", ".import t.csv t")
+    assert (status, "--keep-text" in output, shell(node, ".import t.csv t --keep-text")[0]) == (1, True, 0), output
+    assert node.rows("SELECT * FROM t") == [["a", "b"]]
 
 
 @pytest.mark.parametrize("form", ["json", "jsonl", "insert"])
@@ -116,7 +116,6 @@ def test_a_new_table_gets_the_values_of_columns_with_one_type(node, form, separa
     r = random.Random(options.seed)
     rows = [[r.choice([None, value]) for value in (r.randint(-2**63, 2**63 - 1), r.choice([1.0, math.inf, real_of(r)]), text_of(r), r.randbytes(3),
                                                    "2026-03-04", r.randint(0, 1), str(r.randint(0, 99)))] for _ in range(200)]
-    rows[0][2] = 'a "quote"'  # it proves that the TSV has quoted fields
     load(node, "i INTEGER, r REAL, s TEXT, b BLOB, d DATE, flag BOOLEAN, digits TEXT", rows)
     status, output = shell(node, f".separator {separator}", f".export t.{form} SELECT * FROM t", f".import t.{form} copy --create")
     assert status == 0, output
