@@ -63,6 +63,20 @@ def site(shared_site):
     assert [each for each in shared_site.page.log() if "Failed to load resource" not in each] == []
 
 
+def test_the_node_says_what_a_user_may_do(cluster):
+    def allowed(actions):
+        return {name for name, is_allowed in actions.items() if is_allowed}
+
+    node = cluster.start(flags=cluster.credentials("users.json", *USERS))
+    assert node.request("GET", "/console/access/", user="root:wrong").status == 401
+    assert allowed(node.request("GET", "/console/access/").json()["default"]) == set()
+    assert node.request("GET", "/console/access/", user="o'brien; x:tiger").json()["default_database"] == "acme"
+    answer = node.request("GET", "/console/access/acme,other,test-2", user="ci:tiger").json()
+    assert allowed(answer["cluster"]) == {"create", "restoreDropped"}
+    assert [allowed(each) for each in answer["named"]] == [{"query"}, set(), set(answer["default"])]
+
+
+@pytest.mark.slow
 def test_a_user_signs_in_although_everyone_has_ui_and_leaves_nothing(site):
     page = site.page
     page.click("=Sign in…")
@@ -82,6 +96,7 @@ def test_a_user_signs_in_although_everyone_has_ui_and_leaves_nothing(site):
     until(lambda: not site.node.request("GET", "/db/running", user="root:tiger").json().get("transactions"), "the end of the transaction")
 
 
+@pytest.mark.slow
 def test_a_changed_password_asks_for_the_new_one(site):
     site.sign_in("reader")
     pathlib.Path(site.file).write_text(json.dumps([{**each, "password": "lion"} if each["username"] == "reader" else each for each in USERS]))
@@ -97,6 +112,7 @@ def test_a_changed_password_asks_for_the_new_one(site):
     assert "rqlite run" not in site.page.text(".connect")
 
 
+@pytest.mark.slow
 def test_buttons_and_lines_follow_the_permissions(site):
     page = site.page
     site.sign_in("o'brien; x")

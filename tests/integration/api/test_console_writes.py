@@ -65,7 +65,7 @@ class Desk:
 
     def previewed(self):
         """The preview moves the buttons."""
-        self.page.wait("dialog .import .import :is(table, .error)")
+        self.page.wait("dialog [aria-busy=false] :is(table, .error)")
 
     def choose_backup(self, path):
         self.page.click("=Restore…")
@@ -100,6 +100,7 @@ def backup_file(path, size=0):
 # ---- once ----
 
 
+@pytest.mark.slow
 def test_sql_takes_effect_once_if_its_response_is_lost(desk):
     page, link, spend = desk.page, desk.link, "UPDATE t SET n = n - 10 WHERE n"
     desk.table("n", "100")
@@ -126,6 +127,7 @@ def test_sql_takes_effect_once_if_its_response_is_lost(desk):
     assert desk.rows() == [[50]]
 
 
+@pytest.mark.slow
 def test_a_double_click_and_a_held_key_run_once(desk):
     desk.table("n", "100")
     desk.page.click("=SQL")
@@ -142,6 +144,7 @@ def test_a_double_click_and_a_held_key_run_once(desk):
     desk.run("SELECT 'left: ' || n FROM t", "left: 80")
 
 
+@pytest.mark.slow
 def test_a_form_writes_once_if_its_response_is_lost(desk):
     page = desk.page
     desk.table("n")
@@ -178,6 +181,7 @@ def test_an_import_writes_once_if_its_response_is_lost(desk, tmp_path):
     assert desk.rows() == [[1], [2], [3]]
 
 
+@pytest.mark.slow
 def test_a_restore_is_not_repeated_and_names_its_target(desk, tmp_path):
     desk.table("n")
     (script := tmp_path / "rows.sql").write_text("INSERT INTO t VALUES(1);")
@@ -192,6 +196,7 @@ def test_a_restore_is_not_repeated_and_names_its_target(desk, tmp_path):
         desk.page.click("=Cancel")
 
 
+@pytest.mark.slow
 def test_a_lost_response_is_not_reported_as_a_refusal(desk):
     """A repetition would find that the new name exists, or that the old one does not."""
     page = desk.page
@@ -251,6 +256,7 @@ def test_a_ticket_is_valid_once_and_only_at_its_node(desk):
 # ---- cancel ----
 
 
+@pytest.mark.slow
 def test_cancel_stops_a_restore_or_says_that_it_is_too_late(desk, tmp_path):
     page, link, path = desk.page, desk.link, backup_file(tmp_path / "large.db", 4 << 20)
     desk.table("n", "1")
@@ -299,6 +305,7 @@ def test_cancel_stops_an_import(desk, tmp_path):
     assert desk.rows() == [[2]]
 
 
+@pytest.mark.slow
 def test_cancel_in_the_other_dialogs(desk):
     page = desk.page
     desk.table("n")
@@ -345,6 +352,7 @@ def test_a_frozen_node_fails_requests_but_a_slow_response_does_not(desk):
 # ---- import ----
 
 
+@pytest.mark.slow
 def test_an_import_has_the_rules_and_options_of_the_node(desk, tmp_path):
     page = desk.page
     desk.table("name TEXT, amount REAL")
@@ -359,12 +367,13 @@ def test_an_import_has_the_rules_and_options_of_the_node(desk, tmp_path):
     assert desk.rows() == [["Müller, Hans", 1.5], ["x'00ff'", None]]
     desk.choose_import(tmp_path / "pets.json.gz", gzip.compress(b'[{"name": "Rex", "age": 3}]'))
     page.type("dialog input[list]", "pets")
-    page.wait_text("dialog pre", "CREATE TABLE")
+    page.wait_text("dialog pre", 'CREATE TABLE "pets"')
     page.click("=Import")
     page.wait_text(".object h1", "pets")
     assert desk.node.rows("SELECT * FROM pets", "strong") == [["Rex", 3]]
 
 
+@pytest.mark.slow
 def test_a_failed_import_leaves_no_rows_and_batches_are_continued(desk, tmp_path):
     page = desk.page
     desk.table("n CHECK (n > 0)")
@@ -396,6 +405,7 @@ def test_save_keeps_what_was_not_touched(desk):
     assert desk.rows("a, b, quote(c), hex(d), length(e)") == [["x\r\ny\r", "p\r\nq!", "1.0", "E9", 20000]]
 
 
+@pytest.mark.slow
 def test_forms_enter_null_empty_text_defaults_and_blobs(desk, tmp_path):
     page, quoted = desk.page, "quote(a), quote(b), quote(c), quote(d), quote(e)"
     (path := tmp_path / "bytes").write_bytes(b"\x00\x01")
@@ -440,6 +450,7 @@ def test_a_row_that_has_taken_the_key_is_neither_deleted_nor_changed(desk):
     assert desk.rows() == [[1, "newer", "mine"]]
 
 
+@pytest.mark.slow
 def test_delete_finds_rows_with_any_values(desk):
     dice = random.Random(1)
     desk.table("r REAL, other, date DATE")

@@ -158,6 +158,7 @@ const withdraw = (ticket) => requestAtIssuer('DELETE', `/console/tickets/${ticke
 export async function requestOnce(method, path, { job, stop = () => false, signal, ...options } = {}) {
   job?.step();
   const ticket = await newTicket();
+  const reachable = whileReachable();
   const upload = new AbortController();
   let withdrawal;
   job?.step(async () => {
@@ -173,6 +174,10 @@ export async function requestOnce(method, path, { job, stop = () => false, signa
     return response;
   } catch (error) {
     if (await withdrawal) job.signal.throwIfAborted();
+    if (error.inDoubt && !reachable.aborted && await withdraw(ticket)) {
+      // A browser refuses to send a file that was saved again after it was chosen, and reports that as a failure of the network.
+      throw new ApiError(0, `The request could not be sent, so it has changed nothing.${options.body instanceof Blob ? ' If the file was saved again, choose it again.' : ''}`);
+    }
     throw error;
   }
 }

@@ -6,7 +6,7 @@ import { monitor, onMonitor, refresh, showSilence } from './monitor.mjs';
 import { watchNode } from './reach.mjs';
 import { onSchema, readSchema, schema } from './schema.mjs';
 import { transactionBar } from './transaction.mjs';
-import { authorize, signIn, signOut } from './user.mjs';
+import { authorize, keep, recall, signIn, signOut } from './user.mjs';
 import { ClusterView } from './view_cluster.mjs';
 import { ConnectView } from './view_connect.mjs';
 import { DataView } from './view_data.mjs';
@@ -106,11 +106,11 @@ async function enforceForeignKeys() {
 // views that change rows, and the browser remembers for each database that it was dismissed.
 function foreignKeysWarning() {
   const key = `rqlite-unenforced-${database ?? ''}`;
-  const update = () => { warning.hidden = !schema.ignoresLinks || localStorage.getItem(key) !== null || !main.querySelector(':scope > :is(.data, .sql)'); };
+  const update = () => { warning.hidden = !schema.ignoresLinks || recall(key, false) || !main.querySelector(':scope > :is(.data, .sql)'); };
   const warning = h('aside', { class: 'unenforced', 'aria-label': 'Foreign keys', hidden: true },
     h('p', {}, 'Foreign keys are not enforced in this database, so ON DELETE actions do not run.'),
     session.may.execute && h('button', { onclick: enforceForeignKeys }, 'Enforce them…'),
-    h('button', { onclick: () => { localStorage.setItem(key, '1'); update(); } }, 'Dismiss'));
+    h('button', { onclick: () => { keep(key, true); update(); } }, 'Dismiss'));
   onSchema(update);
   new MutationObserver(update).observe(main, { childList: true });
   return warning;

@@ -95,8 +95,9 @@ export async function saveAll(folder, job) {
 async function send(method, path, body, job) {
   const options = body instanceof Blob ? { body, type: 'application/octet-stream' } : { body: JSON.stringify(body), type: 'application/json' };
   const answer = JSON.parse(await text(method, path, { ...options, job }));
-  const error = answer.error ?? answer.results?.find((each) => each.error)?.error;
-  if (error) throw new Error(error);
+  const ofStatement = answer.results?.find((each) => each.error)?.error;
+  if (answer.error) throw new Error(answer.error);
+  if (ofStatement) throw new Error(`${ofStatement}\nThe SQL has stopped there. What it has committed before that statement is kept.`);
 }
 
 export const load = (name, file, job) => send('POST', `/databases/${name}/db/load`, file, job);

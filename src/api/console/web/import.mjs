@@ -91,7 +91,7 @@ function previewParts({ columns = [], sample = [], rows, create }) {
 
 class ImportForm {
   #previewing = new AbortController();
-  #doubt = null; // {parameters, key} of an attempt whose outcome is unknown
+  #doubt = null; // {input, key} of an attempt whose outcome is unknown
 
   constructor(table) {
     this.file = h('input', { type: 'file', accept: '.csv,.tsv,.txt,.json,.jsonl,.ndjson,.gz', 'aria-label': 'File', autofocus: true, onchange: () => this.#fileChosen() });
@@ -107,7 +107,7 @@ class ImportForm {
     },
       h('label', {}, 'CSV, TSV or JSON, also compressed with gzip', this.file), h('label', {}, 'Into table', this.target),
       h('datalist', { id: 'import-tables' }, schema.names.map((each) => h('option', { value: each }))),
-      h('label', { class: 'check' }, this.create, ' Create the table ', h('code', { class: 'muted' }, '--create')), this.options, this.place);
+      h('label', { class: 'check' }, this.create, ' Create the table ', h('code', { class: 'muted' }, '--create')), this.place, this.options);
     this.changed = ''; // the table that has got rows, or may have
     this.rows = 0; // that the last attempt has imported
   }
@@ -137,19 +137,23 @@ class ImportForm {
     return error;
   }
 
+  #show(...parts) {
+    this.place.replaceChildren(...parts);
+    this.place.ariaBusy = 'false';
+  }
+
   async #preview() {
     const [file] = this.file.files;
-    const show = (...parts) => this.place.replaceChildren(...parts);
     this.endPreview();
     const { signal } = this.#previewing = new AbortController();
-    if (!file || !this.target.value) return show();
-    if (file.size > PREVIEW_BYTES_MAX) return show(h('p', { class: 'muted' }, 'The file is too large for a preview. It is checked before anything is written.'));
-    show(h('p', { class: 'muted' }, 'Checking the file…'));
+    if (!file || !this.target.value) return this.#show();
+    if (file.size > PREVIEW_BYTES_MAX) return this.#show(h('p', { class: 'muted' }, 'The file is too large for a preview. It is checked before anything is written.'));
+    this.place.ariaBusy = 'true'; // the last preview stays, so that the options do not move
     await new Promise((resolve) => { setTimeout(resolve, 200); }); // for the next letter
     const result = await request('POST', `/db/import?${this.#parameters}&dry_run`, { body: file, type: TYPE, signal })
       .then((response) => resultOf(response, null, signal)).catch((error) => ({ error: error.message }));
     if (signal.aborted) return undefined;
-    return result.error ? show(h('p', { class: 'error', role: 'alert' }, this.#explained(result.error))) : show(...previewParts(result));
+    return result.error ? this.#show(h('p', { class: 'error', role: 'alert' }, this.#explained(result.error))) : this.#show(...previewParts(result));
   }
 
   endPreview() { this.#previewing.abort(); }
@@ -159,22 +163,22 @@ class ImportForm {
     const [file] = this.file.files;
     if (!file || !this.target.value) return 'Choose a file and a table.';
     refuseInTransaction();
-    // A browser cannot send a file that was saved again since it was chosen, and reports that as a failure of the network.
-    if (!await file.slice(0, 1).arrayBuffer().catch(() => null)) return 'The file has changed since you chose it. Choose it again.';
     this.endPreview();
-    this.place.replaceChildren();
+    this.#show();
     const parameters = this.#parameters;
-    if (this.#doubt?.parameters !== parameters) this.#doubt = null;
+    const input = [parameters, file.size, file.lastModified].join();
+    if (this.#doubt?.input !== input) this.#doubt = null;
     const key = this.#doubt?.key ?? newKey();
     const attempt = () => send(file, parameters, key, job).catch((error) => {
-      if (error.inDoubt) this.#doubt = { parameters, key };
+      if (error.inDoubt) this.#doubt = { input, key };
       throw error;
     });
     const result = await repeated(attempt).catch((error) => {
       if (!this.#doubt) throw error;
       return { error: error.name === 'AbortError' ? 'The connection broke' : error.message };
     });
-    if (result.in_doubt) this.#doubt = { parameters, key };
+    if (result.in_doubt) this.#doubt = { input, key };
+    else if (result.code === 'INVALID') this.#doubt = null; // an earlier attempt cannot have come further in this file
     this.rows = result.imported - Number(this.after.value);
     if (!result.error || this.#doubt || this.rows > 0) this.changed = this.#existing ?? this.target.value;
     return result.error ? this.#problemOf(result, job) : '';
