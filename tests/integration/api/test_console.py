@@ -114,7 +114,7 @@ class Stage:
     def catch_downloads(self):
         """The text of the next download is stored in window.saved."""
         self.browser.run("URL.createObjectURL = (blob) => { blob.text().then((text) => { window.saved = text; }); return 'blob:none'; };"
-                         "HTMLAnchorElement.prototype.click = function () { window.link = this.href; }")
+                         "HTMLAnchorElement.prototype.click = () => {}")
 
     def cells(self):
         return self.browser.run("""return [...document.querySelectorAll('.grid tbody tr')].map((row) =>
@@ -459,6 +459,9 @@ def test_edit(stage):
     page.type("dialog .row:nth-child(2) textarea", "slower")
     page.click("=Save")
     page.wait_text("dialog .error", "another client")
+    page.click("=Cancel")
+    page.until(lambda: stage.cells()[12][1] == "faster", "the row as it is now")
+    page.keys("Enter")
     page.click("=Delete row")
     page.wait_text("dialog pre", "DELETE FROM customers WHERE id = 13")
     page.click("=Delete it")
@@ -496,17 +499,17 @@ def csv_import(stage, content, table, columns):
         page.click("=Import…")
         page.fill("dialog input[type=file]", file.name)
         page.type("dialog input[list]", table)
-        page.wait_text("dialog pre", f"CREATE TABLE {table} ({columns})")
+        page.wait_text("dialog pre", f'CREATE TABLE "{table}" ({columns})')
         page.click("=Import")
-    page.wait_text(".object h1", table)
+        page.wait_text(".object h1", table)
 
 
 @pytest.mark.slow
 def test_import(stage):
     """A CSV file becomes a new table."""
     page = stage.browser
-    csv_import(stage, "code;name;score\r\n007;\"Bond; James\";1.5\r\n008;;2\r\n", "agents", "code TEXT, name TEXT, score REAL")
-    assert stage.leader.rows("SELECT * FROM agents", "strong") == [["007", "Bond; James", 1.5], ["008", None, 2]], "the rows"
+    csv_import(stage, "code;name;score\r\n007;\"Bond; James\";1.5\r\n008;;2\r\n", "agents", '"code" TEXT, "name" TEXT, "score" REAL')
+    assert stage.leader.rows("SELECT * FROM agents", "strong") == [["007", "Bond; James", 1.5], ["008", "", 2]], "the rows"
     stage.leader.execute("UPDATE agents SET name = printf('%.*c', 50000, 'x') WHERE code = '008'")
     stage.open("data/agents?code=%3D008", ready=".grid td[data-column]")
     page.run("document.querySelector('.grid table').focus()")
@@ -522,7 +525,7 @@ def test_import(stage):
 
 def test_import_of_short_rows(stage):
     """Less than 8 MB can be more statements than the server accepts in one request."""
-    csv_import(stage, "a\n" + "1\n" * 100001, "ones", "a INTEGER")
+    csv_import(stage, "a\n" + "1\n" * 100001, "ones", '"a" INTEGER')
     assert stage.leader.rows("SELECT count(*) FROM ones", "strong") == [[100001]]
     stage.leader.execute("DROP TABLE ones")
 
@@ -716,7 +719,7 @@ def test_permissions(stage):
         page.wait("=Sign out")
         views = page.run("return [...document.querySelectorAll('header nav a')].map((e) => e.innerText)")
         assert views == ["Data", "SQL", "Connect"], f"offered to a reader: {views}"
-        assert "CSV" not in page.text("main"), "import is offered to a reader"
+        assert "Import" not in page.text("main"), "import is offered to a reader"
         stage.sql_view("BEGIN; SELECT 'in a ' || 'transaction'")
         assert "in a transaction" in page.text(".results"), page.text(".results")
         stage.sql("COMMIT")
@@ -776,11 +779,10 @@ def test_backup(stage):
     """A backup is downloaded and restored; a restore that fails shows its error."""
     page = stage.browser
     stage.open("cluster", ready=".members td")
-    stage.catch_downloads()
+    page.run("URL.createObjectURL = (blob) => { window.saved = blob; return 'blob:none'; }; HTMLAnchorElement.prototype.click = () => {};")
     page.click("=Download backup…")
     page.click("=Download")
-    link = page.until(lambda: page.run("return window.link && new URL(window.link).pathname"), "a download")
-    backup = stage.leader.request("GET", link).body
+    backup = bytes(page.until(lambda: page.run("return window.saved?.arrayBuffer().then((all) => [...new Uint8Array(all)])"), "a download"))
     stage.leader.execute("DELETE FROM order_items")
     for content, place, text in ((backup, "#toast", "was restored"), (b"INSERT INTO nowhere VALUES(1);", "dialog .error", "no such table")):
         with tempfile.NamedTemporaryFile() as file:
