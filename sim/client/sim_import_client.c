@@ -36,6 +36,7 @@ struct sim_import_client {
         bool has_key;
         bool was_canceled; /* a DELETE may also arrive during a later attempt */
         uint32_t after, attempts;
+        uint32_t continuations; /* each has a new key, which hides no wrong `after` */
     } job;
 
     struct canceler {
@@ -77,7 +78,8 @@ static void file_begin(struct sim_import_client *c)
 static void key_put(struct sim_import_client *c, struct sim_text *header)
 {
     if (c->job.has_key)
-        sim_text_add(header, "Idempotency-Key: file-%u\r\n", file_of(c)->number);
+        sim_text_add(header, "Idempotency-Key: file-%u-%u\r\n", file_of(c)->number,
+                     c->job.continuations);
 }
 
 static void table_build(struct sim_import_client *c)
@@ -168,7 +170,7 @@ static void next(struct sim_actor *a)
         a->timeout_ns = delay_draw(c); /* then it closes the connection */
     else if (c->job.has_key && chance(c, 20))
         env_timer_arm(&c->canceler.delay, delay_draw(c));
-    if (may_disconnect(a->sim) && chance(c, 25))
+    if (may_disconnect(a->sim) && chance(c, 50))
         world_after(a->sim->world, delay_draw(c), leader_disconnect, c);
     sim_actor_send(a, NULL);
 }
@@ -238,10 +240,11 @@ static void cause_check(struct sim_import_client *c, const struct report *r,
 
     if (sim_import_file_is_refused_by(file_of(c), r->error.text))
         return;
-    const bool has_met_own_rows =
-        strstr(r->error.text, "UNIQUE") || strstr(r->error.text, "already exists");
-    if (sim_skipped(s, SIM_SKIP_KEY_EXPIRED, has_met_own_rows && sim_clocks_may_expire_keys(s)))
+    if (strstr(r->error.text, "UNIQUE") || strstr(r->error.text, "already exists")) {
+        if (!sim_skipped(s, SIM_SKIP_KEY_EXPIRED, sim_clocks_may_expire_keys(s)))
+            sim_violate(s, SIM_C21, "an import fails because of its own rows: %.200s", a->body);
         return;
+    }
     last.failure = (struct wire_failure){r->failure.rc, r->in_doubt ? WIRE_OUTCOME_UNKNOWN
                                                                     : WIRE_OUTCOME_ROLLED_BACK};
     if (r->failure.rc == ERR_INVALID) /* a statement has failed */
@@ -276,10 +279,12 @@ static bool attempt_plan(struct sim_import_client *c, bool has_met_bad_row)
     const bool can_repeat = c->job.has_key && !c->actor.sim->plan.limits.keys_count;
     const bool can_continue = f->least == f->most && f->least < f->rows;
 
-    if (++c->job.attempts == ATTEMPTS_MAX)
+    /* A later success would hide rows that this attempt has wrongly left. */
+    if (++c->job.attempts == ATTEMPTS_MAX || chance(c, 15))
         return false;
     if (can_continue && (!can_repeat || chance(c, 60))) {
         c->job.after = f->least;
+        c->job.continuations++;
         if (has_met_bad_row) /* the user corrects the file */
             f->bad_row = 0;
         return true;
