@@ -9,25 +9,31 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { BUSY_MS = 5000, STEP_PAGES = 4096 };
 enum { FORMAT_VERSIONS_OFFSET = 18 }; /* https://sqlite.org/fileformat2.html, section 1.3.3 */
 
-/* SQLite looks for these files beside the target of a symbolic link. */
-static bool has_companion(const char *path, const char *ending)
+/* Returns -1 if the file is missing. SQLite looks for it beside the target of a symbolic link. */
+static off_t companion_bytes(const char *path, const char *ending)
 {
     char resolved[PATH_MAX], companion[PATH_MAX + 16];
+    struct stat facts;
 
     if (!realpath(path, resolved))
-        return false;
+        return -1;
     (void)snprintf(companion, sizeof(companion), "%s%s", resolved, ending);
-    return access(companion, F_OK) == 0;
+    return stat(companion, &facts) == 0 ? facts.st_size : -1;
 }
 
 bool committed_needs_copy(const char *path)
 {
-    return has_companion(path, "-wal") || has_companion(path, "-journal");
+    const off_t wal_bytes = companion_bytes(path, "-wal");
+    /* A program that has the database open could change the main file during the upload. */
+    const bool may_be_open = wal_bytes >= 0 && companion_bytes(path, "-shm") >= 0;
+
+    return may_be_open || wal_bytes > 0 || companion_bytes(path, "-journal") > 0;
 }
 
 /* Returns SQLite's result code. */
