@@ -307,12 +307,12 @@ def test_each_view_notices_a_frozen_node(console):
         console.node.pause()
         began = time.monotonic()
         try:
-            page.until(lambda: "does not answer" in page.text("body") and page.find(".pill.bad"), "a warning")
+            page.until(lambda: "does not answer" in page.text("body > .error:not([hidden])") and page.find(".pill.bad"), "a warning")
             assert in_time(time.monotonic() - began, 5)
             assert "up to date" not in page.text(".summary") + page.text(".members")
         finally:
             console.node.resume()
-        page.until(lambda: not page.find(".pill.bad") and "does not answer" not in page.text("body"), "the end of the warning")
+        page.until(lambda: not page.find(".pill.bad, body > .error"), "the end of the warning")
 
 
 @pytest.mark.slow
@@ -327,8 +327,7 @@ def test_a_node_that_returns_keeps_its_past(shared_console, cluster):
     wait_for_samples()
     console.open("cluster", "svg.chart")
     restarted.kill()
-    restarted.start()
-    wait_leader(nodes)
+    restarted.start().wait_ready()
     wait_for_samples()
     page.until(lambda: page.text(".events").count(f"Node {restarted.name} has started") == 2, "both starts")
     page.until(lambda: sorted(page.run("return [...document.querySelector('svg.chart').querySelectorAll('path')].map((e) => e.getAttribute('d').split('M').length - 1)"))
