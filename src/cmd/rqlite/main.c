@@ -314,7 +314,7 @@ int main(int argc, char **argv)
         return usage_failure(&o, "", why.text);
     session_init(&s);
     s.version = RQ_RELEASE;
-    s.raw = o.raw;
+    s.raw.all = o.raw;
     s.on_screen = isatty(STDOUT_FILENO) && terminal_is_usable();
     s.style.mode = s.on_screen ? PRINT_TABLE : PRINT_COLUMN;
     int status = 1;

@@ -117,7 +117,7 @@ static bool rows_write(struct session *s, const struct target *t, const struct e
 
     s->out = t->file;
     s->out_name = mem_must_strdup(e->path);
-    s->out_is_raw = e->is_raw;
+    s->raw.out = e->is_raw;
     s->style.mode = e->mode;
     s->style.table = e->table ? e->table : s->style.table;
     s->style.layout = (struct print_layout){0};
@@ -127,7 +127,7 @@ static bool rows_write(struct session *s, const struct target *t, const struct e
     s->out = before.out;
     mem_free(s->out_name);
     s->out_name = before.out_name;
-    s->out_is_raw = before.out_is_raw;
+    s->raw.out = before.raw.out;
     s->style = before.style;
     return s->failures == before.failures;
 }
@@ -165,7 +165,7 @@ void command_export(struct session *s, const struct statement_words *w)
     struct err_text why;
     struct target t;
 
-    e.is_raw = e.is_raw || s->raw;
+    e.is_raw = e.is_raw || s->raw.all;
     if (query_count(e.sql) == 0)
         session_error(s, "please specify a file and a query: .export FILE [MODE] SELECT …");
     else if (refusal_of(s, &e))

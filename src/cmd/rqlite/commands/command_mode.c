@@ -55,8 +55,9 @@ void command_mode(struct session *s, const struct statement_words *w)
         session_error(s, "invalid mode '%s'. Use 'column', 'csv', 'json', or 'line'", w->all);
         return;
     }
-    if (table && strlen(table) >= sizeof(s->table)) {
-        session_error(s, "the name of the table is longer than %zu bytes", sizeof(s->table) - 1);
+    if (table && strlen(table) >= sizeof(s->texts.table)) {
+        session_error(s, "the name of the table is longer than %zu bytes",
+                      sizeof(s->texts.table) - 1);
         return;
     }
     if (!layout_parse(s, w->words + (table ? 2 : 1), &layout))
@@ -65,8 +66,8 @@ void command_mode(struct session *s, const struct statement_words *w)
     s->style.layout = layout;
     s->style.mode = mode;
     if (table) {
-        (void)strcpy(s->table, table);
-        s->style.table = s->table;
+        (void)strcpy(s->texts.table, table);
+        s->style.table = s->texts.table;
     }
 }
 

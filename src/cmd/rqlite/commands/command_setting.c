@@ -57,10 +57,10 @@ void command_prompt(struct session *s, const struct statement_words *w)
 
 void command_separator(struct session *s, const struct statement_words *w)
 {
-    text_setting(s, w, s->separator, sizeof(s->separator));
-    if (strcmp(s->separator, "\\t") == 0)
-        (void)strcpy(s->separator, "\t");
-    s->style.separator = s->separator[0] ? s->separator : NULL;
+    text_setting(s, w, s->texts.separator, sizeof(s->texts.separator));
+    if (strcmp(s->texts.separator, "\\t") == 0)
+        (void)strcpy(s->texts.separator, "\t");
+    s->style.separator = s->texts.separator[0] ? s->texts.separator : NULL;
 }
 
 /* ---- the target of results ------------------------------------------------------------------- */
@@ -88,7 +88,7 @@ bool command_output_choose(struct session *s, const struct statement_words *w, b
     }
     if (!session_output(s, paths == 1 ? path : w->all, appends))
         return false;
-    s->out_is_raw = is_raw;
+    s->raw.out = is_raw;
     return true;
 }
 
@@ -124,7 +124,7 @@ void command_show(struct session *s, const struct statement_words *w)
         notice_print(stdout, "  nullvalue: %s\n", s->null_text);
     notice_print(stdout, "  output: %s\n", s->out_name);
     if (s->style.separator)
-        notice_print(stdout, "  separator: %s\n", s->separator);
+        notice_print(stdout, "  separator: %s\n", s->texts.separator);
     (void)printf("  timer: %s\n", on_off(s->timer));
     if (s->input.echo)
         (void)puts("  echo: on");

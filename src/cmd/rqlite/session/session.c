@@ -31,7 +31,7 @@ void session_init(struct session *s)
     buf_init(&s->transaction.batch.json, SIZE_MAX / 4);
     buf_init(&s->transaction.batch.kinds, SIZE_MAX / 4);
     buf_init(&s->transaction.batch.text, SIZE_MAX / 4);
-    buf_init(&s->generated, SIZE_MAX / 4);
+    buf_init(&s->texts.generated, SIZE_MAX / 4);
     buf_init(&s->last, SIZE_MAX / 4);
     buf_init(&s->text, SIZE_MAX / 4);
     params_init(&s->params);
@@ -47,7 +47,7 @@ void session_fini(struct session *s)
     buf_fini(&s->transaction.batch.json);
     buf_fini(&s->transaction.batch.kinds);
     buf_fini(&s->transaction.batch.text);
-    buf_fini(&s->generated);
+    buf_fini(&s->texts.generated);
     buf_fini(&s->last);
     buf_fini(&s->text);
     mem_free(s->storage);
@@ -151,10 +151,10 @@ bool session_put_rows(struct session *s, const struct json_value *result)
     if (s->omits_empty && !json_first(json_member(result, "values")))
         return true;
     style.blob_array = s->blobarray;
-    style.generated = buf_slice(&s->generated);
+    style.generated = buf_slice(&s->texts.generated);
     style.escape = isatty(fileno(s->out));
-    style.guards =
-        !s->raw && !s->out_is_raw && fstat(fileno(s->out), &target) == 0 && S_ISREG(target.st_mode);
+    style.guards = !s->raw.all && !s->raw.out && fstat(fileno(s->out), &target) == 0 &&
+                   S_ISREG(target.st_mode);
     if (s->on_screen && s->out == stdout)
         style.screen_columns = terminal_columns();
     return print_result(&s->text, result, &style);
@@ -210,7 +210,7 @@ bool session_output(struct session *s, const char *path, bool append)
     mem_free(s->out_name);
     s->out = target;
     s->out_name = mem_must_strdup(standard ? "stdout" : path);
-    s->out_is_raw = false;
+    s->raw.out = false;
     return true;
 }
 

@@ -129,6 +129,16 @@ struct session_requests {
     struct session_counters counters;
 };
 
+struct session_style_texts { /* struct print_style borrows them */
+    char separator[16], table[128];
+    struct buf generated; /* see stored_generated_update */
+};
+
+struct session_raw { /* --raw: files of CSV and TSV get no guards */
+    bool all;        /* on the command line */
+    bool out;        /* of the command that has chosen the file `out` */
+};
+
 struct session {
     struct client *client;
     struct connect_storage *storage; /* of client after .connect, otherwise NULL; owned */
@@ -147,8 +157,8 @@ struct session {
     bool timer, writetime; /* show the time of queries; of writes */
     char level[16];        /* read consistency */
     struct print_style style;
-    char null_text[64], separator[16], table[128]; /* style borrows them */
-    struct buf generated;                          /* see print_style and stored_generated_update */
+    char null_text[64]; /* style borrows it */
+    struct session_style_texts texts;
 
     struct params params; /* .param */
     bool explain;         /* show the plan of each statement */
@@ -157,11 +167,10 @@ struct session {
     struct session_requests requests;
 
     /* targets */
-    struct buf text;  /* output that is being composed */
-    FILE *out;        /* results; stdout or the file of .output */
-    char *out_name;   /* "stdout" or the path; owned */
-    bool raw;         /* --raw on the command line: no file gets guards */
-    bool out_is_raw;  /* --raw of the command that has chosen `out` */
+    struct buf text; /* output that is being composed */
+    FILE *out;       /* results; stdout or the file of .output */
+    char *out_name;  /* "stdout" or the path; owned */
+    struct session_raw raw;
     FILE *errors;     /* stdout, as rqlite; stderr with --batch */
     FILE *log;        /* the file of .log; owned; NULL: none */
     bool color;       /* errors is a terminal that may show colours */

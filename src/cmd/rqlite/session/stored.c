@@ -48,7 +48,7 @@ void stored_generated_update(struct session *s)
     char path[64];
 
     buf_init(&body, 1 << 16);
-    buf_reset(&s->generated, 1 << 16);
+    buf_reset(&s->texts.generated, 1 << 16);
     if (!s->style.table)
         return;
     (void)snprintf(path, sizeof(path), "db/query?level=%s", s->level);
@@ -58,7 +58,7 @@ void stored_generated_update(struct session *s)
     const struct client_request r = {.method = "POST", .path = path, .body = buf_slice(&body)};
     for (const struct json_value *row = first_row_fetch(s, &r); row && row->child;
          row = row->next) {
-        (void)buf_append_slice(&s->generated, row->child->text);
-        (void)buf_append_byte(&s->generated, '\0');
+        (void)buf_append_slice(&s->texts.generated, row->child->text);
+        (void)buf_append_byte(&s->texts.generated, '\0');
     }
 }

@@ -13,7 +13,7 @@
 const struct client_reply *stored_send(struct session *s, const struct client_request *r);
 /* Returns true if the current node ignores exact_values. It prints nothing. */
 bool stored_is_ignored(struct session *s);
-/* Sets s->generated to the generated columns in the table of the mode insert. They take no values.
+/* Sets s->texts.generated to the generated columns in the table of the mode insert. They take no values.
  * It prints nothing. */
 void stored_generated_update(struct session *s);
 

@@ -1,8 +1,6 @@
-/* print_json.c — modes json and jsonl: objects in the order of the columns, numbers as sent. */
-#include "print_int.h"
-
+/* print_json.c — writes strings and values as JSON, for results and for requests. */
+#include <rq/shell_text/print.h>
 #include <rq/shell_text/width.h>
-#include <rq/util/base64.h>
 
 /* Returns the length of the start of the text that needs no escape. */
 static size_t plain_len(struct slice text)
@@ -65,54 +63,4 @@ void print_json_value(struct buf *out, const struct json_value *v)
         print_json_value(out, item);
     }
     (void)buf_append_byte(out, v->kind == JSON_VALUE_ARRAY ? ']' : '}');
-}
-
-/* An import reads these objects (docs/reference/import.md). */
-static void put_base64(struct buf *out, const char *key, struct slice bytes)
-{
-    (void)buf_printf(out, "{\"%s\":\"", key);
-    (void)base64_append(out, bytes);
-    (void)buf_append_str(out, "\"}");
-}
-
-static void put_cell(struct buf *out, const struct json_value *v, const struct print_style *style)
-{
-    struct print_cell c;
-
-    print_cell_init(&c, v, out);
-    if (c.kind == PRINT_CELL_BLOB && style->blob_array)
-        print_blob_array(out, c.bytes, ",");
-    else if (c.kind == PRINT_CELL_BLOB)
-        put_base64(out, "$blob", c.bytes);
-    else if (v->kind == JSON_VALUE_OBJECT)
-        put_base64(out, "$text", c.bytes);
-    else
-        print_json_value(out, v);
-    print_cell_fini(&c);
-}
-
-void print_objects(struct buf *out, struct print_parts p, const struct print_style *style)
-{
-    const struct json_value *first = json_first(p.columns) ? json_first(p.rows) : NULL;
-    const bool lines = style->mode == PRINT_JSONL;
-
-    if (!lines)
-        (void)buf_append_str(out, first ? "[\n" : "[]\n");
-    for (const struct json_value *row = first; row; row = row->next) {
-        const struct json_value *name = p.columns->child;
-        (void)buf_append_str(out, lines ? "{" : "  {");
-        for (const struct json_value *v = row->child; v; v = v->next, name = name->next) {
-            (void)buf_append_str(out, lines ? "" : "\n    ");
-            print_json_string(out, name->text);
-            (void)buf_append_str(out, lines ? ":" : ": ");
-            put_cell(out, v, style);
-            (void)buf_append_str(out, v->next ? "," : "");
-        }
-        if (lines)
-            (void)buf_append_str(out, "}\n");
-        else if (row->next)
-            (void)buf_append_str(out, "\n  },\n");
-        else
-            (void)buf_append_str(out, "\n  }\n]\n");
-    }
 }
