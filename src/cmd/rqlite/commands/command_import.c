@@ -9,6 +9,7 @@
 #include <rq/http.h>
 #include <rq/util/clamp.h>
 #include <rq/util/text.h>
+#include <rq/util/word.h>
 
 #include <sys/stat.h>
 
@@ -187,12 +188,15 @@ static void success_print(const struct import *m, const struct json_value *resul
 static void remains_print(const struct import *m, bool is_in_doubt)
 {
     const unsigned long long imported = m->imported;
+    [[gnu::cleanup(buf_fini)]] struct buf key;
 
+    buf_init(&key, SIZE_MAX / 4);
+    word_put(&key, slice_str(m->key));
     if (is_in_doubt)
         (void)printf(
             "%llu rows are imported, and further ones may be: to continue without doubling "
             "any, repeat the command with --after %llu --key %s\n",
-            imported, imported, m->key);
+            imported, imported, text_terminate(&key));
     else if (m->imported > 0)
         (void)printf("%llu rows are imported: to continue, repeat the command with --after %llu\n",
                      imported, imported);
