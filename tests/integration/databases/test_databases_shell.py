@@ -125,7 +125,8 @@ def test_apply_is_atomic_and_reports_failures(cluster, setting):
     rows(node, "t2", "CREATE TABLE u(n)")
     file.write_text(setting + "BEGIN; DELETE FROM p; COMMIT; CREATE TABLE u(n); CREATE TRIGGER g AFTER INSERT ON u BEGIN SELECT 1; END -- last")
     apply = f'.apply "{file}" t*'
-    assert shell(node, apply, status=1) == f"ERR! t2: line 1: table u already exists\n{file}: 2 applied, 0 had it already, 1 failed; the same command continues\n"
+    assert shell(node, apply, status=1) == ("ERR! t2: line 1: table u already exists\n"
+                                            f"{file}: 2 applied, 0 had it already, 1 failed; the same command continues\n")
     assert rows(node, "t2", "SELECT * FROM p") == rows(node, "other", "SELECT * FROM p") == [[1]]
     rows(node, "t2", "DROP TABLE u")
     assert "1 applied, 2 had it already, 0 failed\n" in shell(node, ".timeout 1m", apply)
