@@ -125,7 +125,8 @@ def test_buttons_and_lines_follow_the_permissions(site):
     assert "rqlite -u 'o'\\''brien; x' " in page.text(".connect")
     page.click("=Sign out")
     site.sign_in("ci")
-    assert site.buttons() == ["New database…", "Restore a dropped one…", *(f"{verb} test-1" for verb in ("Drop", "Rename", "Fork", "Settings", "Back up", "Restore"))]
+    verbs = "Drop", "Rename", "Fork", "Settings", "Back up", "Restore"
+    assert site.buttons() == ["New database…", "Restore a dropped one…", *(f"{verb} test-1" for verb in verbs)]
     page.click("=Sign out")
     site.sign_in("keeper")
     assert site.buttons() == ["New database…", "Drop acme", "Rename acme", "Drop test-1", "Rename test-1"]

@@ -454,9 +454,11 @@ def test_a_row_that_has_taken_the_key_is_neither_deleted_nor_changed(desk):
 def test_delete_finds_rows_with_any_values(desk):
     dice = random.Random(1)
     desk.table("r REAL, other, date DATE")
-    others = ["printf('%.*c', 20000, 'ä')", "randomblob(20000)", "'a' || char(0, 13) || 'b'", "CAST(x'e9' AS TEXT)", "9e999", "9223372036854775807", "NULL", "x''"]
-    desk.node.request("POST", "/db/execute", [[f"INSERT INTO t VALUES(?, {others[i % len(others)]}, '2026-01-02')", dice.random() * 10.0 ** dice.randrange(-300, 300)]
-                                             for i in range(500)]).result()
+    others = ["printf('%.*c', 20000, 'ä')", "randomblob(20000)", "'a' || char(0, 13) || 'b'", "CAST(x'e9' AS TEXT)",
+              "9e999", "9223372036854775807", "NULL", "x''"]
+    reals = [dice.random() * 10.0 ** dice.randrange(-300, 300) for _ in range(500)]
+    inserts = [[f"INSERT INTO t VALUES(?, {others[i % len(others)]}, '2026-01-02')", real] for i, real in enumerate(reals)]
+    desk.node.request("POST", "/db/execute", inserts).result()
     desk.open("data/t", ".grid td[data-column]")
     desk.page.run("document.querySelector('.grid table').focus()")
     desk.page.keys("Control", "Shift", "End")
