@@ -231,6 +231,11 @@ static const char *contradiction_of(struct sim_import_client *c, const struct re
     return NULL;
 }
 
+static bool disk_has_failed(const struct sim *s)
+{
+    return sim_was_injected(s, SIM_FAMILY_READ_EIO) || sim_was_injected(s, SIM_FAMILY_WRITE_EIO);
+}
+
 /* Oracle C15 for the last transaction of the import. Earlier ones make any outcome `unknown`. */
 static void cause_check(struct sim_import_client *c, const struct report *r,
                         const struct sim_answer *a)
@@ -245,6 +250,9 @@ static void cause_check(struct sim_import_client *c, const struct report *r,
             sim_violate(s, SIM_C21, "an import fails because of its own rows: %.200s", a->body);
         return;
     }
+    /* Unlike an error of the log, one of the stored file does not stop the node. */
+    if (sim_skipped(s, SIM_SKIP_ERROR_FAULT, r->failure.rc == ERR_IO && disk_has_failed(s)))
+        return;
     last.failure = (struct wire_failure){r->failure.rc, r->in_doubt ? WIRE_OUTCOME_UNKNOWN
                                                                     : WIRE_OUTCOME_ROLLED_BACK};
     if (r->failure.rc == ERR_INVALID) /* a statement has failed */
