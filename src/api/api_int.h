@@ -459,9 +459,11 @@ struct api {
         struct api_activity *activity; /* api_activity.c */
         struct api_samples *samples;   /* api_samples.c */
     } recent;
-    struct list imports;         /* api_import.c */
-    struct api_streams *streams; /* api_stream.c */
-    uint32_t transaction_count;  /* until api_transaction_end, also failed ones */
+    struct {                         /* each of these can have a transaction */
+        struct list imports;         /* api_import.c */
+        struct api_streams *streams; /* api_stream.c */
+    };
+    uint32_t transaction_count; /* until api_transaction_end, also failed ones */
     struct api_transaction_config transactions;
     /* Nanoseconds from request to response, for requests that src/node handled. */
     struct {

@@ -64,7 +64,8 @@ static struct number plain_parse(struct slice text)
         const bool fits = text_number(slice_of(text.data + is_negative, whole),
                                       (uint64_t)INT64_MAX + is_negative, &magnitude);
         n.form = fits ? NUMBER_INTEGER : NUMBER_LONG_INTEGER;
-        n.integer = fits ? (int64_t)(is_negative ? 0 - magnitude : magnitude) : 0;
+        if (fits)
+            n.integer = (int64_t)(is_negative ? 0 - magnitude : magnitude);
         return n;
     }
     if (at < text.len && text.data[at] == '.') {
