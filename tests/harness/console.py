@@ -56,7 +56,8 @@ class Console:
         return base64.b64decode(self.page.until(lambda: self.page.run(READ_SAVED), "a file", 120).rpartition(",")[2])
 
     def press_in_grid(self, key, control=False):
-        self.page.run("document.querySelector('.grid table').dispatchEvent(new KeyboardEvent('keydown', {key: arguments[0], ctrlKey: arguments[1]}))", key, control)
+        self.page.run("document.querySelector('.grid table').dispatchEvent(new KeyboardEvent('keydown', {key: arguments[0], ctrlKey: arguments[1]}))",
+                      key, control)
 
     def copy(self):
         """Returns the text that Ctrl+C puts on the clipboard."""

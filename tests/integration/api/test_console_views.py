@@ -16,9 +16,9 @@ pytestmark = pytest.mark.needs("chromium", "chromedriver")
 
 VIEWS = ("data", "sql", "statements", "history", "databases", "cluster", "connect")
 TYPES = ("INTEGER", "REAL", "NUMERIC", "TEXT", "VARCHAR(9)", "BLOB", "", "BOOLEAN", "DATE", "DATETIME", "TIMESTAMP", "JSON", "POINT")
-TEXTS = ("", " ", "NULL", "null", "007", "1", "1.0", "1e3", "-1e-3", "+1.", ".5", "-", "+49 (30) 1-2", "-5", " 5", "1,50", "true", "x'00ff'", "X''", "x'0'", "\\.",
+TEXTS = ("", " ", "NULL", "null", "007", "1", "1.0", "1e3", "-1e-3", "+1.", ".5", "-", "+49 (30) 1-2", "-5", " 5", "1,50", "true", "x'00ff'", "X''", "x'0'",
          "=1+1", " =A1", "\t@x", "-1+A1", "+a", "\u2035", "\u2035=1", "'", "2026-03-04", "2026-03-04 05:06:07.890", "2026-031", "4.3.2026", "n/a", "#",
-         '{"$blob":"AP8="}', "[1]", "sep=;", "\ufeffa", "\u00a0", "12345678901234567890")
+         '{"$blob":"AP8="}', "[1]", "\\.", "sep=;", "\ufeffa", "\u00a0", "12345678901234567890")
 LETTERS = "ab1 \"',;|\t\r\n\\=-.\0\x1b\vü€😀\u2028"
 NUMBERS = (0, 1, -1, 1772582400, 2**53 + 1, 2**63 - 1, -2**63, 0.0, -0.0, 1.0, 0.1, 1e15, 1e20, 1e21, 1e-7, 5e-324, 1.7976931348623157e308)
 
@@ -211,7 +211,8 @@ def test_typing_continues_while_rows_arrive(console):
     page = console.page
     console.node.execute("CREATE TABLE words(a TEXT, b TEXT); INSERT INTO words VALUES('x', 'hello'), ('x', 'help'), ('y', 'hello')")
     console.open("data/words")
-    page.run("const send = fetch; const held = new Promise((resolve) => { window.release = resolve; }); window.fetch = (...all) => held.then(() => send(...all))")
+    page.run("const send = fetch; const held = new Promise((resolve) => { window.release = resolve; });"
+             "window.fetch = (...all) => held.then(() => send(...all))")
     page.type("input[aria-label='Filter a']", "x")
     page.keys("Tab")
     page.type_more("he")
@@ -226,7 +227,8 @@ def test_typing_continues_while_rows_arrive(console):
 @pytest.mark.slow
 def test_back_keeps_filters_order_and_page_and_an_empty_page_is_left(console):
     page = console.page
-    console.node.execute(f"CREATE TABLE paged(id INTEGER PRIMARY KEY, [.page] TEXT); CREATE TABLE other AS SELECT 1; INSERT INTO paged {numbered(600, 'i, i > 99')}")
+    console.node.execute(f"CREATE TABLE paged(id INTEGER PRIMARY KEY, [.page] TEXT); CREATE TABLE other AS SELECT 1;"
+                         f"INSERT INTO paged {numbered(600, 'i, i > 99')}")
     console.open("data/paged")
     console.filter(".page", "=1")
     page.wait_text(".object .bar", "of 501")
@@ -258,7 +260,8 @@ def test_structure_and_all_views_fit_a_phone(console):
             page.size(width, 800)
             assert page.run("return [...document.querySelector('.structure').children].filter((e) => e.scrollHeight > e.clientHeight + 2).length") == 0
             assert page.run("return [...document.querySelectorAll('header a, header button')].filter((e) => { const box = e.getBoundingClientRect();"
-                            "return e.checkVisibility() && !e.contains(document.elementFromPoint(box.right - 3, box.top + box.height / 2)); }).map((e) => e.innerText)") == []
+                            "return e.checkVisibility() && !e.contains(document.elementFromPoint(box.right - 3, box.top + box.height / 2)); })"
+                            ".map((e) => e.innerText)") == []
     finally:
         page.size(1280, 800)
 
@@ -330,6 +333,6 @@ def test_a_node_that_returns_keeps_its_past(shared_console, cluster):
     restarted.start().wait_ready()
     wait_for_samples()
     page.until(lambda: page.text(".events").count(f"Node {restarted.name} has started") == 2, "both starts")
-    page.until(lambda: sorted(page.run("return [...document.querySelector('svg.chart').querySelectorAll('path')].map((e) => e.getAttribute('d').split('M').length - 1)"))
-               == [1, 1, 2], "a line with a gap")
+    paths = "return [...document.querySelector('svg.chart').querySelectorAll('path')].map((e) => e.getAttribute('d'))"
+    page.until(lambda: sorted(path.count("M") for path in page.run(paths)) == [1, 1, 2], "a line with a gap")
     page.go("about:blank")
