@@ -84,6 +84,11 @@ static struct slice extension_of(struct slice name)
 static bool begins_as_json(struct slice text)
 {
     text = slice_trim(text);
+    /* A comment or the fence of a code block must give an error of JSON, and not a table of lines. */
+    while (slice_begins_with(text, "//") || slice_begins_with(text, "```")) {
+        (void)text_cut(&text, '\n');
+        text = slice_trim(text);
+    }
     const char *followers = slice_begins_with(text, "[") ? "{[]" : "\"}";
 
     if (!text_take(&text, "[") && !text_take(&text, "{"))

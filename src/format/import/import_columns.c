@@ -133,8 +133,9 @@ enum form {
     FORM_GUARDED_TEXT = 1 << 5,
     FORM_FORMATTED = 1 << 6,   /* such as 1,50 */
     FORM_PLACEHOLDER = 1 << 7, /* such as n/a */
+    FORM_WORD = 1 << 8,        /* the only one, such as a unit, a total or the true header */
     FORM_NUMBER = FORM_INTEGER | FORM_LARGE_INTEGER | FORM_REAL,
-    FORM_DOUBTFUL = FORM_FORMATTED | FORM_PLACEHOLDER,
+    FORM_DOUBTFUL = FORM_FORMATTED | FORM_PLACEHOLDER | FORM_WORD,
 };
 
 static unsigned form_of_integer(int64_t integer)
@@ -167,7 +168,7 @@ static unsigned form_of_field(const struct import_options *o, struct csv_field f
     const bool is_placeholder = text_is_one_of(
         slice_trim(field.text),
         "- NA N/A NaN None nil null \\N #N/A #DIV/0! #VALUE! #REF! #NUM! #NAME? #NULL!");
-    return is_placeholder ? FORM_PLACEHOLDER : FORM_TEXT;
+    return is_placeholder ? FORM_PLACEHOLDER : FORM_WORD;
 }
 
 void column_survey_field(struct column *c, const struct import_options *o, struct csv_field field,
@@ -177,7 +178,10 @@ void column_survey_field(struct column *c, const struct import_options *o, struc
     if (((c->forms | c->quoted_forms) & FORM_TEXT) && !blob_is_literal(field.text) &&
         !slice_begins_with(field.text, CSV_GUARD))
         return;
-    const unsigned form = form_of_field(o, field);
+    unsigned form = form_of_field(o, field);
+    if (form == FORM_WORD && c->word_count++ > 0)
+        form = FORM_TEXT;
+    c->number_count += (form & (FORM_NUMBER | FORM_FORMATTED)) != 0;
     *(field.is_quoted ? &c->quoted_forms : &c->forms) |= form;
     const enum value_fault fault =
         form == FORM_FORMATTED ? VALUE_FORMATTED_NUMBER : VALUE_NO_NUMBER;
@@ -216,8 +220,8 @@ int column_type_choose(struct column *c, const struct value_rules *rules, const 
 
     if (rules->quotes_mean_text && (c->quoted_forms & FORM_NUMBER))
         forms = c->forms | (c->quoted_forms & ~(unsigned)FORM_NUMBER) | FORM_TEXT;
-    const bool may_be_numbers = !(forms & ~(unsigned)(FORM_NUMBER | FORM_DOUBTFUL)) &&
-                                (forms & (FORM_NUMBER | FORM_FORMATTED));
+    const bool may_be_numbers =
+        !(forms & ~(unsigned)(FORM_NUMBER | FORM_DOUBTFUL)) && c->number_count > c->word_count;
     if (may_be_numbers && (forms & FORM_DOUBTFUL) && !rules->options->keeps_text)
         return err_set(why, ERR_INVALID, "line %llu, column %s: \"%s\" %s",
                        (unsigned long long)c->doubt.line, import_shown(c->name, name),

@@ -21,6 +21,7 @@ struct column {
 
     /* Private: what the check has seen in a new column. */
     unsigned forms, quoted_forms;
+    uint64_t number_count, word_count;
     struct column_doubt { /* the first field that keeps it from being one of numbers */
         uint64_t line;
         enum value_fault fault;

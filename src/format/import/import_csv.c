@@ -82,7 +82,7 @@ static enum csv_result quoted_take(struct csv_reader *r, struct slice input, boo
         return CSV_TEXT_AFTER_QUOTE;
     *out = (struct csv_field){slice_of(input.data + *at + 1, close - *at - 1), true};
     *at = end;
-    const uint64_t line_ends = import_line_ends(out->text);
+    const uint64_t line_ends = lines_count(out->text);
     r->line_ends += line_ends;
     return r->quoting == CSV_QUOTING_PROVEN ? result : quoting_learn(r, out->text, line_ends > 0);
 }

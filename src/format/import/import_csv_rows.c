@@ -67,7 +67,8 @@ static int title_skip(struct import *m, struct err_text *why)
     const struct import_text *t = &m->pass.text;
 
     while (m->pass.next_line < m->csv.layout.first_line) {
-        const size_t len = layout_line_len(buf_slice(&t->window));
+        struct slice rest = buf_slice(&t->window);
+        const size_t len = lines_take(&rest).len;
         if (len == 0 && t->has_ended)
             break;
         const int rc = len < buf_len(&t->window) || t->has_ended

@@ -55,7 +55,7 @@ static int object_take(struct import *m, struct err_text *why)
         const struct slice window = buf_slice(&t->window);
         const size_t found = object_len(window), len = found ? found : window.len;
         if (found || t->has_ended)
-            return import_record_take(m, len, import_line_ends(slice_of(window.data, len)), why);
+            return import_record_take(m, len, lines_count(slice_of(window.data, len)), why);
         const int rc = import_window_grow(m, ": each row must be an object of its own", why);
         if (rc)
             return rc;
@@ -101,7 +101,7 @@ static int end_check(struct import *m, struct err_text *why)
 static int next(struct import *m, bool *is_row, struct err_text *why)
 {
     const struct import_text *t = &m->pass.text;
-    const struct slice window = buf_slice(&t->window);
+    struct slice window = buf_slice(&t->window);
     char shown[SHOWN_BYTES];
 
     *is_row = false;
@@ -116,11 +116,10 @@ static int next(struct import *m, bool *is_row, struct err_text *why)
     const int place = place_after(m->json.place, c);
     if (place < 0) {
         m->pass.line = m->pass.next_line;
-        return import_fail(
-            m, why,
-            "\"%s\" does not fit here: the file must be one array of objects, or "
-            "have an object in each line. Use --csv if it is not JSON",
-            import_shown(slice_trim(slice_of(window.data, layout_line_len(window))), shown));
+        return import_fail(m, why,
+                           "\"%s\" does not fit here: the file must be one array of objects, or "
+                           "have an object in each line. Use --csv if it is not JSON",
+                           import_shown(slice_trim(lines_take(&window)), shown));
     }
     m->json.place = (enum import_json_place)place;
     *is_row = c == '{';
@@ -133,7 +132,7 @@ static int syntax_fail(struct import *m, const struct json_reader *r, struct err
 {
     if (r->failed == ERR_NOMEM)
         return ERR_NOMEM;
-    m->pass.line += import_line_ends(slice_of(r->input.data, r->at < r->input.len ? r->at : 0));
+    m->pass.line += lines_count(slice_of(r->input.data, r->at < r->input.len ? r->at : 0));
     return import_fail(m, why, "this is no valid JSON object%s",
                        r->failed == ERR_INVALID ? ": an escape is only half of a character" : "");
 }

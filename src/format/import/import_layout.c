@@ -2,6 +2,7 @@
  * readings. The names of an existing table prove one of them. Otherwise only one may give a table. */
 #include "import_layout.h"
 
+#include <rq/util/lines.h>
 #include <rq/util/text.h>
 
 enum { SAMPLE_RECORDS = 100 };
@@ -31,21 +32,16 @@ struct sample {
     uint64_t line; /* of the first byte */
 };
 
-size_t layout_line_len(struct slice text)
-{
-    size_t len = 0;
-
-    while (len < text.len && text.data[len] != '\r' && text.data[len] != '\n')
-        len++;
-    if (len + 1 < text.len && text.data[len] == '\r' && text.data[len + 1] == '\n')
-        return len + 2;
-    return len + (len < text.len);
-}
-
 static void sample_advance(struct sample *s, size_t bytes, uint64_t line_ends)
 {
     s->text = slice_of(s->text.data + bytes, s->text.len - bytes);
     s->line += line_ends;
+}
+
+static struct slice sample_line_take(struct sample *s)
+{
+    s->line++;
+    return lines_take(&s->text);
 }
 
 static size_t names_count(const struct sample *s, const struct csv_reader *r)
@@ -140,7 +136,7 @@ static int reading_make(struct sample s, uint8_t separator, struct reading *out)
             out->disagreeing += out->field_count > 0;
             out->has_title |= out->field_count == 0;
             out->is_title_set_off &= out->field_count > 0;
-            sample_advance(&s, layout_line_len(s.text), 1);
+            (void)sample_line_take(&s);
         }
     }
     csv_fini(&r);
@@ -232,13 +228,13 @@ static int best_reading_find(const struct sample *s, struct slice separators, st
 /* Excel takes the separator from a first line such as sep=; */
 static uint8_t separator_line_take(struct sample *s)
 {
-    const size_t len = layout_line_len(s->text);
-    struct slice line = slice_of(s->text.data, len);
+    struct slice rest = s->text;
+    struct slice line = lines_take(&rest);
 
     (void)text_take(&line, "\"");
     if (!text_take(&line, "sep=") || line.len == 0 || !memchr(",;\t|:", line.data[0], 5))
         return 0;
-    sample_advance(s, len, 1);
+    (void)sample_line_take(s);
     return line.data[0];
 }
 
@@ -251,7 +247,7 @@ int layout_find(const struct import_options *o, const struct columns *columns, s
     struct reading best = {0};
 
     while (s.line < o->header_line && s.text.len > 0)
-        sample_advance(&s, layout_line_len(s.text), 1);
+        (void)sample_line_take(&s);
     const int rc =
         best_reading_find(&s, given ? slice_of(&given, 1) : slice_str(",;\t|"), &best, why);
     if (rc)

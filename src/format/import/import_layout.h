@@ -17,7 +17,4 @@ struct layout {
 int layout_find(const struct import_options *o, const struct columns *columns, struct slice sample,
                 bool is_whole, struct layout *out, struct err_text *why) MUST_USE;
 
-/* Returns the length of the first line with its end. */
-size_t layout_line_len(struct slice text);
-
 #endif

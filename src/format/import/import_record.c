@@ -38,7 +38,7 @@ int import_window_fill(struct import *m, size_t wanted, struct err_text *why)
 
     if (rc != ERR_PROTOCOL)
         return rc;
-    p->line = p->next_line + import_line_ends(buf_slice(&p->text.window));
+    p->line = p->next_line + lines_count(buf_slice(&p->text.window));
     return import_fail(m, why,
                        "the file has bytes that are invalid in its encoding: " ENCODING_TEXT);
 }

@@ -189,13 +189,3 @@ int import_text_fill(struct import_text *t, size_t wanted, struct err_text *why)
     t->has_ended = rc == 0 && t->is_read;
     return rc;
 }
-
-uint64_t import_line_ends(struct slice text)
-{
-    uint64_t count = 0;
-
-    for (size_t i = 0; i < text.len; i++)
-        count +=
-            text.data[i] == '\r' || (text.data[i] == '\n' && (i == 0 || text.data[i - 1] != '\r'));
-    return count;
-}

@@ -3,6 +3,7 @@
 #define RQ_IMPORT_TEXT_H
 
 #include <rq/import.h>
+#include <rq/util/lines.h>
 
 #include <iconv.h>
 
@@ -26,8 +27,5 @@ void import_text_fini(struct import_text *t);
 /* Reads until the window has `wanted` bytes or the file ends. The caller validates the UTF-8.
  * Returns 0; ERR_PROTOCOL: the bytes after the window are invalid in the encoding; or as import_check. */
 int import_text_fill(struct import_text *t, size_t wanted, struct err_text *why) MUST_USE;
-
-/* Returns the number of line ends in the text. CR LF is one. */
-uint64_t import_line_ends(struct slice text);
 
 #endif

@@ -69,6 +69,8 @@ REFUSED = [
     (CLEAN, {"columns": "id,first_name,amount"}, ["line 1", "--header 1"]),
     (CLEAN + '4,Al,"1,50"\n', {}, ["line 5", "amount", "1,50", "--decimal"]),
     (CLEAN + "4,Al,n/a\n", {}, ["line 5", "amount", "--null"]),
+    (CLEAN + "Total,,101.5\n", {}, ["line 5", "Total"]),
+    ("```json\n" + LINES + "```\n", {}, ["line 1", "array of objects"]),
     ("id,ID\n1,2\n", {}, ["line 1", "two columns"]),
     ("id,,amount\n1,x,2\n", {}, ["line 2", "field 2"]),
     (json.dumps(OBJECTS)[:-1], {}, ["incomplete"]),
@@ -134,6 +136,7 @@ def test_only_a_table_decides_a_doubtful_layout(cluster):
         assert f"--{next(iter(option))}" in refusal(node, None, content)
         assert imported(node, None, content, **option) == rows
         assert imported(node, definition, content) == rows
+    assert "line 2" in refusal(node, None, "Sales, March\nname,amount\nAl,1\nBo,2\n")
     names = "name\nSmith, John\nDoe, Jane\nRoe, Al\n"
     assert "--separator none" in refusal(node, None, names)
     assert imported(node, None, names, separator="none") == [["Smith, John"], ["Doe, Jane"], ["Roe, Al"]]
