@@ -211,8 +211,9 @@ def test_typing_continues_while_rows_arrive(console):
     page = console.page
     console.node.execute("CREATE TABLE words(a TEXT, b TEXT); INSERT INTO words VALUES('x', 'hello'), ('x', 'help'), ('y', 'hello')")
     console.open("data/words")
-    page.run("const send = fetch; const held = new Promise((resolve) => { window.release = resolve; });"
-             "window.fetch = (...all) => held.then(() => send(...all))")
+    page.run("""const send = window.fetch, held = [];
+      window.release = () => held.splice(0).forEach((resolve) => resolve());
+      window.fetch = async (url, options) => { if (options.body) await new Promise((resolve) => held.push(resolve)); return send(url, options); };""")
     page.type("input[aria-label='Filter a']", "x")
     page.keys("Tab")
     page.type_more("he")
@@ -221,6 +222,7 @@ def test_typing_continues_while_rows_arrive(console):
     page.type_more("lp")
     assert page.wait("input[aria-label='Filter b']").get_attribute("value") == "help"
     page.keys("Enter")
+    page.run("release()")
     console.wait_column(["help"], 1)
 
 
