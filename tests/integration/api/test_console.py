@@ -391,6 +391,7 @@ def test_statements(stage):
     """A query that another node has executed is listed with its plan."""
     page = stage.browser
     stage.open("statements", ready=".statements td")
+    assert page.find("=All databases")
     page.click("=Reset…")
     page.click("=Reset")
     page.wait_text(".statements", "No statement has run yet")

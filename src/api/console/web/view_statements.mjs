@@ -28,7 +28,7 @@ export class StatementsView {
   constructor() {
     const show = () => this.show();
     this.order = select('Order', MEASURES.map(([key, title]) => [key, `Order: ${title}`]), { onchange: show });
-    const mayAll = session.may.databases && session.may.status;
+    const mayAll = session.may.allStatements;
     this.all = h('input', { type: 'checkbox', checked: mayAll && database === null, onchange: show });
     this.rows = h('tbody');
     this.state = h('p', { class: 'muted', role: 'status' });
