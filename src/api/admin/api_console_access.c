@@ -36,6 +36,7 @@ static const struct action database_actions[] = {
     {.name = "backup", .perms = AUTH_BACKUP | AUTH_DELETED_DATA},
     {.name = "load", .perms = AUTH_LOAD},
     {.name = "statements", .perms = AUTH_RUNNING | AUTH_QUERY},
+    {.name = "allStatements", .perms = AUTH_STATUS | AUTH_DATABASES | AUTH_LIMITS},
     {.name = "settings", .perms = AUTH_DATABASES | AUTH_EXECUTE},
     {.name = "drop", .perms = AUTH_DATABASES, .is_only_for_named = true},
     {.name = "rename", .perms = AUTH_DATABASES, .is_only_for_named = true},
