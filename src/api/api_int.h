@@ -468,6 +468,7 @@ struct api {
     /* Nanoseconds from request to response, for requests that src/node handled. */
     struct {
         struct histogram write, read;
+        uint64_t sql_failures; /* requests with a failed statement, which those leave out */
     } latency;
 
     int64_t backup_wall_ns; /* end of the last backup through this node; 0: none */
