@@ -88,6 +88,43 @@ def test_a_load_runs_the_actions_of_foreign_keys(db, change):
     assert db.column("SELECT p FROM c") == [None]
 
 
+DEFERRED = "REFERENCES p DEFERRABLE INITIALLY DEFERRED"
+
+
+@pytest.mark.parametrize("route, start, end", [
+    (".restore", "BEGIN", "COMMIT"), ("http", "BEGIN", "; END TRANSACTION"), ("http", "SAVEPOINT a", "RELEASE 'A'"),
+    ("http", "PRAGMA defer_foreign_keys=ON", "SELECT 1")])
+def test_a_deferred_key_is_checked_at_the_commit(db, route, start, end):
+    db.execute(f"CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE old(p {DEFERRED})")
+    script = (f"{start}; CREATE TABLE new(p {DEFERRED}); INSERT INTO new VALUES(1), (1);"
+              f"INSERT INTO old VALUES(2); INSERT INTO p VALUES({{}}); {end};\n")
+    if start != "PRAGMA defer_foreign_keys=ON":
+        script = script.replace("INSERT INTO old VALUES(2);", "SAVEPOINT b; INSERT INTO old VALUES(2); RELEASE b;")
+    # The parent of the one row of `new` cancels the row of `old` in SQLite's count of violations.
+    for broken, table in (script.format(2), "new"), (script.replace("(1), (1)", "(1)").format(1), "old"):
+        succeeded, output = run(db, route, broken)
+        assert (succeeded, sorted(db.tables()), db.column("SELECT id FROM p")) == (False, ["old", "p"], []), output
+        assert f"of {table} has no parent in p" in output
+    succeeded, output = run(db, route, script.format("1), (2"))
+    assert succeeded, output
+    assert db.column("SELECT p FROM new UNION ALL SELECT p FROM old") == [1, 1, 2]
+
+
+def test_a_dump_with_the_child_first_may_fill_a_parent_that_has_a_trigger(db):
+    succeeded, output = run(db, "http", "BEGIN; CREATE TABLE c(p REFERENCES p); INSERT INTO c VALUES(1); CREATE TABLE p(id PRIMARY KEY);"
+                                        "CREATE TRIGGER g AFTER INSERT ON p BEGIN SELECT 1; END; INSERT INTO p VALUES(1); COMMIT")
+    assert succeeded, output
+    assert db.column("SELECT p FROM c") == [1]
+
+
+def test_a_first_migration_may_have_deferred_keys(db):
+    db.execute("CREATE TABLE p(id INTEGER PRIMARY KEY)")
+    pathlib.Path("1.sql").write_text(f"PRAGMA foreign_keys=ON; CREATE TABLE c(p {DEFERRED}); INSERT INTO c VALUES(1); INSERT INTO p VALUES(1);")
+    status, output = db.shell(f".apply 1.sql {db.name}")
+    assert status == 0, output
+    assert db.column("SELECT p FROM c") == [1]
+
+
 def test_a_load_checks_the_rows_of_existing_tables(db):
     db.execute("CREATE TABLE p(id PRIMARY KEY); CREATE TABLE c(p REFERENCES p)")
     assert "line 3: FOREIGN KEY" in run(db, "http", "BEGIN;\nCREATE TABLE IF NOT EXISTS c(p);\nINSERT INTO c VALUES(1);\nCOMMIT;")[1]

@@ -61,8 +61,9 @@ static bool table_is_new(struct db_dump_keys *k, struct db_steps *s, struct sql_
     return is_new;
 }
 
-/* An empty table is left out, because the index that its parent needs may not exist yet. */
-static void rows_check(const struct db_dump_keys *k, struct db_steps *s)
+/* Checks the tables after that row of sqlite_schema. An empty table is left out, because the index
+ * that its parent needs may not exist yet. */
+static void rows_check(struct db_steps *s, int schema_rowid)
 {
     static const char query[] =
         "SELECT format('FOREIGN KEY constraint failed: %%s of %%s has no parent in %%s',"
@@ -73,13 +74,36 @@ static void rows_check(const struct db_dump_keys *k, struct db_steps *s)
                                   "SELECT group_concat(format(%Q, name, name), ';')"
                                   " FROM main.sqlite_schema WHERE rowid > %d AND type = 'table'"
                                   " AND sql LIKE '%%references%%'",
-                                  query, k->old_schema_rowid);
+                                  query, schema_rowid);
 
     if (queries)
         db_steps_check(s, "%s", queries);
     if (queries && s->rc == SQLITE_ERROR)
         s->rc = SQLITE_CONSTRAINT_FOREIGNKEY;
     sqlite3_free(queries);
+}
+
+/* Returns false only for a statement that is certain not to commit. */
+static bool may_commit(const struct db_dump_keys *k, struct slice sql)
+{
+    struct sql_tokens t;
+
+    sql_tokens_init(&t, sql);
+    const struct sql_token first = sql_tokens_first(&t);
+    if (!sql_token_is(first, "RELEASE"))
+        return text_is_one_of(first.text, "COMMIT END");
+    const struct sql_control release = sql_control_parse(sql);
+    if (k->opening.kind == SQL_CONTROL_SAVEPOINT && release.kind == SQL_CONTROL_RELEASE)
+        return release.name == k->opening.name;
+    return k->opening.kind != SQL_CONTROL_BEGIN;
+}
+
+/* SQLite only counts violations, and the parent of an uncounted row lowers that count too. So it can
+ * miss an orphan in any table, or report one that does not exist. The PRAGMA resets the count. */
+static void commit_check(struct db_steps *s)
+{
+    rows_check(s, 0);
+    (void)db_steps_run(s, "PRAGMA defer_foreign_keys=OFF");
 }
 
 /* Returns true if the statement is to run without foreign keys. */
@@ -95,9 +119,11 @@ static bool adding_follow(struct db_dump_keys *k, struct db_steps *s, struct sli
         k->has_unchecked_rows = true;
         return true;
     }
-    k->phase = DB_DUMP_KEYS_CHECKED;
     if (k->has_unchecked_rows && sql_control_parse(sql).kind != SQL_CONTROL_ROLLBACK)
-        rows_check(k, s);
+        rows_check(s, k->old_schema_rowid);
+    k->phase = s->rc == SQLITE_OK ? DB_DUMP_KEYS_CHECKED : DB_DUMP_KEYS_AWAITING_PARENTS;
+    if (s->rc == SQLITE_CONSTRAINT_FOREIGNKEY && !may_commit(k, sql))
+        s->rc = SQLITE_OK;
     return false;
 }
 
@@ -109,7 +135,7 @@ int db_dump_keys_follow(struct db_dump_keys *k, struct db_authorizer *g, struct 
 
     *postpones = false;
     if (sqlite3_get_autocommit(g->conn)) {
-        *k = (struct db_dump_keys){};
+        *k = (struct db_dump_keys){.opening = sql_control_parse(sql)};
         return SQLITE_OK;
     }
     if (k->phase == DB_DUMP_KEYS_OUTSIDE) {
@@ -123,7 +149,10 @@ int db_dump_keys_follow(struct db_dump_keys *k, struct db_authorizer *g, struct 
         return SQLITE_OK;
     ASSERT(db_foreign_keys_are_on(g->conn));
     g->mode = DB_AUTHORIZER_OFF;
-    *postpones = adding_follow(k, &s, sql);
+    if (k->phase == DB_DUMP_KEYS_ADDING)
+        *postpones = adding_follow(k, &s, sql);
+    else if (may_commit(k, sql))
+        commit_check(&s);
     g->mode = mode;
     return db_steps_end(&s);
 }
