@@ -24,12 +24,15 @@ static bool gap_search(struct slice *gap, struct slice *comment)
             *comment = text_cut(gap, '\n');
             return true;
         }
+        const uint8_t *start = gap->data;
         if (!text_take(gap, "/*")) {
             byte_skip(gap);
             continue;
         }
         while (gap->len > 0 && !text_take(gap, "*/"))
             byte_skip(gap);
+        *comment = slice_of(start, (size_t)(gap->data - start));
+        return true;
     }
     return false;
 }
@@ -53,6 +56,8 @@ static bool has_hiding_comment(struct slice sql, bool is_definition)
 
     sql_comments_init(&comments, sql);
     while (sql_comments_next(&comments, &comment)) {
+        if (!slice_begins_with(comment, "--"))
+            continue;
         const bool is_ended = comment.data + comment.len < sql.data + sql.len;
         if (!(is_definition && is_ended) && text_contains(slice_trim(comment), "\r"))
             return true;

@@ -58,8 +58,8 @@ FOLDERS = {
     "dotted versions": {"1_2fa.sql": step(1), "1.9_a.sql": step(2), "1.10_a.sql": step(3), "1" + "0" * 30 + ".sql": step(4), "1_notes.md": ""},
     "dates": {"2024-9-30-a.sql": step(1), "2024-10-01-a.sql": step(2)},
     "a prefix": {"step9.sql": step(1), "Step10.sql": "-- migrate: more rows\n" + step(2)},
-    "as editors save": {"1.sql": GOOSE.format(step(1)).replace("\n", "\r"), "2.sql": "\ufeff" + DBMATE.format(step(2)).replace("\n", "\r\n"),
-                        "3.sql": f"-- a\r{step(3)} -- b\r{step(4)}", ".#3.sql": DROP, "3.sql~": DROP},
+    "as editors save": {"1.sql": GOOSE.format(step(1)).replace("\n", "\r"), "2.sql": "\ufeff" + GOOSE.format(step(2)).replace("\n", "\r\n"),
+                        "3.sql": f"-- +goose Up\r-- a\r{step(3)} -- b\r{step(4)}", ".#3.sql": DROP, "3.sql~": DROP},
 }
 
 
@@ -103,6 +103,10 @@ def test_a_repeatable_migration_runs_again_when_it_has_changed(db):
     ("1_a.sql", "2_b.sql", DROP + "\n" + DBMATE.format(""), "line 2: a statement precedes"),
     ("1_a.sql", "2_b.sql", f"{step(2)}\n-- migrate:down\n{DROP}", "line 2: the down part"),
     ("1_a.sql", "2_b.sql", f"-- Up\n{step(2)}\n-- Down\n{DROP}", "line 3: this comment seems"),
+    ("1_a.sql", "2_b.sql", f"{step(2)}\n/* Down */\n{DROP}", "line 2: this comment seems"),
+    ("1_a.up.sql", "2_seed.sql", step(2), "would not run it"),
+    ("1_a.up.sql", "2_old/migration.sql", DROP, "would not run it"),
+    ("V1__a.sql", "V2_b.sql", step(2), "would not run it"),
     ("1_a.sql", "2_b.sql", "-- +goose NO TRANSACTION\n" + GOOSE.format("VACUUM;"), "line 3: a migration is one transaction"),
     ("1_a.sql", "2_b.sql", f"{step(2)}\n\nSELECT 'a;\n", "line 3: it ends inside"),
     ("1_a.sql", "2_b.sql", f"{step(2)}\n/* a\n", "line 2: it ends inside"),
@@ -136,6 +140,30 @@ def test_a_migration_that_the_tool_has_left_half_done_stops_all(db):
     db.execute("CREATE TABLE schema_migrations(version, dirty); INSERT INTO schema_migrations VALUES(1, 1)")
     assert "version 1 has failed" in apply(db, {"1_a.up.sql": step(1), "2_b.up.sql": step(2)})[1]
     assert log(db) == []
+
+
+def test_a_failed_repeatable_migration_stops_all(db):
+    db.execute("CREATE TABLE flyway_schema_history(installed_rank, version, type, success);"
+               "INSERT INTO flyway_schema_history VALUES(1, '1', 'SQL', 1), (2, NULL, 'SQL', 0), (3, NULL, 'SQL', 1)")
+    assert "a repeatable migration has failed" in apply(db, {"V1__a.sql": step(1), "V2__b.sql": step(2), "R__c.sql": step(3)})[1]
+    assert log(db) == []
+
+
+def test_an_archived_migration_of_the_same_tool_does_not_run(db):
+    status, output = apply(db, {"1_a.sql": DBMATE.format(step(1)), "2_old/migration.sql": DBMATE.format(step(2))})
+    assert (status, log(db)) == (1, []), output
+
+
+@pytest.mark.parametrize("name, form, is_refused", [("V{}__a.sql", "{}", True), ("{}_a.up.sql", "{}", True), ("{}_a.sql", GOOSE, True),
+                                                    ("{}_a.sql", DBMATE, False), ("{}_a/migration.sql", "{}", False)])
+def test_an_earlier_version_runs_late_only_if_the_tool_allows_that(db, name, form, is_refused):
+    assert apply(db, {name.format(2): form.format(step(2))})[0] == 0
+    status, output = apply(db, {name.format(n): form.format(step(n)) for n in (1, 3)})
+    if is_refused:
+        assert (status, log(db)) == (1, [2])
+        assert f"lacks m/{name.format(1)}, but has the later {name.format(2)}" in output
+        assert [apply(db, {}, path)[0] for path in (f"m/{name.format(1)}", "m")] == [0, 0]
+    assert log(db) == [2, 1, 3]
 
 
 def test_recorded_migrations_are_neither_repeated_nor_refused(db):

@@ -13,8 +13,8 @@ struct sql_comments { /* private */
     struct slice gap; /* the rest of the white space and comments before the last token */
 };
 void sql_comments_init(struct sql_comments *c, struct slice sql);
-/* Finds the next comment that begins with "--". *comment lacks the LF that ends it. Returns false at
- * the end of the text. */
+/* Finds the next comment of either kind. One that begins with "--" lacks the LF that ends it. Returns
+ * false at the end of the text. */
 bool sql_comments_next(struct sql_comments *c, struct slice *comment);
 
 /* Returns true if a comment has further text after a CR. Editors show that text as another line, but

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 /* The query of a tool returns versions, each with "applied", "all" (up to it) or "failed". In the
- * tables of goose and Flyway, the last row of a version counts. */
+ * tables of goose and Flyway, the last row of a version counts. A repeatable one has the version "". */
 static const struct source {
     const char *table, *query;
 } sources[MIGRATION_TOOL_COUNT] = {
@@ -26,7 +26,9 @@ static const struct source {
                                " WHEN type LIKE '%BASELINE' THEN 'all' ELSE 'applied' END"
                                " FROM (SELECT *, max(installed_rank) FROM flyway_schema_history"
                                " GROUP BY version) WHERE version NOT NULL"
-                               " AND type NOT LIKE 'UNDO%' AND type NOT IN ('DELETE', 'SCHEMA')"},
+                               " AND type NOT LIKE 'UNDO%' AND type NOT IN ('DELETE', 'SCHEMA')"
+                               " UNION ALL SELECT '', 'failed' FROM flyway_schema_history"
+                               " WHERE version IS NULL AND NOT success"},
 };
 
 struct row {
@@ -126,9 +128,11 @@ static int tool_states_set(const struct migration_list *list, enum migration_too
     for (const struct row *row = rows->at; row < rows->at + rows->count; row++) {
         if (slice_equal_str(row->value, "failed"))
             return err_set(why, ERR_SQL,
-                           "%s says that version %.*s has failed, so it may be half done: repair "
+                           "%s says that %s%.*s has failed, so it may be half done: repair "
                            "the database and that table first",
-                           sources[tool].table, (int)row->key.len, (const char *)row->key.data);
+                           sources[tool].table,
+                           row->key.len ? "version " : "a repeatable migration", (int)row->key.len,
+                           (const char *)row->key.data);
         if (slice_equal_str(row->value, "all"))
             all = row;
     }
@@ -153,6 +157,29 @@ static bool lacks_migration_of(const struct migration_list *list, enum migration
     return false;
 }
 
+/* goose, golang-migrate and Flyway run no version below one that the database has. dbmate and Prisma
+ * do, so that branches can be merged. */
+static int gaps_check(const struct migration_list *list, const enum migration_state *states,
+                      struct err_text *why)
+{
+    const struct migration *later = NULL;
+
+    for (size_t i = list->count; i-- > 0;) {
+        const struct migration *m = list->at[i];
+        if (m->kind.tool == MIGRATION_TOOL_NONE || m->kind.tool == MIGRATION_TOOL_DBMATE ||
+            m->kind.version.len == 0 || m->kind.role == MIGRATION_ROLE_UNDO)
+            continue;
+        if (states[i] == MIGRATION_STATE_APPLIED)
+            later = m;
+        else if (later && states[i] == MIGRATION_STATE_MISSING && !m->refusal.text[0])
+            return err_set(why, ERR_SQL,
+                           "it lacks %s, but has the later %s: apply that file alone if it may run "
+                           "out of order, or renumber it if no database has it",
+                           m->file, later->name);
+    }
+    return 0;
+}
+
 int migration_history_read(const struct migration_list *list, struct client *c,
                            enum migration_state *states, struct err_text *why)
 {
@@ -174,5 +201,5 @@ int migration_history_read(const struct migration_list *list, struct client *c,
             rc = tool_states_set(list, tool, &rows, states, why);
         mem_free(rows.at);
     }
-    return rc;
+    return rc ? rc : gaps_check(list, states, why);
 }

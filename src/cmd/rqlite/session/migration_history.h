@@ -14,7 +14,7 @@ enum migration_state {
 /* Reads the chosen database of c. states: gets one for each migration of the list. Several threads may
  * call this at once, each with its own client.
  *   returns  0; ERR_CANCELED; otherwise with a text: ERR_UNREACHABLE: no node responds; ERR_SQL: any
- *            other failure, or the tool has left a migration half done */
+ *            other failure, the tool has left a migration half done, or one would run out of order */
 int migration_history_read(const struct migration_list *list, struct client *c,
                            enum migration_state *states, struct err_text *why) MUST_USE;
 

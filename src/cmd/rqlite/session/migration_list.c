@@ -198,13 +198,31 @@ static void list_shorten(struct migration_list *list, size_t count)
         migration_destroy(list->at[--list->count]);
 }
 
-/* goose, dbmate and golang-migrate never look into subfolders. */
-static bool tool_ignores_subfolders(const struct migration_list *list)
+/* No tool takes NAME/migration.sql for its own, whatever comments that has. */
+static enum migration_tool tool_of(const struct migration *m)
 {
-    for (size_t i = 0; i < list->count; i++)
-        if (list->at[i]->kind.tool != MIGRATION_TOOL_NONE)
-            return list->at[i]->kind.tool != MIGRATION_TOOL_FLYWAY;
-    return false;
+    return strchr(m->name, '/') ? MIGRATION_TOOL_NONE : m->kind.tool;
+}
+
+/* A folder belongs to one tool, which runs no other files. Refuses those, and returns the tool. */
+static enum migration_tool tool_check(const struct migration_list *list)
+{
+    const struct migration *model = NULL;
+
+    for (size_t i = 0; !model && i < list->count; i++)
+        if (tool_of(list->at[i]) != MIGRATION_TOOL_NONE && !list->at[i]->refusal.text[0])
+            model = list->at[i];
+    if (!model)
+        return MIGRATION_TOOL_NONE;
+    for (size_t i = 0; i < list->count; i++) {
+        struct migration *m = list->at[i];
+        if (tool_of(m) != model->kind.tool && !m->refusal.text[0])
+            (void)err_set(&m->refusal, 0,
+                          "the tool for which %s is written would not run it: move it out of the "
+                          "folder, and apply it alone if it is needed",
+                          model->name);
+    }
+    return model->kind.tool;
 }
 
 static bool folder_read(struct search *x, const char *folder, struct migration_list *list)
@@ -217,9 +235,10 @@ static bool folder_read(struct search *x, const char *folder, struct migration_l
     undo_files_remove(list);
     order_check(list);
     const size_t ordered_count = list->count;
-    const bool ignores_nested = tool_ignores_subfolders(list);
+    const enum migration_tool tool = tool_check(list);
     list_append(list, buf_slice(&x->nested));
-    if (ignores_nested)
+    /* goose, dbmate and golang-migrate never look into subfolders. */
+    if (tool != MIGRATION_TOOL_NONE && tool != MIGRATION_TOOL_FLYWAY)
         list_shorten(list, ordered_count);
     if (ok && list->count == 0)
         session_error(x->session, "%s has no NAME.sql and no NAME/" MIGRATION_FILE, folder);

@@ -115,8 +115,10 @@ static int marker_follow(struct parts *p, size_t offset, struct slice comment, s
 static int comment_follow(struct parts *p, struct slice comment)
 {
     const size_t offset = (size_t)(comment.data - p->text);
-    struct slice words = slice_trim(slice_of(comment.data + 2, comment.len - 2));
+    struct slice words = comment;
 
+    /* No tool has markers in block comments, so those keep their start and match no prefix. */
+    (void)prefix_take(&words, "--");
     if (prefix_take(&words, "+goose")) {
         p->tool = MIGRATION_TOOL_GOOSE;
         return marker_follow(p, offset, comment, words);
