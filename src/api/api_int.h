@@ -378,10 +378,13 @@ void api_checkers_note(const struct api_request *r); /* r is a health check */
 bool api_checkers_send_requests(const struct api_drain *d, uint64_t now_ns);
 
 enum { API_TICKETS_MAX = 256 };
-struct api_tickets {                  /* api_console_ticket.c */
-    uint64_t issuer;                  /* identifies this process; 0: it has issued none yet */
-    uint64_t unused[API_TICKETS_MAX]; /* their numbers; 0: a free place */
-    uint32_t next;                    /* the place of the next one */
+struct api_tickets { /* api_console_ticket.c */
+    uint64_t issuer; /* identifies this process; 0: it has issued none yet */
+    struct {
+        uint64_t number;
+        uint64_t user;         /* a hash of the name */
+    } unused[API_TICKETS_MAX]; /* the oldest first */
+    size_t count;
 };
 
 struct api {

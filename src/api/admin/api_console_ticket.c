@@ -9,23 +9,53 @@
 #include "api_console.h"
 
 #include <rq/util/hex.h>
+#include <rq/util/prng.h>
 #include <rq/util/text.h>
 
 #include <stdio.h>
 
 static const char header_name[] = "X-Rqlite-Ticket";
 
+static void ticket_remove(struct api_tickets *t, size_t at)
+{
+    ASSERT(at < t->count);
+    t->count--;
+    memmove(t->unused + at, t->unused + at + 1, (t->count - at) * sizeof(t->unused[0]));
+}
+
+/* Returns the place of the oldest ticket of the user who has the most, so that nobody can displace
+ * the tickets of a user with fewer. asking: the user who is about to get one more. */
+static size_t displaced_find(const struct api_tickets *t, uint64_t asking)
+{
+    size_t place = 0, most = 0;
+
+    for (size_t i = 0; i + most <= t->count && i < t->count; i++) {
+        size_t held = t->unused[i].user == asking;
+        for (size_t k = i; k < t->count; k++)
+            held += t->unused[k].user == t->unused[i].user;
+        if (held > most) {
+            most = held;
+            place = i;
+        }
+    }
+    return place;
+}
+
 void api_console_ticket_issue(struct api_request *r)
 {
     struct api *a = r->conn->api;
     struct api_tickets *t = &a->tickets;
     const uint64_t number = env_random_u64(a->env) | 1;
+    const struct slice name = api_auth_user(r);
+    const uint64_t user = prng_hash(0, name.data, name.len);
     char text[64];
 
     if (t->issuer == 0)
         t->issuer = env_random_u64(a->env) | 1;
-    t->unused[t->next] = number; /* a ticket that this displaces counts as used */
-    t->next = (t->next + 1) % API_TICKETS_MAX;
+    if (t->count == API_TICKETS_MAX)
+        ticket_remove(t, displaced_find(t, user)); /* it counts as used */
+    t->unused[t->count].number = number;
+    t->unused[t->count++].user = user;
     (void)snprintf(text, sizeof(text), "{\"ticket\":\"%llx-%llx\"}", (unsigned long long)t->issuer,
                    (unsigned long long)number);
     api_reply_json(r, slice_str(text));
@@ -53,9 +83,9 @@ static bool ticket_read(struct api_request *r, struct slice ticket, uint64_t *nu
 static bool ticket_use(struct api_tickets *t, uint64_t number)
 {
     ASSERT(number != 0);
-    for (size_t i = 0; i < API_TICKETS_MAX; i++) {
-        if (t->unused[i] == number) {
-            t->unused[i] = 0;
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->unused[i].number == number) {
+            ticket_remove(t, i);
             return true;
         }
     }
