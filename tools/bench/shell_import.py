@@ -85,15 +85,16 @@ def shape_lines(rows: int, columns: int, lines: int) -> Iterator[str]:
 
 
 def growth(build: pathlib.Path, node: Node, folder: pathlib.Path) -> None:
+    # These come first, while this program is still small.
+    for rows in (500000, 5000000):
+        path = write(folder / "shape.csv", shape_lines(rows, 10, 21))
+        seconds, megabytes = shell_import(build, node, path, "--create --batch 100000")
+        print(f"{path.stat().st_size / 1e6:.0f} MB in batches: {seconds:.1f} s, {megabytes} MB in the shell", flush=True)
     for name, small, large in [("rows", (200000, 5, 1), (2000000, 5, 1)), ("columns", (5000, 200, 1), (5000, 2000, 1)),
                                ("lines in a field", (4, 5, 400000), (4, 5, 4000000))]:
         times = [min(shell_import(build, node, write(folder / "shape.csv", shape_lines(*shape)), "--create")[0] for _ in range(3))
                  for shape in (small, large)]
         print(f"ten times the {name}: {times[0]:.2f} s and {times[1]:.2f} s; {times[1] / times[0]:.1f} ×", flush=True)
-    for rows in (500000, 5000000):
-        path = write(folder / "shape.csv", shape_lines(rows, 10, 21))
-        seconds, megabytes = shell_import(build, node, path, "--create --batch 100000")
-        print(f"{path.stat().st_size / 1e6:.0f} MB in batches: {seconds:.1f} s, {megabytes} MB in the shell", flush=True)
 
 
 def main() -> None:
