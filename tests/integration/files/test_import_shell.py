@@ -76,3 +76,18 @@ def test_a_lost_response_names_the_key(cluster):
         node.http = node.port
         status, output = shell(node, f".import {numbers(cluster, 3)} t --key mine", flags=["-t", "1"])
     assert (status, output.splitlines()[-1].endswith("--after 0 --key mine")) == (1, True), output
+
+
+def test_a_repetition_begins_after_the_confirmed_rows(cluster):
+    """The keys of the first batches may be gone by then."""
+    replies = [Reply(body={"imported": 2, "error": "leader not found", "code": "NO_LEADER", "outcome": "unknown"}), Reply(body={"imported": 3, "rows": 3})]
+    targets = []
+
+    def reply(request):
+        targets.append(request.path)
+        return replies.pop(0)
+
+    with FakeNode({"GET /status": Reply(body={"store": {}}), "POST /db/import": reply}) as node:
+        node.http = node.port
+        assert shell(node, f".import {numbers(cluster, 3)} t --batch 1")[0] == 0
+    assert [target.rpartition("&")[2] for target in targets] == ["after=0", "after=2"]

@@ -70,12 +70,14 @@ static bool option_take(struct import *m, const char *name, const char *value)
         return false;
     }
     m->has_null |= strcmp(name, "null") == 0;
-    if (strcmp(name, "after") == 0)
-        (void)text_number(slice_str(value), UINT64_MAX, &m->after);
-    if (strcmp(name, "key") == 0)
+    if (strcmp(name, "key") == 0) {
         m->key = value;
-    else
+    } else if (strcmp(name, "after") != 0) {
         parameter_add(m, name, value);
+    } else if (!text_number(slice_str(value), INT64_MAX, &m->after)) {
+        session_error(m->session, "the option after takes a number");
+        return false;
+    }
     return true;
 }
 
@@ -108,6 +110,14 @@ static bool words_take(struct import *m, const struct statement_words *w)
 }
 
 /* ---- while the node works -------------------------------------------------------------------- */
+
+/* The cluster keeps only the latest keys, so a repetition must not begin with the first batch. */
+static void position_put(void *import, struct buf *url)
+{
+    const struct import *m = import;
+
+    (void)buf_printf(url, "&after=%llu", (unsigned long long)m->imported);
+}
 
 /* The connection of the import stays open, because its response says how far it has come. */
 static void cancel_send(struct import *m)
@@ -164,12 +174,15 @@ static void on_line(void *import, const struct json_value *line)
 
 static void success_print(const struct import *m, const struct json_value *result, double seconds)
 {
-    const unsigned long long rows = json_member_u64(result, "rows") - m->after;
+    const unsigned long long ignored = json_member_u64(result, "ignored");
+    const unsigned long long rows = json_member_u64(result, "rows") - m->after - ignored;
     const unsigned long long header = json_member_u64(result, "header");
     const struct slice create = json_member_text(result, "create");
 
     if (header > 1)
         (void)printf("the header is in line %llu; the lines above it are left out\n", header);
+    if (ignored > 0)
+        (void)printf("a constraint or a trigger of the table has ignored %llu rows\n", ignored);
     if (m->is_interrupted) {
         session_interrupted(m->session, false);
         (void)printf("it was too late to stop the import\n");
@@ -197,7 +210,7 @@ static void remains_print(const struct import *m, bool is_in_doubt)
             "%llu rows are imported, and further ones may be: to continue without doubling "
             "any, repeat the command with --after %llu --key %s\n",
             imported, imported, text_terminate(&key));
-    else if (m->imported > 0)
+    else if (m->imported > m->after)
         (void)printf("%llu rows are imported: to continue, repeat the command with --after %llu\n",
                      imported, imported);
     else
@@ -229,7 +242,7 @@ static void failure_print(struct import *m, int rc, const struct err_text *why)
 
 static void import_send(struct import *m, FILE *file)
 {
-    const struct client_watch watch = {on_line, on_interrupt, m};
+    const struct client_watch watch = {position_put, on_line, on_interrupt, m};
     const struct client_request r = {.method = "POST",
                                      .path = text_terminate(&m->url),
                                      .content_type = "application/octet-stream",

@@ -502,6 +502,8 @@ static int ask_node(struct client *c, const struct client_request *r, const char
     if (c->database[0] && (strncmp(r->path, "db/", 3) == 0 || strcmp(r->path, "boot") == 0))
         (void)buf_printf(&c->url, "databases/%s/", c->database);
     (void)buf_append_str(&c->url, r->path);
+    if (r->watch)
+        r->watch->position_put(r->watch->ctx, &c->url);
     for (int redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
         const bool with_credentials = redirects == 0 || is_listed(c, buf_slice(&c->url));
         if (!with_credentials && (c->settings.user[0] || c->settings.client_cert[0]))

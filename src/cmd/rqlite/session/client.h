@@ -52,6 +52,8 @@ int client_use(struct client *c, const char *host) MUST_USE;
 
 /* For a response of JSON lines. Its last line is the result, and those before have a "phase". */
 struct client_watch {
+    /* Appends the query parameters with which an attempt continues the earlier ones. */
+    void (*position_put)(void *ctx, struct buf *url);
     void (*line)(void *ctx, const struct json_value *line); /* also the result of each attempt */
     /* Ctrl-C was pressed. Returns true, and clears that, if the request continues.
      * was_sent: a node may have the whole file. */
