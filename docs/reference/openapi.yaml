@@ -3596,6 +3596,9 @@ components:
           type: string
         code: {$ref: "#/components/schemas/ErrorCode"}
         outcome: {$ref: "#/components/schemas/Outcome"}
+        ignored:
+          type: integer
+          description: So many of the imported rows were ignored by a constraint or a trigger of the table.
         in_doubt:
           description: After a failure, so many further rows may have been committed.
           type: integer

@@ -68,6 +68,9 @@ void import_destroy(struct import *m); /* m may be NULL */
 int import_column_add(struct import *m, struct slice name, struct slice declared_type,
                       bool is_generated) MUST_USE;
 
+/* Lets the file have a column with the name rowid, which the table does not declare. */
+void import_rowid_allow(struct import *m);
+
 struct import_facts {
     bool is_checked;
     uint64_t bytes;       /* of the file that the check has read */

@@ -101,22 +101,31 @@ static void body_received(struct api_request *r, struct slice bytes, bool is_las
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-/* rows: of PRAGMA table_xinfo. */
+static const char columns_query[] =
+    "SELECT c.name, c.type, c.hidden, c.pk, t.type"
+    " FROM pragma_table_xinfo(?1) c LEFT JOIN pragma_table_list(?1) t ON t.schema = 'main'";
+
+/* rows: of columns_query. */
 static int columns_add(struct api_import *m, const struct json_value *rows)
 {
-    bool has_rowid = false;
+    bool has_key = false;
     int rc = 0;
 
     for (const struct json_value *row = json_first(rows); rc == 0 && row; row = row->next) {
         const struct json_value *name = row->child, *type = name->next, *hidden = type->next;
-        has_rowid |= slice_equal_str_nocase(name->text, "rowid");
+        const struct json_value *key = hidden->next, *table_type = key->next;
+        /* A full-text index declares no types. */
+        const bool is_text = type->text.len == 0 && slice_equal_str(table_type->text, "virtual");
+        has_key |= !slice_equal_str(key->text, "0");
+        m->counts_rows = slice_equal_str(table_type->text, "table");
         if (!slice_equal_str(hidden->text, "1")) /* those control a virtual table */
-            rc = import_column_add(m->work.reader, name->text, type->text,
+            rc = import_column_add(m->work.reader, name->text,
+                                   is_text ? slice_str("TEXT") : type->text,
                                    !slice_equal_str(hidden->text, "0"));
     }
-    if (rc || has_rowid)
-        return rc;
-    return import_column_add(m->work.reader, slice_str("rowid"), slice_str("INTEGER"), false);
+    if (!has_key) /* otherwise the rowid could replace it */
+        import_rowid_allow(m->work.reader);
+    return rc;
 }
 
 static int table_take(struct api_import *m, const struct json_value *result, struct err_text *why)
@@ -170,7 +179,7 @@ static int table_find(struct api_import *m, struct api_request *r)
 
     buf_truncate(payload, 0);
     wire_cmd_begin(payload, WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
-    wire_cmd_statement(payload, slice_str("SELECT name, type, hidden FROM pragma_table_xinfo(?)"));
+    wire_cmd_statement(payload, slice_str(columns_query));
     wire_cmd_param(payload, &(struct wire_param){.type = WIRE_TEXT, .bytes = m->options.table});
     const int rc = wire_cmd_finish(payload);
     struct node_request request = api_node_request(r, WIRE_QUERY, buf_slice(payload));
@@ -194,8 +203,12 @@ static int options_parse(struct api_import *m, struct slice query, struct err_te
 
     for (const struct http_param *p = params; rc == 0 && p < params + count; p++) {
         m->is_dry_run |= slice_equal_str(p->key, "dry_run") && !text_is_one_of(p->value, "false 0");
-        if (!text_is_one_of(p->key, "dry_run progress timeout db_timeout retries pretty"))
-            rc = import_option_set(&m->options, p->key, p->value, why);
+        if (text_is_one_of(p->key, "dry_run progress timeout db_timeout retries pretty"))
+            continue;
+        if (!slice_equal_str(p->key, "after")) /* a sum, so that their order does not matter */
+            m->options_hash +=
+                prng_hash(prng_hash(0, p->key.data, p->key.len), p->value.data, p->value.len);
+        rc = import_option_set(&m->options, p->key, p->value, why);
         if (rc == ERR_NOT_FOUND)
             return err_set(why, ERR_INVALID, "an import has no option %.*s", (int)p->key.len,
                            (const char *)p->key.data);

@@ -40,9 +40,12 @@ struct api_import {
     struct arena arena; /* the options; a job may outlive the request */
     struct import_options options;
     bool is_dry_run;
-    bool has_key;              /* of the client, so an earlier request may have imported the file */
-    uint64_t key;              /* a hash of that key; otherwise a random number */
-    bool is_canceled;          /* but it has to wait for the outcome of a COMMIT */
+    bool has_key;     /* of the client, so an earlier request may have imported the file */
+    uint64_t key;     /* a hash of that key; otherwise a random number */
+    bool is_canceled; /* but it has to wait for the outcome of a COMMIT */
+    uint64_t options_hash;
+    bool counts_rows;          /* SQLite reports the rows that it inserts into this table */
+    uint64_t ignored;          /* committed rows that the table has not taken */
     uint64_t imported;         /* rows that are committed, including options.after */
     struct import_facts facts; /* as the last job has left them */
     struct env_timer progress_timer;
@@ -68,6 +71,7 @@ struct api_import {
         struct wire_session session;
         uint64_t number, begin_index, term;
         uint64_t sent, end; /* rows */
+        uint64_t ignored;
         bool has_table;
         uint32_t attempts;
         struct import_step step; /* that was sent last */

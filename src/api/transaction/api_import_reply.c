@@ -131,6 +131,8 @@ void api_import_succeed(struct api_import *m)
     struct json_writer w = line_begin(m, &text);
 
     number_put(&w, "rows", m->facts.rows);
+    if (m->ignored)
+        number_put(&w, "ignored", m->ignored);
     if (m->facts.header_line)
         number_put(&w, "header", m->facts.header_line);
     if (m->facts.create.len > 0)

@@ -1,6 +1,7 @@
 /* api_import_write.c — the transactions of an import. A job builds the next step while the leader
  * executes the last one. */
 #include "api_import.h"
+#include "api_stream.h"
 
 #include <rq/json/value.h>
 #include <rq/node/identity.h>
@@ -27,12 +28,11 @@ static struct api_import *import_of_conn(void *conn)
     return api_import_of(&((struct api_conn *)conn)->request);
 }
 
-/* The same key with another file or table is another import. */
+/* The same key with another file or other options is another import. */
 static struct slice batch_key(const struct api_import *m, char out[KEY_MAX])
 {
     (void)snprintf(out, KEY_MAX, "import-%016llx-%016llx-%llu-%llu", (unsigned long long)m->key,
-                   (unsigned long long)prng_hash(m->work.checksum, m->options.table.data,
-                                                 m->options.table.len),
+                   (unsigned long long)prng_mix(m->work.checksum, m->options_hash),
                    (unsigned long long)m->imported, (unsigned long long)m->batch.end);
     return slice_str(out);
 }
@@ -220,6 +220,7 @@ static void commit_replied(void *conn, const struct node_answer *a)
         transaction_failed(m, a);
     } else if (key_is_known(a->body) ||
                (state == API_TRANSACTION_COMMITTED && a->body.data[0] == API_BODY_RESULTS)) {
+        m->ignored += key_is_known(a->body) ? 0 : m->batch.ignored;
         batch_committed(m);
     } else { /* a deferred foreign key is violated */
         (void)text_copy(why.text, sizeof(why.text), slice_of(a->body.data + 1, a->body.len - 1));
@@ -303,6 +304,7 @@ static void statement_failed(struct api_import *m, size_t statement, struct slic
 
 static void results_take(struct api_import *m, const struct json_value *results)
 {
+    uint64_t inserted = 0;
     size_t statement = 0;
 
     for (const struct json_value *v = json_first(results); v; v = v->next, statement++) {
@@ -310,7 +312,10 @@ static void results_take(struct api_import *m, const struct json_value *results)
             statement_failed(m, statement, json_member_text(v, "error"));
             return;
         }
+        inserted += json_member_u64(v, "rows_affected");
     }
+    if (m->counts_rows && inserted < m->batch.step.rows)
+        m->batch.ignored += m->batch.step.rows - inserted;
     if (m->batch.is_narrowed) /* the rows fail only together */
         batch_failed(m, ERR_SQL, NULL);
     else
@@ -392,12 +397,13 @@ static void batch_begin(struct api_import *m)
     b->sent = m->imported;
     b->end = batch_end_of(m, m->imported);
     b->is_narrowed = false;
+    b->ignored = 0;
     b->attempts++;
     if (m->is_canceled) {
         api_import_fail(m, ERR_ABORTED, API_IMPORT_CANCELED_TEXT);
         return;
     }
-    if (a->transaction_count >= a->transactions.open_max) {
+    if (!api_streams_allow_transaction(a->streams, m->database_id)) {
         api_import_fail(m, ERR_FULL, "too many transactions are open, try again");
         return;
     }

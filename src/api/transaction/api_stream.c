@@ -243,9 +243,8 @@ static bool share_make_room(struct api_streams *all, uint64_t database_id)
     return true;
 }
 
-bool api_stream_may_begin(const struct api_stream *s)
+bool api_streams_allow_transaction(const struct api_streams *all, uint64_t database_id)
 {
-    const struct api_streams *all = s->all;
     const struct api *a = all->api;
     const uint32_t open = a->transaction_count;
     uint32_t own = 0;
@@ -254,16 +253,21 @@ bool api_stream_may_begin(const struct api_stream *s)
         return false;
     if (!api_has_databases(a))
         return true;
-    const struct catalog_record *record = catalog_find_id(node_catalog(a->node), s->database_id);
+    const struct catalog_record *record = catalog_find_id(node_catalog(a->node), database_id);
     const uint64_t max = record ? record->database.settings[WIRE_DATABASE_TRANSACTIONS] : 0;
     if ((max == 0 || open < max) && catalog_share_allows(open, open, 1, a->transactions.open_max))
         return true; /* even if all open transactions were of this database */
     for (uint32_t i = 0; i < all->cap; i++) {
         const struct api_stream *other = all->slots[i];
-        if (other && other->transaction && other->database_id == s->database_id)
+        if (other && other->transaction && other->database_id == database_id)
             own++;
     }
     return (max == 0 || own < max) && catalog_share_allows(own, open, 1, a->transactions.open_max);
+}
+
+bool api_stream_may_begin(const struct api_stream *s)
+{
+    return api_streams_allow_transaction(s->all, s->database_id);
 }
 
 /* total: the sum of bytes_of for all streams. */

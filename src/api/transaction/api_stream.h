@@ -38,7 +38,8 @@ struct api_stream {
  * transaction. Returns 0 and *out; ERR_FULL: too many streams are in use; ERR_NOMEM. */
 int api_stream_open(const struct api_request *r, bool fixed, struct api_stream **out) MUST_USE;
 /* Returns false if the node or its database has reached its limit, or its share, of open transactions. */
-bool api_stream_may_begin(const struct api_stream *s);
+bool api_streams_allow_transaction(const struct api_streams *all, uint64_t database_id);
+bool api_stream_may_begin(const struct api_stream *s); /* the same, for the database of s */
 /* Returns true if the transactions of a database may not keep `more` bytes of records. */
 bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id, size_t more);
 /* The node remembers for LIMIT_TURNS_MS in which databases its transactions have had conflicts. */

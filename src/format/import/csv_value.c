@@ -29,6 +29,10 @@ static bool is_formula(struct slice text)
 
 static bool needs_guard(struct slice text, enum column_kind kind)
 {
+    uint8_t room[NUMBER_TEXT_MAX];
+
+    if (kind == COLUMN_OTHER && number_parse(text, 0, room).form != NUMBER_NONE)
+        return true;
     if (kind == COLUMN_NUMBER || kind == COLUMN_BOOLEAN)
         return true;
     if (kind == COLUMN_DATE)

@@ -52,6 +52,11 @@ int import_column_add(struct import *m, struct slice name, struct slice declared
     return 0;
 }
 
+void import_rowid_allow(struct import *m)
+{
+    m->allows_rowid = true;
+}
+
 struct import_facts import_facts(const struct import *m)
 {
     return m->facts;

@@ -13,10 +13,15 @@ const char *import_shown(struct slice text, char out[SHOWN_BYTES]);
 struct column {
     struct slice name;
     enum column_kind kind;
-    bool is_generated; /* SQLite computes it, so its values in the file are ignored */
-    bool is_used;      /* the file has it */
-    size_t field;      /* CSV: its position in a record */
-    uint64_t object;   /* JSON: the last one that had a value for it */
+    bool is_generated;     /* SQLite computes it, so its values in the file are ignored */
+    bool is_used;          /* the file has it */
+    size_t field;          /* CSV: its position in a record */
+    struct column_points { /* CSV with semicolons: what a point in a number may mean */
+        uint64_t line;     /* of the first that may separate thousands; 0: none */
+        char text[SHOWN_BYTES];
+        bool is_settled; /* by another value of the column */
+    } points;
+    uint64_t object; /* JSON: the last one that had a value for it */
     struct wire_param value;
 
     /* Private: what the check has seen in a new column. */

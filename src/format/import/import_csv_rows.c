@@ -3,6 +3,7 @@
 
 #include <rq/import/csv_value.h>
 #include <rq/util/text.h>
+#include <rq/util/text_file.h>
 
 #define QUOTES_TEXT "use --quotes off if quotes have no meaning in this file"
 
@@ -108,15 +109,22 @@ static int field_name(struct import *m, struct slice name, bool must_be_empty, s
 static int header_take(struct import *m, struct err_text *why)
 {
     const struct csv_reader *r = &m->csv.reader;
+    uint8_t room[NUMBER_TEXT_MAX];
     int rc = 0;
 
     for (size_t i = 0, width = csv_width(r); rc == 0 && i < width; i++) {
         struct csv_field f = r->fields[i];
+        if (m->columns.are_new && !m->options.header_line && !f.is_quoted &&
+            number_parse(f.text, 0, room).form != NUMBER_NONE)
+            return import_fail(m, why,
+                               "the header has a number, so it may be a row: name the columns with "
+                               "--columns if it is one, or confirm it with --header %llu",
+                               (unsigned long long)m->pass.line);
         quotes_note(m, f);
         if (!value_unguard(&m->options, &f))
             f.text = slice_trim(f.text);
         /* pandas and R write the numbers of the rows without a name. */
-        if (i == 0 && f.text.len == 0 && m->columns.are_new)
+        if (i == 0 && f.text.len == 0 && m->options.create)
             f.text = slice_str("column_1");
         rc = field_name(m, f.text, true, why);
     }
@@ -226,12 +234,46 @@ static bool repeats_header(const struct import *m)
     size_t names = 0;
 
     for (const struct column *c = m->columns.at; c < m->columns.at + m->columns.count; c++) {
-        if (c->is_used &&
-            !slice_equal_nocase(slice_trim(m->csv.reader.fields[c->field].text), c->name))
+        if (!c->is_used)
+            continue;
+        struct slice text = m->csv.reader.fields[c->field].text;
+        if (text_take(&text, TEXT_FILE_MARK) && text_take(&text, "\""))
+            text = text_cut(&text, '"');
+        if (!slice_equal_nocase(slice_trim(text), c->name))
             return false;
-        names += c->is_used;
+        names++;
     }
     return names > 1;
+}
+
+/* Where files have semicolons, numbers usually have a decimal comma, and 1.234 is an integer. */
+static void point_note(const struct import *m, struct column *c, struct csv_field f)
+{
+    uint8_t room[NUMBER_TEXT_MAX];
+
+    if (c->points.is_settled || csv_field_is_blank(&f) ||
+        slice_equal(f.text, value_null_text(&m->options)))
+        return;
+    if (!number_may_have_thousands(f.text)) {
+        c->points.is_settled = number_parse(f.text, 0, room).form != NUMBER_INTEGER;
+    } else if (c->points.line == 0) {
+        c->points.line = m->pass.line;
+        (void)import_shown(f.text, c->points.text);
+    }
+}
+
+static int points_check(struct import *m, struct err_text *why)
+{
+    char name[SHOWN_BYTES];
+
+    for (const struct column *c = m->columns.at; c < m->columns.at + m->columns.count; c++)
+        if (c->points.line && !c->points.is_settled)
+            return err_set(why, ERR_INVALID,
+                           "line %llu, column %s: the point in \"%s\" may separate thousands: use "
+                           "--decimal comma if it does, and --decimal point if not",
+                           (unsigned long long)c->points.line, import_shown(c->name, name),
+                           c->points.text);
+    return 0;
 }
 
 static int check(struct import *m, struct err_text *why)
@@ -254,13 +296,15 @@ static int check(struct import *m, struct err_text *why)
         m->csv.has_bare_value |= !f.is_quoted && f.text.len > 0;
         if (!m->csv.has_bare_value)
             quotes_note(m, f);
-        if (m->columns.are_new) {
+        if (m->columns.are_new)
             column_survey_field(c, &m->options, f, m->pass.line);
-        } else if (c->kind != COLUMN_TEXT && c->kind != COLUMN_ANY) { /* those take any value */
-            const enum value_fault fault = value_of_field(&m->rules, c->kind, f, &value);
-            if (fault)
-                return import_value_fail(m, c, f.text, fault, why);
-        }
+        if (m->csv.layout.separator == ';' && !m->options.decimal && c->kind != COLUMN_TEXT)
+            point_note(m, c, f);
+        if ((c->kind == COLUMN_TEXT || c->kind == COLUMN_ANY) && !m->options.dates)
+            continue; /* those take any value */
+        const enum value_fault fault = value_of_field(&m->rules, c->kind, f, &value);
+        if (fault)
+            return import_value_fail(m, c, f.text, fault, why);
     }
     return 0;
 }
@@ -286,11 +330,14 @@ static int finish(struct import *m, struct err_text *why)
 {
     const struct import_csv_rows *csv = &m->csv;
 
-    (void)why;
+    if (m->facts.rows == 0 && m->pass.next_line == 1)
+        return import_fail(m, why,
+                           "the file has neither rows nor a line end. With curl, send it as "
+                           "--data-binary @FILE");
     m->rules.quotes_mean_text = csv->has_bare_value || !csv->has_needless_quotes;
     if (m->rules.quotes_mean_text)
         m->facts.rows += csv->quoted_empty_rows;
-    return 0;
+    return points_check(m, why);
 }
 
 const struct import_format_ops import_csv_ops = {begin, next, check, put, finish};

@@ -27,6 +27,7 @@ struct import {
     struct import_source source;
     const struct import_format_ops *format; /* NULL: the file has not been opened */
     struct columns columns;
+    bool allows_rowid;
     struct value_rules rules;
     struct import_facts facts;
     struct buf create;
@@ -64,7 +65,8 @@ struct import {
         } place;
         uint64_t object;    /* counts the objects that were read, in all passes */
         struct arena arena; /* of one row */
-        bool wraps_rows;    /* a member has an array of objects */
+        bool has_scalar;
+        bool wraps_rows; /* a member has an array of objects or arrays */
     } json;
 };
 

@@ -12,6 +12,9 @@ static int begin(struct import *m, struct err_text *why)
 {
     struct column *c;
 
+    if (m->options.dates || m->options.decimal)
+        return err_set(why, ERR_INVALID,
+                       "--dates and --decimal apply only to CSV and TSV: omit them");
     m->json.place = JSON_ROWS_START;
     for (struct slice rest = m->options.columns; rest.len > 0 && !m->facts.is_checked;) {
         const int rc = import_column_use(m, slice_trim(text_cut(&rest, ',')), &c, why);
@@ -161,11 +164,12 @@ static int nested_value(struct import *m, struct slice json, struct wire_param *
     if (!spaces_remove(&m->json.arena, &json))
         return ERR_NOMEM;
     *out = (struct wire_param){.type = WIRE_TEXT, .bytes = json};
-    m->json.wraps_rows |= slice_begins_with(json, "[{");
+    m->json.wraps_rows |= slice_begins_with(json, "[{") || slice_begins_with(json, "[[");
     const bool is_blob = text_take(&json, BLOB_START);
     if (!is_blob && !text_take(&json, TEXT_START))
         return 0;
     const struct slice base64 = text_cut(&json, '"');
+    m->json.has_scalar = true;
     uint8_t *bytes = arena_alloc(&m->json.arena, base64.len + 1);
     size_t len;
     if (!bytes)
@@ -181,11 +185,12 @@ static int number_take(const struct import *m, const struct column *c, struct sl
 {
     uint8_t room[NUMBER_TEXT_MAX];
     const struct number n = number_parse(text, 0, room);
-    const bool is_typed = c->kind != COLUMN_TEXT && c->kind != COLUMN_ANY;
+    const bool is_typed = column_kind_is_strict(c->kind);
 
-    if (is_typed && n.form == NUMBER_LONG_INTEGER && !number_is_exact(&n) && !m->options.keeps_text)
+    if ((is_typed || c->kind == COLUMN_OTHER) && n.form == NUMBER_LONG_INTEGER &&
+        !number_is_exact(&n) && !m->options.keeps_text)
         return import_value_fail(m, c, text, VALUE_TOO_MANY_DIGITS, why);
-    if (is_typed || (c->kind == COLUMN_ANY && number_is_exact(&n)))
+    if (is_typed || (c->kind != COLUMN_TEXT && number_is_exact(&n)))
         *out = number_value(&n);
     else
         *out = (struct wire_param){.type = WIRE_TEXT, .bytes = text};
@@ -202,6 +207,7 @@ static int value_read(struct import *m, struct json_reader *r, const struct colu
     *out = (struct wire_param){.type = WIRE_NULL};
     if (event == JSON_ERROR || json_skip(r) == JSON_ERROR)
         return syntax_fail(m, r, why);
+    m->json.has_scalar |= event != JSON_OBJECT_BEGIN && event != JSON_ARRAY_BEGIN;
     if (!c || event == JSON_NULL)
         return 0;
     if (event == JSON_NUMBER)
@@ -279,10 +285,11 @@ static int put(struct import *m, struct buf *payload, struct err_text *why)
 static int finish(struct import *m, struct err_text *why)
 {
     if (m->columns.are_new && m->facts.rows == 1 && m->json.place == JSON_ROWS_LOOSE &&
-        m->json.wraps_rows && !m->options.keeps_text)
+        (m->json.wraps_rows || !m->json.has_scalar) && !m->options.keeps_text)
         return err_set(why, ERR_INVALID,
-                       "the file is one object that contains an array of objects: save that array "
-                       "alone, or use --keep-text to import the object as one row");
+                       "the file is one object that contains further ones, or arrays: save it with "
+                       "an object for each row, as with orient=\"records\" in pandas, or use "
+                       "--keep-text to import it as one row");
     return 0;
 }
 

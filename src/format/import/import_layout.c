@@ -13,6 +13,8 @@ struct reading {
     /* The record with most names of the existing table. */
     size_t names;
     struct layout named;
+    bool follows_row;      /* the line above it has the form of a row */
+    size_t previous_width; /* of the last record, if it had no blank field; otherwise 0 */
     /* The first record with a value beyond its first field. What precedes it may be a title. */
     struct layout wide;
     size_t field_count;
@@ -102,7 +104,11 @@ static void record_note(const struct sample *s, const struct csv_reader *r, size
     if (names > out->names) {
         out->names = names;
         out->named = layout_of(s, r, bytes);
+        out->follows_row = out->previous_width == width;
     }
+    out->previous_width = slice_begins_with(s->text, "#") ? 0 : width;
+    for (size_t i = 0; i < width; i++)
+        out->previous_width *= !csv_field_is_blank(&r->fields[i]);
     if (out->field_count > 0) {
         later_record_note(s, r, out);
     } else if (width > 1) {
@@ -261,6 +267,12 @@ int layout_find(const struct import_options *o, const struct columns *columns, s
     /* Without a header, nothing can be a title. */
     if (o->header_line || o->columns.len > 0)
         out->first_line = o->header_line ? o->header_line : s.line;
+    else if (best.follows_row)
+        return err_set(
+            why, ERR_INVALID,
+            "line %llu has names of columns, but the line above it looks like a row: use "
+            "--header %llu to leave out the lines above, or name the columns with --columns",
+            (unsigned long long)best.named.first_line, (unsigned long long)best.named.first_line);
     else if (best.names == 0 && rank_of(&best) == RANK_AFTER_DOUBTFUL_TITLE)
         return err_set(why, ERR_INVALID,
                        "line %llu has %zu fields, but the lines above have one: use --header %llu "

@@ -101,10 +101,11 @@ int import_column_use(struct import *m, struct slice name, struct column **out,
                            "a name has a NUL character: if the file is in UTF-16, use --encoding "
                            "UTF-16LE");
     *out = columns_find(&m->columns, name);
-    if (!*out && !m->columns.are_new)
+    const bool is_rowid = m->allows_rowid && slice_equal_str_nocase(name, "rowid");
+    if (!*out && !m->columns.are_new && !is_rowid)
         return unknown_column_fail(m, name, why);
     if (!*out) {
-        const int rc = columns_add(&m->columns, name, COLUMN_ANY);
+        const int rc = columns_add(&m->columns, name, is_rowid ? COLUMN_NUMBER : COLUMN_ANY);
         if (rc == ERR_TOO_BIG)
             return import_fail(m, why, "a table can have at most %d columns", IMPORT_COLUMNS_MAX);
         if (rc)

@@ -22,11 +22,15 @@ static const struct signature byte_order_marks[] = {
     {"\xff\xfe", 2, "UTF-16LE"},  {"\xfe\xff", 2, "UTF-16BE"},     {NULL, 0, NULL},
 };
 
+#define DUMP "SQL text: load it with .restore or /db/load"
 #define UNPACK "unpack it, or compress it with gzip"
 static const struct signature other_files[] = {
     {"PK\3\4", 4, "a spreadsheet or a zip archive: save the sheet as CSV, or unpack the archive"},
     {"\xd0\xcf\x11\xe0", 4, "a spreadsheet: save the sheet as CSV"},
     {"SQLite format 3", 16, "a SQLite database: load it with .restore or /db/load"},
+    {"PRAGMA foreign_k", 16, DUMP},
+    {"PRAGMA defer_for", 16, DUMP},
+    {"BEGIN TRANSACTIO", 16, DUMP},
     {"PAR1\x15", 5, "a Parquet file: convert it to CSV"},
     {"\x28\xb5\x2f\xfd", 4, "compressed with zstd: " UNPACK},
     {"\xfd\x37zXZ", 5, "compressed with xz: " UNPACK},

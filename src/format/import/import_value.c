@@ -31,7 +31,7 @@ enum column_kind column_kind_of(struct slice declared_type)
         const char *part;
         enum column_kind kind;
     } parts[] = {
-        {"point", COLUMN_ANY},      {"interval", COLUMN_ANY},   {"int", COLUMN_NUMBER},
+        {"point", COLUMN_OTHER},    {"interval", COLUMN_OTHER}, {"int", COLUMN_NUMBER},
         {"char", COLUMN_TEXT},      {"clob", COLUMN_TEXT},      {"text", COLUMN_TEXT},
         {"blob", COLUMN_ANY},       {"real", COLUMN_NUMBER},    {"floa", COLUMN_NUMBER},
         {"doub", COLUMN_NUMBER},    {"numeric", COLUMN_NUMBER}, {"number", COLUMN_NUMBER},
@@ -45,7 +45,8 @@ enum column_kind column_kind_of(struct slice declared_type)
             if (slice_equal_nocase(slice_of(declared_type.data + at, part.len), part))
                 return parts[i].kind;
     }
-    return COLUMN_ANY;
+    return declared_type.len == 0 || slice_equal_str_nocase(declared_type, "ANY") ? COLUMN_ANY
+                                                                                  : COLUMN_OTHER;
 }
 
 /* ---- numbers --------------------------------------------------------------------------------- */
@@ -135,6 +136,15 @@ bool number_is_formatted(struct slice text)
     return (with_comma.form != NUMBER_NONE && !with_comma.has_prefix) ||
            (with_comma.form == NUMBER_NONE && memchr(text.data, ',', text.len) &&
             number_parse(text, '.', room).form != NUMBER_NONE);
+}
+
+bool number_may_have_thousands(struct slice text)
+{
+    text = slice_trim(text);
+    (void)text_take(&text, "-");
+    const size_t first = digits_at(text, 0);
+    return first >= 1 && first <= 3 && text.data[0] != '0' && text.len == first + 4 &&
+           text.data[first] == '.' && digits_at(text, first + 1) == 3;
 }
 
 /* Copies the significant digits of a number, and returns their count; -1 if a double has fewer. */
@@ -249,6 +259,22 @@ static bool date_take(struct slice *text, enum import_dates order, struct date *
     return date_is_valid(out);
 }
 
+/* Returns true for three numbers of which the first or the last can be a year, unless they begin a
+ * date of ISO 8601. */
+static bool has_form_of_date(struct slice text)
+{
+    size_t lens[3], at = 0;
+
+    for (size_t i = 0; i < 3; i++) {
+        lens[i] = digits_at(text, at);
+        at += lens[i] + 1;
+        if (lens[i] == 0 || (i < 2 && (at > text.len || !memchr("./-", text.data[at - 1], 3))))
+            return false;
+    }
+    const bool has_year = (lens[0] == 4 && lens[2] <= 2) || (lens[2] == 4 && lens[0] <= 2);
+    return has_year && lens[1] <= 2 && !date_has_iso_start(text);
+}
+
 /* Returns true for nothing, or for a time of 24 hours after a space. */
 static bool is_time_or_empty(struct slice text)
 {
@@ -311,6 +337,13 @@ static enum value_fault any_value(const struct import_options *o, struct slice t
     return VALUE_GOOD;
 }
 
+static bool loses_as_number(struct slice text)
+{
+    const struct number n = plain_parse(slice_trim(text));
+
+    return n.form != NUMBER_NONE && (n.has_prefix || !number_is_exact(&n));
+}
+
 /* For a column of numbers, booleans or dates. */
 static enum value_fault typed_value(const struct import_options *o, enum column_kind kind,
                                     struct slice text, struct wire_param *out)
@@ -340,7 +373,7 @@ enum value_fault value_of_field(struct value_rules *rules, enum column_kind kind
                                 struct csv_field field, struct wire_param *out)
 {
     const struct import_options *o = rules->options;
-    const bool is_typed = kind != COLUMN_TEXT && kind != COLUMN_ANY;
+    const bool is_typed = column_kind_is_strict(kind);
 
     if (value_unguard(o, &field))
         return !field.is_quoted && blob_is_literal(field.text) ? blob_decode(rules, field.text, out)
@@ -353,6 +386,10 @@ enum value_fault value_of_field(struct value_rules *rules, enum column_kind kind
     }
     if (o->dates && date_convert(rules, field.text))
         return scratch_value(rules, WIRE_TEXT, out);
+    if (o->dates && !o->keeps_text && has_form_of_date(slice_trim(field.text)))
+        return VALUE_OTHER_DATE;
+    if (kind == COLUMN_OTHER && !o->keeps_text && loses_as_number(field.text))
+        return VALUE_TOO_MANY_DIGITS;
     if (kind != COLUMN_TEXT && !field.is_quoted && blob_is_literal(field.text))
         return blob_decode(rules, field.text, out);
     if (!is_typed)
@@ -369,12 +406,13 @@ const char *value_fault_text(enum value_fault fault)
                             "is no value" OR_KEEP,
         [VALUE_FORMATTED_NUMBER] =
             "can be read in several ways: use --decimal comma or --decimal point" OR_KEEP,
-        [VALUE_TOO_MANY_DIGITS] =
-            "has more digits than a number can keep: use a column of the type "
-            "TEXT, or --keep-text to round it",
+        [VALUE_TOO_MANY_DIGITS] = "would lose digits, because this column makes it a number: use a "
+                                  "column of the type TEXT, or --keep-text to accept that",
         [VALUE_NO_BOOLEAN] = "is neither true, false nor a number: correct it" OR_KEEP,
         [VALUE_NO_DATE] = "is not a date such as 2026-12-31: use --dates dmy, mdy or ymd for three "
                           "numbers with a year of four digits" OR_KEEP,
+        [VALUE_OTHER_DATE] = "is no valid date in the order of --dates, or its time does not have "
+                             "24 hours: use the other order, correct it" OR_KEEP,
         [VALUE_NO_MEMORY] = "needs more memory than the node has",
     };
 

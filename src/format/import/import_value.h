@@ -7,7 +7,18 @@
 #include <rq/wire.h>
 
 /* What a declared type says about the values of its column. */
-enum column_kind { COLUMN_ANY, COLUMN_TEXT, COLUMN_NUMBER, COLUMN_BOOLEAN, COLUMN_DATE };
+enum column_kind {
+    COLUMN_ANY,
+    COLUMN_OTHER, /* such as STRING and UUID: any text, but SQLite converts one that is a number */
+    COLUMN_TEXT,
+    COLUMN_NUMBER,
+    COLUMN_BOOLEAN,
+    COLUMN_DATE,
+};
+static inline bool column_kind_is_strict(enum column_kind kind)
+{
+    return kind >= COLUMN_NUMBER;
+}
 enum column_kind column_kind_of(struct slice declared_type);
 
 struct number {
@@ -32,6 +43,9 @@ struct wire_param number_value(const struct number *n);
 /* Returns true for a text that is a number only with the option `decimal`. */
 bool number_is_formatted(struct slice text);
 
+/* Returns true for a number such as 1.234, whose point may separate thousands. */
+bool number_may_have_thousands(struct slice text);
+
 bool blob_is_literal(struct slice text);    /* such as x'00ff' */
 bool date_has_iso_start(struct slice text); /* such as 2026-03 */
 
@@ -48,6 +62,7 @@ enum value_fault {
     VALUE_TOO_MANY_DIGITS,
     VALUE_NO_BOOLEAN,
     VALUE_NO_DATE,
+    VALUE_OTHER_DATE,
     VALUE_NO_MEMORY,
 };
 enum value_fault value_of_field(struct value_rules *rules, enum column_kind kind,

@@ -71,6 +71,13 @@ REFUSED = [
     (CLEAN + "4,Al,n/a\n", {}, ["line 5", "amount", "--null"]),
     (CLEAN + "Total,,101.5\n", {}, ["line 5", "Total"]),
     ("```json\n" + LINES + "```\n", {}, ["line 1", "array of objects"]),
+    ("id;first_name;amount\n1;Al;1.234\n2;Bo;999\n", {}, ["line 2", "1.234", "--decimal"]),
+    (("\ufeff" + CLEAN) * 2, {}, ["line 5", "names of the columns"]),
+    ("1,Ann,5\n2,Bob,6\n", {}, ["line 1", "--columns"]),
+    ("id,first_name\n1,1/2/2026\n2,13/2/2026\n", {"dates": "mdy"}, ["line 3", "order"]),
+    (LINES, {"dates": "dmy"}, ["only to CSV"]),
+    ("id,amount", {}, ["--data-binary"]),
+    ("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n", {}, [".restore"]),
     ("id,ID\n1,2\n", {}, ["line 1", "two columns"]),
     ("id,,amount\n1,x,2\n", {}, ["line 2", "field 2"]),
     (json.dumps(OBJECTS)[:-1], {}, ["incomplete"]),
@@ -169,6 +176,22 @@ def test_values_follow_the_type_of_their_column(cluster):
     assert imported(node, None, '{"a":{"$blob":"AP8="},"b":{"k": [1, " <"]},"c":1}\n{"c":"1"}') == [[[0, 255], '{"k":[1," <"]}', 1], [None, None, "1"]]
 
 
+def test_no_value_lands_in_another_place_or_form(cluster):
+    node = cluster.start()
+    assert "Row ID" in refusal(node, TABLE, "Row ID,id\n1,100\n")
+    assert "rowid" in refusal(node, TABLE, "rowid,id\n1,100\n")
+    assert imported(node, "CREATE TABLE t(row_id INTEGER)", "RowID\n7\n") == [[7]]
+    assert imported(node, "CREATE VIRTUAL TABLE t USING fts5(a)", "rowid,a\n7,1.10\n") == [["1.10"]]
+    assert node.rows("SELECT rowid FROM t") == [[7]]
+    assert "TEXT" in refusal(node, "CREATE TABLE t(zip STRING)", "zip\n007\n")
+    assert "--header 3" in refusal(node, "CREATE TABLE t(word)", "apple\npear\nword\nzebra\n")
+    assert "records" in refusal(node, None, '{"a":{"0":1,"1":2},"b":{"0":"x","1":"y"}}')
+    assert imported(node, None, ",a\n0,x\n") == [[0, "x"]]
+    assert send(node, ",a\n0,x\n1,y\n", create="", after=1).json()["imported"] == 2
+    reset(node, "CREATE TABLE t(id UNIQUE ON CONFLICT IGNORE)")
+    assert send(node, "id\n1\n1\n2\n").json()["ignored"] == 1
+
+
 def test_a_row_that_fails_is_named_and_takes_all_back(cluster):
     node = cluster.start()
     rows = "".join(f'{i if i != 120000 else 7},"two\nlines"\n' for i in range(130000))
@@ -201,7 +224,8 @@ def test_a_repeated_request_imports_each_row_once(cluster):
             assert (response.status, response.json()["imported"]) == (200, 3), response.json()
         assert stored(nodes[0]) == ROWS
     assert send(nodes[0], "id\n4\n", headers={"Idempotency-Key": "key2"}).json()["imported"] == 1, "another file"
-    assert len(stored(nodes[0])) == 4
+    assert send(nodes[0], "id\n4\n", headers={"Idempotency-Key": "key2"}, columns="amount", header=1).status == 200, "other options"
+    assert len(stored(nodes[0])) == 5
 
 
 def test_a_dry_run_shows_what_would_be_imported(cluster):
