@@ -346,7 +346,7 @@ def test_large_result(stage):
     page.keys("Control", "Home")
     page.wait_text(".grid", "row 1\t1.5")
     stage.sql("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) SELECT i FROM n")
-    page.wait_text(".sql .state", "The first 100,000 rows", 60)
+    page.wait_text(".sql .state", "more than 100,000 rows", 60)
 
 
 @pytest.mark.slow

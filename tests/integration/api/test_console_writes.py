@@ -389,6 +389,9 @@ def test_a_failed_import_leaves_no_rows_and_batches_are_continued(desk, tmp_path
         page.wait_text("dialog form > .error", "The first 2 rows")
     desk.choose_import(tmp_path / "good.csv", b"n\n1\n2\n3\n4\n5\n")
     page.click("=Import")
+    page.wait_text("dialog form > .error", "This file is not bad.csv")
+    assert desk.rows() == [[1], [2]]
+    page.click("=Import")
     page.wait_text("#toast", "3 rows imported")
     assert desk.rows() == [[1], [2], [3], [4], [5]]
 

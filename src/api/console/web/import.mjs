@@ -109,6 +109,7 @@ class ImportForm {
       h('datalist', { id: 'import-tables' }, schema.names.map((each) => h('option', { value: each }))),
       h('label', { class: 'check' }, this.create, ' Create the table ', h('code', { class: 'muted' }, '--create')), this.place, this.options);
     this.changed = ''; // the table that has got rows, or may have
+    this.continuedName = ''; // of the file whose imported rows are in the field `after`
     this.rows = 0; // that the last attempt has imported
   }
 
@@ -162,6 +163,11 @@ class ImportForm {
   async submit(job) {
     const [file] = this.file.files;
     if (!file || !this.target.value) return 'Choose a file and a table.';
+    if (Number(this.after.value) > 0 && this.continuedName && this.continuedName !== file.name) {
+      const earlier = this.continuedName;
+      this.continuedName = file.name;
+      return `This file is not ${earlier}. If it is a corrected copy, click Import again to leave out its first ${plural(Number(this.after.value), 'row')}. Otherwise empty the field --after.`;
+    }
     refuseInTransaction();
     this.endPreview();
     this.#show();
@@ -192,6 +198,7 @@ class ImportForm {
       return `${cause} Nothing was imported.`;
     }
     this.after.value = imported;
+    this.continuedName = this.file.files[0].name;
     this.options.open = true;
     return `${cause} The first ${plural(imported, 'row')} of the file are in the table. Import continues after them; if you correct the file, choose it again.`;
   }

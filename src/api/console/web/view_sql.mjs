@@ -214,7 +214,7 @@ export class SqlView {
 
   present(list, { results, phases, served, cut }, elapsed, body) {
     const times = phases ? Object.entries(phases).map(([phase, time]) => `${phase} ${seconds(time)}`).join(' · ') : '';
-    this.state.textContent = cut ? `The first ${count(ROWS_MAX)} rows` : `${seconds(phases?.total ?? elapsed)}`;
+    this.state.textContent = cut ? `Stopped after more than ${count(ROWS_MAX)} rows` : `${seconds(phases?.total ?? elapsed)}`;
     this.state.title = [times, served && `answered by ${served}`].filter(Boolean).join('\n');
     const panels = results.map((result, n) => () => this.panel(result, { list, n, times, cut: cut && n === results.length - 1, body }));
     const place = h('div', { class: 'panel', role: panels.length > 1 ? 'tabpanel' : undefined });
