@@ -78,6 +78,11 @@ def test_a_single_file_runs_without_its_undo_part(db):
     assert log(db) == [1]
 
 
+def test_an_undo_file_is_no_migration_by_itself(db):
+    status, output = apply(db, {"1_a.down.sql": DROP}, "m/1_a.down.sql")
+    assert (status, ".read" in output, log(db)) == (1, True, [])
+
+
 def test_a_repeatable_migration_runs_again_when_it_has_changed(db):
     assert apply(db, {"V1__a.sql": step(1), "R__a.sql": step(2)})[0] == 0
     assert apply(db, {"V2__a.sql": step(3), "R__a.sql": step(4)})[0] == 0

@@ -175,10 +175,11 @@ static void order_check(const struct migration_list *list)
                           "its name does not show when it runs: number it like the others, or "
                           "move it out of the folder and apply it alone");
         else if (twin)
-            (void)err_set(&m->refusal, 0,
-                          "%s has the same version: renumber the one that no database has yet, or "
-                          "apply these files one by one",
-                          twin->file);
+            (void)err_set(
+                &m->refusal, 0,
+                "%s has the same version. If one undoes the other, name it NAME.down.sql; "
+                "otherwise renumber the one that no database has yet, or apply them one by one",
+                twin->file);
     }
 }
 
@@ -256,6 +257,11 @@ bool migration_list_read(struct session *s, const char *path, const struct onlin
         list->at = (struct migration **)mem_must_alloc(sizeof(void *));
         list->at[0] = migration_read(s, path, false, online);
         list->count = list->at[0] ? 1 : 0;
+        if (list->count > 0 && list->at[0]->kind.role == MIGRATION_ROLE_UNDO)
+            (void)err_set(
+                &list->at[0]->refusal, 0,
+                "it undoes a migration, which would stay recorded as applied: run it with "
+                ".read, or rename it if it is a migration");
         return list->count > 0;
     }
     buf_init(&x.found, SIZE_MAX / 4);
