@@ -161,7 +161,8 @@ def test_quotes_in_tsv(cluster):
 def test_values_follow_the_type_of_their_column(cluster):
     node = cluster.start()
     typed = "CREATE TABLE t(i INTEGER, x TEXT, b BLOB, d DATE, ok BOOLEAN, u, twice AS (2 * i))"
-    content = "i,x,b,d,ok,u,twice\n9,x'00ff',x'00ff',2026-03-04,TRUE,007,0\n,,,,,,0\n\"\",\"NULL\",\"\",1600000000,false,\"5\",0\n 100 ,NULL,NULL,NULL,2,5.0,0\n"
+    content = ("i,x,b,d,ok,u,twice\n9,x'00ff',x'00ff',2026-03-04,TRUE,007,0\n,,,,,,0\n"
+               "\"\",\"NULL\",\"\",1600000000,false,\"5\",0\n 100 ,NULL,NULL,NULL,2,5.0,0\n")
     assert imported(node, typed, content) == [[9, "x'00ff'", [0, 255], "2026-03-04", 1, "007", 18], [None, "", None, None, None, None, None],
                                               [None, "NULL", "", 1600000000, 0, "5", None], [100, None, None, None, 2, 5.0, 200]]
     assert node.rows("SELECT max(i), avg(i) FROM t") == [[100, 54.5]]

@@ -4,8 +4,6 @@ import random
 import subprocess
 import time
 
-import pytest
-
 from harness import program, until, wait_leader
 from harness.fake_node import FakeNode, Reply
 from harness.terminal import Terminal
