@@ -65,17 +65,24 @@ async function cancelAtNode(key, isRunning) {
   }
 }
 
-// Resolves to the result, which may have an error. Sending it again with the same key imports only what is missing.
-async function send(file, parameters, key, job) {
+// Resolves to the result, which may have an error. Sending it again with the same `run` imports only what is missing. That has the key, and
+// the rows that are confirmed, because the cluster keeps only the keys of the latest batches.
+async function send(file, parameters, run, job) {
+  const { key } = run;
+  const query = new URLSearchParams(parameters);
+  if (run.imported) query.set('after', run.imported);
   let isRunning = true;
   const stop = () => {
     cancelAtNode(key, () => isRunning);
     return true; // the result says whether it was too late
   };
-  const progress = ({ phase, done, total }) => job.report(phase === 'checking' ? 'Checking the file…' : `Inserting: ${count(done)} of ${plural(total, 'row')}`, done / total);
+  const progress = ({ phase, done, total, imported }) => {
+    run.imported = imported;
+    job.report(phase === 'checking' ? 'Checking the file…' : `Inserting: ${count(done)} of ${plural(total, 'row')}`, done / total);
+  };
   job.report('Sending the file…');
   try {
-    return await resultOf(await requestOnce('POST', `/db/import?${parameters}&progress`, { body: file, type: TYPE, key, job, stop }), progress);
+    return await resultOf(await requestOnce('POST', `/db/import?${query}&progress`, { body: file, type: TYPE, key, job, stop }), progress);
   } finally {
     isRunning = false;
   }
@@ -91,7 +98,7 @@ function previewParts({ columns = [], sample = [], rows, create }) {
 
 class ImportForm {
   #previewing = new AbortController();
-  #doubt = null; // {input, key} of an attempt whose outcome is unknown
+  #doubt = null; // {input, run} of an attempt whose outcome is unknown
 
   constructor(table) {
     this.file = h('input', { type: 'file', accept: '.csv,.tsv,.txt,.json,.jsonl,.ndjson,.gz', 'aria-label': 'File', autofocus: true, onchange: () => this.#fileChosen() });
@@ -174,16 +181,16 @@ class ImportForm {
     const parameters = this.#parameters;
     const input = [parameters, file.size, file.lastModified].join();
     if (this.#doubt?.input !== input) this.#doubt = null;
-    const key = this.#doubt?.key ?? newKey();
-    const attempt = () => send(file, parameters, key, job).catch((error) => {
-      if (error.inDoubt) this.#doubt = { input, key };
+    const run = this.#doubt?.run ?? { key: newKey(), imported: 0 };
+    const attempt = () => send(file, parameters, run, job).catch((error) => {
+      if (error.inDoubt) this.#doubt = { input, run };
       throw error;
     });
     const result = await repeated(attempt).catch((error) => {
       if (!this.#doubt) throw error;
       return { error: error.name === 'AbortError' ? 'The connection broke' : error.message };
     });
-    if (result.in_doubt) this.#doubt = { input, key };
+    if (result.in_doubt) this.#doubt = { input, run };
     else if (result.code === 'INVALID') this.#doubt = null; // an earlier attempt cannot have come further in this file
     this.rows = result.imported - Number(this.after.value);
     if (!result.error || this.#doubt || this.rows > 0) this.changed = this.#existing ?? this.target.value;
