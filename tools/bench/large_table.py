@@ -1,33 +1,40 @@
 #!/usr/bin/env python3
 """large_table — a table of 620 MB with two indexes on random keys, against an earlier build and PostgreSQL.
 
-    tools/bench/large_table.py build/release --before OTHER/build/release                      about an hour
-    tools/bench/large_table.py build/release --seconds 30 --only 'insert|delete' --no-postgres
+    tools/bench/large_table.py build/release --before OTHER/build/release                      about two hours
+    tools/bench/large_table.py build/release --runs 1 --seconds 30 --only 'insert|delete' --no-postgres
     tools/bench/large_table.py build/release --rows 16000000 --memory-mb 512                   5 GB; needs root
 
-Three nodes with -on-disk and default flags; the clients send to the leader. PostgreSQL syncs each commit on two of three
-servers, uses prepared statements, and has shared_buffers of the size of a node's page cache. One system runs at a time.
+Three nodes with -on-disk and default flags; the clients send to the leader. PostgreSQL is the one whose initdb is in PATH, or else
+Debian's. It syncs each commit on two of three servers, uses prepared statements, and has 2 GB of buffers (a quarter of --memory-mb)
+and 4 GB of WAL. The systems take turns, each run with new servers, and the table has the medians.
 
     load      of the table as a SQLite file: what the three nodes read by system calls, including their sockets
     insert, update, read     32 clients without a pause; a read returns ten rows through an index
     at_500    500 inserts per second; latency counts from the planned time
     restart   a follower is killed during `insert`, after 20 to 50 s; the time until it has applied what the leader has
-    delete    a third of the rows, in one statement
+    delete    a third of the rows, in one statement; the longest wait of an insert beside it
+    vacuum    its time, also against that of SQLite on a local copy of the file, with the same rows deleted
 
-Bytes written are those of the whole machine, so nothing else may run. The rows use one table, so the inserts enlarge it
-for the later rows, and what a system defers until its next checkpoint counts for the following one. --only avoids both.
+Processor time, without that of the client, and bytes written are those of the whole machine, so nothing else may run. The rows use
+one table, so the inserts enlarge it for the later rows, and what a system defers until its next checkpoint counts for the following
+one. --only avoids both.
 Linux writes changed pages back after vm.dirty_expire_centisecs, by default 30 s. If that is much longer on this machine,
 --sync-s 30 shows what it costs; sync(2) disturbs more than the kernel's own write-back.
 Needs the targets rqlited and rqbench."""
 import argparse
+import collections
 import concurrent.futures
 import contextlib
 import json
 import os
 import pathlib
 import re
+import resource
+import shutil
 import signal
 import sqlite3
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -38,7 +45,7 @@ import postgres
 from harness import Cluster, start_all, until, wait_leader
 
 CLIENTS, ACCOUNTS, LIMIT_S = 32, 100000, 3600
-ROWS = ("load", "insert", "update", "read", "at_500", "restart", "delete")
+ROWS = ("load", "insert", "update", "read", "at_500", "restart", "delete", "vacuum")
 TABLE = "CREATE TABLE event(id INTEGER PRIMARY KEY, uuid TEXT NOT NULL, account INTEGER, state INTEGER, note TEXT, body TEXT)"
 INDEXES = "CREATE UNIQUE INDEX event_uuid ON event(uuid); CREATE INDEX event_account ON event(account)"
 INSERT = "INSERT INTO event(uuid, account, state, body) VALUES({uuid}, {account}, 0, '" + "0123456789abcdef" * 10 + "')"
@@ -48,6 +55,13 @@ STATEMENTS = {"insert": INSERT, "at_500": INSERT, "update": "UPDATE event SET st
 
 def number_in(path, name):
     return int(re.search(rf"^{name}:? +(\d+)", pathlib.Path(path).read_text(encoding="ascii"), re.M)[1])
+
+
+def servers_cpu_s() -> float:
+    """Returns the busy time of all processors, without that of this script and of its clients that have ended."""
+    user, nice, system, _, _, interrupts, soft_interrupts = map(int, pathlib.Path("/proc/stat").read_text(encoding="ascii").split()[1:8])
+    own = [resource.getrusage(who) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)]
+    return (user + nice + system + interrupts + soft_interrupts) / os.sysconf("SC_CLK_TCK") - sum(u.ru_utime + u.ru_stime for u in own)
 
 
 def file_create(path, rows):
@@ -99,13 +113,14 @@ class Rqlited:
                 with path.open("rb") as f:
                     os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         start_all(self.nodes)
+        self.settle()
 
     @staticmethod
     def index(node, name):
         return node.request("GET", "/status?key=store.raft", timeout_s=LIMIT_S).json()[name]
 
     def settle(self):
-        leader = wait_leader(self.nodes, 60)
+        self.leader = leader = wait_leader(self.nodes, 60)
         index = self.index(leader, "commit_index")
         until(lambda: all(self.index(n, "applied_index") >= index for n in self.nodes), "the followers apply the log", LIMIT_S)
         return leader
@@ -148,7 +163,7 @@ class Rqlited:
         return {"seconds": max(times)}
 
     def execute(self, sql):
-        self.settle().request("POST", "/db/execute?timeout=1h", [sql], LIMIT_S).result()
+        self.leader.request("POST", "/db/execute?timeout=1h", [sql], LIMIT_S).result()
 
 
 class Postgres(postgres.Postgres):
@@ -164,8 +179,8 @@ class Postgres(postgres.Postgres):
         return self
 
     def serve(self, number, *arguments):
-        memory_mb = self.given.memory_mb or number_in("/proc/meminfo", "MemTotal") >> 10
-        server = super().serve(number, "-c", f"shared_buffers={memory_mb // 8}MB", "-c", "wal_keep_size=8GB", *arguments)
+        buffers_mb = self.given.memory_mb // 4 or 2048
+        server = super().serve(number, "-c", f"shared_buffers={buffers_mb}MB", "-c", "max_wal_size=4GB", "-c", "wal_keep_size=8GB", *arguments)
         if self.limits[number]:  # before it has allocated its buffers
             subprocess.run(["sh", "-c", self.limits[number][2].replace("$$", str(server.pid)), "sh", "true"], check=True)
 
@@ -190,20 +205,70 @@ class Postgres(postgres.Postgres):
         self.run("psql", "-c", sql)
 
 
-def measure(system, row, given):
-    """Returns the measures of a row by name."""
-    if row in ("load", "restart") and not isinstance(system, Rqlited):
-        return {}
-    if row in ("load", "restart"):
-        return system.loaded if row == "load" else system.restart()
-    os.sync()
-    written_kb, begun = number_in("/proc/vmstat", "pgpgout"), time.monotonic()
-    if row == "delete":
-        system.execute(f"DELETE FROM event WHERE id <= {given.deleted or given.rows // 3}")
-        return {"seconds": time.monotonic() - begun}
+def seconds_of(system: Rqlited | Postgres, sql: str) -> float:
+    begun = time.monotonic()
+    system.execute(sql)
+    return time.monotonic() - begun
+
+
+def deletion(given: argparse.Namespace) -> str:
+    return f"DELETE FROM event WHERE id <= {given.deleted or given.rows // 3}"
+
+
+def delete_measure(system: Rqlited | Postgres, given: argparse.Namespace) -> dict[str, float]:
+    """The inserts continue for three seconds, because the work that follows a large write can delay them too."""
+    def insert_until_ended() -> float:
+        longest = 0.0
+        while not ended.wait(0.01):
+            longest = max(longest, seconds_of(system, INSERT.format(uuid=f"'{os.urandom(16).hex()}'", account=1)))
+        return longest
+
+    ended = threading.Event()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        inserts = pool.submit(insert_until_ended)
+        try:
+            seconds = seconds_of(system, deletion(given))
+            time.sleep(3)
+        finally:
+            ended.set()
+    return {"seconds": seconds, "seconds that an insert has waited": inserts.result()}
+
+
+def vacuum_measure(system: Rqlited, given: argparse.Namespace) -> dict[str, float]:
+    seconds = seconds_of(system, "VACUUM")
+    system.settle()
+    with contextlib.closing(sqlite3.connect(shutil.copy(given.file, system.cluster.root), isolation_level=None)) as db:
+        if re.search(given.only, "delete"):
+            db.execute(deletion(given))
+        os.sync()
+        begun = time.monotonic()
+        db.execute("VACUUM")
+        return {"seconds": seconds, "times those of a local file": seconds / (time.monotonic() - begun)}
+
+
+def steady_measure(system: Rqlited | Postgres, row: str) -> dict[str, float]:
+    written_kb, cpu_s = number_in("/proc/vmstat", "pgpgout"), servers_cpu_s()
     count, rate, p99_ms = system.steady(row)
     os.sync()
-    return {"per second": rate, "ms, p99": p99_ms, "kB written for each": (number_in("/proc/vmstat", "pgpgout") - written_kb) / count}
+    return {"per second": rate, "ms, p99": p99_ms, "µs of processor for each": (servers_cpu_s() - cpu_s) / count * 1e6,
+            "kB written for each": (number_in("/proc/vmstat", "pgpgout") - written_kb) / count}
+
+
+def measure(system, row, given):
+    """Returns the measures of a row by name."""
+    if row in ("load", "restart", "vacuum") and not isinstance(system, Rqlited):
+        return {}
+    os.sync()
+    match row:
+        case "load":
+            return system.loaded
+        case "restart":
+            return system.restart()
+        case "delete":
+            return delete_measure(system, given)
+        case "vacuum":
+            return vacuum_measure(system, given)
+    return steady_measure(system, row)
 
 
 def sync_at_intervals(stack, seconds):
@@ -238,33 +303,42 @@ def arguments():
     parser.add_argument("--rows", type=int, default=2000000, help="of the table, with 310 bytes each")
     parser.add_argument("--deleted", type=int, metavar="ROWS", help="instead of a third")
     parser.add_argument("--file", help="keeps the table as a SQLite file, for further runs with the same --rows")
-    parser.add_argument("--seconds", type=int, default=300, help="of each steady row")
+    parser.add_argument("--seconds", type=int, default=120, help="of each steady row")
+    parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--memory-mb", type=int, default=0, help="limit of each server, including the kernel's cache; a node gets it after the load")
     parser.add_argument("--sync-s", type=int, default=0, help="call sync(2) at this interval")
     parser.add_argument("--no-postgres", action="store_true")
     return parser.parse_args()
 
 
+def system_run(name: str, build: str | None, given: argparse.Namespace) -> dict[tuple[str, str], float]:
+    """build: None for PostgreSQL."""
+    values = {}
+    with contextlib.ExitStack() as stack:
+        system = Rqlited(stack, given, build, given.file) if build else stack.enter_context(Postgres()).prepare(given)
+        for row in (row for row in ROWS if re.search(given.only, row)):
+            measures = measure(system, row, given)
+            print(name, row, {what: round(value, 2) for what, value in measures.items()}, flush=True)
+            values |= {(row, what): value for what, value in measures.items()}
+    return values
+
+
 def main():
-    given, results = arguments(), {}
+    given = arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the servers are stopped
-    with contextlib.ExitStack() as outer:
-        path = given.file or os.path.join(outer.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("RQ_TEST_FOLDER") or None)), "event.db")
-        if not os.path.exists(path):
-            file_create(path, given.rows)
+    systems = {"now": given.build} | ({"before": given.before} if given.before else {}) | ({} if given.no_postgres else {"PostgreSQL": None})
+    runs = collections.defaultdict(list)
+    with contextlib.ExitStack() as stack:
+        given.file = given.file or os.path.join(stack.enter_context(tempfile.TemporaryDirectory(dir=os.environ.get("RQ_TEST_FOLDER") or None)), "event.db")
+        if not os.path.exists(given.file):
+            file_create(given.file, given.rows)
         print("vm.dirty_expire_centisecs:", pathlib.Path("/proc/sys/vm/dirty_expire_centisecs").read_text(encoding="ascii").strip())
         if given.sync_s:
-            sync_at_intervals(outer, given.sync_s)
-        builds = {"now": given.build, "before": given.before, "PostgreSQL": not given.no_postgres}
-        for name, build in ((name, build) for name, build in builds.items() if build):
-            with contextlib.ExitStack() as stack:
-                system = stack.enter_context(Postgres()).prepare(given) if name == "PostgreSQL" else Rqlited(stack, given, build, path)
-                results[name] = {}
-                for row in (row for row in ROWS if re.search(given.only, row)):
-                    measures = measure(system, row, given)
-                    print(name, row, {what: round(value, 2) for what, value in measures.items()}, flush=True)
-                    results[name].update({(row, what): value for what, value in measures.items()})
-    table_print(results)
+            sync_at_intervals(stack, given.sync_s)
+        for _ in range(given.runs):
+            for name, build in systems.items():
+                runs[name].append(system_run(name, build, given))
+    table_print({name: {key: statistics.median(run[key] for run in its_runs) for key in its_runs[0]} for name, its_runs in runs.items()})
 
 
 if __name__ == "__main__":

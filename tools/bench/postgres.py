@@ -40,7 +40,8 @@ COMMIT;""",
 class Postgres(contextlib.ExitStack):
     def start(self, schema=SCHEMA, relay=lambda port: port):
         """relay: returns the port at which the standbys reach the given one."""
-        folders = glob.glob("/usr/lib/postgresql/*/bin")
+        on_path = shutil.which("initdb")  # Debian does not put it there
+        folders = [os.path.dirname(os.path.realpath(on_path))] if on_path else glob.glob("/usr/lib/postgresql/*/bin")
         assert folders, "PostgreSQL is not installed (Debian: package postgresql)"
         self.programs, self.ports = max(folders), free_ports(3)
         self.root = self.enter_context(tempfile.TemporaryDirectory(prefix="rqlited-postgres.", dir=os.environ.get("RQ_TEST_FOLDER") or None))
