@@ -1,5 +1,6 @@
 /* sim_idle_check.c — checks the memory (N2) and the files (N3) of nodes without clients, at the end
  * of a run. */
+#include "cluster/sim_operator.h"
 #include "env/sim_mem.h"
 #include "sim_tenant_model.h"
 #include <fnmatch.h>
@@ -39,7 +40,7 @@ static void memory_check(struct idle_check *c)
     const struct node_status *x = &c->status;
     uint64_t page_bytes = x->db.page_count * 4096;
     uint64_t max = FIXED_BYTES + (4 + x->readers.open) * (CONNECTION_BYTES + page_bytes) +
-                   2 * x->log.cache_bytes + (c->server->plan->on_disk ? 0 : 2 * x->db.wal_bytes);
+                   2 * x->log.cache_bytes + 2 * x->db.wal_bytes;
 
     idle_require(c, SIM_N2, "bytes of memory", sim_pool_live_bytes(host_pool(c->server->host)),
                  max);
@@ -111,6 +112,9 @@ static void file_check(void *ctx, const char *path, uint64_t size)
         known = known || fnmatch(permanent[i], plain, 0) == 0;
     if (c->server->sim->upgrade.raised_index != 0 || c->server->release.skips)
         known = known || fnmatch("data/format.*", path, 0) == 0;
+    /* On disk, it has changed pages until they reach the main file. */
+    if (c->server->process->flags.on_disk || strcmp(path, plain) != 0)
+        known = known || fnmatch("data/rqlite-temp-spill-*", plain, 0) == 0;
     /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */
     if (c->server->sim->plan.disk.profile == SIM_DISK_WEIRD || sim_may_have_damage(c->server))
         known = known || fnmatch("data/db.sqlite.kept-*", plain, 0) == 0;

@@ -4607,6 +4607,10 @@ components:
               description: What the database takes, if it is in memory.
               type: integer
               format: int64
+            changed_pages:
+              description: What the databases on disk take for pages that await a snapshot.
+              type: integer
+              format: int64
             work:
               description: What requests and the caches of connections take.
               type: integer

@@ -1,5 +1,5 @@
-/* sim_memory.c — the memory budget of a simulated node. Its caches have a few pages, so that they evict
- * in ordinary runs. The allocator of the simulator counts no work, so some nodes get a load that stands
+/* sim_memory.c — the memory budget of a simulated node. Its pool has a few pages, so that it evicts
+ * and spills in ordinary runs. The allocator of the simulator counts no work, so some nodes get a load that stands
  * for large requests: memory is then short, and the page cache must give way. The limit of some
  * nodes rises and falls while they run. */
 #include "sim_operator.h"
@@ -35,10 +35,12 @@ static void load_set(struct sim_server *v, bool is_on)
 static struct mem_plan plan_of(const struct sim_server *v, uint64_t limit_bytes)
 {
     static const uint64_t cache_pages[] = {2, 8, 32, 128};
+    static const uint64_t changed_pages[] = {0, 4, 32, 4096};
     const uint64_t given_pages = v->plan->page_cache_pages;
     struct mem_plan plan = mem_plan_of(limit_bytes);
 
     plan.page_cache = (given_pages ? given_pages : cache_pages[draw(v, 1) % 4]) * PAGE_BYTES;
+    plan.changed_pages = v->plan->spills_all_pages ? 0 : changed_pages[draw(v, 5) % 4] * PAGE_BYTES;
     plan.write_cache = draw(v, 2) % 2 * 16 * PAGE_BYTES;
     return plan;
 }

@@ -189,10 +189,12 @@ struct sim_server {
         uint64_t index; /* none of them had a later entry */
     } failed_snapshots; /* sim_bounds.c */
     struct sim_other_reader {
-        uint64_t end_ns;      /* 0: no transaction */
+        uint64_t end_ns; /* of its wait or its transaction; 0: there is no process */
+        struct prng random;
         uint64_t index_inode; /* of the -shm file */
-        uint32_t first_frame, last_frame, page_count, crc;
-    } other_reader; /* sim_other_reader.c */
+        uint32_t first_frame, last_frame, page_count;
+        uint64_t sum; /* of the pages that it sees */
+    } other_reader;   /* sim_other_reader.c */
     /* of the current incarnation (in the host's pool; NULL when down) */
     struct node *node;
     struct api *api;

@@ -108,6 +108,7 @@ struct sim_node_plan {
     bool replica; /* never votes */
     uint32_t statement_cache, cache_pages, segment_bytes;
     uint32_t page_cache_pages; /* for scenarios; 0: sim_memory.c draws it */
+    bool spills_all_pages;     /* for scenarios: each write needs the disk while it is executed */
     uint32_t append_count_max, window_msgs, delay_ms;
     uint32_t reader_count, part_bytes, load_chunk_bytes;
     uint32_t delta_bytes, unpublished_bytes, wal_limit_bytes;

@@ -131,16 +131,6 @@ int env_files_write(struct env_file *file, const void *src, size_t len, uint64_t
     return report_result(e, rc, e->disk->write_crc);
 }
 
-/* It is only counted: any unsynced write may have reached this disk anyway. */
-int env_files_write_back(struct env_file *file, uint64_t offset, uint64_t len)
-{
-    struct sim_env *e = env_of(file->env);
-
-    report_call(e, "write_back", disk_path_of(e->disk, file_of(file)->inode), offset, len);
-    disk_write_back(e->disk);
-    return report_result(e, 0, 0);
-}
-
 int env_files_sync(struct env_file *file)
 {
     struct sim_env *e = env_of(file->env);

@@ -36,7 +36,6 @@ void env_files_close(struct env_file *f);
 int env_files_read(struct env_file *f, void *dst, size_t len, uint64_t offset, size_t *got);
 int env_files_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset);
 int env_files_write(struct env_file *f, const void *src, size_t len, uint64_t offset);
-int env_files_write_back(struct env_file *f, uint64_t offset, uint64_t len);
 int env_files_sync(struct env_file *f);
 int env_files_truncate(struct env_file *f, uint64_t size);
 int env_files_size(struct env_file *f, uint64_t *out);
@@ -64,8 +63,8 @@ int env_files_disk_size(struct env *e, const char *path, uint64_t *out);
 #define ENV_FILES_OPS                                                                              \
     .dir_scan = env_files_dir_scan, .file_open = env_files_open, .file_close = env_files_close,    \
     .file_read = env_files_read, .file_read_cached = env_files_read_cached,                        \
-    .file_write = env_files_write, .file_write_back = env_files_write_back,                        \
-    .file_sync = env_files_sync, .file_truncate = env_files_truncate, .file_size = env_files_size, \
+    .file_write = env_files_write, .file_sync = env_files_sync,                                    \
+    .file_truncate = env_files_truncate, .file_size = env_files_size,                              \
     .file_rename = env_files_rename, .file_link = env_files_link, .file_stat = env_files_stat,     \
     .file_protect = env_files_protect, .sharing.copy_mode = env_files_copy_mode,                   \
     .sharing.lock = env_files_range_lock, .sharing.map = env_files_map,                            \

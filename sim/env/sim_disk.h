@@ -218,7 +218,7 @@ enum sim_disk_event {
 };
 struct sim_disk_stat {
     uint64_t count[SIM_DISK_EVENT_COUNT]; /* TORN, DROPPED, KEPT: pending items at power failures */
-    uint64_t reads, writes, syncs, write_backs, bytes_read, bytes_written;
+    uint64_t reads, writes, syncs, bytes_read, bytes_written;
 };
 void sim_disk_stat(const struct sim_disk *d, struct sim_disk_stat *out);
 /* Called for each injected fault. path: "" if no file is concerned. */

@@ -156,7 +156,6 @@ int disk_read(struct sim_disk *d, struct sim_inode *n, void *dst, size_t len, ui
 int disk_write(struct sim_disk *d, struct sim_inode *n, const void *src, size_t len,
                uint64_t offset) MUST_USE;
 int disk_sync(struct sim_disk *d, struct sim_inode *n) MUST_USE;
-void disk_write_back(struct sim_disk *d); /* as slow as a sync, but nothing becomes durable */
 int disk_truncate(struct sim_disk *d, struct sim_inode *n, uint64_t size) MUST_USE;
 int disk_rename(struct sim_disk *d, const char *from, const char *to) MUST_USE;
 int disk_link(struct sim_disk *d, const char *from, const char *to) MUST_USE;

@@ -567,12 +567,6 @@ static int sync_failed(struct sim_disk *d, struct sim_inode *n)
     return ERR_IO;
 }
 
-void disk_write_back(struct sim_disk *d)
-{
-    d->stat.write_backs++;
-    charge(d, d->config.sync_ns, 0);
-}
-
 int disk_sync(struct sim_disk *d, struct sim_inode *n)
 {
     op_begin(d);

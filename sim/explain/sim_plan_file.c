@@ -71,7 +71,7 @@ static const struct field plan_fields[] = {
 
 static const struct field node_fields[] = {
     NODE(on_disk), NODE(replica), NODE(statement_cache), NODE(cache_pages), NODE(segment_bytes),
-    NODE(page_cache_pages),
+    NODE(page_cache_pages), NODE(spills_all_pages),
     NODE(append_count_max), NODE(window_msgs), NODE(delay_ms), NODE(reader_count), NODE(part_bytes),
     NODE(load_chunk_bytes), NODE(delta_bytes), NODE(unpublished_bytes), NODE(wal_limit_bytes),
     NODE(entry_cache_bytes), NODE(snapshot_entries), NODE(snapshot_trailing),

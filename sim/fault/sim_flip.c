@@ -1,15 +1,16 @@
 /* sim_flip.c — changes bits in the database of a running node, in memory or in the page cache of
- * its disk: in its pages and its WAL, in the files of the idempotency keys, or in the tables that
+ * its disk: in its pages, in the files of the idempotency keys, or in the tables that
  * lead to a page and verify it. The bits of pages belong to SIM_MARKER, so reads and backups notice
  * if the node returns them or passes them on (S3, S6, S2). SQLite's own page cache is not changed,
  * because no checksum protects it. Called by sim_nemesis.c. */
 #include "env/sim_mem.h"
 #include "sim_int.h"
+#include <fnmatch.h>
 #include <rq/db/tables.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { MARKER_BYTES = sizeof(SIM_MARKER) - 1, CHUNK_BYTES = 64 * 1024 /* of a file in memory */ };
+enum { MARKER_BYTES = sizeof(SIM_MARKER) - 1, CHUNK_BYTES = 64 * 1024 /* a slab of the pool */ };
 
 struct flips {
     struct prng *rng;
@@ -59,7 +60,13 @@ static void file_flip(struct flips *f, const char *path)
     free(bytes);
 }
 
-/* The last bytes of a WAL are the most likely to be read. */
+static void spill_file_flip(void *ctx, const char *path, uint64_t size)
+{
+    (void)size;
+    if (fnmatch("data/rqlite-temp-spill-*", path, 0) == 0)
+        file_flip(ctx, path);
+}
+
 static void file_end_flip(struct flips *f, const char *path)
 {
     enum { END_BYTES = 16 * 1024 };
@@ -97,8 +104,6 @@ static void tenant_flip(struct flips *f, const struct catalog *c)
                          sizeof(dir));
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", dir);
     file_end_flip(f, path);
-    (void)snprintf(path, sizeof(path), "%s/db.sqlite-wal", dir);
-    file_end_flip(f, path);
 }
 
 bool sim_flip(struct sim_server *v, struct prng *r)
@@ -112,10 +117,9 @@ bool sim_flip(struct sim_server *v, struct prng *r)
         tables_flip(&f, v);
     } else if (v->plan->on_disk && prng_below(r, 4) == 0) {
         file_end_flip(&f, "data/db.sqlite-keys");
-        file_end_flip(&f, "data/db.sqlite-keys-wal");
-    } else if (v->plan->on_disk) {
+    } else if (v->plan->on_disk && prng_below(r, 2)) {
         file_flip(&f, "data/db.sqlite");
-        file_flip(&f, "data/db.sqlite-wal");
+        sim_disk_list(f.disk, false, spill_file_flip, &f);
     } else if (!sim_loader_is_busy(v->sim) && !host_has_preempted_job(v->host)) {
         /* Otherwise the file of a load, or a statement journal, would look like the database. */
         sim_pool_each(host_pool(v->host), block_seen, &f);

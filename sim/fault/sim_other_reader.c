@@ -1,10 +1,11 @@
-/* sim_other_reader.c — another process holds a read transaction on the file of an -on-disk node. It
+/* sim_other_reader.c — another process holds read transactions on the file of an -on-disk node. It
  * follows SQLite's protocol (https://sqlite.org/walformat.html §2, §3), with the file locks and the
  * mapped WAL index of the simulated disk, and shares no code with the node.
  *
- * Oracle D1: the process gets no lock for a write, and its pages do not change until it ends. It
- * outlives a crash of the node, whose next start must wait for it. Called by sim_nemesis.c. */
+ * Oracle D1: the process gets no lock for a write, and a transaction sees the state that the node had
+ * published at its start, until it ends. The process outlives a crash of the node, whose next start must wait for it. Called by sim_nemesis.c. */
 #include "sim_int.h"
+#include <rq/db/tables.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <stdlib.h>
@@ -14,7 +15,7 @@
 #define WAL_PATH MAIN_PATH "-wal"
 #define INDEX_PATH MAIN_PATH "-shm"
 
-enum { HOLD_MS_MAX = 1500, CHECK_MS = 50 };
+enum { HOLD_MS_MAX = 1500, CHECK_MS = 50, RETRY_MS = 20, WAIT_MS = 10000 };
 enum { PAGE_BYTES = 4096, WAL_HEADER_BYTES = 32, FRAME_HEADER_BYTES = 24 };
 enum { MAIN_SHARED_AT = 0x40000002, MAIN_SHARED_BYTES = 510 };
 enum { WRITE_LOCK_AT = 120, CHECKPOINT_LOCK_AT = 121, READ_LOCK_AT = 123, DEAD_MAN_AT = 128 };
@@ -65,10 +66,11 @@ static uint32_t page_of_frame(struct sim_disk *d, uint32_t frame)
     return region ? region[word % REGION_PAGE_NUMBERS] : 0;
 }
 
-/* Returns a checksum of all pages that the transaction sees. */
-static uint32_t pages_crc(struct sim_disk *d, const struct sim_other_reader *o)
+/* Returns the checksum of the file that the transaction sees, as the log has it. */
+static uint64_t pages_sum(struct sim_disk *d, const struct sim_other_reader *o)
 {
-    uint32_t *frame_of = calloc((size_t)o->page_count + 1, sizeof(*frame_of)), crc = 0;
+    uint32_t *frame_of = calloc((size_t)o->page_count + 1, sizeof(*frame_of));
+    uint64_t sum = 0;
     uint8_t page[PAGE_BYTES];
 
     ASSERT(frame_of);
@@ -83,10 +85,10 @@ static uint32_t pages_crc(struct sim_disk *d, const struct sim_other_reader *o)
         size_t got = 0;
         if (sim_disk_cache_read(d, frame ? WAL_PATH : MAIN_PATH, page, PAGE_BYTES, at - PAGE_BYTES,
                                 &got) == 0)
-            crc = crc32c(crc, page, got);
+            sum += wire_page_share(number, crc32c(0, page, got));
     }
     free(frame_of);
-    return crc;
+    return sum;
 }
 
 /* False if the node has begun to close the file, which first empties the WAL; or if a fault may
@@ -104,50 +106,108 @@ static bool is_comparable(struct sim_server *v)
            (wal_bytes > 0 || o->first_frame > o->last_frame);
 }
 
+static void process_end(struct sim_server *v)
+{
+    sim_disk_other_exit(host_disk(v->host));
+    v->other_reader.end_ns = 0;
+}
+
+static void transaction_await(struct sim_server *v);
+
+static void transaction_end(struct sim_server *v)
+{
+    struct sim_disk *d = host_disk(v->host);
+
+    if (!is_comparable(v) || prng_below(&v->other_reader.random, 3) == 0 ||
+        sim_disk_other_lock(d, INDEX_PATH, ENV_UNLOCKED, READ_LOCK_AT, MARK_COUNT) != 0)
+        process_end(v);
+    else
+        transaction_await(v);
+}
+
 static void read_again(void *ctx)
 {
     struct sim_server *v = ctx;
     struct sim_other_reader *o = &v->other_reader;
-    struct sim_disk *d = host_disk(v->host);
 
     if (is_comparable(v)) {
         sim_evaluated(v->sim, SIM_D1);
-        if (pages_crc(d, o) != o->crc)
+        if (pages_sum(host_disk(v->host), o) != o->sum)
             sim_violate(v->sim, SIM_D1, "%s changed pages that another process reads at frame %u",
                         v->name, o->last_frame);
     }
-    if (world_now_ns(v->sim->world) < o->end_ns) {
+    if (world_now_ns(v->sim->world) < o->end_ns)
         world_after(v->sim->world, CHECK_MS * ENV_MS_NS, read_again, v);
-        return;
-    }
-    sim_disk_other_exit(d);
-    o->end_ns = 0;
+    else
+        transaction_end(v);
 }
 
-static bool transaction_begin(struct sim_server *v, struct prng *r)
+static void newest_state_expect(struct sim_server *v)
+{
+    const struct db *d =
+        v->node && !host_has_preempted_job(v->host) ? node_database(v->node) : NULL;
+
+    if (d && is_comparable(v) && v->other_reader.sum != db_table_published_sum(d))
+        sim_violate(v->sim, SIM_D1, "another process does not get the published state of %s",
+                    v->name);
+}
+
+/* Returns false if SQLite would try again. */
+static bool transaction_begin(struct sim_server *v)
 {
     struct sim_disk *d = host_disk(v->host);
     struct sim_other_reader *o = &v->other_reader;
     uint32_t *index = sim_disk_mapped(d, INDEX_PATH, 0);
 
-    if (!index || index[VERSION] == 0 ||
-        memcmp(index, index + COPIED / 2, COPIED / 2 * sizeof(*index)) != 0 /* the two headers */ ||
-        sim_disk_other_lock(d, MAIN_PATH, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES))
+    if (!index || !index_lock(d, ENV_LOCKED_SHARED, DEAD_MAN_AT) || index[VERSION] == 0 ||
+        memcmp(index, index + COPIED / 2, COPIED / 2 * sizeof(*index)) != 0) /* the two headers */
         return false;
     if (could_write(d))
         sim_violate(v->sim, SIM_D1, "another process could write the database of %s", v->name);
-    if (!read_lock(d, index, prng_chance_ppm(r, 500000))) {
-        sim_disk_other_exit(d);
+    if (!read_lock(d, index, prng_chance_ppm(&o->random, 500000)))
         return false;
-    }
-    *o = (struct sim_other_reader){.end_ns = world_now_ns(v->sim->world) +
-                                             prng_range(r, 1, HOLD_MS_MAX) * ENV_MS_NS,
-                                   .index_inode = sim_disk_inode(d, INDEX_PATH),
-                                   .first_frame = index[COPIED] + 1,
-                                   .last_frame = index[FRAMES],
-                                   .page_count = index[PAGES]};
-    o->crc = pages_crc(d, o);
+    o->end_ns =
+        world_now_ns(v->sim->world) + prng_range(&o->random, 1, HOLD_MS_MAX) * ENV_MS_NS / 2;
+    o->first_frame = index[COPIED] + 1;
+    o->last_frame = index[FRAMES];
+    o->page_count = index[PAGES];
+    o->sum = pages_sum(d, o);
+    newest_state_expect(v);
     world_after(v->sim->world, CHECK_MS * ENV_MS_NS, read_again, v);
+    return true;
+}
+
+static void transaction_try(void *ctx)
+{
+    struct sim_server *v = ctx;
+    struct sim_disk *d = host_disk(v->host);
+    const bool is_served = sim_disk_inode(d, INDEX_PATH) == v->other_reader.index_inode &&
+                           sim_disk_mapped(d, INDEX_PATH, 0);
+
+    if (!is_served || world_now_ns(v->sim->world) >= v->other_reader.end_ns)
+        process_end(v);
+    else if (!transaction_begin(v))
+        world_after(v->sim->world, RETRY_MS * ENV_MS_NS, transaction_try, v);
+}
+
+static void transaction_await(struct sim_server *v)
+{
+    struct sim_other_reader *o = &v->other_reader;
+
+    o->end_ns = world_now_ns(v->sim->world) + WAIT_MS * ENV_MS_NS;
+    world_after(v->sim->world, prng_range(&o->random, 1, CHECK_MS) * ENV_MS_NS, transaction_try, v);
+}
+
+static bool process_begin(struct sim_server *v, struct prng *r)
+{
+    struct sim_disk *d = host_disk(v->host);
+
+    if (!sim_disk_mapped(d, INDEX_PATH, 0) ||
+        sim_disk_other_lock(d, MAIN_PATH, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES))
+        return false;
+    v->other_reader = (struct sim_other_reader){.index_inode = sim_disk_inode(d, INDEX_PATH)};
+    prng_init(&v->other_reader.random, prng_below(r, UINT64_MAX));
+    transaction_await(v);
     return true;
 }
 
@@ -157,6 +217,6 @@ bool sim_other_reader_begin(struct sim *s, struct prng *r)
 
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (s->servers[i].other_reader.end_ns == 0)
-            begun |= transaction_begin(&s->servers[i], r);
+            begun |= process_begin(&s->servers[i], r);
     return begun;
 }

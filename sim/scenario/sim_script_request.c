@@ -255,7 +255,7 @@ static void plan_former_leader(struct sim_plan *p)
     p->heartbeat_timeout_ms = 200;
     p->writer_wait_ms = 1500;
     for (uint32_t i = 0; i < p->node_count; i++)
-        p->nodes[i].on_disk = true;
+        p->nodes[i].on_disk = p->nodes[i].spills_all_pages = true;
 }
 
 /* The hung disk keeps the writer busy, and no entry of the next leader is applied. In half of the

@@ -197,16 +197,6 @@ int env_file_write_direct(struct env_file *f, const void *src, size_t len, uint6
     return env_disk_end(running, ops_of(f->env)->file_write_direct(f, src, len, offset));
 }
 
-int env_file_write_back(struct env_file *f, uint64_t offset, uint64_t len)
-{
-    ASSERT(len >= 1);
-    check_range(len, offset);
-    if (!ops_of(f->env)->file_write_back)
-        return 0;
-    atomic_uint *running = env_disk_begin(f->disk);
-    return env_disk_end(running, ops_of(f->env)->file_write_back(f, offset, len));
-}
-
 int env_file_sync(struct env_file *f)
 {
     atomic_uint *running = env_disk_begin(f->disk);

@@ -147,7 +147,6 @@ static void database_job_ended(struct database *d)
     wal_pace_update(d);
     request_write_resume(d);
     snapshot_policy_check(d);
-    wal_write_back_check(d);
     main_file_replace_progress(d);
     snapshot_install_progress(d);
     database_pool_close_if_stopped(d);

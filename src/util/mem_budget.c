@@ -20,7 +20,7 @@ static void held_add(struct mem_budget *b, int64_t bytes)
 {
     if (atomic_fetch_add(&b->held, bytes) + bytes != 0)
         return;
-    b->cache_destroy(b->cache);
+    b->of_pool.destroy(b->pool);
     mem_free(b);
 }
 
@@ -28,7 +28,7 @@ void mem_budget_release(struct mem_budget *b)
 {
     if (!b)
         return;
-    (void)b->cache_resize(b->cache, 0);
+    b->of_pool.remove_all(b->pool);
     held_add(b, -MEM_OWNER_BYTES);
 }
 
@@ -68,7 +68,7 @@ uint64_t mem_budget_work(const struct mem_budget *b)
  * because a node whose pages fill the budget must still read and delete. */
 static uint64_t work_max(const struct mem_budget *b)
 {
-    const uint64_t pages = b->pages, least = b->plan.least_work;
+    const uint64_t pages = b->pages + b->changed, least = b->plan.least_work;
 
     return pages + least < b->plan.budget ? b->plan.budget - pages : least;
 }
@@ -107,18 +107,28 @@ bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes)
            (schema_bytes > ALWAYS_KEPT_BYTES && work_exceeds_one_share(b));
 }
 
-/* Returns the room that the page cache has. It gives way well below the budget, because malloc keeps
- * memory that is not counted. */
+static uint64_t bytes_in_use(const struct mem_budget *b)
+{
+    return b->pages + b->changed + mem_budget_work(b);
+}
+
+/* Returns the room for pages that could also be in a file. It ends well below the budget, because malloc
+ * keeps memory that is not counted. */
+static uint64_t spare_room(const struct mem_budget *b)
+{
+    const uint64_t max = b->plan.budget / 4 * 3;
+
+    return max - min_u64(max, bytes_in_use(b));
+}
+
 static uint64_t cache_room(const struct mem_budget *b)
 {
-    const uint64_t used = b->pages + mem_budget_work(b), max = b->plan.budget / 4 * 3;
-
-    return min_u64(max - min_u64(max, used), b->plan.page_cache);
+    return min_u64(spare_room(b), b->plan.page_cache);
 }
 
 void mem_budget_fit_cache(struct mem_budget *b)
 {
-    const uint64_t freed = b->cache_resize(b->cache, cache_room(b));
+    const uint64_t freed = b->of_pool.resize(b->pool, cache_room(b));
 
     if (freed > 0)
         b->freed += freed;
@@ -133,7 +143,7 @@ static void room_make(struct mem_budget *b)
     const uint64_t freed = b->freed;
     if (freed <= b->plan.limit / 32)
         return;
-    const uint64_t resident = b->pages + mem_budget_work(b) + cache_room(b) + freed;
+    const uint64_t resident = bytes_in_use(b) + cache_room(b) + freed;
     if (resident <= b->plan.limit / 8 * 5)
         return;
     if (atomic_exchange(&b->freed, 0) >= freed) /* else another thread has just done it */
@@ -158,7 +168,7 @@ void mem_budget_replan(struct mem_budget *b, const struct mem_plan *plan)
 
 uint64_t mem_budget_pages_max(const struct mem_budget *b)
 {
-    return at_least_zero((int64_t)b->plan.budget - (int64_t)mem_budget_work(b));
+    return at_least_zero((int64_t)b->plan.budget - (int64_t)(b->changed + mem_budget_work(b)));
 }
 
 bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max)
@@ -175,8 +185,24 @@ bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max)
 
 void mem_budget_pages_remove(struct mem_budget *b, uint64_t bytes)
 {
-    b->freed += bytes;
     const uint64_t before = atomic_fetch_sub(&b->pages, bytes);
+
+    ASSERT(before >= bytes);
+}
+
+bool mem_budget_changed_add(struct mem_budget *b, uint64_t bytes, bool may_fail)
+{
+    if (may_fail && (b->changed + bytes > b->plan.changed_pages || bytes > spare_room(b)))
+        return false;
+    b->changed += bytes;
+    room_make(b);
+    return true;
+}
+
+void mem_budget_changed_remove(struct mem_budget *b, uint64_t bytes)
+{
+    const uint64_t before = atomic_fetch_sub(&b->changed, bytes);
+
     ASSERT(before >= bytes);
 }
 

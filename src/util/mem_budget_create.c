@@ -1,5 +1,5 @@
-/* mem_budget_create.c — gives a budget its page cache. The allocator calls the budget, and the cache
- * allocates, so mem_budget.c reaches the cache only through the functions that are set here. */
+/* mem_budget_create.c — gives a budget its pool of pages. The allocator calls the budget, and the pool
+ * allocates, so mem_budget.c reaches the pool only through the functions that are set here. */
 #include <rq/util/mem_budget.h>
 
 struct mem_budget *mem_budget_create(const struct mem_plan *plan)
@@ -8,9 +8,10 @@ struct mem_budget *mem_budget_create(const struct mem_plan *plan)
         return NULL;
     struct mem_budget *b = mem_must_zalloc(sizeof(*b));
     b->plan = *plan;
-    b->cache = page_cache_create(plan->page_cache);
-    b->cache_resize = page_cache_resize;
-    b->cache_destroy = page_cache_destroy;
+    b->pool = page_pool_create(plan->page_cache);
+    b->of_pool.resize = page_pool_resize;
+    b->of_pool.remove_all = page_pool_remove_all;
+    b->of_pool.destroy = page_pool_destroy;
     b->held = MEM_OWNER_BYTES;
     b->of_node.budget = b;
     return b;

@@ -32,6 +32,7 @@ struct mem_plan mem_plan_of(uint64_t limit)
 
         /* The operating system caches the files too, and needs the larger part. */
         .page_cache = limit / 8,
+        .changed_pages = limit ? min_u64(limit / 4, 2048 * MB) : 64 * MB,
         .disk_wal = limit ? clamp_u64(limit / 4, 64 * MB, 2048 * MB) : LIMIT_WAL_BYTES,
         .connection_cache = clamp_u64(part(limit, 64), 2000 * KB, 8000 * KB),
         .write_cache = min_u64(limit / 32, 1024 * MB),
@@ -58,7 +59,6 @@ struct mem_plan mem_plan_of(uint64_t limit)
         .database = sixteenths(limit, 12),
         .database_write = sixteenths(limit, 13),
         .wal = part(limit, 8),
-        .wal_spare = min_u64(part(limit, 128), 16 * MB),
 
         .open_databases = max_u64(part(limit, 4 * MB), 1),
         .http_connections = max_u64(part(limit, LIMIT_HTTP_MEMORY_PER_CONNECTION), 1),

@@ -68,8 +68,7 @@ static void job_write_read(struct contract *c)
     CHECK(memcmp(bytes, "hallo", 5) == 0);
     CHECK(env_file_write_direct(f, "e", 1, 1) == 0); /* not aligned */
     CHECK(env_file_truncate(f, 5) == 0);
-    CHECK(env_file_write(f, "J", 1, 0) == 0);   /* in place */
-    CHECK(env_file_write_back(f, 0, 100) == 0); /* beyond the end */
+    CHECK(env_file_write(f, "J", 1, 0) == 0); /* in place */
     CHECK(env_file_read(f, bytes, 5, 0, &got) == 0);
     CHECK(got == 5);
     CHECK(memcmp(bytes, "Jello", 5) == 0);

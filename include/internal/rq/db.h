@@ -73,10 +73,10 @@ struct db_config {
     uint64_t id;       /* of the database, for its entries; 0: `default` */
     const char *label; /* the start of its log lines; borrowed until db_close; NULL: none */
     const char *path;  /* Copied. On disk: path of the main file. In memory: a name for /status. */
-    bool on_disk;      /* false: pages and WAL are in memory */
+    bool on_disk;      /* false: all pages are in memory */
     struct mem_plan memory; /* all zeros: the limit of the process is unknown */
-    /* Counts the files that are in memory, and has the cache for those on disk. Borrowed until db_close;
-     * NULL: there is neither. */
+    /* Has the pool of pages, and counts them. Borrowed until db_close; NULL: the database has its own pool,
+     * without a cache. */
     struct mem_budget *budget;
     /* copied; directory for large temporary files; NULL: they stay in memory. */
     const char *temp_dir;
@@ -98,11 +98,11 @@ struct db_config {
     uint32_t statement_cache; /* prepared statements cached per connection; 0: none */
     uint32_t delta_bytes;     /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
     uint32_t cache_pages;     /* page cache of each connection in pages, >= 10 */
-    uint64_t wal_limit_bytes; /* of the frames between two checkpoints */
+    uint64_t wal_limit_bytes; /* without live: so many changed pages are written to the main file */
     /* For one of many databases: */
     /* Limits the caches of each connection, and retained pages in memory; 0: no limit. */
     uint64_t share_bytes;
-    /* With on_disk: the WALs and the copy of the keys stay in memory while they are small. */
+    /* With on_disk: the copy of the keys stays in memory while it is small. */
     bool lazy;
     /* With lazy: the last use has ended with db_close, so db_open need not look for leftovers. */
     bool clean;
@@ -466,16 +466,15 @@ struct db_state { /* of the published view */
     uint64_t origin_index; /* entry that installed that backup; 0: none */
     uint64_t migration_id; /* of the last online migration that was installed; 0: none */
     struct db_maintenance maintenance;
-    uint64_t main_bytes, wal_bytes;
+    uint64_t main_bytes;
+    uint64_t wal_bytes;      /* the further versions of pages, without those of retained_bytes */
     uint64_t retained_bytes; /* space for the older versions of pages that readers need */
     /* Bytes written to the WALs, and by a load, since the last completed snapshot. */
     uint64_t bytes_since_snapshot;
     uint64_t changed_bytes; /* the same, but each page counts once: the size of the next snapshot */
     uint64_t load_bytes_since_snapshot; /* part of both that is from a load */
     bool load_dropped;                  /* a snapshot would free the space of an abandoned load */
-    uint64_t wal_used_bytes;            /* the published versions of pages that the WAL has */
-    bool wal_awaits_checkpoint;         /* db_checkpoint_after_snapshot has something to do */
-    bool wal_has_free_tail;             /* db_wal_truncate has something to do */
+    uint64_t wal_used_bytes; /* the published versions of pages that only a snapshot can free */
     uint64_t statements_prepared, statements_cached; /* totals since db_open */
     uint64_t batches, batches_redone;
     uint64_t page_count, freelist_count; /* after the last commit */
@@ -620,16 +619,9 @@ int db_snapshot_wait_readers(struct db_snapshot *c) MUST_USE;
 int db_snapshot_copy(struct db_snapshot *c) MUST_USE;
 /* kept: the caller has stored the pages durably. run() of APPLY. */
 void db_snapshot_end(struct db_snapshot *c, bool kept);
-/* Frees the part of the WAL that a snapshot has made unnecessary. If a transaction or a series is open,
- * or another process reads the WAL for more than 20 ms, that is left to a later call or write. Returns
- * 0; ERR_IO; ERR_CORRUPT, which db_apply and db_write then return too. run() of APPLY. */
+/* Frees the versions of pages that only the snapshot needed. Returns 0; ERR_IO; ERR_CORRUPT, which db_apply
+ * and db_write then return too. run() of APPLY. */
 int db_checkpoint_after_snapshot(struct db *d) MUST_USE;
-/* Live: after a checkpoint, truncate the file of the WAL in steps. Returns DB_MORE: call again; 0;
- * ERR_IO. Any lane. */
-int db_wal_truncate(struct db *d) MUST_USE;
-/* Live: send the kept blocks of the WAL that have changed to the disk, in steps (env_file_write_back).
- * *offset is 0 for the first step, and is advanced. Returns DB_MORE: call again; 0; ERR_IO. Any lane. */
-int db_wal_write_back(struct db *d, uint64_t *offset) MUST_USE;
 
 /* Live: direct access to the main file, for the code that takes snapshots. One call at a time, any
  * lane. */
@@ -645,7 +637,7 @@ int db_main_exclude_others(struct db *d, bool on) MUST_USE;
 /* The page of the main file lacks this checksum: fetch it to dst with db_config.repairer, and store it.
  * Returns 0; ERR_CORRUPT: it is not available; ERR_IO. */
 int db_main_repair(struct db *d, uint32_t number, uint32_t crc, void *dst) MUST_USE;
-/* For the repair of another node: copy a version of a page to dst, if the main file or the WAL
+/* For the repair of another node: copy a version of a page to dst, if this node
  * has it intact. page.number may have any value. run() of READ. */
 bool db_page_find(struct db *d, struct db_page_id page, void *dst) MUST_USE;
 

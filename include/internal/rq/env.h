@@ -144,7 +144,7 @@ enum {
      * USENIX ATC 2020). Unsynced writes stay. Some systems ignore the request. */
     ENV_FILE_RELOAD = 16,
     /* The file is overwritten often, and never synced. So only what extends it is sent to the disk early;
-     * the rest is left to env_file_write_back or to the operating system. */
+     * the rest is left to the operating system. */
     ENV_FILE_SCRATCH = 32,
 };
 /* Open a file. Returns 0 and *out, which env_file_close frees; ERR_NOT_FOUND, ERR_EXISTS,
@@ -166,10 +166,6 @@ int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t off
 enum { ENV_DIRECT_ALIGN = 4096 };
 int env_file_write_direct(struct env_file *f, const void *src, size_t len,
                           uint64_t offset) MUST_USE;
-/* Send the changed bytes of a range, len >= 1, to the disk and wait for them, so that the operating system
- * does not send them later together with many others. It makes nothing durable, and some systems ignore it
- * (sync_file_range(2)). Returns 0, or ERR_IO, which means the same as for env_file_sync. */
-int env_file_write_back(struct env_file *f, uint64_t offset, uint64_t len) MUST_USE;
 /* Make all written data and the size durable. After ERR_IO, data written since the last successful
  * sync is not trusted: the node must stop, and never repeat the sync. */
 int env_file_sync(struct env_file *f) MUST_USE;

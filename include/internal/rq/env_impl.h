@@ -101,7 +101,6 @@ struct env_ops {
     int (*file_read_cached)(struct env_file *, void *, size_t, uint64_t);
     int (*file_write)(struct env_file *, const void *, size_t, uint64_t);
     int (*file_write_direct)(struct env_file *, const void *, size_t, uint64_t); /* may be NULL */
-    int (*file_write_back)(struct env_file *, uint64_t, uint64_t);               /* may be NULL */
     int (*file_sync)(struct env_file *);
     int (*file_truncate)(struct env_file *, uint64_t);
     int (*file_size)(struct env_file *, uint64_t *);

@@ -90,9 +90,6 @@ int platform_file_sync(int fd);
  * Bytes before the offset may be left out. It promises no durability. A later sync does not report its
  * failure again. */
 int platform_file_write_back(int fd, uint64_t offset);
-/* Sends the changed bytes of the range to the disk, and waits for them. It does nothing where the system
- * cannot do that for a range. It promises no durability. A later sync does not report its failure again. */
-int platform_file_write_back_range(int fd, uint64_t offset, uint64_t len);
 /* Removes the clean pages of the file from the cache, if the system can do that. */
 void platform_file_drop_cache(int fd);
 /* Like pwrite, without the cache. Returns 0 if the system or the alignment does not allow that. */

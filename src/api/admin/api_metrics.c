@@ -164,8 +164,11 @@ static void metrics_process(const struct metrics *m)
         GAUGE("memory_work_bytes", "Part of it that requests and caches take.",
               mem_budget_work(budget));
         COUNTER("memory_refusals_total", "Refusals because of that budget.", budget->refusals);
-        const struct page_cache_stat cache = page_cache_stat(budget->cache);
-        GAUGE("page_cache_bytes", "Part of that budget that pages from disk take.", cache.bytes);
+        GAUGE("memory_changed_pages_bytes", "Part of that budget for pages that await a snapshot.",
+              budget->changed);
+        const struct page_pool_stat cache = page_pool_stat(budget->pool);
+        GAUGE("page_cache_bytes", "Part of that budget that pages from disk take.",
+              cache.copy_bytes);
         COUNTER("page_cache_hits_total", "Pages that came from that cache.", cache.hits);
         COUNTER("page_cache_misses_total", "Pages that were read from files.", cache.misses);
     }
@@ -390,7 +393,7 @@ static void metrics_store(const struct metrics *m)
     COUNTER("db_readers_ended_total",
             "Reads and backups whose older versions of pages could not be kept.",
             m->c.writers.db.readers_ended);
-    GAUGE("db_wal_bytes", "Size of SQLite's write-ahead log.", s->db.wal_bytes);
+    GAUGE("db_wal_bytes", "Versions of pages that are not in the main file.", s->db.wal_bytes);
     COUNTER("db_batches_total", "Batches of writes that this node executed as the leader.",
             m->c.writers.batches);
     COUNTER("db_batches_redone_total", "Batches that were taken back and executed again.",

@@ -289,11 +289,12 @@ static void status_memory(cJSON *store, const struct api *a)
     if (!b)
         return;
     cJSON *memory = api_json_tree_object(store, "memory");
+    api_json_tree_u64(memory, "changed_pages", b->changed);
     api_json_tree_u64(memory, "limit", b->plan.limit);
-    const struct page_cache_stat stat = page_cache_stat(b->cache);
+    const struct page_pool_stat stat = page_pool_stat(b->pool);
     cJSON *cache = api_json_tree_object(memory, "page_cache");
-    api_json_tree_u64(cache, "bytes", stat.bytes);
-    api_json_tree_u64(cache, "bytes_max", stat.bytes_max);
+    api_json_tree_u64(cache, "bytes", stat.copy_bytes);
+    api_json_tree_u64(cache, "bytes_max", stat.copy_bytes_max);
     api_json_tree_u64(cache, "damaged", stat.damaged);
     api_json_tree_u64(cache, "evictions", stat.evictions);
     api_json_tree_u64(cache, "hits", stat.hits);

@@ -273,14 +273,6 @@ int platform_file_write_back(int fd, uint64_t offset)
     return rc != 0 && (errno == ENOSYS || errno == EPERM) ? platform_file_sync(fd) : rc;
 }
 
-int platform_file_write_back_range(int fd, uint64_t offset, uint64_t len)
-{
-    int rc = (int)PLATFORM_RETRY(sync_file_range(
-        fd, (off_t)offset, (off_t)len, SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER));
-
-    return rc != 0 && (errno == ENOSYS || errno == EPERM) ? 0 : rc;
-}
-
 void platform_file_drop_cache(int fd)
 {
     (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
@@ -479,14 +471,6 @@ int platform_file_write_back(int fd, uint64_t offset)
 {
     (void)offset;
     return (int)PLATFORM_RETRY(fsync(fd));
-}
-
-int platform_file_write_back_range(int fd, uint64_t offset, uint64_t len)
-{
-    (void)fd;
-    (void)offset;
-    (void)len;
-    return 0;
 }
 
 void platform_file_drop_cache(int fd)

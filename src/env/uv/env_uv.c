@@ -129,7 +129,6 @@ static const struct env_ops uv_ops = {
     .file_read_cached = uv_env_file_read_cached,
     .file_write = uv_env_file_write,
     .file_write_direct = uv_env_file_write_direct,
-    .file_write_back = uv_env_file_write_back,
     .file_sync = uv_env_file_sync,
     .file_truncate = uv_env_file_truncate,
     .file_size = uv_env_file_size,

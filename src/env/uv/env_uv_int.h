@@ -368,7 +368,6 @@ void uv_env_file_close(struct env_file *f);
 int uv_env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, size_t *got);
 int uv_env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset);
 int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset);
-int uv_env_file_write_back(struct env_file *f, uint64_t offset, uint64_t len);
 int uv_env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset);
 int uv_env_file_sync(struct env_file *f);
 int uv_env_file_truncate(struct env_file *f, uint64_t size);

@@ -249,15 +249,6 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
     return platform_file_write_back(fd_of(f), 0) == 0 ? 0 : file_failed(f, "write back");
 }
 
-int uv_env_file_write_back(struct env_file *f, uint64_t offset, uint64_t len)
-{
-    if (!may_use_disk(f->env))
-        return ERR_IO;
-    return platform_file_write_back_range(fd_of(f), offset, len) == 0
-               ? 0
-               : file_failed(f, "write back");
-}
-
 int uv_env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
     if (!may_use_disk(f->env))

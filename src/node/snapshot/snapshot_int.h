@@ -82,14 +82,13 @@ void catch_up_tick(struct node *n);
 /* Frees the pages that were kept for expired snapshots of librqlite. */
 void lease_expiry_check(struct database *d); /* at intervals */
 
-/* ---- wal_pace.c, wal_write_back.c ------------------------------------------------------------ */
+/* ---- wal_pace.c ------------------------------------------------------------------------------ */
 
 /* The size of the WAL or the step of the snapshot may have changed. Sets write.wal_is_full. */
 void wal_pace_update(struct database *d);
 /* Returns true if this follower must apply some of its entries before it accepts more. */
 bool wal_pace_refuses_entries(const struct database *d);
 void wal_pace_usage(const struct database *d, limit_usage_fn *visit, void *ctx); /* node_usage */
-void wal_write_back_check(struct database *d); /* after entries were applied */
 
 /* ---- snapshot_send.c, snapshot_receive.c ----------------------------------------------------- */
 

@@ -33,6 +33,7 @@ void snapshot_module_add(struct database *d)
     snapshot_install_init(d);
     main_file_replace_init(d);
     repair_init(d);
+    mirror_watch_init(d);
 }
 
 void snapshot_module_remove(struct database *d)
@@ -52,6 +53,7 @@ void snapshot_module_start(struct database *d)
     snapshot_policy_start(d);
     catalog_save_note(d);
     scrub_start(d);
+    mirror_watch_start(d);
     snapshot_receive_clean_later(d);
 }
 
@@ -59,8 +61,7 @@ void snapshot_module_stop(struct database *d)
 {
     ASSERT(d->phase == NODE_STOPPING);
     snapshot_policy_stop(d);
-    wal_truncate_stop(d);
-    wal_write_back_stop(d);
+    mirror_watch_stop(d);
     snapshot_take_cancel(d);
     snapshot_receive_stop(d);
     snapshot_send_stop(d);

@@ -152,13 +152,21 @@ struct lease_expiry {
     uint64_t began_ns; /* of the last one */
 };
 
-/* ---- wal_truncate.c -------------------------------------------------------------------------- */
+/* ---- mirror_watch.c -------------------------------------------------------------------------- */
 
-void wal_truncate_stop(struct database *d);
+struct mirror_watch {
+    struct snapshot_task task;
+    struct env_timer timer;
+};
 
-/* ---- wal_write_back.c ------------------------------------------------------------------------ */
-
-void wal_write_back_stop(struct database *d);
+/* Returns true if other processes may read its file. */
+static inline bool database_is_shared(const struct database *d)
+{
+    return d->id == WIRE_DEFAULT_ID && d->live && d->node->config.db.shared;
+}
+void mirror_watch_init(struct database *d);
+void mirror_watch_start(struct database *d);
+void mirror_watch_stop(struct database *d);
 
 /* ---- snapshot_send.c, snapshot_receive.c ----------------------------------------------------- */
 
@@ -461,6 +469,7 @@ struct database_snapshots {
     struct snapshot_tasks stored;
     struct snapshot_taking *taking; /* private: snapshot_taking_int.h */
     struct lease_expiry lease_expiry;
+    struct mirror_watch mirror;
     struct list senders; /* transfers to other nodes */
     uint32_t sender_count;
     struct snapshot_receiver receiver;
@@ -475,8 +484,7 @@ struct snapshot_module {
     uint64_t last_export_term; /* see node_export_last_offer; 0: it does not run */
     struct catch_up catch_up;
     struct scrub_round scrub;
-    uint64_t yield_ns;      /* of any database, see struct repair */
-    uint64_t write_back_ns; /* end of the pause after the last tasks of wal_write_back.c */
+    uint64_t yield_ns; /* of any database, see struct repair */
     struct catalog_save catalog;
     struct catalog_fetch fetch;
     struct node_export image, segment; /* for the backup; `segment` also has what the log keeps */

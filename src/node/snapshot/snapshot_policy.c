@@ -245,7 +245,7 @@ static bool sole_reclaim(struct database *d)
         snapshot_take_request(d);
         return true;
     }
-    return is_running || d->snapshot->taking->wal_truncate.active;
+    return is_running;
 }
 
 void snapshot_policy_reclaim(struct node *n)
@@ -299,8 +299,6 @@ void snapshot_policy_init(struct database *d)
     d->snapshot->taking = mem_must_zalloc(sizeof(*d->snapshot->taking));
     env_timer_init(&d->snapshot->taking->policy.timer, d->env, check_fired, d);
     snapshot_take_init(d);
-    wal_truncate_init(d);
-    wal_write_back_init(d);
 }
 
 void snapshot_policy_fini(struct database *d)

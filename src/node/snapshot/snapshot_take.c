@@ -323,7 +323,7 @@ static void released(struct snapshot_take *take)
         s->bytes_since_snapshot = take->released_state.bytes_since_snapshot;
         s->changed_bytes = take->released_state.changed_bytes;
     }
-    wal_truncate_on_checkpoint(d, &take->released_state);
+    s->wal_used_bytes = take->released_state.wal_used_bytes;
     if (take->task.rc == ERR_CORRUPT && !d->events->damaged(d, take->task.why.text))
         env_halt(d->env, "the database is damaged");
     if (take->journal < JOURNAL_SEALED || d->phase != NODE_OPEN)

@@ -13,7 +13,7 @@ enum snapshot_step {
     SNAPSHOT_WRITE,        /* write changed pages to the journal, then seal it */
     SNAPSHOT_WAIT_READERS, /* live: until no reader needs the old content of the main file */
     SNAPSHOT_COPY,         /* copy pages from the journal to the page files */
-    SNAPSHOT_CHECKPOINT,   /* live: SQLite records that the pages are in the main file */
+    SNAPSHOT_CHECKPOINT,   /* live: record that the pages are in the main file */
     SNAPSHOT_RELEASE,      /* end the read transaction */
     SNAPSHOT_FINISH,       /* write the record */
 };
@@ -88,43 +88,10 @@ bool wal_pace_is_exceeded(const struct database *d);
 /* Returns true if the pages that no snapshot has begun to store take half of that limit. */
 bool wal_pace_is_half_used(const struct database *d);
 
-/* ---- wal_truncate.c -------------------------------------------------------------------------- */
-
-struct wal_truncate {
-    struct snapshot_task task;
-    struct io_throttle throttle;
-    bool active;
-    bool more; /* result of the job */
-
-    struct env_timer retry; /* of the checkpoint */
-    struct snapshot_task checkpoint;
-    struct db_state state; /* its result */
-};
-
-void wal_truncate_init(struct database *d);
-/* db_checkpoint_after_snapshot has run, and left the state `after`. Begins the truncation, or schedules
- * another checkpoint. */
-void wal_truncate_on_checkpoint(struct database *d, const struct db_state *after);
-
-/* ---- wal_write_back.c ------------------------------------------------------------------------ */
-
-struct wal_write_back {
-    struct snapshot_task task;
-    struct env_timer timer; /* starts the task */
-    uint64_t index;         /* applied when the last pass was scheduled */
-    /* Written by the task. */
-    uint64_t offset;  /* in the file; 0: the next task begins a pass */
-    uint64_t took_ns; /* of the last task */
-};
-
-void wal_write_back_init(struct database *d);
-
 struct snapshot_taking {
     struct snapshot_take take;
     struct snapshot_policy policy;
     struct wal_pace wal_pace;
-    struct wal_truncate wal_truncate;
-    struct wal_write_back wal_write_back;
 };
 
 #endif

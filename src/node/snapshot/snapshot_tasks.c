@@ -25,8 +25,7 @@ static bool is_behind_write(const struct database *d, const struct snapshot_task
            d->write.writer.state == WRITER_RUNNING && d->write.writer.executes;
 }
 
-/* Returns false if the write has not paused yet. A short write is left to end, because the WAL
- * cannot restart during a pause. */
+/* Returns false if the write has not paused yet. A short write is left to end. */
 static bool write_pause(struct database *d)
 {
     struct snapshot_tasks *tasks = &d->snapshot->stored;
@@ -407,7 +406,7 @@ static int open_from(struct database *d, struct err_text *why)
     config.share_bytes = d->share_bytes;
     config.capture = d->capture.cdc ? &d->capture.sink : NULL;
     config.tag = d->id == WIRE_DEFAULT_ID ? config.tag : 0;
-    config.shared = d->id == WIRE_DEFAULT_ID && d->live && d->node->config.db.shared;
+    config.shared = database_is_shared(d);
 
     struct main_file_replace *r = &d->snapshot->replace;
     r->replacer = (struct db_replacer){.ctx = d,

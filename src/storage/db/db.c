@@ -70,16 +70,15 @@ static void files_close(struct db_files *f)
     db_retained_fini(f);
     if (f->shared.on)
         db_shared_close(f);
-    if (f->lazy) /* a live main file alone is an ordinary SQLite database */
-        db_files_remove(f, DB_SLOT_WAL);
-    if (f->lazy && !f->live)
-        db_files_remove(f, DB_SLOT_MAIN);
+    db_wal_fini(f);
+    const bool removes_main = f->lazy && !f->live && f->stores[DB_SLOT_MAIN].file;
     for (int i = 0; i < DB_SLOT_COUNT; i++)
         db_backing_drop(&f->stores[i]);
-    db_memory_count(f, 0);
+    if (removes_main) /* the content of a leftover is never read */
+        (void)!env_file_remove(f->env, f->path);
+    db_memory_count(f);
     db_shm_free(f);
     f->live = false;
-    db_wal_fini(f);
     mem_free(f->dirty.page);
     f->dirty = (struct db_dirty){.all = true};
 }
@@ -112,6 +111,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
         d->config.wal_limit_bytes = 4 * 1024 * 1024;
     if (config->share_bytes)
         share_apply(&d->config);
+    d->own_pool = config->budget ? NULL : page_pool_create(0);
     d->view.mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     d->versions.mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     buf_init(&d->view.lines, (size_t)2 * LIMIT_ENTRY_BYTES);
@@ -143,10 +143,24 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
     return rc;
 }
 
+static int replicated_files_init(struct db *d, unsigned set)
+{
+    struct db_files *f = db_files_of(d, set);
+    struct mem_budget *budget = d->config.budget;
+
+    f->set = set;
+    f->budget = budget;
+    f->memory = (struct db_memory){.budget = d->config.on_disk ? NULL : budget};
+    f->pool = budget ? budget->pool : d->own_pool;
+    f->pool_pages_max = (uint32_t)(d->config.memory.changed_pages / DB_PAGE_BYTES);
+    f->temp = &d->temp;
+    const int rc = db_wal_init(f);
+    return rc ? rc : db_retained_init(f, &d->config);
+}
+
 int db_connect(struct db *d, const struct db_source *source, struct err_text *why)
 {
     bool in_place = source && source->main_sums; /* the existing main file is used */
-    struct mem_budget *budget = d->config.budget;
 
     ASSERT(!d->files.shm[0]);
     ASSERT(!d->writer.conn);
@@ -161,13 +175,8 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
         rc = remove_old(&d->keys.files, false, why);
     if (rc == 0 && d->config.shared)
         rc = db_shared_open(&d->files, !in_place, why);
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
-        db_files_of(d, i)->set = i;
-        db_files_of(d, i)->memory = (struct db_memory){.budget = d->config.on_disk ? NULL : budget};
-        db_files_of(d, i)->cache = d->config.on_disk && budget ? budget->cache : NULL;
-        rc = db_wal_init(db_files_of(d, i));
-        rc = rc ? rc : db_retained_init(db_files_of(d, i), &d->temp, &d->config);
-    }
+    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
+        rc = replicated_files_init(d, i);
     if (rc == 0)
         rc = db_source_fill(d, source, why);
     db_versions_reset(d);
@@ -230,6 +239,8 @@ void db_close(struct db *d)
     sqlite3_mutex_free(d->files.mutex);
     sqlite3_mutex_free(d->keys.files.mutex);
     sqlite3_mutex_free(d->staged.mutex);
+    if (d->own_pool)
+        page_pool_destroy(d->own_pool);
     db_writer_fini(&d->writer);
     if (d->capture)
         db_capture_destroy(d->capture);

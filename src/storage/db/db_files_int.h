@@ -6,20 +6,21 @@
  * the version that the caller's view contains. Only the writer sees frames that are not
  * published.
  *
- *   a version of a page:  frame on the tip ─► published ─► kept by a checkpoint ─► in the main file
- *                              └─► rewound        └────────────┴─► replaced by a later version
+ *   a version of a page:  frame on the tip ─► published ─► also in the main file
+ *                              └─► rewound        └──────────────┴─► replaced: freed, or kept for a pin
  *
- * The WAL is never synced or recovered: after a crash, the stored snapshot and the log restore
- * it. */
+ * Until it is in the main file, a version is in the pool of pages, or else in the spill file. After a
+ * crash, the stored snapshot and the log restore it. */
 #ifndef RQ_DB_FILES_INT_H
 #define RQ_DB_FILES_INT_H
 
 #define SQLITE_ENABLE_PREUPDATE_HOOK 1 /* declares the hook; see RQ_SQLITE_HAS_PREUPDATE */
 #include <sqlite3.h>
 
+#include "db_page_table_int.h"
 #include <rq/db.h>
 #include <rq/util/list.h>
-#include <rq/util/page_cache.h>
+#include <rq/util/page_pool.h>
 #include <rq/wire/sqlite_file.h>
 #include <rq/wire/sqlite_wal.h>
 
@@ -30,9 +31,6 @@ enum { DB_LOCK_PAGE = FILE_LOCK_PAGE };
 
 struct db_backing {
     bool exists;
-    bool of_pages;         /* db_memory.c counts its chunks */
-    bool sparse;           /* see db_sparse.c */
-    uint32_t sparse_count; /* chunks that are not NULL */
     uint64_t size;
     /* in memory */
     uint8_t **chunks;
@@ -72,12 +70,17 @@ struct db_temp_file { /* used by one thread at a time */
 /* dir: copied; NULL: none. Returns 0; ERR_INVALID: the path is too long. */
 int db_temp_init(struct db_temp *t, struct env *e, const char *dir);
 void db_temp_remove_leftovers(struct db_temp *t); /* of an earlier process */
-/* Create and remove a file in dir. Returns 0, ERR_NOSPC, ERR_NOMEM, ERR_IO; ERR_SQL: the database
- * has its share of the files. */
-int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out);
-void db_temp_remove(struct db_temp *t, uint32_t number, struct env_file *file);
+enum db_temp_kind { DB_TEMP_OF_SQLITE, DB_TEMP_SPILL };
+/* Create and remove a file in dir. Returns 0, ERR_NOSPC, ERR_NOMEM, ERR_IO. */
+int db_temp_create(struct db_temp *t, enum db_temp_kind kind, uint32_t *number,
+                   struct env_file **out);
+void db_temp_remove(struct db_temp *t, enum db_temp_kind kind, uint32_t number,
+                    struct env_file *file);
 /* Returns ERR_NOSPC if less than so many times the reserve of the disk is free; else 0. */
 int db_temp_space_check(const struct db_temp *t, unsigned reserves);
+enum {
+    DB_READER_RESERVES = 2
+}; /* for that call, so that a reader does not make the node refuse writes */
 /* Returns the working space of the database in bytes; UINT64_MAX: it has no size limit. */
 uint64_t db_temp_working_bytes(const struct db_temp *t);
 /* Sets the error of the statement, and returns ERR_SQL. use: what has exceeded the working space. */
@@ -99,28 +102,11 @@ struct db_dirty {
     uint64_t bytes; /* size of the recorded frames */
 };
 
-/* ---- the WAL of a replicated file (db_wal.c, db_page_sums.c) --------------------------------- */
+/* ---- the versions of a replicated file (db_wal.c, db_retained.c) ----------------------------- */
 
-/* A link is the number of an element with a parity bit. A flipped bit must not lead to an intact
- * older version of a page. */
-enum { DB_LINK_MAX = INT32_MAX };
-
-static inline uint32_t db_link_put(uint32_t element)
+static inline uint64_t db_page_offset(uint32_t number) /* in the main file */
 {
-    return element << 1 | (uint32_t)__builtin_parity(element);
-}
-
-static inline uint32_t db_link_get(uint32_t link) /* UINT32_MAX: it is damaged */
-{
-    return __builtin_parity(link) ? UINT32_MAX : link >> 1;
-}
-
-/* The file of the WAL consists of blocks, numbered from 1, each with the size of a frame. Returns
- * where a page is in that block, or in the main file if block is 0. */
-static inline uint64_t db_page_offset(uint32_t number, uint32_t block)
-{
-    return block ? wal_frame_offset(block) + WAL_FRAME_HEADER_BYTES
-                 : (uint64_t)(number - 1) * DB_PAGE_BYTES;
+    return (uint64_t)(number - 1) * DB_PAGE_BYTES;
 }
 
 /* A state of the file. It stays valid when the WAL restarts. */
@@ -128,40 +114,6 @@ struct db_position {
     uint64_t frames; /* appended since the file was opened */
     uint32_t page_count;
 };
-/* One version of a page. */
-struct db_version {
-    uint32_t block; /* of the WAL; 0: it is in the main file */
-    uint32_t crc;
-    uint32_t serial;   /* tells it from other versions with the same checksum, for the page cache */
-    uint64_t position; /* db_position.frames of the first state that has it; 0 in the main file */
-    bool is_newest;
-};
-/* The place and the crc32c of every version of every page. Only lane APPLY changes the tables.
- *
- *   blocks   | 1 … base: kept by checkpoints, or free | base + 1 …: the frames, in order | */
-struct db_page_sums {
-    struct db_page_sum { /* the version in the main file */
-        uint32_t crc, serial;
-        uint32_t last; /* link to the block with the newest version; 0: none */
-    } *pages;
-    struct db_block {
-        uint32_t crc, serial;
-        uint32_t page;     /* link to its page; 0: the block is free */
-        uint32_t previous; /* link to the block with the version before; 0: none */
-        uint64_t position; /* with a parity bit */
-    } *blocks;
-    uint32_t page_cap, block_cap;
-    uint32_t base, kept;  /* the blocks before the first frame; those of them that are not free */
-    uint32_t frame_count; /* including those of an open transaction of the writer */
-    uint64_t dropped;     /* the frames that were appended before the first one */
-    uint32_t serial;      /* of the version that was written last */
-    bool is_damaged;      /* the page of a block is unknown, so any page may lack a version */
-};
-
-static inline uint32_t db_page_sums_page(const struct db_page_sums *s, uint32_t frame)
-{
-    return db_link_get(s->blocks[s->base + frame].page);
-}
 
 /* A published state whose pages stay readable. One thread at a time uses it. */
 struct db_pin {
@@ -170,7 +122,7 @@ struct db_pin {
     struct db_position at;
     bool expired; /* its pages could not be kept */
     bool leased;  /* its reader may be gone, so it expires before the others */
-    bool is_bulk; /* it reads each page once, so its pages do not enter the page cache */
+    bool is_bulk; /* it reads each page once, so its pages are not copied to the pool */
 };
 struct db_leases {         /* db_lease.c */
     struct db_position at; /* the published state … */
@@ -179,28 +131,28 @@ struct db_leases {         /* db_lease.c */
     uint32_t count;
 };
 struct db_retained {
-    sqlite3_mutex *changing;    /* held while pages are added or freed */
-    struct db_position through; /* older pins may need retained pages */
-    struct db_retained_page {
-        uint64_t from, until;  /* the states from <= db_position.frames < until have this version */
-        uint64_t check;        /* of from, until and number */
-        uint32_t number, crc;  /* number 0: the slot is free */
-        uint32_t bucket, next; /* links of a hash table by number */
-    } *pages;
+    sqlite3_mutex *changing;    /* held while published versions are moved or freed */
+    struct db_position through; /* only pins see the versions that this state has replaced */
+    uint32_t *elements;         /* of those versions, in db_page_table.older; the newest is last */
     uint32_t count, cap;
-    uint32_t first_free; /* no slot before it is free */
-    uint32_t added;      /* since the last sweep */
+    uint32_t frames; /* by which `through` has advanced since the last sweep */
     uint32_t memory_pages, pages_max;
-    struct db_temp *temp;
-    uint32_t file_number;
-    atomic_uint file_reads; /* that are running */
     uint64_t expired_pins;
+};
+struct db_spill {   /* db_spill.c */
+    uint64_t *used; /* a bit for each slot */
+    uint32_t word_count;
+    uint32_t first_free; /* no word before it has a free slot */
+    uint32_t file_number;
+    atomic_uint reads; /* that are running */
 };
 struct db_frame_write { /* a write of SQLite that may be the first half of a new frame */
     uint32_t frame;     /* 0: none */
     uint32_t number;    /* of a header: the page number in it */
     uint32_t crc;       /* of a page */
-    bool needs_header;  /* of a page: it cannot be a later version of the page in that frame */
+    const uint8_t
+        *page;         /* of a page: SQLite's buffer, which stays until it has written the header */
+    bool needs_header; /* of a page: it cannot be a later version of the page in that frame */
 };
 struct db_wal {
     /* The WAL index of this process's readers. It has no frames, so only its start exists. NULL: the
@@ -211,22 +163,22 @@ struct db_wal {
     _Atomic uint64_t published; /* of the published view: frames << 32 | page count */
     atomic_uint header_writes;  /* odd while the readers' header is being written */
     uint64_t copied;            /* the main file has the state with so many db_position.frames */
-    bool has_copied_blocks;     /* `copied` has advanced since the last restart */
     struct db_frame_write last_write;
     bool page_first; /* SQLite writes the page of a new frame before its header */
-    uint64_t freed;  /* the frames up to this position have freed those that they replace */
-    struct db_page_sums sums;
+    struct db_page_table table;
+    struct db_spill spill;
     struct list pins; /* oldest first */
-    /* The pin of the running snapshot; NULL: none. It is not in `pins`, because it must not expire:
-     * its versions keep their blocks, and no checkpoint writes to the main file. */
+    /* The pin of the running snapshot; NULL: none. It is not in `pins`, because it must not expire. */
     const struct db_pin *snapshot;
+    uint32_t snapshot_pages; /* that it stores; db.view protects this field */
     struct db_retained retained;
     struct db_leases leases;
     /* The space that the current writes may use. */
     struct db_wal_room {
-        uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
-        uint64_t memory_bytes;  /* 0: no limit */
-        const char *dir;        /* of the log and the snapshot; "": no limit */
+        uint64_t from,
+            checked; /* as db_wal_tip_end: at their start; at the last check of the disk */
+        uint64_t memory_bytes;                 /* 0: no limit */
+        const char *dir;                       /* of the log and the snapshot; "": no limit */
         const struct db_temp *temp;            /* has the working space; NULL: no limit */
         uint64_t pending_bytes, reserve_bytes; /* see struct db_batch */
         /* The log and the journal each hold at most so many bytes of these writes; 0: all. */
@@ -241,16 +193,10 @@ struct db_wal {
 
 enum db_slot {
     DB_SLOT_MAIN,
-    DB_SLOT_WAL,
+    DB_SLOT_WAL, /* of a replicated file it is empty, or only a mirror for other processes */
     DB_SLOT_JOURNAL,
-    DB_SLOT_RETAINED,
-    DB_SLOT_RETAINED_FILE,
+    DB_SLOT_SPILL,
     DB_SLOT_COUNT,
-};
-struct db_page_place { /* of a version of a page */
-    enum db_slot slot;
-    uint64_t offset;
-    struct db_version version; /* of a retained page, only the checksum is known */
 };
 enum { DB_SHM_REGIONS_FIRST = 2, DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
 /* sqlite.org/walformat.html §2.3.1. There are five read locks; with the first, a reader ignores
@@ -263,6 +209,19 @@ struct db_shared { /* state of the files that other processes can open */
     uint8_t **regions;      /* its mappings; DB_SHM_REGIONS_MAX elements */
     uint32_t region_count;
 };
+struct db_mirror { /* db_mirror.c */
+    _Atomic enum db_mirror_state {
+        DB_MIRROR_CLOSED,  /* other processes wait */
+        DB_MIRROR_FILLING, /* the same; the first blocks have the state `position` */
+        DB_MIRROR_OPEN,    /* each later frame is written behind them */
+        DB_MIRROR_BROKEN,  /* a frame is missing, so other processes get no later state */
+    } state;
+    uint32_t blocks;     /* before those frames */
+    uint64_t position;   /* db_position.frames */
+    uint64_t visited_ns; /* when another process was last seen */
+    uint64_t retry_ns;   /* after a failure */
+    struct env_log_limit log;
+};
 
 struct db_memory {             /* db_memory.c */
     struct mem_budget *budget; /* NULL: the files are not counted */
@@ -272,8 +231,13 @@ struct db_memory {             /* db_memory.c */
 struct db_files {
     struct env *env;
     struct db_memory memory;
-    struct page_cache *cache; /* of db_config.budget; NULL: none */
-    uint64_t cache_id;        /* of this file in that cache */
+    /* Of a replicated file: */
+    struct page_pool *pool;
+    uint64_t pool_id;
+    struct mem_budget *budget; /* NULL: none */
+    uint32_t pool_pages_max; /* without a budget, on disk: further versions go to the spill file */
+    struct db_temp *temp;
+
     bool on_disk;
     bool lazy;            /* see db_config.lazy */
     bool live;            /* see db_config.live */
@@ -281,6 +245,7 @@ struct db_files {
     atomic_uint settings; /* see db_settings_published */
     struct db_repairer repairer;
     struct db_shared shared;
+    struct db_mirror mirror;
     char path[DB_PATH_MAX];
     uint64_t bytes_max; /* of a copy: a write of SQLite beyond it gets ERR_TOO_BIG; 0: no limit */
     /* The copy of a migration: `dirty` has the pages that SQLite has written. Its journal can be large, so
@@ -299,7 +264,6 @@ struct db_files {
     const void *reserved, *pending, *exclusive; /* the handle that holds it */
     struct db_dirty dirty; /* published since the last snapshot; db.view protects it instead */
     struct db_wal wal;
-    uint64_t wal_end; /* of the blocks that are in use, or were written since the last restart */
     /* The regions of the writer's WAL index. Few WALs need the second table, which has all further
      * ones. */
     uint8_t *shm[DB_SHM_REGIONS_FIRST], **more_shm;
@@ -330,12 +294,13 @@ struct db_file {
     struct db_pin pin;          /* main file of a reader: what its transaction sees */
 };
 
-/* Counts the present files, and at least page_count pages for the main file. */
-void db_memory_count(struct db_files *f, uint32_t page_count);
-/* Counts the growth by the writes of wal.room. Returns 0, or ERR_NOMEM if the budget refuses it. */
+/* db_memory.c. Counts the present pages. */
+void db_memory_count(struct db_files *f);
+/* Counts the growth by the writes of wal.room, whose frames have this end. Returns 0, or ERR_NOMEM if the
+ * budget refuses it. */
 int db_memory_for_write(struct db_files *f, uint64_t wal_end);
-/* Counts growth that cannot be refused. */
-void db_memory_for_entry(struct db_files *f, uint32_t page_count, uint64_t wal_end);
+/* Counts so many further pages, which cannot be refused. */
+void db_memory_for_entry(struct db_files *f, uint32_t pages);
 
 /* Create the file unless it is open. Returns 0 or ERR_*. */
 int db_backing_open(struct db_files *files, struct db_backing *s);
@@ -343,11 +308,6 @@ enum { DB_SLOT_PATH_BYTES = DB_PATH_MAX + 8 };
 /* s: the main file or the WAL of f. Returns out. */
 const char *db_backing_path(const struct db_files *f, const struct db_backing *s,
                             char out[DB_SLOT_PATH_BYTES]);
-/* Creates DB_SLOT_MAIN or DB_SLOT_WAL of a replicated file, which is about to get this size. A small
- * file of a lazy database stays in memory (db_sparse.c). Returns 0 or ERR_*. */
-int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size);
-/* Like db_backing_drop, and also removes the file from the disk. */
-void db_files_remove(struct db_files *f, enum db_slot slot);
 /* Like db_backing_read. The caller holds the mutex of the files, which this function releases. With
  * db_exec_context.cached_only it also returns the errors of env_file_read_cached. */
 int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, size_t len,
@@ -359,36 +319,39 @@ int db_files_truncate(struct db_files *f, enum db_slot slot, uint64_t size);
 /* Writes, or truncates at the offset if src is NULL. The caller holds f->writing[slot]. */
 int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
                     uint64_t offset);
-uint64_t db_files_bytes(struct db_files *f); /* of the main file and the WAL; takes the mutex */
-/* Shortens the WAL to this size, or to the end of its frames if that is more. */
-int db_files_wal_shorten(struct db_files *f, uint64_t size);
-
-/* db_sparse.c. With so many chunks, db_files_change moves the content to a file before it grows. */
-enum { DB_SPARSE_CHUNKS = 64 };
-/* Copies from the file to `bytes` if `out` is true, and else from `bytes` to the file. */
-void db_sparse_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t offset, bool out);
-void db_sparse_truncate(struct db_backing *s, uint64_t size);
-/* Frees the frames that no view contains. APPLY, with db.view; the writer has no transaction. */
-void db_sparse_free_frames(struct db_files *f);
+/* Return the size of the main file, and that of the further versions of pages. The caller holds the
+ * mutex. */
+uint64_t db_files_main_bytes(const struct db_files *f);
+uint64_t db_files_wal_bytes(const struct db_files *f);
+uint64_t db_files_bytes(struct db_files *f); /* their sum; takes the mutex */
 
 /* db_shared.c */
 /* Opens the main file, and creates the WAL and its index. ERR_BUSY: another process uses them. */
 int db_shared_open(struct db_files *f, bool create, struct err_text *why);
 void db_shared_close(struct db_files *f);
-/* The next functions have no effect unless the files are shared. Except for the first, the caller
- * holds the mutex of the view.
- * Makes room in the index for this block. Returns 0, ERR_NOSPC or a system error. APPLY. */
+/* Returns true if another process has the WAL index open. */
+bool db_shared_is_visited(struct db_files *f);
+/* Makes room in the index for this block of the WAL. Returns 0, ERR_NOSPC or a system error. */
 int db_shared_reserve(struct db_files *f, uint32_t block);
 /* Lists the next block in the index. Other processes see it after db_shared_publish. */
 void db_shared_add(struct db_files *f, uint32_t block, uint32_t number);
 void db_shared_publish(struct db_files *f, uint32_t last_block, struct db_position at);
-/* Keeps other processes from reading the WAL, so that blocks can move. Returns false if one reads it. */
+/* Makes other processes wait with their next transaction, until db_shared_publish. */
+void db_shared_withdraw(struct db_files *f);
+/* Keeps other processes from reading the WAL. Returns false if one reads it. */
 bool db_shared_exclude_readers(struct db_files *f);
-/* Lists the published blocks again, after a restart, and lets other processes read them. */
-void db_shared_admit_readers(struct db_files *f);
+void db_shared_admit_readers(struct db_files *f); /* ends that, for an index without blocks */
 /* Returns true if each reader in another process sees this block, and so will each later one. 0: it
  * is enough that they read the WAL. */
 bool db_shared_readers_see(struct db_files *f, uint32_t block);
+
+/* db_mirror.c. The first two have no effect unless another process uses the files.
+ * APPLY: the writer has stored the frame at this position. */
+void db_mirror_write(struct db_files *f, uint64_t position, const uint8_t *page);
+/* The frames after `from` are published. The caller is db_wal_publish. */
+void db_mirror_publish(struct db_files *f, uint64_t from, struct db_position to);
+/* Returns true if no other process reads a state before this published one. */
+bool db_mirror_readers_are_after(struct db_files *f, uint64_t position);
 
 /* A full barrier. ThreadSanitizer does not support atomic_thread_fence. */
 static inline void db_memory_barrier(void)
@@ -412,33 +375,53 @@ int db_shm_region_create(struct db_files *files, uint32_t region);
 void db_dirty_note(struct db_dirty *d, uint32_t page);
 void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is emptied */
 
-/* Use the existing file. Returns 0; ERR_CORRUPT: the file is missing or too short; ERR_*. */
-int db_live_adopt(struct db_files *files, uint32_t page_count);
-/* A WAL is truncated in steps of this size, because other threads wait during a step. */
-enum { DB_WAL_CHUNK_BYTES = 8 * 1024 * 1024 };
+/* db_main.c. Use the existing file. Returns 0; ERR_CORRUPT: the file is missing or too short; ERR_*. */
+int db_main_adopt(struct db_files *f, uint32_t page_count);
+/* Creates the main file, unless its first page_count pages can stay in the pool. Returns 0 or ERR_*. */
+int db_main_create(struct db_files *f, uint32_t page_count);
+/* Stores a page of the first state. Returns 0 or a system error. */
+int db_main_fill(struct db_files *f, uint32_t number, const uint8_t *page, uint32_t crc);
+/* The main file has the version of this page in that state, so its other place is freed. Any lane. */
+void db_main_has_page(struct db_files *f, uint64_t view, uint32_t number);
+/* The main file has all pages of that state, so it is cut to that size. Any lane. Returns 0 or a system
+ * error. */
+int db_main_has_state(struct db_files *f, struct db_position at);
+/* Writes the state retained.through to a main file that is not live. APPLY. Returns 0 or ERR_*. */
+int db_main_update(struct db_files *f);
 
-/* db_page_sums.c. Callers hold the mutex of the files; lane APPLY may call db_page_sums_find without
- * it. */
-int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc);    /* 0, ERR_NOMEM */
-int db_page_sums_append(struct db_page_sums *s, uint32_t number, uint32_t crc); /* the same */
-void db_page_sums_overwrite(struct db_page_sums *s, uint32_t frame, uint32_t crc);
-void db_page_sums_truncate(struct db_page_sums *s, uint32_t frame_count);
-/* Finds the version of a page in the state with so many db_position.frames. Returns false if the
- * tables are damaged. */
-bool db_page_sums_find(const struct db_page_sums *s, uint64_t view, uint32_t number,
-                       struct db_version *out);
-/* Finds the position of the version that a frame replaces. Returns false like db_page_sums_find. */
-bool db_page_sums_previous(const struct db_page_sums *s, uint32_t frame, uint64_t *position);
-/* Returns the page in a block, and sets *out; 0: the block is free, or s->is_damaged is set. */
-uint32_t db_page_sums_block(struct db_page_sums *s, uint32_t block, struct db_version *out);
-/* Turns the first `frames` frames into kept blocks. Then frees the blocks of the versions that the main
- * file has, and of those that a later one replaces, unless the state `held` has them. copied, held:
- * db_position.frames; held is 0 if there is no such state. */
-void db_page_sums_sweep(struct db_page_sums *s, uint32_t frames, uint64_t copied, uint64_t held);
-void db_page_sums_move(struct db_page_sums *s, uint32_t from, uint32_t to); /* `to` is free */
-/* Renumbers the blocks of all frames, so that they follow `base`. All kept blocks are before. */
-void db_page_sums_rebase(struct db_page_sums *s, uint32_t base);
-int db_page_sums_damaged(const struct db_files *f); /* logs it, and returns ERR_CORRUPT */
+/* db_place.c. Any lane. Stores the bytes of a version that is in no table yet, or in the main file, and
+ * sets v->place. Returns 0 or a system error. */
+int db_place_store(struct db_files *f, struct db_version *v, const uint8_t *page);
+/* Writes other bytes to the place of v. For a file, the caller holds its f->writing. */
+int db_place_write(struct db_files *f, const struct db_version *v, const uint8_t *page);
+/* Reads from the place at which v was found. *is_from_file: it was not in the pool. Returns 0; ERR_CORRUPT,
+ * also if it has moved; the errors of db_files_read_and_unlock. */
+int db_place_read(struct db_files *f, const struct db_version *v, uint8_t *page,
+                  bool *is_from_file);
+/* The caller holds the mutex of the files, and changes the table. keeps_copy: the main file has v now. */
+void db_place_free(struct db_files *f, const struct db_version *v, bool keeps_copy);
+void db_place_free_all(struct db_files *f);
+static inline struct page_key db_place_key(const struct db_files *f, const struct db_version *v)
+{
+    return (struct page_key){.file = f->pool_id, .version = v->position, .number = v->number};
+}
+static inline enum db_slot db_place_slot(const struct db_version *v) /* of a version in a file */
+{
+    return v->place == DB_IN_MAIN_FILE ? DB_SLOT_MAIN : DB_SLOT_SPILL;
+}
+static inline uint64_t db_place_offset(const struct db_version *v) /* the same */
+{
+    return v->place == DB_IN_MAIN_FILE ? db_page_offset(v->number)
+                                       : (uint64_t)(v->place - DB_IN_SPILL_FILE) * DB_PAGE_BYTES;
+}
+
+/* db_spill.c. Any lane. Writes a page to a free slot. reserves: the file grows only while so many times the
+ * reserve of the disk are free. Returns 0 or a system error. */
+int db_spill_store(struct db_files *f, const uint8_t *page, unsigned reserves, uint32_t *place);
+void db_spill_free(struct db_files *f,
+                   uint32_t place);       /* the caller holds the mutex of the files */
+void db_spill_shrink(struct db_files *f); /* returns free slots to the file system */
+void db_spill_fini(struct db_files *f);
 
 /* db_pin.c. Any thread. */
 void db_pin_begin(struct db_pin *p, struct db_files *f); /* at the published state */
@@ -452,11 +435,14 @@ void db_pin_end(struct db_pin *p); /* no effect if it has ended */
 int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t *crc);
 int db_published_read(struct db_files *f, uint32_t number,
                       uint8_t *page); /* with a pin of its own */
-/* APPLY. Reads a version that db_page_sums_find has found. Returns 0, ERR_CORRUPT or a system error. */
-int db_page_read(struct db_files *f, uint32_t number, const struct db_version *v, uint8_t *page);
-/* Puts the newest version of a page into the page cache, unless its file is in memory. APPLY. */
-void db_page_cache(struct db_files *f, uint32_t number, const struct db_version *v,
-                   const uint8_t *page);
+/* Reads a version of the state `view`, which the caller keeps from being freed: it is not older than
+ * retained.through, or the caller holds retained.changing. *v: the version. is_reused: it will be read
+ * again soon. Returns 0; ERR_EOF: there is none; ERR_CORRUPT; a system error. */
+int db_version_read(struct db_files *f, uint64_t view, uint32_t number, bool is_reused,
+                    uint8_t *page, struct db_version *v);
+/* db_page_table_find, with the mutex. Returns 0 or ERR_CORRUPT. */
+int db_version_find(struct db_files *f, uint64_t view, uint32_t number, struct db_version *out);
+int db_page_table_damaged(const struct db_files *f); /* logs it, and returns ERR_CORRUPT */
 
 /* db_lease.c. Any thread. reader: the lease_id of a client (rq/wire/pages.h); 0: the client wants
  * no lease.
@@ -474,17 +460,18 @@ bool db_lease_pin(struct db_pin *p, struct db_files *f, uint32_t reader,
 void db_lease_expire(struct db_files *f);
 void db_lease_fini(struct db_files *f);
 
-/* db_retained.c. Any lane. */
-int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_config *config);
+/* db_retained.c */
+int db_retained_init(struct db_files *f, const struct db_config *config);
 void db_retained_fini(struct db_files *f);
-/* Keeps the versions that pins need, and that the published state `to` has replaced. No effect if a
- * call with a later state came first. Returns 0 or ERR_IO. */
-int db_retained_advance(struct db_files *f, struct db_position to);
-void db_retained_trim(struct db_files *f); /* frees all pages if no pin can need one */
-/* The caller holds the mutex of the files. Returns 0, ERR_NOT_FOUND; ERR_ABORTED: damage. */
-int db_retained_find(const struct db_files *f, uint64_t view, uint32_t number,
-                     struct db_page_place *out);
-int db_retained_damaged(const struct db_files *f); /* logs it, and returns ERR_ABORTED */
+/* APPLY. Frees the versions that the published state `to` has replaced, unless a pin sees them. No pin
+ * may begin before `to` any more. is_thorough: it waits for other lanes, and visits all older versions.
+ * Returns 0; ERR_BUSY: another lane uses the versions; ERR_NOMEM, ERR_IO, ERR_CORRUPT. */
+int db_retained_advance(struct db_files *f, struct db_position to, bool is_thorough);
+/* Any lane. The main file is about to get this state, which is not after retained.through. Saves the
+ * pages from it that older pins see. Returns 0, ERR_IO or ERR_CORRUPT. */
+int db_retained_leave_main(struct db_files *f, struct db_position at);
+void db_retained_trim(
+    struct db_files *f); /* any lane: frees all older versions if no pin can see one */
 
 /* db_wal_header.c. region: the first one of an index. Any thread, but only one writes at a time.
  * copy: 0 or 1. The result is torn if another thread writes the header meanwhile. */
@@ -492,6 +479,8 @@ struct wal_index_header db_wal_header_load(const uint8_t *region, size_t copy);
 bool db_wal_header_is_valid(const struct wal_index_header *h);
 bool db_wal_headers_are_valid(const uint8_t *region); /* and equal */
 void db_wal_header_write(uint8_t *region, uint32_t frames, struct db_position at);
+void db_wal_header_invalidate(uint8_t *region);
+void db_wal_header_retire(uint8_t *region); /* SQLite reports an error for it */
 
 /* db_wal.c. APPLY. Functions that use the published view need db.view; those with a result return 0
  * or a system error. */
@@ -504,14 +493,22 @@ static inline struct db_position db_wal_published(const struct db_files *f)
 {
     const uint64_t published = atomic_load(&f->wal.published);
 
-    return (struct db_position){f->wal.sums.dropped + (published >> 32), (uint32_t)published};
+    return (struct db_position){f->wal.table.dropped + (published >> 32), (uint32_t)published};
 }
 static inline uint32_t db_wal_frames(const struct db_files *f) /* of the published view */
 {
     return (uint32_t)(atomic_load(&f->wal.published) >> 32);
 }
-uint64_t db_wal_tip_end(const struct db_files *f); /* the offset after the last frame of the tip */
-uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame);
+uint64_t
+db_wal_tip_end(const struct db_files *f); /* the size of a WAL with the frames of the tip */
+static inline uint32_t db_wal_page_of(const struct db_files *f,
+                                      uint32_t frame) /* by the writer's index */
+{
+    const uint32_t region = wal_region_of(frame);
+    const struct wal_segment s = wal_segment_of(db_shm_region(f, region), region);
+
+    return s.pages[frame - s.before - 1];
+}
 /* Compares the page numbers of these frames in the writer's index with the tables. */
 int db_wal_index_check(const struct db_files *f, uint32_t first, uint32_t last);
 /* Reads a page as it is in that state. crc: may be NULL. */
@@ -530,19 +527,9 @@ int db_wal_append(struct db_files *f, uint32_t number, const uint8_t *page, uint
  */
 void db_wal_rewind(struct db_files *f, struct db_position to);
 void db_wal_publish(struct db_files *f, struct db_position to); /* any thread; never waits */
-/* Makes the unpublished frames the only ones, and frees the blocks that no view needs. Pins and other
- * processes must not need them either. The writer has no transaction. Returns 0 or ERR_CORRUPT. */
+/* Removes the frames up to retained.through from the writer's index. The writer has no transaction.
+ * Returns 0 or ERR_CORRUPT. */
 int db_wal_restart(struct db_files *f);
-
-/* db_blocks.c. APPLY, with the mutex of the view. Both return 0, ERR_IO or ERR_CORRUPT.
- * Writes the published state to the main file. *is_short: disk space or memory did not suffice. */
-int db_blocks_copy_to_main(struct db_files *f, bool *is_short);
-/* Moves the blocks after this one to free blocks, and the frames behind the last kept block. */
-int db_blocks_compact(struct db_files *f, uint32_t after);
-/* Records that the main file has this published state. */
-void db_blocks_note_copied(struct db_files *f, struct db_position at);
-/* Shortens the main file to the size of that state. Any lane. Returns 0 or a system error. */
-int db_blocks_trim_main(struct db_files *f, struct db_position at);
 
 /* SQLite's accesses to a replicated file, in any lane. */
 /* Reads a page of the main file or the WAL. ERR_EOF: the writer has allocated, but not written it.

@@ -1,7 +1,7 @@
 /* db_int.h — private declarations of src/storage/db. Its folders, from the lowest layer:
  *
  *   btree/      reads b-trees without SQLite, and finds the records that a commit has changed
- *   vfs/        the files below SQLite: content, checksums, the WAL with its two views
+ *   vfs/        the files below SQLite: versions of pages, their checksums, the two views
  *   sql/        connections and the execution of SQL; reads; capture of changed rows
  *   snapshot/   the pages of one point in time: snapshots, backups, chunks of a load
  *   entry/      committed entries: pages, loads, the published view; files of clients
@@ -177,7 +177,7 @@ struct db_view {
         uint64_t fingerprint, index;
     } origin;              /* see struct db_state */
     uint64_t migration_id; /* see struct db_state */
-    bool damaged;          /* a restart of the WAL has failed */
+    bool damaged;          /* a checkpoint has failed */
     struct env_log_limit schema_log;
     /* The next own_count deltas of own_term are on the tip; the complete ones have a mark. */
     uint64_t own_term, own_count;
@@ -236,6 +236,7 @@ void db_versions_rewind(struct db *d); /* forgets the entries that are not appli
 struct db {
     struct env *env;
     struct db_config config;
+    struct page_pool *own_pool; /* NULL: that of config.budget is used */
     struct db_files files;
     struct db_idempotency_keys keys;
     struct db_temp temp;
@@ -281,8 +282,7 @@ bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd
 void db_view_capture(struct db *d, uint64_t index, struct slice events);
 void db_view_report(struct db *d); /* updates view.reported; the caller does not hold the mutex */
 void db_local_detach_all(struct db *d); /* entry/db_local.c */
-/* entry/db_checkpoint.c: keep the WALs short. The writer has no transaction, and no series is
- * incomplete. Returns 0, ERR_IO, ERR_CORRUPT. */
+/* entry/db_checkpoint.c: frees replaced versions of pages. Returns 0, ERR_IO, ERR_CORRUPT. */
 int db_checkpoint(struct db *d);
 void db_checkpoint_all(struct db *d); /* before the close: the file alone has the published view */
 /* entry/db_delta_apply.c. Returns as db_apply; after an error nothing has changed. */
@@ -395,10 +395,7 @@ struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path);
 void db_backup_vacuum_free(struct db_vacuum *v); /* may be NULL */
 int db_backup_vacuum_step(struct db_vacuum *v, struct buf *out, size_t bytes, struct err_text *why);
 
-/* db_snapshot.c. Returns true if the WAL of a live database has more than twice the size of its
- * data and of wal_limit_bytes. */
-bool db_wal_has_free_tail(struct db *d);
-/* The replicated state that a snapshot stores in addition to the pages. */
+/* db_snapshot.c. The replicated state that a snapshot stores in addition to the pages. */
 enum { DB_STATE_BYTES = 4 + DB_REPLICATED_BYTES + 12 + 64 }; /* at most */
 /* Returns the part of `out` that it has filled. */
 struct slice db_state_put(const struct db *d, const struct db_replicated *r,

@@ -20,7 +20,7 @@ static uint32_t mostly_low(uint32_t count, struct prng *r)
 static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng *r)
 {
     enum { START_WORDS = 34, NUMBERS = 4096, SLOTS = 8192 };
-    const uint32_t frames = f->wal.sums.frame_count;
+    const uint32_t frames = f->wal.table.frame_count;
 
     if (table == DB_TABLE_INDEX_HEADER)
         return random_byte_of(prng_below(r, 4) ? f->shm[0] : f->wal.readers,
@@ -42,6 +42,17 @@ static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng 
     return random_byte_of(&slots[(slot + prng_below(r, 2)) % SLOTS], sizeof(*slots), r);
 }
 
+/* Chooses a byte of a recent frame, or of an older version of a page. */
+static uint8_t *frame_byte(struct db_page_table *t, struct prng *r)
+{
+    if (t->older_end > 0 && prng_below(r, 2))
+        return random_byte_of(&t->older[mostly_low(t->older_end, r)], sizeof(*t->older), r);
+    if (t->frame_count == 0)
+        return NULL;
+    return random_byte_of(&t->frames[t->frame_count + 1 - mostly_low(t->frame_count, r)],
+                          sizeof(*t->frames), r);
+}
+
 static uint8_t *former_byte(struct db_versions *v, struct prng *r)
 {
     if (v->count == 0)
@@ -55,21 +66,17 @@ static uint8_t *former_byte(struct db_versions *v, struct prng *r)
 uint8_t *db_table_byte(struct db *d, enum db_table table, struct prng *r)
 {
     struct db_files *f = db_files_of(d, prng_below(r, 4) ? DB_SET_MAIN : DB_SET_KEYS);
-    struct db_page_sums *s = &f->wal.sums;
+    struct db_page_table *t = &f->wal.table;
     struct db_versions *v = &d->versions;
 
     if (!f->shm[0] || db_wal_published(f).page_count == 0)
         return NULL;
     const uint32_t page = mostly_low(db_wal_published(f).page_count, r);
-    const uint32_t blocks = s->base + s->frame_count;
     switch (table) {
     case DB_TABLE_PAGE_SUMS:
-        return random_byte_of(&s->pages[page], sizeof(*s->pages), r);
+        return random_byte_of(&t->pages[page], sizeof(*t->pages), r);
     case DB_TABLE_FRAME_SUMS:
-        if (blocks == 0)
-            return NULL;
-        return random_byte_of(&s->blocks[blocks + 1 - mostly_low(blocks, r)], sizeof(*s->blocks),
-                              r);
+        return frame_byte(t, r);
     case DB_TABLE_DIRTY:
         return page < f->dirty.cap ? &f->dirty.page[page] : NULL;
     case DB_TABLE_CHANGED_AT:
@@ -85,4 +92,9 @@ uint8_t *db_table_byte(struct db *d, enum db_table table, struct prng *r)
         break;
     }
     UNREACHABLE();
+}
+
+uint64_t db_table_published_sum(const struct db *d)
+{
+    return d->view.state.files[DB_SET_MAIN].sum;
 }

@@ -39,7 +39,7 @@ def index_in_little_memory(cluster, rows, megabytes, node_count):
     begun = time.monotonic()
     answer = nodes[0].request("POST", patient, ["CREATE INDEX i ON t(a)"], timeout_s=3600)
     print(f"  CREATE INDEX on {rows} rows: {time.monotonic() - begun:.1f} s")
-    assert answer.json() == {"results": [{"last_insert_id": rows, "rows_affected": rows % 500000 or 500000}]}, "CREATE INDEX"
+    assert answer.json() == {"results": [{}]}, "CREATE INDEX"
     for node in nodes:
         end = time.monotonic() + 600
         while not node.rows("SELECT 1 FROM sqlite_schema WHERE name='i'") and time.monotonic() < end:
@@ -577,12 +577,12 @@ def test_a_queued_write_is_dropped_if_its_own_database_has_the_memory(cluster):
     node = small_node(cluster, "1", [])
     create(node, "a")
     node.execute("CREATE TABLE t(v)")
-    for _ in range(43):
+    for _ in range(48):
         node.execute(f"INSERT INTO t SELECT zeroblob(3900) FROM {series(1000)}")
-    assert sql(node, "default", f"INSERT INTO t SELECT zeroblob(3900) FROM {series(5800)}", "execute?queue").status == 200
+    assert sql(node, "default", f"INSERT INTO t SELECT zeroblob(3900) FROM {series(5700)}", "execute?queue").status == 200
     eventually(lambda: "trying again every second" in node.log(), "the first refusal")
     assert node.request("POST", "/db/execute?queue&wait&timeout=110s", ["DELETE FROM t WHERE rowid=1"], 120).status == 200
-    assert node.rows("SELECT count(*) FROM t") == [[42999]]
+    assert node.rows("SELECT count(*) FROM t") == [[47999]]
 
 
 @pytest.mark.slow

@@ -63,7 +63,7 @@ def test_wal_and_retained_pages_are_bounded_by_the_size_limit(cluster):
         readers.append("transaction/" + begin(node, "a", "read").json()["transaction"])
         sql(node, "a", "SELECT count(*) FROM t", readers[-1]).result()
         sql(node, "a", REWRITE).result()
-        assert stored(node, "db.sqlite-wal") < 3 * WORKING
+        assert stored(node, "rqlite-temp-spill-*") + node.status("store.memory.changed_pages") < 3 * WORKING
     assert "error" in sql(node, "a", "SELECT length(hex(v)) FROM t", readers[0]).text
     sql(node, "a", "SELECT length(hex(v)) FROM t", readers[-1]).result()
 

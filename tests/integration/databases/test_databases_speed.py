@@ -102,7 +102,7 @@ def test_a_load_gets_the_place_of_an_idle_transaction(cluster):
     assert response.status == 201, response.text
 
 
-def test_a_wal_needs_a_file_only_for_frames_that_can_be_read(cluster):
+def test_writes_beside_a_reader_need_no_further_file(cluster):
     node = cluster.start(flags=["-on-disk", "-tx-timeout", "10m", "-db-idle-timeout", "0"])
     create(node, "a")
     run(node, "a", "CREATE TABLE n AS SELECT 0 AS v")
@@ -115,4 +115,4 @@ def test_a_wal_needs_a_file_only_for_frames_that_can_be_read(cluster):
         run(node, "a", "UPDATE n SET v = v + 1")
     assert run(node, "a", "SELECT v FROM n", reader) == [[100]]
     assert run(node, "a", "SELECT v FROM n", "query") == [[200]]
-    assert len(open_files(node)) == 2
+    assert len(open_files(node)) == 1

@@ -7,6 +7,7 @@ import json
 import os
 import random
 import shutil
+import sqlite3
 import struct
 
 import pytest
@@ -33,6 +34,12 @@ def flip(path, offset, bit):
         os.pwrite(f.fileno(), bytes([os.pread(f.fileno(), 1, offset)[0] ^ 1 << bit]), offset)
 
 
+def mirror_open(node):
+    """The node writes db.sqlite-wal and its index for ten seconds after another process has read the file."""
+    with contextlib.suppress(sqlite3.Error), contextlib.closing(sqlite3.connect(f"file:{node.folder}/db.sqlite?mode=ro", uri=True)) as db:
+        db.execute("PRAGMA schema_version")
+
+
 def frame_count(node):
     return struct.unpack_from("=I", read(f"{node.folder}/db.sqlite-shm", NUMBERS_AT), FRAMES_AT)[0]
 
@@ -57,6 +64,7 @@ def test_an_older_version_of_a_page_is_not_used(cluster, frames):
     leader = wait_leader(nodes)
     leader.execute("CREATE TABLE filler AS SELECT zeroblob(?)", frames * PAGE)
     leader.execute("CREATE TABLE t AS SELECT 10 AS n")
+    mirror_open(leader)
     leader.execute("UPDATE t SET n = 20")
     region, at = divmod(NUMBERS_AT + 4 * (frame_count(leader) - 1), SLOTS_AT)
     flip(f"{leader.folder}/db.sqlite-shm", region * REGION + at, 6)
@@ -91,10 +99,6 @@ def in_frame(node, _path, rng):
     return WAL_HEADER + FRAME * (recent_frame(node, rng) - 1) + rng.randrange(FRAME)
 
 
-def in_last_frames(_node, path, rng):
-    return rng.randrange(max(0, os.path.getsize(path) - 3 * FRAME), os.path.getsize(path))
-
-
 def in_data(_node, path, rng):
     """Zeros are mostly padding, or space for later."""
     data = read(path, 1 << 20).rstrip(b"\0")
@@ -109,7 +113,6 @@ TARGETS = {
     "WAL": ("db.sqlite-wal", in_frame, False),
     "database": ("db.sqlite", in_data, False),
     "keys": ("db.sqlite-keys", in_data, False),
-    "WAL of keys": ("db.sqlite-keys-wal", in_last_frames, False),
     "changes": ("cdc/*.changes", in_data, False),
     "snapshot": ("snapshot/*", in_data, True),
     "log": ("raft/[0h]*", in_data, True),
@@ -181,6 +184,8 @@ class Run:
 
     def try_flip(self, pattern, aim):
         """Returns the file; None if earlier damage has led to a repair that has emptied or replaced it."""
+        if pattern in ("db.sqlite-wal", "db.sqlite-shm"):
+            mirror_open(self.victim)
         self.write()
         self.check_rows()
         if not pattern.startswith("db.sqlite-"):

@@ -13,6 +13,8 @@ from harness.transactions import Database
 from harness.wait import until
 
 WRITE, READ = "INSERT INTO t SELECT randomblob(300000)", "SELECT sum(length(hex(v))) FROM t"
+LARGE_SORT = ("SELECT count(DISTINCT randomblob(100000 + i)) FROM "  # it needs a temporary file
+              "(WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 200) SELECT i FROM c)")
 LIMIT_S = 8  # with timeout=1s; a loaded machine needs some of the difference
 
 
@@ -118,7 +120,7 @@ def test_a_former_leader_does_not_keep_a_write(cluster, kind):
     leader = wait_leader(nodes)
     follower = next(node for node in nodes if node is not leader)
     disks[leader].delay(**{kind: HANG})
-    follower.request("POST", "/db/execute?timeout=60s", [f"INSERT INTO t {READ}"], 20).result()
+    follower.request("POST", "/db/execute?timeout=60s", [f"INSERT INTO t {READ if kind == 'read' else LARGE_SORT}"], 20).result()
     disks[leader].delay()
     wait_equal(nodes)
     assert follower.rows("SELECT count(*) FROM t", "none") == [[2]]

@@ -10,6 +10,8 @@ import sys
 import threading
 import time
 
+import pytest
+
 from common import row_writer
 from harness import until
 
@@ -199,7 +201,7 @@ def test_a_reader_sees_each_commit_while_checkpoints_and_snapshots_move_pages(cl
         for _ in range(300):
             total += node.execute("UPDATE t SET n = n + 1 WHERE id % 37 = ?", rng.randrange(37))["rows_affected"]
             assert connection.execute("SELECT sum(n) FROM t").fetchall() == [(total,)]
-    assert node.status("store.sqlite3")["wal_size"] < 20_000_000, "300 commits have changed 67 MB of pages"
+    assert os.path.getsize(path_of(node) + "-wal") < 40_000_000, "300 commits have changed 67 MB of pages"
 
 
 @contextlib.contextmanager
@@ -241,16 +243,47 @@ def test_snapshot_vacuum_backup_and_stop_beside_a_reader(cluster):
     assert node.rows("SELECT a FROM t") == [[1], [2], [3]], "rows"
 
 
-def test_the_wal_shrinks_after_a_snapshot_that_could_not_checkpoint(cluster):
+def test_a_snapshot_frees_the_changed_pages_beside_an_open_transaction(cluster):
     """No further write is needed. A full disk would refuse it."""
     node = on_disk(cluster)
     node.execute("CREATE TABLE large AS SELECT zeroblob(30000000)")
+    assert node.status("store.memory.changed_pages") > 30e6
     begun = node.request("POST", "/db/transaction?mode=write").json()["transaction"]
     assert node.request("POST", f"/db/transaction/{begun}", ["DELETE FROM t WHERE 0"]).status == 200
     assert node.request("POST", "/snapshot").status == 200
-    assert os.path.getsize(path_of(node) + "-wal") > 30e6
-    assert node.request("POST", f"/db/transaction/{begun}/rollback").status == 200
-    until(lambda: os.path.getsize(path_of(node) + "-wal") < 10e6, "a short WAL")
+    assert node.status("store.memory.changed_pages") < 1e6
+
+
+def test_each_new_process_gets_all_earlier_commits(cluster):
+    node = on_disk(cluster)
+    for count in range(1, 6):
+        node.execute("INSERT INTO t VALUES(1)")
+        assert count > 1 or os.path.getsize(path_of(node) + "-wal") == 0, "nobody has asked for the pages yet"
+        assert run_external(path_of(node), "SELECT count(*) FROM t") == [f"[({count},)]"]
+
+
+def test_an_open_connection_gets_an_error_after_the_file_was_replaced(cluster):
+    node = on_disk(cluster)
+    node.execute("INSERT INTO t VALUES(1), (2)")
+    two_rows = node.request("GET", "/db/backup").body
+    node.execute("DELETE FROM t WHERE a = 2")
+    with contextlib.closing(sqlite3.connect(path_of(node), isolation_level=None)) as connection:
+        assert connection.execute("SELECT count(*) FROM t").fetchall() == [(1,)]
+        assert node.send("POST", "/db/load", two_rows, "application/octet-stream").status == 200
+        with pytest.raises(sqlite3.OperationalError, match="unable to open database file"):
+            connection.execute("SELECT count(*) FROM t")
+    assert run_external(path_of(node), "SELECT count(*) FROM t") == ["[(2,)]"]
+
+
+def test_a_process_gets_the_commits_while_a_long_write_runs(cluster):
+    node = on_disk(cluster)
+    node.execute("INSERT INTO t VALUES(1)")
+    endless = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c) INSERT INTO t SELECT i FROM c WHERE i < 0"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        write = pool.submit(node.request, "POST", "/db/execute?db_timeout=3s", [endless])
+        until(lambda: node.request("GET", "/db/running").json()["requests"], "the write runs")
+        assert run_external(path_of(node), "SELECT count(*) FROM t") == ["[(1,)]"]
+        assert not write.done()
 
 
 def test_load_and_boot_beside_a_reader(cluster):

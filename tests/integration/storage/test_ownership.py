@@ -103,8 +103,7 @@ def test_two_nodes_cannot_share_an_on_disk_path(cluster):
     path = f"{cluster.root}/shared.db"
     first, second = (cluster.node(name, flags=["-on-disk", "-on-disk-path", path]) for name in "12")
     running(first)
-    for file in [path, *glob.glob(f"{path}-wal")]:  # a node that starts at the same moment finds no database yet
-        os.rename(file, f"{file}.moved")
+    os.rename(path, f"{path}.moved")  # a node that starts at the same moment finds no database yet
     assert contains(outcome(second), "status 1", "is in use by another node")
     assert not os.path.exists(path)
     first.kill()
@@ -120,7 +119,6 @@ def test_copy_of_a_directory_leaves_the_on_disk_path_of_the_running_node(cluster
     original.process.send_signal(signal.SIGCONT)
     assert contains(outcome(copy), "status 1", "is in use by another node")
     assert os.path.exists(path)
-    assert os.path.exists(f"{path}-wal")
 
 
 def replace_file(path, data):

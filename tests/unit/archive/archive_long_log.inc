@@ -63,7 +63,9 @@ static void test_a_stop_completes_the_removal_of_a_long_log(void **state)
     const struct node *n = stop_during_removal(kept_bytes, true);
     run_ms(20000);
     assert_int_equal(stopped_count, 2);
-    assert_true(n->replication.log.stat.disk_bytes < kept_bytes / 4);
+    /* The size of the log also depends on how many entries the successor has added meanwhile. */
+    assert_true(n->view.snapshot_index > 400);
+    assert_in_range(n->view.snapshot_index - n->replication.log.stat.first_index, 0, 40);
     end();
 }
 

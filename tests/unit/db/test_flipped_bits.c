@@ -16,7 +16,7 @@ enum { START_WORDS = 34 };
 
 static struct node_db victim, twin;
 static uint64_t seed;
-static bool keeps_blocks; /* checkpoints do not write to the main file */
+static bool on_disk; /* so that checkpoints write to the main file */
 
 static void nodes_init(uint64_t wal_pages)
 {
@@ -24,11 +24,14 @@ static void nodes_init(uint64_t wal_pages)
 
     library_once();
     config.cache_pages = 10; /* transactions write frames before their COMMIT */
+    config.on_disk = on_disk;
     config.wal_limit_bytes = wal_pages * DB_PAGE_BYTES;
     node_db_init(&victim, 1, &config);
     node_db_init(&twin, 1, &config);
     victim.alone = twin.alone = true;
-    victim.db->files.live = twin.db->files.live = keeps_blocks;
+    /* Entries contain the time, so the disks must not take any. */
+    *sim_disk_config(victim.disk) = *sim_disk_config(twin.disk) =
+        (struct sim_disk_config){.sync_ns = 0};
 }
 
 static void nodes_fini(void)
@@ -199,7 +202,7 @@ static void test_the_checksum_of_a_removed_page_is_verified(void **state)
         const struct db_position at = db_wal_tip(f);
         uint64_t sum = state_of(&victim).main_sum, share;
         assert_int_equal(db_wal_share_after(f, at, sum, at.page_count - 1, &share), 0);
-        f->wal.sums.pages[at.page_count].crc ^= 1;
+        f->wal.table.pages[at.page_count].crc ^= 1;
         assert_int_equal(db_wal_share_after(f, at, sum, at.page_count - 1, &share), ERR_CORRUPT);
         nodes_fini();
     }
@@ -209,17 +212,13 @@ static void test_the_checksum_of_a_removed_page_is_verified(void **state)
 static void test_a_frame_with_a_damaged_page_number_is_not_forgotten(void **state)
 {
     (void)state;
-    for (uint32_t dropped = 1; dropped <= 2; dropped++) {
-        struct db_page_sums s = {0};
-        struct db_version v;
-        assert_int_equal(db_page_sums_append(&s, 9, 0x111), 0);
-        assert_int_equal(db_page_sums_append(&s, 9, 0x222), 0);
-        s.blocks[2].page ^= 4;
-        db_page_sums_sweep(&s, dropped, dropped, 0);
-        assert_false(db_page_sums_find(&s, 2, 9, &v));
-        mem_free(s.pages);
-        mem_free(s.blocks);
-    }
+    table_create(1000, ROWS(1));
+    assert_true(both_write("UPDATE t SET n = 20", 0, ""));
+    struct db_files *f = &victim.db->files;
+    f->wal.table.frames[f->wal.table.frame_count].number ^= 4;
+    db_wal_rewind(f, db_wal_published(f));
+    assert_int_equal(read_on(&victim, SUM), ERR_CORRUPT);
+    nodes_fini();
 }
 
 /* ---- random cases ---------------------------------------------------------------------------- */
@@ -266,7 +265,7 @@ static void test_no_flipped_bit_changes_a_result_or_an_entry(void **state)
         bool open = false, intact = true;
         struct prng r;
         prng_init(&r, seed);
-        keeps_blocks = prng_below(&r, 2);
+        on_disk = prng_below(&r, 2);
         table_create(prng_below(&r, 2) ? 30 : 1000, ROWS(20));
         for (int i = 0; i < 8; i++)
             assert_true(step_run(&r, &open));
@@ -278,7 +277,7 @@ static void test_no_flipped_bit_changes_a_result_or_an_entry(void **state)
         reported[table] += !(intact && both_commit() && both_read(SUM) && victim_snapshot());
         nodes_fini();
     }
-    keeps_blocks = false;
+    on_disk = false;
     for (unsigned table = 0; table < DB_TABLE_DIRTY; table++)
         assert_true(reported[table] > 0);
 }

@@ -287,14 +287,13 @@ static void test_write_without_a_key_leaves_the_second_file_alone(void **state)
 {
     (void)state;
     const struct db_files *f = &node.db->keys.files;
-    uint64_t main_bytes = f->stores[DB_SLOT_MAIN].size, wal_bytes = f->stores[DB_SLOT_WAL].size;
+    const uint64_t frames = db_wal_tip(f).frames;
 
     for (int i = 0; i < 50; i++)
         apply(&node, 'e', "INSERT INTO t(v) VALUES(hex(randomblob(100)))");
-    assert_int_equal(f->stores[DB_SLOT_MAIN].size, main_bytes);
-    assert_int_equal(f->stores[DB_SLOT_WAL].size, wal_bytes);
+    assert_int_equal(db_wal_tip(f).frames, frames);
     once("k", 'e', "INSERT INTO t(v) VALUES('a')");
-    assert_true(f->stores[DB_SLOT_WAL].size > wal_bytes);
+    assert_true(db_wal_tip(f).frames > frames);
 }
 
 static void test_users_cannot_see_the_keys(void **state)
@@ -317,8 +316,8 @@ static void test_second_files_wal_stays_bounded(void **state)
         snprintf(key, sizeof(key), "key %d", i);
         once(key, 'e', "SELECT 1");
     }
-    assert_true(node.db->keys.files.stores[DB_SLOT_WAL].size < 2 * node.config.wal_limit_bytes);
-    assert_true(node.db->keys.files.stores[DB_SLOT_MAIN].size > 10 * 4096);
+    assert_true(db_files_wal_bytes(&node.db->keys.files) < 2 * node.config.wal_limit_bytes);
+    assert_true(db_files_main_bytes(&node.db->keys.files) > 10 * 4096);
 }
 
 /* ---- expiry ---------------------------------------------------------------------------------- */

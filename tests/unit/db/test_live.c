@@ -3,10 +3,10 @@
  * The file is opened in place, and corruption is detected when a page is read. */
 #include "db_fixture.h"
 #include "db_int.h" /* to read the WAL index of other processes */
-#include <rq/env_impl.h>
+#include <rq/db/mirror.h>
 #include <rq/util/crc.h>
 
-enum { PAGES_MAX = 9000, READERS = 6 };
+enum { PAGES_MAX = 9000, READERS = 6, POOL_PAGES = 40 };
 
 struct kept { /* the stored snapshot: pages of both files from the last snapshot */
     struct db_snapshot_metadata metadata;
@@ -28,6 +28,7 @@ static struct db_config config_live(void)
     c.live = c.shared = true;
     c.cache_pages = 10;
     c.budget = budget;
+    c.temp_dir = "n";
     return c;
 }
 
@@ -35,6 +36,7 @@ static int setup(void **state)
 {
     struct mem_plan plan = mem_plan_of(UINT64_C(1) << 30);
     plan.page_cache = 8 * DB_PAGE_BYTES;
+    plan.changed_pages = POOL_PAGES * DB_PAGE_BYTES;
     budget = mem_budget_create(&plan);
     struct db_config c = config_live();
     (void)state;
@@ -50,8 +52,10 @@ static int teardown(void **state)
         for (unsigned n = 0; n < PAGES_MAX; n++)
             free(kept.page[i][n]);
     node_db_fini(&node);
-    assert_int_equal(page_cache_stat(budget->cache).bytes, 0);
-    assert_int_equal(page_cache_stat(budget->cache).damaged, 0);
+    assert_int_equal(page_pool_stat(budget->pool).copy_bytes, 0);
+    assert_int_equal(page_pool_stat(budget->pool).held_bytes, 0);
+    assert_int_equal(budget->changed, 0);
+    assert_int_equal(page_pool_stat(budget->pool).damaged, 0);
     mem_budget_release(budget);
     return 0;
 }
@@ -238,6 +242,26 @@ static uint32_t frame_for_others(uint32_t number, uint32_t last)
     return found;
 }
 
+static bool others_are_admitted(void)
+{
+    return db_wal_headers_are_valid(node.db->files.shared.regions[0]);
+}
+
+/* Another process opens the file. */
+static void other_process_begin(void)
+{
+    assert_int_equal(sim_disk_other_lock(node.disk, "n/db.sqlite-shm", ENV_LOCKED_SHARED, 128, 1),
+                     0);
+}
+
+static void other_process_serve(void)
+{
+    other_process_begin();
+    if (db_mirror_check(node.db) == DB_MORE)
+        assert_int_equal(db_mirror_open(node.db), 0);
+    assert_true(others_are_admitted());
+}
+
 static void expect_others_see_the_published_state(void)
 {
     struct db_files *f = &node.db->files;
@@ -247,9 +271,11 @@ static void expect_others_see_the_published_state(void)
 
     for (uint32_t number = 1; number <= h->page_count; number++) {
         const uint32_t frame = frame_for_others(number, h->frames);
+        const uint64_t offset =
+            frame ? wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES : db_page_offset(number);
         size_t got;
         assert_int_equal(env_file_read(f->stores[frame ? DB_SLOT_WAL : DB_SLOT_MAIN].file, page,
-                                       sizeof(page), db_page_offset(number, frame), &got),
+                                       sizeof(page), offset, &got),
                          0);
         db_checksum_add(&c, slice_of(page, got));
     }
@@ -283,7 +309,8 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
     struct db_snapshot *snapshot = NULL;
     bool sealed = false;
     uint32_t next = 0; /* next page to copy; 0: the file must not be changed */
-    uint32_t snapshots = 0, retaining = 0, opened = 0;
+    uint32_t snapshots = 0, retaining = 0, opened = 0, served = 0;
+    bool is_filling = false;
     struct prng p;
 
     prng_init(&p, 5);
@@ -323,7 +350,14 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
             settle();
             expect_file_matches_snapshot();
         }
-        expect_others_see_the_published_state();
+        /* Any step can come between the two halves of a filling. */
+        if (is_filling)
+            assert_int_equal(db_mirror_open(node.db), 0);
+        other_process_begin();
+        is_filling = !is_filling && prng_below(&p, 4) == 0 && db_mirror_check(node.db) == DB_MORE;
+        served += others_are_admitted();
+        if (others_are_admitted())
+            expect_others_see_the_published_state();
         if (!snapshot && snapshots && draw % 10 == 7) { /* reopen from the file */
             for (unsigned i = 0; i < READERS; i++) {
                 held_end(&held[i]);
@@ -331,6 +365,7 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
                     db_reader_close(held[i].reader);
                 held[i].reader = NULL;
             }
+            sim_disk_other_exit(node.disk);
             open_in_place();
             assert_int_equal(db_integrity_check(node.db, &why), 0);
             opened++;
@@ -346,6 +381,7 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
     assert_true(snapshots > 50);
     assert_true(retaining > 20);
     assert_true(opened > 5);
+    assert_true(served > 2000);
 }
 
 static void test_a_page_changed_after_the_snapshot_is_copied(void **state)
@@ -376,7 +412,6 @@ static void test_a_long_wal_is_read_region_by_region(void **state)
     static const char sum[] = "SELECT sum(x*unicode(y)), group_concat(substr(y,1,9)) FROM t";
     struct db_reader *r;
     struct record before, after;
-    struct db_state now;
 
     (void)state;
     record_init(&before);
@@ -386,12 +421,11 @@ static void test_a_long_wal_is_read_region_by_region(void **state)
         &node, 'e',
         "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<150)"
         " SELECT hex(randomblob(1500)) FROM n");
-    node.db->config.wal_limit_bytes = UINT32_MAX;
+    other_process_serve();
     for (unsigned i = 0; i < 90; i++)
         apply(&node, 'e', "UPDATE t SET y=hex(randomblob(1500))");
     apply(&node, 'e', "UPDATE t SET y=hex(randomblob(1500)) WHERE x=20");
-    db_state(node.db, &now);
-    assert_true(now.wal_used_bytes > (4062 + 2 * 4096) * 4120ULL);
+    assert_true(node.db->files.stores[DB_SLOT_WAL].size > wal_frame_offset(4062 + 2 * 4096));
     expect_others_see_the_published_state();
     assert_int_equal(db_reader_open(node.db, &r, &why), 0);
     (void)query(r, &before, 'q', sum);
@@ -408,41 +442,38 @@ static void test_a_long_wal_is_read_region_by_region(void **state)
     record_fini(&after);
 }
 
-/* Returns the largest size of the WAL's file, in pages. */
+/* Returns the largest number of versions outside the main file. */
 static uint64_t rows_rewrite(void)
 {
     uint64_t most = 0;
 
     for (unsigned i = 0; i < 300; i++) {
         apply(&node, 'e', "UPDATE t SET y=randomblob(3000) WHERE abs(random()) % 10 = 0");
-        const uint64_t pages = state_of(&node).wal_bytes / WAL_FRAME_BYTES;
+        const uint64_t pages = state_of(&node).wal_bytes / DB_PAGE_BYTES;
         most = pages > most ? pages : most;
     }
-    expect_others_see_the_published_state();
     return most;
 }
 
-static void test_the_wal_has_each_page_once_and_once_more_for_a_snapshot(void **state)
+static void test_each_changed_page_is_stored_once_and_once_more_for_a_snapshot(void **state)
 {
-    enum { PAGES = 100, FRAMES = 20, WRITE_PAGES = 30 };
+    enum { PAGES = 100, WRITE_PAGES = 30 };
 
     (void)state;
-    node.db->config.wal_limit_bytes = FRAMES * DB_PAGE_BYTES;
     apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
     apply(&node, 'e',
           "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE "
           "i<98) SELECT randomblob(3000) FROM n");
-    assert_in_range(rows_rewrite(), PAGES, PAGES + FRAMES + WRITE_PAGES);
+    assert_in_range(rows_rewrite(), PAGES, PAGES + WRITE_PAGES);
     struct db_snapshot *c = snapshot_begin();
-    assert_in_range(rows_rewrite(), 2 * PAGES - 2, 2 * PAGES + FRAMES + WRITE_PAGES);
+    assert_in_range(rows_rewrite(), 2 * PAGES - 2, 2 * PAGES + WRITE_PAGES);
     keep(c);
     const uint32_t *const sums[] = {kept.sums,
                                     &(uint32_t){crc32c(0, kept.page[1][1], DB_PAGE_BYTES)}};
     assert_int_equal(db_snapshot_check(&kept.metadata, sums), 0);
     snapshot_finish(c);
-    assert_in_range(rows_rewrite(), PAGES, 2 * PAGES + FRAMES + WRITE_PAGES);
-    assert_in_range(state_of(&node).wal_used_bytes / DB_PAGE_BYTES, 1,
-                    PAGES + FRAMES + WRITE_PAGES);
+    assert_in_range(rows_rewrite(), PAGES - 2, PAGES + WRITE_PAGES);
+    assert_in_range(state_of(&node).wal_used_bytes / DB_PAGE_BYTES, 1, PAGES + WRITE_PAGES);
 }
 
 /* A reader that starts during the copy and outlasts it reads only committed data. */
@@ -499,173 +530,141 @@ static void test_older_readers_block_no_snapshot(void **state)
     }
 }
 
-static void test_the_wal_restarts_after_a_complete_snapshot(void **state)
+#define ROWS(count)                                                                                \
+    "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT " #count  \
+    ") SELECT randomblob(3000) FROM n"
+
+static uint64_t disk_writes(void)
+{
+    struct sim_disk_stat stat;
+
+    sim_disk_stat(node.disk, &stat);
+    return stat.writes;
+}
+
+static void test_writes_that_fit_the_pool_touch_no_file(void **state)
 {
     (void)state;
-    struct db_state s;
-    uint64_t most = 0;
-    struct held h = {0};
-
     apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e', ROWS(10));
+    snapshot_whole();
+    const uint64_t before = disk_writes();
     for (unsigned i = 0; i < 300; i++) {
-        apply(&node, 'e', "INSERT INTO t(y) VALUES(hex(randomblob(1000)))");
-        if (i % 10 == 9) {
-            snapshot_whole();
-            assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
-        }
-        db_state(node.db, &s);
-        most = s.wal_bytes > most ? s.wal_bytes : most;
+        apply(&node, 'e', "UPDATE t SET y = randomblob(3000)");
+        assert_int_equal(db_mirror_check(node.db), 0);
     }
-    assert_true(most < 100 * 4096);
-    apply(&node, 'e',
-          "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE "
-          "i<8000) SELECT hex(randomblob(500)) FROM n");
-    db_state(node.db, &s);
-    assert_true(s.wal_bytes > 5 << 20);
-    snapshot_whole();
-    assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
-    assert_int_equal(db_wal_truncate(node.db), 0); /* so long a file is not kept */
-    db_state(node.db, &s);
-    assert_true(s.wal_bytes <= node.config.wal_limit_bytes);
-    held_begin(&h); /* all pages are in the main file: a new reader needs no WAL */
-    apply(&node, 'e', "INSERT INTO t(y) VALUES('b')");
-    db_state(node.db, &s);
-    assert_true(s.wal_used_bytes <= 3 * 4096);
-    struct held old = {0};
-    held_begin(&old);
-    apply(&node, 'e', "INSERT INTO t(y) VALUES('c')");
-    held_end(&h);
-    struct db_snapshot *c = snapshot_begin();
-    keep(c);
-    assert_int_equal(db_snapshot_wait_readers(c), 0);
-    assert_int_equal(db_checkpoint_after_snapshot(node.db),
-                     0); /* not all is there: nothing is done */
-    held_end(&old);
-    snapshot_finish(c);
-    db_reader_close(h.reader);
-    db_reader_close(old.reader);
+    assert_int_equal(disk_writes(), before);
 }
 
-static void test_a_long_wal_is_truncated_in_steps_after_its_restart(void **state)
+static void test_a_snapshot_frees_the_pool_and_the_spill_file(void **state)
 {
     (void)state;
-    struct db_state s;
-    struct held h = {0};
-    uint32_t pieces = 1;
-    int rc;
-
     apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
-    apply(&node, 'e',
-          "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE "
-          "i<20000) SELECT hex(randomblob(500)) FROM n");
+    apply(&node, 'e', ROWS(1000));
+    assert_int_equal(budget->changed, POOL_PAGES * DB_PAGE_BYTES);
+    assert_true(node.db->files.stores[DB_SLOT_SPILL].size > 900 * DB_PAGE_BYTES);
     snapshot_whole();
-    db_state(node.db, &s);
-    uint64_t longest = s.wal_bytes;
-    assert_true(longest > 16 << 20);
-    assert_false(s.wal_has_free_tail);
-    assert_int_equal(db_wal_truncate(node.db), 0);
-    assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
-    db_state(node.db, &s);
-    assert_int_equal(s.wal_bytes, longest);
-    assert_true(s.wal_has_free_tail);
-    assert_true(s.wal_used_bytes == 0);
-    apply(&node, 'e', "UPDATE t SET y='first' WHERE x<3");
-    held_begin(&h);
-    apply(&node, 'e', "UPDATE t SET y='second' WHERE x<3");
-    db_state(node.db, &s);
-    assert_true(s.wal_has_free_tail);
-    while ((rc = db_wal_truncate(node.db)) == DB_MORE) {
-        pieces++;
-        apply(&node, 'e', "UPDATE t SET y=hex(randomblob(100)) WHERE x%999=7");
+    assert_int_equal(budget->changed, 0);
+    assert_int_equal(state_of(&node).wal_bytes, 0);
+    assert_null(node.db->files.stores[DB_SLOT_SPILL].file);
+    assert_int_equal(db_integrity_check(node.db, &why), 0);
+}
+
+static void test_another_process_gets_frames_that_were_written_before_it_came(void **state)
+{
+    (void)state;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e', ROWS(5));
+    for (unsigned i = 0; i < 3; i++)
+        write_ahead(&node, "UPDATE t SET y = randomblob(3000)");
+    assert_false(others_are_admitted());
+    other_process_serve();
+    while (node.applied < node.log_count) {
+        expect_others_see_the_published_state();
+        commit_to(&node, node.applied + 1);
     }
-    assert_int_equal(rc, 0);
-    assert_true(pieces >= 2);
-    db_state(node.db, &s);
-    assert_true(s.wal_bytes <= 4 * node.config.wal_limit_bytes);
-    assert_false(s.wal_has_free_tail);
-    held_end(&h);
-    db_reader_close(h.reader);
-    assert_int_equal(db_integrity_check(node.db, &why), 0);
-    snapshot_whole();
+    expect_others_see_the_published_state();
 }
 
-static const struct env_ops *real_ops;
-
-static int read_after_truncation(struct env_file *f, void *dst, size_t len, uint64_t offset,
-                                 size_t *got)
+static void test_a_full_disk_makes_another_process_wait_and_fails_no_write(void **state)
 {
-    while (db_wal_truncate(node.db) == DB_MORE)
-        continue;
-    return real_ops->file_read(f, dst, len, offset, got);
+    (void)state;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    other_process_serve();
+    sim_disk_config(node.disk)->quota_bytes = sim_disk_used_bytes(node.disk);
+    apply(&node, 'e', ROWS(5));
+    assert_false(others_are_admitted());
+    assert_int_equal(db_mirror_check(node.db), 0);
+    assert_int_equal(node.db->files.stores[DB_SLOT_WAL].size, 0);
+    sim_disk_config(node.disk)->quota_bytes = 0;
+    assert_int_equal(db_mirror_check(node.db), 0); /* not at once */
+    node.db->files.mirror.retry_ns = 0;
+    other_process_serve();
+    expect_others_see_the_published_state();
 }
 
-/* The truncation runs in another lane, so it can come between any two file calls of a restart. */
-static void test_a_truncation_during_a_restart_keeps_the_unpublished_frames(void **state)
+static void test_another_process_does_not_get_the_reserve_of_the_disk(void **state)
 {
-    struct env_ops ops = *(real_ops = node.env->ops);
-    struct db_state s;
+    (void)state;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e', ROWS(1000));
+    /* The pages would fit, and leave less than twice the reserve of 4 MB. */
+    sim_disk_config(node.disk)->quota_bytes = sim_disk_used_bytes(node.disk) + (10 << 20);
+    sim_disk_config(node.disk)->foreign_bytes = 50 << 20;
+    other_process_begin();
+    assert_int_equal(db_mirror_check(node.db), 0);
+    assert_int_equal(node.db->files.stores[DB_SLOT_WAL].size, 0);
+}
+
+static void test_a_write_that_is_taken_back_leaves_no_long_wal(void **state)
+{
+    (void)state;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    other_process_serve();
+    apply(&node, 'e', "BEGIN; " ROWS(12000) "; ROLLBACK"); /* more than SQLite keeps in its cache */
+    assert_true(node.db->files.stores[DB_SLOT_WAL].size > wal_frame_offset(1500));
+    other_process_serve();
+    assert_true(node.db->files.stores[DB_SLOT_WAL].size < wal_frame_offset(10));
+    apply(&node, 'e', ROWS(5));
+    expect_others_see_the_published_state();
+}
+
+static void test_the_wal_of_another_process_stays_short(void **state)
+{
+    enum { PAGES = 25 };
+    const struct db_backing *wal = &node.db->files.stores[DB_SLOT_WAL];
 
     (void)state;
     apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
-    apply(&node, 'e', "INSERT INTO t(y) VALUES(zeroblob(4 * 1024 * 1024))");
-    write_ahead(&node, "INSERT INTO t(y) VALUES('unpublished')");
+    apply(&node, 'e', ROWS(20));
+    for (unsigned i = 0; i < 200; i++) {
+        apply(&node, 'e', "UPDATE t SET y = randomblob(3000)");
+        other_process_serve();
+        assert_in_range(wal->size, 1,
+                        wal_frame_offset(2 * PAGES) + node.db->config.wal_limit_bytes * 9 / 8);
+    }
+    expect_others_see_the_published_state();
     snapshot_whole();
-    (void)page_cache_resize(budget->cache, 0); /* so that the frames are read from the file */
-    ops.file_read = read_after_truncation;
-    node.env->ops = &ops;
-    int rc = db_checkpoint_after_snapshot(node.db);
-    node.env->ops = real_ops;
-    assert_int_equal(rc, 0);
-    db_state(node.db, &s);
-    assert_true(s.wal_has_free_tail);
-    assert_true(s.wal_used_bytes == 0);
-    commit_to(&node, node.applied + 1);
-    assert_int_equal(db_integrity_check(node.db, &why), 0);
+    other_process_serve();
+    assert_int_equal(wal->size, 0);
+    expect_others_see_the_published_state();
 }
 
-static void expect_void_header(void)
+/* Otherwise a process that opens the file after a crash would recover the frames. */
+static void test_the_wal_has_no_header(void **state)
 {
-    static const uint8_t zeros[32];
-    uint8_t head[32];
-    size_t got;
-    struct sim_disk *disk = sim_disk_clone(node.disk, 9);
-    struct env *other = env_sim_create(disk, 9); /* another process */
-    struct env_file *f;
-
-    assert_int_equal(env_file_open(other, "n/db.sqlite-wal", ENV_FILE_READONLY, &f), 0);
-    assert_int_equal(env_file_read(f, head, sizeof(head), 0, &got), 0);
-    assert_int_equal(got, sizeof(head));
-    assert_memory_equal(head, zeros, sizeof(head));
-    env_file_close(f);
-    env_sim_destroy(other);
-    sim_disk_destroy(disk);
-}
-
-/* The WAL also shrinks if no entry restarts it. A process that opens it during the truncation finds
- * no frames. */
-static void test_a_long_wal_is_truncated_without_writes(void **state)
-{
-    struct db_state s;
-    int rc;
+    static const uint8_t zeros[WAL_HEADER_BYTES];
+    uint8_t header[WAL_HEADER_BYTES];
+    size_t got = 0;
 
     (void)state;
     apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
-    apply(&node, 'e',
-          "INSERT INTO t(y) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE "
-          "i<20000) SELECT hex(randomblob(500)) FROM n");
-    snapshot_whole();
-    assert_int_equal(db_checkpoint_after_snapshot(node.db), 0);
-    expect_void_header();
-    while ((rc = db_wal_truncate(node.db)) == DB_MORE)
-        continue;
-    assert_int_equal(rc, 0);
-    db_state(node.db, &s);
-    assert_in_range(s.wal_bytes, 1, 2 * node.config.wal_limit_bytes);
-    apply(&node, 'e', "UPDATE t SET y='after' WHERE x<3");
-    assert_int_equal(db_integrity_check(node.db, &why), 0);
-    snapshot_whole();
-    open_in_place();
-    assert_int_equal(db_integrity_check(node.db, &why), 0);
+    other_process_serve();
+    apply(&node, 'e', ROWS(5));
+    assert_int_equal(
+        sim_disk_cache_read(node.disk, "n/db.sqlite-wal", header, sizeof(header), 0, &got), 0);
+    assert_int_equal(got, sizeof(header));
+    assert_memory_equal(header, zeros, sizeof(header));
 }
 
 static void test_a_damaged_page_is_refused_where_it_is_read(void **state)
@@ -753,16 +752,23 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_readers_and_writers_continue_while_pages_are_copied,
                                         setup, teardown),
         cmocka_unit_test_setup_teardown(
-            test_the_wal_has_each_page_once_and_once_more_for_a_snapshot, setup, teardown),
+            test_each_changed_page_is_stored_once_and_once_more_for_a_snapshot, setup, teardown),
         cmocka_unit_test_setup_teardown(test_older_readers_block_no_snapshot, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_the_wal_restarts_after_a_complete_snapshot, setup,
+        cmocka_unit_test_setup_teardown(test_writes_that_fit_the_pool_touch_no_file, setup,
                                         teardown),
-        cmocka_unit_test_setup_teardown(test_a_long_wal_is_truncated_in_steps_after_its_restart,
-                                        setup, teardown),
-        cmocka_unit_test_setup_teardown(test_a_long_wal_is_truncated_without_writes, setup,
+        cmocka_unit_test_setup_teardown(test_a_snapshot_frees_the_pool_and_the_spill_file, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(
-            test_a_truncation_during_a_restart_keeps_the_unpublished_frames, setup, teardown),
+            test_another_process_gets_frames_that_were_written_before_it_came, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            test_a_full_disk_makes_another_process_wait_and_fails_no_write, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_the_wal_of_another_process_stays_short, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_another_process_does_not_get_the_reserve_of_the_disk,
+                                        setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_write_that_is_taken_back_leaves_no_long_wal, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_the_wal_has_no_header, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_damaged_page_is_refused_where_it_is_read, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_a_file_that_is_too_short_is_refused, setup, teardown),

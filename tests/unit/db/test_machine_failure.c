@@ -169,6 +169,9 @@ static void finish(struct node_db *n, bool complete)
 static void fail_disk(enum sim_disk_once kind, enum sim_disk_event event, uint64_t stride)
 {
     config.on_disk = true;
+    config.temp_dir = "n";
+    config.memory = mem_plan_of(UINT64_C(1) << 30);
+    config.memory.changed_pages = UINT64_C(4) * 4096; /* so that writes use the spill file */
     for (int leads = 0; leads < 2; leads++) {
         bool fired = true;
         errors = 0;

@@ -40,7 +40,7 @@ static void finish(void)
         db_pin_end(&held[i].pin);
     db_retained_trim(&node.db->files);
     assert_int_equal(state_of(&node).retained_bytes, 0);
-    assert_int_equal(node.db->temp.file_count, 0);
+    assert_null(node.db->files.stores[DB_SLOT_SPILL].file);
     node_db_fini(&node);
 }
 
@@ -95,6 +95,20 @@ static void test_overlapping_readers_keep_their_states_and_the_wal_stays_short(v
     }
 }
 
+/* CREATE TABLE moves a page that the transaction has only allocated, and reads it again. */
+static void test_a_page_that_the_file_has_lost_can_be_allocated_and_read_again(void **state)
+{
+    (void)state;
+    start(false, 1000);
+    node.db->config.wal_limit_bytes = UINT32_MAX; /* so that the index keeps the frames */
+    apply(&node, 'e', REWRITE);
+    apply(&node, 'e', "DELETE FROM t");
+    apply(&node, 'e', "BEGIN; " ROWS "; CREATE TABLE u(x); COMMIT");
+    assert_string_equal(row_of(&node, "SELECT count(*), (SELECT count(*) FROM u) FROM t"), "20|0");
+    assert_int_equal(db_integrity_check(node.db, &node.why), 0);
+    finish();
+}
+
 static void test_one_reader_needs_one_copy_of_each_page(void **state)
 {
     (void)state;
@@ -137,7 +151,7 @@ static void test_only_the_oldest_readers_end_at_the_limit(void **state)
         assert_in_range(state_of(&node).retained_bytes / DB_PAGE_BYTES, 0, 70);
     }
     for (unsigned i = 0; i < 6;
-         i++) /* three states fit, and the last one is still in the main file */
+         i++) /* three states fit, and no checkpoint has followed the last write */
         assert_int_equal(read_all(&held[i]), i < 2 ? ERR_ABORTED : 0);
     while ((rc = db_query_resume(reader, &node.why)) == DB_MORE)
         continue;
@@ -280,17 +294,17 @@ static void test_no_flipped_bit_leads_to_another_version(void **state)
         apply(&node, 'e', REWRITE);
     }
     struct db_wal *w = &node.db->files.wal;
-    const struct slice tables[] = {slice_of(&w->retained.pages[9], sizeof(*w->retained.pages)),
-                                   slice_of(&w->sums.pages[11], sizeof(*w->sums.pages)),
-                                   slice_of(&w->sums.blocks[8], sizeof(*w->sums.blocks))};
+    const struct slice tables[] = {slice_of(&w->table.pages[11], sizeof(*w->table.pages)),
+                                   slice_of(&w->table.older[8], sizeof(*w->table.older))};
     hold(&held[3]);
-    for (const struct slice *t = tables; t < tables + 3; t++) {
+    for (const struct slice *t = tables; t < tables + 2; t++) {
         for (size_t bit = 0; bit < 8 * t->len; bit++) {
             uint8_t *byte = (uint8_t *)(uintptr_t)t->data + bit / 8;
             *byte ^= (uint8_t)(1U << bit % 8);
             for (unsigned i = 0; i < 4; i++)
                 found += read_all(&held[i]) != 0;
             *byte ^= (uint8_t)(1U << bit % 8);
+            w->table.is_damaged = false;
         }
     }
     assert_true(found > 400);
@@ -314,6 +328,7 @@ static void test_a_page_that_moves_after_a_read_error_is_not_damaged(void **stat
 
     (void)state;
     start(true, 1000);
+    apply(&node, 'e', "SELECT 1"); /* its checkpoint writes the main file */
     hold(held);
     node.db->files.repairer = (struct db_repairer){.fetch = fetch_in_vain, .ctx = &fetches};
     sim_disk_fail_once(node.disk, SIM_ONCE_READ_EIO, 0);
@@ -356,6 +371,7 @@ int main(void)
         cmocka_unit_test(test_a_read_transaction_keeps_no_large_cache),
         cmocka_unit_test(test_a_page_that_moves_after_a_read_error_is_not_damaged),
         cmocka_unit_test(test_overlapping_readers_keep_their_states_and_the_wal_stays_short),
+        cmocka_unit_test(test_a_page_that_the_file_has_lost_can_be_allocated_and_read_again),
         cmocka_unit_test(test_one_reader_needs_one_copy_of_each_page),
         cmocka_unit_test(test_only_the_oldest_readers_end_at_the_limit),
         cmocka_unit_test(test_a_lease_moves_and_ends_before_other_readers),

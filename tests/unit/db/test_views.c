@@ -1,11 +1,14 @@
 /* test_views.c — the tip and the published view: what readers see, how unpublished frames are taken
- * back or moved, and which entries and pages are refused. */
+ * back or renumbered, and which entries and pages are refused. */
 #include "db_fixture.h"
 #include "db_int.h" /* the positions in the WAL */
 
-#define WAL_PATH "n/db.sqlite-wal"
-
-enum { WAL_LIMIT = 16 * DB_PAGE_BYTES, FIRST_REGION_FRAMES = 4062, HASH_SLOTS = 8192 };
+enum {
+    WAL_LIMIT = 16 * DB_PAGE_BYTES,
+    FIRST_REGION_FRAMES = 4062,
+    BEFORE_RESTART_FRAMES = 3000,
+    HASH_SLOTS = 8192
+};
 
 /* All are on disk, and start with an empty table t that a has made. */
 static struct node_db a, b, c;
@@ -150,21 +153,25 @@ static void test_a_newer_term_takes_unpublished_writes_back(void **state)
     lose_writes_and_lead_again();
 }
 
-/* Writer and readers share the second region of the WAL index. */
 static void test_a_rewind_crosses_a_region_of_the_index(void **state)
 {
     char sql[80];
 
     (void)state;
     snprintf(sql, sizeof(sql), "INSERT INTO other VALUES(zeroblob(%d * 4092))",
-             FIRST_REGION_FRAMES - 30);
+             BEFORE_RESTART_FRAMES);
     apply(&a, 'e', sql);
-    assert_in_range(db_wal_frames(&a.db->files), FIRST_REGION_FRAMES - 30,
-                    FIRST_REGION_FRAMES - 10);
-    lose_writes_and_lead_again();
-    apply(&a, 'e', "INSERT INTO other VALUES(randomblob(100000))");
-    apply(&a, 'e', "DELETE FROM t");
-    assert_true(db_wal_frames(&a.db->files) > FIRST_REGION_FRAMES);
+    write_ahead(&a, "INSERT INTO other VALUES(zeroblob(1500 * 4092))");
+    assert_in_range(db_wal_frames(&a.db->files), BEFORE_RESTART_FRAMES, FIRST_REGION_FRAMES);
+    assert_true(a.db->files.wal.tip_frames > FIRST_REGION_FRAMES);
+    take_over(&b, &a);
+    apply(&b, 'e', "INSERT INTO other VALUES(1)");
+    expect_follows(&a, &b);
+    take_over(&a, &b);
+    write_ahead(&a, "INSERT INTO other VALUES(randomblob(1500 * 4092))");
+    write_ahead(&a, "DELETE FROM t");
+    assert_true(a.db->files.wal.tip_frames > FIRST_REGION_FRAMES);
+    commit_to(&a, a.next - 1);
     write_ahead(&a, "INSERT INTO t VALUES(4, 0)");
     assert_string_equal(keys_of(&a), "null");
     take_over(&b, &a);
@@ -231,7 +238,7 @@ static void checkpoint_prepare(int unpublished_bytes)
 {
     char sql[80];
 
-    write_ahead(&a, "INSERT INTO t VALUES(1, randomblob(80000))");
+    write_ahead(&a, "INSERT INTO t VALUES(1, randomblob(300000))");
     uint64_t index = a.next - 1;
     snprintf(sql, sizeof(sql), "INSERT INTO t VALUES(2, randomblob(%d))", unpublished_bytes);
     write_ahead(&a, sql);
@@ -239,13 +246,12 @@ static void checkpoint_prepare(int unpublished_bytes)
     assert_int_equal(state_of(&a).counters.checkpoints, 0);
 }
 
-/* moves: the unpublished frames get the start of the file. */
-static void checkpoint_run(bool moves)
+static void checkpoint_run(void)
 {
     write_ahead(&a, "INSERT INTO t SELECT 3, v FROM t WHERE k = 2");
     assert_int_equal(state_of(&a).counters.checkpoints, 1);
     assert_int_equal(state_of(&a).wal_used_bytes, 0);
-    assert_int_equal(a.db->files.wal.sums.base == 0, moves);
+    assert_int_equal(db_wal_frames(&a.db->files), 0);
     assert_string_equal(keys_of(&a), "1");
     expect_follows(&b, &a);
 }
@@ -261,48 +267,27 @@ static void test_a_restart_of_the_wal_keeps_unpublished_frames(void **state)
 {
     (void)state;
     checkpoint_prepare(20000);
-    checkpoint_run(true);
+    checkpoint_run();
     expect_all_rows_commit();
 }
 
-static void test_moved_frames_can_be_taken_back(void **state)
+static void test_renumbered_frames_can_be_taken_back(void **state)
 {
     (void)state;
     checkpoint_prepare(20000);
-    checkpoint_run(true);
+    checkpoint_run();
     take_over(&b, &a);
     apply(&b, 'e', "INSERT INTO t VALUES(4, 0)");
     expect_follows(&a, &b);
     assert_string_equal(keys_of(&a), "1,4");
 }
 
-static void test_frames_stay_if_their_places_would_overlap(void **state)
+static void test_a_restart_keeps_more_frames_than_it_drops(void **state)
 {
     (void)state;
-    checkpoint_prepare(200000);
-    checkpoint_run(false);
+    checkpoint_prepare(600000);
+    checkpoint_run();
     expect_all_rows_commit();
-}
-
-/* Returns the number of checkpoints beside writes that change one page each. */
-static uint64_t checkpoints_beside(unsigned writes)
-{
-    const uint64_t before = state_of(&a).counters.checkpoints;
-
-    for (unsigned i = 0; i < writes; i++)
-        apply(&a, 'e', "UPDATE other SET v = v + 1");
-    return state_of(&a).counters.checkpoints - before;
-}
-
-static void test_checkpoints_become_rarer_as_the_kept_blocks_grow(void **state)
-{
-    (void)state;
-    a.db->files.live = true; /* so that checkpoints do not write to the main file */
-    apply(&a, 'e', "INSERT INTO other VALUES(0)");
-    assert_in_range(checkpoints_beside(160), 9, 11);
-    apply(&a, 'e', "INSERT INTO t VALUES(1, zeroblob(2048 * 4096))");
-    assert_in_range(checkpoints_beside(160), 2, 4);
-    a.db->files.live = false;
 }
 
 static void test_a_reader_keeps_its_view_across_a_restart(void **state)
@@ -316,11 +301,11 @@ static void test_a_reader_keeps_its_view_across_a_restart(void **state)
     checkpoint_prepare(20000);
     assert_int_equal(db_reader_open(a.db, &r, &a.why), 0);
     assert_int_equal(db_query(r, &q, &a.why), 0);
-    checkpoint_run(true);
+    checkpoint_run();
     expect_all_rows_commit();
     on_reset(q.sink);
     assert_int_equal(db_query(r, &q, &a.why), 0);
-    assert_non_null(strstr(c.last.text, "row 1|160000\n"));
+    assert_non_null(strstr(c.last.text, "row 1|600000\n"));
     db_query_end(r);
     db_reader_close(r);
     free(p.bytes);
@@ -381,11 +366,14 @@ static void test_a_series_is_refused_without_its_first_entry(void **state)
 /* Changes an unused byte in the last frame of the WAL, so only its checksum shows the damage. */
 static void last_frame_damage(struct node_db *n)
 {
-    const struct db_files *f = &n->db->files;
-    uint32_t frame = (uint32_t)(db_wal_tip(f).frames - f->wal.sums.dropped);
-    uint64_t offset = wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES + DB_PAGE_BYTES / 2;
+    struct db_files *f = &n->db->files;
+    const uint32_t number = db_wal_page_of(f, f->wal.tip_frames);
+    uint8_t page[DB_PAGE_BYTES];
+    struct db_version v;
 
-    assert_int_equal(sim_disk_flip_cached(n->disk, WAL_PATH, offset, 3), 0);
+    assert_int_equal(db_version_read(f, db_wal_tip(f).frames, number, false, page, &v), 0);
+    page[DB_PAGE_BYTES / 2] ^= 8;
+    assert_int_equal(db_place_write(f, &v, page), 0);
 }
 
 static void test_a_damaged_frame_is_not_read(void **state)
@@ -431,42 +419,6 @@ static void test_a_damaged_frame_is_not_copied(void **state)
     apply(&a, 'e', "INSERT INTO t VALUES(1, randomblob(80000))");
     last_frame_damage(&a);
     assert_int_equal(execute(&a, "INSERT INTO other VALUES(1)"), ERR_CORRUPT);
-}
-
-static void test_a_damaged_frame_is_not_moved(void **state)
-{
-    (void)state;
-    checkpoint_prepare(20000);
-    last_frame_damage(&a);
-    assert_int_equal(execute(&a, "INSERT INTO other VALUES(1)"), ERR_CORRUPT);
-    assert_int_equal(commit_one(&a), ERR_CORRUPT);
-}
-
-static uint64_t backup_hash(struct node_db *n)
-{
-    struct db_backup *backup;
-    struct buf file;
-
-    buf_init(&file, 1 << 20);
-    assert_int_equal(db_backup_begin(n->db, &(struct db_backup_config){.format = DB_BACKUP_WAL},
-                                     &backup, &n->why),
-                     0);
-    assert_int_equal(db_backup_step(backup, &file, SIZE_MAX, &n->why), 0);
-    db_backup_end(backup);
-    uint64_t hash = prng_hash(0, buf_slice(&file).data, buf_len(&file));
-    buf_fini(&file);
-    return hash;
-}
-
-/* The page number in the header of a frame has no checksum. */
-static void test_a_backup_does_not_use_the_headers_of_frames(void **state)
-{
-    (void)state;
-    apply(&a, 'e', "INSERT INTO t VALUES(1, 0)");
-    uint64_t before = backup_hash(&a);
-    uint64_t number_at = wal_frame_offset(db_wal_frames(&a.db->files));
-    assert_int_equal(sim_disk_flip_cached(a.disk, WAL_PATH, number_at + 3, 6), 0);
-    assert_int_equal(backup_hash(&a), before);
 }
 
 /* ---- the size of entries --------------------------------------------------------------------- */
@@ -551,9 +503,8 @@ int main(void)
         TEST(test_a_newer_term_ends_a_series),
         TEST(test_the_next_write_ends_an_abandoned_series),
         TEST(test_a_restart_of_the_wal_keeps_unpublished_frames),
-        TEST(test_moved_frames_can_be_taken_back),
-        TEST(test_frames_stay_if_their_places_would_overlap),
-        TEST(test_checkpoints_become_rarer_as_the_kept_blocks_grow),
+        TEST(test_renumbered_frames_can_be_taken_back),
+        TEST(test_a_restart_keeps_more_frames_than_it_drops),
         TEST(test_a_reader_keeps_its_view_across_a_restart),
         TEST(test_an_entry_is_refused_if_its_page_differs),
         TEST(test_an_entry_is_refused_if_another_page_differs),
@@ -561,8 +512,6 @@ int main(void)
         TEST(test_a_damaged_frame_is_not_read),
         TEST(test_a_damaged_frame_does_not_become_an_entry),
         TEST(test_a_damaged_frame_is_not_copied),
-        TEST(test_a_damaged_frame_is_not_moved),
-        TEST(test_a_backup_does_not_use_the_headers_of_frames),
         TEST(test_cells_that_move_between_pages_are_not_sent),
         TEST(test_the_file_shrinks_and_grows),
         TEST(test_pages_that_were_never_written_are_zeros),

@@ -185,12 +185,18 @@ static void test_timeouts_of_slow_statements_are_no_failures(void **state)
     world_destroy(t.world);
 }
 
+static void pool_shrink(struct node_config *c)
+{
+    c->db.memory = mem_plan_of(UINT64_C(1) << 30);
+    c->db.memory.changed_pages = UINT64_C(16) * 4096;
+}
+
 static void test_a_leader_over_its_quota_is_named_and_replaced(void **state)
 {
     struct call write = {0};
 
     (void)state;
-    cluster_begin(3, true, NULL);
+    cluster_begin(3, true, pool_shrink);
     t.statements_may_fail = true;
     struct sim_disk_config *disk = sim_disk_config(host_disk(t.a.host));
     disk->hides_quota = true;

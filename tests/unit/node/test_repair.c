@@ -348,18 +348,22 @@ static struct {
 static void damage_run(struct env_job *job)
 {
     static const char text[] = "changed by hand";
-    static uint8_t bytes[1 << 20];
+    struct db_files *f = &damage.db->files;
+    const struct db_position now = db_wal_tip(f);
+    uint8_t page[DB_PAGE_BYTES];
+    struct db_version v;
 
     (void)job;
-    for (unsigned slot = DB_SLOT_MAIN; slot <= DB_SLOT_WAL; slot++) {
-        struct db_backing *store = &damage.db->files.stores[slot];
-        size_t len = 0;
-        assert_int_equal(db_backing_read(store, bytes, sizeof(bytes), 0, &len), 0);
-        for (size_t at = 0; at + strlen(text) <= len; at++) {
-            if (bytes[at] != text[0] || memcmp(bytes + at, text, strlen(text)) != 0)
+    for (uint32_t number = 1; number <= now.page_count; number++) {
+        assert_int_equal(db_version_read(f, now.frames, number, false, page, &v), 0);
+        for (size_t at = 0; at + strlen(text) <= sizeof(page); at++) {
+            if (memcmp(page + at, text, strlen(text)) != 0)
                 continue;
             damage.copies++;
-            assert_int_equal(db_backing_write(store, "C", 1, at), 0);
+            page[at] = 'C';
+            if (v.place != DB_IN_POOL)
+                page_pool_remove(f->pool, db_place_key(f, &v));
+            assert_int_equal(db_place_write(f, &v, page), 0);
         }
     }
 }
@@ -534,7 +538,7 @@ static void test_a_passing_read_error_starts_no_repair(void **state)
     (void)state;
     begin(true);
     sim_disk_fail_once(host_disk(t.c.host), SIM_ONCE_READ_EIO, 0);
-    execute("INSERT INTO t(v) VALUES(1)");
+    execute("UPDATE t SET v = 1 WHERE id = 1"); /* its page is only in the main file */
     run_ms(3000);
     assert_true(was_logged("is damaged"));
     assert_int_equal(repairs_begun(), 0);

@@ -46,18 +46,12 @@ static void read_now(struct env *e, void *ctx)
 
 /* ---- the hour -------------------------------------------------------------------------------- */
 
-static void file_seen(void *ctx, const char *path, uint64_t size)
-{
-    (void)ctx;
-    if (strcmp(path, "data/db.sqlite-wal") == 0 && size > seen.wal_bytes)
-        seen.wal_bytes = size;
-}
-
 static void look(void)
 {
     uint64_t used = sim_disk_used_bytes(host_disk(t.a.host));
 
-    sim_disk_list(host_disk(t.a.host), false, file_seen, NULL);
+    const uint64_t wal_bytes = t.a.node->default_db->apply.state.wal_bytes;
+    seen.wal_bytes = wal_bytes > seen.wal_bytes ? wal_bytes : seen.wal_bytes;
     seen.disk_bytes = used > seen.disk_bytes ? used : seen.disk_bytes;
 }
 
@@ -112,21 +106,21 @@ static void test_an_hour_of_writes_on_disk_stays_within_limits(void **state)
     hour(true);
 }
 
-/* ---- a long WAL ------------------------------------------------------------------------------ */
+/* ---- a large spill file ---------------------------------------------------------------------- */
 
-enum { LONG_ROWS = 5000, LONG_BYTES = LONG_ROWS * 4096 }; /* more than one truncation step */
+enum { LONG_ROWS = 5000, LONG_BYTES = LONG_ROWS * 4096 };
 
-static void wal_seen(void *ctx, const char *path, uint64_t size)
+static void spill_file_seen(void *ctx, const char *path, uint64_t size)
 {
-    if (strcmp(path, "data/db.sqlite-wal") == 0)
-        *(uint64_t *)ctx = size;
+    if (strstr(path, "-spill-"))
+        *(uint64_t *)ctx += size;
 }
 
-static uint64_t wal_bytes(void)
+static uint64_t spilled_bytes(void)
 {
     uint64_t bytes = 0;
 
-    sim_disk_list(host_disk(t.a.host), false, wal_seen, &bytes);
+    sim_disk_list(host_disk(t.a.host), false, spill_file_seen, &bytes);
     return bytes;
 }
 
@@ -137,27 +131,29 @@ static void filled(void)
     world_begin();
     server_init(&t.a, "a", true);
     t.a.config.db.wal_limit_bytes = WAL_LIMIT_BYTES;
+    t.a.config.db.memory = mem_plan_of(UINT64_C(1) << 30);
+    t.a.config.db.memory.changed_pages = 0;
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
     execute("CREATE TABLE t(id INTEGER PRIMARY KEY, b BLOB)");
     for (int i = 0; i < 10; i++)
         execute("INSERT INTO t(b) WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n "
                 "WHERE i<500) SELECT randomblob(4000) FROM n");
-    assert_true(wal_bytes() > LONG_BYTES);
+    assert_true(spilled_bytes() > LONG_BYTES);
 }
 
-static void test_a_long_wal_is_truncated_without_further_writes(void **state)
+static void test_a_snapshot_removes_the_spill_file_without_further_writes(void **state)
 {
     (void)state;
     filled();
     assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(10000);
     assert_true(t.snapshot_taken);
-    assert_in_range(wal_bytes(), 0, 2 * WAL_LIMIT_BYTES);
+    assert_in_range(spilled_bytes(), 0, WAL_LIMIT_BYTES);
     world_destroy(t.world);
 }
 
-/* The new pages are stored in the WAL, in the log, and in the journal of the next snapshot. SQLite
+/* The new pages are stored in the spill file, in the log, and in the journal of the next snapshot. SQLite
  * also needs a temporary file. */
 static void test_vacuum_needs_five_times_the_database(void **state)
 {
@@ -169,7 +165,7 @@ static void test_vacuum_needs_five_times_the_database(void **state)
     assert_int_equal(t.a.node->default_db->apply.state.counters.vacuums.failed, 0);
     run_ms(10000);
     assert_int_equal(t.a.node->default_db->stored.index, t.a.node->default_db->applied_index);
-    assert_in_range(wal_bytes(), 0, 2 * WAL_LIMIT_BYTES);
+    assert_in_range(spilled_bytes(), 0, WAL_LIMIT_BYTES);
     world_destroy(t.world);
 }
 
@@ -178,7 +174,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_hour_of_writes_in_memory_stays_within_limits),
         cmocka_unit_test(test_an_hour_of_writes_on_disk_stays_within_limits),
-        cmocka_unit_test(test_a_long_wal_is_truncated_without_further_writes),
+        cmocka_unit_test(test_a_snapshot_removes_the_spill_file_without_further_writes),
         cmocka_unit_test(test_vacuum_needs_five_times_the_database),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -159,6 +159,9 @@ static void test_without_space_for_a_series_it_succeeds_only_after_the_backup(vo
     (void)state;
     for (int late = 0; late < 2; late++) {
         begin(true);
+        /* Otherwise the snapshot that so little space causes would take most of it. */
+        assert_true(host_call(t.c.host, snapshot_now, &t.c));
+        run_ms(2000);
         spare_set(&t.c, 3500000);
         assert_int_equal(vacuum_beside_reader(&t.b, true, late), ERR_NOSPC);
         assert_int_equal(snapshot_store_now(t.c.node->default_db->snapshot->stored.store)

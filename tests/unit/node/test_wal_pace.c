@@ -212,57 +212,6 @@ static void test_an_installed_snapshot_ends_the_wait(void **state)
     world_destroy(t.world);
 }
 
-static uint64_t write_backs(void)
-{
-    struct sim_disk_stat stat;
-
-    sim_disk_stat(host_disk(t.a.host), &stat);
-    return stat.write_backs;
-}
-
-static void test_a_large_wal_is_written_back_while_it_changes(void **state)
-{
-    (void)state;
-    begin();
-    struct node_config *c = &t.a.node->config;
-    c->snapshot.interval_ms = 3600 * 1000; /* the WAL stays */
-    c->limits.wal_bytes = 100 * WAL_BYTES;
-    const uint64_t before = write_backs();
-    execute_at(&t.a, update_of(0, ""));
-    run_ms(3000);
-    assert_int_equal(write_backs(), before);
-    for (unsigned i = 1; i < 10; i++)
-        execute_at(&t.a, update_of(i, ""));
-    run_ms(3000);
-    const uint64_t after = write_backs();
-    assert_true(after > before);
-    run_ms(10000);
-    assert_true(t.a.node->default_db->apply.state.wal_used_bytes > WAL_BYTES);
-    assert_int_equal(write_backs(), after); /* an idle node does nothing */
-    world_destroy(t.world);
-}
-
-static void test_all_databases_share_the_time_for_writing_back(void **state)
-{
-    enum { DATABASES = 3, WRITE_BACK_MS = 50 };
-    static const char *const names[DATABASES] = {"one", "two", "three"};
-
-    (void)state;
-    begin();
-    t.a.node->config.snapshot.interval_ms = 3600 * 1000;
-    t.a.node->config.limits.wal_bytes = 100 * WAL_BYTES;
-    for (unsigned i = 0; i < DATABASES; i++)
-        create(names[i], 30);
-    sim_disk_config(host_disk(t.a.host))->sync_ns = WRITE_BACK_MS * ENV_MS_NS;
-    const uint64_t before = write_backs(), began_ns = world_now_ns(t.world);
-    for (unsigned i = 0; i < 100; i++, run_ms(300))
-        rows_add(names[i % DATABASES], 1);
-    const uint64_t elapsed_ms = (world_now_ns(t.world) - began_ns) / ENV_MS_NS;
-    const uint64_t percent = 100 * (write_backs() - before) * WRITE_BACK_MS / elapsed_ms;
-    assert_in_range(percent, 1, 3); /* the time of a task includes its wait for the disk */
-    world_destroy(t.world);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -272,8 +221,6 @@ int main(void)
         cmocka_unit_test(test_a_new_leader_applies_its_backlog),
         cmocka_unit_test(test_a_large_snapshot_waits_while_writes_continue),
         cmocka_unit_test(test_an_installed_snapshot_ends_the_wait),
-        cmocka_unit_test(test_a_large_wal_is_written_back_while_it_changes),
-        cmocka_unit_test(test_all_databases_share_the_time_for_writing_back),
         cmocka_unit_test(test_the_status_says_why_a_write_waits),
         cmocka_unit_test(test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log),
     };

@@ -104,27 +104,44 @@ static void test_pages_never_take_all_room_for_work(void **state)
 
 static void cache_fill(void)
 {
-    static const uint8_t page[PAGE_CACHE_PAGE_BYTES];
+    static const uint8_t page[PAGE_POOL_PAGE_BYTES];
 
     for (uint32_t number = 1; number <= 8 * MB / sizeof(page); number++)
-        page_cache_put(budget->cache, (struct page_cache_key){.number = number}, page);
+        page_pool_cache(budget->pool, (struct page_key){.file = 1, .number = number}, page);
 }
 
 static void test_the_cache_gives_way_to_work(void **state)
 {
     (void)state;
     cache_fill();
-    assert_int_equal(page_cache_stat(budget->cache).bytes, 4 * MB);
+    assert_int_equal(page_pool_stat(budget->pool).copy_bytes, 4 * MB);
     assert_int_equal(mem_budget_work(budget), 0);
     void *first = resize(1, NULL, 11 * MB), *second = resize(2, NULL, 6 * MB);
     assert_non_null(second);
     cache_fill();
-    assert_in_range(page_cache_stat(budget->cache).bytes, MB / 2, MB);
+    assert_in_range(page_pool_stat(budget->pool).copy_bytes, MB / 2, MB);
     mem_free(first);
     mem_free(second);
     mem_budget_fit_cache(budget);
     cache_fill();
-    assert_int_equal(page_cache_stat(budget->cache).bytes, 4 * MB);
+    assert_int_equal(page_pool_stat(budget->pool).copy_bytes, 4 * MB);
+}
+
+static void test_changed_pages_have_a_share_and_leave_room_for_work(void **state)
+{
+    (void)state;
+    assert_true(mem_budget_changed_add(budget, budget->plan.changed_pages, true));
+    assert_false(mem_budget_changed_add(budget, 1, true));
+    assert_null(resize(1, NULL, 11 * MB));
+    mem_budget_changed_remove(budget, budget->plan.changed_pages);
+    void *first = resize(1, NULL, 11 * MB);
+    void *second = resize(2, NULL, 6 * MB);
+    assert_non_null(second);
+    assert_false(mem_budget_changed_add(budget, 2 * MB, true));
+    assert_true(mem_budget_changed_add(budget, 2 * MB, false));
+    mem_budget_changed_remove(budget, 2 * MB);
+    mem_free(first);
+    mem_free(second);
 }
 
 static void test_a_block_may_outlive_the_owner_of_its_budget(void **state)
@@ -147,6 +164,7 @@ int main(void)
         TEST(test_a_resized_block_moves_only_to_another_account),
         TEST(test_pages_never_take_all_room_for_work),
         TEST(test_the_cache_gives_way_to_work),
+        TEST(test_changed_pages_have_a_share_and_leave_room_for_work),
         TEST(test_a_block_may_outlive_the_owner_of_its_budget),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,10 +1,12 @@
 /* mem_budget.h — the memory budget of one node, and the share of each database (docs/decisions/0067).
  *
- *   limit of the process = reserve + plan.budget        plan.budget >= pages + work + cache
+ *   limit of the process = reserve + plan.budget        plan.budget >= pages + changed + work + cache
  *
  * Work is what threads allocate through mem.h while they have entered an account. A block counts until
- * it is freed, by any thread. Pages are the files of the database in memory; their owner counts them
- * before it allocates them. The page cache shrinks when those two need its room. With a replaced allocator (mem_allocator_set) no work is counted.
+ * it is freed, by any thread. The other three are in the pool of pages. `pages` are those of the database
+ * in memory, and `changed` those that a database on disk has not written to its file yet. Their owners
+ * count both before they store them. The cache, which has copies from files, shrinks when the others need
+ * its room. With a replaced allocator (mem_allocator_set) no work is counted.
  *
  * All sizes are in bytes. Thread: any, unless stated. */
 #ifndef RQ_UTIL_MEM_BUDGET_H
@@ -12,7 +14,7 @@
 
 #include <rq/util/mem.h>
 #include <rq/util/mem_plan.h>
-#include <rq/util/page_cache.h>
+#include <rq/util/page_pool.h>
 #include <stdatomic.h>
 #include <stdint.h>
 
@@ -32,10 +34,13 @@ struct mem_account {
 
 struct mem_budget {
     struct mem_plan plan; /* changed only by mem_budget_replan */
-    struct page_cache *cache;
-    uint64_t (*cache_resize)(struct page_cache *c, uint64_t bytes_max); /* private, like the next */
-    void (*cache_destroy)(struct page_cache *c);
-    _Atomic uint64_t pages;
+    struct page_pool *pool;
+    struct { /* private: see mem_budget_create.c */
+        uint64_t (*resize)(struct page_pool *p, uint64_t copy_bytes_max);
+        void (*remove_all)(struct page_pool *p);
+        void (*destroy)(struct page_pool *p);
+    } of_pool;
+    _Atomic uint64_t pages, changed;
     _Atomic int64_t held;   /* private: work, plus MEM_OWNER_BYTES until mem_budget_release */
     _Atomic uint64_t freed; /* private: since memory was last returned to the system */
     _Atomic uint64_t refusals;
@@ -53,7 +58,8 @@ struct mem_budget *mem_budget_create(const struct mem_plan *plan) MUST_USE;
 /* The limit of the process has changed. What is in use stays valid, and further work is refused while it
  * exceeds the new shares. plan: copied; its limit is known. One thread at a time. */
 void mem_budget_replan(struct mem_budget *b, const struct mem_plan *plan);
-/* No thread may use b afterwards. It is freed with its last block. b may be NULL. */
+/* No thread may use b afterwards. Its pages are freed now, and the rest with its last block. b may be
+ * NULL. */
 void mem_budget_release(struct mem_budget *b);
 /* Returns the account with this key, valid as long as b; NULL if b is NULL. With thousands of busy
  * keys, two may have the same account. One thread at a time. */
@@ -83,6 +89,10 @@ uint64_t mem_budget_pages_max(const struct mem_budget *b);
 /* Adds to the pages. Returns false, and adds nothing, if they would exceed max. */
 bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max);
 void mem_budget_pages_remove(struct mem_budget *b, uint64_t bytes);
+/* Adds to the changed pages. If may_fail, it returns false instead when they have their share, or when
+ * requests need the memory. */
+bool mem_budget_changed_add(struct mem_budget *b, uint64_t bytes, bool may_fail);
+void mem_budget_changed_remove(struct mem_budget *b, uint64_t bytes);
 
 /* ---- the account of this thread -------------------------------------------------------------- */
 

@@ -15,8 +15,9 @@
     X(small_work) /* of a database that may also use the reserve */                                \
     X(other_work) /* less than this is in use by others: a database is alone in the budget */      \
     /* Caches. */                                                                                  \
-    X(page_cache) /* of the node; 0 if the limit is unknown */                                     \
-    X(disk_wal)   /* a WAL on disk, which the kernel caches: beyond, writes wait for a snapshot */ \
+    X(page_cache)    /* of the node; 0 if the limit is unknown */                                  \
+    X(changed_pages) /* of the databases on disk; further ones go to a spill file */               \
+    X(disk_wal)      /* changed pages of one such database: beyond, writes wait for a snapshot */  \
     X(connection_cache) /* SQLite's own in each connection, and the memory of a sort */            \
     X(write_cache)      /* changed pages of a transaction, before they go to the WAL */            \
     X(pooled_caches)    /* one cache of each open database but `default`, together */              \
@@ -41,8 +42,7 @@
     X(database_warning) /* the node advises -on-disk */                                            \
     X(database)         /* beyond, only deletions are accepted */                                  \
     X(database_write)   /* beyond, a running write that extends the file is rolled back */         \
-    X(wal)              /* beyond, writes wait for a running snapshot */                           \
-    X(wal_spare)        /* that a WAL keeps allocated after it was long */
+    X(wal)              /* beyond, writes wait for a running snapshot */
 
 #define MEM_UNLIMITED UINT64_MAX
 

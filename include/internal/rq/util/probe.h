@@ -56,10 +56,11 @@
     X(VACUUM_INSTALLED, "db: the result of a VACUUM replaces the main file")                       \
     X(PAGE_FETCHED, "repair: a damaged page is fetched from another member")                       \
     X(WAL_DELAYS_WRITES, "node: writes wait for a snapshot, because the WAL exceeds its limit")    \
-    X(PAGE_RETAINED, "db: a checkpoint keeps the older version of a page for a reader")            \
+    X(PAGE_RETAINED, "db: the older version of a page is kept for a reader")                       \
     X(SNAPSHOT_POSTPONED, "node: a snapshot that is due waits, because writes continue")           \
-    X(BLOCK_MOVED, "db: a checkpoint moves a page to a free block of the WAL")                     \
-    X(SNAPSHOT_OVERTAKEN, "db: the WAL restarts while a snapshot needs its pages")                 \
+    X(PAGE_SPILLED, "db: a version of a page goes to the spill file")                              \
+    X(MIRROR_OPENED, "db: the changed pages are written for another process")                      \
+    X(SNAPSHOT_OVERTAKEN, "db: a write replaces a page that a snapshot needs")                     \
     X(CACHE_EVICTS, "cache: a page takes the place of another one")                                \
     X(CACHE_SHRINKS, "cache: it gives memory to requests")                                         \
     X(SERIES_DROPPED, "db: an incomplete series of entries is dropped")                            \

@@ -1,123 +1,114 @@
-/* db_checkpoint.c — keeps the WALs short (docs/decisions/0104). A checkpoint leaves one version of each
- * changed page, in the main file or in a kept block of the WAL:
+/* db_checkpoint.c — tidies the versions of pages between two transactions (docs/decisions/0104):
  *
- *   retain what older pins need ─► copy to the main file, if allowed ─► restart ─► compact
+ *   free those that are replaced ─► shorten the writer's WAL index ─► write the main file, if allowed
  *
- * Only a snapshot writes to the main file of a live database, and no checkpoint writes to a main file
- * that a snapshot reads. Nothing is synced, because the result is not used after a restart of the node.
- *
- * Readers of this process prevent no checkpoint (db_pin.c). */
+ * Only a snapshot writes to the main file of a live database. Any other main file is not used after a
+ * restart of the node, so it is not synced. */
 #include "db_int.h"
 
-#include <rq/db/memory.h>
+#include <rq/util/clamp.h>
 
-enum { OTHER_READERS_WAIT_MS = 20, KEPT_BLOCKS_PER_FRAME = 32 };
-
-static bool may_write_main(const struct db_files *f)
+/* The writer empties its cache at each restart of its index, and searches each region of the index for each
+ * page. So the index gets longer than wal_limit_bytes, but stays within one region. */
+static bool index_is_long(const struct db *d, const struct db_files *f)
 {
-    return !f->live && !f->wal.snapshot;
+    enum { LIMITS = 4, FRAMES_MAX = WAL_REGION_FRAMES * 7 / 8 };
+    const uint64_t frames = f->wal.retained.through.frames - f->wal.table.dropped;
+
+    return frames > 0 &&
+           frames >= min_u64(LIMITS * d->config.wal_limit_bytes / DB_PAGE_BYTES, FRAMES_MAX);
 }
 
-/* A checkpoint visits each kept block, so the more there are, the rarer it must be. */
-static bool is_due(const struct db *d, const struct db_files *f)
+/* An update visits each page, so the more there are, the rarer it must be. It waits for a running snapshot,
+ * whose pages it would otherwise have to move. */
+static bool main_is_due(const struct db *d, struct db_files *f)
 {
-    const uint32_t frames = db_wal_frames(f);
-    const bool has_many_frames = (uint64_t)frames * DB_PAGE_BYTES >= d->config.wal_limit_bytes &&
-                                 frames >= f->wal.sums.kept / KEPT_BLOCKS_PER_FRAME;
+    enum { PAGES_PER_CHANGED_PAGE = 256 };
+    const struct db_page_table *t = &f->wal.table;
 
-    return has_many_frames || f->wal.has_copied_blocks ||
-           (may_write_main(f) && f->wal.sums.kept > 0);
-}
-
-/* Shortens the file of a WAL that is far above its usual size, as it is after a long snapshot or a
- * large transaction. That of a live database is shortened in steps, by db_wal_truncate. */
-static void wal_shrink(struct db *d, struct db_files *f)
-{
-    const uint64_t keep = d->config.wal_limit_bytes + d->config.wal_limit_bytes / 2;
-
+    if (!f->on_disk || f->live || f->wal.snapshot ||
+        f->wal.retained.through.frames == f->wal.copied)
+        return false;
     sqlite3_mutex_enter(f->mutex);
-    const bool is_long = f->stores[DB_SLOT_WAL].size > keep + db_memory_plan(&d->config)->wal_spare;
+    const uint64_t pages = (uint64_t)t->in_pool + t->in_spill_file - t->retained;
     sqlite3_mutex_leave(f->mutex);
-    if (is_long && db_files_wal_shorten(f, keep) == 0 && !f->on_disk)
-        mem_trim(); /* malloc would keep the memory */
+    return pages * DB_PAGE_BYTES >= d->config.wal_limit_bytes &&
+           pages >= f->wal.retained.through.page_count / PAGES_PER_CHANGED_PAGE;
 }
 
-static bool other_readers_exclude(struct db *d, struct db_files *f, int wait_ms)
+/* While the mutex of the view is free, all that a new pin can see is at least this state. */
+static struct db_position published_of(struct db *d, const struct db_files *f)
 {
-    for (int waited = 0; !db_shared_exclude_readers(f); waited++) {
-        if (waited == wait_ms)
-            return false;
-        (void)env_job_sleep(d->env, ENV_MS_NS, NULL);
-    }
-    return true;
+    sqlite3_mutex_enter(d->view.mutex);
+    const struct db_position published = db_wal_published(f);
+    sqlite3_mutex_leave(d->view.mutex);
+    return published;
 }
 
-/* Returns 0, ERR_IO or ERR_CORRUPT. If space is short, or another process reads the WAL for longer than
- * wait_ms, more blocks stay in use. The caller holds the mutex of the view, so nothing is published
- * meanwhile. */
-static int checkpoint_run(struct db *d, struct db_files *f, int wait_ms)
+static int index_restart(struct db *d, struct db_files *f)
 {
     const uint64_t began_ns = env_now_ns(d->env);
-    const uint32_t base = f->wal.sums.base;
-    bool is_short = false;
 
-    int rc = db_retained_advance(f, db_wal_published(f));
-    if (rc == 0 && may_write_main(f))
-        rc = db_blocks_copy_to_main(f, &is_short);
-    if (rc || !other_readers_exclude(d, f, wait_ms))
-        return rc;
-    rc = db_wal_restart(f);
-    if (rc == 0)
-        rc = db_blocks_compact(f, base);
-    db_shared_admit_readers(f);
-    if (rc == 0 && may_write_main(f))
-        wal_shrink(d, f);
+    sqlite3_mutex_enter(d->view.mutex);
+    const int rc = db_wal_restart(f);
+    sqlite3_mutex_leave(d->view.mutex);
     if (f == &d->files) { /* only the checkpoints of the main file are counted */
         d->counters.checkpoints++;
         d->counters.checkpoint_last_ns = env_now_ns(d->env) - began_ns;
-        d->counters.checkpoint_errors += rc != 0 || is_short;
     }
     return rc;
 }
 
-static int checkpoints_run(struct db *d, int wait_ms)
+/* Returns 0, ERR_IO or ERR_CORRUPT. If space is short, more versions stay. */
+static int checkpoint_run(struct db *d, struct db_files *f, bool is_thorough)
+{
+    const struct db_position published = published_of(d, f);
+    const struct db_position through = f->wal.retained.through;
+    const bool has_advanced =
+        published.frames != through.frames || published.page_count != through.page_count;
+
+    int rc = has_advanced || is_thorough ? db_retained_advance(f, published, is_thorough) : 0;
+    if (rc == 0 && index_is_long(d, f) && db_writer_is_idle(&d->writer) && !d->series.on)
+        rc = index_restart(d, f);
+    if (rc == 0 && main_is_due(d, f))
+        rc = db_main_update(f);
+    d->counters.checkpoint_errors += f == &d->files && rc != 0 && rc != ERR_BUSY;
+    return rc == ERR_IO || rc == ERR_CORRUPT ? rc : 0;
+}
+
+static int checkpoints_run(struct db *d, bool is_thorough)
 {
     int rc = 0;
 
-    ASSERT(db_writer_is_idle(&d->writer));
-    ASSERT(!d->series.on);
-    sqlite3_mutex_enter(d->view.mutex);
-    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
-        struct db_files *f = db_files_of(d, i);
-        db_sparse_free_frames(f);
-        rc = is_due(d, f) ? checkpoint_run(d, f, wait_ms) : 0;
+    for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
+        rc = checkpoint_run(d, db_files_of(d, i), is_thorough);
+    if (rc) {
+        sqlite3_mutex_enter(d->view.mutex);
+        d->view.damaged = true;
+        sqlite3_mutex_leave(d->view.mutex);
     }
-    d->view.damaged |= rc != 0;
-    sqlite3_mutex_leave(d->view.mutex);
     return rc;
 }
 
 int db_checkpoint(struct db *d)
 {
-    return checkpoints_run(d, 0);
+    return checkpoints_run(d, false);
 }
 
 int db_checkpoint_after_snapshot(struct db *d)
 {
-    if (!db_writer_is_idle(&d->writer) || d->series.on || d->view.damaged)
+    if (d->view.damaged)
         return 0;
     db_context_query(0);
-    const int rc = checkpoints_run(d, OTHER_READERS_WAIT_MS);
+    const int rc = checkpoints_run(d, true);
     db_context_idle();
     return rc;
 }
 
 void db_checkpoint_all(struct db *d)
 {
-    bool is_short;
-
     db_context_query(0);
-    if (!d->view.damaged && db_retained_advance(&d->files, db_wal_published(&d->files)) == 0)
-        (void)db_blocks_copy_to_main(&d->files, &is_short);
+    if (!d->view.damaged && db_retained_advance(&d->files, db_wal_published(&d->files), true) == 0)
+        (void)db_main_update(&d->files);
     db_context_idle();
 }

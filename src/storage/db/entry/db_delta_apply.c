@@ -25,7 +25,7 @@ static void series_begin(struct db *d)
         d->series.files[i].sum = d->view.state.files[i].sum;
 }
 
-/* The WAL must leave space for the snapshot that stores its pages, or it could never shrink. */
+/* The snapshot that stores the changed pages needs space, or the log could never shrink. */
 static bool lacks_space(struct db *d)
 {
     enum { CHECK_FRAMES = 64 };
@@ -85,8 +85,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
     if (crc32c(0, now, DB_PAGE_BYTES) != p->crc)
         return is_salvaged(d, p->file) ? wrong_page_append(d, p, now) : ERR_CORRUPT;
     s->sum += wire_page_share(p->number, p->crc);
-    db_memory_for_entry(f, p->number > base.page_count ? p->number : base.page_count,
-                        db_wal_tip_end(f) + WAL_FRAME_BYTES);
+    db_memory_for_entry(f, 1);
     return db_wal_append(f, p->number, now, p->crc);
 }
 

@@ -39,7 +39,7 @@ static int page_read(const struct walk *w, uint32_t number, uint8_t *to, size_t 
     ASSERT(exists(w, number));
     if (atomic_load(w->canceled))
         return ERR_CANCELED;
-    const int rc = env_file_read(w->file, to, len, db_page_offset(number, 0), &got);
+    const int rc = env_file_read(w->file, to, len, db_page_offset(number), &got);
     return rc == 0 && got != len ? ERR_IO : rc;
 }
 
@@ -162,7 +162,7 @@ static int page_erase(struct walk *w, uint32_t number)
     memcpy(kept + w->usable, w->page + w->usable, DB_PAGE_BYTES - w->usable);
     if (memcmp(kept, w->page, DB_PAGE_BYTES) == 0)
         return 0;
-    return env_file_write(w->file, kept, DB_PAGE_BYTES, db_page_offset(number, 0));
+    return env_file_write(w->file, kept, DB_PAGE_BYTES, db_page_offset(number));
 }
 
 int db_erase_pages(struct env *e, const struct db_erase *config, struct buf *roots, uint64_t *bytes,

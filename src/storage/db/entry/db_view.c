@@ -188,14 +188,13 @@ static void memory_count(struct db *d)
     for (unsigned i = 0; d->files.memory.budget && i < DB_SET_LOAD; i++) {
         struct db_files *f = db_files_of(d, i);
         if (!d->series.on && !db_writer_in_transaction(&d->writer))
-            db_memory_count(f, db_wal_tip(f).page_count);
+            db_memory_count(f);
     }
 }
 
 void db_view_report(struct db *d)
 {
-    struct db_state s = {.wal_has_free_tail = db_wal_has_free_tail(d),
-                         .statements_prepared = d->writer.stmts.prepared,
+    struct db_state s = {.statements_prepared = d->writer.stmts.prepared,
                          .statements_cached = d->writer.stmts.hits,
                          .batches = d->batches,
                          .batches_redone = d->batches_redone,
@@ -204,14 +203,22 @@ void db_view_report(struct db *d)
     memory_count(d);
     /* The sizes can also change in the READ lane: a snapshot copies frames to the main file. */
     sqlite3_mutex_enter(d->files.mutex);
-    s.main_bytes = d->files.stores[DB_SLOT_MAIN].size;
-    s.wal_bytes = d->files.stores[DB_SLOT_WAL].size;
-    s.retained_bytes = (uint64_t)d->files.wal.retained.count * DB_PAGE_BYTES;
+    s.main_bytes = db_files_main_bytes(&d->files);
+    s.wal_bytes = db_files_wal_bytes(&d->files);
+    s.retained_bytes = (uint64_t)d->files.wal.table.retained * DB_PAGE_BYTES;
     s.counters.readers_ended = d->files.wal.retained.expired_pins;
     sqlite3_mutex_leave(d->files.mutex);
     sqlite3_mutex_enter(d->view.mutex);
     d->view.reported = s;
     sqlite3_mutex_leave(d->view.mutex);
+}
+
+/* Returns how many versions stay outside the main file until a snapshot ends. */
+static uint64_t pages_awaiting_snapshot(const struct db_files *f)
+{
+    if (f->live)
+        return (uint64_t)f->dirty.count + f->wal.snapshot_pages;
+    return f->wal.snapshot ? f->dirty.count : 0;
 }
 
 static void state_fill(struct db *d, struct db_state *out)
@@ -238,9 +245,7 @@ static void state_fill(struct db *d, struct db_state *out)
     out->changed_bytes =
         ((uint64_t)d->files.dirty.count + d->keys.files.dirty.count) * DB_PAGE_BYTES +
         out->load_bytes_since_snapshot;
-    out->wal_used_bytes =
-        ((uint64_t)d->files.wal.sums.kept + db_wal_frames(&d->files)) * DB_PAGE_BYTES;
-    out->wal_awaits_checkpoint = d->files.wal.has_copied_blocks && !v->damaged;
+    out->wal_used_bytes = pages_awaiting_snapshot(&d->files) * DB_PAGE_BYTES;
     out->page_count = v->state.files[DB_SET_MAIN].page_count;
     /* A client has written this number, and nothing has compared it with the list. */
     out->freelist_count = v->state.freelist_count < out->page_count ? v->state.freelist_count : 0;

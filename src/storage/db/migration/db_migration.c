@@ -478,7 +478,7 @@ static int page_append(struct db_migration *m, uint32_t number, struct buf *page
     const int rc = number == DB_LOCK_PAGE
                        ? 0
                        : db_backing_read(&m->file->files.stores[DB_SLOT_MAIN], page, DB_PAGE_BYTES,
-                                         db_page_offset(number, 0), &got);
+                                         db_page_offset(number), &got);
     if (rc || got != DB_PAGE_BYTES)
         return rc ? rc : ERR_IO;
     if (number == 1)

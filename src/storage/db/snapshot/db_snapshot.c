@@ -16,7 +16,6 @@
  * of the last installed migration and the u32 page count of the load. */
 #include "db_int.h"
 #include <rq/db/salvage.h>
-#include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/newer.h>
@@ -34,9 +33,9 @@ struct db_snapshot {
         struct db_pin pin;
         struct db_dirty dirty; /* pages changed between the last snapshot and this one */
         uint32_t given;        /* progress of db_snapshot_pages */
+        uint32_t known_count;  /* its argument */
     } files[DB_SET_LOAD];
     uint32_t load_given;
-    bool is_copied; /* live: the main file has its pages */
     struct db_snapshot_metadata metadata;
     uint8_t state[DB_STATE_BYTES];
 };
@@ -143,13 +142,16 @@ int db_snapshot_backup_header(const struct db_snapshot_metadata *m, uint64_t id,
 
 /* ---- creating a snapshot --------------------------------------------------------------------- */
 
-/* The record of changed pages comes from the WAL index, so that is verified first. */
+/* db_retained_advance also verifies the WAL index, from which the record of changed pages comes. */
 static int file_pin(struct snapshot_file *s, struct db_files *f, struct err_text *why)
 {
-    if (db_wal_index_check(f, 1, db_wal_frames(f)))
-        return err_set(why, ERR_CORRUPT, "%s: the WAL index is damaged", f->path);
+    const int rc = db_retained_advance(f, db_wal_published(f), true);
+
+    if (rc)
+        return err_set(why, rc, "%s: its pages cannot be pinned: %s", f->path, err_text_of(rc));
     db_pin_begin_snapshot(&s->pin, f);
     s->dirty = f->dirty;
+    f->wal.snapshot_pages = f->dirty.count;
     f->dirty = (struct db_dirty){0};
     return 0;
 }
@@ -164,19 +166,19 @@ static void file_release(struct snapshot_file *s, bool kept)
         mem_free(s->dirty.page);
     else
         db_dirty_merge(&s->pin.files->dirty, &s->dirty);
+    s->pin.files->wal.snapshot_pages = 0;
     db_pin_end(&s->pin);
 }
 
-/* Returns the next page that has changed, or is new; 0: none. */
-static uint32_t page_next(struct snapshot_file *s, uint32_t known_count)
+/* Returns the first page after this one that has changed, or is new; 0: none. */
+static uint32_t page_after(const struct snapshot_file *s, uint32_t after)
 {
     const struct db_dirty *d = &s->dirty;
 
-    for (uint32_t number = s->given + 1; number <= s->pin.at.page_count; number++)
-        if ((d->all || number > known_count || (number < d->cap && d->page[number])) &&
+    for (uint32_t number = after + 1; number <= s->pin.at.page_count; number++)
+        if ((d->all || number > s->known_count || (number < d->cap && d->page[number])) &&
             number != DB_LOCK_PAGE)
-            return s->given = number;
-    s->given = s->pin.at.page_count;
+            return number;
     return 0;
 }
 
@@ -228,115 +230,54 @@ int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_C
     int rc = 0;
 
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
+        struct snapshot_file *s = &c->files[i];
+        s->known_count = known_count[i];
         while (rc == 0) {
-            const uint32_t number = page_next(&c->files[i], known_count[i]);
+            const uint32_t number = page_after(s, s->given);
+            s->given = number ? number : s->pin.at.page_count;
             if (number == 0)
                 break;
-            rc = db_pin_read(&c->files[i].pin, number, bytes, NULL);
+            rc = db_pin_read(&s->pin, number, bytes, NULL);
             rc = rc ? rc : page(ctx, i, number, bytes);
         }
     }
     return rc ? rc : db_load_staging_snapshot_pages(c->db, &c->load_given, page, ctx);
 }
 
-/* Returns true if no other process reads a state before that of the snapshot. After a restart of the
- * WAL, each of its readers has a later state. */
-static bool other_readers_are_after(struct db_snapshot *c)
-{
-    struct db_files *f = &c->db->files;
-    const uint64_t frames = c->files[DB_SET_MAIN].pin.at.frames;
-
-    sqlite3_mutex_enter(c->db->view.mutex);
-    const struct db_page_sums *s = &f->wal.sums;
-    const uint32_t block = frames > s->dropped ? s->base + (uint32_t)(frames - s->dropped) : 0;
-    const bool are_after = frames == f->wal.copied || db_shared_readers_see(f, block);
-    sqlite3_mutex_leave(c->db->view.mutex);
-    return are_after;
-}
-
 int db_snapshot_wait_readers(struct db_snapshot *c)
 {
+    struct db_files *f = &c->db->files;
+    const struct db_position at = c->files[DB_SET_MAIN].pin.at;
+
     ASSERT(c->db->config.live);
-    if (!other_readers_are_after(c))
+    if (at.frames != f->wal.copied && !db_mirror_readers_are_after(f, at.frames))
         return ERR_BUSY;
-    const int rc = db_retained_advance(&c->db->files, c->files[DB_SET_MAIN].pin.at);
+    const int rc = db_retained_leave_main(f, at);
     PROBE(CHECKPOINT_BEGUN, rc == 0);
     return rc;
 }
 
 int db_snapshot_copy(struct db_snapshot *c)
 {
+    const struct snapshot_file *s = &c->files[DB_SET_MAIN];
+
     ASSERT(c->db->config.live);
     PROBE(CHECKPOINT_ENDED, true);
-    c->is_copied = true;
-    return db_blocks_trim_main(&c->db->files, c->files[DB_SET_MAIN].pin.at);
+    for (uint32_t number = page_after(s, 0); number != 0; number = page_after(s, number))
+        db_main_has_page(&c->db->files, s->pin.at.frames, number);
+    return db_main_has_state(&c->db->files, s->pin.at);
 }
 
 void db_snapshot_end(struct db_snapshot *c, bool kept)
 {
     db_context_query(0);
     sqlite3_mutex_enter(c->db->view.mutex);
-    if (c->is_copied)
-        db_blocks_note_copied(&c->db->files, c->files[DB_SET_MAIN].pin.at);
     db_load_staging_snapshot_end(c->db, kept);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         file_release(&c->files[i], kept);
     sqlite3_mutex_leave(c->db->view.mutex);
     db_context_idle();
     mem_free(c);
-}
-
-/* Size to which the WAL file is truncated: overwriting an existing file is faster than extending
- * it. */
-static uint64_t wal_keep_bytes(const struct db *d)
-{
-    uint64_t limit = d->config.wal_limit_bytes;
-    return d->files.wal_end > limit ? d->files.wal_end : limit;
-}
-
-static bool wal_has_free_tail(const struct db *d)
-{
-    return d->config.live && d->files.stores[DB_SLOT_WAL].size / 2 > wal_keep_bytes(d);
-}
-
-bool db_wal_has_free_tail(struct db *d)
-{
-    sqlite3_mutex_enter(d->files.mutex);
-    bool has_free_tail = wal_has_free_tail(d);
-    sqlite3_mutex_leave(d->files.mutex);
-    return has_free_tail;
-}
-
-/* After a checkpoint no reader needs the blocks beyond the end of the WAL. Frees them in steps,
- * because a file system needs a long time to free much space at once. */
-int db_wal_truncate(struct db *d)
-{
-    sqlite3_mutex_enter(d->files.mutex);
-    const uint64_t size = d->files.stores[DB_SLOT_WAL].size, keep = wal_keep_bytes(d);
-    const bool has_free_tail = wal_has_free_tail(d);
-    sqlite3_mutex_leave(d->files.mutex);
-    if (!has_free_tail)
-        return 0;
-    int rc = db_files_wal_shorten(
-        &d->files, size - keep > DB_WAL_CHUNK_BYTES ? size - DB_WAL_CHUNK_BYTES : keep);
-    return rc == 0 && db_wal_has_free_tail(d) ? DB_MORE : rc;
-}
-
-/* The frames after the kept blocks are left out, because they are overwritten all the time. */
-int db_wal_write_back(struct db *d, uint64_t *offset)
-{
-    enum { STEP_BYTES = 2 * 1024 * 1024 };
-    const uint64_t from = *offset;
-
-    sqlite3_mutex_enter(d->files.mutex);
-    struct env_file *file = d->files.stores[DB_SLOT_WAL].file;
-    const uint64_t end = wal_frame_offset(d->files.wal.sums.base + 1);
-    sqlite3_mutex_leave(d->files.mutex);
-    if (!file || from >= end)
-        return 0;
-    *offset = min_u64(from + STEP_BYTES, end);
-    const int rc = env_file_write_back(file, from, *offset - from);
-    return rc ? rc : DB_MORE;
 }
 
 /* ---- restoring a snapshot -------------------------------------------------------------------- */
@@ -372,25 +313,21 @@ static int empty_page(void *ctx, unsigned set, uint32_t number, void *dst)
 static int file_fill(struct db_files *f, const struct db_source *source, unsigned set,
                      uint64_t *sum)
 {
-    struct db_backing *store = &f->stores[DB_SLOT_MAIN];
-    uint32_t count = source->metadata.page_count[set];
+    const uint32_t count = source->metadata.page_count[set];
+    const bool adopts = set == DB_SET_MAIN && source->main_sums;
     uint8_t page[DB_PAGE_BYTES];
-    bool adopts = set == DB_SET_MAIN && source->main_sums;
 
-    db_memory_for_entry(f, count, 0);
-    int rc = adopts ? db_live_adopt(f, count)
-                    : db_files_create(f, DB_SLOT_MAIN, (uint64_t)count * DB_PAGE_BYTES);
+    db_memory_for_entry(f, count);
+    int rc = adopts ? db_main_adopt(f, count) : db_main_create(f, count);
     *sum = 0;
     for (uint32_t number = 1; rc == 0 && number <= count; number++) {
-        if (!adopts) {
-            rc = source->page(source->ctx, set, number, page);
-            rc = rc ? rc : db_backing_write(store, page, sizeof(page), db_page_offset(number, 0));
-        }
+        rc = adopts ? 0 : source->page(source->ctx, set, number, page);
         if (rc)
             return rc;
         const uint32_t crc = adopts ? source->main_sums[number - 1] : crc32c(0, page, sizeof(page));
         *sum += wire_page_share(number, crc);
-        rc = db_page_sums_set(&f->wal.sums, number, crc);
+        rc = adopts ? db_page_table_set(&f->wal.table, number, crc, DB_IN_MAIN_FILE)
+                    : db_main_fill(f, number, page, crc);
     }
     return rc;
 }
@@ -400,6 +337,8 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
 static int keys_fill_in_memory(struct db_files *f, const struct db_source *source, uint64_t *sum)
 {
     db_backing_drop(&f->stores[DB_SLOT_MAIN]);
+    db_place_free_all(f);
+    db_page_table_fini(&f->wal.table);
     int rc = env_file_remove(f->env, f->path);
     if (rc && rc != ERR_NOT_FOUND)
         return rc;
@@ -422,7 +361,7 @@ int db_source_fill(struct db *d, const struct db_source *source, struct err_text
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
         struct db_files *f = db_files_of(d, i);
         uint64_t sum;
-        ASSERT(f->wal.sums.page_cap == 0);
+        ASSERT(f->wal.table.page_cap == 0);
         rc = file_fill(f, source ? source : &empty, i, &sum);
         if (rc == ERR_NOSPC && i == DB_SET_KEYS && source && f->on_disk)
             rc = keys_fill_in_memory(f, source, &sum);

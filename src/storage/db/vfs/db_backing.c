@@ -6,6 +6,7 @@
  * processes see it: reads return the bytes that were written. */
 #include "db_int.h"
 #include <rq/env_meter.h>
+#include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem_region.h>
@@ -59,18 +60,6 @@ enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t tag
     return DB_FILE_FOREIGN;
 }
 
-/* db_memory.c counts the chunks of pages, so they must not count for the account of this thread
- * too. */
-static uint8_t *chunk_new(const struct db_backing *s)
-{
-    if (!s->of_pages)
-        return mem_region_zalloc(STORE_CHUNK_BYTES);
-    const struct mem_scope outer = mem_enter(NULL, MEM_COUNTED);
-    uint8_t *chunk = mem_region_zalloc(STORE_CHUNK_BYTES);
-    (void)mem_leave(outer);
-    return chunk;
-}
-
 static int store_reserve(struct db_backing *s, uint64_t size)
 {
     size_t need = (size_t)((size + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES);
@@ -85,7 +74,7 @@ static int store_reserve(struct db_backing *s, uint64_t size)
         s->chunk_cap = need + need / 2;
     }
     while (s->chunk_count < need) {
-        uint8_t *chunk = chunk_new(s);
+        uint8_t *chunk = mem_region_zalloc(STORE_CHUNK_BYTES);
         if (!chunk)
             return ERR_NOMEM;
         s->chunks[s->chunk_count++] = chunk;
@@ -96,10 +85,6 @@ static int store_reserve(struct db_backing *s, uint64_t size)
 /* Copies between `bytes` and a file in memory. out: from the file to `bytes`. */
 static void store_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t offset, bool out)
 {
-    if (s->sparse) {
-        db_sparse_copy(s, bytes, len, offset, out);
-        return;
-    }
     ASSERT(offset + len <= (uint64_t)s->chunk_count * STORE_CHUNK_BYTES);
     while (len) {
         size_t at = (size_t)(offset % STORE_CHUNK_BYTES);
@@ -152,7 +137,7 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
             put_u64((uint8_t *)dst + TAG_AT, s->untagged);
         return rc;
     }
-    ASSERT(s->sparse || s->size <= (uint64_t)s->chunk_count * STORE_CHUNK_BYTES);
+    ASSERT(s->size <= (uint64_t)s->chunk_count * STORE_CHUNK_BYTES);
     if (offset >= s->size)
         return 0;
     *got = s->size - offset < len ? (size_t)(s->size - offset) : len;
@@ -170,7 +155,7 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
     else if (s->file)
         rc = env_meter_write(s->file, src, len, offset);
     else
-        rc = s->sparse ? 0 : store_reserve(s, offset + len);
+        rc = store_reserve(s, offset + len);
     if (rc)
         return rc;
     if (!s->file)
@@ -188,10 +173,6 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
         if (rc == 0)
             s->size = size;
         return rc;
-    }
-    if (s->sparse) {
-        db_sparse_truncate(s, size);
-        return 0;
     }
     if (size > s->size) {
         int rc = store_reserve(s, size);
@@ -212,11 +193,6 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
     return 0;
 }
 
-static unsigned open_flags(const struct db_files *f, const struct db_backing *s)
-{
-    return s == &f->stores[DB_SLOT_WAL] ? ENV_FILE_CREATE | ENV_FILE_SCRATCH : ENV_FILE_CREATE;
-}
-
 int db_backing_open(struct db_files *files, struct db_backing *s)
 {
     char path[DB_SLOT_PATH_BYTES];
@@ -225,8 +201,7 @@ int db_backing_open(struct db_files *files, struct db_backing *s)
     sqlite3_mutex_enter(files->mutex);
     bool on_disk = files->on_disk && s != &files->stores[DB_SLOT_JOURNAL];
     if (!s->exists && on_disk)
-        rc = env_file_open(files->env, db_backing_path(files, s, path), open_flags(files, s),
-                           &s->file);
+        rc = env_file_open(files->env, db_backing_path(files, s, path), ENV_FILE_CREATE, &s->file);
     if (rc == 0 && !s->exists)
         s->exists = true;
     sqlite3_mutex_leave(files->mutex);
@@ -244,79 +219,12 @@ void db_backing_drop(struct db_backing *s)
     memset(s, 0, sizeof(*s));
 }
 
-/* ---- main file and WAL of a replicated file -------------------------------------------------- */
-
 const char *db_backing_path(const struct db_files *f, const struct db_backing *s,
                             char out[DB_SLOT_PATH_BYTES])
 {
     (void)snprintf(out, DB_SLOT_PATH_BYTES, "%s%s", f->path,
                    s == &f->stores[DB_SLOT_WAL] ? "-wal" : "");
     return out;
-}
-
-int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size)
-{
-    struct db_backing *s = &f->stores[slot];
-
-    if (f->lazy && f->on_disk && size <= STORE_CHUNK_BYTES && (slot == DB_SLOT_WAL || !f->live))
-        s->exists = s->sparse = true;
-    s->of_pages = f->memory.budget != NULL;
-    return db_backing_open(f, s);
-}
-
-void db_files_remove(struct db_files *f, enum db_slot slot)
-{
-    const bool on_disk = f->stores[slot].file != NULL;
-    char path[DB_SLOT_PATH_BYTES];
-
-    db_backing_drop(&f->stores[slot]);
-    if (on_disk) /* the content of a leftover is never read */
-        (void)!env_file_remove(f->env, db_backing_path(f, &f->stores[slot], path));
-}
-
-/* Returns true if sparse content must move to disk before a write that ends at this offset. A WAL moves
- * only when it grows: a write within it belongs to a restart or a repair. */
-static bool needs_file(const struct db_files *f, enum db_slot slot, uint64_t end)
-{
-    const struct db_backing *s = &f->stores[slot];
-
-    return s->sparse && s->sparse_count >= DB_SPARSE_CHUNKS &&
-           (slot != DB_SLOT_WAL || end > f->wal_end);
-}
-
-/* The zeros are written too, because a restart of the WAL must need no space. The caller holds
- * f->writing[slot]. */
-static int move_to_disk(struct db_files *f, enum db_slot slot)
-{
-    struct db_backing *s = &f->stores[slot];
-    struct env_file *file = NULL;
-    char path[DB_SLOT_PATH_BYTES];
-    uint8_t *bytes = mem_alloc(STORE_CHUNK_BYTES);
-    uint64_t size = 0;
-
-    int rc = bytes ? env_file_open(f->env, db_backing_path(f, s, path), open_flags(f, s), &file)
-                   : ERR_NOMEM;
-    for (size_t got = STORE_CHUNK_BYTES; rc == 0 && got == STORE_CHUNK_BYTES; size += got) {
-        sqlite3_mutex_enter(f->mutex);
-        rc = db_backing_read(s, bytes, STORE_CHUNK_BYTES, size, &got);
-        sqlite3_mutex_leave(f->mutex);
-        if (rc == 0 && got > 0)
-            rc = env_meter_write(file, bytes, got, size);
-    }
-    mem_free(bytes);
-    if (rc) {
-        env_file_close(file);
-        /* The content of a leftover is never read. */
-        (void)!env_file_remove(f->env, db_backing_path(f, s, path));
-        return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
-    }
-    sqlite3_mutex_enter(f->mutex);
-    while (s->chunk_count > 0)
-        mem_region_free(s->chunks[--s->chunk_count]);
-    s->file = file;
-    s->sparse = false;
-    sqlite3_mutex_leave(f->mutex);
-    return 0;
 }
 
 /* ---- files that several threads use ---------------------------------------------------------- */
@@ -326,15 +234,11 @@ int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, s
 {
     struct db_backing s = f->stores[slot];
 
-    if (slot == DB_SLOT_RETAINED_FILE)
-        atomic_fetch_add(&f->wal.retained.file_reads, 1);
     if (s.file)
         sqlite3_mutex_leave(f->mutex);
     int rc = db_backing_read(&s, dst, len, offset, got);
     if (!s.file)
         sqlite3_mutex_leave(f->mutex);
-    if (slot == DB_SLOT_RETAINED_FILE)
-        atomic_fetch_sub(&f->wal.retained.file_reads, 1);
     return rc;
 }
 
@@ -342,16 +246,7 @@ int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size
                     uint64_t offset)
 {
     sqlite3_mutex_enter(f->mutex);
-    if (src && needs_file(f, slot, offset + len)) {
-        sqlite3_mutex_leave(f->mutex);
-        const int failure = move_to_disk(f, slot);
-        if (failure)
-            return failure;
-        sqlite3_mutex_enter(f->mutex);
-    }
     struct db_backing copy = f->stores[slot], *s = copy.file ? &copy : &f->stores[slot];
-    if (src && slot == DB_SLOT_WAL && offset + len > f->wal_end)
-        f->wal_end = offset + len;
     if (copy.file)
         sqlite3_mutex_leave(f->mutex);
     int rc = src ? db_backing_write(s, src, len, offset) : db_backing_truncate(s, offset);
@@ -378,22 +273,31 @@ int db_files_truncate(struct db_files *f, enum db_slot slot, uint64_t size)
     return db_files_write(f, slot, NULL, 0, size);
 }
 
+static bool main_is_in_pool(const struct db_files *f)
+{
+    return db_files_are_replicated(f) && !f->stores[DB_SLOT_MAIN].file;
+}
+
+uint64_t db_files_main_bytes(const struct db_files *f)
+{
+    return main_is_in_pool(f) ? (uint64_t)db_wal_published(f).page_count * DB_PAGE_BYTES
+                              : f->stores[DB_SLOT_MAIN].size;
+}
+
+uint64_t db_files_wal_bytes(const struct db_files *f)
+{
+    const struct db_page_table *t = &f->wal.table;
+    const uint64_t bytes = ((uint64_t)t->in_pool + t->in_spill_file - t->retained) * DB_PAGE_BYTES;
+
+    if (!db_files_are_replicated(f))
+        return f->stores[DB_SLOT_WAL].size;
+    return main_is_in_pool(f) ? bytes - min_u64(bytes, db_files_main_bytes(f)) : bytes;
+}
+
 uint64_t db_files_bytes(struct db_files *f)
 {
     sqlite3_mutex_enter(f->mutex);
-    const uint64_t bytes = f->stores[DB_SLOT_MAIN].size + f->stores[DB_SLOT_WAL].size;
+    const uint64_t bytes = db_files_main_bytes(f) + db_files_wal_bytes(f);
     sqlite3_mutex_leave(f->mutex);
     return bytes;
-}
-
-int db_files_wal_shorten(struct db_files *f, uint64_t size)
-{
-    sqlite3_mutex_enter(f->writing[DB_SLOT_WAL]);
-    sqlite3_mutex_enter(f->mutex);
-    size = size > f->wal_end ? size : f->wal_end;
-    const bool longer = f->stores[DB_SLOT_WAL].size > size;
-    sqlite3_mutex_leave(f->mutex);
-    int rc = longer ? db_files_change(f, DB_SLOT_WAL, NULL, 0, size) : 0;
-    sqlite3_mutex_leave(f->writing[DB_SLOT_WAL]);
-    return rc;
 }

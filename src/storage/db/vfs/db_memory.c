@@ -1,29 +1,20 @@
-/* db_memory.c — counts the main file and the WAL of a database in memory as pages of the node's budget
- * (docs/decisions/0067). New pages count for the main file as soon as they are in the WAL, so a
- * checkpoint needs no further room. APPLY.
+/* db_memory.c — counts the versions of a database in memory as pages of the node's budget
+ * (docs/decisions/0067), before they enter the pool. APPLY.
  *
  * A write can be refused. Committed data cannot. */
 #include "db_int.h"
 
 #include <rq/util/clamp.h>
 
-enum { SMALL_WRITE_BYTES = 256 * 1024 };
+enum { SMALL_WRITE_BYTES = 256 * 1024, STEP_PAGES = 16 };
 
-/* Returns the larger of two sizes, rounded up to whole chunks. */
-static uint64_t whole_chunks(uint64_t a, uint64_t b)
-{
-    return ((a > b ? a : b) + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES * STORE_CHUNK_BYTES;
-}
-
-/* Returns the size of both files once they have at least these sizes. */
-static uint64_t bytes_with(struct db_files *f, uint32_t page_count, uint64_t wal_end)
+/* Returns the size of the file in the pool with so many further versions, rounded up. */
+static uint64_t bytes_with(struct db_files *f, uint64_t more_pages)
 {
     sqlite3_mutex_enter(f->mutex);
-    const uint64_t bytes =
-        whole_chunks(f->stores[DB_SLOT_MAIN].size, (uint64_t)page_count * DB_PAGE_BYTES) +
-        whole_chunks(f->stores[DB_SLOT_WAL].size, wal_end);
+    const uint64_t pages = f->wal.table.in_pool + more_pages;
     sqlite3_mutex_leave(f->mutex);
-    return bytes;
+    return (pages + STEP_PAGES - 1) / STEP_PAGES * STEP_PAGES * DB_PAGE_BYTES;
 }
 
 /* Raises the counted size of this database to `bytes`. Returns false, and changes nothing, if the pages
@@ -37,10 +28,10 @@ static bool grow(struct db_memory *m, uint64_t bytes, uint64_t max)
     return true;
 }
 
-void db_memory_count(struct db_files *f, uint32_t page_count)
+void db_memory_count(struct db_files *f)
 {
     struct db_memory *m = &f->memory;
-    const uint64_t bytes = m->budget ? bytes_with(f, page_count, 0) : 0;
+    const uint64_t bytes = m->budget ? bytes_with(f, 0) : 0;
 
     if (bytes > m->bytes)
         (void)grow(m, bytes, UINT64_MAX);
@@ -53,7 +44,9 @@ int db_memory_for_write(struct db_files *f, uint64_t wal_end)
 {
     const struct db_wal_room *r = &f->wal.room;
     struct db_memory *m = &f->memory;
-    const uint64_t bytes = m->budget ? bytes_with(f, r->last_page, wal_end) : 0;
+    const uint64_t frames = wal_end / WAL_FRAME_BYTES;
+    const uint64_t more_pages = frames - min_u64(frames, f->wal.table.frame_count);
+    const uint64_t bytes = m->budget ? bytes_with(f, more_pages) : 0;
     uint64_t max = UINT64_MAX; /* deleting in small steps is always possible */
 
     if (bytes <= m->bytes)
@@ -71,10 +64,10 @@ int db_memory_for_write(struct db_files *f, uint64_t wal_end)
     return ERR_NOMEM;
 }
 
-void db_memory_for_entry(struct db_files *f, uint32_t page_count, uint64_t wal_end)
+void db_memory_for_entry(struct db_files *f, uint32_t pages)
 {
     struct db_memory *m = &f->memory;
-    const uint64_t bytes = m->budget ? bytes_with(f, page_count, wal_end) : 0;
+    const uint64_t bytes = m->budget ? bytes_with(f, pages) : 0;
 
     if (bytes > m->bytes)
         (void)grow(m, bytes, UINT64_MAX);

@@ -1,15 +1,13 @@
 /* db_pin.c — reads the pages of a replicated file as of one published state (docs/decisions/0050).
  *
- * A pin prevents no checkpoint. So a version of a page moves while a pin needs it:
+ * A pin delays no snapshot. So a version of a page can move while a pin needs it:
  *
- *   block of the WAL ─► an earlier block ─► main file        and once it is replaced: retained page
+ *   pool or spill file ─► main file        and once it is replaced there: ─► pool ─► spill file
  *
- * A read finds the place under the mutex, and reads the disk without it. A place is reused only
- * after the tables have stopped leading to it, so a read is valid if they lead to the same place
- * afterwards. The page cache knows a page by its version, so it does not depend on places. */
+ * A read finds the place under the mutex, and reads it without the mutex. A place in a file is reused only
+ * after the table has stopped leading to it, so a read is valid if the table leads to the same place
+ * afterwards. The pool knows a page by its version, so what it returns is always valid. */
 #include "db_int.h"
-
-#include <rq/util/crc.h>
 
 void db_pin_begin_at(struct db_pin *p, struct db_files *f, struct db_position at)
 {
@@ -51,218 +49,192 @@ void db_pin_end(struct db_pin *p)
     p->files = NULL;
 }
 
-/* ---- places ---------------------------------------------------------------------------------- */
+/* ---- versions -------------------------------------------------------------------------------- */
 
-static struct db_page_place place_of(uint32_t number, const struct db_version *v)
+int db_page_table_damaged(const struct db_files *f)
 {
-    return (struct db_page_place){.slot = v->block ? DB_SLOT_WAL : DB_SLOT_MAIN,
-                                  .offset = db_page_offset(number, v->block),
-                                  .version = *v};
+    env_error(f->env, "store", "%s: the checksums of the pages are damaged in memory", f->path);
+    return ERR_CORRUPT;
 }
 
-/* The caller holds the mutex of the files. */
-static int place_find(const struct db_pin *p, uint32_t number, struct db_page_place *out)
+static int version_find(const struct db_pin *p, uint32_t number, struct db_version *out)
 {
     struct db_files *f = p->files;
-    struct db_version v;
 
-    if (p->expired)
-        return ERR_ABORTED;
-    int rc = p == f->wal.snapshot ? ERR_NOT_FOUND : db_retained_find(f, p->at.frames, number, out);
-    if (rc != ERR_NOT_FOUND)
-        return rc;
-    if (!db_page_sums_find(&f->wal.sums, p->at.frames, number, &v))
-        return db_page_sums_damaged(f);
-    *out = place_of(number, &v);
-    return 0;
-}
-
-/* Returns true if the pinned version of the page is no longer at `from`. A version never returns to
- * a place that it has left. */
-static bool has_moved(const struct db_pin *p, uint32_t number, const struct db_page_place *from)
-{
-    struct db_page_place now;
-
-    sqlite3_mutex_enter(p->files->mutex);
-    int rc = place_find(p, number, &now);
-    sqlite3_mutex_leave(p->files->mutex);
-    return rc || now.slot != from->slot || now.offset != from->offset;
-}
-
-/* Releases the mutex of the files. Returns ERR_CORRUPT if the page lacks its checksum, or if it
- * is unreadable and may be repaired: a disk replaces a bad sector when it is written. */
-static int place_read_and_unlock(struct db_files *f, const struct db_page_place *place,
-                                 uint8_t *page)
-{
-    size_t got = 0;
-
-    int rc = db_files_read_and_unlock(f, place->slot, page, DB_PAGE_BYTES, place->offset, &got);
-    if (rc == ERR_IO && f->repairer.fetch)
-        return ERR_CORRUPT;
-    if (rc)
-        return rc;
-    const bool is_intact =
-        got == DB_PAGE_BYTES && crc32c(0, page, DB_PAGE_BYTES) == place->version.crc;
-    return is_intact ? 0 : ERR_CORRUPT;
-}
-
-/* ---- the page cache -------------------------------------------------------------------------- */
-
-static struct page_cache_key cache_key(const struct db_files *f, uint32_t number,
-                                       const struct db_version *v)
-{
-    return (struct page_cache_key){.file = f->cache_id, .number = number, .version = v->serial};
-}
-
-/* The caller holds the mutex of the files. */
-static bool uses_cache(const struct db_files *f, enum db_slot slot)
-{
-    return f->cache && slot <= DB_SLOT_WAL && f->stores[slot].file;
-}
-
-void db_page_cache(struct db_files *f, uint32_t number, const struct db_version *v,
-                   const uint8_t *page)
-{
-    if (f->cache && f->stores[v->block ? DB_SLOT_WAL : DB_SLOT_MAIN].file)
-        page_cache_put(f->cache, cache_key(f, number, v), page);
-}
-
-/* Like place_read_and_unlock, but tries the page cache first. A page from there is verified like any
- * other. *is_cached: it came from there. */
-static int page_get_and_unlock(struct db_files *f, uint32_t number,
-                               const struct db_page_place *place, uint8_t *page, bool *is_cached)
-{
-    *is_cached = false;
-    if (!uses_cache(f, place->slot))
-        return place_read_and_unlock(f, place, page);
-    sqlite3_mutex_leave(f->mutex);
-    *is_cached =
-        page_cache_get(f->cache, cache_key(f, number, &place->version), place->version.crc, page);
-    if (*is_cached)
-        return 0;
     sqlite3_mutex_enter(f->mutex);
-    return place_read_and_unlock(f, place, page);
+    const bool has_expired = p->expired;
+    const bool is_intact = db_page_table_find(&f->wal.table, p->at.frames, number, out);
+    sqlite3_mutex_leave(f->mutex);
+    if (has_expired)
+        return ERR_ABORTED;
+    return is_intact ? 0 : db_page_table_damaged(f);
+}
+
+int db_version_find(struct db_files *f, uint64_t view, uint32_t number, struct db_version *out)
+{
+    return version_find(&(struct db_pin){.files = f, .at.frames = view}, number, out);
+}
+
+/* Returns true if the pinned version is no longer where it was found. It never returns to a place in a file
+ * that it has left. */
+static bool has_moved(const struct db_pin *p, const struct db_version *found)
+{
+    struct db_version now;
+
+    return version_find(p, found->number, &now) != 0 || now.place != found->place ||
+           now.role != found->role;
 }
 
 /* ---- damage ---------------------------------------------------------------------------------- */
 
-static void damage_log(const struct db_files *f, uint32_t number, const struct db_page_place *place)
+static void damage_log(const struct db_files *f, const struct db_version *v)
 {
-    const bool in_wal = place->slot == DB_SLOT_WAL;
-
     if (f->of_self_test)
         return;
-    env_error(f->env, "store", "%s%s: offset %llu: %s %u is damaged", f->path, in_wal ? "-wal" : "",
-              (unsigned long long)place->offset, in_wal ? "frame" : "page",
-              in_wal ? place->version.block : number);
+    if (v->place == DB_IN_MAIN_FILE)
+        env_error(f->env, "store", "%s: offset %llu: page %u is damaged", f->path,
+                  (unsigned long long)db_place_offset(v), v->number);
+    else
+        env_error(f->env, "store", "%s: page %u is damaged in %s", f->path, v->number,
+                  v->place == DB_IN_POOL ? "memory" : "a temporary file");
 }
 
-/* Fetches the page, and writes it to its place. p: the pin that has led there; NULL: the version cannot
- * move. A short read must not wait; it is repeated as an ordinary one. */
-static int place_repair(struct db_files *f, const struct db_pin *p, uint32_t number,
-                        const struct db_page_place *place, uint8_t *page)
+/* p: the pin that has led to v; NULL: the version cannot move. */
+static int repaired_page_store(struct db_files *f, const struct db_pin *p,
+                               const struct db_version *v, const uint8_t *page)
 {
-    const struct db_page_id id = {.set = f->set, .number = number, .crc = place->version.crc};
+    sqlite3_mutex *mutex = v->place == DB_IN_POOL ? f->mutex : f->writing[db_place_slot(v)];
+    struct db_version now;
+    bool is_there = true; /* otherwise the place may hold another version now */
 
-    ASSERT(place->slot <= DB_SLOT_WAL);
+    sqlite3_mutex_enter(mutex);
+    if (v->place == DB_IN_POOL)
+        is_there = db_page_table_find(&f->wal.table, v->position, v->number, &now) &&
+                   now.position == v->position && now.place == DB_IN_POOL;
+    else if (p)
+        is_there = !has_moved(p, v);
+    const int rc = is_there ? db_place_write(f, v, page) : 0;
+    sqlite3_mutex_leave(mutex);
+    return rc;
+}
+
+/* Fetches the page, and writes it to its place. A short read must not wait; it is repeated as an ordinary
+ * one. */
+static int version_repair(struct db_files *f, const struct db_pin *p, const struct db_version *v,
+                          uint8_t *page)
+{
+    const struct db_page_id id = {.set = f->set, .number = v->number, .crc = v->crc};
+    bool is_from_file = false;
+
     if (db_exec_context()->page_reads_max)
         return ERR_CORRUPT;
-    damage_log(f, number, place);
+    damage_log(f, v);
     if (!f->repairer.fetch)
         return ERR_CORRUPT;
-    if (!f->repairer.fetch(f->repairer.ctx, id, page)) {
-        /* No node has supplied the page, so read it again: a temporary fault of shared storage must
-         * not make all nodes wait for a repair. */
-        sqlite3_mutex_enter(f->mutex);
-        return place_read_and_unlock(f, place, page);
-    }
-    sqlite3_mutex_enter(f->writing[place->slot]);
-    int rc = 0;
-    if (!p || !has_moved(p, number, place)) /* otherwise the place may hold another version now */
-        rc = db_files_change(f, place->slot, page, DB_PAGE_BYTES, place->offset);
-    sqlite3_mutex_leave(f->writing[place->slot]);
+    /* If no node supplies the page, it is read again: a temporary fault of shared storage must not make all
+     * nodes wait for a repair. */
+    if (!f->repairer.fetch(f->repairer.ctx, id, page))
+        return db_place_read(f, v, page, &is_from_file);
+    const int rc = repaired_page_store(f, p, v, page);
     if (rc == 0)
-        env_log(f->env, "repair", "repaired page %u of %s from another node", number, f->path);
+        env_log(f->env, "repair", "repaired page %u of %s from another node", v->number, f->path);
     return rc == 0 || rc == ERR_IO ? rc : ERR_CORRUPT;
+}
+
+/* A version at a position that no frame has, so that the pool has no page for it. */
+static struct db_version unknown_in_main_file(uint32_t number, uint32_t crc)
+{
+    return (struct db_version){
+        .position = UINT64_MAX, .number = number, .crc = crc, .place = DB_IN_MAIN_FILE};
 }
 
 int db_main_repair(struct db *d, uint32_t number, uint32_t crc, void *dst)
 {
-    const struct db_page_place place = place_of(number, &(struct db_version){.crc = crc});
+    const struct db_version v = unknown_in_main_file(number, crc);
 
     ASSERT(d->files.live);
-    return place_repair(&d->files, NULL, number, &place, dst);
+    return version_repair(&d->files, NULL, &v, dst);
 }
 
 /* It needs no pin: any bytes with that checksum will do. */
 bool db_page_find(struct db *d, struct db_page_id page, void *dst)
 {
     struct db_files *f = db_files_of(d, page.set);
+    struct db_page_table *t = &f->wal.table;
     struct db_version v;
+    bool is_from_file = false;
 
     if (page.number == 0 || !f->stores[DB_SLOT_WAL].exists) /* closed by a load that failed */
         return false;
     sqlite3_mutex_enter(f->mutex);
-    /* The search goes from newer to older versions. */
-    uint64_t view = f->wal.sums.dropped + f->wal.sums.frame_count;
-    while (db_page_sums_find(&f->wal.sums, view, page.number, &v) && v.block != 0 &&
-           v.crc != page.crc)
-        view = v.position - 1;
-    v.crc = page.crc;
-    const struct db_page_place place = place_of(page.number, &v);
-    return place_read_and_unlock(f, &place, dst) == 0;
+    bool is_found = db_page_table_find(t, t->dropped + t->frame_count, page.number, &v);
+    while (is_found && (v.crc != page.crc || v.place == DB_NOWHERE))
+        is_found = db_page_table_before(t, &v);
+    sqlite3_mutex_leave(f->mutex);
+    if (is_found && db_place_read(f, &v, dst, &is_from_file) == 0)
+        return true;
+    v = unknown_in_main_file(page.number, page.crc);
+    return db_place_read(f, &v, dst, &is_from_file) == 0;
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
+/* Reads the version that p sees, and repairs it unless only readers need it. *is_from_main: it has come from
+ * the main file, and is the newest version. */
+static int pinned_read(const struct db_pin *p, uint32_t number, uint8_t *page, struct db_version *v,
+                       bool *is_from_main)
+{
+    for (;;) {
+        int rc = version_find(p, number, v);
+        if (rc || v->place == DB_NOWHERE)
+            return rc ? rc : ERR_EOF;
+        bool is_from_file = false;
+        rc = db_place_read(p->files, v, page, &is_from_file);
+        if ((is_from_file || rc) && rc != ERR_IO && has_moved(p, v))
+            continue;
+        if (rc == ERR_CORRUPT && v->role != DB_RETAINED) {
+            rc = version_repair(p->files, p, v, page);
+            if (rc == ERR_CORRUPT && has_moved(p, v)) /* during the wait */
+                continue;
+        }
+        *is_from_main = rc == 0 && is_from_file && v->place == DB_IN_MAIN_FILE && v->older == 0;
+        return rc;
+    }
+}
+
 int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t *crc)
 {
     struct db_files *f = p->files;
-    struct db_page_place place;
-    int rc;
+    struct db_version v;
+    bool is_from_main = false;
 
     ASSERT(f);
     if (number == 0 || number > p->at.page_count || number == DB_LOCK_PAGE)
         return ERR_EOF;
-    for (bool again = true; again;) {
-        sqlite3_mutex_enter(f->mutex);
-        rc = place_find(p, number, &place);
-        if (rc) {
-            sqlite3_mutex_leave(f->mutex);
-            return rc;
-        }
-        const bool on_disk = f->stores[place.slot].file != NULL;
-        const bool fills_cache =
-            uses_cache(f, place.slot) && place.version.is_newest && !p->is_bulk;
-        bool is_cached;
-        rc = page_get_and_unlock(f, number, &place, page, &is_cached);
-        again = on_disk && !is_cached && rc != ERR_IO && has_moved(p, number, &place);
-        if (!again && rc == ERR_CORRUPT && place.slot < DB_SLOT_RETAINED) {
-            rc = place_repair(f, p, number, &place, page);
-            again = rc == ERR_CORRUPT && has_moved(p, number, &place); /* during the wait */
-        }
-        if (!again && rc == 0 && fills_cache && !is_cached)
-            page_cache_offer(f->cache, cache_key(f, number, &place.version), page);
-    }
+    const int rc = pinned_read(p, number, page, &v, &is_from_main);
+    if (is_from_main && !p->is_bulk)
+        page_pool_offer(f->pool, db_place_key(f, &v), page);
     if (crc)
-        *crc = place.version.crc;
+        *crc = v.crc;
     if (rc == ERR_BUSY)
         db_exec_context()->uncached_page = number;
-    return rc == ERR_CORRUPT && place.slot >= DB_SLOT_RETAINED ? db_retained_damaged(f) : rc;
+    if (rc == ERR_CORRUPT && v.role == DB_RETAINED) {
+        env_error(f->env, "store", "%s: an older version of a page is damaged: its readers fail",
+                  f->path);
+        return ERR_ABORTED;
+    }
+    return rc == ERR_EOF ? db_page_table_damaged(f) : rc;
 }
 
-int db_page_read(struct db_files *f, uint32_t number, const struct db_version *v, uint8_t *page)
+int db_version_read(struct db_files *f, uint64_t view, uint32_t number, bool is_reused,
+                    uint8_t *page, struct db_version *v)
 {
-    const struct db_page_place place = place_of(number, v);
-    bool is_cached;
+    bool is_from_main = false;
+    const int rc = pinned_read(&(struct db_pin){.files = f, .at.frames = view}, number, page, v,
+                               &is_from_main);
 
-    ASSERT(db_files_are_replicated(f)); /* only then do pages have checksums */
-    sqlite3_mutex_enter(f->mutex);
-    int rc = page_get_and_unlock(f, number, &place, page, &is_cached);
-    if (rc == ERR_CORRUPT)
-        rc = place_repair(f, NULL, number, &place, page);
-    if (rc == 0 && !is_cached && v->is_newest)
-        db_page_cache(f, number, v, page);
+    if (is_from_main && is_reused)
+        page_pool_cache(f->pool, db_place_key(f, v), page);
     return rc;
 }
 

@@ -1,126 +1,42 @@
-/* db_retained.c — keeps the versions of pages that a checkpoint replaces, as long as a pin needs
- * them (docs/decisions/0050). A version that no pin can see is not kept, so one reader costs at most
- * one copy of each page, however much is written.
+/* db_retained.c — frees the versions of pages that the published state has replaced, and keeps those that a
+ * pin sees (docs/decisions/0050). So one reader costs at most one copy of each page, however much is
+ * written.
  *
- * The total is limited. At the limit, or if memory or disk space is short, the oldest pin expires,
- * and its next read of a page fails. A checkpoint never fails or waits because of a reader.
+ * A version that is still in the main file costs nothing, until that file is written. All others are
+ * *retained*: the first ones in the pool, further ones in the spill file. Their total is limited. At the
+ * limit, or if memory or disk space is short, the oldest pin expires, and its next read of a page fails. A
+ * write never fails because of a reader.
  *
- * Element i of `pages` describes the content of slot i. The first slots are in memory, the others in
- * a temporary file. The mutex of the files protects the tables; `changing` admits one thread at a
- * time to change them and the content. */
+ * The mutex of the files protects the tables; `changing` admits one thread at a time to move and free
+ * published versions. */
 #include "db_int.h"
 
 #include <rq/db/memory.h>
 #include <rq/util/clamp.h>
 
-enum { SWEEP_STEP = 1024, SPACE_CHECK_PAGES = 256 };
+enum { STEP_VERSIONS = 1024 }; /* after so many, the mutex is released for waiting readers */
 
-/* ---- the tables: the caller holds the mutex of the files ------------------------------------- */
+/* ---- pins: the caller holds the mutex of the files ------------------------------------------- */
 
-static uint64_t check_of(const struct db_retained_page *p)
+static bool sees(const struct db_pin *pin, const struct db_version *v)
 {
-    return p->from ^ p->until ^ p->number;
-}
-
-static uint32_t *bucket_of(const struct db_retained *r, uint32_t number)
-{
-    ASSERT(r->cap > 0);
-    return &r->pages[number % r->cap].bucket;
-}
-
-static bool link_is_valid(const struct db_retained *r, uint32_t link)
-{
-    const uint32_t i = db_link_get(link);
-
-    return i > 0 && i <= r->count && r->pages[i - 1].check == check_of(&r->pages[i - 1]);
-}
-
-static struct db_retained_page *page_at(const struct db_retained *r, uint32_t link)
-{
-    return &r->pages[db_link_get(link) - 1];
-}
-
-static void bucket_add(struct db_retained *r, uint32_t i)
-{
-    r->pages[i].next = *bucket_of(r, r->pages[i].number);
-    *bucket_of(r, r->pages[i].number) = db_link_put(i + 1);
-}
-
-static void bucket_remove(struct db_retained *r, uint32_t i)
-{
-    uint32_t *link = bucket_of(r, r->pages[i].number);
-
-    while (link_is_valid(r, *link) && db_link_get(*link) != i + 1)
-        link = &page_at(r, *link)->next;
-    if (db_link_get(*link) == i + 1)
-        *link = r->pages[i].next;
-    r->pages[i].number = 0;
-}
-
-static struct db_page_place place_of(const struct db_retained *r, uint32_t i, uint32_t crc)
-{
-    const bool in_memory = i < r->memory_pages;
-
-    return (struct db_page_place){.slot = in_memory ? DB_SLOT_RETAINED : DB_SLOT_RETAINED_FILE,
-                                  .offset = (uint64_t)(in_memory ? i : i - r->memory_pages) *
-                                            DB_PAGE_BYTES,
-                                  .version.crc = crc};
-}
-
-int db_retained_damaged(const struct db_files *f)
-{
-    env_error(f->env, "store", "%s: an older version of a page is damaged: its readers fail",
-              f->path);
-    return ERR_ABORTED;
-}
-
-int db_retained_find(const struct db_files *f, uint64_t view, uint32_t number,
-                     struct db_page_place *out)
-{
-    const struct db_retained *r = &f->wal.retained;
-
-    if (r->count == 0 || view >= r->through.frames)
-        return ERR_NOT_FOUND;
-    for (uint32_t link = *bucket_of(r, number); link; link = page_at(r, link)->next) {
-        if (!link_is_valid(r, link))
-            return db_retained_damaged(f);
-        const struct db_retained_page *p = page_at(r, link);
-        if (p->number == number && p->from <= view && view < p->until) {
-            *out = place_of(r, db_link_get(link) - 1, p->crc);
-            return 0;
-        }
-    }
-    return ERR_NOT_FOUND;
-}
-
-/* Returns the first state in which no retained version of the page is valid any more. */
-static uint64_t retained_until(const struct db_retained *r, uint32_t number)
-{
-    uint64_t until = 0;
-
-    for (uint32_t link = r->count ? *bucket_of(r, number) : 0; link_is_valid(r, link);
-         link = page_at(r, link)->next)
-        if (page_at(r, link)->number == number && page_at(r, link)->until > until)
-            until = page_at(r, link)->until;
-    return until;
+    return v->position <= pin->at.frames && pin->at.frames < v->until &&
+           v->number <= pin->at.page_count;
 }
 
 /* Returns the oldest pin that sees this version; NULL: none. */
-static struct db_pin *pin_of(const struct db_files *f, const struct db_retained_page *p)
+static struct db_pin *pin_of(const struct db_files *f, const struct db_version *v)
 {
-    for (struct list *l = f->wal.pins.next; l != &f->wal.pins; l = l->next) {
-        struct db_pin *pin = LIST_ENTRY(l, struct db_pin, link);
-        if (p->from <= pin->at.frames && pin->at.frames < p->until &&
-            p->number <= pin->at.page_count)
-            return pin;
-    }
+    for (struct list *l = f->wal.pins.next; l != &f->wal.pins; l = l->next)
+        if (sees(LIST_ENTRY(l, struct db_pin, link), v))
+            return LIST_ENTRY(l, struct db_pin, link);
     return NULL;
 }
 
-/* Returns the oldest pin that can need retained pages; NULL: none. */
+/* Returns the oldest pin that can see replaced versions; NULL: none. */
 static struct db_pin *oldest_pin(const struct db_files *f)
 {
-    return pin_of(f, &(struct db_retained_page){.until = f->wal.retained.through.frames});
+    return pin_of(f, &(struct db_version){.until = f->wal.retained.through.frames});
 }
 
 /* The same, but leases come first. */
@@ -134,259 +50,297 @@ static struct db_pin *least_needed_pin(const struct db_files *f)
     return oldest_pin(f);
 }
 
-static void pin_expire(struct db_pin *p)
+/* Returns true if so many retained versions are too many. Despite the limit, there is room for one copy of
+ * each page of the oldest reader. */
+static bool exceeds_limit(const struct db_files *f, uint32_t count)
 {
-    ASSERT(!p->expired);
-    p->expired = true;
-    list_remove(&p->link);
-    if (!p->leased)
-        p->files->wal.retained.expired_pins++;
+    if (count <= f->wal.retained.pages_max &&
+        count <= db_temp_working_bytes(f->temp) / DB_PAGE_BYTES)
+        return false;
+    const struct db_pin *oldest = oldest_pin(f);
+    return !oldest || count > oldest->at.page_count;
 }
 
-static int table_grow(struct db_retained *r)
-{
-    const uint32_t cap = r->cap + r->cap / 2 + 255;
-    struct db_retained_page *pages =
-        cap <= DB_LINK_MAX ? mem_realloc(r->pages, (size_t)cap * sizeof(*pages)) : NULL;
+/* ---- replaced versions: the caller holds both mutexes ---------------------------------------- */
 
-    ASSERT(r->count == r->cap);
-    if (!pages)
+static void readers_admit(struct db_files *f, uint64_t step)
+{
+    if (step % STEP_VERSIONS != STEP_VERSIONS - 1)
+        return;
+    sqlite3_mutex_leave(f->mutex);
+    sqlite3_mutex_enter(f->mutex);
+}
+
+/* Gives a replaced version its role, and frees its bytes if no pin sees it. Returns true if it stays. */
+static bool version_judge(struct db_files *f, uint32_t element)
+{
+    struct db_version v;
+
+    if (!db_page_table_older(&f->wal.table, element, &v))
+        return false;
+    f->wal.table.is_damaged |= v.until > f->wal.retained.through.frames;
+    const bool is_for_snapshot = f->wal.snapshot && sees(f->wal.snapshot, &v);
+    const bool stays = v.place != DB_NOWHERE && (is_for_snapshot || pin_of(f, &v));
+    if (f->wal.table.is_damaged)
+        return false;
+    if (stays) {
+        v.role = is_for_snapshot || v.place == DB_IN_MAIN_FILE ? DB_KEPT : DB_RETAINED;
+    } else {
+        db_place_free(f, &v, false);
+        v.place = DB_NOWHERE;
+        v.role = DB_DROPPED;
+    }
+    db_page_table_update(&f->wal.table, &v);
+    PROBE(SNAPSHOT_OVERTAKEN, stays && is_for_snapshot);
+    PROBE(PAGE_RETAINED, v.role == DB_RETAINED);
+    return stays;
+}
+
+/* Judges the listed versions from this one on, and removes those that do not stay. All are judged before
+ * any is removed, so that the versions of a page are passed only once. */
+static void list_judge(struct db_files *f, uint32_t first)
+{
+    struct db_retained *r = &f->wal.retained;
+    uint32_t end = first;
+
+    for (uint32_t i = first; i < r->count; i++) {
+        const uint32_t element = r->elements[i];
+        if (version_judge(f, element)) {
+            r->elements[i] = r->elements[end];
+            r->elements[end++] = element;
+        }
+        readers_admit(f, i - first);
+    }
+    for (uint32_t i = end; i < r->count; i++) {
+        db_page_table_prune(&f->wal.table, r->elements[i]);
+        readers_admit(f, i - end);
+    }
+    r->count = end;
+}
+
+static void sweep(struct db_files *f)
+{
+    struct db_retained *r = &f->wal.retained;
+
+    list_judge(f, 0);
+    r->frames = 0;
+    if (r->count == 0 && r->cap > STEP_VERSIONS) {
+        mem_free(r->elements);
+        r->elements = NULL;
+        r->cap = 0;
+    }
+}
+
+static bool list_reserve(struct db_retained *r, uint64_t more)
+{
+    const uint64_t cap = r->count + r->count / 2 + more;
+
+    if (r->count + more <= r->cap)
+        return true;
+    uint32_t *elements =
+        cap <= INT32_MAX ? mem_realloc(r->elements, cap * sizeof(*elements)) : NULL;
+    if (!elements)
+        return false;
+    r->elements = elements;
+    r->cap = (uint32_t)cap;
+    return true;
+}
+
+/* Lists the versions that the frames up to `to` have replaced, and those of the pages that this state lacks.
+ * Returns 0 or ERR_NOMEM. */
+static int list_extend(struct db_files *f, struct db_position to)
+{
+    struct db_retained *r = &f->wal.retained;
+    struct db_page_table *t = &f->wal.table;
+    const uint32_t first = (uint32_t)(r->through.frames - t->dropped) + 1;
+    const uint32_t last = (uint32_t)(to.frames - t->dropped);
+    uint32_t highest = r->through.page_count;
+
+    if (db_wal_index_check(f, first, last))
+        return ERR_CORRUPT;
+    for (uint32_t frame = first; frame <= last; frame++)
+        highest = t->frames[frame].number > highest ? t->frames[frame].number : highest;
+    if (!list_reserve(r, (uint64_t)last + 1 - first + highest - min_u64(highest, to.page_count)))
         return ERR_NOMEM;
-    r->pages = pages;
-    r->cap = cap;
-    for (uint32_t i = 0; i < cap; i++)
-        pages[i].bucket = 0;
-    for (uint32_t i = 0; i < r->count; i++)
-        bucket_add(r, i);
+    for (uint32_t frame = first; frame <= last; frame++) {
+        const uint32_t element = t->frames[frame].replaced;
+        struct db_version v;
+        t->is_damaged |=
+            element != 0 && (!db_page_table_older(t, element, &v) || v.until != t->dropped + frame);
+        if (element != 0)
+            r->elements[r->count++] = element;
+    }
+    r->frames += last + 1 - first;
+    /* The page count is lowered with each cut, so that the next call continues after an error. */
+    r->through = (struct db_position){to.frames, highest > to.page_count ? highest : to.page_count};
+    for (; r->through.page_count > to.page_count; r->through.page_count--) {
+        uint32_t element = 0;
+        if (db_page_table_cut(t, r->through.page_count, to.frames, &element))
+            return ERR_NOMEM;
+        if (element != 0)
+            r->elements[r->count++] = element;
+    }
     return 0;
 }
 
-/* ---- space: the caller holds `changing` ------------------------------------------------------ */
-
-/* A read by a pin that has just expired may still use the file. */
-static void file_shrink(struct db_files *f)
+/* Expires the oldest pin that sees v; with NULL, the least needed of all. */
+static void pin_expire(struct db_files *f, const struct db_version *v, int reason)
 {
-    struct db_retained *r = &f->wal.retained;
-    struct db_backing *store = &f->stores[DB_SLOT_RETAINED_FILE];
-    struct env_file *file = store->file;
-    const uint64_t bytes = r->count > r->memory_pages ? place_of(r, r->count, 0).offset : 0;
+    struct db_pin *pin = v ? pin_of(f, v) : least_needed_pin(f);
 
-    sqlite3_mutex_enter(f->mutex);
-    const bool removes = file && bytes == 0 && atomic_load(&r->file_reads) == 0;
-    if (removes)
-        *store = (struct db_backing){.exists = false};
+    if (!pin)
+        return;
+    pin->expired = true;
+    list_remove(&pin->link);
+    if (pin->leased)
+        return;
+    f->wal.retained.expired_pins++;
     sqlite3_mutex_leave(f->mutex);
-    if (removes)
-        db_temp_remove(r->temp, r->file_number, file);
-    else if (store->size / 2 > bytes) /* after a failure the file only keeps its space */
-        (void)db_files_truncate(f, DB_SLOT_RETAINED_FILE, bytes);
+    env_warn(f->env, "db",
+             "ended the oldest query or backup: its older versions of pages cannot be kept: %s",
+             reason == ERR_FULL ? "they have reached their limit" : err_text_of(reason));
+    sqlite3_mutex_enter(f->mutex);
 }
 
-/* Frees the versions that no pin sees. The lowest free slots are used first, so the end of the
- * content becomes free. Returns the number of versions that stay. */
-static uint32_t sweep(struct db_files *f)
+/* Frees what pins that have ended leave. If that is so little that nearly each further version would need a
+ * sweep of its own, a pin expires. */
+static void room_make(struct db_files *f, int reason)
 {
-    struct db_retained *r = &f->wal.retained;
-    struct db_backing *memory = &f->stores[DB_SLOT_RETAINED];
-    uint32_t kept = 0;
+    const uint32_t before = f->wal.retained.count;
 
-    sqlite3_mutex_enter(f->mutex);
-    if (!oldest_pin(f))
-        r->count = 0;
-    for (uint32_t i = r->count; i-- > 0;) {
-        const struct db_retained_page *p = &r->pages[i];
-        if (p->number && p->check == check_of(p) && !pin_of(f, p))
-            bucket_remove(r, i);
-        if (p->number != 0)
-            kept++;
-        else if (i + 1 == r->count)
-            r->count--;
-        if (i % SWEEP_STEP == SWEEP_STEP - 1) { /* lets waiting readers continue */
-            sqlite3_mutex_leave(f->mutex);
-            sqlite3_mutex_enter(f->mutex);
-        }
-    }
-    r->first_free = r->added = 0;
-    if (r->count == 0) {
-        mem_free(r->pages);
-        r->pages = NULL;
-        r->cap = 0;
-    }
-    if (memory->size > (uint64_t)r->count * DB_PAGE_BYTES)
-        (void)db_backing_truncate(memory, (uint64_t)r->count * DB_PAGE_BYTES);
-    sqlite3_mutex_leave(f->mutex);
-    file_shrink(f);
-    return kept;
+    sweep(f);
+    if (before - f->wal.retained.count > before / STEP_VERSIONS)
+        return;
+    pin_expire(f, NULL, reason);
+    sweep(f);
 }
 
-static int file_prepare(struct db_files *f, uint64_t offset)
+static bool has_memory_for(const struct db_files *f, uint32_t count)
 {
-    struct db_retained *r = &f->wal.retained;
-    struct db_backing *store = &f->stores[DB_SLOT_RETAINED_FILE];
-    struct env_file *file = NULL;
-
-    /* Twice the reserve, so that a reader does not make the node refuse writes. */
-    if (offset >= store->size && offset / DB_PAGE_BYTES % SPACE_CHECK_PAGES == 0 &&
-        db_temp_space_check(r->temp, 2))
-        return ERR_NOSPC;
-    if (store->file)
-        return 0;
-    int rc = db_temp_create(r->temp, &r->file_number, &file);
-    sqlite3_mutex_enter(f->mutex);
-    *store = (struct db_backing){.exists = rc == 0, .file = file};
-    sqlite3_mutex_leave(f->mutex);
-    return rc;
+    return count <= f->wal.retained.memory_pages || f->temp->dir[0] == '\0';
 }
 
-/* Returns 0; ERR_FULL: the limit is reached; a system error. */
-static int version_store(struct db_files *f, struct db_retained_page version, const uint8_t *page)
+/* Moves a listed version out of the main file or the pool. Returns 0; ERR_ABORTED: it is unreadable, so its
+ * pins have expired; a system error. */
+static int version_move(struct db_files *f, const struct db_version *from)
 {
-    struct db_retained *r = &f->wal.retained;
+    const bool fits =
+        from->place == DB_IN_MAIN_FILE && has_memory_for(f, f->wal.table.retained_in_pool + 1);
+    struct db_version to;
+    uint8_t page[DB_PAGE_BYTES];
 
-    while (r->first_free < r->count && r->pages[r->first_free].number != 0)
-        r->first_free++;
-    const uint32_t i = r->first_free;
-    const struct db_page_place place = place_of(r, i, version.crc);
-    sqlite3_mutex_enter(f->mutex);
-    const struct db_pin *oldest = oldest_pin(f);
-    const bool at_limit = i >= r->pages_max || i >= db_temp_working_bytes(r->temp) / DB_PAGE_BYTES;
-    /* Despite the limit, there is room for one copy of each page of the oldest reader. */
-    const bool within_one_copy = oldest && i < oldest->at.page_count;
-    int rc = at_limit && !within_one_copy ? ERR_FULL : 0;
-    if (rc == 0 && i == r->cap)
-        rc = table_grow(r);
     sqlite3_mutex_leave(f->mutex);
-    if (rc == 0 && place.slot == DB_SLOT_RETAINED_FILE)
-        rc = file_prepare(f, place.offset);
+    const int read_rc = db_version_read(f, from->position, from->number, false, page, &to);
+    int rc = read_rc;
     if (rc == 0)
-        rc = db_files_write(f, place.slot, page, DB_PAGE_BYTES, place.offset);
-    if (rc)
-        return rc;
+        rc = fits ? db_place_store(f, &to, page)
+                  : db_spill_store(f, page, DB_READER_RESERVES, &to.place);
     sqlite3_mutex_enter(f->mutex);
-    ASSERT(i <= r->count);
-    version.bucket = r->pages[i].bucket;
-    version.check = check_of(&version);
-    r->pages[i] = version;
-    if (i == r->count)
-        r->count++;
-    r->added++;
-    bucket_add(r, i);
-    sqlite3_mutex_leave(f->mutex);
+    while (read_rc && pin_of(f, from))
+        pin_expire(f, from, read_rc);
+    if (rc)
+        return read_rc && read_rc != ERR_IO ? ERR_ABORTED : rc;
+    if (from->place == DB_IN_POOL)
+        db_place_free(f, from, false);
+    to.role = DB_RETAINED;
+    db_page_table_update(&f->wal.table, &to);
+    if (f->wal.table.is_damaged) /* the version is in no table */
+        db_place_free(f, &to, false);
     PROBE(PAGE_RETAINED, true);
     return 0;
 }
 
-/* Expires the oldest of all pins, or the oldest that sees the version. Returns true if the version
- * is still needed. */
-static bool oldest_expire(struct db_files *f, const struct db_retained_page *version, bool of_all,
-                          int reason)
+/* Returns true if a listed version cannot stay where it is. main_state: what the main file will get; 0:
+ * nothing. */
+static bool must_move(const struct db_files *f, const struct db_version *v, uint64_t main_state)
 {
-    sqlite3_mutex_enter(f->mutex);
-    struct db_pin *pin = pin_of(f, version);
-    if (pin && of_all)
-        pin = least_needed_pin(f);
-    if (pin)
-        pin_expire(pin);
-    const bool ends_reader = pin && !pin->leased;
-    const bool needed = pin_of(f, version) != NULL;
-    sqlite3_mutex_leave(f->mutex);
-    if (ends_reader)
-        env_warn(f->env, "db",
-                 "ended the oldest query or backup: its older versions of pages cannot be kept: %s",
-                 reason == ERR_FULL ? "they have reached their limit" : err_text_of(reason));
-    return needed;
+    if (v->place == DB_IN_MAIN_FILE)
+        return v->until <= main_state;
+    return v->place == DB_IN_POOL && v->role == DB_RETAINED &&
+           !has_memory_for(f, f->wal.table.retained_in_pool);
 }
 
-/* Stores a version. If there is no room, first frees the versions that no pin sees, and then expires
- * pins until the version fits or is not needed any more. Returns the result of the last attempt. */
-static int version_store_making_room(struct db_files *f, const struct db_retained_page *version,
-                                     const uint8_t *page)
+/* Moves the versions that must_move names, the newest first. Returns 0; ERR_FULL: the limit is exceeded; the
+ * errors of version_move. */
+static int versions_move(struct db_files *f, uint64_t main_state)
 {
-    for (bool has_swept = false;; has_swept = true) {
-        const int rc = version_store(f, *version, page);
-        if (rc == 0)
-            return 0;
-        bool needed = true;
-        if (has_swept)
-            needed = oldest_expire(f, version, true, rc);
-        const uint32_t slots = f->wal.retained.count;
-        const uint32_t freed = slots - sweep(f);
-        /* With so little room, nearly each further page would need a sweep of its own. */
-        if (needed && freed > 0 && freed < slots / SWEEP_STEP)
-            needed = oldest_expire(f, version, true, rc);
-        if (!needed)
+    struct db_page_table *t = &f->wal.table;
+    int rc = exceeds_limit(f, t->retained) ? ERR_FULL : 0;
+
+    for (uint32_t i = f->wal.retained.count; rc == 0 && i-- > 0;) {
+        struct db_version v;
+        if (main_state == 0 && has_memory_for(f, t->retained_in_pool))
+            break;
+        readers_admit(f, i);
+        if (!db_page_table_older(t, f->wal.retained.elements[i], &v) ||
+            !must_move(f, &v, main_state))
+            continue;
+        if (v.place == DB_IN_MAIN_FILE && exceeds_limit(f, t->retained + 1))
+            return ERR_FULL;
+        rc = version_move(f, &v);
+    }
+    return rc;
+}
+
+/* Repeats versions_move, with fewer pins each time. Returns 0, ERR_IO or ERR_CORRUPT. */
+static int versions_fit(struct db_files *f, uint64_t main_state)
+{
+    for (;;) {
+        const int rc = versions_move(f, main_state);
+        if (f->wal.table.is_damaged)
+            return db_page_table_damaged(f);
+        if (rc == 0 || rc == ERR_IO)
             return rc;
+        if (rc == ERR_ABORTED)
+            sweep(f);
+        else
+            room_make(f, rc);
     }
 }
 
-/* Keeps the version that the page has in the state `view`, for the pins before state `until`. */
-static int version_retain(struct db_files *f, uint32_t number, uint64_t view, uint64_t until)
+/* ---- interface ------------------------------------------------------------------------------- */
+
+int db_retained_advance(struct db_files *f, struct db_position to, bool is_thorough)
 {
     struct db_retained *r = &f->wal.retained;
-    struct db_retained_page version = {.until = until, .number = number};
-    uint8_t page[DB_PAGE_BYTES];
-    struct db_version found;
 
+    if (is_thorough)
+        sqlite3_mutex_enter(r->changing);
+    else if (sqlite3_mutex_try(r->changing) != SQLITE_OK)
+        return ERR_BUSY;
     sqlite3_mutex_enter(f->mutex);
-    (void)db_page_sums_find(&f->wal.sums, view, number, &found);
-    version.from = retained_until(r, number);
-    if (found.position > version.from)
-        version.from = found.position;
-    const struct db_pin before = {.files = f, .at = {version.from, number}, .is_bulk = true};
-    bool needed = number != DB_LOCK_PAGE && pin_of(f, &version);
+    ASSERT(to.frames >= r->through.frames);
+    const bool had_retained = f->wal.table.retained > 0;
+    const uint64_t expired_pins = r->expired_pins;
+    const bool was_unpinned = !oldest_pin(f) && !f->wal.snapshot;
+    const uint32_t first = r->count;
+    int rc = list_extend(f, to);
+    /* A sweep visits each listed version, so the more there are, the rarer it must be. */
+    if (is_thorough || was_unpinned || r->frames > first / 8)
+        sweep(f);
+    else
+        list_judge(f, first);
+    rc = rc ? rc : versions_fit(f, 0);
+    const bool has_lost_readers =
+        (had_retained && f->wal.table.retained == 0) || r->expired_pins > expired_pins;
+    const bool shrinks = f->stores[DB_SLOT_SPILL].file && (is_thorough || has_lost_readers);
     sqlite3_mutex_leave(f->mutex);
-    int rc = needed ? db_pin_read(&before, number, page, &version.crc) : 0;
-    while (needed && rc) /* the version is unreadable, so all pins that see it expire */
-        needed = oldest_expire(f, &version, false, rc);
-    if (needed)
-        rc = version_store_making_room(f, &version, page);
-    return rc == ERR_IO ? rc : 0;
+    sqlite3_mutex_leave(r->changing);
+    if (shrinks)
+        db_spill_shrink(f);
+    return rc;
 }
 
-/* ---- checkpoints ----------------------------------------------------------------------------- */
-
-/* Returns the page of the frame at this position, and in *previous the position of the version that it
- * replaces. Returns 0 if the tables are damaged, so that it is unknown what the pins lose. */
-static uint32_t frame_get(struct db_files *f, uint64_t position, uint64_t *previous)
-{
-    const struct db_page_sums *s = &f->wal.sums;
-
-    sqlite3_mutex_enter(f->mutex);
-    const uint32_t frame = (uint32_t)(position - s->dropped), number = db_page_sums_page(s, frame);
-    const bool damaged = !db_page_sums_previous(s, frame, previous);
-    while (damaged && oldest_pin(f))
-        pin_expire(oldest_pin(f));
-    sqlite3_mutex_leave(f->mutex);
-    return damaged ? 0 : number;
-}
-
-/* A restart of the WAL begins with this call, so it cannot remove the frames that another lane is
- * visiting here. */
-int db_retained_advance(struct db_files *f, struct db_position to)
+int db_retained_leave_main(struct db_files *f, struct db_position at)
 {
     struct db_retained *r = &f->wal.retained;
-    int rc = 0;
 
     sqlite3_mutex_enter(r->changing);
     sqlite3_mutex_enter(f->mutex);
-    const struct db_position from = r->through;
-    ASSERT(f->wal.sums.dropped <= from.frames);
-    if (to.frames <= from.frames)
-        to = from;
-    r->through = to;
-    const bool pinned = oldest_pin(f) != NULL;
+    ASSERT(at.frames <= r->through.frames);
+    sweep(f);
+    const int rc = versions_fit(f, at.frames);
     sqlite3_mutex_leave(f->mutex);
-    if (r->cap > 0 && (!pinned || r->added > r->count / 8))
-        (void)sweep(f);
-    uint32_t highest = from.page_count;
-    for (uint64_t at = from.frames + 1; pinned && rc == 0 && at <= to.frames; at++) {
-        uint64_t previous;
-        const uint32_t number = frame_get(f, at, &previous);
-        highest = number > highest ? number : highest;
-        rc = number ? version_retain(f, number, previous, at) : 0;
-    }
-    for (; pinned && rc == 0 && highest > to.page_count; highest--) /* the file has shrunk */
-        rc = version_retain(f, highest, to.frames, to.frames);
     sqlite3_mutex_leave(r->changing);
     return rc;
 }
@@ -398,14 +352,17 @@ void db_retained_trim(struct db_files *f)
     if (sqlite3_mutex_try(r->changing) != SQLITE_OK)
         return;
     sqlite3_mutex_enter(f->mutex);
-    const bool unused = (r->cap > 0 || f->stores[DB_SLOT_RETAINED_FILE].file) && !oldest_pin(f);
+    const bool is_unused = f->wal.table.retained > 0 && !oldest_pin(f);
+    if (is_unused)
+        sweep(f);
+    const bool shrinks = is_unused && f->stores[DB_SLOT_SPILL].file;
     sqlite3_mutex_leave(f->mutex);
-    if (unused)
-        (void)sweep(f);
     sqlite3_mutex_leave(r->changing);
+    if (shrinks)
+        db_spill_shrink(f);
 }
 
-int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_config *config)
+int db_retained_init(struct db_files *f, const struct db_config *config)
 {
     enum { LIMIT_SHARE = 8 };
     uint64_t memory_bytes = config->limits.retained_bytes / LIMIT_SHARE;
@@ -416,10 +373,8 @@ int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_c
         memory_bytes = config->share_bytes;
     f->wal.retained = (struct db_retained){
         .changing = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST),
-        .temp = temp,
-        .memory_pages = temp->dir[0] ? (uint32_t)(memory_bytes / DB_PAGE_BYTES) : UINT32_MAX,
+        .memory_pages = (uint32_t)(memory_bytes / DB_PAGE_BYTES),
         .pages_max = (uint32_t)(config->limits.retained_bytes / DB_PAGE_BYTES)};
-    f->stores[DB_SLOT_RETAINED].exists = true;
     return f->wal.retained.changing ? 0 : ERR_NOMEM;
 }
 
@@ -428,6 +383,6 @@ void db_retained_fini(struct db_files *f)
     if (!f->wal.retained.changing)
         return;
     ASSERT(list_empty(&f->wal.pins));
-    db_retained_trim(f);
+    mem_free(f->wal.retained.elements);
     sqlite3_mutex_free(f->wal.retained.changing);
 }

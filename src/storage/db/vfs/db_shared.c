@@ -11,16 +11,16 @@
  *                               it unlocked takes the WAL index for a leftover, and truncates it
  *
  * Only other processes read with the locks 123 … 127. This process takes them exclusively, for a
- * moment, before it writes to the main file, and while it moves blocks of the WAL.
+ * moment, before it writes to the main file or empties the WAL.
  *
- * The index lists each published block as a frame, and any other as a frame of page 0. No frame ever
+ * The index lists each published block of the WAL (db_mirror.c) as a frame. No frame ever
  * counts as copied. This process only writes the index, so damage to it affects only the others.
  *
  * The file mode allows no process to write, except while this process opens the file. SQLite in
  * other processes therefore opens it read-only, and does not recover or checkpoint it after this
  * process has ended. Root can write nevertheless.
  *
- * The header of the WAL stays zero (db_wal.c). Concurrent readers use the WAL index and never read
+ * The header of the WAL stays zero. Concurrent readers use the WAL index and never read
  * the header. After a crash, another process would use the header to recover the WAL, and would
  * copy pages into the main file that the snapshot does not contain. Without a header it finds an
  * empty WAL, and the database as of the last snapshot. If the crash interrupted the copy of a
@@ -83,62 +83,59 @@ static int region_add(struct db_shared *s)
     return rc;
 }
 
+/* Each connection of SQLite holds the dead-man switch. One that finds it locked exclusively tries again. */
+bool db_shared_is_visited(struct db_files *f)
+{
+    const int rc = env_file_lock(f->shared.index, ENV_LOCKED_EXCLUSIVE, DEAD_MAN_SWITCH_AT, 1);
+
+    if (rc == 0) /* if this fails, the next call tries again */
+        (void)!env_file_lock(f->shared.index, ENV_LOCKED_SHARED, DEAD_MAN_SWITCH_AT, 1);
+    return rc == ERR_BUSY;
+}
+
 int db_shared_reserve(struct db_files *f, uint32_t block)
 {
-    if (!f->shared.on || wal_region_of(block) < f->shared.region_count)
-        return 0;
-    ASSERT(wal_region_of(block) == f->shared.region_count);
-    return region_add(&f->shared);
+    int rc = 0;
+
+    while (rc == 0 && wal_region_of(block) >= f->shared.region_count)
+        rc = region_add(&f->shared);
+    return rc;
 }
 
 void db_shared_add(struct db_files *f, uint32_t block, uint32_t number)
 {
     const uint32_t region = wal_region_of(block);
 
-    if (f->shared.on)
-        wal_segment_add(wal_segment_of(f->shared.regions[region], region), block, number);
+    wal_segment_add(wal_segment_of(f->shared.regions[region], region), block, number);
 }
 
 void db_shared_publish(struct db_files *f, uint32_t last_block, struct db_position at)
 {
-    if (f->shared.on)
-        db_wal_header_write(f->shared.regions[0], last_block, at);
+    db_wal_header_write(f->shared.regions[0], last_block, at);
+}
+
+/* SQLite would rebuild an index with an invalid header, but does not get the write lock. */
+void db_shared_withdraw(struct db_files *f)
+{
+    db_wal_header_invalidate(f->shared.regions[0]);
 }
 
 /* A reader with the first lock does not use the WAL. */
 bool db_shared_exclude_readers(struct db_files *f)
 {
-    return !f->shared.on || marks_lock(f, 1, WAL_READ_MARKS - 1);
+    return marks_lock(f, 1, WAL_READ_MARKS - 1);
 }
 
-/* Returns true if the block has a page of the published state. A version that only the snapshot needs
- * can lie behind the one that has replaced it, so a reader must not find it. */
-static bool is_published(const struct db_files *f, uint32_t block)
+/* A process that may not write the index needs a read mark that is not after its state. */
+static void marks_reset(struct db_files *f)
 {
-    const uint32_t number = db_link_get(f->wal.sums.blocks[block].page);
-    struct db_version v;
-
-    if (number == 0 || !f->wal.snapshot)
-        return number != 0;
-    return db_page_sums_find(&f->wal.sums, db_wal_published(f).frames, number, &v) &&
-           v.block == block;
+    for (int i = 1; i < WAL_READ_MARKS; i++)
+        __atomic_store_n(&start_of(f)->read_mark[i], i == 1 ? 0 : UINT32_MAX, __ATOMIC_RELAXED);
 }
 
 void db_shared_admit_readers(struct db_files *f)
 {
-    const struct db_page_sums *s = &f->wal.sums;
-    const uint32_t last = s->base + db_wal_frames(f);
-
-    if (!f->shared.on)
-        return;
-    for (uint32_t region = 0; last > 0 && region <= wal_region_of(last); region++)
-        wal_segment_clear(wal_segment_of(f->shared.regions[region], region));
-    for (uint32_t block = 1; block <= last; block++)
-        if (is_published(f, block))
-            db_shared_add(f, block, db_link_get(s->blocks[block].page));
-    for (int i = 1; i < WAL_READ_MARKS; i++)
-        __atomic_store_n(&start_of(f)->read_mark[i], i == 1 ? 0 : UINT32_MAX, __ATOMIC_RELAXED);
-    db_shared_publish(f, last, db_wal_published(f));
+    marks_reset(f);
     marks_unlock(f, 1, WAL_READ_MARKS - 1);
 }
 
@@ -147,7 +144,7 @@ bool db_shared_readers_see(struct db_files *f, uint32_t block)
 {
     bool all_see = true;
 
-    for (unsigned i = f->shared.on ? WAL_READ_MARKS : 0; i-- > 0;) {
+    for (unsigned i = WAL_READ_MARKS; i-- > 0;) {
         uint32_t *mark = &start_of(f)->read_mark[i];
         if (i > 0 && __atomic_load_n(mark, __ATOMIC_RELAXED) >= block)
             continue;
@@ -294,16 +291,19 @@ int db_shared_open(struct db_files *f, bool create, struct err_text *why)
     if (rc)
         return err_set(why, rc, "%s: cannot be held against other processes: %s", f->path,
                        err_text_of(rc));
+    marks_reset(f);
     return 0;
 }
 
-/* A process that still reads keeps its descriptors. It finds a truncated WAL, so its reads fail,
- * and it copies nothing into the main file when it closes. The caller closes the main file. A file
+/* A process that still reads keeps its descriptors. It finds a truncated WAL and an index that
+ * SQLite refuses, so it gets errors instead of an old state, and it copies nothing into the main file when it closes. The caller closes the main file. A file
  * that cannot be removed now is removed by sidecar_create. */
 void db_shared_close(struct db_files *f)
 {
     struct db_backing *wal = &f->stores[DB_SLOT_WAL];
 
+    if (f->shared.region_count > 0)
+        db_wal_header_retire(f->shared.regions[0]);
     if (wal->file) {
         (void)db_backing_truncate(wal, 0);
         db_backing_drop(wal);
@@ -314,4 +314,5 @@ void db_shared_close(struct db_files *f)
     env_file_close(f->shared.index);
     mem_free(f->shared.regions);
     f->shared = (struct db_shared){.on = false};
+    f->mirror.state = DB_MIRROR_CLOSED;
 }

@@ -11,9 +11,11 @@
 /* Bytes written between two checks of the free disk space. */
 enum { ROOM_EVERY_BYTES = 16 * 1024 * 1024 };
 
-static void path_of(const struct db_temp *t, uint32_t number, char *out, size_t cap)
+static void path_of(const struct db_temp *t, enum db_temp_kind kind, uint32_t number, char *out,
+                    size_t cap)
 {
-    (void)snprintf(out, cap, "%s/" DB_TEMP_PREFIX "%u", t->dir, number);
+    (void)snprintf(out, cap, "%s/" DB_TEMP_PREFIX "%s%u", t->dir,
+                   kind == DB_TEMP_SPILL ? "spill-" : "", number);
 }
 
 static void remove_leftover(void *ctx, const char *name)
@@ -147,6 +149,7 @@ static int descriptor_take(struct db_temp *t)
 
 static void descriptor_release(struct db_temp *t)
 {
+    ASSERT(atomic_load(&t->file_count) > 0);
     if (atomic_fetch_sub(&t->file_count, 1) > OWN_FILES && t->space)
         atomic_fetch_sub(t->space->pooled_files, 1);
 }
@@ -211,22 +214,23 @@ static int sums_update(struct db_temp_file *f, const uint8_t *src, size_t len, u
 
 /* ---- one file -------------------------------------------------------------------------------- */
 
-void db_temp_remove(struct db_temp *t, uint32_t number, struct env_file *file)
+void db_temp_remove(struct db_temp *t, enum db_temp_kind kind, uint32_t number,
+                    struct env_file *file)
 {
     char path[DB_PATH_MAX + 64];
 
-    ASSERT(atomic_load(&t->file_count) > 0);
     env_file_close(file);
-    path_of(t, number, path, sizeof(path));
+    path_of(t, kind, number, path, sizeof(path));
     if (env_file_remove(t->env, path) != 0)
         env_warn(t->env, "store", "cannot remove the temporary file %s", path);
-    descriptor_release(t);
 }
 
 void db_temp_close(struct db_temp_file *f)
 {
-    if (f->store.file)
-        db_temp_remove(f->temp, f->number, f->store.file);
+    if (f->store.file) {
+        db_temp_remove(f->temp, DB_TEMP_OF_SQLITE, f->number, f->store.file);
+        descriptor_release(f->temp);
+    }
     f->store.file = NULL;
     bytes_release(f, 0);
     mem_free(f->sums);
@@ -252,18 +256,16 @@ static int content_copy(struct db_temp_file *f, struct db_backing *to)
     return rc;
 }
 
-int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out)
+int db_temp_create(struct db_temp *t, enum db_temp_kind kind, uint32_t *number,
+                   struct env_file **out)
 {
     char path[DB_PATH_MAX + 64];
-    int rc = descriptor_take(t);
 
     *number = atomic_fetch_add(&t->serial, 1);
-    path_of(t, *number, path, sizeof(path));
-    if (rc == 0)
-        rc = env_file_open(t->env, path, ENV_FILE_CREATE, out);
-    if (rc)
-        descriptor_release(t);
-    return rc == 0 || rc == ERR_SQL || rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
+    path_of(t, kind, *number, path, sizeof(path));
+    const unsigned flags = ENV_FILE_CREATE | (kind == DB_TEMP_SPILL ? ENV_FILE_SCRATCH : 0);
+    const int rc = env_file_open(t->env, path, flags, out);
+    return rc == 0 || rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
 }
 
 /* Moves the content from memory to a new file. After an error it is still in memory. */
@@ -272,12 +274,13 @@ static int to_disk(struct db_temp_file *f)
     struct db_temp *t = f->temp;
     struct db_backing disk = {.exists = true};
 
-    int rc = db_temp_create(t, &f->number, &disk.file);
-    if (rc)
-        return rc;
-    rc = content_copy(f, &disk);
+    int rc = descriptor_take(t);
+    rc = rc ? rc : db_temp_create(t, DB_TEMP_OF_SQLITE, &f->number, &disk.file);
+    rc = rc ? rc : content_copy(f, &disk);
     if (rc) {
-        db_temp_remove(t, f->number, disk.file);
+        if (disk.file)
+            db_temp_remove(t, DB_TEMP_OF_SQLITE, f->number, disk.file);
+        descriptor_release(t);
         return rc;
     }
     ASSERT(disk.size == f->store.size);

@@ -164,12 +164,10 @@ static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t 
     if (!is_replicated(f, DB_SLOT_WAL))
         return db_files_write(f->files, slot_of(f), src, len, offset);
     ASSERT(f->main->writes); /* no other connection gets the write lock */
-    /* Without a header, no other process recovers unpublished frames after a crash. */
-    if (offset == 0)
+    if (offset == 0)         /* the header of the WAL, which nobody reads */
         return 0;
     const uint32_t page = len == WAL_FRAME_HEADER_BYTES ? get_be32(src) : 0;
-    const uint64_t kept_bytes = (uint64_t)f->files->wal.sums.base * WAL_FRAME_BYTES;
-    int rc = db_vfs_room_check(f->files, kept_bytes + offset + len, page);
+    int rc = db_vfs_room_check(f->files, offset + len, page);
     return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);
 }
 
@@ -203,7 +201,10 @@ static int file_size(sqlite3_file *file, sqlite3_int64 *out)
     sqlite3_mutex *mutex = f->files ? f->files->mutex : NULL;
 
     sqlite3_mutex_enter(mutex);
-    *out = (sqlite3_int64)f->store->size;
+    if (is_replicated(f, DB_SLOT_MAIN))
+        *out = (sqlite3_int64)db_wal_published(f->files).page_count * DB_PAGE_BYTES;
+    else
+        *out = is_replicated(f, DB_SLOT_WAL) ? 0 : (sqlite3_int64)f->store->size;
     sqlite3_mutex_leave(mutex);
     return SQLITE_OK;
 }
@@ -350,7 +351,9 @@ static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
     if (!store)
         return SQLITE_OK;
     sqlite3_mutex_enter(s->mutex);
-    *out = store->exists && store->size > 0;
+    /* Without a WAL, the writer would read the first page before it knows the frames. */
+    const bool is_replicated_wal = db_files_are_replicated(s) && store == &s->stores[DB_SLOT_WAL];
+    *out = store->exists && (store->size > 0 || is_replicated_wal);
     sqlite3_mutex_leave(s->mutex);
     return SQLITE_OK;
 }

@@ -2,25 +2,25 @@
  * (docs/decisions/0026). The format is that of https://sqlite.org/walformat.html §2.3.
  * docs/internals/sqlite-assumptions.md lists the behaviour of SQLite that this file relies on.
  *
- *   WAL   | kept blocks | frames of applied entries | frames that Raft has not committed |
- *                                                   ▲ published                          ▲ tip
+ *   frames   | of applied entries | that Raft has not committed |
+ *                                 ▲ published                   ▲ tip
  *
  *   publish   write the header that readers see
  *   rewind    write the writer's header
  *   append    what SQLite does for a frame, on a follower
- *   restart   make the published frames kept blocks (db_checkpoint.c)
+ *   restart   forget the order of the published frames (db_checkpoint.c)
  *
- * The writer has a WAL index with the frames alone. It asks the main file for all other pages, and
- * gets them from there or from a kept block. In its index no frame ever counts as copied, so SQLite
- * never restarts the WAL itself.
+ * This WAL is no file: each frame that SQLite writes becomes a version of its page (db_place.c), and the
+ * headers are not stored.
+ *
+ * The writer has a WAL index with the frames since the last restart. It asks the main file for all other
+ * pages, and gets their newest versions. In its index no frame ever counts as copied, so SQLite never
+ * restarts the WAL itself.
  *
  * Readers of this process have an index without frames. So SQLite asks the main file for each page,
- * and db_pin.c returns the version of their transaction. Other processes have an index of all
- * published blocks (db_shared.c).
+ * and db_pin.c returns the version of their transaction.
  *
- * The WAL is never recovered, so neither its header nor those of its frames are stored.
- *
- * A WAL index has no checksums except for its header. db_page_sums.c decides whether it has led to
+ * A WAL index has no checksums except for its header. db_page_table.c decides whether it has led to
  * the right version (docs/decisions/0038). */
 #include "db_int.h"
 
@@ -89,8 +89,8 @@ static struct wal_segment segment_of(const struct db_files *f, uint32_t frame)
 static bool has_slot(const struct db_files *f, uint32_t frame)
 {
     const struct wal_segment s = segment_of(f, frame);
-    ASSERT(frame <= f->wal.sums.frame_count);
-    const uint32_t page = db_page_sums_page(&f->wal.sums, frame);
+    ASSERT(frame <= f->wal.table.frame_count);
+    const uint32_t page = f->wal.table.frames[frame].number;
 
     for (uint32_t step = 0; step < WAL_HASH_SLOTS && *wal_slot_of(s, page, step); step++)
         if (*wal_slot_of(s, page, step) == frame - s.before)
@@ -114,22 +114,15 @@ static void segment_truncate(struct wal_segment s, uint32_t frame)
 
 static uint32_t frame_of(const struct db_files *f, struct db_position at)
 {
-    ASSERT(at.frames >= f->wal.sums.dropped);
-    return (uint32_t)(at.frames - f->wal.sums.dropped);
-}
-
-uint32_t db_wal_page_of(const struct db_files *f, uint32_t frame)
-{
-    const struct wal_segment s = segment_of(f, frame);
-
-    return s.pages[frame - s.before - 1];
+    ASSERT(at.frames >= f->wal.table.dropped);
+    return (uint32_t)(at.frames - f->wal.table.dropped);
 }
 
 int db_wal_index_check(const struct db_files *f, uint32_t first, uint32_t last)
 {
     for (uint32_t frame = first; frame <= last; frame++)
-        if (frame > f->wal.sums.frame_count ||
-            db_wal_page_of(f, frame) != db_page_sums_page(&f->wal.sums, frame))
+        if (frame > f->wal.table.frame_count ||
+            db_wal_page_of(f, frame) != f->wal.table.frames[frame].number)
             return index_damaged(f, "a page number");
     return 0;
 }
@@ -160,12 +153,11 @@ int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint
 {
     struct db_version v;
 
-    ASSERT(at.frames >= f->wal.sums.dropped);
-    if (!db_page_sums_find(&f->wal.sums, at.frames, number, &v))
-        return db_page_sums_damaged(f);
+    ASSERT(at.frames >= f->wal.retained.through.frames);
+    const int rc = db_version_read(f, at.frames, number, false, page, &v);
     if (crc)
         *crc = v.crc;
-    return db_page_read(f, number, &v, page);
+    return rc == ERR_EOF ? db_page_table_damaged(f) : rc;
 }
 
 int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struct wire_page *p,
@@ -206,12 +198,13 @@ static int share_from_tables(struct db_files *f, struct db_position at, uint64_t
 
     for (uint32_t number = at.page_count; number > 0; number--) {
         struct db_version v;
-        (void)db_page_sums_find(&f->wal.sums, at.frames, number, &v);
+        if (db_version_find(f, at.frames, number, &v))
+            return ERR_CORRUPT;
         sum += wire_page_share(number, v.crc);
         if (number > page_count)
             *share += wire_page_share(number, v.crc);
     }
-    return sum == file_sum ? 0 : db_page_sums_damaged(f);
+    return sum == file_sum ? 0 : db_page_table_damaged(f);
 }
 
 /* The result enters the log, so the checksums in the tables are verified, in the cheaper way. */
@@ -227,32 +220,57 @@ int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, 
     return share_from_tables(f, at, sum, page_count, share);
 }
 
-static int frame_write(struct db_files *f, uint32_t frame, const uint8_t *page)
+/* Stores the page as the version of the next frame. */
+static int frame_push(struct db_files *f, uint32_t number, const uint8_t *page, uint32_t crc)
 {
-    const uint32_t block = f->wal.sums.base + frame;
+    struct db_page_table *t = &f->wal.table;
+    struct db_version v = {.position = t->dropped + t->frame_count + 1, .number = number};
 
-    ASSERT(frame > 0);
-    const int rc = db_shared_reserve(f, block);
-    return rc ? rc : db_files_write(f, DB_SLOT_WAL, page, DB_PAGE_BYTES, db_page_offset(0, block));
+    int rc = db_place_store(f, &v, page);
+    if (rc)
+        return rc;
+    sqlite3_mutex_enter(f->mutex);
+    rc = db_page_table_push(t, number, crc, v.place);
+    if (rc)
+        db_place_free(f, &v, false);
+    sqlite3_mutex_leave(f->mutex);
+    if (rc == 0)
+        db_mirror_write(f, v.position, page);
+    return rc == ERR_CORRUPT ? db_page_table_damaged(f) : rc;
+}
+
+/* Gives an unpublished frame other bytes. */
+static int frame_overwrite(struct db_files *f, uint32_t frame, const uint8_t *page, uint32_t crc)
+{
+    struct db_page_table *t = &f->wal.table;
+    struct db_version v;
+
+    int rc = db_version_find(f, t->dropped + frame, t->frames[frame].number, &v);
+    if (rc || v.position != t->dropped + frame)
+        return rc ? rc : db_page_table_damaged(f);
+    sqlite3_mutex *writing = v.place == DB_IN_POOL ? NULL : f->writing[DB_SLOT_SPILL];
+    sqlite3_mutex_enter(writing);
+    rc = db_place_write(f, &v, page);
+    sqlite3_mutex_leave(writing);
+    if (rc)
+        return rc;
+    v.crc = crc;
+    sqlite3_mutex_enter(f->mutex);
+    db_page_table_update(t, &v);
+    sqlite3_mutex_leave(f->mutex);
+    db_mirror_write(f, v.position, page);
+    return 0;
 }
 
 int db_wal_append(struct db_files *f, uint32_t number, const uint8_t *page, uint32_t crc)
 {
     const uint32_t next = f->wal.tip_frames + 1;
 
-    ASSERT(f->wal.sums.frame_count == f->wal.tip_frames);
+    ASSERT(f->wal.table.frame_count == f->wal.tip_frames);
     int rc = db_shm_region_create(f, wal_region_of(next));
+    rc = rc ? rc : frame_push(f, number, page, crc);
     if (rc)
         return rc;
-    rc = frame_write(f, next, page);
-    sqlite3_mutex_enter(f->mutex);
-    if (rc == 0)
-        rc = db_page_sums_append(&f->wal.sums, number, crc);
-    sqlite3_mutex_leave(f->mutex);
-    if (rc)
-        return rc;
-    db_page_cache(f, number, &(struct db_version){.block = next, .serial = f->wal.sums.serial},
-                  page);
     wal_segment_add(segment_of(f, next), next, number);
     tip_write(f, next, f->wal.tip_page_count);
     return 0;
@@ -273,26 +291,42 @@ static bool is_rolled_back(const struct db_files *f, uint32_t frame, uint32_t nu
                                          : frame_find(f, frame, number) == frame;
 }
 
+/* The index still has the frames of a page that the file has lost since. SQLite can read one after it has
+ * allocated the page again, and accepts no short read of a frame. cut: the version that ended the page. */
+static int cut_frame_read(const struct db_files *f, const struct db_version *cut, uint32_t frame,
+                          uint8_t *page)
+{
+    const struct db_page_table *t = &f->wal.table;
+
+    if (t->dropped + frame > cut->position || t->frames[frame].number != cut->number)
+        return index_damaged(f, "an entry");
+    memset(page, 0, DB_PAGE_BYTES);
+    return 0;
+}
+
 /* Reads a page for the writer. SQLite has chosen a frame, or 0 if it has found none. That must be the
  * newest version that was not rolled back. */
 static int writer_read(struct db_files *f, uint32_t number, uint32_t chosen, uint8_t *page)
 {
-    const struct db_page_sums *s = &f->wal.sums;
-    uint64_t view = s->dropped + s->frame_count;
+    const struct db_page_table *t = &f->wal.table;
+    uint64_t view = t->dropped + t->frame_count;
     struct db_version v;
-    uint32_t frame;
+    uint32_t frame = 0;
 
-    do {
-        if (!db_page_sums_find(s, view, number, &v))
-            return db_page_sums_damaged(f);
-        frame = v.block > s->base ? v.block - s->base : 0;
-        view = v.position - 1;
-    } while (frame > f->wal.tip_frames && frame != chosen && is_rolled_back(f, frame, number));
+    for (;; view = v.position - 1) {
+        if (db_version_find(f, view, number, &v))
+            return ERR_CORRUPT;
+        if (v.place == DB_NOWHERE)
+            return chosen == 0 ? ERR_EOF : cut_frame_read(f, &v, chosen, page);
+        frame = v.position > t->dropped ? (uint32_t)(v.position - t->dropped) : 0;
+        if (frame <= f->wal.tip_frames || frame == chosen || !is_rolled_back(f, frame, number))
+            break;
+    }
     if (frame != chosen)
         return index_damaged(f, "an entry");
     if (frame == 0 && number > db_wal_published(f).page_count)
         return ERR_EOF;
-    return db_page_read(f, number, &v, page);
+    return db_version_read(f, view, number, true, page, &v);
 }
 
 int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset)
@@ -315,8 +349,14 @@ int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offse
 /* Forgets the frames from this one on, which SQLite has rolled back. */
 static void frames_forget(struct db_files *f, uint32_t frame)
 {
+    struct db_version v;
+
     ASSERT(frame > 0);
-    db_page_sums_truncate(&f->wal.sums, frame - 1);
+    sqlite3_mutex_enter(f->mutex);
+    while (f->wal.table.frame_count >= frame)
+        if (db_page_table_pop(&f->wal.table, &v))
+            db_place_free(f, &v, false);
+    sqlite3_mutex_leave(f->mutex);
     if (!db_shm_region(f, wal_region_of(frame)))
         return;
     const struct wal_segment s = segment_of(f, frame);
@@ -331,8 +371,8 @@ static void frames_forget(struct db_files *f, uint32_t frame)
  * slot differs from it in one bit. */
 static bool may_be_overwritten(const struct db_files *f, uint32_t frame)
 {
-    if (frame > f->wal.sums.frame_count || !db_shm_region(f, wal_region_of(frame)) ||
-        db_wal_page_of(f, frame) != db_page_sums_page(&f->wal.sums, frame))
+    if (frame > f->wal.table.frame_count || !db_shm_region(f, wal_region_of(frame)) ||
+        db_wal_page_of(f, frame) != f->wal.table.frames[frame].number)
         return false;
     for (uint32_t bit = WAL_REGION_FRAMES; bit <= UINT16_MAX && bit < frame; bit *= 2)
         if (!has_slot(f, frame - bit))
@@ -341,13 +381,11 @@ static bool may_be_overwritten(const struct db_files *f, uint32_t frame)
 }
 
 /* After a rollback to a savepoint, a new frame takes the place of an earlier one. */
-static int frame_added(struct db_files *f, uint32_t frame, uint32_t number, uint32_t crc)
+static int frame_added(struct db_files *f, uint32_t frame, uint32_t number, const uint8_t *page,
+                       uint32_t crc)
 {
-    sqlite3_mutex_enter(f->mutex);
     frames_forget(f, frame);
-    const int rc = db_page_sums_append(&f->wal.sums, number, crc);
-    sqlite3_mutex_leave(f->mutex);
-    return rc;
+    return frame_push(f, number, page, crc);
 }
 
 static int header_written(struct db_files *f, uint32_t frame, uint32_t number,
@@ -356,29 +394,26 @@ static int header_written(struct db_files *f, uint32_t frame, uint32_t number,
     if (!f->wal.page_first)
         f->wal.last_write = (struct db_frame_write){.frame = frame, .number = number};
     else if (previous->frame == frame)
-        return frame_added(f, frame, number, previous->crc);
+        return frame_added(f, frame, number, previous->page, previous->crc);
     return 0;
 }
 
-static int page_written(struct db_files *f, uint32_t frame, uint32_t crc,
+static int page_written(struct db_files *f, uint32_t frame, const uint8_t *page,
                         const struct db_frame_write *previous)
 {
     struct db_wal *w = &f->wal;
+    const uint32_t crc = crc32c(0, page, DB_PAGE_BYTES);
 
     if (!w->page_first && previous->frame == frame)
-        return frame_added(f, frame, previous->number, crc);
+        return frame_added(f, frame, previous->number, page, crc);
     const bool overwrites = may_be_overwritten(f, frame);
-    if (overwrites) {
-        sqlite3_mutex_enter(f->mutex);
-        db_page_sums_overwrite(&w->sums, frame, crc);
-        sqlite3_mutex_leave(f->mutex);
-    }
-    if (w->page_first) /* only the next write shows whether the frame is new */
-        w->last_write =
-            (struct db_frame_write){.frame = frame, .crc = crc, .needs_header = !overwrites};
-    else if (!overwrites)
+    if (!overwrites && !w->page_first)
         return index_damaged(f, "an entry");
-    return 0;
+    const int rc = overwrites ? frame_overwrite(f, frame, page, crc) : 0;
+    if (rc == 0 && w->page_first) /* only the next write shows whether the frame is new */
+        w->last_write = (struct db_frame_write){
+            .frame = frame, .crc = crc, .page = page, .needs_header = !overwrites};
+    return rc;
 }
 
 /* SQLite writes the header and the page of a new frame directly after each other: the header first
@@ -397,16 +432,15 @@ int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint
     w->last_write = (struct db_frame_write){.frame = 0};
     if (!is_header && !is_page)
         return ERR_NOT_SUPPORTED;
-    if (frame <= w->tip_frames || frame > w->sums.frame_count + 1)
+    if (frame <= w->tip_frames || frame > w->table.frame_count + 1)
         return index_damaged(f, "the writer's header");
     if (previous.needs_header && !(is_header && frame == previous.frame))
         return index_damaged(f, "an entry");
-    if (previous.frame == 0 && w->sums.frame_count == w->tip_frames)
+    if (previous.frame == 0 && w->table.frame_count == w->tip_frames)
         w->page_first = is_page;
     if (is_header)
         return header_written(f, frame, get_be32(src), &previous);
-    const int rc = frame_write(f, frame, src);
-    return rc ? rc : page_written(f, frame, crc32c(0, src, len), &previous);
+    return page_written(f, frame, src, &previous);
 }
 
 /* If frames were rolled back, SQLite has removed their pages from its cache by the numbers in the
@@ -421,7 +455,7 @@ static void writer_transaction_ended(struct db_files *f)
         f->wal.tip_frames = h->frames;
         f->wal.tip_page_count = h->page_count;
     }
-    if (f->wal.sums.frame_count > f->wal.tip_frames)
+    if (f->wal.table.frame_count > f->wal.tip_frames)
         db_wal_rewind(f, db_wal_tip(f));
 }
 
@@ -475,12 +509,12 @@ int db_wal_reader_lock(struct db_file *reader, int offset, int flags)
 
 struct db_position db_wal_tip(const struct db_files *f)
 {
-    return (struct db_position){f->wal.sums.dropped + f->wal.tip_frames, f->wal.tip_page_count};
+    return (struct db_position){f->wal.table.dropped + f->wal.tip_frames, f->wal.tip_page_count};
 }
 
 uint64_t db_wal_tip_end(const struct db_files *f)
 {
-    return wal_frame_offset(f->wal.sums.base + f->wal.tip_frames + 1);
+    return wal_frame_offset(f->wal.tip_frames + 1);
 }
 
 void db_wal_rewind(struct db_files *f, struct db_position to)
@@ -488,53 +522,46 @@ void db_wal_rewind(struct db_files *f, struct db_position to)
     uint32_t frames = frame_of(f, to);
 
     ASSERT(frames <= f->wal.tip_frames);
-    if (frames < f->wal.sums.frame_count) {
-        sqlite3_mutex_enter(f->mutex);
+    if (frames < f->wal.table.frame_count)
         frames_forget(f, frames + 1);
-        sqlite3_mutex_leave(f->mutex);
-    }
     tip_write(f, frames, to.page_count);
-    ASSERT(f->wal.sums.frame_count <= f->wal.tip_frames);
+    ASSERT(f->wal.table.frame_count <= f->wal.tip_frames);
 }
 
-/* The tables belong to lane APPLY, so the page numbers come from the writer's index. If one is damaged,
- * db_wal_index_check finds it before a snapshot uses the record of changed pages. */
+/* The frames of the table belong to lane APPLY, so the page numbers come from the writer's index. If one is damaged,
+ * db_retained_advance finds it before a snapshot uses the record of changed pages. */
 void db_wal_publish(struct db_files *f, struct db_position to)
 {
-    const uint32_t from = db_wal_frames(f), last = frame_of(f, to), base = f->wal.sums.base;
+    const uint32_t from = db_wal_frames(f), last = frame_of(f, to);
 
     ASSERT(last >= from);
     if (last == from && to.page_count == db_wal_published(f).page_count)
         return; /* readers keep their caches */
     for (uint32_t frame = from + 1; frame <= last; frame++) {
         const uint32_t number = db_wal_page_of(f, frame);
-        db_shared_add(f, base + frame, number);
         db_dirty_note(&f->dirty, number <= to.page_count ? number : 0);
     }
     published_set(f, last, to.page_count);
-    db_shared_publish(f, base + last, to);
+    db_mirror_publish(f, f->wal.table.dropped + from, to);
     readers_write(f);
 }
 
 int db_wal_restart(struct db_files *f)
 {
     struct db_wal *w = &f->wal;
-    const uint32_t published = db_wal_frames(f);
+    const uint32_t count = frame_of(f, w->retained.through);
 
-    ASSERT(w->sums.frame_count == w->tip_frames); /* the writer has no transaction */
-    ASSERT(w->retained.through.frames == db_wal_published(f).frames);
-    if (db_wal_index_check(f, 1, w->tip_frames))
+    ASSERT(w->table.frame_count == w->tip_frames); /* the writer has no transaction */
+    if (db_wal_index_check(f, count + 1, w->tip_frames))
         return ERR_CORRUPT;
     sqlite3_mutex_enter(f->mutex);
-    db_page_sums_sweep(&w->sums, published, w->copied, w->snapshot ? w->snapshot->at.frames : 0);
-    published_set(f, 0, db_wal_published(f).page_count);
+    published_set(f, db_wal_frames(f) - count, db_wal_published(f).page_count);
+    db_page_table_drop_frames(&w->table, count);
     sqlite3_mutex_leave(f->mutex);
-    w->has_copied_blocks = false;
-    PROBE(SNAPSHOT_OVERTAKEN, w->snapshot && w->snapshot->at.frames < w->sums.dropped);
-    for (uint32_t frame = 1; frame <= w->sums.frame_count; frame++)
-        wal_segment_add(segment_of(f, frame), frame, db_page_sums_page(&w->sums, frame));
-    tip_write(f, w->sums.frame_count, w->tip_page_count);
-    return w->sums.is_damaged ? db_page_sums_damaged(f) : 0;
+    for (uint32_t frame = 1; frame <= w->table.frame_count; frame++)
+        wal_segment_add(segment_of(f, frame), frame, w->table.frames[frame].number);
+    tip_write(f, w->table.frame_count, w->tip_page_count);
+    return 0;
 }
 
 /* ---- open and close -------------------------------------------------------------------------- */
@@ -543,17 +570,17 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
 {
     ASSERT(db_files_are_replicated(f));
     ASSERT(page_count > 0);
-    ASSERT(f->wal.sums.frame_count == 0);
-    ASSERT(page_count < f->wal.sums.page_cap);
+    ASSERT(f->wal.table.frame_count == 0);
+    ASSERT(page_count < f->wal.table.page_cap);
     int rc = db_shm_region_create(f, 0);
     if (rc)
         return rc;
     published_set(f, 0, page_count);
     tip_write(f, 0, page_count);
     readers_write(f);
-    db_shared_admit_readers(f);
     f->wal.retained.through = db_wal_published(f);
-    return db_files_create(f, DB_SLOT_WAL, 0);
+    f->stores[DB_SLOT_WAL].exists = true;
+    return 0;
 }
 
 int db_wal_init(struct db_files *f)
@@ -562,10 +589,12 @@ int db_wal_init(struct db_files *f)
     f->wal = (struct db_wal){.readers = mem_zalloc(sizeof(struct wal_index_start)), .room.dir = ""};
     list_init(&f->wal.pins);
     list_init(&f->wal.leases.by_use);
-    f->cache_id = f->cache ? page_cache_new_file(f->cache) : 0;
+    f->pool_id = page_pool_new_file(f->pool);
     f->writing[DB_SLOT_MAIN] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     f->writing[DB_SLOT_WAL] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
-    if (!f->wal.readers || !f->writing[DB_SLOT_MAIN] || !f->writing[DB_SLOT_WAL])
+    f->writing[DB_SLOT_SPILL] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
+    if (!f->wal.readers || !f->writing[DB_SLOT_MAIN] || !f->writing[DB_SLOT_WAL] ||
+        !f->writing[DB_SLOT_SPILL])
         return ERR_NOMEM;
     return 0;
 }
@@ -576,10 +605,9 @@ void db_wal_fini(struct db_files *f)
         sqlite3_mutex_free(f->writing[i]);
         f->writing[i] = NULL;
     }
-    if (f->cache)
-        page_cache_remove_file(f->cache, f->cache_id, f->wal.sums.page_cap);
+    if (db_files_are_replicated(f))
+        db_place_free_all(f);
+    db_page_table_fini(&f->wal.table);
     mem_free(f->wal.readers);
-    mem_free(f->wal.sums.pages);
-    mem_free(f->wal.sums.blocks);
     f->wal = (struct db_wal){.readers = NULL};
 }

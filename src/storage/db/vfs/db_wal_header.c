@@ -56,3 +56,21 @@ void db_wal_header_write(uint8_t *region, uint32_t frames, struct db_position at
     header_store(region, 1, &h);
     header_store(region, 0, &h);
 }
+
+void db_wal_header_invalidate(uint8_t *region)
+{
+    struct wal_index_header h = db_wal_header_load(region, 0);
+
+    h.is_initialized = 0;
+    header_store(region, 0, &h);
+}
+
+/* The header is valid, but of an unknown version. */
+void db_wal_header_retire(uint8_t *region)
+{
+    struct wal_index_header h = {.is_initialized = 1, .page_bytes = DB_PAGE_BYTES};
+
+    wal_checksum(&h, offsetof(struct wal_index_header, checksum), h.checksum);
+    header_store(region, 1, &h);
+    header_store(region, 0, &h);
+}

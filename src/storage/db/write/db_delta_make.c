@@ -35,10 +35,10 @@ static int compare(const void *a, const void *b)
 static int frames_list(struct db_files *f, struct db_position base, struct db_changed *c)
 {
     const struct db_position tip = db_wal_tip(f);
-    uint32_t first = (uint32_t)(base.frames - f->wal.sums.dropped) + 1;
+    uint32_t first = (uint32_t)(base.frames - f->wal.table.dropped) + 1;
     uint32_t count = (uint32_t)(tip.frames - base.frames);
 
-    ASSERT(f->wal.sums.dropped <= base.frames);
+    ASSERT(f->wal.table.dropped <= base.frames);
     ASSERT(base.frames <= tip.frames);
     db_changed_reset(c);
     if (count == 0)
@@ -110,11 +110,10 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
     uint8_t old[WIRE_BASE_BYTES], now[DB_PAGE_BYTES];
     struct wire_page p = {.file = (uint8_t)set, .number = (uint32_t)(listed >> 32)};
     bool existed = p.number <= writer->base.at[set].page_count;
-    const struct db_position written = {.frames = f->wal.sums.dropped + (uint32_t)listed};
+    const struct db_position written = {.frames = f->wal.table.dropped + (uint32_t)listed};
     uint32_t old_crc = 0;
     int rc = 0;
 
-    /* The old version comes first, because the new one takes its place in the page cache. */
     if (existed)
         rc = db_wal_read(f, writer->base.at[set], p.number, old, &old_crc);
     else

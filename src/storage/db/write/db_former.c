@@ -25,8 +25,8 @@ static int tip_read(void *ctx, uint32_t number, uint8_t *page)
     const struct db_position base = d->writer.base.at[DB_SET_MAIN], tip = db_wal_tip(&d->files);
     struct db_version v;
 
-    if (number <= base.page_count ||
-        !db_page_sums_find(&d->files.wal.sums, tip.frames, number, &v) || v.position > base.frames)
+    if (number <= base.page_count || db_version_find(&d->files, tip.frames, number, &v) != 0 ||
+        v.position > base.frames)
         return page_read(d, tip, number, page);
     memset(page, 0, DB_PAGE_BYTES);
     return 0;
@@ -51,7 +51,7 @@ int db_former_written(const struct db *d, struct buf *numbers)
     const struct db_files *f = &d->files;
 
     for (uint64_t at = d->writer.base.at[DB_SET_MAIN].frames; at < db_wal_tip(f).frames; at++) {
-        const uint32_t number = db_wal_page_of(f, (uint32_t)(at - f->wal.sums.dropped) + 1);
+        const uint32_t number = db_wal_page_of(f, (uint32_t)(at - f->wal.table.dropped) + 1);
         (void)buf_append(numbers, &number, sizeof(number));
     }
     return numbers->failed;

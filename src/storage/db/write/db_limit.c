@@ -7,7 +7,7 @@
 
 enum { MEMORY_MIN_BYTES = 16 * 1024 * 1024 };
 
-/* For a database in memory, changed pages exist in the WAL and then also in the main file; the
+/* For a database in memory, a changed page has an old and a new version for a while; the
  * third part is for SQLite's own needs and for the entries. */
 static uint64_t memory_max(struct db *d)
 {
@@ -23,16 +23,8 @@ static uint64_t memory_max(struct db *d)
 
 void db_limit_wal_release(struct db *d)
 {
-    struct db_files *f = &d->files;
-
-    if (!f->on_disk && !f->memory.budget)
-        return;
-    sqlite3_mutex_enter(f->mutex);
-    f->wal_end = db_wal_tip_end(&d->files);
-    sqlite3_mutex_leave(f->mutex);
-    /* After a failure the WAL only keeps its space. */
-    (void)db_files_wal_shorten(f, d->view.reported.wal_bytes);
-    db_memory_count(f, db_wal_tip(f).page_count);
+    db_spill_shrink(&d->files);
+    db_memory_count(&d->files);
 }
 
 void db_limit_room(struct db *d, const struct db_batch *b)
