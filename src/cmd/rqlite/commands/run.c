@@ -394,11 +394,14 @@ static void command_read(struct session *s, const struct statement_words *w)
 
 /* ---- one input ------------------------------------------------------------------------------- */
 
+/* It is called for each statement of a script, so the first byte is compared before a name is measured. */
 static const struct command *command_find(struct slice word)
 {
+    const int initial = word.len > 0 ? slice_byte_lower(word.data[0]) : '\0';
+
     for (const struct group *g = groups; g < groups + GROUP_COUNT; g++)
         for (const struct command *c = g->commands; c->synopsis; c++)
-            if (slice_equal_nocase(word, command_name(c)))
+            if (c->synopsis[0] == initial && slice_equal_nocase(word, command_name(c)))
                 return c;
     return NULL;
 }
