@@ -586,6 +586,20 @@ static void test_another_process_gets_frames_that_were_written_before_it_came(vo
     expect_others_see_the_published_state();
 }
 
+static void test_another_process_gets_pages_that_reach_the_main_file_while_it_waits(void **state)
+{
+    (void)state;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e', ROWS(5));
+    other_process_begin();
+    assert_int_equal(db_mirror_check(node.db), DB_MORE);
+    apply(&node, 'e', "UPDATE t SET y = randomblob(3000)");
+    snapshot_whole();
+    assert_int_equal(db_mirror_open(node.db), 0);
+    assert_true(others_are_admitted());
+    expect_others_see_the_published_state();
+}
+
 static void test_a_full_disk_makes_another_process_wait_and_fails_no_write(void **state)
 {
     (void)state;
@@ -762,6 +776,8 @@ int main(void)
             test_another_process_gets_frames_that_were_written_before_it_came, setup, teardown),
         cmocka_unit_test_setup_teardown(
             test_a_full_disk_makes_another_process_wait_and_fails_no_write, setup, teardown),
+        cmocka_unit_test_setup_teardown(
+            test_another_process_gets_pages_that_reach_the_main_file_while_it_waits, setup, teardown),
         cmocka_unit_test_setup_teardown(test_the_wal_of_another_process_stays_short, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_another_process_does_not_get_the_reserve_of_the_disk,
