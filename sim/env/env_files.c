@@ -215,6 +215,11 @@ int env_files_range_lock(struct env_file *file, enum env_file_lock lock, uint64_
     return report_result(e, disk_range_lock(e->disk, f->inode, lock, offset, len), 0);
 }
 
+bool env_files_is_open_elsewhere(struct env_file *file)
+{
+    return disk_other_has_lock(env_of(file->env)->disk, file_of(file)->inode);
+}
+
 int env_files_map(struct env_file *file, uint64_t offset, size_t len, void **out)
 {
     struct sim_env *e = env_of(file->env);

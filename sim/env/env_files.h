@@ -46,6 +46,7 @@ int env_files_protect(struct env *e, const char *path, bool on);
 int env_files_copy_mode(struct env *e, const char *path, const char *model);
 int env_files_range_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset,
                          uint64_t len);
+bool env_files_is_open_elsewhere(struct env_file *f);
 int env_files_map(struct env_file *f, uint64_t offset, size_t len, void **out);
 int env_files_dir_remove(struct env *env, const char *path);
 int env_files_remove(struct env *e, const char *path);
@@ -68,10 +69,10 @@ int env_files_disk_size(struct env *e, const char *path, uint64_t *out);
     .file_rename = env_files_rename, .file_link = env_files_link, .file_stat = env_files_stat,     \
     .file_protect = env_files_protect, .sharing.copy_mode = env_files_copy_mode,                   \
     .sharing.lock = env_files_range_lock, .sharing.map = env_files_map,                            \
-    .file_remove = env_files_remove, .dir_remove = env_files_dir_remove,                           \
-    .dir_create = env_files_dir_create, .dir_create_unsynced = env_files_dir_create,               \
-    .dir_sync = env_files_dir_sync, .dir_list = env_files_dir_list, .lock_take = env_files_lock,   \
-    .lock_release = env_files_unlock, .disk_free = env_files_disk_free,                            \
-    .disk_size = env_files_disk_size
+    .sharing.is_open_elsewhere = env_files_is_open_elsewhere, .file_remove = env_files_remove,     \
+    .dir_remove = env_files_dir_remove, .dir_create = env_files_dir_create,                        \
+    .dir_create_unsynced = env_files_dir_create, .dir_sync = env_files_dir_sync,                   \
+    .dir_list = env_files_dir_list, .lock_take = env_files_lock, .lock_release = env_files_unlock, \
+    .disk_free = env_files_disk_free, .disk_size = env_files_disk_size
 
 #endif

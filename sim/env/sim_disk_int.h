@@ -139,6 +139,8 @@ void pending_apply(struct sim_disk *d, struct sim_item *it); /* KEEP; does not f
 struct sim_item *pending_copy(struct sim_disk *d, const struct sim_item *it, struct sim_inode *n);
 
 /* sim_disk_sharing.c: contracts in env.h */
+/* The second process opens files only to lock them. */
+bool disk_other_has_lock(const struct sim_disk *d, const struct sim_inode *n);
 int disk_range_lock(struct sim_disk *d, const struct sim_inode *n, enum env_file_lock lock,
                     uint64_t offset, uint64_t len) MUST_USE;
 void *disk_map(struct sim_inode *n, uint64_t offset, size_t len);

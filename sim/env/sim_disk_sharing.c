@@ -89,6 +89,14 @@ int disk_range_lock(struct sim_disk *d, const struct sim_inode *n, enum env_file
                     lock);
 }
 
+bool disk_other_has_lock(const struct sim_disk *d, const struct sim_inode *n)
+{
+    for (const struct sim_range_lock *l = d->range_locks; l; l = l->next)
+        if (l->other && l->inode == n->id)
+            return true;
+    return false;
+}
+
 int sim_disk_other_lock(struct sim_disk *d, const char *path, enum env_file_lock lock,
                         uint64_t offset, uint64_t len)
 {

@@ -263,6 +263,11 @@ int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, 
     return env_disk_end(running, ops_of(f->env)->sharing.lock(f, lock, offset, len));
 }
 
+bool env_file_is_open_elsewhere(struct env_file *f)
+{
+    return ops_of(f->env)->sharing.is_open_elsewhere(f);
+}
+
 int env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
 {
     ASSERT(offset % 8 == 0);

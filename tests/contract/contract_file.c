@@ -353,7 +353,9 @@ static void job_range_locks(struct contract *c)
     CHECK(d->other_lock(p.text, ENV_LOCKED_EXCLUSIVE, 104, 1) == ERR_BUSY);
     CHECK(env_file_lock(f, ENV_UNLOCKED, 104, 1) == 0);
     CHECK(d->other_lock(p.text, ENV_LOCKED_EXCLUSIVE, 104, 1) == 0);
+    CHECK(env_file_is_open_elsewhere(f));
     d->other_exit();
+    CHECK(!env_file_is_open_elsewhere(f));
     CHECK(env_file_lock(f, ENV_LOCKED_EXCLUSIVE, 104, 7) == 0);
     CHECK(d->other_lock(p.text, ENV_LOCKED_SHARED, 100, 1) == ERR_BUSY);
     env_file_close(f);

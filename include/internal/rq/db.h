@@ -242,6 +242,8 @@ struct db_source {
     /* Live: the main file already has the content of the snapshot and is not changed. crc32c of its
      * pages (borrowed during db_open): its pages are not read now. Otherwise NULL. */
     const uint32_t *main_sums;
+    /* Shared: if *main_file is that file, the database takes it with its locks, and sets it to NULL. May be NULL. */
+    struct env_file **main_file;
 };
 
 /* Open the database with the content of source; NULL: an empty database. Existing files at path are
@@ -290,6 +292,7 @@ struct db_replacer {
                    struct err_text *why);
     /* Opening the new file has failed with rc. Returns true to try again; may wait. May be NULL. */
     bool (*repeats)(void *ctx, int rc);
+    struct env_file **old_file; /* as for db_close_but_main; set before `replace` is called */
 };
 
 /* ---- writes: on the leader ------------------------------------------------------------------- */

@@ -173,7 +173,7 @@ int env_file_truncate(struct env_file *f, uint64_t size) MUST_USE; /* 0, ERR_IO,
 int env_file_size(struct env_file *f, uint64_t *out) MUST_USE;
 /* Changes of names are durable only after env_dir_sync of the directories concerned. */
 int env_file_rename(struct env *e, const char *from, const char *to) MUST_USE; /* replaces `to` */
-/* Add a name to a file that is not open. ERR_EXISTS, ERR_NOT_FOUND; ERR_NOT_SUPPORTED: not possible
+/* Add a name to a file. ERR_EXISTS, ERR_NOT_FOUND; ERR_NOT_SUPPORTED: not possible
  * on this file system. Unlike a rename, an interrupted link never leaves a file without a name. */
 int env_file_link(struct env *e, const char *from, const char *to) MUST_USE;
 /* Attributes that usually change if another process changed the file. Returns 0, ERR_NOT_FOUND,
@@ -198,6 +198,9 @@ int env_file_copy_mode(struct env *e, const char *path, const char *model) MUST_
 enum env_file_lock { ENV_UNLOCKED, ENV_LOCKED_SHARED, ENV_LOCKED_EXCLUSIVE };
 int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset,
                   uint64_t len) MUST_USE;
+/* Returns true if the file is open once more, as in another process; false if it is not, or if the system
+ * cannot tell. f is not READONLY. */
+bool env_file_is_open_elsewhere(struct env_file *f);
 /* Map len >= 1 bytes at offset into memory that is shared with other processes that map the file.
  * The range was written before, so that it has disk space. From now on it is accessed only through
  * *out, on any thread, until f is closed; what the file contains after that is unspecified. offset:

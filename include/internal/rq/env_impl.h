@@ -111,6 +111,7 @@ struct env_ops {
     struct { /* env_file_* for a file that other processes use */
         int (*copy_mode)(struct env *, const char *, const char *);
         int (*lock)(struct env_file *, enum env_file_lock, uint64_t, uint64_t);
+        bool (*is_open_elsewhere)(struct env_file *);
         int (*map)(struct env_file *, uint64_t, size_t, void **);
     } sharing;
     int (*file_remove)(struct env *, const char *);

@@ -99,6 +99,8 @@ int platform_file_read_cached(int fd, void *dst, size_t len, uint64_t offset);
 /* Like fcntl with F_SETLK. Where the system can do that, the lock stays when the process closes
  * another descriptor of the file. */
 int platform_file_lock(int fd, struct flock *range);
+/* As env_file_is_open_elsewhere. */
+bool platform_file_is_open_elsewhere(int fd);
 /* A child of fork() does not get this mapping, if the system can prevent that. */
 void platform_mapping_omit_from_forks(void *start, size_t len);
 

@@ -256,6 +256,8 @@ int snapshot_sink_install(struct snapshot_sink *sink) MUST_USE;
 /* Live: call it after snapshot_sink_install, when the old database is closed. It moves the received
  * file to main_path. After a crash the next open does that. Returns 0 or ERR_IO. */
 int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why) MUST_USE;
+/* Before that call: gives the caller the main file, which the call would close. NULL: it is not open. */
+struct env_file *snapshot_main_take(struct snapshot_store *store);
 void snapshot_sink_end(struct snapshot_sink *sink); /* discards the received files; may be NULL */
 /* Like snapshot_sink_end, but keeps the received pages for snapshot_sink_resume, as a crash does. */
 void snapshot_sink_suspend(struct snapshot_sink *sink);

@@ -7,7 +7,9 @@
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
+#include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -45,6 +47,22 @@ int platform_file_lock(int fd, struct flock *range)
 #else
     return (int)PLATFORM_RETRY(fcntl(fd, F_SETLK, range));
 #endif
+}
+
+/* Only the sole user of a file gets a write lease. A process that opens the file meanwhile causes a signal,
+ * so that is set to one that is ignored by default. */
+bool platform_file_is_open_elsewhere(int fd)
+{
+#if defined(F_SETLEASE)
+    if (fcntl(fd, F_SETSIG, SIGURG) != 0)
+        return false;
+    if (fcntl(fd, F_SETLEASE, F_WRLCK) != 0)
+        return errno == EAGAIN;
+    (void)fcntl(fd, F_SETLEASE, F_UNLCK);
+#else
+    (void)fd;
+#endif
+    return false;
 }
 
 void platform_mapping_omit_from_forks(void *start, size_t len)

@@ -138,6 +138,7 @@ static const struct env_ops uv_ops = {
     .file_protect = uv_env_file_protect,
     .sharing.copy_mode = uv_env_file_copy_mode,
     .sharing.lock = uv_env_file_lock,
+    .sharing.is_open_elsewhere = uv_env_file_is_open_elsewhere,
     .sharing.map = uv_env_file_map,
     .file_remove = uv_env_file_remove,
     .dir_remove = uv_env_dir_remove,

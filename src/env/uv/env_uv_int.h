@@ -378,6 +378,7 @@ int uv_env_file_stat(struct env *e, const char *path, struct env_file_facts *out
 int uv_env_file_protect(struct env *e, const char *path, bool on);
 int uv_env_file_copy_mode(struct env *e, const char *path, const char *model);
 int uv_env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len);
+bool uv_env_file_is_open_elsewhere(struct env_file *f);
 int uv_env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out);
 int uv_env_dir_remove(struct env *e, const char *path);
 int uv_env_file_remove(struct env *e, const char *path);

@@ -391,6 +391,12 @@ int uv_env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offse
     return errno == EAGAIN || errno == EACCES ? ERR_BUSY : file_failed(f, "lock");
 }
 
+bool uv_env_file_is_open_elsewhere(struct env_file *f)
+{
+    check_may_block(f->env);
+    return platform_file_is_open_elsewhere(fd_of(f));
+}
+
 int uv_env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
 {
     struct uv_file *file = (struct uv_file *)(void *)f;

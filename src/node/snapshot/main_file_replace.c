@@ -78,7 +78,7 @@ static void stall(struct database *d);
 
 static void old_file_close(struct snapshot_task *t)
 {
-    snapshot_tasks_close_old_file(t->database);
+    main_file_guard_release(t->database);
 }
 
 static void old_file_closed(struct snapshot_task *t)
@@ -106,7 +106,7 @@ static void replaced(struct snapshot_task *t)
         d->db_settings = r->settings;
     }
     step_set(d, REPLACE_IDLE);
-    if (r->old_file && d->phase == NODE_OPEN)
+    if (r->done && d->live && d->phase == NODE_OPEN)
         snapshot_tasks_submit(d, t, ENV_LANE_READ, old_file_close, old_file_closed);
     log_apply_finished(d);
     log_apply_start_next(d);
@@ -161,7 +161,7 @@ static void stall(struct database *d)
     ASSERT(d->phase == NODE_OPEN);
     ASSERT(!r->task.queued);
     (void)err_set(&r->stall, ERR_NOT_READY,
-                  "writes are refused until a load has been applied, which needs a snapshot: %s",
+                  "writes are refused until a load or a large VACUUM has been applied, which needs a snapshot: %s",
                   obstacle);
     env_error(d->env, "store", "%s", r->stall.text);
     step_set(d, REPLACE_STALLED);

@@ -18,6 +18,7 @@ static void open_run(struct snapshot_task *t)
 
 static void check_run(struct snapshot_task *t)
 {
+    main_file_guard_release(t->database);
     t->rc = t->database->db ? db_mirror_check(t->database->db) : 0;
 }
 

@@ -129,16 +129,6 @@ static int patch_seal(struct database *d, struct err_text *why)
     return rc;
 }
 
-/* The old database is closed, so a step that fails cannot be given up. If waiting may remove the cause
- * of rc, this waits and returns true. */
-static bool repeats(struct database *d, int rc)
-{
-    if (rc != ERR_BUSY)
-        return snapshot_tasks_await_space(d, rc);
-    env_error(d->env, "store", "%s is open in another process, which must end first", d->db_path);
-    return env_job_sleep(d->env, ENV_S_NS, &d->snapshot->stored.stopping);
-}
-
 static int files_switch(struct database *d, struct err_text *why)
 {
     struct snapshot_install *install = &d->snapshot->install;
@@ -148,10 +138,10 @@ static int files_switch(struct database *d, struct err_text *why)
         return rc;
     install->receive = NULL;
     if (rc == 0) {
-        snapshot_tasks_close_database(d);
+        snapshot_tasks_close_database(d, !install->in_place);
         do
             rc = install->in_place ? snapshot_patch_apply(d->snapshot->stored.store) : 0;
-        while (repeats(d, rc));
+        while (snapshot_tasks_await_remedy(d, rc));
     }
     return rc ? err_set(why, rc, "the stored snapshot cannot be installed: %s", err_text_of(rc))
               : 0;
@@ -166,17 +156,16 @@ static void switch_run(struct snapshot_task *t)
     ASSERT(!database_gate_has(d, USER_READER | USER_BACKUP));
     PROBE(INSTALL_BEGUN, true);
     if (is_empty)
-        snapshot_tasks_close_database(d);
+        snapshot_tasks_close_database(d, true);
     else
         t->rc = files_switch(d, &t->why);
     if (t->rc)
         return;
     do {
-        t->rc =
-            d->live && !is_empty ? snapshot_place_finalize(d->snapshot->stored.store, &t->why) : 0;
+        t->rc = d->live && !is_empty ? main_file_guard_place(d, &t->why) : 0;
         if (t->rc == 0)
             t->rc = snapshot_tasks_open_database(d, &t->why);
-    } while (repeats(d, t->rc));
+    } while (snapshot_tasks_await_remedy(d, t->rc));
     if (t->rc == 0) {
         db_state(d->db, &d->snapshot->install.state);
         db_settings(d->db, &d->snapshot->install.settings);

@@ -78,7 +78,8 @@ void snapshot_module_close(struct database *d)
     struct snapshot_tasks *stored = &d->snapshot->stored;
 
     snapshot_take_close(d);
-    snapshot_tasks_close_database(d);
+    snapshot_tasks_close_database(d, false);
+    main_file_guard_close(d);
     snapshot_receive_close(d);
     snapshot_send_close(d);
     node_export_close(d);

@@ -24,7 +24,7 @@ struct snapshot_task {
 };
 
 struct snapshot_tasks {
-    atomic_bool stopping; /* ends snapshot_tasks_await_space */
+    atomic_bool stopping; /* ends snapshot_tasks_await_remedy */
     struct snapshot_store *store;
     struct list tasks;
     struct snapshot_task *running;
@@ -37,8 +37,8 @@ struct snapshot_tasks {
 };
 
 /* In a task that has closed the old database and cannot go back: pauses and returns true if rc is
- * ERR_NOSPC, so that the caller repeats its step. Returns false once the database stops. */
-bool snapshot_tasks_await_space(void *database, int rc);
+ * ERR_NOSPC or ERR_BUSY, so that the caller repeats its step. Returns false once the database stops. */
+bool snapshot_tasks_await_remedy(void *database, int rc);
 /* In a task: returns true if it has removed the file DB_SPARE_NAME. */
 bool snapshot_tasks_remove_spare(struct database *d);
 void snapshot_tasks_init(struct database *d);
@@ -49,9 +49,8 @@ void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env
                            void (*done)(struct snapshot_task *t));
 int snapshot_tasks_encode_state(struct database *d,
                                 struct slice db_state); /* to snapshot_tasks.state */
-void snapshot_tasks_close_database(struct database *d); /* APPLY; it may be closed */
-void snapshot_tasks_close_old_file(
-    struct database *d); /* main_file_replace.old_file, if there is one */
+/* APPLY; it may be closed. is_replaced: its main file will never be used again. */
+void snapshot_tasks_close_database(struct database *d, bool is_replaced);
 
 /* ---- io_throttle.c --------------------------------------------------------------------------- */
 
@@ -151,6 +150,25 @@ struct lease_expiry {
     struct snapshot_task task;
     uint64_t began_ns; /* of the last one */
 };
+
+/* ---- main_file_guard.c ----------------------------------------------------------------------- */
+
+enum { RETIRED_FILES_MAX = 8 }; /* a further one takes the place of the oldest */
+
+struct main_file_guard {
+    struct env_file *next; /* the new main file, until the database takes it; NULL: none */
+    struct env_file *retired[RETIRED_FILES_MAX]; /* oldest first */
+    uint32_t retired_count;
+};
+
+/* Takes a main file that will never be used again. It may be NULL. */
+void main_file_guard_retire(struct database *d, struct env_file *old);
+/* Closes those files that no other process has open. */
+void main_file_guard_release(struct database *d);
+/* snapshot_place_finalize, which keeps other processes from the new file. */
+int main_file_guard_place(struct database *d, struct err_text *why) MUST_USE;
+void main_file_guard_cancel(struct database *d); /* closes the new file if it was not taken */
+void main_file_guard_close(struct database *d);  /* all files */
 
 /* ---- mirror_watch.c -------------------------------------------------------------------------- */
 
@@ -276,9 +294,8 @@ struct main_file_replace {
     /* Results of the job. */
     bool done; /* the stored snapshot was replaced */
     struct db_settings settings;
-    /* The file that was replaced; NULL: none. Freeing it takes a second for 5 GB, and happens when it is
-     * closed, so that is left to a task for which no write waits. */
-    struct env_file *old_file;
+    struct env_file
+        *old_file; /* from the close of the database until the stored snapshot is replaced */
 };
 
 void main_file_replace_init(struct database *d);
@@ -470,6 +487,7 @@ struct database_snapshots {
     struct snapshot_taking *taking; /* private: snapshot_taking_int.h */
     struct lease_expiry lease_expiry;
     struct mirror_watch mirror;
+    struct main_file_guard guard;
     struct list senders; /* transfers to other nodes */
     uint32_t sender_count;
     struct snapshot_receiver receiver;

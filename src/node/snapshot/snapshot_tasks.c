@@ -1,6 +1,7 @@
 /* snapshot_tasks.c — executes the tasks that use the stored snapshot, one at a time, each in its
  * lane. Also opens the database from that snapshot. */
 #include "snapshot_module_int.h"
+#include <rq/db/mirror.h>
 #include <rq/db/pause.h>
 #include <rq/db/space.h>
 #include <rq/util/newer.h>
@@ -145,15 +146,20 @@ bool snapshot_tasks_remove_spare(struct database *d)
     return env_file_remove(d->env, path) == 0; /* or the next start does */
 }
 
-bool snapshot_tasks_await_space(void *database, int rc)
+bool snapshot_tasks_await_remedy(void *database, int rc)
 {
     struct database *d = database;
 
-    if (rc != ERR_NOSPC)
+    if (rc != ERR_NOSPC && rc != ERR_BUSY)
         return false;
-    if (snapshot_tasks_remove_spare(d))
+    if (rc == ERR_NOSPC && snapshot_tasks_remove_spare(d))
         return true;
-    env_error(d->env, "store", "no space left in %s to open the new database: free some", d->dir);
+    if (rc == ERR_NOSPC)
+        env_error(d->env, "store", "no space left in %s to open the new database: free some",
+                  d->dir);
+    else
+        env_error(d->env, "store", "%s is open in another process, which must end first",
+                  d->db_path);
     return env_job_sleep(d->env, ENV_S_NS, &d->snapshot->stored.stopping);
 }
 
@@ -286,20 +292,17 @@ static void live_begin(struct database *d)
         snapshot_live_begin(d->snapshot->stored.store, &live);
 }
 
-void snapshot_tasks_close_old_file(struct database *d)
+void snapshot_tasks_close_database(struct database *d, bool is_replaced)
 {
-    env_file_close(d->snapshot->replace.old_file);
-    d->snapshot->replace.old_file = NULL;
-}
+    struct env_file *main_file = NULL;
 
-void snapshot_tasks_close_database(struct database *d)
-{
-    snapshot_tasks_close_old_file(d);
+    main_file_guard_cancel(d);
     if (!d->db)
         return;
     snapshot_live_end(d->snapshot->stored.store);
-    db_close(d->db);
+    db_close_but_main(d->db, is_replaced && database_is_shared(d) ? &main_file : NULL);
     d->db = NULL;
+    main_file_guard_retire(d, main_file);
 }
 
 /* Describes the content of the stored snapshot for db_open. Borrowed until the stored snapshot
@@ -310,7 +313,8 @@ static int source_fill(struct database *d, struct db_source *source, struct err_
     struct snapshot_state state;
 
     ASSERT(m->index > 0);
-    *source = (struct db_source){.page = source_page, .ctx = d};
+    *source =
+        (struct db_source){.page = source_page, .ctx = d, .main_file = &d->snapshot->guard.next};
     source->metadata.index = m->index;
     source->metadata.term = m->term;
     for (unsigned i = 0; i < DB_SET_COUNT; i++) {
@@ -356,7 +360,9 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
 {
     struct database *d = ctx;
     struct snapshot_metadata next = {.index = m->index, .term = m->term};
+    struct env_file *old_file = d->snapshot->replace.old_file;
 
+    d->snapshot->replace.old_file = NULL;
     ASSERT(snapshot_store_now(d->snapshot->stored.store)->index < m->index);
     snapshot_live_end(d->snapshot->stored.store);
     int rc = load_is_intact(d->snapshot->stored.store, *m)
@@ -365,21 +371,18 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
     next.state = buf_slice(&d->snapshot->stored.state);
     if (rc == 0)
         rc = snapshot_replace(d->snapshot->stored.store, &next);
-    while (snapshot_tasks_await_space(d, rc))
+    while (snapshot_tasks_await_remedy(d, rc))
         rc = snapshot_replace(d->snapshot->stored.store, &next);
-    if (rc)
+    if (rc) {
+        env_file_close(old_file);
         return err_set(why, rc, "%s/snapshot: another database cannot take its place: %s", d->dir,
                        err_text_of(rc));
+    }
     d->snapshot->replace.done = true;
-    /* If this fails, the old file is freed at once, which only takes time. */
-    if (d->live && !d->snapshot->replace.old_file)
-        (void)!env_file_open(d->env, d->db_path, ENV_FILE_READONLY | ENV_FILE_SHARED,
-                             &d->snapshot->replace.old_file);
-    do {
-        rc = d->live ? snapshot_place_finalize(d->snapshot->stored.store, why) : 0;
-        if (rc)
-            snapshot_tasks_close_old_file(d); /* its space may be needed */
-    } while (snapshot_tasks_await_space(d, rc));
+    main_file_guard_retire(d, old_file);
+    do
+        rc = d->live ? main_file_guard_place(d, why) : 0;
+    while (snapshot_tasks_await_remedy(d, rc));
     if (rc == 0)
         rc = source_fill(d, source, why);
     live_begin(d);
@@ -412,7 +415,8 @@ static int open_from(struct database *d, struct err_text *why)
     r->replacer = (struct db_replacer){.ctx = d,
                                        .load_page = load_page,
                                        .replace = replace,
-                                       .repeats = snapshot_tasks_await_space};
+                                       .repeats = snapshot_tasks_await_remedy,
+                                       .old_file = d->live ? &r->old_file : NULL};
     config.replacer = &r->replacer;
     if (!config.repairer.fetch)
         config.repairer = (struct db_repairer){.fetch = page_repair_fetch, .ctx = d};

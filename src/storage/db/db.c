@@ -12,6 +12,7 @@
  * pages at the same index. */
 #include "db_int.h"
 
+#include <rq/db/mirror.h>
 #include <rq/db/salvage.h>
 
 /* ---- open ------------------------------------------------------------------------------------ */
@@ -174,7 +175,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     if (rc == 0 && !d->config.clean)
         rc = remove_old(&d->keys.files, false, why);
     if (rc == 0 && d->config.shared)
-        rc = db_shared_open(&d->files, !in_place, why);
+        rc = db_shared_open(&d->files, in_place ? source : NULL, why);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++)
         rc = replicated_files_init(d, i);
     if (rc == 0)
@@ -217,7 +218,7 @@ int db_open_to_salvage(struct env *e, const struct db_config *config,
     return 0;
 }
 
-void db_disconnect(struct db *d)
+void db_disconnect(struct db *d, struct env_file **main_file)
 {
     ASSERT(!d->stage.in_snapshot);
     db_local_detach_all(d);
@@ -225,6 +226,8 @@ void db_disconnect(struct db *d)
     db_versions_reset(d);
     db_lease_fini(&d->files);
     db_load_staging_close(d);
+    if (main_file)
+        *main_file = db_main_take(&d->files);
     files_close(&d->files);
     files_close(&d->keys.files);
     files_close(&d->staged);
@@ -232,10 +235,15 @@ void db_disconnect(struct db *d)
 
 void db_close(struct db *d)
 {
+    db_close_but_main(d, NULL);
+}
+
+void db_close_but_main(struct db *d, struct env_file **main_file)
+{
     db_local_detach_all(d); /* or the checkpoint would retain pages for them */
     if (d->config.tag && d->files.shm[0])
         db_checkpoint_all(d);
-    db_disconnect(d);
+    db_disconnect(d, main_file);
     sqlite3_mutex_free(d->files.mutex);
     sqlite3_mutex_free(d->keys.files.mutex);
     sqlite3_mutex_free(d->staged.mutex);

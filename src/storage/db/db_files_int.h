@@ -327,7 +327,10 @@ uint64_t db_files_bytes(struct db_files *f); /* their sum; takes the mutex */
 
 /* db_shared.c */
 /* Opens the main file, and creates the WAL and its index. ERR_BUSY: another process uses them. */
-int db_shared_open(struct db_files *f, bool create, struct err_text *why);
+/* source: NULL creates the main file. */
+int db_shared_open(struct db_files *f, const struct db_source *source, struct err_text *why);
+/* Keeps connections of other processes that have not read the main file yet from doing so. */
+void db_shared_admit_no_more(struct db_files *f);
 void db_shared_close(struct db_files *f);
 /* Returns true if another process has the WAL index open. */
 bool db_shared_is_visited(struct db_files *f);
@@ -377,6 +380,8 @@ void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is em
 
 /* db_main.c. Use the existing file. Returns 0; ERR_CORRUPT: the file is missing or too short; ERR_*. */
 int db_main_adopt(struct db_files *f, uint32_t page_count);
+/* Gives the caller the open main file, or NULL, before the files close. */
+struct env_file *db_main_take(struct db_files *f);
 /* Creates the main file, unless its first page_count pages can stay in the pool. Returns 0 or ERR_*. */
 int db_main_create(struct db_files *f, uint32_t page_count);
 /* Stores a page of the first state. Returns 0 or a system error. */

@@ -318,7 +318,7 @@ struct db_reader {
 /* db.c: open and close files and replicated state. Other fields of *d are unchanged. db_disconnect
  * may be called repeatedly. */
 int db_connect(struct db *d, const struct db_source *source, struct err_text *why);
-void db_disconnect(struct db *d);
+void db_disconnect(struct db *d, struct env_file **main_file); /* as for db_close_but_main */
 /* The header of a SQLite file (https://sqlite.org/fileformat2.html §1.3). */
 enum { DB_HEAD_BYTES = 100 };
 struct db_head {

@@ -23,13 +23,13 @@ static int files_switch(struct db *d, const struct db_entry *e, const struct db_
      * and the node then crashes, consumers are told that the entry is missing. */
     if (d->config.capture)
         (void)d->config.capture->sync(d->config.capture->ctx, e->index);
-    db_disconnect(d);
+    db_disconnect(d, r->old_file);
     int rc = r->replace(r->ctx, &m, &source, why);
     if (rc)
         return rc;
     rc = db_connect(d, &source, why);
     while (rc && r->repeats && r->repeats(r->ctx, rc)) {
-        db_disconnect(d);
+        db_disconnect(d, NULL);
         rc = db_connect(d, &source, why);
     }
     return rc;

@@ -433,12 +433,20 @@ int snapshot_pages_verify(struct snapshot_store *store, enum snapshot_set set, s
     return rc;
 }
 
+struct env_file *snapshot_main_take(struct snapshot_store *store)
+{
+    struct env_file *file = store->set[SNAPSHOT_MAIN].pages;
+
+    ASSERT(store->live);
+    store->set[SNAPSHOT_MAIN].pages = NULL;
+    return file;
+}
+
 int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why)
 {
     ASSERT(store->live);
     ASSERT(!store->database.read);
-    env_file_close(store->set[SNAPSHOT_MAIN].pages);
-    store->set[SNAPSHOT_MAIN].pages = NULL;
+    env_file_close(snapshot_main_take(store));
     int rc = snapshot_files_acquire(store);
     rc = rc ? rc : snapshot_place_move(store, store->now.generation);
     if (rc == ERR_NOSPC)

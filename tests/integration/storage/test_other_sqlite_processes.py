@@ -275,6 +275,55 @@ def test_an_open_connection_gets_an_error_after_the_file_was_replaced(cluster):
     assert run_external(path_of(node), "SELECT count(*) FROM t") == ["[(2,)]"]
 
 
+def removed_files_of(node):
+    folder = f"/proc/{node.process.pid}/fd"
+    links = []
+    for name in os.listdir(folder):
+        with contextlib.suppress(FileNotFoundError):
+            links.append(os.readlink(os.path.join(folder, name)))
+    return [link for link in links if link.startswith(node.folder) and link.endswith("(deleted)")]
+
+
+def test_a_connection_that_has_not_read_yet_gets_an_error_after_the_file_was_replaced(cluster):
+    node = on_disk(cluster)
+    node.execute("INSERT INTO t VALUES(1), (2)")
+    two_rows = node.request("GET", "/db/backup").body
+    node.execute("DELETE FROM t WHERE a = 2")
+    with contextlib.closing(sqlite3.connect(path_of(node), timeout=0)) as connection:
+        for _ in range(3):
+            assert node.send("POST", "/db/load", two_rows, "application/octet-stream").status == 200
+            time.sleep(0.2)
+            with pytest.raises(sqlite3.OperationalError, match="database is locked"):
+                connection.execute("SELECT count(*) FROM t")
+        assert run_external(path_of(node), "SELECT count(*) FROM t") == ["[(2,)]"]
+        held = len(removed_files_of(node))
+    until(lambda: len(removed_files_of(node)) == held - 1, "the node frees the old file")
+
+
+def test_a_reader_that_reconnects_at_once_neither_stops_a_load_nor_stays_in_the_past(cluster):
+    def read():
+        while not ended.is_set():
+            with contextlib.suppress(sqlite3.OperationalError), \
+                    contextlib.closing(sqlite3.connect(f"file:{path_of(node)}?mode=ro", uri=True, timeout=0)) as connection:
+                while not ended.is_set():
+                    seen.update(connection.execute("SELECT a FROM t").fetchall())
+
+    node = on_disk(cluster)
+    empty = node.request("GET", "/db/backup").body
+    ended, seen = threading.Event(), set()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        reader = pool.submit(read)
+        try:
+            for number in range(15):
+                assert node.send("POST", "/db/load", empty, "application/octet-stream").status == 200
+                node.execute(f"INSERT INTO t VALUES({number})")
+                until(lambda n=number: (n,) in seen, "the reader sees the new row", 10)
+        finally:
+            ended.set()
+        reader.result()
+    assert "is open in another process" not in node.tail()
+
+
 def test_a_process_gets_the_commits_while_a_long_write_runs(cluster):
     node = on_disk(cluster)
     node.execute("INSERT INTO t VALUES(1)")

@@ -59,6 +59,18 @@ int db_main_adopt(struct db_files *f, uint32_t page_count)
     return rc == 0 && store->size < (uint64_t)DB_PAGE_BYTES * page_count ? ERR_CORRUPT : rc;
 }
 
+struct env_file *db_main_take(struct db_files *f)
+{
+    struct env_file *file = f->stores[DB_SLOT_MAIN].file;
+
+    if (file && f->shared.on)
+        db_shared_admit_no_more(f);
+    sqlite3_mutex_enter(f->mutex);
+    f->stores[DB_SLOT_MAIN].file = NULL;
+    sqlite3_mutex_leave(f->mutex);
+    return file;
+}
+
 /* ---- later states ---------------------------------------------------------------------------- */
 
 void db_main_has_page(struct db_files *f, uint64_t view, uint32_t number)

@@ -26,6 +26,7 @@
  * empty WAL, and the database as of the last snapshot. If the crash interrupted the copy of a
  * snapshot into the main file, it can find a malformed database until this node starts again. */
 #include "db_int.h"
+#include <rq/db/mirror.h>
 #include <rq/db/space.h>
 
 enum {
@@ -161,16 +162,37 @@ bool db_shared_readers_see(struct db_files *f, uint32_t block)
 
 /* ---- open and close -------------------------------------------------------------------------- */
 
-static int main_open(struct db_files *f, bool create)
+static int main_open(struct db_files *f, const struct db_source *source)
 {
     struct db_backing *store = &f->stores[DB_SLOT_MAIN];
+    int rc = 0;
 
     ASSERT(!store->exists);
-    int rc = create ? 0 : env_file_protect(f->env, f->path, false);
-    if (rc == 0)
-        rc = env_file_open(f->env, f->path, create ? ENV_FILE_CREATE : 0, &store->file);
+    if (source && source->main_file && *source->main_file) {
+        store->file = *source->main_file;
+        *source->main_file = NULL;
+    } else {
+        rc = source ? env_file_protect(f->env, f->path, false) : 0;
+        rc = rc ? rc : env_file_open(f->env, f->path, source ? 0 : ENV_FILE_CREATE, &store->file);
+    }
     store->exists = rc == 0;
     return rc ? rc : env_file_protect(f->env, f->path, true);
+}
+
+void db_file_exclude_others(struct env_file *main_file)
+{
+    (void)!env_file_lock(main_file, ENV_LOCKED_EXCLUSIVE, MAIN_PENDING_AT, MAIN_LOCK_BYTES);
+}
+
+/* SQLite locks this byte for a moment before it takes its SHARED lock. */
+void db_shared_admit_no_more(struct db_files *f)
+{
+    struct env_file *file = f->stores[DB_SLOT_MAIN].file;
+
+    for (int tries = 0;
+         tries < TRIES && env_file_lock(file, ENV_LOCKED_EXCLUSIVE, MAIN_PENDING_AT, 1) == ERR_BUSY;
+         tries++)
+        (void)env_job_sleep(f->env, ENV_MS_NS, NULL);
 }
 
 /* A process that has read the file keeps a SHARED lock. Waits a limited time until it is
@@ -271,14 +293,14 @@ static int sidecars_create(struct db_files *f)
     return rc == ERR_NOSPC ? index_from_spare(f) : rc;
 }
 
-int db_shared_open(struct db_files *f, bool create, struct err_text *why)
+int db_shared_open(struct db_files *f, const struct db_source *source, struct err_text *why)
 {
     ASSERT(f->shared.on);
     ASSERT(f->live);
     ASSERT(f->on_disk);
     ASSERT(!f->shared.index);
     f->shared.regions = mem_zalloc(DB_SHM_REGIONS_MAX * sizeof(uint8_t *));
-    int rc = f->shared.regions ? main_open(f, create) : ERR_NOMEM;
+    int rc = f->shared.regions ? main_open(f, source) : ERR_NOMEM;
     if (rc)
         return err_set(why, rc, "%s: cannot be opened: %s", f->path, err_text_of(rc));
     rc = main_lock_exclusive(f);
