@@ -288,15 +288,23 @@ void sim_members_rejoin_missing(struct sim *s)
     }
 }
 
-/* A node that has missed the last election may have a configuration that was never committed. */
+/* A node that has missed the last election may have a configuration that was never committed. If it still
+ * counts itself as the leader, the others may even have removed it. */
 static bool all_follow(struct sim *s)
 {
-    struct raft_view view;
+    struct raft_view view, other;
 
     raft_view_get(node_raft(sim_leader(s)->node), &view);
     for (uint32_t i = 0; i < view.peer_count; i++)
         if (view.peers[i].match < view.term_start_index)
             return false;
+    for (const struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++) {
+        if (!v->open)
+            continue;
+        raft_view_get(node_raft(v->node), &other);
+        if (other.hard.term > view.hard.term)
+            return false;
+    }
     return true;
 }
 
