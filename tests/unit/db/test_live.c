@@ -711,6 +711,24 @@ static void test_a_damaged_page_is_refused_where_it_is_read(void **state)
     follower_drop(&node);
 }
 
+/* Its journal is sealed, so it cannot be given up. */
+static void test_a_snapshot_ends_although_the_table_of_pages_is_damaged_meanwhile(void **state)
+{
+    uint8_t page[DB_PAGE_BYTES];
+
+    (void)state;
+    apply(&node, 'e', "CREATE TABLE t(x INTEGER PRIMARY KEY, y)");
+    apply(&node, 'e', ROWS(5));
+    struct db_snapshot *c = snapshot_begin();
+    keep(c);
+    node.db->files.wal.table.pages[2].crc ^= 1;
+    assert_int_equal(db_published_read(&node.db->files, 2, page), ERR_CORRUPT);
+    snapshot_finish(c);
+    assert_int_equal(db_published_read(&node.db->files, 1, page), ERR_CORRUPT);
+    open_in_place();
+    assert_int_equal(db_integrity_check(node.db, &why), 0);
+}
+
 static void test_a_file_that_is_too_short_is_refused(void **state)
 {
     (void)state;
@@ -777,7 +795,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             test_a_full_disk_makes_another_process_wait_and_fails_no_write, setup, teardown),
         cmocka_unit_test_setup_teardown(
-            test_another_process_gets_pages_that_reach_the_main_file_while_it_waits, setup, teardown),
+            test_another_process_gets_pages_that_reach_the_main_file_while_it_waits, setup,
+            teardown),
+        cmocka_unit_test_setup_teardown(
+            test_a_snapshot_ends_although_the_table_of_pages_is_damaged_meanwhile, setup, teardown),
         cmocka_unit_test_setup_teardown(test_the_wal_of_another_process_stays_short, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_another_process_does_not_get_the_reserve_of_the_disk,

@@ -254,7 +254,8 @@ int db_snapshot_wait_readers(struct db_snapshot *c)
         return ERR_BUSY;
     const int rc = db_retained_leave_main(f, at);
     PROBE(CHECKPOINT_BEGUN, rc == 0);
-    return rc;
+    /* With a damaged table every read fails, and starts the repair. So no reader needs the old content. */
+    return rc == ERR_CORRUPT ? 0 : rc;
 }
 
 int db_snapshot_copy(struct db_snapshot *c)
