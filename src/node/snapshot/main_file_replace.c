@@ -161,7 +161,8 @@ static void stall(struct database *d)
     ASSERT(d->phase == NODE_OPEN);
     ASSERT(!r->task.queued);
     (void)err_set(&r->stall, ERR_NOT_READY,
-                  "writes are refused until a load or a large VACUUM has been applied, which needs a snapshot: %s",
+                  "writes are refused until a load or a large VACUUM has been applied, which needs "
+                  "a snapshot: %s",
                   obstacle);
     env_error(d->env, "store", "%s", r->stall.text);
     step_set(d, REPLACE_STALLED);

@@ -171,9 +171,11 @@ static int main_open(struct db_files *f, const struct db_source *source)
     if (source && source->main_file && *source->main_file) {
         store->file = *source->main_file;
         *source->main_file = NULL;
+    } else if (source) {
+        rc = env_file_protect(f->env, f->path, false);
+        rc = rc ? rc : env_file_open(f->env, f->path, 0, &store->file);
     } else {
-        rc = source ? env_file_protect(f->env, f->path, false) : 0;
-        rc = rc ? rc : env_file_open(f->env, f->path, source ? 0 : ENV_FILE_CREATE, &store->file);
+        rc = env_file_open(f->env, f->path, ENV_FILE_CREATE, &store->file);
     }
     store->exists = rc == 0;
     return rc ? rc : env_file_protect(f->env, f->path, true);
