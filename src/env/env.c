@@ -180,6 +180,17 @@ int env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t off
     return ops_of(f->env)->file_read_cached(f, dst, len, offset);
 }
 
+void env_file_read_ahead(struct env_file *f, size_t len, uint64_t offset)
+{
+    ASSERT(len >= 1);
+    check_range(len, offset);
+    if (!ops_of(f->env)->file_read_ahead)
+        return;
+    atomic_uint *running = env_disk_begin(f->disk);
+    ops_of(f->env)->file_read_ahead(f, len, offset);
+    (void)env_disk_end(running, 0);
+}
+
 int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
     ASSERT(src != NULL || len == 0);

@@ -78,6 +78,7 @@ static void job_write_read(struct contract *c)
     CHECK(rc == ERR_NOT_SUPPORTED || (rc == 0 && memcmp(bytes, "ello", 4) == 0));
     CHECK(env_file_read_cached(f, bytes, 5, 1) != 0);
     /* short at the end */
+    env_file_read_ahead(f, 4096, 3);
     CHECK(env_file_read(f, bytes, 16, 3, &got) == 0);
     CHECK(got == 2);
     CHECK(memcmp(bytes, "lo", 2) == 0);

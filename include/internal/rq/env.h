@@ -157,6 +157,8 @@ int env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, si
  * so the LOOP may call it too (preadv2(2), RWF_NOWAIT). Returns 0; ERR_BUSY: use env_file_read;
  * ERR_NOT_SUPPORTED: never possible for this file. After an error, dst is undefined. */
 int env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset) MUST_USE;
+/* Ask the operating system to begin reading these bytes into its cache. It may ignore that. */
+void env_file_read_ahead(struct env_file *f, size_t len, uint64_t offset);
 /* Write len bytes at offset. ERR_NOSPC, ERR_IO: any part of the range may have been written.
  * Durable only after env_file_sync. The file grows if necessary; gaps read as zeros. */
 int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset) MUST_USE;

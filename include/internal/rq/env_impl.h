@@ -99,6 +99,7 @@ struct env_ops {
     void (*file_close)(struct env_file *);
     int (*file_read)(struct env_file *, void *, size_t, uint64_t, size_t *);
     int (*file_read_cached)(struct env_file *, void *, size_t, uint64_t);
+    void (*file_read_ahead)(struct env_file *, size_t, uint64_t); /* may be NULL */
     int (*file_write)(struct env_file *, const void *, size_t, uint64_t);
     int (*file_write_direct)(struct env_file *, const void *, size_t, uint64_t); /* may be NULL */
     int (*file_sync)(struct env_file *);

@@ -92,6 +92,8 @@ int platform_file_sync(int fd);
 int platform_file_write_back(int fd, uint64_t offset);
 /* Removes the clean pages of the file from the cache, if the system can do that. */
 void platform_file_drop_cache(int fd);
+/* As env_file_read_ahead. */
+void platform_file_read_ahead(int fd, size_t len, uint64_t offset);
 /* Like pwrite, without the cache. Returns 0 if the system or the alignment does not allow that. */
 long platform_file_write_direct(int fd, const void *src, size_t len, uint64_t offset);
 /* Reads all len bytes without waiting for the disk. EAGAIN: not now. EOPNOTSUPP or ENOSYS: not supported. */

@@ -65,6 +65,17 @@ bool platform_file_is_open_elsewhere(int fd)
     return false;
 }
 
+void platform_file_read_ahead(int fd, size_t len, uint64_t offset)
+{
+#if defined(POSIX_FADV_WILLNEED)
+    (void)posix_fadvise(fd, (off_t)offset, (off_t)len, POSIX_FADV_WILLNEED);
+#else
+    (void)fd;
+    (void)len;
+    (void)offset;
+#endif
+}
+
 void platform_mapping_omit_from_forks(void *start, size_t len)
 {
 #if defined(MADV_DONTFORK)

@@ -127,6 +127,7 @@ static const struct env_ops uv_ops = {
     .file_close = uv_env_file_close,
     .file_read = uv_env_file_read,
     .file_read_cached = uv_env_file_read_cached,
+    .file_read_ahead = uv_env_file_read_ahead,
     .file_write = uv_env_file_write,
     .file_write_direct = uv_env_file_write_direct,
     .file_sync = uv_env_file_sync,

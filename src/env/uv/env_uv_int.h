@@ -367,6 +367,7 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
 void uv_env_file_close(struct env_file *f);
 int uv_env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, size_t *got);
 int uv_env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t offset);
+void uv_env_file_read_ahead(struct env_file *f, size_t len, uint64_t offset);
 int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t offset);
 int uv_env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset);
 int uv_env_file_sync(struct env_file *f);

@@ -214,6 +214,12 @@ int uv_env_file_read_cached(struct env_file *f, void *dst, size_t len, uint64_t 
     return errno == EAGAIN || errno == EIO ? ERR_BUSY : ERR_NOT_SUPPORTED;
 }
 
+void uv_env_file_read_ahead(struct env_file *f, size_t len, uint64_t offset)
+{
+    check_may_block(f->env);
+    platform_file_read_ahead(fd_of(f), len, offset);
+}
+
 /* Sends the part by which a scratch file has grown to the disk, and waits for the part before. */
 static int growth_write_back(struct uv_file *file, uint64_t end)
 {

@@ -5,6 +5,7 @@
  * states, the database of this node is wrong. */
 #include "db_int.h"
 
+#include <rq/db/memory.h>
 #include <rq/db/salvage.h>
 #include <rq/util/crc.h>
 
@@ -89,6 +90,24 @@ static int page_apply(struct db *d, const struct wire_page *p)
     return db_wal_append(f, p->number, now, p->crc);
 }
 
+/* If the kernel cannot cache the file, nearly each page costs a read of the disk. A disk serves many of
+ * them at once in little more time than one. */
+static void pages_read_ahead(struct db *d, struct slice pages)
+{
+    struct db_files *f = &d->files;
+    const struct db_position base = db_wal_published(f);
+    struct wire_page p;
+
+    if (!f->on_disk || db_page_offset(base.page_count) < db_memory_plan(&d->config)->limit / 2)
+        return;
+    while (wire_delta_next_page(&pages, &p)) {
+        struct db_version v;
+        if (p.file == DB_SET_MAIN && db_version_find(f, base.frames, p.number, &v) == 0 &&
+            v.place == DB_IN_MAIN_FILE)
+            env_file_read_ahead(f->stores[DB_SLOT_MAIN].file, DB_PAGE_BYTES, db_place_offset(&v));
+    }
+}
+
 /* Returns ERR_CORRUPT unless the file has exactly the pages and the checksum of the state. */
 static int file_check(struct db *d, unsigned set, const struct db_replicated *state)
 {
@@ -153,6 +172,7 @@ int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_del
     const struct db_series before = d->series;
     const struct db_position at[DB_SET_LOAD] = {db_wal_tip(&d->files), db_wal_tip(&d->keys.files)};
     int rc = d->series.on ? 0 : ERR_CORRUPT;
+    pages_read_ahead(d, pages);
     while (rc == 0 && wire_delta_next_page(&pages, &p))
         rc = p.file == DB_SET_MAIN && lacks_space(d) ? ERR_NOSPC : page_apply(d, &p);
     if (rc == 0 && (delta->flags & WIRE_DELTA_LAST))
