@@ -1,8 +1,9 @@
 /* sim_script_transaction.c — many transaction clients (sim_transaction_client.c) compete for few
  * keys: first without faults, then while the leader fails in several ways and the other nodes take
  * snapshots. At the end the transactions that they have abandoned must expire. A second
- * scenario has only concurrent sign-ups, none of which may fail. */
-#include "sim_scenario.h"
+ * scenario has only concurrent sign-ups, none of which may fail. In a third one, an import sees a table
+ * that is never committed. */
+#include "sim_script_ask.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -172,4 +173,34 @@ static const struct sim_scenario sign_ups = {
     .play = sign_ups_play,
 };
 
-const struct sim_scenario *const sim_scripts_of_transactions[] = {&transactions, &sign_ups, NULL};
+/* The leader is cut off while a slow CREATE TABLE runs, and the import already waits for the writer. */
+static void discarded_table_play(struct sim_script *g, struct sim_server *leader)
+{
+    static const char slow_create[] =
+        "[\"CREATE TABLE t AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 150) "
+        "SELECT max(i) FROM c\"]";
+
+    sim_ask_long(g->sim, leader, "/db/execute", slow_create);
+    sim_script_pass_ms(g, 10);
+    sim_ask_long(g->sim, leader, "/db/import?table=t&create&timeout=30s", "a,b\n1,2\n");
+    sim_script_pass_ms(g, 150);
+    sim_script_isolate(g, leader);
+    sim_script_idle(g, 8);
+    for (uint32_t k = 0; k + 1 < g->sim->plan.node_count; k++)
+        sim_script_repair(g, leader, sim_script_other(g, leader, k));
+    sim_require_long(g, 30000, "", "a write of a former leader");
+    sim_require_long(g, 30000, "\"imported\":1", "an import behind a discarded CREATE TABLE");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario discarded_table = {
+    .name = "import_sees_a_discarded_table",
+    .text = "an import does not fail because of a write that is never committed",
+    .nodes = 3,
+    .any_schema = true,
+    .plan = sim_plan_slow,
+    .play = discarded_table_play,
+};
+
+const struct sim_scenario *const sim_scripts_of_transactions[] = {&transactions, &sign_ups,
+                                                                  &discarded_table, NULL};

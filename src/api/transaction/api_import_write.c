@@ -84,8 +84,6 @@ static void batch_committed(struct api_import *m)
 static bool has_lost_leader(const struct api_import *m)
 {
     switch (m->batch.failure.rc) {
-    case ERR_SQL:
-        return false;
     case ERR_NO_LEADER:
     case ERR_NOT_LEADER:
     case ERR_LEADERSHIP_LOST:
@@ -112,13 +110,18 @@ static void batch_rolled_back(struct api_import *m)
         batch_begin(m);
         return;
     }
+    if (rc == ERR_SQL && has_lost_leader(m)) { /* its cause may have been discarded */
+        api_import_fail(m, ERR_LEADERSHIP_LOST, NULL);
+        return;
+    }
     (void)err_set(&why, 0, "%s%s", m->batch.failure.why.text,
                   suggests_batches ? ". --batch ROWS divides an import into shorter transactions"
                                    : "");
     api_import_fail(m, rc, why.text);
 }
 
-/* A statement may have failed only because an earlier request has imported the same rows.
+/* A statement may have failed only because an earlier request has imported the same rows, or because
+ * of changes that are never committed. So an error of SQL counts only after the leader was asked.
  * text: NULL if batch.failure has it already. */
 static void batch_failed(struct api_import *m, int rc, const char *text)
 {
@@ -126,7 +129,7 @@ static void batch_failed(struct api_import *m, int rc, const char *text)
     if (text)
         (void)text_copy(m->batch.failure.why.text, ERR_TEXT_MAX, slice_str(text));
     transaction_end(m);
-    if (!m->batch.is_in_doubt && !(m->has_key && rc == ERR_SQL)) {
+    if (!m->batch.is_in_doubt && rc != ERR_SQL) {
         batch_rolled_back(m);
         return;
     }
