@@ -117,6 +117,13 @@ def test_a_dump_with_the_child_first_may_fill_a_parent_that_has_a_trigger(db):
     assert db.column("SELECT p FROM c") == [1]
 
 
+def test_foreign_keys_that_are_turned_off_within_a_transaction_excuse_no_earlier_row(db):
+    succeeded, output = run(db, "http", "BEGIN; CREATE TABLE p(id PRIMARY KEY); CREATE TABLE c(p REFERENCES p); INSERT INTO c VALUES(1);"
+                                        "PRAGMA foreign_keys=OFF; COMMIT")
+    assert (succeeded, db.tables()) == (False, []), output
+    assert "has no parent" in output
+
+
 def test_a_first_migration_may_have_deferred_keys(db):
     db.execute("CREATE TABLE p(id INTEGER PRIMARY KEY)")
     pathlib.Path("1.sql").write_text(f"PRAGMA foreign_keys=ON; CREATE TABLE c(p {DEFERRED}); INSERT INTO c VALUES(1); INSERT INTO p VALUES(1);")

@@ -147,7 +147,7 @@ int db_dump_keys_follow(struct db_dump_keys *k, struct db_authorizer *g, struct 
     }
     if (k->phase == DB_DUMP_KEYS_CHECKED)
         return SQLITE_OK;
-    ASSERT(db_foreign_keys_are_on(g->conn));
+    ASSERT(k->phase != DB_DUMP_KEYS_ADDING || db_foreign_keys_are_on(g->conn));
     g->mode = DB_AUTHORIZER_OFF;
     if (k->phase == DB_DUMP_KEYS_ADDING)
         *postpones = adding_follow(k, &s, sql);
