@@ -68,6 +68,8 @@ void import_destroy(struct import *m); /* m may be NULL */
 int import_column_add(struct import *m, struct slice name, struct slice declared_type,
                       bool is_generated) MUST_USE;
 
+/* Keeps a field such as 1.10 as text in the columns without a type. A full-text index cannot declare any. */
+void import_notation_keep(struct import *m);
 /* Lets the file have a column with the name rowid, which the table does not declare. */
 void import_rowid_allow(struct import *m);
 

@@ -108,21 +108,21 @@ static const char columns_query[] =
 /* rows: of columns_query. */
 static int columns_add(struct api_import *m, const struct json_value *rows)
 {
-    bool has_key = false;
+    bool has_key = false, is_virtual = false;
     int rc = 0;
 
     for (const struct json_value *row = json_first(rows); rc == 0 && row; row = row->next) {
         const struct json_value *name = row->child, *type = name->next, *hidden = type->next;
         const struct json_value *key = hidden->next, *table_type = key->next;
-        /* A full-text index declares no types. */
-        const bool is_text = type->text.len == 0 && slice_equal_str(table_type->text, "virtual");
+        is_virtual = slice_equal_str(table_type->text, "virtual");
         has_key |= !slice_equal_str(key->text, "0");
         m->counts_rows = slice_equal_str(table_type->text, "table");
         if (!slice_equal_str(hidden->text, "1")) /* those control a virtual table */
-            rc = import_column_add(m->work.reader, name->text,
-                                   is_text ? slice_str("TEXT") : type->text,
+            rc = import_column_add(m->work.reader, name->text, type->text,
                                    !slice_equal_str(hidden->text, "0"));
     }
+    if (is_virtual)
+        import_notation_keep(m->work.reader);
     if (!has_key) /* otherwise the rowid could replace it */
         import_rowid_allow(m->work.reader);
     return rc;
@@ -205,7 +205,8 @@ static int options_parse(struct api_import *m, struct slice query, struct err_te
         m->is_dry_run |= slice_equal_str(p->key, "dry_run") && !text_is_one_of(p->value, "false 0");
         if (text_is_one_of(p->key, "dry_run progress timeout db_timeout retries pretty"))
             continue;
-        if (!slice_equal_str(p->key, "after")) /* a sum, so that their order does not matter */
+        /* A sum, so that their order does not matter. These three may differ in a repetition. */
+        if (!text_is_one_of(p->key, "after create name"))
             m->options_hash +=
                 prng_hash(prng_hash(0, p->key.data, p->key.len), p->value.data, p->value.len);
         rc = import_option_set(&m->options, p->key, p->value, why);

@@ -52,6 +52,13 @@ int import_column_add(struct import *m, struct slice name, struct slice declared
     return 0;
 }
 
+void import_notation_keep(struct import *m)
+{
+    for (struct column *c = m->columns.at; c < m->columns.at + m->columns.count; c++)
+        if (c->kind == COLUMN_ANY)
+            c->kind = COLUMN_VERBATIM;
+}
+
 void import_rowid_allow(struct import *m)
 {
     m->allows_rowid = true;

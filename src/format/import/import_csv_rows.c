@@ -255,7 +255,9 @@ static void point_note(const struct import *m, struct column *c, struct csv_fiel
         slice_equal(f.text, value_null_text(&m->options)))
         return;
     if (!number_may_have_thousands(f.text)) {
-        c->points.is_settled = number_parse(f.text, 0, room).form != NUMBER_INTEGER;
+        const enum number_form form = number_parse(f.text, 0, room).form;
+        /* A new column with other text keeps its fields as they are. */
+        c->points.is_settled = form == NUMBER_REAL || (form == NUMBER_NONE && m->columns.are_new);
     } else if (c->points.line == 0) {
         c->points.line = m->pass.line;
         (void)import_shown(f.text, c->points.text);

@@ -212,9 +212,11 @@ static int value_read(struct import *m, struct json_reader *r, const struct colu
         return 0;
     if (event == JSON_NUMBER)
         return number_take(m, c, r->text, out, why);
-    if (event == JSON_STRING)
-        *out = (struct wire_param){.type = WIRE_TEXT, .bytes = r->text};
-    else if (event == JSON_TRUE || event == JSON_FALSE)
+    if (event == JSON_STRING) {
+        const enum value_fault fault = value_of_text(&m->options, c->kind, r->text, out);
+        return fault ? import_value_fail(m, c, r->text, fault, why) : 0;
+    }
+    if (event == JSON_TRUE || event == JSON_FALSE)
         *out = (struct wire_param){.type = WIRE_INTEGER, .integer = event == JSON_TRUE};
     else
         return nested_value(m, slice_of(r->input.data + start, r->at - start), out);

@@ -2,6 +2,7 @@
  * readings. The names of an existing table prove one of them. Otherwise only one may give a table. */
 #include "import_layout.h"
 
+#include <rq/util/clamp.h>
 #include <rq/util/lines.h>
 #include <rq/util/text.h>
 
@@ -13,8 +14,8 @@ struct reading {
     /* The record with most names of the existing table. */
     size_t names;
     struct layout named;
-    bool follows_row;      /* the line above it has the form of a row */
-    size_t previous_width; /* of the last record, if it had no blank field; otherwise 0 */
+    bool follows_row; /* a line above it is as wide, and is no comment */
+    uint64_t widths;  /* of the records so far; see width_bit */
     /* The first record with a value beyond its first field. What precedes it may be a title. */
     struct layout wide;
     size_t field_count;
@@ -96,6 +97,11 @@ static void later_record_note(const struct sample *s, const struct csv_reader *r
     *(r->field_count == out->field_count ? &out->agreeing : &out->disagreeing) += 1;
 }
 
+static uint64_t width_bit(size_t width)
+{
+    return UINT64_C(1) << min_u64(width, 63);
+}
+
 static void record_note(const struct sample *s, const struct csv_reader *r, size_t bytes,
                         struct reading *out)
 {
@@ -104,11 +110,10 @@ static void record_note(const struct sample *s, const struct csv_reader *r, size
     if (names > out->names) {
         out->names = names;
         out->named = layout_of(s, r, bytes);
-        out->follows_row = out->previous_width == width;
+        out->follows_row = (out->widths & width_bit(width)) != 0;
     }
-    out->previous_width = slice_begins_with(s->text, "#") ? 0 : width;
-    for (size_t i = 0; i < width; i++)
-        out->previous_width *= !csv_field_is_blank(&r->fields[i]);
+    if (!slice_begins_with(s->text, "#"))
+        out->widths |= width_bit(width);
     if (out->field_count > 0) {
         later_record_note(s, r, out);
     } else if (width > 1) {
@@ -270,7 +275,7 @@ int layout_find(const struct import_options *o, const struct columns *columns, s
     else if (best.follows_row)
         return err_set(
             why, ERR_INVALID,
-            "line %llu has names of columns, but the line above it looks like a row: use "
+            "line %llu has names of columns, but a line above it looks like a row: use "
             "--header %llu to leave out the lines above, or name the columns with --columns",
             (unsigned long long)best.named.first_line, (unsigned long long)best.named.first_line);
     else if (best.names == 0 && rank_of(&best) == RANK_AFTER_DOUBTFUL_TITLE)

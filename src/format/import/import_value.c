@@ -141,7 +141,8 @@ bool number_is_formatted(struct slice text)
 bool number_may_have_thousands(struct slice text)
 {
     text = slice_trim(text);
-    (void)text_take(&text, "-");
+    if (!text_take(&text, "-"))
+        (void)text_take(&text, "+");
     const size_t first = digits_at(text, 0);
     return first >= 1 && first <= 3 && text.data[0] != '0' && text.len == first + 4 &&
            text.data[first] == '.' && digits_at(text, first + 1) == 3;
@@ -323,15 +324,24 @@ static enum value_fault text_value(struct slice text, struct wire_param *out)
     return VALUE_GOOD;
 }
 
+static bool is_shown_as(const struct number *n, struct slice text)
+{
+    char shown[NUMBER_TEXT_MAX];
+
+    if (n->form == NUMBER_INTEGER)
+        return slice_equal(n->text, text);
+    return slice_equal(slice_of(shown, json_real_text(json_real_parse(n->text), shown)), text);
+}
+
 /* For a column without a type, where only the form of a field shows its type. */
-static enum value_fault any_value(const struct import_options *o, struct slice text,
-                                  struct wire_param *out)
+static enum value_fault any_value(const struct import_options *o, enum column_kind kind,
+                                  struct slice text, struct wire_param *out)
 {
     uint8_t room[NUMBER_TEXT_MAX];
     const struct number n = number_parse(text, o->decimal, room);
 
     if (n.form == NUMBER_NONE || n.form == NUMBER_LONG_INTEGER || n.has_prefix ||
-        !number_is_exact(&n))
+        !number_is_exact(&n) || (kind == COLUMN_VERBATIM && !is_shown_as(&n, text)))
         return text_value(text, out);
     *out = number_value(&n);
     return VALUE_GOOD;
@@ -342,6 +352,16 @@ static bool loses_as_number(struct slice text)
     const struct number n = plain_parse(slice_trim(text));
 
     return n.form != NUMBER_NONE && (n.has_prefix || !number_is_exact(&n));
+}
+
+enum value_fault value_of_text(const struct import_options *o, enum column_kind kind,
+                               struct slice text, struct wire_param *out)
+{
+    const bool converts = kind == COLUMN_OTHER || column_kind_is_strict(kind);
+
+    if (converts && !o->keeps_text && loses_as_number(text))
+        return VALUE_TOO_MANY_DIGITS;
+    return text_value(text, out);
 }
 
 /* For a column of numbers, booleans or dates. */
@@ -376,8 +396,9 @@ enum value_fault value_of_field(struct value_rules *rules, enum column_kind kind
     const bool is_typed = column_kind_is_strict(kind);
 
     if (value_unguard(o, &field))
-        return !field.is_quoted && blob_is_literal(field.text) ? blob_decode(rules, field.text, out)
-                                                               : text_value(field.text, out);
+        return !field.is_quoted && blob_is_literal(field.text)
+                   ? blob_decode(rules, field.text, out)
+                   : value_of_text(o, kind, field.text, out);
     const bool is_text = kind == COLUMN_TEXT || (field.is_quoted && rules->quotes_mean_text);
     if ((slice_equal(field.text, value_null_text(o)) && (is_typed || !field.is_quoted)) ||
         ((is_typed || !is_text) && csv_field_is_blank(&field))) {
@@ -393,7 +414,7 @@ enum value_fault value_of_field(struct value_rules *rules, enum column_kind kind
     if (kind != COLUMN_TEXT && !field.is_quoted && blob_is_literal(field.text))
         return blob_decode(rules, field.text, out);
     if (!is_typed)
-        return is_text ? text_value(field.text, out) : any_value(o, field.text, out);
+        return is_text ? text_value(field.text, out) : any_value(o, kind, field.text, out);
     const enum value_fault fault = typed_value(o, kind, field.text, out);
     return fault && o->keeps_text ? text_value(field.text, out) : fault;
 }

@@ -9,6 +9,7 @@
 /* What a declared type says about the values of its column. */
 enum column_kind {
     COLUMN_ANY,
+    COLUMN_VERBATIM, /* the same, but a number must be written as SQLite would show it */
     COLUMN_OTHER, /* such as STRING and UUID: any text, but SQLite converts one that is a number */
     COLUMN_TEXT,
     COLUMN_NUMBER,
@@ -67,6 +68,9 @@ enum value_fault {
 };
 enum value_fault value_of_field(struct value_rules *rules, enum column_kind kind,
                                 struct csv_field field, struct wire_param *out);
+/* For a value that the file marks as text. SQLite converts it nevertheless in some columns. */
+enum value_fault value_of_text(const struct import_options *o, enum column_kind kind,
+                               struct slice text, struct wire_param *out);
 /* Returns the cause and the remedy, as the rest of a sentence that begins with the value. */
 const char *value_fault_text(enum value_fault fault);
 

@@ -186,6 +186,13 @@ def test_no_value_lands_in_another_place_or_form(cluster):
     assert node.rows("SELECT rowid FROM t") == [[7]]
     assert "TEXT" in refusal(node, "CREATE TABLE t(zip STRING)", "zip\n007\n")
     assert "--header 3" in refusal(node, "CREATE TABLE t(word)", "apple\npear\nword\nzebra\n")
+    assert "--header 4" in refusal(node, "CREATE TABLE t(name, city)", "ann,Rome\nbob,\n\nname,city\nzoe,Oslo\n")
+    for content in '{"zip":"007"}', '{"zip":"12345678901234567890123"}', "zip\n‵007\n":
+        assert "TEXT" in refusal(node, "CREATE TABLE t(zip STRING)", content)
+    for content in "a;n\nx;1.234\ny;-\n", "a;n\nx;+1.234\ny;1.234,50\n":
+        assert "--decimal" in refusal(node, "CREATE TABLE t(a, n)", content)
+    for content in '{"id":5,"a":"5"}\n{"id":0.5}', 'id,a\n5,"5"\n0.5,\n':
+        assert imported(node, "CREATE VIRTUAL TABLE t USING fts5(id UNINDEXED, a)", content) == [[5, "5"], [0.5, None]]
     assert "records" in refusal(node, None, '{"a":{"0":1,"1":2},"b":{"0":"x","1":"y"}}')
     assert imported(node, None, ",a\n0,x\n") == [[0, "x"]]
     assert send(node, ",a\n0,x\n1,y\n", create="", after=1).json()["imported"] == 2
@@ -227,6 +234,13 @@ def test_a_repeated_request_imports_each_row_once(cluster):
     assert send(nodes[0], "id\n4\n", headers={"Idempotency-Key": "key2"}).json()["imported"] == 1, "another file"
     assert send(nodes[0], "id\n4\n", headers={"Idempotency-Key": "key2"}, columns="amount", header=1).status == 200, "other options"
     assert len(stored(nodes[0])) == 5
+
+
+def test_a_continued_import_is_recognized_without_create_and_under_another_name(cluster):
+    node, key = cluster.start(), {"Idempotency-Key": "key"}
+    assert send(node, CLEAN, headers=key, batch=2, create="", name="a.csv").json()["imported"] == 3
+    assert send(node, CLEAN, headers=key, batch=2, after=2, name="b.csv").json()["imported"] == 3
+    assert stored(node) == ROWS
 
 
 def test_a_dry_run_shows_what_would_be_imported(cluster):
