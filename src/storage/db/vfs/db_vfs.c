@@ -457,6 +457,20 @@ static sqlite3_pcache_page *page_fetch(sqlite3_pcache *cache, unsigned number, i
     return page_cache.xFetch(cache, number, create);
 }
 
+/* A full cache reuses its oldest buffer, which the processor no longer has in its own cache, and
+ * loses the inner pages of large tables. So a short query frees its leaves at once instead: the next
+ * page is then copied to the same buffer. The pool still has them. */
+static void page_unpin(sqlite3_pcache *cache, sqlite3_pcache_page *page, int discard)
+{
+    enum { KEPT_PAGES = 640, INDEX_LEAF = 10, TABLE_LEAF = 13 };
+    const uint8_t *type = page->pBuf;
+
+    if (!discard && db_exec_context()->page_reads_max &&
+        (*type == INDEX_LEAF || *type == TABLE_LEAF))
+        discard = page_cache.xPagecount(cache) > KEPT_PAGES;
+    page_cache.xUnpin(cache, page, discard);
+}
+
 int db_vfs_configure(void)
 {
     sqlite3_pcache_methods2 methods;
@@ -466,6 +480,7 @@ int db_vfs_configure(void)
         return rc;
     page_cache = methods;
     methods.xFetch = page_fetch;
+    methods.xUnpin = page_unpin;
     return sqlite3_config(SQLITE_CONFIG_PCACHE2, &methods);
 }
 
