@@ -45,6 +45,7 @@ struct context {
 
 struct fiber {
     struct context context;
+    struct context *resumer;
     void (*fn)(void *ctx);
     void *ctx;
     jmp_buf base;
@@ -121,12 +122,12 @@ static void context_switch(struct context *from, const struct context *to)
 /* The first function on each stack. It runs one function after another. */
 static void fiber_main(void)
 {
-    __sanitizer_finish_switch_fiber(NULL, &outside.stack, &outside.stack_bytes);
+    __sanitizer_finish_switch_fiber(NULL, &current->resumer->stack, &current->resumer->stack_bytes);
     if (setjmp(current->base) == 0)
         current->fn(current->ctx);
     for (;;) {
         current->ended = true;
-        context_switch(&current->context, &outside);
+        context_switch(&current->context, current->resumer);
         current->fn(current->ctx);
     }
 }
@@ -140,7 +141,7 @@ static void fiber_main(void)
 void fiber_yield(void)
 {
     ASSERT(current);
-    context_switch(&current->context, &outside);
+    context_switch(&current->context, current->resumer);
     if (current->abandoned)
         fiber_exit();
 }
@@ -212,19 +213,22 @@ struct fiber *fiber_start(void (*fn)(void *ctx), void *ctx)
 
 bool fiber_resume(struct fiber *f)
 {
-    ASSERT(!current && !f->ended);
-    memcpy(outside.locals, locals.at, locals.bytes);
+    struct fiber *outer = current;
+
+    ASSERT(f != outer && !f->ended);
+    f->resumer = outer ? &outer->context : &outside;
+    memcpy(f->resumer->locals, locals.at, locals.bytes);
     memcpy(locals.at, f->context.locals, locals.bytes);
     current = f;
-    context_switch(&outside, &f->context);
-    current = NULL;
+    context_switch(f->resumer, &f->context);
+    current = outer;
     if (f->ended) {
         f->next_spare = spares;
         spares = f;
     } else {
         memcpy(f->context.locals, locals.at, locals.bytes);
     }
-    memcpy(locals.at, outside.locals, locals.bytes);
+    memcpy(locals.at, f->resumer->locals, locals.bytes);
     return !f->ended;
 }
 

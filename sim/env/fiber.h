@@ -2,7 +2,7 @@
  * it can wait for virtual time while the rest of the world continues.
  *
  * Like a thread, a fiber has its own thread-local variables. They begin with the values of the
- * caller of fiber_start. Fibers do not nest. Stacks are kept and used again. */
+ * caller of fiber_start. A fiber may resume another one. Stacks are kept and used again. */
 #ifndef FIBER_H
 #define FIBER_H
 

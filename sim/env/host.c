@@ -43,6 +43,7 @@ static void host_end(struct host *h)
     net_host_ended(h, why == END_POWER);
     waiting_drop(h);
     host_jobs_drop(h);
+    host_coroutines_drop(h);
     env_files_drop(&h->sim);
     h->turns = NULL;
     h->turns_now = NULL;
@@ -88,6 +89,7 @@ struct host *world_host_add(struct world *w, const char *name, const struct host
     list_init(&h->waiting);
     list_init(&h->listeners);
     list_init(&h->jobs);
+    list_init(&h->coroutines.all);
     list_init(&h->sim.files);
     struct prng seeds;
     world_stream_init(w, &seeds, "disk", h->index);

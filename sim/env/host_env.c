@@ -285,6 +285,7 @@ static const struct env_ops host_env_ops = {
     .turn_cancel = op_turn_cancel,
     .job_submit = host_job_submit,
     .job_computed = host_job_computed,
+    .coroutine = {host_coroutine_create, host_coroutine_resume, host_coroutine_yield},
     .process_totals = op_process_totals,
     .cpu_probe = op_cpu_probe,
     ENV_FILES_OPS,

@@ -43,7 +43,7 @@ bool host_enter(struct host *h, void (*fn)(void *ctx), void *ctx)
 [[noreturn]] void host_leave(struct host *h)
 {
     ASSERT(h->world->running == h && h->ending != END_NONE);
-    if (h->job)
+    if (h->job || h->coroutines.is_running)
         fiber_exit();
     longjmp(*h->world->out, 1);
 }

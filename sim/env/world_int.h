@@ -6,6 +6,7 @@
  *      host_env.c                     env_* of a host; file calls are in env_files.c
  *      host_fetch.c                   env_fetch, env_resolve: requests to peers
  *      host_job.c                     lanes and jobs; a job runs in a fiber (fiber.c)
+ *      host_coroutine.c               the fibers of procedures
  *      net_stream.c  net_fault.c      env_stream_*; explicit faults
  *      net_conn.c                     connections, as two kernels handle them
  *      host_turn.c   net_link.c       entering and leaving code, turns; links between hosts
@@ -80,7 +81,11 @@ struct host {
     uint64_t job_ns;     /* virtual time it has used since it started or last waited */
     struct list jobs;    /* of running_job.in_host: started, and run() has not returned */
     struct running_job *running_job; /* that of `job` */
-    uint32_t switch_in;              /* points until the next switch; 0: not drawn */
+    struct {
+        struct list all;
+        bool is_running; /* one is on the stack */
+    } coroutines;
+    uint32_t switch_in; /* points until the next switch; 0: not drawn */
     struct host_process process;
     struct host_slowness slowness;
     uint64_t cpu_ns, device_read_bytes; /* for env_meter_totals */
@@ -192,6 +197,13 @@ bool host_job_sleep(struct host *h, uint64_t ns, const atomic_bool *cancel); /* 
 /* A point at which another thread could run. In run() it sometimes calls host_job_wait. */
 void host_job_switch_point(struct host *h);
 void host_jobs_drop(struct host *h); /* at the end of an incarnation */
+
+/* host_coroutine.c */
+int host_coroutine_create(struct env *e, void (*body)(void *ctx), void *ctx,
+                          struct env_coroutine **out);
+bool host_coroutine_resume(struct env_coroutine *base);
+void host_coroutine_yield(struct env_coroutine *base, struct env_proc_site site);
+void host_coroutines_drop(struct host *h); /* after host_jobs_drop: jobs use their stacks */
 
 /* host_fetch.c */
 int host_fetch(struct env *, struct env_fetch *, const atomic_bool *, struct err_text *);

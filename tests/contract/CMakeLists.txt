@@ -1,6 +1,6 @@
 # One list of cases, linked once per environment.
 set(contract_sources env_contract.c contract_time.c contract_file.c contract_link.c contract_stream.c
-    contract_ends.c)
+    contract_ends.c contract_proc.c)
 
 # rq_contract(<name> ENV <library of the environment…> WITH <further sources>)
 function(rq_contract name)

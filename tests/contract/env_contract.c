@@ -116,6 +116,7 @@ int contract_main(const struct contract_driver *driver, const char *only)
         run_cases(driver, driver->own_cases, only, &count);
     if (!driver->net) { /* else they are the environment's own, and were run on it */
         run_cases(driver, contract_time_cases, only, &count);
+        run_cases(driver, contract_proc_cases, only, &count);
         run_cases(driver, contract_file_cases, only, &count);
     }
     run_cases(driver, contract_stream_cases, only, &count);

@@ -45,6 +45,7 @@ struct contract {
 };
 
 extern const struct contract_case contract_time_cases[];
+extern const struct contract_case contract_proc_cases[];
 extern const struct contract_case contract_file_cases[];
 extern const struct contract_case contract_stream_cases[];
 extern const struct contract_case contract_end_cases[];

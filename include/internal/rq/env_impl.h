@@ -5,6 +5,7 @@
 
 #include <rq/env_fetch.h>
 #include <rq/env_meter.h>
+#include <rq/env_proc.h>
 #include <stdarg.h>
 
 /* The running operations on a set of files (env_watch.c). */
@@ -68,6 +69,9 @@ struct env_file {
     struct env *env;
     struct env_disk *disk; /* env.c sets it */
 };
+struct env_coroutine {
+    struct env *env;
+};
 struct env_lock {
     struct env *env;
 };
@@ -93,6 +97,11 @@ struct env_ops {
     void (*job_computed)(struct env *, uint64_t steps); /* may be NULL */
     void (*job_confine)(struct env_job *);              /* may be NULL */
     bool (*job_sleep)(struct env *, uint64_t ns, const atomic_bool *cancel);
+    struct { /* for env_proc.c: a function that runs only within resume() */
+        int (*create)(struct env *, void (*body)(void *), void *ctx, struct env_coroutine **);
+        bool (*resume)(struct env_coroutine *); /* false: the body has returned, and it is freed */
+        void (*yield)(struct env_coroutine *, struct env_proc_site);
+    } coroutine;
     void (*process_totals)(struct env *, struct env_meter_totals *); /* may be NULL */
     uint64_t (*cpu_probe)(struct env *, uint64_t ns);                /* may be NULL */
     int (*file_open)(struct env *, const char *, unsigned, struct env_file **);

@@ -121,6 +121,7 @@ static const struct env_ops uv_ops = {
     .job_computed = uv_env_job_computed,
     .job_confine = uv_env_job_confine,
     .job_sleep = uv_env_job_sleep,
+    .coroutine = {uv_env_coroutine_create, uv_env_coroutine_resume, uv_env_coroutine_yield},
     .process_totals = process_totals,
     .cpu_probe = cpu_probe,
     .file_open = uv_env_file_open,
@@ -226,6 +227,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     list_init(&u->streams);
     list_init(&u->listeners);
     list_init(&u->signals);
+    list_init(&u->coroutines);
     u->read_bytes = mem_must_alloc(ENV_BULK_BYTES);
     int rc = uv_loop_init(&u->loop);
     if (rc != 0) {
@@ -361,6 +363,7 @@ void env_uv_destroy(struct env *e)
     ASSERT(list_empty(&u->streams));
     int rc = uv_loop_close(&u->loop);
     ASSERT(rc == 0);
+    uv_env_coroutines_abandon(u);
     uv_env_batches_fini(u);
     fetch_destroy(u->fetch);
     uv_env_files_close(u);

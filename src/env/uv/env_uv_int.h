@@ -9,6 +9,7 @@
  *      round.c   listen.c       one iteration of the loop; listeners
  *      job.c timer.c stream.c   lane READ and completed jobs; timers; connections
  *      turn.c                   end-of-turn hooks; work for the next turn
+ *      coroutine.c              threads that run in place of the loop
  *      process.c                variables, files of the operator, standard output
  *      batch.c load.c file.c addr.c log.c
  *      halt.c held.c thread.c   what a guest in another program needs
@@ -156,6 +157,8 @@ struct uv_env {
     /* worker.c */
     struct uv_workers workers;
     unsigned serial_jobs; /* of LOG and APPLY, from submit to done() */
+
+    struct list coroutines;
 
     /* round.c */
     uv_prepare_t prepare;
@@ -316,6 +319,14 @@ void uv_env_ripe_run(struct uv_env *u);   /* run deferred work of earlier turns 
 void uv_env_defer(struct uv_env *u, struct uv_deferred *d);
 void uv_env_turn_schedule(struct env_turn *t);
 void uv_env_turn_cancel(struct env_turn *t);
+
+/* coroutine.c */
+int uv_env_coroutine_create(struct env *e, void (*body)(void *ctx), void *ctx,
+                            struct env_coroutine **out);
+bool uv_env_coroutine_resume(struct env_coroutine *base);
+void uv_env_coroutine_yield(struct env_coroutine *base, struct env_proc_site site);
+/* Ends their threads. No job or timer may point into their stacks afterwards. */
+void uv_env_coroutines_abandon(struct uv_env *u);
 
 /* timer.c */
 void uv_env_timers_init(struct uv_env *u);

@@ -1,19 +1,17 @@
-/* past_restore.c — restores one database of a running cluster:
- *
- *   rebuild it as a file ─► read a part ⇄ pass it to node_load ─► remove the file ─► reply */
+/* past_restore.c — restores one database of a running cluster. restore_run has the order. */
 #include <rq/backup/past_restore.h>
 
 #include <rq/archive/lineage.h>
 #include <rq/catalog.h>
-#include <rq/env_task.h>
 #include <rq/node/export.h>
+#include <rq/node/load_file.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
 
 #include <stdio.h>
 
-enum { STEP_BYTES = 1024 * 1024, DOWNLOAD_LIMIT_S = 60, WAIT_MS = 5, TEXTS_MAX = 64 * 1024 };
+enum { DOWNLOAD_LIMIT_S = 60, TEXTS_MAX = 64 * 1024 };
 
 static const char no_archive_text[] =
     "this node has no log archive: set \"archive\": true in the file of -auto-backup";
@@ -23,26 +21,21 @@ struct past_restore {
     struct node *node;
     const char *dir, *backup_path;
     char path[DB_PATH_MAX], download_path[DB_PATH_MAX];
+    struct env_proc proc;
 
-    struct env_task task; /* its job owns the fields from here to `given` while it runs */
+    /* The request, and its result. */
+    struct api_past past; /* load.done NULL: it was canceled */
+    struct buf texts;     /* of `past` */
+    int rc;
+    enum wire_outcome outcome;
+    struct err_text why;
+
+    /* What the archive is asked for, and what it tells. */
     struct archive_restore_config rebuild;
     struct archive_lineage lineage;
     uint64_t last_change, begun_ms; /* of any database, when the request began; that time */
     struct archive_dropped dropped; /* if `rebuild` has no target */
     struct wire_database record;
-    struct env_file *file;
-    struct buf part;
-    uint64_t bytes, given;
-
-    bool busy;
-    uint64_t waits;       /* for a place among the loads of the node */
-    atomic_bool over;     /* the result is final, and nothing more begins */
-    struct api_past past; /* load.done NULL: the request was canceled or answered */
-    struct buf texts;     /* of `past` */
-    struct node_load *load;
-    int rc;
-    enum wire_outcome outcome;
-    struct err_text why;
 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -106,7 +99,7 @@ static int branch_find(struct past_restore *p, struct archive_restore_config *c,
     return rc;
 }
 
-static int rebuild_run(void *ctx)
+static int file_rebuild(void *ctx, struct err_text *why)
 {
     struct past_restore *p = ctx;
     struct archive_restore_config c = p->rebuild;
@@ -130,115 +123,28 @@ static int rebuild_run(void *ctx)
     }
     objstore_free(c.access.store);
     if (rc == 0)
-        rc = env_file_open(p->env, p->path, ENV_FILE_READONLY, &p->file);
-    if (rc == 0)
-        rc = env_file_size(p->file, &p->bytes);
-    p->given = 0;
-    if (rc != 0)
-        return err_set(&p->task.why, rc, "cannot restore from the archive: %.400s",
-                       text_or(reason.text, err_text_of(rc)));
-    return 0;
+        return 0;
+    (void)err_set(why, rc, "cannot restore from the archive: %.400s",
+                  text_or(reason.text, err_text_of(rc)));
+    /* An error of the store must not look like one of the client or of the leader. */
+    if (rc == ERR_NOT_FOUND || rc == ERR_INVALID)
+        return ERR_INVALID;
+    return rc == ERR_NO_DATABASE ? rc : ERR_NOT_READY;
 }
 
-static int read_run(void *ctx)
+static int file_remove(void *ctx, struct err_text *)
 {
-    struct past_restore *p = ctx;
-    size_t got = 0;
+    const struct past_restore *p = ctx;
 
-    buf_reset(&p->part, STEP_BYTES);
-    uint8_t *to = buf_reserve(&p->part, STEP_BYTES);
-    const int rc = to ? env_file_read(p->file, to, STEP_BYTES, p->given, &got) : ERR_NOMEM;
-    if (rc != 0)
-        return rc;
-    if (got == 0)
-        return ERR_IO;
-    buf_commit(&p->part, got);
-    p->given += got;
-    return 0;
+    return env_file_remove(p->env, p->path);
 }
 
-static int clean_run(void *ctx)
+/* ---- the procedure --------------------------------------------------------------------------- */
+
+static int file_load(struct past_restore *p)
 {
-    struct past_restore *p = ctx;
-
-    env_file_close(p->file);
-    p->file = NULL;
-    buf_reset(&p->part, 0);
-    archive_dropped_fini(&p->dropped);
-    (void)!env_file_remove(p->env, p->path); /* it may not exist */
-    return 0;
-}
-
-/* ---- steps ----------------------------------------------------------------------------------- */
-
-static void reply(void *ctx)
-{
-    struct past_restore *p = ctx;
-    const struct node_load_args load = p->past.load;
-
-    ASSERT(atomic_load(&p->over));
-    ASSERT(p->file == NULL);
-    p->busy = false;
-    p->past.load.done = NULL;
-    buf_reset(&p->texts, 0);
-    if (load.done)
-        load.done(load.ctx, p->rc, p->outcome, p->why.text, NULL);
-}
-
-/* Only the first result counts. A running job calls it again when it has ended. */
-static void end(struct past_restore *p, int rc, enum wire_outcome outcome, const char *why)
-{
-    if (!atomic_exchange(&p->over, true)) {
-        p->rc = err_set(&p->why, rc, "%s", text_or(why, err_text_of(rc)));
-        p->outcome = outcome;
-    }
-    if (p->load)
-        node_load_cancel(p->load);
-    p->load = NULL;
-    env_timer_disarm(&p->task.timer);
-    if (!env_task_is_running(&p->task))
-        env_task_run(&p->task, ENV_LANE_READ, clean_run, reply);
-}
-
-static void part_read(void *ctx)
-{
-    struct past_restore *p = ctx;
-
-    if (p->load && p->task.rc == 0)
-        node_load_give(p->load, buf_slice(&p->part), p->given >= p->bytes);
-    else
-        end(p, p->task.rc, WIRE_OUTCOME_NOT_EXECUTED, NULL);
-}
-
-static void load_taken(void *ctx)
-{
-    struct past_restore *p = ctx;
-
-    env_task_run(&p->task, ENV_LANE_READ, read_run, part_read);
-}
-
-static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
-                      const char *served_by)
-{
-    struct past_restore *p = ctx;
-
-    (void)served_by;
-    p->load = NULL;
-    end(p, rc, outcome, why);
-}
-
-static void rebuilt(void *ctx)
-{
-    struct past_restore *p = ctx;
     struct node_load_args ask = p->past.load;
-    int rc = p->task.rc == ERR_NOT_FOUND ? ERR_INVALID : p->task.rc;
 
-    if (rc != 0 || atomic_load(&p->over)) {
-        /* An error of the store must not look like one of the client or of the leader. */
-        end(p, rc == ERR_INVALID || rc == ERR_NO_DATABASE ? rc : ERR_NOT_READY,
-            WIRE_OUTCOME_NOT_EXECUTED, p->task.why.text);
-        return;
-    }
     if (p->past.at.len == 0)
         *p->past.notice = p->dropped.notice;
     wire_database_limits_inherit(ask.settings, p->past.given_limits, p->record.settings);
@@ -247,18 +153,32 @@ static void rebuilt(void *ctx)
     ask.from = slice_str("");
     ask.checks = DB_IMPORT_HEADER;
     ask.fork.source_limit = p->record.settings[WIRE_DATABASE_MAX_BYTES];
-    ask.bytes = p->bytes;
     ask.empty = false;
-    ask.taken = load_taken;
-    ask.done = load_done;
-    ask.text = NULL;
-    ask.ctx = p;
-    rc = node_load_begin(p->node, &ask, &p->load);
-    if (rc == ERR_FULL && ++p->waits < ask.timeout_ms / WAIT_MS)
-        env_task_after(&p->task, WAIT_MS * ENV_MS_NS, rebuilt);
-    else if (rc != 0)
-        end(p, rc, WIRE_OUTCOME_NOT_EXECUTED,
-            rc == ERR_BUSY ? "another load is in progress" : NULL);
+    return node_load_from_file(&p->proc, p->node, p->path, ask, &p->outcome, &p->why);
+}
+
+static void restore_run(void *ctx)
+{
+    struct past_restore *p = ctx;
+
+    p->outcome = WIRE_OUTCOME_NOT_EXECUTED;
+    p->rc = env_proc_job(&p->proc, ENV_LANE_READ, file_rebuild, p, &p->why);
+    if (p->rc == 0)
+        p->rc = file_load(p);
+    if (p->rc != 0 && env_proc_is_stopping(&p->proc))
+        p->rc = err_set(&p->why, ERR_NOT_READY, "the node is stopping");
+    (void)!env_proc_job_always(&p->proc, ENV_LANE_READ, file_remove, p,
+                               NULL); /* it may not exist */
+    archive_dropped_fini(&p->dropped);
+}
+
+static void reply(void *ctx)
+{
+    struct past_restore *p = ctx;
+
+    buf_reset(&p->texts, 0);
+    if (p->past.load.done)
+        p->past.load.done(p->past.load.ctx, p->rc, p->outcome, p->why.text, NULL);
 }
 
 /* Copies the request to p->past, and the texts that it borrows to p->texts. */
@@ -305,11 +225,11 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
                        "2026-12-19T10:15:00Z");
     if (p->backup_path[0] == '\0')
         return err_set(why, ERR_INVALID, "%s", no_archive_text);
-    if (env_task_is_stopping(&p->task) || node_export_position(p->node).cluster_id == 0)
+    if (env_proc_is_stopping(&p->proc) || node_export_position(p->node).cluster_id == 0)
         return err_set(why, ERR_NOT_READY, "store not open");
-    if (p->busy)
+    if (env_proc_is_running(&p->proc))
         return err_set(why, ERR_BUSY, "this node is restoring for another request: try again");
-    if (request_copy(p, past) != 0)
+    if (request_copy(p, past) != 0 || env_proc_start(&p->proc, restore_run, reply, p) != 0)
         return err_set(why, ERR_NOMEM, "out of memory");
     const struct catalog *catalog = node_catalog(p->node);
     const struct catalog_record *now = catalog_find(catalog, p->past.from);
@@ -323,7 +243,7 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
         .access = {.env = p->env,
                    .download_path = p->download_path,
                    .timeout_ns = DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS,
-                   .cancel = &p->over},
+                   .cancel = &p->proc.cancel},
         .database = p->past.from,
         .database_id = now ? now->database.id : 0,
         .record = &p->record,
@@ -331,17 +251,13 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
     archive_dropped_init(&p->dropped, p->past.from, catalog);
     p->dropped.wait_ms = past->load.timeout_ms;
     ASSERT(p->past.load.done != NULL);
-    p->busy = true;
-    p->waits = 0;
-    atomic_store(&p->over, false);
-    env_task_run(&p->task, ENV_LANE_READ, rebuild_run, rebuilt);
     return 0;
 }
 
 void past_restore_cancel(struct past_restore *p)
 {
     p->past.load.done = NULL;
-    end(p, ERR_CANCELED, WIRE_OUTCOME_UNKNOWN, NULL);
+    env_proc_cancel(&p->proc);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -360,29 +276,20 @@ struct past_restore *past_restore_create(struct env *e, struct node *n, const ch
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
     (void)snprintf(p->path, sizeof(p->path), "%s/rqlite-backup-temp-past", dir);
     (void)snprintf(p->download_path, sizeof(p->download_path), "%s/rqlite-backup-temp-object", dir);
-    buf_init(&p->part, 2 * STEP_BYTES);
     buf_init(&p->texts, TEXTS_MAX);
-    env_task_init(&p->task, e, p);
+    env_proc_init(&p->proc, e);
     return p;
 }
 
 void past_restore_stop(struct past_restore *p, void (*stopped)(void *ctx), void *ctx)
 {
-    const struct node_load_args load = p->past.load;
-
-    if (p->busy)
-        end(p, ERR_NOT_READY, p->load ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
-            "the node is stopping");
-    env_task_stop(&p->task, clean_run, stopped, ctx);
-    if (load.done) /* not reply(): a job may still use the texts */
-        load.done(load.ctx, p->rc, p->outcome, p->why.text, NULL);
+    env_proc_stop(&p->proc, stopped, ctx);
 }
 
 void past_restore_destroy(struct past_restore *p)
 {
     if (!p)
         return;
-    buf_fini(&p->part);
     buf_fini(&p->texts);
     mem_free(p);
 }

@@ -82,6 +82,14 @@ const char *err_name_of(int rc);
 /* HTTP status of a code; 200 for 0, 500 if unknown. */
 int err_http_status(int rc);
 
+/* Returns from the calling function if the expression is an error. */
+#define TRY(expression)                                                                            \
+    do {                                                                                           \
+        const int tried_rc = (expression);                                                         \
+        if (tried_rc != 0)                                                                         \
+            return tried_rc;                                                                       \
+    } while (0)
+
 enum { ERR_TEXT_MAX = 512 };
 
 /* Error message for users. Filled only on failure; always NUL-terminated. */
