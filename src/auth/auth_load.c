@@ -92,7 +92,7 @@ static int rule_add(struct auth *a, const struct json_value *item, struct err_te
 {
     if (a->rule_count == a->rule_cap) {
         const uint32_t cap = a->rule_cap ? a->rule_cap * 2 : 16;
-        struct auth_rule *rules = mem_realloc(a->rules, cap * sizeof(*rules));
+        struct auth_rule *rules = mem_realloc(a->rules, mem_array_bytes(cap, sizeof(*rules)));
         if (!rules)
             return err_set(why, ERR_NOMEM, "out of memory");
         a->rules = rules;
@@ -302,7 +302,7 @@ static int entries_load(struct auth *a, const struct json_value *entries, struct
 {
     if (entries->count == 0)
         return 0;
-    a->users = mem_zalloc(entries->count * sizeof(*a->users));
+    a->users = mem_zalloc(mem_array_bytes(entries->count, sizeof(*a->users)));
     if (!a->users)
         return err_set(why, ERR_NOMEM, "out of memory");
     a->user_cap = entries->count;

@@ -57,7 +57,8 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (n->start.run_count == 0 || n->start.runs[n->start.run_count - 1].term != e->term) {
         if (n->start.run_count == n->start.run_cap) {
             uint32_t cap = n->start.run_cap ? n->start.run_cap * 2 : 64;
-            struct raft_term_run *grown = mem_realloc(n->start.runs, cap * sizeof(*grown));
+            struct raft_term_run *grown =
+                mem_realloc(n->start.runs, mem_array_bytes(cap, sizeof(*grown)));
             if (!grown)
                 return ERR_NOMEM;
             n->start.runs = grown;

@@ -73,7 +73,8 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     }
     if (n->replication.conn_count == n->replication.conn_cap) {
         uint32_t cap = n->replication.conn_cap ? n->replication.conn_cap * 2 : 16;
-        struct peer_conns_entry *grown = mem_realloc(n->replication.conns, cap * sizeof(*grown));
+        struct peer_conns_entry *grown =
+            mem_realloc(n->replication.conns, mem_array_bytes(cap, sizeof(*grown)));
         if (!grown)
             return ERR_NOMEM;
         n->replication.conns = grown;
@@ -212,11 +213,11 @@ static int incoming_reserve(struct raft_driver_incoming *in)
     if (in->count < in->cap)
         return 0;
     uint32_t cap = in->cap ? in->cap * 2 : 256;
-    void *entries = mem_realloc(in->entries, cap * sizeof(struct log_entry *));
+    void *entries = mem_realloc(in->entries, mem_array_bytes(cap, sizeof(struct log_entry *)));
     if (!entries)
         return ERR_NOMEM;
     in->entries = entries;
-    void *meta = mem_realloc(in->meta, cap * sizeof(struct raft_entry));
+    void *meta = mem_realloc(in->meta, mem_array_bytes(cap, sizeof(struct raft_entry)));
     if (!meta)
         return ERR_NOMEM;
     in->meta = meta;

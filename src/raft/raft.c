@@ -75,8 +75,9 @@ static int allocate(struct raft *r, const struct raft_restore *f)
 
     r->disk.writes = mem_zalloc(WRITES_MAX * sizeof(*r->disk.writes));
     r->confs.pending_cap = CONFS_SPARE + f->conf_count;
-    r->confs.pending = mem_zalloc(r->confs.pending_cap * sizeof(*r->confs.pending));
-    r->windows = mem_zalloc((size_t)RAFT_NODES_MAX * r->config.window_msgs * sizeof(*r->windows));
+    r->confs.pending = mem_zalloc(mem_array_bytes(r->confs.pending_cap, sizeof(*r->confs.pending)));
+    r->windows = mem_zalloc(
+        mem_array_bytes((size_t)RAFT_NODES_MAX * r->config.window_msgs, sizeof(*r->windows)));
     r->reads.ring = mem_zalloc(RAFT_READS_MAX * sizeof(*r->reads.ring));
     o->now = mem_zalloc(RAFT_MSGS_MAX * sizeof(*o->now));
     o->stored = mem_zalloc(RAFT_MSGS_MAX * sizeof(*o->stored));

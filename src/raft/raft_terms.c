@@ -10,7 +10,8 @@ int raft_terms_init(struct raft_terms *t, uint32_t run_soft_max, uint32_t run_co
     memset(t, 0, sizeof(*t));
     t->run_soft_max = run_soft_max;
     t->run_cap = 2 * run_soft_max + run_count;
-    t->runs = mem_alloc(t->run_cap * sizeof(*t->runs)); /* the unused part is not resident */
+    t->runs = mem_alloc(
+        mem_array_bytes(t->run_cap, sizeof(*t->runs))); /* the unused part is not resident */
     t->bytes = mem_zalloc(RAFT_TERMS_BYTES_RING * sizeof(*t->bytes));
     raft_terms_reset(t, 0, 0);
     return t->runs && t->bytes ? 0 : ERR_NOMEM;

@@ -18,7 +18,7 @@ struct gzip {
 static voidpf gzip_alloc(voidpf ctx, uInt items, uInt size)
 {
     (void)ctx;
-    return mem_alloc((size_t)items * size);
+    return mem_alloc(mem_array_bytes(items, size));
 }
 
 static void gzip_release(voidpf ctx, voidpf p)

@@ -128,21 +128,21 @@ static void copies_remove(struct shard *s, uint32_t i)
 static bool tables_grow(struct shard *s)
 {
     const uint32_t count = s->bucket_count ? 2 * s->bucket_count : BUCKETS_MIN;
-    uint8_t **slabs =
-        (uint8_t **)mem_realloc((void *)s->slabs, count / 2 / SLAB_PAGES * sizeof(uint8_t *));
+    uint8_t **slabs = (uint8_t **)mem_realloc(
+        (void *)s->slabs, mem_array_bytes(count / 2 / SLAB_PAGES, sizeof(uint8_t *)));
 
     if (!slabs)
         return false;
     s->slabs = slabs;
-    struct entry *entries = mem_realloc(s->entries, count / 2 * sizeof(*entries));
+    struct entry *entries = mem_realloc(s->entries, mem_array_bytes(count / 2, sizeof(*entries)));
     if (!entries)
         return false;
     s->entries = entries;
-    uint32_t *copies = mem_realloc(s->copies, count / 2 * sizeof(*copies));
+    uint32_t *copies = mem_realloc(s->copies, mem_array_bytes(count / 2, sizeof(*copies)));
     if (!copies)
         return false;
     s->copies = copies;
-    uint32_t *buckets = mem_zalloc(count * sizeof(*buckets));
+    uint32_t *buckets = mem_zalloc(mem_array_bytes(count, sizeof(*buckets)));
     if (!buckets)
         return false;
     mem_free(s->buckets);

@@ -73,7 +73,7 @@ static int removal_compare(const void *a, const void *b)
 static void list(struct api_request *r, const struct catalog *c)
 {
     const size_t pointer_bytes = sizeof(struct wire_database *);
-    const struct wire_database **all = mem_alloc(c->count * pointer_bytes);
+    const struct wire_database **all = mem_alloc(mem_array_bytes(c->count, pointer_bytes));
     uint32_t position = 0, count = 0;
     struct json_writer w;
     struct buf text;

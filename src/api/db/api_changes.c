@@ -315,7 +315,7 @@ static int tables_parse(struct stream *s, struct slice list)
     }
     if (s->names.failed || count == 0)
         return s->names.failed;
-    s->tables = mem_alloc(count * sizeof(*s->tables));
+    s->tables = mem_alloc(mem_array_bytes(count, sizeof(*s->tables)));
     if (!s->tables)
         return ERR_NOMEM;
     for (struct slice names = buf_slice(&s->names); s->table_count < count;)

@@ -156,7 +156,8 @@ static int slot_find(struct api_streams *all, uint32_t *out)
     }
     if (all->count == all->cap) {
         uint32_t cap = all->cap ? all->cap * 2 : 16;
-        struct api_stream **slots = mem_realloc(all->slots, cap * sizeof(struct api_stream *));
+        struct api_stream **slots =
+            mem_realloc(all->slots, mem_array_bytes(cap, sizeof(struct api_stream *)));
         if (!slots)
             return ERR_NOMEM;
         for (uint32_t i = all->cap; i < cap; i++)
@@ -507,7 +508,8 @@ int api_stream_store_text(struct api_stream *s, int32_t id, struct slice sql)
         exceeds_share(s->all, s->database_id, text_bytes_of, s->all->text_bytes, sql.len,
                       LIMIT_STREAMS_TEXT_BYTES))
         return ERR_FULL;
-    struct api_stored *texts = mem_realloc(s->texts, (s->text_count + 1) * sizeof(*texts));
+    struct api_stored *texts =
+        mem_realloc(s->texts, mem_array_bytes(s->text_count + 1, sizeof(*texts)));
     if (!texts)
         return ERR_NOMEM;
     s->texts = texts;

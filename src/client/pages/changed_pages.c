@@ -107,7 +107,8 @@ bool changed_pages_list(struct changed_pages *c, uint32_t page_count)
     page_map_truncate(&c->memory, page_count);
     mem_free(c->numbers);
     c->count = 0;
-    c->numbers = mem_alloc(((size_t)c->memory.count + c->spilled_count) * sizeof(*c->numbers));
+    c->numbers = mem_alloc(
+        mem_array_bytes(((size_t)c->memory.count + c->spilled_count), sizeof(*c->numbers)));
     if (!c->numbers)
         return false;
     for (size_t number = 1; number <= page_count && number / 8 < buf_len(&c->spilled); number++)

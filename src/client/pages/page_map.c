@@ -7,7 +7,7 @@ bool page_map_init(struct page_map *c, uint32_t max)
 {
     *c = (struct page_map){.bucket_count = max / 2 | 1, .max = max};
     list_init(&c->by_use);
-    c->buckets = mem_zalloc(c->bucket_count * sizeof(struct page_map_entry *));
+    c->buckets = mem_zalloc(mem_array_bytes(c->bucket_count, sizeof(struct page_map_entry *)));
     return c->buckets != NULL;
 }
 

@@ -363,7 +363,7 @@ void run_execute(const struct run_config *config, struct run_result *out)
     };
 
     ASSERT(config->requests > 0 || config->duration_ns > 0);
-    run.senders = mem_must_zalloc(config->connections * sizeof(*run.senders));
+    run.senders = mem_must_zalloc(mem_array_bytes(config->connections, sizeof(*run.senders)));
     for (struct sender *s = run.senders; s < run.senders + config->connections; s++) {
         *s = (struct sender){.run = &run, .next_idle = run.idle};
         run.idle = s;

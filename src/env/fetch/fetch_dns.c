@@ -184,7 +184,7 @@ static bool has_target(const struct ares_srv_reply *r)
 /* Asks for all targets at once, so that those without a reply delay the others only once. */
 static int targets_resolve(struct lookup *l, size_t count, struct err_text *why)
 {
-    struct host_query *queries = mem_zalloc(count * sizeof(*queries)), *q = queries;
+    struct host_query *queries = mem_zalloc(mem_array_bytes(count, sizeof(*queries))), *q = queries;
     struct err_text reason;
 
     if (!queries)

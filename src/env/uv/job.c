@@ -264,7 +264,7 @@ int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)
     if (uv_mutex_init(&lane->mutex) != 0 || uv_cond_init(&lane->wake) != 0 ||
         uv_mutex_init(&u->load.confine_mutex) != 0)
         env_halt(&u->base, "no mutex for a lane");
-    lane->threads = mem_must_zalloc(read_threads * sizeof(*lane->threads));
+    lane->threads = mem_must_zalloc(mem_array_bytes(read_threads, sizeof(*lane->threads)));
     lane->thread_max = read_threads;
     while (lane->thread_count < read_threads && lane->thread_count < (u->guest ? 1 : FIRST_THREADS))
         if (lane_thread_start(u))

@@ -44,7 +44,7 @@ static void make_room(struct uv_env *u)
 
     if (u->heap_count + 1 < u->heap_cap)
         return;
-    struct env_timer **grown = mem_realloc(u->heap, cap * sizeof(*grown));
+    struct env_timer **grown = mem_realloc(u->heap, mem_array_bytes(cap, sizeof(*grown)));
     if (!grown)
         env_halt(&u->base, "out of memory for timers");
     u->heap = grown;

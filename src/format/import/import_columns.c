@@ -76,7 +76,7 @@ int columns_add(struct columns *c, struct slice name, enum column_kind kind)
     if (c->count == IMPORT_COLUMNS_MAX + (c->are_new ? 0U : 1U)) /* and the rowid */
         return ERR_TOO_BIG;
     if (c->count == c->allocated) {
-        struct column *more = mem_realloc(c->at, (2 * c->count + 8) * sizeof(*more));
+        struct column *more = mem_realloc(c->at, mem_array_bytes(2 * c->count + 8, sizeof(*more)));
         if (!more)
             return ERR_NOMEM;
         c->at = more;

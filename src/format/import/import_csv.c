@@ -29,7 +29,7 @@ static enum csv_result fields_grow(struct csv_reader *r)
 
     if (count > CSV_FIELDS_MAX)
         return CSV_TOO_MANY_FIELDS;
-    struct csv_field *more = mem_realloc(r->fields, count * sizeof(*more));
+    struct csv_field *more = mem_realloc(r->fields, mem_array_bytes(count, sizeof(*more)));
     if (!more)
         return CSV_NO_MEMORY;
     r->fields = more;

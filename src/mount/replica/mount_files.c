@@ -25,8 +25,9 @@ void *replica_array_grow(void *array, uint32_t *cap, size_t element_bytes, uint3
 
     if (at < *cap)
         return array;
-    uint8_t *grown =
-        count <= UINT32_MAX / element_bytes ? mem_realloc(array, count * element_bytes) : NULL;
+    uint8_t *grown = count <= UINT32_MAX / element_bytes
+                         ? mem_realloc(array, mem_array_bytes(count, element_bytes))
+                         : NULL;
     if (grown) {
         memset(grown + *cap * element_bytes, 0, (count - *cap) * element_bytes);
         *cap = (uint32_t)count;

@@ -27,8 +27,8 @@ static void modules_init(struct database *d)
 struct database *database_new(struct database_slot *s)
 {
     struct node *n = s->node;
-    struct database *d =
-        mem_zalloc(sizeof(*d) + n->config.reader_count * sizeof(struct read_connection));
+    struct database *d = mem_zalloc(
+        sizeof(*d) + mem_array_bytes(n->config.reader_count, sizeof(struct read_connection)));
     const char *path = s->id == WIRE_DEFAULT_ID ? n->config.db.path : NULL;
 
     ASSERT(!s->database);

@@ -8,7 +8,7 @@ struct peer_conn_state *peer_conn_table_add(struct peer_set *s)
     if (s->conn_count == s->conn_cap) {
         size_t cap = s->conn_cap ? s->conn_cap * 2 : 16;
         struct peer_conn_state **grown =
-            mem_realloc(s->conns, cap * sizeof(struct peer_conn_state *));
+            mem_realloc(s->conns, mem_array_bytes(cap, sizeof(struct peer_conn_state *)));
         if (!grown)
             return NULL;
         s->conns = grown;

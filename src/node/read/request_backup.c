@@ -89,7 +89,9 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
     (void)snprintf(b->path, sizeof(b->path), "%s/%s%llu.sqlite", d->dir, copy_prefix,
                    (unsigned long long)request_pending_ticket(req));
     b->gzip = want->compress ? gzip_new() : NULL;
-    b->tables = want->table_count ? mem_alloc(want->table_count * sizeof(*b->tables)) : NULL;
+    b->tables = want->table_count
+                    ? mem_alloc(mem_array_bytes(want->table_count, sizeof(*b->tables)))
+                    : NULL;
     if ((want->compress && !b->gzip) || (want->table_count && !b->tables)) {
         backup_free(req);
         return ERR_NOMEM;

@@ -85,7 +85,7 @@ void entry_cache_push(struct entry_cache *c, struct log_entry *e)
 {
     if (c->count == c->cap) {
         uint32_t cap = c->cap ? c->cap * 2 : 1024;
-        struct log_entry **ring = mem_must_alloc(cap * sizeof(*ring));
+        struct log_entry **ring = mem_must_alloc(mem_array_bytes(cap, sizeof(*ring)));
         for (uint32_t i = 0; i < c->count; i++) {
             uint64_t index = c->first + i;
             ring[index & (cap - 1)] = *cache_slot(c, index);

@@ -12,7 +12,8 @@ static int entry_keep(void *ctx, uint64_t index, const struct wire_entry *entry)
     ASSERT(index == l->first + l->count);
     if (l->count == l->cap) {
         uint32_t cap = l->cap ? l->cap * 2 : ENTRIES_FIRST_CAP;
-        struct log_entry **grown = mem_realloc(l->entries, cap * sizeof(struct log_entry *));
+        struct log_entry **grown =
+            mem_realloc(l->entries, mem_array_bytes(cap, sizeof(struct log_entry *)));
         if (!grown)
             return ERR_NOMEM;
         l->entries = grown;

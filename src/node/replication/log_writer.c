@@ -259,8 +259,8 @@ static void log_reserve(struct log_writer *l, uint32_t count)
         cap *= 2;
     mem_free(l->run_entries);
     mem_free(l->run_refs);
-    l->run_entries = mem_must_alloc(cap * sizeof(*l->run_entries));
-    l->run_refs = mem_must_alloc(cap * sizeof(*l->run_refs));
+    l->run_entries = mem_must_alloc(mem_array_bytes(cap, sizeof(*l->run_entries)));
+    l->run_refs = mem_must_alloc(mem_array_bytes(cap, sizeof(*l->run_refs)));
     l->run_cap = cap;
 }
 

@@ -69,7 +69,7 @@ static bool send_append(struct node *n, const struct raft_msg *m, const struct l
     ASSERT(n->view.role == RAFT_LEADER);
     ASSERT(m->term == n->view.hard.term);
     if (m->span.count > 64)
-        wire = mem_must_alloc(m->span.count * sizeof(*wire));
+        wire = mem_must_alloc(mem_array_bytes(m->span.count, sizeof(*wire)));
     while (count < m->span.count) {
         const struct log_entry *e = entry_find(n, l, m->span.first + count);
         if (!e)
@@ -214,7 +214,7 @@ void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t 
     }
     if (r->deferred_count == r->deferred_cap) {
         uint32_t cap = r->deferred_cap ? r->deferred_cap * 2 : 64;
-        struct deferred_message *grown = mem_must_alloc(cap * sizeof(*grown));
+        struct deferred_message *grown = mem_must_alloc(mem_array_bytes(cap, sizeof(*grown)));
         for (uint32_t i = 0; i < r->deferred_count; i++)
             grown[i] = r->deferred[(r->deferred_head + i) % r->deferred_cap];
         mem_free(r->deferred);

@@ -13,13 +13,14 @@ enum {
 static int table_grow(struct request_table *t)
 {
     uint32_t cap = t->cap ? t->cap * 2 : TABLE_FIRST_CAP;
-    struct request_pending **slots = mem_realloc(t->slots, cap * sizeof(struct request_pending *));
+    struct request_pending **slots =
+        mem_realloc(t->slots, mem_array_bytes(cap, sizeof(struct request_pending *)));
 
     ASSERT(t->free_count == 0 && t->live_count == t->cap);
     if (!slots)
         return ERR_NOMEM;
     t->slots = slots;
-    uint32_t *free_slots = mem_realloc(t->free_slots, cap * sizeof(uint32_t));
+    uint32_t *free_slots = mem_realloc(t->free_slots, mem_array_bytes(cap, sizeof(uint32_t)));
     if (!free_slots)
         return ERR_NOMEM;
     t->free_slots = free_slots;

@@ -68,7 +68,7 @@ static void room_make(struct database_slot *s)
     if (s->end < s->cap)
         return;
     s->cap = 2 * count + FIRST_CAP;
-    struct queued_entry *moved = mem_must_alloc(s->cap * sizeof(*moved));
+    struct queued_entry *moved = mem_must_alloc(mem_array_bytes(s->cap, sizeof(*moved)));
     if (count > 0)
         memcpy(moved, s->entries + s->first, count * sizeof(*moved));
     mem_free(s->entries);

@@ -247,7 +247,7 @@ static void ids_collect(struct node *n)
         if (database_slot_is_dropped(d->slot) && d->id <= s->run_index)
             s->run_index = d->id - 1;
     s->id_count = n->catalog.count;
-    s->ids = mem_must_alloc(s->id_count * sizeof(*s->ids));
+    s->ids = mem_must_alloc(mem_array_bytes(s->id_count, sizeof(*s->ids)));
     for (uint32_t i = 0; i < s->id_count; i++)
         s->ids[i] = n->catalog.by_id[i]->database.id;
     s->has_dropped = false;

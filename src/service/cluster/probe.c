@@ -56,7 +56,7 @@ int probe_start(struct env *e, enum probe_kind kind, const char *const *addrs, u
 {
     static const char of_http[] = "GET /status HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
     static const uint8_t of_rqlite[] = {2, 2, 0, 0, 0, 0, 0, 0, 0, 0x08, 1};
-    struct probe *p = mem_zalloc(sizeof(*p) + count * sizeof(p->lines[0]));
+    struct probe *p = mem_zalloc(sizeof(*p) + mem_array_bytes(count, sizeof(p->lines[0])));
 
     if (!p)
         return ERR_NOMEM;

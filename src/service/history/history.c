@@ -268,7 +268,7 @@ int history_find(struct history *h, const struct api_history_query *q, api_histo
                        "until must be a time with its zone, such as 2026-12-19T10:15:00Z");
     query_free(h);
     h->ring_size = q->limit + WIRE_COMMANDS_MAX;
-    h->ring = mem_alloc(h->ring_size * sizeof(*h->ring));
+    h->ring = mem_alloc(mem_array_bytes(h->ring_size, sizeof(*h->ring)));
     if (!h->ring || buf_append_slice(&h->user, q->user) || buf_append_slice(&h->match, q->match))
         return err_set(why, ERR_NOMEM, "out of memory");
     h->done = done;

@@ -230,8 +230,8 @@ static int databases_list(struct opening *s)
     const struct slice ids = buf_slice(&s->ids);
     int rc = 0;
 
-    o->databases =
-        mem_zalloc((s->catalog.count + ids.len / sizeof(uint64_t)) * sizeof(*o->databases));
+    o->databases = mem_zalloc(
+        mem_array_bytes((s->catalog.count + ids.len / sizeof(uint64_t)), sizeof(*o->databases)));
     if (!o->databases)
         return ERR_NOMEM;
     for (uint32_t i = 0; i < s->catalog.count; i++)

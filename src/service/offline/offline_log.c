@@ -157,7 +157,7 @@ int offline_log_scan(struct offline *o, uint64_t conf_index, struct err_text *wh
     struct offline_node *n = &o->node;
     const uint64_t count = n->last_index + 1 - n->first_index;
 
-    o->links = mem_zalloc((size_t)count * sizeof(*o->links));
+    o->links = mem_zalloc(mem_array_bytes(count, sizeof(*o->links)));
     if (!o->links)
         return ERR_NOMEM;
     for (uint64_t index = n->first_index; index <= n->last_index; index++) {

@@ -107,7 +107,7 @@ int survey_begin(struct survey *s, const char *own_addr, const struct wire_conf 
     mem_free(s->answers);
     s->count = 0;
     const size_t most = s->self.conf.count + s->previous.count + (listed ? listed->count : 0);
-    s->answers = mem_zalloc((most + 1) * sizeof(*s->answers));
+    s->answers = mem_zalloc(mem_array_bytes(most + 1, sizeof(*s->answers)));
     if (!s->answers)
         return ERR_NOMEM;
     s->asking = 1;

@@ -72,7 +72,7 @@ struct catalog_record *catalog_find_id(const struct catalog *c, uint64_t id)
 
 static void array_grow(struct catalog_record ***array, uint32_t count, uint32_t cap)
 {
-    struct catalog_record **grown = mem_must_alloc((size_t)cap * POINTER_BYTES);
+    struct catalog_record **grown = mem_must_alloc(mem_array_bytes(cap, POINTER_BYTES));
 
     if (count > 0)
         memcpy(grown, *array, (size_t)count * POINTER_BYTES);

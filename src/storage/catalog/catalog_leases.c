@@ -42,7 +42,7 @@ struct catalog_lease *catalog_leases_find_token(const struct catalog_leases *all
 static struct catalog_lease *place_make(struct catalog_leases *all, struct slice name)
 {
     const size_t at = search_lower_bound(all->at, all->count, &name, name_is_below);
-    struct catalog_lease *grown = mem_must_alloc((all->count + 1) * sizeof(*grown));
+    struct catalog_lease *grown = mem_must_alloc(mem_array_bytes(all->count + 1, sizeof(*grown)));
 
     for (size_t i = 0; i < all->count; i++)
         grown[i < at ? i : i + 1] = all->at[i];
@@ -90,7 +90,7 @@ int catalog_leases_take(struct slice *rest, struct catalog_leases *all)
     if (count == 0 || count > CATALOG_LEASES_MAX)
         return ERR_PROTOCOL;
     *rest = slice_of(rest->data + COUNT_BYTES, rest->len - COUNT_BYTES);
-    all->at = mem_must_zalloc(count * sizeof(*all->at));
+    all->at = mem_must_zalloc(mem_array_bytes(count, sizeof(*all->at)));
     for (; all->count < count; all->count++) {
         struct wire_lease *l = &all->at[all->count].stored;
         if (wire_lease_take(rest, l) || strcmp(l->name, previous) <= 0)

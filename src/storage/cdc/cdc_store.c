@@ -181,7 +181,7 @@ int cdc_store_sync(struct cdc_store *s)
 
 static void segment_insert(struct cdc_store *s, uint64_t after)
 {
-    struct cdc_segment *all = mem_must_alloc((s->count + 1) * sizeof(*all));
+    struct cdc_segment *all = mem_must_alloc(mem_array_bytes(s->count + 1, sizeof(*all)));
     uint32_t at = s->count++;
 
     if (at > 0)

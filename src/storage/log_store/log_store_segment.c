@@ -21,7 +21,7 @@
 
 void *log_store_grow(void *array, size_t element_bytes, size_t count, size_t cap)
 {
-    void *grown = mem_must_alloc(cap * element_bytes);
+    void *grown = mem_must_alloc(mem_array_bytes(cap, element_bytes));
 
     ASSERT(count < cap);
     if (count)

@@ -170,8 +170,10 @@ int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set, stru
     snapshot_set_name(name, store->now.generation, set, true);
     mem_free(p->sums);
     mem_free(p->written);
-    p->sums = mem_must_zalloc(sectors * per_sector * sizeof(uint32_t));
-    p->written = store->now.is_v1 ? NULL : mem_must_zalloc(sectors * per_sector * sizeof(uint32_t));
+    p->sums = mem_must_zalloc(mem_array_bytes(sectors * per_sector, sizeof(uint32_t)));
+    p->written = store->now.is_v1
+                     ? NULL
+                     : mem_must_zalloc(mem_array_bytes(sectors * per_sector, sizeof(uint32_t)));
     for (uint32_t i = 0; i < sectors; i++) {
         uint8_t sector[SNAPSHOT_SECTOR];
         size_t got = 0;

@@ -90,7 +90,7 @@ static int block_file_open(struct snapshot_reader *r, enum snapshot_set set, boo
     snapshot_set_name(name, r->head->generation, set, is_table);
     f->path = is_live ? mem_must_strdup(store->main_path) : snapshot_path_of(store, name);
     if (is_sealed)
-        f->in_journal = mem_must_zalloc(blocks * sizeof(*f->in_journal));
+        f->in_journal = mem_must_zalloc(mem_array_bytes(blocks, sizeof(*f->in_journal)));
     const int rc = file_open(store->env, f->path, &f->file, why);
     if (f->file || (is_sealed && set == SNAPSHOT_LOAD)) /* see snapshot_load_recover */
         return rc;

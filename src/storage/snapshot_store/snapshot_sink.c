@@ -217,7 +217,7 @@ static int got_grow(struct snapshot_sink *sink, unsigned i, uint32_t number)
         return ERR_PROTOCOL; /* one more than the next page, because the lock page is not sent */
     if (number > cap) {
         cap = cap ? cap * 2 : 1024;
-        uint32_t *sums = mem_alloc((size_t)cap * sizeof(*sums));
+        uint32_t *sums = mem_alloc(mem_array_bytes(cap, sizeof(*sums)));
         uint8_t *have = mem_zalloc(cap);
         if (!sums || !have) {
             mem_free(sums);
@@ -270,7 +270,8 @@ static int page_describe(struct snapshot_sink *sink, unsigned i, uint8_t hash[SN
 
 int snapshot_sink_describe(struct snapshot_sink *sink, size_t bytes_max, struct buf *out)
 {
-    uint8_t *payload = mem_must_alloc((size_t)(1 + SNAPSHOT_SUMMARY_PAGES) * SNAPSHOT_HASH_BYTES);
+    uint8_t *payload =
+        mem_must_alloc(mem_array_bytes((size_t)(1 + SNAPSHOT_SUMMARY_PAGES), SNAPSHOT_HASH_BYTES));
     uint32_t chain = 0;
     size_t pages = 0;
     int rc = 0;

@@ -167,7 +167,7 @@ int snapshot_sink_finalize(struct snapshot_sink *sink)
         uint32_t count = sink->head.metadata.set[i].page_count;
         ASSERT(count <= sink->got[i].high);
         ASSERT(sink->got[i].in_store == 0 || sink->got[i].filled == count);
-        sink->set[i].written = mem_must_zalloc(count * sizeof(uint32_t));
+        sink->set[i].written = mem_must_zalloc(mem_array_bytes(count, sizeof(uint32_t)));
         rc = set_name_give(sink, i);
         if (rc == 0)
             rc = env_file_truncate(sink->set[i].pages, page_bytes * count);

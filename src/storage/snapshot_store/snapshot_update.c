@@ -77,7 +77,8 @@ static void table_begin(struct snapshot_store *store, unsigned i)
     uint32_t kept = pages_kept(store, i), sectors = snapshot_table_sectors(&store->update.head, i);
 
     ASSERT(!store->update.set[i].sectors);
-    store->update.set[i].sectors = mem_must_zalloc(sectors * sizeof(struct snapshot_sector *));
+    store->update.set[i].sectors =
+        mem_must_zalloc(mem_array_bytes(sectors, sizeof(struct snapshot_sector *)));
     for (uint32_t s = 0; store->now.is_v1 && s < sectors; s++)
         (void)sector_change(store, i, s);
     if (kept != count || kept != store->now.metadata.set[i].page_count)
@@ -428,11 +429,11 @@ int snapshot_update_flush(struct snapshot_store *store)
  * A sealed update cannot fail. */
 static uint32_t *values_resize(uint32_t *old, size_t kept, size_t count)
 {
-    uint32_t *values = mem_realloc(old, count * sizeof(*values));
+    uint32_t *values = mem_realloc(old, mem_array_bytes(count, sizeof(*values)));
 
     if (values)
         return values;
-    values = mem_must_alloc(count * sizeof(*values));
+    values = mem_must_alloc(mem_array_bytes(count, sizeof(*values)));
     if (old)
         memcpy(values, old, kept * sizeof(*values));
     mem_free(old);

@@ -148,10 +148,23 @@ static void test_names_keep_their_order_and_have_no_fixed_slots(void **state)
     arena_fini(&a);
 }
 
+static void test_an_array_whose_size_overflows_is_not_allocated(void **)
+{
+    const size_t wraps_to_8 = mem_array_bytes(SIZE_MAX / 8 + 2, 8);
+    void *p = mem_alloc(mem_array_bytes(3, 8));
+
+    assert_int_equal(mem_array_bytes(3, 8), 24);
+    assert_null(mem_alloc(wraps_to_8));
+    assert_null(mem_zalloc(100 + wraps_to_8));
+    assert_null(mem_realloc(p, wraps_to_8));
+    mem_free(p);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_crc32c_matches_rfc3720_vectors),
+        cmocka_unit_test(test_an_array_whose_size_overflows_is_not_allocated),
         cmocka_unit_test(test_crc32c_chains_at_any_split),
         cmocka_unit_test(test_prng_repeats_and_respects_bounds),
         cmocka_unit_test(test_buf_refuses_beyond_its_ceiling_and_stays_failed),

@@ -9,7 +9,12 @@ struct list {
     struct list *prev;
 };
 
-#define LIST_ENTRY(ptr, type, member) ((type *)(void *)((char *)(ptr) - offsetof(type, member)))
+/* Returns the struct whose member ptr points to. A pointer of another type does not compile. */
+// clang-format off
+#define LIST_ENTRY(ptr, type, member)                                                              \
+    ((type *)(void *)((char *)(ptr) - _Generic((const typeof(*(ptr)) *)nullptr,                    \
+        const typeof(((type *)0)->member) *: offsetof(type, member))))
+// clang-format on
 
 static inline void list_init(struct list *l)
 {

@@ -8,7 +8,17 @@
 #define RQ_UTIL_MEM_H
 
 #include <rq/util/err.h>
+#include <stdckdint.h>
 #include <stddef.h>
+#include <stdint.h>
+
+/* Returns the size of an array. If that overflows, it returns a size that no allocation can have. */
+static inline size_t mem_array_bytes(uint64_t count, size_t element_bytes)
+{
+    size_t bytes;
+
+    return ckd_mul(&bytes, count, element_bytes) ? SIZE_MAX / 2 : bytes;
+}
 
 /* Uninitialised bytes; len may be 0 (then a unique pointer). NULL if memory is short. Free with
  * mem_free. */

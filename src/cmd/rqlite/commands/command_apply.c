@@ -122,7 +122,8 @@ static int missing_apply(const struct run *r, struct client *c, const enum migra
 
 static struct outcome database_migrate(const struct run *r, struct client *c)
 {
-    enum migration_state *states = mem_must_zalloc(r->migrations.count * sizeof(*states));
+    enum migration_state *states =
+        mem_must_zalloc(mem_array_bytes(r->migrations.count, sizeof(*states)));
     struct outcome o = {};
 
     o.rc = migration_history_read(&r->migrations, c, states, &o.why);

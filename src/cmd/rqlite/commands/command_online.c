@@ -262,7 +262,8 @@ static size_t run_words_set(const struct client_settings *c, const char *file, c
 [[noreturn]] static void tool_exec(struct session *s, const struct tool *t, const char *fork)
 {
     enum { RUN_WORDS_MAX = 7 };
-    const char **words = mem_must_zalloc((RUN_WORDS_MAX + t->program_count + 1) * sizeof(char *));
+    const char **words =
+        mem_must_zalloc(mem_array_bytes(RUN_WORDS_MAX + t->program_count + 1, sizeof(char *)));
     size_t count = t->file ? run_words_set(client_settings_of(s->client), t->file, fork, words) : 0;
     char url[1024];
 

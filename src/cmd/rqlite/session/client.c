@@ -45,7 +45,7 @@ static int hosts_append(struct client *c, const char *list)
 {
     for (struct slice rest = slice_str(list); rest.len > 0;) {
         const struct slice host = slice_trim(text_cut(&rest, ','));
-        char **longer = mem_realloc(c->hosts, (c->host_count + 1) * sizeof(*longer));
+        char **longer = mem_realloc(c->hosts, mem_array_bytes(c->host_count + 1, sizeof(*longer)));
         if (!longer)
             return ERR_NOMEM;
         c->hosts = longer;

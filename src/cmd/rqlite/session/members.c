@@ -14,7 +14,7 @@ struct members *members_fetch(struct session *s, bool with_replicas)
                       MEMBERS_MAX);
         return NULL;
     }
-    struct members *m = mem_zalloc(sizeof(*m) + root->count * sizeof(m->nodes[0]));
+    struct members *m = mem_zalloc(sizeof(*m) + mem_array_bytes(root->count, sizeof(m->nodes[0])));
     if (!m) {
         session_error(s, "out of memory");
         return NULL;

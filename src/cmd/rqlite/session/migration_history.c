@@ -85,7 +85,7 @@ static int table_read(const struct source *source, struct client *c,
 
 static void rows_fill(struct rows *rows, const struct json_value *values)
 {
-    rows->at = mem_must_alloc((values ? values->count : 0) * sizeof(*rows->at) + 1);
+    rows->at = mem_must_alloc(mem_array_bytes(values ? values->count : 0, sizeof(*rows->at)));
     for (const struct json_value *v = json_first(values); v; v = v->next)
         if (json_first(v) && json_first(v)->next)
             rows->at[rows->count++] = (struct row){json_first(v)->text, json_first(v)->next->text};

@@ -271,9 +271,9 @@ void print_framed(struct buf *out, struct print_parts p, const struct print_styl
     if (!p.columns || p.columns->count == 0)
         return;
     t.count = p.columns->count;
-    t.widths = mem_zalloc(t.count * sizeof(*t.widths));
-    t.cells = mem_zalloc(t.count * sizeof(*t.cells));
-    t.rest = mem_zalloc(t.count * sizeof(*t.rest));
+    t.widths = mem_zalloc(mem_array_bytes(t.count, sizeof(*t.widths)));
+    t.cells = mem_zalloc(mem_array_bytes(t.count, sizeof(*t.cells)));
+    t.rest = mem_zalloc(mem_array_bytes(t.count, sizeof(*t.rest)));
     if (t.widths && t.cells && t.rest) {
         for (size_t i = 0; i < t.count; i++)
             buf_init(&t.cells[i], out->max_bytes);

@@ -261,7 +261,7 @@ static int append(struct archive_listing *c, const struct archive_object *o)
         return ERR_TOO_BIG;
     if (c->count == c->cap) {
         size_t cap = c->cap ? 2 * c->cap : 64;
-        struct archive_object *grown = mem_realloc(c->at, cap * sizeof(*grown));
+        struct archive_object *grown = mem_realloc(c->at, mem_array_bytes(cap, sizeof(*grown)));
         if (!grown)
             return ERR_NOMEM;
         c->at = grown;

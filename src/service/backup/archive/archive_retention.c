@@ -282,7 +282,7 @@ int archive_retention_apply(struct archive_retention *r, const struct objstore_c
     x.has_one_set_of_keys = x.oldest->keys == age_keys_tag(&settings->recipients);
     for (const struct archive_object *m = x.oldest; m < manifests.end; m++)
         x.has_one_set_of_keys &= archive_keys_equal(m, x.oldest);
-    x.fates = mem_zalloc(c->count * sizeof(*x.fates));
+    x.fates = mem_zalloc(mem_array_bytes(c->count, sizeof(*x.fates)));
     if (!x.fates)
         return ERR_NOMEM;
     drops_keep(&x, r, (uint64_t)grace_ns);
@@ -333,7 +333,7 @@ static int branch_remove(const struct archive_access *a, struct archive_listing 
                                               ARCHIVE_DROPPED,  ARCHIVE_SUCCESSOR, ARCHIVE_END};
     struct removal x = {.access = a, .listing = c, .why = why};
 
-    x.fates = mem_zalloc(c->count * sizeof(*x.fates));
+    x.fates = mem_zalloc(mem_array_bytes(c->count, sizeof(*x.fates)));
     if (!x.fates)
         return ERR_NOMEM;
     for (size_t i = 0; i < sizeof(order) / sizeof(order[0]); i++) {

@@ -74,7 +74,8 @@ static void finding_add(struct round *r, const struct archive_finding *f)
         }
         return;
     }
-    struct archive_finding *grown = mem_realloc(p->findings, (p->finding_count + 1) * sizeof(*f));
+    struct archive_finding *grown =
+        mem_realloc(p->findings, mem_array_bytes(p->finding_count + 1, sizeof(*f)));
     if (!grown) {
         r->rc = ERR_NOMEM;
         return;
@@ -534,7 +535,8 @@ static void moments_find(struct round *r)
     struct archive_report *p = r->report;
     const struct archive_object *newest = r->manifests.end - 1;
 
-    p->ranges = mem_alloc((size_t)(r->manifests.end - r->manifests.begin) * sizeof(*p->ranges));
+    p->ranges = mem_alloc(
+        mem_array_bytes((size_t)(r->manifests.end - r->manifests.begin), sizeof(*p->ranges)));
     if (!p->ranges) {
         r->rc = ERR_NOMEM;
         return;
@@ -705,7 +707,8 @@ void archive_report_write(const struct archive_report *r, size_t max, struct jso
 
 int archive_report_add(struct archive_report *r, const struct archive_finding *f)
 {
-    struct archive_finding *all = mem_realloc(r->findings, (r->finding_count + 1) * sizeof(*f));
+    struct archive_finding *all =
+        mem_realloc(r->findings, mem_array_bytes(r->finding_count + 1, sizeof(*f)));
 
     if (!all)
         return ERR_NOMEM;
@@ -748,7 +751,8 @@ int archive_report_read(struct archive_report *r, const struct json_value *json)
     r->objects = json_member_u64(json, "objects");
     r->undecrypted = json_member_u64(json, "objects_not_decrypted");
     for (const struct json_value *g = json_first(json_member(json, "ranges")); g; g = g->next) {
-        struct archive_range *all = mem_realloc(r->ranges, (r->range_count + 1) * sizeof(*all));
+        struct archive_range *all =
+            mem_realloc(r->ranges, mem_array_bytes(r->range_count + 1, sizeof(*all)));
         if (!all)
             return ERR_NOMEM;
         r->ranges = all;

@@ -54,7 +54,7 @@ static int version_add(struct page *p, int64_t ms, bool is_delete_marker)
         return ERR_TOO_BIG;
     if (all->count == all->cap) {
         const size_t cap = all->cap ? 2 * all->cap : 1024;
-        struct objstore_version *grown = mem_realloc(all->at, cap * sizeof(*grown));
+        struct objstore_version *grown = mem_realloc(all->at, mem_array_bytes(cap, sizeof(*grown)));
         if (!grown)
             return ERR_NOMEM;
         all->at = grown;

@@ -159,7 +159,7 @@ static int map_extend(struct db_trees *t, uint32_t page_count)
     if (page_count < t->node_count)
         return 0;
     const uint32_t count = page_count + page_count / 8 + 1;
-    struct node *nodes = mem_realloc(t->nodes, count * sizeof(*nodes));
+    struct node *nodes = mem_realloc(t->nodes, mem_array_bytes(count, sizeof(*nodes)));
     if (!nodes)
         return ERR_NOMEM;
     memset(nodes + t->node_count, 0, (count - t->node_count) * sizeof(*nodes));
@@ -507,7 +507,7 @@ bool db_trees_follow(struct db_trees *t, struct db_comparison *c)
     if (!map_is_of(t, &c->files[DB_BEFORE]) || t->followed_pages > FOLLOW_PAGES_MIN + t->read_pages)
         return false;
     t->followed_pages += number_count(c->written);
-    c->trees = mem_alloc(roots.len / sizeof(uint32_t) * sizeof(*c->trees));
+    c->trees = mem_alloc(mem_array_bytes(roots.len / sizeof(uint32_t), sizeof(*c->trees)));
     for (; c->trees && c->tree_count < number_count(roots); c->tree_count++) {
         const uint32_t root = number_at(roots, c->tree_count);
         c->trees[c->tree_count] = (struct db_tree){.roots = {root, root}};

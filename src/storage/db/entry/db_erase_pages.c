@@ -174,7 +174,7 @@ int db_erase_pages(struct env *e, const struct db_erase *config, struct buf *roo
     rc = rc ? rc : env_file_size(w.file, bytes);
     if (rc == 0) {
         w.page_count = (uint32_t)(*bytes / DB_PAGE_BYTES);
-        w.uses = mem_zalloc(((size_t)w.page_count + 1) * sizeof(*w.uses));
+        w.uses = mem_zalloc(mem_array_bytes(((size_t)w.page_count + 1), sizeof(*w.uses)));
         rc = w.uses ? header_follow(&w) : ERR_NOMEM;
     }
     rc = rc ? rc : btrees_follow(&w, roots, why);

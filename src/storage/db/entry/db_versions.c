@@ -94,7 +94,7 @@ static void changed_at_set(struct db_versions *v, uint32_t number, uint64_t inde
 {
     if (number >= v->page_cap) {
         const size_t cap = (size_t)number + number / 2 + 256;
-        uint64_t *grown = mem_realloc(v->changed_at, cap * sizeof(*grown));
+        uint64_t *grown = mem_realloc(v->changed_at, mem_array_bytes(cap, sizeof(*grown)));
         if (!grown) {
             v->from = v->floor = index;
             return;
@@ -117,7 +117,7 @@ static bool may_have_changed(const struct db_versions *v, uint32_t number, uint6
 static struct db_former_page *ring_push(struct db_versions *v, bool may_grow)
 {
     if (!v->ring)
-        v->ring = mem_zalloc(v->cap * sizeof(*v->ring));
+        v->ring = mem_zalloc(mem_array_bytes(v->cap, sizeof(*v->ring)));
     if (!v->ring)
         return NULL;
     if (v->count == v->cap && ring_at(v, 0)->check != check_of(ring_at(v, 0)))

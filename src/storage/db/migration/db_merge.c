@@ -238,7 +238,8 @@ int db_merge_round(struct db_merge *m, struct db_past *before, struct db_past *a
     if (!m->trees)
         m->trees = db_trees_create();
     buf_init(&written, SIZE_MAX / 2);
-    c.trees = mem_alloc((before->schema.count + after->schema.count + 1) * sizeof(*c.trees));
+    c.trees = mem_alloc(
+        mem_array_bytes(before->schema.count + after->schema.count + 1, sizeof(*c.trees)));
     int rc = c.trees && m->trees ? schema_compare(m, why) : db_merge_failed(ERR_NOMEM, why);
     rc = rc ? rc : db_past_compare(m->states, &c, &written, why);
     rc = rc ? rc : trees_apply(m, &c, why);

@@ -110,7 +110,7 @@ static int source_read(struct db_merge *m, struct db_schema *source, struct db_m
 
 int db_merge_defaults_plan(struct db_merge *m, struct db_schema *source, struct db_merge_table *t)
 {
-    const char **defaults = mem_zalloc((t->column_count + 1) * sizeof(*defaults));
+    const char **defaults = mem_zalloc(mem_array_bytes(t->column_count + 1, sizeof(*defaults)));
 
     t->new_columns =
         arena_alloc(&m->target.arena, (t->target->column_count + 1) * sizeof(*t->new_columns));

@@ -77,7 +77,7 @@ static int changes_visit(const struct db_merge_difference *d, uint64_t *effect)
             return db_merge_failed(rc, d->why);
         ASSERT(v.rows.tables[side]->column_count == d->table->column_count);
     }
-    v.key = mem_alloc(v.rows.tables[DB_AFTER]->key_count * sizeof(*v.key));
+    v.key = mem_alloc(mem_array_bytes(v.rows.tables[DB_AFTER]->key_count, sizeof(*v.key)));
     if (!v.key)
         return db_merge_failed(ERR_NOMEM, d->why);
     buf_init(&v.scratch, 4 * (size_t)LIMIT_ENTRY_BYTES + DB_PAGE_BYTES);

@@ -16,7 +16,7 @@ static const char apply_sql[] =
  * *rc: 0, or as db_machine_code. */
 static int64_t *sequences_read(const struct db_merge *m, const struct db_schema *source, int *rc)
 {
-    int64_t *all = mem_zalloc((m->table_count + 1) * sizeof(*all));
+    int64_t *all = mem_zalloc(mem_array_bytes(m->table_count + 1, sizeof(*all)));
 
     *rc = all ? 0 : ERR_NOMEM;
     if (!all || !db_schema_find(source, "table", "sqlite_sequence"))

@@ -405,7 +405,7 @@ static bool group_add(struct db_dump_check *c, struct group *g, uint64_t hash)
     if (g->count == g->cap) {
         const size_t more = max_u64(g->cap, GROUP_MIN);
         uint64_t *grown = c->hashes_cap + more <= HASHES_MAX
-                              ? mem_realloc(g->hashes, (g->cap + more) * sizeof(hash))
+                              ? mem_realloc(g->hashes, mem_array_bytes(g->cap + more, sizeof(hash)))
                               : NULL;
         if (!grown)
             return false;
@@ -442,7 +442,7 @@ static bool hashes_are_distinct(const struct key *k)
         size = max_u64(size, 4 * g->cap);
     if (size == 0)
         return true;
-    uint64_t *slots = mem_alloc(size * sizeof(*slots));
+    uint64_t *slots = mem_alloc(mem_array_bytes(size, sizeof(*slots)));
     bool is_distinct = slots != NULL;
     for (const struct group *g = k->groups; is_distinct && g < k->groups + GROUPS; g++) {
         memset(slots, 0, size * sizeof(*slots));

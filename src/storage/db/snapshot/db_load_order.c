@@ -40,7 +40,7 @@ int db_load_order_sort(struct db_load_order *o, uint32_t page_count)
     const size_t count = count_of(numbers);
 
     ASSERT(!o->sorted && count > 0);
-    o->sorted = mem_alloc(count * sizeof(*o->sorted));
+    o->sorted = mem_alloc(mem_array_bytes(count, sizeof(*o->sorted)));
     if (!o->sorted)
         return ERR_NOMEM;
     for (size_t i = 0; i < count; i++)

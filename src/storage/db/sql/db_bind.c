@@ -32,7 +32,8 @@ static bool starts_with_letter(struct slice name)
 /* Both arrays are in one allocation. */
 static int params_grow(struct db_params *p, uint32_t count)
 {
-    struct wire_param *grown = mem_realloc(p->at, count * (sizeof(*p->at) + sizeof(void *)));
+    struct wire_param *grown =
+        mem_realloc(p->at, mem_array_bytes(count, (sizeof(*p->at) + sizeof(void *))));
 
     if (!grown)
         return ERR_NOMEM;

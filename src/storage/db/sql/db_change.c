@@ -19,7 +19,7 @@ static int change_reset(struct db_change *c, uint32_t count)
 {
     if (count > c->column_cap) {
         db_change_fini(c);
-        c->columns = mem_alloc(count * sizeof(*c->columns));
+        c->columns = mem_alloc(mem_array_bytes(count, sizeof(*c->columns)));
         if (!c->columns)
             return ERR_NOMEM;
         c->column_cap = count;

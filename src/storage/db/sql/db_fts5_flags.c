@@ -200,7 +200,7 @@ static int structure_take(struct index *x, struct slice from)
     if (!varint_take(&from, &levels) || !varint_take(&from, &total) ||
         !varint_take(&from, &counter) || levels > SEGMENTS_MAX || total > SEGMENTS_MAX)
         return ERR_INVALID;
-    x->segments = mem_zalloc(((size_t)total + 1) * sizeof(*x->segments));
+    x->segments = mem_zalloc(mem_array_bytes(((size_t)total + 1), sizeof(*x->segments)));
     if (!x->segments)
         return ERR_NOMEM;
     for (uint64_t i = 0; rc == 0 && i < levels; i++)

@@ -72,7 +72,7 @@ NOINLINE static int report_columns(const struct db_run *r, sqlite3_stmt *s, int 
     ASSERT(count >= 0);
     ASSERT(description || !r->at.reported);
     if (count > RUN_COLUMNS_SMALL)
-        names = mem_alloc((size_t)count * 3 * sizeof(*names));
+        names = mem_alloc(mem_array_bytes((size_t)count * 3, sizeof(*names)));
     if (!names)
         return db_context_failed(ERR_NOMEM);
     struct slice *types = names + count, *tables = r->tables ? types + count : NULL;
@@ -112,7 +112,7 @@ static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
     struct db_value *values = small;
 
     if (count > RUN_COLUMNS_SMALL)
-        values = mem_alloc((size_t)count * sizeof(*values));
+        values = mem_alloc(mem_array_bytes(count, sizeof(*values)));
     if (!values)
         return db_context_failed(ERR_NOMEM);
     ASSERT(count > 0); /* a statement without columns returns no rows */

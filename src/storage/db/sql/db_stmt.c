@@ -17,7 +17,7 @@ int db_stmts_init(struct db_stmts *c, uint32_t max)
     c->bucket_count = 64;
     while (c->bucket_count < max)
         c->bucket_count *= 2;
-    c->buckets = mem_zalloc(c->bucket_count * sizeof(struct db_stmt *));
+    c->buckets = mem_zalloc(mem_array_bytes(c->bucket_count, sizeof(struct db_stmt *)));
     return c->buckets ? 0 : ERR_NOMEM;
 }
 

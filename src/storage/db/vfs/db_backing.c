@@ -67,7 +67,8 @@ static int store_reserve(struct db_backing *s, uint64_t size)
     ASSERT(!s->file);
     ASSERT(s->chunk_count <= s->chunk_cap);
     if (need > s->chunk_cap) {
-        uint8_t **grown = mem_realloc(s->chunks, (need + need / 2) * sizeof(uint8_t *));
+        uint8_t **grown =
+            mem_realloc(s->chunks, mem_array_bytes(need + need / 2, sizeof(uint8_t *)));
         if (!grown)
             return ERR_NOMEM;
         s->chunks = grown;

@@ -99,7 +99,8 @@ static void *table_grow(void *table, uint32_t *cap, size_t element_bytes, uint32
     if (at < *cap)
         return table;
     const uint64_t count = (uint64_t)at + at / 8 + 64;
-    uint8_t *grown = count <= ELEMENTS_MAX ? mem_realloc(table, count * element_bytes) : NULL;
+    uint8_t *grown =
+        count <= ELEMENTS_MAX ? mem_realloc(table, mem_array_bytes(count, element_bytes)) : NULL;
     if (!grown)
         return NULL;
     memset(grown + *cap * element_bytes, 0, (count - *cap) * element_bytes);

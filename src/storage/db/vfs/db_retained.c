@@ -138,7 +138,7 @@ static bool list_reserve(struct db_retained *r, uint64_t more)
     if (r->count + more <= r->cap)
         return true;
     uint32_t *elements =
-        cap <= INT32_MAX ? mem_realloc(r->elements, cap * sizeof(*elements)) : NULL;
+        cap <= INT32_MAX ? mem_realloc(r->elements, mem_array_bytes(cap, sizeof(*elements))) : NULL;
     if (!elements)
         return false;
     r->elements = elements;

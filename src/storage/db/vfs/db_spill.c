@@ -14,8 +14,9 @@ static int slot_take(struct db_spill *s, uint32_t *slot)
         s->first_free++;
     if (s->first_free == s->word_count) {
         const uint32_t count = s->word_count + s->word_count / 2 + 16;
-        uint64_t *used =
-            count <= INT32_MAX / WORD_BITS ? mem_realloc(s->used, count * sizeof(*used)) : NULL;
+        uint64_t *used = count <= INT32_MAX / WORD_BITS
+                             ? mem_realloc(s->used, mem_array_bytes(count, sizeof(*used)))
+                             : NULL;
         if (!used)
             return ERR_NOMEM;
         memset(used + s->word_count, 0, (count - s->word_count) * sizeof(*used));

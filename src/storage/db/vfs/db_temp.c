@@ -192,7 +192,7 @@ static int sums_update(struct db_temp_file *f, const uint8_t *src, size_t len, u
     uint8_t block[BLOCK_BYTES];
 
     if (count > f->sum_count) {
-        uint32_t *grown = mem_realloc(f->sums, 2 * count * sizeof(*grown));
+        uint32_t *grown = mem_realloc(f->sums, mem_array_bytes(2 * count, sizeof(*grown)));
         if (!grown)
             return ERR_NOMEM;
         memset(grown + f->sum_count, 0, (2 * count - f->sum_count) * sizeof(*grown));

@@ -43,7 +43,7 @@ static int frames_list(struct db_files *f, struct db_position base, struct db_ch
     db_changed_reset(c);
     if (count == 0)
         return 0;
-    c->pages = mem_alloc(count * sizeof(*c->pages));
+    c->pages = mem_alloc(mem_array_bytes(count, sizeof(*c->pages)));
     if (!c->pages)
         return ERR_NOMEM;
     for (uint32_t i = 0; i < count; i++)

@@ -47,7 +47,7 @@ static int outer_cells_read(struct db_files *f, struct db_position base, struct 
     uint32_t slots = c->count * SLOTS_PER_PAGE;
     uint8_t old[DB_PAGE_BYTES];
 
-    c->outer_cells = mem_zalloc(slots * sizeof(*c->outer_cells));
+    c->outer_cells = mem_zalloc(mem_array_bytes(slots, sizeof(*c->outer_cells)));
     if (!c->outer_cells)
         return ERR_NOMEM;
     for (uint32_t i = 0; i < c->count && c->pages[i] >> 32 <= base.page_count; i++) {

@@ -30,7 +30,7 @@ static int uniques_find(struct rows *r, const struct db_commit *c)
 {
     const struct db_table *before = r->tables[DB_BEFORE], *after = r->tables[DB_AFTER];
 
-    r->uniques = mem_alloc((after->index_count + 1) * sizeof(*r->uniques));
+    r->uniques = mem_alloc(mem_array_bytes(after->index_count + 1, sizeof(*r->uniques)));
     if (!r->uniques)
         return ERR_NOMEM;
     for (struct db_index *i = after->indexes; i < after->indexes + after->index_count; i++) {

@@ -43,7 +43,7 @@ int db_commit_keys(struct db_commit *c, const struct db_object *table, const str
     else if (!t->has_rowid)
         v.fields = t->key_fields;
     ASSERT(!c->key);
-    c->key = mem_alloc(t->key_count * sizeof(*c->key));
+    c->key = mem_alloc(mem_array_bytes(t->key_count, sizeof(*c->key)));
     const int rc =
         c->key ? db_trees_visit(c->db->writer.trees, &c->comparison, tree, side, record_visit, &v)
                : ERR_NOMEM;

@@ -60,7 +60,8 @@ static const struct db_object *pair_of(const struct db_schema *other, const stru
 static int trees_pair(struct db_commit *c, const struct db_schema *before)
 {
     const struct db_schema *after = c->schema;
-    struct db_tree *trees = mem_alloc((after->count + 1 + before->count) * sizeof(*trees));
+    struct db_tree *trees =
+        mem_alloc(mem_array_bytes(after->count + 1 + before->count, sizeof(*trees)));
     size_t count = 0;
 
     if (!trees)
@@ -208,7 +209,7 @@ static void history_make(const struct db_commit *c, const struct db_schema *befo
 
 static int rows_derive(struct db_commit *c, struct db_schema *before, struct err_text *why)
 {
-    bool *is_changed = mem_zalloc(c->schema->count * sizeof(*is_changed));
+    bool *is_changed = mem_zalloc(mem_array_bytes(c->schema->count, sizeof(*is_changed)));
     struct buf written;
 
     buf_init(&written, SIZE_MAX / 2);
