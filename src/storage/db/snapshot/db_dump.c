@@ -357,7 +357,7 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
     sqlite3_free(columns);
     sqlite3_free(checked);
     d->value_count = sqlite3_column_count(d->rows);
-    d->values = mem_alloc(mem_array_bytes(d->value_count, sizeof(sqlite3_value *)));
+    d->values = mem_alloc(mem_array_bytes((size_t)d->value_count, sizeof(sqlite3_value *)));
     if (rc == 0 && !d->values)
         rc = sqlite_failure(d, SQLITE_NOMEM, why);
     d->section = ROWS;

@@ -112,7 +112,7 @@ static inline int report_row(const struct db_run *r, sqlite3_stmt *s, int count)
     struct db_value *values = small;
 
     if (count > RUN_COLUMNS_SMALL)
-        values = mem_alloc(mem_array_bytes(count, sizeof(*values)));
+        values = mem_alloc(mem_array_bytes((size_t)count, sizeof(*values)));
     if (!values)
         return db_context_failed(ERR_NOMEM);
     ASSERT(count > 0); /* a statement without columns returns no rows */
