@@ -7,6 +7,7 @@ enum { PART_BYTES = 1024 * 1024, RETRY_MS = 5 };
 
 struct feed {
     struct env_proc *proc;
+    const struct node_load_progress *progress;
     const char *path;
     struct env_file *file;
     uint64_t bytes, given;
@@ -41,7 +42,7 @@ static int part_read(void *feed, struct err_text *)
     TRY(env_file_read(f->file, to, PART_BYTES, f->given, &got));
     buf_commit(&f->part, got);
     f->given += got;
-    return got > 0 ? 0 : ERR_IO;
+    return got > 0 || f->bytes == 0 ? 0 : ERR_IO;
 }
 
 static int file_close(void *feed, struct err_text *)
@@ -87,10 +88,17 @@ static int load_begin(struct feed *f, struct node *n, struct node_load_args args
     }
 }
 
+static void progress_report(const struct feed *f)
+{
+    if (f->progress)
+        f->progress->passed(f->progress->ctx, f->given, f->bytes);
+}
+
 static int feed_run(struct feed *f, struct node *n, struct node_load_args args)
 {
     TRY(env_proc_job(f->proc, ENV_LANE_READ, file_open, f, NULL));
     TRY(load_begin(f, n, args));
+    progress_report(f);
     while (f->load) {
         if (!f->wants_part) {
             TRY(env_proc_wait(f->proc, ENV_NEVER));
@@ -102,16 +110,18 @@ static int feed_run(struct feed *f, struct node *n, struct node_load_args args)
             break;
         if (f->given >= f->bytes)
             f->outcome = WIRE_OUTCOME_UNKNOWN;
+        progress_report(f);
         node_load_give(f->load, buf_slice(&f->part), f->given >= f->bytes);
     }
     return f->rc;
 }
 
 int node_load_from_file(struct env_proc *p, struct node *n, const char *path,
-                        struct node_load_args args, enum wire_outcome *outcome,
-                        struct err_text *why)
+                        struct node_load_args args, const struct node_load_progress *progress,
+                        enum wire_outcome *outcome, struct err_text *why)
 {
-    struct feed f = {.proc = p, .path = path, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+    struct feed f = {
+        .proc = p, .progress = progress, .path = path, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
 
     buf_init(&f.part, 2 * PART_BYTES);
     const int rc = feed_run(&f, n, args);

@@ -1,7 +1,6 @@
 /* auto_restore.c — loads a backup through the log of a new cluster (docs/internals/identity.md).
  *
- *   a new cluster:  fetch ─► wait ─► leader, and no data: (fetch ─►) load ─► wait
- *   an existing one:         wait ─► data exists, or no restore is pending: clean up
+ * restore_run has the order, and term_lead that of a leader.
  *
  * The log of the cluster says that a restore is pending, and every node waits until there is data.
  * So each leader repeats the restore of its predecessor. A leader without -auto-restore transfers
@@ -18,8 +17,8 @@
 
 #include "restore_files.h"
 #include <rq/catalog.h>
-#include <rq/env_task.h>
 #include <rq/http.h>
+#include <rq/node/load_file.h>
 #include <rq/objstore.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -30,16 +29,8 @@ enum {
     FETCH_RETRY_MS = 2000,
     LOAD_ATTEMPTS = 3, /* in one term */
     PROGRESS_DATABASES = 100,
-    STEP_BYTES = 1024 * 1024,
+    CHANGE_BYTES_MAX = 1024 * 1024,
     LOAD_TIMEOUT_MS = 30 * 1000,
-};
-
-/* The databases that must be created first. Limits are set last: a database can be above its limit. */
-struct others {
-    enum { OTHERS_DROP, OTHERS_CREATE, OTHERS_LOAD, OTHERS_LIMIT, OTHERS_DONE } step;
-    uint32_t at;     /* the current record */
-    uint64_t id;     /* of its database in this cluster */
-    uint64_t ticket; /* of a change of the catalog; 0: none */
 };
 
 struct auto_restore {
@@ -50,111 +41,301 @@ struct auto_restore {
     bool has_backup; /* see auto_restore_prepare */
     bool wanted;     /* this node restores the backup as leader, also if the log does not say so */
 
-    struct env_task task; /* its job owns the fields from here to `given` while it runs */
-    struct restore_files files;
-    char load_path[RESTORE_PATH_BYTES]; /* of the current load */
-    struct env_file *file;
-    struct buf part;
-    uint64_t load_bytes, given; /* size of that file; bytes that were passed to the node */
-
-    struct others others;
-    struct node_load *load;
-    uint64_t began_ns, progress_ns;
-    uint64_t term;           /* of the last attempt to load or to transfer leadership */
-    uint32_t failures;       /* of loads in that term */
-    struct err_text failure; /* of the last load */
+    struct env_proc proc;
+    struct restore_files files; /* a job owns it while it runs */
+    uint64_t handed_term;       /* of the last attempt to transfer leadership */
     struct api_transfers counters;
 };
 
-static void decide(void *ctx);
-static void part_read(void *ctx);
-static void fetched(void *ctx);
-static void release(void *ctx);
-
-/* ---- in the lane ----------------------------------------------------------------------------- */
-
-static int fetch_run(void *ctx)
+static bool has_data(const struct auto_restore *r, const struct node_status *status)
 {
-    struct auto_restore *r = ctx;
-
-    return restore_files_fetch(&r->files, &r->task.why);
+    return status->db.changed_index > 0 || node_catalog(r->node)->first_index != 0;
 }
 
-static int read_run(void *ctx)
+enum duty {
+    DUTY_WAIT, /* for another node, or until this one knows whether a restore is pending */
+    DUTY_LEAD, /* it is the leader of a cluster that needs the restore */
+    DUTY_NONE,
+};
+
+static enum duty duty_get(const struct auto_restore *r, struct node_status *status)
 {
-    struct auto_restore *r = ctx;
-    size_t got = 0;
-    buf_reset(&r->part, STEP_BYTES);
-    uint8_t *to = buf_reserve(&r->part, STEP_BYTES);
-    int rc = to ? 0 : ERR_NOMEM;
-    if (rc == 0 && r->given == 0) {
-        env_file_close(r->file);
-        r->file = NULL;
-        rc = env_file_open(r->env, r->load_path, ENV_FILE_READONLY, &r->file);
+    *status = (struct node_status){.ready = false};
+    if (r->node)
+        node_status_get(r->node, status);
+    const bool leader = status->role == RAFT_LEADER;
+    /* A leader knows if there is data when it has applied an entry of its term. */
+    const bool current = (status->ready || status->awaits_restore) &&
+                         (!leader || status->db.applied_term == status->term);
+    if (!current)
+        return DUTY_WAIT;
+    const bool pending =
+        db_state_awaits_restore(&status->db) || (leader && r->wanted && !has_data(r, status));
+    if (!pending)
+        return DUTY_NONE;
+    return leader ? DUTY_LEAD : DUTY_WAIT;
+}
+
+/* Waits until the duty should be checked again. The node announces no change of it. */
+static int check_await(struct auto_restore *r)
+{
+    const uint64_t ms = r->wanted ? CHECK_MS : RETRY_MS;
+    const int rc = env_proc_wait(&r->proc, env_now_ns(r->env) + ms * ENV_MS_NS);
+
+    return rc == ERR_TIMEOUT ? 0 : rc;
+}
+
+/* Ends the start of the node. Returns ERR_CANCELED. */
+static int give_up(const struct auto_restore *r, const char *why)
+{
+    r->config.failed(r->config.ctx, why);
+    return ERR_CANCELED;
+}
+
+/* ---- the steps of a leader -------------------------------------------------------------------
+ *
+ * They return 0, ERR_CANCELED, ERR_NOT_LEADER from duty_confirm, or ERR_ABORTED from attempt_fail. */
+
+struct lead {
+    struct auto_restore *restore;
+    uint64_t term;
+    struct node_status status; /* as of the last duty_confirm */
+    uint32_t failures;
+    struct err_text failure; /* the last one */
+};
+
+/* Precedes each step. Returns ERR_NOT_LEADER if nothing more is to be done in this term. */
+static int duty_confirm(struct lead *l)
+{
+    for (;;) {
+        const enum duty duty = duty_get(l->restore, &l->status);
+        if (duty == DUTY_NONE || l->status.role != RAFT_LEADER || l->status.term != l->term)
+            return ERR_NOT_LEADER;
+        if (duty == DUTY_LEAD)
+            return 0;
+        TRY(check_await(l->restore));
     }
-    if (rc == 0 && r->load_bytes == 0)
-        rc = env_file_size(r->file, &r->load_bytes);
-    if (rc == 0)
-        rc = env_file_read(r->file, to, STEP_BYTES, r->given, &got);
-    if (rc == 0 && got == 0 && r->given < r->load_bytes)
-        rc = ERR_IO;
-    buf_commit(&r->part, rc == 0 ? got : 0);
-    r->given += got;
-    return rc;
 }
 
-static int clean_run(void *ctx)
+/* loaded: the database whose load has failed; NULL: `default`, or none. */
+static int attempt_fail(struct lead *l, const struct wire_database *loaded, const char *why)
 {
-    struct auto_restore *r = ctx;
-    env_file_close(r->file);
-    r->file = NULL;
-    catalog_fini(&r->files.others);
-    r->files.others = (struct catalog){.count = 0};
-    if (r->config.path[0] != '\0')
-        auto_restore_remove_leftovers(r->env, r->config.dir, r->files.keeps_download);
-    return 0;
-}
-
-/* ---- loading --------------------------------------------------------------------------------- */
-
-static void check_after(struct auto_restore *r, uint64_t ms)
-{
-    env_task_after(&r->task, ms * ENV_MS_NS, decide);
-}
-
-/* Returns NULL unless one of the other databases is being loaded. */
-static struct wire_database *other_loading(const struct auto_restore *r)
-{
-    const struct others *o = &r->others;
-
-    if (o->step != OTHERS_LOAD)
-        return NULL;
-    ASSERT(o->at < r->files.others.count);
-    return &r->files.others.by_id[o->at]->database;
-}
-
-/* The next attempt reads the file again. */
-static void load_failed(struct auto_restore *r, const char *why)
-{
-    const struct wire_database *d = other_loading(r);
+    struct auto_restore *r = l->restore;
     struct err_text named;
 
-    if (d) {
-        (void)err_set(&named, 0, "the database %s: %.400s", d->name, why);
+    if (loaded) {
+        (void)err_set(&named, 0, "the database %s: %.400s", loaded->name, why);
         why = named.text;
     }
     r->counters.restores_failed++;
-    r->failures++;
-    if (r->others.step != OTHERS_DONE) /* else the load of `default` may still be committed */
-        r->others.step = OTHERS_DROP;
-    (void)err_set(&r->failure, ERR_INVALID, "failed to preload auto-restore data: %.400s", why);
+    l->failures++;
+    (void)err_set(&l->failure, ERR_INVALID, "failed to preload auto-restore data: %.400s", why);
     env_error(r->env, "store", "failed to auto-restore from %s: %s", r->files.path, why);
+    return ERR_ABORTED;
 }
 
-static void load_taken(void *ctx)
+struct change_reply {
+    struct env_proc *proc;
+    uint64_t ticket; /* 0: the reply has arrived */
+    uint64_t index;
+    int rc;
+    struct err_text why;
+};
+
+static void catalog_changed(void *ctx, const struct node_answer *a)
 {
-    struct auto_restore *r = ctx;
-    env_task_run(&r->task, ENV_LANE_READ, read_run, part_read);
+    struct change_reply *reply = ctx;
+
+    reply->ticket = 0;
+    reply->index = a->raft_index;
+    reply->rc = err_set(&reply->why, a->rc, "%s", text_or(a->text, ""));
+    env_proc_wake(reply->proc);
+}
+
+static int change_submit(const struct lead *l, const struct wire_catalog_change *change,
+                         struct change_reply *reply)
+{
+    [[gnu::cleanup(buf_fini)]] struct buf payload;
+
+    buf_init(&payload, CHANGE_BYTES_MAX);
+    TRY(wire_cmd_catalog(&payload, change));
+    const struct node_request request = {
+        .f = {.kind = WIRE_EXECUTE, .timeout_ms = LOAD_TIMEOUT_MS, .payload = buf_slice(&payload)},
+        .restore_term = l->term};
+    return node_submit(l->restore->node, &request, catalog_changed, reply, &reply->ticket);
+}
+
+/* *index: that of its entry; may be NULL. */
+static int change_commit(struct lead *l, const struct wire_catalog_change *change, uint64_t *index)
+{
+    struct node *node = l->restore->node; /* it replies before it stops */
+    struct change_reply reply = {.proc = &l->restore->proc};
+    const int rc = change_submit(l, change, &reply);
+
+    if (rc != 0)
+        return attempt_fail(l, NULL, err_text_of(rc));
+    while (reply.ticket != 0) {
+        if (env_proc_wait(reply.proc, ENV_NEVER) == 0)
+            continue;
+        if (reply.ticket != 0)
+            node_abandon(node, reply.ticket);
+        return ERR_CANCELED;
+    }
+    if (reply.rc != 0)
+        return attempt_fail(l, NULL, text_or(reply.why.text, err_text_of(reply.rc)));
+    if (index)
+        *index = reply.index;
+    return 0;
+}
+
+/* Drops the databases of an earlier attempt. */
+static int others_drop(struct lead *l)
+{
+    for (;;) {
+        TRY(duty_confirm(l));
+        const struct catalog *present = node_catalog(l->restore->node);
+        if (present->count <= 1)
+            return 0;
+        const struct wire_catalog_change drop = {
+            .operation = WIRE_CATALOG_DROP,
+            .name = slice_str(present->by_id[present->count - 1]->database.name)};
+        TRY(change_commit(l, &drop, NULL));
+    }
+}
+
+/* Records the order to take over the store; with only one of its databases, there is none. */
+static int source_record(struct lead *l)
+{
+    const struct auto_restore *r = l->restore;
+    const struct restore_source *s = &r->files.source;
+    struct wire_catalog_change change = {.operation = WIRE_CATALOG_SOURCE,
+                                         .name = slice_str(WIRE_DEFAULT_DATABASE)};
+
+    if (r->config.takes_over && r->config.database.len == 0 && s->stored_index != 0)
+        change.source = (struct wire_restore_source){l->status.cluster_id, s->target.cluster_id,
+                                                     s->stored_index};
+    for (;;) {
+        TRY(duty_confirm(l));
+        const struct wire_restore_source *known = &node_catalog(r->node)->lineage.source;
+        if (!db_state_awaits_restore(&l->status.db) ||
+            memcmp(known, &change.source, sizeof(*known)) == 0)
+            return 0;
+        TRY(change_commit(l, &change, NULL));
+    }
+}
+
+struct load {
+    const struct auto_restore *restore;
+    const struct wire_database *database; /* NULL: `default` */
+    uint64_t id;                          /* of that database in this cluster */
+    bool has_begun;
+    uint64_t progress_ns;
+    int rc;
+    struct err_text why;
+};
+
+static void load_progressed(void *ctx, uint64_t bytes, uint64_t total)
+{
+    struct load *load = ctx;
+    const struct auto_restore *r = load->restore;
+
+    if (load->has_begun)
+        objstore_progress(r->env, &load->progress_ns, "passed to the node", bytes, total);
+    else if (!load->database)
+        env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->files.path);
+    load->has_begun = true;
+}
+
+/* Waits until the node has room for the load. After 0, load->rc is its result. */
+static int file_load(struct lead *l, const char *path, struct load *load)
+{
+    struct auto_restore *r = l->restore;
+    const struct wire_database *d = load->database;
+    const struct node_load_progress progress = {load_progressed, load};
+    enum wire_outcome outcome;
+
+    for (;;) {
+        TRY(duty_confirm(l));
+        const struct node_load_args args = {
+            .database = slice_str(d ? d->name : ""),
+            .database_id = load->id,
+            .boot = !d && l->status.member_count == 1,
+            .origin = r->files.origin,
+            .checks =
+                d || restore_files_are_of_a_cluster(&r->files) ? DB_IMPORT_HEADER : DB_IMPORT_ALL,
+            .timeout_ms = LOAD_TIMEOUT_MS,
+            .waits_while_connected = true,
+        };
+        load->rc =
+            node_load_from_file(&r->proc, r->node, path, args, &progress, &outcome, &load->why);
+        if (env_proc_is_stopping(&r->proc))
+            return ERR_CANCELED;
+        if (load->has_begun || (load->rc != ERR_BUSY && load->rc != ERR_FULL))
+            return 0;
+        TRY(env_proc_sleep(&r->proc, RETRY_MS * ENV_MS_NS));
+    }
+}
+
+/* In the last attempt, a file that the node refuses only makes its database unavailable. */
+static int other_load(struct lead *l, struct wire_database *d, uint64_t id)
+{
+    const struct auto_restore *r = l->restore;
+    struct load load = {.restore = r, .database = d, .id = id};
+    char path[RESTORE_PATH_BYTES];
+
+    archive_restore_path(r->config.dir, d->id, path, sizeof(path));
+    TRY(file_load(l, path, &load));
+    if (load.rc == 0)
+        return 0;
+    if (load.rc != ERR_INVALID || l->failures + 1 < LOAD_ATTEMPTS)
+        return attempt_fail(l, d, load.why.text);
+    env_error(r->env, "store", "the database %s is not restored: %s", d->name, load.why.text);
+    d->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_NOT_RESTORED;
+    return 0;
+}
+
+/* The limits are set last, because a database can be above its limit. */
+static int other_restore(struct lead *l, struct wire_database *d)
+{
+    struct wire_catalog_change change = {.operation = WIRE_CATALOG_CREATE,
+                                         .name = slice_str(d->name)};
+    uint64_t id = 0;
+
+    TRY(duty_confirm(l));
+    TRY(change_commit(l, &change, &id));
+    if (d->last_index != 0 && !d->settings[WIRE_DATABASE_INCOMPLETE])
+        TRY(other_load(l, d, id));
+    TRY(duty_confirm(l));
+    change.operation = WIRE_CATALOG_ALTER;
+    change.path = slice_str(d->path);
+    change.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
+    memcpy(change.settings, d->settings, sizeof(change.settings));
+    return change_commit(l, &change, NULL);
+}
+
+static bool is_left_out(const struct wire_database *d)
+{
+    const uint64_t incomplete = d->settings[WIRE_DATABASE_INCOMPLETE];
+
+    return incomplete == WIRE_BEING_CREATED || incomplete == WIRE_DROPPED_MEANWHILE ||
+           incomplete == WIRE_IN_TRASH;
+}
+
+static int others_restore(struct lead *l)
+{
+    const struct catalog *others = &l->restore->files.others;
+
+    TRY(others_drop(l));
+    TRY(source_record(l));
+    for (uint32_t i = 0; i < others->count; i++) {
+        if (is_left_out(&others->by_id[i]->database))
+            continue;
+        TRY(other_restore(l, &others->by_id[i]->database));
+        if ((i + 1) % PROGRESS_DATABASES == 0)
+            env_log(l->restore->env, "rqlited", "-auto-restore: %u of %u databases are restored",
+                    i + 1, others->count);
+    }
+    return 0;
 }
 
 /* Logs the databases that are not restored, including those that were unavailable in the backup. */
@@ -170,254 +351,154 @@ static void unavailable_log(const struct auto_restore *r)
     }
 }
 
-static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *why,
-                      const char *served_by)
+static int default_load(struct lead *l)
 {
-    struct auto_restore *r = ctx;
-    (void)outcome;
-    (void)served_by;
-    r->load = NULL;
-    if (rc == 0 && r->others.step == OTHERS_LOAD) {
-        r->others.step = OTHERS_LIMIT;
-    } else if (rc == 0) {
-        r->counters.restores++;
-        env_log(r->env, "store", "node auto-restored successfully from %s", r->files.path);
-        unavailable_log(r);
-    } else if (other_loading(r) && rc == ERR_INVALID && r->failures + 1 >= LOAD_ATTEMPTS) {
-        env_error(r->env, "store", "the database %s is not restored: %s", other_loading(r)->name,
-                  why);
-        other_loading(r)->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_NOT_RESTORED;
-        r->others.step = OTHERS_LIMIT;
-    } else {
-        load_failed(r, text_or(why, err_text_of(rc)));
-    }
-    if (!env_task_is_running(&r->task)) /* otherwise part_read continues */
-        check_after(r, rc == 0 ? 0 : RETRY_MS);
+    struct auto_restore *r = l->restore;
+    struct load load = {.restore = r};
+
+    TRY(file_load(l, r->files.path, &load));
+    if (load.rc != 0)
+        return attempt_fail(l, NULL, load.why.text);
+    r->counters.restores++;
+    env_log(r->env, "store", "node auto-restored successfully from %s", r->files.path);
+    unavailable_log(r);
+    return 0;
 }
 
-static void load(struct auto_restore *r, const struct node_status *status)
+/* Repeats the step until it succeeds, or the attempts of this term are used up. */
+static int step_repeat(struct lead *l, int (*step)(struct lead *l))
 {
-    const struct others *o = &r->others;
-    const struct wire_database *d = other_loading(r);
-    const struct node_load_args ask = {
-        .database = slice_str(d ? d->name : ""),
-        .database_id = d ? o->id : 0,
-        .boot = !d && status->member_count == 1,
-        .bytes = d ? 0 : r->files.bytes,
-        .origin = r->files.origin,
-        .checks = d || restore_files_are_of_a_cluster(&r->files) ? DB_IMPORT_HEADER : DB_IMPORT_ALL,
-        .timeout_ms = LOAD_TIMEOUT_MS,
-        .waits_while_connected = true,
-        .taken = load_taken,
-        .done = load_over,
-        .ctx = r,
-    };
-    ASSERT(r->others.ticket == 0);
-    if (!d)
-        ASSERT(o->at == r->files.others.count); /* `default` is loaded last */
-    r->given = r->progress_ns = 0;
-    r->load_bytes = ask.bytes;
-    memcpy(r->load_path, r->files.path, sizeof(r->files.path));
-    if (d)
-        archive_restore_path(r->config.dir, d->id, r->load_path, sizeof(r->load_path));
-    int rc = node_load_begin(r->node, &ask, &r->load);
-    if (rc == 0) {
-        if (!d)
-            env_log(r->env, "store", "this node is now leader, auto-restoring from %s",
-                    r->files.path);
-        return;
+    for (;;) {
+        const int rc = step(l);
+        if (rc != ERR_ABORTED)
+            return rc;
+        TRY(env_proc_sleep(&l->restore->proc, RETRY_MS * ENV_MS_NS));
+        TRY(duty_confirm(l));
+        if (l->failures >= LOAD_ATTEMPTS)
+            return give_up(l->restore, l->failure.text);
     }
-    if (rc != ERR_BUSY && rc != ERR_FULL)
-        load_failed(r, err_text_of(rc));
-    check_after(r, RETRY_MS);
 }
 
-static void part_read(void *ctx)
+/* A failed load of `default` may still be committed, so the other databases stay when it is repeated.
+ * Returns ERR_NOT_LEADER or ERR_CANCELED. */
+static int term_lead(struct auto_restore *r, const struct node_status *status)
 {
-    struct auto_restore *r = ctx;
-    if (r->load && r->task.rc == 0) {
-        objstore_progress(r->env, &r->progress_ns, "passed to the node", r->given, r->load_bytes);
-        node_load_give(r->load, buf_slice(&r->part), r->given >= r->load_bytes);
-        return;
-    }
-    if (r->load) { /* else the load has failed during the read */
-        node_load_cancel(r->load);
-        r->load = NULL;
-        load_failed(r, err_text_of(r->task.rc));
-    }
-    check_after(r, RETRY_MS);
+    struct lead l = {.restore = r, .term = status->term, .status = *status};
+
+    if (r->files.others.count > 0 && !db_state_awaits_restore(&status->db))
+        return give_up(
+            r, "the backup has several databases, and this cluster was not created to restore it: "
+               "start all nodes with empty directories and -auto-restore");
+    TRY(step_repeat(&l, others_restore));
+    for (;;)
+        TRY(step_repeat(&l, default_load));
 }
 
-/* ---- the other databases --------------------------------------------------------------------- */
-
-static void catalog_changed(void *ctx, const struct node_answer *a)
+/* This leader cannot restore. It does not know which member can, so it chooses one at random. */
+static int hand_over(struct auto_restore *r, const struct node_status *status)
 {
-    struct auto_restore *r = ctx;
-    struct others *o = &r->others;
+    const struct node_member_view *m =
+        &status->members[env_random_u64(r->env) % status->member_count];
 
-    o->ticket = 0;
-    if (a->rc != 0) {
-        load_failed(r, text_or(a->text, err_text_of(a->rc)));
-    } else if (o->step == OTHERS_CREATE) {
-        const struct wire_database *d = &r->files.others.by_id[o->at]->database;
-        o->id = a->raft_index;
-        const bool has_file = d->last_index != 0 && !d->settings[WIRE_DATABASE_INCOMPLETE];
-        o->step = has_file ? OTHERS_LOAD : OTHERS_LIMIT;
-    } else if (o->step == OTHERS_LIMIT) {
-        if (++o->at % PROGRESS_DATABASES == 0)
-            env_log(r->env, "rqlited", "-auto-restore: %u of %u databases are restored", o->at,
-                    r->files.others.count);
-        o->step = OTHERS_CREATE;
-    }
-    check_after(r, a->rc ? RETRY_MS : 0);
+    if (r->handed_term != status->term)
+        env_error(
+            r->env, "store",
+            "the cluster waits for the restore of a backup, but this leader has no -auto-restore: "
+            "start a voter with that flag, or start all nodes with empty directories");
+    r->handed_term = status->term;
+    if (m->voter && m->connected) /* after a failure, the next check tries again */
+        (void)!node_transfer(r->node, slice_str(m->name), NULL, NULL);
+    return env_proc_sleep(&r->proc, RETRY_MS * ENV_MS_NS);
 }
 
-static void change_submit(struct auto_restore *r, const struct wire_catalog_change *change)
+/* ---- the download ---------------------------------------------------------------------------- */
+
+/* Lets the node serve clients. From now on, it restores only if the log says that a restore is
+ * pending. */
+static void release(struct auto_restore *r)
 {
-    ASSERT(r->others.ticket == 0);
-    buf_reset(&r->part, STEP_BYTES);
-    int rc = wire_cmd_catalog(&r->part, change);
-    const struct node_request request = {
-        .f = {.kind = WIRE_EXECUTE, .timeout_ms = LOAD_TIMEOUT_MS, .payload = buf_slice(&r->part)},
-        .restore_term = r->term};
-    if (rc == 0)
-        rc = node_submit(r->node, &request, catalog_changed, r, &r->others.ticket);
-    if (rc != 0)
-        catalog_changed(r, &(struct node_answer){.rc = rc});
+    const bool wanted = r->wanted;
+
+    r->wanted = false;
+    if (r->node)
+        node_restored(r->node);
+    if (wanted)
+        r->config.finished(r->config.ctx);
 }
 
-static void catalog_change(struct auto_restore *r, enum wire_catalog_operation operation,
-                           const struct wire_database *d)
+/* Returns true if a failed download lets a new cluster start without data. */
+static bool may_start_empty(const struct auto_restore *r, int rc)
 {
-    struct wire_catalog_change change = {.operation = operation, .name = slice_str(d->name)};
-
-    if (operation == WIRE_CATALOG_ALTER) {
-        change.path = slice_str(d->path);
-        change.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
-        memcpy(change.settings, d->settings, sizeof(change.settings));
-    }
-    change_submit(r, &change);
-}
-
-/* Records the order to take over the store; with only one of its databases, there is none. Returns false if
- * no entry is needed. */
-static bool source_record(struct auto_restore *r, const struct node_status *status)
-{
-    const struct wire_restore_source *known = &node_catalog(r->node)->lineage.source;
-    const struct restore_source *s = &r->files.source;
-    struct wire_catalog_change change = {.operation = WIRE_CATALOG_SOURCE,
-                                         .name = slice_str(WIRE_DEFAULT_DATABASE)};
-
-    if (r->config.takes_over && r->config.database.len == 0 && s->stored_index != 0)
-        change.source =
-            (struct wire_restore_source){status->cluster_id, s->target.cluster_id, s->stored_index};
-    if (!db_state_awaits_restore(&status->db) || memcmp(known, &change.source, sizeof(*known)) == 0)
+    if (r->has_backup)
         return false;
-    change_submit(r, &change);
-    return true;
+    return r->config.takes_over ? rc == ERR_NOT_FOUND : r->files.settings.continue_on_failure;
 }
 
-static bool is_left_out(const struct wire_database *d)
+static int start_empty(struct auto_restore *r, const char *why)
 {
-    const uint64_t incomplete = d->settings[WIRE_DATABASE_INCOMPLETE];
+    const bool has_begun = !r->wanted || r->preparation != PREPARATION_REQUESTED;
 
-    return incomplete == WIRE_BEING_CREATED || incomplete == WIRE_DROPPED_MEANWHILE ||
-           incomplete == WIRE_IN_TRASH;
-}
-
-/* Starts the next step: drop the databases of an earlier attempt; create, load and limit each
- * database of the backup; load `default`. */
-static void step_next(struct auto_restore *r, const struct node_status *status)
-{
-    struct others *o = &r->others;
-    const struct catalog *present = node_catalog(r->node);
-
-    if (o->step == OTHERS_DROP && present->count > 1) {
-        catalog_change(r, WIRE_CATALOG_DROP, &present->by_id[present->count - 1]->database);
-        return;
-    }
-    if (o->step == OTHERS_DROP) {
-        if (source_record(r, status))
-            return;
-        o->step = OTHERS_CREATE;
-        o->at = 0;
-    }
-    while (o->at < r->files.others.count && is_left_out(&r->files.others.by_id[o->at]->database))
-        o->at++;
-    if (o->at == r->files.others.count)
-        o->step = OTHERS_DONE;
-    if (o->step == OTHERS_LOAD || o->step == OTHERS_DONE)
-        load(r, status);
+    if (r->config.takes_over && r->wanted)
+        env_log(r->env, "rqlited",
+                "-auto-restore: the store has no backup yet, so the cluster starts empty");
     else
-        catalog_change(r, o->step == OTHERS_CREATE ? WIRE_CATALOG_CREATE : WIRE_CATALOG_ALTER,
-                       &r->files.others.by_id[o->at]->database);
+        env_warn(r->env, "rqlited", "%s, %s", why,
+                 r->wanted ? "continuing with node startup anyway"
+                           : "trying again, because the restore has begun");
+    release(r);
+    r->preparation = PREPARATION_DONE;
+    return has_begun ? env_proc_sleep(&r->proc, FETCH_RETRY_MS * ENV_MS_NS) : 0;
 }
 
-/* ---- states ---------------------------------------------------------------------------------- */
-
-static void fetch(struct auto_restore *r)
+static int download_failed(struct auto_restore *r, int rc, const char *why)
 {
+    r->counters.downloads_failed++;
+    if (may_start_empty(r, rc))
+        return start_empty(r, why);
+    if (!r->config.takes_over && !r->files.settings.continue_on_failure)
+        return give_up(r, why);
+    const bool is_missing = r->has_backup && rc == ERR_NOT_FOUND;
+    env_warn(r->env, "rqlited", "%s, trying again%s", why,
+             is_missing ? ". If the backup was deleted, see -restore-as-of" : "");
+    return env_proc_sleep(&r->proc, FETCH_RETRY_MS * ENV_MS_NS);
+}
+
+static int fetch_run(void *files, struct err_text *why)
+{
+    return restore_files_fetch(files, why);
+}
+
+/* Makes one attempt. Returns 0, also if another one is needed, or ERR_CANCELED. */
+static int fetch(struct auto_restore *r)
+{
+    const uint64_t began_ns = env_now_ns(r->env);
+    struct err_text why = {""};
+    char took[32];
+
     env_log(r->env, "rqlited", "auto-restore requested, initiating download");
     if (r->config.target.as_of_ms != 0)
         env_warn(r->env, "rqlited",
                  "-restore-as-of hides all that was uploaded after its time: remove the flag when "
                  "the cluster is restored");
-    r->began_ns = env_now_ns(r->env);
-    env_task_run(&r->task, ENV_LANE_READ, fetch_run, fetched);
+    const int rc = env_proc_job(&r->proc, ENV_LANE_READ, fetch_run, &r->files, &why);
+    if (env_proc_is_stopping(&r->proc))
+        return ERR_CANCELED;
+    r->counters.downloads += r->files.outcome != RESTORE_CANNOT_DOWNLOAD && r->files.downloaded > 0;
+    r->counters.download_bytes += r->files.downloaded;
+    r->files.downloaded = 0;
+    if (r->files.outcome == RESTORE_CANNOT_DOWNLOAD)
+        return download_failed(r, rc, why.text);
+    if (r->files.outcome == RESTORE_CANNOT_START)
+        return give_up(r, why.text);
+    took[http_duration_text((int64_t)(env_now_ns(r->env) - began_ns), took)] = '\0';
+    env_log(r->env, "rqlited", "auto-restore file downloaded in %s", took);
+    r->preparation = PREPARATION_DONE;
+    return 0;
 }
 
-static void transferred(void *ctx, int rc, const char *why)
-{
-    (void)ctx; /* after a failure, the next check tries again */
-    (void)rc;
-    (void)why;
-}
+/* ---- the procedure --------------------------------------------------------------------------- */
 
-/* This leader cannot restore. It does not know which member can, so it chooses one at random. */
-static void hand_over(struct auto_restore *r, const struct node_status *status, bool first)
-{
-    const struct node_member_view *m =
-        &status->members[env_random_u64(r->env) % status->member_count];
-    if (first)
-        env_error(
-            r->env, "store",
-            "the cluster waits for the restore of a backup, but this leader has no -auto-restore: "
-            "start a voter with that flag, or start all nodes with empty directories");
-    if (m->voter && m->connected)
-        (void)!node_transfer(r->node, slice_str(m->name), transferred, NULL);
-    check_after(r, RETRY_MS);
-}
-
-static void lead(struct auto_restore *r, const struct node_status *status)
-{
-    bool first = r->term != status->term;
-    r->term = status->term;
-    ASSERT(status->role == RAFT_LEADER);
-    if (first) {
-        r->failures = 0;
-        r->others.step = OTHERS_DROP;
-    }
-    if (r->config.path[0] == '\0')
-        hand_over(r, status, first);
-    else if (r->failures >= LOAD_ATTEMPTS)
-        r->config.failed(r->config.ctx, r->failure.text);
-    else if (r->files.others.count > 0 && !db_state_awaits_restore(&status->db))
-        r->config.failed(
-            r->config.ctx,
-            "the backup has several databases, and this cluster was not created to restore it: "
-            "start all nodes with empty directories and -auto-restore");
-    else if (r->files.bytes > 0)
-        step_next(r, status);
-    else
-        fetch(r);
-}
-
-static bool has_data(const struct auto_restore *r, const struct node_status *status)
-{
-    return status->db.changed_index > 0 || node_catalog(r->node)->first_index != 0;
-}
-
-static void finish(struct auto_restore *r, const struct node_status *status)
+static void skip_report(struct auto_restore *r, const struct node_status *status)
 {
     bool skips = r->wanted && r->counters.restores == 0;
     if (skips && has_data(r, status) && r->config.state_found) {
@@ -434,93 +515,52 @@ static void finish(struct auto_restore *r, const struct node_status *status)
                 "and its writes change that cluster. For a drill, remove it from that cluster, "
                 "and start it without -join and without discovery");
     }
-    r->files.keeps_download = false;
-    env_task_run(&r->task, ENV_LANE_READ, clean_run, release);
 }
 
-static void decide(void *ctx)
+/* Returns 0 when no restore is pending any more, or ERR_CANCELED. */
+static int duties_fulfill(struct auto_restore *r, struct node_status *status)
+{
+    for (enum duty duty = duty_get(r, status); duty != DUTY_NONE; duty = duty_get(r, status)) {
+        const bool prepares = r->wanted && r->preparation == PREPARATION_REQUESTED;
+        int rc;
+        if (duty == DUTY_WAIT && !prepares)
+            rc = check_await(r);
+        else if (r->config.path[0] == '\0')
+            rc = hand_over(r, status);
+        else if (prepares || r->files.bytes == 0)
+            rc = fetch(r);
+        else
+            rc = term_lead(r, status);
+        if (rc == ERR_CANCELED)
+            return rc;
+    }
+    return 0;
+}
+
+static int files_remove(void *ctx, struct err_text *)
 {
     struct auto_restore *r = ctx;
-    struct node_status status = {.ready = false};
-    if (r->node)
-        node_status_get(r->node, &status);
-    bool leader = status.role == RAFT_LEADER;
-    /* A leader knows if there is data when it has applied an entry of its term. */
-    bool current = (status.ready || status.awaits_restore) &&
-                   (!leader || status.db.applied_term == status.term);
-    bool pending =
-        db_state_awaits_restore(&status.db) || (leader && r->wanted && !has_data(r, &status));
-    if (current && !pending)
-        finish(r, &status);
-    else if (r->preparation == PREPARATION_REQUESTED && r->wanted)
-        fetch(r);
-    else if (current && leader)
-        lead(r, &status);
-    else
-        check_after(r, r->wanted ? CHECK_MS : RETRY_MS);
+
+    catalog_fini(&r->files.others);
+    r->files.others = (struct catalog){.count = 0};
+    auto_restore_remove_leftovers(r->env, r->config.dir, r->files.keeps_download);
+    return 0;
 }
 
-/* Lets the node serve clients. From now on, it restores only if the log says that a restore is
- * pending. */
-static void release(void *ctx)
+static void restore_run(void *ctx)
 {
     struct auto_restore *r = ctx;
-    bool wanted = r->wanted;
-    r->wanted = false;
-    if (r->node)
-        node_restored(r->node);
-    if (wanted)
-        r->config.finished(r->config.ctx);
-}
+    struct node_status status;
+    const bool is_over = duties_fulfill(r, &status) == 0;
 
-/* Returns true if a failed download lets a new cluster start without data. */
-static bool may_start_empty(const struct auto_restore *r)
-{
-    const bool is_first_start = r->config.takes_over && r->task.rc == ERR_NOT_FOUND;
-
-    return r->files.outcome == RESTORE_CANNOT_DOWNLOAD && !r->has_backup &&
-           (is_first_start || (r->files.settings.continue_on_failure && !r->config.takes_over));
-}
-
-static void fetched(void *ctx)
-{
-    struct auto_restore *r = ctx;
-    char took[32];
-    const bool continues = may_start_empty(r);
-    r->counters.downloads += r->files.outcome != RESTORE_CANNOT_DOWNLOAD && r->files.downloaded > 0;
-    r->counters.download_bytes += r->files.downloaded;
-    r->files.downloaded = 0;
-    if (r->files.outcome == RESTORE_FETCHED) {
-        took[http_duration_text((int64_t)(env_now_ns(r->env) - r->began_ns), took)] = '\0';
-        env_log(r->env, "rqlited", "auto-restore file downloaded in %s", took);
-    } else if (r->files.outcome == RESTORE_CANNOT_DOWNLOAD) {
-        r->counters.downloads_failed++;
+    if (is_over) {
+        skip_report(r, &status);
+        r->files.keeps_download = false;
     }
-    const bool awaits_store = r->files.outcome == RESTORE_CANNOT_DOWNLOAD && !continues &&
-                              (r->config.takes_over || r->files.settings.continue_on_failure);
-    if (awaits_store) {
-        const bool is_missing = r->has_backup && r->task.rc == ERR_NOT_FOUND;
-        env_warn(r->env, "rqlited", "%s, trying again%s", r->task.why.text,
-                 is_missing ? ". If the backup was deleted, see -restore-as-of" : "");
-        check_after(r, FETCH_RETRY_MS);
-        return;
-    }
-    if (r->files.outcome != RESTORE_FETCHED && !continues) {
-        r->config.failed(r->config.ctx, r->task.why.text);
-        return;
-    }
-    if (continues && r->config.takes_over && r->wanted)
-        env_log(r->env, "rqlited",
-                "-auto-restore: the store has no backup yet, so the cluster starts empty");
-    else if (continues)
-        env_warn(r->env, "rqlited", "%s, %s", r->task.why.text,
-                 r->wanted ? "continuing with node startup anyway"
-                           : "trying again, because the restore has begun");
-    const bool has_begun = !r->wanted || r->preparation != PREPARATION_REQUESTED;
-    if (continues)
+    if (r->config.path[0] != '\0')
+        (void)!env_proc_job_always(&r->proc, ENV_LANE_READ, files_remove, r, NULL);
+    if (is_over && !env_proc_is_stopping(&r->proc))
         release(r);
-    r->preparation = PREPARATION_DONE;
-    check_after(r, continues && has_begun ? FETCH_RETRY_MS : 0);
 }
 
 bool auto_restore_prepare(struct auto_restore *r, bool has_backup)
@@ -528,6 +568,8 @@ bool auto_restore_prepare(struct auto_restore *r, bool has_backup)
     r->has_backup |= has_backup;
     if (r->preparation == PREPARATION_NONE)
         r->preparation = PREPARATION_REQUESTED;
+    if (r->wanted && r->preparation == PREPARATION_REQUESTED)
+        env_proc_wake(&r->proc);
     if (has_backup && !r->wanted) /* it has appeared since the download found none */
         r->config.failed(r->config.ctx, "a backup has appeared in the store: start the node again");
     return has_backup ? r->wanted && r->preparation == PREPARATION_DONE
@@ -544,25 +586,19 @@ int auto_restore_start(struct env *e, const struct auto_restore_config *config,
         return ERR_NOMEM;
     r->env = e;
     r->config = *config;
-    restore_files_init(&r->files, e, &r->config, &r->task.cancel);
-    buf_init(&r->part, 2 * STEP_BYTES);
-    env_task_init(&r->task, e, r);
-    *out = r;
+    env_proc_init(&r->proc, e);
+    restore_files_init(&r->files, e, &r->config, &r->proc.cancel);
     r->wanted = r->files.keeps_download = config->path[0] != '\0';
-    check_after(r, CHECK_MS);
+    if (env_proc_start(&r->proc, restore_run, NULL, r) != 0) {
+        mem_free(r);
+        return ERR_NOMEM;
+    }
+    *out = r;
     return 0;
 }
 
 void auto_restore_node(struct auto_restore *r, struct node *n)
 {
-    if (!n && r->load) {
-        node_load_cancel(r->load);
-        r->load = NULL;
-    }
-    if (!n && r->others.ticket) {
-        node_abandon(r->node, r->others.ticket);
-        r->others.ticket = 0;
-    }
     r->node = n;
 }
 
@@ -573,16 +609,15 @@ bool auto_restore_is_finished(const struct auto_restore *r)
 
 void auto_restore_stop(struct auto_restore *r, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!r->load);
-    env_task_stop(&r->task, clean_run, stopped, ctx);
+    r->node = NULL;
+    env_proc_stop(&r->proc, stopped, ctx);
 }
 
 void auto_restore_destroy(struct auto_restore *r)
 {
     if (!r)
         return;
-    ASSERT(!env_task_is_running(&r->task));
-    buf_fini(&r->part);
+    ASSERT(!env_proc_is_running(&r->proc));
     mem_free(r);
 }
 

@@ -154,7 +154,7 @@ static int file_load(struct past_restore *p)
     ask.checks = DB_IMPORT_HEADER;
     ask.fork.source_limit = p->record.settings[WIRE_DATABASE_MAX_BYTES];
     ask.empty = false;
-    return node_load_from_file(&p->proc, p->node, p->path, ask, &p->outcome, &p->why);
+    return node_load_from_file(&p->proc, p->node, p->path, ask, NULL, &p->outcome, &p->why);
 }
 
 static void restore_run(void *ctx)

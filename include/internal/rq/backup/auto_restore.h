@@ -45,7 +45,7 @@ void auto_restore_node(struct auto_restore *r, struct node *n);
  * is not needed. has_backup: the store is known to have one, so the node must not start without it. */
 bool auto_restore_prepare(struct auto_restore *r, bool has_backup);
 bool auto_restore_is_finished(const struct auto_restore *r);
-/* Stops the restore. If there is a node, first call auto_restore_node(r, NULL). stopped() is called
+/* Stops the restore. The node may stop after this call. stopped() is called
  * once, in a later turn, when no job is running; then call auto_restore_destroy. */
 void auto_restore_stop(struct auto_restore *r, void (*stopped)(void *ctx), void *ctx);
 void auto_restore_destroy(struct auto_restore *r); /* may be NULL */
