@@ -1,8 +1,6 @@
 /* recovery.c — carries out the orders of the operator, one at a time (rq/recovery.h).
  *
- *   a request:  list the store ─► survey ─► plan ─► act ─► wait for the result ─► reply
- *   the file:   survey ─► plan ─► (list the store ─► survey ─► plan) ─► act ─► rename it ─► settled()
- *                  └◄── wait ──┘
+ * request_serve and file_obey have the order of the steps. Requests are served while the file waits.
  *
  * A node acts in the turn in which its survey has ended, so the facts about itself are current. Nothing is
  * stored before that step, and after it the nodes complete the recovery without this service. So an order
@@ -10,7 +8,6 @@
 #include "recovery_int.h"
 
 #include <rq/backup/auto_backup.h>
-#include <rq/env_task.h>
 #include <rq/node/identity.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -35,38 +32,23 @@ struct request {
     struct api_recovery_order order;
     char lost[LOST_BYTES_MAX];
     uint64_t deadline_ns;
-    bool has_begun; /* the store was listed after it had arrived */
 };
 
 struct recovery {
     struct env *env;
     struct node *node;
     struct recovery_config config;
+    struct env_proc proc; /* it runs while there is a request or a file */
     struct request request;
     struct survey survey;
     struct plan plan;
-    enum file_state {
-        FILE_NONE, /* there was none, or the node has settled */
-        FILE_PENDING,
-        FILE_REFUSED, /* only a request or a restart lets the node continue */
-    } file;
     uint64_t first_cluster_id;
-    uint64_t listed_ns; /* when the store was listed; 0: never */
-    bool is_idle;
+
+    struct survey_store store; /* a job owns it while it runs */
+    uint64_t listed_ns;        /* when the store was listed; 0: never */
     struct env_timer store_timer;
     atomic_bool store_cancel;
-
-    struct env_task task; /* its job owns the remaining fields while it runs */
-    struct survey_store store;
-    const char *new_file_name;
 };
-
-static void next(void *ctx);
-
-static void next_after(struct recovery *r, uint64_t ms)
-{
-    env_task_after(&r->task, ms * ENV_MS_NS, next);
-}
 
 static struct facts facts_of(const struct recovery *r)
 {
@@ -78,7 +60,7 @@ static struct facts facts_of(const struct recovery *r)
 
 /* ---- the store ------------------------------------------------------------------------------- */
 
-static int store_run(void *ctx)
+static int store_run(void *ctx, struct err_text *)
 {
     struct recovery *r = ctx;
 
@@ -93,44 +75,38 @@ static void store_timer_fired(struct env_timer *t)
     atomic_store(&r->store_cancel, true);
 }
 
-static void store_listed(void *ctx)
-{
-    struct recovery *r = ctx;
-
-    env_timer_disarm(&r->store_timer);
-    r->listed_ns = env_now_ns(r->env);
-    next(r);
-}
-
-static void store_list(struct recovery *r)
+static int store_list(struct recovery *r)
 {
     atomic_store(&r->store_cancel, false);
     env_timer_arm(&r->store_timer, STORE_LIMIT_MS * ENV_MS_NS);
-    env_task_run(&r->task, ENV_LANE_READ, store_run, store_listed);
+    const int rc = env_proc_job(&r->proc, ENV_LANE_READ, store_run, r, NULL);
+    env_timer_disarm(&r->store_timer);
+    r->listed_ns = env_now_ns(r->env);
+    return rc;
 }
 
-/* ---- a request ------------------------------------------------------------------------------- */
+/* ---- a request -------------------------------------------------------------------------------
+ *
+ * The steps return 0 when they have replied, or ERR_CANCELED: then recovery_stop has. */
 
-static void reply(struct recovery *r, int rc, const char *text)
+static int reply(struct recovery *r, int rc, const char *text)
 {
     api_recovery_done_fn *done = r->request.done;
 
     r->request.done = NULL;
-    if (!env_task_is_stopping(&r->task))
-        next_after(r, 0);
     done(r->request.ctx, rc, text);
+    return 0;
 }
 
-static void reply_with_plan(struct recovery *r, int rc)
+static int reply_with_plan(struct recovery *r, int rc)
 {
     const struct facts f = facts_of(r);
-    struct buf text;
+    [[gnu::cleanup(buf_fini)]] struct buf text;
 
     buf_init(&text, REPORT_BYTES_MAX);
     report_put(&text, &f, &r->plan, r->config.api_url);
     const char *report = text_terminate(&text);
-    reply(r, text.failed ? ERR_NOMEM : rc, text.failed ? err_text_of(ERR_NOMEM) : report);
-    buf_fini(&text);
+    return text.failed ? reply(r, ERR_NOMEM, err_text_of(ERR_NOMEM)) : reply(r, rc, report);
 }
 
 static void backup_ended(void *ctx, int rc, uint64_t index, const char *why)
@@ -162,32 +138,34 @@ static bool has_result(const struct recovery *r)
            node_is_of_cluster(r->node, r->plan.former_id);
 }
 
-static void result_await(void *ctx)
+static bool is_overdue(const struct recovery *r)
 {
-    struct recovery *r = ctx;
+    return env_now_ns(r->env) >= r->request.deadline_ns;
+}
+
+static int result_await(struct recovery *r)
+{
     struct err_text text;
 
-    if (has_result(r)) {
-        if (r->plan.action == PLAN_REPLACE)
-            backup_hasten(r);
-        if (r->plan.action == PLAN_TAKE_OVER)
-            (void)err_set(&text, 0,
-                          "This cluster now owns the store, and has replaced %016" PRIx64 ".\n",
-                          r->plan.replaced_id);
-        else
-            (void)err_set(&text, 0, "Cluster %016" PRIx64 " has replaced %016" PRIx64 ".\n%s",
-                          node_cluster_id(r->node), r->plan.replaced_id,
-                          r->plan.lost.count > 0
-                              ? "Let the lost nodes join it with empty directories.\n"
-                              : "");
-        reply(r, 0, text.text);
-    } else if (env_now_ns(r->env) >= r->request.deadline_ns) {
-        reply(r, ERR_TIMEOUT,
-              "the order was accepted, but has not taken effect yet. Check the logs of the nodes, "
-              "and run `rqlited recover` again to see the state");
-    } else {
-        env_task_after(&r->task, POLL_MS * ENV_MS_NS, result_await);
+    while (!has_result(r)) {
+        if (is_overdue(r))
+            return reply(r, ERR_TIMEOUT,
+                         "the order was accepted, but has not taken effect yet. Check the logs of "
+                         "the nodes, and run `rqlited recover` again to see the state");
+        TRY(env_proc_sleep(&r->proc, POLL_MS * ENV_MS_NS));
     }
+    if (r->plan.action == PLAN_REPLACE)
+        backup_hasten(r);
+    if (r->plan.action == PLAN_TAKE_OVER)
+        (void)err_set(&text, 0,
+                      "This cluster now owns the store, and has replaced %016" PRIx64 ".\n",
+                      r->plan.replaced_id);
+    else
+        (void)err_set(
+            &text, 0, "Cluster %016" PRIx64 " has replaced %016" PRIx64 ".\n%s",
+            node_cluster_id(r->node), r->plan.replaced_id,
+            r->plan.lost.count > 0 ? "Let the lost nodes join it with empty directories.\n" : "");
+    return reply(r, 0, text.text);
 }
 
 static int plan_execute(struct recovery *r)
@@ -206,30 +184,48 @@ static int plan_execute(struct recovery *r)
     return 0;
 }
 
-static void request_decide(struct recovery *r)
+static int request_decide(struct recovery *r)
 {
     const struct api_recovery_order *order = &r->request.order;
     const struct facts f = facts_of(r);
     struct node_status status;
 
     node_status_get(r->node, &status);
-    if (status.has_leader && status.role != RAFT_LEADER) {
-        reply(r, ERR_NOT_LEADER, NULL);
-        return;
-    }
+    if (status.has_leader && status.role != RAFT_LEADER)
+        return reply(r, ERR_NOT_LEADER, NULL);
     plan_for_request(&f, order, &r->plan);
-    if (r->plan.action == PLAN_REFUSE) {
-        reply_with_plan(r, ERR_INVALID);
-    } else if (r->plan.action == PLAN_NOTHING || order->replace_id == 0) {
-        reply_with_plan(r, 0);
-    } else if (!plan_is_ordered(&r->plan, order)) {
-        reply_with_plan(r, ERR_INVALID);
-    } else {
-        const int rc = plan_execute(r);
-        if (rc == 0)
-            result_await(r);
-        else
-            reply(r, rc, err_text_of(rc));
+    if (r->plan.action == PLAN_REFUSE)
+        return reply_with_plan(r, ERR_INVALID);
+    if (r->plan.action == PLAN_NOTHING || order->replace_id == 0)
+        return reply_with_plan(r, 0);
+    if (!plan_is_ordered(&r->plan, order))
+        return reply_with_plan(r, ERR_INVALID);
+    const int rc = plan_execute(r);
+    return rc == 0 ? result_await(r) : reply(r, rc, err_text_of(rc));
+}
+
+static int request_serve(struct recovery *r)
+{
+    TRY(store_list(r));
+    for (;;) {
+        const int rc = survey_run(&r->survey, r->config.raft_addr, r->config.listed);
+        if (rc == ERR_CANCELED)
+            return rc;
+        if (rc != 0)
+            return reply(r, rc, err_text_of(rc));
+        if (is_overdue(r))
+            return reply(r, ERR_NOT_READY, "a node is still reading its directory: try again");
+        if (!survey_is_incomplete(&r->survey))
+            return request_decide(r);
+        TRY(env_proc_sleep(&r->proc, POLL_MS * ENV_MS_NS));
+    }
+}
+
+static void requests_run(void *ctx)
+{
+    struct recovery *r = ctx;
+
+    while (r->request.done && request_serve(r) == 0) {
     }
 }
 
@@ -242,29 +238,34 @@ int recovery_request(struct recovery *r, const struct api_recovery_order *order,
         return err_set(why, ERR_BUSY, "another request for a recovery is running: try again");
     if (!text_copy(q->lost, sizeof(q->lost), order->lost))
         return err_set(why, ERR_INVALID, "the list of the lost nodes is too long");
+    if (!env_proc_is_running(&r->proc) && env_proc_start(&r->proc, requests_run, NULL, r) != 0)
+        return err_set(why, ERR_NOMEM, "out of memory");
     q->done = done;
     q->ctx = ctx;
     q->order = *order;
     q->order.lost = slice_str(q->lost);
     q->deadline_ns = env_now_ns(r->env) + REQUEST_LIMIT_MS * ENV_MS_NS;
-    q->has_begun = false;
-    if (r->is_idle)
-        next_after(r, 0);
-    r->is_idle = false;
+    env_proc_wake(&r->proc);
     return 0;
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
+struct renaming {
+    const struct recovery *recovery;
+    const char *new_name;
+};
+
 /* A file that stayed could act at some later start, when the other nodes happen to be down. */
-static int rename_run(void *ctx)
+static int rename_run(void *ctx, struct err_text *)
 {
-    const struct recovery *r = ctx;
+    const struct renaming *renaming = ctx;
+    const struct recovery *r = renaming->recovery;
     char folder[PATH_BYTES], from[PATH_BYTES + 32], to[PATH_BYTES + 32];
 
     (void)snprintf(folder, sizeof(folder), "%s/raft", r->config.dir);
     (void)snprintf(from, sizeof(from), "%s/peers.json", folder);
-    (void)snprintf(to, sizeof(to), "%s/%s", folder, r->new_file_name);
+    (void)snprintf(to, sizeof(to), "%s/%s", folder, renaming->new_name);
     int rc = env_file_rename(r->env, from, to);
     if (rc == 0)
         rc = env_dir_sync(r->env, folder);
@@ -273,25 +274,50 @@ static int rename_run(void *ctx)
     return 0;
 }
 
-static void settle(void *ctx)
+static int file_rename(struct recovery *r, const char *new_name)
 {
-    struct recovery *r = ctx;
+    struct renaming renaming = {r, new_name};
 
-    if (r->file == FILE_PENDING)
-        env_log(r->env, "store", "node recovered successfully using %s/raft/peers.json",
-                r->config.dir);
-    r->file = FILE_NONE;
-    next_after(r, 0);
-    r->config.settled(r->config.ctx);
+    return env_proc_job(&r->proc, ENV_LANE_READ, rename_run, &renaming, NULL);
 }
 
-static void file_retire(struct recovery *r, const char *new_name, env_task_step_fn *then)
+/* Waits for this time, or serves a request instead. */
+static int file_pause(struct recovery *r, uint64_t ms)
 {
-    r->new_file_name = new_name;
-    env_task_run(&r->task, ENV_LANE_READ, rename_run, then);
+    if (!r->request.done &&
+        env_proc_wait(&r->proc, env_now_ns(r->env) + ms * ENV_MS_NS) == ERR_CANCELED)
+        return ERR_CANCELED;
+    return r->request.done ? request_serve(r) : 0;
 }
 
-static void file_refuse(struct recovery *r)
+static bool has_entered(const struct recovery *r)
+{
+    return node_cluster_id(r->node) != r->first_cluster_id;
+}
+
+/* Waits until the first entry of the new cluster is durable here. The file stays until then, so that a start
+ * after a crash repeats the recovery. */
+static int entry_await(struct recovery *r)
+{
+    struct wire_identity *self = &r->survey.self;
+
+    for (;;) {
+        node_identity_get(r->node, self);
+        if (!self->is_incomplete && self->conf.cluster_id == self->cluster_id)
+            return 0;
+        TRY(file_pause(r, POLL_MS));
+    }
+}
+
+static int file_retire(struct recovery *r)
+{
+    TRY(file_rename(r, "peers.info"));
+    env_log(r->env, "store", "node recovered successfully using %s/raft/peers.json", r->config.dir);
+    return 0;
+}
+
+/* Only a request or a restart lets the node continue. A request to another node can include this one. */
+static int file_refuse(struct recovery *r)
 {
     struct err_text text;
 
@@ -300,99 +326,69 @@ static void file_refuse(struct recovery *r)
                   "to continue with its cluster, or see: rqlited recover %.100s",
                   r->plan.reason.text, r->config.api_url);
     node_recovery_wait(r->node, text.text, false);
-    r->file = FILE_REFUSED;
-    file_retire(r, "peers.refused", next);
+    TRY(file_rename(r, "peers.refused"));
+    while (!has_entered(r))
+        TRY(file_pause(r, SURVEY_PAUSE_MS));
+    return entry_await(r);
 }
 
-static void file_decide(struct recovery *r)
+/* Repeats the survey until it is complete, or the node has entered the new cluster. */
+static int file_survey(struct recovery *r)
 {
-    const struct facts f = facts_of(r);
-    const bool knows_store =
-        r->listed_ns != 0 && env_now_ns(r->env) - r->listed_ns <= STORE_LIMIT_MS * ENV_MS_NS;
+    while (!has_entered(r)) {
+        const int rc = survey_run(&r->survey, r->config.raft_addr, r->config.listed);
+        if (rc == ERR_CANCELED || (rc == 0 && !survey_is_incomplete(&r->survey)))
+            return rc;
+        TRY(file_pause(r, rc == 0 ? POLL_MS : SURVEY_PAUSE_MS));
+    }
+    return 0;
+}
 
-    if (!knows_store)
-        r->store.state = STORE_NOT_CONFIGURED;
-    plan_for_file(&f, r->config.listed, &r->plan);
-    if (r->plan.action == PLAN_NOTHING) {
-        node_recovery_skip(r->node);
-        file_retire(r, "peers.info", settle);
-    } else if (r->plan.action == PLAN_REFUSE) {
-        file_refuse(r);
-    } else if (r->plan.action == PLAN_WAIT) {
+/* The store is only listed when the node would act without it. The plan is then made again. */
+static int file_plan_follow(struct recovery *r, bool knows_store)
+{
+    if (r->plan.action == PLAN_WAIT)
         node_recovery_wait(r->node, r->plan.reason.text, true);
-        next_after(r, SURVEY_PAUSE_MS);
-    } else if (!knows_store) {
-        store_list(r);
-    } else {
-        next_after(r, plan_execute(r) == 0 ? 0 : SURVEY_PAUSE_MS);
+    else if (!knows_store)
+        return store_list(r);
+    else if (plan_execute(r) == 0)
+        return env_proc_sleep(&r->proc, 0);
+    return file_pause(r, SURVEY_PAUSE_MS);
+}
+
+/* Returns 0 when the node takes part in a cluster again, or ERR_CANCELED. */
+static int file_obey(struct recovery *r)
+{
+    for (;;) {
+        TRY(file_survey(r));
+        if (has_entered(r))
+            break;
+        const struct facts f = facts_of(r);
+        const bool knows_store =
+            r->listed_ns != 0 && env_now_ns(r->env) - r->listed_ns <= STORE_LIMIT_MS * ENV_MS_NS;
+        if (!knows_store)
+            r->store.state = STORE_NOT_CONFIGURED;
+        plan_for_file(&f, r->config.listed, &r->plan);
+        if (r->plan.action == PLAN_REFUSE)
+            return file_refuse(r);
+        if (r->plan.action == PLAN_NOTHING) {
+            node_recovery_skip(r->node);
+            return file_retire(r);
+        }
+        TRY(file_plan_follow(r, knows_store));
     }
+    TRY(entry_await(r));
+    return file_retire(r);
 }
 
-static bool has_entered(const struct recovery *r)
-{
-    return node_cluster_id(r->node) != r->first_cluster_id;
-}
-
-/* The file stays until the first entry of the new cluster is durable here, so that a start after a crash
- * repeats the recovery. */
-static void entry_await(struct recovery *r)
-{
-    struct wire_identity *self = &r->survey.self;
-
-    node_identity_get(r->node, self);
-    if (self->is_incomplete || self->conf.cluster_id != self->cluster_id)
-        next_after(r, POLL_MS);
-    else if (r->file == FILE_PENDING)
-        file_retire(r, "peers.info", settle);
-    else
-        settle(r);
-}
-
-/* ---- the next step --------------------------------------------------------------------------- */
-
-static void surveyed(void *ctx)
+static void file_run(void *ctx)
 {
     struct recovery *r = ctx;
-    const bool is_for_request = r->request.done && r->request.has_begun;
 
-    if (is_for_request && env_now_ns(r->env) >= r->request.deadline_ns)
-        reply(r, ERR_NOT_READY, "a node is still reading its directory: try again");
-    else if (survey_is_incomplete(&r->survey))
-        next_after(r, POLL_MS);
-    else if (is_for_request)
-        request_decide(r);
-    else if (has_entered(r))
-        next_after(r, 0);
-    else
-        file_decide(r);
-}
-
-static void survey_run(struct recovery *r)
-{
-    if (survey_begin(&r->survey, r->config.raft_addr, r->config.listed) == 0)
+    if (env_proc_is_stopping(&r->proc) || file_obey(r) != 0)
         return;
-    if (r->request.done)
-        reply(r, ERR_NOMEM, err_text_of(ERR_NOMEM));
-    else
-        next_after(r, SURVEY_PAUSE_MS);
-}
-
-static void next(void *ctx)
-{
-    struct recovery *r = ctx;
-
-    if (r->request.done && !r->request.has_begun) {
-        r->request.has_begun = true;
-        store_list(r);
-    } else if (r->request.done || (r->file == FILE_PENDING && !has_entered(r))) {
-        survey_run(r);
-    } else if (r->file != FILE_NONE && has_entered(r)) {
-        entry_await(r);
-    } else if (r->file == FILE_REFUSED) {
-        next_after(r, SURVEY_PAUSE_MS); /* a request to another node can include this one */
-    } else {
-        r->is_idle = true;
-    }
+    r->config.settled(r->config.ctx);
+    requests_run(r);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -406,24 +402,24 @@ struct recovery *recovery_start(struct env *e, struct node *n, const struct reco
     r->env = e;
     r->node = r->survey.node = n;
     r->config = *config;
-    r->survey.done = surveyed;
-    r->survey.ctx = r;
-    r->file = config->listed ? FILE_PENDING : FILE_NONE;
+    r->survey.proc = &r->proc;
     r->first_cluster_id = node_cluster_id(n);
     env_timer_init(&r->store_timer, e, store_timer_fired, r);
-    env_task_init(&r->task, e, r);
-    next_after(r, 0);
+    env_proc_init(&r->proc, e);
+    if (config->listed && env_proc_start(&r->proc, file_run, NULL, r) != 0) {
+        mem_free(r);
+        return NULL;
+    }
     return r;
 }
 
 void recovery_stop(struct recovery *r, void (*stopped)(void *ctx), void *ctx)
 {
     r->node = r->survey.node = NULL;
-    env_timer_disarm(&r->store_timer);
     atomic_store(&r->store_cancel, true);
-    env_task_stop(&r->task, NULL, stopped, ctx);
+    env_proc_stop(&r->proc, stopped, ctx);
     if (r->request.done)
-        reply(r, ERR_CANCELED, "the node is stopping");
+        (void)reply(r, ERR_CANCELED, "the node is stopping");
 }
 
 void recovery_destroy(struct recovery *r)

@@ -8,6 +8,7 @@
 #define RQ_RECOVERY_INT_H
 
 #include <rq/archive/lineage.h>
+#include <rq/env_proc.h>
 #include <rq/node/recovery.h>
 #include <rq/recovery.h>
 
@@ -28,15 +29,14 @@ struct survey {
     uint32_t count;
     struct survey_answer *answers; /* mem_free frees it */
 
-    uint32_t asking;
-    struct node *node; /* NULL: it may have stopped, and done() is not called */
-    void (*done)(void *ctx);
-    void *ctx;
+    struct node *node;
+    struct env_proc *proc;
+    uint32_t asking; /* inquiries cannot be canceled, so the survey must outlive the node */
 };
 
-/* Asks the nodes at the addresses of the old members, and at those of `listed`, which may be NULL. Returns 0:
- * s->done() is called once, in this turn or a later one; or ERR_NOMEM. */
-int survey_begin(struct survey *s, const char *own_addr, const struct wire_conf *listed) MUST_USE;
+/* Asks the nodes at the addresses of the old members, and at those of `listed`, which may be NULL, and waits
+ * for their answers. Returns 0, ERR_NOMEM or ERR_CANCELED. In the body of s->proc. */
+int survey_run(struct survey *s, const char *own_addr, const struct wire_conf *listed) MUST_USE;
 /* Returns true if the survey must be repeated, because some facts were not known yet. */
 bool survey_is_incomplete(const struct survey *s);
 /* These return NULL if there is none. */

@@ -60,15 +60,6 @@ static void self_describe(struct survey *s)
         s->previous = *previous;
 }
 
-static void answer_count(struct survey *s)
-{
-    ASSERT(s->asking > 0);
-    if (--s->asking > 0 || !s->node)
-        return;
-    self_describe(s);
-    s->done(s->ctx);
-}
-
 static void answered(void *ctx, int rc, const struct wire_identity *identity, const char *why)
 {
     struct survey_answer *a = ctx;
@@ -80,7 +71,9 @@ static void answered(void *ctx, int rc, const struct wire_identity *identity, co
         a->kind = ANSWER_REFUSAL;
         (void)err_set(&a->refusal, rc, "%s", text_or(why, err_text_of(rc)));
     }
-    answer_count(a->survey);
+    ASSERT(a->survey->asking > 0);
+    if (--a->survey->asking == 0)
+        env_proc_wake(a->survey->proc);
 }
 
 static void members_ask(struct survey *s, const struct wire_conf *conf, const char *own_addr)
@@ -100,7 +93,7 @@ static void members_ask(struct survey *s, const struct wire_conf *conf, const ch
     }
 }
 
-int survey_begin(struct survey *s, const char *own_addr, const struct wire_conf *listed)
+int survey_run(struct survey *s, const char *own_addr, const struct wire_conf *listed)
 {
     ASSERT(s->asking == 0);
     self_describe(s);
@@ -110,12 +103,13 @@ int survey_begin(struct survey *s, const char *own_addr, const struct wire_conf 
     s->answers = mem_zalloc(mem_array_bytes(most + 1, sizeof(*s->answers)));
     if (!s->answers)
         return ERR_NOMEM;
-    s->asking = 1;
     members_ask(s, &s->self.conf, own_addr);
     members_ask(s, &s->previous, own_addr);
     if (listed)
         members_ask(s, listed, own_addr);
-    answer_count(s);
+    while (s->asking > 0)
+        TRY(env_proc_wait(s->proc, ENV_NEVER));
+    self_describe(s);
     return 0;
 }
 
