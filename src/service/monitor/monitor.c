@@ -2,11 +2,11 @@
  * wait for the disk. A request gets the last result, and starts the next job early. */
 #include <rq/monitor.h>
 
-#include <rq/env_task.h>
 #include <rq/health.h>
 #include <rq/otlp.h>
 #include <rq/util/clamp.h>
 #include <rq/util/date.h>
+#include <rq/util/list.h>
 #include <rq/util/mem.h>
 
 #include <stdio.h>
@@ -30,9 +30,16 @@ struct monitor {
     struct api_disk disk;
     uint64_t http_expiry_s, node_expiry_s; /* Unix times; 0: no certificate */
     uint64_t measured_ns;
-    atomic_bool stopping;
+    struct env_timer timer; /* armed between two jobs */
+    bool is_measuring;
 
-    struct env_task task; /* its job owns the following fields; its timer is armed between jobs */
+    atomic_bool stopping;
+    struct env_turn stop_turn;
+    uint32_t stop_waits; /* for the job or stop_turn, and for otlp */
+    void (*stopped)(void *ctx);
+    void *stopped_ctx;
+
+    struct env_job job; /* it owns the following fields while it runs */
     struct api_disk found;
     uint32_t file_count;
     uint64_t databases_bytes, databases_due_ns;
@@ -85,9 +92,9 @@ static bool entry_measure(void *ctx, const char *name, const struct env_file_fac
     return !atomic_load(&s->m->stopping);
 }
 
-static int measure_run(void *ctx)
+static void measure_run(struct env_job *job)
 {
-    struct monitor *m = ctx;
+    struct monitor *m = LIST_ENTRY(job, struct monitor, job);
     struct scan top = {.m = m, .path = m->dir};
     struct env_file_facts record;
     char path[PATH_BYTES];
@@ -96,18 +103,31 @@ static int measure_run(void *ctx)
     m->file_count = 0;
     if (env_disk_free(m->env, m->dir, &m->found.free_bytes) != 0 ||
         env_disk_size(m->env, m->dir, &m->found.size_bytes) != 0)
-        return ERR_IO;
+        return;
     (void)snprintf(path, sizeof(path), "%s/snapshot/record.a", m->dir);
     if (env_file_stat(m->env, path, &record) == 0)
         m->found.snapshot_wall_ns = record.changed_ns;
-    return env_dir_scan(m->env, m->dir, entry_measure, &top);
+    (void)!env_dir_scan(m->env, m->dir, entry_measure, &top);
 }
 
 /* ---- on the loop ----------------------------------------------------------------------------- */
 
-static void on_interval(void *ctx)
+static void on_interval(struct env_timer *t)
 {
-    monitor_start(ctx);
+    monitor_start(t->ctx);
+}
+
+static void part_stopped(void *ctx)
+{
+    struct monitor *m = ctx;
+
+    if (--m->stop_waits == 0)
+        m->stopped(m->stopped_ctx);
+}
+
+static void stop_turn_ran(struct env_turn *t)
+{
+    part_stopped(t->ctx);
 }
 
 static void expiry_get(void *ctx, uint64_t *http_s, uint64_t *node_s)
@@ -119,23 +139,29 @@ static void expiry_get(void *ctx, uint64_t *http_s, uint64_t *node_s)
 }
 
 /* After an error, the values that could not be measured are 0. */
-static void measured(void *ctx)
+static void measured(struct env_job *job)
 {
-    struct monitor *m = ctx;
+    struct monitor *m = LIST_ENTRY(job, struct monitor, job);
 
+    m->is_measuring = false;
+    if (atomic_load(&m->stopping)) {
+        part_stopped(m);
+        return;
+    }
     m->disk = m->found;
     m->disk.database_bytes += m->databases_bytes;
     expiry_get(m, &m->http_expiry_s, &m->node_expiry_s);
     m->measured_ns = env_now_ns(m->env);
-    env_task_after(&m->task, INTERVAL_MS * ENV_MS_NS, on_interval);
+    env_timer_arm(&m->timer, INTERVAL_MS * ENV_MS_NS);
 }
 
 void monitor_start(struct monitor *m)
 {
-    if (env_task_is_running(&m->task) || env_task_is_stopping(&m->task))
+    if (m->is_measuring || atomic_load(&m->stopping))
         return;
-    env_timer_disarm(&m->task.timer);
-    env_task_run(&m->task, ENV_LANE_READ, measure_run, measured);
+    env_timer_disarm(&m->timer);
+    m->is_measuring = true;
+    env_job_submit(m->env, ENV_LANE_READ, &m->job);
 }
 
 static void disk_get(void *ctx, struct api_disk *out)
@@ -143,7 +169,7 @@ static void disk_get(void *ctx, struct api_disk *out)
     struct monitor *m = ctx;
 
     *out = m->disk;
-    if (env_timer_armed(&m->task.timer) &&
+    if (env_timer_armed(&m->timer) &&
         env_now_ns(m->env) - m->measured_ns > INTERVAL_MIN_MS * ENV_MS_NS)
         monitor_start(m);
 }
@@ -239,7 +265,9 @@ struct monitor *monitor_create(struct env *e, const struct monitor_config *confi
     m->dir = config->dir;
     m->http_tls = config->http_tls;
     m->node_tls = config->node_tls;
-    env_task_init(&m->task, e, m);
+    m->job = (struct env_job){.run = measure_run, .done = measured};
+    env_timer_init(&m->timer, e, on_interval, m);
+    env_turn_init(&m->stop_turn, e, stop_turn_ran, m);
     *out = (struct api_monitor){
         .disk = disk_get, .expiry = expiry_get, .otlp = export_status, .ctx = m};
     return m;
@@ -248,9 +276,14 @@ struct monitor *monitor_create(struct env *e, const struct monitor_config *confi
 void monitor_stop(struct monitor *m, void (*stopped)(void *ctx), void *ctx)
 {
     atomic_store(&m->stopping, true);
-    env_task_stop(&m->task, NULL, stopped, ctx);
+    env_timer_disarm(&m->timer);
+    m->stopped = stopped;
+    m->stopped_ctx = ctx;
+    m->stop_waits = m->otlp ? 2 : 1;
+    if (!m->is_measuring)
+        env_turn_schedule(&m->stop_turn);
     if (m->otlp)
-        otlp_stop(m->otlp, env_task_part_stopped, env_task_part(&m->task));
+        otlp_stop(m->otlp, part_stopped, m);
 }
 
 void monitor_destroy(struct monitor *m)
