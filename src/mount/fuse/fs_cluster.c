@@ -475,7 +475,7 @@ int fs_cluster_remove(struct fs *fs, const char *name, struct err_text *why)
 
 /* It takes the writer to get the newest version. It can lose the writer before the drop, so the drop
  * has a condition too. */
-bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum)
+void fs_cluster_drop_empty(struct fs *fs, const char *name)
 {
     char query[QUERY_BYTES];
     struct fs_record record;
@@ -495,7 +495,7 @@ bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum)
     /* The record is read first, so that the version has each commit before its altered_index. */
     if (record_get(fs, name, leader_await, FS_AWAIT_LEADER, &record, &why) ||
         client_http_create(&o, &link, &why))
-        return false;
+        return;
     struct client_pages *pages = client_http_pages(link);
     const int rc =
         client_http_run(link, client_pages_begin(pages, client_http_now_ns(), true), NULL);
@@ -503,12 +503,11 @@ bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum)
     buf_init(&r.body, RESPONSE_BYTES);
     const uint64_t index = v->index > record.altered_index ? v->index : record.altered_index;
     (void)snprintf(query, sizeof(query), "?if_index=%llu", (unsigned long long)index);
-    const bool dropped =
-        rc == 0 && (sum ? v->sum == sum : v->page_count == 1) && nodes_ask(fs, &r, &why) == 0;
+    if (rc == 0 && v->page_count == 1)
+        (void)!nodes_ask(fs, &r, &why);
     buf_fini(&r.body);
     (void)!client_http_run(link, client_pages_end(pages, client_http_now_ns()), NULL);
     client_http_destroy(link);
-    return dropped;
 }
 
 int fs_cluster_errno(int rc)

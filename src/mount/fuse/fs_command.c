@@ -285,6 +285,7 @@ static void stop(struct fs *fs)
     }
     fs_tree_fini(fs);
     fs_databases_fini(fs);
+    fs_import_fini(fs);
     client_http_destroy(fs->identity.link);
     if (fs->locks_hidden)
         (void)unlinkat(fs->root.pinned, FS_HIDDEN, AT_REMOVEDIR);

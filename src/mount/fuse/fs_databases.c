@@ -8,7 +8,7 @@
 #include <fnmatch.h>
 #include <search.h>
 
-enum { CLOSE_MS = 1000, VACANT_S = 2, PLACEHOLDER_BYTES_MAX = 320 };
+enum { CLOSE_MS = 1000, PLACEHOLDER_BYTES_MAX = 320 };
 
 static const char placeholder[] =
     CLIENT_PATH_PLACEHOLDER "Start `rqlite mount` for this directory before the program.\n";
@@ -20,6 +20,16 @@ static int placeholder_write(int fd)
                        (ssize_t)strlen(placeholder));
 }
 
+/* Tools remove the old file before they create the new one, which must not find a placeholder. */
+static bool default_stays_vacant(struct fs *fs, const char *path)
+{
+    struct wire_version v;
+
+    if (!fs->default_is_vacant || !fs_default_has_path(fs, path))
+        return false;
+    return fs_cluster_version(fs, WIRE_DEFAULT_DATABASE, FS_ASK_ONCE, &v) || v.page_count <= 1;
+}
+
 /* The placeholder gets the owner and the group of its directory.
  * The group may read or write it if it may do so in the directory. */
 int fs_placeholder_create(struct fs *fs, const struct fs_place *p)
@@ -28,7 +38,7 @@ int fs_placeholder_create(struct fs *fs, const struct fs_place *p)
     const char *name = p->name;
     struct stat st;
 
-    if (env_now_ns(fs->env) < fs->vacant_ns && fs_default_has_path(fs, p->path))
+    if (default_stays_vacant(fs, p->path))
         return ENOENT;
     if (fstat(directory_fd, &st))
         return errno;
@@ -118,6 +128,8 @@ static int database_bind(struct fs *fs, const char *name, const char *path, stru
             (void)text_copy(d->path, sizeof(d->path), slice_str(path));
         d->stamp = (struct fs_stamp){0};
         d->facts = *st;
+        if (strcmp(name, WIRE_DEFAULT_DATABASE) == 0)
+            fs->default_is_vacant = false;
         d->main = n;
         n->database = d;
         n->references++;
@@ -369,6 +381,23 @@ bool fs_database_dropped(struct fs_database *d)
     return placeholder_remove(d, "the cluster no longer has this database");
 }
 
+/* A program that needs an empty file fails on the first page of a new database. It makes no call that
+ * the mount could refuse, and the same calls as one that only reads. */
+void fs_database_released(struct fs_database *d)
+{
+    struct mount_state replica;
+
+    if (d->handle_count > 0 || !atomic_exchange(&d->is_new, false) ||
+        !mount_state(d->fs->mount, d->name, &replica) || replica.version.page_count > 1)
+        return;
+    env_log(
+        d->fs->env, "mount",
+        "%s was created, and closed while it is empty. Instead of VACUUM INTO, use .backup. With "
+        "encryption, or pages that do not have 4096 bytes, use a path that matches --local. "
+        "`.database drop %s` in the shell removes it",
+        d->path, d->name);
+}
+
 /* The kernel releases a handle only after close(2) has returned. */
 bool fs_database_await_closed(struct fs_database *d)
 {
@@ -436,15 +465,18 @@ uint64_t fs_default_empty_index(struct fs *fs, const char *path)
     return v.index ? v.index : 1;
 }
 
-/* Returns true if d is an empty and closed `default`. Its path is then free for a moment. */
+/* Returns true if d is an empty and closed `default`. Its path is then free. */
 static bool default_vacate(struct fs_database *d)
 {
     struct fs *fs = d->fs;
 
     if (!fs_default_empty_index(fs, d->path) || !fs_database_await_closed(d))
         return false;
-    fs->vacant_ns = env_now_ns(fs->env) + VACANT_S * ENV_S_NS;
-    return placeholder_remove(d, "this database is empty, so a copy can replace it");
+    fs->default_is_vacant = true; /* first, or a listing could create the placeholder again */
+    if (placeholder_remove(d, "this database is empty, so a copy can replace it"))
+        return true;
+    fs->default_is_vacant = false;
+    return false;
 }
 
 int fs_database_vacate(struct fs_database *d)

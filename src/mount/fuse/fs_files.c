@@ -22,7 +22,7 @@ static int local_stat(struct fs *fs, struct fs_node *n, struct stat *st)
     return error;
 }
 
-static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
+static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *)
 {
     struct fs *fs = libfuse.req_userdata(req);
     struct fs_node *n = fs_node_of(fs, number);
@@ -35,9 +35,6 @@ static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info 
         error = 0; /* it is open, and still empty */
     if (fs_node_awaits_copy(n) && !fs_cache_is_caller(fs, libfuse.req_ctx(req)->pid))
         error = ESTALE;
-    if (n->database && n->kind == MOUNT_MAIN && !fi &&
-        fs_unused_note(n->database, FS_EVENT_GETATTR, libfuse.req_ctx(req)->pid))
-        st.st_size = 0;
     if (error)
         libfuse.reply_err(req, error);
     else
@@ -64,7 +61,7 @@ static int size_set(struct fs *fs, struct fs_node *n, struct fs_handle *h, off_t
     const off_t former_bytes = fd < 0 ? 0 : lseek(fd, 0, SEEK_END);
     error = fs_errno_if(fd < 0 || ftruncate(fd, bytes));
     if (!error)
-        fs_copy_resized(n, former_bytes, bytes, FS_SPACE_SIZED);
+        fs_copy_resized(n, former_bytes, bytes);
     if (!h && fd >= 0)
         (void)close(fd);
     return error;
@@ -166,7 +163,7 @@ static void on_release(fuse_req_t req, fuse_ino_t number, struct fuse_file_info 
     fs_locks_release(fs, h);
     fs_handle_close(fs, h);
     if (d)
-        fs_unused_end(d);
+        fs_database_released(d);
     libfuse.reply_err(req, 0);
 }
 
@@ -267,10 +264,7 @@ static void on_fallocate(fuse_req_t req, fuse_ino_t number, int mode, off_t offs
 
     (void)number;
     if (!d && mode == 0)
-        fs_copy_resized(h->node, lseek(h->fd, 0, SEEK_END), offset + len, FS_SPACE_RESERVED);
-    else if (!d && mode & FALLOC_FL_PUNCH_HOLE && h->node->copy.space == FS_SPACE_RESERVED)
-        h->node->copy.space =
-            FS_SPACE_SIZED; /* a tool that skips zeros will not write them later */
+        fs_copy_resized(h->node, lseek(h->fd, 0, SEEK_END), offset + len);
     /* SQLite accepts EINVAL. After EOPNOTSUPP the C library would write zeros instead. */
     libfuse.reply_err(
         req, d ? fs_refuse(d->fs, EINVAL, "%s: fallocate is not possible for a database", d->name)

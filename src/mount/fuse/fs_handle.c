@@ -140,7 +140,7 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
     else if (fd < 0) /* the kernel implements O_APPEND and O_SYNC */
         error = fs_errno_if((h->fd = fs_node_open(fs, n, fi->flags & (O_ACCMODE | O_TRUNC))) < 0);
     if (!error && !n->database && fi->flags & O_TRUNC)
-        fs_copy_resized(n, 0, 0, FS_SPACE_GROWS);
+        fs_copy_resized(n, 0, 0);
     if (!error && h->fd >= 0 && h->watch.table_fd < 0)
         fs_paths_note_local(fs, h);
     h->is_plain_writer = !h->of_cache && (fi->flags & O_ACCMODE) != O_RDONLY;

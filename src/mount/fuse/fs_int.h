@@ -77,26 +77,28 @@ struct fs_options { /* texts are borrowed from argv or the environment; NULL: no
     char **program; /* ends with NULL, and may be empty */
 };
 
+enum fs_copy_state {
+    FS_COPY_NONE,
+    FS_COPY_WRITING,
+    FS_COPY_REFUSED, /* it is still open, and a further write can complete it */
+    FS_COPY_WATCHED, /* an accepted WAL or journal, or a refused file that stays: a write begins again */
+    FS_COPY_ENDED, /* it was imported or refused, and removed */
+};
+
+enum fs_space { /* unless a file grows, its size does not show if it is complete */
+                FS_SPACE_UNKNOWN, /* it has not been empty since its node exists */
+                FS_SPACE_GROWS,
+                FS_SPACE_SIZED, /* while it was empty, by ftruncate(2) or fallocate(2) */
+};
+
 struct fs_copy { /* fs_copy.c: a local file that may become a database when it is closed */
     pthread_mutex_t mutex; /* held during a write to the file, and during its import */
-    _Atomic enum {
-        FS_COPY_NONE,
-        FS_COPY_WRITING,
-        FS_COPY_REFUSED, /* a further write can still complete it */
-        FS_COPY_ENDED,   /* it was imported or refused, and removed */
-    } state;
+    _Atomic enum fs_copy_state state;
     int error;                      /* of the last attempt to import it */
-    _Atomic uint64_t written_bytes; /* since it was empty */
-    _Atomic enum fs_space {         /* unless it grows, its size does not show if it is complete */
-                            FS_SPACE_GROWS,
-                            FS_SPACE_SIZED,    /* by ftruncate(2) */
-                            FS_SPACE_RESERVED, /* by fallocate(2) */
-    } space;
-    bool is_new;           /* the file had no content before, so a refusal may remove it */
-    atomic_bool is_paused; /* it was closed with unwritten reserved space; that holds a reference */
-    bool
-        is_companion; /* it was accepted as a WAL or journal, so a further write needs an import too */
-    ino_t marker;     /* the number of its marker; 0: none */
+    _Atomic uint64_t written_bytes; /* since it was empty, or else since its node exists */
+    _Atomic enum fs_space space;
+    bool is_new;  /* the file had no content before, so a refusal may remove it */
+    ino_t marker; /* the number of its marker; 0: none */
 };
 
 /* An inode of the kernel; its address is the number. */
@@ -133,18 +135,6 @@ struct fs_original { /* an imported file, while its WAL or journal can still fol
     } origin;
 };
 
-struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
-    _Atomic enum {
-        FS_UNUSED_NO,
-        FS_UNUSED_NEW,
-        FS_UNUSED_READING,
-        FS_UNUSED_READ,
-        FS_UNUSED_MEASURED
-    } state;
-    _Atomic uint64_t sum; /* of its empty version */
-    atomic_int thread;    /* that has created it */
-};
-
 struct fs_database { /* exists until the mount ends */
     char name[FS_NAME_BYTES];
     char path[FS_PATH_BYTES];
@@ -160,7 +150,7 @@ struct fs_database { /* exists until the mount ends */
         writer_cpu_ns; /* the processor time of its process at the last report; for fs_host_report */
     atomic_bool is_read_only; /* the user of the cluster may not commit to it */
     struct fs_stamp stamp;
-    struct fs_unused unused;
+    atomic_bool is_new; /* a lock on this mount has created it, and it has been open since */
     pthread_mutex_t change_mutex; /* keeps programs from opening it; also for `original` */
     struct fs_original original;
     pthread_mutex_t channel_mutex;
@@ -242,14 +232,13 @@ struct fs_listing { /* fs_listing.c */
     struct buf records;          /* of the last list */
 };
 
-enum { FS_IMPORTS_MAX = 256 };
-struct fs_imports { /* fs_copy.c, with fs->mutex: the latest ones, in a ring */
+enum { FS_ORIGINALS_MAX = 256 };
+struct fs_imports {            /* fs_import.c, with fs->mutex */
+    struct fs_import *running; /* those that have locked their path */
+    void *
+        refused; /* tsearch(3): the paths whose last main file was refused before a WAL had arrived */
+    struct fs_database *latest[FS_ORIGINALS_MAX]; /* a ring of those that may have an original */
     unsigned count;
-    struct import *running; /* those that have locked their path */
-    struct fs_import {
-        struct fs_database *database; /* NULL: it was refused */
-        uint64_t path_hash, until_ns;
-    } at[FS_IMPORTS_MAX];
 };
 
 enum { FS_REASONS_MAX = 64 };
@@ -285,7 +274,8 @@ struct fs {
     struct fs_reason reasons[FS_REASONS_MAX];
     struct fs_listing listing;
     struct fs_imports imports;
-    _Atomic uint64_t vacant_ns; /* `default` gets no placeholder before this time */
+    atomic_bool
+        default_is_vacant; /* its file was removed: it gets no placeholder while it is empty */
 
     atomic_uint idle_workers, lock_waiters;
     atomic_uint changes; /* running calls that may be a COMMIT or need the cache process */
@@ -392,8 +382,7 @@ int fs_cluster_rename(struct fs *fs, const char *name, const char *path,
                       struct err_text *why) MUST_USE;
 /* Moves it to the trash. */
 int fs_cluster_remove(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
-/* Returns true if it has dropped it: only with this checksum, or if that is 0 with one page. */
-bool fs_cluster_drop_unchanged(struct fs *fs, const char *name, uint64_t sum);
+void fs_cluster_drop_empty(struct fs *fs, const char *name); /* only if it has one page */
 int fs_cluster_errno(int rc);
 
 /* ---- fs_tree.c ------------------------------------------------------------------------------- */
@@ -482,6 +471,7 @@ int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks_cluster
                       struct fs_node **out, struct stat *st);
 /* Removes the placeholder, unless a program has the database open. Returns true if it was removed. */
 bool fs_database_dropped(struct fs_database *d);
+void fs_database_released(struct fs_database *d);     /* after each release of a handle */
 bool fs_database_await_closed(struct fs_database *d); /* false: a program still has it open */
 /* Moves it to the trash, or with a path renames it. Both need --allow-drop. */
 int fs_database_remove(struct fs_database *d, const char *new_path);
@@ -519,34 +509,47 @@ bool fs_current_lookup(struct fs_database *d); /* false: the cluster no longer h
 int fs_current_open(struct fs_handle *h);
 void fs_current_flush(const struct fs_handle *h);
 
+/* ---- fs_destination.c ------------------------------------------------------------------------ */
+
+enum fs_destination {
+    FS_KEEPS_LOCAL, /* the user has said so, or no database can have this path */
+    FS_IMPORTS,     /* it is declared */
+    FS_REFUSES, /* a SQLite file could be a database or an upload, and only the user knows which */
+};
+/* Returns what happens to a SQLite file that gets this path. For a WAL or journal, its main file decides. */
+enum fs_destination fs_destination_of(struct fs *fs, const char *path);
+
 /* ---- fs_copy.c ------------------------------------------------------------------------------- */
 
 /* Writes to a local file. Sets bytes->len to the number of bytes that were written. */
 int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset);
 /* A local file has got another size without a write. */
-void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes, enum fs_space how);
-void fs_copy_unpause(struct fs *fs, struct fs_node *n); /* at its removal; n may be NULL */
+void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes);
 /* At close(2) by this thread: imports a copy. is_last: the handle is released. */
 int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last);
+/* Returns NULL, or why a local file of this size is not known to be complete. */
+const char *fs_copy_refusal(const struct fs_node *n, off_t bytes);
+/* With copy.mutex. After the first, neither a refusal nor a crash removes the file. The second removes it. */
+void fs_copy_keep(struct fs *fs, struct fs_node *n);
+void fs_copy_discard(struct fs *fs, struct fs_node *n);
+void fs_copy_clean(struct fs *fs); /* before the mount: removes interrupted copies */
+
+/* ---- fs_import.c ----------------------------------------------------------------------------- */
+
+/* With copy.mutex. *is_wanted: otherwise n is an ordinary local file. */
+int fs_import_at_close(struct fs *fs, struct fs_node *n, bool *is_wanted);
+void fs_import_abandon(struct fs *fs, struct fs_node *n); /* before a refused file is removed */
 /* Returns true if the local file n must not simply get this path. */
-bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path);
+bool fs_import_is_needed(struct fs *fs, struct fs_node *n, const char *path);
 /* Refuses the local file n as the new content of the database at this path, unless it is complete. */
-int fs_copy_check(struct fs *fs, struct fs_node *n, const char *path);
+int fs_import_check(struct fs *fs, struct fs_node *n, const char *path);
 struct fs_change;
-int fs_copy_rename(struct fs *fs, const struct fs_change *c); /* all of rename(2) in that case */
-int fs_copy_move(struct fs_database *d, const char *path);    /* rename(2) of a database */
+int fs_import_at_rename(struct fs *fs,
+                        const struct fs_change *c);          /* all of rename(2) in that case */
+int fs_import_move(struct fs_database *d, const char *path); /* rename(2) of a database */
 /* At a lock of SQLite on a local file: makes it a database, or allows or refuses the lock. */
-int fs_copy_adopt(struct fs *fs, const struct fs_handle *h, const struct fuse_ctx *caller);
-void fs_copy_expire(struct fs *fs); /* call it every few seconds */
-void fs_copy_clean(struct fs *fs);  /* before the mount: removes interrupted copies */
-
-/* ---- fs_unused.c ----------------------------------------------------------------------------- */
-
-void fs_unused_begin(struct fs_database *d, pid_t thread); /* it has created the database */
-enum fs_event { FS_EVENT_READ_LOCK, FS_EVENT_READ_UNLOCK, FS_EVENT_GETATTR, FS_EVENT_OTHER };
-/* Returns true for a getattr that shall report the size 0. */
-bool fs_unused_note(struct fs_database *d, enum fs_event event, pid_t thread);
-void fs_unused_end(struct fs_database *d); /* after each release of a handle */
+int fs_import_at_lock(struct fs *fs, const struct fs_handle *h, const struct fuse_ctx *caller);
+void fs_import_fini(struct fs *fs);
 
 /* ---- fs_guards.c ----------------------------------------------------------------------------- */
 

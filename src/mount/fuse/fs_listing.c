@@ -184,12 +184,11 @@ static void *thread_run(void *argument)
     while (!fs->stopping) {
         pthread_mutex_lock(&fs->mutex);
         if (!fs->listing.is_wanted && !fs->stopping)
-            (void)change_await(fs, client_http_now_ns() + PAUSE_MAX_MS * ENV_MS_NS);
+            pthread_cond_wait(&fs->listing.changed, &fs->mutex);
         const bool is_wanted = fs->listing.is_wanted;
         pthread_mutex_unlock(&fs->mutex);
         if (is_wanted)
             list_fetch(fs);
-        fs_copy_expire(fs);
     }
     return NULL;
 }

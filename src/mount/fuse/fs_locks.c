@@ -8,11 +8,7 @@
 
 /* Each waiting lock has a thread. Others must remain for the unlock, and for signals. */
 enum { RETRY_MS = 5, WAITERS_MAX = 256 };
-enum {
-    WRITE_LOCK_AT = 120,
-    READ_LOCKS_AT = 123,
-    INDEX_IN_USE_AT = 128
-}; /* in SHM (walformat.html §2.3) */
+enum { WRITE_LOCK_AT = 120, INDEX_IN_USE_AT = 128 }; /* in SHM (walformat.html §2.3) */
 enum { PENDING_LOCK_AT = FS_SQLITE_LOCKS_AT, SHARED_LOCKS_AT = FS_SQLITE_LOCKS_AT + 2 };
 
 struct locker {
@@ -108,14 +104,6 @@ static uint64_t last_byte_of(const struct flock *range)
     return range->l_len ? (uint64_t)range->l_start + (uint64_t)range->l_len - 1 : INT64_MAX;
 }
 
-static enum fs_event event_of(const struct flock *range)
-{
-    if (range->l_start < READ_LOCKS_AT || range->l_start >= INDEX_IN_USE_AT ||
-        range->l_type == F_WRLCK)
-        return FS_EVENT_OTHER;
-    return range->l_type == F_UNLCK ? FS_EVENT_READ_UNLOCK : FS_EVENT_READ_LOCK;
-}
-
 /* Returns true if the owner has locked the main file, and opens the WAL index for the first time. */
 static bool index_follows_main(struct fs_database *d, struct fs_handle *h, uint64_t owner)
 {
@@ -156,7 +144,6 @@ static int database_lock(struct fs_database *d, struct mount_file *f,
 {
     const bool writes = range->l_type == F_WRLCK && (of_sqlite || range->l_start == WRITE_LOCK_AT);
 
-    (void)fs_unused_note(d, event_of(range), thread);
     if (writes)
         d->writing_thread = thread;
     fs_caller_set(thread);
@@ -179,7 +166,8 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
     const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= FS_SQLITE_LOCKS_AT &&
                            last_byte_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
     struct mount_file *f = NULL;
-    int error = of_sqlite && !h->node->database ? fs_copy_adopt(fs, h, libfuse.req_ctx(req)) : 0;
+    int error =
+        of_sqlite && !h->node->database ? fs_import_at_lock(fs, h, libfuse.req_ctx(req)) : 0;
 
     error = error ? error : fs_handle_file(h, &f);
     if (!error && f && of_sqlite) { /* the open may not have done these */

@@ -134,7 +134,6 @@ static int lookup_update(struct call *c)
     struct fs_database *d = c->node->database;
     if (!d || c->node->kind != MOUNT_MAIN)
         return 0;
-    (void)fs_unused_note(d, FS_EVENT_OTHER, libfuse.req_ctx(c->req)->pid);
     if (!fs_current_lookup(d))
         (void)fs_database_dropped(d);
     return fs_node_is_stale(c->node) ? ENOENT : 0;
@@ -370,7 +369,7 @@ static int new_name_check(struct fs_node *n, const struct call *to)
             "%s: the files of a database cannot be renamed or linked; use .database or "
             ".backup in the shell",
             n->database->name);
-    if (fs_copy_is_import(to->fs, n, to->place.path))
+    if (fs_import_is_needed(to->fs, n, to->place.path))
         return fs_refuse(to->fs, EPERM,
                          "%s: a link or an exchange does not import a SQLite file; use cp or mv",
                          to->place.path);
@@ -420,10 +419,8 @@ static int name_remove(struct call *c, int flags)
 
     if (fs_retry_result(c->fs, thread, c->place.path, &error))
         return error;
-    if (!n || !n->database) {
-        fs_copy_unpause(c->fs, n);
+    if (!n || !n->database)
         return fs_tree_remove(c->fs, &c->place, flags);
-    }
     if (n->kind == MOUNT_MAIN)
         return fs_database_vacate(n->database);
     /* A program that removes a database may begin with its other files. */
@@ -538,7 +535,7 @@ static int target_vacate(const struct call *from, struct call *to)
         return fs_refuse(to->fs, EBUSY, "%s was not renamed: a program on this host has it open",
                          from->place.path);
     fs_database_settle(n->database); /* the WAL of the other file may follow */
-    int error = source->database ? 0 : fs_copy_check(to->fs, source, to->place.path);
+    int error = source->database ? 0 : fs_import_check(to->fs, source, to->place.path);
     error = error ? error : fs_database_vacate(n->database);
     if (error)
         return error;
@@ -568,12 +565,11 @@ static int name_change(const struct call *from, struct call *to, unsigned flags)
     if (n->database && to->node)
         return database_refuse(from, "moved onto a local file");
     if (n->database)
-        return rename_errno(fs_copy_move(n->database, to->place.path));
+        return rename_errno(fs_import_move(n->database, to->place.path));
     if (flags & FS_RENAME_EXCHANGE)
         return fs_tree_rename(to->fs, &from->place, &to->place, flags);
-    fs_copy_unpause(to->fs, to->node);
-    if (S_ISREG(from->st.st_mode) && fs_copy_is_import(to->fs, n, to->place.path))
-        return rename_errno(change_run(from, to, fs_copy_rename));
+    if (S_ISREG(from->st.st_mode) && fs_import_is_needed(to->fs, n, to->place.path))
+        return rename_errno(change_run(from, to, fs_import_at_rename));
     return fs_tree_rename(to->fs, &from->place, &to->place, flags);
 }
 

@@ -37,7 +37,7 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
         (const char *[]){"/proc/self/exe", "run", "--import", "--db", mapping, NULL});
     (void)unsetenv("RQLITE_CLUSTER"); /* all links of the mount need the same option */
     if (!imported && created)
-        (void)fs_cluster_drop_unchanged(fs, name, 0);
+        fs_cluster_drop_empty(fs, name);
     if (!imported)
         return err_set(why, ERR_IO, "%s was not imported", path);
     const int fd = openat(top, path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);

@@ -232,37 +232,82 @@ def test_bad_file_leaves_nothing(folder, tool, reason):
     assert (source.exists(), os.listdir(folder.path), folder.databases()) == (True, [], {})
 
 
-def test_interrupted_copy_into_preallocated_space(folder):
+@pytest.mark.parametrize("resize", ["ftruncate(fd, len(b))", "posix_fallocate(fd, 0, len(b))"])
+def test_interrupted_copy_into_preallocated_space(folder, resize):
     """No check of SQLite notices that the end of a blob is missing."""
     run(folder.here / "a", "CREATE TABLE t AS SELECT randomblob(20000)")
-    script = "b = open('a', 'rb').read(); fd = os.open(M + '/a.db', os.O_WRONLY | os.O_CREAT); os.%s; os.write(fd, b[:-4096]); os.close(fd)"
-    assert "Invalid argument" in folder.python(script % "ftruncate(fd, len(b))", fails=True)
+    script = f"b = open('a', 'rb').read(); fd = os.open(M + '/%s', os.O_WRONLY | os.O_CREAT); os.{resize}; os.pwrite(fd, %s); os.close(fd)"
+    assert "Invalid argument" in folder.python(script % ("a.db", "b[:-4096], 0"), fails=True)
     assert (os.listdir(folder.path), folder.databases()) == ([], {})
-    folder.python(script % "posix_fallocate(fd, 0, len(b))")  # like restic, which continues after the close
-    with pytest.raises(sqlite3.Error):
-        run(folder.path / "a.db", "SELECT * FROM t")
-    assert folder.databases() == {}
+    assert "move the file here with mv" in folder.log()
+    folder.python(script % ("a.db", "b[4096:-4096], 4096"))  # nothing shows yet that this is a SQLite file
+    folder.sh("dd if=a of=$M/a.db bs=4096 count=1 conv=notrunc", fails=True)
+    assert (os.listdir(folder.path), folder.databases()) == ([], {})
+    folder.python(script % ("a.db", "b, 0"))
+    folder.python(script % ("b.kept", "b[:-4096], 0"))
+    folder.sh("mv $M/b.kept $M/a.db", fails=True)
+    assert (folder.http("SELECT count(*) FROM t"), folder.trash()) == ([[1]], [])
+
+
+def test_copy_into_space_of_unknown_origin_must_fill_it(cluster, node, tmp_path):
+    """The mount knows as little of a file that the kernel has forgotten."""
+    folder = Folder(node, Mount(cluster, [node]).start(), tmp_path)
+    run(tmp_path / "a", "CREATE TABLE t AS SELECT randomblob(20000)")
+    folder.sh("truncate -r a $M/a.db")
+    folder.mount.terminate()
+    folder.mount.start()
+    folder.sh("dd if=a of=$M/a.db bs=20480 count=1 conv=notrunc", fails=True)
+    assert (os.listdir(folder.path), folder.databases()) == (["a.db"], {})
     folder.sh("dd if=a of=$M/a.db bs=4096 skip=5 seek=5 conv=notrunc")
     assert folder.http("SELECT count(*) FROM t") == [[1]]
 
 
-def test_reserved_space_loses_no_copy(cluster, node, tmp_path):
-    folder = Folder(node, Mount(cluster, [node]).start(), tmp_path)
-    run(tmp_path / "a.db", TABLE, "CREATE TABLE z AS SELECT zeroblob(90000)")
+def test_reserved_space_loses_no_copy(folder):
+    run(folder.here / "a.db", TABLE, "CREATE TABLE z AS SELECT zeroblob(90000)")
     folder.sh("rsync -aS --inplace --preallocate --remove-source-files a.db $M/sparse.db || true")
-    assert (tmp_path / "a.db").exists() or folder.databases()
-    run(tmp_path / "b.db", TABLE)
-    folder.sh("fallocate -l 1M $M/b.db; dd if=b.db of=$M/b.db bs=64k conv=notrunc")
-    folder.mount.terminate()
-    folder.mount.start()
-    assert (folder.path / "b.db.incomplete").read_bytes().startswith((tmp_path / "b.db").read_bytes())
+    assert (folder.here / "a.db").exists() or folder.databases()
+    run(folder.here / "b.db", TABLE)
+    folder.sh("fallocate -l 1M $M/b.db; dd if=b.db of=$M/b.db bs=64k conv=notrunc", fails=True)
+    assert "b.db" not in [*os.listdir(folder.path), *folder.databases()]
+
+
+def test_wal_with_unwritten_space_is_refused(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("truncate -r a.db-wal $M/a.db-wal; dd if=a.db-wal of=$M/a.db-wal bs=8192 count=1 conv=notrunc", fails=True)
+    assert os.listdir(folder.path) == []
 
 
 @pytest.mark.slow
-def test_restic_restores_into_a_mount(strict):
+def test_restic_needs_a_second_step(strict):
     run(strict.here / "a.db", TABLE, "CREATE TABLE large AS SELECT randomblob(20000000)")
-    strict.sh(f"{restic()} init; {restic()} backup a.db; {restic()} restore latest -t $M")
+    strict.sh(f"{restic()} init; {restic()} backup a.db")
+    strict.sh(f"{restic()} restore latest -t $M", fails=True)
+    assert (os.listdir(strict.path), strict.databases()) == ([], {})
+    strict.sh(f"{restic()} restore latest -t restored; mv restored/a.db $M")
     assert strict.http(SUM) == [[100]]
+
+
+def test_refused_copy_can_be_completed_while_it_is_open(folder):
+    run(folder.here / "a", TABLE)
+    content = (folder.here / "a").read_bytes()
+    with open(folder.path / "a.db", "wb", buffering=0) as f, concurrent.futures.ThreadPoolExecutor() as pool:
+        f.write(content[:4096])
+        assert isinstance(pool.submit(os.close, os.dup(f.fileno())).exception(), OSError)
+        f.write(content[4096:])
+    assert folder.http(SUM) == [[100]]
+
+
+def test_earlier_file_that_was_refused_can_get_a_declared_name(folder):
+    run(folder.here / "a", TABLE)
+    folder.sh("echo text > $M/a.data; dd if=a of=$M/a.data bs=1M conv=notrunc", fails=True)
+    folder.sh("mv $M/a.data $M/a.db")
+    assert folder.http(SUM) == [[100]]
+
+
+def test_early_wal_can_be_overwritten(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("head -c 8192 a.db-wal > $M/a.db-wal; cp a.db-wal a.db $M")
+    assert folder.http(SUM) == [[100]]
 
 
 CRASHES = {"wal": ["PRAGMA journal_mode=WAL", TABLE, "PRAGMA cache_size=2", "BEGIN", "UPDATE t SET n = 0"],
@@ -288,6 +333,17 @@ def test_refused_file_is_not_separated_from_its_journal(folder):
     folder.sh("mv a.db a.db-journal $M", fails=True)
     assert (os.listdir(folder.path), folder.databases()) == ([], {})
     assert run(folder.here / "a.db", SUM) == [[100]]
+
+
+def test_refusal_of_a_file_outlasts_any_number_of_others(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("head -c 16 a.db > part; for name in a $(seq 260); do cp part $M/$name.db || true; done")
+    folder.sh("mv a.db-wal $M", fails=True)
+    folder.sh("mv a.db a.db-wal $M")
+    assert folder.http(SUM) == [[100]]
+    folder.sh("rm $M/a.db")
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("mv a.db-wal a.db $M")
 
 
 def test_wal_of_a_refused_file_needs_a_decision(folder):
@@ -677,24 +733,26 @@ def test_import_option_refuses_a_bad_file(cluster, node, reason):
 # ---- programs that need an empty file, or another format
 
 
-def test_vacuum_into(folder):
-    with contextlib.closing(Program(folder.path / "a.db", "apsw")) as sql:
-        sql(TABLE, "CREATE INDEX i ON t(n)", "PRAGMA user_version=7", "PRAGMA cache_size=2", f"VACUUM INTO '{folder.path}/saved'", DOUBLE)
-        assert folder.http(SUM, "saved") == [[100]]
-        with pytest.raises(SqlError, match="already exists"):
-            sql(f"VACUUM INTO '{folder.path}/saved'")
-    assert run(folder.path / "saved", DOUBLE, "SELECT * FROM pragma_integrity_check, pragma_user_version") == [["ok", 7]]
-    run(folder.path / "a.db", f"VACUUM INTO '{folder.path}/a.kept'")  # with any version of SQLite
-    assert run(folder.path / "a.kept", SUM) == [[200]]
-
-
+@pytest.mark.needs("sqlite3")
 @pytest.mark.parametrize("sqlite", ["system", "apsw"])
-def test_failed_vacuum_into_leaves_nothing(folder, sqlite):
-    run(folder.path / "read.db", "SELECT * FROM sqlite_schema")
-    with contextlib.closing(Program(folder.here / "a.db", sqlite)) as sql, pytest.raises(SqlError, match="out of memory|has ended"):  # by a MemoryError
-        sql("PRAGMA page_size=8192", TABLE, f"VACUUM INTO '{folder.path}/a.db'")
-    until(lambda: list(folder.databases()) == os.listdir(folder.path) == ["read.db"], folder.log)
-    assert "VACUUM INTO has failed" in folder.log()
+def test_vacuum_into_needs_a_local_target(folder, sqlite):
+    with contextlib.closing(Program(folder.path / "a.db", sqlite)) as sql:
+        sql(TABLE)
+        with pytest.raises(SqlError, match="already exists"):
+            sql(f"VACUUM INTO '{folder.path}/saved.db'")
+        sql(f"VACUUM INTO '{folder.path}/a.kept'")
+    until(lambda: "Instead of VACUUM INTO, use .backup" in folder.log(), folder.log)
+    assert folder.http("SELECT count(*) FROM sqlite_schema", "saved.db") == [[0]]
+    folder.sh("sqlite3 $M/a.db '.timeout 60000' \".backup $M/saved.db\"; mv $M/a.kept $M/moved.db")
+    assert folder.http(SUM, "saved.db") == folder.http(SUM, "moved.db") == [[100]]
+
+
+def test_new_database_stays_after_the_calls_of_a_vacuum_into(folder):
+    script = ("db = sqlite3.connect(M + '/a.db', timeout=60); fd = os.open(M + '/a.db', os.O_RDWR); "
+              "db.execute('SELECT * FROM sqlite_schema').fetchall(); print(os.fstat(fd).st_size); db.close()")
+    assert folder.python(script) == "4096\n"
+    until(lambda: "closed while it is empty" in folder.log(), folder.log)
+    assert list(folder.databases()) == ["a.db"]
 
 
 @pytest.mark.needs("sqlite3")
@@ -883,12 +941,22 @@ def test_restore_replaces_default_only_while_it_is_empty(strict, node):
         assert node.send("POST", "/db/load", (strict.here / "empty").read_bytes(), "application/octet-stream", 60).status == 200
 
 
+def test_removed_default_returns_when_it_gets_content(cluster):
+    node = cluster.start()
+    mount = Mount(cluster, [node]).start()
+    (mount.path / "default.db").unlink()
+    time.sleep(2.5)  # a tool may take any time to create the new file
+    assert os.listdir(mount.path) == []
+    node.execute(TABLE)
+    assert run(mount.path / "default.db", SUM) == [[100]]
+
+
 @pytest.mark.slow
 def test_backup_of_more_databases_than_descriptors_allow(cluster, node, tmp_path):
     folder = Folder(node, Mount(cluster, [node], wrapper=["prlimit", "--nofile=128"]).start(), tmp_path)
     run(tmp_path / "a", TABLE)
-    folder.sh("for i in $(seq 40); do cp a $M/$i; done; tar -cf tar -C $M .")
-    assert run(folder.path / "1", DOUBLE, SUM) == [[200]]
+    folder.sh("for i in $(seq 40); do cp a $M/$i.db; done; tar -cf tar -C $M .")
+    assert run(folder.path / "1.db", DOUBLE, SUM) == [[200]]
 
 
 def test_closed_replica_has_the_size_and_time_of_the_cluster(folder):
