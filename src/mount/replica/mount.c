@@ -1,6 +1,8 @@
 /* mount.c — the replicas of a mount, and their open files. */
 #include "mount_int.h"
 
+#include <rq/util/machine.h>
+
 enum { REPLICAS_MAX = 1024, POLL_MS = 100, SYNC_MS = 1000, COMPLETE_MS = 5000 };
 
 struct mount *mount_create(const struct mount_config *config)
@@ -18,10 +20,24 @@ struct mount *mount_create(const struct mount_config *config)
     return m;
 }
 
+static const struct machine_state mount_states[] = {
+    [MOUNT_RUNNING] = {"running", TO(MOUNT_STOPPING)},
+    [MOUNT_STOPPING] = {"stopping", TO(MOUNT_ENDING)},
+    [MOUNT_ENDING] = {"ending", 0},
+};
+static const struct machine mount_machine = MACHINE("mount", mount_states);
+
+static void phase_set(struct mount *m, enum mount_phase phase)
+{
+    machine_check(&mount_machine, m->phase, phase);
+    m->phase = phase;
+}
+
 void mount_stop(struct mount *m)
 {
     mount_enter(m);
-    m->stopping = true;
+    if (m->phase == MOUNT_RUNNING)
+        phase_set(m, MOUNT_STOPPING);
     mount_wake(m, m);
     for (struct list *l = m->replicas.next; l != &m->replicas; l = l->next)
         mount_wake(m, LIST_ENTRY(l, struct replica, link));
@@ -30,8 +46,9 @@ void mount_stop(struct mount *m)
 
 void mount_destroy(struct mount *m)
 {
+    mount_stop(m);
     mount_enter(m);
-    m->stopping = m->ending = true;
+    phase_set(m, MOUNT_ENDING);
     while (!list_empty(&m->replicas))
         (void)mount_wait(m, m, mount_deadline_ns(m, POLL_MS));
     mount_leave(m);
@@ -84,7 +101,7 @@ void mount_forget(struct mount *m, const char *database)
         r = replica_create(m, database);
     if (r && r->users == 0) {
         r->refusal = ERR_NO_DATABASE;
-        r->phase = REPLICA_CLOSING;
+        replica_close_soon(r);
     }
     mount_leave(m);
 }
@@ -94,7 +111,7 @@ void mount_keep(struct mount *m, const char *database)
     mount_enter(m);
     struct replica *r = replica_find(m, database);
 
-    if (!r && !m->stopping && list_length(&m->replicas) < m->config.kept_max)
+    if (!r && !mount_is_stopping(m) && list_length(&m->replicas) < m->config.kept_max)
         r = replica_create(m, database);
     if (r)
         r->used_ns = mount_now_ns(m);
@@ -117,7 +134,7 @@ static bool room_make(struct mount *m)
          l = l->next) {
         struct replica *r = LIST_ENTRY(l, struct replica, link);
         if (r->users == 0 && r->phase == REPLICA_OPEN)
-            r->phase = REPLICA_CLOSING;
+            replica_close_soon(r);
         if (r->phase == REPLICA_CLOSING)
             count++;
     }
@@ -175,7 +192,7 @@ static int open_attempt(struct mount *m, const char *name, struct mount_file *f)
     /* The cache is needed only for an open replica, but also while the mount stops. */
     if (f->for_cache && (!r || r->phase != REPLICA_OPEN))
         return ERR_CANCELED;
-    if (!f->for_cache && m->stopping)
+    if (!f->for_cache && mount_is_stopping(m))
         return ERR_CANCELED;
     if (!r) {
         const size_t count = list_length(&m->replicas);
@@ -212,7 +229,7 @@ static int current_await(struct replica *r, bool (*continues)(void *argument), v
 
     while (rc == 0 && r->fresh_ns < m->required_ns) {
         const uint64_t end_ns = mount_deadline_ns(m, SYNC_MS);
-        if (m->stopping || (continues && !continues(argument)))
+        if (mount_is_stopping(m) || (continues && !continues(argument)))
             rc = ERR_CANCELED;
         else if (r->confirmed_ns < m->required_ns)
             rc = replica_update(r, &link, WIRE_PAGES_SYNC, &end_ns);
@@ -424,7 +441,7 @@ void mount_complete(struct mount *m, const char *database, const struct wire_ver
     struct replica *r = replica_find_open(m, database);
     if (r) {
         r->references++;
-        while (r->phase == REPLICA_OPEN && !program_may_write(r) && !m->stopping) {
+        while (r->phase == REPLICA_OPEN && !program_may_write(r) && !mount_is_stopping(m)) {
             const bool is_behind =
                 least && r->version.sum != least->sum && r->version.index < least->index;
             const bool can_follow = !r->uses_journal || !(r->held & LOCK_FILE);

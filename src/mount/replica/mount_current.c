@@ -33,7 +33,7 @@ static const char *obstacle_of(const struct replica *r, uint64_t end_ns)
 {
     if (r->refusal)
         return err_text_of(r->refusal);
-    if (r->mount->stopping || r->phase != REPLICA_OPEN)
+    if (mount_is_stopping(r->mount) || r->phase != REPLICA_OPEN)
         return "the mount is stopping";
     if (r->discarded_pages > 0 || !r->is_complete)
         return "the disk has no room for the commits of other clients";

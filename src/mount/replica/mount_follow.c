@@ -2,6 +2,8 @@
  * and closes it when no program has used it for some time. */
 #include "mount_int.h"
 
+#include <rq/util/machine.h>
+
 enum {
     FIRST_CONTACT_MS = 2000, /* then a stored replica is used, once each node has failed */
     RETRY_MS = 200,
@@ -16,6 +18,26 @@ enum {
     UNCONFIRMED_MS = 20,  /* an older replica is followed even while programs write */
     WRITING_MAX_MS = 200, /* then the size of the WAL is checked */
 };
+
+static const struct machine_state replica_states[] = {
+    [REPLICA_OPENING] = {"opening", TO(REPLICA_OPEN) | TO(REPLICA_CLOSING)},
+    [REPLICA_OPEN] = {"open", TO(REPLICA_CLOSING)},
+    [REPLICA_CLOSING] = {"closing", 0},
+};
+static const struct machine replica_machine = MACHINE("replica", replica_states);
+
+static void phase_set(struct replica *r, enum replica_phase phase)
+{
+    machine_check(&replica_machine, r->phase, phase);
+    ASSERT(phase != REPLICA_OPEN || r->refusal == 0);
+    r->phase = phase;
+}
+
+void replica_close_soon(struct replica *r)
+{
+    if (r->phase != REPLICA_CLOSING)
+        phase_set(r, REPLICA_CLOSING);
+}
 
 static bool is_refusal(int rc)
 {
@@ -90,7 +112,7 @@ static bool programs_are_writing(const struct replica *r)
 {
     const struct replica_writer *w = &r->writer;
 
-    if ((w->held || w->wanted) && !w->is_contested)
+    if (w->phase != WRITER_FREE && !w->is_contested)
         return true;
     return mount_now_ns(r->mount) < w->committed_ns + WRITING_MS * ENV_MS_NS;
 }
@@ -156,7 +178,7 @@ static void update_in_place(struct replica *r, const struct replica_link *link)
         cache_distrust(r);
         (void)wal_copy(r, 0); /* only for the size, which the header has too */
     } else {
-        r->phase = REPLICA_CLOSING;
+        replica_close_soon(r);
     }
     replica_busy_end(r);
     cache_drop_await(r);
@@ -174,7 +196,7 @@ static void retry_await(struct replica *r, const struct replica_link *link)
     do {
         (void)mount_wait(m, link, mount_deadline_ns(m, RETRY_MS));
         if (r->discarded_pages > 0 && r->fits_in_place && r->users == 0)
-            r->phase = REPLICA_CLOSING;
+            replica_close_soon(r);
         else if (r->discarded_pages >= IN_PLACE_PAGES_MIN && r->fits_in_place && main_take(r))
             update_in_place(r, link);
     } while (r->discarded_pages > 0 && replica_is_needed(r) && mount_now_ns(m) < end_ns);
@@ -205,16 +227,18 @@ void replica_follow(void *replica)
     struct replica_link link = {0};
 
     mount_enter(m);
-    if (r->refusal == 0) /* otherwise mount_forget has started the thread, to remove the files */
-        r->refusal = replica_open(r, &link);
+    /* mount_forget can close the replica before or during the open, so that its files are removed. */
+    const int rc = r->phase == REPLICA_OPENING ? replica_open(r, &link) : 0;
+    if (r->phase == REPLICA_OPENING)
+        r->refusal = rc;
     mount_wake(m, m);
-    if (r->refusal == 0) {
-        r->phase = REPLICA_OPEN;
+    if (r->phase == REPLICA_OPENING && rc == 0) {
+        phase_set(r, REPLICA_OPEN);
         if (m->commits.failures == 0)
             (void)text_copy(m->commits.database, sizeof(m->commits.database), slice_str(r->name));
         changes_follow(r, &link);
     }
-    r->phase = REPLICA_CLOSING;
+    replica_close_soon(r);
     mount_wake(m, &r->writer);
     while (r->writer.has_thread || r->cache.has_thread || r->readers.link_in_use ||
            !replica_busy_try(r))

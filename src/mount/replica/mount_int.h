@@ -131,17 +131,27 @@ struct replica_link {
     struct client_pages *remote;
 };
 
-struct replica_writer { /* the cluster's write lock */
+enum writer_phase {
+    WRITER_FREE,
+    WRITER_WANTED, /* the thread shall obtain it */
+    WRITER_HELD,   /* the cluster has granted it; it may have been lost since */
+};
+
+enum writer_link_phase {
+    WRITER_LINK_IDLE,
+    WRITER_LINK_IN_USE,    /* by the thread, a lock or a commit */
+    WRITER_LINK_ABANDONED, /* a LOCK was given up, and the next user must end it */
+};
+
+struct replica_writer { /* the cluster's write lock; only mount_writer.c changes the phases */
+    enum writer_phase phase;
     struct replica_link link;
-    bool link_in_use;         /* by the thread, a lock or a commit */
+    enum writer_link_phase link_phase;
     bool has_thread;          /* writer_run is running */
-    bool wanted;              /* the thread shall obtain the writer */
-    bool held;                /* the cluster has granted it; it may have been lost since */
-    bool must_release;        /* the thread shall end a LOCK that was given up */
-    bool is_contested;        /* since `wanted` was set, another client has had the writer */
+    bool is_contested;        /* since it was last wanted, another client has had the writer */
     uint32_t waiters;         /* calls within writer_request */
     uint32_t failures;        /* counts failed attempts to obtain it; each ends those calls */
-    uint64_t wanted_ns;       /* when `wanted` was set */
+    uint64_t wanted_ns;       /* when it became WRITER_WANTED */
     uint64_t wanted_until_ns; /* the thread gives up then; each request of a program extends it */
     uint64_t confirm_ns;      /* a program waits until the replica's confirmed_ns reaches this */
     uint64_t kept_until_ns;   /* the writer is released then, unless a program uses it */
@@ -161,11 +171,13 @@ struct replica_turn { /* the priority of a process that keeps asking for the wri
     unsigned grants;            /* how often the owner has got the lock in that time */
 };
 
+enum replica_phase { REPLICA_OPENING, REPLICA_OPEN, REPLICA_CLOSING };
+
 struct replica {
     struct list link;
     struct mount *mount;
     char *name;
-    enum { REPLICA_OPENING, REPLICA_OPEN, REPLICA_CLOSING } phase;
+    enum replica_phase phase;
     int refusal;            /* the ERR_* for which it cannot be used; 0: none */
     uint32_t references;    /* its open files, and the thread of replica_follow */
     uint32_t users;         /* open files of programs */
@@ -216,6 +228,12 @@ struct mount_file {
     bool writer_is_owner; /* that process is a lock owner; not so with F_OFD_SETLK */
 };
 
+enum mount_phase {
+    MOUNT_RUNNING,
+    MOUNT_STOPPING, /* since mount_stop: opens and new locks fail */
+    MOUNT_ENDING,   /* since mount_destroy: all replicas close too */
+};
+
 struct mount {
     struct mount_config config;
     struct list replicas, files;
@@ -226,9 +244,13 @@ struct mount {
         struct err_text refusal;              /* the reason for the last failure */
         char database[WIRE_DATABASE_MAX + 1]; /* of that failure; else the last one opened */
     } commits;                                /* for mount_metrics.c */
-    bool stopping;                            /* since mount_stop: opens and new locks fail */
-    bool ending;                              /* since mount_destroy: all replicas close */
+    enum mount_phase phase;
 };
+
+static inline bool mount_is_stopping(const struct mount *m)
+{
+    return m->phase != MOUNT_RUNNING;
+}
 
 /* These lock and unlock the mutex. */
 static inline void mount_enter(const struct mount *m)
@@ -406,6 +428,7 @@ int replica_lock_alone(struct replica *r, uint64_t end_ns);
 
 /* mount_follow.c: the thread that opens, updates and closes a replica. It owns a reference. */
 void replica_follow(void *replica);
+void replica_close_soon(struct replica *r); /* makes it REPLICA_CLOSING, if it is not yet */
 
 /* mount_current.c */
 /* Waits until programs see all writes that a read of that time must see. Returns as mount_confirm. */

@@ -249,7 +249,9 @@ static int checkpoint_write_admit(struct replica *r)
     if (rc)
         return rc;
     /* A long copy can outlast the time for which the writer is kept. */
-    return all_frames_copy(r) && replica_is_published(r) && r->writer.held ? 0 : ERR_BUSY;
+    return all_frames_copy(r) && replica_is_published(r) && r->writer.phase == WRITER_HELD
+               ? 0
+               : ERR_BUSY;
 }
 
 /* Decides about any exclusive lock (F_WRLCK) that has no conflict. */
@@ -360,7 +362,7 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
         return 0;
     if (o && exchanges_read_lock(o, locks))
         return exchange_admit(r, o, lock, locks);
-    if (r->mount->stopping || !cache_is_trusted(r) || conflict_of(r, id, lock, locks))
+    if (mount_is_stopping(r->mount) || !cache_is_trusted(r) || conflict_of(r, id, lock, locks))
         return ERR_BUSY;
     if (lock == ENV_LOCKED_EXCLUSIVE)
         return write_admit(r, id, locks);
@@ -398,7 +400,7 @@ static void write_end(struct replica *r, struct lock_owner *o, bool closes)
         r->mount->commits.conflicts++;
     if (r->turn.owner == o->id && (!tries_again || o->has_written))
         r->turn.until_ns = 0;
-    if (r->writer.held)
+    if (r->writer.phase == WRITER_HELD)
         mount_wake(r->mount, &r->writer);
 }
 

@@ -13,7 +13,7 @@ static int cache_store(struct replica *r, enum mount_kind kind, const struct mou
 {
     const struct mount_host *host = &r->mount->config.host;
 
-    if (r->mount->ending)
+    if (r->mount->phase == MOUNT_ENDING)
         return ERR_CANCELED;
     mount_leave(r->mount);
     int rc = host->cache_store(host->ctx, r->name, kind, parts, count);

@@ -53,7 +53,7 @@ bool replica_is_needed(const struct replica *r)
 {
     const struct mount *m = r->mount;
 
-    if (r->phase == REPLICA_CLOSING || m->ending)
+    if (r->phase == REPLICA_CLOSING || m->phase == MOUNT_ENDING)
         return false;
     if (r->users > 0)
         return true;
@@ -75,7 +75,7 @@ static bool continues(void *argument)
     const bool yields_writer =
         t->link == &t->replica->writer.link && t->replica->writer.is_contested;
     /* The first call comes as soon as the request is sent, and asking for the caller is slow. */
-    const bool gives_up = t->blocks_program && (yields_writer || m->stopping ||
+    const bool gives_up = t->blocks_program && (yields_writer || mount_is_stopping(m) ||
                                                 (t->has_waited && mount_caller_is_killed(m)));
     t->has_waited = true;
     mount_leave(m);

@@ -36,7 +36,7 @@ static void cache_drop_run(void *replica)
     int rc = 0;
 
     mount_enter(m);
-    while (rc == 0 && !cache_is_trusted(r) && !m->ending) {
+    while (rc == 0 && !cache_is_trusted(r) && m->phase != MOUNT_ENDING) {
         const uint32_t distrusts = r->cache.distrusts;
         mount_leave(m);
         rc = m->config.host.cache_drop(m->config.host.ctx, r->name);

@@ -7,6 +7,7 @@
 #include "mount_int.h"
 
 #include <rq/util/crc.h>
+#include <rq/util/machine.h>
 #include <rq/wire/sqlite_variant.h>
 
 enum {
@@ -17,13 +18,43 @@ enum {
     POLL_MS = 50,
 };
 
+static const struct machine_state writer_states[] = {
+    [WRITER_FREE] = {"free", TO(WRITER_WANTED)},
+    [WRITER_WANTED] = {"wanted", TO(WRITER_HELD) | TO(WRITER_FREE)},
+    [WRITER_HELD] = {"held", TO(WRITER_FREE)},
+};
+static const struct machine writer_machine = MACHINE("replica_writer", writer_states);
+
+static const struct machine_state link_states[] = {
+    [WRITER_LINK_IDLE] = {"idle", TO(WRITER_LINK_IN_USE)},
+    [WRITER_LINK_IN_USE] = {"in_use", TO(WRITER_LINK_IDLE) | TO(WRITER_LINK_ABANDONED)},
+    [WRITER_LINK_ABANDONED] = {"abandoned", TO(WRITER_LINK_IN_USE)},
+};
+static const struct machine link_machine = MACHINE("replica_writer_link", link_states);
+
+static void phase_set(struct replica_writer *w, enum writer_phase phase)
+{
+    machine_check(&writer_machine, w->phase, phase);
+    ASSERT(phase != WRITER_HELD || w->link_phase == WRITER_LINK_IN_USE);
+    w->phase = phase;
+}
+
+static void link_phase_set(struct replica_writer *w, enum writer_link_phase phase)
+{
+    machine_check(&link_machine, w->link_phase, phase);
+    ASSERT(phase != WRITER_LINK_ABANDONED || w->phase != WRITER_HELD);
+    w->link_phase = phase;
+}
+
 /* ---- the thread ------------------------------------------------------------------------------ */
 
+/* Ends the transaction on the link. A writer that is only wanted stays so. */
 static void writer_release(struct replica *r)
 {
     const struct replica_link *l = &r->writer.link;
 
-    r->writer.held = r->writer.must_release = false;
+    if (r->writer.phase == WRITER_HELD)
+        phase_set(&r->writer, WRITER_FREE);
     mount_leave(r->mount);
     (void)r->mount->config.host.link_run(
         l->link, client_pages_end(l->remote, mount_now_ns(r->mount)), NULL, NULL);
@@ -37,18 +68,19 @@ static void writer_obtain(struct replica *r)
 {
     struct replica_writer *w = &r->writer;
     const uint32_t generation = r->wal.generation;
-    int rc = replica_update(r, &w->link, w->held ? WIRE_PAGES_SYNC : WIRE_PAGES_LOCK,
-                            &w->wanted_until_ns);
+    const bool was_held = w->phase == WRITER_HELD;
+    const int rc = replica_update(r, &w->link, was_held ? WIRE_PAGES_SYNC : WIRE_PAGES_LOCK,
+                                  &w->wanted_until_ns);
 
-    if (!w->held || generation != r->wal.generation)
+    if (!was_held || generation != r->wal.generation)
         w->kept_until_ns = replica_next_attempt_ns(r, KEPT_MS);
-    ASSERT(w->link_in_use);
-    w->wanted = false;
-    w->held = rc == 0;
     if (rc) {
+        phase_set(w, WRITER_FREE);
         w->failures++;
         mount_wake(r->mount, r);
         writer_release(r);
+    } else if (!was_held) {
+        phase_set(w, WRITER_HELD);
     }
 }
 
@@ -61,25 +93,27 @@ static void writer_run(void *replica)
 
     mount_enter(m);
     while (r->phase == REPLICA_OPEN) {
-        const bool is_unused = w->held && !program_may_write(r) && w->waiters == 0;
-        const bool releases = w->must_release || (is_unused && mount_now_ns(m) >= w->kept_until_ns);
+        const bool is_held = w->phase == WRITER_HELD;
+        const bool is_unused = is_held && !program_may_write(r) && w->waiters == 0;
+        const bool releases = w->link_phase == WRITER_LINK_ABANDONED ||
+                              (is_unused && mount_now_ns(m) >= w->kept_until_ns);
         /* writer_obtain_directly does not wake this thread. */
-        const bool polls = w->held || w->waiters > 0 || mount_now_ns(m) < w->wanted_until_ns;
-        const bool obtains =
-            w->held ? w->confirm_ns > r->confirmed_ns && !program_may_write(r) : w->wanted;
-        if (w->link_in_use || !(releases || obtains)) {
+        const bool polls = is_held || w->waiters > 0 || mount_now_ns(m) < w->wanted_until_ns;
+        const bool obtains = is_held ? w->confirm_ns > r->confirmed_ns && !program_may_write(r)
+                                     : w->phase == WRITER_WANTED;
+        if (w->link_phase == WRITER_LINK_IN_USE || !(releases || obtains)) {
             if (is_unused && !releases)
                 (void)mount_wait(m, w, w->kept_until_ns);
             else
                 (void)mount_wait(m, w, mount_deadline_ns(m, polls ? KEPT_MS : LINK_MS));
             continue;
         }
-        w->link_in_use = true;
+        link_phase_set(w, WRITER_LINK_IN_USE);
         if (releases)
             writer_release(r);
         else
             writer_obtain(r);
-        w->link_in_use = false;
+        link_phase_set(w, WRITER_LINK_IDLE);
         mount_wake(m, r);
     }
     writer_release(r);
@@ -94,16 +128,16 @@ static uint64_t writer_ask(struct replica *r, uint64_t began_ns)
 {
     struct replica_writer *w = &r->writer;
 
-    if (w->held && r->confirmed_ns < began_ns && w->confirm_ns < began_ns) {
+    if (w->phase == WRITER_HELD && r->confirmed_ns < began_ns && w->confirm_ns < began_ns) {
         w->confirm_ns = began_ns;
         mount_wake(r->mount, w);
-    } else if (!w->held && !w->wanted) {
-        w->wanted = true;
+    } else if (w->phase == WRITER_FREE) {
+        phase_set(w, WRITER_WANTED);
         w->is_contested = false;
         w->wanted_ns = began_ns;
         mount_wake(r->mount, w);
     }
-    if (w->held)
+    if (w->phase == WRITER_HELD)
         return began_ns + CONFIRM_MS * ENV_MS_NS;
     return w->wanted_ns + LOCK_PATIENCE_MS * ENV_MS_NS;
 }
@@ -121,19 +155,22 @@ static void writer_obtain_directly(struct replica *r, uint64_t end_ns)
 {
     struct replica_writer *w = &r->writer;
 
-    if (w->held || w->wanted || w->link_in_use || w->must_release || w->is_contested)
+    if (w->phase != WRITER_FREE || w->link_phase != WRITER_LINK_IDLE || w->is_contested)
         return;
     if (r->busy || r->is_suspect || program_may_write(r) || !replica_is_published(r) ||
         end_ns < mount_deadline_ns(r->mount, WANTED_MS))
         return;
-    w->wanted = w->link_in_use = true;
+    phase_set(w, WRITER_WANTED);
+    link_phase_set(w, WRITER_LINK_IN_USE);
     w->wanted_ns = mount_now_ns(r->mount);
     const int rc = replica_lock_alone(r, end_ns);
-    w->link_in_use = false;
-    w->held = rc == 0;
-    w->must_release = rc != 0;
-    w->wanted = rc == ERR_BUSY;
-    w->failures += !w->held && !w->wanted;
+    if (rc == 0) {
+        phase_set(w, WRITER_HELD);
+    } else if (rc != ERR_BUSY) { /* behind another client, it stays wanted */
+        phase_set(w, WRITER_FREE);
+        w->failures++;
+    }
+    link_phase_set(w, rc ? WRITER_LINK_ABANDONED : WRITER_LINK_IDLE);
     w->kept_until_ns = replica_next_attempt_ns(r, KEPT_MS);
     w->wanted_until_ns = mount_deadline_ns(r->mount, WANTED_MS);
     mount_wake(r->mount, r);
@@ -172,11 +209,12 @@ int writer_request(struct replica *r)
     w->wanted_until_ns = mount_deadline_ns(m, WANTED_MS);
     w->waiters++;
     writer_obtain_directly(r, alone_end_ns);
-    while (rc && w->failures == failures && !program_may_write(r) && !m->stopping) {
+    while (rc && w->failures == failures && !program_may_write(r) && !mount_is_stopping(m)) {
         const uint64_t end_ns = writer_ask(r, began_ns);
         if (!r->busy && !replica_is_published(r)) /* the program's own locks may prevent that */
             break;
-        if (w->held && !w->link_in_use && !r->busy && r->confirmed_ns >= began_ns)
+        if (w->phase == WRITER_HELD && w->link_phase == WRITER_LINK_IDLE && !r->busy &&
+            r->confirmed_ns >= began_ns)
             rc = 0;
         else if (!writer_await(r, end_ns, alone_end_ns))
             break;
@@ -305,10 +343,13 @@ int writer_commit(struct replica *r, uint32_t page_count)
 
     ASSERT(r->busy);
     ASSERT(page_count > 0);
-    while (w->link_in_use)
+    while (w->link_phase == WRITER_LINK_IN_USE)
         if (!mount_wait(r->mount, r, end_ns))
             return replica_fail(r, ERR_IO, "COMMIT has failed: the cluster does not answer");
-    w->link_in_use = true;
+    const bool was_abandoned = w->link_phase == WRITER_LINK_ABANDONED;
+    link_phase_set(w, WRITER_LINK_IN_USE);
+    if (was_abandoned)
+        writer_release(r);
     buf_init(&c.numbers, UINT32_MAX);
     for (uint32_t frame = r->wal.committed + 1; frame <= r->wal.tail; frame++) {
         r->pages[r->wal.page_of[frame]].staged_frame = frame;
@@ -321,7 +362,9 @@ int writer_commit(struct replica *r, uint32_t page_count)
     buf_fini(&c.numbers);
     if (rc)
         writer_release(r);
-    w->held = w->wanted = w->link_in_use = false;
+    if (w->phase != WRITER_FREE) /* with exclusive locking, a program commits without a lock */
+        phase_set(w, WRITER_FREE);
+    link_phase_set(w, WRITER_LINK_IDLE);
     w->committed_ns = mount_now_ns(r->mount);
     return rc;
 }
