@@ -1,6 +1,8 @@
 /* One node: wrong calls get an error and lose nothing, and callbacks never delay it. */
 #include "nodes.h"
 
+#include <sys/resource.h>
+
 static struct seen seen;
 
 static bool all_calls_return(rqlite_node node, int code)
@@ -92,6 +94,20 @@ static void test_a_directory_or_port_in_use_is_refused(void **state)
     assert_true(has_row(1));
     assert_true(http(1, "GET /console/", "", "200 OK"));
     SUCCEEDS(rqlite_node_close(node));
+}
+
+static void test_too_few_descriptors_are_refused(void **state)
+{
+    (void)state;
+    struct rlimit files;
+    rqlite_node node;
+
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){64, files.rlim_max}), 0);
+    const int code = try_open(1, NULL, NULL, &node);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &files), 0);
+    EXPECT(code, FAILED, "64");
+    SUCCEEDS(rqlite_node_close(ready_node(1, NULL, NULL)));
 }
 
 static void test_an_open_connection_prevents_close(void **state)
@@ -256,6 +272,7 @@ int main(void)
         NODE_TEST(test_wrong_arguments_and_closed_handles_are_misuse),
         NODE_TEST(test_a_wrong_option_gets_its_text_and_creates_nothing),
         NODE_TEST(test_a_directory_or_port_in_use_is_refused),
+        NODE_TEST(test_too_few_descriptors_are_refused),
         NODE_TEST(test_an_open_connection_prevents_close),
         NODE_TEST(test_without_http_the_log_mentions_none),
         NODE_TEST(test_relative_paths_survive_chdir),

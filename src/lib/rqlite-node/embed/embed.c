@@ -53,7 +53,7 @@ static void nodes_stop(void)
         for (struct list *l = all->next; l != all; l = l->next) {
             struct embed_node *n = LIST_ENTRY(l, struct embed_node, link);
             stop_request(n);
-            waits |= n->phase != EMBED_STOPPED || !n->jobs_ended;
+            waits |= n->phase != EMBED_DRAINED;
         }
         handles_unlock();
         if (waits)
@@ -144,10 +144,9 @@ static void owner_end(struct embed_node *n)
     handles_lock();
     ASSERT(n->connections == 0);
     stop_request(n);
-    while (n->phase != EMBED_STOPPED || n->calls > 0)
+    while (n->phase != EMBED_DRAINED || n->calls > 0)
         (void)handles_wait(n, UINT64_MAX);
-    n->phase = EMBED_RELEASED;
-    uv_cond_broadcast(&n->changed);
+    owner_phase_set(n, EMBED_RELEASED);
     handles_unlock();
     (void)pthread_join(n->owner, NULL);
 }
@@ -161,15 +160,15 @@ static int threads_start(struct embed_node *n, const struct rqlite_node_callback
     n->callbacks = callbacks ? callbacks_create(callbacks) : NULL;
     n->log.line = callbacks_log;
     n->log.ctx = n->callbacks;
-    /* Once has_opened is set, another thread could guess the handle and close the node before this
+    /* Once the handle is valid, another thread could guess it and close the node before this
      * one wakes up. The close waits for this call. */
     n->calls = 1;
     if ((callbacks && !n->callbacks) || !embed_thread_start(&n->owner, owner_main, n))
         return out_of_memory();
     handles_lock();
-    while (n->phase == EMBED_OPENING)
+    while (n->phase == EMBED_PREPARING || n->phase == EMBED_OPENING)
         (void)handles_wait(n, UINT64_MAX);
-    *out = n->has_opened ? n->handle : 0;
+    *out = n->handle_phase == EMBED_HANDLE_HIDDEN ? 0 : n->handle;
     handles_unlock();
     handles_call_end(n);
     if (*out != 0)
@@ -210,7 +209,7 @@ int rqlite_node_close(rqlite_node node)
                              "close the SQLite connections of the node first: it has %u",
                              n->connections);
     if (code == RQLITE_NODE_OK)
-        n->closing = true;
+        handles_phase_set(n, EMBED_HANDLE_CLOSED);
     handles_unlock();
     if (code != RQLITE_NODE_OK)
         return code;

@@ -26,12 +26,19 @@
 #include <string.h>
 #include <uv.h>
 
-/* In this order; a failed start omits RUNNING. */
-enum embed_phase {
-    EMBED_OPENING,
-    EMBED_RUNNING,
-    EMBED_STOPPED, /* the LOOP has ended, but connections may still use `local` and the environment */
-    EMBED_RELEASED, /* only the owner still uses the node */
+enum embed_phase { /* of the thread that owns the node */
+                   EMBED_PREPARING,
+                   EMBED_OPENING, /* the environment exists, so the LOOP can be woken */
+                   EMBED_RUNNING,
+                   EMBED_STOPPED, /* the LOOP has ended, but connections may still use `local` and the environment */
+                   EMBED_DRAINED, /* the jobs have ended too; after a halt, they can outlast the LOOP */
+                   EMBED_RELEASED, /* only the owner still uses the node */
+};
+
+enum embed_handle_phase {
+    EMBED_HANDLE_HIDDEN, /* the node has not reached EMBED_RUNNING */
+    EMBED_HANDLE_VALID,  /* it finds the node, also one that has stopped */
+    EMBED_HANDLE_CLOSED,
 };
 
 struct embed_node {
@@ -49,11 +56,8 @@ struct embed_node {
     struct list link;
     uv_cond_t changed;
     enum embed_phase phase;
-    bool has_opened; /* it has reached EMBED_RUNNING, so its handle finds it; never reset */
-    bool closing;    /* the handle is no longer valid */
-    bool stop_wanted;
-    bool jobs_ended; /* after a halt, they can outlast the LOOP */
-    bool can_wake;   /* the environment exists */
+    enum embed_handle_phase handle_phase;
+    bool stop_wanted; /* by a close or the exit, in any phase */
     unsigned calls, connections;
     struct list queued, started; /* requests */
     int failure_code;            /* from EMBED_STOPPED on, as is the next field */
@@ -76,7 +80,7 @@ struct embed_node {
 int handles_error(int code, const char *format, ...) PRINTF_LIKE(2, 3);
 void handles_lock(void);
 void handles_unlock(void);
-/* Gives n its handle, and adds it to the table. Lookups skip it until has_opened is set, so no call can
+/* Gives n its handle, and adds it to the table. Lookups skip it while that is hidden, so no call can
  * use or close it, and the caller may free it after a failed start. Only handles_at_exit returns it earlier.
  * This function and the next return a code of rqlite_node.h, and set its text. */
 int handles_add(struct embed_node *n);
@@ -84,6 +88,7 @@ int handles_call_begin(rqlite_node handle, struct embed_node **out); /* the node
 void handles_call_end(struct embed_node *n);
 /* The rest needs the mutex. */
 int handles_find(rqlite_node handle, struct embed_node **out); /* it may have stopped */
+void handles_phase_set(struct embed_node *n, enum embed_handle_phase phase);
 int handles_check_running(const struct embed_node *n);
 /* Returns all nodes, and refuses new ones from now on. */
 struct list *handles_at_exit(void);
@@ -122,6 +127,7 @@ void requests_free(struct embed_node *n);  /* when neither the LOOP nor a call i
 /* ---- owner.c --------------------------------------------------------------------------------- */
 
 void *owner_main(void *node);
+void owner_phase_set(struct embed_node *n, enum embed_phase phase); /* with the mutex */
 
 /* ---- callbacks.c: any thread; c may be NULL; only destroy waits for the application ---------- */
 

@@ -1,6 +1,7 @@
 /* handles.c — the table of nodes. A node is not freed while a call or a connection is counted. */
 #include "embed_int.h"
 
+#include <rq/util/machine.h>
 #include <stdio.h>
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -50,7 +51,7 @@ bool handles_wait(struct embed_node *n, uint64_t until_ns)
 void handles_wake_loop(struct embed_node *n)
 {
     atomic_store(&n->has_news, true);
-    if (n->can_wake)
+    if (n->phase == EMBED_OPENING || n->phase == EMBED_RUNNING)
         env_uv_wake(n->runner.env);
 }
 
@@ -123,7 +124,7 @@ static unsigned search(struct list *all, rqlite_node handle, struct embed_node *
 
     for (struct list *l = all->next; l != all; l = l->next) {
         struct embed_node *n = LIST_ENTRY(l, struct embed_node, link);
-        if (n->has_opened && !n->closing && (handle == 0 || n->handle == handle)) {
+        if (n->handle_phase == EMBED_HANDLE_VALID && (handle == 0 || n->handle == handle)) {
             *out = n;
             count++;
         }
@@ -146,9 +147,23 @@ int handles_find(rqlite_node handle, struct embed_node **out)
     return RQLITE_NODE_MISUSE;
 }
 
+static const struct machine_state handle_states[] = {
+    [EMBED_HANDLE_HIDDEN] = {"hidden", TO(EMBED_HANDLE_VALID)},
+    [EMBED_HANDLE_VALID] = {"valid", TO(EMBED_HANDLE_CLOSED)},
+    [EMBED_HANDLE_CLOSED] = {"closed", 0},
+};
+static const struct machine handle_machine = MACHINE("embed_handle", handle_states);
+
+void handles_phase_set(struct embed_node *n, enum embed_handle_phase phase)
+{
+    machine_check(&handle_machine, n->handle_phase, phase);
+    ASSERT(n->connections == 0);
+    n->handle_phase = phase;
+}
+
 int handles_check_running(const struct embed_node *n)
 {
-    if (n->closing)
+    if (n->handle_phase == EMBED_HANDLE_CLOSED)
         return handles_error(RQLITE_NODE_MISUSE, "the node was closed during this call");
     if (n->phase != EMBED_RUNNING)
         return handles_error(RQLITE_NODE_FAILED, "the node has stopped: %s", n->failure.text);

@@ -4,8 +4,27 @@
  * destroys the environment only at close, because open connections still refer to it. */
 #include "embed_int.h"
 #include <rq/local.h>
+#include <rq/util/machine.h>
 
 enum { LEADER_NAME_MS = 20 };
+
+static const struct machine_state embed_states[] = {
+    [EMBED_PREPARING] = {"preparing", TO(EMBED_OPENING) | TO(EMBED_STOPPED)},
+    [EMBED_OPENING] = {"opening", TO(EMBED_RUNNING) | TO(EMBED_STOPPED)},
+    [EMBED_RUNNING] = {"running", TO(EMBED_STOPPED)},
+    [EMBED_STOPPED] = {"stopped", TO(EMBED_DRAINED)},
+    [EMBED_DRAINED] = {"drained", TO(EMBED_RELEASED)},
+    [EMBED_RELEASED] = {"released", 0},
+};
+static const struct machine embed_machine = MACHINE("embed", embed_states);
+
+void owner_phase_set(struct embed_node *n, enum embed_phase phase)
+{
+    machine_check(&embed_machine, n->phase, phase);
+    ASSERT(phase != EMBED_STOPPED || n->failure_code != RQLITE_NODE_OK);
+    n->phase = phase;
+    uv_cond_broadcast(&n->changed);
+}
 
 /* ---- struct local_host; libuv's conditions use the monotonic clock on all systems ------------ */
 
@@ -137,9 +156,8 @@ static void woken(void *ctx)
     handles_lock();
     const bool stops = n->stop_wanted;
     if (n->phase == EMBED_OPENING && n->parts.open && !n->parts.stopping) {
-        n->phase = EMBED_RUNNING;
-        n->has_opened = true;
-        uv_cond_broadcast(&n->changed);
+        owner_phase_set(n, EMBED_RUNNING);
+        handles_phase_set(n, EMBED_HANDLE_VALID);
     }
     handles_unlock();
     if (stops)
@@ -172,7 +190,7 @@ static int start(struct embed_node *n, const struct daemon_observer *observer, s
     if (rc != 0)
         return rc == ERR_NOMEM ? RQLITE_NODE_NOMEM : RQLITE_NODE_FAILED;
     handles_lock();
-    n->can_wake = true;
+    owner_phase_set(n, EMBED_OPENING);
     handles_unlock();
     env_timer_init(&n->leader_timer, n->runner.env, leader_check, n);
     n->local = local_create(n->runner.env, &host);
@@ -195,12 +213,8 @@ static void stop_report(struct embed_node *n)
     if (n->local)
         local_stop(n->local, n->failure.text);
     handles_lock();
-    ASSERT(n->phase < EMBED_STOPPED);
-    ASSERT(n->failure_code != RQLITE_NODE_OK);
-    const bool by_itself = n->has_opened && !n->stop_wanted;
-    n->phase = EMBED_STOPPED;
-    n->can_wake = false;
-    uv_cond_broadcast(&n->changed);
+    const bool by_itself = n->phase == EMBED_RUNNING && !n->stop_wanted;
+    owner_phase_set(n, EMBED_STOPPED);
     handles_unlock();
     leader_report(n, "", false);
     if (by_itself)
@@ -226,7 +240,7 @@ void *owner_main(void *node)
     if (n->runner.env)
         env_uv_threads_end(n->runner.env);
     handles_lock();
-    n->jobs_ended = true;
+    owner_phase_set(n, EMBED_DRAINED);
     while (n->phase != EMBED_RELEASED)
         (void)handles_wait(n, UINT64_MAX);
     handles_unlock();

@@ -39,6 +39,12 @@ struct local {
     struct err_text stop_reason;
 };
 
+enum local_bundle_phase {
+    LOCAL_BUNDLE_OPEN,
+    LOCAL_BUNDLE_CLOSED, /* no further transaction joins, so a member sends it */
+    LOCAL_BUNDLE_DONE,
+};
+
 /* Consecutive transactions that are committed as one. Its pages never change, so a connection reads
  * those that it knows without the mutex. */
 struct local_bundle {
@@ -46,13 +52,13 @@ struct local_bundle {
     struct list members; /* the connections that wait for it */
     uint64_t began_ns;
     uint64_t timeout_ns; /* the longest one of its members */
-    bool closed;         /* no further transaction joins, so a member sends it */
+    enum local_bundle_phase phase;
     struct wire_version base;
     uint32_t commit_count, page_count, count;
     uint32_t numbers[LOCAL_BUNDLE_PAGES]; /* the last of equal ones is valid */
     struct page_map_entry *pages[LOCAL_BUNDLE_PAGES];
 
-    bool done; /* the next three are set */
+    /* From LOCAL_BUNDLE_DONE on. */
     int rc;
     struct err_text why;
     struct wire_version committed;

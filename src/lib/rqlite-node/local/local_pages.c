@@ -40,7 +40,7 @@ void local_pages_drop(struct local_conn *c)
     c->bundle_count = 0;
     if (!unused)
         return;
-    ASSERT(g->done);
+    ASSERT(g->phase == LOCAL_BUNDLE_DONE);
     for (uint32_t i = 0; i < g->count; i++)
         mem_free(g->pages[i]);
     mem_free(g);

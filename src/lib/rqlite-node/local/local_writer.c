@@ -11,6 +11,7 @@
  * lost update. */
 #include "local_int.h"
 
+#include <rq/util/machine.h>
 #include <rq/wire/sqlite_file.h>
 
 enum { LOCK_ATTEMPTS = 3, ALONE_MS = 10 * 1000, CATCH_UP_MS = 250 };
@@ -102,29 +103,49 @@ static int bundle_commit(struct local_conn *c, struct wire_version *version, boo
 
 /* ---- owner and bundle; under the mutex -------------------------------------------------------- */
 
+static const struct machine_state bundle_states[] = {
+    [LOCAL_BUNDLE_OPEN] = {"open", TO(LOCAL_BUNDLE_CLOSED)},
+    [LOCAL_BUNDLE_CLOSED] = {"closed", TO(LOCAL_BUNDLE_DONE)},
+    [LOCAL_BUNDLE_DONE] = {"done", 0},
+};
+static const struct machine bundle_machine = MACHINE("local_bundle", bundle_states);
+
+static void bundle_phase_set(struct local_bundle *g, enum local_bundle_phase phase)
+{
+    machine_check(&bundle_machine, g->phase, phase);
+    ASSERT(!list_empty(&g->members)); /* one of them must send it */
+    g->phase = phase;
+}
+
+static bool is_open(const struct local_bundle *g)
+{
+    return g->phase == LOCAL_BUNDLE_OPEN;
+}
+
 static bool may_write(const struct local_conn *c)
 {
     const struct local_database *d = c->database;
 
-    return d->owner == c && !d->sending && !(d->bundle && d->bundle->closed);
+    return d->owner == c && !d->sending && (!d->bundle || is_open(d->bundle));
 }
 
 static bool is_done(const struct local_conn *c)
 {
-    return c->bundle->done;
+    return c->bundle->phase == LOCAL_BUNDLE_DONE;
 }
 
 static bool is_due(const struct local_conn *c)
 {
-    return c->bundle->closed;
+    return !is_open(c->bundle);
 }
 
 /* Lets no further transaction join, and wakes the first member, which sends the bundle. */
 static void bundle_close(struct local_bundle *g)
 {
-    if (!g->closed)
-        local_signal(LIST_ENTRY(g->members.next, struct local_conn, queue_link));
-    g->closed = true;
+    if (!is_open(g))
+        return;
+    bundle_phase_set(g, LOCAL_BUNDLE_CLOSED);
+    local_signal(LIST_ENTRY(g->members.next, struct local_conn, queue_link));
 }
 
 /* Makes the next waiting connection the owner. The bundle is closed unless that one can join it. */
@@ -147,13 +168,11 @@ static void bundle_finish(struct local_conn *c, int rc)
     struct local_bundle *g = c->bundle;
     const bool repeats = g->commit_count > 1 && (rc == ERR_INVALID || rc == ERR_NOSPC);
 
-    ASSERT(g->closed);
-    ASSERT(!g->done);
     if (repeats)
         c->database->bundles_from_ns = local_now_ns(c) + ALONE_MS * ENV_MS_NS;
     g->rc = repeats ? ERR_ABORTED : rc;
     g->why = c->error;
-    g->done = true;
+    bundle_phase_set(g, LOCAL_BUNDLE_DONE);
     for (struct list *l; (l = list_pop_front(&g->members));)
         local_signal(LIST_ENTRY(l, struct local_conn, queue_link));
 }
@@ -171,7 +190,9 @@ static void bundle_send(struct local_conn *c)
     ASSERT(d->bundle == g);
     ASSERT(!d->sending);
     d->bundle = NULL;
-    d->sending = g->closed = true;
+    d->sending = true;
+    if (is_open(g)) /* its time has passed */
+        bundle_phase_set(g, LOCAL_BUNDLE_CLOSED);
     c->options.timeout_ns = g->timeout_ns;
     local_mutex_unlock(c->local);
     int rc = bundle_commit(c, &version, reserves);
@@ -196,7 +217,7 @@ static int bundle_result(struct local_conn *c, uint32_t count)
 {
     const struct local_bundle *g = c->bundle;
 
-    ASSERT(g->done);
+    ASSERT(g->phase == LOCAL_BUNDLE_DONE);
     ASSERT(count <= g->count);
     if (g->rc) {
         c->error = g->why;
@@ -227,9 +248,9 @@ static int bundle_await(struct local_conn *c)
         g->timeout_ns = c->options.timeout_ns;
     const bool is_nearly_full = count > host->bundle_pages / 4 * 3;
     /* No transaction joins in the second half of the time, so that the last one usually ends in time. */
-    if (list_empty(&d->waiting) || is_nearly_full ||
-        local_now_ns(c) - g->began_ns >= host->bundle_ns / 2)
-        g->closed = true;
+    const bool is_late = local_now_ns(c) - g->began_ns >= host->bundle_ns / 2;
+    if (is_open(g) && (list_empty(&d->waiting) || is_nearly_full || is_late))
+        bundle_phase_set(g, LOCAL_BUNDLE_CLOSED);
     owner_pass(d);
     (void)local_wait(c, is_due, is_first ? g->began_ns + host->bundle_ns : LOCAL_NEVER);
     if (d->bundle == g)
@@ -299,7 +320,7 @@ static bool bundle_join(struct local_conn *c)
     struct local_bundle *g = d->bundle; /* only the owner creates one */
     if (g && !pinned)
         bundle_close(g);
-    if (!g || g->closed)
+    if (!g || !is_open(g))
         return false;
     g->references++;
     d->joined = c->has_snapshot = true;
