@@ -21,6 +21,7 @@ struct options {
     bool has_seed, has_range;
     uint64_t seed;
     uint32_t tries;
+    struct sim_stop_places stop_places;
     const char *trace, *from, *output, *coverage;
 };
 
@@ -51,6 +52,8 @@ static int usage(void)
         "  rqsim judge FILE...\n"
         "      checks histories of real nodes, recorded by jepsen/run\n"
         "\n"
+        "  run, seeds and scenario accept --stop-at FILE[:LINE]|all|rare: at these waits of\n"
+        "      procedures, a copy of the run stops the node and starts it again\n"
         "  run, shrink and report also accept --from FILE; --seed then selects the variant\n"
         "  profiles (default: swarm; all: each except quiet):",
         stderr);
@@ -114,13 +117,16 @@ static int run_seeds(const struct options *o)
     return passes && enough ? 0 : 1;
 }
 
-static int run_scenario(const struct options *o)
+/* total: gains the counts of waits and transitions. */
+static int run_scenario(const struct options *o, struct sim_result *total)
 {
     struct sim_campaign_sums sums;
 
     if (o->trace)
         return run_one(o);
     sim_campaign_run(&o->campaign, &sums);
+    sim_waits_add(&total->waits, &sums.all.total.waits);
+    sim_transitions_add(&total->transitions, &sums.all.total.transitions);
     return sim_scenario_print(stdout, o->campaign.scenario, &sums.all) ? 0 : 1;
 }
 
@@ -154,6 +160,7 @@ static int run_scenarios(struct options *o, const char *name)
 {
     const struct sim_scenario *sc;
     bool all = strcmp(name, "all") == 0, listed = strcmp(name, "list") == 0, any = false;
+    struct sim_result total = {};
     int rc = 0;
 
     for (size_t i = 0; (sc = sim_scenario_at(i)) && !(rc && o->campaign.until_found); i++) {
@@ -164,7 +171,11 @@ static int run_scenarios(struct options *o, const char *name)
         if (listed)
             (void)printf("%-30s %s\n", sc->name, sc->text);
         else
-            rc |= run_scenario(o);
+            rc |= run_scenario(o, &total);
+    }
+    if (any && !listed && !o->trace && (all || o->campaign.stop_places)) {
+        sim_waits_print(stdout, &total.waits);
+        sim_transitions_print(stdout, &total.transitions);
     }
     return any ? rc : usage();
 }
@@ -319,6 +330,10 @@ static bool parse_option(struct options *o, const char *name, const char *value)
     if (strcmp(name, "--with") == 0) {
         c->conditions = value;
         return true;
+    }
+    if (strcmp(name, "--stop-at") == 0) {
+        c->stop_places = &o->stop_places;
+        return sim_stop_places_parse(value, &o->stop_places);
     }
     const char **path = NULL;
     if (strcmp(name, "--trace") == 0)

@@ -56,6 +56,13 @@ void sim_campaign_plan(const struct sim_campaign *c, uint64_t seed, enum sim_pro
     } else {
         sim_plan_draw(out, seed, profile, c->nodes);
     }
+    out->stop_places = c->stop_places;
+}
+
+static void stop_places_update(const struct sim_campaign *c, const struct sim_result *r)
+{
+    if (c->stop_places)
+        sim_waits_add(&c->stop_places->earlier, &r->waits);
 }
 
 /* Returns false if there is no run with this number. */
@@ -84,6 +91,7 @@ static bool plan_of(const struct campaign *x, uint64_t run, struct sim_plan *out
     for (; plan_of(x, run, &plan); run += x->config->jobs) {
         sim_cpu_limit(x->config->cpu_limit);
         sim_run(&plan, &result);
+        stop_places_update(x->config, &result);
         if (fwrite(&result, sizeof(result), 1, out) != 1 || fflush(out))
             break;
     }
@@ -170,6 +178,8 @@ static bool run_take(struct campaign *x, uint64_t run, const struct sim_plan *p,
 
     sums_add(&sums->all, p, died ? NULL : &first, differs);
     sums_add(&sums->profiles[p->profile], p, died ? NULL : &first, differs);
+    if (!died)
+        stop_places_update(c, &first);
     if (!died && (!c->quiet || first.violated))
         sim_report_line(stdout, p, &first);
     if (died || differs)

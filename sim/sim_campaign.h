@@ -11,12 +11,13 @@ struct sim_campaign {
     const struct sim_scenario *scenario; /* replaces the plan of the profile; NULL: none */
     const struct sim_plan *fixed;        /* the same; the seed only selects its variant */
     const char *conditions; /* that each drawn plan meets (sim_plan_meets); NULL: none */
-    uint32_t jobs;          /* worker processes, >= 1 */
-    uint32_t seconds;       /* of real time, after which it ends early; 0: no limit */
-    uint32_t cpu_limit;     /* seconds for one seed, after which it counts as hung */
-    bool twice;             /* a second process with other addresses must get the same hash */
-    bool quiet;             /* print no line for a seed without a finding */
-    bool until_found;       /* end at the first finding */
+    struct sim_stop_places *stop_places; /* gains the counts of each run; NULL: none */
+    uint32_t jobs;                       /* worker processes, >= 1 */
+    uint32_t seconds;                    /* of real time, after which it ends early; 0: no limit */
+    uint32_t cpu_limit;                  /* seconds for one seed, after which it counts as hung */
+    bool twice;       /* a second process with other addresses must get the same hash */
+    bool quiet;       /* print no line for a seed without a finding */
+    bool until_found; /* end at the first finding */
 };
 
 void sim_campaign_plan(const struct sim_campaign *c, uint64_t seed, enum sim_profile profile,

@@ -143,6 +143,8 @@ void sim_sums_add(struct sim_sums *sums, const struct sim_plan *p, const struct 
     t->conf_changes += r->conf_changes;
     t->refused_for_space += r->refused_for_space;
     script_add(&t->script, &r->script);
+    sim_waits_add(&t->waits, &r->waits);
+    sim_transitions_add(&t->transitions, &r->transitions);
     for (int i = 0; i < SIM_SKIP_COUNT; i++)
         t->skipped[i] += r->skipped[i];
     for (int i = 0; i < SIM_LEVEL_COUNT; i++)
@@ -453,6 +455,8 @@ bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)
                       judged && is_missing ? "  NEVER OCCURRED" : "");
         enough &= !is_missing;
     }
+    sim_waits_print(out, &all->total.waits);
+    sim_transitions_print(out, &all->total.transitions);
     const bool rarely_skipped = skips_print(out, all);
     if (!judged)
         return rarely_skipped;

@@ -182,6 +182,8 @@ static void finish(struct sim *s)
 {
     struct sim_result *r = s->result;
 
+    if (s->on.branched) /* a branch must not report a second result */
+        s->on.branched(s);
     r->violated |= r->violation_is_deferred;
     r->virtual_ns = world_now_ns(s->world);
     r->events = world_events(s->world);
@@ -218,6 +220,7 @@ static void finish(struct sim *s)
     sim_members_destroy(s);
     sim_node_leave_destroy(s);
     sim_leader_change_destroy(s);
+    sim_wait_stop_destroy(s);
     sim_split_vote_destroy(s);
     sim_wipe_destroy(s);
     sim_storage_case_destroy(s);
@@ -271,6 +274,7 @@ void sim_run(const struct sim_plan *plan, struct sim_result *out)
     sim_raft_watch_create(s);
     sim_confs_create(s);
     sim_nemesis_create(s);
+    sim_wait_stop_create(s);
     sim_split_vote_create(s);
     sim_leader_change_create(s);
     sim_wipe_create(s);

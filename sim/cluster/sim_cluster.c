@@ -382,7 +382,7 @@ static void exit_check(struct sim *s, struct sim_server *v)
         v->rejoins = v->moving = false;
 }
 
-static struct sim_server *any_server_of(struct sim *s, const struct host *h)
+struct sim_server *sim_any_server_of(struct sim *s, const struct host *h)
 {
     for (size_t i = 0; i < sizeof(s->outsiders) / sizeof(s->outsiders[0]); i++)
         if (s->outsiders[i].host == h)
@@ -393,7 +393,7 @@ static struct sim_server *any_server_of(struct sim *s, const struct host *h)
 static void on_end(void *ctx, struct host *h, const char *reason)
 {
     struct sim *s = ctx;
-    struct sim_server *v = any_server_of(s, h);
+    struct sim_server *v = sim_any_server_of(s, h);
     bool exits = strcmp(reason, "exit") == 0;
 
     if (!v)
@@ -418,7 +418,7 @@ static void on_end(void *ctx, struct host *h, const char *reason)
 static void on_halt(void *ctx, struct host *h, const char *reason)
 {
     struct sim *s = ctx;
-    struct sim_server *v = any_server_of(s, h);
+    struct sim_server *v = sim_any_server_of(s, h);
 
     if (!v)
         return;

@@ -3,6 +3,8 @@
 
 bool sim_after_event(struct sim *s)
 {
+    if (s->on.branched)
+        s->on.branched(s);
     if (s->plan.record)
         sim_record_observe(s);
     sim_raft_inspect(s);

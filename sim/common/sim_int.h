@@ -16,6 +16,8 @@
  *      sim_flip.c                    changes a bit in the database of a running node
  *      sim_other_reader.c            another process reads an -on-disk database; oracle D1
  *      sim_probe_fault.c             faults at a chosen time: when a node reaches a probe
+ *      sim_wait_stop.c               stops a node when one of its procedures begins a wait
+ *      sim_stop_branch.c             does that in a copy of the run, which then ends
  *      sim_split_vote.c              fault at a chosen time: two candidates in one term
  *      sim_leader_change.c           faults at a chosen time: around a change of leader
  *      sim_wipe.c                    replaces the disk of a node by an empty one
@@ -55,6 +57,7 @@
  *      sim_bounds.c                  oracle N2; sim_idle_check.c has N3
  *      sim_power_loss.c              what recovery would find after a power failure
  *      sim_record.c sim_probe.c      the record of a run; counts of probes
+ *      sim_waits.c sim_transitions.c counts of waits and of transitions
  *      sim_violation.c               reports a violation
  *
  * All files share struct sim. Lower files notify higher ones through struct sim_callbacks, which
@@ -69,6 +72,8 @@
 #include "sim_record.h"
 #include "sim_skip.h"
 #include "sim_sql.h"
+#include "sim_transitions.h"
+#include "sim_waits.h"
 #include <rq/api.h>
 #include <rq/cdc.h>
 #include <rq/node.h>
@@ -89,6 +94,8 @@ struct sim_result {
     uint64_t in_bursts;  /* successful requests that were pipelined with others */
     uint64_t sent_again; /* KEYED requests that succeeded at a later attempt */
     uint64_t probes[SIM_PROBE_COUNT];
+    struct sim_waits waits;
+    struct sim_transitions transitions;
     uint32_t matrix[SIM_FAMILY_COUNT][SIM_STATE_COUNT]; /* faults, by the states of their node */
     uint64_t evaluations[SIM_ORACLE_COUNT];
     uint64_t faults[WORLD_FAULT_COUNT];
@@ -216,6 +223,7 @@ struct sim_probes;             /* sim_probe.c */
 struct sim_durability;         /* sim_durability.c */
 struct sim_client;             /* sim_workload.c */
 struct sim_nemesis;            /* sim_nemesis.c */
+struct sim_wait_stop;          /* sim_wait_stop.c */
 struct sim_split_vote;         /* sim_split_vote.c */
 struct sim_leader_change;      /* sim_leader_change.c */
 struct sim_wipe;               /* sim_wipe.c */
@@ -253,6 +261,8 @@ struct sim_callbacks {
     /* called on the stack of v */
     void (*repair)(struct sim_server *v, enum probe_repair event, uint64_t database_id);
     void (*scripted_client_done)(struct sim *s, const struct sim_client_op *d);
+    void (*branched)(
+        struct sim *s); /* between two events, in a branch of the run; NULL: no branch */
 };
 
 struct sim {
@@ -284,8 +294,11 @@ struct sim {
     struct sim_probes *probes;
     struct sim_durability *durability;
     struct sim_nemesis *nemesis;
-    struct sim_split_vote *split_vote;
-    struct sim_leader_change *leader_change;
+    struct { /* faults at a chosen time */
+        struct sim_wait_stop *wait_stop;
+        struct sim_split_vote *split_vote;
+        struct sim_leader_change *leader_change;
+    };
     struct sim_wipe *wipe;
     struct sim_storage_case *storage_case;
     struct sim_members *members;
@@ -408,6 +421,7 @@ void sim_server_move(struct sim_server *v);     /* v is down; it restarts with a
 void sim_server_rejoin(struct sim_server *v);   /* stop it if it runs; it restarts with -join */
 /* NULL: the host of a client */
 struct sim_server *sim_server_of(struct sim *s, const struct host *h);
+struct sim_server *sim_any_server_of(struct sim *s, const struct host *h); /* also an outsider */
 /* Returns the index up to which the server has applied the entries of `default`; 0: it has no node. */
 static inline uint64_t sim_applied_index(const struct sim_server *v)
 {
@@ -593,6 +607,18 @@ bool sim_other_copy_is_durable(const struct sim_server *v, const char *path);
 /* sim_probe_fault.c */
 /* f: SIM_FAMILY_CRASH_PROBE or SIM_FAMILY_CUT_PROBE. */
 void sim_probe_fault(struct sim *s, enum sim_family f, struct prng *r);
+
+/* sim_wait_stop.c */
+void sim_wait_stop_create(struct sim *s);
+void sim_wait_stop_destroy(struct sim *s);
+/* At a later wait of a member, begin(s, member) is called. It returns false if no stop may begin now. */
+void sim_wait_stop_arm(struct sim *s, bool (*begin)(struct sim *s, struct sim_server *v));
+
+/* sim_stop_branch.c */
+/* On the stack of v, which begins this wait. Like fork(), it returns twice: true in a copy of the
+ * process, in which v stops; and then false in the run, which has gained only the counts and the
+ * violation of that copy. */
+bool sim_stop_branch(struct sim_server *v, const struct env_proc_site *site);
 
 /* sim_release.c */
 void sim_release_prepare(struct sim *s); /* chooses the first release of each node */

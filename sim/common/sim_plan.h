@@ -89,6 +89,7 @@ enum sim_storage_case_kind {
 const char *sim_storage_case_name(enum sim_storage_case_kind k);
 struct sim_scenario;
 struct sim_record;
+struct sim_stop_places;
 
 /* One decision of the nemesis. */
 struct sim_fault {
@@ -169,9 +170,13 @@ struct sim_plan {
                             * accept requests */
     bool family[SIM_FAMILY_COUNT];
     struct sim_disk_plan disk;
-    const struct sim_scenario *scenario; /* replaces the nemesis; NULL: none */
-    const struct sim_faults *faults; /* the nemesis injects exactly these; NULL: it draws them */
-    struct sim_record *record;       /* filled during the run; starts as zeros. NULL: none */
+    struct {                                 /* not drawn, but set by the command */
+        const struct sim_scenario *scenario; /* replaces the nemesis; NULL: none */
+        const struct sim_faults
+            *faults;               /* the nemesis injects exactly these; NULL: it draws them */
+        struct sim_record *record; /* filled during the run; starts as zeros. NULL: none */
+        const struct sim_stop_places *stop_places; /* of sim_stop_branch.c; NULL: none */
+    };
     struct sim_services services;
     struct sim_node_plan nodes[SIM_NODES_MAX];
     struct world_config world;

@@ -57,13 +57,22 @@ bool host_coroutine_resume(struct env_coroutine *base)
     return false;
 }
 
-void host_coroutine_yield(struct env_coroutine *base, struct env_proc_site site)
+void host_coroutine_yield(struct env_proc *p, const struct env_proc_site *site)
 {
-    const struct host *h = host_note_loop(base->env, "yield", 0, 0);
+    struct host *h = host_note_loop(p->env, "yield", 0, 0);
+    const struct world_wait_observer *o = &h->world->waits;
 
-    (void)site;
     ASSERT(h->coroutines.is_running);
+    if (o->begins)
+        o->begins(o->ctx, h, p, site);
     fiber_yield();
+    if (o->ends)
+        o->ends(o->ctx, h, p, site);
+}
+
+void world_on_wait(struct world *w, struct world_wait_observer observer)
+{
+    w->waits = observer;
 }
 
 void host_coroutines_drop(struct host *h)

@@ -178,6 +178,17 @@ void world_on_halt(struct world *w, void (*fn)(void *ctx, struct host *h, const 
 void world_on_end(struct world *w, void (*fn)(void *ctx, struct host *h, const char *reason),
                   void *ctx);
 
+/* Called on the stack of a procedure, before and after each of its waits (env_proc.h). */
+struct env_proc;
+struct env_proc_site;
+typedef void world_wait_fn(void *ctx, struct host *h, struct env_proc *p,
+                           const struct env_proc_site *site);
+struct world_wait_observer {
+    world_wait_fn *begins, *ends;
+    void *ctx;
+};
+void world_on_wait(struct world *w, struct world_wait_observer observer);
+
 struct world *host_world(const struct host *h);
 const char *host_name(const struct host *h);
 size_t host_index(const struct host *h); /* order of world_host_add */

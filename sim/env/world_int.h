@@ -132,6 +132,7 @@ struct world {
     void *on_halt_ctx;
     void (*on_end)(void *, struct host *, const char *);
     void *on_end_ctx;
+    struct world_wait_observer waits;
 };
 
 /* event.c */
@@ -202,7 +203,7 @@ void host_jobs_drop(struct host *h); /* at the end of an incarnation */
 int host_coroutine_create(struct env *e, void (*body)(void *ctx), void *ctx,
                           struct env_coroutine **out);
 bool host_coroutine_resume(struct env_coroutine *base);
-void host_coroutine_yield(struct env_coroutine *base, struct env_proc_site site);
+void host_coroutine_yield(struct env_proc *p, const struct env_proc_site *site);
 void host_coroutines_drop(struct host *h); /* after host_jobs_drop: jobs use their stacks */
 
 /* host_fetch.c */

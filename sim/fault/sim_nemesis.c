@@ -440,14 +440,19 @@ static bool stop_begin(struct sim *s, struct sim_server *v)
     return true;
 }
 
+static bool stop_begin_later(struct sim *s, struct sim_server *v)
+{
+    return !s->nemesis->off && host_up(v->host) && stop_begin(s, v);
+}
+
 static void stop_later(void *ctx)
 {
     struct later *l = ctx;
-    if (!l->sim->nemesis->off && host_up(l->server->host))
-        (void)stop_begin(l->sim, l->server);
+    (void)stop_begin_later(l->sim, l->server);
 }
 
-/* Sometimes all nodes then restart in turn, twice, as with frequent deployments. */
+/* Another stop follows at a wait of a procedure.
+ * Sometimes all nodes then restart in turn, twice, as with frequent deployments. */
 static bool inject_stop(struct sim *s)
 {
     struct sim_server *v = draw_server(s, true);
@@ -455,6 +460,7 @@ static bool inject_stop(struct sim *s)
 
     if (!stop_begin(s, v))
         return false;
+    sim_wait_stop_arm(s, stop_begin_later);
     if (s->forming || !prng_chance_ppm(&s->nemesis->rng, 250000))
         return true;
     const uint64_t step_ns = draw_ms(s, 1500, 6000) / count;

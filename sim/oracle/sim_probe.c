@@ -1,4 +1,4 @@
-/* sim_probe.c — counts probes, starts faults at chosen ones, and describes the state
+/* sim_probe.c — counts probes and transitions, starts faults at chosen ones, and describes the state
  * of a node for the matrix of faults and states. */
 #include "sim_int.h"
 #include <stdlib.h>
@@ -66,6 +66,18 @@ void probe_repair(enum probe_repair event, uint64_t database_id)
         return;
     v->repairs.begun += event == PROBE_REPAIR_BEGUN;
     current->on.repair(v, event, database_id);
+}
+
+/* Replaces the empty function of util. */
+void machine_trace(const struct machine *m, unsigned from, unsigned to)
+{
+    const struct host *h = current ? world_host_running(current->world) : NULL;
+
+    if (!h)
+        return;
+    sim_transitions_note(&current->result->transitions, m, from, to);
+    world_trace(current->world, "transition %s %s: %s -> %s", host_name(h), m->name,
+                m->states[from].name, m->states[to].name);
 }
 
 void sim_probe_await(struct sim *s, enum probe_id p, sim_probe_action *action, uint64_t seed)

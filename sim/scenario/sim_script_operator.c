@@ -12,19 +12,19 @@ static bool coin(struct site *x)
     return prng_below(x->rng, 2) != 0;
 }
 
-static struct machine *node_draw(struct site *x)
+static struct site_machine *node_draw(struct site *x)
 {
     return &x->nodes[prng_below(x->rng, SITE_NODES)];
 }
 
-static struct machine *other_node(struct site *x, const struct machine *m, uint32_t k)
+static struct site_machine *other_node(struct site *x, const struct site_machine *m, uint32_t k)
 {
     return &x->nodes[((uint32_t)(m - x->nodes) + 1 + k) % SITE_NODES];
 }
 
-static void all_start(struct site *x, struct machine *cluster)
+static void all_start(struct site *x, struct site_machine *cluster)
 {
-    for (struct machine *m = cluster; m < cluster + SITE_NODES; m++) {
+    for (struct site_machine *m = cluster; m < cluster + SITE_NODES; m++) {
         site_start(m);
         site_crash_soon(x, m, START_CALLS);
     }
@@ -32,7 +32,7 @@ static void all_start(struct site *x, struct machine *cluster)
 
 /* ---- a lost quorum --------------------------------------------------------------------------- */
 
-static void hold_down(struct site *x, struct machine *m, bool is_down)
+static void hold_down(struct site *x, struct site_machine *m, bool is_down)
 {
     m->server->stays_down = is_down;
     if (is_down)
@@ -41,7 +41,7 @@ static void hold_down(struct site *x, struct machine *m, bool is_down)
 
 /* Returns the rows that the survivor has. Later writes are lost with the others, unless the backup has
  * them. */
-static struct site_rows survivor_falls_behind(struct site *x, struct machine *survivor)
+static struct site_rows survivor_falls_behind(struct site *x, struct site_machine *survivor)
 {
     const struct site_rows own = x->kept;
 
@@ -60,7 +60,7 @@ static struct site_rows survivor_falls_behind(struct site *x, struct machine *su
 }
 
 /* With the file, the new cluster is a copy, and `rqlited recover` must then replace its parent. */
-static void peers_file_give(struct site *x, struct machine *survivor)
+static void peers_file_give(struct site *x, struct site_machine *survivor)
 {
     site_end_process(x, survivor);
     if (coin(x))
@@ -71,7 +71,7 @@ static void peers_file_give(struct site *x, struct machine *survivor)
     site_wait(x, SETTLE_S);
 }
 
-static void lost_nodes_return(struct site *x, struct machine *survivor)
+static void lost_nodes_return(struct site *x, struct site_machine *survivor)
 {
     const bool reach_only_the_store = coin(x);
 
@@ -87,7 +87,7 @@ static void lost_nodes_return(struct site *x, struct machine *survivor)
 
 static void quorum_is_lost(struct site *x)
 {
-    struct machine *survivor = node_draw(x);
+    struct site_machine *survivor = node_draw(x);
     const struct site_rows own = survivor_falls_behind(x, survivor);
     const bool are_emptied = coin(x);
 
@@ -113,11 +113,11 @@ static void quorum_is_lost(struct site *x)
 
 /* ---- a lost site ----------------------------------------------------------------------------- */
 
-static void none_is_ready(struct site *x, struct machine *cluster, const char *when)
+static void none_is_ready(struct site *x, struct site_machine *cluster, const char *when)
 {
     site_wait(x, SETTLE_S);
     sim_evaluated(x->sim, SIM_I2);
-    for (struct machine *m = cluster; m < cluster + SITE_NODES; m++)
+    for (struct site_machine *m = cluster; m < cluster + SITE_NODES; m++)
         if (site_is_ready(x, m))
             sim_violate(x->sim, SIM_I2, "%s has created a cluster %s", m->server->name, when);
 }
@@ -150,8 +150,8 @@ static void sites_link(struct site *x, bool is_up)
 /* The second site takes the store over, but the first one has only been cut off, and goes on. */
 static void second_site_starts(struct site *x)
 {
-    struct machine *first = x->nodes;
-    struct machine *second = first == x->machines ? first + SITE_NODES : x->machines;
+    struct site_machine *first = x->nodes;
+    struct site_machine *second = first == x->machines ? first + SITE_NODES : x->machines;
     const struct site_rows shared = x->kept, none = {{false}};
 
     all_start(x, second);
@@ -165,7 +165,8 @@ static void second_site_starts(struct site *x)
     site_wait(x, SETTLE_S);
     site_check_restore(x, &none, true);
 
-    struct machine *chosen = coin(x) ? first : second, *other = chosen == first ? second : first;
+    struct site_machine *chosen = coin(x) ? first : second,
+                        *other = chosen == first ? second : first;
     x->nodes = chosen;
     x->kept = chosen == first ? x->kept : of_second;
     (void)site_answers(x, &first[0], "/auto-backup", "", "");
@@ -182,7 +183,7 @@ static void second_site_starts(struct site *x)
 
 /* ---- mistakes -------------------------------------------------------------------------------- */
 
-static struct machine *copy_make(struct site *x, const struct machine *original)
+static struct site_machine *copy_make(struct site *x, const struct site_machine *original)
 {
     site_disk_copy(x, original, x->spare);
     site_configure(x, x->spare, x->nodes);
@@ -190,7 +191,7 @@ static struct machine *copy_make(struct site *x, const struct machine *original)
     return x->spare;
 }
 
-static void accepts_no_write(struct site *x, struct machine *m, const char *what)
+static void accepts_no_write(struct site *x, struct site_machine *m, const char *what)
 {
     site_wait(x, SETTLE_S);
     sim_evaluated(x->sim, SIM_I1);
@@ -210,7 +211,7 @@ static void member_is_cloned(struct site *x)
 /* It has the flags of production, including -auto-backup. */
 static void drill_runs_on_a_copy(struct site *x)
 {
-    struct machine *drill = copy_make(x, node_draw(x));
+    struct site_machine *drill = copy_make(x, node_draw(x));
     const bool is_isolated = coin(x);
 
     site_link_all(x, drill, !is_isolated);
@@ -231,7 +232,7 @@ static void drill_runs_on_a_copy(struct site *x)
 
 static void file_reaches_a_healthy_member(struct site *x)
 {
-    struct machine *m = node_draw(x);
+    struct site_machine *m = node_draw(x);
 
     site_end_process(x, m);
     site_peers_file_put(m);
@@ -242,7 +243,7 @@ static void file_reaches_a_healthy_member(struct site *x)
 
 static void old_volume_returns(struct site *x)
 {
-    struct machine *m = node_draw(x);
+    struct site_machine *m = node_draw(x);
 
     site_disk_copy(x, m, x->spare);
     for (uint32_t i = 0; i < 3; i++)
@@ -318,7 +319,7 @@ static const struct sim_scenario mistakes = {
 static void backups_stop_unnoticed(struct site *x)
 {
     enum { LIMIT_MINUTES = 22 };
-    struct machine *m = node_draw(x);
+    struct site_machine *m = node_draw(x);
     uint32_t minutes = 0;
 
     site_end_process(x, m);
@@ -340,7 +341,7 @@ static void all_nodes_stop(struct site *x)
     struct site_rows none = {{false}};
 
     site_write(x, node_draw(x));
-    for (struct machine *m = x->nodes; m < x->nodes + SITE_NODES; m++)
+    for (struct site_machine *m = x->nodes; m < x->nodes + SITE_NODES; m++)
         sim_server_stop(m->server);
     site_wait(x, 2 * SETTLE_S);
     x->backed_up = x->kept;

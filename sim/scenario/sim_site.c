@@ -31,7 +31,7 @@ static uint64_t deadline_in(const struct site *x, uint64_t seconds)
 
 /* ---- machines -------------------------------------------------------------------------------- */
 
-void site_configure(struct site *x, struct machine *m, const struct machine *cluster)
+void site_configure(struct site *x, struct site_machine *m, const struct site_machine *cluster)
 {
     (void)snprintf(m->id, sizeof(m->id), "-node-id=%s", m->server->name);
     (void)snprintf(m->join, sizeof(m->join), "-join=%s,%s,%s", cluster[0].server->raft_addr,
@@ -44,7 +44,7 @@ void site_configure(struct site *x, struct machine *m, const struct machine *clu
     m->server->more.secret = "the secret of the site";
 }
 
-void site_start(struct machine *m)
+void site_start(struct site_machine *m)
 {
     sim_server_start(m->server);
 }
@@ -54,7 +54,7 @@ static bool watched_is_down(struct sim *s)
     return !host_up(s->watched->host);
 }
 
-void site_end_process(struct site *x, struct machine *m)
+void site_end_process(struct site *x, struct site_machine *m)
 {
     const uint64_t kind = prng_below(x->rng, 3);
 
@@ -69,13 +69,13 @@ void site_end_process(struct site *x, struct machine *m)
     host_crash(m->server->host, HOST_CRASH_PROCESS);
 }
 
-void site_wipe(struct site *x, struct machine *m)
+void site_wipe(struct site *x, struct site_machine *m)
 {
     site_end_process(x, m);
     sim_disk_wipe(host_disk(m->server->host));
 }
 
-void site_disk_copy(struct site *x, const struct machine *from, struct machine *to)
+void site_disk_copy(struct site *x, const struct site_machine *from, struct site_machine *to)
 {
     struct sim_disk *copy = sim_disk_clone(host_disk(from->server->host), prng_below(x->rng, 1000));
 
@@ -84,7 +84,7 @@ void site_disk_copy(struct site *x, const struct machine *from, struct machine *
     sim_disk_destroy(host_disk_swap(to->server->host, copy));
 }
 
-void site_crash_soon(struct site *x, struct machine *m, uint32_t calls_max)
+void site_crash_soon(struct site *x, struct site_machine *m, uint32_t calls_max)
 {
     const enum host_crash kind = prng_below(x->rng, 2) ? HOST_CRASH_POWER : HOST_CRASH_PROCESS;
 
@@ -92,9 +92,9 @@ void site_crash_soon(struct site *x, struct machine *m, uint32_t calls_max)
         host_crash_at_call(m->server->host, kind, prng_range(x->rng, 1, calls_max));
 }
 
-void site_link_all(struct site *x, struct machine *m, bool is_up)
+void site_link_all(struct site *x, struct site_machine *m, bool is_up)
 {
-    for (const struct machine *o = x->machines; o < x->machines + SITE_MACHINES; o++) {
+    for (const struct site_machine *o = x->machines; o < x->machines + SITE_MACHINES; o++) {
         if (o == m)
             continue;
         world_link_set(x->sim->world, m->server->host, o->server->host, is_up);
@@ -102,7 +102,7 @@ void site_link_all(struct site *x, struct machine *m, bool is_up)
     }
 }
 
-void site_peers_file_put(struct machine *m)
+void site_peers_file_put(struct site_machine *m)
 {
     char text[128];
     const int len = snprintf(text, sizeof(text), "[{\"id\":\"%s\",\"address\":\"%s\"}]",
@@ -114,7 +114,7 @@ void site_peers_file_put(struct machine *m)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* Returns the body of a response with status 200, which the caller frees; else NULL. */
-static char *ask(struct site *x, struct machine *m, const char *target, const char *body,
+static char *ask(struct site *x, struct site_machine *m, const char *target, const char *body,
                  uint64_t seconds)
 {
     int status = 0;
@@ -129,7 +129,7 @@ static char *ask(struct site *x, struct machine *m, const char *target, const ch
     return NULL;
 }
 
-bool site_answers(struct site *x, struct machine *m, const char *target, const char *body,
+bool site_answers(struct site *x, struct site_machine *m, const char *target, const char *body,
                   const char *part)
 {
     char *answer = ask(x, m, target, body, REQUEST_S);
@@ -139,22 +139,22 @@ bool site_answers(struct site *x, struct machine *m, const char *target, const c
     return has;
 }
 
-bool site_is_ready(struct site *x, struct machine *m)
+bool site_is_ready(struct site *x, struct site_machine *m)
 {
     return host_up(m->server->host) && site_answers(x, m, "/readyz", NULL, "");
 }
 
 /* Other nodes may have crashed too. */
-static void restart(struct site *x, struct machine *m)
+static void restart(struct site *x, struct site_machine *m)
 {
-    struct machine *first =
+    struct site_machine *first =
         m < x->spare ? x->machines + (m - x->machines) / SITE_NODES * SITE_NODES : m;
 
-    for (struct machine *o = first; o < (m < x->spare ? first + SITE_NODES : m + 1); o++)
+    for (struct site_machine *o = first; o < (m < x->spare ? first + SITE_NODES : m + 1); o++)
         site_start(o);
 }
 
-bool site_await_ready(struct site *x, struct machine *m)
+bool site_await_ready(struct site *x, struct site_machine *m)
 {
     const uint64_t deadline_ns = deadline_in(x, LIMIT_S);
 
@@ -169,7 +169,7 @@ bool site_await_ready(struct site *x, struct machine *m)
     return false;
 }
 
-uint32_t site_insert(struct site *x, struct machine *m)
+uint32_t site_insert(struct site *x, struct site_machine *m)
 {
     char body[128];
 
@@ -184,7 +184,7 @@ uint32_t site_insert(struct site *x, struct machine *m)
                                                                                      : 0;
 }
 
-void site_write(struct site *x, struct machine *m)
+void site_write(struct site *x, struct site_machine *m)
 {
     uint32_t row = 0;
 
@@ -193,7 +193,7 @@ void site_write(struct site *x, struct machine *m)
     x->kept.has[row] = row != 0;
 }
 
-void site_back_up(struct site *x, struct machine *m)
+void site_back_up(struct site *x, struct site_machine *m)
 {
     const uint64_t deadline_ns = deadline_in(x, LIMIT_S);
 
@@ -221,7 +221,7 @@ static bool order_of(const char *plan, char *out, size_t cap)
     return true;
 }
 
-bool site_recover(struct site *x, struct machine *m)
+bool site_recover(struct site *x, struct site_machine *m)
 {
     const uint64_t deadline_ns = deadline_in(x, 2 * LIMIT_S);
     bool has_accepted = false, is_done = false;
@@ -249,7 +249,7 @@ bool site_recover(struct site *x, struct machine *m)
 
 /* ---- oracles --------------------------------------------------------------------------------- */
 
-void site_require_stopped(struct site *x, struct machine *m)
+void site_require_stopped(struct site *x, struct site_machine *m)
 {
     const uint64_t deadline_ns = deadline_in(x, STOP_S);
 
@@ -264,7 +264,7 @@ void site_require_stopped(struct site *x, struct machine *m)
         sim_violate(x->sim, SIM_I1, "%s has stopped, but serves data", m->server->name);
 }
 
-static bool rows_read(struct site *x, struct machine *m, struct site_rows *out)
+static bool rows_read(struct site *x, struct site_machine *m, struct site_rows *out)
 {
     char *answer = ask(x, m, "/db/query?level=linearizable", "[\"SELECT k FROM t\"]", REQUEST_S);
     const char *at = answer ? strstr(answer, "\"values\":[") : NULL;
@@ -280,7 +280,7 @@ static bool rows_read(struct site *x, struct machine *m, struct site_rows *out)
     return has_rows;
 }
 
-static void rows_await(struct site *x, struct machine *m, struct site_rows *out)
+static void rows_await(struct site *x, struct site_machine *m, struct site_rows *out)
 {
     const uint64_t deadline_ns = deadline_in(x, LIMIT_S);
 
@@ -301,7 +301,7 @@ static uint32_t row_beyond(const struct site_rows *a, const struct site_rows *b)
 /* This is also a drill, which deletes what it has restored. Returns false if the restore refuses. */
 static bool restore(struct site *x, struct site_rows *out)
 {
-    struct machine *m = x->spare;
+    struct site_machine *m = x->spare;
     const uint64_t deadline_ns = deadline_in(x, LIMIT_S);
 
     site_wipe(x, m);

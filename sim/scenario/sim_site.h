@@ -12,7 +12,7 @@ struct site_rows { /* of the table t */
     bool has[SITE_ROWS_MAX];
 };
 
-struct machine {
+struct site_machine {
     struct sim_server *server;
     char id[32], join[128];
     const char *flags[8];
@@ -21,9 +21,9 @@ struct machine {
 struct site {
     struct sim *sim;
     struct prng *rng;
-    struct machine machines[SITE_MACHINES];
-    struct machine *nodes; /* SITE_NODES of them: the cluster that the operator wants */
-    struct machine *spare; /* the last machine */
+    struct site_machine machines[SITE_MACHINES];
+    struct site_machine *nodes; /* SITE_NODES of them: the cluster that the operator wants */
+    struct site_machine *spare; /* the last machine */
     uint32_t last_row;
     struct site_rows kept;      /* what that cluster must have */
     struct site_rows backed_up; /* what the store must have */
@@ -39,36 +39,37 @@ void site_wait(struct site *x, uint32_t seconds);
 /* ---- machines -------------------------------------------------------------------------------- */
 
 /* Gives m the one command line of the cluster of these SITE_NODES machines. */
-void site_configure(struct site *x, struct machine *m, const struct machine *cluster);
-void site_start(struct machine *m);                       /* nothing if it runs */
-void site_end_process(struct site *x, struct machine *m); /* by a signal, a crash or a power loss */
-void site_wipe(struct site *x, struct machine *m);        /* ends its process first */
-void site_disk_copy(struct site *x, const struct machine *from, struct machine *to);
-void site_crash_soon(struct site *x, struct machine *m,
+void site_configure(struct site *x, struct site_machine *m, const struct site_machine *cluster);
+void site_start(struct site_machine *m); /* nothing if it runs */
+void site_end_process(struct site *x,
+                      struct site_machine *m);          /* by a signal, a crash or a power loss */
+void site_wipe(struct site *x, struct site_machine *m); /* ends its process first */
+void site_disk_copy(struct site *x, const struct site_machine *from, struct site_machine *to);
+void site_crash_soon(struct site *x, struct site_machine *m,
                      uint32_t calls_max); /* in half of the cases */
-void site_link_all(struct site *x, struct machine *m, bool is_up);
-void site_peers_file_put(struct machine *m); /* it lists only m */
+void site_link_all(struct site *x, struct site_machine *m, bool is_up);
+void site_peers_file_put(struct site_machine *m); /* it lists only m */
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* Returns true if the response has status 200, and contains `part`. */
-bool site_answers(struct site *x, struct machine *m, const char *target, const char *body,
+bool site_answers(struct site *x, struct site_machine *m, const char *target, const char *body,
                   const char *part);
-bool site_is_ready(struct site *x, struct machine *m);
+bool site_is_ready(struct site *x, struct site_machine *m);
 /* Starts m again whenever it is down. Violates L1 after the limit. */
-bool site_await_ready(struct site *x, struct machine *m);
+bool site_await_ready(struct site *x, struct site_machine *m);
 /* Inserts a new row. Returns its number if that was acknowledged; else 0. */
-uint32_t site_insert(struct site *x, struct machine *m);
+uint32_t site_insert(struct site *x, struct site_machine *m);
 void site_write(struct site *x,
-                struct machine *m); /* until a row is acknowledged, which must be kept */
-void site_back_up(struct site *x, struct machine *m);
+                struct site_machine *m); /* until a row is acknowledged, which must be kept */
+void site_back_up(struct site *x, struct site_machine *m);
 /* Runs the command that `rqlited recover` prints, until it has succeeded. Returns true if it has accepted
  * a loss. */
-bool site_recover(struct site *x, struct machine *m);
+bool site_recover(struct site *x, struct site_machine *m);
 
 /* ---- oracles --------------------------------------------------------------------------------- */
 
-void site_require_stopped(struct site *x, struct machine *m);
+void site_require_stopped(struct site *x, struct site_machine *m);
 /* The nodes are ready and equal, they have all kept rows, and a restore has exactly their rows. */
 void site_check(struct site *x);
 /* A restore either refuses, or has the rows that are backed up and none of `foreign`. */

@@ -86,16 +86,16 @@ void env_proc_stop(struct env_proc *p, void (*stopped)(void *ctx), void *ctx)
 
 /* ---- in the body ----------------------------------------------------------------------------- */
 
-static int cancel_check(const struct env_proc *p, struct env_proc_site site)
+static int cancel_check(const struct env_proc *p, const struct env_proc_site *site)
 {
     ASSERT(p->state == ENV_PROC_RUNNING);
-    return site.is_cancelable && atomic_load(&p->cancel) ? ERR_CANCELED : 0;
+    return site->is_cancelable && atomic_load(&p->cancel) ? ERR_CANCELED : 0;
 }
 
-static int suspend(struct env_proc *p, struct env_proc_site site, enum env_proc_state state)
+static int suspend(struct env_proc *p, const struct env_proc_site *site, enum env_proc_state state)
 {
     p->state = state;
-    p->env->ops->coroutine.yield(p->coroutine, site);
+    p->env->ops->coroutine.yield(p, site);
     return cancel_check(p, site);
 }
 
@@ -120,7 +120,7 @@ static void job_done(struct env_job *job)
     resume(LIST_ENTRY(job, struct proc_job, job)->proc);
 }
 
-int env_proc_job_at(struct env_proc *p, struct env_proc_site site, enum env_lane lane,
+int env_proc_job_at(struct env_proc *p, const struct env_proc_site *site, enum env_lane lane,
                     env_proc_work_fn *work, void *ctx, struct err_text *why)
 {
     struct proc_job j = {
@@ -132,14 +132,14 @@ int env_proc_job_at(struct env_proc *p, struct env_proc_site site, enum env_lane
     return j.rc;
 }
 
-int env_proc_sleep_at(struct env_proc *p, struct env_proc_site site, uint64_t ns)
+int env_proc_sleep_at(struct env_proc *p, const struct env_proc_site *site, uint64_t ns)
 {
     TRY(cancel_check(p, site));
     env_timer_arm(&p->timer, ns);
     return suspend(p, site, ENV_PROC_SLEEPING);
 }
 
-int env_proc_wait_at(struct env_proc *p, struct env_proc_site site, uint64_t deadline_ns)
+int env_proc_wait_at(struct env_proc *p, const struct env_proc_site *site, uint64_t deadline_ns)
 {
     TRY(cancel_check(p, site));
     if (deadline_ns != ENV_NEVER && env_now_ns(p->env) >= deadline_ns)

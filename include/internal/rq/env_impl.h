@@ -100,7 +100,7 @@ struct env_ops {
     struct { /* for env_proc.c: a function that runs only within resume() */
         int (*create)(struct env *, void (*body)(void *), void *ctx, struct env_coroutine **);
         bool (*resume)(struct env_coroutine *); /* false: the body has returned, and it is freed */
-        void (*yield)(struct env_coroutine *, struct env_proc_site);
+        void (*yield)(struct env_proc *, const struct env_proc_site *);
     } coroutine;
     void (*process_totals)(struct env *, struct env_meter_totals *); /* may be NULL */
     uint64_t (*cpu_probe)(struct env *, uint64_t ns);                /* may be NULL */

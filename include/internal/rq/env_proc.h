@@ -79,17 +79,29 @@ static inline bool env_proc_is_stopping(const struct env_proc *p)
 #define env_proc_wait(p, deadline_ns) env_proc_wait_at(p, ENV_PROC_SITE(true), deadline_ns)
 #define env_proc_wait_always(p) ((void)!env_proc_wait_at(p, ENV_PROC_SITE(false), ENV_NEVER))
 
-/* Private. The simulator tells the waits apart by their places in the source. */
+/* Private. The simulator tells the waits apart by their places in the source. The linker gathers these in
+ * one section, so that it also knows the places that were never reached. */
 struct env_proc_site {
     const char *file;
     int line;
     bool is_cancelable;
 };
+#ifdef __ELF__ /* with its own alignment, a compiler could leave gaps between them */
+#define ENV_PROC_SITE_SECTION                                                                      \
+    __attribute__((section("env_proc_sites"), aligned(alignof(struct env_proc_site))))
+#else
+#define ENV_PROC_SITE_SECTION __attribute__((section("__DATA,env_proc_sites")))
+#endif
 #define ENV_PROC_SITE(is_cancelable)                                                               \
-    ((struct env_proc_site){__FILE_NAME__, __LINE__, is_cancelable})
-int env_proc_job_at(struct env_proc *p, struct env_proc_site site, enum env_lane lane,
+    __extension__({                                                                                \
+        static struct env_proc_site env_proc_here ENV_PROC_SITE_SECTION = {                        \
+            __FILE_NAME__, __LINE__, is_cancelable};                                               \
+        &env_proc_here;                                                                            \
+    })
+int env_proc_job_at(struct env_proc *p, const struct env_proc_site *site, enum env_lane lane,
                     env_proc_work_fn *work, void *ctx, struct err_text *why) MUST_USE;
-int env_proc_sleep_at(struct env_proc *p, struct env_proc_site site, uint64_t ns) MUST_USE;
-int env_proc_wait_at(struct env_proc *p, struct env_proc_site site, uint64_t deadline_ns) MUST_USE;
+int env_proc_sleep_at(struct env_proc *p, const struct env_proc_site *site, uint64_t ns) MUST_USE;
+int env_proc_wait_at(struct env_proc *p, const struct env_proc_site *site,
+                     uint64_t deadline_ns) MUST_USE;
 
 #endif

@@ -93,11 +93,12 @@ bool uv_env_coroutine_resume(struct env_coroutine *base)
     return waits;
 }
 
-void uv_env_coroutine_yield(struct env_coroutine *base, struct env_proc_site site)
+void uv_env_coroutine_yield(struct env_proc *p, const struct env_proc_site *)
 {
-    (void)site;
-    uv_sem_post(&coroutine_of(base)->loop_turn);
-    turn_await(coroutine_of(base));
+    struct uv_coroutine *c = coroutine_of(p->coroutine);
+
+    uv_sem_post(&c->loop_turn);
+    turn_await(c);
 }
 
 void uv_env_coroutines_abandon(struct uv_env *u)

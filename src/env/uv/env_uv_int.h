@@ -160,9 +160,10 @@ struct uv_env {
 
     struct list coroutines;
 
-    /* round.c */
-    uv_prepare_t prepare;
-    uv_check_t check;
+    struct { /* round.c */
+        uv_prepare_t prepare;
+        uv_check_t check;
+    };
 
     /* turn.c */
     uv_idle_t idle; /* active: the next poll does not block */
@@ -324,7 +325,7 @@ void uv_env_turn_cancel(struct env_turn *t);
 int uv_env_coroutine_create(struct env *e, void (*body)(void *ctx), void *ctx,
                             struct env_coroutine **out);
 bool uv_env_coroutine_resume(struct env_coroutine *base);
-void uv_env_coroutine_yield(struct env_coroutine *base, struct env_proc_site site);
+void uv_env_coroutine_yield(struct env_proc *p, const struct env_proc_site *site);
 /* Ends their threads. No job or timer may point into their stacks afterwards. */
 void uv_env_coroutines_abandon(struct uv_env *u);
 
