@@ -23,7 +23,7 @@ import tempfile
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SPEC = "docs/reference"
 FACTS = "tests/compat/facts.md"
-NOT_TEXT = {".git", "build", "findings", "node_modules", "__pycache__"}
+NOT_TEXT = {".git", "build", "node_modules", "__pycache__"}
 SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml", ".yaml", ".1", ".3", "")
 # Their bare § are those of the Raft thesis.
 ABOUT_RAFT = ("src/raft/", "include/internal/rq/raft.h", "tests/golden/raft/", "tests/unit/raft/", "tests/contract/raft")

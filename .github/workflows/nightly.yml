@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, firefox, sanitizers, sqlite, platforms, packages, kubernetes, campaign]
+        part: [tests, firefox, sanitizers, sqlite, upstream, platforms, packages, kubernetes, campaign]
         exclude: # it needs cgroup v1, which GitHub's own runners lack
           - part: ${{ !vars.CGROUP_V1_RUNNER && 'kubernetes' || 'none' }}
     container:

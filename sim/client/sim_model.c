@@ -466,7 +466,7 @@ bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, st
     bool has_changed = false;
     int rc = SQLITE_DONE;
 
-    if (strstr(sql, "changes()")) /* findings/sqlite_fts5_replaces_changes.sh */
+    if (strstr(sql, "changes()")) /* tests/upstream/sqlite_fts5_replaces_changes.sh */
         (void)sqlite3_exec(model, "SAVEPOINT flush;RELEASE flush", NULL, NULL, NULL);
     while (*sql && rc == SQLITE_DONE) {
         sqlite3_stmt *s = NULL;
@@ -475,7 +475,7 @@ bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, st
             refusal_put(out, f);
             return false;
         }
-        /* findings/sqlite_stale_schema_after_rollback.sh */
+        /* tests/upstream/sqlite_stale_schema_after_rollback.sh */
         (void)sqlite3_exec(model, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
         rc = sqlite3_prepare_v2(model, sql, -1, &s, &sql);
         if (s) /* the last statement has the result (§6.4) */

@@ -20,7 +20,7 @@ for (const url of ['file:local.db', server]) {
   await db.execute("INSERT INTO t VALUES(1, 'kept')")
   assert.equal(push(url, 'text().default("a")'), 'ok')
   assert.equal(push(url, 'text().default("a").unique()'), 'ok')
-  // findings/drizzle_kit_index_twice.sh
+  // tests/upstream/drizzle_kit_index_twice.sh
   assert.match(push(url, 'text().default("b").unique()'), /index t_name_unique already exists/)
   assert.equal(push(url, 'text().default("b").unique()'), 'ok')
   await db.execute('INSERT INTO t(id) VALUES(2)')

@@ -9,7 +9,7 @@ for sql in ("BEGIN", "INSERT INTO t VALUES(1)", "SAVEPOINT s", "INSERT INTO t VA
     db.execute(sql)
 assert db.execute("SELECT v FROM t").fetchall() == [(1,)]
 
-db.execute("SAVEPOINT s")  # the package closes the stream in the same request (findings/libsql_closes_stream.sh)
+db.execute("SAVEPOINT s")  # the package closes the stream in the same request (tests/upstream/libsql_closes_stream.sh)
 try:
     db.execute("RELEASE s")
     raise AssertionError("the package has kept its stream")

@@ -34,10 +34,10 @@ async function rebuild(age, update) {
   return count
 }
 assert.equal(await rebuild({ type: 'string' }, async (orm) => orm.em.getConnection().executeDump(await orm.schema.getUpdateSchemaSQL())), 1)
-// The client closes its stream after PRAGMA foreign_keys=OFF (findings/libsql_closes_stream.sh).
+// The client closes its stream after PRAGMA foreign_keys=OFF (tests/upstream/libsql_closes_stream.sh).
 assert.equal(await rebuild({ type: 'number' }, (orm) => orm.schema.update()), 0)
 
-// findings/mikro_orm_generated_column.sh
+// tests/upstream/mikro_orm_generated_column.sh
 for (const dbName of ['local.db', url]) {
   const { orm } = await open({}, dbName)
   await orm.em.execute('CREATE TABLE other(a, b AS (a + 1))')

@@ -27,7 +27,7 @@ const payload = await getPayload({
     ],
   }),
 }).catch((error) => {
-  // On any server, that push ends with this error (findings/drizzle_kit_index_twice.sh). The next start completes it.
+  // On any server, that push ends with this error (tests/upstream/drizzle_kit_index_twice.sh). The next start completes it.
   assert.ok(step === '2' && /already exists/.test(error.cause?.message), error)
   process.exit(0)
 })

@@ -1,4 +1,4 @@
-// Payload CMS with a change of two collections: each start replaces one table and fails (findings/drizzle_kit_index_twice.sh).
+// Payload CMS with a change of two collections: each start replaces one table and fails (tests/upstream/drizzle_kit_index_twice.sh).
 // The server must behave like a local file. With the arguments URL and DEFAULT, this is one start.
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'

@@ -121,7 +121,7 @@ def litestream_replicate(cluster, program, path, statements):
         with subprocess.Popen([program, "replicate", "-config", config]) as process:
             try:
                 until(newest, "the first backup of Litestream", LIMIT_S)
-                # Changes during its snapshot can damage that snapshot (findings/litestream_snapshot_during_writes.sh).
+                # Changes during its snapshot can damage that snapshot.
                 until(lambda: any(folder.glob("ltx/9/*.ltx")), "the snapshot of Litestream", LIMIT_S)
                 for statement in statements:
                     known = newest()

@@ -172,7 +172,7 @@ bool fs_session_remove_ended(const char *path)
 }
 
 /* The session stays allocated until the process exits, because fuse_session_destroy would leak the
- * interrupts that it has queued (findings/libfuse_late_interrupt.sh). */
+ * interrupts that it has queued (tests/upstream/libfuse_late_interrupt.sh). */
 void fs_session_stop(struct fs *fs)
 {
     if (!fs->session)

@@ -55,7 +55,7 @@ func main() {
 	var name string
 	var kg float64
 	var at time.Time
-	var photo string // gorqlite neither encodes nor decodes bytes (findings/gorqlite_bytes.sh)
+	var photo string // gorqlite neither encodes nor decodes bytes (tests/upstream/gorqlite_bytes.sh)
 	check("scan", rows.Scan(&id, &name, &kg, &at, &photo), []any{id, name, kg, at.Equal(born), photo},
 		[]any{int64(1), "rex", 12.5, true, "AP8="})
 

@@ -60,7 +60,7 @@ def test_explain_shows_no_address_of_the_node(cluster):
 
 
 def test_a_failed_replace_keeps_the_row_in_its_index(cluster):
-    """SQLite 3.53.4 loses it (findings/sqlite_strict_replace_index.sh)."""
+    """SQLite 3.53.4 loses it."""
     node = cluster.start()
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, n INT) STRICT; CREATE INDEX i ON t(n); INSERT INTO t VALUES(1, 5)")
     assert "cannot store" in node.request("POST", "/db/execute", ["BEGIN", "REPLACE INTO t VALUES(1, 'five')", "COMMIT"]).text

@@ -124,7 +124,7 @@ def test_alter_column_does_not_convert_what_libsql_has_kept(cluster, libsql, tmp
     assert node.rows("SELECT zip FROM t") == [["01234"]]
 
 
-# No type has a comma: findings/libsql_alter_column_comma.sh
+# No type has a comma: tests/upstream/libsql_alter_column_comma.sh
 TYPES = ["", "TEXT", "VARCHAR(9)", "INTEGER", "BIGINT", "REAL", "DOUBLE", "BLOB", "NUMERIC", "STRING", "JSON", "UUID", "DECIMAL(9)", "ANY"]
 STRICT_TYPES = ["TEXT", "INT", "REAL", "BLOB", "ANY"]
 

@@ -84,7 +84,7 @@ def test_bad_new_scripts_are_refused(tree):
         "tests/clients/new.cjs": ("document.write(require);\n", "'document' is not defined"),
         f"{CONSOLE}/new.mjs": ("document.title = process.title;\n", "Cannot find name 'process'"),
         "tools/bench/new.mjs": ("export const double = (number) => 2 * number;\n", "Parameter 'number' implicitly has an 'any' type"),
-        "findings/new": (UNSAFE_SHELL, "SC2164"),
+        "tests/upstream/new": (UNSAFE_SHELL, "SC2164"),
     }
     tree.write({name: content for name, (content, _) in expected.items()})
     done = tree.lint(*expected)

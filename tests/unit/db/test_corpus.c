@@ -478,7 +478,7 @@ static void test_readers_plan_with_new_statistics(void **state)
 }
 
 /* In a transaction, SQLite 3.54.1 counts the internal writes of FTS5
- * (findings/sqlite_fts5_replaces_changes.sh). */
+ * (tests/upstream/sqlite_fts5_replaces_changes.sh). */
 static void test_a_full_text_index_does_not_replace_changes(void **state)
 {
     struct db_config c = config_default();

@@ -8,7 +8,7 @@
  *   DELETE FROM sqlite_sequence         first creates that table too, because a dump has this
  *                                       statement even if no table uses AUTOINCREMENT
  *   CREATE or INSERT of sqlite_stat4    no effect: this build of SQLite does not read such samples
- *   Inf as a value                      9e999 (findings/sqlite_dump_infinity.sh)
+ *   Inf as a value                      9e999 (tests/upstream/sqlite_dump_infinity.sh)
  *
  * Source: https://sqlite.org/cli.html#converting_an_entire_database_to_a_text_file */
 #include "db_int.h"

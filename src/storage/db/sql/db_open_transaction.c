@@ -1,7 +1,7 @@
 /* db_open_transaction.c — the two rules in which a client's transaction is stricter than SQLite's.
  *
  * SQLite keeps what a statement has changed before an error that it did not expect
- * (findings/sqlite_half_statement.sh). Such a transaction executes no further statement and cannot
+ * (tests/upstream/sqlite_half_statement.sh). Such a transaction executes no further statement and cannot
  * commit, unless it is rolled back to a savepoint.
  *
  * SQLite ignores PRAGMA foreign_keys in a transaction. Here ON takes effect and lasts. OFF takes effect

@@ -148,7 +148,7 @@ static bool may_check_integrity(struct slice sql)
 }
 
 /* FTS5 checks its index against a structure that the connection has read earlier, and reports
- * damage if another connection has changed the table since (findings/sqlite_fts5_stale_check.sh).
+ * damage if another connection has changed the table since (tests/upstream/sqlite_fts5_stale_check.sh).
  * A reset of the schema discards that structure. */
 static int virtual_tables_renew(struct db_reader *r, struct slice sql)
 {

@@ -699,7 +699,7 @@ static bool statement_over(struct db_run *r, bool ok)
 
 /* Inside a transaction, SQLite undoes a failed statement only if it expected that the statement can
  * fail. It does not expect a value of the wrong type, for example, and keeps the earlier rows
- * (findings/sqlite_half_statement.sh). In autocommit mode it undoes them.
+ * (tests/upstream/sqlite_half_statement.sh). In autocommit mode it undoes them.
  *
  * A constraint without a description is that of a virtual table, which may have failed to store
  * what an earlier statement wrote. */

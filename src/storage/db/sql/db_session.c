@@ -169,7 +169,7 @@ int db_session_counters_restore(struct db_session *s, const struct db_stmt *stmt
         return SQLITE_OK;
     g->mode = DB_AUTHORIZER_OFF;
     /* Otherwise a full-text index writes its pending terms when the statement begins, and replaces both
-     * values (findings/sqlite_fts5_replaces_changes.sh, findings/sqlite_fts4_resets_rowid.sh). */
+     * values (tests/upstream/sqlite_fts5_replaces_changes.sh, tests/upstream/sqlite_fts4_resets_rowid.sh). */
     if (!sqlite3_get_autocommit(g->conn))
         rc = sqlite3_exec(g->conn, "SAVEPOINT rq_changes;RELEASE rq_changes", NULL, NULL, NULL);
     if (rc == SQLITE_OK && stmt->triggers && stmt->calls_changes)

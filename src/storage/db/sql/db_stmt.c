@@ -170,7 +170,7 @@ static bool adds_to_schema(struct slice sql)
 
 /* After a failed ALTER TABLE, SQLite 3.54 keeps its copy of the schema through a rollback, and reports
  * that the objects which were rolled back already exist. A read makes it check that copy
- * (findings/sqlite_stale_schema_after_rollback.sh). */
+ * (tests/upstream/sqlite_stale_schema_after_rollback.sh). */
 static int prepare_with_current_schema(sqlite3 *conn, struct slice text, unsigned flags,
                                        sqlite3_stmt **stmt, const char **rest)
 {
