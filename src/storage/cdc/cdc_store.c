@@ -14,6 +14,7 @@
  * during the next write can destroy the whole sector in which that write begins. */
 #include "cdc_int.h"
 #include <rq/env_meter.h>
+#include <rq/env_replace.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/hex.h>
@@ -57,14 +58,20 @@ static uint32_t checksum(const struct cdc_store *s, const uint8_t *head, struct 
                   lines.len);
 }
 
+static void head_make(const struct cdc_store *s, uint64_t through, struct slice lines,
+                      uint8_t head[HEAD_BYTES])
+{
+    put_u32(head + AT_LEN, (uint32_t)lines.len);
+    put_u64(head + AT_THROUGH, through);
+    put_u32(head, checksum(s, head, lines));
+}
+
 static int record_write(const struct cdc_store *s, struct env_file *f, uint64_t offset,
                         uint64_t through, struct slice lines)
 {
     uint8_t head[HEAD_BYTES];
 
-    put_u32(head + AT_LEN, (uint32_t)lines.len);
-    put_u64(head + AT_THROUGH, through);
-    put_u32(head, checksum(s, head, lines));
+    head_make(s, through, lines, head);
     int rc = env_file_write(f, head, sizeof(head), offset);
     return rc || lines.len == 0 ? rc
                                 : env_file_write(f, lines.data, lines.len, offset + HEAD_BYTES);
@@ -315,19 +322,15 @@ int cdc_store_read(struct cdc_store *s, uint64_t after, struct buf *text, struct
 
 static int watermark_write(struct cdc_store *s, uint64_t watermark)
 {
-    const struct path next = path_of(s, "mark.new"), path = path_of(s, "mark");
-    struct env_file *f = NULL;
+    const struct path path = path_of(s, "mark");
+    uint8_t record[HEAD_BYTES];
+    bool sync_failed;
 
-    int rc = env_file_open(s->env, next.text, ENV_FILE_CREATE, &f);
-    if (rc == 0)
-        rc = record_write(s, f, 0, watermark, slice_str(""));
-    if (rc == 0)
-        must_be_synced(s, env_file_sync(f));
-    env_file_close(f);
-    if (rc == 0)
-        rc = env_file_rename(s->env, next.text, path.text);
-    if (rc == 0)
-        must_be_synced(s, env_dir_sync(s->env, s->dir));
+    head_make(s, watermark, slice_str(""), record);
+    const int rc =
+        env_file_replace(s->env, path.text, slice_of(record, sizeof(record)), &sync_failed);
+    if (sync_failed)
+        must_be_synced(s, rc);
     return rc;
 }
 
