@@ -1,6 +1,6 @@
 /* offline_replay.c — builds one database in a temporary folder, as a follower would, and saves it.
  *
- *   snapshot ─► db_open ─► db_apply, for each of its entries ─► db_backup_step ─► file
+ *   snapshot ─► db_open ─► db_rebuild_apply, for each of its entries ─► db_rebuild_save ─► file
  *
  * Each transaction in the log has the checksum of the whole database. So entries are also tried after a
  * gap in the log: if a transaction can be applied, the absent entries were those of other databases.
@@ -8,6 +8,7 @@
  * For a load, db expects its chunks and the keys in a stored snapshot. Two plain files stand for that. */
 #include "offline_int.h"
 
+#include <rq/db/rebuild.h>
 #include <rq/db/salvage.h>
 #include <rq/util/list.h>
 #include <rq/util/text.h>
@@ -15,7 +16,6 @@
 
 enum {
     PAGE = WIRE_PAGE_BYTES,
-    STEP_BYTES = 1024 * 1024,
     MEMORY_BYTES = 64 * 1024 * 1024, /* db derives the sizes of its buffers from it */
     WAL_BYTES = 16 * 1024 * 1024,
     LISTED_PAGES_MAX = 20,
@@ -135,11 +135,12 @@ static int main_file_replace(void *ctx, const struct db_snapshot_metadata *m,
 }
 
 /* Stores what db_entry.prepared requires. */
-static int load_prepare(struct replay *r)
+static int load_prepare(void *ctx, struct err_text *why)
 {
     static const uint32_t known_counts[DB_SET_COUNT] = {[DB_SET_MAIN] = UINT32_MAX};
+    struct replay *r = ctx;
     struct db_snapshot *s;
-    int rc = db_snapshot_begin(r->db, &s, &r->why);
+    int rc = db_snapshot_begin(r->db, &s, why);
 
     if (rc)
         return rc;
@@ -264,12 +265,7 @@ static int entry_apply(void *ctx, uint64_t index, const struct wire_entry *logge
     if (e.term < r->term)
         return ERR_CORRUPT;
     r->term = e.term;
-    int rc = db_apply(r->db, &e, 1, &r->why);
-    if (rc == DB_PREPARE) {
-        e.prepared = true;
-        rc = load_prepare(r);
-        rc = rc ? rc : db_apply(r->db, &e, 1, &r->why);
-    }
+    int rc = db_rebuild_apply(r->db, &e, 1, load_prepare, r, &r->why);
     if (rc == 0 && e.refused && r->is_reported[DB_SET_LOAD])
         rc = ERR_CORRUPT; /* the cluster may have accepted the intact file */
     if (rc == 0 && db_entry_main_sum(&e, &sum))
@@ -342,34 +338,30 @@ static void result_judge(struct replay *r)
 
 /* ---- saving ---------------------------------------------------------------------------------- */
 
+static int part_seen(void *ctx, uint64_t offset, struct slice part)
+{
+    struct replay *r = ctx;
+    struct offline_database *d = &r->database->shown;
+
+    ASSERT(part.len >= PAGE);
+    if (offset == 0)
+        d->settings = wire_settings_unpack(get_be32(part.data + FILE_SETTINGS_AT));
+    return offline_progress(r->offline, r->step, offset, d->bytes);
+}
+
+static int only_first_part_seen(void *ctx, uint64_t offset, struct slice part)
+{
+    TRY(part_seen(ctx, offset, part));
+    return ERR_EOF;
+}
+
 /* Without a file, it only takes the settings from the first page. */
 static int database_save(struct replay *r, struct env_file *file)
 {
-    static const struct db_backup_config config = {.format = DB_BACKUP_DELETE};
-    struct offline_database *d = &r->database->shown;
-    struct db_backup *backup;
-    struct buf part;
-    int rc = db_backup_begin(r->db, &config, &backup, &r->why);
-
-    if (rc)
-        return rc;
-    buf_init(&part, 2 * STEP_BYTES);
-    for (uint64_t offset = 0; rc == 0 && offset < d->bytes; offset += buf_len(&part)) {
-        buf_truncate(&part, 0);
-        rc = db_backup_step(backup, &part, STEP_BYTES, &r->why);
-        if (rc && rc != DB_MORE)
-            break;
-        ASSERT(buf_len(&part) >= PAGE);
-        if (offset == 0)
-            d->settings = wire_settings_unpack(get_be32(buf_slice(&part).data + FILE_SETTINGS_AT));
-        rc = offline_progress(r->offline, r->step, offset, d->bytes);
-        if (rc || !file)
-            break;
-        rc = env_file_write(file, buf_slice(&part).data, buf_len(&part), offset);
-    }
-    buf_fini(&part);
-    db_backup_end(backup);
-    return rc;
+    if (file)
+        return db_rebuild_save(r->db, file, part_seen, r, &r->why);
+    const int rc = db_rebuild_save(r->db, NULL, only_first_part_seen, r, &r->why);
+    return rc == ERR_EOF ? 0 : rc;
 }
 
 enum { MAIN_NAME_BYTES = sizeof("0123456789abcdef.main") };
