@@ -220,7 +220,7 @@ int db_open_to_salvage(struct env *e, const struct db_config *config,
 
 void db_disconnect(struct db *d, struct env_file **main_file)
 {
-    ASSERT(!d->stage.in_snapshot);
+    ASSERT(d->stage.older_use == DB_OLDER_UNUSED);
     db_local_detach_all(d);
     db_writer_end(d);
     db_versions_reset(d);

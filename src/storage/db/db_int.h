@@ -7,7 +7,7 @@
  *   entry/      committed entries: pages, loads, the published view; files of clients
  *   migration/  a migrated copy in a file, which follows the changed rows
  *   write/      the writer of the leader, and the entries that it makes
- *   .           open, close, apply, replacement of the main file
+ *   .           open, close, apply, replacement of the main file; replay without a node
  *
  * "System error" means an ERR_* code for a failure of disk or memory, not of the client's SQL. */
 #ifndef RQ_DB_INT_H
@@ -105,12 +105,17 @@ int db_load_order_sort(struct db_load_order *o, uint32_t page_count) MUST_USE;
 /* The snapshot has ended. is_stored: it has the sorted pages, so they are forgotten. */
 void db_load_order_end(struct db_load_order *o, bool is_stored);
 
+enum db_older_use {
+    DB_OLDER_UNUSED,
+    DB_OLDER_IN_SNAPSHOT,
+    DB_OLDER_DROPPED, /* its load was dropped, but the snapshot uses it until it ends */
+};
+
 struct db_load_staging {
     struct db_load_staging_state now;
     struct db_load_staging_part older, newest;
     struct db_load_order order;
-    bool in_snapshot;    /* a snapshot uses `older` */
-    bool dropped;        /* its load was dropped during the snapshot */
+    enum db_older_use older_use;
     bool stored;         /* the stored snapshot has chunks */
     bool stores;         /* the running snapshot has chunks */
     uint64_t touched_ns; /* when this process applied the latest chunk; 0: never */
@@ -290,6 +295,8 @@ int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_del
                    struct err_text *why);
 void db_series_drop(struct db *d); /* no effect if there is none */
 
+enum db_reader_phase { DB_READER_IDLE, DB_READER_RUNNING, DB_READER_PAUSED };
+
 struct db_reader {
     struct db *db;
     sqlite3 *conn;
@@ -305,9 +312,8 @@ struct db_reader {
     struct wire_cmd cmd;
     struct db_run run;
     struct db_results results;
-    bool under_way;
+    enum db_reader_phase phase;
     bool interrupted;           /* because *query.canceled was set */
-    bool in_text;               /* paused within a text, not between two */
     uint64_t paused_ns;         /* start of the pause */
     struct db_exec_context now; /* saved from the last thread that ran the query */
     struct db_query_counts counts;

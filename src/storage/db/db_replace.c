@@ -15,7 +15,7 @@ static int files_switch(struct db *d, const struct db_entry *e, const struct db_
 
     ASSERT(e->prepared);
     ASSERT(r);
-    ASSERT(!d->stage.in_snapshot);
+    ASSERT(d->stage.older_use == DB_OLDER_UNUSED);
     ASSERT(d->stage.now.id == 0);
     db_view_advance(d, e, true);
     (void)db_capture_flush(d);

@@ -451,7 +451,7 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
     struct db_versions *v = &r->db->versions;
     struct version_read read = {.versions = v, .request = q};
 
-    ASSERT(!r->under_way);
+    ASSERT(r->phase == DB_READER_IDLE);
     ASSERT(!r->holds);
     sqlite3_mutex_enter(v->mutex);
     read.known = version_match(v, &q->version, now) != MATCH_NO;

@@ -23,6 +23,7 @@
 #include <rq/db/memory.h>
 #include <rq/util/clamp.h>
 #include <rq/util/crc.h>
+#include <rq/util/machine.h>
 
 static bool may_use_files(const struct db *d)
 {
@@ -86,7 +87,7 @@ static int part_write(struct db *d, struct db_load_staging_part *p, const uint8_
 
     ASSERT(p->from <= p->to);
     ASSERT(p->from % DB_PAGE_BYTES == 0);
-    ASSERT(p != &d->stage.older || !d->stage.in_snapshot);
+    ASSERT(p != &d->stage.older || d->stage.older_use == DB_OLDER_UNUSED);
     if (!p->file.exists)
         p->file_from = memory_bytes_allowed(d, p);
     const size_t first = in_memory(p, at, len);
@@ -158,6 +159,19 @@ void db_load_staging_close(struct db *d)
     buf_fini(&d->stage.order.numbers);
 }
 
+static void older_use_set(struct db_load_staging *s, enum db_older_use to)
+{
+    static const struct machine_state states[] = {
+        [DB_OLDER_UNUSED] = {"unused", TO(DB_OLDER_IN_SNAPSHOT)},
+        [DB_OLDER_IN_SNAPSHOT] = {"in snapshot", TO(DB_OLDER_UNUSED) | TO(DB_OLDER_DROPPED)},
+        [DB_OLDER_DROPPED] = {"dropped", TO(DB_OLDER_UNUSED)},
+    };
+    static const struct machine machine = MACHINE("staged chunks", states);
+
+    machine_check(&machine, s->older_use, to);
+    s->older_use = to;
+}
+
 /* ---- applying an entry ----------------------------------------------------------------------- */
 
 void db_load_staging_drop(struct db *d)
@@ -167,9 +181,10 @@ void db_load_staging_drop(struct db *d)
     s->now = (struct db_load_staging_state){.id = 0};
     part_drop(d, &s->newest);
     buf_reset(&s->order.numbers, 0);
-    s->dropped = s->in_snapshot; /* the snapshot uses `older` until it ends */
-    if (!s->in_snapshot)
+    if (s->older_use == DB_OLDER_UNUSED)
         part_drop(d, &s->older);
+    else if (s->older_use == DB_OLDER_IN_SNAPSHOT)
+        older_use_set(s, DB_OLDER_DROPPED);
 }
 
 bool db_load_staging_is_abandoned(const struct db *d)
@@ -331,7 +346,7 @@ static int bytes_copy(struct db *d, struct db_load_staging_part *to,
 static void parts_swap(struct db_load_staging *s)
 {
     struct db_load_staging_part p = s->older;
-    ASSERT(!s->in_snapshot);
+    ASSERT(s->older_use == DB_OLDER_UNUSED);
     ASSERT(s->older.slot != s->newest.slot);
     s->older = s->newest;
     s->newest = p;
@@ -357,7 +372,7 @@ int db_load_staging_snapshot_begin(struct db *d)
 {
     struct db_load_staging *s = &d->stage;
 
-    ASSERT(!s->in_snapshot);
+    ASSERT(s->older_use == DB_OLDER_UNUSED);
     s->stores = s->now.id != 0;
     if (db_load_staging_since_snapshot(d) == 0) {
         db_backing_drop(&s->older.memory);
@@ -371,9 +386,10 @@ int db_load_staging_snapshot_begin(struct db *d)
     ASSERT(s->older.to == s->now.bytes);
     s->newest.from = s->newest.to = page_floor(s->now.bytes);
     rc = bytes_copy(d, &s->newest, &s->older, s->newest.from);
-    s->in_snapshot = rc == 0;
-    if (rc == 0)
+    if (rc == 0) {
+        older_use_set(s, DB_OLDER_IN_SNAPSHOT);
         return 0;
+    }
     part_drop(d, &s->newest);
     parts_swap(s); /* restore the state before the call */
     return rc;
@@ -405,7 +421,7 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
     uint64_t at;
     int rc = 0;
 
-    ASSERT(d->stage.in_snapshot || p->from == p->to);
+    ASSERT(d->stage.older_use != DB_OLDER_UNUSED || p->from == p->to);
     for (uint32_t number; rc == 0 && page_next(&d->stage, *given, &at, &number);) {
         const uint8_t *from = bytes;
         if (p->from + at + DB_PAGE_BYTES <= p->to && in_memory(p, at, DB_PAGE_BYTES)) {
@@ -425,14 +441,15 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
 void db_load_staging_snapshot_end(struct db *d, bool kept)
 {
     struct db_load_staging *s = &d->stage;
+    const bool is_older_stored = kept && s->older_use == DB_OLDER_IN_SNAPSHOT;
 
-    ASSERT(!s->dropped || s->in_snapshot);
-    db_load_order_end(&s->order, s->in_snapshot && kept && !s->dropped);
-    if (s->dropped || (s->in_snapshot && kept && s->older.file.exists))
+    db_load_order_end(&s->order, is_older_stored);
+    if (s->older_use == DB_OLDER_DROPPED || (is_older_stored && s->older.file.exists))
         part_drop(d, &s->older);
-    else if (s->in_snapshot && kept) /* the next chunks reuse its memory */
+    else if (is_older_stored) /* the next chunks reuse its memory */
         s->older.from = s->older.to = 0;
     if (kept)
         s->stored = s->stores;
-    s->in_snapshot = s->dropped = false;
+    if (s->older_use != DB_OLDER_UNUSED)
+        older_use_set(s, DB_OLDER_UNUSED);
 }

@@ -13,7 +13,22 @@
 
 #include <rq/db/memory.h>
 #include <rq/sql/message.h>
+#include <rq/util/machine.h>
 #include <rq/wire/session.h>
+
+static void phase_set(struct db_reader *r, enum db_reader_phase to)
+{
+    static const struct machine_state states[] = {
+        [DB_READER_IDLE] = {"idle", TO(DB_READER_RUNNING)},
+        [DB_READER_RUNNING] = {"running", TO(DB_READER_PAUSED) | TO(DB_READER_IDLE)},
+        [DB_READER_PAUSED] = {"paused", TO(DB_READER_RUNNING) | TO(DB_READER_IDLE)},
+    };
+    static const struct machine machine = MACHINE("reader", states);
+
+    machine_check(&machine, r->phase, to);
+    ASSERT(to != DB_READER_IDLE || !r->run.at.paused);
+    r->phase = to;
+}
 
 static bool must_stop(void *ctx)
 {
@@ -30,14 +45,14 @@ static int on_progress(void *ctx)
 {
     struct db_reader *r = ctx;
 
-    if (!r->under_way)
+    if (r->phase == DB_READER_IDLE)
         return db_work_on_progress(NULL);
     return db_progress_is_due(r->db->env) && must_stop(r);
 }
 
 static void reader_disconnect(struct db_reader *r)
 {
-    ASSERT(!r->under_way);
+    ASSERT(r->phase == DB_READER_IDLE);
     ASSERT(!r->run.at.stmt);
     db_stmts_fini(&r->stmts);
     db_conn_close(r->conn);
@@ -49,7 +64,7 @@ static int session_enter(struct db_reader *r, const struct wire_session *client)
 {
     struct wire_session s = client->own ? *client : wire_session_of_request();
 
-    ASSERT(!r->under_way);
+    ASSERT(r->phase == DB_READER_IDLE);
     if (!s.has_settings)
         s.settings = db_session_initial(r->authorizer.database);
     return db_session_enter(&r->session, &s);
@@ -104,7 +119,6 @@ int db_reader_open(struct db *d, struct db_reader **out, struct err_text *why)
 void db_reader_close(struct db_reader *r)
 {
     db_query_end(r);
-    ASSERT(!r->in_text);
     reader_disconnect(r);
     mem_free(r->params.at);
     mem_free(r);
@@ -225,9 +239,9 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
     bool ok = true;
     int rc = 0;
 
-    ASSERT(r->under_way);
-    ASSERT(r->in_text || paused_ns == 0 || r->query.pause);
-    if (r->in_text) {
+    ASSERT(r->phase == DB_READER_RUNNING);
+    ASSERT(r->run.at.paused || paused_ns == 0 || r->query.pause);
+    if (r->run.at.paused) { /* within a text, not between two */
         rc = db_run_resume(&r->run, paused_ns, &ok);
         count_text(r, rc, ok);
     }
@@ -238,7 +252,7 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
             rc = virtual_tables_renew(r, sql);
         if (rc == 0)
             rc = text_run(r, sql, &ok);
-        r->in_text = rc == DB_MORE;
+        ASSERT(rc != DB_MORE || r->run.at.paused);
         count_text(r, rc, ok);
         if (rc == 0 && !r->interrupted && wants_pause(r))
             return DB_MORE;
@@ -266,7 +280,7 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
 static void make_as_new(struct db_reader *r)
 {
     ASSERT(!r->holds);
-    ASSERT(!r->under_way);
+    ASSERT(r->phase == DB_READER_IDLE);
     if (!sqlite3_get_autocommit(r->conn))
         (void)sqlite3_exec(r->conn, "ROLLBACK", NULL, NULL, NULL);
     if (!sqlite3_get_autocommit(r->conn))
@@ -276,10 +290,8 @@ static void make_as_new(struct db_reader *r)
 
 static void query_over(struct db_reader *r)
 {
-    ASSERT(r->under_way);
     db_run_end(&r->run);
-    r->under_way = false;
-    r->in_text = false;
+    phase_set(r, DB_READER_IDLE);
     if (r->conn && !r->holds)
         make_as_new(r);
     db_context_idle();
@@ -296,7 +308,7 @@ static bool cache_is_large(const struct db_reader *r)
 
 void db_reader_shrink(struct db_reader *r)
 {
-    ASSERT(!r->under_way);
+    ASSERT(r->phase == DB_READER_IDLE);
     if (!r->conn)
         return;
     db_stmts_clear(&r->stmts);
@@ -321,13 +333,14 @@ static bool schema_must_be_freed(const struct db_reader *r)
  * (DB_MORE), and ends any other. Returns the result for the caller, and sets why. */
 static int query_left(struct db_reader *r, int rc, struct err_text *why)
 {
-    ASSERT(r->under_way);
+    ASSERT(r->phase == DB_READER_RUNNING);
     db_heap_limit(0);
     if (rc == DB_MORE) {
         /* Free the page cache: many queries may be paused, and each has a cache. */
         ASSERT(r->query.pause);
         ASSERT(!r->holds);
         (void)sqlite3_db_release_memory(r->conn);
+        phase_set(r, DB_READER_PAUSED);
         r->now = *db_exec_context();
         r->paused_ns = env_now_ns(r->db->env);
         db_context_idle();
@@ -363,7 +376,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
 {
     struct env *e = r->db->env;
 
-    ASSERT(!r->under_way);
+    ASSERT(r->phase == DB_READER_IDLE);
     ASSERT(!r->holds || r->conn);
     int rc = wire_cmd_open(q->payload, false, &r->cmd);
     if (rc)
@@ -400,7 +413,6 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
 
     /* The query begins also after an error, and r->conn may then be NULL. No statement runs, but
      * query_left needs this state to reset the connection and to explain the error. */
-    ASSERT(!r->in_text);
     ASSERT(r->authorizer.mode == DB_AUTHORIZER_READER);
     r->query = *q;
     db_exec_context()->running.user = q->user;
@@ -425,7 +437,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     };
     r->authorizer.own_settings = q->session_after != NULL;
     r->interrupted = false;
-    r->under_way = true;
+    phase_set(r, DB_READER_RUNNING);
 
     query_limit(r);
     if (rc == 0)
@@ -441,13 +453,13 @@ static void calls_resume(struct db_reader *r, uint64_t paused_ns)
 
 int db_query_resume(struct db_reader *r, struct err_text *why)
 {
-    ASSERT(r->under_way);
+    ASSERT(r->phase == DB_READER_PAUSED);
     ASSERT(r->conn);
-    ASSERT(r->in_text == r->run.at.paused);
     ASSERT(r->run.conn == r->conn);
     uint64_t paused_ns = env_now_ns(r->db->env) - r->paused_ns;
     if (r->run.deadline_ns)
         r->run.deadline_ns += paused_ns;
+    phase_set(r, DB_READER_RUNNING);
     calls_resume(r, paused_ns);
     db_context_resume(&r->now);
     query_limit(r);
@@ -461,7 +473,7 @@ void db_query_end(struct db_reader *r)
     r->holds = false;
     if (held)
         make_as_new(r);
-    if (!r->under_way)
+    if (r->phase == DB_READER_IDLE)
         return;
     calls_resume(r, env_now_ns(r->db->env) - r->paused_ns);
     db_context_resume(&r->now);
@@ -534,7 +546,7 @@ int db_classify(struct db_reader *r, const struct db_query *q, bool *read_only)
     struct slice sql;
     uint32_t params;
 
-    ASSERT(!r->under_way);
+    ASSERT(r->phase == DB_READER_IDLE);
     *read_only = true;
     r->authorizer.own_settings = q->session_after != NULL;
     int rc = wire_cmd_open(q->payload, false, &c);
