@@ -11,22 +11,24 @@ static const char *const set_name[SNAPSHOT_SET_COUNT] = {"main", "keys", "load"}
 void snapshot_store_check(const struct snapshot_store *store)
 {
     const struct snapshot_head *now = &store->now;
+    const bool is_released = store->files != SNAPSHOT_FILES_HELD;
 
     ASSERT((now->number == 0) == (now->generation == 0));
     ASSERT(now->metadata.state.data == store->state);
     ASSERT(list_empty(&store->sends) ||
-           (now->number != 0 && (!store->damaged || store->tables_valid)));
+           (now->number != 0 && store->condition != SNAPSHOT_BAD_TABLES));
     if (store->update.phase == SNAPSHOT_STORE_IDLE) {
         ASSERT(!store->update.state);
         ASSERT(!store->window.data);
     } else {
         ASSERT(store->update.head.number == now->number + 1);
-        ASSERT(!store->damaged);
+        ASSERT(!snapshot_is_damaged(store));
     }
-    for (unsigned i = 0; now->number != 0 && !store->damaged && i < SNAPSHOT_SET_COUNT; i++) {
-        ASSERT(store->set[i].table || store->lazy.released);
+    for (unsigned i = 0; now->number != 0 && !snapshot_is_damaged(store) && i < SNAPSHOT_SET_COUNT;
+         i++) {
+        ASSERT(store->set[i].table || is_released);
         ASSERT(store->set[i].pages || (i == SNAPSHOT_MAIN && store->live) ||
-               (i == SNAPSHOT_LOAD && store->lazy.released));
+               (i == SNAPSHOT_LOAD && is_released));
         ASSERT(store->set[i].sums || now->metadata.set[i].page_count == 0);
         ASSERT(!store->set[i].written == now->is_v1 || now->metadata.set[i].page_count == 0);
     }
@@ -103,7 +105,7 @@ int snapshot_present_open(struct snapshot_store *store, uint64_t generation, boo
 {
     ASSERT(!empty || store->now.number == 0);
     int rc = generation_open(store, generation, empty, store->live, store->set);
-    if (rc == 0 && store->live && !empty && !store->lazy.on)
+    if (rc == 0 && store->live && !empty && !store->is_lazy)
         rc = env_file_protect(store->env, store->main_path, false);
     if (rc == 0 && store->live && !empty)
         rc = env_file_open(store->env, store->main_path, 0, &store->set[SNAPSHOT_MAIN].pages);
@@ -165,7 +167,7 @@ int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set, stru
     const size_t per_sector = snapshot_sums_per_sector(&store->now);
     char name[SNAPSHOT_NAME_MAX];
 
-    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE || store->update.phase == SNAPSHOT_VERIFYING);
     ASSERT(store->now.generation != 0);
     snapshot_set_name(name, store->now.generation, set, true);
     mem_free(p->sums);
@@ -337,8 +339,10 @@ static void file_release(struct env_file **f)
 
 void snapshot_files_release(struct snapshot_store *store)
 {
+    const bool is_held = store->files == SNAPSHOT_FILES_HELD;
+
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
-    if (!store->lazy.on || store->damaged || (store->sink && !store->lazy.released))
+    if (!store->is_lazy || snapshot_is_damaged(store) || (store->sink && is_held))
         return;
     file_release(&store->record[0]);
     file_release(&store->record[1]);
@@ -347,7 +351,8 @@ void snapshot_files_release(struct snapshot_store *store)
         file_release(&store->set[i].table);
     if (store->now.metadata.set[SNAPSHOT_LOAD].page_count == 0)
         file_release(&store->set[SNAPSHOT_LOAD].pages);
-    store->lazy.released = true;
+    if (is_held)
+        snapshot_files_phase_set(store, SNAPSHOT_FILES_RELEASED);
 }
 
 /* The open has created the directory and its parent without a sync. */
@@ -385,27 +390,28 @@ static int set_acquire(struct snapshot_store *store, enum snapshot_set set)
 
 int snapshot_files_acquire(struct snapshot_store *store)
 {
-    if (!store->lazy.released)
+    if (store->files == SNAPSHOT_FILES_HELD)
         return 0;
     int rc = snapshot_records_open(store);
     if (rc == 0 && store->now.number == 0)
         rc = directories_sync(store);
     for (unsigned i = 0; rc == 0 && store->now.number && i < SNAPSHOT_SET_COUNT; i++)
         rc = set_acquire(store, (enum snapshot_set)i);
-    if (rc == 0 && store->lazy.unsettled) { /* the open found equal records, and wrote nothing */
+    /* The open found equal records, and wrote nothing. */
+    if (rc == 0 && store->files == SNAPSHOT_FILES_UNSETTLED) {
         rc = env_file_sync(store->record[COPY_A]);
         rc = rc ? rc : snapshot_record_write(store, COPY_B);
     }
     if (rc)
         snapshot_files_release(store);
     else
-        store->lazy.released = store->lazy.unsettled = false;
+        snapshot_files_phase_set(store, SNAPSHOT_FILES_HELD);
     return snapshot_store_poison(store, rc);
 }
 
 bool snapshot_store_is_clean(const struct snapshot_store *store)
 {
-    return store && store->lazy.released && !store->lazy.unsettled && !store->poisoned;
+    return store && store->files == SNAPSHOT_FILES_RELEASED && !store->poisoned;
 }
 
 /* ---- bytes of the journal -------------------------------------------------------------------- */

@@ -144,7 +144,7 @@ int snapshot_load_adopt(struct snapshot_store *store, bool *present)
     char from[PATH_BYTES], to[PATH_BYTES];
     int rc = 0;
 
-    ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    ASSERT(snapshot_is_sealed(store));
     if (l->adopts) {
         ASSERT(!l->appended);
         l->adopts = false;

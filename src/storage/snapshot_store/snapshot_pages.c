@@ -69,7 +69,7 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
 
     ASSERT(number >= 1);
     ASSERT(number <= store->now.metadata.set[set].page_count);
-    if (store->damaged)
+    if (snapshot_is_damaged(store))
         return err_set(why, ERR_CORRUPT, "%s: the entire snapshot is damaged", store->dir);
     if (snapshot_is_applying(store) || (is_borrowed(store, set) && !store->database.read))
         return ERR_BUSY;
@@ -117,7 +117,7 @@ bool snapshot_page_salvage(struct snapshot_store *store, enum snapshot_set set, 
                         : closed_read(store, set, dst, bytes, offset, &got);
     if (rc || got != bytes)
         return false;
-    return (store->damaged && !store->tables_valid) ||
+    return store->condition == SNAPSHOT_BAD_TABLES ||
            crc32c(0, dst, bytes) == store->set[set].sums[number - 1];
 }
 
@@ -129,7 +129,7 @@ const uint32_t *snapshot_sums(const struct snapshot_store *store, enum snapshot_
 int snapshot_pages_write(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
                          const void *bytes, size_t len)
 {
-    ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    ASSERT(snapshot_is_sealed(store));
     ASSERT(len == store->update.head.metadata.set[set].page_bytes);
     if (!is_borrowed(store, set))
         return env_file_write(store->set[set].pages, bytes, len, (uint64_t)(number - 1) * len);
@@ -139,7 +139,7 @@ int snapshot_pages_write(struct snapshot_store *store, enum snapshot_set set, ui
 
 int snapshot_pages_sync(struct snapshot_store *store, enum snapshot_set set)
 {
-    ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    ASSERT(snapshot_is_sealed(store));
     return is_borrowed(store, set) ? store->database.finalize(store->database.ctx, 0)
                                    : env_file_sync(store->set[set].pages);
 }
@@ -161,7 +161,7 @@ int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_
 {
     int rc = 0;
 
-    ASSERT(store->update.frames_done);
+    ASSERT(store->update.phase == SNAPSHOT_WRITTEN);
     if (!snapshot_load_is_adopted(store))
         store->set[SNAPSHOT_LOAD].adopted_id = 0;
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
@@ -377,7 +377,7 @@ int snapshot_main_inspect(struct snapshot_store *store, bool trusted)
 int snapshot_records_switch(struct snapshot_store *store, uint64_t old_generation)
 {
     ASSERT(list_empty(&store->sends));
-    ASSERT(!store->damaged);
+    ASSERT(!snapshot_is_damaged(store));
     if (snapshot_main_inspect(store, true))
         store->now.main = (struct env_file_facts){.size = 0}; /* it is missing */
     const int rc = snapshot_records_save(store);

@@ -67,7 +67,7 @@ static int head_read(struct snapshot_reader *r, struct err_text *why)
     }
     mem_free(found.state[COPY_A]);
     mem_free(found.state[COPY_B]);
-    r->head = store->update.phase == SNAPSHOT_SEALED ? &store->update.head : &store->now;
+    r->head = snapshot_is_sealed(store) ? &store->update.head : &store->now;
     r->facts.metadata = r->head->metadata;
     r->facts.has_bad_record = found.good[COPY_A] != found.good[COPY_B];
     return rc;
@@ -80,7 +80,7 @@ static int block_file_open(struct snapshot_reader *r, enum snapshot_set set, boo
     struct block_file *f = is_table ? &r->set[set].table : &r->set[set].pages;
     const uint32_t pages = r->head->metadata.set[set].page_count;
     const size_t blocks = is_table ? snapshot_table_sectors(r->head, set) : pages;
-    const bool is_sealed = store->update.phase == SNAPSHOT_SEALED;
+    const bool is_sealed = snapshot_is_sealed(store);
     struct env_file_facts facts;
     char name[SNAPSHOT_NAME_MAX];
 
@@ -166,7 +166,7 @@ int snapshot_reader_open(struct env *e, const char *dir, const char *main_path,
         rc = block_file_open(r, (enum snapshot_set)i, false, why);
         rc = rc ? rc : block_file_open(r, (enum snapshot_set)i, true, why);
     }
-    if (rc == 0 && r->store->update.phase == SNAPSHOT_SEALED)
+    if (rc == 0 && snapshot_is_sealed(r->store))
         rc = journal_index(r, why);
     if (rc)
         snapshot_reader_close(r);

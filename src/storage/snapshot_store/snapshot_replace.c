@@ -150,7 +150,7 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
         return ERR_IO;
     snapshot_store_check(store);
     ASSERT(store->now.number != 0);
-    ASSERT(!store->damaged);
+    ASSERT(!snapshot_is_damaged(store));
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     ASSERT(!store->database.read);
     ASSERT(m->index > store->now.metadata.index);

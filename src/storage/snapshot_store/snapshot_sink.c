@@ -98,7 +98,7 @@ bool snapshot_can_be_patched(struct snapshot_store *store)
     struct env_file_facts facts;
 
     /* A file that the open found damaged may be a user's, and is kept (snapshot_file_keep). */
-    if (store->now.number == 0 || store->damaged)
+    if (store->now.number == 0 || snapshot_is_damaged(store))
         return false;
     if (!store->live)
         return true;
@@ -165,8 +165,7 @@ struct snapshot_sink *snapshot_sink_begin_plain(struct env_file *file)
 
 void snapshot_sink_continue(struct snapshot_sink *sink)
 {
-    ASSERT(sink->complete);
-    ASSERT(!sink->settled);
+    snapshot_sink_phase_set(sink, SNAPSHOT_SINK_RECEIVING);
     /* Pages beyond the end are not part of the parent, so the next transfer cannot rely on them. */
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
         while (sink->got[i].high > sink->head.metadata.set[i].page_count)
@@ -174,7 +173,6 @@ void snapshot_sink_continue(struct snapshot_sink *sink)
     sink->previous_index = sink->head.metadata.index;
     mem_free(sink->state);
     sink->state = NULL;
-    sink->complete = false;
 }
 
 void snapshot_sink_suspend(struct snapshot_sink *sink)
@@ -276,7 +274,7 @@ int snapshot_sink_describe(struct snapshot_sink *sink, size_t bytes_max, struct 
     size_t pages = 0;
     int rc = 0;
 
-    ASSERT(!sink->complete);
+    ASSERT(sink->phase == SNAPSHOT_SINK_RECEIVING);
     buf_truncate(out, 0);
     put_u64(payload, sink->salt);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
@@ -326,7 +324,7 @@ static bool patches(const struct snapshot_sink *sink, uint64_t incoming_bytes, u
 
 bool snapshot_sink_is_patch(const struct snapshot_sink *sink)
 {
-    ASSERT(sink->complete);
+    ASSERT(sink->phase != SNAPSHOT_SINK_RECEIVING);
     return patches(sink, sink->incoming_bytes, snapshot_total_bytes(&sink->head.metadata));
 }
 
@@ -354,7 +352,7 @@ static int page_take(struct snapshot_sink *sink, const struct snapshot_frame *f,
     unsigned i = f->set;
     struct snapshot_metadata m = {.set[0] = {f->length, 1}};
 
-    ASSERT(!sink->complete);
+    ASSERT(sink->phase == SNAPSHOT_SINK_RECEIVING);
     if (!snapshot_metadata_is_sane(&m) || f->number < 1 || f->number > PAGES_MAX)
         return ERR_PROTOCOL;
     if (f->length != sink->got[i].page_bytes) {
@@ -449,7 +447,7 @@ static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame
     sink->state = mem_must_alloc(sink->head.metadata.state.len);
     memcpy(sink->state, state, sink->head.metadata.state.len);
     sink->head.metadata.state.data = sink->state;
-    sink->complete = true;
+    snapshot_sink_phase_set(sink, SNAPSHOT_SINK_COMPLETE);
     return sink->plain.file ? plain_complete(sink, why) : 0;
 }
 
@@ -477,13 +475,13 @@ int snapshot_sink_chunk(struct snapshot_sink *sink, struct slice chunk, bool *co
     while (chunk.len > 0) {
         struct snapshot_frame f;
         const uint8_t *payload = snapshot_frame_take(&chunk, &chain, &f);
-        if (sink->complete || !payload)
+        if (sink->phase != SNAPSHOT_SINK_RECEIVING || !payload)
             return err_set(why, ERR_PROTOCOL, "a chunk of the snapshot is malformed or damaged");
         int rc = frame_take(sink, &f, payload, why);
         if (rc)
             return rc;
     }
-    *complete = sink->complete;
+    *complete = sink->phase != SNAPSHOT_SINK_RECEIVING;
     return 0;
 }
 
@@ -512,18 +510,20 @@ bool snapshot_sink_revert(struct snapshot_sink *sink)
 {
     const struct snapshot_store *store = sink->store;
 
-    ASSERT(!sink->settled);
-    sink->complete = store->now.number != 0 && (!store->damaged || store->tables_valid) &&
-                     store->update.phase == SNAPSHOT_STORE_IDLE;
-    for (unsigned i = 0; sink->complete && i < SNAPSHOT_SET_COUNT; i++)
-        sink->complete = set_revert(sink, i);
-    if (!sink->complete)
+    if (sink->phase != SNAPSHOT_SINK_RECEIVING)
+        snapshot_sink_phase_set(sink, SNAPSHOT_SINK_RECEIVING);
+    if (store->now.number == 0 || store->condition == SNAPSHOT_BAD_TABLES ||
+        store->update.phase != SNAPSHOT_STORE_IDLE)
         return false;
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        if (!set_revert(sink, i))
+            return false;
     sink->head = store->now;
     mem_free(sink->state);
     sink->state = mem_must_alloc(sink->head.metadata.state.len);
     memcpy(sink->state, store->state, sink->head.metadata.state.len);
     sink->head.metadata.state.data = sink->state;
+    snapshot_sink_phase_set(sink, SNAPSHOT_SINK_COMPLETE);
     return true;
 }
 
@@ -531,7 +531,7 @@ int snapshot_sink_flush(struct snapshot_sink *sink)
 {
     int rc = sink->store->poisoned ? ERR_IO : 0;
 
-    ASSERT(!sink->settled);
+    ASSERT(sink->phase != SNAPSHOT_SINK_SETTLED);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         if (sink->got[i].unsynced)
             rc = env_file_sync(sink->set[i].pages);
@@ -542,12 +542,12 @@ int snapshot_sink_flush(struct snapshot_sink *sink)
 
 const struct snapshot_metadata *snapshot_sink_metadata(const struct snapshot_sink *sink)
 {
-    ASSERT(sink->complete);
+    ASSERT(sink->phase != SNAPSHOT_SINK_RECEIVING);
     return &sink->head.metadata;
 }
 
 const uint32_t *snapshot_sink_sums(const struct snapshot_sink *sink, enum snapshot_set set)
 {
-    ASSERT(sink->complete);
+    ASSERT(sink->phase != SNAPSHOT_SINK_RECEIVING);
     return sink->set[set].sums;
 }

@@ -5,8 +5,7 @@
  *   new files   other pages ─► incoming files ─► names of the next generation ─► sync ─► records */
 #include "snapshot_store_int.h"
 
-/* SQLite's locks in the main file, https://sqlite.org/fileformat2.html §1.4. */
-enum { LOCKS_AT = 0x40000000, LOCK_BYTES = 512 };
+#include <rq/sqlite_lock.h>
 
 /* Reads a page into sink->page, from where the sink has it. */
 static int page_get(struct snapshot_sink *sink, unsigned i, uint32_t number)
@@ -81,7 +80,7 @@ static int live_open(struct snapshot_store *store)
     if (rc || !store->keeps)
         return rc;
     rc = env_file_protect(store->env, store->main_path, true);
-    return rc ? rc : env_file_lock(*file, ENV_LOCKED_EXCLUSIVE, LOCKS_AT, LOCK_BYTES);
+    return rc ? rc : sqlite_lock_exclude_others(*file);
 }
 
 int snapshot_patch_apply(struct snapshot_store *store)
@@ -154,8 +153,7 @@ int snapshot_sink_finalize(struct snapshot_sink *sink)
 
     if (store->poisoned)
         return ERR_IO;
-    ASSERT(sink->complete);
-    ASSERT(!sink->settled);
+    ASSERT(sink->phase == SNAPSHOT_SINK_COMPLETE);
     sink->head.earlier_from = sink->head.earlier_to = 0;
     sink->generation = (store->now.number ? store->now.generation : 1) + 1;
     sink->head.is_v1 = false;
@@ -178,7 +176,8 @@ int snapshot_sink_finalize(struct snapshot_sink *sink)
         rc = snapshot_set_sync(&sink->set[i]);
     if (rc == 0)
         rc = env_dir_sync(store->env, store->dir);
-    sink->settled = rc == 0;
+    if (rc == 0)
+        snapshot_sink_phase_set(sink, SNAPSHOT_SINK_SETTLED);
     return rc == ERR_NOSPC ? rc : snapshot_store_poison(store, rc);
 }
 
@@ -187,7 +186,7 @@ int snapshot_sink_install(struct snapshot_sink *sink)
     struct snapshot_store *store = sink->store;
     uint64_t old = store->now.number ? store->now.generation : 1;
 
-    ASSERT(sink->settled);
+    ASSERT(sink->phase == SNAPSHOT_SINK_SETTLED);
     ASSERT(sink->head.metadata.index >= store->now.metadata.index);
     ASSERT(store->update.phase != SNAPSHOT_UPDATING);
     ASSERT(sink->generation != old);
@@ -201,7 +200,8 @@ int snapshot_sink_install(struct snapshot_sink *sink)
     snapshot_generation_close(store->set);
     memcpy(store->set, sink->set, sizeof(store->set));
     memset(sink->set, 0, sizeof(sink->set));
-    store->damaged = false;
+    if (snapshot_is_damaged(store))
+        snapshot_condition_set(store, SNAPSHOT_USABLE);
     sink->head.number = store->now.number + 1;
     sink->head.generation = sink->generation;
     sink->generation = 0;

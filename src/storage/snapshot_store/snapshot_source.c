@@ -84,7 +84,8 @@ static int source_begin(struct snapshot_store *store, uint32_t may_omit,
     snapshot_store_check(store);
     if (store->now.number == 0)
         return ERR_NOT_FOUND;
-    if (store->damaged && !(may_omit && store->tables_valid))
+    if (store->condition == SNAPSHOT_BAD_TABLES ||
+        (store->condition == SNAPSHOT_BAD_PAGES && !may_omit))
         return ERR_CORRUPT;
     struct snapshot_source *s = mem_must_zalloc(sizeof(*s));
     s->store = store;
@@ -122,7 +123,7 @@ static bool may_have_changed(const struct snapshot_store *store, unsigned set, u
 {
     const uint64_t index = store->now.metadata.index;
 
-    if (parent_index == 0 || parent_index > index || store->damaged)
+    if (parent_index == 0 || parent_index > index || snapshot_is_damaged(store))
         return true;
     if (parent_index < store->now.tracked_from &&
         (parent_index < store->now.earlier_from || parent_index > store->now.earlier_to))
@@ -377,7 +378,7 @@ void snapshot_source_end(struct snapshot_source *s)
 
 void snapshot_sources_changed(struct snapshot_store *store, enum snapshot_set set, uint32_t number)
 {
-    ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    ASSERT(snapshot_is_sealed(store));
     snapshot_sink_forget(store->sink, set, number, number);
     for (struct list *l = store->sends.next; l != &store->sends; l = l->next)
         want(LIST_ENTRY(l, struct snapshot_source, link), set, number);

@@ -60,15 +60,15 @@ static bool has_files(struct snapshot_store *store)
 /* A lazy store that has no files gets only its directory. */
 static int files_open(struct snapshot_store *store, struct err_text *why)
 {
-    int rc = store->lazy.on ? 0 : env_dir_create(store->env, store->dir);
+    int rc = store->is_lazy ? 0 : env_dir_create(store->env, store->dir);
 
-    if (store->lazy.on && !has_files(store)) {
+    if (store->is_lazy && !has_files(store)) {
         char *parent = snapshot_parent_of(store->dir);
         rc = env_dir_create_unsynced(store->env, parent);
         rc = rc ? rc : env_dir_create_unsynced(store->env, store->dir);
         rc = rc ? rc : leftovers_remove(store);
         mem_free(parent);
-        store->tables_valid = true;
+        snapshot_condition_set(store, SNAPSHOT_USABLE);
     } else if (rc == 0) {
         rc = snapshot_records_open(store);
     }
@@ -106,8 +106,7 @@ int snapshot_record_choose(struct snapshot_store *store, struct snapshot_records
     ASSERT(store->now.number == 0);
     if (!found->good[0] && !found->good[1]) {
         int rc = journal_find(store, why);
-        if (rc || store->update.phase == SNAPSHOT_SEALED || found->empty[1] ||
-            !has_generation(store))
+        if (rc || snapshot_is_sealed(store) || found->empty[1] || !has_generation(store))
             return rc;
         return err_set(why, ERR_CORRUPT, "%s/record.a, record.b: offset 0: no good copy",
                        store->dir);
@@ -151,13 +150,13 @@ static int records_finalize(struct snapshot_store *store, const struct snapshot_
  * written again, because their sync may have failed. A sealed journal follows durable records. */
 static int recovered_sync(struct snapshot_store *store, const struct snapshot_records *found)
 {
-    int rc = store->update.phase == SNAPSHOT_SEALED ? snapshot_journal_sync(store)
-                                                    : records_finalize(store, found);
+    int rc =
+        snapshot_is_sealed(store) ? snapshot_journal_sync(store) : records_finalize(store, found);
 
     if (rc == 0 && store->now.number == 0 && store->update.phase == SNAPSHOT_STORE_IDLE)
         return 0;
     uint64_t generation = store->now.number ? store->now.generation : 1;
-    if (rc == 0 && store->update.phase == SNAPSHOT_SEALED)
+    if (rc == 0 && snapshot_is_sealed(store))
         rc = snapshot_load_recover(store);
     if (rc == 0)
         rc = snapshot_place_move(store, generation);
@@ -203,13 +202,12 @@ static int redone_verify(struct snapshot_store *store, struct err_text *why)
 {
     const struct snapshot_head before = store->now;
 
-    ASSERT(store->update.frames_done);
     store->now = store->update.head; /* the checks below use the new sizes and version */
-    store->update.phase = SNAPSHOT_STORE_IDLE;
+    snapshot_update_phase_set(store, SNAPSHOT_VERIFYING);
     int rc = snapshot_sums_load(store, SNAPSHOT_MAIN, why);
     if (rc == 0)
         rc = main_verify(store, why);
-    store->update.phase = SNAPSHOT_SEALED;
+    snapshot_update_phase_set(store, SNAPSHOT_WRITTEN);
     store->now = before;
     return rc;
 }
@@ -250,7 +248,7 @@ static int place_check(struct snapshot_store *store, struct err_text *why)
             return snapshot_file_keep(store->env, store->main_path, why);
         return 0;
     }
-    if (store->live || store->now.number == 0 || store->update.phase == SNAPSHOT_SEALED ||
+    if (store->live || store->now.number == 0 || snapshot_is_sealed(store) ||
         snapshot_main_is_known(store))
         return 0;
     store->live = true; /* only for the verification, which then reads the file at main_path */
@@ -281,7 +279,7 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
                        "%s is missing: it holds the database. Put it back; or empty the data "
                        "directory and join the cluster again, which then sends everything",
                        store->main_path);
-    if (rc == 0 && store->update.phase == SNAPSHOT_SEALED) {
+    if (rc == 0 && snapshot_is_sealed(store)) {
         rc = redo(store, &verified, why);
         if (rc)
             return rc;
@@ -292,8 +290,10 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
         return err_set(why, rc, "%s: cannot be recovered: %s", store->dir, err_text_of(rc));
     for (unsigned i = 0; rc == 0 && store->now.number && i < SNAPSHOT_SET_COUNT; i++)
         rc = snapshot_sums_load(store, (enum snapshot_set)i, why);
-    store->tables_valid = rc == 0;
-    return rc ? rc : main_trust(store, verified, why);
+    if (rc)
+        return rc;
+    snapshot_condition_set(store, SNAPSHOT_USABLE);
+    return main_trust(store, verified, why);
 }
 
 /* Opens a lazy store that needs no recovery, and only reads. Returns false, with the store as it
@@ -326,8 +326,9 @@ static bool reopen(struct snapshot_store *store, struct snapshot_records *found,
         ok = snapshot_sums_load(store, (enum snapshot_set)i, NULL) == 0;
     if (ok) {
         found->state[0] = NULL;
-        store->tables_valid = true;
-        store->lazy.unsettled = !place->clean;
+        snapshot_condition_set(store, SNAPSHOT_USABLE);
+        if (!place->clean) /* the open releases the files at its end */
+            snapshot_files_phase_set(store, SNAPSHOT_FILES_UNSETTLED);
         return true;
     }
     snapshot_update_fini(store);
@@ -348,7 +349,7 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
     list_init(&store->sends);
     store->live = place->live;
     store->keeps = place->keeps;
-    store->lazy.on = place->lazy;
+    store->is_lazy = place->lazy;
     store->main_path = place->main_path ? mem_must_strdup(place->main_path) : NULL;
     ASSERT(store->main_path || !store->live);
     int rc = files_open(store, why);
@@ -358,12 +359,14 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
         rc = snapshot_store_recover(store, &found, why);
     if (rc == ERR_CORRUPT && store->now.number != 0) { /* one record is valid: write both copies */
         snapshot_update_fini(store);
-        store->damaged = records_finalize(store, &found) == 0;
+        const bool has_tables = store->condition == SNAPSHOT_USABLE;
+        if (records_finalize(store, &found) == 0)
+            snapshot_condition_set(store, has_tables ? SNAPSHOT_BAD_PAGES : SNAPSHOT_BAD_TABLES);
     }
     mem_free(found.state[0]);
     mem_free(found.state[1]);
     *out = NULL;
-    if (rc && !store->damaged) {
+    if (rc && !snapshot_is_damaged(store)) {
         snapshot_store_close(store);
         return rc;
     }

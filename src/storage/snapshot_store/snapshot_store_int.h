@@ -10,6 +10,7 @@
  *   snapshot_load.c     pages of a load that bypass the journal
  *   snapshot_pages.c    reads and writes pages of all sets
  *   snapshot_files.c    files of a generation, records, journal buffer
+ *   snapshot_phase.c    tables of the transitions
  *   snapshot_format.c */
 #ifndef RQ_SNAPSHOT_STORE_INT_H
 #define RQ_SNAPSHOT_STORE_INT_H
@@ -39,7 +40,13 @@ struct snapshot_pages {
     uint64_t adopted_id;
 };
 
-enum snapshot_store_phase { SNAPSHOT_STORE_IDLE, SNAPSHOT_UPDATING, SNAPSHOT_SEALED };
+enum snapshot_store_phase {
+    SNAPSHOT_STORE_IDLE,
+    SNAPSHOT_UPDATING,  /* the journal is being written */
+    SNAPSHOT_SEALED,    /* it is complete, and its frames are being applied */
+    SNAPSHOT_WRITTEN,   /* all frames are applied; the syncs and the records follow */
+    SNAPSHOT_VERIFYING, /* by the recovery, for which `now` is the head of the journal meanwhile */
+};
 
 struct snapshot_sector {
     uint32_t sums[SNAPSHOT_SUMS_PER_SECTOR], written[SNAPSHOT_SUMS_PER_SECTOR];
@@ -61,7 +68,6 @@ struct snapshot_update {
     uint64_t at;
     uint32_t chain;  /* chain value of the frame before `at` */
     uint64_t frames; /* number of frames written or applied */
-    bool frames_done;
     struct snapshot_load {
         uint64_t id; /* see snapshot_update_load */
         bool is_vacuum;
@@ -83,7 +89,14 @@ struct snapshot_window {
 /* Where a sink has a page. */
 enum snapshot_have { SNAPSHOT_MISSING, SNAPSHOT_IN_STORE, SNAPSHOT_INCOMING };
 
+enum snapshot_sink_phase {
+    SNAPSHOT_SINK_RECEIVING,
+    SNAPSHOT_SINK_COMPLETE, /* all pages and the metadata were received and verified */
+    SNAPSHOT_SINK_SETTLED,  /* snapshot_sink_finalize has made the new files durable */
+};
+
 struct snapshot_sink {
+    enum snapshot_sink_phase phase;
     struct snapshot_store *store; /* NULL: a plain sink */
     struct {
         struct env_file *file; /* borrowed; may be NULL */
@@ -105,11 +118,23 @@ struct snapshot_sink {
     uint64_t salt; /* of the page hashes in summaries */
     uint64_t incoming_bytes;
     bool may_patch; /* the result may be installed as an update of the stored snapshot */
-    bool complete;  /* all pages and the metadata were received and verified */
-    bool settled;   /* snapshot_sink_finalize has made the new files durable */
     struct snapshot_head head;
     uint8_t *state;
     uint8_t page[SNAPSHOT_PAGE_MAX];
+};
+
+/* Only the open finds damage, and only a received snapshot can replace a damaged one. */
+enum snapshot_condition {
+    SNAPSHOT_OPENING, /* the checksums are not loaded yet */
+    SNAPSHOT_USABLE,
+    SNAPSHOT_BAD_PAGES,  /* the checksums are still those of the record */
+    SNAPSHOT_BAD_TABLES, /* the checksums are unknown */
+};
+
+enum snapshot_files_phase {
+    SNAPSHOT_FILES_HELD,
+    SNAPSHOT_FILES_RELEASED, /* see snapshot_files_release */
+    SNAPSHOT_FILES_UNSETTLED, /* the same; the records are equal, but one of them may not be durable */
 };
 
 struct snapshot_store {
@@ -122,14 +147,10 @@ struct snapshot_store {
     struct snapshot_live database; /* .read NULL: the database does not have the live file open */
     uint64_t live_inode;           /* of the file that the database has opened; 0: none */
     struct snapshot_sink *sink;    /* NULL: nothing is being received */
-    struct {
-        bool on;        /* snapshot_place.lazy */
-        bool released;  /* see snapshot_files_release */
-        bool unsettled; /* the records are equal, but one of them may not be durable */
-    } lazy;
+    bool is_lazy;                  /* snapshot_place.lazy */
+    enum snapshot_files_phase files;
+    enum snapshot_condition condition;
     bool poisoned;
-    bool damaged;      /* found by snapshot_store_open: only a received snapshot can replace it */
-    bool tables_valid; /* although it is damaged, the checksums are those of the record */
     struct env_file *record[2], *journal;
     struct snapshot_head now; /* number 0: no snapshot yet */
     uint8_t *state;           /* memory of now.metadata.state */
@@ -138,6 +159,24 @@ struct snapshot_store {
     struct snapshot_window window;
     struct list sends; /* struct snapshot_source: the running transfers to other nodes */
 };
+
+/* ---- snapshot_phase.c ------------------------------------------------------------------------ */
+
+void snapshot_condition_set(struct snapshot_store *store, enum snapshot_condition to);
+void snapshot_files_phase_set(struct snapshot_store *store, enum snapshot_files_phase to);
+void snapshot_update_phase_set(struct snapshot_store *store, enum snapshot_store_phase to);
+void snapshot_sink_phase_set(struct snapshot_sink *sink, enum snapshot_sink_phase to);
+
+static inline bool snapshot_is_damaged(const struct snapshot_store *store)
+{
+    return store->condition == SNAPSHOT_BAD_PAGES || store->condition == SNAPSHOT_BAD_TABLES;
+}
+
+/* Returns true if the journal is complete, and the records do not have its number yet. */
+static inline bool snapshot_is_sealed(const struct snapshot_store *store)
+{
+    return store->update.phase == SNAPSHOT_SEALED || store->update.phase == SNAPSHOT_WRITTEN;
+}
 
 /* ---- snapshot_files.c ---------------------------------------------------------------------------
  */
@@ -213,8 +252,8 @@ int snapshot_journal_sync(struct snapshot_store *store) MUST_USE;
  * because the database may start to write. */
 static inline bool snapshot_is_applying(const struct snapshot_store *store)
 {
-    return store->update.phase == SNAPSHOT_SEALED &&
-           (store->live || store->update.frames > 0 || store->update.frames_done);
+    return store->update.phase == SNAPSHOT_WRITTEN ||
+           (store->update.phase == SNAPSHOT_SEALED && (store->live || store->update.frames > 0));
 }
 
 /* ---- snapshot_pages.c ---------------------------------------------------------------------------

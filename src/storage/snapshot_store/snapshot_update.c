@@ -22,6 +22,8 @@ void snapshot_update_fini(struct snapshot_store *store)
         mem_free(update->set[i].sectors);
     }
     mem_free(update->load.run);
+    if (update->phase != SNAPSHOT_STORE_IDLE)
+        snapshot_update_phase_set(store, SNAPSHOT_STORE_IDLE);
     *update = (struct snapshot_update){.phase = SNAPSHOT_STORE_IDLE};
     snapshot_window_free(store);
 }
@@ -142,14 +144,14 @@ static int update_begin(struct snapshot_store *store, const struct snapshot_meta
         return ERR_IO;
     snapshot_store_check(store);
     ASSERT(update->phase == SNAPSHOT_STORE_IDLE);
-    ASSERT(!store->damaged);
+    ASSERT(!snapshot_is_damaged(store));
     ASSERT(snapshot_metadata_is_sane(m));
     ASSERT(m->index >= store->now.metadata.index);
     ASSERT(m->state.len <= SNAPSHOT_STATE_MAX);
     int rc = snapshot_files_acquire(store);
     if (rc)
         return rc;
-    update->phase = SNAPSHOT_UPDATING;
+    snapshot_update_phase_set(store, SNAPSHOT_UPDATING);
     update->head = (struct snapshot_head){
         .number = store->now.number + 1,
         .generation = store->now.number ? store->now.generation : 1,
@@ -241,16 +243,14 @@ static int table_put(struct snapshot_store *store, unsigned i)
 }
 
 /* Continue at the start of the journal. */
-static void apply_begin(struct snapshot_store *store)
+static void frames_rewind(struct snapshot_store *store)
 {
     struct snapshot_update *update = &store->update;
 
     ASSERT(update->head.number == store->now.number + 1);
-    update->phase = SNAPSHOT_SEALED;
     update->at = snapshot_frames_begin(&update->head);
     update->chain = update->head.crc;
     update->frames = 0;
-    update->frames_done = false;
     snapshot_window_begin(store, 0);
 }
 
@@ -277,7 +277,8 @@ int snapshot_update_seal(struct snapshot_store *store)
         return snapshot_store_poison(store, rc);
     ASSERT(store->window.offset == update->at); /* all frames were written before the sync */
     PROBE(SNAPSHOT_SEALED, true);
-    apply_begin(store);
+    snapshot_update_phase_set(store, SNAPSHOT_SEALED);
+    frames_rewind(store);
     return 0;
 }
 
@@ -287,7 +288,7 @@ static uint64_t journal_kept(const struct snapshot_store *store)
 {
     enum { LAZY_BYTES = 64 * 1024 };
 
-    return store->lazy.on ? LAZY_BYTES : (uint64_t)SNAPSHOT_JOURNAL_KEPT;
+    return store->is_lazy ? LAZY_BYTES : (uint64_t)SNAPSHOT_JOURNAL_KEPT;
 }
 
 void snapshot_update_drop(struct snapshot_store *store)
@@ -375,14 +376,14 @@ static int frames_apply(struct snapshot_store *store, uint64_t bytes_max)
 {
     struct snapshot_update *update = &store->update;
 
-    for (uint64_t bytes = 0; bytes < bytes_max && !update->frames_done;) {
+    for (uint64_t bytes = 0; bytes < bytes_max && update->phase == SNAPSHOT_SEALED;) {
         struct snapshot_frame f;
         const uint8_t *payload;
         int rc = frame_next(store, &f, &payload);
         if (rc || !payload)
             return rc ? rc : ERR_CORRUPT; /* it was complete when it was sealed */
         if (f.type == SNAPSHOT_FRAME_END) {
-            update->frames_done = true;
+            snapshot_update_phase_set(store, SNAPSHOT_WRITTEN);
             break;
         }
         rc = frame_apply(store, &f, payload);
@@ -398,10 +399,10 @@ int snapshot_update_write(struct snapshot_store *store, uint64_t bytes_max, bool
 {
     if (store->poisoned)
         return ERR_IO;
-    ASSERT(store->update.phase == SNAPSHOT_SEALED);
+    ASSERT(snapshot_is_sealed(store));
     ASSERT(bytes_max > 0);
     int rc = frames_apply(store, bytes_max);
-    *all = store->update.frames_done;
+    *all = store->update.phase == SNAPSHOT_WRITTEN;
     return snapshot_store_poison(store, rc);
 }
 
@@ -504,7 +505,7 @@ int snapshot_update_apply(struct snapshot_store *store, uint64_t bytes_max, bool
         return rc;
     rc = update_finish(store);
     *done = rc == 0;
-    if (*done && store->tables_valid) /* not within the open */
+    if (*done && store->condition != SNAPSHOT_OPENING)
         snapshot_files_release(store);
     return snapshot_store_poison(store, rc);
 }
@@ -553,7 +554,8 @@ int snapshot_update_find(struct snapshot_store *store)
         snapshot_update_fini(store);
         return rc;
     }
-    apply_begin(store);
+    snapshot_update_phase_set(store, SNAPSHOT_SEALED);
+    frames_rewind(store);
     for (;;) {
         const uint8_t *payload;
         rc = frame_next(store, &f, &payload);
@@ -565,7 +567,7 @@ int snapshot_update_find(struct snapshot_store *store)
         snapshot_update_fini(store);
         return rc;
     }
-    apply_begin(store);
+    frames_rewind(store);
     return 0;
 }
 

@@ -303,6 +303,29 @@ static void test_with_a_damaged_table_only_another_snapshot_helps(void **state)
     field_fini(&other);
 }
 
+static void test_a_lazy_store_releases_its_files_again_after_a_damaged_table(void **)
+{
+    const struct snapshot_place lazy = {.lazy = true};
+    struct field f, other;
+    struct model m = {.state_bytes = 100}, n = {.state_bytes = 50};
+    field_init(&f, 7);
+    field_init(&other, 8);
+    update(&f, &m, 1, 200, 5, 1);
+    update(&other, &n, 1, 20, 5, 1);
+    snapshot_store_close(f.stored);
+    flip(&f, DIR "/0000000000000001.main.sums", 512 + 3);
+    assert_int_equal(snapshot_store_open_placed(f.env, DIR, &lazy, &f.stored, &f.why), ERR_CORRUPT);
+    transfer(&other, &f, &n, 1, false);
+    for (uint64_t index = 2; index <= 3; index++) {
+        update(&f, &n, index, 20, 5, 2);
+        assert_true(snapshot_store_is_clean(f.stored));
+    }
+    field_reopen(&f);
+    assert_null(model_differs(f.stored, &n));
+    field_fini(&f);
+    field_fini(&other);
+}
+
 static void test_one_bad_record_is_repaired_two_are_not(void **state)
 {
     (void)state;
@@ -937,6 +960,7 @@ int main(void)
         cmocka_unit_test(test_a_damaged_page_is_reported_and_not_returned),
         cmocka_unit_test(test_a_refused_start_can_be_repeated_on_the_file_as_it_was),
         cmocka_unit_test(test_with_a_damaged_table_only_another_snapshot_helps),
+        cmocka_unit_test(test_a_lazy_store_releases_its_files_again_after_a_damaged_table),
         cmocka_unit_test(test_one_bad_record_is_repaired_two_are_not),
         cmocka_unit_test(test_a_full_disk_before_the_seal_changes_nothing),
         cmocka_unit_test(test_an_update_is_written_again_after_a_failed_sync),

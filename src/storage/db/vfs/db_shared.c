@@ -28,14 +28,9 @@
 #include "db_int.h"
 #include <rq/db/mirror.h>
 #include <rq/db/space.h>
+#include <rq/sqlite_lock.h>
 
 enum {
-    /* In the main file (https://sqlite.org/fileformat2.html §1.4): the bytes PENDING and RESERVED,
-     * then the range SHARED. */
-    MAIN_PENDING_AT = 0x40000000,
-    MAIN_SHARED_AT = MAIN_PENDING_AT + 2,
-    MAIN_SHARED_BYTES = 510,
-    MAIN_LOCK_BYTES = 2 + MAIN_SHARED_BYTES,
     /* In the WAL index. */
     LOCKS_AT = 120,
     DEAD_MAN_SWITCH_AT = LOCKS_AT + DB_SHM_LOCKS,
@@ -183,7 +178,7 @@ static int main_open(struct db_files *f, const struct db_source *source)
 
 void db_file_exclude_others(struct env_file *main_file)
 {
-    (void)!env_file_lock(main_file, ENV_LOCKED_EXCLUSIVE, MAIN_PENDING_AT, MAIN_LOCK_BYTES);
+    (void)!sqlite_lock_exclude_others(main_file);
 }
 
 /* SQLite locks this byte for a moment before it takes its SHARED lock. */
@@ -202,8 +197,7 @@ void db_shared_admit_no_more(struct db_files *f)
 static int main_lock_exclusive(struct db_files *f)
 {
     for (int tries = 1;; tries++) {
-        int rc = env_file_lock(f->stores[DB_SLOT_MAIN].file, ENV_LOCKED_EXCLUSIVE, MAIN_PENDING_AT,
-                               MAIN_LOCK_BYTES);
+        int rc = sqlite_lock_exclude_others(f->stores[DB_SLOT_MAIN].file);
         if (rc != ERR_BUSY || tries == TRIES)
             return rc;
         (void)env_job_sleep(f->env, TRY_AGAIN_MS * ENV_MS_NS, NULL);
