@@ -1,4 +1,4 @@
-/* raft_timeouts.c — computes and checks the timeouts of Raft from the flags. Called by daemon.c
+/* raft_timeouts.c — computes and checks the timeouts of Raft from the flags. Called by daemon_node.c
  * before it opens the node, and by facts.c for /status. */
 #include "raft_timeouts.h"
 

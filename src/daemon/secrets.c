@@ -207,6 +207,7 @@ static void exposure_log(struct env *e, const struct flags *f)
 int secrets_load(struct env *e, const struct flags *f, struct secrets *out, struct err_text *why)
 {
     *out = (struct secrets){.env = e, .flags = f};
+    env_proc_init(&out->watch, e);
     /* A warning would not be enough: the port would be open to everyone. */
     if (f->http_verify_client && !given(f->http_cert))
         return err_set(why, ERR_INVALID, "-http-verify-client needs -http-cert and -http-key");
@@ -233,7 +234,5 @@ void secrets_destroy(struct secrets *s)
     auth_queue_destroy(s->auth_queue);
     tls_destroy(s->tls);
     tls_destroy(s->node_tls);
-    for (int i = 0; i < SECRETS_FILE_COUNT; i++)
-        buf_wipe(&s->files[i].content);
     mem_wipe(s, sizeof(*s));
 }

@@ -7,7 +7,7 @@
 #include <rq/daemon/flags.h>
 
 #include <rq/auth_queue.h>
-#include <rq/env_task.h>
+#include <rq/env_proc.h>
 #include <rq/peer.h>
 #include <rq/tls.h>
 
@@ -19,11 +19,6 @@ struct secrets_file {
     /* Puts a content to use. After an error nothing has changed. */
     int (*use)(struct secrets *s, struct slice content, struct err_text *why);
     uint64_t digest; /* of the last content, valid or not; 0: the file could not be read */
-    /* These belong to the job while it runs. */
-    bool was_read;
-    struct buf content;
-    int rc;
-    struct err_text why;
 };
 
 struct secrets {
@@ -38,21 +33,19 @@ struct secrets {
     char join_password[AUTH_PASSWORD_MAX + 1];
 
     struct secrets_file files[SECRETS_FILE_COUNT];
-    struct env_task task;
-    bool reload_wanted; /* secrets_reload was called since the last check began */
-    bool reloads_all;   /* the running check also loads files that have not changed */
+    struct env_proc watch; /* it runs only if there are files */
+    bool reload_wanted;    /* secrets_reload was called since the last check began */
 };
 /* f: borrowed until secrets_destroy. Returns 0; or an error with the text of the fatal log line,
  * and nothing is loaded. */
 int secrets_load(struct env *e, const struct flags *f, struct secrets *out,
                  struct err_text *why) MUST_USE;
-/* Call it before secrets_watch, or after secrets_stop has completed. */
+/* Call it before the LOOP runs, or when `watch`, the queue and both filters have stopped. */
 void secrets_destroy(struct secrets *s);
 
-void secrets_watch(struct secrets *s);  /* from now on, changed files are loaded again */
-void secrets_reload(struct secrets *s); /* reads all files now; not after secrets_stop */
-/* Call it when no other part uses the secrets any more. stopped() is called once, later. */
-void secrets_stop(struct secrets *s, void (*stopped)(void *ctx), void *ctx);
+/* From now on, changed files are loaded again. Returns 0 or ERR_NOMEM. */
+int secrets_watch(struct secrets *s) MUST_USE;
+void secrets_reload(struct secrets *s); /* reads all files now; not during the stop */
 
 /* For secrets.c: reads the file for the first time, and calls f->use. Blocks. */
 int secrets_file_load(struct secrets *s, struct secrets_file *f, struct err_text *why) MUST_USE;

@@ -9,94 +9,100 @@
 
 enum { CHECK_MS = 2000 };
 
-static void check(void *ctx);
+struct reading {
+    bool was_read;
+    int rc;
+    struct err_text why;
+    struct buf content;
+};
 
-/* Runs on the lane READ. A pipe is skipped, because it can be read only once. */
-static int files_read(void *ctx)
+struct check {
+    const struct secrets *secrets;
+    struct reading of[SECRETS_FILE_COUNT];
+};
+
+/* A pipe is skipped, because it can be read only once. */
+static int files_read(void *ctx, struct err_text *)
 {
-    struct secrets *s = ctx;
+    struct check *c = ctx;
+    struct env *e = c->secrets->env;
 
-    for (struct secrets_file *f = s->files; f < s->files + SECRETS_FILE_COUNT; f++) {
-        f->was_read = f->path && !env_file_is_pipe(s->env, f->path);
-        if (f->was_read)
-            f->rc = env_file_load(s->env, f->path, &f->content, &f->why);
+    for (int i = 0; i < SECRETS_FILE_COUNT; i++) {
+        const char *path = c->secrets->files[i].path;
+        struct reading *r = &c->of[i];
+        r->was_read = path && !env_file_is_pipe(e, path);
+        if (r->was_read)
+            r->rc = env_file_load(e, path, &r->content, &r->why);
     }
     return 0;
 }
 
-static uint64_t digest_of(const struct secrets_file *f)
+static uint64_t digest_of(const struct buf *content)
 {
-    return f->rc ? 0 : prng_hash(1, buf_slice(&f->content).data, buf_len(&f->content));
+    return prng_hash(1, buf_slice(content).data, buf_len(content));
 }
 
-static void content_drop(struct secrets_file *f)
+static void file_reload(struct secrets *s, struct secrets_file *f, struct reading *r,
+                        bool even_if_unchanged)
 {
-    buf_wipe(&f->content);
-    buf_init(&f->content, AUTH_FILE_MAX);
-}
+    const uint64_t digest = r->rc ? 0 : digest_of(&r->content);
 
-static void file_reload(struct secrets *s, struct secrets_file *f)
-{
-    uint64_t digest = digest_of(f);
-
-    if (digest == f->digest && !s->reloads_all)
+    if (digest == f->digest && !even_if_unchanged)
         return;
-    int rc = f->rc ? f->rc : f->use(s, buf_slice(&f->content), &f->why);
+    const int rc = r->rc ? r->rc : f->use(s, buf_slice(&r->content), &r->why);
     if (rc != ERR_NOMEM) /* else the next check tries again */
         f->digest = digest;
     if (rc == 0)
         env_log(s->env, "rqlited", "reloaded %s", f->path);
     else
         env_error(s->env, "rqlited", "failed to reload %s, its previous content stays in use: %s",
-                  f->path, f->why.text);
+                  f->path, r->why.text);
 }
 
-static void files_reload(void *ctx)
+static void files_check(struct secrets *s)
 {
-    struct secrets *s = ctx;
+    const bool reloads_all = s->reload_wanted;
+    struct check c = {.secrets = s};
 
-    for (struct secrets_file *f = s->files; f < s->files + SECRETS_FILE_COUNT; f++) {
-        if (f->was_read)
-            file_reload(s, f);
-        content_drop(f);
-    }
-    s->reloads_all = false;
-    env_task_after(&s->task, s->reload_wanted ? 0 : CHECK_MS * ENV_MS_NS, check);
-}
-
-static void check(void *ctx)
-{
-    struct secrets *s = ctx;
-
-    s->reloads_all = s->reload_wanted;
     s->reload_wanted = false;
-    env_task_run(&s->task, ENV_LANE_READ, files_read, files_reload);
+    for (int i = 0; i < SECRETS_FILE_COUNT; i++)
+        buf_init(&c.of[i].content, AUTH_FILE_MAX);
+    const int rc = env_proc_job(&s->watch, ENV_LANE_READ, files_read, &c, NULL);
+    for (int i = 0; i < SECRETS_FILE_COUNT; i++) {
+        if (rc == 0 && c.of[i].was_read)
+            file_reload(s, &s->files[i], &c.of[i], reloads_all);
+        buf_wipe(&c.of[i].content);
+    }
+}
+
+static void watch_run(void *ctx)
+{
+    struct secrets *s = ctx;
+
+    while (!env_proc_is_stopping(&s->watch)) {
+        if (!s->reload_wanted)
+            (void)!env_proc_wait(&s->watch, env_now_ns(s->env) + CHECK_MS * ENV_MS_NS);
+        files_check(s);
+    }
 }
 
 int secrets_file_load(struct secrets *s, struct secrets_file *f, struct err_text *why)
 {
-    buf_init(&f->content, AUTH_FILE_MAX);
-    int rc = env_file_load(s->env, f->path, &f->content, why);
-    f->digest = digest_of(f);
-    if (rc == 0) {
-        rc = f->use(s, buf_slice(&f->content), &f->why);
-        if (rc != 0)
-            (void)err_set(why, rc, "%s: %s", f->path, f->why.text);
-    }
-    content_drop(f);
-    return rc;
+    [[gnu::cleanup(buf_wipe)]] struct buf content;
+    struct err_text reason = {""};
+
+    buf_init(&content, AUTH_FILE_MAX);
+    TRY(env_file_load(s->env, f->path, &content, why));
+    f->digest = digest_of(&content);
+    const int rc = f->use(s, buf_slice(&content), &reason);
+    return rc == 0 ? 0 : err_set(why, rc, "%s: %s", f->path, reason.text);
 }
 
-static bool has_files(const struct secrets *s)
+int secrets_watch(struct secrets *s)
 {
-    return s->auth_queue || s->files[SECRETS_OF_NODES].path;
-}
+    const bool has_files = s->auth_queue || s->files[SECRETS_OF_NODES].path;
 
-void secrets_watch(struct secrets *s)
-{
-    env_task_init(&s->task, s->env, s);
-    if (has_files(s))
-        env_task_after(&s->task, CHECK_MS * ENV_MS_NS, check);
+    return has_files ? env_proc_start(&s->watch, watch_run, NULL, s) : 0;
 }
 
 void secrets_reload(struct secrets *s)
@@ -106,17 +112,5 @@ void secrets_reload(struct secrets *s)
     if (s->node_tls)
         tls_reload(s->node_tls);
     s->reload_wanted = true;
-    if (has_files(s) && !env_task_is_running(&s->task))
-        env_task_after(&s->task, 0, check);
-}
-
-void secrets_stop(struct secrets *s, void (*stopped)(void *ctx), void *ctx)
-{
-    env_task_stop(&s->task, NULL, stopped, ctx);
-    if (s->auth_queue)
-        auth_queue_stop(s->auth_queue, env_task_part_stopped, env_task_part(&s->task));
-    if (s->tls)
-        tls_stop(s->tls, env_task_part_stopped, env_task_part(&s->task));
-    if (s->node_tls)
-        tls_stop(s->node_tls, env_task_part_stopped, env_task_part(&s->task));
+    env_proc_wake(&s->watch);
 }

@@ -1,26 +1,24 @@
 /* cluster.h — makes an open node a member of its cluster, depending on its options and its stored
  * state (daemon.md §3.1). LOOP thread.
  *
- * The daemon starts it when the node is open. It joins a cluster, creates one alone or with
+ * The daemon calls cluster_enter when the node is open. It joins a cluster, creates one alone or with
  * other nodes, or continues with the stored configuration; cluster.c has the table. It changes
- * the membership only through requests to the node, and stores nothing on this machine.
- *
- *   searching ─► ready() or failed() ─► cluster_stop ─► cluster_finish ─► stopped() */
+ * the membership only through requests to the node, and stores nothing on this machine. */
 #ifndef RQ_CLUSTER_H
 #define RQ_CLUSTER_H
 
+#include <rq/env_proc.h>
 #include <rq/node.h>
 
 struct cluster;
 
-struct cluster_events {
-    void (*ready)(void *ctx);
-    void (*failed)(void *ctx, const char *message); /* the text after "clustering failure: " */
+struct cluster_owner { /* cluster_enter calls these, in its procedure */
     /* This node has found no cluster to join. It takes no step to create one until this returns true. */
     bool (*may_create)(void *ctx);
-    /* Create the node again with this first configuration (NULL: only this node), then call
-     * cluster_reopened. */
-    void (*create_cluster)(void *ctx, const struct wire_conf *initial_members);
+    /* Creates the node again with this first configuration (NULL: only this node), and waits until it is
+     * open. Returns it, or NULL if the procedure was canceled. */
+    struct node *(*create_cluster)(void *ctx, const struct wire_conf *initial_members);
+    void *ctx;
 };
 /* The flags of the same names (daemon.md §1.2). Texts are borrowed until cluster_destroy; times are
  * in nanoseconds. */
@@ -35,6 +33,7 @@ struct cluster_options {
 };
 struct cluster_config {
     struct cluster_options options;
+    struct cluster_owner owner;
     struct env *https;   /* for https:// addresses; NULL: there are none */
     bool anonymous;      /* requests to other nodes have no credentials */
     bool state_found;    /* the data directory contained state */
@@ -50,19 +49,17 @@ bool cluster_address_is_url(const char *address);
 int cluster_discovery_check(struct env *e, const struct cluster_options *o,
                             struct err_text *why) MUST_USE;
 
-/* Calls either ready() or failed() once, in a later turn, unless cluster_stop is called before.
- * create_cluster() may be called before. */
-int cluster_start(struct env *e, struct node *n, const struct cluster_config *config,
-                  const struct cluster_events *events, void *ctx, struct cluster **out) MUST_USE;
-void cluster_reopened(struct cluster *c, struct node *n);
+struct cluster *cluster_create(struct env *e,
+                               const struct cluster_config *config); /* NULL: no memory */
+/* Waits until the node is in a cluster. Call it once, in the body of p. Returns 0, or an error with the
+ * text after "clustering failure: ". After ERR_CANCELED, that is "" if the node is a member already.
+ * After 0, the node is borrowed until cluster_stop. */
+int cluster_enter(struct cluster *c, struct env_proc *p, struct node *n,
+                  struct err_text *why) MUST_USE;
 /* Writes the object `disco` of /status; nothing if there is no discovery. */
 void cluster_status(const struct cluster *c, struct buf *out);
-/* Stops all events. Call it before the node is stopped. Returns true if neither ready() nor
- * failed() was called yet; *message is then the text after "clustering failure: ". */
-bool cluster_stop(struct cluster *c, const char **message);
-/* Call it after cluster_stop. stopped() is called once, in a later turn, when all requests have
- * ended; then call cluster_destroy. */
-void cluster_finish(struct cluster *c, void (*stopped)(void *ctx), void *ctx);
+/* Not during cluster_enter. stopped() is called once, later; then call cluster_destroy. */
+void cluster_stop(struct cluster *c, void (*stopped)(void *ctx), void *ctx);
 void cluster_destroy(struct cluster *c); /* may be NULL */
 
 #endif

@@ -1,285 +1,204 @@
-/* bootstrap_loop.c — contacts the target nodes again and again until there is a leader.
+/* bootstrap_loop.c — contacts the target nodes every 1 to 2 s, until there is a leader.
  *
- *      ┌──────────────────────────────── 1–2 s ◄──────────────────────────────────────────┐
- *      ▼                                                                                  │
- *   WAITING ─► LOOKUP ─► JOINING ─► NOTIFYING ─► (set complete?) POLLING ─► GATHERING ─► CREATING
- *      └── leader known: done  └── joined: done                     └── refused ┴─► WAITING
+ * Each pass first tries to join, so that the same command line creates, restarts and extends a cluster.
+ * Then it notifies the targets. When the notices of other nodes have completed its set, a node collects
+ * the reservations of a majority of the addresses, then those of the set, and creates the cluster.
  *
- * POLLING collects the reservations of a majority of the addresses, and GATHERING those of the set.
- *
- * While it waits, it checks several times a second if there is a leader, and if notices of other
- * nodes have completed the set. Each pass first tries to join, so that the same command line
- * creates, restarts and extends a cluster. */
+ * The steps return 0, or ERR_CANCELED if the loop must end. */
 #include "bootstrap_loop.h"
 
 #include "majority.h"
+#include <rq/disco.h>
 #include <rq/node/identity.h>
-#include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
 enum { WATCH_MS = 50, PASS_MS = 1000, RESERVATION_MS = 5000, REFUSED_MS = 200 };
 enum { REPORT_FIRST = 3, REPORT_EVERY = 10 }; /* passes that log unreachable nodes */
 
-enum boot_step {
-    BOOT_WAITING,
-    BOOT_LOOKUP,
-    BOOT_JOINING,
-    BOOT_NOTIFYING,
-    BOOT_POLLING,
-    BOOT_GATHERING, /* node_bootstrap_start is running and cannot be canceled */
-    BOOT_CREATING,  /* the node is created again with the first configuration */
-};
-
-struct bootstrap_loop {
-    struct env *env;
-    struct node *node;
-    struct boot_config config;
-    const struct boot_events *events;
-    void *ctx;
-    enum boot_step step;
-    bool canceled;
-    const char *const *addrs;
-    uint32_t count;
-    uint32_t missing_count; /* listed nodes that are not in addrs */
-    struct join *join;
-    struct majority *majority;
+struct boot {
+    struct search *search;
+    bool voter; /* false: it only joins */
+    struct watch watch;
+    int result; /* ERR_CANCELED until it is known */
+    struct disco_nodes targets;
     uint32_t passes;
-    uint32_t minorities; /* polls that have found no majority */
-    struct env_timer watch;
-    uint64_t end_ns;    /* time limit; 0: none */
-    uint64_t pass_ns;   /* WAITING: start of the next pass */
-    uint64_t gather_ns; /* earliest time of the next request for reservations */
-    uint64_t polled_ns; /* start of the last such request */
+    uint32_t minorities;       /* polls that have found no majority */
+    uint64_t limit_ns, end_ns; /* 0: no time limit */
+    uint64_t pass_ns;          /* start of the next pass */
+    uint64_t gather_ns;        /* earliest time of the next request for reservations */
 };
 
-static void boot_end(struct bootstrap_loop *b, int rc, const char *message)
+static uint64_t now_ns(const struct boot *b)
 {
-    const struct boot_events *events = b->events;
-    void *ctx = b->ctx;
-    bool must_report = !b->canceled;
-    env_timer_disarm(&b->watch);
-    join_cancel(b->join);
-    majority_cancel(b->majority);
-    mem_free(b);
-    if (must_report)
-        events->done(ctx, rc, message);
+    return env_now_ns(b->search->env);
 }
 
-static void boot_wait(struct bootstrap_loop *b)
+static bool is_over(void *boot)
 {
-    b->step = BOOT_WAITING;
-    b->pass_ns = env_now_ns(b->env) + (PASS_MS + env_random_u64(b->env) % PASS_MS) * ENV_MS_NS;
+    struct boot *b = boot;
+    const struct search *s = b->search;
+
+    if (join_is_complete(s->node, b->voter)) {
+        env_log(s->env, "cluster-bootstrap", "boot operation marked done");
+        b->result = 0;
+    } else if (b->end_ns != 0 && now_ns(b) >= b->end_ns && !join_must_go_on(s->node)) {
+        b->result = ERR_TIMEOUT;
+    }
+    return b->result != ERR_CANCELED;
+}
+
+static void pass_postpone(struct boot *b)
+{
+    b->pass_ns = now_ns(b) + (PASS_MS + env_random_u64(b->search->env) % PASS_MS) * ENV_MS_NS;
 }
 
 /* ---- creating the cluster -------------------------------------------------------------------- */
 
 /* Other nodes count on a node that has notified them, so a notice needs this permission too. The time for
  * the bootstrap begins when it is given, because a store can be down, or a download take hours. */
-static bool may_create(struct bootstrap_loop *b)
+static bool may_create(struct boot *b)
 {
-    if (node_cluster_id(b->node) != 0 || node_bootstrap_is_postponed(b->node))
+    const struct search *s = b->search;
+
+    if (node_cluster_id(s->node) != 0 || node_bootstrap_is_postponed(s->node))
         return false;
-    const bool is_allowed = b->events->may_create(b->ctx);
+    const bool is_allowed = search_may_create(s);
     if (!is_allowed && b->end_ns != 0)
-        b->end_ns = env_now_ns(b->env) + b->config.limit_ns;
+        b->end_ns = now_ns(b) + b->limit_ns;
     return is_allowed;
 }
 
-static struct join_config join_config_of(const struct bootstrap_loop *b, enum join_purpose purpose)
+static bool may_gather(struct boot *b)
 {
-    const bool is_due = b->passes == REPORT_FIRST || b->passes % REPORT_EVERY == 0;
+    struct wire_conf initial_members;
 
-    return (struct join_config){
-        .purpose = purpose,
-        .addrs = b->addrs,
-        .count = b->count,
-        .https = b->config.https,
-        .attempts = 1,
-        .connect_timeout_ms = b->config.connect_timeout_ms,
-        .anonymous = b->config.anonymous,
-        .creating = true,
-        .report = is_due && purpose != JOIN_RESERVE,
-    };
+    return b->voter && b->targets.count > 0 && now_ns(b) >= b->gather_ns &&
+           node_bootstrap_members(b->search->node, &initial_members) && may_create(b);
 }
 
 /* The next pass starts at its normal time: a refused node must continue to send notices. */
-static void boot_refused(struct bootstrap_loop *b, uint64_t pause_ms)
+static int gather_postpone(struct boot *b, uint64_t pause_ms)
 {
-    b->gather_ns = env_now_ns(b->env) + pause_ms * ENV_MS_NS;
-    b->step = BOOT_WAITING;
+    b->gather_ns = now_ns(b) + pause_ms * ENV_MS_NS;
+    return 0;
 }
 
-static void boot_reserved(void *ctx, int rc, const char *why)
+/* Returns as node_bootstrap_start. The watch does not end it. */
+static int set_reserve(const struct search *s)
 {
-    struct bootstrap_loop *b = ctx;
-    struct wire_conf initial_members;
-    (void)why;
-    if (b->canceled) {
-        boot_end(b, ERR_CANCELED, "");
-        return;
-    }
-    const bool is_late = env_now_ns(b->env) - b->polled_ns > NODE_RESERVE_BY_MS * ENV_MS_NS;
-    if (rc != 0 || is_late || !node_bootstrap_members(b->node, &initial_members)) {
-        boot_refused(b, REFUSED_MS);
-        return;
-    }
-    b->step = BOOT_CREATING;
-    b->events->create_cluster(b->ctx, &initial_members);
-}
+    struct reply *reply = reply_create(s);
+    const int rc =
+        reply ? node_bootstrap_start(s->node, RESERVATION_MS, reply_arrived, reply) : ERR_NOMEM;
 
-static void boot_polled(void *ctx, int rc, const char *why)
-{
-    struct bootstrap_loop *b = ctx;
-
-    b->majority = NULL;
-    if (rc == ERR_REFUSED) {
-        if (b->minorities++ % REPORT_EVERY == 0)
-            env_log(b->env, "cluster-bootstrap", "creating no cluster yet: %s", why);
-        boot_refused(b, PASS_MS);
-    } else if (rc == 0 && node_bootstrap_start(b->node, RESERVATION_MS, boot_reserved, b) == 0) {
-        b->step = BOOT_GATHERING;
-    } else {
-        boot_refused(b, REFUSED_MS);
-    }
-}
-
-/* Begins to request the reservations. Returns 0 if the requests were started. */
-static int boot_gather(struct bootstrap_loop *b)
-{
-    const struct join_config config = join_config_of(b, JOIN_RESERVE);
-    struct wire_conf initial_members;
-
-    if (!b->config.voter || b->count == 0 || env_now_ns(b->env) < b->gather_ns ||
-        !node_bootstrap_members(b->node, &initial_members) || !may_create(b))
-        return ERR_NOT_READY;
-    int rc =
-        majority_start(b->env, b->node, &config, b->missing_count, boot_polled, b, &b->majority);
-    if (rc == 0) {
-        b->step = BOOT_POLLING;
-        b->polled_ns = env_now_ns(b->env);
-    }
+    if (rc == 0)
+        return reply_await(reply, NULL, NULL);
+    mem_free(reply);
     return rc;
 }
 
-void bootstrap_loop_reopened(struct bootstrap_loop *b, struct node *n)
+/* Requests the reservations, and creates the cluster if it gets them in time. */
+static int gather(struct boot *b)
 {
-    ASSERT(b->step == BOOT_CREATING);
-    b->node = n;
-    boot_wait(b);
+    struct search *s = b->search;
+    struct join join = {.search = s, .watch = &b->watch, .creating = true};
+    const uint64_t began_ns = now_ns(b);
+    struct wire_conf initial_members;
+    struct err_text why;
+
+    int rc =
+        majority_reserve(&join, b->targets.addrs, b->targets.count, b->targets.missing_count, &why);
+    if (rc == ERR_REFUSED) {
+        if (b->minorities++ % REPORT_EVERY == 0)
+            env_log(s->env, "cluster-bootstrap", "creating no cluster yet: %s", why.text);
+        return gather_postpone(b, PASS_MS);
+    }
+    if (rc == 0)
+        rc = set_reserve(s);
+    if (rc == ERR_CANCELED)
+        return rc;
+    const bool is_late = now_ns(b) - began_ns > NODE_RESERVE_BY_MS * ENV_MS_NS;
+    if (rc != 0 || is_late || !node_bootstrap_members(s->node, &initial_members))
+        return gather_postpone(b, REFUSED_MS);
+    TRY(search_create_cluster(s, &initial_members));
+    pass_postpone(b);
+    return 0;
 }
 
 /* ---- one pass -------------------------------------------------------------------------------- */
 
-static int boot_visit(struct bootstrap_loop *b, enum join_purpose purpose,
-                      void (*done)(void *ctx, int rc, const char *addr))
+static int targets_find(struct boot *b)
 {
-    const struct join_config config = join_config_of(b, purpose);
+    const struct search *s = b->search;
+    const struct cluster_options *o = &s->config->options;
+    struct err_text why = {""};
 
-    return join_start(b->env, b->node, &config, done, b, &b->join);
-}
-
-static void boot_notified(void *ctx, int rc, const char *addr)
-{
-    struct bootstrap_loop *b = ctx;
-    (void)addr;
-    b->join = NULL;
-    if (rc == 0)
-        env_log(b->env, "cluster-bootstrap", "succeeded notifying all targets");
-    if (boot_gather(b) != 0)
-        boot_wait(b);
-}
-
-static void boot_joined(void *ctx, int rc, const char *addr)
-{
-    struct bootstrap_loop *b = ctx;
-    b->join = NULL;
-    if (rc == 0) {
-        env_log(b->env, "rqlited", "successfully joined cluster at %s", addr);
-        boot_end(b, 0, "");
-        return;
+    if (!s->disco) {
+        b->targets = (struct disco_nodes){.addrs = o->joins, .count = o->join_count};
+        return 0;
     }
-    b->step = BOOT_NOTIFYING;
-    if (!b->config.voter || !may_create(b) || boot_visit(b, JOIN_NOTIFY, boot_notified) != 0)
-        boot_wait(b);
-}
-
-void bootstrap_loop_targets(struct bootstrap_loop *b, int rc, const char *const *addrs,
-                            uint32_t count, uint32_t missing_count)
-{
-    ASSERT(b->step == BOOT_LOOKUP);
-    ASSERT(!b->canceled);
-    b->addrs = addrs;
-    b->count = count;
-    b->missing_count = missing_count;
-    b->step = BOOT_JOINING;
-    if (rc != 0 || count == 0 || boot_visit(b, JOIN_MEMBER, boot_joined) != 0)
-        boot_wait(b);
-}
-
-static void boot_pass(struct bootstrap_loop *b)
-{
-    b->step = BOOT_LOOKUP;
-    b->passes++;
-    if (b->events->lookup)
-        b->events->lookup(b->ctx);
-    else
-        bootstrap_loop_targets(b, 0, b->config.addrs, b->config.count, 0);
-}
-
-/* ---- checks between passes ------------------------------------------------------------------- */
-
-/* Returns true if the node has reached its goal: it has a leader and its configured role. */
-static bool boot_over(const struct bootstrap_loop *b)
-{
-    return b->step != BOOT_CREATING && join_is_complete(b->node, b->config.voter);
-}
-
-static void boot_watch(struct env_timer *t)
-{
-    struct bootstrap_loop *b = t->ctx;
-    uint64_t now = env_now_ns(b->env);
-    bool recallable = b->step != BOOT_GATHERING && b->step != BOOT_LOOKUP;
-    if (recallable && boot_over(b)) {
-        env_log(b->env, "cluster-bootstrap", "boot operation marked done");
-        boot_end(b, 0, "");
-        return;
-    }
-    if (recallable && b->step != BOOT_CREATING && b->end_ns != 0 && now >= b->end_ns &&
-        !join_must_go_on(b->node)) {
-        boot_end(b, ERR_TIMEOUT, "boot timeout");
-        return;
-    }
-    env_timer_arm(&b->watch, WATCH_MS * ENV_MS_NS);
-    if (b->step == BOOT_WAITING && boot_gather(b) != 0 && now >= b->pass_ns)
-        boot_pass(b);
-}
-
-int bootstrap_loop_start(struct env *e, struct node *n, const struct boot_config *config,
-                         const struct boot_events *events, void *ctx, struct bootstrap_loop **out)
-{
-    struct bootstrap_loop *b = mem_zalloc(sizeof(*b));
-    if (!b)
-        return ERR_NOMEM;
-    b->env = e;
-    b->node = n;
-    b->config = *config;
-    b->events = events;
-    b->ctx = ctx;
-    b->end_ns = config->limit_ns ? env_now_ns(e) + config->limit_ns : 0;
-    env_timer_init(&b->watch, e, boot_watch, b);
-    env_timer_arm(&b->watch, 0);
-    *out = b;
+    const int rc = disco_lookup(s->disco, s->proc, &b->targets, &why);
+    if (rc == ERR_CANCELED)
+        return rc;
+    if (rc != 0)
+        env_warn(s->env, "cluster-bootstrap", "provider lookup failed %s", why.text);
     return 0;
 }
 
-void bootstrap_loop_cancel(struct bootstrap_loop *b)
+/* *has_notified: the targets were told that this node is ready for a bootstrap. */
+static int targets_visit(struct boot *b, bool *has_notified)
 {
-    if (!b)
-        return;
-    b->canceled = true;
-    join_cancel(b->join);
-    b->join = NULL;
-    env_timer_disarm(&b->watch);
-    if (b->step != BOOT_GATHERING) /* otherwise boot_reserved ends the loop */
-        boot_end(b, ERR_CANCELED, "");
+    struct join join = {.search = b->search,
+                        .watch = &b->watch,
+                        .creating = true,
+                        .report = b->passes == REPORT_FIRST || b->passes % REPORT_EVERY == 0};
+
+    int rc = join_cluster(&join, b->targets.addrs, b->targets.count, 1);
+    if (rc == 0)
+        b->result = 0;
+    if (rc == 0 || rc == ERR_CANCELED)
+        return ERR_CANCELED;
+    if (!b->voter || !may_create(b))
+        return 0;
+    rc = join_notify(&join, b->targets.addrs, b->targets.count);
+    if (rc == ERR_CANCELED)
+        return rc;
+    if (rc == 0)
+        env_log(b->search->env, "cluster-bootstrap", "succeeded notifying all targets");
+    *has_notified = true;
+    return 0;
+}
+
+static int pass_run(struct boot *b)
+{
+    bool has_notified = false;
+
+    b->passes++;
+    TRY(targets_find(b));
+    if (b->targets.count > 0)
+        TRY(targets_visit(b, &has_notified));
+    if (has_notified && may_gather(b))
+        return gather(b);
+    pass_postpone(b);
+    return 0;
+}
+
+int bootstrap_loop_run(struct search *s, uint64_t limit_ns)
+{
+    struct boot b = {.search = s,
+                     .voter = !s->config->options.raft_non_voter,
+                     .result = ERR_CANCELED,
+                     .limit_ns = limit_ns,
+                     .end_ns = limit_ns ? env_now_ns(s->env) + limit_ns : 0};
+
+    b.watch = (struct watch){.is_over = is_over, .ctx = &b, .interval_ns = WATCH_MS * ENV_MS_NS};
+    while (!is_over(&b)) {
+        int rc = 0;
+        if (may_gather(&b))
+            rc = gather(&b);
+        else if (now_ns(&b) >= b.pass_ns)
+            rc = pass_run(&b);
+        if (rc != 0 || env_proc_sleep(s->proc, WATCH_MS * ENV_MS_NS) != 0)
+            break;
+    }
+    return b.result;
 }

@@ -74,42 +74,35 @@ int cluster_discovery_check(struct env *e, const struct cluster_options *o, stru
 
 /* ---- reports --------------------------------------------------------------------------------- */
 
-static void reported(void *ctx, int rc, const char *why)
+/* New nodes must not be led to a cluster that was created by mistake, or to a copy. */
+static bool is_to_be_joined(const struct node *n)
 {
-    struct report *r = ctx;
-    if (rc != 0)
-        env_warn(r->env, "disco", "failed to update discovery service with leader details: %s",
-                 why);
-}
-
-static void report_check(struct env_timer *t)
-{
-    struct report *r = t->ctx;
     struct node_status status;
-    uint64_t now = env_now_ns(r->env);
-    env_timer_arm(t, REPORT_CHECK_MS * ENV_MS_NS);
-    node_status_get(r->node, &status);
-    /* New nodes must not be led to a cluster that was created by mistake, or to a copy. */
-    if (status.role != RAFT_LEADER || status.conflict == NODE_CONFLICT_CLUSTER ||
-        node_original_id(r->node) != 0) {
-        r->reported_ns = 0;
-        return;
+
+    node_status_get(n, &status);
+    return status.role == RAFT_LEADER && status.conflict != NODE_CONFLICT_CLUSTER &&
+           node_original_id(n) == 0;
+}
+
+void report_run(void *report)
+{
+    struct report *r = report;
+    struct env *e = r->proc.env;
+    uint64_t due_ns = 0;
+
+    for (uint64_t pause_ns = 0; env_proc_sleep(&r->proc, pause_ns) == 0;
+         pause_ns = REPORT_CHECK_MS * ENV_MS_NS) {
+        struct err_text why = {""};
+        if (!is_to_be_joined(r->node)) {
+            due_ns = 0;
+            continue;
+        }
+        if (env_now_ns(e) < due_ns)
+            continue;
+        due_ns = env_now_ns(e) + REPORT_S * ENV_S_NS;
+        const int rc = disco_write(r->disco, &r->proc, r->self, false, &why);
+        if (rc != 0 && rc != ERR_CANCELED)
+            env_warn(e, "disco", "failed to update discovery service with leader details: %s",
+                     why.text);
     }
-    if (r->reported_ns != 0 && now - r->reported_ns < REPORT_S * ENV_S_NS)
-        return;
-    if (disco_write(r->disco, r->self, false, reported, r) == 0)
-        r->reported_ns = now;
-}
-
-void report_start(struct report *r, struct env *e, struct node *n, struct disco *d,
-                  const struct disco_record *self)
-{
-    *r = (struct report){.env = e, .node = n, .disco = d, .self = self};
-    env_timer_init(&r->timer, e, report_check, r);
-    env_timer_arm(&r->timer, 0);
-}
-
-void report_stop(struct report *r)
-{
-    env_timer_disarm(&r->timer);
 }

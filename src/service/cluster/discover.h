@@ -13,17 +13,13 @@
 int discover_open(struct env *e, const struct cluster_options *o, struct disco **out,
                   struct err_text *why) MUST_USE;
 
-struct report { /* memory of the caller */
-    struct env *env;
+struct report { /* all pointers are borrowed until the procedure is stopped */
+    struct env_proc proc;
     struct node *node;
     struct disco *disco;
     const struct disco_record *self;
-    struct env_timer timer;
-    uint64_t reported_ns; /* time of the last report; 0: none since this node is leader */
 };
-/* Starts the reports. All arguments are borrowed until report_stop. */
-void report_start(struct report *r, struct env *e, struct node *n, struct disco *d,
-                  const struct disco_record *self);
-void report_stop(struct report *r); /* no effect if r is zeroed */
+/* The body of report.proc. It runs until it is canceled. */
+void report_run(void *report);
 
 #endif

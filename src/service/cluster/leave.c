@@ -2,125 +2,155 @@
  * ten seconds in total. A leader transfers its leadership before that, because requests would fail
  * during the election that follows its removal.
  *
- *   leader known? ─► request the removal ─► (follower: until its configuration shows it) ─► done
- *       └─ wait        └─ failed: again
- *
  * A removed node may not receive the entry of its removal, so a follower also succeeds if it does
  * not see it in time. */
 #include <rq/cluster/leave.h>
 
-#include <rq/util/assert.h>
+#include <rq/env_proc.h>
 #include <rq/util/mem.h>
-
-#include <string.h>
+#include <rq/util/text.h>
 
 enum { TRIES = 5, PAUSE_MS = 250, CHECK_MS = 50, TRY_MS = 5000, LIMIT_MS = 10000, KNOW_MS = 1000 };
 
 struct leave {
-    struct env *env;
+    struct env_proc proc; /* it is never canceled */
     struct node *node;
     const char *user, *password;
-    struct env_timer timer;
-    uint32_t tries;
     bool transfers; /* false after the only attempt */
-    bool removed;
-    /* Limit for all attempts; after the removal: for waiting until the configuration shows it. */
-    uint64_t end_ns;
+    bool awaits_reply;
+    int rc; /* of the last request; in the end, of the procedure */
+    struct err_text why;
     void (*done)(void *ctx, int rc, const char *why);
     void *ctx;
 };
 
-static void leave_end(struct leave *l, int rc, const char *why)
+static uint64_t time_after(const struct leave *l, uint64_t ms)
 {
-    env_timer_disarm(&l->timer);
-    l->done(l->ctx, rc, why);
-    mem_free(l);
+    return env_now_ns(l->proc.env) + ms * ENV_MS_NS;
 }
 
-static void leave_answered(void *ctx, int rc, const char *why)
+static bool has_passed(const struct leave *l, uint64_t time_ns)
+{
+    return env_now_ns(l->proc.env) >= time_ns;
+}
+
+static void replied(void *ctx, int rc, const char *why)
 {
     struct leave *l = ctx;
-    if (rc == 0 || rc == ERR_NOT_FOUND) { /* an earlier attempt may have removed this node */
-        l->removed = true;
-        l->end_ns = env_now_ns(l->env) + KNOW_MS * ENV_MS_NS;
-        env_timer_arm(&l->timer, 0);
-    } else if (++l->tries == TRIES) {
-        leave_end(l, rc, why);
-    } else {
-        env_timer_arm(&l->timer, PAUSE_MS * ENV_MS_NS);
-    }
+
+    l->awaits_reply = false;
+    l->rc = err_set(&l->why, rc, "%s", text_or(why, ""));
+    env_proc_wake(&l->proc);
 }
 
-static void leave_ask(struct leave *l, const struct node_status *status)
+static int reply_await(struct leave *l)
+{
+    while (l->awaits_reply)
+        env_proc_wait_always(&l->proc);
+    return l->rc;
+}
+
+/* After a failed transfer the leader removes itself. The pause lets a former leader learn the outcome
+ * of its last writes while it is still a member. *end_ns is moved by the time that this takes. */
+static int leadership_transfer(struct leave *l, uint64_t *end_ns)
+{
+    l->awaits_reply = true;
+    const int rc = node_transfer(l->node, slice_of(NULL, 0), replied, l);
+    if (rc == 0)
+        (void)reply_await(l);
+    l->transfers = rc == ERR_BUSY; /* another transfer, whose time is limited too */
+    *end_ns = l->transfers ? *end_ns + PAUSE_MS * ENV_MS_NS : time_after(l, LIMIT_MS);
+    return env_proc_sleep(&l->proc, PAUSE_MS * ENV_MS_NS);
+}
+
+static int removal_request(struct leave *l, const char *name)
 {
     const struct node_member_request order = {
-        .name = slice_str(status->name),
+        .name = slice_str(name),
         .user = slice_str(l->user ? l->user : ""),
         .password = slice_str(l->password ? l->password : ""),
         .timeout_ms = TRY_MS,
     };
-    int rc = node_remove(l->node, &order, leave_answered, l);
-    if (rc != 0)
-        leave_answered(l, rc, err_text_of(rc));
+
+    l->awaits_reply = true;
+    const int rc = node_remove(l->node, &order, replied, l);
+    return rc == 0 ? reply_await(l) : err_set(&l->why, rc, "%s", err_text_of(rc));
 }
 
-/* After a failed transfer the leader removes itself. The pause lets a former leader learn the outcome
- * of its last writes while it is still a member. */
-static void transfer_ended(void *ctx, int rc, const char *why)
+static bool has_left(const struct leave *l, struct node_status *status)
+{
+    node_status_get(l->node, status);
+    return !node_status_self(status) || status->member_count == 1;
+}
+
+static int configuration_await(struct leave *l)
+{
+    const uint64_t end_ns = time_after(l, KNOW_MS);
+    struct node_status status;
+
+    while (!has_left(l, &status) && !has_passed(l, end_ns))
+        TRY(env_proc_sleep(&l->proc, CHECK_MS * ENV_MS_NS));
+    return 0;
+}
+
+static int cluster_leave(struct leave *l)
+{
+    uint64_t end_ns = time_after(l, LIMIT_MS);
+    uint32_t tries = 0;
+    struct node_status status;
+
+    while (!has_left(l, &status)) {
+        if (has_passed(l, end_ns))
+            return err_set(&l->why, ERR_TIMEOUT, "timed out");
+        if (!status.has_leader && status.role != RAFT_LEADER) {
+            TRY(env_proc_sleep(&l->proc, CHECK_MS * ENV_MS_NS));
+            continue;
+        }
+        if (l->transfers && status.role == RAFT_LEADER) {
+            TRY(leadership_transfer(l, &end_ns));
+            continue;
+        }
+        const int rc = removal_request(l, status.name);
+        if (rc == 0 || rc == ERR_NOT_FOUND) /* an earlier attempt may have removed this node */
+            return configuration_await(l);
+        if (++tries == TRIES)
+            return rc;
+        TRY(env_proc_sleep(&l->proc, PAUSE_MS * ENV_MS_NS));
+    }
+    return 0;
+}
+
+static void leave_run(void *ctx)
 {
     struct leave *l = ctx;
-    (void)rc;
-    (void)why;
-    l->transfers = false;
-    l->end_ns = env_now_ns(l->env) + LIMIT_MS * ENV_MS_NS;
-    env_timer_arm(&l->timer, PAUSE_MS * ENV_MS_NS);
+
+    l->rc = cluster_leave(l);
 }
 
-static void transfer_begin(struct leave *l)
+static void leave_ended(void *ctx)
 {
-    const int rc = node_transfer(l->node, slice_of(NULL, 0), transfer_ended, l);
-    if (rc == ERR_BUSY) { /* another transfer, whose time is limited too */
-        l->end_ns += PAUSE_MS * ENV_MS_NS;
-        env_timer_arm(&l->timer, PAUSE_MS * ENV_MS_NS);
-    } else if (rc != 0) {
-        transfer_ended(l, rc, "");
-    }
-}
+    struct leave *l = ctx;
 
-static void leave_step(struct env_timer *t)
-{
-    struct leave *l = t->ctx;
-    struct node_status status;
-    node_status_get(l->node, &status);
-    bool late = env_now_ns(l->env) >= l->end_ns;
-    if (!node_status_self(&status) || status.member_count == 1 || (l->removed && late)) {
-        leave_end(l, 0, "");
-    } else if (late) {
-        leave_end(l, ERR_TIMEOUT, "timed out");
-    } else if (l->removed || (!status.has_leader && status.role != RAFT_LEADER)) {
-        env_timer_arm(&l->timer, CHECK_MS * ENV_MS_NS);
-    } else if (l->transfers && status.role == RAFT_LEADER) {
-        transfer_begin(l);
-    } else {
-        leave_ask(l, &status);
-    }
+    l->done(l->ctx, l->rc, l->rc == 0 ? "" : l->why.text);
+    mem_free(l);
 }
 
 int leave_start(struct env *e, struct node *n, const char *user, const char *password,
                 bool transfers, void (*done)(void *ctx, int rc, const char *why), void *ctx)
 {
-    struct leave *l = mem_zalloc(sizeof(*l));
+    struct leave *l = mem_alloc(sizeof(*l));
+
     if (!l)
         return ERR_NOMEM;
-    l->env = e;
-    l->node = n;
-    l->user = user;
-    l->password = password;
-    l->transfers = transfers;
-    l->done = done;
-    l->ctx = ctx;
-    l->end_ns = env_now_ns(e) + LIMIT_MS * ENV_MS_NS;
-    env_timer_init(&l->timer, e, leave_step, l);
-    env_timer_arm(&l->timer, 0);
-    return 0;
+    *l = (struct leave){.node = n,
+                        .user = user,
+                        .password = password,
+                        .transfers = transfers,
+                        .done = done,
+                        .ctx = ctx};
+    env_proc_init(&l->proc, e);
+    const int rc = env_proc_start(&l->proc, leave_run, leave_ended, l);
+    if (rc != 0)
+        mem_free(l);
+    return rc;
 }

@@ -22,18 +22,6 @@ struct tally {
     uint32_t ipv4, ipv6;
 };
 
-struct majority {
-    struct env *env;
-    struct node *node;
-    struct join_config config; /* of the present request */
-    struct join *join;
-    struct tally listed, granted;
-    void (*done)(void *ctx, int rc, const char *why);
-    void *ctx;
-    uint32_t at, count;
-    const char *addrs[]; /* sorted, without repetitions */
-};
-
 static void tally_add(struct tally *t, const char *addr)
 {
     struct slice authority = join_authority(addr);
@@ -51,40 +39,27 @@ static uint32_t tally_largest(const struct tally *t)
     return (uint32_t)max_u64(t->ipv4, t->ipv6);
 }
 
-static void majority_end(struct majority *m, int rc)
+/* addrs: sorted, without repetitions. */
+static int addrs_ask(struct join *j, const char *const *addrs, uint32_t count,
+                     uint32_t missing_count, struct err_text *why)
 {
-    struct err_text why;
+    struct tally listed = {.ipv4 = missing_count, .ipv6 = missing_count}, granted = {};
 
-    (void)err_set(&why, rc,
-                  "only %u of %u listed addresses have answered that they are in no cluster, but "
-                  "more than half must. Start the other nodes, or list only those that exist",
-                  tally_largest(&m->granted), tally_largest(&m->listed));
-    m->done(m->ctx, rc, why.text);
-    mem_free(m);
-}
-
-static void answered(void *ctx, int rc, const char *addr);
-
-static int ask(struct majority *m)
-{
-    m->config.addrs = &m->addrs[m->at];
-    m->config.count = 1;
-    return join_start(m->env, m->node, &m->config, answered, m, &m->join);
-}
-
-static void answered(void *ctx, int rc, const char *addr)
-{
-    struct majority *m = ctx;
-
-    m->join = NULL;
-    if (rc == 0)
-        tally_add(&m->granted, addr);
-    if (rc == ERR_BUSY)
-        majority_end(m, rc);
-    else if (tally_largest(&m->granted) > tally_largest(&m->listed) / 2)
-        majority_end(m, 0);
-    else if (++m->at == m->count || ask(m) != 0)
-        majority_end(m, ERR_REFUSED);
+    for (uint32_t i = 0; i < count; i++)
+        tally_add(&listed, addrs[i]);
+    for (uint32_t i = 0; i < count; i++) {
+        const int rc = join_reserve(j, addrs[i]);
+        if (rc == ERR_BUSY || rc == ERR_CANCELED)
+            return rc;
+        if (rc == 0)
+            tally_add(&granted, addrs[i]);
+        if (tally_largest(&granted) > tally_largest(&listed) / 2)
+            return 0;
+    }
+    return err_set(why, ERR_REFUSED,
+                   "only %u of %u listed addresses have answered that they are in no cluster, but "
+                   "more than half must. Start the other nodes, or list only those that exist",
+                   tally_largest(&granted), tally_largest(&listed));
 }
 
 static int addr_compare(const void *a, const void *b)
@@ -92,38 +67,22 @@ static int addr_compare(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
-int majority_start(struct env *e, struct node *n, const struct join_config *config,
-                   uint32_t missing_count, void (*done)(void *ctx, int rc, const char *why),
-                   void *ctx, struct majority **out)
+int majority_reserve(struct join *j, const char *const *addrs, uint32_t count,
+                     uint32_t missing_count, struct err_text *why)
 {
-    const size_t bytes = config->count * sizeof(config->addrs[0]);
-    struct majority *m = mem_alloc(sizeof(*m) + bytes);
+    const size_t bytes = mem_array_bytes(count, sizeof(addrs[0]));
+    uint32_t distinct_count = 1;
 
-    ASSERT(config->purpose == JOIN_RESERVE);
-    ASSERT(config->count > 0);
-    if (!m)
+    ASSERT(count > 0);
+    const char **sorted = (const char **)mem_alloc(bytes);
+    if (!sorted)
         return ERR_NOMEM;
-    *m = (struct majority){.env = e, .node = n, .config = *config, .done = done, .ctx = ctx};
-    m->listed = (struct tally){.ipv4 = missing_count, .ipv6 = missing_count};
-    memcpy((void *)m->addrs, (const void *)config->addrs, bytes);
-    qsort((void *)m->addrs, config->count, sizeof(m->addrs[0]), addr_compare);
-    for (uint32_t i = 0; i < config->count; i++) {
-        if (m->count > 0 && strcmp(m->addrs[i], m->addrs[m->count - 1]) == 0)
-            continue;
-        tally_add(&m->listed, m->addrs[i]);
-        m->addrs[m->count++] = m->addrs[i];
-    }
-    const int rc = ask(m);
-    if (rc)
-        mem_free(m);
-    else
-        *out = m;
+    memcpy((void *)sorted, (const void *)addrs, bytes);
+    qsort((void *)sorted, count, sizeof(sorted[0]), addr_compare);
+    for (uint32_t i = 1; i < count; i++)
+        if (strcmp(sorted[i], sorted[distinct_count - 1]) != 0)
+            sorted[distinct_count++] = sorted[i];
+    const int rc = addrs_ask(j, sorted, distinct_count, missing_count, why);
+    mem_free((void *)sorted);
     return rc;
-}
-
-void majority_cancel(struct majority *m)
-{
-    if (m)
-        join_cancel(m->join);
-    mem_free(m);
 }

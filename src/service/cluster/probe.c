@@ -6,11 +6,9 @@
  * and a Protocol Buffers message that begins with field 1, the URL. */
 #include "probe.h"
 
-#include <rq/cluster.h>
 #include <rq/http_client.h>
 #include <strings.h>
 
-#include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
 #include <string.h>
@@ -19,24 +17,16 @@ enum { PROBE_MS = 2000 };
 
 struct probe {
     enum probe_kind kind;
-    struct env_timer timer;  /* reports the result */
+    struct env_proc *proc;
     uint32_t count, waiting; /* lines; those without a reply */
     const char *found;
-    void (*done)(void *ctx, const char *addr);
-    void *ctx;
+    bool has_result;
     struct probe_line {
         struct probe *probe;
         const char *addr;
         struct http_client *client;
     } lines[];
 };
-
-static void probe_report(struct env_timer *t)
-{
-    struct probe *p = t->ctx;
-    p->done(p->ctx, p->found);
-    probe_cancel(p);
-}
 
 static void line_replied(void *ctx, const struct http_client_reply *reply)
 {
@@ -47,24 +37,24 @@ static void line_replied(void *ctx, const struct http_client_reply *reply)
         (p->kind == PROBE_HTTP ? memcmp(reply->body.data, "HTTP/", 5) == 0
                                : memcmp(reply->body.data + 2, "\0\0\0\0\0\0\n", 7) == 0))
         p->found = l->addr;
-    if (--p->waiting == 0 || p->found)
-        env_timer_arm(&p->timer, 0);
+    p->has_result = --p->waiting == 0 || p->found;
+    env_proc_wake(p->proc);
 }
 
-int probe_start(struct env *e, enum probe_kind kind, const char *const *addrs, uint32_t count,
-                void (*done)(void *ctx, const char *addr), void *ctx, struct probe **out)
+int probe_run(const struct search *s, struct watch *w, enum probe_kind kind,
+              const char *const *addrs, uint32_t count, const char **found)
 {
     static const char of_http[] = "GET /status HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
     static const uint8_t of_rqlite[] = {2, 2, 0, 0, 0, 0, 0, 0, 0, 0x08, 1};
     struct probe *p = mem_zalloc(sizeof(*p) + mem_array_bytes(count, sizeof(p->lines[0])));
 
+    *found = NULL;
     if (!p)
         return ERR_NOMEM;
-    *p = (struct probe){.kind = kind, .done = done, .ctx = ctx};
-    env_timer_init(&p->timer, e, probe_report, p);
+    *p = (struct probe){.kind = kind, .proc = s->proc};
     for (uint32_t i = 0; i < count; i++) {
-        const struct http_client_target target = {.env = e,
-                                                  .net = e,
+        const struct http_client_target target = {.env = s->env,
+                                                  .net = s->env,
                                                   .address = addrs[i],
                                                   .timeout_ns = PROBE_MS * ENV_MS_NS,
                                                   .peeks = true};
@@ -77,20 +67,12 @@ int probe_start(struct env *e, enum probe_kind kind, const char *const *addrs, u
                                                        : slice_of(of_rqlite, sizeof(of_rqlite)));
         p->waiting = ++p->count;
     }
-    if (p->count == 0)
-        env_timer_arm(&p->timer, 0);
-    *out = p;
-    return 0;
-}
-
-void probe_cancel(struct probe *p)
-{
-    if (!p)
-        return;
+    const int rc = p->count > 0 ? search_await(s, w, &p->has_result) : 0;
+    *found = p->found;
     for (uint32_t i = 0; i < p->count; i++)
         http_client_close(p->lines[i].client, NULL);
-    env_timer_disarm(&p->timer);
     mem_free(p);
+    return rc;
 }
 
 bool cluster_address_is_url(const char *address)

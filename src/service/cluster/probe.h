@@ -3,15 +3,13 @@
 #ifndef RQ_DAEMON_PROBE_H
 #define RQ_DAEMON_PROBE_H
 
-#include <rq/env.h>
+#include "search.h"
 
-struct probe;
 enum probe_kind { PROBE_HTTP, PROBE_RQLITE };
 
-/* done() is called exactly once, in a later turn, unless canceled. addr: the first address that
- * replied with that protocol; NULL: none. URLs in addrs are skipped. addrs: borrowed until then. */
-int probe_start(struct env *e, enum probe_kind kind, const char *const *addrs, uint32_t count,
-                void (*done)(void *ctx, const char *addr), void *ctx, struct probe **out) MUST_USE;
-void probe_cancel(struct probe *p); /* done() will not be called; p may be NULL */
+/* *found: the first address that replied with that protocol; NULL: none. URLs in addrs are skipped.
+ * Returns 0, ERR_NOMEM or ERR_CANCELED. w may be NULL. */
+int probe_run(const struct search *s, struct watch *w, enum probe_kind kind,
+              const char *const *addrs, uint32_t count, const char **found) MUST_USE;
 
 #endif

@@ -24,7 +24,8 @@ struct host_info {
     struct host *host;
     char name[16], addr[32];
     struct node *node;
-    struct bootstrap_loop *boot;
+    struct env_proc proc;
+    bool awaits_node;
     struct wire_conf initial_members; /* count 0: no bootstrap */
     bool stays_down;
     bool done;
@@ -42,55 +43,27 @@ static struct {
 
 /* ---- the program ----------------------------------------------------------------------------- */
 
-static void open_node(struct host_info *m);
-
-static void boot_done(void *ctx, int rc, const char *message)
+static void node_stopped(void *ctx)
 {
     struct host_info *m = ctx;
-    m->boot = NULL;
-    m->done = true;
-    if (rc != 0)
-        fail_msg("seed %llu: %s: %s", (unsigned long long)t.seed, m->name, message);
-}
-
-static void founder_stopped(void *ctx)
-{
-    struct host_info *m = ctx;
-    node_destroy(m->node);
-    m->node = NULL;
-    open_node(m);
-}
-
-static void boot_found(void *ctx, const struct wire_conf *initial_members)
-{
-    struct host_info *m = ctx;
-    m->initial_members = *initial_members;
-    node_stop(m->node, founder_stopped, m);
-}
-
-static bool may_create(void *ctx)
-{
-    (void)ctx;
-    return true;
+    m->awaits_node = false;
+    env_proc_wake(&m->proc);
 }
 
 static void opened(void *ctx, int rc, const char *why)
 {
-    static const struct boot_events events = {
-        .done = boot_done, .may_create = may_create, .create_cluster = boot_found};
     struct host_info *m = ctx;
-    const struct boot_config config = {.addrs = t.addrs,
-                                       .count = t.listed,
-                                       .voter = true,
-                                       .connect_timeout_ms = 2000,
-                                       .anonymous = true};
     if (rc != 0)
         fail_msg("seed %llu: %s: %s", (unsigned long long)t.seed, m->name, why);
-    if (m->boot)
-        bootstrap_loop_reopened(m->boot, m->node);
-    else
-        assert_int_equal(
-            bootstrap_loop_start(host_env(m->host), m->node, &config, &events, m, &m->boot), 0);
+    m->awaits_node = false;
+    env_proc_wake(&m->proc);
+}
+
+static void node_await(struct host_info *m)
+{
+    m->awaits_node = true;
+    while (m->awaits_node)
+        env_proc_wait_always(&m->proc);
 }
 
 static void open_node(struct host_info *m)
@@ -117,17 +90,50 @@ static void open_node(struct host_info *m)
         .reader_jobs = 1,
     };
     assert_int_equal(node_create(host_env(m->host), &config, opened, m, &m->node, &why), 0);
+    node_await(m);
+}
+
+static struct node *create_cluster(void *ctx, const struct wire_conf *initial_members)
+{
+    struct host_info *m = ctx;
+    m->initial_members = *initial_members;
+    node_stop(m->node, node_stopped, m);
+    node_await(m);
+    node_destroy(m->node);
+    m->node = NULL;
+    open_node(m);
+    return m->node;
+}
+
+static bool may_create(void *ctx)
+{
+    (void)ctx;
+    return true;
+}
+
+static void program_run(void *ctx)
+{
+    struct host_info *m = ctx;
+    open_node(m);
+    const struct cluster_config config = {.options = {.joins = t.addrs,
+                                                      .join_count = t.listed,
+                                                      .cluster_connect_timeout = 2 * ENV_S_NS},
+                                          .owner = {may_create, create_cluster, m},
+                                          .anonymous = true};
+    struct search search = {
+        .env = m->proc.env, .proc = &m->proc, .node = m->node, .config = &config};
+    assert_int_equal(bootstrap_loop_run(&search, 0), 0);
+    m->done = true;
 }
 
 static void boot_host(struct env *e, void *ctx)
 {
     struct host_info *m = ctx;
-    (void)e;
     m->node = NULL; /* whatever it was belonged to the incarnation before */
-    m->boot = NULL;
     m->initial_members.count = 0;
     m->done = false;
-    open_node(m);
+    env_proc_init(&m->proc, e);
+    assert_int_equal(env_proc_start(&m->proc, program_run, NULL, m), 0);
 }
 
 /* ---- the world ------------------------------------------------------------------------------- */

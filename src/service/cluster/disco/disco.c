@@ -1,8 +1,7 @@
 /* disco.c — runs discovery requests, one at a time. A request is one job, which also logs in to
- * etcd and tries its other endpoints. The result is reported on the LOOP. */
+ * etcd and tries its other endpoints. */
 #include "disco_int.h"
 
-#include <rq/env_task.h>
 #include <rq/http.h>
 #include <rq/util/date.h>
 #include <rq/util/text.h>
@@ -18,10 +17,8 @@ struct disco {
     char key[DISCO_TEXT_MAX / 2];
     struct disco_settings settings;
 
-    struct env_task
-        task; /* its job owns the fields from here to `token`, and the endpoints, while it runs */
+    /* A job owns the fields from here to `token`, and the endpoints, while it runs. */
     struct disco_addrs found;
-    enum disco_operation operation;
     struct buf value;          /* the record as JSON */
     uint32_t endpoint;         /* the one that is tried first */
     uint32_t configured_count; /* of the endpoints; the others are members of etcd */
@@ -30,14 +27,16 @@ struct disco {
 
     struct disco_addrs addrs; /* last result */
     const char *addr_texts[DISCO_ADDRS_MAX];
-    disco_addrs_fn *addrs_done;
-    disco_record_fn *record_done;
-    disco_done_fn *write_done;
-    void *ctx;
     /* for /status */
     /* Time of the last success. dns: of a lookup; kv: of a write. 0: none. */
     int64_t contact_wall_ns;
     char last_error[ERR_TEXT_MAX];
+};
+
+struct request {
+    struct disco *disco;
+    const atomic_bool *cancel;
+    enum disco_operation operation;
 };
 
 bool disco_is_dns(const struct disco *d)
@@ -47,12 +46,11 @@ bool disco_is_dns(const struct disco *d)
 
 /* ---- completion of a request ----------------------------------------------------------------- */
 
-static void note_outcome(struct disco *d, int rc)
+static void note_outcome(struct disco *d, int rc, const char *why)
 {
     if (rc == 0)
         d->contact_wall_ns = env_wall_ns(d->env);
-    (void)text_copy(d->last_error, sizeof(d->last_error),
-                    slice_str(rc == 0 ? "" : d->task.why.text));
+    (void)text_copy(d->last_error, sizeof(d->last_error), slice_str(rc == 0 ? "" : why));
 }
 
 /* Logs the addresses in Go's list format, only if they have changed. */
@@ -77,21 +75,6 @@ static void log_addrs(struct disco *d)
     buf_fini(&text);
 }
 
-static void lookup_done(void *ctx)
-{
-    struct disco *d = ctx;
-    const int rc = d->task.rc;
-
-    note_outcome(d, rc);
-    if (rc == 0)
-        log_addrs(d);
-    if (rc == 0 && d->found.missing_count > 0)
-        (void)text_copy(d->last_error, sizeof(d->last_error), slice_str(d->found.missing_why.text));
-    for (uint32_t i = 0; i < d->addrs.count; i++)
-        d->addr_texts[i] = d->addrs.at[i];
-    d->addrs_done(d->ctx, rc, d->addr_texts, rc == 0 ? d->addrs.count : 0, d->task.why.text);
-}
-
 static int record_get(struct slice json, struct disco_record *out, struct err_text *why)
 {
     static const char *const keys[] = {"id", "api_addr", "addr"};
@@ -112,21 +95,6 @@ static int record_get(struct slice json, struct disco_record *out, struct err_te
                            "the key if no cluster uses it");
 }
 
-static void kv_done(void *ctx)
-{
-    struct disco *d = ctx;
-    int rc = d->task.rc;
-    struct disco_record record;
-    if (d->operation == DISCO_READ) {
-        if (rc == 0)
-            rc = record_get(buf_slice(&d->value), &record, &d->task.why);
-        d->record_done(d->ctx, rc, rc == 0 ? &record : NULL, d->task.why.text);
-        return;
-    }
-    note_outcome(d, rc);
-    d->write_done(d->ctx, rc, d->task.why.text);
-}
-
 /* ---- dns ------------------------------------------------------------------------------------- */
 
 /* RQLITE_DISCO_DNS_HOSTS: a list of addresses that replaces the DNS request. */
@@ -143,38 +111,45 @@ static int hosts_given(const char *list, struct disco_addrs *out, struct err_tex
     return 0;
 }
 
-static int lookup_run(void *ctx)
+static int lookup_run(void *ctx, struct err_text *why)
 {
-    struct disco *d = ctx;
+    const struct request *r = ctx;
+    struct disco *d = r->disco;
     const char *list = d->kind == DISCO_DNS ? env_variable(d->env, "RQLITE_DISCO_DNS_HOSTS") : NULL;
+
     if (list)
-        return hosts_given(list, &d->found, &d->task.why);
-    return disco_resolve(&d->settings, d->kind == DISCO_DNS_SRV, &d->task.cancel, &d->found,
-                         &d->task.why);
+        return hosts_given(list, &d->found, why);
+    return disco_resolve(&d->settings, d->kind == DISCO_DNS_SRV, r->cancel, &d->found, why);
 }
 
-int disco_lookup(struct disco *d, disco_addrs_fn *done, void *ctx)
+int disco_lookup(struct disco *d, struct env_proc *p, struct disco_nodes *out, struct err_text *why)
 {
+    struct request request = {.disco = d, .cancel = &p->cancel};
+
     ASSERT(disco_is_dns(d));
-    if (env_task_is_running(&d->task))
-        return ERR_BUSY;
-    d->addrs_done = done;
-    d->ctx = ctx;
-    env_task_run(&d->task, ENV_LANE_READ, lookup_run, lookup_done);
+    *out = (struct disco_nodes){.count = 0};
+    why->text[0] = '\0';
+    const int rc = env_proc_job(p, ENV_LANE_READ, lookup_run, &request, why);
+    note_outcome(d, rc, why->text);
+    if (rc != 0)
+        return rc;
+    log_addrs(d);
+    if (d->found.missing_count > 0)
+        (void)text_copy(d->last_error, sizeof(d->last_error), slice_str(d->found.missing_why.text));
+    for (uint32_t i = 0; i < d->addrs.count; i++)
+        d->addr_texts[i] = d->addrs.at[i];
+    *out = (struct disco_nodes){d->addr_texts, d->addrs.count, d->addrs.missing_count};
     return 0;
-}
-
-uint32_t disco_missing_count(const struct disco *d)
-{
-    return d->addrs.missing_count;
 }
 
 /* ---- consul, etcd ---------------------------------------------------------------------------- */
 
 /* Sends one request to the current endpoint. result: replaced by what the operation returns. *status: of
  * the response; 0: none. */
-static int kv_ask(struct disco *d, enum disco_operation operation, struct buf *result, long *status)
+static int kv_ask(const struct request *r, enum disco_operation operation, struct buf *result,
+                  long *status, struct err_text *why)
 {
+    struct disco *d = r->disco;
     const struct disco_settings *s = &d->settings;
     struct disco_exchange x = {.status = 0};
 
@@ -189,12 +164,12 @@ static int kv_ask(struct disco *d, enum disco_operation operation, struct buf *r
         rc = disco_etcd_ask(s, s->endpoints[d->endpoint],
                             text_or(s->etcd_token, text_terminate(&d->token)), d->key, operation,
                             buf_slice(&d->value), &x);
-    d->task.why.text[0] = '\0';
+    why->text[0] = '\0';
     if (rc == 0)
-        rc = disco_fetch(s, &d->task.cancel, &x, &d->task.why);
+        rc = disco_fetch(s, r->cancel, &x, why);
     if (rc == 0)
-        rc = d->kind == DISCO_CONSUL ? disco_consul_answer(operation, &x, result, &d->task.why)
-                                     : disco_etcd_answer(operation, &x, result, &d->task.why);
+        rc = d->kind == DISCO_CONSUL ? disco_consul_answer(operation, &x, result, why)
+                                     : disco_etcd_answer(operation, &x, result, why);
     *status = x.status;
     buf_fini(&x.body);
     buf_fini(&x.answer);
@@ -211,8 +186,10 @@ static bool has_endpoint(const struct disco_settings *s, struct slice url)
 
 /* Makes the members of etcd further endpoints, after the configured ones. Only those with the scheme of
  * the current endpoint are taken, so that the password is never sent without TLS by surprise. */
-static void endpoints_sync(struct disco *d)
+static void endpoints_sync(const struct request *r)
 {
+    struct disco *d = r->disco;
+    struct err_text unused;
     struct disco_settings *s = &d->settings;
     const bool has_tls = slice_begins_with(slice_str(s->endpoints[d->endpoint]), "https://");
     [[gnu::cleanup(buf_fini)]] struct buf urls;
@@ -222,7 +199,7 @@ static void endpoints_sync(struct disco *d)
     if (s->sync_interval_ns == 0 || env_now_ns(d->env) < d->sync_due_ns)
         return;
     d->sync_due_ns = env_now_ns(d->env) + s->sync_interval_ns;
-    if (kv_ask(d, DISCO_MEMBERS, &urls, &status) != 0)
+    if (kv_ask(r, DISCO_MEMBERS, &urls, &status, &unused) != 0)
         return;
     s->endpoint_count = d->configured_count;
     for (struct slice rest = buf_slice(&urls);
@@ -235,23 +212,24 @@ static void endpoints_sync(struct disco *d)
     d->endpoint %= s->endpoint_count;
 }
 
-static int kv_run(void *ctx)
+static int kv_run(void *ctx, struct err_text *why)
 {
-    struct disco *d = ctx;
+    const struct request *r = ctx;
+    struct disco *d = r->disco;
     long status;
 
     ASSERT(!disco_is_dns(d));
     for (uint32_t tried = 1;; tried++) {
-        int rc = kv_ask(d, d->operation, &d->value, &status);
+        int rc = kv_ask(r, r->operation, &d->value, &status, why);
         /* etcd returns 400 without a token, and 401 for an old one. */
         if (d->kind == DISCO_ETCD && d->settings.user[0] != '\0' &&
             (status == 400 || status == 401)) {
-            rc = kv_ask(d, DISCO_LOGIN, &d->token, &status);
+            rc = kv_ask(r, DISCO_LOGIN, &d->token, &status, why);
             if (rc == 0)
-                rc = kv_ask(d, d->operation, &d->value, &status);
+                rc = kv_ask(r, r->operation, &d->value, &status, why);
         }
         if (rc == 0)
-            endpoints_sync(d);
+            endpoints_sync(r);
         const bool reached = rc == 0 || rc == ERR_NOT_FOUND || rc == ERR_EXISTS || rc == ERR_DENIED;
         if (reached || rc == ERR_CANCELED || tried == d->settings.endpoint_count)
             return rc;
@@ -259,26 +237,20 @@ static int kv_run(void *ctx)
     }
 }
 
-int disco_read(struct disco *d, disco_record_fn *done, void *ctx)
+int disco_read(struct disco *d, struct env_proc *p, struct disco_record *out, struct err_text *why)
 {
-    if (env_task_is_running(&d->task))
-        return ERR_BUSY;
-    d->record_done = done;
-    d->ctx = ctx;
-    d->operation = DISCO_READ;
-    env_task_run(&d->task, ENV_LANE_READ, kv_run, kv_done);
-    return 0;
+    struct request request = {d, &p->cancel, DISCO_READ};
+
+    TRY(env_proc_job(p, ENV_LANE_READ, kv_run, &request, why));
+    return record_get(buf_slice(&d->value), out, why);
 }
 
-int disco_write(struct disco *d, const struct disco_record *record, bool claim, disco_done_fn *done,
-                void *ctx)
+int disco_write(struct disco *d, struct env_proc *p, const struct disco_record *record, bool claim,
+                struct err_text *why)
 {
-    if (env_task_is_running(&d->task))
-        return ERR_BUSY;
-    d->write_done = done;
-    d->ctx = ctx;
-    d->operation = claim ? DISCO_CLAIM : DISCO_WRITE;
+    struct request request = {d, &p->cancel, claim ? DISCO_CLAIM : DISCO_WRITE};
     struct json_writer w;
+
     buf_truncate(&d->value, 0);
     json_writer_init(&w, &d->value, false, 0);
     json_object_begin(&w);
@@ -287,9 +259,10 @@ int disco_write(struct disco *d, const struct disco_record *record, bool claim, 
     json_put_text(&w, "addr", record->addr);
     json_object_end(&w);
     if (d->value.failed)
-        return d->value.failed;
-    env_task_run(&d->task, ENV_LANE_READ, kv_run, kv_done);
-    return 0;
+        return err_set(why, d->value.failed, "%s", err_text_of(d->value.failed));
+    const int rc = env_proc_job(p, ENV_LANE_READ, kv_run, &request, why);
+    note_outcome(d, rc, why->text);
+    return rc;
 }
 
 /* ---- creation and shutdown ------------------------------------------------------------------- */
@@ -301,7 +274,6 @@ int disco_create(struct env *e, const struct disco_config *config, struct disco 
     if (!d)
         return err_set(why, ERR_NOMEM, "out of memory");
     d->env = e;
-    env_task_init(&d->task, e, d);
     buf_init(&d->value, DISCO_BODY_MAX);
     buf_init(&d->token, DISCO_BODY_MAX);
     while (d->kind < DISCO_ETCD && strcmp(modes[d->kind], config->mode) != 0)
@@ -324,16 +296,10 @@ int disco_create(struct env *e, const struct disco_config *config, struct disco 
     return 0;
 }
 
-void disco_stop(struct disco *d, void (*stopped)(void *ctx), void *ctx)
-{
-    env_task_stop(&d->task, NULL, stopped, ctx);
-}
-
 void disco_destroy(struct disco *d)
 {
     if (!d)
         return;
-    ASSERT(!env_task_is_running(&d->task));
     disco_settings_fini(&d->settings);
     buf_fini(&d->value);
     buf_wipe(&d->token);

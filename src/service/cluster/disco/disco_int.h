@@ -56,7 +56,7 @@ void disco_settings_fini(struct disco_settings *s);
 struct disco_addrs {
     uint32_t count;
     char at[DISCO_ADDRS_MAX][DISCO_TEXT_MAX];
-    uint32_t missing_count;      /* see disco_missing_count */
+    uint32_t missing_count;      /* see struct disco_nodes */
     struct err_text missing_why; /* of one of them */
 };
 /* Blocks for a few seconds at most, and ends soon after *abort is set. Returns 0, or an error with
