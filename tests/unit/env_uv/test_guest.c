@@ -11,6 +11,7 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <locale.h>
+#include <rq/env_proc.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -339,6 +340,141 @@ static void test_halt_in_any_callback_or_job_releases_everything(void **state)
     assert_int_equal(descriptor_count(false), before);
 }
 
+/* ---- a halt while procedures run ------------------------------------------------------------- */
+
+enum proc_place { BEFORE_WAITS, IN_OWN_JOB, AFTER_WAITS, IN_OTHER_JOB, IN_ENDED, PROC_PLACE_COUNT };
+
+static struct procedures {
+    enum proc_place halts_in;
+    struct env_proc halting, waiting, sleeping, working, unbegun;
+    pthread_key_t thread_key; /* its destructor counts the threads that end */
+    atomic_int thread_ends;
+} procs;
+
+static void proc_reached(enum proc_place place)
+{
+    if (place == procs.halts_in)
+        env_halt(t.env, "broken");
+}
+
+static void thread_ended(void *)
+{
+    atomic_fetch_add(&procs.thread_ends, 1);
+}
+
+static void thread_watch(void)
+{
+    ASSERT(pthread_setspecific(procs.thread_key, &procs) == 0);
+}
+
+static void unbegun_body(void *)
+{
+    UNREACHABLE();
+}
+
+static void waiting_body(void *)
+{
+    thread_watch();
+    ASSERT(mem_region_zalloc(1000) != NULL); /* for the leak check */
+    (void)!env_proc_wait(&procs.waiting, ENV_NEVER);
+    UNREACHABLE();
+}
+
+static void sleeping_body(void *)
+{
+    thread_watch();
+    (void)!env_proc_sleep(&procs.sleeping, 3600 * ENV_S_NS);
+    UNREACHABLE();
+}
+
+/* It outlives the halt, and then still uses the stack of its procedure. */
+static int lasting_work(void *local, struct err_text *why)
+{
+    uv_sem_wait(&t.proceed);
+    *(int *)local = 1;
+    return err_set(why, ERR_IO, "late");
+}
+
+static void working_body(void *)
+{
+    struct err_text why;
+    int local = 0;
+
+    thread_watch();
+    (void)!env_proc_job(&procs.working, ENV_LANE_READ, lasting_work, &local, &why);
+    UNREACHABLE();
+}
+
+static int own_work(void *, struct err_text *)
+{
+    proc_reached(IN_OWN_JOB);
+    return 0;
+}
+
+static void other_run(struct env_job *)
+{
+    proc_reached(IN_OTHER_JOB);
+}
+
+static void halting_body(void *)
+{
+    thread_watch();
+    proc_reached(BEFORE_WAITS);
+    ASSERT(env_proc_job(&procs.halting, ENV_LANE_APPLY, own_work, NULL, NULL) == 0);
+    if (procs.halts_in == IN_OTHER_JOB) {
+        submit(&t.job, ENV_LANE_LOG, other_run);
+        (void)!env_proc_wait(&procs.halting, ENV_NEVER);
+        UNREACHABLE();
+    }
+    if (procs.halts_in == AFTER_WAITS)
+        ASSERT(env_proc_start(&procs.unbegun, unbegun_body, NULL, NULL) == 0);
+    proc_reached(AFTER_WAITS);
+}
+
+static void halting_ended(void *)
+{
+    ASSERT(procs.halts_in == IN_ENDED); /* a body that was left has not ended */
+    proc_reached(IN_ENDED);
+}
+
+static void proc_halt_check(enum proc_place place)
+{
+    const int client = guest_create();
+
+    procs.halts_in = place;
+    env_proc_init(&procs.halting, t.env);
+    env_proc_init(&procs.waiting, t.env);
+    env_proc_init(&procs.sleeping, t.env);
+    env_proc_init(&procs.working, t.env);
+    env_proc_init(&procs.unbegun, t.env);
+    assert_int_equal(env_proc_start(&procs.waiting, waiting_body, NULL, NULL), 0);
+    assert_int_equal(env_proc_start(&procs.sleeping, sleeping_body, NULL, NULL), 0);
+    assert_int_equal(env_proc_start(&procs.working, working_body, NULL, NULL), 0);
+    assert_int_equal(env_proc_start(&procs.halting, halting_body, halting_ended, NULL), 0);
+    env_uv_run(t.env);
+
+    assert_string_equal(env_uv_halt_reason(t.env), "broken");
+    uv_sem_post(&t.proceed);
+    guest_destroy(client);
+    assert_int_equal(t.lines, 1);
+}
+
+static void test_halt_ends_the_threads_of_all_procedures(void **state)
+{
+    (void)state;
+    guest_destroy(guest_create()); /* libuv keeps one pipe for the process */
+    const int descriptors = descriptor_count(false);
+    assert_int_equal(pthread_key_create(&procs.thread_key, thread_ended), 0);
+    for (enum proc_place place = 0; place < PROC_PLACE_COUNT; place++) {
+        atomic_store(&procs.thread_ends, 0);
+        proc_halt_check(place);
+        assert_int_equal(atomic_load(&procs.thread_ends), 4);
+    }
+    assert_int_equal(descriptor_count(false), descriptors);
+}
+
+/* ---- other work during a halt ---------------------------------------------------------------- */
+
 static void send_late(struct env_timer *timer)
 {
     const struct slice byte = slice_str("x");
@@ -474,6 +610,7 @@ int main(void)
         cmocka_unit_test(test_no_wake_up_is_lost),
         cmocka_unit_test(test_signals_are_blocked_and_keep_their_dispositions),
         cmocka_unit_test(test_halt_in_any_callback_or_job_releases_everything),
+        cmocka_unit_test(test_halt_ends_the_threads_of_all_procedures),
         cmocka_unit_test(test_running_callback_sends_nothing_after_a_halt),
         cmocka_unit_test(test_halt_cancels_a_request),
         cmocka_unit_test(test_names_are_resolved_and_lookups_are_discarded),
