@@ -1,191 +1,63 @@
-/* api_import.c — the requests to /db/import, up to the end of the check of the file. */
+/* api_import.c — the requests to /db/import, and the procedure of an import. */
 #include "api_import.h"
 #include "api_choice.h"
 
-#include <rq/json/value.h>
 #include <rq/util/text.h>
 
-enum {
-    DATABASE_IMPORTS_MAX = 4,
-    STORE_BYTES = 1024 * 1024, /* are gathered for one job */
-    /* Text can take several times the space of its rows. */
-    FILE_BYTES_PER_DATABASE_BYTE = 4,
-};
+enum { DATABASE_IMPORTS_MAX = 4 };
 
-/* ---- receiving and checking ------------------------------------------------------------------ */
+/* ---- the procedure --------------------------------------------------------------------------- */
 
-static void sample_built(void *import)
+static void batch_fini(struct api_import_batch *b)
 {
-    struct api_import *m = import;
-
-    if (m->task.rc)
-        api_import_fail_by_job(m);
-    else
-        api_import_succeed(m);
+    import_step_fini(&b->step);
 }
 
-static void checked(void *import)
+static int import_perform(struct api_import *m, struct err_text *why)
 {
-    struct api_import *m = import;
-
-    if (m->task.rc) {
-        api_import_fail_by_job(m);
-        return;
-    }
-    m->facts = import_facts(m->work.reader);
-    m->work.end = m->facts.rows;
-    if (!m->facts.is_checked)
-        env_task_run(&m->task, ENV_LANE_READ, api_import_check_run, checked);
-    else if (!m->is_dry_run)
-        api_import_write(m);
-    else if (m->facts.rows > 0)
-        env_task_run(&m->task, ENV_LANE_READ, api_import_step_run, sample_built);
-    else
-        api_import_succeed(m);
-}
-
-static void stored(void *import)
-{
-    struct api_import *m = import;
-    struct api_conn *c = m->op.conn;
-
-    if (m->task.rc) {
-        api_import_fail_by_job(m);
-        return;
-    }
-    if (!m->has_body) {
-        api_conn_body_want(c);
-        return;
-    }
-    m->phase = API_IMPORT_CHECKING;
-    buf_reset(&m->work.received, 0);
-    api_conn_cancelable(c);
-    if (api_params_has(&c->request.params, API_FLAG_PROGRESS))
+    TRY(api_import_table_find(m, why));
+    TRY(api_import_file_receive(m, why));
+    api_conn_cancelable(m->op.conn);
+    if (api_params_has(&api_import_request(m)->params, API_FLAG_PROGRESS))
         api_import_progress_begin(m);
-    env_task_run(&m->task, ENV_LANE_READ, api_import_check_run, checked);
-}
+    TRY(api_import_file_check(m, why));
+    if (m->is_dry_run)
+        return api_import_sample_build(m, why);
 
-/* Returns 0, or ERR_TOO_BIG for a file of this size, before it has been read. */
-static int size_check(const struct api_import *m, uint64_t bytes, struct err_text *why)
-{
-    const struct catalog_record *record =
-        catalog_find_id(node_catalog(m->api->node), m->database_id);
-    const uint64_t limit = record ? record->database.settings[WIRE_DATABASE_MAX_BYTES] : 0;
-
-    if (!m->options.batch_rows && !m->options.after && bytes > IMPORT_TRANSACTION_BYTES)
-        return import_size_refuse(&m->options, why);
-    if (limit && bytes / FILE_BYTES_PER_DATABASE_BYTE > limit)
-        return err_set(why, ERR_TOO_BIG,
-                       "the file has more than %d times the size limit of the database: divide it",
-                       FILE_BYTES_PER_DATABASE_BYTE);
+    [[gnu::cleanup(batch_fini)]] struct api_import_batch b = {.has_table =
+                                                                  m->facts.create.len == 0};
+    import_step_init(&b.step);
+    while (!b.has_table || m->imported < m->facts.rows) {
+        TRY(api_import_batch_begin(m, &b, why));
+        TRY(api_import_batch_insert(m, &b, why));
+        if (b.failure.rc == 0)
+            TRY(api_import_batch_commit(m, &b));
+        api_import_transaction_end(m);
+        /* A statement may have failed only because an earlier request has imported the same rows, or
+         * because of changes that are never committed. So the leader is asked about it too. */
+        if (m->is_in_doubt || b.failure.rc == ERR_SQL)
+            TRY(api_import_batch_ask(m, &b, why));
+        if (b.failure.rc == 0)
+            api_import_batch_count(m, &b);
+        else
+            TRY(api_import_batch_repeat_check(m, &b, why));
+    }
     return 0;
 }
 
-static void body_received(struct api_request *r, struct slice bytes, bool is_last)
+static void import_run(void *import)
 {
-    struct api_import *m = api_import_of(r);
+    struct api_import *m = import;
     struct err_text why = {""};
 
-    m->received_bytes += bytes.len;
-    m->has_body = is_last;
-    int rc = size_check(m, m->received_bytes, &why);
+    if (m->phase == API_IMPORT_ENDED) /* in the turn in which it began */
+        return;
+    const int rc = import_perform(m, &why);
     if (rc == 0)
-        rc = buf_append_slice(&m->work.received, bytes);
-    if (rc)
+        api_import_succeed(m);
+    else if (m->phase != API_IMPORT_ENDED)
         api_import_fail(m, rc, why.text);
-    else if (is_last || buf_len(&m->work.received) >= STORE_BYTES)
-        env_task_run(&m->task, ENV_LANE_READ, api_import_store_run, stored);
-    else
-        api_conn_body_want(r->conn);
-}
-
-/* ---- the table ------------------------------------------------------------------------------- */
-
-static const char columns_query[] =
-    "SELECT c.name, c.type, c.hidden, c.pk, t.type"
-    " FROM pragma_table_xinfo(?1) c LEFT JOIN pragma_table_list(?1) t ON t.schema = 'main'";
-
-/* rows: of columns_query. */
-static int columns_add(struct api_import *m, const struct json_value *rows)
-{
-    bool has_key = false, is_virtual = false;
-    int rc = 0;
-
-    for (const struct json_value *row = json_first(rows); rc == 0 && row; row = row->next) {
-        const struct json_value *name = row->child, *type = name->next, *hidden = type->next;
-        const struct json_value *key = hidden->next, *table_type = key->next;
-        is_virtual = slice_equal_str(table_type->text, "virtual");
-        has_key |= !slice_equal_str(key->text, "0");
-        m->counts_rows = slice_equal_str(table_type->text, "table");
-        if (!slice_equal_str(hidden->text, "1")) /* those control a virtual table */
-            rc = import_column_add(m->work.reader, name->text, type->text,
-                                   !slice_equal_str(hidden->text, "0"));
-    }
-    if (is_virtual)
-        import_notation_keep(m->work.reader);
-    if (!has_key) /* otherwise the rowid could replace it */
-        import_rowid_allow(m->work.reader);
-    return rc;
-}
-
-static int table_take(struct api_import *m, const struct json_value *result, struct err_text *why)
-{
-    const struct slice error = json_member_text(result, "error"), table = m->options.table;
-    const struct json_value *rows = json_member(result, "values");
-
-    if (error.len > 0)
-        return err_set(why, ERR_SQL, "%.*s", (int)error.len, (const char *)error.data);
-    /* A repeated request may find the table that its first attempt has created. */
-    if (import_creates_table(&m->options) && json_first(rows) && (!m->has_key || m->is_dry_run))
-        return err_set(why, ERR_INVALID, "table %.*s already exists: omit --create to add rows",
-                       (int)table.len, (const char *)table.data);
-    if (import_creates_table(&m->options))
-        return 0;
-    if (!json_first(rows))
-        return err_set(why, ERR_INVALID,
-                       "no such table: %.*s. --create makes the table from the columns of the file",
-                       (int)table.len, (const char *)table.data);
-    return columns_add(m, rows);
-}
-
-static void table_found(void *conn, const struct node_answer *a)
-{
-    struct api_request *r = &((struct api_conn *)conn)->request;
-    struct api_import *m = api_import_of(r);
-    struct err_text why = {""};
-    struct arena arena;
-
-    r->ticket = 0;
-    if (a->rc) {
-        api_import_fail(m, a->rc, a->text);
-        return;
-    }
-    arena_init(&arena, LIMIT_ENTRY_BYTES);
-    const struct json_value *results = api_import_results(a->body, &arena, &why);
-    const int rc = results ? table_take(m, json_first(results), &why) : ERR_SQL;
-    arena_fini(&arena);
-    if (rc) {
-        api_import_fail(m, rc, why.text);
-        return;
-    }
-    m->phase = API_IMPORT_RECEIVING;
-    r->body = body_received;
-    api_conn_body_want(r->conn);
-}
-
-static int table_find(struct api_import *m, struct api_request *r)
-{
-    struct buf *payload = &r->conn->payload;
-
-    buf_truncate(payload, 0);
-    wire_cmd_begin(payload, WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
-    wire_cmd_statement(payload, slice_str(columns_query));
-    wire_cmd_param(payload, &(struct wire_param){.type = WIRE_TEXT, .bytes = m->options.table});
-    const int rc = wire_cmd_finish(payload);
-    struct node_request request = api_node_request(r, WIRE_QUERY, buf_slice(payload));
-    request.f.encode_options = API_ENCODE_ONLY_ERROR_V1;
-    request.leader_may_read = true;
-    return rc ? rc : api_submit(m->api, &request, table_found, r->conn, &r->ticket);
+    api_import_file_remove(m);
 }
 
 /* ---- the request ----------------------------------------------------------------------------- */
@@ -263,12 +135,10 @@ static void import_init(struct api_import *m, const struct api_request *r, uint3
     m->database_id = r->database_id;
     list_push_back(&a->imports, &m->link);
     arena_init(&m->arena, LIMIT_ENTRY_BYTES);
-    env_task_init(&m->task, a->env, m);
-    m->work.memory = api_conn_account(r->conn, NODE_MEMORY_EXECUTION);
-    node_upload_path(a->node, place, m->work.path);
-    buf_init(&m->work.received, SIZE_MAX / 4);
-    import_step_init(&m->work.step);
-    import_step_init(&m->batch.step);
+    arena_init(&m->answer.arena, LIMIT_ENTRY_BYTES);
+    env_proc_init(&m->proc, a->env);
+    buf_init(&m->body.unstored, SIZE_MAX / 4);
+    import_step_init(&m->builder.step);
 }
 
 static int request_read(struct api_import *m, const struct api_request *r, struct err_text *why)
@@ -284,7 +154,7 @@ static int request_read(struct api_import *m, const struct api_request *r, struc
     m->has_key = m->key != 0;
     if (!m->has_key)
         m->key = env_random_u64(m->api->env);
-    return rc ? rc : size_check(m, api_body_announced_bytes(r->message), why);
+    return rc ? rc : api_import_size_check(m, api_body_announced_bytes(r->message), why);
 }
 
 static void begin(struct api_request *r, const struct node_answer *found)
@@ -305,10 +175,10 @@ static void begin(struct api_request *r, const struct node_answer *found)
         return;
     import_init(m, r, place);
     int rc = request_read(m, r, &why);
-    if (rc == 0 && !(m->work.reader = import_create(&m->options, api_import_source(m))))
-        rc = ERR_NOMEM;
     if (rc == 0)
-        rc = table_find(m, r);
+        rc = api_import_file_create(m);
+    if (rc == 0)
+        rc = env_proc_start(&m->proc, import_run, NULL, m);
     if (rc)
         api_import_fail(m, rc, why.text);
 }
@@ -331,7 +201,7 @@ static void cancel(struct api_request *r)
             !slice_equal(m->op.conn->request.database, r->database))
             continue;
         is_found = m->is_canceled = true;
-        if (m->phase < API_IMPORT_COMMITTING)
+        if (m->phase < API_IMPORT_DECIDING)
             api_import_fail(m, ERR_ABORTED, API_IMPORT_CANCELED_TEXT);
     }
     if (is_found)

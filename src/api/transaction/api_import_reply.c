@@ -1,9 +1,27 @@
-/* api_import_reply.c — what the client of an import gets, and the end of the import. */
+/* api_import_reply.c — the phase of an import, what its client gets, and its end. */
 #include "api_import.h"
 
+#include <rq/util/machine.h>
 #include <rq/util/text.h>
 
 enum { PROGRESS_MS = 250 };
+
+static const struct machine_state import_states[] = {
+    [API_IMPORT_PREPARING] = {"preparing", TO(API_IMPORT_INSERTING) | TO(API_IMPORT_ENDED)},
+    [API_IMPORT_INSERTING] = {"inserting", TO(API_IMPORT_INSERTING) | TO(API_IMPORT_DECIDING) |
+                                               TO(API_IMPORT_ENDED)},
+    [API_IMPORT_DECIDING] = {"deciding", TO(API_IMPORT_INSERTING) | TO(API_IMPORT_DECIDING) |
+                                             TO(API_IMPORT_ENDED)},
+    [API_IMPORT_ENDED] = {"ended", 0},
+};
+static const struct machine import_machine = MACHINE("import", import_states);
+
+void api_import_phase_set(struct api_import *m, enum api_import_phase next)
+{
+    machine_check(&import_machine, m->phase, next);
+    ASSERT((next == API_IMPORT_ENDED) == !m->op.conn);
+    m->phase = next;
+}
 
 static struct json_writer line_begin(const struct api_import *m, struct buf *out)
 {
@@ -41,8 +59,8 @@ static void text_put(struct json_writer *w, const char *key, struct slice text)
 static void progress_send(struct env_timer *timer)
 {
     struct api_import *m = timer->ctx;
-    struct api_request *r = &m->op.conn->request;
-    const bool is_checking = m->phase == API_IMPORT_CHECKING;
+    struct api_request *r = api_import_request(m);
+    const bool is_checking = m->phase == API_IMPORT_PREPARING;
     struct buf text;
 
     env_timer_arm(timer, PROGRESS_MS * ENV_MS_NS);
@@ -50,8 +68,8 @@ static void progress_send(struct env_timer *timer)
         return;
     struct json_writer w = line_begin(m, &text);
     text_put(&w, "phase", slice_str(is_checking ? "checking" : "inserting"));
-    number_put(&w, "done", is_checking ? m->facts.bytes : m->batch.sent);
-    number_put(&w, "total", is_checking ? m->received_bytes : m->facts.rows);
+    number_put(&w, "done", is_checking ? m->facts.bytes : m->sent);
+    number_put(&w, "total", is_checking ? m->body.bytes : m->facts.rows);
     const struct slice line = line_end(&w);
     if (!text.failed && r->in_parts)
         api_reply_part(r, line);
@@ -83,25 +101,28 @@ static void import_free(void *import)
     struct api *a = m->api;
 
     list_remove(&m->link);
-    import_destroy(m->work.reader);
-    import_step_fini(&m->work.step);
-    import_step_fini(&m->batch.step);
-    buf_fini(&m->work.received);
+    import_destroy(m->file.reader);
+    import_step_fini(&m->builder.step);
+    buf_fini(&m->body.unstored);
+    arena_fini(&m->answer.arena);
     arena_fini(&m->arena);
     mem_free(m);
     a->conn_removed(a);
 }
 
+void api_import_transaction_end(struct api_import *m)
+{
+    api_transaction_end(m->transaction);
+    m->transaction = NULL;
+}
+
 void api_import_end(struct api_import *m)
 {
-    ASSERT(m->phase != API_IMPORT_ENDED);
-    ASSERT(!m->op.conn);
-    m->phase = API_IMPORT_ENDED;
-    api_transaction_end(m->batch.transaction);
-    m->batch.transaction = NULL;
+    api_import_phase_set(m, API_IMPORT_ENDED);
+    api_import_transaction_end(m);
     if (m->op.part_sent)
         env_timer_disarm(&m->progress_timer);
-    env_task_stop(&m->task, api_import_remove_run, import_free, m);
+    env_proc_stop(&m->proc, import_free, m);
 }
 
 static void respond(struct api_import *m, struct wire_failure f, struct json_writer *w)
@@ -138,15 +159,15 @@ void api_import_succeed(struct api_import *m)
     if (m->facts.create.len > 0)
         text_put(&w, "create", m->facts.create);
     if (m->is_dry_run)
-        import_preview_write(m->work.reader, &m->work.step, &w);
+        import_preview_write(m->file.reader, &m->builder.step, &w);
     respond(m, (struct wire_failure){0}, &w);
 }
 
 static enum wire_outcome outcome_of(const struct api_import *m)
 {
-    if (m->batch.is_in_doubt || m->imported > m->options.after)
+    if (m->is_in_doubt || m->imported > m->options.after)
         return WIRE_OUTCOME_UNKNOWN;
-    return m->phase < API_IMPORT_INSERTING ? WIRE_OUTCOME_NOT_EXECUTED : WIRE_OUTCOME_ROLLED_BACK;
+    return m->phase == API_IMPORT_PREPARING ? WIRE_OUTCOME_NOT_EXECUTED : WIRE_OUTCOME_ROLLED_BACK;
 }
 
 void api_import_fail(struct api_import *m, int rc, const char *text)
@@ -156,15 +177,10 @@ void api_import_fail(struct api_import *m, int rc, const char *text)
     struct buf line;
     struct json_writer w = line_begin(m, &line);
 
-    if (m->batch.is_in_doubt)
-        number_put(&w, "in_doubt", m->batch.end - m->imported);
+    if (m->is_in_doubt)
+        number_put(&w, "in_doubt", m->sent - m->imported);
     text_put(&w, "error", slice_str(text_or(text, err_text_of(rc))));
     text_put(&w, "code", slice_str(wire_failure_code(f.rc)));
     text_put(&w, "outcome", slice_str(wire_outcome_name(f.outcome)));
     respond(m, f, &w);
-}
-
-void api_import_fail_by_job(struct api_import *m)
-{
-    api_import_fail(m, m->task.rc, m->task.why.text);
 }

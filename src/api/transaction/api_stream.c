@@ -618,7 +618,7 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
               a->limits.record_bytes);
     }
     for (const struct list *l = a->imports.next; l != &a->imports; l = l->next)
-        transactions += LIST_ENTRY(l, struct api_import, link)->batch.transaction != NULL;
+        transactions += LIST_ENTRY(l, struct api_import, link)->transaction != NULL;
     visit(ctx, "streams", count, a->limits.streams);
     visit(ctx, "counted streams", all->count, count);
     visit(ctx, "bytes of stored texts", text_bytes, LIMIT_STREAMS_TEXT_BYTES);
