@@ -5,6 +5,7 @@
 #include <rq/node/identity.h>
 #include <rq/node/writers.h>
 #include <rq/util/clamp.h>
+#include <rq/util/machine.h>
 #include <rq/util/probe.h>
 #include <rq/util/text.h>
 #include <rq/wire/replay.h>
@@ -123,23 +124,37 @@ static void writer_release(const struct api_transaction *t)
 static node_reply_fn read_replied, write_replied, commit_replied;
 static void pause_ended(struct env_timer *timer);
 
-#define TO(state) (1U << API_TRANSACTION_##state)
-/* The states of an open transaction. All others are final. */
-static const struct {
-    const char *name;     /* in /status */
-    node_reply_fn *reply; /* of its requests */
-    unsigned next;
-} states[] = {
-    [API_TRANSACTION_NEW] = {"new", NULL, TO(READING) | TO(WAITING) | TO(COMMITTED) | TO(ABORTED)},
-    [API_TRANSACTION_READING] = {"reading", read_replied,
-                                 TO(WAITING) | TO(COMMITTED) | TO(ABORTED)},
-    [API_TRANSACTION_WAITING] = {"waiting", write_replied,
-                                 TO(NEW) | TO(WRITING) | TO(ROLLED_BACK) | TO(ABORTED)},
-    [API_TRANSACTION_WRITING] = {"writing", write_replied,
-                                 TO(COMMITTING) | TO(ROLLED_BACK) | TO(ABORTED)},
+/* /status shows the names of the open states. */
+static const struct machine_state transaction_states[] = {
+    [API_TRANSACTION_NEW] = {"new", TO(API_TRANSACTION_READING) | TO(API_TRANSACTION_WAITING) |
+                                        TO(API_TRANSACTION_COMMITTED) |
+                                        TO(API_TRANSACTION_ABORTED)},
+    [API_TRANSACTION_READING] = {"reading", TO(API_TRANSACTION_WAITING) |
+                                                TO(API_TRANSACTION_COMMITTED) |
+                                                TO(API_TRANSACTION_ABORTED)},
+    [API_TRANSACTION_WAITING] = {"waiting", TO(API_TRANSACTION_NEW) | TO(API_TRANSACTION_WRITING) |
+                                                TO(API_TRANSACTION_ROLLED_BACK) |
+                                                TO(API_TRANSACTION_ABORTED)},
+    [API_TRANSACTION_WRITING] = {"writing", TO(API_TRANSACTION_COMMITTING) |
+                                                TO(API_TRANSACTION_ROLLED_BACK) |
+                                                TO(API_TRANSACTION_ABORTED)},
     /* It continues to write after SQLite has refused the COMMIT for a deferred foreign key. */
-    [API_TRANSACTION_COMMITTING] = {"committing", commit_replied,
-                                    TO(WRITING) | TO(COMMITTED) | TO(ABORTED) | TO(UNKNOWN)},
+    [API_TRANSACTION_COMMITTING] = {"committing",
+                                    TO(API_TRANSACTION_WRITING) | TO(API_TRANSACTION_COMMITTED) |
+                                        TO(API_TRANSACTION_ABORTED) | TO(API_TRANSACTION_UNKNOWN)},
+    [API_TRANSACTION_COMMITTED] = {"committed", 0},
+    [API_TRANSACTION_ROLLED_BACK] = {"rolled back", 0},
+    [API_TRANSACTION_ABORTED] = {"aborted", 0},
+    [API_TRANSACTION_UNKNOWN] = {"unknown", 0},
+};
+static const struct machine transaction_machine = MACHINE("transaction", transaction_states);
+
+/* Receives the reply to a request that is pending in that state. */
+static node_reply_fn *const reply_of_state[] = {
+    [API_TRANSACTION_READING] = read_replied,
+    [API_TRANSACTION_WAITING] = write_replied,
+    [API_TRANSACTION_WRITING] = write_replied,
+    [API_TRANSACTION_COMMITTING] = commit_replied,
 };
 
 /* The state in which a transaction is while that step is pending. */
@@ -154,8 +169,7 @@ static void move(struct api_transaction *t, enum api_transaction_state next)
 {
     if (next == t->state)
         return;
-    ASSERT(api_transaction_is_open(t));
-    ASSERT((states[t->state].next & 1U << next));
+    machine_check(&transaction_machine, t->state, next);
     if (t->state == API_TRANSACTION_READING) {
         if (t->api->node)
             node_snapshot_release(t->api->node, t->number);
@@ -176,7 +190,7 @@ const char *api_transaction_state_name(const struct api_transaction *t)
         return "resuming";
     if (t->state == API_TRANSACTION_WRITING && !has_writer)
         return t->record.is_complete ? "suspended" : "lost";
-    return states[t->state].name;
+    return transaction_states[t->state].name;
 }
 
 /* ---- begin and end --------------------------------------------------------------------------- */
@@ -322,7 +336,7 @@ static int attempt_submit(struct api_transaction *t, const struct api_transactio
     request.snapshot_wall_ns = t->snapshot_wall_ns;
     ASSERT(request.f.database_id == t->database_id);
     if (rc == 0)
-        rc = api_submit(t->api, &request, states[state_of_step[t->step.kind]].reply, t,
+        rc = api_submit(t->api, &request, reply_of_state[state_of_step[t->step.kind]], t,
                         &ask->request->ticket);
     buf_fini(&joined);
     return rc;
@@ -456,7 +470,7 @@ static void pause_ended(struct env_timer *timer)
     if (api_transaction_is_open(t))
         a.rc = attempt_submit(t, &t->pending, t->step.kind == WIRE_STEP_BEGIN);
     if (a.rc)
-        states[state_of_step[t->step.kind]].reply(t, &a);
+        reply_of_state[state_of_step[t->step.kind]](t, &a);
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
