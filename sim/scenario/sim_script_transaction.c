@@ -176,9 +176,9 @@ static const struct sim_scenario sign_ups = {
 /* The leader is cut off while a slow CREATE TABLE runs, and the import already waits for the writer. */
 static void discarded_table_play(struct sim_script *g, struct sim_server *leader)
 {
-    static const char slow_create[] =
-        "[\"CREATE TABLE t AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 150) "
-        "SELECT max(i) FROM c\"]";
+    static const char slow_create[] = "[\"CREATE TABLE t AS WITH RECURSIVE c(i) AS (SELECT 1 UNION "
+                                      "ALL SELECT i+1 FROM c LIMIT 150) "
+                                      "SELECT max(i) FROM c\"]";
 
     sim_ask_long(g->sim, leader, "/db/execute", slow_create);
     sim_script_pass_ms(g, 10);
@@ -190,6 +190,9 @@ static void discarded_table_play(struct sim_script *g, struct sim_server *leader
         sim_script_repair(g, leader, sim_script_other(g, leader, k));
     sim_require_long(g, 30000, "", "a write of a former leader");
     sim_require_long(g, 30000, "\"imported\":1", "an import behind a discarded CREATE TABLE");
+    /* No client sends one, so only here can a node be stopped during a preview. */
+    sim_require_post(g, leader, "/db/import?table=u&create&dry_run", "a,b\n3,4\n", "\"sample\"",
+                     "a preview");
     sim_script_met(g);
 }
 
