@@ -11,7 +11,7 @@ here as well, because an include alone links nothing:
   - no module uses one in a higher folder of src/ (FOLDERS), and src/ has no other folder;
   - a module has the name of its folder, optionally after that of the parent: env/uv is env_uv;
   - there is no include cycle;
-  - a subfolder of src/node uses only its parts of struct node and struct database (NODE_STATE);
+  - in src/node, other folders include only the header NAME_int.h of a folder NAME: its other headers have its private state;
   - no struct has more than 45 fields, except the table of functions that a driver of env implements.
 With --build the objects of each module are searched for call cycles, groups of files that all reach one another through calls (two
 files are tolerated), and for calls between the subfolders of a module that go up (SUBDIRS in CMakeLists.txt has their order).
@@ -30,24 +30,6 @@ FIELDS_MAX = 45
 DOCUMENT = "docs/architecture.md"
 # The folders of src/, lowest first.
 FOLDERS = ["util", "env", "raft", "format", "storage", "auth", "node", "api", "service", "daemon", "client", "mount", "lib", "cmd"]
-
-# For each subfolder of src/node, the parts of struct node and struct database that it may use; its own come first.
-NODE_STATE = {
-    "replication": "replication",
-    "membership": "membership replication",
-    "slot": "cpu apply databases request route",
-    "request": "request apply read space write",
-    "forward": "forward replication",
-    "read": "read apply cpu replication request write",
-    "write": "write space apply capture cpu read replication request route",
-    "apply": "apply route capture read replication request space write",
-    "dispatch": "dispatch apply read request route",
-    "snapshot": "snapshot apply capture databases opening read replication route space write",
-    "load": "loads apply replication space",
-    "migration": "migration apply write",
-    "database": "databases capture opening apply cpu read replication request route space start write",
-    "speed": "speed databases loads membership replication space write",
-}
 
 # Public headers whose name is not the one of their module.
 HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_meter": "env", "env_proc": "env", "env_task": "env", "env_watch": "env",
@@ -275,15 +257,12 @@ def code_of(path):
     return re.sub(r"""/\*.*?\*/|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)+'|^#(?:\\\n|[^\n/])*""", " ", read(path), flags=re.S | re.M)
 
 
-def check_node_fields(m):
-    """Pointers to struct node and struct database are recognised by the names that src/node gives them."""
-    node = m.modules["node"]
-    parts = "|".join(sorted({"stop", *" ".join(NODE_STATE.values()).split()}))
-    for name in node.subfolders:
-        for path in (p for p in node.sources() if os.path.dirname(p).endswith("/" + name)):
-            used = set(re.findall(rf"\b(?:n|node|d|database|default_db)->({parts})\b", code_of(path)))
-            for part in sorted(used - set(NODE_STATE[name].split())):
-                m.problem(f"{path} uses the state `{part}`, which NODE_STATE does not allow for its subfolder")
+def check_node_headers(m):
+    for path in m.modules["node"].sources():
+        for header in m.file_edges[path]:
+            home, name = os.path.split(header)
+            if home.startswith("src/node") and home != os.path.dirname(path) and name != os.path.basename(home) + "_int.h":
+                m.problem(f'{path}: "{name}" is private to {home}')
 
 
 def check_folders(m):
@@ -402,7 +381,7 @@ def main():
     m.check_cycles()
     check_document(m, args.write)
     check_folders(m)
-    check_node_fields(m)
+    check_node_headers(m)
     largest = check_struct_sizes(m)
     print_map(m, args.dot)
     if not args.dot:

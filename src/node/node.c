@@ -6,7 +6,7 @@
  * Only an open node steps Raft and accepts requests. A failed start stays in OPENING until its
  * owner stops it. When STOPPED is reported, every accepted request has ended, no job is running,
  * and the lock of the data directory is released. */
-#include "node_int.h"
+#include "node_root_int.h"
 
 enum {
     DEFAULT_APPEND_COUNT = 1024,
@@ -35,7 +35,8 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     if (!rc)
         rc = copy_text(n->dir, sizeof(n->dir), config->dir, "data directory", why);
     if (!rc)
-        rc = copy_text(n->raft_bind, sizeof(n->raft_bind), config->raft_bind, "Raft address", why);
+        rc = copy_text(n->start->raft_bind, sizeof(n->start->raft_bind), config->raft_bind,
+                       "Raft address", why);
     if (!rc)
         rc = copy_text(n->raft_addr, sizeof(n->raft_addr), config->raft_addr,
                        "advertised Raft address", why);
@@ -46,7 +47,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     if (rc)
         return rc;
     if (config->initial_members)
-        n->initial_members = *config->initial_members;
+        n->start->initial_members = *config->initial_members;
     if (config->db.path && (!config->db.path[0] || strlen(config->db.path) >= DB_PATH_MAX))
         return err_set(why, ERR_INVALID, "database path is missing or longer than %d bytes",
                        DB_PATH_MAX - 1);
@@ -84,11 +85,6 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     DEFAULT_TO(c->load.text_bytes, node_load_text_bytes(c->db.budget));
     DEFAULT_TO(c->snapshot.entries, NODE_SNAPSHOT_ENTRIES);
     DEFAULT_TO(c->snapshot_chunk_bytes, NODE_CHUNK_BYTES);
-    (void)err_set(
-        &n->read.timeout_text, 0,
-        "query timeout: it computed for more than %llu s; a request can set another limit "
-        "with the parameter db_timeout",
-        (unsigned long long)(c->read_timeout_ns / ENV_S_NS));
     if (c->heartbeat_timeout_ms < 5 || !c->codec)
         return err_set(why, ERR_INVALID, "the heartbeat timeout must be at least 5ms");
     return rc;
@@ -115,7 +111,7 @@ static int create_peers(struct node *n)
     struct peer_self self = {
         .id = n->id,
         .store_id = n->store_id,
-        .start_id = n->replication.start_id,
+        .start_id = n->start_id,
         .name = n->name,
         .raft_addr = n->raft_addr,
         .api_url = n->api_url,
@@ -125,82 +121,58 @@ static int create_peers(struct node *n)
     return peer_set_create(n->env, &config, &self, &node_peer_events, n, &n->peers);
 }
 
-static void init_state(struct node *n)
+static void ids_choose(struct node *n)
 {
-    list_init(&n->request.submitted);
-    list_init(&n->read.confirming);
-    list_init(&n->write.changes);
-    list_init(&n->write.leases.waiting);
-    concurrent_init(n);
-    list_init(&n->request.due);
-    log_route_init(n);
-    database_pool_init(n);
-    request_read_init(n);
-    list_init(&n->dispatch.forwarded_replies);
-    list_init(&n->forward.sent);
-    read_index_init(n);
-    request_retry_init(n);
-    request_stall_init(n);
-    statement_tables_init(&n->request.statements, n->config.db.memory.statement_tables);
-    list_init(&n->membership.address_checks);
-    list_init(&n->membership.rpcs);
-    list_init(&n->forward.http.running);
-    list_init(&n->dispatch.authorizing);
-    log_writer_init(n);
-    disk_reserve_init(n);
-    sqlite_build_init(n);
-    cluster_conflict_init(n);
-    member_change_init(n);
-    succession_init(n);
-    snapshot_module_create(n);
-    n->membership.bootstrap.set.version = n->config.replication.versions.max;
     n->id = wire_member_id(slice_str(n->name));
     do
         n->store_id = env_random_u64(n->env);
     while (n->store_id == 0);
-    n->replication.start_id = n->store_id; /* the data directory replaces only the store id */
+    n->start_id = n->store_id; /* the data directory replaces only the store id */
     do
         n->cluster_id = env_random_u64(n->env); /* used if this node creates a cluster */
     while (n->cluster_id == 0);
+}
+
+static void node_free(struct node *n)
+{
+    node_health_destroy(n);
+    if (n->default_db)
+        database_free(n->default_db);
+    node_parts_fini(n);
+    catalog_fini(&n->catalog);
+    if (n->peers)
+        peer_set_destroy(n->peers);
+    mem_free(LIST_ENTRY(n, struct node_root, node));
 }
 
 int node_create(struct env *e, const struct node_config *config,
                 void (*opened)(void *ctx, int rc, const char *why), void *ctx, struct node **out,
                 struct err_text *why)
 {
-    struct node *n = mem_zalloc(sizeof(*n));
+    struct node_root *root = mem_zalloc(sizeof(*root) + node_parts_bytes());
 
-    if (!n)
+    if (!root)
         return ERR_NOMEM;
+    struct node *n = &root->node;
     n->env = e;
     n->events = &node_events_table;
-    n->start.done = opened;
-    n->start.ctx = ctx;
+    n->start = &root->start;
+    n->stop = &root->stop;
+    n->start->done = opened;
+    n->start->ctx = ctx;
     int rc = copy_config(n, config, why);
     if (rc) {
-        mem_free(n);
+        mem_free(root);
         return rc;
     }
-    init_state(n);
-    struct database_slot *slot = database_slot_new(n, catalog_add_default(&n->catalog));
-    n->default_db = database_new(slot);
-    n->write.propose_bytes = mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->write.propose_bytes));
-    n->replication.incoming.confs =
-        mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->replication.incoming.confs));
-    rc = n->default_db && n->write.propose_bytes && n->replication.incoming.confs
-             ? node_health_create(n)
-             : ERR_NOMEM;
+    node_parts_init(n, root->parts);
+    ids_choose(n);
+    n->default_db = database_new(database_slot_new(n, catalog_add_default(&n->catalog)));
+    rc = n->default_db ? node_health_create(n) : ERR_NOMEM;
     if (rc == 0)
         rc = create_peers(n);
     if (rc) {
-        node_health_destroy(n);
-        if (n->default_db)
-            database_free(n->default_db);
-        database_pool_fini(n);
-        snapshot_module_destroy(n);
-        mem_free(n->write.propose_bytes);
-        mem_free(n->replication.incoming.confs);
-        mem_free(n);
+        node_free(n);
         return rc;
     }
     member_clock_start(n);
@@ -213,30 +185,7 @@ int node_create(struct env *e, const struct node_config *config,
 void node_destroy(struct node *n)
 {
     ASSERT(n->phase == NODE_STOPPED);
-    ASSERT(n->loads.count == 0);
-    ASSERT(n->membership.rpc_count == 0);
-    ASSERT(n->membership.address_check_count == 0);
-    ASSERT(!env_timer_armed(&n->replication.tick));
-    node_health_destroy(n);
-    message_send_fini(n);
-    forwarded_reply_fini(n);
-    database_free(n->default_db);
-    statement_tables_fini(&n->request.statements);
-    database_pool_fini(n);
-    snapshot_module_destroy(n);
-    log_writer_fini(n);
-    entry_cache_fini(&n->replication.cache);
-    ASSERT(n->request.table.live_count == 0);
-    request_table_fini(&n->request.table);
-    if (n->replication.raft)
-        raft_destroy(n->replication.raft);
-    peer_set_destroy(n->peers);
-    mem_free(n->replication.conns);
-    mem_free(n->write.propose_bytes);
-    mem_free(n->replication.incoming.entries);
-    mem_free(n->replication.incoming.meta);
-    mem_free(n->replication.incoming.confs);
-    mem_free(n);
+    node_free(n);
 }
 
 void node_restored(struct node *n)
@@ -254,52 +203,26 @@ struct db *node_database(const struct node *n)
     return n->default_db->db;
 }
 
-const struct raft *node_raft(const struct node *n)
-{
-    return n->replication.raft;
-}
-
-void node_on_applied(struct node *n, node_applied_fn *fn, void *ctx)
-{
-    n->on_applied = fn;
-    n->on_applied_ctx = ctx;
-}
-
 const struct catalog *node_catalog(const struct node *n)
 {
     static const struct catalog empty;
 
-    return n->replication.raft ? &n->catalog : &empty;
-}
-
-static void database_check(const struct database *d)
-{
-    const struct list *proposed = &d->write.proposed;
-    uint64_t index = 0;
-
-    ASSERT(d->node->view.role == RAFT_LEADER || d->write.holder.transaction == 0);
-    for (const struct list *l = proposed->next; l != proposed; l = l->next) {
-        const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
-        ASSERT(w->index >= index && w->term != 0 && w->database == d);
-        index = w->index;
-    }
-    read_index_check(d);
-    snapshot_module_check(d);
+    return node_raft(n) ? &n->catalog : &empty;
 }
 
 void node_check(const struct node *n)
 {
-    if (!n->replication.raft)
+    if (!node_raft(n))
         return;
-    raft_check(n->replication.raft);
-    ASSERT(list_empty(&n->membership.rpcs) == (n->membership.rpc_count == 0));
-    ASSERT(n->replication.cache.first + n->replication.cache.count == n->view.last_index + 1);
+    replication_module_check(n);
+    membership_module_check(n);
+    request_module_check(n);
     ASSERT(n->view.snapshot_index <= n->saved.index);
-    ASSERT(n->routed_index <= n->route.target && n->routed_index <= n->catalog.index);
-    ASSERT(n->route.target <= n->view.commit_index);
-    ASSERT(n->replication.log.seq_stored <= n->replication.log.seq_pending);
-    ASSERT(n->request.table.live_count + n->request.table.free_count == n->request.table.cap);
-
-    EACH_DATABASE (n, d)
-        database_check(d);
+    ASSERT(n->routed_index <= n->committed_index && n->routed_index <= n->catalog.index);
+    ASSERT(n->committed_index <= n->view.commit_index);
+    EACH_DATABASE (n, d) {
+        write_module_check(d);
+        read_index_check(d);
+        snapshot_module_check(d);
+    }
 }

@@ -24,14 +24,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     bool was_leader = was->role == RAFT_LEADER;
 
     if (was_leader && n->view.role != RAFT_LEADER) {
-        n->write.pause_ms = 0;
-        EACH_DATABASE (n, d) {
-            writer_on_step_down(d);
-            request_write_on_step_down(n, &d->write.proposed);
-        }
-        request_write_on_step_down(n, &n->write.changes);
-        lease_request_wake_all(n);
-        hosts_forget(n);
+        write_module_on_step_down(n);
         member_change_on_step_down(n);
         leader_placement_on_step_down(n);
         if (was->term == n->view.hard.term && n->view.am_voter)
@@ -61,15 +54,15 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     if (was_leader != (n->view.role == RAFT_LEADER) || was->conf_index != n->view.conf_index)
         EACH_DATABASE (n, d)
             node_capture_update(d);
-    if (n->space.awaits_member)
+    if (disk_reserve_has_member_wait(n))
         writes_resume(n);
     if (n->view.leader != was->leader) {
         log_leader(n);
         cluster_conflict_leader_changed(n);
         member_advice_check(n);
     }
-    if (n->read.observer && (n->view.leader != was->leader || n->view.hard.term != was->term))
-        n->read.observer->leader_changed(n->read.observer->ctx);
+    if (n->view.leader != was->leader || n->view.hard.term != was->term)
+        change_watch_report_leader(n);
 }
 
 /* Without that, no successor could commit its first entry, and linearizable reads would stop too. */
@@ -86,34 +79,21 @@ static bool others_are_quorum(const struct node *n)
     return replying > voters / 2;
 }
 
-/* These two transfer leadership if this node lacks the space or memory for its work. */
+/* Transfers leadership if the disk has no space for the log. */
 static void watch_log(struct node *n)
 {
-    if (n->view.role != RAFT_LEADER || !n->replication.log.full || n->view.transferring)
+    if (n->view.role != RAFT_LEADER || !log_writer_is_full(n) || n->view.transferring)
         return;
     if (others_are_quorum(n) &&
         raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
         env_warn(n->env, "store", "transferring leadership: the log's disk is full");
 }
 
-static void watch_databases(struct node *n)
-{
-    const uint64_t now_ns = env_now_ns(n->env);
-    const uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
-
-    if (n->view.role != RAFT_LEADER || now_ns - n->databases.watch.lanes_ns < limit_ns / 20)
-        return;
-    n->databases.watch.lanes_ns = now_ns;
-    EACH_DATABASE (n, d)
-        if (d->phase == NODE_OPEN && d->apply.obstacle.text[0])
-            repair_yield_leadership(d);
-}
-
 static void tick(struct node *n)
 {
     speed_tick(n);
     watch_log(n);
-    watch_databases(n);
+    database_watch_tick(n);
     concurrent_tick(n);
     member_change_raise_old_version(n);
     member_change_progress(n);
@@ -134,8 +114,8 @@ static void job_ended(struct node *n)
 {
     snapshot_policy_reclaim(n);
     disk_reserve_check(n);
-    if (n->route.paused_ns && n->phase == NODE_OPEN)
-        env_turn_schedule(&n->request.turn);
+    if (log_route_is_paused(n) && n->phase == NODE_OPEN)
+        env_turn_schedule(&n->turn);
     node_stop_progress(n);
 }
 
@@ -173,20 +153,6 @@ static void space_checked(struct node *n)
         database_pool_wake(n);
 }
 
-static void appended(struct node *n, uint64_t first, uint32_t count)
-{
-    struct database *d = n->write.proposer;
-
-    if (n->write.leases.proposal)
-        lease_request_on_appended(n);
-    else if (!d)
-        request_database_on_appended(n);
-    else if (d->write.writer.proposal)
-        writer_on_appended(d);
-    else
-        request_write_on_appended(d, first, count);
-}
-
 static bool holders_need_leader(const struct node *n)
 {
     EACH_DATABASE (n, d)
@@ -199,7 +165,7 @@ const struct node_events node_events_table = {
     .job_ended = job_ended,
     .database_job_ended = database_job_ended,
     .databases_changed = database_pool_wake,
-    .appended = appended,
+    .appended = write_module_on_appended,
     .committed = log_route_on_committed,
     .view_updated = view_updated,
     .read_confirmed = read_index_on_confirmed,
@@ -222,4 +188,10 @@ const struct node_events node_events_table = {
     .is_ready = node_is_ready,
     .holders_need_leader = holders_need_leader,
     .transfer_ended = writes_resume,
+    .leader_index_timed_out = read_index_on_timeout,
+    .write_timed_out = write_wait_on_timeout,
+    .writer_is_idle = writer_is_idle,
+    .writes_are_lost = writer_has_lost_batch,
+    .is_first_write = writer_runs_first,
+    .prepare_fork = migration_journal_prepare_fork,
 };

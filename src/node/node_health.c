@@ -53,8 +53,7 @@ static void check(struct env_timer *timer)
     env_timer_arm(timer, HEALTH_CHECK_MS * ENV_MS_NS);
     if (n->phase != NODE_OPEN)
         return;
-    if (n->space.low ||
-        n->space.over_quota) /* without writes, nothing else would notice new space */
+    if (disk_reserve_is_short(n)) /* without writes, nothing else would notice new space */
         disk_reserve_check(n);
     node_health_measure(n);
     if (n->config.report.health)
@@ -179,8 +178,8 @@ bool node_health_is_impaired(const struct node *n)
     struct health_list list;
 
     /* These faults need some seconds to become conditions. */
-    if (!leader || !node_is_ready(n) || n->space.low || n->replication.log.full ||
-        max_u64(env_disk_wait_ns(n->env), n->request.stall.commit_ns) >= WAIT_MS * ENV_MS_NS)
+    if (!leader || !node_is_ready(n) || disk_reserve_space(n).is_low || log_writer_is_full(n) ||
+        max_u64(env_disk_wait_ns(n->env), request_stall_commit_ns(n)) >= WAIT_MS * ENV_MS_NS)
         return true;
     node_health(n, false, &list);
     for (uint32_t i = 0; i < list.count; i++)
@@ -201,7 +200,7 @@ bool node_health_is_cut_off(const struct node *n)
     struct health_list list;
     struct err_text why;
 
-    if (n->membership.conflict.kind != NODE_CONFLICT_NONE || node_health_is_unready(n, &why))
+    if (cluster_conflict_current(n) != NODE_CONFLICT_NONE || node_health_is_unready(n, &why))
         return true;
     node_health(n, true, &list);
     for (uint32_t i = 0; i < list.count; i++)

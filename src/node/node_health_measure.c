@@ -192,7 +192,7 @@ static void measure_writers(const struct node *n, struct health *h)
     bool writes = false;
 
     EACH_DATABASE (n, d)
-        writes |= n->view.role == RAFT_LEADER && d->write.writer.state == WRITER_RUNNING;
+        writes |= n->view.role == RAFT_LEADER && writer_is_running(d);
     const uint64_t ms = progress_note(&n->health->history.writer, writes, n->view.commit_index);
     if (ms >= STALL_MS && env_disk_wait_ns(n->env) >= STALL_MS * ENV_MS_NS)
         health_raise(h, HEALTH_COMMITS_STALLED, NULL,
@@ -226,7 +226,7 @@ static void catch_up_note(const struct node *n)
 
     if (n->fetch_step != FETCH_IDLE || leaderless_ms >= STALL_MS)
         past->has_caught_up = false;
-    else if (leader && n->route.term == leader->term &&
+    else if (leader && log_route_term(n) == leader->term &&
              database_applied_index(n) >= leader->commit_index)
         past->has_caught_up = true;
 }
@@ -243,7 +243,7 @@ static void measure_backlog(const struct node *n, struct health *h)
     }
     if (past->awaited_ms < DATABASE_BEHIND_MS)
         return;
-    for (const struct list *l = n->route.slots.next; l != &n->route.slots; l = l->next) {
+    for (const struct list *l = n->databases.slots.next; l != &n->databases.slots; l = l->next) {
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
         const struct queued_entry *q = database_slot_oldest(s);
         if (s->record && q && q->index == applied + 1)
@@ -259,18 +259,18 @@ static bool should_apply(const struct database *d)
 {
     if (d->phase != NODE_OPEN || d->access != ACCESS_SERVING || !database_slot_oldest(d->slot))
         return false;
-    if (d->apply.obstacle.text[0])
+    if (d->obstacle.text[0])
         return database_is_sole(d);
     /* One entry of a tenant can take long, or wait for that tenant's readers. */
     if (d != d->node->default_db && !machine_is_slow(d->node))
         return false;
-    return d->write.writer.state == WRITER_IDLE && !d->write.holder.transaction;
+    return writer_is_free(d);
 }
 
 static void measure_apply(const struct node *n, struct health *h)
 {
     const uint64_t applied = database_applied_index(n);
-    bool waits = n->route.reader.busy;
+    bool waits = log_route_is_reading(n);
 
     EACH_DATABASE (n, d)
         waits |= should_apply(d);
@@ -296,14 +296,13 @@ static bool read_waits_for_disk(const struct request_pending *req)
 
 static void measure_reads(const struct node *n, struct health *h)
 {
-    const struct request_table *t = &n->request.table;
     uint64_t oldest_ms = 0;
 
     if (env_disk_wait_ns(n->env) < STALL_MS * ENV_MS_NS)
         return;
-    for (uint32_t i = 0; i < t->cap; i++)
-        if (t->slots[i] && read_waits_for_disk(t->slots[i]))
-            oldest_ms = max_u64(oldest_ms, node_now_ms(n) - t->slots[i]->submitted_ns / ENV_MS_NS);
+    EACH_REQUEST (n, req)
+        if (read_waits_for_disk(req))
+            oldest_ms = max_u64(oldest_ms, node_now_ms(n) - req->submitted_ns / ENV_MS_NS);
     if (oldest_ms >= STALL_MS)
         health_raise(h, HEALTH_READS_STALLED, NULL, "a read has waited %" PRIu64 " s for its disk",
                      oldest_ms / 1000);
@@ -331,22 +330,11 @@ static void measure_failures(const struct node *n, struct health *h)
 
 /* ---- resources ------------------------------------------------------------------------------- */
 
-/* The report also counts one running job that has outlasted the heartbeat timeout. If that timeout is
- * short, the job may only have waited for a processor a few times. */
-static uint32_t disk_least_ms(struct wire_duration reported, const struct speed_samples *samples)
-{
-    enum { ONE_JOB_MS = 1000 };
-
-    return reported.least_ms > ONE_JOB_MS ? reported.least_ms
-                                          : speed_samples_range(samples).least_ms;
-}
-
 static void measure_machine(const struct node *n, const struct wire_conf *conf, struct health *h)
 {
     const struct wire_speed *own = node_speed(n, n->id);
     const uint64_t wait_ms = env_disk_wait_ns(n->env) / ENV_MS_NS;
-    const uint32_t log_ms = disk_least_ms(own->log, &n->speed.machine.log);
-    const uint32_t files_ms = disk_least_ms(own->files, &n->speed.machine.files);
+    const struct speed_disk disk = speed_machine_disk(n);
     uint64_t slow_sync_ms = SLOW_DISK_MS;
 
     for (uint32_t i = 0; conf && i < conf->count; i++) {
@@ -357,14 +345,12 @@ static void measure_machine(const struct node *n, const struct wire_conf *conf, 
     if (wait_ms >= STALL_MS)
         health_raise(h, HEALTH_DISK_SLOW, NULL,
                      "an operation on its disk has not ended for %" PRIu64 " s", wait_ms / 1000);
-    const uint64_t unused_ms = node_now_ms(n) - n->speed.machine.log.newest_first[0].at_ms;
-    const bool log_is_used = n->replication.log.busy || unused_ms <= SPEED_SAMPLE_LIFE_MS;
-    if (log_is_used && log_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
+    if (disk.log_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
         health_raise(h, HEALTH_DISK_SLOW, NULL, "its disk needs at least %u ms to sync the log",
-                     log_ms);
-    if (files_ms >= NODE_SLOW_DISK_MS)
+                     disk.log_ms);
+    if (disk.files_ms >= NODE_SLOW_DISK_MS)
         health_raise(h, HEALTH_DISK_SLOW, NULL,
-                     "its disk needs at least %u ms to read or write a page", files_ms);
+                     "its disk needs at least %u ms to read or write a page", disk.files_ms);
     if (node_speed_lacks_cpu(own))
         health_raise(h, HEALTH_CPU_SLOW, NULL,
                      "it gets %u%% of a processor, and reacts up to %u ms late",
@@ -450,22 +436,24 @@ static void measure_links(const struct node *n, const struct wire_conf *conf, st
 
 static void measure_space(const struct node *n, struct health *h)
 {
-    if (n->replication.log.full)
+    const struct disk_space space = disk_reserve_space(n);
+
+    if (log_writer_is_full(n))
         health_raise(h, HEALTH_DISK_FULL, NULL,
                      "no space left for the log in %s; the file system reports %" PRIu64
                      " MB as free, but a quota may be lower",
-                     n->dir, n->space.free_bytes >> 20);
-    if (n->space.over_quota)
+                     n->dir, space.free_bytes >> 20);
+    if (space.is_over_quota)
         health_raise(h, HEALTH_DISK_FULL, NULL,
                      "files in %s cannot grow, although the file system reports %" PRIu64
                      " MB as free: a quota is probably exceeded",
-                     n->dir, n->space.free_bytes >> 20);
-    if (n->space.low)
+                     n->dir, space.free_bytes >> 20);
+    if (space.is_low)
         health_raise(h, HEALTH_DISK_FULL, NULL,
                      "%" PRIu64 " MB are free on the disk of %s, less than the reserve of %" PRIu64
                      " MB and what the next snapshot needs: while this node leads, writes are "
                      "refused, except DELETE and DROP",
-                     n->space.free_bytes >> 20, n->dir, n->space.reserve_bytes >> 20);
+                     space.free_bytes >> 20, n->dir, space.reserve_bytes >> 20);
 }
 
 static void measure_memory(const struct node *n, struct health *h)
@@ -485,22 +473,17 @@ static void measure_memory(const struct node *n, struct health *h)
 
 static void measure_holder(const struct database *d, struct health *h)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    struct writer_hold hold;
 
-    if (!holder->transaction || d->write.writer.state == WRITER_RUNNING)
+    if (!writer_hold_get(d, &hold))
         return;
-    const uint64_t ms = (env_now_ns(d->env) - holder->began_ns) / ENV_MS_NS;
-    const uint64_t waiting = list_length(&d->write.queue) + list_length(&holder->waiting);
-    /* The node does not see the statements of a program. */
-    const uint64_t idle_ms =
-        holder->of_program ? ms : (env_now_ns(d->env) - holder->idle_ns) / ENV_MS_NS;
-    if (waiting > 0 ? ms >= HELD_AWAITED_MS : idle_ms >= HELD_MS)
+    if (hold.waiting > 0 ? hold.held_ms >= HELD_AWAITED_MS : hold.idle_ms >= HELD_MS)
         health_raise(
             h, HEALTH_WRITER_HELD, NULL,
             "%s has held the writer of the database %s on this node, the leader, for %" PRIu64
             " s; waiting writes: %" PRIu64,
-            holder->of_program ? "a program" : "an open transaction", database_name(d), ms / 1000,
-            waiting);
+            hold.of_program ? "a program" : "an open transaction", database_name(d),
+            hold.held_ms / 1000, hold.waiting);
 }
 
 /* A client may block the writer again and again, each time too briefly for measure_holder. */
@@ -541,9 +524,9 @@ static void measure_database(const struct database *d, struct health *h)
     if (repair_damage(d)[0])
         health_raise(h, HEALTH_DATABASE_DAMAGED, NULL,
                      "its copy of the database with id %" PRIu64 " has damaged pages", d->id);
-    if (d->apply.obstacle.text[0])
-        health_raise(h, d->apply.obstacle_rc == ERR_NOMEM ? HEALTH_MEMORY_LOW : HEALTH_DISK_FULL,
-                     NULL, "%s", d->apply.obstacle.text);
+    if (d->obstacle.text[0])
+        health_raise(h, log_apply_lacks_memory(d) ? HEALTH_MEMORY_LOW : HEALTH_DISK_FULL, NULL,
+                     "%s", d->obstacle.text);
 }
 
 static void measure_storage(const struct node *n, struct health *h)
@@ -551,7 +534,7 @@ static void measure_storage(const struct node *n, struct health *h)
     struct health_history *past = &n->health->history;
     const struct node_counters *c = &n->counters;
 
-    for (const struct list *l = n->route.slots.next; l != &n->route.slots; l = l->next) {
+    for (const struct list *l = n->databases.slots.next; l != &n->databases.slots; l = l->next) {
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
         if (s->record && s->database && s->database->phase == NODE_OPEN)
             measure_database(s->database, h);
@@ -567,7 +550,7 @@ static void measure_storage(const struct node *n, struct health *h)
     if (past->snapshots_fail)
         health_raise(h, HEALTH_SNAPSHOTS_FAILING, NULL,
                      "its last snapshot has failed, and its log has %" PRIu64 " MB",
-                     n->replication.log.stat.disk_bytes >> 20);
+                     log_writer_stat(n)->disk_bytes >> 20);
     if (has_grown(&past->repairs, c->repaired_pages + c->repairs))
         health_raise(h, HEALTH_DATABASE_REPAIRED, NULL,
                      "repairs of pages or whole databases since its start: %" PRIu64,
@@ -650,8 +633,8 @@ void node_health_measure(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
     struct health *h = &n->health->own;
-    const bool has_left = n->membership.conflict.kind == NODE_CONFLICT_REMOVED ||
-                          n->membership.conflict.kind == NODE_CONFLICT_STOPPED;
+    const bool has_left = cluster_conflict_current(n) == NODE_CONFLICT_REMOVED ||
+                          cluster_conflict_current(n) == NODE_CONFLICT_STOPPED;
     struct err_text why;
 
     if (conf && n->view.am_member && !has_left) {

@@ -1,11 +1,12 @@
 /* node_int.h — one node of the cluster: Raft, its log, the catalog, the databases and the
  * other members.
  *
- * The subfolders are modules, listed here from the highest to the lowest. Each has one header, and
- * calls only lower ones. NODE_STATE in tools/layers.py lists the parts of struct node and struct
- * database that each may use.
+ * The subfolders are modules, listed here from the highest to the lowest. Each calls only lower ones, through
+ * their header NAME_int.h. Its other headers are private, and have its state. struct node and struct database
+ * have a pointer to that state, and the values that several modules use.
  *
  *   node.c              create, destroy
+ *   node_parts.c        creates the state of each subfolder
  *   node_open.c         start: lock, catalog, log, `default`, Raft
  *   node_stop.c         shutdown in a fixed order
  *   node_events.c       reactions to events of the modules
@@ -109,50 +110,50 @@ struct node_events {
     /* Returns true if writer_holder_needs_leader is true for any database. */
     bool (*holders_need_leader)(const struct node *n);
     void (*transfer_ended)(struct node *n); /* that of node_transfer, successfully or not */
+
+    /* What request/ and read/ need from the folders above them. */
+    void (*leader_index_timed_out)(struct node *n); /* read_index_on_timeout */
+    int (*write_timed_out)(struct request_pending *req,
+                           struct err_text *t); /* write_wait_on_timeout */
+    bool (*writer_is_idle)(const struct database *d);
+    bool (*writes_are_lost)(const struct database *d);         /* writer_has_lost_batch */
+    bool (*is_first_write)(const struct request_pending *req); /* writer_runs_first */
+    bool (*prepare_fork)(struct database *d);                  /* migration_journal_prepare_fork */
 };
 
-/* node_open.c */
-struct node_start {
-    struct env_job job;
-    bool busy;
-    int rc;
-    struct err_text why;
-    struct log_store_recovered recovered; /* read from the log's files */
-    bool restore_logged;                  /* the log has the LOAD_AWAIT entry */
-    bool bootstrapped;                    /* this start has created the cluster */
-    struct raft_term_run *runs;           /* terms of the entries after the saved index */
-    uint32_t run_count, run_cap;
-    uint64_t saved_term; /* of the log entry at the saved index; 0: not in the log */
-    node_done_fn *done;
-    void *ctx;
+/* The private state of a subfolder. Its owner allocates it together with struct node or struct database.
+ * init gets zeroed memory, and stores the pointer to it. It cannot fail, and may use the lower parts, as may
+ * fini. */
+struct node_part {
+    size_t bytes;
+    void (*init)(struct node *n, void *memory);
+    void (*fini)(struct node *n); /* may be NULL */
 };
+struct database_part {
+    size_t bytes, bytes_per_reader; /* the second for each of config.reader_count */
+    void (*init)(struct database *d, void *memory);
+    void (*fini)(struct database *d); /* may be NULL */
+};
+extern const struct node_part replication_node_part, membership_node_part, slot_node_part,
+    request_node_part, forward_node_part, read_node_part, write_node_part, apply_node_part,
+    dispatch_node_part, snapshot_node_part, load_node_part, database_node_part, speed_node_part;
+extern const struct database_part slot_database_part, read_database_part, write_database_part,
+    apply_database_part, snapshot_database_part;
 
-/* node_stop.c */
-struct node_stop {
-    struct env_job job;
-    struct env_timer timer; /* starts the next step */
-    uint64_t follows_ns;    /* since when it waits for the requests of other nodes */
-    uint64_t quiet_ns;      /* from then on, no further request of another node is expected */
-    bool skips_waits;
-    bool peers_done; /* all connections are closed */
-    bool saving;     /* waits for the snapshots and the stored catalog */
-    bool closing;    /* the jobs that close `default` and the log have started */
-    void (*done)(void *ctx);
-    void *ctx;
-    struct node_last_export export; /* its functions are NULL if there is none */
-    bool is_exporting;
-};
+static inline size_t node_part_aligned(size_t bytes)
+{
+    return (bytes + alignof(max_align_t) - 1) / alignof(max_align_t) * alignof(max_align_t);
+}
 
 /* One open database. */
 struct database {
-    struct list link, idle_link, due_link; /* in databases.all, databases.by_use, request.due */
+    struct list link, idle_link, due_link; /* in databases.all, .by_use and .due */
     struct node *node;
     struct env *env;
     const struct node_events *events;
     struct database_slot *slot;
     uint64_t id;
     enum node_phase phase;
-    struct database_gate gate;
     /* database_pool.c opens and closes it. Thousands can be open, so they share threads and memory.
      * Otherwise it is open as long as the node, as the users of rqlite expect of `default`. */
     bool is_pooled;
@@ -168,22 +169,34 @@ struct database {
     struct db_space space;
     struct mem_account *memory; /* for its jobs; NULL: the node has no budget */
     struct db *db;
-    uint64_t applied_index; /* of db; see database_current_index */
-    uint64_t opened_index;  /* reads wait for the entries that were queued when it was opened */
+    struct database_capture {
+        struct cdc *cdc; /* NULL: changes are not captured */
+        struct db_capture_sink sink;
+    } capture;
+    uint64_t least_index;         /* that its stored snapshot must have */
+    struct err_text found_damage; /* by the job that has opened it; "": none */
+
+    /* Set by log_apply.c. snapshot_take.c resets the counts in `state` that begin at a snapshot. */
+    struct db_state state;    /* after the last batch */
+    uint64_t applied_index;   /* of db; see database_current_index */
+    uint64_t former_index;    /* applied before a repair; reads must not see an older state */
+    struct err_text obstacle; /* memory or disk space is too short to apply entries; "": no */
+
+    uint64_t opened_index; /* reads wait for the entries that were queued when it was opened */
     struct wire_position stored; /* of the stored snapshot, for the LOOP thread; zeros: none */
 
     enum database_access access; /* set by access_state.c, like the next */
     const char *write_refusal;   /* the response to writes while `access` does not allow them */
     uint64_t leased_until_ns;    /* snapshots of librqlite may be kept until then; 0: none is */
-    struct database_jobs jobs;
-    struct database_cpu cpu;
 
-    struct database_reads read;
-    struct database_writes write;
-    struct log_apply apply;
+    /* Private to one subfolder each. */
+    struct database_activity *activity; /* slot/ */
+    struct database_reads *read;
+    struct database_writes *write;
+    struct log_apply *apply;
     struct database_snapshots *snapshot;
-    struct node_capture capture;
-    struct database_opening opening;
+    struct database_opening *opening; /* database/ */
+
     struct db_settings db_settings; /* for /status, which reads those of `default` */
     /* The start of its log lines; "" for `default`. Jobs read it, so a rename does not change it. */
     char label[WIRE_DATABASE_MAX + 48];
@@ -197,6 +210,17 @@ struct database {
          d = database_after(n, &d->link))
 // NOLINTEND(bugprone-macro-parentheses)
 
+/* The databases in memory. slot/ and database/ add and remove them. */
+struct node_databases {
+    struct list all;    /* every struct database; `default` is the first */
+    struct list by_use; /* the other open ones, longest idle first */
+    struct list due;    /* those that have work at the end of this turn */
+    uint32_t count;     /* of `all`, without `default` */
+    struct list slots;
+    struct list wanted;    /* slots that wait to be opened, oldest first */
+    struct cdc_common cdc; /* what their captures share */
+};
+
 struct node {
     struct env *env;
     const struct node_events *events;
@@ -204,49 +228,53 @@ struct node {
 
     /* Configuration, copied. */
     struct node_config config;
-    char name[WIRE_NAME_MAX + 1], raft_bind[WIRE_ADDR_MAX + 1], raft_addr[WIRE_ADDR_MAX + 1];
+    char name[WIRE_NAME_MAX + 1], raft_addr[WIRE_ADDR_MAX + 1];
     char api_url[WIRE_ADDR_MAX + 1], version[64], dir[DB_PATH_MAX];
-    struct wire_conf initial_members; /* of a new cluster; count 0: only this node */
 
     /* Values that all modules read. */
     raft_id id;
     uint64_t cluster_id, store_id;
-    struct raft_view view; /* after the last Raft step */
-    uint64_t routed_index; /* the entries up to here were passed to their databases */
+    uint64_t start_id;        /* of this process, for its handshakes */
+    struct raft_view view;    /* after the last Raft step */
+    uint64_t committed_index; /* the last entry that Raft has handed over to be applied */
+    uint64_t routed_index;    /* the entries up to here were passed to their databases */
     struct peer_set *peers;
     struct database *default_db; /* for requests that name none */
     struct catalog catalog;
+    bool catalog_is_changed;       /* the stored catalog is older than the one in memory */
     struct catalog_position saved; /* of the stored catalog, which is Raft's snapshot */
     enum fetch_step fetch_step;    /* set by catalog_fetch.c */
     atomic_bool is_shared;         /* node_is_shared, for jobs */
-    struct database_pool databases;
+    bool restore_logged;           /* at the start, the log had the LOAD_AWAIT entry */
+    struct node_databases databases;
     struct node_counters counters;
-
-    struct replication_module replication;
-    struct membership_module membership;
-    struct speed_module speed;
-    struct cpu_share cpu;
-    struct request_module request;
-    struct forward_module forward;
-    struct read_module read;
-    struct write_module write;
-    struct disk_reserve space;
-    struct log_route route;
-    struct dispatch_module dispatch;
-    struct snapshot_module *snapshot;
-    struct cdc_common capture;
+    struct env_turn turn; /* runs request_route_end_of_turn */
 
     struct {
         struct env_lock *directory;
         struct env_lock *path; /* of config.db.path; NULL before that file is first opened */
     } locks;
-    struct node_start start;
-    struct node_stop stop;
-    struct node_loads loads;
+
+    /* Private to one subfolder each. */
+    struct replication_module *replication;
+    struct membership_module *membership;
+    struct slot_module *slots;
+    struct request_module *request;
+    struct forward_module *forward;
+    struct read_module *read;
+    struct write_module *write;
+    struct log_route *route; /* apply/ */
+    struct dispatch_module *dispatch;
+    struct snapshot_module *snapshot;
+    struct node_loads *loads;
     struct migration *migration; /* NULL: this node runs none */
+    struct database_pool *pool;  /* database/ */
+    struct speed_module *speed;
+
+    /* Private to the files of this folder. */
+    struct node_start *start;
+    struct node_stop *stop;
     struct node_health *health;
-    node_applied_fn *on_applied;
-    void *on_applied_ctx;
 };
 
 static inline struct database *database_after(const struct node *n, const struct list *link)
@@ -283,12 +311,6 @@ static inline uint64_t node_now_ms(const struct node *n)
     return env_now_ns(n->env) / ENV_MS_NS;
 }
 
-/* Returns the latest configuration in the log, committed or not (thesis §4.1); NULL: none. */
-static inline const struct wire_conf *node_conf(const struct node *n)
-{
-    return conf_list_latest(&n->replication.confs);
-}
-
 /* Returns a member of that configuration; NULL: none has this id. */
 static inline const struct wire_member *node_member(const struct node *n, raft_id id)
 {
@@ -308,11 +330,11 @@ enum { NODE_AWAIT_INDEX = 2 };
 /* Returns true if requests are refused, because a backup will replace the database. */
 static inline bool node_awaits_restore(const struct node *n)
 {
-    const struct db_state *state = &n->default_db->apply.state;
+    const struct db_state *state = &n->default_db->state;
 
     return (n->config.awaits_restore && state->changed_index == 0) ||
            db_state_awaits_restore(state) ||
-           (n->start.restore_logged && n->default_db->applied_index < NODE_AWAIT_INDEX);
+           (n->restore_logged && n->default_db->applied_index < NODE_AWAIT_INDEX);
 }
 
 /* Members are dialled repeatedly, so a slow attempt is replaced by a new one. */

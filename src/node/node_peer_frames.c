@@ -3,38 +3,6 @@
 #include "node_int.h"
 #include <rq/util/endian.h>
 
-/* ---- adopting a cluster id: a new node writes it to disk before it processes Raft messages --- */
-
-static void adopt_run(struct env_job *job)
-{
-    struct node *n = LIST_ENTRY(job, struct node, membership.adopt_job);
-    n->membership.adopt_rc =
-        log_store_identity_save(n->replication.log_store, n->membership.adopt_id);
-}
-
-static void adopt_done(struct env_job *job)
-{
-    struct node *n = LIST_ENTRY(job, struct node, membership.adopt_job);
-
-    ASSERT(n->membership.adopt_id != 0);
-    if (n->membership.adopt_rc)
-        env_halt(n->env, "the cluster's identity cannot be written to disk");
-    n->cluster_id = n->membership.adopt_id;
-    n->membership.adopt_id = 0;
-    peer_conns_on_new_cluster(n);
-    n->events->job_ended(n);
-}
-
-/* Raft's messages are ignored until the id of their cluster is durable. */
-static void adopt_start(struct node *n, uint64_t cluster_id)
-{
-    ASSERT(!node_has_cluster(n));
-    n->membership.adopt_id = cluster_id;
-    n->membership.adopt_job.run = adopt_run;
-    n->membership.adopt_job.done = adopt_done;
-    env_job_submit(n->env, ENV_LANE_LOG, &n->membership.adopt_job);
-}
-
 /* ---- handshakes ------------------------------------------------------------------------------ */
 
 /* Checks if this node accepts a connection of the other node. */
@@ -46,10 +14,10 @@ static int handshake_check(struct node *n, const struct wire_hello *h)
         return ERR_IDENTITY;
     if (node_has_cluster(n) && h->cluster_id && n->cluster_id != h->cluster_id)
         return ERR_IDENTITY;
-    if (h->cluster_id && n->membership.conflict.kind == NODE_CONFLICT_STOPPED)
+    if (h->cluster_id && cluster_conflict_current(n) == NODE_CONFLICT_STOPPED)
         return ERR_IDENTITY;
     /* A higher minimum is no reason: this node may not have received the last confirmation yet. */
-    if (wire_hello_versions(h).max < n->replication.version.committed)
+    if (cluster_version_exceeds(n, wire_hello_versions(h).max))
         return ERR_VERSION;
     return 0;
 }
@@ -71,28 +39,7 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
         peer_rpc_on_own_address(n, c);
         return ERR_IDENTITY;
     }
-    if (n->replication.conn_count == n->replication.conn_cap) {
-        uint32_t cap = n->replication.conn_cap ? n->replication.conn_cap * 2 : 16;
-        struct peer_conns_entry *grown =
-            mem_realloc(n->replication.conns, mem_array_bytes(cap, sizeof(*grown)));
-        if (!grown)
-            return ERR_NOMEM;
-        n->replication.conns = grown;
-        n->replication.conn_cap = cap;
-    }
-    struct peer_conns_entry *k = &n->replication.conns[n->replication.conn_count++];
-    memset(k, 0, sizeof(*k));
-    k->conn = c;
-    k->id = h->id;
-    k->store_id = h->store_id;
-    k->cluster_id = h->cluster_id;
-    k->start_id = h->start_id;
-    k->dialled = dialled;
-    k->is_permanent = !dialled && h->expect_id != 0;
-    k->versions = wire_hello_versions(h);
-    size_t url = h->api_url.len < WIRE_ADDR_MAX ? h->api_url.len : WIRE_ADDR_MAX;
-    memcpy(k->api_url, h->api_url.data, url);
-    memcpy(k->raft_addr, h->raft_addr.data, h->raft_addr.len);
+    TRY(peer_conns_add(n, c, dialled, h));
     member_copy_check(n);
     sqlite_build_on_handshake(n, h);
     bootstrap_on_handshake(n, dialled, h);
@@ -123,7 +70,7 @@ static void on_refused(void *ctx, raft_id member)
         n, NODE_RAFT_LOG_WARN,
         "member process not running: member=%s reason=\"connection lost, port refuses\"",
         m ? m->name : "?");
-    if (n->replication.raft && n->phase == NODE_OPEN)
+    if (node_raft(n) && n->phase == NODE_OPEN)
         (void)raft_driver_step(n, &in);
 }
 
@@ -138,7 +85,7 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
     if (k) {
         raft_logging_peer(n, k, true);
         caller = k->is_permanent && !bye_received ? k->id : 0;
-        *k = n->replication.conns[--n->replication.conn_count];
+        peer_conns_remove(n, k);
     }
     member_copy_check(n);
     forwarded_reply_on_disconnect(n, c);
@@ -208,75 +155,6 @@ static void on_drained(void *ctx, peer_conn c)
 
 /* ---- raft messages --------------------------------------------------------------------------- */
 
-static int incoming_reserve(struct raft_driver_incoming *in)
-{
-    if (in->count < in->cap)
-        return 0;
-    uint32_t cap = in->cap ? in->cap * 2 : 256;
-    void *entries = mem_realloc(in->entries, mem_array_bytes(cap, sizeof(struct log_entry *)));
-    if (!entries)
-        return ERR_NOMEM;
-    in->entries = entries;
-    void *meta = mem_realloc(in->meta, mem_array_bytes(cap, sizeof(struct raft_entry)));
-    if (!meta)
-        return ERR_NOMEM;
-    in->meta = meta;
-    in->cap = cap;
-    return 0;
-}
-
-static int incoming_conf(struct node *n, const struct wire_entry *e, struct raft_entry *meta)
-{
-    struct wire_conf conf;
-
-    if (n->replication.incoming.conf_count == RAFT_ENTRIES_PER_STEP)
-        return ERR_PROTOCOL;
-    int rc = wire_conf_get(e->payload, &conf);
-    if (rc)
-        return rc;
-    if (conf.version > n->config.replication.versions.max)
-        return ERR_VERSION;
-    struct raft_conf *out = mem_alloc(sizeof(*out));
-    if (!out)
-        return ERR_NOMEM;
-    n->replication.incoming.confs[n->replication.incoming.conf_count++] = out;
-    wire_conf_to_raft(&conf, n->id, n->store_id, out);
-    meta->conf = out;
-    return 0;
-}
-
-static int incoming_visit(void *ctx, uint64_t index, const struct wire_entry *e)
-{
-    struct node *n = ctx;
-    struct wire_cmd cmd;
-
-    ASSERT(n->replication.incoming.conf_count <= n->replication.incoming.count);
-    (void)index;
-    if (incoming_reserve(&n->replication.incoming))
-        return ERR_NOMEM;
-    struct raft_entry *meta = &n->replication.incoming.meta[n->replication.incoming.count];
-    memset(meta, 0, sizeof(*meta));
-    meta->term = e->term;
-    meta->kind = e->kind;
-    meta->bytes = (uint32_t)e->payload.len;
-    int rc = 0;
-    if (e->kind == RAFT_ENTRY_CONF)
-        rc = incoming_conf(n, e, meta);
-    else if (e->kind == RAFT_ENTRY_NORMAL)
-        rc = wire_cmd_open(e->payload, true, &cmd);
-    if (rc)
-        return rc;
-    struct log_entry *copy = entry_cache_new_entry(e->payload.len);
-    if (!copy)
-        return ERR_NOMEM;
-    copy->term = e->term;
-    copy->kind = e->kind;
-    if (copy->len)
-        memcpy(copy->payload, e->payload.data, copy->len);
-    n->replication.incoming.entries[n->replication.incoming.count++] = copy;
-    return 0;
-}
-
 /* Messages of a leader count even if it has another data directory than the configuration states: a
  * quorum has elected it (thesis §4.1), and its log contains the entry that explains the difference.
  * Votes and acknowledgements do not count, nor do requests for votes: that node may have lost
@@ -296,7 +174,7 @@ static bool is_ignored(const struct node *n, const struct raft_msg *m)
     if (m->kind != RAFT_MSG_APPEND_REQ)
         return false;
     /* Many databases are checked only at intervals. */
-    const bool is_full = sole ? wal_pace_refuses_entries(sole) : n->databases.watch.refuses_entries;
+    const bool is_full = sole ? wal_pace_refuses_entries(sole) : database_watch_refuses_entries(n);
     return node_resets_log(n) || (m->span.count > 0 && is_full);
 }
 
@@ -305,9 +183,7 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
     struct raft_msg m;
 
     ASSERT(n->cluster_id != 0);
-    memset(&m, 0, sizeof(m));
-    ASSERT(n->replication.incoming.count == 0);
-    int rc = wire_raft_get(body, &m, incoming_visit, n);
+    int rc = message_receive_decode(n, body, &m);
     bool frozen = is_ignored(n, &m);
     if (rc == 0)
         raft_logging_line(n, NODE_RAFT_LOG_TRACE, "message: kind=%s from=%s term=%llu index=%llu",
@@ -320,27 +196,10 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
     if (rc == 0 && counts && m.missing)
         cluster_conflict_follower_older(n, from);
     if (rc == 0 && counts && !frozen && m.from == from->id && m.to == n->id) {
-        n->replication.incoming.first = m.log_index + 1;
-        m.entries = n->replication.incoming.meta;
-        struct raft_in in = {.kind = RAFT_IN_MSG, .u.msg = &m};
-        rc = raft_driver_step(n, &in);
+        rc = message_receive_step(n, &m);
         read_freshness_on_contact(n, &m);
     }
-    if (rc == ERR_VERSION)
-        env_log_limited(
-            n->env, &n->replication.version.log_limit, ENV_LOG_ERROR, "cluster",
-            "refusing log entries from %s, which need a newer release: upgrade this node",
-            from->raft_addr);
-    else if (rc)
-        raft_logging_line(n, NODE_RAFT_LOG_ERROR, "ignoring a malformed message: error=\"%s\"",
-                          err_text_of(rc));
-
-    for (uint32_t i = 0; i < n->replication.incoming.count; i++)
-        entry_cache_unref(n->replication.incoming.entries[i]);
-    for (uint32_t i = 0; i < n->replication.incoming.conf_count; i++)
-        mem_free(n->replication.incoming.confs[i]);
-    n->replication.incoming.count = 0;
-    n->replication.incoming.conf_count = 0;
+    message_receive_end(n, from, rc);
 }
 
 /* The id of the other node is 0 if it had no entries at the handshake. */
@@ -351,10 +210,10 @@ static void raft_frame_arrived(struct node *n, const struct peer_conns_entry *fr
 
     if (!node_has_cluster(n))
         bootstrap_on_raft_message(n);
-    if (n->membership.adopt_id != 0)
+    if (cluster_adopt_is_running(n))
         return;
     if (is_of_other_cluster)
-        adopt_start(n, from->cluster_id);
+        cluster_adopt_start(n, from->cluster_id);
     else if (n->cluster_id != 0)
         raft_frame(n, from, body);
 }

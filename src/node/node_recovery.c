@@ -4,17 +4,16 @@
 void node_identity_get(struct node *n, struct wire_identity *out)
 {
     const struct raft_view *v = &n->view;
-    const struct stop_record *stop = &n->membership.succession.record;
 
     *out = (struct wire_identity){
         .cluster_id = node_has_cluster(n) ? n->cluster_id : 0,
         .store_id = n->store_id,
-        .start_id = n->replication.start_id,
+        .start_id = n->start_id,
         .term = v->hard.term,
         .last = {v->last_index, v->last_term},
-        .successor_id = stop->cluster_id == n->cluster_id ? stop->successor_id : 0,
+        .successor_id = succession_successor_id(n),
         .has_leader = v->leader != 0,
-        .is_paused = n->replication.is_paused,
+        .is_paused = raft_driver_is_paused(n),
         .awaits_recovery = n->config.start.awaits_recovery,
     };
     memcpy(out->name, n->name, sizeof(out->name));
@@ -24,8 +23,8 @@ void node_identity_get(struct node *n, struct wire_identity *out)
         out->missing = (struct wire_position){v->hard.missing_index, v->hard.missing_term};
     const bool knows_snapshots = database_recovery_newest(n, &out->committed);
     if (v->commit_index >= out->committed.index)
-        out->committed = (struct wire_position){v->commit_index,
-                                                raft_term_at(n->replication.raft, v->commit_index)};
+        out->committed =
+            (struct wire_position){v->commit_index, raft_term_at(node_raft(n), v->commit_index)};
     out->is_incomplete = !knows_snapshots || v->conf_index > v->durable_index;
 }
 
@@ -41,20 +40,13 @@ void node_identity_reply(struct node *n, peer_conn c, uint32_t stream)
     (void)peer_frame_send(n->peers, c);
 }
 
-const struct wire_conf *node_previous_conf(const struct node *n)
-{
-    const struct conf_list *confs = &n->replication.confs;
-
-    return !n->view.conf_committed && confs->count >= 2 ? &confs->at[confs->count - 2].conf : NULL;
-}
-
 bool node_log_has(const struct node *n, struct wire_position committed)
 {
     if (committed.index <= n->view.snapshot_index)
         return true;
     if (committed.term == 0)
         return committed.index <= n->view.commit_index;
-    return raft_term_at(n->replication.raft, committed.index) == committed.term;
+    return raft_term_at(node_raft(n), committed.index) == committed.term;
 }
 
 int node_recover(struct node *n, const struct node_recovery *recovery)

@@ -1,5 +1,5 @@
 /* node_status.c — copies the state of all modules for /status, /nodes, /readyz and /metrics. */
-#include "node_int.h"
+#include "node_root_int.h"
 #include <rq/node/version.h>
 
 static void status_members(const struct node *n, struct node_status *out)
@@ -71,10 +71,10 @@ static int database_obstacle(const struct database *d, struct err_text *why)
     if (repair_is_exclusive(d))
         return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
                        repair_damage(d));
-    if (d->applied_index < d->apply.former_index)
+    if (d->applied_index < d->former_index)
         return err_set(why, ERR_NOT_READY, "the database is being repaired from the log");
-    if (d->apply.obstacle.text[0])
-        return err_set(why, ERR_NOT_READY, "%s", d->apply.obstacle.text);
+    if (d->obstacle.text[0])
+        return err_set(why, ERR_NOT_READY, "%s", d->obstacle.text);
     return 0;
 }
 
@@ -85,8 +85,8 @@ static int obstacle_of(const struct node *n, bool needs_leader, struct err_text 
 
     if (n->phase != NODE_OPEN)
         return err_set(why, ERR_NOT_READY, "the log and the database are not open");
-    if (n->membership.conflict.kind != NODE_CONFLICT_NONE)
-        return err_set(why, ERR_NOT_READY, "%s", n->membership.conflict.text.text);
+    if (cluster_conflict_current(n) != NODE_CONFLICT_NONE)
+        return err_set(why, ERR_NOT_READY, "%s", cluster_conflict_text(n));
     const int rc = database_obstacle(n->default_db, why);
     if (rc)
         return rc;
@@ -95,12 +95,12 @@ static int obstacle_of(const struct node *n, bool needs_leader, struct err_text 
     if (n->fetch_step != FETCH_IDLE)
         return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
     const uint64_t applied = database_applied_index(n);
-    if (applied < n->start.recovered.last_index &&
+    if (applied < n->start->recovered.last_index &&
         applied < n->view.last_index) /* a leader may have removed entries */
         return err_set(why, ERR_NOT_READY,
                        "entries of the log from before the start are being applied: %llu of %llu",
                        (unsigned long long)applied,
-                       (unsigned long long)n->start.recovered.last_index);
+                       (unsigned long long)n->start->recovered.last_index);
     if (applied < NODE_AWAIT_INDEX && n->view.last_index == 0)
         return err_set(why, ERR_NOT_READY,
                        "this node has not joined or formed a cluster yet; its log output says why");
@@ -136,10 +136,9 @@ static void status_leader(const struct node *n, struct node_status *out)
     memcpy(out->leader_addr, m->addr, sizeof(out->leader_addr));
     if (m->id == n->id)
         memcpy(out->leader_api_url, n->api_url, sizeof(out->leader_api_url));
-    for (uint32_t i = 0; i < n->replication.conn_count; i++)
-        if (n->replication.conns[i].id == m->id)
-            memcpy(out->leader_api_url, n->replication.conns[i].api_url,
-                   sizeof(out->leader_api_url));
+    EACH_PEER_CONN (n, k)
+        if (k->id == m->id)
+            memcpy(out->leader_api_url, k->api_url, sizeof(out->leader_api_url));
 }
 
 /* Age of the last contact with the leader: 0 on the leader, -1 never. */
@@ -157,14 +156,11 @@ void node_counters_get(const struct node *n, struct node_counters *out)
 {
     *out = n->counters;
     peer_counters_get(n->peers, &out->peers);
-    if (!n->replication.raft)
+    if (!node_raft(n))
         return; /* the job that opens the node is writing the rest */
     EACH_DATABASE (n, d) {
         node_counters_add(d, out);
-        out->writers.waiting += list_length(&d->write.queue) +
-                                list_length(&d->write.holder.waiting) +
-                                list_length(&d->write.holder.blocked);
-        out->writers.held += d->write.holder.transaction != 0;
+        write_module_counters_add(d, &out->writers);
     }
     out->databases.count = n->catalog.count - 1; /* /status has `default` elsewhere */
     out->databases.open = n->databases.count;
@@ -183,51 +179,38 @@ uint64_t node_database_disk_bytes(const struct node *n)
         if (record->database.id == WIRE_DEFAULT_ID && !n->config.db.on_disk)
             continue;
         if (s && s->database && s->database->phase == NODE_OPEN)
-            bytes += s->database->apply.state.main_bytes + s->database->apply.state.wal_bytes;
+            bytes += s->database->state.main_bytes + s->database->state.wal_bytes;
         else
             bytes += record->database.local.bytes;
     }
     return bytes;
 }
 
-const struct node_times *node_times_get(const struct node *n)
-{
-    return &n->replication.latency.times;
-}
-
 /* The fields of /status that describe one database. As in rqlite, they are those of `default`. */
 static void status_database(const struct database *d, struct node_status *out)
 {
     snapshot_module_status(d, out);
-    out->db = d->apply.state;
+    out->db = d->state;
     out->checksum_index =
         database_slot_is_empty(d->slot) ? database_current_index(d) : d->applied_index;
     out->db_settings = d->db_settings;
-    out->applied_wall_ns = d->apply.wall_ns;
-    out->writer_busy = database_gate_has(d, USER_APPLY) || d->write.writer.state != WRITER_IDLE ||
-                       d->write.holder.transaction != 0;
+    out->applied_wall_ns = log_apply_wall_ns(d);
+    out->writer_busy = database_gate_has(d, USER_APPLY) || !writer_is_free(d);
     out->database_access = database_access_name(d);
-    out->readers.max = d->node->config.reader_count;
-    for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
-        out->readers.open += d->read.readers[i].open;
-        out->readers.busy += d->read.readers[i].busy;
-    }
 }
 
 void node_status_get(const struct node *n, struct node_status *out)
 {
     memset(out, 0, sizeof(*out));
     out->open = n->phase == NODE_OPEN;
-    if (!n->replication.raft)
+    if (!node_raft(n))
         return; /* the job that opens the node is writing the other fields */
     memcpy(out->name, n->name, sizeof(out->name));
     out->log.append_count_max = n->config.replication.append_count_max;
-    out->strong_read_term = n->write.strong_read_term;
     out->cluster_id = node_has_cluster(n) ? n->cluster_id : 0;
     out->store_id = n->store_id;
     const struct raft_view *v = &n->view;
     out->role = v->role;
-    out->shutdown = n->replication.stopped;
     out->voter = v->am_voter;
     out->log.recovered = node_conf(n) && node_conf(n)->former[0].cluster_id != 0;
     out->term = v->hard.term;
@@ -238,36 +221,23 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->conf_index = v->conf_index;
     out->versions = status_versions(n);
     out->leader_contact_ns = status_contact_ns(n);
-    out->conflict = n->membership.conflict.kind;
-    out->conflict_text = n->membership.conflict.kind ? n->membership.conflict.text.text : NULL;
+    out->conflict = cluster_conflict_current(n);
+    out->conflict_text = cluster_conflict_text(n);
     if (obstacle_of(n, true, &out->not_ready) == 0) {
         out->awaits_restore = node_awaits_restore(n);
         out->ready = !out->awaits_restore;
         if (out->awaits_restore)
             (void)err_set(&out->not_ready, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
     }
-    out->log.first_index = n->replication.log.stat.first_index;
-    out->log.oldest_segment_entries = n->replication.log.stat.oldest_segment_entries;
-    out->log.last_index = n->replication.log.stat.last_index;
-    out->log.durable_index = v->durable_index;
-    out->log.disk_bytes = n->replication.log.stat.disk_bytes;
-    out->log.sync_count = n->replication.log.stat.sync_count;
-    out->pending_writes = n->request.table.live_count;
-    out->pending_bytes = n->request.table.live_bytes;
-    out->log.cache_bytes = n->replication.cache.bytes;
-    out->disk.free_bytes = n->space.free_bytes;
-    out->disk.reserve_bytes = n->space.reserve_bytes;
-    out->disk.low = n->space.low;
+    replication_module_status(n, out);
+    request_module_status(n, out);
+    write_module_status(n, out);
 
     const char *damage = repair_damage(n->default_db);
-    out->repair.state = damage[0] || n->databases.watch.damaged ? NODE_DAMAGED : NODE_WHOLE;
-    out->repair.text = damage[0] ? damage : n->databases.watch.trouble.text;
-    out->transfers.write_pause_ms = n->write.pause_ms;
-    out->write_delay = write_admission_status(n);
+    out->repair.state = damage[0] || database_watch_has_damage(n) ? NODE_DAMAGED : NODE_WHOLE;
+    out->repair.text = damage[0] ? damage : database_watch_trouble(n);
 
-    out->pending_reads = list_length(&n->read.places.waiting);
-    EACH_DATABASE (n, d)
-        out->pending_reads += list_length(&d->read.blocked) + list_length(&d->cpu.read_queue);
+    read_module_status(n, out);
 
     status_database(n->default_db, out);
     status_leader(n, out);

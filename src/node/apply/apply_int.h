@@ -4,26 +4,12 @@
 #define RQ_NODE_APPLY_INT_H
 
 #include "slot_int.h"
+#include <rq/wire/identity.h>
 #include <stdatomic.h>
 
 /* ---- log_route.c ----------------------------------------------------------------------------- */
 
-struct log_route {
-    uint64_t target;              /* last committed entry */
-    uint64_t term;                /* of node.routed_index; 0: unknown */
-    uint64_t led_index, led_term; /* the last entry that this node has routed as its leader */
-    struct log_reader reader;     /* entries that are no longer in the cache */
-    bool running;
-    uint64_t held_bytes; /* of all slots */
-    uint64_t paused_ns;  /* since when held_bytes has paused the routing; 0: it has not */
-
-    struct list slots;
-    struct list wanted; /* slots that wait to be opened, oldest first */
-    uint64_t bytes;     /* of the entries since all databases were last made to take a snapshot */
-    bool changed;       /* the stored catalog is older than the one in memory */
-};
-
-void log_route_init(struct node *n);
+void log_route_start(struct node *n); /* at the saved index */
 void log_route_on_committed(struct node *n, uint64_t first, uint64_t last);
 /* Routes committed entries, up to the next change of the catalog, which could cause replies. */
 void log_route_start_next(struct node *n); /* also within a Raft step */
@@ -35,44 +21,42 @@ void log_route_check(struct node *n); /* at intervals */
 void log_route_on_installed(struct node *n, uint64_t index, uint64_t term);
 /* Advances an open database to node.routed_index, after its queued entries. */
 void log_route_skip(struct database *d);
+bool log_route_is_paused(const struct node *n);  /* until databases have applied more */
+bool log_route_is_reading(const struct node *n); /* a job reads entries back from the log */
+uint64_t log_route_term(const struct node *n);   /* of node.routed_index; 0: unknown */
+/* Returns the last entry that this node has routed as its leader; zeros: none. */
+struct wire_position log_route_last_led(const struct node *n);
+/* Both concern the size of the entries since all databases were last made to take a snapshot. Those of a
+ * sole database do not count. */
+uint64_t log_route_bytes(const struct node *n);
+void log_route_bytes_reset(struct node *n);
 
 /* ---- log_apply.c ----------------------------------------------------------------------------- */
 
-struct log_apply {
-    struct env_job job;
-    uint64_t former_index; /* applied before a repair; reads must not see an older state */
-    uint64_t started_ns;
-    struct env_timer retry;   /* armed: the next batch waits */
-    struct err_text obstacle; /* memory or disk space is short; "": no */
-    int obstacle_rc;          /* then ERR_NOMEM or ERR_NOSPC */
-    int64_t wall_ns;          /* end of the last batch; 0: none */
-    struct db_state state;    /* after the last batch */
-    struct log_reader load;   /* entries that are no longer in the cache */
-
-    /* Passes captured rows to their store, after entries were applied without a job. */
-    struct env_job capture_job;
-    uint64_t captured_index, run_captured_index; /* the store has the rows up to here */
-    /* The running batch. */
-    uint32_t count;
-    struct db_entry *entries;
-    struct log_entry **refs;
-    uint64_t run_ended_ns;
-    struct db_state run_state;
-    int rc;
-    struct err_text why;
-};
-
-void log_apply_init(struct database *d);
-void log_apply_fini(struct database *d);
+/* In the job that opens d: reads the state of d->db. A damaged database counts as empty at this index. */
+void log_apply_open(struct database *d, uint64_t index);
+void log_apply_start(struct database *d); /* after that job: sets d->state and d->applied_index */
+void log_apply_stop(struct database *d);  /* no batch is tried again */
 /* Both start the next batch if possible. On a leader, the first leaves that to the end of the
  * turn. */
 void log_apply_start_next(struct database *d);
 void log_apply_end_of_turn(struct database *d);
-/* Applies the remaining entries of the batch within a job of the caller: first in APPLY, then on
- * the LOOP thread. */
-void log_apply_run(struct database *d);
+/* Returns the entry of the batch for which the event needs_main_file was reported. */
+struct wire_position log_apply_awaited(const struct database *d);
+/* Both apply the remaining entries of the batch within a job of the caller, who has prepared the main
+ * file: first in APPLY, then on the LOOP thread. The first returns false if the database has no state. */
+bool log_apply_run_prepared(struct database *d);
 void log_apply_finished(struct database *d);
 /* Fails the requests of the batch. Its entries are applied later, or a snapshot contains them. */
 void log_apply_abandon(struct database *d, int rc, const char *why);
+/* A received snapshot has replaced the database. Only one that repairs it can be older than its content. */
+void log_apply_on_installed(struct database *d, uint64_t index, const struct db_state *state,
+                            bool repairs);
+/* Then reports that snapshot to all that wait for entries. before: the applied index before it. */
+void log_apply_report_installed(struct database *d, uint64_t before, const struct db_state *state);
+/* Returns the index up to which the store of changes has the captured rows. */
+uint64_t log_apply_captured_index(const struct database *d);
+int64_t log_apply_wall_ns(const struct database *d);   /* the end of the last batch; 0: none */
+bool log_apply_lacks_memory(const struct database *d); /* d->obstacle is that, and not the disk */
 
 #endif

@@ -4,7 +4,7 @@
  * The entries of this node's writer are published at once, on the LOOP thread. All others need a
  * job of the APPLY lane. Entries come from the queue of the database (database_slot.c). Those of which
  * it has only the index are taken from the cache, or read from disk first. */
-#include "node_int.h"
+#include "apply_module_int.h"
 
 enum { APPLY_BYTES_MAX = 16 * 1024 * 1024, APPLY_COUNT_MAX = 1024, OBSTACLE_RETRY_MS = 1000 };
 enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024 };
@@ -13,16 +13,16 @@ enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024 };
 
 static void capture_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, apply.capture_job);
+    struct database *d = LIST_ENTRY(job, struct log_apply, capture_job)->database;
 
-    d->apply.run_captured_index = db_capture_flush(d->db);
+    d->apply->run_captured_index = db_capture_flush(d->db);
 }
 
 /* Entries that are published on the LOOP have no job that stores their captured rows. This starts
  * one. */
 static void capture_start(struct database *d)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
 
     if (!d->capture.cdc || database_gate_has(d, USER_CAPTURE) ||
         a->captured_index >= d->applied_index || d->phase != NODE_OPEN ||
@@ -34,17 +34,17 @@ static void capture_start(struct database *d)
 
 static void captured(struct database *d, uint64_t index)
 {
-    if (index > d->apply.captured_index)
-        d->apply.captured_index = index;
+    if (index > d->apply->captured_index)
+        d->apply->captured_index = index;
     d->events->captured(d);
 }
 
 static void capture_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, apply.capture_job);
+    struct database *d = LIST_ENTRY(job, struct log_apply, capture_job)->database;
 
     database_gate_leave(d, USER_CAPTURE);
-    captured(d, d->apply.run_captured_index);
+    captured(d, d->apply->run_captured_index);
     capture_start(d);
     d->events->database_job_ended(d);
 }
@@ -64,7 +64,7 @@ static void batch_drop(struct log_apply *a, uint32_t count)
 
 void log_apply_abandon(struct database *d, int rc, const char *why)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
 
     if (a->count > 0) {
         request_write_fail_through(d, a->entries[a->count - 1].index, rc, why);
@@ -72,12 +72,20 @@ void log_apply_abandon(struct database *d, int rc, const char *why)
     }
 }
 
+static void applied_report(struct database *d, const struct db_entry *entries, uint32_t count,
+                           const struct db_state *state)
+{
+    const struct log_route *r = d->node->route;
+
+    if (r->on_applied)
+        r->on_applied(r->on_applied_ctx, d->id, d->applied_index, entries, count, state);
+}
+
 /* Reports the first entries of the batch. It stays in the gate meanwhile: a reply may cause a Raft step,
  * which must not start a batch while the arrays of this one are read. */
 static void batch_applied(struct database *d, uint32_t done)
 {
-    struct log_apply *a = &d->apply;
-    struct writer *writer = &d->write.writer;
+    struct log_apply *a = d->apply;
 
     ASSERT(done <= a->count && a->entries[0].index > d->applied_index);
     ASSERT(database_gate_has(d, USER_APPLY) && done > 0);
@@ -87,21 +95,13 @@ static void batch_applied(struct database *d, uint32_t done)
     d->node->counters.applies++;
     d->node->counters.apply_last_ns = a->run_ended_ns - a->started_ns;
     d->applied_index = a->entries[done - 1].index;
-    for (uint32_t i = 0; i < done; i++) {
-        /* writer_on_step_down has reset the counts, so entries from before it are not in them. */
-        if (a->refs[i] && a->refs[i]->of_writer && a->refs[i]->term == writer->batch.term &&
-            writer->unpublished_count > 0) {
-            writer->unpublished_count--;
-            writer->unpublished_bytes -= a->refs[i]->len;
-        }
-    }
+    writer_on_applied(d, a->refs, done);
     database_slot_trim(d->slot, d->applied_index);
     if (database_slot_is_empty(d->slot) && a->load.count > 0)
         log_reader_free(&a->load);
     /* Entries up to former_index are applied again after a repair, and were reported before. */
-    if (d->node->on_applied && d->applied_index > a->former_index)
-        d->node->on_applied(d->node->on_applied_ctx, d->id, d->applied_index, a->entries, done,
-                            &a->state);
+    if (d->applied_index > d->former_index)
+        applied_report(d, a->entries, done, &d->state);
     request_write_on_applied(d, a->entries, done);
     batch_drop(a, done);
 }
@@ -116,10 +116,10 @@ static void applied_notify(struct database *d)
 /* The entries are applied again later. A snapshot or other programs may free space meanwhile. */
 static void obstacle_met(struct database *d)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
 
     ASSERT(a->rc == ERR_NOMEM || a->rc == ERR_NOSPC);
-    a->obstacle_rc = err_set(&a->obstacle, a->rc,
+    a->obstacle_rc = err_set(&d->obstacle, a->rc,
                              "entries of the log cannot be applied now: %.400s", a->why.text);
     batch_drop(a, a->count);
     if (d->phase == NODE_OPEN)
@@ -128,7 +128,7 @@ static void obstacle_met(struct database *d)
 
 static void batch_finished(struct database *d)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
     const uint64_t applied = a->run_state.applied_index;
     uint32_t done = 0;
 
@@ -156,14 +156,14 @@ static void batch_finished(struct database *d)
             env_halt(d->env, "the log has a format that this program cannot read");
         env_halt(d->env, "an entry could not be applied because the machine failed");
     }
-    a->state = a->run_state;
+    d->state = a->run_state;
     ASSERT(applied >= d->applied_index && (done == a->count) == (a->rc == 0));
     if (done > 0)
         batch_applied(d, done);
     if (lacks_room)
         obstacle_met(d);
     else
-        a->obstacle.text[0] = '\0';
+        d->obstacle.text[0] = '\0';
     bool left = a->count > 0; /* else the next batch may begin below */
     database_gate_leave(d, USER_APPLY);
     captured(d, applied);
@@ -182,9 +182,9 @@ void log_apply_finished(struct database *d)
     batch_finished(d);
 }
 
-void log_apply_run(struct database *d)
+static void batch_run(struct database *d)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
 
     ASSERT(d->db && a->count > 0);
     const struct mem_scope outer = request_memory_enter_node(d->node);
@@ -194,14 +194,27 @@ void log_apply_run(struct database *d)
     db_state(d->db, &a->run_state);
 }
 
+struct wire_position log_apply_awaited(const struct database *d)
+{
+    ASSERT(d->apply->count > 0);
+    return (struct wire_position){d->apply->entries[0].index, d->apply->entries[0].term};
+}
+
+bool log_apply_run_prepared(struct database *d)
+{
+    d->apply->entries[0].prepared = true;
+    batch_run(d);
+    return d->apply->run_state.applied_index != 0;
+}
+
 static void apply_run(struct env_job *job)
 {
-    log_apply_run(LIST_ENTRY(job, struct database, apply.job));
+    batch_run(LIST_ENTRY(job, struct log_apply, job)->database);
 }
 
 static void apply_done(struct env_job *job)
 {
-    batch_finished(LIST_ENTRY(job, struct database, apply.job));
+    batch_finished(LIST_ENTRY(job, struct log_apply, job)->database);
 }
 
 /* ---- start of a batch ------------------------------------------------------------------------ */
@@ -212,9 +225,9 @@ static struct log_entry *entry_find(struct database *d, const struct queued_entr
     struct log_entry *e = q->entry;
 
     if (!e)
-        e = entry_cache_get(&d->node->replication.cache, q->index);
+        e = log_cache_get(d->node, q->index);
     if (!e)
-        e = log_reader_get(&d->apply.load, q->index);
+        e = log_reader_get(&d->apply->load, q->index);
     return e ? entry_cache_ref(e) : NULL;
 }
 
@@ -225,7 +238,7 @@ static uint64_t delta_bytes_max(const struct database *d)
     enum { WAL_SHARE = 1024 };
     const uint64_t wal_bytes =
         min_u64(d->node->config.limits.wal_bytes, database_wal_memory_limit(d));
-    const bool in_series = d->apply.state.complete_index != d->applied_index;
+    const bool in_series = d->state.complete_index != d->applied_index;
 
     return in_series ? 0 : wal_bytes / WAL_SHARE;
 }
@@ -241,7 +254,7 @@ static bool belongs_to(const struct database *d, const struct log_entry *e)
 
 static void batch_fill(struct database *d)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
     const struct database_slot *s = d->slot;
     uint64_t delta_bytes = 0;
     /* The pages of small entries are many times larger than the entries. */
@@ -279,17 +292,18 @@ static void batch_fill(struct database *d)
 /* Returns true if entries wait until a snapshot has shortened the WAL. */
 static bool awaits_snapshot(const struct database *d)
 {
-    if (d->apply.state.complete_index != d->applied_index)
+    if (d->state.complete_index != d->applied_index)
         return false; /* within a series, the WAL could not restart */
     if (d->node->view.role != RAFT_LEADER)
-        return d->write.wal_is_full || d->node->space.reclaim != RECLAIM_IDLE;
+        return write_admission_wal_is_full(d) || disk_reserve_reclaim_step(d->node) != RECLAIM_IDLE;
     /* The entries of a leader's own term are already in its WAL. */
-    return d->write.wal_is_full && database_current_index(d) + 1 < d->node->view.term_start_index;
+    return write_admission_wal_is_full(d) &&
+           database_current_index(d) + 1 < d->node->view.term_start_index;
 }
 
 static bool may_start(const struct database *d)
 {
-    const struct log_apply *a = &d->apply;
+    const struct log_apply *a = d->apply;
 
     if (awaits_snapshot(d))
         return false;
@@ -301,11 +315,11 @@ static bool may_start(const struct database *d)
 /* Returns false if the first entry of the batch needs a job. */
 static bool batch_publish(struct database *d)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
     bool busy = false;
 
     ASSERT(database_gate_has(d, USER_APPLY) && a->count > 0);
-    uint32_t done = db_publish(d->db, a->entries, a->count, &a->state, &busy);
+    uint32_t done = db_publish(d->db, a->entries, a->count, &d->state, &busy);
     if (done == 0 && !busy)
         return false;
     a->run_ended_ns = env_now_ns(d->env);
@@ -336,7 +350,7 @@ static size_t read_bytes_max(const struct node *n)
 
 static void batch_start(struct database *d)
 {
-    struct log_apply *a = &d->apply;
+    struct log_apply *a = d->apply;
     const struct database_slot *s = d->slot;
 
     ASSERT(!database_gate_has(d, USER_APPLY) && !database_slot_is_empty(d->slot));
@@ -372,7 +386,7 @@ void log_apply_start_next(struct database *d)
 
 static void apply_loaded(struct log_reader *l)
 {
-    struct database *d = LIST_ENTRY(l, struct database, apply.load);
+    struct database *d = LIST_ENTRY(l, struct log_apply, load)->database;
 
     database_gate_leave(d, USER_LOG_READ);
     if (l->rc == ERR_NOMEM || l->count == 0)
@@ -386,10 +400,80 @@ static void retry_fired(struct env_timer *t)
     log_apply_end_of_turn(t->ctx);
 }
 
-void log_apply_init(struct database *d)
-{
-    struct log_apply *a = &d->apply;
+/* ---- a received snapshot --------------------------------------------------------------------- */
 
+void log_apply_on_installed(struct database *d, uint64_t index, const struct db_state *state,
+                            bool repairs)
+{
+    const uint64_t before = d->applied_index;
+
+    if (repairs && before > d->former_index)
+        d->former_index = before;
+    d->applied_index = index;
+    if (index < before)
+        database_slot_rewind(d->slot, index);
+    else
+        database_slot_trim(d->slot, index);
+    log_route_skip(d);
+    d->state = *state;
+}
+
+void log_apply_report_installed(struct database *d, uint64_t before, const struct db_state *state)
+{
+    /* A repair can install an index that was reported before. */
+    if (d->applied_index > before && d->applied_index > d->former_index)
+        applied_report(d, NULL, 0, state);
+    d->apply->captured_index = d->applied_index;
+    d->obstacle.text[0] = '\0';
+    d->events->captured(d);
+    request_write_on_applied(d, NULL, 0);
+    read_index_on_applied(d);
+    change_watch_on_applied(d);
+}
+
+/* ---- the state ------------------------------------------------------------------------------- */
+
+uint64_t log_apply_captured_index(const struct database *d)
+{
+    return d->apply->captured_index;
+}
+
+int64_t log_apply_wall_ns(const struct database *d)
+{
+    return d->apply->wall_ns;
+}
+
+bool log_apply_lacks_memory(const struct database *d)
+{
+    return d->apply->obstacle_rc == ERR_NOMEM;
+}
+
+void log_apply_open(struct database *d, uint64_t index)
+{
+    if (d->found_damage.text[0])
+        d->apply->run_state = (struct db_state){.applied_index = index, .complete_index = index};
+    else
+        db_state(d->db, &d->apply->run_state);
+}
+
+void log_apply_start(struct database *d)
+{
+    d->state = d->apply->run_state;
+    d->apply->captured_index = d->applied_index = d->state.applied_index;
+    database_slot_trim(d->slot, d->applied_index);
+}
+
+void log_apply_stop(struct database *d)
+{
+    env_timer_disarm(&d->apply->retry);
+}
+
+static void init(struct database *d, void *memory)
+{
+    struct log_apply *a = memory;
+
+    d->apply = a;
+    a->database = d;
     env_timer_init(&a->retry, d->env, retry_fired, d);
     a->job.run = apply_run;
     a->job.done = apply_done;
@@ -398,10 +482,13 @@ void log_apply_init(struct database *d)
     a->load.done = apply_loaded;
 }
 
-void log_apply_fini(struct database *d)
+static void fini(struct database *d)
 {
     ASSERT(!database_gate_has(d, USER_APPLY | USER_LOG_READ));
-    log_reader_free(&d->apply.load);
-    mem_free(d->apply.entries);
-    mem_free(d->apply.refs);
+    log_reader_free(&d->apply->load);
+    mem_free(d->apply->entries);
+    mem_free(d->apply->refs);
 }
+
+const struct database_part apply_database_part = {
+    .bytes = sizeof(struct log_apply), .init = init, .fini = fini};

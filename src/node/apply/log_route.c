@@ -5,7 +5,7 @@
  *
  * Routing waits for no single database. A database sees nothing of the entries of others. Raft's own
  * entries advance each open one, because a new term ends what is unpublished. */
-#include "node_int.h"
+#include "apply_module_int.h"
 #include <rq/util/date.h>
 
 enum { STEP_ENTRIES = 4096, PAUSE_MAX_MS = 1000 };
@@ -14,22 +14,22 @@ void log_route_skip(struct database *d)
 {
     const struct node *n = d->node;
 
-    if (d->phase != NODE_OPEN || n->route.term == 0 || n->routed_index <= d->applied_index)
+    if (d->phase != NODE_OPEN || n->route->term == 0 || n->routed_index <= d->applied_index)
         return;
-    database_slot_push(d->slot, n->routed_index, n->route.term, NULL);
+    database_slot_push(d->slot, n->routed_index, n->route->term, NULL);
     database_schedule(d);
 }
 
 static void advance(struct node *n, uint64_t index, uint64_t term)
 {
-    ASSERT(index > n->routed_index && term >= n->route.term);
+    ASSERT(index > n->routed_index && term >= n->route->term);
     n->routed_index = index;
-    n->route.term = term;
+    n->route->term = term;
     if (n->view.role == RAFT_LEADER && term == n->view.hard.term) {
-        n->route.led_index = index;
-        n->route.led_term = term;
+        n->route->led_index = index;
+        n->route->led_term = term;
     }
-    n->route.paused_ns = 0;
+    n->route->paused_ns = 0;
     if (n->catalog.index < index)
         n->catalog.index = index;
 }
@@ -94,11 +94,10 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
     if (rc == 0 && n->view.role == RAFT_LEADER)
         rename_report(n, &cmd);
     lease_report(n, &cmd, index);
-    n->route.changed = true;
+    n->catalog_is_changed = true;
     advance(n, index, e->term);
     n->events->databases_changed(n);
-    if (n->read.observer)
-        n->read.observer->catalog_changed(n->read.observer->ctx);
+    change_watch_report_catalog(n);
     request_database_on_applied(n, index, rc, why.text);
     change_watch_check(n);
 }
@@ -149,14 +148,15 @@ static void entry_route(struct node *n, uint64_t index, struct log_entry *e)
 /* Returns the next entry, borrowed; NULL: it is being read, or must wait. */
 static struct log_entry *entry_next(struct node *n)
 {
-    struct log_route *r = &n->route;
+    struct log_route *r = n->route;
     const uint64_t index = n->routed_index + 1;
 
-    if (index > r->target || r->reader.busy)
+    if (index > n->committed_index || r->reader.busy)
         return NULL;
-    struct log_entry *e = entry_cache_get(&n->replication.cache, index);
+    struct log_entry *e = log_cache_get(n, index);
     /* Beyond the limit, many databases would each read the log again. */
-    if (r->held_bytes > n->config.entry_cache_bytes && node_is_shared(n) && !(e && e->of_writer)) {
+    if (database_slots_held_bytes(n) > n->config.entry_cache_bytes && node_is_shared(n) &&
+        !(e && e->of_writer)) {
         if (r->paused_ns == 0)
             r->paused_ns = env_now_ns(n->env);
         return NULL;
@@ -165,23 +165,23 @@ static struct log_entry *entry_next(struct node *n)
         e = log_reader_get(&r->reader, index);
     if (e || node_resets_log(n))
         return e;
-    log_reader_start_evicted(&r->reader, n, index, r->target, LOG_READER_BYTES_MAX);
+    log_reader_start_evicted(&r->reader, n, index, n->committed_index, LOG_READER_BYTES_MAX);
     return NULL;
 }
 
 static void route(struct node *n, bool may_reply)
 {
-    struct log_route *r = &n->route;
+    struct log_route *r = n->route;
     uint32_t count = 0;
 
-    if (n->phase != NODE_OPEN || n->routed_index == r->target || r->running)
+    if (n->phase != NODE_OPEN || n->routed_index == n->committed_index || r->running)
         return;
     r->running = true; /* a reply may cause a Raft step */
     for (struct log_entry *e; (e = entry_next(n)); count++) {
         const bool of_catalog = e->kind == RAFT_ENTRY_NORMAL &&
                                 wire_cmd_kind_of(slice_of(e->payload, e->len)) == WIRE_CMD_CATALOG;
         if (count == STEP_ENTRIES || (of_catalog && !may_reply)) {
-            env_turn_schedule(&n->request.turn);
+            env_turn_schedule(&n->turn);
             break;
         }
         if (node_is_shared(n)) /* the snapshots of a sole database keep the log short */
@@ -197,8 +197,8 @@ static void route(struct node *n, bool may_reply)
     r->running = false;
     if (!r->reader.busy && r->reader.count > 0 && !log_reader_get(&r->reader, n->routed_index + 1))
         log_reader_free(&r->reader);
-    if (count > 0 && !may_reply && !list_empty(&n->read.index.unrouted))
-        env_turn_schedule(&n->request.turn);
+    if (count > 0 && !may_reply && read_index_awaits_routing(n))
+        env_turn_schedule(&n->turn);
 }
 
 void log_route_start_next(struct node *n)
@@ -215,10 +215,10 @@ void log_route_end_of_turn(struct node *n)
 /* The databases that hold the memory may be unable to apply anything. */
 void log_route_check(struct node *n)
 {
-    struct log_route *r = &n->route;
+    struct log_route *r = n->route;
 
     if (r->paused_ns && env_now_ns(n->env) - r->paused_ns >= PAUSE_MAX_MS * ENV_MS_NS) {
-        for (struct list *l = r->slots.next; l != &r->slots; l = l->next)
+        for (struct list *l = n->databases.slots.next; l != &n->databases.slots; l = l->next)
             database_slot_release_payloads(LIST_ENTRY(l, struct database_slot, link));
     }
     log_route_start_next(n);
@@ -227,24 +227,22 @@ void log_route_check(struct node *n)
 void log_route_on_committed(struct node *n, uint64_t first, uint64_t last)
 {
     ASSERT(last <= n->view.commit_index);
-    ASSERT(first == n->route.target + 1);
-    n->route.target = last;
+    ASSERT(first == n->committed_index + 1);
+    n->committed_index = last;
     latency_on_commit(n, last);
 }
 
 void log_route_on_installed(struct node *n, uint64_t index, uint64_t term)
 {
-    struct log_route *r = &n->route;
-
     ASSERT(index <= n->saved.index);
-    r->target = max_u64(r->target, index);
+    n->committed_index = max_u64(n->committed_index, index);
     if (index <= n->routed_index)
         return;
     advance(n, index, term);
     request_database_on_applied(n, index, ERR_LEADERSHIP_LOST, NULL);
     EACH_DATABASE (n, d)
         log_route_skip(d);
-    env_turn_schedule(&n->request.turn);
+    env_turn_schedule(&n->turn);
 }
 
 static void entries_read(struct log_reader *l)
@@ -254,9 +252,58 @@ static void entries_read(struct log_reader *l)
     log_route_start_next(l->node);
 }
 
-void log_route_init(struct node *n)
+void log_route_start(struct node *n)
 {
-    n->route.reader.done = entries_read;
-    list_init(&n->route.slots);
-    list_init(&n->route.wanted);
+    n->routed_index = n->committed_index = n->saved.index;
+    n->route->term = n->saved.term;
 }
+
+bool log_route_is_paused(const struct node *n)
+{
+    return n->route->paused_ns != 0;
+}
+
+bool log_route_is_reading(const struct node *n)
+{
+    return n->route->reader.busy;
+}
+
+uint64_t log_route_term(const struct node *n)
+{
+    return n->route->term;
+}
+
+struct wire_position log_route_last_led(const struct node *n)
+{
+    return (struct wire_position){n->route->led_index, n->route->led_term};
+}
+
+uint64_t log_route_bytes(const struct node *n)
+{
+    return n->route->bytes;
+}
+
+void log_route_bytes_reset(struct node *n)
+{
+    n->route->bytes = 0;
+}
+
+void node_on_applied(struct node *n, node_applied_fn *fn, void *ctx)
+{
+    n->route->on_applied = fn;
+    n->route->on_applied_ctx = ctx;
+}
+
+static void init(struct node *n, void *memory)
+{
+    n->route = memory;
+    n->route->reader.done = entries_read;
+}
+
+static void fini(struct node *n)
+{
+    log_reader_free(&n->route->reader);
+}
+
+const struct node_part apply_node_part = {
+    .bytes = sizeof(struct log_route), .init = init, .fini = fini};

@@ -2,33 +2,52 @@
  * `default`, and database_pool.c for all others.
  *
  *   OPENING ─► OPEN ─► STOPPING: requests fail, jobs end ─► STOPPED: its files are closed */
-#include "node_int.h"
+#include "database_module_int.h"
 
-static void modules_init(struct database *d)
+static void opening_init(struct database *d, void *memory)
 {
-    list_init(&d->idle_link);
-    list_init(&d->due_link);
-    list_init(&d->write.queue);
-    list_init(&d->write.entry_queue);
-    list_init(&d->write.proposed);
-    list_init(&d->read.indexed);
-    list_init(&d->read.blocked);
-    list_init(&d->cpu.read_queue);
-    list_init(&d->cpu.turn_link);
-    read_short_init(d);
-    log_apply_init(d);
-    writer_init(d);
-    writer_holder_init(d);
-    auto_maintenance_init(d);
-    load_pace_init(d);
-    snapshot_module_add(d);
+    d->opening = memory;
+    d->opening->database = d;
+}
+
+static const struct database_part opening_part = {.bytes = sizeof(struct database_opening),
+                                                  .init = opening_init};
+
+/* Lowest first. They follow struct database in its allocation. */
+static const struct database_part *const parts[] = {&slot_database_part,     &read_database_part,
+                                                    &write_database_part,    &apply_database_part,
+                                                    &snapshot_database_part, &opening_part};
+enum { PART_COUNT = sizeof(parts) / sizeof(parts[0]) };
+
+static size_t part_bytes(const struct node *n, const struct database_part *part)
+{
+    return node_part_aligned(part->bytes +
+                             mem_array_bytes(n->config.reader_count, part->bytes_per_reader));
+}
+
+static struct database *database_alloc(const struct node *n)
+{
+    size_t bytes = node_part_aligned(sizeof(struct database));
+
+    for (size_t i = 0; i < PART_COUNT; i++)
+        bytes += part_bytes(n, parts[i]);
+    return mem_zalloc(bytes);
+}
+
+static void parts_init(struct database *d)
+{
+    char *memory = (char *)d + node_part_aligned(sizeof(*d));
+
+    for (size_t i = 0; i < PART_COUNT; i++) {
+        parts[i]->init(d, memory);
+        memory += part_bytes(d->node, parts[i]);
+    }
 }
 
 struct database *database_new(struct database_slot *s)
 {
     struct node *n = s->node;
-    struct database *d = mem_zalloc(
-        sizeof(*d) + mem_array_bytes(n->config.reader_count, sizeof(struct read_connection)));
+    struct database *d = database_alloc(n);
     const char *path = s->id == WIRE_DEFAULT_ID ? n->config.db.path : NULL;
 
     ASSERT(!s->database);
@@ -41,7 +60,6 @@ struct database *database_new(struct database_slot *s)
     d->memory = node_memory_account(n, d->id, NODE_MEMORY_EXECUTION);
     d->env = n->env;
     d->events = n->events;
-    d->read.readers = (struct read_connection *)(void *)(d + 1);
     d->is_pooled = d->id != WIRE_DEFAULT_ID;
     catalog_database_dir(n->dir, d->id, d->dir, sizeof(d->dir));
     (void)snprintf(d->db_path, sizeof(d->db_path), "%s%s", path ? path : d->dir,
@@ -50,12 +68,14 @@ struct database *database_new(struct database_slot *s)
         (void)snprintf(d->label, sizeof(d->label),
                        "database %s (id %llu): ", s->record->database.name,
                        (unsigned long long)d->id);
-    d->space.pooled_files = &n->databases.temp_files;
+    d->space.pooled_files = &n->pool->temp_files;
     d->space.label = d->label;
     d->on_disk = n->config.db.on_disk || d->is_pooled;
     d->live = d->on_disk && !path;
     list_push_back(&n->databases.all, &d->link);
-    modules_init(d);
+    list_init(&d->idle_link);
+    list_init(&d->due_link);
+    parts_init(d);
     node_capture_create(d);
     return d;
 }
@@ -64,16 +84,14 @@ void database_free(struct database *d)
 {
     ASSERT(!d->db);
     ASSERT(!database_gate_has(d, USERS_IN_FLIGHT | USER_CLIENT));
-    writer_fini(d);
-    log_apply_fini(d);
     node_capture_note(d);
     if (d->capture.cdc)
         cdc_destroy(d->capture.cdc);
-    snapshot_module_remove(d);
+    for (size_t i = PART_COUNT; i-- > 0;)
+        if (parts[i]->fini)
+            parts[i]->fini(d);
     list_remove(&d->link);
     list_remove(&d->due_link);
-    list_remove(&d->cpu.turn_link);
-    list_remove(&d->read.short_reads.link);
     d->slot->database = NULL;
     mem_free(d);
 }
@@ -82,43 +100,40 @@ void database_free(struct database *d)
 
 int database_open_files(struct database *d, struct err_text *why)
 {
-    struct database_opening *o = &d->opening;
     const uint64_t stored = d->stored.index,
-                   index = stored > o->least_index ? stored : o->least_index;
+                   index = stored > d->least_index ? stored : d->least_index;
     int rc = d->capture.cdc ? cdc_open(d->capture.cdc, d->node->store_id, why) : 0;
 
     ASSERT(!d->db);
     if (rc)
         return rc;
-    if (!o->damage.text[0]) {
+    if (!d->found_damage.text[0]) {
         const struct mem_scope outer = request_memory_enter_node(d->node);
         rc = snapshot_tasks_open_database(d, why);
         (void)mem_leave(outer);
         /* Without a stored snapshot, there is no damaged content that a repair could replace. */
         if (rc == ERR_CORRUPT && stored)
-            o->damage = *why;
+            d->found_damage = *why;
     }
     /* Other nodes may have valid data (repair.c). */
-    if (o->damage.text[0]) {
-        *why = o->damage;
-        d->apply.run_state = (struct db_state){.applied_index = index, .complete_index = index};
+    if (d->found_damage.text[0]) {
+        *why = d->found_damage;
+        log_apply_open(d, index);
         return 0;
     }
     if (rc == 0 && d->id == WIRE_DEFAULT_ID) /* for /status */
         db_settings(d->db, &d->db_settings);
     if (rc == 0)
-        db_state(d->db, &d->apply.run_state);
+        log_apply_open(d, index);
     return rc;
 }
 
 void database_start(struct database *d)
 {
     ASSERT(d->phase == NODE_OPENING);
-    ASSERT(d->db || d->opening.damage.text[0]);
-    d->apply.state = d->apply.run_state;
-    d->read.observed_index = d->apply.state.changed_index;
-    d->apply.captured_index = d->applied_index = d->apply.state.applied_index;
-    database_slot_trim(d->slot, d->applied_index);
+    ASSERT(d->db || d->found_damage.text[0]);
+    log_apply_start(d);
+    read_module_start(d);
     d->opened_index = d->slot->routed_index;
     d->phase = NODE_OPEN;
     snapshot_module_start(d);
@@ -133,33 +148,21 @@ void database_start(struct database *d)
 
 void database_stop(struct database *d)
 {
-    struct list *const queues[] = {&d->write.queue,
-                                   &d->write.proposed,
-                                   &d->read.short_reads.queue,
-                                   &d->read.short_reads.uncached,
-                                   &d->read.blocked,
-                                   &d->write.entry_queue,
-                                   &d->write.holder.waiting,
-                                   &d->write.holder.blocked,
-                                   &d->read.indexed};
-
     if (d->phase > NODE_OPEN)
         return;
     d->phase = NODE_STOPPING;
-    d->node->databases.closing += d->is_pooled;
+    d->node->pool->closing += d->is_pooled;
     list_remove(&d->idle_link);
     access_state_update(d);
     auto_maintenance_stop(d);
     if (d->capture.cdc) {
         cdc_stop(d->capture.cdc);
-        cdc_readers_take(d->capture.cdc, &d->node->databases.capture.readers);
+        cdc_readers_take(d->capture.cdc, &d->node->pool->capture.readers);
     }
     snapshot_module_stop(d); /* it can let the pool close d, which needs a stopped capture */
-    env_timer_disarm(&d->apply.retry);
-    env_timer_disarm(&d->write.pace.timer);
-    writer_on_step_down(d);
-    for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++)
-        request_pending_cancel_all(queues[i]);
+    log_apply_stop(d);
+    write_module_stop_database(d);
+    read_module_stop_database(d);
 }
 
 bool database_has_jobs(const struct database *d)

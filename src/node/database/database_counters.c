@@ -1,5 +1,5 @@
 /* database_counters.c — adds the counters of one database to those of the node. */
-#include "node_int.h"
+#include "database_module_int.h"
 
 static void counts_add(struct db_query_counts *sum, const struct db_query_counts *c)
 {
@@ -10,7 +10,7 @@ static void counts_add(struct db_query_counts *sum, const struct db_query_counts
 
 static void writer_counters_add(const struct database *d, struct node_writer_counters *sum)
 {
-    const struct db_state *s = &d->apply.state;
+    const struct db_state *s = &d->state;
     const struct db_counters *c = &s->counters;
 
     sum->statements_prepared += s->statements_prepared;
@@ -39,6 +39,5 @@ void node_counters_add(const struct database *d, struct node_counters *out)
 {
     writer_counters_add(d, &out->writers);
     snapshot_module_counters_add(d, out);
-    for (uint32_t i = 0; i < d->node->config.reader_count; i++)
-        counts_add(&out->queries, &d->read.readers[i].counts);
+    read_module_counters_add(d, &out->queries);
 }

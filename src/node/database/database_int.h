@@ -8,108 +8,20 @@
 #include <rq/cdc.h>
 #include <rq/wire/identity.h>
 
-/* node_capture.c */
-struct node_capture {
-    struct cdc *cdc; /* NULL: changes are not captured */
-    struct db_capture_sink sink;
-};
-
-/* node_capture_pool.c: the changes of the pooled databases. */
-enum { CAPTURE_VISITS = 32 };
-struct capture_pool {
-    struct list readers;   /* of those that are not open */
-    struct capture_visit { /* a database that is opened for its stored changes */
-        uint64_t id;       /* 0: none */
-        uint64_t until_ns;
-    } visits[CAPTURE_VISITS];
-    uint32_t visit_next;        /* position in the catalog */
-    uint32_t undelivered_count; /* databases without `default`, by the last complete sum */
-    struct capture_sum {
-        uint32_t next, count; /* the same; databases with stored changes before it */
-        uint64_t bytes, largest;
-        uint32_t undelivered_count;
-    } sum;
-    struct cdc_share share;
-    uint64_t lowered_ns; /* when its retention_bytes last was */
-};
-
-/* database.c. Its job opens and closes a pooled database. */
-struct database_opening {
-    struct env_job job;
-    uint64_t least_index; /* that its stored snapshot must have */
-    bool may_repair;      /* there is another voter, so damaged records may be discarded */
-    bool trims;           /* its close returns free memory to the system */
-    int rc;
-    struct err_text why;
-    struct err_text damage; /* of the stored snapshot; "": none */
-};
-
-/* database_watch.c */
-struct database_watch {
-    uint32_t damaged;        /* open databases with known damage */
-    bool refuses_entries;    /* wal_pace_refuses_entries of any */
-    struct err_text trouble; /* for /status; "": none */
-    uint64_t logged_ns;      /* of the last line about a log that cannot be compacted */
-    uint64_t lanes_ns; /* when the leader last looked for databases that cannot apply entries */
-};
-
-/* database_memory.c */
-struct database_memory {
-    uint64_t shrunk_ns; /* when caches were last freed */
-    uint64_t refusals;  /* of the budget, at the last log line */
-    struct env_log_limit log;
-};
-
-/* database_recovery.c */
-struct snapshot_search {
-    enum { SEARCH_NOT_DONE, SEARCH_RUNNING, SEARCH_DONE } state;
-    struct env_job job;
-    struct wire_position newest; /* results of the job */
-    bool failed;
-};
-
-/* database_pool.c */
-struct database_pool {
-    struct snapshot_search search;
-    struct list all;         /* every struct database; `default` is the first */
-    struct list by_use;      /* the other open ones, longest idle first */
-    uint32_t count, opening; /* without `default`; those of them whose first job runs */
-    uint32_t closing;        /* those of them that are stopping or stopped */
-    uint32_t extra;          /* those of them with is_extra */
-    uint32_t peak;           /* of count, since memory was last returned to the system */
-    uint64_t freed_ns;       /* when a place was last freed, or none was needed */
-    uint64_t turned_ns;      /* when turns were last ended, a place was given, or none was needed */
-    bool turns_end;          /* some database may not be in TURN_RUNNING */
-    uint64_t none_waited_ns; /* like the next, but requests in an extra place also wait */
-    uint64_t had_place_ns;   /* when no database last waited for a place */
-    uint64_t trash_check_ns; /* the earliest time of the next database_trash_check */
-    bool has_dropped;        /* an open database must be stopped */
-    struct list frames;      /* requests of other members that wait for a database */
-    atomic_int temp_files;   /* db_space.pooled_files */
-    struct database_watch watch;
-    struct database_memory memory;
-    struct env_timer soon, check;
-    struct capture_pool capture;
-    struct env_log_limit log;
-};
-
 struct database *database_new(struct database_slot *s); /* NULL: memory is short */
 void database_free(struct database *d);
-/* In a job, after snapshot_tasks_open_store. Damage that can be repaired is no error: opening.damage
+/* In a job, after snapshot_tasks_open_store. Damage that can be repaired is no error: found_damage
  * has it. */
 int database_open_files(struct database *d, struct err_text *why);
 /* After database_open_files: makes d OPEN, and starts its timers and any repair. */
 void database_start(struct database *d);
-/* Makes d STOPPING, stops its timers and fails its queued requests. Its files stay open. */
-void database_stop(struct database *d);
 bool database_has_jobs(const struct database *d);
 void database_close_files(struct database *d); /* APPLY */
 
-void database_pool_init(struct node *n);
 /* Cancels what waits for a database or for node_snapshot, and stops all databases. */
 void database_pool_stop(struct node *n); /* also stops `default` */
-/* Also frees all slots and the catalog. */
-void database_pool_fini(struct node *n);
+/* Returns true while a pooled database is not freed yet, or a job of the pool runs. */
+bool database_pool_is_busy(const struct node *n);
 /* Stops dropped databases and opens wanted ones now. Schedules the rest: catch-up, storing the
  * catalog, and closing idle databases. */
 void database_pool_wake(struct node *n);
@@ -117,36 +29,24 @@ void database_pool_close_if_stopped(struct database *d);
 /* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
 void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
-/* database_trash.c. On the leader: proposes the drops that are due. May be called at any rate. */
-void database_trash_check(struct node *n);
-
-/* database_turns.c */
-void database_turns_begin(struct database *d); /* it is open, or has got a regular place */
-/* After idle databases were closed. frees: one of them will free its place soon. */
-void database_turns_progress(struct node *n, bool frees);
-/* Returns true if transactions of this process keep d open. They make no requests. */
-bool database_turns_has_local(const struct database *d);
-
-/* Returns true if memory is short, and d is idle and uses some. */
-bool database_memory_wants_closed(const struct database *d);
 /* Logs refusals of the budget, and frees caches if memory is short. */
 void database_memory_check(struct node *n); /* at intervals */
 
-/* Recomputes struct database_watch. */
+/* Looks for damage, and for a database that keeps the log from being compacted. */
 void database_watch_check(struct node *n); /* at intervals */
+/* On the leader: yields leadership for databases that cannot apply entries. */
+void database_watch_tick(struct node *n);
+/* These three describe the open databases at the last check. */
+bool database_watch_has_damage(const struct node *n);
+bool database_watch_refuses_entries(const struct node *n); /* wal_pace_refuses_entries of any */
+const char *database_watch_trouble(const struct node *n);  /* for /status; "": none */
 /* Finds the newest entry that the catalog or a stored snapshot contains; its term may be 0. Returns false
  * while a job, which the first call starts, still reads the snapshots. */
 bool database_recovery_newest(struct node *n, struct wire_position *out);
 
 void node_counters_add(const struct database *d, struct node_counters *out);
-bool node_capture_delivers(const struct node *n); /* to the webhook */
 /* Tells the capture of d how far its rows are stored, and whether this node delivers them. */
 void node_capture_update(struct database *d);
 void node_capture_on_message(struct node *n, raft_id from, struct slice body);
-/* Steps of database.c. They do nothing unless the node captures changes. */
-void node_capture_create(struct database *d);
-void node_capture_start(struct database *d);
-void node_capture_note(struct database *d);   /* copies its progress to the catalog */
-void node_capture_pool_check(struct node *n); /* at intervals */
 
 #endif

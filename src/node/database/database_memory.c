@@ -1,6 +1,6 @@
 /* database_memory.c — frees the memory of idle connections and databases when the budget is short, and
  * logs its refusals (docs/decisions/0067). */
-#include "node_int.h"
+#include "database_module_int.h"
 
 #include <rq/util/clamp.h>
 
@@ -39,26 +39,16 @@ bool database_memory_wants_closed(const struct database *d)
            d->memory->bytes > (int64_t)b->plan.idle_database;
 }
 
-/* Frees the caches of idle read connections. A busy connection belongs to its job. */
-static void caches_free(struct database *d)
-{
-    if (d->phase != NODE_OPEN || !database_access_allows(d, USE_READ_START))
-        return;
-    for (uint32_t i = 0; i < d->node->config.reader_count; i++)
-        if (!d->read.readers[i].busy && d->read.readers[i].reader)
-            db_reader_shrink(d->read.readers[i].reader);
-}
-
 /* These two are outside of the budget. Each gives up what is too much when it gets a new item. */
 static void uncounted_caches_fit(struct node *n, const struct mem_plan *plan)
 {
-    n->replication.cache.bytes_max = min_u64(n->config.entry_cache_bytes, plan->entry_cache);
-    n->request.statements.bytes_max = plan->statement_tables;
+    log_cache_limit(n, plan->entry_cache);
+    request_module_limit_statements(n, plan->statement_tables);
 }
 
 void database_memory_check(struct node *n)
 {
-    struct database_memory *m = &n->databases.memory;
+    struct database_memory *m = &n->pool->memory;
     struct mem_budget *b = n->config.db.budget;
 
     if (!b)
@@ -80,5 +70,5 @@ void database_memory_check(struct node *n)
     m->shrunk_ns = env_now_ns(n->env);
     EACH_DATABASE (n, d)
         if (d->memory->bytes > (int64_t)b->plan.idle_caches)
-            caches_free(d);
+            request_read_free_caches(d);
 }

@@ -6,7 +6,8 @@
  *
  * A database is closed only when its stored snapshot has all its applied entries, because its WAL does
  * not survive that. */
-#include "node_int.h"
+#include "database_module_int.h"
+#include <rq/node/statements.h>
 
 #include <rq/db/memory.h>
 
@@ -22,16 +23,16 @@ enum { TRIM_CLOSES = 512 }; /* memory is also returned while as many are opened 
 
 static void close_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, opening.job);
+    struct database *d = LIST_ENTRY(job, struct database_opening, job)->database;
 
     database_close_files(d);
-    if (d->opening.trims)
+    if (d->opening->trims)
         mem_trim();
 }
 
 static void close_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, opening.job);
+    struct database *d = LIST_ENTRY(job, struct database_opening, job)->database;
     struct database_slot *s = d->slot;
     struct node *n = d->node;
 
@@ -39,11 +40,11 @@ static void close_done(struct env_job *job)
     disk_reserve_count(d);
     node_counters_add(d, &n->counters);
     if (s->record)
-        s->record->clean = d->clean && d->opening.rc == 0;
-    n->databases.extra -= d->is_extra;
+        s->record->clean = d->clean && d->opening->rc == 0;
+    n->pool->extra -= d->is_extra;
     database_free(d);
     n->databases.count--;
-    n->databases.closing--;
+    n->pool->closing--;
     n->counters.databases.closed++;
     if (!s->record)
         catalog_save_on_dropped(n);
@@ -60,10 +61,10 @@ static void close_done(struct env_job *job)
 /* Returns true if the next close should return free memory to the system. */
 static bool trim_is_due(struct node *n)
 {
-    struct database_pool *p = &n->databases;
+    struct database_pool *p = n->pool;
 
-    if (p->count + TRIM_DATABASES <= p->peak && p->count <= p->peak / 2) {
-        p->peak = p->count;
+    if (n->databases.count + TRIM_DATABASES <= p->peak && n->databases.count <= p->peak / 2) {
+        p->peak = n->databases.count;
         return true;
     }
     return (n->counters.databases.closed + p->closing) % TRIM_CLOSES == 0;
@@ -74,21 +75,19 @@ void database_pool_close_if_stopped(struct database *d)
     if (!d->is_pooled || d->phase != NODE_STOPPING || database_gate_has(d, USER_CLIENT) ||
         database_has_jobs(d))
         return;
-    d->opening.trims = trim_is_due(d->node);
+    d->opening->trims = trim_is_due(d->node);
     d->phase = NODE_STOPPED;
-    d->opening.job.run = close_run;
-    d->opening.job.done = close_done;
-    database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
+    d->opening->job.run = close_run;
+    d->opening->job.done = close_done;
+    database_job_submit(d, ENV_LANE_APPLY, &d->opening->job);
 }
 
 /* Returns true if closing d would interrupt a request, a transfer or work of the node itself.
  * Queued entries do not count. */
 static bool is_in_use(const struct database *d)
 {
-    const struct writer *writer = &d->write.writer;
-
     /* Damage stays visible in /status until the place is needed. */
-    if (repair_damage(d)[0] && (list_empty(&d->node->route.wanted) ||
+    if (repair_damage(d)[0] && (list_empty(&d->node->databases.wanted) ||
                                 d->node->databases.count < d->node->config.limits.open_databases))
         return true;
     if (database_gate_has(d, USER_CLIENT) || snapshot_module_has_transfers(d))
@@ -97,9 +96,8 @@ static bool is_in_use(const struct database *d)
         return false;
     if (database_gate_has(d, USER_MAINTENANCE) || scrub_keeps_open(d))
         return true;
-    return d->write.holder.transaction || writer->state != WRITER_IDLE || writer->needs_entry ||
-           writer->unpublished_count > 0 || writer->barrier_index > d->applied_index ||
-           d->access != ACCESS_SERVING || repair_is_active(d) || node_export_uses(d);
+    return writer_needs_database(d) || d->access != ACCESS_SERVING || repair_is_active(d) ||
+           node_export_uses(d);
 }
 
 /* Closes d unless it is in use, or starts the snapshot that must come first. Returns true if its place
@@ -130,19 +128,19 @@ static bool has_programs(const struct database *d)
 /* Closes the databases that were idle for long, and further ones while others wait for a place. */
 static void idle_close(struct node *n)
 {
-    struct database_pool *p = &n->databases;
-    const struct list *wanted = &n->route.wanted;
+    struct database_pool *p = n->pool;
+    const struct list *wanted = &n->databases.wanted;
     const uint64_t now_ns = env_now_ns(n->env);
     const uint64_t idle_ms = disk_reserve_idle_ms(n);
-    const uint32_t needed = p->count - p->closing;
+    const uint32_t needed = n->databases.count - p->closing;
     uint32_t freed = 0, waiting = 0;
     bool frees_regular = needed < n->config.limits.open_databases;
 
     for (const struct list *l = wanted->next; l != wanted && waiting < NODE_PARALLEL_DATABASES;
          l = l->next)
         waiting++;
-    for (struct list *l = p->by_use.next, *next; l != &p->by_use && freed < NODE_PARALLEL_DATABASES;
-         l = next) {
+    for (struct list *l = n->databases.by_use.next, *next;
+         l != &n->databases.by_use && freed < NODE_PARALLEL_DATABASES; l = next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         next = l->next;
         const bool has_places = needed + waiting - freed <= n->config.limits.open_databases;
@@ -162,7 +160,7 @@ static void idle_close(struct node *n)
 static void idle_close_for_memory(struct node *n)
 {
     const struct list *by_use = &n->databases.by_use;
-    uint32_t closing = n->databases.closing;
+    uint32_t closing = n->pool->closing;
 
     if (!n->config.db.budget)
         return;
@@ -188,8 +186,8 @@ static void on_dropped(struct catalog *c, struct catalog_record *record)
         return;
     s->record = NULL;
     list_remove(&s->wanted_link);
-    database_slot_dispatch(s);
-    n->databases.has_dropped |= s->database != NULL;
+    request_pending_resubmit_all(&s->requests);
+    n->pool->has_dropped |= s->database != NULL;
     if (!s->database)
         database_slot_free(s);
 }
@@ -197,12 +195,11 @@ static void on_dropped(struct catalog *c, struct catalog_record *record)
 /* Ends all requests of a dropped database, because it is closed only when it has no users. */
 static void dropped_stop(struct database *d)
 {
-    const struct request_table *t = &d->node->request.table;
-
     database_stop(d);
-    for (uint32_t i = 0; i < t->cap && database_gate_has(d, USER_CLIENT); i++) {
-        struct request_pending *req = t->slots[i];
-        if (!req || req->state == REQUEST_FREE || req->database != d)
+    EACH_REQUEST (d->node, req) {
+        if (!database_gate_has(d, USER_CLIENT))
+            break;
+        if (req->database != d)
             continue;
         if (req->in_lane)
             request_pending_interrupt(req, ERR_CANCELED, NULL);
@@ -220,7 +217,7 @@ static int records_discard(struct database *d)
     static const char *const names[] = {"journal", "record.a", "record.b"};
     char path[sizeof(d->dir) + 32];
 
-    env_error(d->env, "repair", "%s", d->opening.why.text);
+    env_error(d->env, "repair", "%s", d->opening->why.text);
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         (void)snprintf(path, sizeof(path), "%s/snapshot/%s", d->dir, names[i]);
         const int rc = env_file_remove(d->env, path);
@@ -233,8 +230,8 @@ static int records_discard(struct database *d)
 
 static void open_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, opening.job);
-    struct database_opening *o = &d->opening;
+    struct database *d = LIST_ENTRY(job, struct database_opening, job)->database;
+    struct database_opening *o = d->opening;
 
     o->rc = snapshot_tasks_open_store(d, &o->why);
     if (o->rc == ERR_CORRUPT && o->may_repair) {
@@ -252,26 +249,26 @@ static void open_failed(struct database *d)
     struct database_slot *s = d->slot;
     struct err_text text;
 
-    if (d->opening.rc == ERR_IO)
+    if (d->opening->rc == ERR_IO)
         env_halt(d->env, "a database cannot be opened: the machine failed");
-    env_log_limited(d->env, &d->node->databases.log, ENV_LOG_ERROR, "store",
-                    "the database %s cannot be opened: %s", database_name(d), d->opening.why.text);
+    env_log_limited(d->env, &d->node->pool->log, ENV_LOG_ERROR, "store",
+                    "the database %s cannot be opened: %s", database_name(d), d->opening->why.text);
     s->not_before_ns = env_now_ns(d->env) + OPEN_RETRY_MS * ENV_MS_NS;
     database_stop(d);
     (void)err_set(&text, 0, "the database cannot be opened on this node: %s",
-                  err_text_of(d->opening.rc));
+                  err_text_of(d->opening->rc));
     for (struct list *l; (l = list_pop_front(&s->requests));)
         request_pending_fail(LIST_ENTRY(l, struct request_pending, link), ERR_NOT_READY, text.text);
 }
 
 static void open_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, opening.job);
+    struct database *d = LIST_ENTRY(job, struct database_opening, job)->database;
     struct node *n = d->node;
 
-    n->databases.opening--;
+    n->pool->opening--;
     d->clean = false;
-    if (d->opening.rc) {
+    if (d->opening->rc) {
         open_failed(d);
     } else if (d->phase == NODE_OPENING) {
         n->counters.databases.opened++;
@@ -303,38 +300,38 @@ static uint64_t share_bytes(const struct node *n)
 static void open_start(struct database *d)
 {
     struct node *n = d->node;
-    struct database_pool *p = &n->databases;
+    struct database_pool *p = n->pool;
     const struct database_slot *s = d->slot;
 
-    d->is_extra = p->count >= n->config.limits.open_databases;
+    d->is_extra = n->databases.count >= n->config.limits.open_databases;
     p->extra += d->is_extra;
-    p->count++;
+    n->databases.count++;
     p->opening++;
-    if (p->peak < p->count)
-        p->peak = p->count;
+    if (p->peak < n->databases.count)
+        p->peak = n->databases.count;
     d->clean = s->record->clean;
     d->share_bytes = share_bytes(n);
-    d->opening.least_index = s->record->database.local.stored_index;
-    d->opening.may_repair = repair_possible(n);
-    d->opening.job.run = open_run;
-    d->opening.job.done = open_done;
-    database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
+    d->least_index = s->record->database.local.stored_index;
+    d->opening->may_repair = repair_possible(n);
+    d->opening->job.run = open_run;
+    d->opening->job.done = open_done;
+    database_job_submit(d, ENV_LANE_APPLY, &d->opening->job);
 }
 
 /* Opens wanted databases, oldest first, as far as there are places. */
 static void wanted_open(struct node *n)
 {
-    struct database_pool *p = &n->databases;
-    struct list *wanted = &n->route.wanted;
+    struct database_pool *p = n->pool;
+    struct list *wanted = &n->databases.wanted;
     const uint64_t now_ns = env_now_ns(n->env), places = n->config.limits.open_databases;
 
-    if (p->count < places || list_empty(wanted))
+    if (n->databases.count < places || list_empty(wanted))
         p->had_place_ns = now_ns;
     const uint64_t more = now_ns - p->had_place_ns >= PLACE_WAIT_MS * ENV_MS_NS ? EXTRA_PLACES : 0;
     /* A follower cannot close a database that keeps getting entries. */
     const uint64_t for_clients = places + (n->view.role != RAFT_LEADER);
     for (struct list *l = wanted->next, *next;
-         l != wanted && p->count < places + more && p->opening < NODE_PARALLEL_DATABASES;
+         l != wanted && n->databases.count < places + more && p->opening < NODE_PARALLEL_DATABASES;
          l = next) {
         struct database_slot *s = LIST_ENTRY(l, struct database_slot, wanted_link);
         const bool only_for_clients = (!list_empty(&s->requests) || s->for_load) &&
@@ -343,7 +340,7 @@ static void wanted_open(struct node *n)
         /* It is still being closed, has just failed to open, or would take an extra place that is
          * kept for entries and transfers. */
         if (s->database || now_ns < s->not_before_ns ||
-            (p->count >= for_clients && only_for_clients))
+            (n->databases.count >= for_clients && only_for_clients))
             continue;
         struct database *d = database_new(s);
         if (!d)
@@ -356,19 +353,19 @@ static void wanted_open(struct node *n)
 /* Gives free places to databases that have an extra one. */
 static void extra_admit(struct node *n)
 {
-    struct database_pool *p = &n->databases;
+    struct database_pool *p = n->pool;
 
     if (p->extra == 0)
         return;
     EACH_DATABASE (n, d) {
         if (!d->is_extra || d->phase != NODE_OPEN)
             continue;
-        if (p->count - p->extra < n->config.limits.open_databases) {
+        if (n->databases.count - p->extra < n->config.limits.open_databases) {
             d->is_extra = false;
             p->extra--;
             database_turns_begin(d);
         } else if (database_admits_requests(d) && d->turn.state == TURN_RUNNING) {
-            database_slot_dispatch(d->slot);
+            request_pending_resubmit_all(&d->slot->requests);
         }
     }
 }
@@ -397,7 +394,7 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
         database_slot_want(n, record)->for_transfer = true;
     /* A damaged database cannot take the newer snapshot, so waiting for that would be in vain. */
     if (record && may_wait && (!d || (d->stored.index < w->index && !repair_is_exclusive(d)))) {
-        if (d && d->apply.state.complete_index < w->index)
+        if (d && d->state.complete_index < w->index)
             log_route_skip(d);
         else if (d)
             (void)snapshot_take_demand(d);
@@ -426,8 +423,7 @@ void database_pool_on_request(struct node *n, peer_conn c, const struct wire_fra
         now.index = q.transfer ? 0 : q.index;
     }
     if (frame_handle(n, &now,
-                     f->body.len <= NODE_CHUNK_MAX &&
-                         list_length(&n->databases.frames) < FRAMES_MAX))
+                     f->body.len <= NODE_CHUNK_MAX && list_length(&n->pool->frames) < FRAMES_MAX))
         return;
     struct waiting_frame *w = mem_alloc(sizeof(*w) + f->body.len);
     if (!w) {
@@ -436,12 +432,12 @@ void database_pool_on_request(struct node *n, peer_conn c, const struct wire_fra
     }
     *w = now;
     w->frame.body.data = memcpy(w->body, f->body.data, f->body.len);
-    list_push_back(&n->databases.frames, &w->link);
+    list_push_back(&n->pool->frames, &w->link);
 }
 
 static void frames_retry(struct node *n)
 {
-    for (struct list *l = n->databases.frames.next, *next; l != &n->databases.frames; l = next) {
+    for (struct list *l = n->pool->frames.next, *next; l != &n->pool->frames; l = next) {
         struct waiting_frame *w = LIST_ENTRY(l, struct waiting_frame, link);
         next = l->next;
         if (n->phase != NODE_OPEN || frame_handle(n, w, env_now_ns(n->env) < w->until_ns)) {
@@ -475,13 +471,13 @@ static void check_schedule(struct node *n)
 {
     enum { CHECK_MAX_MS = 100 };
 
-    env_timer_arm(&n->databases.check, min_u64(n->config.heartbeat_timeout_ms * ENV_MS_NS / 10,
-                                               CHECK_MAX_MS * ENV_MS_NS));
+    env_timer_arm(&n->pool->check, min_u64(n->config.heartbeat_timeout_ms * ENV_MS_NS / 10,
+                                           CHECK_MAX_MS * ENV_MS_NS));
 }
 
 void database_pool_wake(struct node *n)
 {
-    struct database_pool *p = &n->databases;
+    struct database_pool *p = n->pool;
 
     atomic_store(&n->is_shared, node_is_shared(n));
     if (n->phase != NODE_OPEN)
@@ -525,12 +521,12 @@ static void check(struct env_timer *timer)
     progress(timer);
 }
 
-void database_pool_init(struct node *n)
+static void pool_init(struct node *n, void *memory)
 {
-    struct database_pool *p = &n->databases;
+    struct database_pool *p = memory;
 
-    list_init(&p->all);
-    list_init(&p->by_use);
+    n->pool = p;
+    p->node = n;
     list_init(&p->frames);
     list_init(&p->capture.readers);
     env_timer_init(&p->soon, n->env, progress, n);
@@ -538,13 +534,16 @@ void database_pool_init(struct node *n)
     n->catalog.dropped = on_dropped;
 }
 
+const struct node_part database_node_part = {.bytes = sizeof(struct database_pool),
+                                             .init = pool_init};
+
 void database_pool_stop(struct node *n)
 {
-    const struct list *slots = &n->route.slots;
+    const struct list *slots = &n->databases.slots;
 
     ASSERT(n->phase == NODE_STOPPING);
-    env_timer_disarm(&n->databases.soon);
-    env_timer_disarm(&n->databases.check);
+    env_timer_disarm(&n->pool->soon);
+    env_timer_disarm(&n->pool->check);
     catalog_save_cancel_manual(n);
     frames_retry(n);
     for (struct list *l = slots->next; l != slots; l = l->next)
@@ -553,13 +552,7 @@ void database_pool_stop(struct node *n)
         database_stop(d);
 }
 
-void database_pool_fini(struct node *n)
+bool database_pool_is_busy(const struct node *n)
 {
-    struct list *slots = &n->route.slots;
-
-    ASSERT(n->databases.count == 0);
-    while (!list_empty(slots))
-        database_slot_free(LIST_ENTRY(slots->next, struct database_slot, link));
-    log_reader_free(&n->route.reader);
-    catalog_fini(&n->catalog);
+    return n->databases.count > 0 || n->pool->search.state == SEARCH_RUNNING;
 }

@@ -4,7 +4,7 @@
  *
  * The stored catalog may be older than the files of the databases, so a job reads their snapshots. That
  * takes long with many databases. It is therefore done once, and only if a recovery may follow. */
-#include "node_int.h"
+#include "database_module_int.h"
 #include <rq/snapshot_store/read_only.h>
 #include <rq/util/hex.h>
 
@@ -13,7 +13,7 @@
 static bool directory_visit(void *ctx, const char *name, const struct env_file_facts *facts)
 {
     struct node *n = ctx;
-    struct snapshot_search *s = &n->databases.search;
+    struct snapshot_search *s = &n->pool->search;
     char dir[DB_PATH_MAX], path[DB_PATH_MAX + 32];
     struct wire_position found;
     uint64_t id;
@@ -32,18 +32,18 @@ static bool directory_visit(void *ctx, const char *name, const struct env_file_f
 
 static void search_run(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, databases.search.job);
+    struct node *n = LIST_ENTRY(job, struct database_pool, search.job)->node;
     char path[DB_PATH_MAX + 32];
 
     (void)snprintf(path, sizeof(path), "%s/databases", n->dir);
     const int rc = env_dir_scan(n->env, path, directory_visit, n);
-    n->databases.search.failed |= rc != 0 && rc != ERR_NOT_FOUND;
+    n->pool->search.failed |= rc != 0 && rc != ERR_NOT_FOUND;
 }
 
 static void search_done(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, databases.search.job);
-    struct snapshot_search *s = &n->databases.search;
+    struct node *n = LIST_ENTRY(job, struct database_pool, search.job)->node;
+    struct snapshot_search *s = &n->pool->search;
 
     s->state = s->failed ? SEARCH_NOT_DONE : SEARCH_DONE;
     n->events->job_ended(n);
@@ -57,7 +57,7 @@ static void position_raise(struct wire_position *p, uint64_t index, uint64_t ter
 
 bool database_recovery_newest(struct node *n, struct wire_position *out)
 {
-    struct snapshot_search *s = &n->databases.search;
+    struct snapshot_search *s = &n->pool->search;
     const struct wire_position stored = n->default_db->stored; /* it is elsewhere */
     const struct wire_position origin = catalog_save_origin(n);
 
@@ -69,6 +69,6 @@ bool database_recovery_newest(struct node *n, struct wire_position *out)
     *out = s->state == SEARCH_DONE ? s->newest : (struct wire_position){0, 0};
     position_raise(out, stored.index, stored.term);
     position_raise(out, origin.index, origin.term); /* it covers the catch-ups since the start */
-    position_raise(out, n->catalog.index, raft_term_at(n->replication.raft, n->catalog.index));
+    position_raise(out, n->catalog.index, raft_term_at(node_raft(n), n->catalog.index));
     return s->state == SEARCH_DONE;
 }

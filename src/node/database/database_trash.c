@@ -1,6 +1,6 @@
 /* database_trash.c — the leader drops the databases that have been in the trash for a day, and the oldest
  * one while its disk or the catalog is nearly full (docs/internals/databases.md). */
-#include "node_int.h"
+#include "database_module_int.h"
 #include <rq/node/clock.h>
 
 enum {
@@ -37,10 +37,9 @@ static void drop(struct node *n, const struct wire_database *d, const char *reas
 /* Returns NULL if the trash may keep everything. */
 static const char *shortage_of(struct node *n)
 {
-    const struct disk_reserve *s = &n->space;
-
     (void)disk_reserve_spare(n); /* measures the space for the next check */
-    if (s->low || s->free_bytes < 2 * s->reserve_bytes)
+    const struct disk_space s = disk_reserve_space(n);
+    if (s.is_low || s.free_bytes < 2 * s.reserve_bytes)
         return "little disk space is left";
     if (n->catalog.count > LIMIT_DATABASES / 10 * 9)
         return "the cluster has almost as many databases as it can have";
@@ -53,7 +52,7 @@ void database_trash_check(struct node *n)
     const struct wire_database *oldest = NULL, *d;
     uint32_t position = 0, drop_count = 0;
 
-    if (n->view.role != RAFT_LEADER || now_ns < n->databases.trash_check_ns)
+    if (n->view.role != RAFT_LEADER || now_ns < n->pool->trash_check_ns)
         return;
     const int64_t expired_ns = node_time(n).earliest_ns - LIMIT_TRASH_S * (int64_t)ENV_S_NS;
     while (drop_count < DROPS_MAX && (d = catalog_trash_next(&n->catalog, &position))) {
@@ -67,5 +66,5 @@ void database_trash_check(struct node *n)
     const char *shortage = oldest && drop_count == 0 ? shortage_of(n) : NULL;
     if (shortage)
         drop(n, oldest, shortage);
-    n->databases.trash_check_ns = now_ns + (shortage ? EVICTION_PAUSE_MS : CHECK_MS) * ENV_MS_NS;
+    n->pool->trash_check_ns = now_ns + (shortage ? EVICTION_PAUSE_MS : CHECK_MS) * ENV_MS_NS;
 }

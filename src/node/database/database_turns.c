@@ -10,7 +10,7 @@
  *
  * Only OVER ends work that makes progress. Transactions and results that their clients have left unused
  * for IDLE_MS end earlier. A lower -tx-lock-idle replaces that time. */
-#include "node_int.h"
+#include "database_module_int.h"
 
 enum { TURN_MS = 100, IDLE_MS = 2000, ACTIVE_FACTOR = 5 };
 
@@ -31,7 +31,7 @@ static void waiter_add(struct waiters *w, const struct database_slot *s)
  * that a transfer keeps open in an extra place. */
 static struct waiters waiters_find(struct node *n)
 {
-    const struct list *wanted = &n->route.wanted;
+    const struct list *wanted = &n->databases.wanted;
     struct waiters w = {.since_ns = UINT64_MAX};
 
     for (struct list *l = wanted->next; l != wanted && w.count < NODE_PARALLEL_DATABASES;
@@ -49,9 +49,9 @@ static void state_set(struct database *d, enum database_turn_state state)
     ASSERT(d->is_pooled && d->phase == NODE_OPEN);
     d->turn = (struct database_turn){state, env_now_ns(d->env)};
     if (state == TURN_RUNNING)
-        database_slot_dispatch(d->slot);
+        request_pending_resubmit_all(&d->slot->requests);
     else
-        d->node->databases.turns_end = true;
+        d->node->pool->turns_end = true;
 }
 
 /* Returns false if d would stay open without its clients too. */
@@ -69,7 +69,7 @@ static bool has_lasted(const struct database *d)
 
 void database_turns_begin(struct database *d)
 {
-    struct database_pool *p = &d->node->databases;
+    struct database_pool *p = d->node->pool;
 
     state_set(d, TURN_RUNNING);
     if (!database_admits_requests(d))
@@ -102,7 +102,7 @@ static bool longest_end(struct node *n)
 
 bool database_turns_has_local(const struct database *d)
 {
-    return d->reclaimed_ns <= d->node->databases.none_waited_ns &&
+    return d->reclaimed_ns <= d->node->pool->none_waited_ns &&
            database_access_allows(d, USE_READ_START) && db_local_any_pinned(d->db);
 }
 
@@ -125,15 +125,15 @@ static bool clients_end(struct database *d)
  * longest. Returns true if a place will be free soon. */
 static bool place_reclaim(struct node *n, struct waiters w, uint64_t idle_ns)
 {
-    struct database_pool *p = &n->databases;
+    struct database_pool *p = n->pool;
     const uint64_t now_ns = env_now_ns(n->env);
     const bool is_overdue = now_ns - w.since_ns >= ACTIVE_FACTOR * idle_ns;
 
     env_log_limited(n->env, &p->log, ENV_LOG_WARN, "store",
                     "databases wait to be opened, because all %u open ones are in use: raise "
                     "-db-max-open",
-                    p->count);
-    for (struct list *l = p->by_use.next; l != &p->by_use; l = l->next) {
+                    n->databases.count);
+    for (struct list *l = n->databases.by_use.next; l != &n->databases.by_use; l = l->next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         if (d->turn.state != TURN_ENDING)
             continue;
@@ -152,7 +152,7 @@ static bool place_reclaim(struct node *n, struct waiters w, uint64_t idle_ns)
  * OVER. */
 static void ending_continue(struct node *n, bool others_wait)
 {
-    n->databases.turns_end = false;
+    n->pool->turns_end = false;
     EACH_DATABASE (n, d) {
         if (d->phase != NODE_OPEN || d->turn.state == TURN_RUNNING)
             continue;
@@ -160,18 +160,18 @@ static void ending_continue(struct node *n, bool others_wait)
             state_set(d, TURN_RUNNING);
         else if (d->turn.state == TURN_OVER)
             (void)clients_end(d);
-        n->databases.turns_end |= d->turn.state != TURN_RUNNING;
+        n->pool->turns_end |= d->turn.state != TURN_RUNNING;
     }
 }
 
 void database_turns_progress(struct node *n, bool frees)
 {
-    struct database_pool *p = &n->databases;
+    struct database_pool *p = n->pool;
     const struct waiters w = waiters_find(n);
     const uint64_t now_ns = env_now_ns(n->env);
     const uint64_t idle_ns = min_u64(n->config.transaction.idle_ms, IDLE_MS) * ENV_MS_NS;
     const bool lacks_place =
-        w.count > 0 && p->count - p->closing >= n->config.limits.open_databases;
+        w.count > 0 && n->databases.count - p->closing >= n->config.limits.open_databases;
 
     if (w.count == 0)
         p->none_waited_ns = now_ns;
@@ -184,5 +184,5 @@ void database_turns_progress(struct node *n, bool frees)
     if (!is_stuck || (now_ns - p->freed_ns >= idle_ns && place_reclaim(n, w, idle_ns)))
         p->freed_ns = now_ns;
     if (p->turns_end)
-        ending_continue(n, w.count > 0 && p->count >= n->config.limits.open_databases);
+        ending_continue(n, w.count > 0 && n->databases.count >= n->config.limits.open_databases);
 }

@@ -1,5 +1,5 @@
 /* node_capture.c — connects change capture (rq/cdc.h) to each open database and to the other members. */
-#include "node_int.h"
+#include "database_module_int.h"
 #include <rq/node/identity.h>
 #include <rq/util/endian.h>
 
@@ -10,7 +10,7 @@ static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
 static int sink_wanted(void *ctx, const char *table, bool *out)
 {
     const struct database *d = ctx;
-    const struct cdc_config *config = d->node->capture.config;
+    const struct cdc_config *config = d->node->databases.cdc.config;
 
     *out = true;
     return config->wanted ? config->wanted(config->ctx, table, out) : 0;
@@ -63,7 +63,7 @@ static void watermark_note(struct node *n, struct wire_database *d, uint64_t wat
     watermark = watermark < n->catalog.index ? watermark : n->catalog.index;
     if (watermark <= d->local.delivered_index)
         return;
-    n->route.changed |= d->local.delivered_index < d->last_index;
+    n->catalog_is_changed |= d->local.delivered_index < d->last_index;
     d->local.delivered_index = watermark;
 }
 
@@ -91,7 +91,7 @@ static void record_on_message(struct node *n, struct catalog_record *record, raf
 
 void node_capture_on_message(struct node *n, raft_id from, struct slice body)
 {
-    const struct cdc_config *config = n->capture.config;
+    const struct cdc_config *config = n->databases.cdc.config;
 
     if (body.len < MESSAGE_BYTES || body.data[0] < CDC_MESSAGE_WATERMARK ||
         body.data[0] > CDC_MESSAGE_DELIVERING)
@@ -118,7 +118,7 @@ bool node_capture_delivers(const struct node *n)
 void node_capture_update(struct database *d)
 {
     if (d->capture.cdc && d->phase == NODE_OPEN)
-        cdc_update(d->capture.cdc, d->apply.captured_index, node_capture_delivers(d->node));
+        cdc_update(d->capture.cdc, log_apply_captured_index(d), node_capture_delivers(d->node));
 }
 
 void node_capture_note(struct database *d)
@@ -129,7 +129,7 @@ void node_capture_note(struct database *d)
     if (!record || !d->capture.cdc || !cdc_progress(d->capture.cdc, &watermark, &bytes))
         return;
     watermark_note(d->node, &record->database, watermark);
-    d->node->route.changed |= record->database.local.changes_bytes != bytes;
+    d->node->catalog_is_changed |= record->database.local.changes_bytes != bytes;
     record->database.local.changes_bytes = bytes;
 }
 
@@ -157,7 +157,7 @@ static uint64_t cluster_id_get(void *ctx)
 
 void node_capture_create(struct database *d)
 {
-    struct cdc_common *common = &d->node->capture;
+    struct cdc_common *common = &d->node->databases.cdc;
     const struct catalog_record *record = d->slot->record;
 
     ASSERT(!d->capture.cdc);
@@ -188,14 +188,14 @@ void node_capture_create(struct database *d)
 struct cdc *node_capture_enable(struct node *n, const struct cdc_config *config)
 {
     ASSERT(n->phase == NODE_OPENING);
-    cdc_common_init(&n->capture, config);
+    cdc_common_init(&n->databases.cdc, config);
     node_capture_create(n->default_db);
     return n->default_db->capture.cdc;
 }
 
 void node_capture_start(struct database *d)
 {
-    struct list *readers = &d->node->databases.capture.readers;
+    struct list *readers = &d->node->pool->capture.readers;
 
     if (!d->capture.cdc)
         return;

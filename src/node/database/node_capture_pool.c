@@ -4,7 +4,7 @@
  * Neither readers nor undelivered changes keep a database open. Its record in the catalog tells
  * whether a reader lacks entries, whether the endpoint does, and how large the files are. For the last
  * two, a few databases at a time are *visited*, in turn, so a failing endpoint occupies few places. */
-#include "node_int.h"
+#include "database_module_int.h"
 
 #include <rq/node/webhook.h>
 
@@ -32,7 +32,7 @@ void node_capture_read(struct node *n, struct cdc_reader *r)
     if (d)
         cdc_read(d->capture.cdc, r);
     else
-        list_push_back(&n->databases.capture.readers, &r->link);
+        list_push_back(&n->pool->capture.readers, &r->link);
 }
 
 /* Retries the readers that wait at closed databases, and ends those of dropped ones. */
@@ -41,7 +41,7 @@ static void readers_check(struct node *n)
     struct list all;
 
     list_init(&all);
-    for (struct list *l; (l = list_pop_front(&n->databases.capture.readers));)
+    for (struct list *l; (l = list_pop_front(&n->pool->capture.readers));)
         list_push_back(&all, l);
     for (struct list *l; (l = list_pop_front(&all));) {
         struct cdc_reader *r = LIST_ENTRY(l, struct cdc_reader, link);
@@ -67,15 +67,15 @@ static uint64_t lowered(uint64_t bytes, uint64_t total, uint32_t count)
  * queue_bytes, and also the others above all of it. */
 static void share_update(struct node *n)
 {
-    const struct cdc_config *config = n->capture.config;
-    const struct disk_reserve *space = &n->space;
-    struct capture_pool *p = &n->databases.capture;
+    const struct cdc_config *config = n->databases.cdc.config;
+    const struct disk_space space = disk_reserve_space(n);
+    struct capture_pool *p = &n->pool->capture;
     const struct capture_sum *sum = &p->sum;
     const uint64_t now_ns = env_now_ns(n->env), former = p->share.retention_bytes;
     uint64_t total = config->queue_bytes / 2;
 
-    if (space->free_bytes < 3 * space->reserve_bytes && space->reserve_bytes / 4 < total)
-        total = space->reserve_bytes / 4;
+    if (space.free_bytes < 3 * space.reserve_bytes && space.reserve_bytes / 4 < total)
+        total = space.reserve_bytes / 4;
     if (sum->bytes <= total) {
         p->share = (struct cdc_share){0};
         return;
@@ -95,7 +95,7 @@ static void share_update(struct node *n)
  * LOOP. */
 static void sum_continue(struct node *n)
 {
-    struct capture_sum *sum = &n->databases.capture.sum;
+    struct capture_sum *sum = &n->pool->capture.sum;
 
     for (uint32_t i = 0; i < STEP_RECORDS && sum->next < n->catalog.count; i++) {
         const struct wire_database *d = &n->catalog.by_id[sum->next++]->database;
@@ -109,7 +109,7 @@ static void sum_continue(struct node *n)
     if (sum->next < n->catalog.count)
         return;
     share_update(n);
-    n->databases.capture.undelivered_count = sum->undelivered_count;
+    n->pool->capture.undelivered_count = sum->undelivered_count;
     *sum = (struct capture_sum){0};
 }
 
@@ -117,8 +117,9 @@ static void sum_continue(struct node *n)
 
 static bool needs_visit(const struct node *n, const struct wire_database *d)
 {
-    const struct cdc_share *share = &n->databases.capture.share;
-    const bool undelivered = n->capture.config->post && d->local.delivered_index < d->last_index;
+    const struct cdc_share *share = &n->pool->capture.share;
+    const bool undelivered =
+        n->databases.cdc.config->post && d->local.delivered_index < d->last_index;
     const uint64_t bytes_max = undelivered ? share->queue_bytes : share->retention_bytes;
 
     /* Above queue_bytes, deleting must not wait for an endpoint that fails. */
@@ -129,7 +130,7 @@ static bool needs_visit(const struct node *n, const struct wire_database *d)
 /* Returns the next closed database that needs a visit; NULL: none within *steps records. */
 static struct catalog_record *visit_find(struct node *n, uint32_t *steps)
 {
-    struct capture_pool *p = &n->databases.capture;
+    struct capture_pool *p = &n->pool->capture;
 
     for (; *steps > 0; --*steps) {
         p->visit_next = (p->visit_next + 1) % n->catalog.count;
@@ -147,7 +148,7 @@ static void visits_continue(struct node *n)
 
     for (uint32_t i = 0; i < CAPTURE_VISITS && i <= n->config.limits.open_databases / PLACES_SHARE;
          i++) {
-        struct capture_visit *v = &n->databases.capture.visits[i];
+        struct capture_visit *v = &n->pool->capture.visits[i];
         struct catalog_record *record = v->id ? catalog_find_id(&n->catalog, v->id) : NULL;
         if (!record || now_ns >= v->until_ns || !needs_visit(n, &record->database)) {
             record = visit_find(n, &steps);
@@ -165,13 +166,13 @@ static bool delivers_for_leader(const struct database *d)
     const struct delivery_request *r = &d->slot->delivery;
 
     return r->from && (env_now_ns(d->env) - r->received_ns) / 2 <
-                          d->node->capture.config->watermark_interval_ns;
+                          d->node->databases.cdc.config->watermark_interval_ns;
 }
 
 /* A size limit deletes no undelivered changes: a failure of the endpoint is not caused by the tenant. */
 static struct cdc_share share_of(const struct database *d)
 {
-    struct cdc_share share = d->node->databases.capture.share;
+    struct cdc_share share = d->node->pool->capture.share;
     const uint64_t bytes = atomic_load(&d->space.working_bytes);
 
     if (bytes && (share.retention_bytes == 0 || bytes < share.retention_bytes))
@@ -181,7 +182,7 @@ static struct cdc_share share_of(const struct database *d)
 
 void node_capture_pool_check(struct node *n)
 {
-    if (!n->capture.config)
+    if (!n->databases.cdc.config)
         return;
     EACH_DATABASE (n, d) {
         if (!d->is_pooled || d->phase != NODE_OPEN)
@@ -198,11 +199,12 @@ void node_capture_pool_check(struct node *n)
 
 void node_webhook(const struct node *n, struct node_webhook *out)
 {
-    *out = (struct node_webhook){.configured = n->capture.config && n->capture.config->post};
+    *out = (struct node_webhook){.configured =
+                                     n->databases.cdc.config && n->databases.cdc.config->post};
     if (!out->configured || n->phase != NODE_OPEN)
         return;
     const struct cdc *c = n->default_db->capture.cdc;
     out->backlog_entries = cdc_backlog(c);
-    out->backlog_databases = n->databases.capture.undelivered_count + (out->backlog_entries > 0);
+    out->backlog_databases = n->pool->capture.undelivered_count + (out->backlog_entries > 0);
     out->failing_ns = cdc_failing_ns(c, &out->cause);
 }

@@ -9,7 +9,7 @@
  * reply also goes through SENDING if half of the connection's output is in use.
  *
  * A FORWARD_PULL with `stop`, or the loss of the connection, ends the request at any time. */
-#include "node_int.h"
+#include "dispatch_module_int.h"
 
 enum { FRAME_MIN = 16 };
 
@@ -34,7 +34,7 @@ void forwarded_reply_init(struct forwarded_reply *r, struct node *n, peer_conn c
 void forwarded_reply_started(struct forwarded_reply *r)
 {
     ASSERT(r->ticket != 0 && r->state == REPLY_RUNNING);
-    list_push_back(&r->node->dispatch.forwarded_replies, &r->link);
+    list_push_back(&r->node->dispatch->forwarded_replies, &r->link);
 }
 
 static void reply_over(struct forwarded_reply *r)
@@ -54,7 +54,7 @@ static void reply_drop(struct forwarded_reply *r)
 
 static struct forwarded_reply *reply_find(struct node *n, peer_conn c, uint32_t stream)
 {
-    for (struct list *l = n->dispatch.forwarded_replies.next; l != &n->dispatch.forwarded_replies;
+    for (struct list *l = n->dispatch->forwarded_replies.next; l != &n->dispatch->forwarded_replies;
          l = l->next) {
         struct forwarded_reply *r = LIST_ENTRY(l, struct forwarded_reply, link);
         if (r->conn == c && r->stream == stream)
@@ -104,7 +104,7 @@ static void unsent_send(struct forwarded_reply *r)
         }
         buf_consume(&r->unsent, max);
         list_remove(&r->link);
-        list_push_back(&n->dispatch.forwarded_replies,
+        list_push_back(&n->dispatch->forwarded_replies,
                        &r->link); /* the replies on one connection take turns */
         return;
     }
@@ -121,7 +121,7 @@ static void unsent_send(struct forwarded_reply *r)
 
 static struct forwarded_reply *sending_next(struct node *n, peer_conn c)
 {
-    for (struct list *l = n->dispatch.forwarded_replies.next; l != &n->dispatch.forwarded_replies;
+    for (struct list *l = n->dispatch->forwarded_replies.next; l != &n->dispatch->forwarded_replies;
          l = l->next) {
         struct forwarded_reply *r = LIST_ENTRY(l, struct forwarded_reply, link);
         if (r->conn == c && r->state == REPLY_SENDING)
@@ -186,7 +186,7 @@ void forwarded_reply_send(void *ctx, const struct node_answer *a)
     r->answer = answer;
     buf_reset(&r->unsent, 0); /* the request failed while a part was being sent */
     list_remove(&r->link);
-    list_push_back(&r->node->dispatch.forwarded_replies, &r->link);
+    list_push_back(&r->node->dispatch->forwarded_replies, &r->link);
     if (a->body.len > frame_bytes(r->node) ||
         peer_pending(r->node->peers, r->conn) > r->node->config.limits.peer_output_bytes / 2)
         unsent_begin(r, &answer);
@@ -217,8 +217,8 @@ void forwarded_reply_next_part(struct node *n, peer_conn c, const struct wire_fr
 
 void forwarded_reply_on_disconnect(struct node *n, peer_conn c)
 {
-    for (struct list *l = n->dispatch.forwarded_replies.next, *next;
-         l != &n->dispatch.forwarded_replies; l = next) {
+    for (struct list *l = n->dispatch->forwarded_replies.next, *next;
+         l != &n->dispatch->forwarded_replies; l = next) {
         next = l->next;
         struct forwarded_reply *r = LIST_ENTRY(l, struct forwarded_reply, link);
         if (r->conn == c)
@@ -228,6 +228,6 @@ void forwarded_reply_on_disconnect(struct node *n, peer_conn c)
 
 void forwarded_reply_fini(struct node *n)
 {
-    while (!list_empty(&n->dispatch.forwarded_replies))
-        reply_over(LIST_ENTRY(n->dispatch.forwarded_replies.next, struct forwarded_reply, link));
+    while (!list_empty(&n->dispatch->forwarded_replies))
+        reply_over(LIST_ENTRY(n->dispatch->forwarded_replies.next, struct forwarded_reply, link));
 }

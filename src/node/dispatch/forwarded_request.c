@@ -8,7 +8,7 @@
  *
  * The other node has already checked the client. This node checks again with its own file
  * (http-api.md §11.1). */
-#include "node_int.h"
+#include "dispatch_module_int.h"
 #include <rq/node/leases.h>
 
 struct incoming_request {
@@ -27,10 +27,10 @@ struct incoming_request {
 
 static void incoming_free(struct incoming_request *s)
 {
-    ASSERT(s->node->dispatch.authorizing_bytes >= s->kept_len);
+    ASSERT(s->node->dispatch->authorizing_bytes >= s->kept_len);
     list_remove(&s->link);
     if (s->kept) {
-        s->node->dispatch.authorizing_bytes -= s->kept_len;
+        s->node->dispatch->authorizing_bytes -= s->kept_len;
         mem_wipe(s->kept, s->kept_len);
         mem_free(s->kept);
     }
@@ -380,7 +380,7 @@ static void incoming_keep(struct incoming_request *s, struct slice body)
 {
     struct node *n = s->node;
 
-    bool room = n->dispatch.authorizing_bytes + body.len <= n->config.limits.pending_bytes;
+    bool room = n->dispatch->authorizing_bytes + body.len <= n->config.limits.pending_bytes;
     s->kept = room ? mem_alloc(body.len) : NULL;
     if (!s->kept) {
         auth_queue_cancel(&s->wait);
@@ -389,8 +389,8 @@ static void incoming_keep(struct incoming_request *s, struct slice body)
     }
     memcpy(s->kept, body.data, body.len);
     s->kept_len = body.len;
-    n->dispatch.authorizing_bytes += body.len;
-    list_push_back(&n->dispatch.authorizing, &s->link);
+    n->dispatch->authorizing_bytes += body.len;
+    list_push_back(&n->dispatch->authorizing, &s->link);
 }
 
 void forwarded_request_run(struct node *n, peer_conn c, const struct wire_frame *f)
@@ -435,9 +435,9 @@ void forwarded_request_run(struct node *n, peer_conn c, const struct wire_frame 
 
 void forwarded_request_cancel_all(struct node *n)
 {
-    while (!list_empty(&n->dispatch.authorizing)) {
+    while (!list_empty(&n->dispatch->authorizing)) {
         struct incoming_request *s =
-            LIST_ENTRY(n->dispatch.authorizing.next, struct incoming_request, link);
+            LIST_ENTRY(n->dispatch->authorizing.next, struct incoming_request, link);
         auth_queue_cancel(&s->wait);
         incoming_fail(s, ERR_CANCELED);
     }

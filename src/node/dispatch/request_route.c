@@ -17,7 +17,7 @@
  * read waits for the client's wait_index on the node that executes it. The steps of a transaction
  * go to the writer of the leader, except those that read its snapshot. A REQUEST with an
  * idempotency key or a condition is treated like EXECUTE, because the writer evaluates both. */
-#include "node_int.h"
+#include "dispatch_module_int.h"
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
 
@@ -226,7 +226,7 @@ static bool is_part_of_file(const struct request_pending *req)
  * health check need none, and a load replaces it. */
 static bool needs_lost_default(const struct request_pending *req)
 {
-    return db_state_is_not_restored(&req->node->default_db->apply.state) &&
+    return db_state_is_not_restored(&req->node->default_db->state) &&
            req->args.f.database.len == 0 && !req->args.finds && !req->args.health &&
            !is_part_of_file(req);
 }
@@ -235,7 +235,7 @@ static bool needs_lost_default(const struct request_pending *req)
 static void dispatch_before_restore(struct request_pending *req)
 {
     const struct node *n = req->node;
-    const bool may_be_committed = database_current_index(n->default_db) < n->route.target ||
+    const bool may_be_committed = database_current_index(n->default_db) < n->committed_index ||
                                   database_current_index(n->default_db) < n->view.term_start_index;
 
     if (req->args.forwarded && may_be_committed)
@@ -302,7 +302,7 @@ static void dispatch_of_restore(struct request_pending *req, bool leader)
     const struct node *n = req->node;
 
     if (leader && n->view.hard.term == req->args.restore_term &&
-        db_state_awaits_restore(&n->default_db->apply.state))
+        db_state_awaits_restore(&n->default_db->state))
         request_database_change(req);
     else
         request_pending_fail(req, ERR_NOT_READY, "the leader has changed");
@@ -392,7 +392,7 @@ void request_route_dispatch(struct request_pending *req)
 /* The databases stay due, because applied entries may let their writers continue. */
 static void due_entries_apply(struct node *n)
 {
-    for (struct list *l = n->request.due.next; l != &n->request.due; l = l->next)
+    for (struct list *l = n->databases.due.next; l != &n->databases.due; l = l->next)
         log_apply_end_of_turn(LIST_ENTRY(l, struct database, due_link));
 }
 
@@ -402,8 +402,7 @@ static void submitted_dispatch(struct node *n)
     struct list arrived;
 
     list_init(&arrived);
-    for (struct list *l; (l = list_pop_front(&n->request.submitted));)
-        list_push_back(&arrived, l);
+    request_pending_take_submitted(n, &arrived);
     for (struct list *l; (l = list_pop_front(&arrived));) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (node_is_shared(n) && req->database && !req->database->is_pooled && !req->args.health)
@@ -419,9 +418,9 @@ static void due_databases_run(struct node *n)
     struct list due;
 
     list_init(&due);
-    for (struct list *l; (l = list_pop_front(&n->request.due));)
+    for (struct list *l; (l = list_pop_front(&n->databases.due));)
         list_push_back(&due, l);
-    n->read.short_reads.turn_ns = 0;
+    read_short_begin_turn(n);
     for (struct list *l; (l = list_pop_front(&due));) {
         struct database *d = LIST_ENTRY(l, struct database, due_link);
         log_apply_end_of_turn(d);

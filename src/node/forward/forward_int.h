@@ -18,23 +18,12 @@ void request_forward_on_disconnect(struct node *n, peer_conn c);
 void request_forward_next_part(struct request_pending *req);
 /* Makes the leader call node_cancel() for the request. */
 void request_forward_cancel(struct request_pending *req);
+void request_forward_cancel_all(struct node *n); /* the node stops: fails them here */
 
 /* ---- forwarded_http.c ------------------------------------------------------------------------ */
 
-struct forwarded_http {
-    struct list running;                               /* requests in the state HTTP */
-    void (*accepted)(void *ctx, struct env_stream *s); /* of node_http_listen */
-    void *ctx;
-};
-
 /* Executes a request of kind WIRE_HTTP that another node has forwarded. */
 void forwarded_http_start(struct request_pending *req);
-
-/* ---- state of the module --------------------------------------------------------------------- */
-
-struct forward_module {
-    struct list sent; /* struct request_pending in the state FORWARD */
-    struct forwarded_http http;
-};
+void forwarded_http_cancel_all(struct node *n); /* the node stops */
 
 #endif

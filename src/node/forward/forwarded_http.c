@@ -4,7 +4,7 @@
  *
  * The stream and the request can each end first. The API then gets ended(), or the request gets its
  * reply. */
-#include "node_int.h"
+#include "forward_module_int.h"
 
 #include <rq/env_impl.h>
 
@@ -88,7 +88,7 @@ void forwarded_http_start(struct request_pending *req)
         .stream_finish = stream_close,
         .stream_close = stream_close,
     };
-    struct forwarded_http *all = &req->node->forward.http;
+    struct forwarded_http *all = &req->node->forward->http;
     struct http_stream *h = all->accepted ? mem_zalloc(sizeof(*h)) : NULL;
 
     ASSERT(req->args.forwarded && req->state == REQUEST_SUBMITTED);
@@ -114,6 +114,11 @@ void forwarded_http_start(struct request_pending *req)
 
 void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s), void *ctx)
 {
-    n->forward.http.accepted = accepted;
-    n->forward.http.ctx = ctx;
+    n->forward->http.accepted = accepted;
+    n->forward->http.ctx = ctx;
+}
+
+void forwarded_http_cancel_all(struct node *n)
+{
+    request_pending_cancel_all(&n->forward->http.running);
 }

@@ -8,7 +8,7 @@
  * The reply is one FORWARD_RES. A long reply consists of several FORWARD_PART frames and a
  * FORWARD_RES. A large result consists of several such replies. Each is requested with a
  * FORWARD_PULL when the client has read the one before. */
-#include "node_int.h"
+#include "forward_module_int.h"
 
 #include <rq/node/leader.h>
 #include <rq/node/version.h>
@@ -89,7 +89,7 @@ static bool forward_send(struct request_pending *req, peer_conn c)
     req->release = forward_release;
     req->forward.conn = c;
     req->forward.stream = forward_stream(req);
-    list_push_back(&n->forward.sent, &req->link);
+    list_push_back(&n->forward->sent, &req->link);
     return true;
 }
 
@@ -164,7 +164,7 @@ void request_forward_http(struct request_pending *req)
 
 static struct request_pending *forward_find(struct node *n, peer_conn c, uint32_t stream)
 {
-    for (struct list *l = n->forward.sent.next; l != &n->forward.sent; l = l->next) {
+    for (struct list *l = n->forward->sent.next; l != &n->forward->sent; l = l->next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         /* Replies arrive roughly in the order of the requests, so the search is short. */
         if (req->forward.stream == stream && req->forward.conn == c)
@@ -313,7 +313,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         part_pass_to_client(req, &a);
         return;
     }
-    histogram_add(&n->replication.latency.times.forward, a.forward_ns);
+    histogram_add(&latency_times(n)->forward, a.forward_ns);
     forward_count_failed(req, got.rc);
     req->forward.conn = 0; /* the request has ended on the leader */
     PROBE(FORWARD_TO_OLD_LEADER, got.rc == ERR_NOT_LEADER);
@@ -353,7 +353,7 @@ void request_forward_on_disconnect(struct node *n, peer_conn c)
                    m ? m->addr : "leader");
 
     list_init(&lost);
-    for (struct list *l = n->forward.sent.next; l != &n->forward.sent;) {
+    for (struct list *l = n->forward->sent.next; l != &n->forward->sent;) {
         struct list *next = l->next;
         if (LIST_ENTRY(l, struct request_pending, link)->forward.conn == c) {
             list_remove(l);
@@ -371,4 +371,9 @@ void request_forward_on_disconnect(struct node *n, peer_conn c)
         forward_count_failed(req, ERR_RESET);
         request_pending_fail(req, ERR_RESET, text);
     }
+}
+
+void request_forward_cancel_all(struct node *n)
+{
+    request_pending_cancel_all(&n->forward->sent);
 }

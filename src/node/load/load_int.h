@@ -7,15 +7,9 @@
 #include <rq/limits.h>
 
 enum { NODE_LOADS = 1 + LIMIT_LOADS };
-struct node_loads {
-    struct node_load *at[NODE_LOADS]; /* NULL: free; the first is for `default` */
-    uint32_t count;
-    struct {
-        uint64_t term, index, ns;
-    } searched; /* when this leader last looked for abandoned incomplete databases */
-};
 
 void node_load_stop(struct node *n);
+bool node_load_is_running(const struct node *n); /* any load, until its files are removed */
 /* Returns true if a load keeps d open for work that ends by itself, unlike the SQL of a dump. */
 bool node_load_needs_place(const struct database *d);
 void node_load_end_turn(const struct database *d); /* ends a load that executes a dump for d */

@@ -31,7 +31,7 @@ static void load_free(struct node_load *u)
     struct node *n = u->node;
     struct database *d = u->database;
 
-    ASSERT(n->loads.at[u->place] == u);
+    ASSERT(n->loads->at[u->place] == u);
     ASSERT(!u->file);
     ASSERT(!u->has_job);
     ASSERT(u->in_flight == 0);
@@ -46,8 +46,8 @@ static void load_free(struct node_load *u)
         node_load_drop_chunks(u);
     if (d)
         database_gate_leave(d, USER_CLIENT);
-    n->loads.at[u->place] = NULL;
-    n->loads.count--;
+    n->loads->at[u->place] = NULL;
+    n->loads->count--;
     if (u->next)
         node_load_start(u->next);
     node_load_notify(u);
@@ -76,9 +76,10 @@ static void long_jobs_start(struct node *n, uint32_t last)
     uint32_t running = 0;
 
     for (uint32_t i = 0; i < NODE_LOADS; i++)
-        running += has_long_job(n->loads.at[i]) && env_timer_armed(&n->loads.at[i]->long_job.turn);
+        running +=
+            has_long_job(n->loads->at[i]) && env_timer_armed(&n->loads->at[i]->long_job.turn);
     for (uint32_t i = 1; i <= NODE_LOADS && running < LONG_JOBS; i++) {
-        struct node_load *u = n->loads.at[(last + i) % NODE_LOADS];
+        struct node_load *u = n->loads->at[(last + i) % NODE_LOADS];
         if (!u || !u->long_job.waits)
             continue;
         u->long_job.waits = false;
@@ -180,7 +181,7 @@ static void execute_start(struct node_load *u)
     ASSERT(u->is_text);
     ASSERT(u->copy.ticket == 0);
     u->state = LOAD_EXECUTING;
-    struct wire_settings settings = u->database->apply.state.settings;
+    struct wire_settings settings = u->database->state.settings;
     if (!u->config.text)
         settings.foreign_keys = WIRE_SWITCH_OFF;
     u->file_facts.settings.real_digits = settings.real_digits;
@@ -367,7 +368,7 @@ static bool may_have_data(const struct node_load *u)
     const bool is_current = (n->view.role == RAFT_LEADER && index >= n->view.term_start_index) ||
                             (u->copy.index != 0 && index >= u->copy.index);
 
-    return d->apply.state.page_count > 1 || !is_current || !database_access_allows(d, USE_WRITER);
+    return d->state.page_count > 1 || !is_current || !database_access_allows(d, USE_WRITER);
 }
 
 /* Chooses the next step after the file was checked, rewritten, or made from SQL text. */
@@ -465,7 +466,7 @@ static void load_step(struct node_load *u)
         }
         u->state = LOAD_CHECKING;
         if (u->database)
-            u->file_facts.settings.real_digits = u->database->apply.state.settings.real_digits;
+            u->file_facts.settings.real_digits = u->database->state.settings.real_digits;
         node_load_job_submit(u, node_load_check_run);
         return;
     case LOAD_CHECKING:
@@ -502,7 +503,7 @@ static void load_step(struct node_load *u)
 
 void node_load_progress(struct node_load *u)
 {
-    const struct node_load *first = u->node->loads.at[u->place];
+    const struct node_load *first = u->node->loads->at[u->place];
 
     ASSERT(first == u || first->next == u);
     if (u->state == LOAD_CLOSING || first != u)
@@ -518,9 +519,9 @@ void node_load_progress(struct node_load *u)
 
 void node_load_start(struct node_load *u)
 {
-    ASSERT(!u->node->loads.at[u->place]);
-    u->node->loads.at[u->place] = u;
-    u->node->loads.count++;
+    ASSERT(!u->node->loads->at[u->place]);
+    u->node->loads->at[u->place] = u;
+    u->node->loads->count++;
     if (u->node->phase != NODE_OPEN)
         node_load_fail(u, ERR_CANCELED, "the node is stopping");
     if (node_awaits_restore(u->node) && u->config.origin == 0)
@@ -533,7 +534,7 @@ void node_load_start(struct node_load *u)
 void node_load_stop(struct node *n)
 {
     for (uint32_t i = 0; i < NODE_LOADS; i++) {
-        struct node_load *u = n->loads.at[i];
+        struct node_load *u = n->loads->at[i];
         if (!u || u->state == LOAD_CLOSING)
             continue;
         const bool may_take_effect = u->state == LOAD_INSTALLING || u->state == LOAD_COMPLETING;
@@ -543,3 +544,21 @@ void node_load_stop(struct node *n)
         load_end(u);
     }
 }
+
+bool node_load_is_running(const struct node *n)
+{
+    return n->loads->count > 0;
+}
+
+static void loads_init(struct node *n, void *memory)
+{
+    n->loads = memory;
+}
+
+static void loads_fini(struct node *n)
+{
+    ASSERT(!node_load_is_running(n));
+}
+
+const struct node_part load_node_part = {
+    .bytes = sizeof(struct node_loads), .init = loads_init, .fini = loads_fini};

@@ -65,7 +65,7 @@ static uint32_t place_find(const struct node *n, const struct node_load_args *as
     if (ask->database.len == 0 || slice_equal_str(ask->database, WIRE_DEFAULT_DATABASE))
         return 0;
     for (uint32_t i = NODE_LOADS - 1; i > 0; i--) {
-        const struct node_load *u = n->loads.at[i];
+        const struct node_load *u = n->loads->at[i];
         if (!u)
             place = i;
         else if (!ask->creates && !u->config.creates && !node_load_lost_database(u) &&
@@ -78,7 +78,7 @@ static uint32_t place_find(const struct node *n, const struct node_load_args *as
 uint64_t node_load_suspend(struct node *n, const struct node_load_args *ask)
 {
     const uint32_t place = place_find(n, ask);
-    struct node_load *u = place < NODE_LOADS ? n->loads.at[place] : NULL;
+    struct node_load *u = place < NODE_LOADS ? n->loads->at[place] : NULL;
 
     if (!is_resumable_by(u, ask))
         return 0;
@@ -114,7 +114,7 @@ static void text_keep(struct slice *text, void *copy, size_t cap)
 int node_load_begin(struct node *n, const struct node_load_args *config, struct node_load **out)
 {
     const uint32_t place = place_find(n, config);
-    struct node_load *former = place < NODE_LOADS ? n->loads.at[place] : NULL;
+    struct node_load *former = place < NODE_LOADS ? n->loads->at[place] : NULL;
 
     ASSERT(!config->creates || (!config->resumable && !config->text));
     if (n->phase != NODE_OPEN)

@@ -254,7 +254,7 @@ bool node_load_hold(struct node_load *u)
 
 static struct node_load *load_of(const struct database *d)
 {
-    const struct node_loads *all = &d->node->loads;
+    const struct node_loads *all = d->node->loads;
 
     for (uint32_t i = 0; all->count > 0 && i < NODE_LOADS; i++)
         if (all->at[i] && all->at[i]->database == d)
@@ -337,7 +337,7 @@ static bool creation_is_fenced(const struct node_load *u)
 
 void node_load_check_catalog(struct node *n)
 {
-    struct node_loads *all = &n->loads;
+    struct node_loads *all = n->loads;
     const bool same_term = all->searched.term == n->view.hard.term;
 
     for (uint32_t i = 1; all->count > 0 && i < NODE_LOADS; i++) {

@@ -9,6 +9,14 @@
 #define OPENSSL_SUPPRESS_DEPRECATED /* SHA256_CTX allocates nothing */
 #include <openssl/sha.h>
 
+struct node_loads {
+    struct node_load *at[NODE_LOADS]; /* NULL: free; the first is for `default` */
+    uint32_t count;
+    struct {
+        uint64_t term, index, ns;
+    } searched; /* when this leader last looked for abandoned incomplete databases */
+};
+
 enum { LOAD_POLL_MS = 20, LOAD_AGAIN_MS = 100 };
 
 enum load_state {

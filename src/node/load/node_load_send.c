@@ -77,16 +77,12 @@ static void leader_lost(struct node_load *u)
 {
     enum { RECENT_S = 30 };
     const struct node *n = u->node;
-    const struct log_writer *l = &n->replication.log;
-    uint64_t now_ns = env_now_ns(n->env);
-    bool slow = (l->slow_ns && now_ns - l->slow_ns < RECENT_S * ENV_S_NS) ||
-                (l->busy && now_ns - l->started_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS);
     const char *cause = "the logs of the nodes have the cause. Repeat the load";
     struct err_text why;
 
-    if (l->full)
+    if (log_writer_is_full(n))
         cause = "the disk of this node is full";
-    else if (slow)
+    else if (log_writer_was_slow(n, RECENT_S * ENV_S_NS))
         cause = "the disk of this node has needed longer than -raft-heartbeat-timeout for one sync";
     (void)err_set(
         &why, ERR_NOT_READY,

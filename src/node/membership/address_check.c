@@ -5,7 +5,7 @@
  * The check opens a connection and closes it. This resolves the name and, with TLS, verifies the
  * certificate of the other node. It does not matter if the connection succeeds: a node can be
  * announced before it is reachable. Called by join_check.c and bootstrap.c. */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 enum { CHECKS_MAX = 64, CHECK_MS = 3000 };
 
@@ -81,10 +81,10 @@ static void check_closed(void *ctx)
     struct node *n = r->node;
 
     ASSERT(!r->done);
-    ASSERT(n->membership.address_check_count > 0);
+    ASSERT(n->membership->address_check_count > 0);
     ASSERT(list_empty(&r->link));
     ASSERT(!env_timer_armed(&r->timer));
-    n->membership.address_check_count--;
+    n->membership->address_check_count--;
     mem_free(r);
     n->events->job_ended(n);
 }
@@ -105,7 +105,7 @@ static const struct env_stream_events check_events = {
 
 int address_check(struct node *n, const char *addr, node_done_fn *done, void *ctx)
 {
-    if (n->membership.address_check_count >= CHECKS_MAX)
+    if (n->membership->address_check_count >= CHECKS_MAX)
         return ERR_FULL;
     struct address_check *r = mem_zalloc(sizeof(*r));
     if (!r)
@@ -119,8 +119,8 @@ int address_check(struct node *n, const char *addr, node_done_fn *done, void *ct
     struct env *net = n->config.peers.net ? n->config.peers.net : n->env;
     int rc = env_stream_connect(net, addr, &check_events, r, &r->stream);
     if (rc == 0) {
-        list_push_back(&n->membership.address_checks, &r->link);
-        n->membership.address_check_count++;
+        list_push_back(&n->membership->address_checks, &r->link);
+        n->membership->address_check_count++;
         env_timer_arm(&r->timer, CHECK_MS * ENV_MS_NS);
         return 0;
     }
@@ -133,7 +133,7 @@ int address_check(struct node *n, const char *addr, node_done_fn *done, void *ct
 void address_check_cancel_all(struct node *n)
 {
     ASSERT(n->phase == NODE_STOPPING);
-    while (!list_empty(&n->membership.address_checks))
-        check_end(LIST_ENTRY(n->membership.address_checks.next, struct address_check, link),
+    while (!list_empty(&n->membership->address_checks))
+        check_end(LIST_ENTRY(n->membership->address_checks.next, struct address_check, link),
                   ERR_CANCELED);
 }

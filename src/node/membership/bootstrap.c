@@ -28,7 +28,7 @@
  *
  * The first configuration contains the whole set. node_open.c writes it, as for a single node. The
  * other nodes adopt the cluster id when the new leader requests their votes. */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 /* The node that grants a reservation counts RESERVATION_MS from the arrival of the request. The
  * holder counts from its first request: NODE_RESERVE_BY_MS for all reservations, then
@@ -61,20 +61,20 @@ static void set_remove(struct wire_conf *set, uint32_t at)
 static bool set_full(const struct node *n)
 {
     return n->config.bootstrap_expect > 0 &&
-           n->membership.bootstrap.set.count >= n->config.bootstrap_expect;
+           n->membership->bootstrap.set.count >= n->config.bootstrap_expect;
 }
 
 /* Returns true if the set has the expected number of nodes, including this node. This node is in
  * the set if it is on its own join list. */
 static bool set_complete(const struct node *n)
 {
-    return set_full(n) && conf_member_by_id(&n->membership.bootstrap.set, n->id) != NULL;
+    return set_full(n) && conf_member_by_id(&n->membership->bootstrap.set, n->id) != NULL;
 }
 
 /* Adds a node that has sent a notice to the set, if there is room, or updates its element. */
 static void set_note(struct node *n, const struct wire_member *m)
 {
-    struct wire_conf *set = &n->membership.bootstrap.set;
+    struct wire_conf *set = &n->membership->bootstrap.set;
     struct wire_member *known = set_find(set, m->id);
 
     ASSERT(!node_has_cluster(n));
@@ -101,7 +101,7 @@ static void set_note(struct node *n, const struct wire_member *m)
 
 bool node_bootstrap_is_postponed(const struct node *n)
 {
-    return env_now_ns(n->env) < n->membership.bootstrap.waits_until_ns;
+    return env_now_ns(n->env) < n->membership->bootstrap.waits_until_ns;
 }
 
 static bool knows_no_cluster(const struct node *n)
@@ -116,7 +116,7 @@ static bool may_bootstrap(const struct node *n)
 
 void bootstrap_on_raft_message(struct node *n)
 {
-    n->membership.bootstrap.waits_until_ns = env_now_ns(n->env) + POSTPONE_MS * ENV_MS_NS;
+    n->membership->bootstrap.waits_until_ns = env_now_ns(n->env) + POSTPONE_MS * ENV_MS_NS;
 }
 
 void bootstrap_postpone(struct node *n, const char *reason)
@@ -124,7 +124,7 @@ void bootstrap_postpone(struct node *n, const char *reason)
     if (may_bootstrap(n))
         env_log(n->env, "cluster-bootstrap", "creating no cluster for the next %d s: %s",
                 POSTPONE_MS / 1000, reason);
-    n->membership.bootstrap.waits_until_ns = env_now_ns(n->env) + POSTPONE_MS * ENV_MS_NS;
+    n->membership->bootstrap.waits_until_ns = env_now_ns(n->env) + POSTPONE_MS * ENV_MS_NS;
 }
 
 void bootstrap_on_refusing(struct node *n, const struct wire_hello *h)
@@ -144,7 +144,7 @@ void bootstrap_on_refusing(struct node *n, const struct wire_hello *h)
 
 void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hello *h)
 {
-    struct wire_conf *set = &n->membership.bootstrap.set;
+    struct wire_conf *set = &n->membership->bootstrap.set;
     const struct version_range supported = wire_hello_versions(h);
 
     if (dialled && h->cluster_id != 0 && !node_has_cluster(n))
@@ -162,7 +162,7 @@ void bootstrap_on_handshake(struct node *n, bool dialled, const struct wire_hell
  * list can also name nodes that only wait to join, such as read replicas, so they grant one too. */
 static int reserve(struct node *n, uint64_t store_id, uint64_t serial)
 {
-    struct bootstrap_state *state = &n->membership.bootstrap;
+    struct bootstrap_state *state = &n->membership->bootstrap;
     uint64_t now_ns = env_now_ns(n->env);
 
     if (state->reserved_for != 0 && now_ns >= state->reserved_until_ns)
@@ -179,9 +179,9 @@ static int reserve(struct node *n, uint64_t store_id, uint64_t serial)
 
 static void reservation_release(struct node *n, uint64_t store_id, uint64_t serial)
 {
-    if (n->membership.bootstrap.reserved_for == store_id &&
-        serial > n->membership.bootstrap.reserved_serial)
-        n->membership.bootstrap.reserved_for = 0;
+    if (n->membership->bootstrap.reserved_for == store_id &&
+        serial > n->membership->bootstrap.reserved_serial)
+        n->membership->bootstrap.reserved_for = 0;
 }
 
 static struct wire_member member_of(const struct wire_join *j)
@@ -231,7 +231,7 @@ static int arrival_begin(struct node *n, const struct wire_member *m, node_done_
 
 static bool set_has(struct node *n, const struct wire_member *m)
 {
-    const struct wire_member *known = set_find(&n->membership.bootstrap.set, m->id);
+    const struct wire_member *known = set_find(&n->membership->bootstrap.set, m->id);
 
     return known && strcmp(known->addr, m->addr) == 0;
 }
@@ -246,7 +246,7 @@ void bootstrap_on_notice(struct node *n, const struct wire_join *j, node_done_fn
         done(ctx, ERR_DENIED, err_text_of(ERR_DENIED));
         return;
     }
-    n->membership.bootstrap.has_restorer |= j->restores;
+    n->membership->bootstrap.has_restorer |= j->restores;
     if (j->reserve) {
         rc = reserve(n, j->store_id, j->serial);
     } else {
@@ -335,22 +335,22 @@ bool node_bootstrap_members(const struct node *n, struct wire_conf *out)
 {
     if (!set_complete(n) || !may_bootstrap(n))
         return false;
-    *out = n->membership.bootstrap.set;
+    *out = n->membership->bootstrap.set;
     return true;
 }
 
 bool node_bootstrap_awaits_restore(const struct node *n)
 {
-    return n->membership.bootstrap.has_restorer;
+    return n->membership->bootstrap.has_restorer;
 }
 
 static void collect_end(struct node *n, int rc, const char *why)
 {
-    node_done_fn *done = n->membership.bootstrap.done;
+    node_done_fn *done = n->membership->bootstrap.done;
 
-    ASSERT(!env_timer_armed(&n->membership.bootstrap.timer));
-    n->membership.bootstrap.done = NULL;
-    done(n->membership.bootstrap.ctx, rc, why);
+    ASSERT(!env_timer_armed(&n->membership->bootstrap.timer));
+    n->membership->bootstrap.done = NULL;
+    done(n->membership->bootstrap.ctx, rc, why);
 }
 
 static void collect_next(struct node *n);
@@ -388,7 +388,7 @@ static void collect_got(struct bootstrap_state *state)
 static void collect_answered(void *ctx, int rc, const char *why)
 {
     struct node *n = ctx;
-    struct bootstrap_state *state = &n->membership.bootstrap;
+    struct bootstrap_state *state = &n->membership->bootstrap;
 
     ASSERT(state->done);
     if (rc == 0 && state->got_count < RAFT_NODES_MAX) {
@@ -404,7 +404,7 @@ static void collect_answered(void *ctx, int rc, const char *why)
 
 static void collect_next(struct node *n)
 {
-    struct bootstrap_state *state = &n->membership.bootstrap;
+    struct bootstrap_state *state = &n->membership->bootstrap;
     const struct wire_member *m = collect_target(state);
     int rc = 0;
 
@@ -431,7 +431,7 @@ static void collect_next(struct node *n)
 
 int node_bootstrap_start(struct node *n, uint64_t timeout_ms, node_done_fn *done, void *ctx)
 {
-    struct bootstrap_state *state = &n->membership.bootstrap;
+    struct bootstrap_state *state = &n->membership->bootstrap;
 
     if (n->phase != NODE_OPEN)
         return ERR_NOT_READY;
@@ -450,9 +450,9 @@ int node_bootstrap_start(struct node *n, uint64_t timeout_ms, node_done_fn *done
 /* The node stops. peer_rpc_cancel_all ends pending requests. */
 void bootstrap_cancel(struct node *n)
 {
-    env_timer_disarm(&n->membership.bootstrap.push);
-    if (n->membership.bootstrap.done && env_timer_armed(&n->membership.bootstrap.timer)) {
-        env_timer_disarm(&n->membership.bootstrap.timer);
+    env_timer_disarm(&n->membership->bootstrap.push);
+    if (n->membership->bootstrap.done && env_timer_armed(&n->membership->bootstrap.timer)) {
+        env_timer_disarm(&n->membership->bootstrap.timer);
         collect_end(n, ERR_CANCELED, "the node is stopping");
     }
 }
@@ -468,18 +468,18 @@ static void push_fired(struct env_timer *t)
     struct raft_in in = {.kind = RAFT_IN_CAMPAIGN};
 
     ASSERT(n->phase == NODE_OPEN);
-    if (n->view.leader != 0 || n->membership.bootstrap.pushes++ == PUSH_COUNT)
+    if (n->view.leader != 0 || n->membership->bootstrap.pushes++ == PUSH_COUNT)
         return;
     if (n->view.role != RAFT_CANDIDATE)
         (void)raft_driver_step(n, &in);
-    env_timer_arm(&n->membership.bootstrap.push, PUSH_MS * ENV_MS_NS);
+    env_timer_arm(&n->membership->bootstrap.push, PUSH_MS * ENV_MS_NS);
 }
 
 void bootstrap_start_election(struct node *n)
 {
     ASSERT(n->cluster_id != 0);
-    env_timer_disarm(&n->membership.bootstrap.push);
-    n->membership.bootstrap.pushes = 0;
-    env_timer_init(&n->membership.bootstrap.push, n->env, push_fired, n);
-    env_timer_arm(&n->membership.bootstrap.push, 0);
+    env_timer_disarm(&n->membership->bootstrap.push);
+    n->membership->bootstrap.pushes = 0;
+    env_timer_init(&n->membership->bootstrap.push, n->env, push_fired, n);
+    env_timer_arm(&n->membership->bootstrap.push, 0);
 }

@@ -14,7 +14,7 @@
  *                    not start elections and does not count for a majority (rq/raft.h).
  *
  * Both sides log each refusal at once, and then once a minute while it continues. */
-#include "node_int.h"
+#include "membership_module_int.h"
 #include <rq/node/identity.h>
 #include <rq/node/version.h>
 #include <rq/util/crc.h>
@@ -32,12 +32,12 @@ enum { NO_CONTACT_TIMEOUTS = 4 }; /* without a leader: longer than an election t
 static void log_once(struct node *n, const char *text)
 {
     struct logged_text *slot =
-        &n->membership.conflict.logged[0]; /* element of this text, or the oldest one */
+        &n->membership->conflict.logged[0]; /* element of this text, or the oldest one */
     uint32_t hash = crc32c(0, text, strlen(text));
     uint64_t now_ms = node_now_ms(n);
 
     for (uint32_t i = 0; i < CONFLICT_TEXTS_MAX && slot->hash != hash; i++) {
-        struct logged_text *s = &n->membership.conflict.logged[i];
+        struct logged_text *s = &n->membership->conflict.logged[i];
         if (s->hash == hash || s->at_ms < slot->at_ms)
             slot = s;
     }
@@ -49,24 +49,36 @@ static void log_once(struct node *n, const char *text)
 
 static void conflict_end(struct node *n, const char *why)
 {
-    ASSERT(n->membership.conflict.kind != NODE_CONFLICT_NONE);
-    n->membership.conflict.kind = NODE_CONFLICT_NONE;
-    n->membership.conflict.text.text[0] = '\0';
-    env_timer_disarm(&n->membership.conflict.timer);
-    memset(n->membership.conflict.logged, 0,
-           sizeof(n->membership.conflict.logged)); /* log the next text at once */
+    ASSERT(n->membership->conflict.kind != NODE_CONFLICT_NONE);
+    n->membership->conflict.kind = NODE_CONFLICT_NONE;
+    n->membership->conflict.text.text[0] = '\0';
+    env_timer_disarm(&n->membership->conflict.timer);
+    memset(n->membership->conflict.logged, 0,
+           sizeof(n->membership->conflict.logged)); /* log the next text at once */
     env_log(n->env, "cluster", "%s", why);
 }
 
 void cluster_conflict_set(struct node *n, enum cluster_conflict_kind kind, const char *text)
 {
-    struct cluster_conflict *c = &n->membership.conflict;
+    struct cluster_conflict *c = &n->membership->conflict;
 
     ASSERT((kind == NODE_CONFLICT_NONE) == (text == NULL));
     c->kind = kind;
     (void)err_set(&c->text, 0, "%s", text ? text : "");
     if (text)
         log_once(n, text);
+}
+
+enum cluster_conflict_kind cluster_conflict_current(const struct node *n)
+{
+    return n->membership->conflict.kind;
+}
+
+const char *cluster_conflict_text(const struct node *n)
+{
+    const struct cluster_conflict *c = &n->membership->conflict;
+
+    return c->kind != NODE_CONFLICT_NONE ? c->text.text : NULL;
 }
 
 /* ---- another cluster ------------------------------------------------------------------------- */
@@ -92,7 +104,7 @@ static bool is_probably_mistake(const struct node *n)
 
 static void conflict_begin(struct node *n)
 {
-    struct cluster_conflict *c = &n->membership.conflict;
+    struct cluster_conflict *c = &n->membership->conflict;
 
     ASSERT(c->other_id != n->cluster_id);
     (void)err_set(&c->text, ERR_IDENTITY,
@@ -116,7 +128,7 @@ static void conflict_begin(struct node *n)
 
 const char *node_data_refusal(const struct node *n)
 {
-    const struct cluster_conflict *c = &n->membership.conflict;
+    const struct cluster_conflict *c = &n->membership->conflict;
 
     return c->kind == NODE_CONFLICT_CLUSTER || c->kind == NODE_CONFLICT_STOPPED ? c->text.text
                                                                                 : NULL;
@@ -130,7 +142,8 @@ static void log_without_leader(struct node *n)
                   "cluster %016llx, at %.100s, has this node as a member, but no leader: writes "
                   "are accepted here. Decide which cluster to keep, delete the data directories of "
                   "the other one's nodes and start them with -join",
-                  (unsigned long long)n->membership.conflict.other_id, n->membership.conflict.addr);
+                  (unsigned long long)n->membership->conflict.other_id,
+                  n->membership->conflict.addr);
     log_once(n, text.text);
 }
 
@@ -140,7 +153,7 @@ static void log_without_leader(struct node *n)
 static void probe_answered(void *ctx, int rc, const char *why)
 {
     struct node *n = ctx;
-    struct cluster_conflict *c = &n->membership.conflict;
+    struct cluster_conflict *c = &n->membership->conflict;
 
     ASSERT(c->probing);
     (void)why;
@@ -153,7 +166,7 @@ static void probe_answered(void *ctx, int rc, const char *why)
                             "writes are accepted");
         return;
     }
-    if (rc == ERR_IDENTITY && is_probably_mistake(n) && !n->replication.is_paused)
+    if (rc == ERR_IDENTITY && is_probably_mistake(n) && !raft_driver_is_paused(n))
         conflict_begin(n);
     else if (rc == ERR_NO_LEADER && c->kind == NODE_CONFLICT_NONE)
         log_without_leader(n);
@@ -165,14 +178,14 @@ static void probe(struct env_timer *t)
 {
     struct node *n = t->ctx;
 
-    if (n->phase != NODE_OPEN || n->membership.conflict.probing)
+    if (n->phase != NODE_OPEN || n->membership->conflict.probing)
         return;
-    ASSERT(n->membership.conflict.other_id != 0);
-    if (peer_rpc_dial(n, RPC_PROBE, n->membership.conflict.addr, PROBE_TIMEOUT_MS, probe_answered,
+    ASSERT(n->membership->conflict.other_id != 0);
+    if (peer_rpc_dial(n, RPC_PROBE, n->membership->conflict.addr, PROBE_TIMEOUT_MS, probe_answered,
                       n))
         env_timer_arm(t, PROBE_MS * ENV_MS_NS);
     else
-        n->membership.conflict.probing = true;
+        n->membership->conflict.probing = true;
 }
 
 /* Another cluster has this node as a member. Requests are refused only if that cluster has a leader:
@@ -180,7 +193,7 @@ static void probe(struct env_timer *t)
  * cluster. */
 static void suspect(struct node *n, const struct wire_hello *h)
 {
-    struct cluster_conflict *c = &n->membership.conflict;
+    struct cluster_conflict *c = &n->membership->conflict;
 
     c->other_id = h->cluster_id;
     c->claimed_ms = node_now_ms(n);
@@ -226,14 +239,14 @@ static void old_address_probed(void *ctx, int rc, const char *why)
     struct node *n = ctx;
 
     (void)rc, (void)why;
-    n->membership.conflict.old_address = OLD_ADDRESS_FREE;
+    n->membership->conflict.old_address = OLD_ADDRESS_FREE;
 }
 
 /* If the original of this node answers there, the handshake stops this node. */
 void cluster_conflict_probe_old_address(struct node *n)
 {
     enum { TIMEOUT_MS = 2000 };
-    struct cluster_conflict *c = &n->membership.conflict;
+    struct cluster_conflict *c = &n->membership->conflict;
 
     if (c->old_address != OLD_ADDRESS_UNCHECKED || !member_copy_is_unchecked(n))
         return;
@@ -295,8 +308,8 @@ int cluster_conflict_refusing(struct node *n, int rc, const struct wire_hello *h
 {
     struct err_text text;
 
-    if (rc == ERR_IDENTITY && n->replication.is_paused)
-        return err_set(why, rc, "%s", n->membership.conflict.text.text);
+    if (rc == ERR_IDENTITY && raft_driver_is_paused(n))
+        return err_set(why, rc, "%s", n->membership->conflict.text.text);
     if (rc == ERR_IDENTITY && is_of_other_cluster(n, h) && h->expect_id == n->id) {
         claimed(n, h, why);
         return rc;
@@ -319,10 +332,10 @@ int cluster_conflict_refusing(struct node *n, int rc, const struct wire_hello *h
 
 static struct node_rejection *rejection_of(struct node *n, raft_id member)
 {
-    struct node_rejection *oldest = &n->membership.conflict.rejections[0];
+    struct node_rejection *oldest = &n->membership->conflict.rejections[0];
 
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
-        struct node_rejection *r = &n->membership.conflict.rejections[i];
+        struct node_rejection *r = &n->membership->conflict.rejections[i];
         if (r->id == member)
             return r;
         if (r->at_ms < oldest->at_ms)
@@ -353,9 +366,9 @@ void cluster_conflict_rejected(struct node *n, raft_id member, peer_conn c,
 const char *cluster_conflict_of(const struct node *n, raft_id member)
 {
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++)
-        if (n->membership.conflict.rejections[i].id == member && member &&
+        if (n->membership->conflict.rejections[i].id == member && member &&
             !peer_conns_to(n, member))
-            return n->membership.conflict.rejections[i].text.text;
+            return n->membership->conflict.rejections[i].text.text;
     return NULL;
 }
 
@@ -374,11 +387,11 @@ static const struct wire_member *former_self(const struct node *n)
 
 static void removed(struct node *n, const char *addr)
 {
-    struct cluster_conflict *c = &n->membership.conflict;
+    struct cluster_conflict *c = &n->membership->conflict;
 
     ASSERT(n->view.leader == 0);
     if (c->kind == NODE_CONFLICT_REMOVED || c->kind == NODE_CONFLICT_CLUSTER ||
-        n->replication.is_paused)
+        raft_driver_is_paused(n))
         return;
     c->kind = NODE_CONFLICT_REMOVED;
     const struct wire_member *former = former_self(n);
@@ -438,8 +451,8 @@ static const char *any_member(const struct node *n)
 
 void cluster_conflict_leader_changed(struct node *n)
 {
-    n->membership.conflict.leaderless_ms = node_now_ms(n);
-    if (n->view.leader && n->membership.conflict.kind == NODE_CONFLICT_REMOVED)
+    n->membership->conflict.leaderless_ms = node_now_ms(n);
+    if (n->view.leader && n->membership->conflict.kind == NODE_CONFLICT_REMOVED)
         conflict_end(n, "this node is a member of its cluster again");
 }
 
@@ -456,7 +469,7 @@ static void replica_ask(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
 
-    n->membership.conflict.leaderless_ms = node_now_ms(n); /* again after the same time */
+    n->membership->conflict.leaderless_ms = node_now_ms(n); /* again after the same time */
     for (uint32_t i = 0; conf && i < conf->count; i++)
         if (conf->members[i].voter && peer_conns_to(n, conf->members[i].id))
             (void)!node_meta(n, slice_str(conf->members[i].name), PROBE_TIMEOUT_MS, state_ignore,
@@ -469,12 +482,12 @@ void cluster_conflict_check(struct node *n)
 
     /* A node without a configuration was never a member, and a leader contacts only members. A
      * voter gets the notice of its removal in reply to its vote requests. */
-    if (!n->replication.confs.count || n->view.leader || n->view.am_voter ||
-        node_now_ms(n) - n->membership.conflict.leaderless_ms < timeout_ms)
+    if (!node_conf(n) || n->view.leader || n->view.am_voter ||
+        node_now_ms(n) - n->membership->conflict.leaderless_ms < timeout_ms)
         return;
     if (!n->view.am_member)
         removed(n, any_member(n));
-    else if (n->membership.conflict.kind != NODE_CONFLICT_REMOVED)
+    else if (n->membership->conflict.kind != NODE_CONFLICT_REMOVED)
         replica_ask(n);
 }
 
@@ -495,7 +508,7 @@ void cluster_conflict_follower_older(struct node *n, const struct peer_conns_ent
 
 void cluster_conflict_stepped(struct node *n)
 {
-    struct cluster_conflict *c = &n->membership.conflict;
+    struct cluster_conflict *c = &n->membership->conflict;
     uint64_t missing = node_lacks_first_entry(n) ? 0 : n->view.hard.missing_index;
 
     ASSERT((c->kind == NODE_CONFLICT_NONE) == (c->text.text[0] == '\0'));
@@ -517,11 +530,11 @@ void cluster_conflict_stepped(struct node *n)
 
 void cluster_conflict_init(struct node *n)
 {
-    env_timer_init(&n->membership.conflict.timer, n->env, probe, n);
-    n->membership.conflict.leaderless_ms = node_now_ms(n);
+    env_timer_init(&n->membership->conflict.timer, n->env, probe, n);
+    n->membership->conflict.leaderless_ms = node_now_ms(n);
 }
 
 void cluster_conflict_stop(struct node *n)
 {
-    env_timer_disarm(&n->membership.conflict.timer);
+    env_timer_disarm(&n->membership->conflict.timer);
 }

@@ -8,7 +8,7 @@
  *
  * The members can change while the join waits. So before each of its steps, join_check_members compares
  * these findings with the members and the open connections of that moment. */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 enum { SILENT_RC = ERR_BUSY };
 
@@ -122,8 +122,7 @@ static bool is_connected(const struct member_change *c, const struct wire_member
 {
     const struct node *n = c->node;
 
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
+    EACH_PEER_CONN (n, k) {
         if (k->id == m->id && k->start_id != c->start_id && !peer_conns_is_another(n, k))
             return true;
     }

@@ -2,18 +2,18 @@
  *
  * The transactions that hold a writer may finish first. No other one gets a writer meanwhile, but
  * plain writes continue (docs/decisions/0084). */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 enum { HOLDERS_MS = 5000, POLL_MS = 2 };
 
 bool leader_transfer_is_active(const struct node *n)
 {
-    return n->membership.transfer.state != TRANSFER_NONE;
+    return n->membership->transfer.state != TRANSFER_NONE;
 }
 
 static void transfer_end(struct node *n, int rc, const char *why)
 {
-    struct leader_transfer *t = &n->membership.transfer;
+    struct leader_transfer *t = &n->membership->transfer;
 
     ASSERT(t->state != TRANSFER_NONE);
     t->state = TRANSFER_NONE;
@@ -27,7 +27,7 @@ static void transfer_end(struct node *n, int rc, const char *why)
 /* Waits for the holders, or passes the transfer to Raft. Returns 0, or the error of Raft. */
 static int transfer_continue(struct node *n)
 {
-    struct leader_transfer *t = &n->membership.transfer;
+    struct leader_transfer *t = &n->membership->transfer;
 
     if (env_now_ns(n->env) < t->until_ns && n->events->holders_need_leader(n)) {
         t->state = TRANSFER_AWAITS_HOLDERS;
@@ -51,7 +51,7 @@ static void transfer_timer_fired(struct env_timer *t)
 
     if (n->view.role != RAFT_LEADER) {
         transfer_end(n, 0, "");
-    } else if (n->membership.transfer.state == TRANSFER_IN_RAFT) {
+    } else if (n->membership->transfer.state == TRANSFER_IN_RAFT) {
         transfer_end(n, ERR_TIMEOUT, "leadership transfer timeout");
     } else {
         const int rc = transfer_continue(n);
@@ -64,14 +64,14 @@ static void transfer_timer_fired(struct env_timer *t)
  * done(), because this function runs inside the step. */
 void leader_transfer_progress(struct node *n)
 {
-    if (n->membership.transfer.state == TRANSFER_IN_RAFT &&
+    if (n->membership->transfer.state == TRANSFER_IN_RAFT &&
         (n->view.role != RAFT_LEADER || !n->view.transferring))
-        env_timer_arm(&n->membership.transfer.timer, 0);
+        env_timer_arm(&n->membership->transfer.timer, 0);
 }
 
 void leader_transfer_skip_wait(struct node *n)
 {
-    n->membership.transfer.until_ns = 0;
+    n->membership->transfer.until_ns = 0;
 }
 
 /* The node stops. */
@@ -95,9 +95,9 @@ static bool has_successor(const struct node *n, const struct wire_member *named)
 int node_transfer(struct node *n, struct slice name, node_done_fn *done, void *ctx)
 {
     const struct wire_member *m = name.len ? conf_member_by_name(node_conf(n), name) : NULL;
-    struct leader_transfer *t = &n->membership.transfer;
+    struct leader_transfer *t = &n->membership->transfer;
 
-    if (!n->replication.raft || n->view.role != RAFT_LEADER)
+    if (!node_raft(n) || n->view.role != RAFT_LEADER)
         return ERR_NOT_LEADER;
     if (name.len && !m)
         return ERR_NOT_FOUND;

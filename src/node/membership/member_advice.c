@@ -1,6 +1,6 @@
 /* member_advice.c — logs what an operator should know about the configuration of the cluster: flags
  * that it overrides, and a size that tolerates no failure. */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 enum { LASTING_TIMEOUTS = 5 }; /* longer than the usual time between two joins */
 
@@ -33,7 +33,7 @@ void member_advice_on_flags(const struct node *n)
 
 void member_advice_check(struct node *n)
 {
-    struct member_advice *a = &n->membership.advice;
+    struct member_advice *a = &n->membership->advice;
 
     if (n->view.role != RAFT_LEADER || voter_count(n) != 2) {
         a->due_ms = 0;

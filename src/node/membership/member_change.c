@@ -12,7 +12,7 @@
  * Each step is one CONF entry of Raft (thesis §4.1); a step ends when its entry is committed. A new
  * member starts as a learner, so that a slow or crashed node never weakens the quorum (thesis
  * §4.2.1). */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 #include <rq/node/role.h>
 
@@ -75,7 +75,7 @@ static void change_move(struct node *n, struct member_change *c, const struct wi
                         enum member_change_step step)
 {
     ASSERT(n->view.role == RAFT_LEADER);
-    ASSERT(n->membership.changes.next == &c->link); /* one change at a time */
+    ASSERT(n->membership->changes.next == &c->link); /* one change at a time */
     ASSERT(step > c->step);
     int rc = member_change_propose(n, conf);
     /* Leadership ended in this step: all changes have been answered, and c is freed. */
@@ -159,9 +159,9 @@ void member_change_on_drain(struct node *n, const struct peer_conns_entry *from,
 {
     if (kind == WIRE_DRAIN_REQ && own_clients_have_left(n))
         (void)!peer_send(n->peers, from->conn, WIRE_DRAIN_RES, 0, slice_of(NULL, 0));
-    if (kind != WIRE_DRAIN_RES || list_empty(&n->membership.changes))
+    if (kind != WIRE_DRAIN_RES || list_empty(&n->membership->changes))
         return;
-    struct member_change *c = LIST_ENTRY(n->membership.changes.next, struct member_change, link);
+    struct member_change *c = LIST_ENTRY(n->membership->changes.next, struct member_change, link);
     if (wire_member_id(slice_str(c->name)) == from->id)
         c->drain_until_ns = 0;
 }
@@ -305,9 +305,9 @@ static int upgrade_check(const struct node *n, const struct member_change *c, st
     const struct wire_conf *conf = node_conf(n);
     int rc = 0;
 
-    if (c->version < n->replication.version.committed)
+    if (c->version < cluster_version_committed(n))
         return err_set(why, ERR_VERSION, "the cluster version is %u, and cannot be lowered",
-                       n->replication.version.committed);
+                       cluster_version_committed(n));
     for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
         const struct version_range supported = cluster_version_of_member(n, m->id);
         const struct raft_peer_view *p = peer_of(n, m->id);
@@ -335,7 +335,7 @@ static void start_upgrade(struct node *n, struct member_change *c)
     /* Until then, the outcome of an earlier confirmation may be open. */
     if (!n->view.committed_in_term || !n->view.conf_committed)
         return;
-    if (c->version == n->replication.version.committed) {
+    if (c->version == cluster_version_committed(n)) {
         change_answer(n, c, 0, NULL);
         return;
     }
@@ -458,7 +458,7 @@ static void joined(struct node *n, struct member_change *c)
 
 static bool removal_waits(const struct node *n)
 {
-    for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
+    for (struct list *l = n->membership->changes.next; l != &n->membership->changes; l = l->next)
         if (LIST_ENTRY(l, struct member_change, link)->kind == CHANGE_REMOVAL)
             return true;
     return false;
@@ -466,7 +466,7 @@ static bool removal_waits(const struct node *n)
 
 bool member_change_allows_reaping(const struct node *n, const char *name)
 {
-    for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next) {
+    for (struct list *l = n->membership->changes.next; l != &n->membership->changes; l = l->next) {
         const struct member_change *c = LIST_ENTRY(l, struct member_change, link);
         if (c->step != CHANGE_CATCHING_UP || strcmp(c->name, name) == 0)
             return false;
@@ -481,7 +481,7 @@ static void catch_up_check(struct node *n, struct member_change *c)
     raft_id id = wire_member_id(slice_str(c->name));
     const struct wire_member *m = node_member(n, id);
     bool replies = member_has_recent_contact(n, id);
-    bool others_wait = c->link.next != &n->membership.changes;
+    bool others_wait = c->link.next != &n->membership->changes;
 
     if (!m || m->store_id != c->store_id || m->replica == c->voter) {
         change_answer(n, c, ERR_CANCELED, "the joining node was removed before it had the data");
@@ -489,7 +489,7 @@ static void catch_up_check(struct node *n, struct member_change *c)
     }
     if (removal_waits(n)) {
         list_remove(&c->link);
-        list_push_back(&n->membership.changes, &c->link);
+        list_push_back(&n->membership->changes, &c->link);
         return;
     }
     if (!replies && others_wait && has_waited(n, c->started_ms)) {
@@ -573,7 +573,7 @@ static void own_address_correct(struct node *n)
 
 static struct member_change *expired_find(struct node *n)
 {
-    for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
+    for (struct list *l = n->membership->changes.next; l != &n->membership->changes; l = l->next)
         if (env_now_ns(n->env) > LIST_ENTRY(l, struct member_change, link)->deadline_ns)
             return LIST_ENTRY(l, struct member_change, link);
     return NULL;
@@ -584,33 +584,33 @@ void member_change_progress(struct node *n)
     if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || member_copy_is_unchecked(n))
         return;
     own_address_correct(n);
-    if (list_empty(&n->membership.changes))
+    if (list_empty(&n->membership->changes))
         return;
-    struct member_change *c = LIST_ENTRY(n->membership.changes.next, struct member_change, link);
-    raft_view_get(n->replication.raft, &n->view);
+    struct member_change *c = LIST_ENTRY(n->membership->changes.next, struct member_change, link);
+    raft_driver_view_refresh(n);
     struct member_change *expired = expired_find(n);
     if (expired)
         change_answer(n, expired, ERR_TIMEOUT, "timed out; the change may still take effect");
     else
         change_progress(n, c);
-    if (!list_empty(&n->membership.changes))
-        env_timer_arm(&n->membership.change_timer, CHANGE_RETRY_MS * ENV_MS_NS);
+    if (!list_empty(&n->membership->changes))
+        env_timer_arm(&n->membership->change_timer, CHANGE_RETRY_MS * ENV_MS_NS);
 }
 
 /* This node is no longer leader. The reason may be its own removal or demotion, which is then complete. */
 void member_change_on_step_down(struct node *n)
 {
-    if (!list_empty(&n->membership.changes)) {
+    if (!list_empty(&n->membership->changes)) {
         struct member_change *c =
-            LIST_ENTRY(n->membership.changes.next, struct member_change, link);
+            LIST_ENTRY(n->membership->changes.next, struct member_change, link);
         if (c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING && change_committed(n, c))
             removed(n, c);
         else if (c->step == CHANGE_SETTING_ROLE && change_committed(n, c))
             role_set(n, c);
     }
-    while (!list_empty(&n->membership.changes)) {
+    while (!list_empty(&n->membership->changes)) {
         struct member_change *c =
-            LIST_ENTRY(n->membership.changes.next, struct member_change, link);
+            LIST_ENTRY(n->membership->changes.next, struct member_change, link);
         /* The next leader may still commit a removal or a role that was proposed. */
         const bool is_in_doubt = (c->kind == CHANGE_REMOVAL && c->step == CHANGE_REMOVING) ||
                                  c->step == CHANGE_SETTING_ROLE;
@@ -625,7 +625,7 @@ static struct member_change *change_new(struct node *n, enum member_change_kind 
 {
     uint32_t waiting = 0;
 
-    for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
+    for (struct list *l = n->membership->changes.next; l != &n->membership->changes; l = l->next)
         waiting++;
     if ((name.len == 0 && kind != CHANGE_UPGRADE) || name.len > WIRE_NAME_MAX ||
         waiting >= CHANGES_MAX)
@@ -645,12 +645,12 @@ static void change_queue(struct node *n, struct member_change *c)
 {
     ASSERT(list_empty(&c->link));
     ASSERT(c->conf_index == 0);
-    list_push_back(&n->membership.changes, &c->link);
+    list_push_back(&n->membership->changes, &c->link);
     if (n->view.role != RAFT_LEADER) {
         change_answer(n, c, n->view.leader ? ERR_NOT_LEADER : ERR_NO_LEADER, NULL);
         return;
     }
-    env_timer_arm(&n->membership.change_timer, 0);
+    env_timer_arm(&n->membership->change_timer, 0);
 }
 
 static void join_checked(void *ctx, int rc, const char *why)
@@ -755,7 +755,8 @@ void member_change_resume(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
 
-    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || !list_empty(&n->membership.changes))
+    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN ||
+        !list_empty(&n->membership->changes))
         return;
     for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
         if (m->voter || m->replica || !member_has_recent_contact(n, m->id) ||
@@ -781,6 +782,16 @@ static void change_timer_fired(struct env_timer *t)
 
 void member_change_init(struct node *n)
 {
-    list_init(&n->membership.changes);
-    env_timer_init(&n->membership.change_timer, n->env, change_timer_fired, n);
+    list_init(&n->membership->changes);
+    env_timer_init(&n->membership->change_timer, n->env, change_timer_fired, n);
+}
+
+bool member_change_is_pending(const struct node *n)
+{
+    return !list_empty(&n->membership->changes);
+}
+
+void member_change_stop(struct node *n)
+{
+    env_timer_disarm(&n->membership->change_timer);
 }

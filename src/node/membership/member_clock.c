@@ -7,7 +7,7 @@
  *
  * A wall clock is kept as its offset from the monotonic clock of this node. So a reading stays
  * usable while time passes, and a jump shows as a change of the offset. */
-#include "node_int.h"
+#include "membership_module_int.h"
 #include <rq/node/clock.h>
 #include <rq/util/endian.h>
 
@@ -57,7 +57,7 @@ static void reading_add(struct member_clock *c, int64_t wall_ns, uint64_t asked_
 /* Returns the clock of this node with a new reading. The process may be paused during it. */
 static struct member_clock own_clock(const struct node *n)
 {
-    struct member_clock own = n->membership.clocks.own;
+    struct member_clock own = n->membership->clocks.own;
     const uint64_t asked_ns = env_now_ns(n->env);
     const int64_t wall_ns = env_wall_ns(n->env);
 
@@ -69,7 +69,7 @@ static struct member_clock own_clock(const struct node *n)
 static const struct member_clock *recent_clock(const struct node *n, raft_id id, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
-        const struct member_clock *c = &n->membership.clocks.others[i];
+        const struct member_clock *c = &n->membership->clocks.others[i];
         if (c->id == id)
             return now_ns - c->read_ns <= READING_LIFE_MS * ENV_MS_NS ? c : NULL;
     }
@@ -130,10 +130,10 @@ static double absolute_seconds(int64_t ns)
 
 static void own_clock_update(struct node *n)
 {
-    const struct member_clock was = n->membership.clocks.own, own = own_clock(n);
+    const struct member_clock was = n->membership->clocks.own, own = own_clock(n);
     const int64_t jump_ns = difference(own.current, was.current);
 
-    n->membership.clocks.own = own;
+    n->membership->clocks.own = own;
     if (was.was_read && exceeds(jump_ns, tolerance_ns))
         env_warn(n->env, "cluster", "the clock of this node has jumped %s by %.0f s",
                  jump_ns > 0 ? "forward" : "back", absolute_seconds(jump_ns));
@@ -142,7 +142,7 @@ static void own_clock_update(struct node *n)
 /* Returns the element of a member. A new member gets one that no current member has. */
 static struct member_clock *clock_place(struct node *n, raft_id id)
 {
-    struct member_clock *others = n->membership.clocks.others;
+    struct member_clock *others = n->membership->clocks.others;
     uint32_t unused = 0;
 
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++)
@@ -204,11 +204,11 @@ static void interval_passed(struct env_timer *timer)
 
 void member_clock_start(struct node *n)
 {
-    env_timer_init(&n->membership.clocks.timer, n->env, interval_passed, n);
-    interval_passed(&n->membership.clocks.timer);
+    env_timer_init(&n->membership->clocks.timer, n->env, interval_passed, n);
+    interval_passed(&n->membership->clocks.timer);
 }
 
 void member_clock_stop(struct node *n)
 {
-    env_timer_disarm(&n->membership.clocks.timer);
+    env_timer_disarm(&n->membership->clocks.timer);
 }

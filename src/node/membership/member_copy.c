@@ -9,7 +9,7 @@
  *
  * Until then the Raft messages of the new process are ignored, and its join request waits. The idle
  * timeout of the connection limits that time. */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 /* Returns true if node `id`, which has the store id of `member`, can be a copy of it. A copy may
  * have another name, because the default of -node-id is the address. But a node that is a member
@@ -23,8 +23,7 @@ static bool may_be_copy_of(const struct node *n, raft_id id, raft_id member)
 static peer_conn original_find(const struct node *n, raft_id id, uint64_t store_id,
                                uint64_t start_id)
 {
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
+    EACH_PEER_CONN (n, k) {
         if (k->store_id == store_id && k->start_id != start_id && may_be_copy_of(n, id, k->id) &&
             k->conn == peer_conn_of(n->peers, k->id))
             return k->conn;
@@ -40,8 +39,9 @@ bool member_copy_is_suspected(const struct node *n, raft_id id, uint64_t store_i
 
 void member_copy_check(struct node *n)
 {
-    for (uint32_t i = 0; n->phase == NODE_OPEN && i < n->replication.conn_count; i++) {
-        struct peer_conns_entry *k = &n->replication.conns[i];
+    if (n->phase != NODE_OPEN)
+        return;
+    EACH_PEER_CONN (n, k) {
         const peer_conn original =
             k->dialled ? 0 : original_find(n, k->id, k->store_id, k->start_id);
         if (original != k->original)
@@ -61,7 +61,7 @@ static void refuse(struct node *n, const struct peer_conns_entry *copy, const ch
         .rc = ERR_EXISTS, .cluster_id = n->cluster_id, .text = slice_str(member_addr)};
     struct buf *out = peer_frame_begin(n->peers, copy->conn, WIRE_REFUSED, 0);
 
-    env_log_limited(n->env, &n->membership.conflict.copies_limit, ENV_LOG_WARN, "cluster",
+    env_log_limited(n->env, &n->membership->conflict.copies_limit, ENV_LOG_WARN, "cluster",
                     "refusing the node at %s: its data directory is a copy of that of the member "
                     "at %s, which is running",
                     copy->raft_addr, member_addr);
@@ -83,8 +83,7 @@ bool member_copy_refuse_own(struct node *n, const struct peer_conns_entry *from)
 
 void member_copy_on_reply(struct node *n, const struct peer_conns_entry *from, uint32_t stream)
 {
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
+    EACH_PEER_CONN (n, k) {
         if (k->original == from->conn && k->probe == stream)
             refuse(n, k, from->raft_addr);
     }
@@ -94,8 +93,7 @@ void member_copy_on_reply(struct node *n, const struct peer_conns_entry *from, u
  * real member, and a node that calls it a copy has an old configuration. */
 static bool is_dialled_by_a_member(const struct node *n)
 {
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
+    EACH_PEER_CONN (n, k) {
         if (!k->dialled && !k->original && k->id != n->id && node_member(n, k->id))
             return true;
     }
@@ -136,11 +134,11 @@ bool member_copy_is_unchecked(const struct node *n)
     for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++)
         if (m->voter && m != self)
             return false;
-    return n->membership.conflict.old_address != OLD_ADDRESS_FREE;
+    return n->membership->conflict.old_address != OLD_ADDRESS_FREE;
 }
 
 void member_copy_on_own_id(struct node *n, const struct wire_hello *h)
 {
-    if (member_copy_is_unchecked(n) && h->start_id != n->replication.start_id)
+    if (member_copy_is_unchecked(n) && h->start_id != n->start_id)
         halt_as_copy(n, h->raft_addr);
 }

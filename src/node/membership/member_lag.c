@@ -5,20 +5,20 @@
  * index together with the time at intervals. A follower that has the entries up to this index was
  * not behind at that time. Called by node_events.c at intervals; node.c and peer_rpc.c report the
  * result. */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 enum { BEHIND_MS = 1000 };
 
 void member_lag_check(struct node *n)
 {
-    struct member_lag *lag = &n->membership.lag;
+    struct member_lag *lag = &n->membership->lag;
     struct member_lag now = {.term = n->view.hard.term};
     uint64_t now_ms = node_now_ms(n);
 
     if (n->view.role != RAFT_LEADER)
         return;
     ASSERT(lag->term <= now.term);
-    raft_view_get(n->replication.raft, &n->view);
+    raft_driver_view_refresh(n);
     for (uint32_t i = 0; i < n->view.peer_count; i++) {
         const struct raft_peer_view *p = &n->view.peers[i];
         struct node_follower *f = &now.followers[now.count++];
@@ -51,15 +51,15 @@ static enum wire_behind_why lag_reason(const struct node *n, const struct raft_p
 
 uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_MAX])
 {
-    const struct member_lag *lag = &n->membership.lag;
+    const struct member_lag *lag = &n->membership->lag;
     uint64_t now_ms = node_now_ms(n), heartbeat_ms = n->config.heartbeat_timeout_ms;
     uint64_t limit_ms = heartbeat_ms > BEHIND_MS ? heartbeat_ms : BEHIND_MS;
     struct raft_view view;
     uint32_t count = 0;
 
-    if (!n->replication.raft || n->view.role != RAFT_LEADER || lag->term != n->view.hard.term)
+    if (!node_raft(n) || n->view.role != RAFT_LEADER || lag->term != n->view.hard.term)
         return 0;
-    raft_view_get(n->replication.raft, &view);
+    raft_view_get(node_raft(n), &view);
     for (uint32_t i = 0; i < view.peer_count; i++) {
         const struct raft_peer_view *p = &view.peers[i];
         for (uint32_t k = 0; k < lag->count; k++)
@@ -73,13 +73,13 @@ uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_
 
 void member_lag_progress(const struct node *n, raft_id id, struct node_member_view *out)
 {
-    const struct member_lag *lag = &n->membership.lag;
+    const struct member_lag *lag = &n->membership->lag;
     struct raft_view view;
 
     out->match_index = out->lag_ms = 0;
     if (n->view.role != RAFT_LEADER)
         return;
-    raft_view_get(n->replication.raft, &view);
+    raft_view_get(node_raft(n), &view);
     for (uint32_t i = 0; i < view.peer_count; i++)
         if (view.peers[i].id == id)
             out->match_index = view.peers[i].match;

@@ -1,13 +1,13 @@
 /* member_reap.c — the leader removes members that were unreachable for too long (daemon.md §3.10).
  * Also handles the removal of this node (§3.8). */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 /* ---- reaping --------------------------------------------------------------------------------- */
 
 static void reaped(void *ctx, int rc, const char *why)
 {
     struct node *n = ctx;
-    struct member_reap *r = &n->membership.reap;
+    struct member_reap *r = &n->membership->reap;
     const char *kind = r->replica ? "non-voting" : "voting";
 
     ASSERT(r->active);
@@ -25,12 +25,12 @@ static void reaped(void *ctx, int rc, const char *why)
  * leader was elected. */
 static uint64_t no_contact_ms(const struct node *n, const struct raft_peer_view *p)
 {
-    uint64_t since = p->last_reply_ms > n->membership.reap.leader_since_ms
+    uint64_t since = p->last_reply_ms > n->membership->reap.leader_since_ms
                          ? p->last_reply_ms
-                         : n->membership.reap.leader_since_ms;
+                         : n->membership->reap.leader_since_ms;
     uint64_t now = node_now_ms(n);
 
-    ASSERT(n->membership.reap.term == n->view.hard.term);
+    ASSERT(n->membership->reap.term == n->view.hard.term);
     return now > since ? now - since : 0;
 }
 
@@ -38,17 +38,17 @@ static bool reap(struct node *n, const struct raft_peer_view *p)
 {
     const struct wire_member *m = node_member(n, p->id);
 
-    ASSERT(!n->membership.reap.active);
+    ASSERT(!n->membership->reap.active);
     ASSERT(p->id != n->id);
     if (!m || !member_change_allows_reaping(n, m->name))
         return false;
     uint64_t limit_ms = m->replica ? n->config.reap.replica_ms : n->config.reap.voter_ms;
     if (limit_ms == 0 || no_contact_ms(n, p) <= limit_ms)
         return false;
-    n->membership.reap.active = true;
-    n->membership.reap.replica = m->replica;
-    memcpy(n->membership.reap.name, m->name, sizeof(n->membership.reap.name));
-    int rc = member_change_remove(n, slice_str(n->membership.reap.name), 0, reaped, n);
+    n->membership->reap.active = true;
+    n->membership->reap.replica = m->replica;
+    memcpy(n->membership->reap.name, m->name, sizeof(n->membership->reap.name));
+    int rc = member_change_remove(n, slice_str(n->membership->reap.name), 0, reaped, n);
     if (rc)
         reaped(n, rc, err_text_of(rc));
     return true;
@@ -56,7 +56,7 @@ static bool reap(struct node *n, const struct raft_peer_view *p)
 
 void member_reap_check(struct node *n)
 {
-    struct member_reap *r = &n->membership.reap;
+    struct member_reap *r = &n->membership->reap;
 
     if (n->phase != NODE_OPEN || n->view.role != RAFT_LEADER)
         return;
@@ -66,7 +66,7 @@ void member_reap_check(struct node *n)
     }
     if (r->active || (n->config.reap.voter_ms == 0 && n->config.reap.replica_ms == 0))
         return;
-    raft_view_get(n->replication.raft, &n->view);
+    raft_driver_view_refresh(n);
     for (uint32_t i = 0; i < n->view.peer_count; i++)
         if (reap(n, &n->view.peers[i]))
             return;
@@ -88,7 +88,7 @@ static bool leader_is_unreachable(const struct node *n)
 
 void node_cluster_ready(struct node *n)
 {
-    n->membership.started = true;
+    n->membership->started = true;
     member_advice_on_flags(n);
 }
 
@@ -98,15 +98,13 @@ void member_reap_check_own_removal(struct node *n)
 {
     const struct raft_view *v = &n->view;
 
-    n->membership.was_member = n->membership.was_member || v->am_member;
-    if (!n->membership.started) /* it may still ask to join, and then needs Raft */
+    n->membership->was_member = n->membership->was_member || v->am_member;
+    if (!n->membership->started) /* it may still ask to join, and then needs Raft */
         return;
-    if (!n->config.remove_shutdown || n->replication.stopped || !n->membership.was_member ||
+    if (!n->config.remove_shutdown || raft_driver_is_shut_down(n) || !n->membership->was_member ||
         v->am_member || !v->conf_committed || !leader_is_unreachable(n))
         return;
-    n->replication.stopped = true;
-    n->view.role = RAFT_FOLLOWER;
-    n->view.leader = 0;
+    raft_driver_shut_down(n);
     env_warn(n->env, "store", "this node was removed from the cluster: its Raft part is shut down");
     peer_members_set(n->peers, NULL, 0);
 }

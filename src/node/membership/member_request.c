@@ -1,6 +1,6 @@
 /* member_request.c — the requests of an operator that only the leader can execute: a removal, a transfer
  * of leadership, an upgrade. Another node sends them to its leader. */
-#include "node_int.h"
+#include "membership_module_int.h"
 #include <rq/node/version.h>
 
 int node_remove(struct node *n, const struct node_member_request *o, node_done_fn *done, void *ctx)

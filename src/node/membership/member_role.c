@@ -3,13 +3,13 @@
  *
  * A configuration takes effect when it is in the log (thesis §4.1), so its voters must be able to commit
  * it. Otherwise the cluster would stop, although it worked before the change. */
-#include "node_int.h"
+#include "membership_module_int.h"
 
 int member_role_plan(const struct node *n, const struct wire_member *m, bool votes, bool is_ready,
                      struct wire_conf *out, struct err_text *why)
 {
     /* After a restart, a node of release 1.3 would wait for the role that its flags name. */
-    if (n->replication.version.committed < CLUSTER_VERSION_1_4)
+    if (cluster_version_committed(n) < CLUSTER_VERSION_1_4)
         return err_set(why, ERR_VERSION,
                        "nothing was changed: roles can change from cluster version %d on; upgrade "
                        "all nodes, and confirm that with .upgrade %d",

@@ -1,6 +1,6 @@
 /* peer_rpc.c — sends requests to other nodes: join, notify, remove a member, step down, upgrade,
  * member information, identity. Each request has a timer and a connection, and done() is called exactly once. */
-#include "node_int.h"
+#include "membership_module_int.h"
 #include <rq/util/endian.h>
 
 enum { RPC_HOPS_MAX = 10 };
@@ -9,12 +9,12 @@ static void rpc_free(struct peer_rpc *rpc)
 {
     struct node *n = rpc->node;
 
-    ASSERT(n->membership.rpc_count > 0);
+    ASSERT(n->membership->rpc_count > 0);
     ASSERT(!list_empty(&rpc->link));
     env_timer_disarm(&rpc->timer);
     env_turn_cancel(&rpc->turn);
     list_remove(&rpc->link);
-    n->membership.rpc_count--;
+    n->membership->rpc_count--;
     if (rpc->own_conn && rpc->conn)
         peer_conn_close(n->peers, rpc->conn);
     mem_free(rpc);
@@ -54,7 +54,7 @@ static void rpc_timed_out(struct env_timer *t)
 static struct peer_rpc *rpc_new(struct node *n, enum peer_rpc_kind kind, uint64_t timeout_ms,
                                 void *ctx)
 {
-    if (n->membership.rpc_count >= PEER_RPCS_MAX || n->phase != NODE_OPEN)
+    if (n->membership->rpc_count >= PEER_RPCS_MAX || n->phase != NODE_OPEN)
         return NULL;
     struct peer_rpc *rpc = mem_zalloc(sizeof(*rpc));
     if (!rpc)
@@ -66,8 +66,8 @@ static struct peer_rpc *rpc_new(struct node *n, enum peer_rpc_kind kind, uint64_
     rpc->ctx = ctx;
     env_timer_init(&rpc->timer, n->env, rpc_timed_out, rpc);
     env_timer_arm(&rpc->timer, timeout_ms * ENV_MS_NS);
-    list_push_back(&n->membership.rpcs, &rpc->link);
-    n->membership.rpc_count++;
+    list_push_back(&n->membership->rpcs, &rpc->link);
+    n->membership->rpc_count++;
     return rpc;
 }
 
@@ -85,11 +85,11 @@ static uint64_t serial_next(struct node *n)
 {
     int64_t wall_ns = env_wall_ns(n->env);
 
-    if (wall_ns > 0 && (uint64_t)wall_ns > n->membership.serial)
-        n->membership.serial = (uint64_t)wall_ns;
+    if (wall_ns > 0 && (uint64_t)wall_ns > n->membership->serial)
+        n->membership->serial = (uint64_t)wall_ns;
     else
-        n->membership.serial++;
-    return n->membership.serial;
+        n->membership->serial++;
+    return n->membership->serial;
 }
 
 /* request: content of REMOVE, STEPDOWN and UPGRADE, otherwise NULL. */
@@ -157,7 +157,7 @@ int node_join(struct node *n, const char *raft_addr, uint64_t timeout_ms, node_d
 /* The address belongs to this node. The caller closes the connection. */
 void peer_rpc_on_own_address(struct node *n, peer_conn c)
 {
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs; l = l->next) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn == c && rpc->own_conn) {
             rpc->conn = 0;
@@ -169,7 +169,7 @@ void peer_rpc_on_own_address(struct node *n, peer_conn c)
 
 void peer_rpc_on_connect(struct node *n, peer_conn c)
 {
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs; l = l->next) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn == c && rpc->stream == 0) {
             (void)rpc_send(rpc, NULL);
@@ -180,7 +180,7 @@ void peer_rpc_on_connect(struct node *n, peer_conn c)
 
 bool peer_rpc_is_join(const struct node *n, peer_conn c)
 {
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs; l = l->next) {
         const struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn == c && rpc->kind == RPC_JOIN)
             return true;
@@ -196,7 +196,7 @@ void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *an
 
     if (answer->text.len && answer->text.len <= WIRE_TEXT_MAX)
         memcpy(text, answer->text.data, answer->text.len);
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs; l = l->next) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn != c || !rpc->own_conn)
             continue;
@@ -279,7 +279,7 @@ int peer_rpc_inquire(struct node *n, const char *raft_addr, int silent_rc, node_
 
 bool peer_rpc_on_inquiry_connect(struct node *n, peer_conn c)
 {
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs; l = l->next) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn != c || rpc->kind != RPC_IDENTITY)
             continue;
@@ -342,7 +342,7 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
     m->api_url = slice_str(n->api_url);
     m->version = slice_str(n->version);
 
-    struct wire_usage u = {.known = true, .disk_bytes = n->replication.log.stat.disk_bytes};
+    struct wire_usage u = {.known = true, .disk_bytes = log_writer_stat(n)->disk_bytes};
     uint64_t mapped;
     u.disk_bytes += n->events->database_disk_bytes(n);
     if (n->config.report.memory)
@@ -416,7 +416,7 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
 {
     struct wire_meta m;
 
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs; l = l->next) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs; l = l->next) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn != c || rpc->stream != f->stream)
             continue;
@@ -445,7 +445,7 @@ static bool removes_its_leader(const struct node *n, const struct peer_rpc *rpc)
 
 void peer_rpc_on_conf_committed(struct node *n)
 {
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs;) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs;) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         l = l->next;
         if (!rpc->awaits_conf)
@@ -453,13 +453,13 @@ void peer_rpc_on_conf_committed(struct node *n)
         ASSERT(rpc->conn == 0);
         bool gone = removes_its_leader(n, rpc);
         rpc_end(rpc, gone ? 0 : ERR_RESET, NULL, NULL);
-        l = n->membership.rpcs.next; /* done() may have changed the list */
+        l = n->membership->rpcs.next; /* done() may have changed the list */
     }
 }
 
 void peer_rpc_on_disconnect(struct node *n, peer_conn c)
 {
-    for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs;) {
+    for (struct list *l = n->membership->rpcs.next; l != &n->membership->rpcs;) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         l = l->next;
         if (rpc->conn != c)
@@ -473,14 +473,14 @@ void peer_rpc_on_disconnect(struct node *n, peer_conn c)
             rpc_end(rpc, 0, NULL, NULL);
         else
             rpc_end(rpc, ERR_RESET, NULL, rpc->own_conn ? "connection refused or lost" : NULL);
-        l = n->membership.rpcs.next; /* done() may have changed the list */
+        l = n->membership->rpcs.next; /* done() may have changed the list */
     }
 }
 
 void peer_rpc_cancel_all(struct node *n)
 {
-    while (!list_empty(&n->membership.rpcs))
-        rpc_end(LIST_ENTRY(n->membership.rpcs.next, struct peer_rpc, link), ERR_CANCELED, NULL,
+    while (!list_empty(&n->membership->rpcs))
+        rpc_end(LIST_ENTRY(n->membership->rpcs.next, struct peer_rpc, link), ERR_CANCELED, NULL,
                 "the node is stopping");
-    ASSERT(n->membership.rpc_count == 0);
+    ASSERT(n->membership->rpc_count == 0);
 }

@@ -10,7 +10,7 @@
  * A node also stops if its leader lacks an entry that it has committed. A stopped node serves no data and
  * takes no part in Raft, but it keeps its directory, and answers inquiries. The file raft/stopped makes
  * that outlast a restart. It has two hexadecimal numbers: the ids of the cluster and of its successor. */
-#include "node_int.h"
+#include "membership_module_int.h"
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
 
@@ -45,8 +45,8 @@ static int record_write(const struct node *n, const struct stop_record *record)
 /* Without the file, the node stops again when it learns the reason again. */
 static void record_run(struct env_job *job)
 {
-    const struct node *n = LIST_ENTRY(job, struct node, membership.succession.job);
-    const int rc = record_write(n, &n->membership.succession.written);
+    const struct node *n = LIST_ENTRY(job, struct membership_module, succession.job)->node;
+    const int rc = record_write(n, &n->membership->succession.written);
 
     if (rc)
         env_error(n->env, "cluster", "cannot write %s/raft/stopped: %s", n->dir, err_text_of(rc));
@@ -54,7 +54,7 @@ static void record_run(struct env_job *job)
 
 static void record_store(struct node *n)
 {
-    struct succession *s = &n->membership.succession;
+    struct succession *s = &n->membership->succession;
 
     if (s->busy || s->record.cluster_id == s->written.cluster_id)
         return;
@@ -65,16 +65,16 @@ static void record_store(struct node *n)
 
 static void record_done(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, membership.succession.job);
+    struct node *n = LIST_ENTRY(job, struct membership_module, succession.job)->node;
 
-    n->membership.succession.busy = false;
+    n->membership->succession.busy = false;
     record_store(n);
     n->events->job_ended(n);
 }
 
 static void stop_report(struct node *n)
 {
-    const struct stop_record *record = &n->membership.succession.record;
+    const struct stop_record *record = &n->membership->succession.record;
     struct err_text reason, text;
 
     if (record->successor_id == record->cluster_id)
@@ -97,13 +97,13 @@ static void stop_report(struct node *n)
 /* The other members ask for the reason when their next connections are refused. */
 static void stop_serving(struct node *n, uint64_t successor_id)
 {
-    if (n->membership.conflict.kind == NODE_CONFLICT_STOPPED)
+    if (n->membership->conflict.kind == NODE_CONFLICT_STOPPED)
         return;
-    n->membership.succession.record = (struct stop_record){n->cluster_id, successor_id};
+    n->membership->succession.record = (struct stop_record){n->cluster_id, successor_id};
     raft_driver_pause(n);
     stop_report(n);
-    for (uint32_t i = 0; i < n->replication.conn_count; i++)
-        peer_conn_close(n->peers, n->replication.conns[i].conn);
+    EACH_PEER_CONN (n, k)
+        peer_conn_close(n->peers, k->conn);
     record_store(n);
 }
 
@@ -116,7 +116,7 @@ void node_stop_replaced(struct node *n, uint64_t successor_id)
 
 int succession_open(struct node *n, struct err_text *why)
 {
-    struct succession *s = &n->membership.succession;
+    struct succession *s = &n->membership->succession;
     char path[DB_PATH_MAX + 32];
     struct buf text;
 
@@ -134,31 +134,31 @@ int succession_open(struct node *n, struct err_text *why)
     return 0;
 }
 
-void succession_start(struct node *n)
+bool succession_start(struct node *n)
 {
     const bool has_stopped =
-        n->cluster_id != 0 && n->membership.succession.record.cluster_id == n->cluster_id;
+        n->cluster_id != 0 && n->membership->succession.record.cluster_id == n->cluster_id;
 
-    n->replication.is_paused = has_stopped || n->config.start.awaits_recovery;
     if (has_stopped)
         stop_report(n);
     else if (n->config.start.awaits_recovery)
         cluster_conflict_set(
             n, NODE_CONFLICT_RECOVERY,
             "this node was started with raft/peers.json, and waits for the recovery");
+    return has_stopped || n->config.start.awaits_recovery;
 }
 
 void node_recovery_wait(struct node *n, const char *reason, bool takes_part)
 {
     n->config.start.awaits_recovery = takes_part;
-    if (n->membership.conflict.kind == NODE_CONFLICT_RECOVERY)
+    if (n->membership->conflict.kind == NODE_CONFLICT_RECOVERY)
         cluster_conflict_set(n, NODE_CONFLICT_RECOVERY, reason);
 }
 
 void node_recovery_skip(struct node *n)
 {
     n->config.start.awaits_recovery = false;
-    if (n->membership.conflict.kind != NODE_CONFLICT_RECOVERY)
+    if (n->membership->conflict.kind != NODE_CONFLICT_RECOVERY)
         return;
     n->counters.recoveries++; /* as in rqlite, which replaces the configuration in any case */
     cluster_conflict_set(n, NODE_CONFLICT_NONE, NULL);
@@ -167,32 +167,11 @@ void node_recovery_skip(struct node *n)
 
 /* ---- entering the next cluster --------------------------------------------------------------- */
 
-/* The log writer stores the new id together with the record of the missing entry, which keeps this node
- * from campaigning with the configuration of the former cluster. */
 int succession_enter(struct node *n, const struct wire_conf *conf, uint64_t term)
 {
     const struct wire_former *parent = &conf->former[0];
-    const uint64_t former_id = n->cluster_id,
-                   former_stored_id = n->replication.log.settings.cluster_id;
-    const bool was_paused = n->replication.is_paused;
-    struct raft_conf members;
-    struct raft_in in = {.kind = RAFT_IN_RECOVER,
-                         .u.recover = {.index = parent->last_index + 1,
-                                       .term = term ? term : parent->last_term + 1,
-                                       .conf = term ? &members : NULL}};
 
-    if (n->replication.stopped)
-        return ERR_NOT_READY;
-    wire_conf_to_raft(conf, n->id, n->store_id, &members);
-    n->replication.is_paused = false;
-    n->cluster_id = n->replication.log.settings.cluster_id = conf->cluster_id;
-    const int rc = term ? raft_driver_step_conf(n, &in, conf) : raft_driver_step(n, &in);
-    if (rc) {
-        n->replication.is_paused = was_paused;
-        n->replication.log.settings.cluster_id = former_stored_id;
-        n->cluster_id = former_id;
-        return rc;
-    }
+    TRY(raft_driver_recover(n, conf, term));
     n->config.start.awaits_recovery = false;
     n->counters.recoveries++;
     cluster_conflict_set(n, NODE_CONFLICT_NONE, NULL);
@@ -225,7 +204,7 @@ static void answered(void *ctx, int rc, const struct wire_identity *other, const
     struct node *n = ctx;
 
     (void)why;
-    n->membership.succession.is_asking = false;
+    n->membership->succession.is_asking = false;
     if (rc != 0 || other->is_incomplete || !node_conf(n))
         return;
     if (other->cluster_id == n->cluster_id) {
@@ -249,7 +228,7 @@ static void answered(void *ctx, int rc, const struct wire_identity *other, const
 static void timer_fired(struct env_timer *t)
 {
     struct node *n = t->ctx;
-    struct succession *s = &n->membership.succession;
+    struct succession *s = &n->membership->succession;
 
     if (s->has_diverged) {
         s->has_diverged = false;
@@ -263,7 +242,7 @@ static void timer_fired(struct env_timer *t)
 /* Members are dialled again and again, so a refusal that is passed over here has a successor. */
 void succession_on_refusal(struct node *n, struct slice addr)
 {
-    struct succession *s = &n->membership.succession;
+    struct succession *s = &n->membership->succession;
 
     if (n->phase != NODE_OPEN || s->is_asking || env_timer_armed(&s->timer) || !node_conf(n))
         return;
@@ -274,15 +253,15 @@ void succession_on_refusal(struct node *n, struct slice addr)
 
 void succession_on_divergence(struct node *n)
 {
-    n->membership.succession.has_diverged = true;
-    env_timer_arm(&n->membership.succession.timer, 0);
+    n->membership->succession.has_diverged = true;
+    env_timer_arm(&n->membership->succession.timer, 0);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 void succession_init(struct node *n)
 {
-    struct succession *s = &n->membership.succession;
+    struct succession *s = &n->membership->succession;
 
     env_timer_init(&s->timer, n->env, timer_fired, n);
     s->job = (struct env_job){.run = record_run, .done = record_done};
@@ -290,5 +269,12 @@ void succession_init(struct node *n)
 
 void succession_stop(struct node *n)
 {
-    env_timer_disarm(&n->membership.succession.timer);
+    env_timer_disarm(&n->membership->succession.timer);
+}
+
+uint64_t succession_successor_id(const struct node *n)
+{
+    const struct stop_record *stop = &n->membership->succession.record;
+
+    return stop->cluster_id == n->cluster_id ? stop->successor_id : 0;
 }

@@ -119,7 +119,7 @@ static void decide(struct migration *m, const struct wire_migration *run)
     if (!d || database_current_index(d) < m->barrier_index ||
         !database_access_allows(d, USE_BACKUP))
         return;
-    if (d->apply.state.migration_id == m->id) {
+    if (d->state.migration_id == m->id) {
         end_record(m, run, &record->database, WIRE_MIGRATION_SWITCHED);
     } else if (run->state == WIRE_MIGRATION_CANCELING) {
         end_record(m, run, &record->database, WIRE_MIGRATION_CANCELED);

@@ -191,10 +191,8 @@ static void hold_set(struct migration_attempt *a, bool holds)
     struct database *d = a->databases[ORIGINAL];
 
     a->rounds.held_ns = 0;
-    if (!d || d->write.is_held == holds)
-        return;
-    d->write.is_held = holds;
-    request_write_resume(d);
+    if (d)
+        write_admission_hold(d, holds);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
@@ -396,7 +394,7 @@ static void round_end(struct migration_attempt *a)
     const bool is_short = r->last_ns < SHORT_ROUND_MS * ENV_MS_NS || is_minimal;
     const bool is_shorter = r->shortest_ns == 0 || r->last_ns < r->shortest_ns / 10 * 9;
     const bool needs_snapshot =
-        d->apply.state.changed_bytes > SMALL_SNAPSHOT_BYTES || database_gate_has(d, USER_SNAPSHOT);
+        d->state.changed_bytes > SMALL_SNAPSHOT_BYTES || database_gate_has(d, USER_SNAPSHOT);
 
     if (is_shorter)
         r->shortest_ns = r->last_ns;
@@ -410,7 +408,7 @@ static void round_end(struct migration_attempt *a)
         round_begin(a);
     } else if (needs_snapshot && r->snapshots < SNAPSHOTS_MAX) {
         r->snapshots++;
-        r->stored_index = d->apply.state.complete_index;
+        r->stored_index = d->state.complete_index;
         phase_set(a, PHASE_STORING);
     } else {
         r->holds++;
@@ -511,7 +509,7 @@ static void config_set(struct migration_attempt *a)
     const uint64_t timeout_ns = n->config.write_timeout_ns;
 
     a->file_bytes =
-        a->databases[a->run.fork_id ? FORK : ORIGINAL]->apply.state.page_count * WIRE_PAGE_BYTES;
+        a->databases[a->run.fork_id ? FORK : ORIGINAL]->state.page_count * WIRE_PAGE_BYTES;
     migration_path(n, a->path);
     a->config = (struct db_migration_config){
         .run = &a->run,

@@ -3,7 +3,6 @@
 #ifndef RQ_NODE_MIGRATION_INT_H
 #define RQ_NODE_MIGRATION_INT_H
 
-#include "migration_journal_int.h"
 #include "slot_int.h"
 
 struct migration;

@@ -2,11 +2,11 @@
  *
  * A watch refers to its database by id, so the database may be closed meanwhile: its next entry
  * opens it again. */
-#include "node_int.h"
+#include "read_module_int.h"
 
 static struct list *bucket_of(struct node *n, uint64_t id)
 {
-    return &n->read.watches[id % WATCH_BUCKETS];
+    return &n->read->watches[id % WATCH_BUCKETS];
 }
 
 void change_watch_init(struct node *n)
@@ -20,7 +20,7 @@ bool node_watch_begin(struct node *n, struct node_watch *w)
     const struct database *d = database_find_open(n, w->database_id);
 
     ASSERT(w->changed && list_empty(&w->link));
-    if (n->phase != NODE_OPEN || !d || d->apply.state.transaction_index > w->index)
+    if (n->phase != NODE_OPEN || !d || d->state.transaction_index > w->index)
         return false;
     list_push_back(bucket_of(n, w->database_id), &w->link);
     return true;
@@ -51,22 +51,22 @@ static bool is_behind(const struct node_watch *w, const void *ctx)
 {
     const struct database *d = ctx;
 
-    return w->database_id == d->id && w->index < d->apply.state.transaction_index;
+    return w->database_id == d->id && w->index < d->state.transaction_index;
 }
 
 void node_observe(struct node *n, const struct node_observer *o)
 {
-    n->read.observer = o;
+    n->read->observer = o;
 }
 
 void change_watch_on_applied(struct database *d)
 {
-    const struct node_observer *o = d->node->read.observer;
-    const uint64_t index = d->apply.state.changed_index;
+    const struct node_observer *o = d->node->read->observer;
+    const uint64_t index = d->state.changed_index;
 
     bucket_notify(bucket_of(d->node, d->id), is_behind, d);
-    if (o && index > d->read.observed_index && !database_slot_is_dropped(d->slot)) {
-        d->read.observed_index = index;
+    if (o && index > d->read->observed_index && !database_slot_is_dropped(d->slot)) {
+        d->read->observed_index = index;
         o->database_changed(o->ctx, database_name(d), index);
     }
 }
@@ -86,4 +86,16 @@ void change_watch_check(struct node *n)
 {
     for (uint64_t i = 0; i < WATCH_BUCKETS; i++)
         bucket_notify(bucket_of(n, i), is_obsolete, n);
+}
+
+void change_watch_report_catalog(struct node *n)
+{
+    if (n->read->observer)
+        n->read->observer->catalog_changed(n->read->observer->ctx);
+}
+
+void change_watch_report_leader(struct node *n)
+{
+    if (n->read->observer)
+        n->read->observer->leader_changed(n->read->observer->ctx);
 }

@@ -7,7 +7,7 @@
  *           applied here (compares the clocks of two machines)
  *
  * Not used on the leader. */
-#include "node_int.h"
+#include "read_module_int.h"
 
 bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_ns, bool strict)
 {
@@ -27,11 +27,11 @@ bool read_freshness_check(const struct node *n, const struct request_pending *re
     struct read_freshness_input f = {
         .now_ns = env_now_ns(n->env),
         /* 0 if Raft has dropped the leader. */
-        .contact_ns = n->view.leader_contact_ms ? n->read.freshness.contact_ns : 0,
+        .contact_ns = n->view.leader_contact_ms ? n->read->freshness.contact_ns : 0,
         .applied = req->database ? database_current_index(req->database) : n->routed_index,
-        .announced = n->read.freshness.announced,
-        .appended_wall_ns = n->read.freshness.appended_wall_ns,
-        .applied_wall_ns = n->read.freshness.applied_wall_ns,
+        .announced = n->read->freshness.announced,
+        .appended_wall_ns = n->read->freshness.appended_wall_ns,
+        .applied_wall_ns = n->read->freshness.applied_wall_ns,
     };
 
     if (req->args.freshness_ns == 0 || n->view.role == RAFT_LEADER)
@@ -56,9 +56,9 @@ void read_freshness_on_contact(struct node *n, const struct raft_msg *m)
 
     if (!leads || n->view.leader_contact_ms != node_now_ms(n))
         return;
-    n->read.freshness.contact_ns = env_now_ns(n->env);
-    if (m->kind == RAFT_MSG_APPEND_REQ && m->commit > n->read.freshness.announced)
-        n->read.freshness.announced = m->commit;
+    n->read->freshness.contact_ns = env_now_ns(n->env);
+    if (m->kind == RAFT_MSG_APPEND_REQ && m->commit > n->read->freshness.announced)
+        n->read->freshness.announced = m->commit;
 }
 
 /* entries: a batch that was committed to the database. */
@@ -66,8 +66,8 @@ void read_freshness_on_applied(struct node *n, const struct db_entry *entries, u
 {
     while (count-- > 0)
         if (entries[count].kind == RAFT_ENTRY_NORMAL) {
-            n->read.freshness.appended_wall_ns = wire_cmd_wall_ns(entries[count].payload);
-            n->read.freshness.applied_wall_ns = env_wall_ns(n->env);
+            n->read->freshness.appended_wall_ns = wire_cmd_wall_ns(entries[count].payload);
+            n->read->freshness.applied_wall_ns = env_wall_ns(n->env);
             return;
         }
 }

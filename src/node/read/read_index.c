@@ -13,7 +13,7 @@
  *
  * If there is no leader when a read arrives, it fails at once. If the leader is lost later, the
  * read waits for the next one until its timeout. */
-#include "node_int.h"
+#include "read_module_int.h"
 
 /* The token of a RAFT_IN_READ tells who waits for the result. With PEER_BIT it is a member: the low
  * bits are its slot in peer_requests, and the upper half is the `token` of that slot. LEADER_TOKEN is
@@ -25,9 +25,9 @@ static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slo
 
 void read_index_init(struct node *n)
 {
-    list_init(&n->read.index.unsent);
-    list_init(&n->read.index.sent);
-    list_init(&n->read.index.unrouted);
+    list_init(&n->read->index.unsent);
+    list_init(&n->read->index.sent);
+    list_init(&n->read->index.unrouted);
 }
 
 static void move(struct request_pending *req, struct list *to, enum request_state state)
@@ -97,8 +97,8 @@ static void wait_in(struct list *queue, struct request_pending *req, uint64_t in
     list_push_back(after->next, &req->link);
     /* The leader may be delaying the entries that the client waits for, so it is asked at once. */
     if (index == req->args.f.wait_index && index > req->node->view.commit_index) {
-        req->node->read.index.wanted = true;
-        env_turn_schedule(&req->node->request.turn);
+        req->node->read->index.wanted = true;
+        env_turn_schedule(&req->node->turn);
     }
 }
 
@@ -106,9 +106,9 @@ void read_index_wait(struct request_pending *req, uint64_t index)
 {
     ASSERT(index > database_current_index(req->database));
     if (index > req->node->routed_index)
-        wait_in(&req->node->read.index.unrouted, req, index);
+        wait_in(&req->node->read->index.unrouted, req, index);
     else
-        wait_in(&req->database->read.indexed, req, index);
+        wait_in(&req->database->read->indexed, req, index);
 }
 
 void read_index_wait_routed(struct request_pending *req, uint64_t index)
@@ -116,7 +116,7 @@ void read_index_wait_routed(struct request_pending *req, uint64_t index)
     ASSERT(index > req->node->routed_index);
     if (!env_timer_armed(&req->timer))
         request_pending_set_timeout(req, req->until_ns);
-    wait_in(&req->node->read.index.unrouted, req, index);
+    wait_in(&req->node->read->index.unrouted, req, index);
 }
 
 static void dispatch_through(struct node *n, struct list *queue, uint64_t index)
@@ -132,12 +132,12 @@ static void dispatch_through(struct node *n, struct list *queue, uint64_t index)
 
 void read_index_on_applied(struct database *d)
 {
-    dispatch_through(d->node, &d->read.indexed, database_current_index(d));
+    dispatch_through(d->node, &d->read->indexed, database_current_index(d));
 }
 
 void read_index_on_routed(struct node *n)
 {
-    dispatch_through(n, &n->read.index.unrouted, n->routed_index);
+    dispatch_through(n, &n->read->index.unrouted, n->routed_index);
 }
 
 /* ---- determining the index ------------------------------------------------------------------- */
@@ -148,11 +148,11 @@ static void confirmation_await(struct request_pending *req)
     struct node *n = req->node;
 
     ASSERT(n->view.role == RAFT_LEADER);
-    move(req, &n->read.confirming, REQUEST_CONFIRM);
-    req->read_index.confirmation = n->read.index.confirmation;
+    move(req, &n->read->confirming, REQUEST_CONFIRM);
+    req->read_index.confirmation = n->read->index.confirmation;
     req->read_index.awaited = n->view.commit_index;
     request_pending_set_timeout(req, req->read_index.until_ns);
-    env_turn_schedule(&n->request.turn);
+    env_turn_schedule(&n->turn);
 }
 
 /* l: a link of the queue `confirming`. Returns its read if that waits for this confirmation, or
@@ -160,7 +160,7 @@ static void confirmation_await(struct request_pending *req)
 static struct request_pending *read_awaiting(struct node *n, struct list *l, uint32_t confirmation)
 {
     struct request_pending *req =
-        l == &n->read.confirming ? NULL : LIST_ENTRY(l, struct request_pending, link);
+        l == &n->read->confirming ? NULL : LIST_ENTRY(l, struct request_pending, link);
 
     return req && req->read_index.confirmation == confirmation ? req : NULL;
 }
@@ -171,8 +171,8 @@ static struct request_pending *read_awaiting(struct node *n, struct list *l, uin
 static bool gathers_reads(struct node *n)
 {
     enum { GATHER_TURNS = 6 }; /* two iterations of the event loop */
-    struct read_index_state *reads = &n->read.index;
-    const bool overlap = n->read.confirming.next != n->read.confirming.prev;
+    struct read_index_state *reads = &n->read->index;
+    const bool overlap = n->read->confirming.next != n->read->confirming.prev;
     const bool is_alone = n->view.peer_count == 0; /* it needs no round */
 
     if (!overlap || is_alone || reads->gather_turns == GATHER_TURNS) {
@@ -180,25 +180,25 @@ static bool gathers_reads(struct node *n)
         return false;
     }
     reads->gather_turns++;
-    env_turn_schedule(&n->request.turn);
+    env_turn_schedule(&n->turn);
     return true;
 }
 
 /* On the leader: passes all reads that have arrived since the last call to Raft as one. */
 static void confirmation_start(struct node *n)
 {
-    struct read_index_state *reads = &n->read.index;
+    struct read_index_state *reads = &n->read->index;
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = (uint64_t)reads->confirmation << 32};
     uint32_t confirmation = reads->confirmation;
     struct list refused;
 
-    if (!read_awaiting(n, n->read.confirming.prev, confirmation) || gathers_reads(n))
+    if (!read_awaiting(n, n->read->confirming.prev, confirmation) || gathers_reads(n))
         return;
     reads->confirmation++;
     int rc = raft_driver_step(n, &in); /* may call read_index_on_confirmed before it returns */
     list_init(&refused);
     while (rc != 0) {
-        struct request_pending *req = read_awaiting(n, n->read.confirming.prev, confirmation);
+        struct request_pending *req = read_awaiting(n, n->read->confirming.prev, confirmation);
         if (!req)
             break;
         move(req, &refused, REQUEST_CONFIRM);
@@ -228,9 +228,9 @@ void read_index_request(struct request_pending *req)
         req->read_index.until_ns = 0;
         request_retry_leaderless(req);
     } else {
-        move(req, &n->read.index.unsent, REQUEST_LEADER_INDEX);
+        move(req, &n->read->index.unsent, REQUEST_LEADER_INDEX);
         request_pending_set_timeout(req, req->read_index.until_ns);
-        env_turn_schedule(&n->request.turn);
+        env_turn_schedule(&n->turn);
     }
 }
 
@@ -256,7 +256,7 @@ static void retry_all(struct list *from, int rc, const char *text)
 /* Asks the leader for its commit index. Returns false if the request could not be sent. */
 static bool rpc_send(struct node *n)
 {
-    struct read_index_state *reads = &n->read.index;
+    struct read_index_state *reads = &n->read->index;
     peer_conn c = peer_conns_to(n, n->view.leader);
 
     ASSERT(!reads->in_flight && n->view.leader != 0);
@@ -277,19 +277,19 @@ static bool rpc_send(struct node *n)
  * others. */
 static void rpc_drop(struct node *n)
 {
-    struct read_index_state *reads = &n->read.index;
+    struct read_index_state *reads = &n->read->index;
 
     ASSERT(reads->in_flight);
     reads->in_flight = false;
     move_all(&reads->unsent, &reads->sent);
     move_all(&reads->sent, &reads->unsent);
-    env_turn_schedule(&n->request.turn);
+    env_turn_schedule(&n->turn);
 }
 
 /* Sends one request for all reads that have arrived. Without a leader they wait. */
 void read_index_end_of_turn(struct node *n)
 {
-    struct read_index_state *reads = &n->read.index;
+    struct read_index_state *reads = &n->read->index;
     struct err_text t;
 
     confirmation_start(n);
@@ -310,19 +310,19 @@ void read_index_end_of_turn(struct node *n)
 
 void read_index_on_leader_changed(struct node *n)
 {
-    struct read_index_state *reads = &n->read.index;
+    struct read_index_state *reads = &n->read->index;
 
     if (reads->in_flight && (reads->leader != n->view.leader || reads->term != n->view.hard.term)) {
         PROBE(INDEX_OVERTAKEN, true);
         rpc_drop(n);
     }
     if (!list_empty(&reads->unsent))
-        env_turn_schedule(&n->request.turn);
+        env_turn_schedule(&n->turn);
 }
 
 void read_index_on_disconnect(struct node *n, peer_conn c)
 {
-    struct read_index_state *reads = &n->read.index;
+    struct read_index_state *reads = &n->read->index;
     struct err_text t;
 
     if (!reads->in_flight || reads->conn != c)
@@ -330,12 +330,12 @@ void read_index_on_disconnect(struct node *n, peer_conn c)
     reads->in_flight = false;
     retry_all(&reads->sent, ERR_RESET,
               request_pending_leader_text(n, "read tcp", "connection reset by peer", &t));
-    env_turn_schedule(&n->request.turn);
+    env_turn_schedule(&n->turn);
 }
 
 void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
 {
-    struct read_index_state *reads = &n->read.index;
+    struct read_index_state *reads = &n->read->index;
     struct wire_index a;
 
     if (!reads->in_flight || reads->conn != c || reads->stream != f->stream)
@@ -347,7 +347,7 @@ void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f
         return;
     }
     reads->in_flight = false;
-    env_turn_schedule(&n->request.turn);
+    env_turn_schedule(&n->turn);
     if (a.rc == ERR_NOT_LEADER)
         request_retry_on_resigned(n);
     if (a.rc) {
@@ -386,7 +386,7 @@ static struct read_index_peer_request *rpc_slot(struct node *n, raft_id id)
     struct read_index_peer_request *q = NULL;
 
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
-        struct read_index_peer_request *at = &n->read.index.peer_requests[i];
+        struct read_index_peer_request *at = &n->read->index.peer_requests[i];
         if (at->id == id)
             return at;
         if (!q && !is_member(n, at->id))
@@ -401,9 +401,9 @@ static int rpc_confirm(struct node *n, raft_id id, peer_conn c, uint32_t stream)
     if (n->view.role != RAFT_LEADER)
         return ERR_NOT_LEADER;
     struct read_index_peer_request *q = rpc_slot(n, id);
-    uint32_t slot = (uint32_t)(q - n->read.index.peer_requests);
+    uint32_t slot = (uint32_t)(q - n->read->index.peer_requests);
     *q = (struct read_index_peer_request){
-        .id = id, .conn = c, .stream = stream, .token = ++n->read.index.next_token, .open = true};
+        .id = id, .conn = c, .stream = stream, .token = ++n->read->index.next_token, .open = true};
     struct raft_in in = {.kind = RAFT_IN_READ,
                          .reader = id,
                          .u.read_token = (uint64_t)q->token << 32 | PEER_BIT | slot};
@@ -429,7 +429,7 @@ void read_index_on_request(struct node *n, peer_conn c, const struct wire_frame 
 static void rpc_confirmed(struct node *n, const struct raft_read *r)
 {
     struct read_index_peer_request *q =
-        &n->read.index.peer_requests[r->token & (RAFT_NODES_MAX - 1)];
+        &n->read->index.peer_requests[r->token & (RAFT_NODES_MAX - 1)];
     struct wire_index a = {.term = n->view.hard.term, .index = r->index};
 
     if (!q->open || q->token != r->token >> 32)
@@ -440,31 +440,43 @@ static void rpc_confirmed(struct node *n, const struct raft_read *r)
     rpc_answer(n, q->conn, q->stream, &a);
 }
 
-void read_index_confirm_leader(struct node *n)
+static void leader_confirm(struct node *n)
 {
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = LEADER_TOKEN};
     bool is_idle = n->routed_index == n->view.last_index;
 
-    if (n->read.index.leader_asked_ns != 0)
+    if (n->read->index.leader_asked_ns != 0)
         return;
     EACH_DATABASE (n, d)
-        is_idle = is_idle && d->write.writer.state == WRITER_IDLE;
-    n->read.index.leader_asked_ns = env_now_ns(n->env);
-    n->read.index.idle_unconfirmed = n->read.index.idle;
+        is_idle = is_idle && n->events->writer_is_idle(d);
+    n->read->index.leader_asked_ns = env_now_ns(n->env);
+    n->read->index.idle_unconfirmed = n->read->index.idle;
     if (is_idle)
-        n->read.index.idle_unconfirmed = (struct node_idle){n->routed_index, env_wall_ns(n->env)};
+        n->read->index.idle_unconfirmed = (struct node_idle){n->routed_index, env_wall_ns(n->env)};
     if (raft_driver_step(n, &in) != 0)
-        n->read.index.leader_asked_ns = 0;
+        n->read->index.leader_asked_ns = 0;
+}
+
+bool read_index_confirm_leader(struct node *n, uint64_t since_ns)
+{
+    if (n->read->index.leader_confirmed_ns < since_ns)
+        leader_confirm(n);
+    return n->read->index.leader_confirmed_ns >= since_ns;
+}
+
+struct node_idle read_index_idle(const struct node *n)
+{
+    return n->read->index.idle;
 }
 
 void read_index_on_confirmed(struct node *n, const struct raft_read *r)
 {
     if (r->token == LEADER_TOKEN) {
         if (r->ok) {
-            n->read.index.idle = n->read.index.idle_unconfirmed;
-            n->read.index.leader_confirmed_ns = n->read.index.leader_asked_ns;
+            n->read->index.idle = n->read->index.idle_unconfirmed;
+            n->read->index.leader_confirmed_ns = n->read->index.leader_asked_ns;
         }
-        n->read.index.leader_asked_ns = 0;
+        n->read->index.leader_asked_ns = 0;
         return;
     }
     if (r->token & PEER_BIT) {
@@ -475,7 +487,7 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
     uint64_t now_ns = env_now_ns(n->env);
     const uint32_t confirmation = (uint32_t)(r->token >> 32);
     for (;;) {
-        struct request_pending *req = read_awaiting(n, n->read.confirming.next, confirmation);
+        struct request_pending *req = read_awaiting(n, n->read->confirming.next, confirmation);
         if (!req)
             break;
         list_remove(&req->link);
@@ -490,13 +502,24 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
 
 void read_index_check(const struct database *d)
 {
-    const struct read_index_state *reads = &d->node->read.index;
+    const struct read_index_state *reads = &d->node->read->index;
     uint64_t index = d->applied_index;
 
     ASSERT(reads->in_flight || list_empty(&reads->sent));
-    for (const struct list *l = d->read.indexed.next; l != &d->read.indexed; l = l->next) {
+    for (const struct list *l = d->read->indexed.next; l != &d->read->indexed; l = l->next) {
         const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         ASSERT(req->state == REQUEST_INDEX && req->read_index.awaited >= index);
         index = req->read_index.awaited;
     }
+}
+
+void read_index_on_timeout(struct node *n)
+{
+    n->read->index.late = true; /* the reply may never arrive: the other reads request again */
+    env_turn_schedule(&n->turn);
+}
+
+bool read_index_awaits_routing(const struct node *n)
+{
+    return !list_empty(&n->read->index.unrouted);
 }

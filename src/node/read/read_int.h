@@ -7,35 +7,11 @@
 
 /* ---- request_read.c, read_long.c ------------------------------------------------------------- */
 
-struct read_connection {
-    struct db_reader *reader; /* opened by the first job; NULL: not yet */
-    bool busy;
-    bool open; /* `reader` was set at the end of its last use; for /status */
-    struct db_query_counts run_counts; /* written by the job */
-    struct db_query_counts counts;     /* after the last job */
-};
-
-/* The places in which reads run. A place is the right to occupy a thread of the READ lane. */
-struct read_long {
-    struct list turns;   /* the databases that may have queued reads; the first one is next */
-    struct list running; /* short reads in a job, oldest first */
-    struct list waiting; /* long reads without a place */
-    uint32_t long_count; /* long reads in a job */
-    uint64_t crowded_ns; /* when more reads than places were last running because of the disk */
-    struct env_timer timer;
-    bool polls; /* the timer is armed to look for reads that wait for the disk */
-};
-
-void request_read_init(struct node *n);
 /* Queues the request for a read connection. classify: first find out whether it only reads. */
 void request_read_start(struct request_pending *req, bool classify);
-/* Starts the jobs of queued reads, as long as places are free. */
-void request_read_start_next(struct node *n);
 void request_read_resume(struct database *d); /* it allows USE_READ_START again */
 /* Starts a request of step SNAPSHOT or READ. */
 void request_read_step(struct request_pending *req);
-/* Replies with rc, why and out of a read that has ended. */
-void request_read_reply(struct request_pending *req);
 /* Ends the read transactions that are between two requests. Returns false if there is none. */
 bool request_read_end_snapshots(struct database *d);
 void request_read_next_part(struct request_pending *req);
@@ -43,82 +19,23 @@ void request_read_next_part(struct request_pending *req);
 void request_read_cancel_all(struct database *d, bool running);
 /* All connections must be idle. READ. */
 void request_read_close_connections(struct database *d);
+void request_read_free_caches(struct database *d); /* of its idle connections */
 
-/* Finds running reads that have become long. Places may be free afterwards. */
-void read_long_check(struct node *n);
-/* Fails the long reads that are in a job, because the node stops. */
-void read_long_stop(struct node *n);
-/* Queues a read for a place for short reads. */
-void read_long_enqueue(struct request_pending *req);
-/* Removes the next read from its queue; NULL: none may start now. */
-struct request_pending *read_long_start_next(struct node *n);
-void read_long_job_started(struct request_pending *req);
-void read_long_job_ended(struct request_pending *req);
-/* After a job: returns true if the read was interrupted because no place was free. */
-bool read_long_yielded(struct request_pending *req);
-/* Queues such a read for a place. */
-void read_long_wait(struct request_pending *req);
+void read_long_close(struct node *n); /* when no job is left: disarms the timer */
+/* Returns true if a query of d is long, or keeps its connection between two parts of its result. */
+bool read_long_uses(const struct database *d);
 
 /* ---- read_short.c ---------------------------------------------------------------------------- */
 
-struct read_short {
-    struct list queue;
-    struct list batch; /* of the running job; empty: there is none */
-    struct env_job job;
-    struct list uncached; /* wait for a job that prefetches their page */
-    uint32_t prefetch_jobs;
-    struct db_short *conn; /* NULL: not open */
-    struct list link;      /* in read_short_totals.waiting */
-    uint64_t excess_ns;    /* by which its reads on the LOOP have exceeded their average time */
-    uint64_t excluded_until_ns; /* until then each read gets a job; 0: not excluded */
-};
-
-/* For all databases together. */
-struct read_short_totals {
-    uint64_t turn_ns;    /* spent on the LOOP in this turn */
-    uint32_t jobs;       /* batches and prefetches */
-    struct list waiting; /* struct read_short that need a job, oldest first */
-};
-
-void read_short_init(struct database *d);
 /* Starts a request that only reads. It is passed to request_read_start if it is not short. */
 void read_short_start(struct request_pending *req);
+/* Renews the time that the reads of all databases may take on the LOOP. */
+void read_short_begin_turn(struct node *n);
 /* Runs the queued reads: on the LOOP, in one job, or through request_read_start. */
 void read_short_end_of_turn(struct database *d);
 
 /* ---- read_index.c ---------------------------------------------------------------------------- */
 
-struct read_index_state {
-    struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_leader; zeros: none */
-    /* When its pending and its last successful confirmation began; 0: none. */
-    uint64_t leader_asked_ns, leader_confirmed_ns;
-    struct list unsent;   /* LEADER_INDEX: arrived after the request in flight was sent */
-    struct list sent;     /* LEADER_INDEX: covered by it */
-    struct list unrouted; /* INDEX, by the awaited index: those that wait for routing */
-
-    /* On a follower: its request to the leader. */
-    bool in_flight;
-    bool wanted; /* also without reads: it makes the leader send delayed entries, for wait_index */
-    bool late;   /* a read has timed out while it waited for the reply */
-    raft_id leader;
-    uint64_t term;
-    peer_conn conn;
-    uint32_t stream;
-
-    /* On the leader: the newest request of each member. */
-    struct read_index_peer_request {
-        raft_id id; /* 0: free */
-        peer_conn conn;
-        uint32_t stream;
-        uint32_t token; /* identifies Raft's confirmation */
-        bool open;      /* not answered yet */
-    } peer_requests[RAFT_NODES_MAX];
-    uint32_t next_token;
-    uint32_t confirmation; /* number of the next confirmation of this node's own reads */
-    uint32_t gather_turns; /* for which that confirmation has been put off */
-};
-
-void read_index_init(struct node *n);
 /* Determines the index of a linearizable read, then dispatches it. */
 void read_index_request(struct request_pending *req);
 /* On the leader: returns false if a quorum has confirmed a leader since the request arrived. Otherwise
@@ -131,8 +48,14 @@ void read_index_wait(struct request_pending *req, uint64_t index);
 void read_index_limit_catch_up(struct request_pending *req);
 /* Gives such a request its own timeout again, when it is dispatched. */
 void read_index_end_catch_up(struct request_pending *req);
-/* Asks a quorum to confirm the leader, for node_export_confirm. One confirmation runs at a time. */
-void read_index_confirm_leader(struct node *n);
+/* For node_export_confirm: returns true if a confirmation of this leader that began at since_ns or later
+ * has succeeded. Otherwise it asks a quorum. One confirmation runs at a time. */
+bool read_index_confirm_leader(struct node *n, uint64_t since_ns);
+/* Returns the last time at which such a confirmation has found no write in progress; zeros: none. */
+struct node_idle read_index_idle(const struct node *n);
+/* A read has timed out while it waited for the index of the leader. */
+void read_index_on_timeout(struct node *n);
+bool read_index_awaits_routing(const struct node *n); /* any read does */
 /* Starts one confirmation, or one request to the leader, for all reads that wait for one. */
 void read_index_end_of_turn(struct node *n);
 void read_index_on_applied(struct database *d);
@@ -149,22 +72,6 @@ void read_index_check(const struct database *d);
 
 /* ---- read_freshness.c ------------------------------------------------------------------------ */
 
-struct read_freshness {
-    uint64_t contact_ns;      /* last contact with the leader; 0: never */
-    uint64_t announced;       /* highest commit index that a leader has sent */
-    int64_t appended_wall_ns; /* the leader's clock in the last applied entry; 0: none */
-    int64_t applied_wall_ns;  /* this node's clock when it applied that entry */
-};
-
-struct read_freshness_input {
-    uint64_t now_ns, contact_ns;
-    uint64_t applied, announced;
-    int64_t appended_wall_ns, applied_wall_ns;
-};
-
-/* Returns true if the last contact with the leader is within the bound. strict: a node that is
- * behind must also have applied its last entry within the bound after the leader appended it. */
-bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_ns, bool strict);
 /* Returns true if the data of this node is as recent as the request demands. */
 bool read_freshness_check(const struct node *n, const struct request_pending *req);
 void read_freshness_on_contact(struct node *n, const struct raft_msg *m);
@@ -179,39 +86,25 @@ void request_backup_remove_leftovers(struct database *d);
 
 /* ---- change_watch.c -------------------------------------------------------------------------- */
 
-enum { WATCH_BUCKETS = 61 };
-
-void change_watch_init(struct node *n);
 void change_watch_on_applied(struct database *d);
 void change_watch_check(struct node *n); /* the catalog has changed, or the node stops */
+/* Both tell the observer, if there is one: the catalog has changed; the leader or the term has. */
+void change_watch_report_catalog(struct node *n);
+void change_watch_report_leader(struct node *n);
 
-/* ---- state of the module --------------------------------------------------------------------- */
+/* ---- read_module.c --------------------------------------------------------------------------- */
 
-struct database_reads {
-    struct list indexed;             /* requests in the state INDEX, by the awaited index */
-    struct list blocked;             /* requests that database.access keeps from starting */
-    struct read_connection *readers; /* config.reader_count */
-    /* This database's part of read_module.parts_count and places.long_count. */
-    uint32_t parts_count, long_count;
-    struct {
-        uint32_t count, vacuumed;
-    } client_backups; /* of those in the gate */
-    struct read_short short_reads;
-    uint64_t observed_index; /* the observer needs no report of the changes up to here */
-};
-
-struct read_module {
-    struct list confirming, paused; /* struct request_pending in the states CONFIRM and PAUSED */
-    uint32_t reads_running;         /* short reads in a job */
-    uint32_t parts_count;           /* reads that keep their connection between two jobs */
-    struct read_long places;
-    struct read_short_totals short_reads;
-    struct list watches[WATCH_BUCKETS];   /* struct node_watch, by the id of its database */
-    const struct node_observer *observer; /* NULL: none */
-    struct read_index_state index;
-    struct read_freshness freshness;
-    struct err_text timeout_text;          /* error of a read that exceeds config.read_timeout_ns */
-    uint32_t backups[WIRE_BACKUP_READERS]; /* in progress */
-};
+void read_module_start(struct database *d); /* it has been opened */
+/* Fails the reads that wait for this database itself, and not for the node. */
+void read_module_stop_database(struct database *d);
+/* Fails all other reads, except the short ones that are in a job, and ends the watches. */
+void read_module_stop(struct node *n);
+/* Sets the waiting reads of the node, and the connections of `default`. */
+void read_module_status(const struct node *n, struct node_status *out);
+void read_module_counters_add(const struct database *d, struct db_query_counts *sum);
+/* For node_usage. lookup_jobs: of page_repair.c, which count as jobs for short reads. node_backups_max:
+ * the limit of those for loads and for the backup service. */
+void read_module_usage(const struct node *n, uint64_t lookup_jobs, uint32_t node_backups_max,
+                       limit_usage_fn *visit, void *ctx);
 
 #endif

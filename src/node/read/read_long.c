@@ -18,7 +18,7 @@
  *
  * The places limit the use of processors. So while a short read waits for the disk, another one may
  * start. */
-#include "node_int.h"
+#include "read_module_int.h"
 
 enum { DISK_POLL_MS = 1 };
 static const char stopping_text[] = "the node is stopping";
@@ -52,19 +52,19 @@ static uint32_t first_places(const struct database *d)
 static bool has_place(const struct request_pending *req)
 {
     const struct node *n = req->node;
-    const uint32_t own = req->database->read.long_count;
+    const uint32_t own = req->database->read->long_count;
     uint32_t max = n->config.reader_long_jobs;
 
     if (is_bound(req) || own == 0) /* it may borrow the places for short reads, except the last */
         max += n->config.reader_jobs - 1;
     if (own == 0 && node_is_shared(n))
         max += LIMIT_FIRST_READS / 4;
-    return request_quota_has_share(n, own, n->read.places.long_count, max);
+    return request_quota_has_share(n, own, n->read->places.long_count, max);
 }
 
 static struct database *database_of_turn(struct list *link)
 {
-    return LIST_ENTRY(link, struct database, cpu.turn_link);
+    return LIST_ENTRY(link, struct database_reads, turn_link)->database;
 }
 
 /* Returns true if a long read must give up its place for short reads: another read is queued for
@@ -72,13 +72,14 @@ static struct database *database_of_turn(struct list *link)
  * it stays if most of the long reads belong to other databases. */
 static bool is_in_the_way(const struct request_pending *req)
 {
-    const struct read_long *r = &req->node->read.places;
+    const struct read_long *r = &req->node->read->places;
 
-    if (is_bound(req) && 2 * req->database->read.long_count < r->long_count)
+    if (is_bound(req) && 2 * req->database->read->long_count < r->long_count)
         return false;
     for (struct list *l = r->turns.next; l != &r->turns; l = l->next) {
         const struct database *d = database_of_turn(l);
-        if (!list_empty(&d->cpu.read_queue) && (d == req->database || d->cpu.reads_running == 0))
+        if (!list_empty(&d->read->read_queue) &&
+            (d == req->database || d->read->reads_running == 0))
             return true;
     }
     return false;
@@ -88,7 +89,7 @@ static bool is_in_the_way(const struct request_pending *req)
  * wait for the disk, during which another read has taken its place. */
 static bool is_crowded(const struct node *n)
 {
-    return n->read.reads_running + n->read.places.long_count > places(n);
+    return n->read->reads_running + n->read->places.long_count > places(n);
 }
 
 /* Returns true if the read may be slow only because it shares the disk or the processors with many
@@ -98,7 +99,7 @@ static bool was_held_up(const struct request_pending *req, unsigned disk_waits)
     const struct node *n = req->node;
     const bool waits_for_disk = disk_waits % 2 == 1;
     const bool has_waited_for_disk = disk_waits != req->read.disk_waits_seen;
-    const bool was_crowded = n->read.places.crowded_ns > req->read.job_submitted_ns;
+    const bool was_crowded = n->read->places.crowded_ns > req->read.job_submitted_ns;
 
     return waits_for_disk || has_waited_for_disk || is_crowded(n) || was_crowded;
 }
@@ -116,16 +117,16 @@ static void too_long(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, stopping_text);
     } else if (has_place(req)) {
         req->read.place = PLACE_LONG;
-        n->read.reads_running--;
-        req->database->cpu.reads_running--;
-        n->read.places.long_count++;
-        req->database->read.long_count++;
+        n->read->reads_running--;
+        req->database->read->reads_running--;
+        n->read->places.long_count++;
+        req->database->read->long_count++;
     } else if (is_bound(req) && req->read.extensions < LIMIT_READS_AT_DISK &&
                was_held_up(req, disk_waits)) {
         req->read.extensions++;
         req->read.disk_waits_seen = disk_waits;
         req->read.job_submitted_ns = env_now_ns(n->env);
-        list_push_back(&n->read.places.running, &req->link);
+        list_push_back(&n->read->places.running, &req->link);
     } else if (is_bound(req)) {
         request_pending_fail(req, ERR_FULL, "too many long queries are running, try again later");
     } else {
@@ -136,7 +137,7 @@ static void too_long(struct request_pending *req)
 
 void read_long_check(struct node *n)
 {
-    struct read_long *r = &n->read.places;
+    struct read_long *r = &n->read->places;
     const uint64_t now_ns = env_now_ns(n->env);
     uint64_t next_ns = now_ns + short_ns(n);
 
@@ -160,19 +161,16 @@ void read_long_check(struct node *n)
 
 void read_long_stop(struct node *n)
 {
-    for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *req = n->request.table.slots[i];
-        if (req && req->state != REQUEST_FREE && req->read.place == PLACE_LONG && req->in_lane &&
-            req->client != CLIENT_GONE)
+    EACH_REQUEST (n, req)
+        if (req->read.place == PLACE_LONG && req->in_lane && req->client != CLIENT_GONE)
             request_pending_fail(req, ERR_CANCELED, stopping_text);
-    }
 }
 
 /* Returns for how many of `wanted` further places there are connections. One connection stays free for
  * a health check. */
 static uint32_t further_places(const struct node *n, uint32_t wanted)
 {
-    const uint32_t used = places(n) + 1 + n->read.parts_count, all = n->config.reader_count;
+    const uint32_t used = places(n) + 1 + n->read->parts_count, all = n->config.reader_count;
 
     if (used >= all)
         return 0;
@@ -188,7 +186,7 @@ static uint32_t disk_places_max(const struct node *n)
 /* Returns how many short reads wait for the disk now; their disk_waits is odd. */
 static uint32_t disk_places(const struct node *n)
 {
-    const struct list *running = &n->read.places.running;
+    const struct list *running = &n->read->places.running;
     uint32_t count = 0, max = disk_places_max(n);
 
     for (struct list *l = running->next; l != running && count < max; l = l->next)
@@ -199,37 +197,37 @@ static uint32_t disk_places(const struct node *n)
 /* more: further places that the read may use, beyond the configured ones. */
 static bool has_thread(const struct node *n, uint32_t more)
 {
-    return n->read.reads_running + n->read.places.long_count < places(n) + more;
+    return n->read->reads_running + n->read->places.long_count < places(n) + more;
 }
 
 static bool has_short_place(const struct node *n, uint32_t more)
 {
-    return n->read.reads_running < n->config.reader_jobs + more && has_thread(n, more);
+    return n->read->reads_running < n->config.reader_jobs + more && has_thread(n, more);
 }
 
 /* Returns the oldest waiting long read of the database that has the fewest running, if it can start.
  * The list is short: each of its reads has computed for read_short_ms. */
 static struct request_pending *waiting_next(struct node *n, uint32_t at_disk)
 {
-    struct list *waiting = &n->read.places.waiting;
+    struct list *waiting = &n->read->places.waiting;
     struct request_pending *next = NULL;
 
     for (struct list *l = waiting->next; l != waiting; l = l->next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
-        if (!next || req->database->read.long_count < next->database->read.long_count)
+        if (!next || req->database->read->long_count < next->database->read->long_count)
             next = req;
         if (!node_is_shared(n))
             break;
     }
     if (!next || !has_place(next))
         return NULL;
-    const uint32_t first = next->database->read.long_count == 0 ? first_places(next->database) : 0;
+    const uint32_t first = next->database->read->long_count == 0 ? first_places(next->database) : 0;
     return has_thread(n, further_places(n, at_disk + first)) ? next : NULL;
 }
 
 static struct request_pending *queue_first(struct database *d)
 {
-    struct list *queue = &d->cpu.read_queue;
+    struct list *queue = &d->read->read_queue;
 
     return list_empty(queue) ? NULL : LIST_ENTRY(queue->next, struct request_pending, link);
 }
@@ -240,7 +238,7 @@ static bool may_start(const struct request_pending *req, uint32_t at_disk)
 {
     const struct node *n = req->node;
     const struct database *d = req->database;
-    const uint32_t own = d->cpu.reads_running;
+    const uint32_t own = d->read->reads_running;
 
     if (req->args.health) {
         const uint32_t first = node_is_shared(n) ? LIMIT_FIRST_READS : 0;
@@ -249,14 +247,14 @@ static bool may_start(const struct request_pending *req, uint32_t at_disk)
     if (own == 0)
         return has_short_place(n, further_places(n, at_disk + first_places(d)));
     return has_short_place(n, at_disk) &&
-           (!cpu_share_is_contended(d) || request_quota_has_share(n, own, n->read.reads_running,
+           (!cpu_share_is_contended(d) || request_quota_has_share(n, own, n->read->reads_running,
                                                                   n->config.reader_jobs + at_disk));
 }
 
 /* Returns the next queued read that can start, and moves its database to the end of the turns. */
 static struct request_pending *queued_next(struct node *n, uint32_t at_disk)
 {
-    struct list *turns = &n->read.places.turns;
+    struct list *turns = &n->read->places.turns;
 
     for (struct list *l = turns->next, *next; l != turns; l = next) {
         struct request_pending *req = queue_first(database_of_turn(l));
@@ -276,8 +274,8 @@ static struct request_pending *queued_next(struct node *n, uint32_t at_disk)
 
 void read_long_enqueue(struct request_pending *req)
 {
-    struct database_cpu *own = &req->database->cpu;
-    struct list *turns = &req->node->read.places.turns;
+    struct database_reads *own = req->database->read;
+    struct list *turns = &req->node->read->places.turns;
 
     if (req->args.health) {
         list_push_front(&own->read_queue, &req->link);
@@ -292,7 +290,7 @@ void read_long_enqueue(struct request_pending *req)
 
 struct request_pending *read_long_start_next(struct node *n)
 {
-    struct read_long *r = &n->read.places;
+    struct read_long *r = &n->read->places;
     const uint32_t at_disk = disk_places(n);
     struct request_pending *req = waiting_next(n, at_disk);
 
@@ -318,15 +316,15 @@ void read_long_job_started(struct request_pending *req)
     ASSERT(req->reader && !req->in_lane);
     req->read.job_submitted_ns = env_now_ns(n->env);
     if (req->read.place == PLACE_LONG) {
-        n->read.places.long_count++;
-        req->database->read.long_count++;
+        n->read->places.long_count++;
+        req->database->read->long_count++;
         return;
     }
-    n->read.reads_running++;
-    req->database->cpu.reads_running++;
-    list_push_back(&n->read.places.running, &req->link);
-    if (!env_timer_armed(&n->read.places.timer)) /* otherwise it is armed for an older read */
-        env_timer_arm(&n->read.places.timer, short_ns(n));
+    n->read->reads_running++;
+    req->database->read->reads_running++;
+    list_push_back(&n->read->places.running, &req->link);
+    if (!env_timer_armed(&n->read->places.timer)) /* otherwise it is armed for an older read */
+        env_timer_arm(&n->read->places.timer, short_ns(n));
 }
 
 void read_long_job_ended(struct request_pending *req)
@@ -334,17 +332,17 @@ void read_long_job_ended(struct request_pending *req)
     struct node *n = req->node;
 
     if (is_crowded(n) && atomic_load(&req->read.disk_waits) > 0)
-        n->read.places.crowded_ns = env_now_ns(n->env);
+        n->read->places.crowded_ns = env_now_ns(n->env);
     list_remove(&req->link);
     if (req->read.place == PLACE_LONG) {
-        ASSERT(n->read.places.long_count > 0);
-        n->read.places.long_count--;
-        req->database->read.long_count--;
+        ASSERT(n->read->places.long_count > 0);
+        n->read->places.long_count--;
+        req->database->read->long_count--;
         req->read.place = PLACE_SHORT;
     } else {
-        ASSERT(n->read.reads_running > 0);
-        n->read.reads_running--;
-        req->database->cpu.reads_running--;
+        ASSERT(n->read->reads_running > 0);
+        n->read->reads_running--;
+        req->database->read->reads_running--;
     }
 }
 
@@ -371,5 +369,23 @@ void read_long_wait(struct request_pending *req)
     req->read.place = PLACE_LONG;
     req->read.queued_ns = env_now_ns(n->env);
     request_pending_set_timeout(req, req->read.queued_ns + req->args.f.timeout_ms * ENV_MS_NS);
-    list_push_back(&n->read.places.waiting, &req->link);
+    list_push_back(&n->read->places.waiting, &req->link);
+}
+
+bool read_long_uses(const struct database *d)
+{
+    const struct node *n = d->node;
+
+    if (n->read->parts_count + n->read->places.long_count == 0)
+        return false;
+    EACH_REQUEST (n, req)
+        if (req->database == d && req->reader &&
+            (req->read.keeps_connection || req->read.place == PLACE_LONG))
+            return true;
+    return false;
+}
+
+void read_long_close(struct node *n)
+{
+    env_timer_disarm(&n->read->places.timer);
 }

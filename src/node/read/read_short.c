@@ -10,7 +10,7 @@
  * if the file system does not tell what is cached.
  *
  * All databases share LOOP_MS in each turn, and LIMIT_PREFETCH_JOBS jobs. */
-#include "node_int.h"
+#include "read_module_int.h"
 
 enum {
     BATCH_MAX = 128,
@@ -86,7 +86,7 @@ static void attempt_finish(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else if (req->read.uncached_page && req->read.prefetches++ < PREFETCHES_MAX) {
         buf_reset(&req->out, 0);
-        list_push_back(&d->read.short_reads.uncached, &req->link);
+        list_push_back(&d->read->short_reads.uncached, &req->link);
         database_schedule(d);
     } else {
         buf_reset(&req->out, 0);
@@ -109,8 +109,8 @@ static bool has_several(const struct list *queue)
 /* Counts a further job. Returns false if the database must wait for its turn instead. */
 static bool job_take(struct database *d)
 {
-    struct read_short *s = &d->read.short_reads;
-    struct read_short_totals *all = &d->node->read.short_reads;
+    struct read_short *s = &d->read->short_reads;
+    struct read_short_totals *all = &d->node->read->short_reads;
 
     if (request_quota_has_share(d->node, s->prefetch_jobs, all->jobs, LIMIT_PREFETCH_JOBS)) {
         all->jobs++;
@@ -124,12 +124,12 @@ static bool job_take(struct database *d)
 /* Wakes all databases that wait for a job. Those that get none wait again, in the same order. */
 static void job_give_back(struct node *n)
 {
-    struct read_short_totals *all = &n->read.short_reads;
+    struct read_short_totals *all = &n->read->short_reads;
 
     ASSERT(all->jobs > 0);
     all->jobs--;
     for (struct list *l; (l = list_pop_front(&all->waiting));)
-        database_schedule(LIST_ENTRY(l, struct database, read.short_reads.link));
+        database_schedule(LIST_ENTRY(l, struct database_reads, short_reads.link)->database);
 }
 
 static void prefetch_run(struct env_job *job)
@@ -144,15 +144,15 @@ static void prefetch_done(struct env_job *job)
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
     struct database *d = req->database;
 
-    ASSERT(req->in_lane && d->read.short_reads.prefetch_jobs > 0);
+    ASSERT(req->in_lane && d->read->short_reads.prefetch_jobs > 0);
     req->in_lane = false;
     job_give_back(d->node);
-    d->read.short_reads.prefetch_jobs--;
+    d->read->short_reads.prefetch_jobs--;
     database_gate_leave(d, USER_READER);
     if (req->client == CLIENT_GONE || d->phase != NODE_OPEN)
         attempt_finish(req);
     else
-        list_push_back(&d->read.short_reads.queue, &req->link);
+        list_push_back(&d->read->short_reads.queue, &req->link);
     if (d->phase == NODE_OPEN)
         database_schedule(d);
     d->events->database_job_ended(d);
@@ -162,7 +162,7 @@ static void prefetch_done(struct env_job *job)
  * not wait for the disk. */
 static void prefetches_start(struct database *d)
 {
-    struct read_short *s = &d->read.short_reads;
+    struct read_short *s = &d->read->short_reads;
 
     while (!list_empty(&s->uncached)) {
         if (!database_access_allows(d, USE_READ_START)) {
@@ -184,8 +184,8 @@ static void prefetches_start(struct database *d)
 
 static void batch_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, read.short_reads.job);
-    struct read_short *s = &d->read.short_reads;
+    struct database *d = LIST_ENTRY(job, struct database_reads, short_reads.job)->database;
+    struct read_short *s = &d->read->short_reads;
     const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
 
     if (!db_short_is_current(s->conn)) {
@@ -208,8 +208,8 @@ static void batch_run(struct env_job *job)
 
 static void batch_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, read.short_reads.job);
-    struct read_short *s = &d->read.short_reads;
+    struct database *d = LIST_ENTRY(job, struct database_reads, short_reads.job)->database;
+    struct read_short *s = &d->read->short_reads;
 
     job_give_back(d->node);
     for (struct request_pending *req; (req = take(&s->batch));) {
@@ -224,7 +224,7 @@ static void batch_done(struct env_job *job)
 
 static void batch_submit(struct database *d)
 {
-    struct read_short *s = &d->read.short_reads;
+    struct read_short *s = &d->read->short_reads;
 
     ASSERT(list_empty(&s->batch));
     if (!job_take(d))
@@ -257,8 +257,8 @@ static void loop_charge(struct read_short *s, uint64_t run_ns, uint64_t now_ns)
 /* Each database gets one read even if the time of this turn is used up. */
 static void run_on_loop(struct database *d)
 {
-    struct read_short *s = &d->read.short_reads;
-    struct read_short_totals *all = &d->node->read.short_reads;
+    struct read_short *s = &d->read->short_reads;
+    struct read_short_totals *all = &d->node->read->short_reads;
     uint64_t now_ns = env_now_ns(d->env);
     struct list batch;
 
@@ -294,7 +294,7 @@ static void run_on_loop(struct database *d)
 
 void read_short_end_of_turn(struct database *d)
 {
-    struct read_short *s = &d->read.short_reads;
+    struct read_short *s = &d->read->short_reads;
 
     prefetches_start(d);
     if (list_empty(&s->queue) || !list_empty(&s->batch))
@@ -356,13 +356,13 @@ void read_short_start(struct request_pending *req)
         request_pending_set_timeout(req, req->until_ns);
     req->state = REQUEST_READ;
     list_remove(&req->link);
-    list_push_back(&d->read.short_reads.queue, &req->link);
+    list_push_back(&d->read->short_reads.queue, &req->link);
     database_schedule(d);
 }
 
 void read_short_init(struct database *d)
 {
-    struct read_short *s = &d->read.short_reads;
+    struct read_short *s = &d->read->short_reads;
 
     list_init(&s->queue);
     list_init(&s->batch);
@@ -370,4 +370,9 @@ void read_short_init(struct database *d)
     list_init(&s->link);
     s->job.run = batch_run;
     s->job.done = batch_done;
+}
+
+void read_short_begin_turn(struct node *n)
+{
+    n->read->short_reads.turn_ns = 0;
 }

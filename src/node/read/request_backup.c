@@ -10,7 +10,7 @@
  * each part within LIMIT_PARTS_STALL_MS, and all of them within LIMIT_BACKUP_TOTAL_MS plus
  * LIMIT_BACKUP_NS_PER_BYTE. Pages that change meanwhile are retained; at their limit the oldest
  * reader, which can be a backup, is canceled (db_retained.c). */
-#include "node_int.h"
+#include "read_module_int.h"
 #include <rq/util/gzip.h>
 
 enum { RAW_BYTES = 64 * 1024, TABLES_MAX = 100 * 1000 };
@@ -52,10 +52,10 @@ static void backup_free(struct request_pending *req)
 
     ASSERT(!b->db);
     database_gate_leave(req->database, USER_BACKUP);
-    req->node->read.backups[b->reader]--;
+    req->node->read->backups[b->reader]--;
     if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
-        req->database->read.client_backups.count--;
-        req->database->read.client_backups.vacuumed -= b->format == DB_BACKUP_VACUUM;
+        req->database->read->client_backups.count--;
+        req->database->read->client_backups.vacuumed -= b->format == DB_BACKUP_VACUUM;
     }
     gzip_free(b->gzip);
     buf_fini(&b->raw);
@@ -80,10 +80,10 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
     database_gate_enter(d, USER_BACKUP);
     b->reader = want->reader;
     b->timeout_ns = request_quota_timeout_ns(req, d->node->config.write_timeout_ns);
-    d->node->read.backups[b->reader]++;
+    d->node->read->backups[b->reader]++;
     if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
-        d->read.client_backups.count++;
-        d->read.client_backups.vacuumed += b->format == DB_BACKUP_VACUUM;
+        d->read->client_backups.count++;
+        d->read->client_backups.vacuumed += b->format == DB_BACKUP_VACUUM;
     }
     buf_init(&b->raw, LIMIT_RESULT_BYTES);
     (void)snprintf(b->path, sizeof(b->path), "%s/%s%llu.sqlite", d->dir, copy_prefix,
@@ -246,7 +246,7 @@ static void part_send(struct request_pending *req)
         return;
     }
     req->state = REQUEST_PAUSED;
-    list_push_back(&d->node->read.paused, &req->link);
+    list_push_back(&d->node->read->paused, &req->link);
     if (!request_pending_part(req, &a))
         return;
     buf_reset(&req->out, 2 * d->node->config.part_bytes);
@@ -307,13 +307,13 @@ static void begin_done(struct env_job *job)
 static bool has_share(const struct database *d, const struct wire_backup *want)
 {
     const struct node *n = d->node;
-    const uint32_t running = n->read.backups[want->reader];
+    const uint32_t running = n->read->backups[want->reader];
 
     switch (want->reader) {
     case WIRE_BACKUP_FOR_CLIENT:
-        return request_quota_has_share(n, d->read.client_backups.count, running,
+        return request_quota_has_share(n, d->read->client_backups.count, running,
                                        n->config.limits.backups) &&
-               (want->format != WIRE_BACKUP_VACUUM || d->read.client_backups.vacuumed == 0);
+               (want->format != WIRE_BACKUP_VACUUM || d->read->client_backups.vacuumed == 0);
     case WIRE_BACKUP_FOR_LOAD:
         return running < NODE_LOADS;
     case WIRE_BACKUP_FOR_STORE:
@@ -345,7 +345,7 @@ void request_backup_start(struct request_pending *req)
         request_pending_fail(req, ERR_FULL, "the database is being replaced, try again");
         return;
     }
-    if (want.is_exact && !migration_journal_prepare_fork(d)) {
+    if (want.is_exact && !d->events->prepare_fork(d)) {
         request_retry_until_timeout(req, ERR_FULL,
                                     "an exact fork waits for a write or a transaction that has not "
                                     "ended: GET /db/writers shows it");

@@ -15,17 +15,17 @@
  * The client's timeout limits the time to wait for a connection. db_timeout, or
  * config.read_timeout_ns, limits the execution; this time starts when the read has a connection
  * (http-api.md §6.9). */
-#include "node_int.h"
+#include "read_module_int.h"
 
 #include <rq/sql.h>
 
 static struct read_connection *reader_take(struct database *d)
 {
     for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
-        if (!d->read.readers[i].busy) {
-            d->read.readers[i].busy = true;
+        if (!d->read->readers[i].busy) {
+            d->read->readers[i].busy = true;
             database_gate_enter(d, USER_READER);
-            return &d->read.readers[i];
+            return &d->read->readers[i];
         }
     }
     UNREACHABLE(); /* the limits of running and paused reads are lower than reader_count */
@@ -36,7 +36,7 @@ static void reader_give_back(struct request_pending *req)
     struct database *d = req->database;
 
     ASSERT(req->reader && req->reader->busy && !req->in_lane);
-    ASSERT(d->node->read.parts_count >= req->read.keeps_connection);
+    ASSERT(d->node->read->parts_count >= req->read.keeps_connection);
     req->reader->busy = false;
     req->reader->open = req->reader->reader != NULL;
     req->reader->counts = req->reader->run_counts;
@@ -44,8 +44,8 @@ static void reader_give_back(struct request_pending *req)
     req->release = NULL;
     database_gate_leave(d, USER_READER);
     if (req->read.keeps_connection) {
-        d->read.parts_count--;
-        d->node->read.parts_count--;
+        d->read->parts_count--;
+        d->node->read->parts_count--;
     }
     req->read.keeps_connection = false;
 }
@@ -85,7 +85,7 @@ static const char *timeout_text(const struct request_pending *req)
         return "query " QUOTA_TIMEOUT_TEXT;
     if (req->args.f.db_timeout_ns)
         return NULL;
-    return req->node->read.timeout_text.text;
+    return req->node->read->timeout_text.text;
 }
 
 static void read_query(struct request_pending *req)
@@ -111,7 +111,7 @@ static void read_query(struct request_pending *req)
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = (req->args.f.encode_options & codec->describe_option) != 0,
-        .on_first_reader = req->reader == &req->database->read.readers[0],
+        .on_first_reader = req->reader == &req->database->read->readers[0],
         .session = req->args.f.session,
         .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
         .step = req->args.f.step ? &step : NULL,
@@ -198,7 +198,7 @@ static void read_run(struct env_job *job)
         req->class = read_only ? CLASS_READS : CLASS_WRITES;
     }
     if (req->rc == 0 && req->args.f.kind == WIRE_PAGES)
-        request_pages_read(req);
+        request_pages_read(req, req->reader->reader);
     else if (req->rc == 0 && !is_only_classified(req))
         read_query(req);
     request_memory_leave(req, outer);
@@ -254,8 +254,8 @@ void request_read_reply(struct request_pending *req)
     } else {
         a.phases.wait_ns = req->read.run_started_ns - req->submitted_ns;
         a.phases.run_ns = req->read.run_ns;
-        histogram_add(&req->node->replication.latency.times.read_wait, a.phases.wait_ns);
-        histogram_add(&req->node->replication.latency.times.read_run, a.phases.run_ns);
+        histogram_add(&latency_times(req->node)->read_wait, a.phases.wait_ns);
+        histogram_add(&latency_times(req->node)->read_run, a.phases.run_ns);
     }
     if (a.rc || req->args.f.step == WIRE_STEP_NONE) {
         request_pending_reply(req, &a);
@@ -316,7 +316,7 @@ static bool read_keep(struct request_pending *req)
     } else if (req->cancel_rc || !database_access_allows(d, USE_READ_PAUSE)) {
         request_pending_fail(req, ERR_CANCELED, replaced_text);
     } else if (!req->read.keeps_connection &&
-               !request_quota_has_share(d->node, d->read.parts_count, d->node->read.parts_count,
+               !request_quota_has_share(d->node, d->read->parts_count, d->node->read->parts_count,
                                         parts_max(d->node))) {
         request_pending_fail(req, ERR_FULL,
                              req->args.f.step
@@ -324,12 +324,12 @@ static bool read_keep(struct request_pending *req)
                                  : "too many large results are being read, try again");
     } else {
         if (!req->read.keeps_connection) {
-            d->read.parts_count++;
-            d->node->read.parts_count++;
+            d->read->parts_count++;
+            d->node->read->parts_count++;
         }
         req->read.keeps_connection = true;
         req->state = REQUEST_PAUSED;
-        list_push_back(&d->node->read.paused, &req->link);
+        list_push_back(&d->node->read->paused, &req->link);
         return true;
     }
     return false;
@@ -438,13 +438,12 @@ static void long_timer_fired(struct env_timer *t)
 void request_read_init(struct node *n)
 {
     change_watch_init(n);
-    cpu_share_init(n);
-    list_init(&n->read.short_reads.waiting);
-    list_init(&n->read.places.turns);
-    list_init(&n->read.paused);
-    list_init(&n->read.places.running);
-    list_init(&n->read.places.waiting);
-    env_timer_init(&n->read.places.timer, n->env, long_timer_fired, n);
+    list_init(&n->read->short_reads.waiting);
+    list_init(&n->read->places.turns);
+    list_init(&n->read->paused);
+    list_init(&n->read->places.running);
+    list_init(&n->read->places.waiting);
+    env_timer_init(&n->read->places.timer, n->env, long_timer_fired, n);
 }
 
 /* SQLite cannot interrupt a statement within one long function call. This timer answers the client
@@ -468,7 +467,7 @@ void request_read_start_next(struct node *n)
             return;
         bool begins = req->parts_end_ns == 0;
         if (!database_access_allows(req->database, USE_READ_START)) {
-            list_push_back(&req->database->read.blocked, &req->link);
+            list_push_back(&req->database->read->blocked, &req->link);
             continue;
         }
         if (!req->reader) {
@@ -496,10 +495,10 @@ void request_read_start_next(struct node *n)
 
 void request_read_resume(struct database *d)
 {
-    for (struct list *l; (l = list_pop_front(&d->read.blocked));) {
+    for (struct list *l; (l = list_pop_front(&d->read->blocked));) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (req->read.place == PLACE_LONG)
-            list_push_back(&d->node->read.places.waiting, l);
+            list_push_back(&d->node->read->places.waiting, l);
         else
             read_long_enqueue(req);
     }
@@ -540,7 +539,7 @@ void request_read_start(struct request_pending *req, bool classify)
 /* Returns the answered read that keeps the snapshot of a transaction; NULL: none. */
 static struct request_pending *snapshot_find(struct node *n, uint64_t transaction)
 {
-    for (struct list *l = n->read.paused.next; l != &n->read.paused; l = l->next) {
+    for (struct list *l = n->read->paused.next; l != &n->read->paused; l = l->next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (req->args.f.step && req->args.f.transaction == transaction &&
             req->client != CLIENT_GONE)
@@ -582,7 +581,7 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
 
 bool request_read_end_snapshots(struct database *d)
 {
-    const struct list *paused = &d->node->read.paused;
+    const struct list *paused = &d->node->read->paused;
     bool found = false;
 
     for (struct list *l = paused->next, *next; l != paused; l = next) {
@@ -599,19 +598,19 @@ bool request_read_end_snapshots(struct database *d)
 void request_read_close_connections(struct database *d)
 {
     ASSERT(!database_gate_has(d, USER_READER));
-    db_short_close(d->read.short_reads.conn);
-    d->read.short_reads.conn = NULL;
+    db_short_close(d->read->short_reads.conn);
+    d->read->short_reads.conn = NULL;
     for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
-        if (d->read.readers[i].reader)
-            db_reader_close(d->read.readers[i].reader);
-        d->read.readers[i].reader = NULL;
+        if (d->read->readers[i].reader)
+            db_reader_close(d->read->readers[i].reader);
+        d->read->readers[i].reader = NULL;
     }
 }
 
 /* Returns a paused query or backup: its part is being read, or it is queued for the next one. */
 static struct request_pending *paused_find(struct database *d)
 {
-    struct list *const queues[] = {&d->node->read.paused, &d->cpu.read_queue, &d->read.blocked};
+    struct list *const queues[] = {&d->node->read->paused, &d->read->read_queue, &d->read->blocked};
 
     for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++) {
         for (struct list *l = queues[i]->next; l != queues[i]; l = l->next) {
@@ -630,9 +629,19 @@ void request_read_cancel_all(struct database *d, bool running)
         list_remove(&req->link);
         request_pending_fail(req, ERR_CANCELED, replaced_text);
     }
-    for (uint32_t i = 0; running && i < d->node->request.table.cap; i++) {
-        struct request_pending *req = d->node->request.table.slots[i];
-        if (req && req->in_lane && req->database == d && req->reader && req->client != CLIENT_GONE)
+    if (!running)
+        return;
+    EACH_REQUEST (d->node, req)
+        if (req->in_lane && req->database == d && req->reader && req->client != CLIENT_GONE)
             request_pending_interrupt(req, ERR_CANCELED, replaced_text);
-    }
+}
+
+/* A busy connection belongs to its job. */
+void request_read_free_caches(struct database *d)
+{
+    if (d->phase != NODE_OPEN || !database_access_allows(d, USE_READ_START))
+        return;
+    for (uint32_t i = 0; i < d->node->config.reader_count; i++)
+        if (!d->read->readers[i].busy && d->read->readers[i].reader)
+            db_reader_shrink(d->read->readers[i].reader);
 }

@@ -4,7 +4,7 @@
  * Every configuration contains the version. But unlike the members, a version takes effect only when
  * it is committed, and it also counts in a configuration of a former cluster, because a recovery
  * keeps the data. That is why conf_list.c does not serve this purpose. */
-#include "node_int.h"
+#include "replication_module_int.h"
 #include <rq/node/version.h>
 
 int cluster_version_check_stored(const struct node *n, uint32_t version, struct err_text *why)
@@ -22,7 +22,7 @@ int cluster_version_check_stored(const struct node *n, uint32_t version, struct 
 
 uint32_t cluster_version_at(const struct node *n, uint64_t index)
 {
-    const uint64_t *first_index = n->replication.version.first_index;
+    const uint64_t *first_index = n->replication->version.first_index;
 
     for (uint32_t version = n->config.replication.versions.max; version > 0; version--)
         if (first_index[version] != 0 && first_index[version] <= index)
@@ -45,12 +45,12 @@ void cluster_version_note(struct node *n, uint64_t index, uint32_t version)
     ASSERT(index > 0);
     ASSERT(version <= n->config.replication.versions.max);
     if (version > cluster_version_at(n, index))
-        n->replication.version.first_index[version] = index;
+        n->replication->version.first_index[version] = index;
 }
 
 void cluster_version_truncate(struct node *n, uint64_t index)
 {
-    uint64_t *first_index = n->replication.version.first_index;
+    uint64_t *first_index = n->replication->version.first_index;
 
     for (uint32_t version = n->config.replication.versions.max; version > 0; version--)
         if (first_index[version] >= index)
@@ -59,7 +59,7 @@ void cluster_version_truncate(struct node *n, uint64_t index)
 
 void cluster_version_update(struct node *n)
 {
-    struct replication_module *r = &n->replication;
+    struct replication_module *r = n->replication;
     const uint32_t version = cluster_version_at(n, n->view.commit_index);
 
     if (version <= r->version.committed)
@@ -75,7 +75,7 @@ void cluster_version_update(struct node *n)
 
 uint32_t cluster_version_committed(const struct node *n)
 {
-    return (uint32_t)max_u64(n->replication.version.committed, CLUSTER_VERSION_FIRST);
+    return (uint32_t)max_u64(n->replication->version.committed, CLUSTER_VERSION_FIRST);
 }
 
 uint32_t node_cluster_version(const struct node *n)
@@ -110,9 +110,9 @@ struct version_range cluster_version_of_member(const struct node *n, raft_id id)
     if (id == n->id)
         return n->config.replication.versions;
     const peer_conn c = peer_conns_to(n, id);
-    for (uint32_t i = 0; i < n->replication.conn_count; i++)
-        if (n->replication.conns[i].conn == c)
-            return n->replication.conns[i].versions;
+    for (uint32_t i = 0; i < n->replication->conn_count; i++)
+        if (n->replication->conns[i].conn == c)
+            return n->replication->conns[i].versions;
     return (struct version_range){0};
 }
 
@@ -137,9 +137,14 @@ bool cluster_version_may_send(struct node *n, const struct peer_conns_entry *to,
 
     if (to->versions.max >= version || !is_request)
         return true;
-    env_log_limited(n->env, &n->replication.version.log_limit, ENV_LOG_WARN, "cluster",
+    env_log_limited(n->env, &n->replication->version.log_limit, ENV_LOG_WARN, "cluster",
                     "the node at %s does not support cluster version %u, which is being confirmed: "
                     "start it with the newer release",
                     to->raft_addr, version);
     return false;
+}
+
+bool cluster_version_exceeds(const struct node *n, uint32_t version)
+{
+    return version < n->replication->version.committed;
 }

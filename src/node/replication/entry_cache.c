@@ -1,6 +1,6 @@
 /* entry_cache.c — the newest log entries in memory, by index. Older entries are read from
  * log_store. Invariant: indexes are consecutive; the ring contains first .. first + count - 1. */
-#include "node_int.h"
+#include "replication_module_int.h"
 
 /* A follower that is further behind gets its entries from the disk, many with each read. */
 enum { ENTRIES_MAX = 12 * 1024 };

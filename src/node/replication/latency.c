@@ -2,11 +2,11 @@
  * values are read. The memory is bounded: if more commits wait to be applied than there are
  * samples, the newest sample also counts for all later commits, and their apply time looks longer
  * than it was. */
-#include "node_int.h"
+#include "replication_module_int.h"
 
 void latency_on_commit(struct node *n, uint64_t index)
 {
-    struct latency_samples *c = &n->replication.latency;
+    struct latency_samples *c = &n->replication->latency;
     uint32_t at = (c->commit_head + c->commit_count) % NODE_COMMIT_SAMPLES;
 
     ASSERT(c->commit_count == 0 || index >= c->commits[c->commit_head].index);
@@ -21,7 +21,7 @@ void latency_on_commit(struct node *n, uint64_t index)
 
 uint64_t latency_commit_ns(struct node *n, uint64_t index)
 {
-    struct latency_samples *c = &n->replication.latency;
+    struct latency_samples *c = &n->replication->latency;
 
     while (c->commit_count && c->commits[c->commit_head].index < index) {
         c->commit_head = (c->commit_head + 1) % NODE_COMMIT_SAMPLES;
@@ -32,7 +32,7 @@ uint64_t latency_commit_ns(struct node *n, uint64_t index)
 
 void latency_on_sync(struct node *n, uint64_t first, uint32_t count, uint64_t ns)
 {
-    struct latency_samples *c = &n->replication.latency;
+    struct latency_samples *c = &n->replication->latency;
 
     histogram_add(&c->times.log_sync, ns);
     c->syncs[c->sync_next].first = first;
@@ -45,15 +45,15 @@ void latency_on_sync(struct node *n, uint64_t first, uint32_t count, uint64_t ns
 
 uint64_t latency_take_fastest_sync(struct node *n)
 {
-    const uint64_t ns = n->replication.latency.fastest_sync_ns;
+    const uint64_t ns = n->replication->latency.fastest_sync_ns;
 
-    n->replication.latency.fastest_sync_ns = 0;
+    n->replication->latency.fastest_sync_ns = 0;
     return ns;
 }
 
 uint64_t latency_sync_ns(const struct node *n, uint64_t index)
 {
-    const struct latency_samples *c = &n->replication.latency;
+    const struct latency_samples *c = &n->replication->latency;
 
     /* Newest first: an entry may have been written again. */
     for (uint32_t i = 1; i <= NODE_SYNC_SAMPLES; i++) {
@@ -62,4 +62,14 @@ uint64_t latency_sync_ns(const struct node *n, uint64_t index)
             return c->syncs[at].ns;
     }
     return 0;
+}
+
+struct node_times *latency_times(struct node *n)
+{
+    return &n->replication->latency.times;
+}
+
+const struct node_times *node_times_get(const struct node *n)
+{
+    return &n->replication->latency.times;
 }

@@ -1,7 +1,7 @@
 /* log_reader.c — reads entries back from disk in the LOG lane if they are no longer in memory: for
  * a follower that is far behind, or to replay the log after a start. Calls done() on the LOOP
  * thread. */
-#include "node_int.h"
+#include "replication_module_int.h"
 
 enum { ENTRIES_FIRST_CAP = 64 };
 
@@ -33,7 +33,7 @@ static int entry_keep(void *ctx, uint64_t index, const struct wire_entry *entry)
 static void read_run(struct env_job *job)
 {
     struct log_reader *l = LIST_ENTRY(job, struct log_reader, job);
-    struct log_store *store = l->node->replication.log_store;
+    struct log_store *store = l->node->replication->log_store;
 
     if (l->optional)
         l->rc = log_store_inspect(store, l->first, l->count_max, l->bytes_max, entry_keep, l);
@@ -75,7 +75,7 @@ void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t fir
                               size_t bytes_max)
 {
     enum { COUNT_MAX = 1024 };
-    const uint64_t cached = n->replication.cache.first;
+    const uint64_t cached = n->replication->cache.first;
     const uint64_t count = (last < cached ? last + 1 : cached) - first;
 
     ASSERT(first <= last && first < cached);

@@ -8,7 +8,7 @@
  *
  * A job holds references to its entries, so the LOOP thread may truncate the cache at the same
  * time. */
-#include "node_int.h"
+#include "replication_module_int.h"
 #include <rq/format_marker.h>
 #include <rq/node/version.h>
 
@@ -22,7 +22,7 @@ enum { COMPACT_SEGMENTS_MAX = 4 };
  * then, an older release refuses the directory because of the stored configuration. */
 static int directory_mark(struct node *n)
 {
-    struct log_writer *l = &n->replication.log;
+    struct log_writer *l = &n->replication->log;
     const int rc = format_marker_write(n->env, n->dir, l->run_version);
 
     if (rc == 0)
@@ -32,42 +32,42 @@ static int directory_mark(struct node *n)
 
 static void log_run(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, replication.log.job);
-    struct log_writer *l = &n->replication.log;
+    struct node *n = LIST_ENTRY(job, struct replication_module, log.job)->node;
+    struct log_writer *l = &n->replication->log;
     uint64_t began_ns = env_now_ns(n->env);
 
-    ASSERT(n->replication.log_store);
+    ASSERT(n->replication->log_store);
     ASSERT(l->run_range || l->run_count == 0);
     l->rc = l->run_version > l->marked_version ? directory_mark(n) : 0;
     if (!l->rc && l->run_hard && l->run_settings.cluster_id)
-        l->rc = log_store_recovery_save(n->replication.log_store, &l->run_hard_value,
+        l->rc = log_store_recovery_save(n->replication->log_store, &l->run_hard_value,
                                         l->run_settings.cluster_id);
     else if (!l->rc && l->run_hard)
-        l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
-    log_store_keep_free(n->replication.log_store,
+        l->rc = log_store_hard_save(n->replication->log_store, &l->run_hard_value);
+    log_store_keep_free(n->replication->log_store,
                         l->run_reset ? 0 : l->run_settings.keep_free_bytes);
     if (!l->rc && l->run_range && !l->run_reset) /* a reset would remove the entries anyway */
         l->rc =
-            log_store_append(n->replication.log_store, l->run_first, l->run_entries, l->run_count);
+            log_store_append(n->replication->log_store, l->run_first, l->run_entries, l->run_count);
     if (!l->rc && l->run_reset)
-        l->rc = log_store_reset(n->replication.log_store, l->run_reset_index, l->run_reset_term);
+        l->rc = log_store_reset(n->replication->log_store, l->run_reset_index, l->run_reset_term);
     if (!l->rc) /* after each batch, so that damage to it is not taken for a torn write */
-        l->rc = log_store_hint(n->replication.log_store, l->run_hint);
+        l->rc = log_store_hint(n->replication->log_store, l->run_hint);
     l->write_ns = env_now_ns(n->env) - began_ns;
     if (!l->rc && l->run_compact)
-        l->rc = log_store_compact(n->replication.log_store, l->run_compact_index,
+        l->rc = log_store_compact(n->replication->log_store, l->run_compact_index,
                                   l->run_compact_term, COMPACT_SEGMENTS_MAX);
     /* The compaction may free the space that the new entries need. It ends before the last stored
      * entry, so it needs no term. */
     if (l->rc == ERR_NOSPC && l->run_compact && !l->run_reset && l->run_first > 2) {
         uint64_t index =
             l->run_compact_index < l->run_first - 2 ? l->run_compact_index : l->run_first - 2;
-        if (log_store_compact(n->replication.log_store, index, 0, UINT32_MAX))
+        if (log_store_compact(n->replication->log_store, index, 0, UINT32_MAX))
             l->rc = ERR_IO;
     }
     l->compact_continues = !l->rc && l->run_compact &&
-                           log_store_can_compact(n->replication.log_store, l->run_compact_index);
-    log_store_stat(n->replication.log_store, &l->run_stat);
+                           log_store_can_compact(n->replication->log_store, l->run_compact_index);
+    log_store_stat(n->replication->log_store, &l->run_stat);
     l->run_ns = env_now_ns(n->env) - began_ns;
 }
 
@@ -75,7 +75,7 @@ static void log_run(struct env_job *job)
  * try again later. */
 static void log_no_space(struct node *n)
 {
-    struct log_writer *l = &n->replication.log;
+    struct log_writer *l = &n->replication->log;
 
     ASSERT(!env_timer_armed(&l->retry));
     PROBE(LOG_FULL, true);
@@ -95,7 +95,7 @@ static void hard_state_report(struct node *n, uint64_t seq)
 {
     struct raft_in in = {.kind = RAFT_IN_STORED, .without_entries = true, .u.stored_seq = seq};
 
-    if (!n->replication.raft)
+    if (!n->replication->raft)
         return;
     message_send_release_votes(n, seq);
     const int rc = raft_driver_step(n, &in);
@@ -116,7 +116,7 @@ uint64_t log_writer_replicated_index(const struct node *n)
  * written, because the log has no gaps. */
 static uint64_t written_index(const struct node *n)
 {
-    const struct log_writer *l = &n->replication.log;
+    const struct log_writer *l = &n->replication->log;
     uint64_t index = n->view.durable_index;
 
     if (l->range_pending)
@@ -133,14 +133,14 @@ static void cache_evict(struct node *n)
 {
     const uint64_t last = n->view.role == RAFT_LEADER ? n->routed_index : n->view.commit_index;
 
-    entry_cache_evict(&n->replication.cache, min_u64(written_index(n), last),
+    entry_cache_evict(&n->replication->cache, min_u64(written_index(n), last),
                       min_u64(log_writer_replicated_index(n), n->routed_index));
 }
 
 static void log_done(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, replication.log.job);
-    struct log_writer *l = &n->replication.log;
+    struct node *n = LIST_ENTRY(job, struct replication_module, log.job)->node;
+    struct log_writer *l = &n->replication->log;
 
     ASSERT(l->busy);
     ASSERT(l->run_seq <= l->seq_pending);
@@ -168,7 +168,7 @@ static void log_done(struct env_job *job)
     if (l->run_reset)
         n->events->log_reset(n);
     ASSERT(seq >= l->seq_stored);
-    if (seq > l->seq_stored && n->replication.raft) {
+    if (seq > l->seq_stored && n->replication->raft) {
         l->seq_stored = seq;
         message_send_release_deferred(n);
         struct raft_in in = {.kind = RAFT_IN_STORED, .u.stored_seq = seq};
@@ -187,33 +187,38 @@ static void log_retry(struct env_timer *t)
 
 void log_writer_init(struct node *n)
 {
-    env_timer_init(&n->replication.log.retry, n->env, log_retry, n);
-    n->replication.log.job.run = log_run;
-    n->replication.log.job.done = log_done;
-    n->replication.log.run_version = CLUSTER_VERSION_FIRST;
+    env_timer_init(&n->replication->log.retry, n->env, log_retry, n);
+    n->replication->log.job.run = log_run;
+    n->replication->log.job.done = log_done;
+    n->replication->log.run_version = CLUSTER_VERSION_FIRST;
+}
+
+void log_writer_stop(struct node *n)
+{
+    env_timer_disarm(&n->replication->log.retry);
 }
 
 void log_writer_fini(struct node *n)
 {
-    ASSERT(!n->replication.log.busy);
-    ASSERT(n->replication.log.run_count == 0);
-    env_timer_disarm(&n->replication.log.retry);
-    mem_free(n->replication.log.run_entries);
-    mem_free(n->replication.log.run_refs);
+    ASSERT(!n->replication->log.busy);
+    ASSERT(n->replication->log.run_count == 0);
+    env_timer_disarm(&n->replication->log.retry);
+    mem_free(n->replication->log.run_entries);
+    mem_free(n->replication->log.run_refs);
 }
 
 void log_writer_save_hard_state(struct node *n, const struct raft_hard *hard, uint64_t seq)
 {
-    ASSERT(seq >= n->replication.log.seq_pending);
-    ASSERT(hard->term >= n->replication.log.hard.term);
-    n->replication.log.hard = *hard;
-    n->replication.log.hard_pending = true;
-    n->replication.log.seq_pending = seq;
+    ASSERT(seq >= n->replication->log.seq_pending);
+    ASSERT(hard->term >= n->replication->log.hard.term);
+    n->replication->log.hard = *hard;
+    n->replication->log.hard_pending = true;
+    n->replication->log.seq_pending = seq;
 }
 
 void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq)
 {
-    struct log_writer *l = &n->replication.log;
+    struct log_writer *l = &n->replication->log;
 
     ASSERT(first > 0);
     ASSERT(seq >= l->seq_pending);
@@ -226,27 +231,62 @@ void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq)
 
 void log_writer_reset(struct node *n, uint64_t index, uint64_t term)
 {
-    ASSERT(!n->replication.log.reset_pending);
+    ASSERT(!n->replication->log.reset_pending);
     ASSERT(term <= n->view.hard.term);
-    n->replication.log.reset_pending = true;
-    n->replication.log.reset_index = index;
-    n->replication.log.reset_term = term;
+    n->replication->log.reset_pending = true;
+    n->replication->log.reset_index = index;
+    n->replication->log.reset_term = term;
     log_writer_compact(n, index, term);
 }
 
 void log_writer_compact(struct node *n, uint64_t index, uint64_t term)
 {
-    n->replication.log.compact_pending = true;
-    n->replication.log.compact_index = index;
-    n->replication.log.compact_term = term;
+    n->replication->log.compact_pending = true;
+    n->replication->log.compact_index = index;
+    n->replication->log.compact_term = term;
     log_writer_start_next(n);
 }
 
 bool log_writer_is_compacting(const struct node *n)
 {
-    const struct log_writer *l = &n->replication.log;
+    const struct log_writer *l = &n->replication->log;
 
     return (l->compact_pending && !l->full) || (l->busy && l->run_compact);
+}
+
+bool log_writer_is_full(const struct node *n)
+{
+    return n->replication->log.full;
+}
+
+bool log_writer_is_busy(const struct node *n)
+{
+    return n->replication->log.busy;
+}
+
+uint64_t log_writer_running_ns(const struct node *n)
+{
+    const struct log_writer *l = &n->replication->log;
+
+    return l->busy ? env_now_ns(n->env) - l->started_ns : 0;
+}
+
+bool log_writer_was_slow(const struct node *n, uint64_t within_ns)
+{
+    const struct log_writer *l = &n->replication->log;
+
+    return (l->slow_ns && env_now_ns(n->env) - l->slow_ns < within_ns) ||
+           log_writer_running_ns(n) > n->config.heartbeat_timeout_ms * ENV_MS_NS;
+}
+
+const struct log_store_stat *log_writer_stat(const struct node *n)
+{
+    return &n->replication->log.stat;
+}
+
+void log_writer_keep_free(struct node *n, uint64_t bytes)
+{
+    n->replication->log.settings.keep_free_bytes = bytes;
 }
 
 static void log_reserve(struct log_writer *l, uint32_t count)
@@ -266,15 +306,15 @@ static void log_reserve(struct log_writer *l, uint32_t count)
 
 static void log_take_range(struct node *n)
 {
-    struct log_writer *l = &n->replication.log;
-    uint64_t end =
-        n->replication.cache.first + n->replication.cache.count; /* index after the newest entry */
+    struct log_writer *l = &n->replication->log;
+    uint64_t end = n->replication->cache.first +
+                   n->replication->cache.count; /* index after the newest entry */
 
-    ASSERT(l->range_first >= n->replication.cache.first && l->range_first <= end);
+    ASSERT(l->range_first >= n->replication->cache.first && l->range_first <= end);
     uint32_t count = (uint32_t)(end - l->range_first);
     log_reserve(l, count);
     for (uint32_t i = 0; i < count; i++) {
-        struct log_entry *e = entry_cache_get(&n->replication.cache, l->range_first + i);
+        struct log_entry *e = entry_cache_get(&n->replication->cache, l->range_first + i);
         l->run_refs[i] = entry_cache_ref(e);
         l->run_entries[i] = entry_cache_wire(e);
     }
@@ -284,7 +324,7 @@ static void log_take_range(struct node *n)
 
 void log_writer_start_next(struct node *n)
 {
-    struct log_writer *l = &n->replication.log;
+    struct log_writer *l = &n->replication->log;
     const uint32_t version = cluster_version_committed(n);
 
     if (l->hard_pending) /* it needs no space */

@@ -1,13 +1,13 @@
 /* message_send.c — sends Raft messages. Entries are sent to each member in order, and some must be
  * read back from disk first. All other messages are sent at once, or deferred until the state that
  * they depend on is durable. */
-#include "node_int.h"
+#include "replication_module_int.h"
 
 static struct member_link *link_find(struct node *n, raft_id id)
 {
-    for (uint32_t i = 0; i < n->replication.link_count; i++)
-        if (n->replication.links[i].id == id)
-            return &n->replication.links[i];
+    for (uint32_t i = 0; i < n->replication->link_count; i++)
+        if (n->replication->links[i].id == id)
+            return &n->replication->links[i];
     return NULL;
 }
 
@@ -51,12 +51,12 @@ static void send_encoded(struct node *n, const struct raft_msg *m, const struct 
  * they replace. Waiting for the disk would not help while it is full. */
 static struct log_entry *entry_find(struct node *n, const struct log_reader *l, uint64_t index)
 {
-    struct log_entry *e = entry_cache_get(&n->replication.cache, index);
+    struct log_entry *e = entry_cache_get(&n->replication->cache, index);
 
     if (e || index < l->first || index - l->first >= l->count)
         return e;
     e = l->entries[index - l->first];
-    return e->term == raft_term_at(n->replication.raft, index) ? e : NULL;
+    return e->term == raft_term_at(n->replication->raft, index) ? e : NULL;
 }
 
 /* Sends the entries if all are in memory. Returns false otherwise. */
@@ -165,21 +165,21 @@ void message_send_set_members(struct node *n)
         members[count].addr = m->addr;
         count++;
     }
-    peer_members_set(n->peers, members, n->replication.is_paused ? 0 : count);
+    peer_members_set(n->peers, members, n->replication->is_paused ? 0 : count);
     /* A slot whose disk read has not ended is kept. It is used again if its member returns. */
-    for (uint32_t i = 0; i < n->replication.link_count; i++)
-        if (!conf_member_by_id(conf, n->replication.links[i].id))
-            n->replication.links[i].count = 0;
+    for (uint32_t i = 0; i < n->replication->link_count; i++)
+        if (!conf_member_by_id(conf, n->replication->links[i].id))
+            n->replication->links[i].count = 0;
     for (uint32_t i = 0; i < count; i++) {
         if (link_find(n, members[i].id))
             continue;
         struct member_link *link = NULL;
-        for (uint32_t j = 0; j < n->replication.link_count && !link; j++)
-            if (!conf_member_by_id(conf, n->replication.links[j].id) &&
-                !n->replication.links[j].load.busy)
-                link = &n->replication.links[j];
-        if (!link && n->replication.link_count < RAFT_NODES_MAX)
-            link = &n->replication.links[n->replication.link_count++];
+        for (uint32_t j = 0; j < n->replication->link_count && !link; j++)
+            if (!conf_member_by_id(conf, n->replication->links[j].id) &&
+                !n->replication->links[j].load.busy)
+                link = &n->replication->links[j];
+        if (!link && n->replication->link_count < RAFT_NODES_MAX)
+            link = &n->replication->links[n->replication->link_count++];
         /* All slots wait for disk reads of removed members: the next change tries again. */
         if (!link)
             continue;
@@ -191,11 +191,11 @@ void message_send_set_members(struct node *n)
 
 void message_send_fini(struct node *n)
 {
-    for (uint32_t i = 0; i < n->replication.link_count; i++)
-        link_drop(&n->replication.links[i]);
-    n->replication.link_count = 0;
-    mem_free(n->replication.deferred);
-    n->replication.deferred = NULL;
+    for (uint32_t i = 0; i < n->replication->link_count; i++)
+        link_drop(&n->replication->links[i]);
+    n->replication->link_count = 0;
+    mem_free(n->replication->deferred);
+    n->replication->deferred = NULL;
 }
 
 /* ---- messages that depend on durable state --------------------------------------------------- */
@@ -205,7 +205,7 @@ enum { DEFERRED_MAX = 4096 };
 
 void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t seq)
 {
-    struct replication_module *r = &n->replication;
+    struct replication_module *r = n->replication;
 
     ASSERT(seq >= r->log.seq_stored);
     if (r->deferred_count == DEFERRED_MAX) {
@@ -233,7 +233,7 @@ void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t 
  * older term is dropped. */
 void message_send_release_deferred(struct node *n)
 {
-    struct replication_module *r = &n->replication;
+    struct replication_module *r = n->replication;
 
     while (r->deferred_count) {
         struct deferred_message *h = &r->deferred[r->deferred_head];
@@ -250,7 +250,7 @@ void message_send_release_deferred(struct node *n)
 
 void message_send_release_votes(struct node *n, uint64_t seq)
 {
-    struct replication_module *r = &n->replication;
+    struct replication_module *r = n->replication;
     uint32_t kept = 0;
 
     for (uint32_t i = 0; i < r->deferred_count; i++) {

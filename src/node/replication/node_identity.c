@@ -1,5 +1,5 @@
 /* node_identity.c — the term and the cluster of this node (rq/node/identity.h). */
-#include "node_int.h"
+#include "replication_module_int.h"
 #include <rq/node/identity.h>
 
 uint64_t node_term(const struct node *n)

@@ -1,13 +1,52 @@
 /* peer_conns.c — the open connections to other nodes, with the identity from their handshakes. */
-#include "node_int.h"
+#include "replication_module_int.h"
 #include <rq/wire/identity.h>
 #include <stdio.h>
 
+int peer_conns_add(struct node *n, peer_conn c, bool dialled, const struct wire_hello *h)
+{
+    if (n->replication->conn_count == n->replication->conn_cap) {
+        uint32_t cap = n->replication->conn_cap ? n->replication->conn_cap * 2 : 16;
+        struct peer_conns_entry *grown =
+            mem_realloc(n->replication->conns, mem_array_bytes(cap, sizeof(*grown)));
+        if (!grown)
+            return ERR_NOMEM;
+        n->replication->conns = grown;
+        n->replication->conn_cap = cap;
+    }
+    struct peer_conns_entry *k = &n->replication->conns[n->replication->conn_count++];
+    memset(k, 0, sizeof(*k));
+    k->conn = c;
+    k->id = h->id;
+    k->store_id = h->store_id;
+    k->cluster_id = h->cluster_id;
+    k->start_id = h->start_id;
+    k->dialled = dialled;
+    k->is_permanent = !dialled && h->expect_id != 0;
+    k->versions = wire_hello_versions(h);
+    size_t url = h->api_url.len < WIRE_ADDR_MAX ? h->api_url.len : WIRE_ADDR_MAX;
+    memcpy(k->api_url, h->api_url.data, url);
+    memcpy(k->raft_addr, h->raft_addr.data, h->raft_addr.len);
+    return 0;
+}
+
+void peer_conns_remove(struct node *n, struct peer_conns_entry *k)
+{
+    *k = n->replication->conns[--n->replication->conn_count];
+}
+
+struct peer_conns_entry *peer_conns_after(const struct node *n, const struct peer_conns_entry *k)
+{
+    const ptrdiff_t next = k ? k - n->replication->conns + 1 : 0;
+
+    return next < n->replication->conn_count ? &n->replication->conns[next] : NULL;
+}
+
 struct peer_conns_entry *peer_conns_find(struct node *n, peer_conn c)
 {
-    for (uint32_t i = 0; i < n->replication.conn_count; i++)
-        if (n->replication.conns[i].conn == c)
-            return &n->replication.conns[i];
+    for (uint32_t i = 0; i < n->replication->conn_count; i++)
+        if (n->replication->conns[i].conn == c)
+            return &n->replication->conns[i];
     return NULL;
 }
 
@@ -17,8 +56,8 @@ static peer_conn accepted_from(const struct node *n, raft_id member)
 {
     peer_conn newest = 0;
 
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
+    for (uint32_t i = 0; i < n->replication->conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication->conns[i];
         if (k->id != member || !k->is_permanent || k->original || k->conn < newest)
             continue;
         if (n->view.role != RAFT_LEADER || !peer_conns_is_another(n, k))
@@ -59,9 +98,9 @@ bool peer_conns_is_another(const struct node *n, const struct peer_conns_entry *
 void peer_conns_publish_self(struct node *n)
 {
     struct peer_self self = {
-        .cluster_id = n->replication.confs.count ? n->cluster_id : 0,
+        .cluster_id = n->replication->confs.count ? n->cluster_id : 0,
         .store_id = n->store_id,
-        .start_id = n->replication.start_id,
+        .start_id = n->start_id,
         .id = n->id,
         .name = n->name,
         .raft_addr = n->raft_addr,
@@ -76,8 +115,8 @@ void peer_conns_publish_self(struct node *n)
 void peer_conns_on_new_cluster(struct node *n)
 {
     peer_conns_publish_self(n);
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
+    for (uint32_t i = 0; i < n->replication->conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication->conns[i];
         if (k->cluster_id != 0 && k->cluster_id != n->cluster_id)
             peer_conn_close(n->peers, k->conn);
     }
@@ -107,8 +146,8 @@ void peer_conns_addresses_tell(struct node *n, const struct peer_conns_entry *to
 
     if (!is_lasting || !node_member(n, to->id))
         return;
-    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
-        const struct peer_conns_entry *k = &n->replication.conns[i];
+    for (uint32_t i = 0; i < n->replication->conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication->conns[i];
         if (k->id != to->id && node_member(n, k->id) && k->conn == peer_conns_to(n, k->id))
             address_tell(n, to->conn, k);
     }

@@ -1,7 +1,7 @@
 /* raft_logging.c — writes log lines about changes of the Raft state, limited by -raft-log-level.
  * Called by raft_driver.c and node_peer_frames.c after each change; does not change any state. The
  * texts are those of rqlite, because operators search for them. */
-#include "node_int.h"
+#include "replication_module_int.h"
 #include <stdarg.h>
 
 void raft_logging_line(const struct node *n, enum node_raft_log level, const char *fmt, ...)

@@ -1,7 +1,7 @@
 /* sqlite_build.c — detects members with other builds of SQLite or other extensions, for the log
  * output and for /status. They store the same pages, but their queries, and their writes as the
  * leader, can have other results. The version of a build with extensions is "3.54.1+digest". */
-#include "node_int.h"
+#include "replication_module_int.h"
 
 const char *sqlite_build(const struct node *n)
 {
@@ -39,7 +39,7 @@ static uint32_t member_find(const struct node_builds *b, raft_id id)
 static uint32_t member_place(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
-    struct node_builds *b = &n->replication.builds;
+    struct node_builds *b = &n->replication->builds;
     uint32_t i = 0;
 
     if (b->count < RAFT_NODES_MAX)
@@ -52,14 +52,14 @@ static uint32_t member_place(struct node *n)
 void sqlite_build_on_handshake(struct node *n, const struct wire_hello *h)
 {
     struct slice v = version_of(h->sqlite), own = version_of(slice_str(sqlite_build(n)));
-    uint32_t at = member_find(&n->replication.builds, h->id);
-    bool known = at < n->replication.builds.count;
+    uint32_t at = member_find(&n->replication->builds, h->id);
+    bool known = at < n->replication->builds.count;
     bool differs = !slice_equal_str(h->sqlite, sqlite_build(n));
-    bool differed = known && n->replication.builds.members[at].differs;
+    bool differed = known && n->replication->builds.members[at].differs;
 
     if (!known && !differs)
         return;
-    struct sqlite_build_member *m = &n->replication.builds.members[known ? at : member_place(n)];
+    struct sqlite_build_member *m = &n->replication->builds.members[known ? at : member_place(n)];
     m->id = h->id;
     m->differs = differs;
     (void)snprintf(m->sqlite, sizeof(m->sqlite), "%.*s", (int)v.len, (const char *)v.data);
@@ -80,14 +80,19 @@ void sqlite_build_on_handshake(struct node *n, const struct wire_hello *h)
 
 const char *sqlite_build_other(const struct node *n, raft_id id)
 {
-    uint32_t at = member_find(&n->replication.builds, id);
-    if (at == n->replication.builds.count)
+    uint32_t at = member_find(&n->replication->builds, id);
+    if (at == n->replication->builds.count)
         return NULL;
-    const struct sqlite_build_member *m = &n->replication.builds.members[at];
+    const struct sqlite_build_member *m = &n->replication->builds.members[at];
     return m->differs ? m->sqlite : NULL;
 }
 
 void sqlite_build_init(struct node *n)
 {
-    n->replication.builds.own = db_build_id(sqlite_build(n));
+    n->replication->builds.own = db_build_id(sqlite_build(n));
+}
+
+uint16_t sqlite_build_id(const struct node *n)
+{
+    return n->replication->builds.own;
 }

@@ -1,6 +1,6 @@
 /* request_calls.c — adds the calls of a request that has ended to the totals of its database, and
  * logs a slow request. Each attempt starts without calls, so only the last one counts. LOOP. */
-#include "node_int.h"
+#include "request_module_int.h"
 
 #include <rq/sql/normalize.h>
 #include <rq/sql/redact.h>
@@ -116,7 +116,7 @@ NOINLINE static void slow_log(const struct request_pending *req, uint64_t run_ns
                        (unsigned long long)(c->slowest.ns / ENV_MS_NS));
     shown_write(c, sql, shown, sizeof(shown));
     /* The many writes that wait for a slow one must not use up the lines for slow ones. */
-    struct request_module *m = &req->node->request;
+    struct request_module *m = req->node->request;
     env_log_limited(req->node->env, wait_ns > run_ns ? &m->wait_log : &m->slow_log, ENV_LOG_WARN,
                     "slow", "%sa %s with %u statement%s took %llu ms%s%s%.*s%s: %s",
                     req->database->label, uses_writer(req) ? "write" : "read", count,
@@ -131,7 +131,7 @@ NOINLINE static void unexecuted_add(const struct request_pending *req, bool fail
                                     uint64_t wait_ns)
 {
     enum { UNEXECUTED_ID = 2 };
-    struct statement_tables *all = &req->node->request.statements;
+    struct statement_tables *all = &req->node->request->statements;
     struct catalog_record *database = req->database->slot->record;
     struct slice text = slice_str(text_or(control_text(req), "")), sql = text;
     const uint64_t ns = text.len > 0 ? req->cost.write_ns : 0;
@@ -156,7 +156,7 @@ NOINLINE static void unexecuted_add(const struct request_pending *req, bool fail
 /* The first statement gets the waiting time, and the last one an error of the whole request. */
 static void calls_add(const struct request_pending *req, bool failed, uint64_t wait_ns)
 {
-    struct statement_tables *all = &req->node->request.statements;
+    struct statement_tables *all = &req->node->request->statements;
     struct catalog_record *database = req->database->slot->record;
     const struct db_calls *c = &req->cost.calls;
     size_t offset = 0;

@@ -21,7 +21,7 @@
 #define RQ_NODE_REQUEST_INT_H
 
 #include "slot_int.h"
-#include "statement_table.h"
+#include <rq/db/calls.h>
 #include <rq/sql.h>
 #include <rq/wire/pages.h>
 #include <stdatomic.h>
@@ -176,16 +176,6 @@ struct request_pending {
     char database_name[WIRE_DATABASE_MAX + 1];
 };
 
-struct request_table {
-    struct request_pending **slots;
-    uint32_t cap;
-    uint32_t *free_slots;
-    uint32_t free_count, live_count;
-    uint64_t live_bytes;
-    /* request_quota.c: all that it counts, and those of them that have no record. */
-    struct catalog_pending counted, of_unknown;
-};
-
 enum { HTTP_RESULT_BYTES = LIMIT_RESULT_BYTES + LIMIT_HTTP_OUTPUT_BYTES }; /* of kind WIRE_HTTP */
 
 /* With ERR_RESET, because ERR_NOMEM and ERR_TOO_BIG promise that nothing was executed. */
@@ -225,10 +215,25 @@ static inline bool request_has_same_client(const struct request_pending *req,
     return request_is_of_client(req, other->args.f.transaction, other->args.f.kind == WIRE_PAGES);
 }
 
-/* Returns NULL if a limit is reached or memory is short; *rc has the reason. */
-struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
-                                            node_reply_fn *reply, void *ctx, int *rc);
 struct request_pending *request_pending_find(struct node *n, uint64_t ticket); /* NULL: ended */
+/* Returns the next pending request in the table, or with NULL the first; NULL: there is none. req may
+ * have ended, so the body of the loop may end any request. */
+struct request_pending *request_pending_after(const struct node *n,
+                                              const struct request_pending *req);
+// NOLINTBEGIN(bugprone-macro-parentheses): req is the name of a variable
+#define EACH_REQUEST(n, req)                                                                       \
+    for (struct request_pending *req = request_pending_after(n, NULL); req;                        \
+         req = request_pending_after(n, req))
+// NOLINTEND(bugprone-macro-parentheses)
+/* Both take requests from their queue, and dispatch them again at the end of this turn. */
+void request_pending_resubmit(struct request_pending *req);
+void request_pending_resubmit_all(struct list *queue);
+/* The same, but the caller schedules the end of the turn. The second is for a request that is in no
+ * queue, and puts it before all others. */
+void request_pending_requeue(struct request_pending *req);
+void request_pending_requeue_first(struct request_pending *req);
+/* Appends the requests that must be dispatched to `out`, in their order. */
+void request_pending_take_submitted(struct node *n, struct list *out);
 /* These four end the request. It is freed now, or when its job has ended. An answer with an error
  * needs an outcome; its text is made here. A reason may be NULL. */
 void request_pending_reply(struct request_pending *req, const struct node_answer *a);
@@ -245,7 +250,6 @@ void request_pending_unbind(struct request_pending *req);
 /* Replies, but the request stays until it is failed or discarded, which the client may do in the
  * reply. Its timer is stopped. */
 void request_pending_reply_and_keep(struct request_pending *req, const struct node_answer *a);
-void request_table_fini(struct request_table *t); /* when no request is pending */
 /* Replies with a part. Returns true: continue when the client waits, maybe already now.
  * Returns false: the request was abandoned, and has ended. */
 bool request_pending_part(struct request_pending *req, const struct node_answer *a);
@@ -276,7 +280,6 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 
 /* Counts a new request for its database. Returns false if it has failed instead. */
 bool request_quota_admit(struct request_pending *req);
-void request_quota_release(struct request_pending *req);
 bool request_quota_is_maintenance(const struct request_pending *req); /* of auto_maintenance.c */
 /* Returns true if a database with `own` of the `all` used places may take another. */
 bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, uint64_t max);
@@ -307,19 +310,12 @@ static inline struct db_calls *request_calls(struct request_pending *req)
 {
     return req->args.health ? NULL : &req->cost.calls;
 }
-/* Counts its calls and discards them; logs it if it has reached config.slow_ns. rc: of its reply. */
-void request_calls_count(struct request_pending *req, int rc);
 void request_calls_discard(struct request_pending *req); /* it will be executed again */
-void request_calls_init(struct request_pending *req);    /* once it has its payload */
 /* Takes a short time for a payload of any size. Any thread. */
 struct request_summary request_calls_summary(const struct request_pending *req);
-/* Finds the first text that a client has sent with the request, and their number. Returns false if
- * there is none. */
-bool request_calls_first(const struct request_pending *req, struct slice *sql, uint32_t *count);
 
 /* ---- request_retry.c ------------------------------------------------------------------------- */
 
-void request_retry_init(struct node *n);
 /* No leader was known or reachable, or its connection was full: uses one attempt to dispatch the
  * request again later. If none is left, fails it with rc and text, which may be NULL. */
 void request_retry(struct request_pending *req, int rc, const char *text);
@@ -334,17 +330,13 @@ void request_retry_leaderless(struct request_pending *req);
 /* Makes all retries due in this turn: there is a new connection, or another leader. */
 void request_retry_now(struct node *n);
 void request_retry_end_of_turn(struct node *n);
+void request_retry_cancel_all(struct node *n); /* the node stops */
 
 /* ---- request_stall.c ------------------------------------------------------------------------- */
 
-struct request_stall {
-    struct env_timer timer;       /* armed while there are requests, or something stalls */
-    uint64_t disk_ns, commit_ns;  /* time without progress at the last check */
-    uint64_t term, awaited_index; /* the first entry that this leader had not committed then … */
-    uint64_t awaited_ns;          /* … and when it was first seen */
-};
-void request_stall_init(struct node *n);
 bool request_stall_disk_hangs(const struct node *n);
+/* Returns for how long this leader had committed nothing at the last check. */
+uint64_t request_stall_commit_ns(const struct node *n);
 /* For a request whose entry the writer does not limit. Returns true if it has failed, because
  * commits have stalled for so long that the log must not grow any further. */
 bool request_stall_refuse(struct request_pending *req);
@@ -356,7 +348,7 @@ enum { LEASE_CHECK_MS = 10 * 1000 }; /* lease_expiry.c */
 /* Starts a request of kind PAGES without a step, after its index is applied. Returns true if `out`
  * has the result already; otherwise request_pages_read must run in a job with a read connection. */
 bool request_pages_start(struct request_pending *req);
-void request_pages_read(struct request_pending *req);
+void request_pages_read(struct request_pending *req, struct db_reader *reader);
 /* Sets the result of a step. index: of its entry, or of the last one if it has none. */
 void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,
                           uint64_t sum);
@@ -377,20 +369,15 @@ const char *request_running_refusal(const struct request_pending *req);
  * whose client is reading a part. Returns true if there were any. */
 bool request_running_end_turn(struct database *d, bool only_unread);
 
-/* ---- state of the module --------------------------------------------------------------------- */
+/* ---- request_module.c ------------------------------------------------------------------------ */
 
-struct request_module {
-    struct request_table table;
-    struct list submitted, retrying; /* struct request_pending in the states SUBMITTED and RETRY */
-    struct env_turn turn;            /* request_route_end_of_turn */
-    struct list due;                 /* the databases that have work at the end of this turn */
-    struct env_timer retry_timer;
-    struct request_stall stall;
-    bool retry_now;              /* all of `retrying` are due at the end of this turn */
-    uint64_t resigned_term;      /* the last one whose leader is known to have given up */
-    uint64_t successor_until_ns; /* requests wait for the next leader until then */
-    struct env_log_limit slow_log, wait_log;
-    struct statement_tables statements;
-};
+/* Disarms the timers, and fails the requests that were not dispatched yet. */
+void request_module_stop(struct node *n);
+/* The tables of statements give up what exceeds the limit when they get a new one. */
+void request_module_limit_statements(struct node *n, size_t bytes);
+void request_module_check(const struct node *n); /* asserts the invariants */
+void request_module_status(const struct node *n, struct node_status *out);
+/* For node_usage. Returns the number of pending requests. */
+uint64_t request_module_usage(const struct node *n, limit_usage_fn *visit, void *ctx);
 
 #endif

@@ -1,5 +1,5 @@
 /* request_memory.c — the accounts of the databases in the memory budget (docs/decisions/0067). */
-#include "node_int.h"
+#include "request_module_int.h"
 
 #include <rq/db/memory.h>
 

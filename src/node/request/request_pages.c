@@ -1,7 +1,7 @@
 /* request_pages.c — the requests of librqlite (rq/wire/pages.h, docs/decisions/0036). They are routed
  * like other reads and like the steps of other transactions, but they have no SQL and no sink: this
  * file makes their results. Their payloads were validated before node_submit. */
-#include "node_int.h"
+#include "request_module_int.h"
 
 struct wire_pages_request request_pages_decode(const struct request_pending *req)
 {
@@ -14,7 +14,7 @@ struct wire_pages_request request_pages_decode(const struct request_pending *req
 
 static struct wire_version version_of(const struct database *d)
 {
-    const struct db_state *s = &d->apply.state;
+    const struct db_state *s = &d->state;
 
     return (struct wire_version){.cluster_id = d->node->cluster_id,
                                  .database_id = d->id,
@@ -57,7 +57,7 @@ bool node_attach(struct node *n, uint64_t database_id, struct db_local *r,
     if (!d || !is_readable(d))
         return false;
     *out = (struct node_attachment){.version = version_of(d),
-                                    .changed_index = d->apply.state.changed_index,
+                                    .changed_index = d->state.changed_index,
                                     .is_new = db_local_attach(r, d->db),
                                     .leads = n->view.role == RAFT_LEADER &&
                                              database_current_index(d) >= n->view.term_start_index};
@@ -73,12 +73,12 @@ uint64_t request_pages_database_id(const struct request_pending *req)
     return continues ? q.version.database_id : 0;
 }
 
-void request_pages_read(struct request_pending *req)
+void request_pages_read(struct request_pending *req, struct db_reader *reader)
 {
     const struct wire_pages_request q = request_pages_decode(req);
 
     req->rc = wire_pages_reads_version(q.operation)
-                  ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
+                  ? db_pages_read(reader, &q, &req->read.version, &req->out, &req->why)
                   : db_pages_sync(req->database->db, &q, &req->read.version, true, &req->out);
 }
 

@@ -1,7 +1,7 @@
 /* request_pending.c — requests without a reply yet. Each request is in exactly one queue or one
  * lane, has one timer, and gets at most one reply. Other modules refer to it by ticket, never by
  * pointer. */
-#include "node_int.h"
+#include "request_module_int.h"
 
 #include <rq/env_watch.h>
 
@@ -46,6 +46,47 @@ void request_table_fini(struct request_table *t)
     mem_free(t->free_slots);
 }
 
+struct request_pending *request_pending_after(const struct node *n,
+                                              const struct request_pending *req)
+{
+    const struct request_table *t = &n->request->table;
+
+    /* Free slots are used again before new ones, so those that were never used are at the end. */
+    for (uint32_t i = req ? req->slot + 1 : 0; i < t->cap && t->slots[i]; i++)
+        if (t->slots[i]->state != REQUEST_FREE)
+            return t->slots[i];
+    return NULL;
+}
+
+void request_pending_requeue(struct request_pending *req)
+{
+    list_remove(&req->link);
+    list_push_back(&req->node->request->submitted, &req->link);
+}
+
+void request_pending_requeue_first(struct request_pending *req)
+{
+    list_push_front(&req->node->request->submitted, &req->link);
+}
+
+void request_pending_resubmit(struct request_pending *req)
+{
+    request_pending_requeue(req);
+    env_turn_schedule(&req->node->turn);
+}
+
+void request_pending_resubmit_all(struct list *queue)
+{
+    while (!list_empty(queue))
+        request_pending_resubmit(LIST_ENTRY(queue->next, struct request_pending, link));
+}
+
+void request_pending_take_submitted(struct node *n, struct list *out)
+{
+    for (struct list *l; (l = list_pop_front(&n->request->submitted));)
+        list_push_back(out, l);
+}
+
 static int apply_timeout_text(uint64_t index, struct err_text *t)
 {
     return err_set(t, ERR_TIMEOUT, "index %llu: timeout waiting for fsm",
@@ -59,95 +100,6 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 
     (void)err_set(t, 0, "%s %s: %s", before, m ? m->addr : "leader", after);
     return t->text;
-}
-
-/* Returns true while load_pace_chunk_delay holds the chunks of a load back on purpose. */
-static bool chunks_are_delayed(const struct database *d)
-{
-    const uint64_t since_ns = d->write.pace.member_ns;
-    const uint64_t limit_ms = d->node->config.heartbeat_timeout_ms + d->write.pace.archive_ms;
-
-    return since_ns && env_now_ns(d->env) - since_ns < limit_ms * ENV_MS_NS;
-}
-
-/* While the writer makes no progress, a write waits for the apply timeout. Returns 0 if that has not
- * passed yet: the timer also fires for -tx-busy-timeout. */
-static int idle_writer_wait(struct request_pending *req, struct err_text *t)
-{
-    uint64_t at_ns = req->submitted_ns + req->node->config.apply_timeout_ms * ENV_MS_NS;
-
-    if (req->args.forwarded && req->until_ns < at_ns)
-        at_ns = req->until_ns;
-    if (at_ns <= env_now_ns(req->node->env))
-        return err_set(t, ERR_TIMEOUT, "timed out enqueuing operation");
-    request_pending_set_timeout(req, at_ns);
-    return 0;
-}
-
-/* Returns true if the writer is busy, or waits for something that ends by itself. */
-static bool writer_makes_progress(const struct database *d)
-{
-    const struct writer *writer = &d->write.writer;
-
-    if (writer->state != WRITER_IDLE || writer->unpublished_count > 0)
-        return true;
-    if (d->applied_index < writer->barrier_index ||
-        d->applied_index < d->node->view.term_start_index)
-        return true;
-    return d->node->write.pause_ms > 0 || chunks_are_delayed(d) || d->write.wal_is_full;
-}
-
-/* Returns true if a queued step waits for the transaction of another client. Otherwise it waits for the
- * cluster, as for the first commit of a new leader. req is in `steps`, `waiting` or `blocked` of the holder,
- * or in request.submitted until it is dispatched again. */
-static bool awaits_other_transaction(const struct request_pending *req)
-{
-    const struct writer_holder *holder = &req->database->write.holder;
-
-    if (holder->transaction == req->args.f.transaction)
-        return false;
-    if (holder->transaction != 0 &&
-        !request_is_of_client(req, holder->transaction, holder->of_program))
-        return true;
-    for (struct list *l = holder->waiting.next; l != &holder->waiting; l = l->next) {
-        if (l == &req->link)
-            return false;
-        if (!request_has_same_client(req, LIST_ENTRY(l, struct request_pending, link)))
-            return true;
-    }
-    /* req is not in `waiting`. In `blocked` it waits for the claim of another transaction. That list is
-     * not searched, so a step that is about to be dispatched again gets the same result. */
-    return !list_empty(&holder->blocked);
-}
-
-/* A write waits as long as the writer works for others, because each of them has a limit. Returns 0
- * if it continues to wait, or the error. */
-static int writer_wait(struct request_pending *req, struct err_text *t)
-{
-    const struct database *d = req->database;
-    const struct writer_holder *holder = &d->write.holder;
-    uint64_t now_ns = env_now_ns(d->env),
-             limit_ns = d->node->config.transaction.wait_ms * ENV_MS_NS;
-    bool transactions =
-        holder->transaction != 0 || !list_empty(&holder->waiting) || !list_empty(&holder->blocked);
-    const bool works = transactions || writer_makes_progress(d);
-    /* Plain writes take turns with transactions, so only the present holder delays them. */
-    const bool holder_is_old = holder->transaction != 0 && now_ns - holder->began_ns >= limit_ns;
-    const bool locked =
-        req->args.f.step != WIRE_STEP_NONE ? awaits_other_transaction(req) : holder_is_old;
-
-    /* After a step-down, the waiting transactions are only about to go to the next leader. */
-    if (locked && d->node->view.role == RAFT_LEADER && now_ns - req->submitted_ns >= limit_ns)
-        return err_set(t, ERR_BUSY,
-                       "database is locked: other transactions have used the writer for "
-                       "too long (-tx-busy-timeout)");
-    /* A transfer that was not requested is a sign of a stalled or full disk. */
-    const bool gives_up = d->node->view.transferring && !leader_transfer_is_active(d->node);
-    if (d->node->view.role != RAFT_LEADER || gives_up || !works ||
-        now_ns - req->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
-        return idle_writer_wait(req, t);
-    request_pending_wait_for_writer(req);
-    return 0;
 }
 
 void request_pending_wait_for_writer(struct request_pending *req)
@@ -199,10 +151,8 @@ static void timed_out(struct env_timer *timer)
         n->events->dispatch(req);
         return;
     }
-    if (req->state == REQUEST_LEADER_INDEX) {
-        n->read.index.late = true; /* the reply may never arrive: the other reads request again */
-        env_turn_schedule(&n->request.turn);
-    }
+    if (req->state == REQUEST_LEADER_INDEX)
+        n->events->leader_index_timed_out(n);
     switch (req->state) {
     case REQUEST_CONFIRM:
     case REQUEST_INDEX:
@@ -227,7 +177,7 @@ static void timed_out(struct env_timer *timer)
         (void)request_pending_leader_text(n, "read tcp", "i/o timeout", &t);
         break;
     case REQUEST_WRITE_QUEUED:
-        rc = writer_wait(req, &t);
+        rc = n->events->write_timed_out(req, &t);
         if (rc == 0)
             return;
         break;
@@ -285,7 +235,7 @@ void request_pending_phases(const struct request_pending *req, uint64_t applied_
  * request. The new generation makes the tickets of earlier requests invalid. */
 static struct request_pending *slot_alloc(struct node *n)
 {
-    struct request_table *t = &n->request.table;
+    struct request_table *t = &n->request->table;
     if (t->free_count == 0 && table_grow(t))
         return NULL;
     uint32_t slot = t->free_slots[t->free_count - 1];
@@ -362,7 +312,7 @@ static struct log_entry *payload_new(const struct node *n, const struct wire_for
 struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
                                             node_reply_fn *reply, void *ctx, int *rc)
 {
-    struct request_table *t = &n->request.table;
+    struct request_table *t = &n->request->table;
 
     *rc = ERR_FULL;
     /* Clients must not make a probe or a renewal fail. The limit of connections bounds those. */
@@ -396,8 +346,8 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     req->until_ns = req->submitted_ns + req->args.f.timeout_ms * ENV_MS_NS;
     env_timer_init(&req->timer, n->env, timed_out, req);
     env_timer_arm_at(&req->timer, req->until_ns);
-    if (!env_timer_armed(&n->request.stall.timer) && n->phase == NODE_OPEN)
-        env_timer_arm(&n->request.stall.timer, ENV_STALL_CHECK_MS * ENV_MS_NS);
+    if (!env_timer_armed(&n->request->stall.timer) && n->phase == NODE_OPEN)
+        env_timer_arm(&n->request->stall.timer, ENV_STALL_CHECK_MS * ENV_MS_NS);
     t->live_count++;
     t->live_bytes += payload->len;
     req->state = REQUEST_SUBMITTED;
@@ -423,8 +373,8 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
         return rc;
     if (req->args.f.level == WIRE_LEVEL_AUTO)
         req->args.f.level = n->view.am_voter ? WIRE_LEVEL_WEAK : WIRE_LEVEL_NONE;
-    list_push_back(&n->request.submitted, &req->link);
-    env_turn_schedule(&n->request.turn);
+    list_push_back(&n->request->submitted, &req->link);
+    env_turn_schedule(&n->turn);
     if (ticket)
         *ticket = request_pending_ticket(req);
     return 0;
@@ -433,9 +383,9 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
 struct request_pending *request_pending_find(struct node *n, uint64_t ticket)
 {
     uint64_t slot = (ticket & UINT32_MAX) - 1;
-    if (slot >= n->request.table.cap || !n->request.table.slots[slot])
+    if (slot >= n->request->table.cap || !n->request->table.slots[slot])
         return NULL;
-    struct request_pending *req = n->request.table.slots[slot];
+    struct request_pending *req = n->request->table.slots[slot];
     return req->state != REQUEST_FREE && req->generation == ticket >> 32 ? req : NULL;
 }
 
@@ -453,7 +403,7 @@ void request_pending_free(struct request_pending *req)
     struct node *n = req->node;
 
     ASSERT(!req->reader && !req->backup && !req->replying);
-    ASSERT(n->request.table.live_count > 0 && n->request.table.live_bytes >= req->payload->len);
+    ASSERT(n->request->table.live_count > 0 && n->request->table.live_bytes >= req->payload->len);
     ASSERT(req->state != REQUEST_FREE);
     ASSERT(!req->in_lane);
     env_timer_disarm(&req->timer);
@@ -466,8 +416,8 @@ void request_pending_free(struct request_pending *req)
         n->config.codec->sink_free(req->sink);
     req->sink = NULL;
     buf_reset(&req->out, OUT_KEEP_BYTES);
-    n->request.table.live_bytes -= req->payload->len;
-    n->request.table.live_count--;
+    n->request->table.live_bytes -= req->payload->len;
+    n->request->table.live_count--;
     entry_cache_unref(req->marker);
     entry_cache_unref(req->payload);
     req->payload = NULL;
@@ -475,7 +425,7 @@ void request_pending_free(struct request_pending *req)
         mem_wipe(req->credentials, req->args.f.user.len + req->args.f.password.len);
     mem_free(req->credentials);
     req->state = REQUEST_FREE;
-    n->request.table.free_slots[n->request.table.free_count++] = req->slot;
+    n->request->table.free_slots[n->request->table.free_count++] = req->slot;
 }
 
 /* Frees the request, now or when its job has ended. */

@@ -3,7 +3,7 @@
  * A refused request has changed nothing. A limit never refuses what frees something: the end of a
  * transaction without pages, or a change of the catalog. Without other databases than `default`, nothing is counted
  * or refused. */
-#include "node_int.h"
+#include "request_module_int.h"
 
 static uint64_t setting(const struct database *d, enum wire_database_setting which)
 {
@@ -23,7 +23,7 @@ bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, u
 static struct catalog_pending *pending_of(struct node *n, uint64_t id)
 {
     if (id == UNKNOWN_NAME)
-        return &n->request.table.of_unknown;
+        return &n->request->table.of_unknown;
     struct catalog_record *record = catalog_find_id(&n->catalog, id);
     return record ? &record->pending : NULL;
 }
@@ -61,7 +61,7 @@ static bool is_counted(const struct request_pending *req)
 bool request_quota_admit(struct request_pending *req)
 {
     struct node *n = req->node;
-    const struct request_table *t = &n->request.table;
+    const struct request_table *t = &n->request->table;
     const uint64_t bytes = req->payload->len;
 
     if (req->quota.counted || !is_counted(req))
@@ -91,8 +91,8 @@ bool request_quota_admit(struct request_pending *req)
     req->quota.counted = true;
     own->count += count;
     own->bytes += req->payload->len;
-    n->request.table.counted.count += count;
-    n->request.table.counted.bytes += req->payload->len;
+    n->request->table.counted.count += count;
+    n->request->table.counted.bytes += req->payload->len;
     return true;
 }
 
@@ -110,7 +110,7 @@ void request_quota_release(struct request_pending *req)
     struct catalog_pending *own = pending_of(req->node, req->quota.id);
 
     ASSERT(req->quota.counted);
-    pending_remove(&req->node->request.table.counted, req);
+    pending_remove(&req->node->request->table.counted, req);
     if (own)
         pending_remove(own, req);
 }
@@ -136,7 +136,7 @@ static uint64_t statement_ms_max(const struct request_pending *req)
 
     if (ms == 0 || !request_quota_is_maintenance(req))
         return ms;
-    return ms + BASE_MS + PAGE_MS * (uint64_t)req->database->apply.state.page_count;
+    return ms + BASE_MS + PAGE_MS * (uint64_t)req->database->state.page_count;
 }
 
 uint64_t request_quota_timeout_ns(struct request_pending *req, uint64_t default_ns)
@@ -168,7 +168,7 @@ uint32_t request_quota_pages(const struct database *d)
 /* A database that is larger than its limit needs the space to delete rows, and to shrink. */
 void request_quota_space_update(struct database *d)
 {
-    const uint64_t limit = request_quota_pages(d), pages = d->apply.state.page_count;
+    const uint64_t limit = request_quota_pages(d), pages = d->state.page_count;
     const uint64_t bytes =
         db_space_working_bytes((limit > pages ? limit : pages) * WIRE_PAGE_BYTES);
 

@@ -7,7 +7,7 @@
  *
  * After a leader has given up its leadership, its successor is expected at once. For one election
  * timeout, requests then wait without using up their attempts (docs/decisions/0084). */
-#include "node_int.h"
+#include "request_module_int.h"
 
 #include <rq/node/leader.h>
 
@@ -17,35 +17,35 @@ static void retry_timer_fired(struct env_timer *t)
 {
     struct node *n = t->ctx;
 
-    env_turn_schedule(&n->request.turn);
+    env_turn_schedule(&n->turn);
 }
 
 void request_retry_init(struct node *n)
 {
-    list_init(&n->request.retrying);
-    env_timer_init(&n->request.retry_timer, n->env, retry_timer_fired, n);
+    list_init(&n->request->retrying);
+    env_timer_init(&n->request->retry_timer, n->env, retry_timer_fired, n);
 }
 
 static void pause_begin(struct request_pending *req)
 {
     struct node *n = req->node;
 
-    if (list_empty(&n->request.retrying))
-        env_timer_arm(&n->request.retry_timer, RETRY_PAUSE_MS * ENV_MS_NS);
+    if (list_empty(&n->request->retrying))
+        env_timer_arm(&n->request->retry_timer, RETRY_PAUSE_MS * ENV_MS_NS);
     req->state = REQUEST_RETRY;
     req->forward.retry_at_ns = env_now_ns(n->env) + RETRY_PAUSE_MS * ENV_MS_NS;
     list_remove(&req->link);
-    list_push_back(&n->request.retrying, &req->link);
+    list_push_back(&n->request->retrying, &req->link);
 }
 
 static void successor_expect(struct node *n, uint64_t resigned_term)
 {
     const uint64_t ms = max_u64(n->config.election_timeout_ms, n->config.heartbeat_timeout_ms);
 
-    if (resigned_term <= n->request.resigned_term)
+    if (resigned_term <= n->request->resigned_term)
         return;
-    n->request.resigned_term = resigned_term;
-    n->request.successor_until_ns = env_now_ns(n->env) + ms * ENV_MS_NS;
+    n->request->resigned_term = resigned_term;
+    n->request->successor_until_ns = env_now_ns(n->env) + ms * ENV_MS_NS;
 }
 
 void request_retry_on_resigned(struct node *n)
@@ -59,13 +59,13 @@ void request_retry_on_view_updated(struct node *n, raft_id former_leader, uint64
 {
     if (former_leader != 0 && n->view.hard.term > former_term)
         successor_expect(n, former_term);
-    if (n->view.leader != 0 && n->view.hard.term > n->request.resigned_term)
-        n->request.successor_until_ns = 0;
+    if (n->view.leader != 0 && n->view.hard.term > n->request->resigned_term)
+        n->request->successor_until_ns = 0;
 }
 
 bool node_awaits_successor(const struct node *n)
 {
-    return env_now_ns(n->env) < n->request.successor_until_ns;
+    return env_now_ns(n->env) < n->request->successor_until_ns;
 }
 
 /* A load repeats its chunks itself, in their order. */
@@ -120,16 +120,16 @@ void request_retry_leaderless(struct request_pending *req)
 
 void request_retry_now(struct node *n)
 {
-    if (list_empty(&n->request.retrying))
+    if (list_empty(&n->request->retrying))
         return;
-    n->request.retry_now = true;
-    env_turn_schedule(&n->request.turn);
+    n->request->retry_now = true;
+    env_turn_schedule(&n->turn);
 }
 
 /* All pauses are equally long, so the first request of the queue is due first. */
 static uint64_t next_retry_ns(const struct node *n)
 {
-    return LIST_ENTRY(n->request.retrying.next, struct request_pending, link)->forward.retry_at_ns;
+    return LIST_ENTRY(n->request->retrying.next, struct request_pending, link)->forward.retry_at_ns;
 }
 
 void request_retry_end_of_turn(struct node *n)
@@ -138,13 +138,18 @@ void request_retry_end_of_turn(struct node *n)
     struct list due;
 
     list_init(&due);
-    while (!list_empty(&n->request.retrying) && (n->request.retry_now || next_retry_ns(n) <= now))
-        list_push_back(&due, list_pop_front(&n->request.retrying));
-    n->request.retry_now = false;
+    while (!list_empty(&n->request->retrying) && (n->request->retry_now || next_retry_ns(n) <= now))
+        list_push_back(&due, list_pop_front(&n->request->retrying));
+    n->request->retry_now = false;
     for (struct list *l; (l = list_pop_front(&due));)
         n->events->dispatch(LIST_ENTRY(l, struct request_pending, link));
-    if (!list_empty(&n->request.retrying)) {
+    if (!list_empty(&n->request->retrying)) {
         const uint64_t at = next_retry_ns(n);
-        env_timer_arm(&n->request.retry_timer, at > now ? at - now : 0);
+        env_timer_arm(&n->request->retry_timer, at > now ? at - now : 0);
     }
+}
+
+void request_retry_cancel_all(struct node *n)
+{
+    request_pending_cancel_all(&n->request->retrying);
 }

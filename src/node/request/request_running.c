@@ -1,7 +1,7 @@
 /* request_running.c — lists the SQL requests that have no reply yet or still run, and ends one
  * for an operator (http-api.md §22.8). It reads the table of pending
  * requests when it is called; requests store nothing for it. LOOP. */
-#include "node_int.h"
+#include "request_module_int.h"
 
 #include <rq/node/writers.h>
 
@@ -16,7 +16,8 @@ uint64_t request_running_id(const struct request_pending *req)
 struct request_pending *request_running_find(struct node *n, uint64_t id)
 {
     uint64_t slot = (id & UINT32_MAX) - 1;
-    struct request_pending *req = slot < n->request.table.cap ? n->request.table.slots[slot] : NULL;
+    struct request_pending *req =
+        slot < n->request->table.cap ? n->request->table.slots[slot] : NULL;
 
     return req && req->state != REQUEST_FREE && request_running_id(req) == id ? req : NULL;
 }
@@ -71,7 +72,7 @@ static bool statements_get(const struct request_pending *req, struct node_runnin
 /* Only the first write of a batch can take long, and only it can be interrupted. */
 static bool follows_in_batch(const struct request_pending *req)
 {
-    return req->state == REQUEST_EXECUTE && req->database->write.writer.requests[0] != req;
+    return req->state == REQUEST_EXECUTE && !req->node->events->is_first_write(req);
 }
 
 static const char *state_text(const struct request_pending *req)
@@ -128,8 +129,8 @@ uint32_t node_running_list(struct node *n, struct slice database,
     uint32_t count = 0;
 
     ASSERT(max > 0);
-    for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        const struct request_pending *req = n->request.table.slots[i];
+    for (uint32_t i = 0; i < n->request->table.cap; i++) {
+        const struct request_pending *req = n->request->table.slots[i];
         if (!awaits_reply(req) && !is_stopping(req))
             continue;
         /* Such a request is listed for `default`, whose users may not see its SQL. */
@@ -198,7 +199,7 @@ bool request_running_end_turn(struct database *d, bool only_unread)
     static const char text[] =
         "the request has kept its database open for too long while other databases waited "
         "for memory or for a place (-db-max-open), try again";
-    const struct request_table *t = &d->node->request.table;
+    const struct request_table *t = &d->node->request->table;
     bool found = false;
 
     for (uint32_t i = 0; i < t->cap && database_gate_has(d, USER_CLIENT); i++) {

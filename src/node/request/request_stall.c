@@ -3,7 +3,7 @@
  *
  * The timeout of a request limits neither its SQL nor its wait for a working writer, so its own timer
  * does not end it in those states. A job that hangs keeps the memory of its request. */
-#include "node_int.h"
+#include "request_module_int.h"
 
 #include <rq/env_watch.h>
 
@@ -17,7 +17,7 @@ enum {
 
 static uint64_t commit_wait_ns(struct node *n, uint64_t now_ns)
 {
-    struct request_stall *s = &n->request.stall;
+    struct request_stall *s = &n->request->stall;
     const bool waits = n->view.role == RAFT_LEADER && n->view.commit_index < n->view.last_index;
     const uint64_t index = waits ? n->view.commit_index + 1 : 0;
 
@@ -40,8 +40,8 @@ static bool is_plain_write(const struct request_pending *req)
  * the client that has sent the write can send it to the next leader. Returns true after that reply. */
 static bool lost_write_return(struct request_pending *req)
 {
-    if (req->state != REQUEST_EXECUTE || !req->database->write.writer.lost || req->cancel_rc ||
-        !is_plain_write(req))
+    if (req->state != REQUEST_EXECUTE || !req->node->events->writes_are_lost(req->database) ||
+        req->cancel_rc || !is_plain_write(req))
         return false;
     request_pending_reply(
         req, &(struct node_answer){.rc = req->args.forwarded ? ERR_NOT_LEADER : ERR_NO_LEADER,
@@ -68,9 +68,9 @@ static void request_check(struct request_pending *req, uint64_t now_ns)
         return;
     if (is_deposed && lost_write_return(req))
         return;
-    if (env_stall_exceeds(n->request.stall.disk_ns, age_ns, timeout_ms))
+    if (env_stall_exceeds(n->request->stall.disk_ns, age_ns, timeout_ms))
         (void)err_set(&t, 0, DISK_TEXT "%s", n->name, outcome);
-    else if (needs_commit && env_stall_exceeds(n->request.stall.commit_ns, age_ns, timeout_ms))
+    else if (needs_commit && env_stall_exceeds(n->request->stall.commit_ns, age_ns, timeout_ms))
         (void)err_set(&t, 0, COMMIT_TEXT "%s", n->name, outcome);
     else
         return;
@@ -80,8 +80,8 @@ static void request_check(struct request_pending *req, uint64_t now_ns)
 static void timer_fired(struct env_timer *t)
 {
     struct node *n = t->ctx;
-    struct request_stall *s = &n->request.stall;
-    const struct request_table *table = &n->request.table;
+    struct request_stall *s = &n->request->stall;
+    const struct request_table *table = &n->request->table;
     const uint64_t now_ns = env_now_ns(n->env);
 
     s->disk_ns = env_disk_wait_ns(n->env);
@@ -101,18 +101,18 @@ static void timer_fired(struct env_timer *t)
 
 void request_stall_init(struct node *n)
 {
-    env_timer_init(&n->request.stall.timer, n->env, timer_fired, n);
+    env_timer_init(&n->request->stall.timer, n->env, timer_fired, n);
 }
 
 bool request_stall_disk_hangs(const struct node *n)
 {
-    return env_stall_exceeds(n->request.stall.disk_ns, 0, 0);
+    return env_stall_exceeds(n->request->stall.disk_ns, 0, 0);
 }
 
 bool request_stall_refuse(struct request_pending *req)
 {
     const struct node *n = req->node;
-    const struct request_stall *s = &n->request.stall;
+    const struct request_stall *s = &n->request->stall;
     struct err_text t;
 
     if (s->commit_ns < REFUSE_S * ENV_S_NS || n->view.commit_index >= s->awaited_index)
@@ -120,4 +120,9 @@ bool request_stall_refuse(struct request_pending *req)
     (void)err_set(&t, 0, COMMIT_TEXT, n->name);
     request_pending_fail(req, ERR_FULL, t.text);
     return true;
+}
+
+uint64_t request_stall_commit_ns(const struct node *n)
+{
+    return n->request->stall.commit_ns;
 }

@@ -1,7 +1,7 @@
 /* statement_table.c — see statement_table.h. A database that needs room removes its own cheap
  * statements. It takes room from another one only if the node is at its limit, and only what that
  * database has beyond an equal share. */
-#include "node_int.h"
+#include "request_module_int.h"
 
 enum {
     CHAINS = 4096,
@@ -193,9 +193,9 @@ static void tables_free(struct statement_tables *all)
 void node_statements_reset(struct node *n, const struct catalog_record *database)
 {
     if (!database)
-        tables_free(&n->request.statements);
+        tables_free(&n->request->statements);
     else if (database->statements)
-        table_free(&n->request.statements, database->statements);
+        table_free(&n->request->statements, database->statements);
 }
 
 static uint64_t table_visit(const struct statement_table *t, node_statement_fn *visit, void *ctx)
@@ -208,7 +208,7 @@ static uint64_t table_visit(const struct statement_table *t, node_statement_fn *
 uint64_t node_statements_visit(const struct node *n, const struct catalog_record *database,
                                node_statement_fn *visit, void *ctx)
 {
-    const struct list *all = &n->request.statements.all;
+    const struct list *all = &n->request->statements.all;
     uint64_t omitted = 0;
 
     if (database)

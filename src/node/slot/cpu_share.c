@@ -4,7 +4,7 @@
  * A timer samples the jobs that execute statements. A database is costly while those that take
  * milliseconds keep more than half a thread busy. Without other databases than `default`, nothing
  * is sampled. */
-#include "node_int.h"
+#include "slot_module_int.h"
 
 enum {
     SAMPLE_MS = 10,
@@ -16,7 +16,7 @@ enum {
 
 static bool is_costly(const struct database *d, uint64_t now_ns)
 {
-    return d->cpu.busy_until_ns > now_ns + COSTLY_MS * ENV_MS_NS;
+    return d->activity->cpu.busy_until_ns > now_ns + COSTLY_MS * ENV_MS_NS;
 }
 
 bool cpu_share_is_costly(const struct database *d)
@@ -26,7 +26,7 @@ bool cpu_share_is_costly(const struct database *d)
 
 void cpu_share_on_use(struct database *d, uint64_t now_ns)
 {
-    struct cpu_share *s = &d->node->cpu;
+    struct cpu_share *s = &d->node->slots->cpu;
 
     if (s->last_id != d->id)
         s->other_until_ns = s->last_until_ns;
@@ -38,7 +38,7 @@ void cpu_share_on_use(struct database *d, uint64_t now_ns)
 
 bool cpu_share_is_contended(const struct database *d)
 {
-    const struct cpu_share *s = &d->node->cpu;
+    const struct cpu_share *s = &d->node->slots->cpu;
 
     return env_now_ns(d->env) < (s->last_id == d->id ? s->other_until_ns : s->last_until_ns);
 }
@@ -47,14 +47,14 @@ bool cpu_share_is_contended(const struct database *d)
 static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
 {
     struct database *d = c->database;
-    struct database_jobs *jobs = &d->jobs;
+    struct database_jobs *jobs = &d->activity->jobs;
 
-    if (!is_costly(d, now_ns) || now_ns >= d->node->cpu.light_until_ns ||
+    if (!is_costly(d, now_ns) || now_ns >= d->node->slots->cpu.light_until_ns ||
         !cpu_share_is_contended(d))
         return;
     /* The writer of a pooled database runs within jobs->job (database_job_submit), so env knows
      * only that job. */
-    if (c != &d->cpu.writer || !d->is_pooled)
+    if (c != &d->activity->cpu.writer || !d->is_pooled)
         env_job_confine(c->job);
     else if (jobs->running == c->job)
         env_job_confine(&jobs->job);
@@ -72,13 +72,13 @@ static void charge(struct database_cpu *cpu, uint64_t now_ns)
 static void sample(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
-    struct list *jobs = &n->cpu.jobs;
+    struct list *jobs = &n->slots->cpu.jobs;
     const uint64_t now_ns = env_now_ns(n->env);
 
     for (struct list *l = jobs->next; l != jobs; l = l->next) {
         const struct cpu_job *c = LIST_ENTRY(l, struct cpu_job, link);
         if (now_ns - c->started_ns >= BRIEF_MS * ENV_MS_NS)
-            charge(&c->database->cpu, now_ns);
+            charge(&c->database->activity->cpu, now_ns);
         confine_if_costly(c, now_ns);
     }
     if (!list_empty(jobs))
@@ -87,7 +87,7 @@ static void sample(struct env_timer *timer)
 
 void cpu_share_job_started(struct cpu_job *c, struct database *d, struct env_job *job)
 {
-    struct cpu_share *s = &d->node->cpu;
+    struct cpu_share *s = &d->node->slots->cpu;
 
     ASSERT(!c->database);
     if (!node_is_shared(d->node))
@@ -107,8 +107,23 @@ void cpu_share_job_ended(struct cpu_job *c)
     c->database = NULL;
 }
 
+void cpu_share_writer_started(struct database *d, struct env_job *job)
+{
+    cpu_share_job_started(&d->activity->cpu.writer, d, job);
+}
+
+void cpu_share_writer_ended(struct database *d)
+{
+    cpu_share_job_ended(&d->activity->cpu.writer);
+}
+
 void cpu_share_init(struct node *n)
 {
-    list_init(&n->cpu.jobs);
-    env_timer_init(&n->cpu.timer, n->env, sample, n);
+    list_init(&n->slots->cpu.jobs);
+    env_timer_init(&n->slots->cpu.timer, n->env, sample, n);
+}
+
+void cpu_share_stop(struct node *n)
+{
+    env_timer_disarm(&n->slots->cpu.timer);
 }

@@ -1,6 +1,6 @@
 /* database_access.c — what the database of this node may be used for while it is replaced or
  * repaired. The module snapshot sets the state (access_state.c). */
-#include "node_int.h"
+#include "slot_module_int.h"
 #include <rq/node/access.h>
 
 static const struct {
@@ -22,7 +22,7 @@ static const struct {
 bool database_access_allows(const struct database *d, enum database_use use)
 {
     /* A repair has returned to an older snapshot. Reads must not see older data than before. */
-    if (d->applied_index < d->apply.former_index &&
+    if (d->applied_index < d->former_index &&
         (use & (USE_READ_QUEUE | USE_READ_START | USE_BACKUP)) != 0)
         return false;
     return (states[d->access].uses & use) != 0;

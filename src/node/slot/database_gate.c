@@ -1,7 +1,7 @@
 /* database_gate.c — counts who is using a database. Each activity enters the gate before it uses the
  * database, and leaves it afterwards. Whoever needs the database for itself first keeps new users out
  * (database_access.c), and then waits here for the others. */
-#include "node_int.h"
+#include "slot_module_int.h"
 
 static unsigned index_of(enum database_user user)
 {
@@ -12,25 +12,25 @@ static unsigned index_of(enum database_user user)
 
 void database_gate_enter(struct database *d, enum database_user user)
 {
-    d->gate.counts[index_of(user)]++;
-    d->gate.present |= user;
+    d->activity->gate.counts[index_of(user)]++;
+    d->activity->gate.present |= user;
 }
 
 void database_gate_leave(struct database *d, enum database_user user)
 {
-    uint32_t *count = &d->gate.counts[index_of(user)];
+    uint32_t *count = &d->activity->gate.counts[index_of(user)];
 
     ASSERT(*count > 0);
     if (--*count == 0)
-        d->gate.present &= ~(unsigned)user;
+        d->activity->gate.present &= ~(unsigned)user;
 }
 
 bool database_gate_has(const struct database *d, unsigned users)
 {
-    return (d->gate.present & users) != 0;
+    return (d->activity->gate.present & users) != 0;
 }
 
 uint32_t database_gate_count(const struct database *d, enum database_user user)
 {
-    return d->gate.counts[index_of(user)];
+    return d->activity->gate.counts[index_of(user)];
 }

@@ -2,7 +2,7 @@
  *
  * An entry stays in the queue until it is applied. The queue of a database that is far behind has only
  * indexes, so that database holds little memory, and delays no other. */
-#include "node_int.h"
+#include "slot_module_int.h"
 
 #include <rq/db/memory.h>
 
@@ -20,7 +20,7 @@ struct database_slot *database_slot_new(struct node *n, struct catalog_record *r
     record->ctx = s;
     s->record = record;
     s->id = record->database.id;
-    list_push_back(&n->route.slots, &s->link);
+    list_push_back(&n->databases.slots, &s->link);
     return s;
 }
 
@@ -45,18 +45,10 @@ struct database_slot *database_slot_want(struct node *n, struct catalog_record *
         database_touch(s->database);
     } else if (list_empty(&s->wanted_link)) {
         s->wanted_ns = env_now_ns(n->env);
-        list_push_back(&n->route.wanted, &s->wanted_link);
+        list_push_back(&n->databases.wanted, &s->wanted_link);
         n->events->databases_changed(n);
     }
     return s;
-}
-
-void database_slot_dispatch(struct database_slot *s)
-{
-    for (struct list *l; (l = list_pop_front(&s->requests));) {
-        list_push_back(&s->node->request.submitted, l);
-        env_turn_schedule(&s->node->request.turn);
-    }
 }
 
 /* ---- the queue ------------------------------------------------------------------------------- */
@@ -96,7 +88,7 @@ void database_slot_push(struct database_slot *s, uint64_t index, uint64_t term, 
     if (holds) {
         q->entry = entry_cache_ref(e);
         s->held_bytes += e->len;
-        s->node->route.held_bytes += e->len;
+        s->node->slots->held_bytes += e->len;
     }
 }
 
@@ -106,7 +98,7 @@ static void payload_release(struct database_slot *s, struct queued_entry *q)
         return;
     ASSERT(s->held_bytes >= q->entry->len);
     s->held_bytes -= q->entry->len;
-    s->node->route.held_bytes -= q->entry->len;
+    s->node->slots->held_bytes -= q->entry->len;
     entry_cache_unref(q->entry);
     q->entry = NULL;
 }
@@ -140,6 +132,11 @@ void database_slot_release_payloads(struct database_slot *s)
     for (size_t i = s->first; i < s->end && s->held_bytes > 0; i++)
         if (s->entries[i].entry && !s->entries[i].entry->of_writer)
             payload_release(s, &s->entries[i]);
+}
+
+uint64_t database_slots_held_bytes(const struct node *n)
+{
+    return n->slots->held_bytes;
 }
 
 /* ---- an open database ------------------------------------------------------------------------ */
@@ -184,7 +181,7 @@ const struct queued_entry *database_slot_oldest(const struct database_slot *s)
 
 uint64_t database_applied_index(const struct node *n)
 {
-    const struct list *slots = &n->route.slots;
+    const struct list *slots = &n->databases.slots;
     const struct database *sole = node_sole_database(n);
     uint64_t index = n->routed_index;
 
@@ -224,8 +221,8 @@ void database_schedule(struct database *d)
     if (d->node->phase != NODE_OPEN)
         return;
     if (list_empty(&d->due_link))
-        list_push_back(&d->node->request.due, &d->due_link);
-    env_turn_schedule(&d->node->request.turn);
+        list_push_back(&d->node->databases.due, &d->due_link);
+    env_turn_schedule(&d->node->turn);
 }
 
 /* ---- the jobs -------------------------------------------------------------------------------- */
@@ -239,7 +236,7 @@ static void jobs_run(struct env_job *job)
 
 static void jobs_start_next(struct database *d)
 {
-    struct database_jobs *jobs = &d->jobs;
+    struct database_jobs *jobs = &d->activity->jobs;
 
     jobs->running = jobs->head;
     if (!jobs->running)
@@ -250,8 +247,8 @@ static void jobs_start_next(struct database *d)
 
 static void jobs_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, jobs.job);
-    struct env_job *ended = d->jobs.running;
+    struct database *d = LIST_ENTRY(job, struct database_activity, jobs.job)->database;
+    struct env_job *ended = d->activity->jobs.running;
 
     database_gate_leave(d, USER_QUEUED_JOB);
     jobs_start_next(d);
@@ -260,7 +257,7 @@ static void jobs_done(struct env_job *job)
 
 void database_job_submit(struct database *d, enum env_lane lane, struct env_job *job)
 {
-    struct database_jobs *jobs = &d->jobs;
+    struct database_jobs *jobs = &d->activity->jobs;
 
     if (lane != ENV_LANE_APPLY || !d->is_pooled) {
         env_job_submit(d->env, lane, job);
@@ -285,7 +282,7 @@ void database_job_submit(struct database *d, enum env_lane lane, struct env_job 
 uint64_t database_wal_memory_limit(const struct database *d)
 {
     const struct db_config *c = &d->node->config.db;
-    const uint64_t used = (uint64_t)d->apply.state.page_count * WIRE_PAGE_BYTES;
+    const uint64_t used = (uint64_t)d->state.page_count * WIRE_PAGE_BYTES;
     const uint64_t budget = db_memory_plan(c)->budget, spare = budget - min_u64(used, budget);
 
     if (d->on_disk)

@@ -25,7 +25,7 @@ struct queued_entry {
 };
 
 struct database_slot {
-    struct list link, wanted_link; /* in log_route.slots and .wanted */
+    struct list link, wanted_link; /* in node.databases.slots and .wanted */
     struct node *node;
     uint64_t id;
     struct catalog_record *record; /* NULL: it was dropped */
@@ -59,18 +59,11 @@ struct database_turn {
     uint64_t since_ns; /* of this state */
 };
 
-/* A pooled database's queue of APPLY jobs. They run one at a time, in order, in ENV_LANE_DATABASES. */
-struct database_jobs {
-    struct env_job job;
-    struct env_job *running, *head, *tail;
-};
-
 struct database_slot *database_slot_new(struct node *n, struct catalog_record *record);
 void database_slot_free(struct database_slot *s);
 /* Returns the slot of a database. Asks the pool to open the database, or marks an open one as
  * used. */
 struct database_slot *database_slot_want(struct node *n, struct catalog_record *record);
-void database_slot_dispatch(struct database_slot *s); /* its waiting requests try again */
 /* e: referenced if the queue keeps it; NULL: an entry that skips. */
 void database_slot_push(struct database_slot *s, uint64_t index, uint64_t term,
                         struct log_entry *e);
@@ -80,6 +73,7 @@ void database_slot_trim(struct database_slot *s,
 void database_slot_rewind(struct database_slot *s, uint64_t index);
 /* Frees memory: queued entries keep only their index, except those of this node's writer. */
 void database_slot_release_payloads(struct database_slot *s);
+uint64_t database_slots_held_bytes(const struct node *n); /* the sum for all slots */
 static inline bool database_slot_is_empty(const struct database_slot *s)
 {
     return s->first == s->end;
@@ -97,17 +91,17 @@ struct database *database_find_open(const struct node *n, uint64_t id);
 bool database_admits_requests(const struct database *d);
 /* Returns the index up to which the log has no entry that the database still has to apply. */
 uint64_t database_current_index(const struct database *d);
-/* Returns the size of the WAL, in bytes, that the memory allows; UINT64_MAX: it is on disk. */
-uint64_t database_wal_memory_limit(const struct database *d);
 /* The same for all databases. If there are several, those that are damaged, stalled or cannot be
  * opened do not count. */
 uint64_t database_applied_index(const struct node *n);
+/* Returns the size of the WAL, in bytes, that the memory allows; UINT64_MAX: it is on disk. */
+uint64_t database_wal_memory_limit(const struct database *d);
 /* Returns its first queued entry that does not skip; NULL: none. */
 const struct queued_entry *database_slot_oldest(const struct database_slot *s);
 const char *database_name(const struct database *d); /* for log lines */
 void database_touch(struct database *d);             /* it is not idle */
 void database_schedule(struct database *d);          /* it has work at the end of this turn */
-/* Like env_job_submit, but APPLY jobs of a pooled database go through its struct database_jobs. */
+/* Like env_job_submit, but APPLY jobs of a pooled database run one at a time, in a queue of its own. */
 void database_job_submit(struct database *d, enum env_lane lane, struct env_job *job);
 
 /* ---- database_access.c ----------------------------------------------------------------------- */
@@ -155,7 +149,7 @@ enum database_user {
     USER_TASK = 1 << 8,     /* a job that uses the stored snapshot */
     USER_MAINTENANCE = 1 << 9, /* an automatic VACUUM or ANALYZE, or its check of the disk */
     USER_SURVEY = 1 << 10,     /* a question to another member, before a VACUUM */
-    USER_QUEUED_JOB = 1 << 11, /* any job in struct database_jobs */
+    USER_QUEUED_JOB = 1 << 11, /* any job in the queue of a pooled database */
 };
 enum {
     DATABASE_USER_KINDS = 12,
@@ -166,11 +160,6 @@ enum {
     USERS_OF_CONTENT = USERS_READING | USER_APPLY | USER_LOG_READ | USER_CAPTURE | USER_WRITER,
     /* A job or a reply will call back for these, so the database cannot be closed. */
     USERS_IN_FLIGHT = USERS_ALL & ~(USER_CLIENT | USER_SNAPSHOT),
-};
-
-struct database_gate { /* private to database_gate.c */
-    unsigned present;
-    uint32_t counts[DATABASE_USER_KINDS];
 };
 
 void database_gate_enter(struct database *d, enum database_user user);
@@ -189,24 +178,7 @@ struct cpu_job {
     uint64_t started_ns;
 };
 
-/* The use of threads and processors by one database. */
-struct database_cpu {
-    struct list read_queue; /* reads that wait for a place for short reads */
-    struct list turn_link;  /* in read_long.turns */
-    uint32_t reads_running; /* its part of those of the node */
-    struct cpu_job writer;
-    uint64_t busy_until_ns; /* ahead of the clock by the recent time of its statements */
-};
-
-struct cpu_share {
-    struct env_timer timer; /* armed while statements run in jobs */
-    struct list jobs;       /* struct cpu_job */
-    uint64_t last_id;       /* the database that was used last */
-    /* Until when these count as active: that database, any other, and any that is not costly. */
-    uint64_t last_until_ns, other_until_ns, light_until_ns;
-};
-
-void cpu_share_init(struct node *n);
+void cpu_share_stop(struct node *n);                        /* when no job is left */
 void cpu_share_on_use(struct database *d, uint64_t now_ns); /* by a request or an entry */
 /* Returns true if another database was used within the last seconds. */
 bool cpu_share_is_contended(const struct database *d);
@@ -215,5 +187,8 @@ bool cpu_share_is_costly(const struct database *d);
 /* Call them after a job with statements of d was submitted, and in its done(). */
 void cpu_share_job_started(struct cpu_job *c, struct database *d, struct env_job *job);
 void cpu_share_job_ended(struct cpu_job *c);
+/* The same for the job of its writer, which database_job_submit has got. */
+void cpu_share_writer_started(struct database *d, struct env_job *job);
+void cpu_share_writer_ended(struct database *d);
 
 #endif

@@ -89,7 +89,7 @@ static void catalog_send(struct node *n, const struct peer_conns_entry *to, uint
 
     if (preferred >= n->view.snapshot_index && preferred < target)
         target = preferred;
-    if (target == 0 || n->replication.stopped)
+    if (target == 0 || raft_driver_is_shut_down(n))
         return;
     struct buf *out = peer_frame_begin(n->peers, to->conn, WIRE_CATALOG_RES, 0);
     if (!out)
@@ -200,7 +200,7 @@ static int catalog_receive(struct node *n, struct slice body)
         n->snapshot->catalog.origin = (struct catalog_origin){f->target.index, f->target.term};
     /* Before a crash, this node may have opened a database that neither catalog has. */
     n->snapshot->catalog.has_dropped = true;
-    n->route.changed = true;
+    n->catalog_is_changed = true;
     return 0;
 }
 
@@ -239,7 +239,7 @@ static void database_give_up(struct database *d, uint64_t index)
     probe_repair(PROBE_REPAIR_POSTPONED, d->id);
     (void)d->events->damaged(d, "it is out of date, and no member has sent an intact copy");
     d->snapshot->repair.sender_damaged = false;
-    s->record->database.local.stored_index = d->opening.least_index = index;
+    s->record->database.local.stored_index = d->least_index = index;
     s->unsaved_index = s->routed_index > index ? index + 1 : 0;
     database_slot_trim(s, index);
 }
@@ -266,7 +266,6 @@ static raft_id source_choose(const struct database *d)
 /* Takes the next step towards a stored snapshot with this index. */
 static void database_fetch(struct database *d, uint64_t index)
 {
-    const struct log_apply *a = &d->apply;
     const bool is_usable = !d->snapshot->repair.exclusive;
     const struct snapshot_receiver *receiver = &d->snapshot->receiver;
     struct catalog_fetch *f = &d->node->snapshot->fetch;
@@ -280,8 +279,8 @@ static void database_fetch(struct database *d, uint64_t index)
     /* A repair needs the applied index. The leader may be unable to reach it without this node. */
     const bool needs_newer = !is_usable && d->applied_index > index;
     const bool is_applying = is_usable && !database_slot_is_empty(d->slot) &&
-                             !a->obstacle.text[0] && d->access != ACCESS_STALLED;
-    if (is_usable && a->state.complete_index >= index) {
+                             !d->obstacle.text[0] && d->access != ACCESS_STALLED;
+    if (is_usable && d->state.complete_index >= index) {
         (void)snapshot_take_demand(d);
     } else if (needs_newer || delays_others) {
         database_give_up(d, index);
@@ -334,7 +333,7 @@ static void raft_notify(struct node *n)
             .index = target->index, .term = target->term, .conf = &conf, .installed = true}};
 
     n->fetch_step = FETCH_IDLE;
-    if (n->replication.stopped) /* the next start finds the catalog */
+    if (raft_driver_is_shut_down(n)) /* the next start finds the catalog */
         return;
     wire_conf_to_raft(&target->conf, n->id, n->store_id, &conf);
     log_route_on_installed(n, target->index, target->term);
@@ -347,13 +346,9 @@ void catalog_fetch_on_log_reset(struct node *n)
     const struct catalog_position *target = &n->snapshot->fetch.target;
 
     ASSERT(n->fetch_step == FETCH_RESET_LOG);
-    if (n->phase != NODE_OPEN || n->replication.stopped) /* Raft takes no further step */
+    if (n->phase != NODE_OPEN || raft_driver_is_shut_down(n)) /* Raft takes no further step */
         return;
-    entry_cache_reset(&n->replication.cache, target->index + 1);
-    n->replication.confs.count = 0;
-    conf_list_push(&n->replication.confs, target->conf_index, &target->conf);
-    cluster_version_truncate(n, 1);
-    cluster_version_note(n, target->index, target->conf.version);
+    replication_log_restart(n, target->index, target->conf_index, &target->conf);
     raft_notify(n);
 }
 
@@ -362,8 +357,8 @@ static void log_replace(struct node *n)
 {
     struct catalog_fetch *f = &n->snapshot->fetch;
 
-    if (f->target.index <= n->route.target ||
-        raft_term_at(n->replication.raft, f->target.index) == f->target.term) {
+    if (f->target.index <= n->committed_index ||
+        raft_term_at(node_raft(n), f->target.index) == f->target.term) {
         raft_notify(n);
         return;
     }
@@ -376,7 +371,8 @@ static bool is_needless(const struct node *n)
 {
     const struct catalog_fetch *f = &n->snapshot->fetch;
 
-    return n->route.target >= (n->fetch_step == FETCH_CATALOG ? f->offered_index : f->target.index);
+    return n->committed_index >=
+           (n->fetch_step == FETCH_CATALOG ? f->offered_index : f->target.index);
 }
 
 void catalog_fetch_progress(struct node *n)

@@ -5,7 +5,7 @@
 void catalog_save_note(struct database *d)
 {
     struct database_slot *s = d->slot;
-    const struct db_state *state = &d->apply.state;
+    const struct db_state *state = &d->state;
     const uint64_t stored = d->stored.index;
 
     if (!s->record || d->phase != NODE_OPEN)
@@ -15,7 +15,7 @@ void catalog_save_note(struct database *d)
      * catches up which snapshot it needs. */
     if (stored > local->stored_index) {
         local->stored_index = stored;
-        d->node->route.changed = true;
+        d->node->catalog_is_changed = true;
     }
     if (d->snapshot->repair.exclusive)
         return;

@@ -14,16 +14,13 @@ enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
  * members, like a node that is joining, and the log after it has the current ones. */
 void catalog_save_position(const struct node *n, uint64_t index, struct catalog_position *out)
 {
-    const struct conf_list *confs = &n->replication.confs;
-
     *out = (struct catalog_position){.index = index,
-                                     .term = raft_term_at(n->replication.raft, index),
+                                     .term = raft_term_at(node_raft(n), index),
                                      .conf.cluster_id = n->cluster_id};
     ASSERT(out->term != 0);
-    for (uint32_t i = 0; i < confs->count && confs->at[i].index <= index; i++) {
-        out->conf_index = confs->at[i].index;
-        out->conf = confs->at[i].conf;
-    }
+    const struct wire_conf *conf = conf_list_at(n, index, &out->conf_index);
+    if (conf)
+        out->conf = *conf;
     out->conf.version = cluster_version_at(n, index);
 }
 
@@ -31,13 +28,13 @@ void catalog_save_demand(struct node *n, uint64_t index)
 {
     n->snapshot->catalog.demanded_index = max_u64(n->snapshot->catalog.demanded_index, index);
     n->snapshot->catalog.is_blocked = false;
-    n->route.bytes = 0;
+    log_route_bytes_reset(n);
     n->events->databases_changed(n);
 }
 
 static bool store_is_postponed(const struct node *n)
 {
-    const bool needs_space = disk_reserve_is_near(n) || n->replication.log.full;
+    const bool needs_space = disk_reserve_is_near(n) || log_writer_is_full(n);
 
     if (needs_space || n->snapshot->catalog.manual.done)
         return false;
@@ -56,10 +53,10 @@ const char *catalog_save_obstacle(const struct database_slot *s)
         return "it is damaged";
     if (d->access == ACCESS_STALLED)
         return d->snapshot->replace.stall.text;
-    if (d->apply.obstacle.text[0])
-        return d->apply.obstacle.text;
-    if (snapshot_take_hurries(d) && d->apply.state.complete_index != d->applied_index &&
-        d->apply.state.complete_index <= d->stored.index)
+    if (d->obstacle.text[0])
+        return d->obstacle.text;
+    if (snapshot_take_hurries(d) && d->state.complete_index != d->applied_index &&
+        d->state.complete_index <= d->stored.index)
         return "the node stops within a large write";
     return snapshot_take_obstacle(d)[0] ? snapshot_take_obstacle(d) : NULL;
 }
@@ -67,7 +64,7 @@ const char *catalog_save_obstacle(const struct database_slot *s)
 /* Returns the highest index that the stored snapshots allow as the saved index. */
 static uint64_t saved_index_max(const struct node *n)
 {
-    const struct list *slots = &n->route.slots;
+    const struct list *slots = &n->databases.slots;
     uint64_t index = n->routed_index;
 
     for (const struct list *l = slots->next; l != slots; l = l->next) {
@@ -215,7 +212,7 @@ static void store_done(struct env_job *job)
                               : "a dropped database cannot be removed",
                         err_text_of(s->rc ? s->rc : s->prune_rc));
     s->has_dropped |= s->ids && s->rc;
-    n->route.changed |= s->rc != 0;
+    n->catalog_is_changed |= s->rc != 0;
     s->has_failed = s->rc != 0;
     const bool has_advanced = s->rc == 0 && s->run_saved.index > s->durable_index;
     if (has_advanced) {
@@ -268,7 +265,7 @@ static void store_start(struct node *n, uint64_t saved_index)
     s->total_bytes = 0;
     for (uint32_t i = 0; i < n->catalog.count; i++)
         s->total_bytes += n->catalog.by_id[i]->database.local.bytes;
-    n->route.changed = false;
+    n->catalog_is_changed = false;
     if (saved_index == n->saved.index)
         s->run_saved = n->saved;
     else if (saved_index > n->routed_index)
@@ -289,7 +286,7 @@ static void store_start(struct node *n, uint64_t saved_index)
 static void snapshots_start(struct node *n)
 {
     struct catalog_save *save = &n->snapshot->catalog;
-    const struct list *slots = &n->route.slots;
+    const struct list *slots = &n->databases.slots;
     uint32_t running = 0, demanded = 0, blocked = 0;
 
     for (struct list *l = slots->next; l != slots; l = l->next) {
@@ -306,13 +303,13 @@ static void snapshots_start(struct node *n)
 
 static bool log_is_long(const struct node *n)
 {
-    const struct disk_reserve *space = &n->space;
-    const uint64_t bytes = n->route.bytes;
+    const struct disk_space space = disk_reserve_space(n);
+    const uint64_t bytes = log_route_bytes(n);
 
     return bytes >= n->config.limits.databases_log_bytes ||
            (bytes > 0 && disk_reserve_is_near(n) &&
-            (space->low || space->total.obstacles || n->replication.log.full ||
-             bytes + space->total.changed > space->reserve_bytes / 4));
+            (space.is_low || space.blocks_entries || log_writer_is_full(n) ||
+             bytes + space.changed_bytes > space.reserve_bytes / 4));
 }
 
 /* Returns true if something waits for a stored catalog with this saved index. */
@@ -334,8 +331,8 @@ static bool store_is_due(const struct node *n, uint64_t index)
     const struct catalog_save *s = &n->snapshot->catalog;
     const uint64_t count = n->catalog.count;
     const uint64_t passed_ms = (env_now_ns(n->env) - s->stored_ns) / ENV_MS_NS;
-    const bool is_useful =
-        n->route.changed || s->has_dropped || index - n->saved.index >= n->config.snapshot.entries;
+    const bool is_useful = n->catalog_is_changed || s->has_dropped ||
+                           index - n->saved.index >= n->config.snapshot.entries;
 
     if (is_useful && passed_ms >= PAUSE_MS + count * PAUSE_MS_PER_DATABASE)
         return true;
@@ -351,8 +348,8 @@ void catalog_save_progress(struct node *n)
 
     if (s->reclaim_index == 0 && log_is_long(n)) {
         catalog_save_demand(n, n->routed_index);
-        if (disk_reserve_is_near(n) && n->space.reclaim == RECLAIM_IDLE)
-            n->space.reclaim = RECLAIM_RUNNING;
+        if (disk_reserve_is_near(n))
+            disk_reserve_reclaim_begin(n);
     }
     snapshots_start(n);
     if (s->busy || store_is_postponed(n))

@@ -43,8 +43,8 @@ static bool log_may_grow(const struct node *n)
 
     if (node_is_shared(n))
         bytes_max += n->config.limits.databases_log_bytes;
-    return n->view.role == RAFT_LEADER && !disk_reserve_is_near(n) && !n->replication.log.full &&
-           n->replication.log.stat.disk_bytes < bytes_max;
+    return n->view.role == RAFT_LEADER && !disk_reserve_is_near(n) && !log_writer_is_full(n) &&
+           log_writer_stat(n)->disk_bytes < bytes_max;
 }
 
 /* A transfer follows the snapshots that are taken meanwhile. So its receiver will not need their
@@ -70,7 +70,7 @@ void catch_up_compact(struct node *n, uint64_t index)
 
     ASSERT(index <= n->saved.index);
     c->compact_index = index;
-    raft_view_get(n->replication.raft, &n->view);
+    raft_driver_view_refresh(n);
     for (uint32_t i = 0; log_may_grow(n) && i < n->view.peer_count; i++) {
         const struct raft_peer_view *p = &n->view.peers[i];
         const uint64_t has = needs_snapshot(n, p) ? c->sent_index : p->match;
@@ -167,11 +167,11 @@ void catch_up_tick(struct node *n)
     c->checked_ms = node_now_ms(n);
     if (c->compact_index > n->view.snapshot_index)
         catch_up_compact(n, c->compact_index);
-    raft_view_get(n->replication.raft, &n->view);
-    uint32_t pause_ms = pause_next(n, learner_find(n), n->write.pause_ms);
-    if (pause_ms && !n->write.pause_ms)
+    raft_driver_view_refresh(n);
+    const uint32_t former_ms = write_admission_pause_ms(n);
+    const uint32_t pause_ms = pause_next(n, learner_find(n), former_ms);
+    if (pause_ms && !former_ms)
         env_warn(n->env, "store", "writes are slowed down so that node %s can catch up",
                  node_member(n, c->learner.id)->name);
-    n->write.pause_ms = pause_ms;
-    n->write.catching_up = catching_up_find(n);
+    write_admission_note_catch_up(n, catching_up_find(n), pause_ms);
 }

@@ -5,7 +5,7 @@
 /* The size of entries that the cache does not know is estimated by the average. */
 static uint64_t trailing_start(const struct node *n, uint64_t stored_index, uint64_t bytes_max)
 {
-    const struct log_store_stat *s = &n->replication.log.stat;
+    const struct log_store_stat *s = log_writer_stat(n);
     uint64_t keep = n->config.snapshot.trailing, bytes = 0;
     uint64_t index = stored_index > keep ? stored_index - keep : 0;
     ASSERT(s->first_index <= s->last_index + 1);
@@ -13,7 +13,7 @@ static uint64_t trailing_start(const struct node *n, uint64_t stored_index, uint
 
     for (uint64_t i = stored_index; i > index; i--) {
         uint32_t size;
-        bytes += entry_cache_size(&n->replication.cache, i, &size) ? size : average;
+        bytes += log_cache_size(n, i, &size) ? size : average;
         if (bytes > bytes_max)
             return i;
     }
@@ -30,7 +30,7 @@ uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
 static uint64_t files_limit(const struct node *n, uint64_t index)
 {
     const struct node_export *x = &n->snapshot->segment;
-    const struct log_store_stat *s = &n->replication.log.stat;
+    const struct log_store_stat *s = log_writer_stat(n);
 
     if (x->keep_index >= index || s->disk_bytes / 2 >= x->keep_bytes)
         return index;
@@ -41,9 +41,9 @@ static uint64_t files_limit(const struct node *n, uint64_t index)
 void log_compact(struct node *n, uint64_t index)
 {
     index = min_u64(index, min_u64(n->snapshot->catalog.durable_index, n->routed_index));
-    if (index <= n->view.snapshot_index || n->replication.stopped || node_resets_log(n))
+    if (index <= n->view.snapshot_index || raft_driver_is_shut_down(n) || node_resets_log(n))
         return;
-    uint64_t term = raft_term_at(n->replication.raft, index);
+    uint64_t term = raft_term_at(node_raft(n), index);
     ASSERT(term != 0);
     struct raft_in in = {.kind = RAFT_IN_SNAPSHOT,
                          .u.snapshot = {.index = index, .term = term, .installed = false}};
@@ -62,12 +62,13 @@ void log_compact_for_space(struct node *n)
 
     if (n->phase != NODE_OPEN || !disk_reserve_is_near(n))
         return;
+    const struct disk_space space = disk_reserve_space(n);
     /* A node that cannot store or apply entries needs the space of the old ones. */
-    bool blocked = n->replication.log.full || n->space.total.obstacles;
-    uint64_t keep_bytes = blocked ? 0 : n->space.reserve_bytes / 2;
+    bool blocked = log_writer_is_full(n) || space.blocks_entries;
+    uint64_t keep_bytes = blocked ? 0 : space.reserve_bytes / 2;
     uint64_t index = trailing_start(n, n->saved.index, keep_bytes);
     uint64_t now_ns = env_now_ns(n->env);
-    raft_view_get(n->replication.raft, &n->view);
+    raft_driver_view_refresh(n);
     uint64_t replicated = n->view.role == RAFT_LEADER ? log_writer_replicated_index(n) : index;
     if (replicated != c->replicated_index || replicated >= index)
         c->replicated_ns = now_ns;

@@ -121,12 +121,11 @@ static void replace_run(struct snapshot_task *t)
     t->rc = spare_create(d);
     if (t->rc)
         return;
-    d->apply.entries[0].prepared = true;
     /* snapshot_tasks.c sets it when the stored snapshot was replaced. */
     d->snapshot->replace.done = false;
-    log_apply_run(d);
+    const bool has_state = log_apply_run_prepared(d);
     (void)snapshot_tasks_remove_spare(d);
-    if (d->snapshot->replace.done && d->apply.run_state.applied_index != 0)
+    if (d->snapshot->replace.done && has_state)
         db_settings(d->db, &d->snapshot->replace.settings);
 }
 
@@ -224,9 +223,9 @@ void main_file_replace_progress(struct database *d)
         return;
     }
     step_set(d, REPLACE_APPLY);
-    ASSERT(d->apply.count > 0);
-    r->index = d->apply.entries[0].index;
-    r->term = d->apply.entries[0].term;
+    const struct wire_position entry = log_apply_awaited(d);
+    r->index = entry.index;
+    r->term = entry.term;
     snapshot_tasks_submit(d, &r->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
@@ -247,7 +246,7 @@ void main_file_replace_begin(struct database *d)
 
     ASSERT(r->step == REPLACE_IDLE);
     ASSERT(!database_gate_has(d, USER_APPLY));
-    ASSERT(d->apply.count > 0);
+    ASSERT(log_apply_awaited(d).index > 0);
     r->lacks_space = false;
     step_set(d, REPLACE_WAIT_READERS);
     request_read_cancel_all(d, false);

@@ -38,7 +38,9 @@ static bool may_await_restore(const struct node *n)
 /* A successor that has changed nothing may be stopping too, and then exports nothing. */
 static bool has_led_last_change(const struct node *n)
 {
-    return n->route.led_term != 0 && catalog_last_change(&n->catalog, 0) <= n->route.led_index;
+    const struct wire_position led = log_route_last_led(n);
+
+    return led.term != 0 && catalog_last_change(&n->catalog, 0) <= led.index;
 }
 
 bool node_export_last_begin(struct node *n)
@@ -46,7 +48,7 @@ bool node_export_last_begin(struct node *n)
     if (!has_led_last_change(n) || node_data_refusal(n) || member_copy_is_unchecked(n) ||
         node_awaits_restore(n))
         return false;
-    n->snapshot->last_export_term = n->route.led_term;
+    n->snapshot->last_export_term = log_route_last_led(n).term;
     return true;
 }
 
@@ -73,11 +75,11 @@ struct node_export_position node_export_position(const struct node *n)
         .leads = node_export_leads(n, term) && !may_await_restore(n),
         .index = n->routed_index,
         .term_start_index = n->view.term_start_index,
-        .proposed_bytes = n->space.archive.proposed_bytes,
+        .proposed_bytes = load_pace_proposed_bytes(n),
         .cluster_id = n->cluster_id,
-        .start_id = n->replication.start_id,
+        .start_id = n->start_id,
         .conf_index = n->view.conf_index,
-        .idle = n->read.index.idle,
+        .idle = read_index_idle(n),
         .term = term,
     };
     if (p.leads)
@@ -94,9 +96,7 @@ bool node_export_confirm(struct node *n, uint64_t since_ns)
 {
     if (n->snapshot->last_export_term != 0)
         return true;
-    if (n->read.index.leader_confirmed_ns < since_ns)
-        read_index_confirm_leader(n);
-    return n->read.index.leader_confirmed_ns >= since_ns;
+    return read_index_confirm_leader(n, since_ns);
 }
 
 uint64_t node_export_tag(const struct node *n, struct slice text)
@@ -182,7 +182,7 @@ static void entries_read(struct log_reader *l)
 
 static void entries_get(struct node *n, struct node_export *x, uint64_t first, uint64_t last)
 {
-    const struct entry_cache *cache = &n->replication.cache;
+    const uint64_t cached = log_cache_first_index(n);
 
     ASSERT(first <= last);
     if (node_resets_log(n)) {
@@ -191,14 +191,14 @@ static void entries_get(struct node *n, struct node_export *x, uint64_t first, u
     }
     if (last - first >= PART_ENTRIES)
         last = first + PART_ENTRIES - 1;
-    if (first < cache->first) { /* the disk is only known to be current before the cache */
-        uint64_t end = last < cache->first ? last + 1 : cache->first;
+    if (first < cached) { /* the disk is only known to be current before the cache */
+        uint64_t end = last < cached ? last + 1 : cached;
         x->reader.done = entries_read;
         log_reader_start(&x->reader, n, first, (uint32_t)(end - first), PART_BYTES);
         return;
     }
     for (uint64_t i = first; i <= last; i++) {
-        const struct log_entry *e = entry_cache_get(cache, i);
+        const struct log_entry *e = log_cache_get(n, i);
         /* A large entry is alone in its part, which must fit into a frame. */
         if (!e || (i > first && buf_len(&x->bytes) + e->len > PART_BYTES))
             break;
@@ -234,20 +234,14 @@ void node_export_history_cancel(struct node *n)
 
 uint64_t node_export_first_index(const struct node *n)
 {
-    uint64_t stored = n->replication.log.stat.first_index;
+    uint64_t stored = log_writer_stat(n)->first_index;
 
     return stored > 0 && stored <= n->view.snapshot_index ? stored : n->view.snapshot_index + 1;
 }
 
 void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(void *ctx), void *ctx)
 {
-    struct archive_pace *pace = &n->space.archive;
-
-    ASSERT(archived_bytes <= pace->proposed_bytes);
-    pace->archived_bytes = archived_bytes;
-    pace->keep_bytes = n->snapshot->segment.keep_bytes;
-    pace->hurry = hurry;
-    pace->hurry_ctx = ctx;
+    load_pace_note_archive(n, archived_bytes, n->snapshot->segment.keep_bytes, hurry, ctx);
 }
 
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max)
@@ -347,8 +341,8 @@ static int snapshot_prepare(struct database *d, uint64_t index)
         return env_now_ns(d->env) - wait_ns < WRITE_WAIT_MS * ENV_MS_NS ? ERR_BUSY : ERR_TIMEOUT;
     if (d->applied_index < index) /* the last entries may belong to other databases */
         log_route_skip(d);
-    if (d->apply.state.complete_index < index)
-        return d->apply.obstacle.text[0] ? ERR_NOT_READY : ERR_BUSY;
+    if (d->state.complete_index < index)
+        return d->obstacle.text[0] ? ERR_NOT_READY : ERR_BUSY;
     if (d->stored.index >= index)
         return 0;
     /* A snapshot that would have been recent enough has ended without being stored. */

@@ -95,7 +95,7 @@ void page_repair_check(struct database *d)
     uint8_t body[REQUEST_BYTES];
 
     const struct wire_conf *members = node_conf(d->node);
-    const bool has_others = d->node->replication.conn_count > 0 || (members && members->count > 1);
+    const bool has_others = peer_conns_after(d->node, NULL) || (members && members->count > 1);
     atomic_store_explicit(&r->possible, has_others && !d->snapshot->repair.exclusive,
                           memory_order_relaxed);
     if (atomic_load(&r->state) != WANTED || !move(r, WANTED, ASKED))

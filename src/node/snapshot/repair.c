@@ -102,7 +102,7 @@ void repair_yield_leadership(struct database *d)
 static bool writer_silence(struct database *d)
 {
     struct repair *r = &d->snapshot->repair;
-    const bool in_series = d->write.writer.needs_entry;
+    const bool in_series = writer_owes_entry(d);
 
     r->quiet_term = d->node->view.hard.term;
     r->quiet_index = d->node->view.last_index;
@@ -119,8 +119,7 @@ static uint64_t index_needed(const struct database *d)
 {
     const uint64_t proposed =
         d->node->view.role == RAFT_LEADER ? d->snapshot->repair.quiet_index : 0;
-    const uint64_t index =
-        d->applied_index > d->opening.least_index ? d->applied_index : d->opening.least_index;
+    const uint64_t index = d->applied_index > d->least_index ? d->applied_index : d->least_index;
 
     return index > proposed ? index : proposed;
 }
@@ -165,7 +164,7 @@ static void attempt_due(struct env_timer *timer)
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
     /* Committed writes have no timeout, and this leader does not step down to end them. */
     if (node_is_shared(d->node) && d->snapshot->repair.exclusive)
-        request_write_fail_through(d, d->node->route.target, ERR_NOT_READY,
+        request_write_fail_through(d, d->node->committed_index, ERR_NOT_READY,
                                    "the database of this node is damaged");
     if (!d->snapshot->repair.exclusive) {
         d->snapshot->repair.tries++;

@@ -69,7 +69,7 @@ static void first_pass_begin(struct scrub *s, uint64_t interval_ms)
 {
     struct database *d = s->task.database;
     const uint64_t passed_ms = (uint64_t)env_wall_ns(d->env) / ENV_MS_NS % interval_ms;
-    const uint64_t steps = d->apply.state.page_count / STEP_PAGES_MAX;
+    const uint64_t steps = d->state.page_count / STEP_PAGES_MAX;
 
     ASSERT(s->at == 0);
     s->at = (uint64_t)((double)passed_ms / (double)interval_ms * (double)steps) * STEP_PAGES_MAX;
@@ -124,7 +124,7 @@ bool scrub_keeps_open(const struct database *d)
 
     /* With few places, a visit gives way to the databases that wait for one. */
     return n->snapshot->scrub.step != VISIT_NONE && n->snapshot->scrub.id == d->id &&
-           (n->config.limits.open_databases > FEW_PLACES || list_empty(&n->route.wanted));
+           (n->config.limits.open_databases > FEW_PLACES || list_empty(&n->databases.wanted));
 }
 
 /* Half of the interval is shared equally, the other half by size. */

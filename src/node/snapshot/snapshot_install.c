@@ -37,16 +37,8 @@ static void installed(struct database *d)
     ASSERT(install->step == INSTALL_SWITCH);
     ASSERT(!database_gate_has(d, USER_APPLY));
     ASSERT(!install->receive);
-    uint64_t before = d->applied_index;
-    if (d->snapshot->repair.exclusive && before > d->apply.former_index)
-        d->apply.former_index = before;
-    d->applied_index = install->index;
-    if (install->index < before)
-        database_slot_rewind(d->slot, install->index);
-    else
-        database_slot_trim(d->slot, install->index);
-    log_route_skip(d);
-    d->apply.state = install->state;
+    const uint64_t before = d->applied_index;
+    log_apply_on_installed(d, install->index, &install->state, d->snapshot->repair.exclusive);
     d->db_settings = install->settings;
     d->stored.index = install->index;
     d->stored.term = install->term;
@@ -54,16 +46,7 @@ static void installed(struct database *d)
     catalog_save_note(d);
     d->node->counters.installs++;
     d->node->counters.snapshot_receive.in_place += install->in_place;
-    /* A repair can install an index that was reported before. */
-    if (d->node->on_applied && install->index > before && install->index > d->apply.former_index)
-        d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, NULL, 0,
-                            &install->state);
-    d->apply.captured_index = install->index;
-    d->apply.obstacle.text[0] = '\0';
-    d->events->captured(d);
-    request_write_on_applied(d, NULL, 0);
-    read_index_on_applied(d);
-    change_watch_on_applied(d);
+    log_apply_report_installed(d, before, &install->state);
     env_log(d->env, "snapshot", "%sinstalled the snapshot of index %llu", d->label,
             (unsigned long long)install->index);
     d->events->repaired(d);
@@ -190,7 +173,7 @@ static uint64_t repair_index_min(const struct database *d)
 {
     const uint64_t index = d->snapshot->repair.sender_damaged ? d->stored.index : d->applied_index;
 
-    return index > d->opening.least_index ? index : d->opening.least_index;
+    return index > d->least_index ? index : d->least_index;
 }
 
 /* Continues when nothing uses the old database. If a snapshot of this node is stalled, the received

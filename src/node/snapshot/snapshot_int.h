@@ -23,14 +23,8 @@
 
 /* ---- snapshot_module.c ----------------------------------------------------------------------- */
 
-/* These two create and free struct snapshot_module. */
-void snapshot_module_create(struct node *n);
-void snapshot_module_destroy(struct node *n);
 /* Returns true while a job runs that belongs to no database. */
 bool snapshot_module_has_jobs(const struct node *n);
-/* These two create and free struct database_snapshots. */
-void snapshot_module_add(struct database *d);
-void snapshot_module_remove(struct database *d);
 void snapshot_module_start(struct database *d); /* it has been opened */
 /* Disarms the timers, and fails those that wait for a snapshot. Running jobs continue. */
 void snapshot_module_stop(struct database *d);
@@ -45,7 +39,7 @@ void snapshot_module_counters_add(const struct database *d, struct node_counters
 /* ---- snapshot_tasks.c ------------------------------------------------------------------------ */
 
 /* In a job: opens the stored snapshot, and sets d->stored. Damage that a repair can remove is no error,
- * but is described in d->opening.damage. */
+ * but is described in d->found_damage. */
 int snapshot_tasks_open_store(struct database *d, struct err_text *why);
 /* In a job: decodes the state of the stored snapshot, and checks that it belongs to d. */
 int snapshot_tasks_decode_state(struct database *d, struct snapshot_state *out,
@@ -77,14 +71,14 @@ void log_compact_for_space(struct node *n);
 
 /* ---- catch_up.c, lease_expiry.c -------------------------------------------------------------- */
 
-/* Repeats a postponed compaction, and adapts write.pause_ms to the progress of a joining voter. */
+/* Repeats a postponed compaction, and adapts the pause of writes to the progress of a joining voter. */
 void catch_up_tick(struct node *n);
 /* Frees the pages that were kept for expired snapshots of librqlite. */
 void lease_expiry_check(struct database *d); /* at intervals */
 
 /* ---- wal_pace.c ------------------------------------------------------------------------------ */
 
-/* The size of the WAL or the step of the snapshot may have changed. Sets write.wal_is_full. */
+/* The size of the WAL or the step of the snapshot may have changed. Calls write_admission_note_wal. */
 void wal_pace_update(struct database *d);
 /* Returns true if this follower must apply some of its entries before it accepts more. */
 bool wal_pace_refuses_entries(const struct database *d);

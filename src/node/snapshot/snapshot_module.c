@@ -1,17 +1,19 @@
 /* snapshot_module.c — creates, stops and frees the state of this folder, and reports it. */
 #include "snapshot_module_int.h"
 
-void snapshot_module_create(struct node *n)
+static void init(struct node *n, void *memory)
 {
-    n->snapshot = mem_must_zalloc(sizeof(*n->snapshot));
+    n->snapshot = memory;
     n->snapshot->catalog.node = n;
 }
 
-void snapshot_module_destroy(struct node *n)
+static void fini(struct node *n)
 {
     ASSERT(!snapshot_module_has_jobs(n));
-    mem_free(n->snapshot);
 }
+
+const struct node_part snapshot_node_part = {
+    .bytes = sizeof(struct snapshot_module), .init = init, .fini = fini};
 
 bool snapshot_module_has_jobs(const struct node *n)
 {
@@ -23,9 +25,9 @@ bool snapshot_module_has_jobs(const struct node *n)
 
 /* ---- one database ---------------------------------------------------------------------------- */
 
-void snapshot_module_add(struct database *d)
+static void database_init(struct database *d, void *memory)
 {
-    d->snapshot = mem_must_zalloc(sizeof(*d->snapshot));
+    d->snapshot = memory;
     list_init(&d->snapshot->senders);
     snapshot_tasks_init(d);
     snapshot_policy_init(d);
@@ -36,20 +38,22 @@ void snapshot_module_add(struct database *d)
     mirror_watch_init(d);
 }
 
-void snapshot_module_remove(struct database *d)
+static void database_fini(struct database *d)
 {
     ASSERT(!d->snapshot->stored.store);
     snapshot_receive_free_buffers(d);
     snapshot_send_fini(d);
     snapshot_policy_fini(d);
     snapshot_tasks_fini(d);
-    mem_free(d->snapshot);
 }
+
+const struct database_part snapshot_database_part = {
+    .bytes = sizeof(struct database_snapshots), .init = database_init, .fini = database_fini};
 
 void snapshot_module_start(struct database *d)
 {
-    if (d->opening.damage.text[0])
-        (void)repair_on_damaged_database(d, d->opening.damage.text);
+    if (d->found_damage.text[0])
+        (void)repair_on_damaged_database(d, d->found_damage.text);
     snapshot_policy_start(d);
     catalog_save_note(d);
     scrub_start(d);

@@ -34,7 +34,7 @@ static bool due_by_bytes(const struct database *d)
 {
     bool given_up = d->snapshot->taking->take.index > d->stored.index;
     uint64_t before = given_up ? d->snapshot->taking->policy.started_bytes : 0;
-    uint64_t waiting = d->apply.state.bytes_since_snapshot;
+    uint64_t waiting = d->state.bytes_since_snapshot;
 
     return d->node->config.snapshot.wal_bytes && waiting > before &&
            waiting - before >= d->node->config.snapshot.wal_bytes;
@@ -46,9 +46,9 @@ static bool due_by_load(const struct database *d)
 {
     bool given_up = d->snapshot->taking->take.index > d->stored.index;
     uint64_t before = given_up ? d->snapshot->taking->policy.started_load_bytes : 0;
-    uint64_t waiting = d->apply.state.load_bytes_since_snapshot;
+    uint64_t waiting = d->state.load_bytes_since_snapshot;
 
-    return (d->apply.state.load_dropped && !given_up) ||
+    return (d->state.load_dropped && !given_up) ||
            (waiting > before &&
             waiting - before >= d->node->config.limits.load_bytes_since_snapshot);
 }
@@ -57,7 +57,7 @@ static bool due_by_load(const struct database *d)
 static bool due_by_surplus(const struct database *d)
 {
     const bool given_up = d->snapshot->taking->take.index > d->stored.index;
-    const struct db_state *db = &d->apply.state;
+    const struct db_state *db = &d->state;
 
     return d->live && !given_up &&
            db->main_bytes > db->page_count * WIRE_PAGE_BYTES + SURPLUS_BYTES_MAX;
@@ -65,7 +65,7 @@ static bool due_by_surplus(const struct database *d)
 
 static bool may_begin(const struct database *d)
 {
-    return snapshot_take_possible(d) && d->apply.state.complete_index > d->stored.index;
+    return snapshot_take_possible(d) && d->state.complete_index > d->stored.index;
 }
 
 /* A backup that snapshots keep from ending gets a time without them: at first only while that costs
@@ -78,7 +78,7 @@ static bool waits_for_export(struct database *d)
         return false;
     const bool is_urgent =
         wal_pace_is_exceeded(d) || due_by_load(d) ||
-        d->apply.state.bytes_since_snapshot >= d->node->config.limits.snapshot_postponed_bytes;
+        d->state.bytes_since_snapshot >= d->node->config.limits.snapshot_postponed_bytes;
     if (rounds == 1 && is_urgent)
         return false;
     env_timer_arm(&d->snapshot->taking->policy.timer, EXPORT_POLL_MS * ENV_MS_NS);
@@ -95,27 +95,27 @@ static bool waits_for_receiver(struct database *d)
     if (p->late_receiver == 0)
         return false;
     ASSERT(p->late_receiver != d->node->id);
-    raft_view_get(d->node->replication.raft, &d->node->view);
+    raft_driver_view_refresh(d->node);
     if (!snapshot_send_is_active(d, p->late_receiver) &&
         !member_is_catching_up(d->node, p->late_receiver, d->stored.index)) {
         p->late_receiver = 0;
         return false;
     }
-    uint64_t log_bytes = d->node->replication.log.stat.disk_bytes;
+    uint64_t log_bytes = log_writer_stat(d->node)->disk_bytes;
     uint64_t bytes_max = d->node->config.limits.snapshot_postponed_bytes;
-    const struct disk_reserve *space = &d->node->space;
-    if (space->reserve_bytes && space->free_bytes < space->reserve_bytes + bytes_max)
+    const struct disk_space space = disk_reserve_space(d->node);
+    if (space.reserve_bytes && space.free_bytes < space.reserve_bytes + bytes_max)
         return false;
     if (p->log_bytes_max == 0)
         p->log_bytes_max = log_bytes + bytes_max;
-    return log_bytes < p->log_bytes_max && d->apply.state.bytes_since_snapshot < bytes_max;
+    return log_bytes < p->log_bytes_max && d->state.bytes_since_snapshot < bytes_max;
 }
 
 /* Returns true if a postponed snapshot must begin now. The limits are shared by the open databases. */
 static bool postponement_is_over(const struct database *d)
 {
     const struct snapshot_postponement *p = &d->snapshot->taking->policy.postponed;
-    const struct db_state *db = &d->apply.state;
+    const struct db_state *db = &d->state;
     const uint64_t open_count = 1 + (uint64_t)d->node->databases.count;
 
     return db->bytes_since_snapshot > p->bytes_max / open_count ||
@@ -143,7 +143,7 @@ static bool waits_for_writes(struct database *d)
 {
     struct snapshot_postponement *p = &d->snapshot->taking->policy.postponed;
     const struct node_config *c = &d->node->config;
-    const struct db_state *db = &d->apply.state;
+    const struct db_state *db = &d->state;
 
     if (!c->snapshot.postpones || c->snapshot.interval_ms == 0 ||
         db->changed_bytes <= c->db.wal_limit_bytes || db->bytes_since_snapshot == p->checked_bytes)
@@ -164,16 +164,16 @@ static void check_now(struct database *d)
 {
     if (!may_begin(d))
         return;
-    bool due = wal_pace_is_exceeded(d) || due_by_load(d) ||
-               ((due_by_bytes(d) || due_by_entries(d, d->apply.state.complete_index) ||
-                 due_by_surplus(d)) &&
-                !waits_for_writes(d) && !waits_for_receiver(d));
+    bool due =
+        wal_pace_is_exceeded(d) || due_by_load(d) ||
+        ((due_by_bytes(d) || due_by_entries(d, d->state.complete_index) || due_by_surplus(d)) &&
+         !waits_for_writes(d) && !waits_for_receiver(d));
     if (!due || waits_for_export(d))
         return;
     d->snapshot->taking->policy.log_bytes_max = 0;
     d->node->counters.snapshots_wal += due_by_bytes(d);
-    d->snapshot->taking->policy.started_bytes = d->apply.state.bytes_since_snapshot;
-    d->snapshot->taking->policy.started_load_bytes = d->apply.state.load_bytes_since_snapshot;
+    d->snapshot->taking->policy.started_bytes = d->state.bytes_since_snapshot;
+    d->snapshot->taking->policy.started_load_bytes = d->state.load_bytes_since_snapshot;
     snapshot_take_begin(d);
 }
 
@@ -205,13 +205,13 @@ void snapshot_policy_check(struct database *d)
  * once entries or writes lack space. */
 static bool due_by_space(const struct database *d)
 {
-    const struct disk_reserve *s = &d->node->space;
-    const struct db_state *db = &d->apply.state;
+    const struct disk_space space = disk_reserve_space(d->node);
+    const bool is_urgent = space.is_low || disk_reserve_reclaim_step(d->node) == RECLAIM_RUNNING;
+    const struct db_state *db = &d->state;
 
     return db->complete_index > d->stored.index &&
-           (d->node->replication.log.full || d->apply.obstacle.text[0] ||
-            db->bytes_since_snapshot >
-                (s->low || s->reclaim == RECLAIM_RUNNING ? 0 : s->reserve_bytes / 4));
+           (log_writer_is_full(d->node) || d->obstacle.text[0] ||
+            db->bytes_since_snapshot > (is_urgent ? 0 : space.reserve_bytes / 4));
 }
 
 /* Returns true if writes would wait too long for a snapshot, or in vain. */
@@ -240,7 +240,7 @@ static bool sole_reclaim(struct database *d)
     if (hindered)
         return false;
     if (due_by_space(d) && (is_running || may_begin(d))) {
-        d->node->space.reclaim = RECLAIM_RUNNING;
+        disk_reserve_reclaim_begin(d->node);
         d->snapshot->taking->policy.running_ns = now_ns;
         snapshot_take_request(d);
         return true;
@@ -250,15 +250,16 @@ static bool sole_reclaim(struct database *d)
 
 void snapshot_policy_reclaim(struct node *n)
 {
-    struct disk_reserve *s = &n->space;
+    const enum reclaim_step step = disk_reserve_reclaim_step(n);
 
-    if (s->reclaim != RECLAIM_RUNNING && (s->reclaim != RECLAIM_IDLE || !disk_reserve_is_near(n)))
+    if (step != RECLAIM_RUNNING && (step != RECLAIM_IDLE || !disk_reserve_is_near(n)))
         return;
     struct database *sole = node_sole_database(n);
     if (sole && sole_reclaim(sole))
         return;
-    if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) && !log_writer_is_compacting(n)) {
-        s->reclaim = RECLAIM_ENDED;
+    if (disk_reserve_reclaim_step(n) == RECLAIM_RUNNING && !catalog_save_reclaim(n) &&
+        !log_writer_is_compacting(n)) {
+        disk_reserve_reclaim_end(n);
         n->snapshot->catalog.reclaim_index = 0;
     }
 }

@@ -354,7 +354,7 @@ void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wir
         (void)snprintf(text, sizeof(text), "%.*s", (int)res.text.len, (const char *)res.text.data);
         /* The log does not reach back to a stored snapshot that is older than it should be. */
         d->snapshot->repair.sender_damaged |=
-            res.rc == ERR_CORRUPT && d->stored.index >= d->opening.least_index;
+            res.rc == ERR_CORRUPT && d->stored.index >= d->least_index;
         receiver->met_damage = res.rc == ERR_CORRUPT;
         receiver_end(d, text);
         return;
@@ -391,9 +391,9 @@ static const char *addr_of(struct node *n, raft_id id)
     const struct wire_conf *conf = node_conf(n);
     const struct wire_member *m = conf ? conf_member_by_id(conf, id) : NULL;
 
-    for (uint32_t i = 0; i < n->replication.conn_count; i++)
-        if (n->replication.conns[i].id == id && n->replication.conns[i].raft_addr[0] != '\0')
-            return n->replication.conns[i].raft_addr;
+    EACH_PEER_CONN (n, k)
+        if (k->id == id && k->raft_addr[0] != '\0')
+            return k->raft_addr;
     return m ? m->addr : NULL;
 }
 

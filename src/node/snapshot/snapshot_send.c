@@ -129,8 +129,8 @@ static void timed_out(struct env_timer *timer)
     struct database *d = sender->task.database;
     /* The receiver has acknowledged every chunk, so its silence is caused by this node. */
     const bool is_late = sender->conn && sender->sent == sender->acked;
-    const bool is_working = sender->has_paused || (d->node->view.role == RAFT_LEADER &&
-                                                   d->write.writer.state == WRITER_RUNNING);
+    const bool is_working =
+        sender->has_paused || (d->node->view.role == RAFT_LEADER && writer_is_running(d));
 
     sender->has_paused = false;
     sender->silent_ms = is_late ? 0 : sender->silent_ms + LATE_MS;

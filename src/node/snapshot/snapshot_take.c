@@ -68,14 +68,14 @@ static bool is_awaited(const struct snapshot_take *take)
     const struct database *d = take->task.database;
 
     if (take->final || d->snapshot->replace.step != REPLACE_IDLE ||
-        d->snapshot->install.step != INSTALL_IDLE || d->node->space.reclaim != RECLAIM_IDLE)
+        d->snapshot->install.step != INSTALL_IDLE ||
+        disk_reserve_reclaim_step(d->node) != RECLAIM_IDLE)
         return true;
     if (take->step == SNAPSHOT_COPY && d->snapshot->sender_count > 0) /* transfers wait for it */
         return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
      * contains them. */
-    return d->apply.state.load_bytes_since_snapshot >=
-           d->node->config.limits.load_bytes_since_snapshot;
+    return d->state.load_bytes_since_snapshot >= d->node->config.limits.load_bytes_since_snapshot;
 }
 
 static void step_start_throttled(struct snapshot_take *take, enum snapshot_step step)
@@ -117,7 +117,7 @@ void snapshot_take_begin(struct database *d)
     take->result = SNAPSHOT_FAILED;
     take->blocked_ns = 0;
     snapshot_take_end_postponement(d);
-    d->write.snapshot_bytes = d->apply.state.changed_bytes;
+    disk_reserve_note_snapshot(d, d->state.changed_bytes);
     take->obstacle.text[0] = '\0';
     take->manual.started = take->manual.done != NULL;
     step_start(take, SNAPSHOT_CAPTURE);
@@ -157,7 +157,7 @@ static void end(struct snapshot_take *take)
     ASSERT(take->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || d->phase != NODE_OPEN);
     move(take, SNAPSHOT_IDLE);
     take->rewrite_all = false;
-    d->write.snapshot_bytes = 0;
+    disk_reserve_note_snapshot(d, 0);
     if (take->manual.started && result == SNAPSHOT_FAILED)
         manual_reply(take, ERR_IO,
                      take->obstacle.text[0] ? take->obstacle.text : "the snapshot failed");
@@ -261,7 +261,7 @@ static void captured(struct snapshot_take *take)
 
     ASSERT((take->task.rc == 0) == (take->pinned != NULL));
     if (take->task.rc) {
-        take->index = d->apply.state.complete_index;
+        take->index = d->state.complete_index;
         log_failure(take);
         end(take);
         return;
@@ -313,7 +313,7 @@ static void copy_next(struct snapshot_take *take)
 static void released(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
-    struct db_state *s = &d->apply.state;
+    struct db_state *s = &d->state;
 
     ASSERT(!take->pinned);
     /* Copies these values now, because the next entry may be applied much later. */
@@ -398,7 +398,7 @@ int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx)
         return ERR_NOT_READY;
     if (take->manual.done)
         return ERR_BUSY;
-    if (d->apply.state.complete_index == d->stored.index && snapshot_take_possible(d))
+    if (d->state.complete_index == d->stored.index && snapshot_take_possible(d))
         return ERR_EXISTS;
     take->manual = (struct snapshot_manual){.done = done, .ctx = ctx};
     snapshot_take_resume(d);
@@ -413,7 +413,7 @@ void snapshot_take_resume(struct database *d)
 
 void snapshot_take_request(struct database *d)
 {
-    if (snapshot_take_possible(d) && d->apply.state.complete_index > d->stored.index)
+    if (snapshot_take_possible(d) && d->state.complete_index > d->stored.index)
         snapshot_take_begin(d);
 }
 

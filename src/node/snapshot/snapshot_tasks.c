@@ -22,15 +22,14 @@ static void write_resume(struct database *d)
  * compaction of the log and the backup of all databases. So it is not queued there yet. */
 static bool is_behind_write(const struct database *d, const struct snapshot_task *t)
 {
-    return t->may_pause_write && t->lane == ENV_LANE_APPLY &&
-           d->write.writer.state == WRITER_RUNNING && d->write.writer.executes;
+    return t->may_pause_write && t->lane == ENV_LANE_APPLY && writer_is_executing(d);
 }
 
 /* Returns false if the write has not paused yet. A short write is left to end. */
 static bool write_pause(struct database *d)
 {
     struct snapshot_tasks *tasks = &d->snapshot->stored;
-    const uint64_t long_ns = d->write.writer.started_ns + LONG_WRITE_MS * ENV_MS_NS;
+    const uint64_t long_ns = writer_started_ns(d) + LONG_WRITE_MS * ENV_MS_NS;
 
     if (tasks->write_wait_ns == 0)
         tasks->write_wait_ns = env_now_ns(d->env);
@@ -205,7 +204,7 @@ int snapshot_tasks_open_store(struct database *d, struct err_text *why)
                                          .fetch = page_fetch,
                                          .fetch_ctx = d,
                                          .lazy = d->is_pooled,
-                                         .durable_index = d->opening.least_index,
+                                         .durable_index = d->least_index,
                                          .clean = d->clean};
 
     (void)snprintf(path, sizeof(path), "%s/snapshot", d->dir);
@@ -215,11 +214,11 @@ int snapshot_tasks_open_store(struct database *d, struct err_text *why)
     if (!d->snapshot->stored.store)
         return rc;
     if (rc) /* the record of the snapshot is valid, so its index is known */
-        d->opening.damage = *why;
+        d->found_damage = *why;
     d->stored.index = snapshot_store_now(d->snapshot->stored.store)->index;
     d->stored.term = snapshot_store_now(d->snapshot->stored.store)->term;
-    if (d->stored.index < d->opening.least_index)
-        (void)err_set(&d->opening.damage, 0,
+    if (d->stored.index < d->least_index)
+        (void)err_set(&d->found_damage, 0,
                       "%.400s: the files are missing, or older than this node left them", d->dir);
     if (!d->clean)
         request_backup_remove_leftovers(d);

@@ -47,7 +47,7 @@ static bool snapshots_proceed(const struct database *d)
 void wal_pace_update(struct database *d)
 {
     struct wal_pace *p = &d->snapshot->taking->wal_pace;
-    const uint64_t bytes = d->apply.state.wal_used_bytes;
+    const uint64_t bytes = d->state.wal_used_bytes;
 
     if (bytes <= wal_pace_limit(d) || !snapshots_proceed(d))
         p->start_bytes = 0;
@@ -57,11 +57,11 @@ void wal_pace_update(struct database *d)
     if (bytes > p->last_bytes + p->growth_bytes)
         p->growth_bytes = bytes - p->last_bytes;
     p->last_bytes = bytes;
-    const bool was_full = d->write.wal_is_full;
-    d->write.wal_is_full =
-        wal_pace_is_exceeded(d) && d->snapshot->taking->take.step != SNAPSHOT_IDLE;
-    PROBE(WAL_DELAYS_WRITES, d->write.wal_is_full);
-    if (was_full && !d->write.wal_is_full && d->phase == NODE_OPEN) {
+    const bool was_full = write_admission_wal_is_full(d);
+    const bool is_full = wal_pace_is_exceeded(d) && d->snapshot->taking->take.step != SNAPSHOT_IDLE;
+    write_admission_note_wal(d, is_full);
+    PROBE(WAL_DELAYS_WRITES, is_full);
+    if (was_full && !is_full && d->phase == NODE_OPEN) {
         log_apply_start_next(d);
         request_write_resume(d);
     }
@@ -81,28 +81,27 @@ bool wal_pace_is_exceeded(const struct database *d)
 {
     const struct wal_pace *p = &d->snapshot->taking->wal_pace;
 
-    return p->start_bytes && d->apply.state.wal_used_bytes > p->allowed_bytes &&
-           snapshots_proceed(d);
+    return p->start_bytes && d->state.wal_used_bytes > p->allowed_bytes && snapshots_proceed(d);
 }
 
 bool wal_pace_is_half_used(const struct database *d)
 {
     const uint64_t limit = d->live ? wal_pace_limit(d) : node_limit(d->node);
 
-    return d->apply.state.changed_bytes > limit / 2;
+    return d->state.changed_bytes > limit / 2;
 }
 
 /* The size of the entries is estimated by the average. A node that cannot apply any still stores them,
  * because a quorum may need it. */
 bool wal_pace_refuses_entries(const struct database *d)
 {
-    const struct log_store_stat *s = &d->node->replication.log.stat;
+    const struct log_store_stat *s = log_writer_stat(d->node);
     const uint64_t waiting =
-        d->node->route.target - d->node->routed_index + (d->slot->end - d->slot->first);
+        d->node->committed_index - d->node->routed_index + (d->slot->end - d->slot->first);
 
-    if (d->applied_index + 1 >= d->node->replication.cache.first ||
+    if (d->applied_index + 1 >= log_cache_first_index(d->node) ||
         d->node->view.role != RAFT_FOLLOWER || !database_access_allows(d, USE_WRITER) ||
-        d->apply.obstacle.text[0])
+        d->obstacle.text[0])
         return false;
     const uint64_t average_bytes = s->disk_bytes / (s->last_index - s->first_index + 2);
     return waiting * average_bytes > min_u64(node_limit(d->node), LIMIT_WAL_BYTES);
@@ -114,6 +113,6 @@ void wal_pace_usage(const struct database *d, limit_usage_fn *visit, void *ctx)
     const struct wal_pace *p = &d->snapshot->taking->wal_pace;
 
     if (p->start_bytes)
-        visit(ctx, "bytes of the WAL", d->apply.state.wal_used_bytes,
+        visit(ctx, "bytes of the WAL", d->state.wal_used_bytes,
               2 * p->start_bytes + WRITES_UNDER_WAY * p->growth_bytes);
 }

@@ -1,5 +1,5 @@
 /* leader_choice.c — decides from the reports of the members whether another one should lead. */
-#include "speed_int.h"
+#include "speed_module_int.h"
 
 #include <rq/util/clamp.h>
 

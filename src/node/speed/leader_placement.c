@@ -3,7 +3,7 @@
  * All voters make the same choice from the same reports. The leader acts first, because a transfer
  * fails no write (thesis §3.10). Over a bad link it cannot complete one. So if it is still the leader
  * a little later, a faster follower starts an election. */
-#include "node_int.h"
+#include "speed_module_int.h"
 
 enum {
     /* How long a reason must hold. If all members become slow, their reports show it meanwhile. */
@@ -37,7 +37,7 @@ static void field_get(const struct node *n, struct leader_field *f)
  * slow as its predecessor, the disks are alike, and a further change would gain nothing. */
 static void slow_files_compare(struct node *n, struct leader_field *f)
 {
-    struct slow_files *first = &n->speed.placement.slow_files;
+    struct slow_files *first = &n->speed->placement.slow_files;
     const uint32_t ms = f->leader.files.least_ms;
 
     if (ms < NODE_SLOW_DISK_MS || ms > f->stall_ms)
@@ -85,7 +85,7 @@ static void reason_describe(enum leader_reason reason, const struct wire_speed *
 /* Returns for how long the reason has held. */
 static uint64_t reason_note(struct node *n, enum leader_reason reason)
 {
-    struct leader_attempts *a = &n->speed.placement.attempts;
+    struct leader_attempts *a = &n->speed->placement.attempts;
 
     if (a->term != n->view.hard.term)
         *a = (struct leader_attempts){.term = n->view.hard.term};
@@ -99,7 +99,7 @@ static uint64_t reason_note(struct node *n, enum leader_reason reason)
 /* Writes wait during a transfer, so attempts that fail become rare. */
 static bool attempt_begin(struct node *n)
 {
-    struct leader_attempts *a = &n->speed.placement.attempts;
+    struct leader_attempts *a = &n->speed->placement.attempts;
 
     if (node_now_ms(n) < a->next_ms)
         return false;
@@ -108,24 +108,14 @@ static bool attempt_begin(struct node *n)
     return true;
 }
 
-static bool has_long_write(const struct database *d)
-{
-    const struct database_writes *w = &d->write;
-    const uint64_t now_ns = env_now_ns(d->env), limit_ns = LONG_WRITE_MS * ENV_MS_NS;
-
-    return w->writer.needs_entry ||
-           (w->writer.state != WRITER_IDLE && now_ns - w->writer.started_ns >= limit_ns) ||
-           (writer_holder_needs_leader(d) && now_ns - w->holder.began_ns >= limit_ns);
-}
-
 /* A priority is not worth the interruption of long work. The transfer waits for short transactions. */
 static bool priority_is_due(const struct node *n, uint64_t held_ms)
 {
-    if (held_ms < PRIORITY_AFTER_MS || n->loads.count > 0 || !list_empty(&n->membership.changes) ||
+    if (held_ms < PRIORITY_AFTER_MS || node_load_is_running(n) || member_change_is_pending(n) ||
         leader_transfer_is_active(n))
         return false;
     EACH_DATABASE (n, d)
-        if (has_long_write(d))
+        if (writer_has_long_work(d, LONG_WRITE_MS * ENV_MS_NS))
             return false;
     return true;
 }
@@ -159,14 +149,14 @@ static void leader_check(struct node *n, const struct leader_field *f)
 /* Each suitable follower tries, because only one with an up-to-date log wins the pre-vote. */
 static void follower_check(struct node *n, const struct leader_field *f)
 {
-    const enum leader_reason reason = leader_choice_reason(f, &n->speed.report);
+    const enum leader_reason reason = leader_choice_reason(f, &n->speed->report);
     const uint64_t held_ms = reason_note(n, reason);
     struct err_text why;
 
     if (reason == LEADER_STAYS || reason == LEADER_LOWER_PRIORITY || held_ms < ELECTION_AFTER_MS ||
         !attempt_begin(n))
         return;
-    reason_describe(reason, &f->leader, &n->speed.report, &why);
+    reason_describe(reason, &f->leader, &n->speed->report, &why);
     env_warn(n->env, "store", "starting an election: %s", why.text);
     (void)raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TAKE_OVER});
 }
@@ -175,11 +165,11 @@ void leader_placement_check(struct node *n)
 {
     struct leader_field f;
 
-    if (n->view.leader == 0 || !n->view.am_voter || n->speed.report.term != n->view.hard.term)
+    if (n->view.leader == 0 || !n->view.am_voter || n->speed->report.term != n->view.hard.term)
         return;
     /* Over a congested link, the messages of a former leader keep arriving for a long time, and each
      * of them restarts the election timeout. */
-    if (n->view.role == RAFT_FOLLOWER && n->speed.report.leaderless_term == n->view.hard.term) {
+    if (n->view.role == RAFT_FOLLOWER && n->speed->report.leaderless_term == n->view.hard.term) {
         (void)raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TAKE_OVER});
         return;
     }
@@ -195,7 +185,7 @@ void leader_placement_check(struct node *n)
  * with each loss of leadership, until it has lost none for a long time. */
 void leader_placement_on_step_down(struct node *n)
 {
-    struct leader_placement *p = &n->speed.placement;
+    struct leader_placement *p = &n->speed->placement;
     const enum leader_reason reason = p->attempts.reason;
 
     if (p->rest_ms == 0 || node_now_ms(n) - p->lost_ms > 2 * (uint64_t)REST_MAX_MS)
@@ -204,10 +194,10 @@ void leader_placement_on_step_down(struct node *n)
         p->rest_ms = min_u64(2 * p->rest_ms, REST_MAX_MS);
     p->lost_ms = node_now_ms(n);
     p->was_slow = (reason != LEADER_STAYS && reason != LEADER_LOWER_PRIORITY) ||
-                  n->speed.report.quorum_link_ms >= SPEED_INTERVAL_MS;
+                  n->speed->report.quorum_link_ms >= SPEED_INTERVAL_MS;
 }
 
 bool leader_placement_rests(const struct node *n)
 {
-    return node_now_ms(n) - n->speed.placement.lost_ms < n->speed.placement.rest_ms;
+    return node_now_ms(n) - n->speed->placement.lost_ms < n->speed->placement.rest_ms;
 }

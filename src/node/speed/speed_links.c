@@ -6,7 +6,7 @@
  * The links of a busy leader are always slower than the idle links between its followers. To compare
  * them, the followers of such a leader make a trial: they pad a few of their requests to each other
  * with as many bytes as the leader sends and receives. */
-#include "node_int.h"
+#include "speed_module_int.h"
 
 enum {
     REPORT_LIFE_MS = 4 * SPEED_INTERVAL_MS,
@@ -20,15 +20,15 @@ enum {
 static const struct speed_member *member_find(const struct node *n, raft_id id)
 {
     for (uint32_t i = 0; id != 0 && i < RAFT_NODES_MAX; i++)
-        if (n->speed.members[i].id == id)
-            return &n->speed.members[i];
+        if (n->speed->members[i].id == id)
+            return &n->speed->members[i];
     return NULL;
 }
 
 /* A new member gets an element that no current member has. */
 static struct speed_member *member_of(struct node *n, raft_id id)
 {
-    struct speed_member *members = n->speed.members;
+    struct speed_member *members = n->speed->members;
     const struct speed_member *found = member_find(n, id);
     uint32_t unused = 0;
 
@@ -45,7 +45,7 @@ const struct wire_speed *node_speed(const struct node *n, raft_id member)
     const struct speed_member *m = member_find(n, member);
 
     if (member == n->id)
-        return &n->speed.report;
+        return &n->speed->report;
     return m && node_now_ms(n) < m->report_valid_until_ms ? &m->report : NULL;
 }
 
@@ -62,7 +62,8 @@ uint32_t node_speed_link_ms(const struct node *n, raft_id member)
     if (!is_heard(n, m))
         return 0;
     /* A message can wait for several turns of both loops. */
-    const uint64_t late_ms = SPEED_FACTOR * ((uint64_t)n->speed.report.late_ms + m->report.late_ms);
+    const uint64_t late_ms =
+        SPEED_FACTOR * ((uint64_t)n->speed->report.late_ms + m->report.late_ms);
     uint32_t least_ms = speed_samples_range(&m->round_trips).least_ms;
     if (m->traffic.slow.count >= SLOW_FRAMES_MIN)
         least_ms = (uint32_t)max_u64(least_ms, speed_ms(m->traffic.slow.shortest_ns));
@@ -89,9 +90,9 @@ static void traffic_update(struct node *n, struct speed_member *m)
 {
     struct peer_traffic now = {0};
 
-    for (uint32_t i = 0; i < n->replication.conn_count; i++)
-        if (n->replication.conns[i].id == m->id && n->replication.conns[i].start_id == m->start_id)
-            peer_traffic_add(n->peers, n->replication.conns[i].conn, &now);
+    EACH_PEER_CONN (n, k)
+        if (k->id == m->id && k->start_id == m->start_id)
+            peer_traffic_add(n->peers, k->conn, &now);
     if (now.received_bytes > m->traffic.received_bytes)
         m->heard_ms = node_now_ms(n);
     /* The sums decrease when a connection ends. */
@@ -187,13 +188,13 @@ void speed_links_end_interval(struct node *n)
         if (m->id != n->view.leader && m->trials.count == SPEED_SAMPLES)
             trials_ms[trial_count++] = speed_samples_range(&m->trials).most_ms;
     }
-    n->speed.report.quorum_link_ms = quorum_ms(n, links_ms, link_count);
-    n->speed.report.trial_ms = quorum_ms(n, trials_ms, trial_count);
-    n->speed.report.leader_link_ms = leader_link_ms(n);
+    n->speed->report.quorum_link_ms = quorum_ms(n, links_ms, link_count);
+    n->speed->report.trial_ms = quorum_ms(n, trials_ms, trial_count);
+    n->speed->report.leader_link_ms = leader_link_ms(n);
     /* A trial is valid only for the traffic and the links of its time. */
-    for (uint32_t i = 0; n->speed.report.leader_link_ms < NODE_SLOW_LINK_MS && i < RAFT_NODES_MAX;
+    for (uint32_t i = 0; n->speed->report.leader_link_ms < NODE_SLOW_LINK_MS && i < RAFT_NODES_MAX;
          i++)
-        n->speed.members[i].trials.count = 0;
+        n->speed->members[i].trials.count = 0;
 }
 
 /* ---- messages -------------------------------------------------------------------------------- */
@@ -204,7 +205,7 @@ static bool report_send(struct node *n, peer_conn c, struct wire_speed_message m
 
     if (!out)
         return false;
-    m.speed = n->speed.report;
+    m.speed = n->speed->report;
     (void)wire_speed_put(out, &m);
     return peer_frame_send(n->peers, c) == 0;
 }
@@ -215,7 +216,7 @@ static uint64_t trial_bytes(const struct node *n, const struct speed_member *to)
     const struct speed_member *leader = member_find(n, n->view.leader);
 
     if (!leader || to == leader || !n->view.am_voter || !node_member(n, to->id)->voter ||
-        n->speed.report.leader_link_ms < NODE_SLOW_LINK_MS || to->trials.count == SPEED_SAMPLES ||
+        n->speed->report.leader_link_ms < NODE_SLOW_LINK_MS || to->trials.count == SPEED_SAMPLES ||
         speed_samples_range(&to->trials).most_ms > SPEED_INTERVAL_MS / SPEED_FACTOR)
         return 0;
     return 1 + max_u64(leader->interval_bytes, leader->traffic.slow.largest_bytes) *
@@ -229,7 +230,7 @@ static uint64_t leader_padding_bytes(const struct node *n, const struct speed_me
     if (to->id != n->view.leader || !n->view.am_voter || to->waiting_ns)
         return 0;
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
-        const struct wire_speed *s = node_speed(n, n->speed.members[i].id);
+        const struct wire_speed *s = node_speed(n, n->speed->members[i].id);
         if (s && s->leader_link_ms >= SPEED_INTERVAL_MS)
             return min_u64(to->interval_bytes / 3, LEADER_PADDING_BYTES_MAX);
     }
@@ -269,7 +270,7 @@ void speed_links_announce_step_down(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
 
-    n->speed.report.leaderless_term = n->view.hard.term;
+    n->speed->report.leaderless_term = n->view.hard.term;
     for (uint32_t i = 0; i < conf->count; i++)
         if (conf->members[i].id != n->id)
             (void)report_send(n, peer_conns_other(n, conf->members[i].id),
@@ -280,12 +281,12 @@ void speed_links_announce_step_down(struct node *n)
 static void leaderless_term_take(struct node *n, uint64_t term)
 {
     if (n->phase != NODE_OPEN || term != n->view.hard.term ||
-        term == n->speed.report.leaderless_term)
+        term == n->speed->report.leaderless_term)
         return;
     const uint64_t delay_ns = env_random_u64(n->env) % (ELECTION_SPREAD_MS * ENV_MS_NS);
-    n->speed.report.leaderless_term = term;
-    n->speed.due_ns = min_u64(n->speed.due_ns, env_now_ns(n->env) + delay_ns);
-    env_timer_arm_at(&n->speed.timer, n->speed.due_ns);
+    n->speed->report.leaderless_term = term;
+    n->speed->due_ns = min_u64(n->speed->due_ns, env_now_ns(n->env) + delay_ns);
+    env_timer_arm_at(&n->speed->timer, n->speed->due_ns);
 }
 
 static void reply_take(struct node *n, struct speed_member *m, uint64_t asked_ns)

@@ -3,7 +3,7 @@
  * A leader does more work than its followers, and its successor would do the same work. So the
  * results must not depend on it: the disk gets an allowance for the traffic of this process, and the
  * processor is judged by how much time the process can get, not by how long its work takes. */
-#include "node_int.h"
+#include "speed_module_int.h"
 
 #include <rq/env_watch.h>
 
@@ -40,7 +40,7 @@ static void own_work_update(struct speed_machine *m, const struct env_meter_tota
  * for a processor also makes its file operation look slow. */
 static uint64_t explained_ns(const struct node *n, unsigned shares)
 {
-    return allowance_ns(&n->speed.machine) / shares + n->speed.report.late_ms * ENV_MS_NS;
+    return allowance_ns(&n->speed->machine) / shares + n->speed->report.late_ms * ENV_MS_NS;
 }
 
 /* Returns 0 if there was no operation between the two totals. */
@@ -51,7 +51,7 @@ static uint64_t average_ns(struct env_meter_operations before, struct env_meter_
 
 static void disk_end_interval(struct node *n, const struct env_meter_totals *now)
 {
-    struct speed_machine *m = &n->speed.machine;
+    struct speed_machine *m = &n->speed->machine;
     const uint64_t now_ms = node_now_ms(n), sync_ns = latency_take_fastest_sync(n);
     const bool was_used =
         now->reads.count > m->totals.reads.count || now->writes.count > m->totals.writes.count;
@@ -96,11 +96,10 @@ static uint64_t files_running_ns(struct env *e)
 
 void speed_machine_report_disk(struct node *n)
 {
-    const struct log_writer *log = &n->replication.log;
-    const uint64_t log_ns = log->busy ? env_now_ns(n->env) - log->started_ns : 0;
+    const uint64_t log_ns = log_writer_running_ns(n);
 
-    n->speed.report.log = disk_duration(n, &n->speed.machine.log, log_ns);
-    n->speed.report.files = disk_duration(n, &n->speed.machine.files, files_running_ns(n->env));
+    n->speed->report.log = disk_duration(n, &n->speed->machine.log, log_ns);
+    n->speed->report.files = disk_duration(n, &n->speed->machine.files, files_running_ns(n->env));
 }
 
 /* ---- processor ------------------------------------------------------------------------------- */
@@ -112,44 +111,44 @@ static uint32_t permille(uint64_t cpu_ns, uint64_t real_ns)
 
 static void probe_run(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, speed.machine.probe);
+    struct node *n = LIST_ENTRY(job, struct speed_module, machine.probe)->node;
 
-    n->speed.machine.probe_cpu_ns = env_meter_cpu_probe(n->env, PROBE_MS * ENV_MS_NS);
+    n->speed->machine.probe_cpu_ns = env_meter_cpu_probe(n->env, PROBE_MS * ENV_MS_NS);
 }
 
 static void probe_done(struct env_job *job)
 {
-    struct node *n = LIST_ENTRY(job, struct node, speed.machine.probe);
-    struct speed_machine *m = &n->speed.machine;
+    struct node *n = LIST_ENTRY(job, struct speed_module, machine.probe)->node;
+    struct speed_machine *m = &n->speed->machine;
 
     m->is_probing = false;
     m->cpu_valid_until_ms = node_now_ms(n) + SPEED_SAMPLE_LIFE_MS;
-    n->speed.report.cpu_permille = permille(m->probe_cpu_ns, PROBE_MS * ENV_MS_NS);
+    n->speed->report.cpu_permille = permille(m->probe_cpu_ns, PROBE_MS * ENV_MS_NS);
     n->events->job_ended(n);
 }
 
 static void lateness_add(struct node *n, uint64_t late_ns)
 {
-    struct speed_samples *s = &n->speed.machine.lateness;
+    struct speed_samples *s = &n->speed->machine.lateness;
     uint32_t late_count = 0;
 
     speed_samples_add(s, node_now_ms(n), late_ns, 0);
     for (uint32_t i = 0; i < s->count; i++)
         late_count += s->newest_first[i].took.most_ms >= LATE_MS;
-    n->speed.report.late_ms = speed_samples_range(s).most_ms;
+    n->speed->report.late_ms = speed_samples_range(s).most_ms;
     const bool is_often_late = late_count >= SPEED_SAMPLES / 2;
     /* A good result from before the delays says nothing about them. */
-    if (is_often_late && !n->speed.report.is_often_late &&
-        n->speed.report.cpu_permille >= NODE_SLOW_CPU_PERMILLE)
-        n->speed.machine.cpu_valid_until_ms = 0;
-    n->speed.report.is_often_late = is_often_late;
+    if (is_often_late && !n->speed->report.is_often_late &&
+        n->speed->report.cpu_permille >= NODE_SLOW_CPU_PERMILLE)
+        n->speed->machine.cpu_valid_until_ms = 0;
+    n->speed->report.is_often_late = is_often_late;
 }
 
 /* A probe wastes processor time, so it runs only if this node or its leader seems to lack that. */
 static void cpu_end_interval(struct node *n, uint32_t used_permille)
 {
-    struct speed_machine *m = &n->speed.machine;
-    struct wire_speed *own = &n->speed.report;
+    struct speed_machine *m = &n->speed->machine;
+    struct wire_speed *own = &n->speed->report;
     const struct wire_speed *leader = node_speed(n, n->view.leader);
 
     if (m->is_probing)
@@ -171,7 +170,7 @@ static void cpu_end_interval(struct node *n, uint32_t used_permille)
 
 void speed_machine_end_interval(struct node *n, uint64_t late_ns)
 {
-    struct speed_machine *m = &n->speed.machine;
+    struct speed_machine *m = &n->speed->machine;
     const struct env_meter_totals now = env_meter_totals(n->env);
     const uint64_t now_ns = env_now_ns(n->env);
 
@@ -185,7 +184,33 @@ void speed_machine_end_interval(struct node *n, uint64_t late_ns)
 
 bool speed_machine_reads_slowly(const struct node *n)
 {
-    const struct wire_speed *own = &n->speed.report;
+    const struct wire_speed *own = &n->speed->report;
 
     return own->files.least_ms >= NODE_SLOW_DISK_MS || node_speed_lacks_cpu(own);
+}
+
+/* The report also counts one running job that has outlasted the heartbeat timeout. If that timeout is
+ * short, the job may only have waited for a processor a few times. */
+static uint32_t disk_least_ms(struct wire_duration reported, const struct speed_samples *samples)
+{
+    enum { ONE_JOB_MS = 1000 };
+
+    return reported.least_ms > ONE_JOB_MS ? reported.least_ms
+                                          : speed_samples_range(samples).least_ms;
+}
+
+struct speed_disk speed_machine_disk(const struct node *n)
+{
+    const struct speed_machine *m = &n->speed->machine;
+    const struct wire_speed *own = &n->speed->report;
+    const uint64_t unused_ms = node_now_ms(n) - m->log.newest_first[0].at_ms;
+    const bool log_is_used = log_writer_is_busy(n) || unused_ms <= SPEED_SAMPLE_LIFE_MS;
+
+    return (struct speed_disk){.log_ms = log_is_used ? disk_least_ms(own->log, &m->log) : 0,
+                               .files_ms = disk_least_ms(own->files, &m->files)};
+}
+
+bool speed_machine_is_probing(const struct node *n)
+{
+    return n->speed->machine.is_probing;
 }

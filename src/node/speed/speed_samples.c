@@ -1,5 +1,5 @@
 /* speed_samples.c — the last few values of one measurement. */
-#include "node_int.h"
+#include "speed_module_int.h"
 
 uint32_t speed_ms(uint64_t ns)
 {

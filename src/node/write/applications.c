@@ -1,6 +1,6 @@
 /* applications.c — the list of applications: the table of hosts, merged with the leases of the catalog, whose
  * holders may not have reported (rq/node/applications.h). Both are sorted by name. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/node/applications.h>
 

@@ -8,7 +8,7 @@
  * A VACUUM writes the whole database again: to a temporary file, the WAL, the log and, with the
  * next snapshot, to the journal of the stored snapshot. A large result becomes a new file instead,
  * in the space of the temporary one, while the log stays short. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 enum {
     CHECK_MIN_MS = 100,
@@ -30,7 +30,7 @@ static bool may_check(const struct database *d)
     return !is_being_migrated(d) && database_admits_requests(d) &&
            d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
            !database_gate_has(d, USER_MAINTENANCE) &&
-           env_now_ns(d->env) >= d->write.maintenance.paused_until_ns;
+           env_now_ns(d->env) >= d->write->maintenance.paused_until_ns;
 }
 
 /* Returns true if the interval has passed since the `last` execution, or else since the first
@@ -38,7 +38,7 @@ static bool may_check(const struct database *d)
 static bool is_due(const struct database *d, const struct db_maintenance_time *last,
                    uint64_t interval_ms)
 {
-    const struct db_state *s = &d->apply.state;
+    const struct db_state *s = &d->state;
     int64_t since_ns = last->wall_ns ? last->wall_ns : s->maintenance.first_wall_ns;
     int64_t now_ns = env_wall_ns(d->env);
 
@@ -60,7 +60,7 @@ static void answered(void *ctx, const struct node_answer *a)
 
     database_gate_leave(d, USER_MAINTENANCE);
     if (a->rc == ERR_NOSPC || a->rc == ERR_TIMEOUT) /* each attempt holds the writer */
-        d->write.maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
+        d->write->maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
         env_log(d->env, "store", "%sautomatic maintenance: %s", d->label,
                 a->text && a->text[0] ? a->text : err_text_of(a->rc));
@@ -92,18 +92,18 @@ static void submit(struct database *d, const char *sql)
 
 static void space_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, write.maintenance.job);
+    struct database *d = LIST_ENTRY(job, struct database_writes, maintenance.job)->database;
 
     /* If the free space is unknown, the VACUUM is tried: it reports a full disk itself. */
-    if (env_disk_free(d->env, d->dir, &d->write.maintenance.free_bytes))
-        d->write.maintenance.free_bytes = UINT64_MAX;
+    if (env_disk_free(d->env, d->dir, &d->write->maintenance.free_bytes))
+        d->write->maintenance.free_bytes = UINT64_MAX;
 }
 
 /* Returns the disk space for a VACUUM. The temporary file and a WAL on disk each take the size of the
  * database. The log and the journal each take that size too, but at most vacuum_file_bytes. */
 static uint64_t space_needed(const struct database *d)
 {
-    uint64_t bytes = d->apply.state.page_count * WIRE_PAGE_BYTES;
+    uint64_t bytes = d->state.page_count * WIRE_PAGE_BYTES;
     uint64_t max = d->node->config.limits.vacuum_file_bytes;
 
     return bytes * (d->on_disk ? 2 : 1) + 2 * (bytes < max ? bytes : max);
@@ -111,8 +111,8 @@ static uint64_t space_needed(const struct database *d)
 
 static void space_known(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, write.maintenance.job);
-    struct auto_maintenance *u = &d->write.maintenance;
+    struct database *d = LIST_ENTRY(job, struct database_writes, maintenance.job)->database;
+    struct auto_maintenance *u = &d->write->maintenance;
     uint64_t needed = space_needed(d);
 
     database_gate_leave(d, USER_MAINTENANCE);
@@ -147,8 +147,8 @@ static uint64_t check_every_ms(const struct database *d)
  * takes longer than the interval, it would never catch up. */
 static bool vacuum_awaits_member(struct database *d)
 {
-    struct auto_maintenance *u = &d->write.maintenance;
-    const struct wire_member *m = node_member(d->node, d->node->write.catching_up);
+    struct auto_maintenance *u = &d->write->maintenance;
+    const struct wire_member *m = node_member(d->node, d->node->write->catching_up);
 
     if (m && !u->awaits_member)
         env_log(d->env, "store", "%sautomatic VACUUM put off until node %s has caught up", d->label,
@@ -159,8 +159,8 @@ static bool vacuum_awaits_member(struct database *d)
 
 static void check(struct database *d)
 {
-    struct auto_maintenance *u = &d->write.maintenance;
-    const struct db_maintenance *last = &d->apply.state.maintenance;
+    struct auto_maintenance *u = &d->write->maintenance;
+    const struct db_maintenance *last = &d->state.maintenance;
 
     if (!may_check(d))
         return;
@@ -186,7 +186,7 @@ bool auto_maintenance_before_close(struct database *d)
 {
     /* One attempt each for VACUUM and ANALYZE: if they fail, the database must still be closed. */
     enum { KINDS = 2 };
-    struct auto_maintenance *u = &d->write.maintenance;
+    struct auto_maintenance *u = &d->write->maintenance;
 
     if (u->closing_checks == KINDS || !database_access_allows(d, USE_WRITER))
         return false;
@@ -198,32 +198,32 @@ bool auto_maintenance_before_close(struct database *d)
 /* A batch was applied. Logs if it contained a VACUUM. */
 void auto_maintenance_on_applied(struct database *d)
 {
-    const struct db_maintenance_counts *c = &d->apply.state.counters.vacuums;
+    const struct db_maintenance_counts *c = &d->state.counters.vacuums;
 
-    if (c->done > d->write.maintenance.vacuums)
+    if (c->done > d->write->maintenance.vacuums)
         env_log(d->env, "store", "%sdatabase vacuumed in %llu ms", d->label,
                 (unsigned long long)(c->last_ns / ENV_MS_NS));
-    d->write.maintenance.vacuums = c->done;
+    d->write->maintenance.vacuums = c->done;
 }
 
 void auto_maintenance_start(struct database *d)
 {
     if (d->node->config.maintenance.vacuum_interval_ms ||
         d->node->config.maintenance.optimize_interval_ms)
-        env_timer_arm(&d->write.maintenance.timer, check_every_ms(d) * ENV_MS_NS);
+        env_timer_arm(&d->write->maintenance.timer, check_every_ms(d) * ENV_MS_NS);
 }
 
 void auto_maintenance_put_off(struct database *d)
 {
-    d->write.maintenance.paused_until_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
+    d->write->maintenance.paused_until_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
 }
 
 void auto_maintenance_stop(struct database *d)
 {
-    env_timer_disarm(&d->write.maintenance.timer);
+    env_timer_disarm(&d->write->maintenance.timer);
 }
 
 void auto_maintenance_init(struct database *d)
 {
-    env_timer_init(&d->write.maintenance.timer, d->env, check_fired, d);
+    env_timer_init(&d->write->maintenance.timer, d->env, check_fired, d);
 }

@@ -7,7 +7,7 @@
  * - Where transactions take turns after a conflict.
  *
  * A leader that transfers leadership sends the first two to the other voters. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 enum {
     TRANSACTIONS_MAX = 8192, /* of all databases; further ones keep the writer */
@@ -35,7 +35,7 @@ struct concurrent_transaction {
 
 static struct list *list_of(struct node *n, uint64_t database_id)
 {
-    return &n->write.concurrent.lists[prng_mix(database_id, 0) % CONCURRENT_LISTS];
+    return &n->write->concurrent.lists[prng_mix(database_id, 0) % CONCURRENT_LISTS];
 }
 
 static struct concurrent_transaction *find(struct node *n, uint64_t database_id, uint64_t number)
@@ -55,7 +55,7 @@ static struct concurrent_transaction *find_or_add(struct node *n, uint64_t datab
 {
     struct concurrent_transaction *t = find(n, database_id, number);
 
-    if (t || n->write.concurrent.count == TRANSACTIONS_MAX)
+    if (t || n->write->concurrent.count == TRANSACTIONS_MAX)
         return t;
     const struct mem_scope outer =
         mem_enter(node_memory_account(n, database_id, NODE_MEMORY_EXECUTION), MEM_LIMITED);
@@ -72,7 +72,7 @@ static struct concurrent_transaction *find_or_add(struct node *n, uint64_t datab
                                       .began_ns = t->began_ns,
                                       .seen_ns = t->began_ns};
     list_push_front(list_of(n, database_id), &t->link);
-    n->write.concurrent.count++;
+    n->write->concurrent.count++;
     return t;
 }
 
@@ -92,18 +92,15 @@ static void wait_end(struct node *n, struct concurrent_transaction *t)
 
     t->wait = (struct concurrent_wait){0};
     t->seen_ns = env_now_ns(n->env);
-    if (!req)
-        return;
-    list_remove(&req->link);
-    list_push_back(&n->request.submitted, &req->link);
-    env_turn_schedule(&n->request.turn);
+    if (req)
+        request_pending_resubmit(req);
 }
 
 static void forget(struct node *n, struct concurrent_transaction *t)
 {
     wait_end(n, t);
     list_remove(&t->link);
-    n->write.concurrent.count--;
+    n->write->concurrent.count--;
     mem_free(t);
 }
 
@@ -112,8 +109,8 @@ static void forget_before(struct node *n, uint64_t term)
 {
     const uint64_t limit_ns = n->config.transaction.abandoned_ms * ENV_MS_NS;
 
-    for (size_t i = 0; i < CONCURRENT_LISTS && n->write.concurrent.count > 0; i++) {
-        struct list *all = &n->write.concurrent.lists[i];
+    for (size_t i = 0; i < CONCURRENT_LISTS && n->write->concurrent.count > 0; i++) {
+        struct list *all = &n->write->concurrent.lists[i];
         for (struct list *l = all->next, *next; l != all; l = next) {
             struct concurrent_transaction *t = TRANSACTION_OF(l);
             next = l->next;
@@ -131,20 +128,20 @@ static void forget_before(struct node *n, uint64_t term)
 void concurrent_init(struct node *n)
 {
     for (size_t i = 0; i < CONCURRENT_LISTS; i++)
-        list_init(&n->write.concurrent.lists[i]);
+        list_init(&n->write->concurrent.lists[i]);
 }
 
 void concurrent_fini(struct node *n)
 {
     for (size_t i = 0; i < CONCURRENT_LISTS; i++)
-        for (struct list *l; (l = list_pop_front(&n->write.concurrent.lists[i]));)
+        for (struct list *l; (l = list_pop_front(&n->write->concurrent.lists[i]));)
             mem_free(TRANSACTION_OF(l));
-    n->write.concurrent.count = 0;
+    n->write->concurrent.count = 0;
 }
 
 void concurrent_tick(struct node *n)
 {
-    struct concurrent_table *table = &n->write.concurrent;
+    struct concurrent_table *table = &n->write->concurrent;
 
     if (table->count == 0 || env_now_ns(n->env) - table->checked_ns < ENV_S_NS)
         return;
@@ -182,7 +179,7 @@ uint32_t concurrent_reservations(struct database *d, struct wire_reservations *o
 
 void concurrent_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {
-    const struct concurrent_table *table = &n->write.concurrent;
+    const struct concurrent_table *table = &n->write->concurrent;
     uint64_t count = 0, waiting = 0, blocked = 0;
 
     for (const struct list *all = table->lists; all < table->lists + CONCURRENT_LISTS; all++) {
@@ -192,7 +189,7 @@ void concurrent_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
         }
     }
     EACH_DATABASE (n, d) {
-        const struct writer_holder *holder = &d->write.holder;
+        const struct writer_holder *holder = &d->write->holder;
         for (const struct list *l = holder->blocked.next; l != &holder->blocked; l = l->next)
             blocked++;
         if (!list_empty(&holder->blocked))
@@ -228,7 +225,7 @@ static void handover_send(struct node *n, const struct wire_handover *state)
 
 void concurrent_on_view_updated(struct node *n, uint64_t former_term)
 {
-    struct concurrent_table *table = &n->write.concurrent;
+    struct concurrent_table *table = &n->write->concurrent;
     const bool transfer_begins = n->view.transferring && !table->is_handed_over;
 
     table->is_handed_over = n->view.transferring;
@@ -288,7 +285,7 @@ static void turns_extend(const struct database *d, struct turns *turns, uint64_t
 
 uint64_t concurrent_writer_turns(const struct database *d)
 {
-    return turns_trees(d, &d->write.holder.writer_turns);
+    return turns_trees(d, &d->write->holder.writer_turns);
 }
 
 /* Transactions take turns at the rows that they find in the tables of the statement with the conflict.
@@ -298,7 +295,7 @@ void concurrent_conflict_note(struct database *d, uint64_t transaction,
                               const struct db_step_result *result)
 {
     const struct concurrent_transaction *t = find(d->node, d->id, transaction);
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     const uint64_t now_ns = env_now_ns(d->env), trees = result->conflict_trees;
 
     if (!t || trees == 0)
@@ -314,7 +311,7 @@ void concurrent_conflict_note(struct database *d, uint64_t transaction,
 
 static bool takes_turns_at(const struct database *d, uint64_t claim)
 {
-    return (wire_claim_trees(claim) & turns_trees(d, &d->write.holder.row_turns)) != 0;
+    return (wire_claim_trees(claim) & turns_trees(d, &d->write->holder.row_turns)) != 0;
 }
 
 /* ---- waiting for a claim --------------------------------------------------------------------- */
@@ -383,7 +380,7 @@ static uint64_t blocker_of(const struct request_pending *req,
 static void blocked_review(struct database *d, uint64_t ended)
 {
     /* Each review of a wait reads all transactions, so it is less frequent if there are many. */
-    const uint64_t pause_ns = d->node->write.concurrent.count * ENV_MS_NS;
+    const uint64_t pause_ns = d->node->write->concurrent.count * ENV_MS_NS;
     const uint64_t now_ns = env_now_ns(d->env);
     struct list *all = list_of(d->node, d->id);
 
@@ -417,14 +414,14 @@ void concurrent_review_timer_fired(struct env_timer *timer)
     struct database *d = timer->ctx;
 
     blocked_review(d, 0);
-    if (!list_empty(&d->write.holder.blocked))
+    if (!list_empty(&d->write->holder.blocked))
         env_timer_arm(timer, REVIEW_MS * ENV_MS_NS);
 }
 
 bool concurrent_block(struct request_pending *req, const struct wire_claims *claims)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     struct concurrent_transaction *t = find(d->node, d->id, req->args.f.transaction);
     struct concurrent_wait wait = {.ticket = request_pending_ticket(req)};
 
@@ -453,8 +450,8 @@ bool concurrent_block(struct request_pending *req, const struct wire_claims *cla
 
 static void client_update(struct concurrent_transaction *t, const struct database *d)
 {
-    if (d->write.holder.transaction == t->state.transaction)
-        t->client = d->write.holder.client;
+    if (d->write->holder.transaction == t->state.transaction)
+        t->client = d->write->holder.client;
 }
 
 bool concurrent_step_begin(const struct request_pending *req, struct db_step *step)
@@ -528,7 +525,7 @@ const struct write_client *concurrent_client(struct node *n, uint64_t database_i
 void concurrent_clients_visit(struct node *n,
                               void (*visit)(void *ctx, const struct write_client *c), void *ctx)
 {
-    struct list *lists = n->write.concurrent.lists;
+    struct list *lists = n->write->concurrent.lists;
 
     for (struct list *all = lists; all < lists + CONCURRENT_LISTS; all++)
         for (struct list *l = all->next; l != all; l = l->next)

@@ -18,7 +18,7 @@
  * all disks are low, each node transfers leadership at most once in PAUSE_MS. It waits for
  * the running statements, so that a long DELETE can complete. So that one tenant cannot stop the writes
  * of all others, it does not wait for later statements while writes are being refused. */
-#include "node_int.h"
+#include "write_module_int.h"
 #include <rq/cdc/space.h>
 #include <rq/db/memory.h>
 #include <rq/sql.h>
@@ -61,7 +61,7 @@ static void check_run(struct env_job *job)
  * space. */
 static bool tenants_are_refused(const struct node *n)
 {
-    const uint64_t ns = n->space.refused_ns;
+    const uint64_t ns = n->write->space.refused_ns;
 
     return node_is_shared(n) && ns && env_now_ns(n->env) - ns < PAUSE_MS * ENV_MS_NS;
 }
@@ -70,7 +70,7 @@ static bool tenants_are_refused(const struct node *n)
  * failed, and is repeated at once. */
 static void transfer_leadership(struct node *n)
 {
-    struct disk_reserve *s = &n->space;
+    struct disk_reserve *s = &n->write->space;
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     uint64_t now_ns = env_now_ns(n->env), term = n->view.hard.term;
 
@@ -83,8 +83,8 @@ static void transfer_leadership(struct node *n)
     if (s->transfer_due_ns == 0 || !tenants_are_refused(n))
         s->transfer_due_ns = now_ns;
     EACH_DATABASE (n, d)
-        if (d->write.writer.state != WRITER_IDLE &&
-            d->write.writer.started_ns <= s->transfer_due_ns)
+        if (d->write->writer.state != WRITER_IDLE &&
+            d->write->writer.started_ns <= s->transfer_due_ns)
             return;
     s->transfer_due_ns = 0;
     s->transfer_ns = now_ns;
@@ -95,18 +95,18 @@ static void transfer_leadership(struct node *n)
 /* Each changed page goes to the journal, and may extend the page file. */
 static struct disk_use use_of(const struct database *d)
 {
-    const struct db_state *db = &d->apply.state;
-    const uint64_t changed = db->changed_bytes + d->write.snapshot_bytes;
+    const struct db_state *db = &d->state;
+    const uint64_t changed = db->changed_bytes + d->write->snapshot_bytes;
     const uint64_t all = db->page_count * WIRE_PAGE_BYTES + db->load_bytes_since_snapshot;
 
     return (struct disk_use){.changed = db->bytes_since_snapshot,
-                             .obstacles = d->apply.obstacle.text[0] != '\0',
+                             .obstacles = d->obstacle.text[0] != '\0',
                              .pending = 2 * (changed < all ? changed : all)};
 }
 
 void disk_reserve_count(struct database *d)
 {
-    struct disk_use *sum = &d->node->space.total, *counted = &d->write.counted;
+    struct disk_use *sum = &d->node->write->space.total, *counted = &d->write->counted;
     const struct disk_use now = d->phase == NODE_OPEN ? use_of(d) : (struct disk_use){0};
 
     sum->changed += now.changed - counted->changed;
@@ -118,7 +118,7 @@ void disk_reserve_count(struct database *d)
 /* Returns true if d is in memory, and has its full share of it. Its free pages count as available. */
 static bool memory_is_low(const struct database *d)
 {
-    const struct db_state *db = &d->apply.state;
+    const struct db_state *db = &d->state;
 
     ASSERT(db->freelist_count <= db->page_count);
     const uint64_t used = (db->page_count - db->freelist_count) * WIRE_PAGE_BYTES + db->wal_bytes;
@@ -129,18 +129,18 @@ uint64_t disk_reserve_idle_ms(const struct node *n)
 {
     const uint64_t ms = n->config.limits.database_idle_ms;
 
-    return ms > CHECK_MS && n->space.low ? CHECK_MS : ms;
+    return ms > CHECK_MS && n->write->space.low ? CHECK_MS : ms;
 }
 
 uint64_t disk_reserve_pending(const struct node *n)
 {
-    return n->space.total.pending;
+    return n->write->space.total.pending;
 }
 
 /* The last check may not include the newest entries in log and WAL, so they count twice. */
 bool disk_reserve_is_near(const struct node *n)
 {
-    const struct disk_reserve *s = &n->space;
+    const struct disk_reserve *s = &n->write->space;
 
     return s->reserve_bytes &&
            (s->repeats || s->free_bytes < 4 * s->reserve_bytes + 2 * disk_reserve_pending(n));
@@ -152,14 +152,14 @@ bool disk_reserve_is_near(const struct node *n)
 bool disk_reserve_awaits_member(struct node *n)
 {
     enum { PROGRESS_MS = 3000 };
-    struct disk_reserve *s = &n->space;
+    struct disk_reserve *s = &n->write->space;
     uint64_t bytes = 0;
 
     s->awaits_member = false;
     if (!disk_reserve_is_near(n) ||
         s->free_bytes > 2 * (s->reserve_bytes + n->config.replication.window_bytes))
         return false;
-    raft_view_get(n->replication.raft, &n->view);
+    raft_driver_view_refresh(n);
     uint64_t index = log_writer_replicated_index(n), now_ns = env_now_ns(n->env);
     if (index != s->member_index)
         s->member_ns = 0;
@@ -169,7 +169,7 @@ bool disk_reserve_awaits_member(struct node *n)
     while (index < n->view.last_index && bytes <= s->reserve_bytes / 8) {
         uint32_t size;
         index++;
-        if (!entry_cache_size(&n->replication.cache, index, &size))
+        if (!log_cache_size(n, index, &size))
             break;
         bytes += size;
     }
@@ -183,7 +183,7 @@ bool disk_reserve_awaits_member(struct node *n)
  * disk was low, slightly more must be free. */
 static bool disk_is_low(const struct node *n, uint64_t free_pages)
 {
-    const struct disk_reserve *s = &n->space;
+    const struct disk_reserve *s = &n->write->space;
     uint64_t unused = free_pages * WIRE_PAGE_BYTES;
     const uint64_t unused_max = s->reserve_bytes / 4 * 3;
     uint64_t needed = s->reserve_bytes + disk_reserve_pending(n);
@@ -198,7 +198,7 @@ static bool disk_is_low(const struct node *n, uint64_t free_pages)
 static void check_done(struct env_job *job)
 {
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
-    struct node *n = LIST_ENTRY(s, struct node, space);
+    struct node *n = s->node;
     struct database *sole = node_sole_database(n);
 
     s->in_lane = false;
@@ -210,7 +210,7 @@ static void check_done(struct env_job *job)
         s->reclaim = RECLAIM_IDLE;
     /* If the free space is unknown, a full disk is reported by the write itself. */
     if (s->reclaim == RECLAIM_IDLE)
-        s->low = s->run_known && disk_is_low(n, sole ? sole->apply.state.freelist_count : 0);
+        s->low = s->run_known && disk_is_low(n, sole ? sole->state.freelist_count : 0);
     if (s->over_quota && s->for_write)
         s->refused_ns = env_now_ns(n->env);
     /* Another leader helps only if writes need the space, and no reclaim may still free it. */
@@ -229,10 +229,10 @@ static bool is_old(const struct node *n, uint64_t ns)
 
 static void check_start(struct node *n)
 {
-    struct disk_reserve *s = &n->space;
+    struct disk_reserve *s = &n->write->space;
 
     s->checked_ns = env_now_ns(n->env);
-    s->checked_bytes = n->space.total.changed;
+    s->checked_bytes = n->write->space.total.changed;
     s->in_lane = true;
     if (s->reclaim == RECLAIM_ENDED)
         s->reclaim = RECLAIM_CHECKING;
@@ -245,7 +245,7 @@ static void check_start(struct node *n)
 
 uint64_t disk_reserve_spare(struct node *n)
 {
-    const struct disk_reserve *s = &n->space;
+    const struct disk_reserve *s = &n->write->space;
 
     ASSERT(n->phase == NODE_OPEN);
     if (!s->in_lane && is_old(n, s->checked_ns))
@@ -259,11 +259,11 @@ uint64_t disk_reserve_spare(struct node *n)
 /* Captured rows fill the log and cdc/ even if few pages change. Returns true if a check is due. */
 static bool captured_rows_count(struct node *n)
 {
-    struct disk_reserve *s = &n->space;
+    struct disk_reserve *s = &n->write->space;
 
-    if (!n->capture.config)
+    if (!n->databases.cdc.config)
         return false;
-    uint64_t bytes = 2 * cdc_space_take_appended(&n->capture);
+    uint64_t bytes = 2 * cdc_space_take_appended(&n->databases.cdc);
     s->free_bytes -= bytes < s->free_bytes ? bytes : s->free_bytes;
     bool near = disk_reserve_is_near(n);
     cdc_space_set_reserve(n->default_db->capture.cdc, near ? s->reserve_bytes : 0);
@@ -272,14 +272,14 @@ static bool captured_rows_count(struct node *n)
 
 void disk_reserve_check(struct node *n)
 {
-    struct disk_reserve *s = &n->space;
-    struct log_writer *log = &n->replication.log;
-    uint64_t bytes = n->space.total.changed;
-    bool lacks = log->full || s->over_quota || s->total.obstacles || disk_reserve_is_near(n);
+    struct disk_reserve *s = &n->write->space;
+    uint64_t bytes = n->write->space.total.changed;
+    bool lacks =
+        log_writer_is_full(n) || s->over_quota || s->total.obstacles || disk_reserve_is_near(n);
 
     /* The leader has checked the space for its entries before it made them. */
-    log->settings.keep_free_bytes =
-        n->view.role == RAFT_LEADER ? 0 : disk_reserve_pending(n) + s->reserve_bytes / 8;
+    log_writer_keep_free(
+        n, n->view.role == RAFT_LEADER ? 0 : disk_reserve_pending(n) + s->reserve_bytes / 8);
     if (bytes < s->checked_bytes)
         s->checked_bytes = 0;
     if (n->phase != NODE_OPEN || s->in_lane)
@@ -387,23 +387,23 @@ static bool load_exceeds_memory(const struct database *d, const struct log_entry
  * them. */
 static bool has_own_room(const struct node *n, const struct request_pending *req)
 {
-    if (!n->space.low || !node_is_shared(n) || request_command(req) == WIRE_CMD_CATALOG)
+    if (!n->write->space.low || !node_is_shared(n) || request_command(req) == WIRE_CMD_CATALOG)
         return false;
-    const uint64_t free_pages = req->database->apply.state.freelist_count;
+    const uint64_t free_pages = req->database->state.freelist_count;
     return free_pages > 0 && !disk_is_low(n, free_pages);
 }
 
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *req)
 {
     const struct log_entry *e = req->payload;
-    struct disk_reserve *s = &n->space;
+    struct disk_reserve *s = &n->write->space;
 
     if (is_old(n, s->write_ns)) {
         s->write_ns = env_now_ns(n->env);
         s->for_write = !has_own_room(n, req);
         /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
         if (memory_is_low(req->database))
-            req->database->write.writer.needs_entry = true;
+            req->database->write->writer.needs_entry = true;
         if (!s->in_lane)
             check_start(n);
     }
@@ -425,7 +425,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (!tenants_are_refused(n))
         s->transfer_due_ns = 0;
     s->refused_ns = env_now_ns(n->env);
-    if (!lacks_memory && n->capture.config && n->capture.config->post)
+    if (!lacks_memory && n->databases.cdc.config && n->databases.cdc.config->post)
         return "no space left for writes: the free disk space of the leader is below the reserve; "
                "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "
                "cdc/ up to max_queue_bytes";
@@ -438,8 +438,57 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
 
 void disk_reserve_init(struct node *n)
 {
-    n->space.env = n->env;
-    n->space.dir = n->dir;
-    n->space.job.run = check_run;
-    n->space.job.done = check_done;
+    n->write->space.node = n;
+    n->write->space.env = n->env;
+    n->write->space.dir = n->dir;
+    n->write->space.job.run = check_run;
+    n->write->space.job.done = check_done;
+}
+
+struct disk_space disk_reserve_space(const struct node *n)
+{
+    const struct disk_reserve *s = &n->write->space;
+
+    return (struct disk_space){.free_bytes = s->free_bytes,
+                               .reserve_bytes = s->reserve_bytes,
+                               .changed_bytes = s->total.changed,
+                               .is_low = s->low,
+                               .is_over_quota = s->over_quota,
+                               .blocks_entries = s->total.obstacles > 0};
+}
+
+bool disk_reserve_is_short(const struct node *n)
+{
+    return n->write->space.low || n->write->space.over_quota;
+}
+
+bool disk_reserve_is_checking(const struct node *n)
+{
+    return n->write->space.in_lane;
+}
+
+bool disk_reserve_has_member_wait(const struct node *n)
+{
+    return n->write->space.awaits_member;
+}
+
+void disk_reserve_note_snapshot(struct database *d, uint64_t bytes)
+{
+    d->write->snapshot_bytes = bytes;
+}
+
+enum reclaim_step disk_reserve_reclaim_step(const struct node *n)
+{
+    return n->write->space.reclaim;
+}
+
+void disk_reserve_reclaim_begin(struct node *n)
+{
+    if (n->write->space.reclaim == RECLAIM_IDLE)
+        n->write->space.reclaim = RECLAIM_RUNNING;
+}
+
+void disk_reserve_reclaim_end(struct node *n)
+{
+    n->write->space.reclaim = RECLAIM_ENDED;
 }

@@ -2,7 +2,7 @@
  *
  * The table is only in memory, and a new leader begins with an empty one. It is sorted by application, so
  * the hosts of one application are adjacent. Within an application, those that have stopped are last. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/node/applications.h>
 #include <rq/util/text.h>
@@ -76,7 +76,7 @@ static void host_insert(struct host_table *t, struct node_host *h)
 
 uint32_t hosts_expire(struct node *n)
 {
-    struct host_table *t = n->write.hosts;
+    struct host_table *t = n->write->hosts;
     const uint64_t now_ns = env_now_ns(n->env);
 
     if (!t)
@@ -101,23 +101,23 @@ void hosts_on_lease_removed(struct node *n, struct slice name)
     struct node_host like = {.reported_ns = 0};
 
     (void)text_copy(like.report.lease, sizeof(like.report.lease), name);
-    if (n->write.hosts)
-        silent_hosts_forget(n, n->write.hosts, &like);
+    if (n->write->hosts)
+        silent_hosts_forget(n, n->write->hosts, &like);
 }
 
 void hosts_forget(struct node *n)
 {
-    struct host_table *t = n->write.hosts;
+    struct host_table *t = n->write->hosts;
 
     while (t && t->count > 0)
         host_remove(t, t->count - 1);
     mem_free(t);
-    n->write.hosts = NULL;
+    n->write->hosts = NULL;
 }
 
 uint64_t hosts_reported_ns(const struct node *n, uint64_t id)
 {
-    const struct host_table *t = n->write.hosts;
+    const struct host_table *t = n->write->hosts;
 
     if (!t || id == 0)
         return 0;
@@ -189,9 +189,9 @@ int node_host_report(struct node *n, struct slice user, const struct wire_host *
     ASSERT(n->view.role == RAFT_LEADER);
     ASSERT(report->id != 0);
     (void)text_copy(now.user, sizeof(now.user), user);
-    if (!n->write.hosts && !(n->write.hosts = mem_zalloc(sizeof(struct host_table))))
+    if (!n->write->hosts && !(n->write->hosts = mem_zalloc(sizeof(struct host_table))))
         return ERR_NOMEM;
-    struct host_table *t = n->write.hosts;
+    struct host_table *t = n->write->hosts;
     const uint32_t i = position_of(t, report->id);
     const int rc = i < t->count ? host_update(t, i, &now) : host_add(n, t, &now);
     if (rc)
@@ -212,7 +212,7 @@ int node_host_report(struct node *n, struct slice user, const struct wire_host *
 
 uint32_t hosts_application_at(const struct node *n, uint32_t i, struct node_application *a)
 {
-    const struct host_table *t = n->write.hosts;
+    const struct host_table *t = n->write->hosts;
 
     ASSERT(i < t->count);
     const struct node_host *first = t->at[i];

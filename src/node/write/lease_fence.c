@@ -3,7 +3,7 @@
  * The leader checks the token of a write when it dispatches it. The entry follows later, so before it
  * proposes the end of a grant it refuses the token, dispatches the queued writes again, and waits for
  * those that a writer is executing. A check counts only in its own term. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/node/leases.h>
 
@@ -12,7 +12,7 @@ enum { ELECTION_MS = 1000 };
 
 bool lease_end_is_proposed(const struct node *n, const struct catalog_lease *l)
 {
-    const struct lease_module *all = &n->write.leases;
+    const struct lease_module *all = &n->write->leases;
 
     for (const struct lease_change *c = all->changes; c < all->changes + LEASE_CHANGES_MAX; c++)
         if (n->routed_index < c->index && c->ended_token == l->stored.grant.token)
@@ -31,7 +31,7 @@ struct catalog_lease_contact *lease_contact(struct node *n, struct catalog_lease
         l->contact.expires_ns = env_now_ns(n->env) + WIRE_LEASE_SILENCE_MS * ENV_MS_NS;
     else
         l->contact.expires_ns =
-            n->write.leases.elected_ns + (WIRE_LEASE_SILENCE_MS - ELECTION_MS) * ENV_MS_NS;
+            n->write->leases.elected_ns + (WIRE_LEASE_SILENCE_MS - ELECTION_MS) * ENV_MS_NS;
     return &l->contact;
 }
 
@@ -73,13 +73,6 @@ bool lease_fence_admits(struct request_pending *req)
     return true;
 }
 
-static void dispatch_again(struct request_pending *req)
-{
-    list_remove(&req->link);
-    list_push_back(&req->node->request.submitted, &req->link);
-    env_turn_schedule(&req->node->request.turn);
-}
-
 bool lease_fence_close(struct node *n, struct catalog_lease *l)
 {
     const uint64_t token = l->stored.grant.token;
@@ -88,12 +81,11 @@ bool lease_fence_close(struct node *n, struct catalog_lease *l)
     lease_contact(n, l)->is_ending = true;
     EACH_DATABASE (n, d)
         writer_holder_fence(d, token);
-    for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *req = n->request.table.slots[i];
-        if (!req || req->args.f.lease_token != token)
+    EACH_REQUEST (n, req) {
+        if (req->args.f.lease_token != token)
             continue;
         if (req->state == REQUEST_WRITE_QUEUED)
-            dispatch_again(req);
+            request_pending_resubmit(req);
         if (req->state != REQUEST_EXECUTE)
             continue;
         executes = true;
@@ -106,9 +98,7 @@ bool lease_fence_close(struct node *n, struct catalog_lease *l)
 /* Writes stay queued behind a running job, also while there is no leader. */
 void lease_fence_on_elected(struct node *n)
 {
-    for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *req = n->request.table.slots[i];
-        if (req && req->state == REQUEST_WRITE_QUEUED && req->args.f.lease_token)
-            dispatch_again(req);
-    }
+    EACH_REQUEST (n, req)
+        if (req->state == REQUEST_WRITE_QUEUED && req->args.f.lease_token)
+            request_pending_resubmit(req);
 }

@@ -4,7 +4,7 @@
  * A request without news waits in the state LEASE, and is then dispatched again, so each step here may
  * be repeated. Each lease has one change in the log at a time, so that change is decided on the grant to
  * which it will be applied. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/node/leases.h>
 #include <rq/util/text.h>
@@ -58,7 +58,7 @@ static void reply(const struct lease_call *c, enum wire_lease_result result)
 static void wait_until(const struct lease_call *c, uint64_t at_ns)
 {
     c->req->state = REQUEST_LEASE;
-    list_push_back(&c->node->write.leases.waiting, &c->req->link);
+    list_push_back(&c->node->write->leases.waiting, &c->req->link);
     request_pending_set_timeout(c->req, at_ns);
 }
 
@@ -89,10 +89,7 @@ static void change_await(const struct lease_call *c)
 
 void lease_request_wake_all(struct node *n)
 {
-    for (struct list *l; (l = list_pop_front(&n->write.leases.waiting));) {
-        list_push_back(&n->request.submitted, l);
-        env_turn_schedule(&n->request.turn);
-    }
+    request_pending_resubmit_all(&n->write->leases.waiting);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -118,7 +115,7 @@ struct pending_changes {
 
 static struct pending_changes pending_count(const struct lease_call *c)
 {
-    const struct lease_change *changes = c->node->write.leases.changes;
+    const struct lease_change *changes = c->node->write->leases.changes;
     const uint64_t name = name_hash(c), owner = owner_of(c);
     struct pending_changes p = {.has_this_lease = false};
 
@@ -139,7 +136,7 @@ static struct pending_changes pending_count(const struct lease_call *c)
 
 void lease_request_on_appended(struct node *n)
 {
-    struct lease_module *all = &n->write.leases;
+    struct lease_module *all = &n->write->leases;
 
     all->changes[all->next_change].index = n->view.last_index;
     all->next_change = (all->next_change + 1) % LEASE_CHANGES_MAX;
@@ -148,8 +145,8 @@ void lease_request_on_appended(struct node *n)
 
 void lease_request_on_elected(struct node *n)
 {
-    memset(n->write.leases.changes, 0, sizeof(n->write.leases.changes));
-    n->write.leases.elected_ns = env_now_ns(n->env);
+    memset(n->write->leases.changes, 0, sizeof(n->write->leases.changes));
+    n->write->leases.elected_ns = env_now_ns(n->env);
     lease_fence_on_elected(n);
 }
 
@@ -162,7 +159,7 @@ static struct log_entry *entry_make(const struct node *n, const struct wire_cata
     struct log_entry *e = wire_cmd_catalog(&b, change) ? NULL : entry_cache_new_entry(buf_len(&b));
     if (e) {
         memcpy(e->payload, buf_slice(&b).data, e->len);
-        wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
+        wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), sqlite_build_id(n));
     }
     buf_fini(&b);
     return e;
@@ -172,12 +169,12 @@ static struct log_entry *entry_make(const struct node *n, const struct wire_cata
 static void change_try(const struct lease_call *c, struct wire_catalog_change change)
 {
     struct node *n = c->node;
-    struct lease_module *all = &n->write.leases;
+    struct lease_module *all = &n->write->leases;
     const struct pending_changes pending = pending_count(c);
     const bool may_propose =
         !pending.has_this_lease &&
         catalog_share_allows(pending.own_count, pending.count, 1, LEASE_CHANGES_MAX) &&
-        !n->replication.log.full;
+        !log_writer_is_full(n);
 
     change.name = c->name;
     change.user = c->req->args.f.user;

@@ -5,14 +5,14 @@
  *
  * A VACUUM also asks the members before its first chunk and before its last entry. If the switch of
  * files would end a reader, it becomes a series. If space is lacking, it is refused. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 enum { POLL_MS = 5, MEASURE_POLLS = 100 };
 
 static void poll_arm(struct database *d)
 {
-    if (d->phase == NODE_OPEN && !env_timer_armed(&d->write.pace.timer))
-        env_timer_arm(&d->write.pace.timer, POLL_MS * ENV_MS_NS);
+    if (d->phase == NODE_OPEN && !env_timer_armed(&d->write->pace.timer))
+        env_timer_arm(&d->write->pace.timer, POLL_MS * ENV_MS_NS);
 }
 
 /* Returns true while the chunks are `ahead`, but for at most limit_ms. *since_ns keeps the start of
@@ -35,9 +35,8 @@ static bool waits(struct database *d, bool ahead, uint64_t *since_ns, uint64_t l
 
 bool load_pace_awaits_snapshot(struct database *d)
 {
-    return waits(d,
-                 d->apply.state.load_bytes_since_snapshot > d->node->config.limits.load_ahead_bytes,
-                 &d->write.pace.snapshot_ns, LIMIT_LOAD_AHEAD_MS);
+    return waits(d, d->state.load_bytes_since_snapshot > d->node->config.limits.load_ahead_bytes,
+                 &d->write->pace.snapshot_ns, LIMIT_LOAD_AHEAD_MS);
 }
 
 /* Returns true if the member responds, and lacks a quarter of what a compaction would keep. */
@@ -50,9 +49,7 @@ static bool is_behind(const struct database *d, const struct raft_peer_view *p)
         return false;
     for (uint64_t index = p->match + 1; index <= d->node->view.commit_index; index++) {
         uint32_t size;
-        bytes += entry_cache_size(&d->node->replication.cache, index, &size)
-                     ? size
-                     : d->node->config.load.chunk_bytes;
+        bytes += log_cache_size(d->node, index, &size) ? size : d->node->config.load.chunk_bytes;
         if (bytes > d->node->config.limits.log_trailing_bytes / 4 ||
             index - p->match > d->node->config.snapshot.trailing / 4)
             return true;
@@ -66,7 +63,7 @@ static bool is_behind(const struct database *d, const struct raft_peer_view *p)
 static uint64_t archive_wait_ms(struct database *d)
 {
     enum { FIRST_MS = 10, STEPS = 32, HURRY_STEP = 2, WAIT_STEP = 4, LAST_STEP = 16 };
-    const struct archive_pace *pace = &d->node->space.archive;
+    const struct archive_pace *pace = &d->node->write->space.archive;
     const uint64_t kept = pace->keep_bytes / STEPS;
     const uint64_t most = d->node->config.limits.load_bytes_since_snapshot;
     const uint64_t step_bytes = 1 + (kept < most ? kept : most);
@@ -82,12 +79,12 @@ static uint64_t archive_wait_ms(struct database *d)
 
 enum write_delay load_pace_chunk_delay(struct database *d)
 {
-    struct load_pace *pace = &d->write.pace;
+    struct load_pace *pace = &d->write->pace;
     /* A read replica, or a voter on a very slow link, must not prolong a VACUUM. */
-    const bool blocks_writes = d->write.writer.state == WRITER_SERIES;
+    const bool blocks_writes = d->write->writer.state == WRITER_SERIES;
     bool ahead = false;
 
-    raft_view_get(d->node->replication.raft, &d->node->view);
+    raft_driver_view_refresh(d->node);
     for (uint32_t i = 0; !ahead && i < d->node->view.peer_count; i++) {
         const struct raft_peer_view *peer = &d->node->view.peers[i];
         if (!blocks_writes || (peer->voter && !d->events->replies_late(d->node, peer->id)))
@@ -110,9 +107,9 @@ static void vacuum_space_check(struct database *d, const char *name, uint64_t sp
 {
     if (spare == 0 || spare >= bytes || bytes < d->node->config.limits.load_bytes_since_snapshot)
         return;
-    d->write.writer.vacuum.choice = VACUUM_REFUSED;
+    d->write->writer.vacuum.choice = VACUUM_REFUSED;
     (void)err_set(
-        &d->write.writer.why, ERR_NOSPC,
+        &d->write->writer.why, ERR_NOSPC,
         "no space left for VACUUM: it needs %llu MB beyond the reserve, node %s has %llu%s",
         (unsigned long long)(bytes >> 20), name, (unsigned long long)(spare >> 20),
         reading ? "; it needs less while no backup, read transaction or long read is open" : "");
@@ -120,7 +117,8 @@ static void vacuum_space_check(struct database *d, const char *name, uint64_t sp
 
 static void survey_answered(struct member_survey *s)
 {
-    database_gate_leave(LIST_ENTRY(s, struct database, write.writer.vacuum.survey), USER_SURVEY);
+    database_gate_leave(LIST_ENTRY(s, struct database_writes, writer.vacuum.survey)->database,
+                        USER_SURVEY);
 }
 
 /* Surveys the members, and sets writer_vacuum.choice from their readers and their disk space.
@@ -128,11 +126,11 @@ static void survey_answered(struct member_survey *s)
 static bool vacuum_choose(struct database *d)
 {
     enum { SERIES_COPIES = 4 }; /* log, WAL, journal, and the pages that readers retain */
-    struct writer_vacuum *v = &d->write.writer.vacuum;
+    struct writer_vacuum *v = &d->write->writer.vacuum;
     struct member_survey *s = &v->survey;
     struct wire_meta own;
 
-    if (s->asking || env_now_ns(d->env) < s->again_ns || d->write.writer.unpublished_count > 0)
+    if (s->asking || env_now_ns(d->env) < s->again_ns || d->write->writer.unpublished_count > 0)
         return false;
     if (!v->surveys)
         *s = (struct member_survey){.database_id = d->id, .answered = survey_answered};
@@ -144,7 +142,7 @@ static bool vacuum_choose(struct database *d)
     if (!is_complete)
         return false;
     /* This node is still measuring its own space. */
-    if (own.spare_bytes == 0 && d->node->space.in_lane && ++s->attempts < MEASURE_POLLS) {
+    if (own.spare_bytes == 0 && d->node->write->space.in_lane && ++s->attempts < MEASURE_POLLS) {
         s->again_ns = env_now_ns(d->env) + POLL_MS * ENV_MS_NS;
         return false;
     }
@@ -163,9 +161,9 @@ static bool vacuum_choose(struct database *d)
 
 enum write_delay load_pace_vacuum_delay(struct database *d)
 {
-    struct writer_vacuum *v = &d->write.writer.vacuum;
+    struct writer_vacuum *v = &d->write->writer.vacuum;
 
-    ASSERT(d->write.writer.state == WRITER_SERIES && d->write.writer.batch.as_file);
+    ASSERT(d->write->writer.state == WRITER_SERIES && d->write->writer.batch.as_file);
     v->choice = VACUUM_FILE;
     const bool between_chunks = v->left_bytes > 0 && v->left_bytes < v->bytes;
     if (between_chunks)
@@ -183,5 +181,22 @@ static void timer_fired(struct env_timer *t)
 
 void load_pace_init(struct database *d)
 {
-    env_timer_init(&d->write.pace.timer, d->env, timer_fired, d);
+    env_timer_init(&d->write->pace.timer, d->env, timer_fired, d);
+}
+
+uint64_t load_pace_proposed_bytes(const struct node *n)
+{
+    return n->write->space.archive.proposed_bytes;
+}
+
+void load_pace_note_archive(struct node *n, uint64_t archived_bytes, uint64_t keep_bytes,
+                            bool (*hurry)(void *ctx), void *ctx)
+{
+    struct archive_pace *pace = &n->write->space.archive;
+
+    ASSERT(archived_bytes <= pace->proposed_bytes);
+    pace->archived_bytes = archived_bytes;
+    pace->keep_bytes = keep_bytes;
+    pace->hurry = hurry;
+    pace->hurry_ctx = ctx;
 }

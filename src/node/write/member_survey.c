@@ -2,7 +2,7 @@
  * readers, before a file replaces the database. A member that does not respond is left out after the
  * heartbeat timeout, so it prevents nothing. If it is known to need longer, it is left out at once,
  * because writes wait for the survey of a VACUUM. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 enum { ATTEMPTS = 25, AGAIN_MS = 20 }; /* while a member measures its space */
 
@@ -11,15 +11,7 @@ void member_survey_fill(struct node *n, uint64_t database_id, struct wire_meta *
     const struct database *d = database_find_open(n, database_id);
 
     m->spare_bytes = disk_reserve_spare(n);
-    m->reading = d && database_gate_has(d, USER_BACKUP);
-    if (!d || n->read.parts_count + n->read.places.long_count == 0)
-        return;
-    for (uint32_t i = 0; i < n->request.table.cap && !m->reading; i++) {
-        const struct request_pending *req = n->request.table.slots[i];
-        if (!req || req->state == REQUEST_FREE || req->database != d || !req->reader)
-            continue;
-        m->reading = req->read.keeps_connection || req->read.place == PLACE_LONG;
-    }
+    m->reading = d && (database_gate_has(d, USER_BACKUP) || read_long_uses(d));
 }
 
 /* A member that reports 0 spare bytes is still measuring its space, and is asked again. */

@@ -4,7 +4,7 @@
  * dispatched. The catalog is then as recent as the level of the request demands of the data. A node
  * calls a name unknown only after it has caught up with the leader, so a database can be used through
  * any node as soon as its creation is acknowledged. */
-#include "node_int.h"
+#include "write_module_int.h"
 #include <rq/node/identity.h>
 
 /* The catalog of this node may be too old to justify a refusal. Returns true if the request now
@@ -62,7 +62,7 @@ int node_database_refusal(const struct node *n, uint64_t id, struct err_text *wh
 {
     if (n->phase != NODE_OPEN)
         return 0;
-    if (id == WIRE_DEFAULT_ID && db_state_is_not_restored(&n->default_db->apply.state))
+    if (id == WIRE_DEFAULT_ID && db_state_is_not_restored(&n->default_db->state))
         return not_restored(WIRE_DEFAULT_DATABASE, why);
     const struct catalog_record *record = catalog_find_id(&n->catalog, id);
     if (record && record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
@@ -86,7 +86,7 @@ static uint64_t named_index(const struct request_pending *req, const struct cata
 static bool turn_admits(const struct database *d, const struct request_pending *req, bool writes)
 {
     const struct wire_forward *f = &req->args.f;
-    const uint64_t holder = d->write.holder.transaction;
+    const uint64_t holder = d->write->holder.transaction;
 
     if (d->turn.state != TURN_ENDING)
         return d->turn.state == TURN_RUNNING;
@@ -195,7 +195,7 @@ static bool change_decode(const struct log_entry *e, struct wire_catalog_change 
 static bool change_is_pending(const struct node *n, const struct catalog_record *record)
 {
     for (uint64_t index = n->routed_index + 1; index <= n->view.last_index; index++) {
-        const struct log_entry *e = entry_cache_get(&n->replication.cache, index);
+        const struct log_entry *e = log_cache_get(n, index);
         if (!e)
             return true;
         if (e->kind != RAFT_ENTRY_NORMAL)
@@ -215,7 +215,7 @@ static uint64_t last_change_index(const struct node *n, const struct wire_databa
     const bool is_applied = d && d->applied_index >= record->last_index;
 
     return max_u64(record->altered_index,
-                   is_applied ? d->apply.state.transaction_index : record->last_index);
+                   is_applied ? d->state.transaction_index : record->last_index);
 }
 
 /* Returns false if the if_index of a drop has failed or postponed the request. A write that is
@@ -253,18 +253,18 @@ void request_database_change(struct request_pending *req)
                          .u.propose = {.count = 1, .bytes = &req->payload->len}};
     const char *refusal = disk_reserve_refusal(n, req);
 
-    ASSERT(n->view.role == RAFT_LEADER && !n->write.proposer && !n->write.change);
+    ASSERT(n->view.role == RAFT_LEADER && !n->write->proposer && !n->write->change);
     if (request_stall_refuse(req) || !condition_check(req))
         return;
     if (takes_name_of_trash(req)) {
         request_pending_fail(req, ERR_INVALID, "names such as trash-12 are reserved for the trash");
-    } else if (n->replication.log.full || refusal) {
+    } else if (log_writer_is_full(n) || refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
     } else {
-        n->write.change = req;
-        (void)raft_driver_step(n, &in);               /* refused during a leadership transfer */
-        const bool refused = n->write.change != NULL; /* request_database_on_appended clears it */
-        n->write.change = NULL;
+        n->write->change = req;
+        (void)raft_driver_step(n, &in);                /* refused during a leadership transfer */
+        const bool refused = n->write->change != NULL; /* request_database_on_appended clears it */
+        n->write->change = NULL;
         if (refused)
             request_retry_until_timeout(req, ERR_NOT_READY, "the leader is changing");
     }
@@ -278,23 +278,23 @@ static bool will_be_refused(const struct node *n, const struct log_entry *e)
     struct wire_catalog_change change;
     struct err_text why;
 
-    if (n->routed_index < max_u64(n->view.term_start_index, n->write.change_index))
+    if (n->routed_index < max_u64(n->view.term_start_index, n->write->change_index))
         return false;
     return change_decode(e, &change) && catalog_change_check(&n->catalog, &change, &why) != 0;
 }
 
 void request_database_on_appended(struct node *n)
 {
-    struct request_pending *req = n->write.change;
+    struct request_pending *req = n->write->change;
     struct log_entry *e = req->payload;
 
-    n->write.change = NULL;
+    n->write->change = NULL;
     list_remove(&req->link);
     wire_cmd_set_database(e->payload, 0);
     wire_cmd_catalog_set_refused(e->payload, will_be_refused(n, e));
-    n->write.change_index = n->view.last_index;
-    wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
-    request_write_proposed(req, n->view.last_index, &n->write.changes);
+    n->write->change_index = n->view.last_index;
+    wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), sqlite_build_id(n));
+    request_write_proposed(req, n->view.last_index, &n->write->changes);
     request_write_cache(n, e);
 }
 
@@ -306,9 +306,9 @@ void request_database_on_applied(struct node *n, uint64_t index, int rc, const c
                                   .outcome = rc == ERR_LEADERSHIP_LOST ? WIRE_OUTCOME_UNKNOWN
                                                                        : WIRE_OUTCOME_NOT_EXECUTED};
 
-    while (!list_empty(&n->write.changes)) {
+    while (!list_empty(&n->write->changes)) {
         struct request_pending *req =
-            LIST_ENTRY(n->write.changes.next, struct request_pending, link);
+            LIST_ENTRY(n->write->changes.next, struct request_pending, link);
         if (req->index > index)
             break;
         ASSERT(req->index == index || rc == ERR_LEADERSHIP_LOST);

@@ -7,7 +7,7 @@
  *
  * Nothing can be proposed during a leadership transfer. Requests wait for its end, at most for the
  * apply timeout, and are then executed or forwarded. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 static struct request_pending *first_of(const struct list *queue)
 {
@@ -24,7 +24,7 @@ static bool is_entry_itself(const struct request_pending *req)
 
     /* The switch of a migration precedes the writes that it has held back. */
     if (kind == WIRE_CMD_LOAD_INSTALL)
-        return req->database->write.is_held &&
+        return req->database->write->is_held &&
                wire_cmd_open(req->args.f.payload, false, &cmd) == 0 && cmd.load.migration.id != 0;
     return kind != WIRE_CMD_EXECUTE && kind != WIRE_CMD_REQUEST;
 }
@@ -92,7 +92,7 @@ void request_write_queue(struct request_pending *req, struct list *queue)
         request_pending_fail(req, ERR_NOMEM, NULL);
     } else {
         if (!queue)
-            queue = is_entry_itself(req) ? &d->write.entry_queue : &d->write.queue;
+            queue = is_entry_itself(req) ? &d->write->entry_queue : &d->write->queue;
         enqueue(req, queue);
         request_pending_wait_for_writer(req);
         database_schedule(d);
@@ -120,8 +120,10 @@ void request_write_again(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else {
         /* The transaction of a step has ended, and a lease may have, so these are dispatched again. */
-        const bool needs_dispatch = req->args.f.step || req->args.f.lease_token;
-        list_push_front(needs_dispatch ? &d->node->request.submitted : &d->write.queue, &req->link);
+        if (req->args.f.step || req->args.f.lease_token)
+            request_pending_requeue_first(req);
+        else
+            list_push_front(&d->write->queue, &req->link);
         request_pending_wait_for_writer(req);
         database_schedule(d);
     }
@@ -129,8 +131,8 @@ void request_write_again(struct request_pending *req)
 
 void request_write_refuse_all(struct database *d, int rc, const char *text)
 {
-    struct list *const queues[] = {&d->write.entry_queue, &d->write.queue, &d->write.holder.waiting,
-                                   &d->write.holder.blocked};
+    struct list *const queues[] = {&d->write->entry_queue, &d->write->queue,
+                                   &d->write->holder.waiting, &d->write->holder.blocked};
     struct list refused;
 
     list_init(&refused);
@@ -150,16 +152,15 @@ void request_write_refuse_all(struct database *d, int rc, const char *text)
 
 bool request_write_is_due(const struct database *d)
 {
-    const struct writer *writer = &d->write.writer;
+    const struct writer *writer = &d->write->writer;
 
-    return writer->needs_entry ||
-           (d->node->view.role == RAFT_LEADER && d->apply.state.needs_reindex &&
-            writer->renewed_term != d->node->view.hard.term);
+    return writer->needs_entry || (d->node->view.role == RAFT_LEADER && d->state.needs_reindex &&
+                                   writer->renewed_term != d->node->view.hard.term);
 }
 
 void request_write_resume(struct database *d)
 {
-    const struct database_writes *w = &d->write;
+    const struct database_writes *w = d->write;
     const bool has_requests = first_of(&w->queue) || first_of(&w->holder.waiting) ||
                               first_of(&w->holder.steps) || first_of(&w->holder.blocked);
     const bool holder_needs_check =
@@ -191,7 +192,7 @@ void request_write_proposed(struct request_pending *req, uint64_t index, struct 
     req->proposed_ns = now_ns;
     req->state = REQUEST_PROPOSED;
     request_pending_clear_timeout(req);
-    histogram_add(&d->node->replication.latency.times.write_queue, now_ns - req->submitted_ns);
+    histogram_add(&latency_times(d->node)->write_queue, now_ns - req->submitted_ns);
     d->node->counters.commands_proposed++;
     list_push_back(proposed, &req->link);
 }
@@ -199,8 +200,8 @@ void request_write_proposed(struct request_pending *req, uint64_t index, struct 
 void request_write_cache(struct node *n, struct log_entry *e)
 {
     e->term = n->view.hard.term;
-    n->space.archive.proposed_bytes += e->len;
-    entry_cache_push(&n->replication.cache, e);
+    n->write->space.archive.proposed_bytes += e->len;
+    log_cache_append(n, e);
     n->counters.command_bytes_proposed += e->len;
 }
 
@@ -209,7 +210,7 @@ void request_write_cache(struct node *n, struct log_entry *e)
  * entry that is later than their target. */
 static int64_t entry_wall_ns(const struct database *d)
 {
-    const struct writer *writer = &d->write.writer;
+    const struct writer *writer = &d->write->writer;
 
     return writer->state == WRITER_IDLE ? env_wall_ns(d->env) : writer->started_wall_ns;
 }
@@ -218,38 +219,38 @@ void request_write_on_appended(struct database *d, uint64_t first, uint32_t coun
 {
     ASSERT(first + count - 1 == d->node->view.last_index);
     for (uint32_t i = 0; i < count; i++) {
-        struct request_pending *req = first_of(&d->write.entry_queue);
+        struct request_pending *req = first_of(&d->write->entry_queue);
         struct log_entry *e = entry_of(req);
         list_remove(&req->link);
         wire_cmd_set_database(e->payload, d->id);
-        wire_cmd_seal(e->payload, e->len, entry_wall_ns(d), d->node->replication.builds.own);
+        wire_cmd_seal(e->payload, e->len, entry_wall_ns(d), sqlite_build_id(d->node));
         /* It replaces the pages on which further writes would be based. */
         if (request_command(req) == WIRE_CMD_LOAD_INSTALL) {
-            d->write.writer.barrier_index = first + i;
-            d->write.writer.renewed_term = 0;
+            d->write->writer.barrier_index = first + i;
+            d->write->writer.renewed_term = 0;
         }
-        request_write_proposed(req, first + i, &d->write.proposed);
+        request_write_proposed(req, first + i, &d->write->proposed);
         request_write_cache(d->node, e);
     }
 }
 
 void request_write_propose(struct database *d, bool loads)
 {
-    struct list *queue = &d->write.entry_queue;
+    struct list *queue = &d->write->entry_queue;
     uint32_t count = 0;
 
-    ASSERT(!d->write.writer.proposal);
+    ASSERT(!d->write->writer.proposal);
     for (struct list *l = queue->next; l != queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
         const struct log_entry *e = entry_of(LIST_ENTRY(l, struct request_pending, link));
         if (!loads && wire_cmd_kind_of(slice_of(e->payload, e->len)) != WIRE_CMD_QUERY)
             break;
-        d->node->write.propose_bytes[count++] = e->len;
+        d->node->write->propose_bytes[count++] = e->len;
     }
     struct raft_in in = {.kind = RAFT_IN_PROPOSE,
-                         .u.propose = {.count = count, .bytes = d->node->write.propose_bytes}};
-    d->node->write.proposer = d;
+                         .u.propose = {.count = count, .bytes = d->node->write->propose_bytes}};
+    d->node->write->proposer = d;
     int rc = count > 0 ? raft_driver_step(d->node, &in) : 0;
-    d->node->write.proposer = NULL;
+    d->node->write->proposer = NULL;
     if (rc)
         request_write_refuse_all(d, rc, NULL);
     else if (count == RAFT_ENTRIES_PER_STEP)
@@ -282,7 +283,7 @@ static void write_reply(struct request_pending *req, uint64_t now_ns)
 
     ASSERT(req->index <= req->database->applied_index);
     ASSERT(req->state == REQUEST_PROPOSED);
-    histogram_add(&req->node->replication.latency.times.write_apply, now_ns - req->committed_ns);
+    histogram_add(&latency_times(req->node)->write_apply, now_ns - req->committed_ns);
     request_pending_phases(req, now_ns, &a.phases);
     if (req->rc == ERR_NOT_FOUND) {
         a.rc = ERR_NOT_FOUND;
@@ -310,7 +311,7 @@ static void read_continue(struct request_pending *req)
 
     ASSERT(req->index <= d->applied_index);
     ASSERT(req->state == REQUEST_PROPOSED && !req->sink);
-    d->node->write.strong_read_term = req->term;
+    d->node->write->strong_read_term = req->term;
     req->strong_index = req->index;
     d->events->dispatch(req);
 }
@@ -321,12 +322,11 @@ void request_write_on_applied(struct database *d, const struct db_entry *entries
 
     ASSERT(count == 0 || entries[count - 1].index == d->applied_index);
     for (struct request_pending *req;
-         (req = first_of(&d->write.proposed)) && req->index <= d->applied_index;) {
+         (req = first_of(&d->write->proposed)) && req->index <= d->applied_index;) {
         uint64_t committed_ns = latency_commit_ns(d->node, req->index);
         list_remove(&req->link);
         req->committed_ns = committed_ns > req->proposed_ns ? committed_ns : req->proposed_ns;
-        histogram_add(&d->node->replication.latency.times.write_quorum,
-                      req->committed_ns - req->proposed_ns);
+        histogram_add(&latency_times(d->node)->write_quorum, req->committed_ns - req->proposed_ns);
         if (is_strong_read(req)) {
             read_continue(req);
         } else if (request_command(req) < WIRE_CMD_LOAD_CHUNK) {
@@ -345,9 +345,9 @@ void request_write_on_applied(struct database *d, const struct db_entry *entries
 
 void request_write_fail_through(struct database *d, uint64_t index, int rc, const char *text)
 {
-    ASSERT(index <= d->node->route.target);
+    ASSERT(index <= d->node->committed_index);
     for (struct request_pending *req;
-         (req = first_of(&d->write.proposed)) && req->index <= index;) {
+         (req = first_of(&d->write->proposed)) && req->index <= index;) {
         list_remove(&req->link);
         if (request_may_write(req) && req->rc == 0)
             request_pending_reply(
@@ -369,8 +369,8 @@ void request_write_on_step_down(struct node *n, struct list *proposed)
     for (struct list *l = proposed->next, *next; l != proposed; l = next) {
         const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
-        if (req->index > n->route.target ||
-            raft_term_at(n->replication.raft, req->index) != req->term) {
+        if (req->index > n->committed_index ||
+            raft_term_at(node_raft(n), req->index) != req->term) {
             list_remove(l);
             list_push_back(&lost, l);
         }

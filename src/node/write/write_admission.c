@@ -4,7 +4,7 @@
  * The measurements come from wal_pace.c, catch_up.c, load_pace.c and disk_reserve.c. A delay ends with
  * a call of request_write_resume: by the event that removes its cause, or by a timer that the check
  * arms. Some checks start such a timed wait, so they come last, when nothing else delays the work. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 enum { SMALL_BYTES = 64 * 1024, RECENT_MS = 5000, MEMORY_RETRY_MS = 10 };
 
@@ -13,7 +13,7 @@ enum { SMALL_BYTES = 64 * 1024, RECENT_MS = 5000, MEMORY_RETRY_MS = 10 };
 /* Returns the size of the last batch of d in the log; 0: d has not written recently. */
 static uint64_t recent_bytes(const struct database *d, uint64_t now_ns)
 {
-    const struct writer *writer = &d->write.writer;
+    const struct writer *writer = &d->write->writer;
 
     return now_ns - writer->last_batch.ns < RECENT_MS * ENV_MS_NS ? writer->last_batch.bytes : 0;
 }
@@ -24,7 +24,7 @@ static uint64_t unpublished_total(const struct node *n)
     uint64_t bytes = 0;
 
     EACH_DATABASE (n, d)
-        bytes += d->write.writer.unpublished_bytes;
+        bytes += d->write->writer.unpublished_bytes;
     return bytes;
 }
 
@@ -32,7 +32,7 @@ static uint64_t unpublished_total(const struct node *n)
  * entry at a time while another database makes small writes, or while the node's limit is reached. */
 static bool has_log_share(const struct database *d)
 {
-    if (d->write.writer.unpublished_bytes < SMALL_BYTES)
+    if (d->write->writer.unpublished_bytes < SMALL_BYTES)
         return true;
     const uint64_t now_ns = env_now_ns(d->env);
     EACH_DATABASE (d->node, other) {
@@ -47,7 +47,7 @@ static bool has_log_share(const struct database *d)
  * memory budget cannot refuse. So few such entries are replicated at a time. */
 static bool entry_awaits_memory(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
     const struct mem_budget *budget = d->node->config.db.budget;
 
     if (!budget || buf_len(&writer->entry) < WRITER_LARGE_ENTRY_BYTES)
@@ -62,8 +62,8 @@ static bool entry_awaits_memory(struct database *d)
 /* The database with the largest batches gets the whole pause, and the others a proportional part. */
 static bool pauses_for_learner(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
-    const uint32_t pause_ms = d->node->write.pause_ms;
+    struct writer *writer = &d->write->writer;
+    const uint32_t pause_ms = d->node->write->pause_ms;
 
     if (pause_ms == 0)
         return false;
@@ -90,7 +90,7 @@ static enum write_delay access_delay(const struct database *d)
 /* The rules that a batch and the next entry of a series have in common. */
 static enum write_delay new_entry_delay(const struct database *d)
 {
-    const struct writer *writer = &d->write.writer;
+    const struct writer *writer = &d->write->writer;
 
     if (!database_access_allows(d, USE_WRITER))
         return DELAY_UNAVAILABLE;
@@ -111,15 +111,15 @@ static enum write_delay batch_delay(struct database *d)
 
     if (common != DELAY_NONE)
         return common;
-    if (d->write.writer.stopping)
+    if (d->write->writer.stopping)
         return DELAY_UNAVAILABLE;
-    if (n->space.reclaim != RECLAIM_IDLE)
+    if (n->write->space.reclaim != RECLAIM_IDLE)
         return DELAY_DISK;
-    if (d->write.wal_is_full)
+    if (d->write->wal_is_full)
         return DELAY_WAL;
     /* A write must see all entries of earlier terms, and the new file of a load or a VACUUM. */
     if (d->applied_index < n->view.term_start_index ||
-        d->applied_index < d->write.writer.barrier_index)
+        d->applied_index < d->write->writer.barrier_index)
         return DELAY_APPLY;
     if (disk_reserve_awaits_member(n))
         return DELAY_DISK;
@@ -134,7 +134,7 @@ static enum write_delay series_delay(struct database *d)
 
     if (common != DELAY_NONE)
         return common;
-    return d->write.writer.batch.as_file ? load_pace_vacuum_delay(d) : DELAY_NONE;
+    return d->write->writer.batch.as_file ? load_pace_vacuum_delay(d) : DELAY_NONE;
 }
 
 /* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
@@ -148,7 +148,7 @@ static enum write_delay proposal_delay(struct database *d)
 /* Strong reads pass chunks, so a chunk is always at the end of the queue. */
 static bool has_queued_chunk(const struct database *d)
 {
-    const struct list *queue = &d->write.entry_queue;
+    const struct list *queue = &d->write->entry_queue;
 
     return queue->prev != queue && request_command(LIST_ENTRY(queue->prev, struct request_pending,
                                                               link)) == WIRE_CMD_LOAD_CHUNK;
@@ -156,7 +156,7 @@ static bool has_queued_chunk(const struct database *d)
 
 static enum write_delay load_delay(struct database *d)
 {
-    const struct writer *writer = &d->write.writer;
+    const struct writer *writer = &d->write->writer;
 
     if (d->node->view.transferring)
         return DELAY_TRANSFER;
@@ -164,7 +164,7 @@ static enum write_delay load_delay(struct database *d)
      * entries. It would also end a series. */
     if (writer->state != WRITER_IDLE || writer->needs_entry)
         return DELAY_WRITER;
-    if (d->node->space.reclaim != RECLAIM_IDLE)
+    if (d->node->write->space.reclaim != RECLAIM_IDLE)
         return DELAY_DISK;
     return has_queued_chunk(d) ? load_pace_chunk_delay(d) : DELAY_NONE;
 }
@@ -194,11 +194,11 @@ enum write_delay write_admission(struct database *d, enum write_work work)
         break;
     }
     if (work == WORK_LOAD)
-        d->write.load_delay = delay;
+        d->write->load_delay = delay;
     else if (work == WORK_CHUNKS)
-        d->write.chunks_delay = delay;
+        d->write->chunks_delay = delay;
     else
-        d->write.writer_delay = delay;
+        d->write->writer_delay = delay;
     return delay;
 }
 
@@ -206,13 +206,13 @@ enum write_delay write_admission(struct database *d, enum write_work work)
 
 void write_admission_end_chunks_wait(struct database *d)
 {
-    d->write.chunks_delay = DELAY_NONE;
+    d->write->chunks_delay = DELAY_NONE;
 }
 
 /* The last result of write_admission counts only if something waits. */
 static enum write_delay present_delay(const struct database *d)
 {
-    const struct database_writes *w = &d->write;
+    const struct database_writes *w = d->write;
     const bool has_queued = !list_empty(&w->queue) || !list_empty(&w->holder.waiting);
     const bool has_begun = w->writer.state != WRITER_IDLE || !list_empty(&w->holder.steps);
 
@@ -256,8 +256,37 @@ const char *write_admission_status(const struct node *n)
         const enum write_delay delay = present_delay(d);
         if (delay > worst)
             worst = delay;
-        if (d->write.chunks_delay > worst)
-            worst = d->write.chunks_delay;
+        if (d->write->chunks_delay > worst)
+            worst = d->write->chunks_delay;
     }
     return worst == DELAY_NONE ? "none" : write_admission_name(worst);
+}
+
+void write_admission_hold(struct database *d, bool holds)
+{
+    if (d->write->is_held == holds)
+        return;
+    d->write->is_held = holds;
+    request_write_resume(d);
+}
+
+void write_admission_note_wal(struct database *d, bool is_full)
+{
+    d->write->wal_is_full = is_full;
+}
+
+bool write_admission_wal_is_full(const struct database *d)
+{
+    return d->write->wal_is_full;
+}
+
+void write_admission_note_catch_up(struct node *n, raft_id member, uint32_t pause_ms)
+{
+    n->write->catching_up = member;
+    n->write->pause_ms = pause_ms;
+}
+
+uint32_t write_admission_pause_ms(const struct node *n)
+{
+    return n->write->pause_ms;
 }

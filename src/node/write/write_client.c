@@ -1,6 +1,6 @@
 /* write_client.c — describes the client of a write for operators, and tells other members when the
  * client has lost the writer (docs/decisions/0088). Those messages may be lost. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/sql/redact.h>
 #include <rq/util/text.h>
@@ -58,8 +58,8 @@ const char *write_client_text(struct node *n, const struct write_client *c, stru
 
 void node_writers_listen(struct node *n, node_writer_lost_fn *lost, void *ctx)
 {
-    n->write.clients.lost = lost;
-    n->write.clients.lost_ctx = ctx;
+    n->write->clients.lost = lost;
+    n->write->clients.lost_ctx = ctx;
 }
 
 /* Forgets the oldest entry of the database that has the most, so that a tenant displaces its own. */
@@ -83,7 +83,7 @@ static void ended_room_make(struct write_clients *all)
 
 static void loss_note(struct node *n, const struct wire_writer_lost *lost)
 {
-    struct write_clients *all = &n->write.clients;
+    struct write_clients *all = &n->write->clients;
 
     if (lost->is_ended && all->ended_count == WRITE_CLIENTS_ENDED_MAX)
         ended_room_make(all);
@@ -137,7 +137,7 @@ void write_client_on_frame(struct node *n, struct slice body)
 
 bool write_client_is_ended(const struct database *d, uint64_t number)
 {
-    const struct write_clients *all = &d->node->write.clients;
+    const struct write_clients *all = &d->node->write->clients;
 
     for (uint32_t i = 0; i < all->ended_count; i++)
         if (all->ended[i].number == number && all->ended[i].database_id == d->id)
@@ -150,7 +150,7 @@ bool write_client_is_ended(const struct database *d, uint64_t number)
 bool write_client_load_note(const struct request_pending *req)
 {
     struct database *d = req->database;
-    struct write_load *load = &d->write.load;
+    struct write_load *load = &d->write->load;
     struct wire_cmd cmd;
 
     if (request_command(req) <= WIRE_CMD_QUERY || wire_cmd_open(req->args.f.payload, false, &cmd))

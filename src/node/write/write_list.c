@@ -1,6 +1,6 @@
 /* write_list.c — lists the holders of writers and the writes that wait, and ends one of them for an
  * operator (rq/node/writers.h). It reads the state of the other files when it is called. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 enum { LOAD_SILENT_MS = 10 * 1000 }; /* a load without a chunk for so long is not listed */
 
@@ -65,8 +65,8 @@ static const struct write_client *transaction_of(const struct request_pending *r
 
     if (!d || number == 0 || d->node->view.role != RAFT_LEADER)
         return NULL;
-    if (d->write.holder.transaction == number)
-        return &d->write.holder.client;
+    if (d->write->holder.transaction == number)
+        return &d->write->holder.client;
     return concurrent_client(d->node, d->id, number);
 }
 
@@ -86,18 +86,18 @@ static struct entry entry_of_client(struct node *n, const struct write_client *c
 /* Returns true if the transaction holds the writer, or the writer makes the entries of its COMMIT. */
 static bool has_writer(const struct database *d, uint64_t transaction)
 {
-    const struct writer *writer = &d->write.writer;
+    const struct writer *writer = &d->write->writer;
 
     return transaction != 0 &&
-           (d->write.holder.transaction == transaction ||
+           (d->write->holder.transaction == transaction ||
             (writer->count > 0 && writer->requests[0]->args.f.transaction == transaction));
 }
 
 /* Returns false if the writer is free. Only the first write of a batch can take long. */
 static bool holder_get(struct database *d, struct entry *out)
 {
-    const struct writer_holder *holder = &d->write.holder;
-    const struct writer *writer = &d->write.writer;
+    const struct writer_holder *holder = &d->write->holder;
+    const struct writer *writer = &d->write->writer;
 
     if (has_writer(d, holder->client.number)) {
         *out = entry_of_client(d->node, &holder->client,
@@ -120,7 +120,7 @@ static bool holder_get(struct database *d, struct entry *out)
 
 static bool load_get(struct database *d, struct entry *out)
 {
-    const struct write_load *load = &d->write.load;
+    const struct write_load *load = &d->write->load;
 
     if (load->term != d->node->view.hard.term)
         return false;
@@ -141,7 +141,7 @@ static struct node_wait wait_for(enum write_delay delay, uint64_t blocker)
 static struct node_wait queued_wait(const struct request_pending *req)
 {
     struct database *d = req->database;
-    const struct database_writes *w = &d->write;
+    const struct database_writes *w = d->write;
     const struct write_client *claimant = concurrent_blocker(req);
     struct entry other;
 
@@ -164,7 +164,7 @@ static struct node_wait queued_wait(const struct request_pending *req)
 static bool is_waiting(const struct request_pending *req)
 {
     if (req->state == REQUEST_EXECUTE)
-        return req->database->write.writer.requests[0] != req;
+        return req->database->write->writer.requests[0] != req;
     return req->state == REQUEST_WRITE_QUEUED || req->state == REQUEST_PROPOSED ||
            req->state == REQUEST_OPEN || req->state == REQUEST_RETRY ||
            req->state == REQUEST_FORWARD;
@@ -175,11 +175,11 @@ static struct node_wait wait_of(const struct request_pending *req)
     const struct node *n = req->node;
 
     if (req->state == REQUEST_EXECUTE && !is_waiting(req))
-        return wait_for(req->database->write.writer_delay, 0);
+        return wait_for(req->database->write->writer_delay, 0);
     if (req->state == REQUEST_EXECUTE || req->state == REQUEST_WRITE_QUEUED)
         return queued_wait(req);
     if (req->state == REQUEST_PROPOSED)
-        return (struct node_wait){.reason = req->index > n->route.target ? "quorum" : "apply"};
+        return (struct node_wait){.reason = req->index > n->committed_index ? "quorum" : "apply"};
     if (req->state == REQUEST_OPEN)
         return (struct node_wait){.reason = "closed"};
     if (req->state == REQUEST_RETRY && n->view.role == RAFT_LEADER)
@@ -239,14 +239,10 @@ static void holders_search(struct search *s)
 /* The chunks of a load are not listed one by one. */
 static void waiting_search(struct search *s)
 {
-    const struct request_table *t = &s->node->request.table;
-
-    for (uint32_t i = 0; i < t->cap; i++) {
-        struct request_pending *req = t->slots[i];
-        if (req && is_waiting(req) && req->client == CLIENT_WAITING && is_write(req) &&
+    EACH_REQUEST (s->node, req)
+        if (is_waiting(req) && req->client == CLIENT_WAITING && is_write(req) &&
             request_command(req) < WIRE_CMD_LOAD_CHUNK)
             consider(s, entry_of_request(req));
-    }
 }
 
 static void search(struct search *s, enum node_writers_list list)
@@ -278,8 +274,8 @@ static bool is_executed(const struct entry *e)
 static bool is_committing(const struct entry *e)
 {
     if (is_executed(e))
-        return e->database->write.writer.state != WRITER_RUNNING;
-    if (is_load_of_file(e) && !e->database->write.load.installs)
+        return e->database->write->writer.state != WRITER_RUNNING;
+    if (is_load_of_file(e) && !e->database->write->load.installs)
         return false;
     return e->request && e->request->state == REQUEST_PROPOSED;
 }
@@ -306,9 +302,9 @@ static const char *state_of(const struct entry *e, enum node_writers_list list)
         return list == NODE_WRITERS_WAITING ? "waiting" : "suspended";
     if (is_load_of_file(e))
         return "sending";
-    if (e->database->write.holder.ending || (e->request && atomic_load(&e->request->canceled)))
+    if (e->database->write->holder.ending || (e->request && atomic_load(&e->request->canceled)))
         return "stopping";
-    return e->database->write.writer.state == WRITER_IDLE ? "idle" : "running";
+    return e->database->write->writer.state == WRITER_IDLE ? "idle" : "running";
 }
 
 static void client_get(const struct node *n, const struct entry *e, struct write_client *out)
@@ -339,7 +335,7 @@ static uint64_t idle_ns_of(const struct entry *e, uint64_t now_ns)
     if (e->request || !e->client)
         return 0;
     return now_ns -
-           (e->kind == KIND_PROGRAM ? e->database->write.holder.idle_ns : e->client->seen_ns);
+           (e->kind == KIND_PROGRAM ? e->database->write->holder.idle_ns : e->client->seen_ns);
 }
 
 uint32_t node_writers_visit(struct node *n, enum node_writers_list list,
@@ -375,29 +371,22 @@ uint32_t node_writers_visit(struct node *n, enum node_writers_list list,
 
 /* ---- ending an entry ------------------------------------------------------------------------- */
 
-/* A request is checked against the ended clients only when it is dispatched. */
-static void dispatch_again(struct request_pending *req)
-{
-    list_remove(&req->link);
-    list_push_back(&req->node->request.submitted, &req->link);
-    env_turn_schedule(&req->node->request.turn);
-}
-
-/* d: NULL if the database is not open. */
+/* d: NULL if the database is not open. A request is checked against the ended clients only when it is
+ * dispatched. */
 static void transaction_end(struct node *n, struct database *d, const struct write_client *c)
 {
     write_client_report_ended(n, c);
     concurrent_remove(n, c->database_id, c->number);
     if (!d)
         return;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     if (holder->transaction == c->number)
         writer_holder_terminate(d);
     for (struct list *l = holder->waiting.next, *next; l != &holder->waiting; l = next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
         if (req->args.f.transaction == c->number)
-            dispatch_again(req);
+            request_pending_resubmit(req);
     }
 }
 
@@ -405,9 +394,9 @@ static void transaction_end(struct node *n, struct database *d, const struct wri
 static void load_end(struct node *n, const struct entry *e)
 {
     write_client_report_ended(n, e->client);
-    e->database->write.load.term = 0;
+    e->database->write->load.term = 0;
     if (e->request && e->request->state == REQUEST_WRITE_QUEUED)
-        dispatch_again(e->request);
+        request_pending_resubmit(e->request);
 }
 
 static int request_end(struct node *n, const struct entry *e)

@@ -11,7 +11,7 @@
  *
  * Writes are lost with the leadership unless their last entry was proposed. Their requests are then
  * dispatched again. The database takes them back when it applies an entry of a newer term. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/db/journal.h>
 #include <rq/db/keys.h>
@@ -83,7 +83,7 @@ static int batch_execute(const struct database *d, struct writer *writer)
 static void job_run(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
-    const struct database *d = LIST_ENTRY(writer, struct database, write.writer);
+    const struct database *d = LIST_ENTRY(writer, struct database_writes, writer)->database;
 
     ASSERT(writer->db);
     writer->rc = writer->executes ? batch_execute(d, writer) : 0;
@@ -102,7 +102,7 @@ static void job_run(struct env_job *job)
 
 void writer_on_appended(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
     bool last = writer->rc != DB_MORE;
 
     ASSERT(writer->state == WRITER_MADE && writer->proposal);
@@ -139,7 +139,7 @@ void writer_on_appended(struct database *d)
         if (req->client == CLIENT_GONE)
             request_pending_free(req);
         else
-            request_write_proposed(req, writer->proposed_index, &d->write.proposed);
+            request_write_proposed(req, writer->proposed_index, &d->write->proposed);
     }
     if (last)
         writer->count = 0;
@@ -172,7 +172,7 @@ static struct log_entry *proposal_new(const struct node *n, size_t len)
 /* If the entry cannot be proposed now, the state stays MADE, and a later turn tries again. */
 static void entry_propose(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     ASSERT(writer->state == WRITER_MADE && !writer->proposal);
     ASSERT(d->node->view.role == RAFT_LEADER);
@@ -185,11 +185,11 @@ static void entry_propose(struct database *d)
     memcpy(e->payload, buf_slice(&writer->entry).data, e->len);
     e->of_writer = true;
     struct raft_in in = {.kind = RAFT_IN_PROPOSE, .u.propose = {.count = 1, .bytes = &e->len}};
-    in.u.propose.more = many_wait(&d->write.holder);
+    in.u.propose.more = many_wait(&d->write->holder);
     writer->proposal = e;
-    d->node->write.proposer = d;
+    d->node->write->proposer = d;
     (void)!raft_driver_step(d->node, &in); /* calls writer_on_appended, unless it fails */
-    d->node->write.proposer = NULL;
+    d->node->write->proposer = NULL;
     writer->proposal = NULL;
     entry_cache_unref(e);
 }
@@ -204,8 +204,8 @@ static bool may_succeed_later(int rc)
 /* Ends a request whose job has failed, with the error that best names the cause. */
 static void request_refuse(struct database *d, struct request_pending *req)
 {
-    const struct writer *writer = &d->write.writer;
-    const char *ending = d->write.holder.ending;
+    const struct writer *writer = &d->write->writer;
+    const char *ending = d->write->holder.ending;
 
     ASSERT(req->state == REQUEST_EXECUTE);
     req->in_lane = false;
@@ -237,16 +237,16 @@ static void request_refuse(struct database *d, struct request_pending *req)
 /* Sets writer.repeats, and updates the node's count of writers that have it set. */
 static void repeats_set(struct database *d, bool repeats)
 {
-    d->node->space.repeats -= d->write.writer.repeats;
-    d->node->space.repeats += repeats;
-    d->write.writer.repeats = repeats;
+    d->node->write->space.repeats -= d->write->writer.repeats;
+    d->node->write->space.repeats += repeats;
+    d->write->writer.repeats = repeats;
 }
 
 /* The job has changed nothing. Refuses the requests that have caused the failure, and queues the
  * others again. After a lack of space, a plain write gets one more attempt. */
 static void job_failed(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     ASSERT(writer->rc != 0 && writer->rc != DB_MORE);
     if (writer->rc == ERR_IO ||
@@ -258,7 +258,7 @@ static void job_failed(struct database *d)
     /* The requests have not caused these failures, so none of them is refused. */
     bool interrupted = writer->lost || writer->rc == ERR_CORRUPT ||
                        (writer->stopping && writer->rc == ERR_CANCELED);
-    struct disk_reserve *space = &d->node->space;
+    struct disk_reserve *space = &d->node->write->space;
     const bool plain_write_failed =
         writer->count > 0 && !writer->batch.has_entry && writer->writes[0].step == WIRE_STEP_NONE;
     repeats_set(d,
@@ -308,11 +308,11 @@ static void step_reply(struct writer *writer)
 static void long_write_log(struct database *d)
 {
     enum { LONG_MS = 1000 };
-    const struct writer *writer = &d->write.writer;
+    const struct writer *writer = &d->write->writer;
     struct request_pending *req = writer->requests[0];
     const struct slice sql = request_calls_summary(req).last;
-    const bool others_wait =
-        writer->count > 1 || !list_empty(&d->write.queue) || !list_empty(&d->write.holder.waiting);
+    const bool others_wait = writer->count > 1 || !list_empty(&d->write->queue) ||
+                             !list_empty(&d->write->holder.waiting);
     struct write_client client;
     struct err_text text;
 
@@ -331,14 +331,14 @@ static void long_write_log(struct database *d)
 static void job_done(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
-    struct database *d = LIST_ENTRY(writer, struct database, write.writer);
-    struct writer_holder *holder = &d->write.holder;
+    struct database *d = LIST_ENTRY(writer, struct database_writes, writer)->database;
+    struct writer_holder *holder = &d->write->holder;
     const bool ok = writer->rc == 0 || writer->rc == DB_MORE;
     const bool made = ok && !writer->lost && writer->batch.has_entry;
 
     ASSERT(writer->state == WRITER_RUNNING);
     database_gate_leave(d, USER_WRITER);
-    cpu_share_job_ended(&d->cpu.writer);
+    cpu_share_writer_ended(d);
     writer->state = made ? WRITER_MADE : WRITER_IDLE;
     holder->idle_ns = env_now_ns(d->env);
     for (uint32_t i = 0; writer->executes && i < writer->count; i++)
@@ -372,7 +372,7 @@ static void job_done(struct env_job *job)
 
 static void job_submit(struct database *d, bool executes)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     ASSERT(buf_len(&writer->entry) == 0);
     ASSERT(writer->state == (executes ? WRITER_IDLE : WRITER_SERIES));
@@ -385,12 +385,12 @@ static void job_submit(struct database *d, bool executes)
     writer->state = WRITER_RUNNING;
     database_gate_enter(d, USER_WRITER);
     database_job_submit(d, ENV_LANE_APPLY, &writer->job);
-    cpu_share_job_started(&d->cpu.writer, d, &writer->job);
+    cpu_share_writer_started(d, &writer->job);
 }
 
 static void batch_submit(struct database *d, uint32_t count)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     ASSERT(d->node->view.role == RAFT_LEADER && d->applied_index >= d->node->view.term_start_index);
     ASSERT(count <= WRITER_BATCH_MAX);
@@ -403,9 +403,9 @@ static void batch_submit(struct database *d, uint32_t count)
     writer->started_wall_ns = env_wall_ns(d->env);
     writer->batch.proposed_index = writer->proposed_index;
     writer->batch.pages_max = request_quota_pages(d);
-    writer->batch.reserve_bytes = d->node->space.reserve_bytes;
+    writer->batch.reserve_bytes = d->node->write->space.reserve_bytes;
     writer->batch.pending_bytes = disk_reserve_pending(d->node) + 3 * writer->unpublished_bytes;
-    db_space_estimate(d->db, d->node->space.free_bytes);
+    db_space_estimate(d->db, d->node->write->space.free_bytes);
     const struct node_time now = node_time(d->node);
     db_keys_time_set(d->db, now.earliest_ns, now.latest_ns);
     const uint32_t concurrent_count = concurrent_reservations(d, &writer->reserved);
@@ -420,12 +420,12 @@ static void batch_add(struct database *d, struct list *queue)
 {
     struct request_pending *req = LIST_ENTRY(list_pop_front(queue), struct request_pending, link);
     const struct node_codec *codec = d->node->config.codec;
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     ASSERT(req->state == REQUEST_WRITE_QUEUED && !req->in_lane);
     ASSERT(writer->count < WRITER_BATCH_MAX);
     /* Space may have become short while it waited. Many suspended transactions can commit at once. */
-    const bool asks_again = d->node->space.low || req->args.f.replay.concurrent;
+    const bool asks_again = d->node->write->space.low || req->args.f.replay.concurrent;
     const char *refusal = asks_again ? disk_reserve_refusal(d->node, req) : NULL;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
     req->sink = NULL;
@@ -467,17 +467,17 @@ static bool next_installs(const struct list *queue)
 /* Proposes the last entry of a load. */
 static void install_propose(struct database *d)
 {
-    ASSERT(d->write.writer.state == WRITER_IDLE && !d->write.writer.needs_entry);
-    list_push_front(&d->write.entry_queue, list_pop_front(&d->write.queue));
+    ASSERT(d->write->writer.state == WRITER_IDLE && !d->write->writer.needs_entry);
+    list_push_front(&d->write->entry_queue, list_pop_front(&d->write->queue));
     request_write_propose(d, true);
 }
 
 static void requests_start(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
-    struct list *queue = &d->write.queue;
+    struct writer *writer = &d->write->writer;
+    struct list *queue = &d->write->queue;
 
-    ASSERT(writer->count == 0 && d->write.holder.transaction == 0);
+    ASSERT(writer->count == 0 && d->write->holder.transaction == 0);
     writer->had_requests = true;
     if (next_installs(queue)) {
         install_propose(d);
@@ -491,11 +491,11 @@ static void requests_start(struct database *d)
 
 static void transaction_start(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
-    ASSERT(writer->count == 0 && d->write.holder.transaction == 0);
+    ASSERT(writer->count == 0 && d->write->holder.transaction == 0);
     writer->had_requests = false;
-    batch_add(d, &d->write.holder.waiting);
+    batch_add(d, &d->write->holder.waiting);
     if (writer->count == 0)
         return;
     writer_holder_begin(writer->requests[0]);
@@ -505,8 +505,8 @@ static void transaction_start(struct database *d)
 /* Starts the next step of the transaction that holds the writer, or its rollback. */
 static void holder_continue(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer *writer = &d->write->writer;
+    struct writer_holder *holder = &d->write->holder;
 
     ASSERT(writer->count == 0 && holder->transaction != 0);
     if (holder->ending) {
@@ -530,11 +530,11 @@ static void waiting_start(struct database *d)
 {
     bool arrived;
     const bool reserved = writer_holder_is_reserved(d, &arrived);
-    const bool requests = !reserved && !list_empty(&d->write.queue);
+    const bool requests = !reserved && !list_empty(&d->write->queue);
     const bool admits = !leader_transfer_is_active(d->node); /* it waits for the holders */
-    const bool transactions = reserved ? arrived : admits && !list_empty(&d->write.holder.waiting);
+    const bool transactions = reserved ? arrived : admits && !list_empty(&d->write->holder.waiting);
 
-    if (transactions && (d->write.writer.had_requests || !requests))
+    if (transactions && (d->write->writer.had_requests || !requests))
         transaction_start(d);
     else if (requests)
         requests_start(d);
@@ -542,7 +542,7 @@ static void waiting_start(struct database *d)
 
 static void start_next(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
     ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
@@ -551,13 +551,13 @@ static void start_next(struct database *d)
     if (writer->state == WRITER_SERIES) {
         if (write_admission(d, WORK_SERIES) == DELAY_NONE)
             job_submit(d, false);
-    } else if (d->write.holder.transaction) {
+    } else if (d->write->holder.transaction) {
         if (write_admission(d, WORK_STEP) == DELAY_NONE)
             holder_continue(d);
     } else if (write_admission(d, WORK_BATCH) == DELAY_NONE) {
         if (request_write_is_due(d))
             batch_submit(d, 0);
-        else if (!d->write.is_held)
+        else if (!d->write->is_held)
             waiting_start(d);
     }
 }
@@ -565,13 +565,13 @@ static void start_next(struct database *d)
 /* Each proposal is a Raft step, which may end the leadership. */
 void writer_end_of_turn(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     if (d->phase != NODE_OPEN)
         return;
     if (d->node->view.role != RAFT_LEADER)
         request_write_refuse_all(d, ERR_NOT_LEADER, NULL);
-    else if (d->node->replication.log.full)
+    else if (log_writer_is_full(d->node))
         request_write_refuse_all(d, ERR_NOSPC, NULL);
     if (d->node->view.role != RAFT_LEADER)
         return;
@@ -598,21 +598,21 @@ static void job_interrupt(struct writer *writer)
  * dispatched again; the next leader needs the record of the transaction. */
 void writer_on_step_down(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     ASSERT(d->node->view.role != RAFT_LEADER || d->phase != NODE_OPEN ||
            !database_access_allows(d, USE_PROPOSE));
     job_interrupt(writer);
     env_timer_disarm(&writer->pause);
-    env_timer_disarm(&d->write.holder.review_timer);
-    d->write.writer_delay = d->write.load_delay = DELAY_NONE;
+    env_timer_disarm(&d->write->holder.review_timer);
+    d->write->writer_delay = d->write->load_delay = DELAY_NONE;
     writer->lost = true;
     repeats_set(d, false);
     writer->needs_entry = writer->last_batch.continues = false;
     writer->barrier_index = writer->unpublished_bytes = writer->unpublished_count = 0;
     writer_holder_end(d);
     /* Without their timer, blocked steps would wait for the end of the running job. */
-    if (d->phase == NODE_OPEN && !list_empty(&d->write.holder.blocked))
+    if (d->phase == NODE_OPEN && !list_empty(&d->write->holder.blocked))
         database_schedule(d);
     if (writer->state == WRITER_RUNNING)
         return;
@@ -623,13 +623,13 @@ void writer_on_step_down(struct database *d)
 
 void writer_stop(struct database *d)
 {
-    d->write.writer.stopping = true;
-    job_interrupt(&d->write.writer);
+    d->write->writer.stopping = true;
+    job_interrupt(&d->write->writer);
 }
 
 void writer_init(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
     buf_init(&writer->entry, LIMIT_ENTRY_BYTES);
     buf_init(&writer->step.db.recording.receipt, LIMIT_RECORD_BYTES);
@@ -640,7 +640,21 @@ void writer_init(struct database *d)
 
 void writer_fini(struct database *d)
 {
-    ASSERT(d->write.writer.state == WRITER_IDLE);
-    buf_fini(&d->write.writer.entry);
-    buf_fini(&d->write.writer.step.db.recording.receipt);
+    ASSERT(d->write->writer.state == WRITER_IDLE);
+    buf_fini(&d->write->writer.entry);
+    buf_fini(&d->write->writer.step.db.recording.receipt);
+}
+
+void writer_on_applied(struct database *d, struct log_entry *const *entries, uint32_t count)
+{
+    struct writer *writer = &d->write->writer;
+
+    for (uint32_t i = 0; i < count; i++) {
+        const struct log_entry *e = entries[i];
+        /* writer_on_step_down has reset the counts, so entries from before it are not in them. */
+        if (e && e->of_writer && e->term == writer->batch.term && writer->unpublished_count > 0) {
+            writer->unpublished_count--;
+            writer->unpublished_bytes -= e->len;
+        }
+    }
 }

@@ -15,7 +15,7 @@
  *
  * A program can reserve the writer for one further transaction, which it has begun on the pages of the
  * present one (docs/decisions/0059). */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/wire/host.h>
 
@@ -57,7 +57,7 @@ static uint64_t silence_limit_ns(const struct database *d)
 /* Returns the text for a request of a transaction that does not hold the writer any more. */
 static const char *end_reason(const struct database *d, uint64_t transaction)
 {
-    const struct ended_holders *ended = &d->node->write.ended_holders;
+    const struct ended_holders *ended = &d->node->write->ended_holders;
 
     ASSERT(transaction != 0);
     if (write_client_is_ended(d, transaction))
@@ -72,7 +72,7 @@ static const char *end_reason(const struct database *d, uint64_t transaction)
  * ended_holders has no room for it any more. */
 static bool may_lack_end_reason(const struct node *n)
 {
-    const struct ended_holders *ended = &n->write.ended_holders;
+    const struct ended_holders *ended = &n->write->ended_holders;
     const uint64_t oldest_age_ns = env_now_ns(n->env) - ended->ring[ended->next].ended_ns;
 
     return ended->ring[ended->next].transaction != 0 &&
@@ -82,11 +82,11 @@ static bool may_lack_end_reason(const struct node *n)
 /* Makes the writer roll the transaction back. A COMMIT that is running completes. */
 static void ending_set(struct database *d, const char *reason)
 {
-    struct writer *writer = &d->write.writer;
+    struct writer *writer = &d->write->writer;
 
-    ASSERT(d->write.holder.transaction != 0);
-    ASSERT(reason && !d->write.holder.ending);
-    d->write.holder.ending = reason;
+    ASSERT(d->write->holder.transaction != 0);
+    ASSERT(reason && !d->write->holder.ending);
+    d->write->holder.ending = reason;
     if (writer->state == WRITER_RUNNING && writer->count > 0)
         atomic_store_explicit(&writer->requests[0]->canceled, true, memory_order_relaxed);
     database_schedule(d);
@@ -94,22 +94,22 @@ static void ending_set(struct database *d, const char *reason)
 
 void writer_holder_suspend(struct database *d)
 {
-    if (d->write.holder.ending)
+    if (d->write->holder.ending)
         return;
     d->node->counters.transactions.suspensions++;
     ending_set(d, unknown_text);
-    write_client_report_lost(d->node, &d->write.holder.client);
+    write_client_report_lost(d->node, &d->write->holder.client);
 }
 
 void writer_holder_terminate(struct database *d)
 {
-    if (!d->write.holder.ending)
+    if (!d->write->holder.ending)
         ending_set(d, WRITE_CLIENT_ENDED_TEXT);
 }
 
 void writer_holder_fence(struct database *d, uint64_t lease_token)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    const struct writer_holder *holder = &d->write->holder;
 
     if (holder->transaction && holder->client.lease_token == lease_token && !holder->ending)
         ending_set(d, unknown_text);
@@ -117,7 +117,7 @@ void writer_holder_fence(struct database *d, uint64_t lease_token)
 
 void writer_holder_on_work(struct database *d, uint64_t host_id)
 {
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
 
     ASSERT(host_id != 0);
     if (holder->transaction && holder->host_id == host_id)
@@ -143,7 +143,7 @@ static void queued_step_abort(struct list *queue, uint64_t transaction)
 static void roll_back(struct request_pending *req)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     const struct node_answer a = {.session = req->args.f.session};
 
     if (holder->transaction == req->args.f.transaction && !holder->ending)
@@ -174,7 +174,7 @@ static bool is_program_report(const struct request_pending *req)
 static void program_report(struct request_pending *req)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     const struct wire_pages_request q = request_pages_decode(req);
 
     if (!holder->transaction || !holder->of_program || holder->ending ||
@@ -190,7 +190,7 @@ static void program_report(struct request_pending *req)
     }
     if (q.operation == WIRE_PAGES_RESERVE && holder->reserved_by == 0)
         holder->reserved_by = holder->transaction;
-    if (req->args.f.step == WIRE_STEP_ROLLBACK && d->write.writer.state == WRITER_IDLE)
+    if (req->args.f.step == WIRE_STEP_ROLLBACK && d->write->writer.state == WRITER_IDLE)
         ending_set(d, unknown_text);
     else if (req->args.f.step == WIRE_STEP_ROLLBACK) /* a COMMIT is not interrupted */
         holder->ending = unknown_text;
@@ -221,7 +221,7 @@ static bool has_record(const struct request_pending *req)
 static void dispatch_without_writer(struct request_pending *req)
 {
     const struct wire_forward *f = &req->args.f;
-    struct list *waiting = &req->database->write.holder.waiting;
+    struct list *waiting = &req->database->write->holder.waiting;
     const char *reason = end_reason(req->database, f->transaction);
 
     if (f->replay.resumable || has_record(req)) {
@@ -261,7 +261,7 @@ static bool begins_again_after_end(const struct request_pending *req)
  * node that was frozen reads the attempts in any order. */
 static bool is_contested(const struct request_pending *req)
 {
-    const struct database_writes *w = &req->database->write;
+    const struct database_writes *w = req->database->write;
     const struct writer_holder *holder = &w->holder;
 
     if (!list_empty(&w->queue))
@@ -285,7 +285,7 @@ static bool needs_free_writer(const struct wire_forward *f)
 void writer_holder_dispatch(struct request_pending *req)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
     const struct wire_forward *f = &req->args.f;
     const bool holds = holder->transaction == f->transaction && !holder->ending;
@@ -324,7 +324,7 @@ void writer_holder_dispatch(struct request_pending *req)
 
 bool writer_holder_has_waiters(const struct database *d)
 {
-    return !list_empty(&d->write.holder.waiting) || !list_empty(&d->write.queue);
+    return !list_empty(&d->write->holder.waiting) || !list_empty(&d->write->queue);
 }
 
 /* A concurrent transaction keeps its id and its age when it gets the writer again. */
@@ -344,7 +344,7 @@ static void client_set(struct write_client *c, const struct request_pending *req
 void writer_holder_begin(const struct request_pending *req)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     const struct wire_forward *f = &req->args.f;
 
     ASSERT(f->transaction != 0 && d->node->view.role == RAFT_LEADER);
@@ -365,23 +365,23 @@ void writer_holder_begin(const struct request_pending *req)
 
 void writer_holder_end(struct database *d)
 {
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
 
     /* A reservation outlasts only the transaction that made it, and only after a regular end. */
-    if (holder->ending || holder->reserved_by != holder->transaction || d->write.writer.lost)
+    if (holder->ending || holder->reserved_by != holder->transaction || d->write->writer.lost)
         holder->reserved_by = 0;
     holder->transaction = 0;
     holder->ending = NULL;
     env_timer_disarm(&holder->timer);
-    for (struct list *l; (l = list_pop_front(&holder->steps));) {
-        list_push_back(&d->node->request.submitted, l);
+    while (!list_empty(&holder->steps)) {
+        request_pending_requeue(LIST_ENTRY(holder->steps.next, struct request_pending, link));
         database_schedule(d);
     }
 }
 
 bool writer_holder_is_reserved(struct database *d, bool *arrived)
 {
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
     const uint64_t until_ns = holder->idle_ns + silence_limit_ns(d);
 
     ASSERT(holder->transaction == 0);
@@ -407,7 +407,7 @@ bool writer_holder_is_reserved(struct database *d, bool *arrived)
  * transaction that it has forwarded would hold the writer for the whole idle time. */
 static void unreachable_waiters_fail(struct database *d)
 {
-    struct list *waiting = &d->write.holder.waiting;
+    struct list *waiting = &d->write->holder.waiting;
 
     for (struct list *l = waiting->next, *next; l != waiting; l = next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
@@ -421,8 +421,8 @@ static void unreachable_waiters_fail(struct database *d)
 /* Returns when the holder has had the writer for too long; UINT64_MAX: not during this step. */
 static uint64_t hold_end_ns(const struct database *d, bool idle)
 {
-    const struct writer_holder *holder = &d->write.holder;
-    const struct writer *writer = &d->write.writer;
+    const struct writer_holder *holder = &d->write->holder;
+    const struct writer *writer = &d->write->writer;
     const uint64_t hold_ns = d->node->config.transaction.hold_ms * ENV_MS_NS;
     uint64_t sending_ns = holder->sending_until_ns;
 
@@ -436,24 +436,24 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
 /* Describes the holder for the log. */
 static const char *holder_text(struct database *d, struct err_text *out)
 {
-    struct write_client *c = &d->write.holder.client;
+    struct write_client *c = &d->write->holder.client;
 
-    if (d->write.writer.count > 0)
-        write_client_statement_set(c, request_calls_summary(d->write.writer.requests[0]).last);
+    if (d->write->writer.count > 0)
+        write_client_statement_set(c, request_calls_summary(d->write->writer.requests[0]).last);
     return write_client_text(d->node, c, out);
 }
 
 /* Ends the transaction, and keeps the reason for its next request. */
 static void limit_exceeded(struct database *d, const char *reason)
 {
-    struct ended_holders *ended = &d->node->write.ended_holders;
+    struct ended_holders *ended = &d->node->write->ended_holders;
 
     ending_set(d, reason);
-    ended->ring[ended->next].transaction = d->write.holder.transaction;
+    ended->ring[ended->next].transaction = d->write->holder.transaction;
     ended->ring[ended->next].reason = reason;
     ended->ring[ended->next].ended_ns = env_now_ns(d->env);
     ended->next = (ended->next + 1) % HOLDER_ENDED_MAX;
-    write_client_report_lost(d->node, &d->write.holder.client);
+    write_client_report_lost(d->node, &d->write->holder.client);
 }
 
 /* Ends a holder that has been silent since seen_ns for too long. Although no write waits, the
@@ -465,7 +465,7 @@ static void abandoned_check(struct database *d, uint64_t seen_ns)
     struct err_text text;
 
     if (env_now_ns(d->env) < end_ns) {
-        env_timer_arm_at(&d->write.holder.timer, end_ns);
+        env_timer_arm_at(&d->write->holder.timer, end_ns);
         return;
     }
     env_warn(d->env, "store", "rolling back a transaction: it was idle for %llu ms; %s",
@@ -483,7 +483,7 @@ struct hold_end {
  * request of the transaction is a sign of life too. */
 static uint64_t host_silence_ns(const struct database *d)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    const struct writer_holder *holder = &d->write->holder;
     const uint64_t reported_ns = hosts_reported_ns(d->node, holder->host_id);
 
     if (reported_ns == 0)
@@ -494,7 +494,7 @@ static uint64_t host_silence_ns(const struct database *d)
 /* seen_ns: since when the holder is idle; 0: it is not. */
 static struct hold_end hold_end_of(const struct database *d, uint64_t seen_ns)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    const struct writer_holder *holder = &d->write->holder;
     const uint64_t long_ns = hold_end_ns(d, seen_ns != 0);
     const bool is_reachable =
         holder->node == d->node->id || member_has_recent_contact(d->node, holder->node);
@@ -520,12 +520,12 @@ static const char *displacement_text(const char *reason)
 /* Takes the writer from the holder, which has reached a limit. */
 static void holder_displace(struct database *d, bool idle, const char *reason)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    const struct writer_holder *holder = &d->write->holder;
     const bool is_suspended = idle && holder->is_resumable && holder->is_concurrent;
     struct err_text text;
 
     if (is_suspended && holder->keeps_writer)
-        env_log_limited(d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
+        env_log_limited(d->env, &d->node->write->clients.log_limit, ENV_LOG_INFO, "store",
                         "suspending a transaction, because other writes wait; %s",
                         holder_text(d, &text));
     if (is_suspended) {
@@ -544,12 +544,12 @@ static void holder_displace(struct database *d, bool idle, const char *reason)
 
 void writer_holder_check(struct database *d)
 {
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
 
     ASSERT(holder->transaction != 0 || (!holder->ending && list_empty(&holder->steps)));
     if (holder->transaction == 0 || holder->ending)
         return;
-    const bool idle = d->write.writer.state == WRITER_IDLE && list_empty(&holder->steps);
+    const bool idle = d->write->writer.state == WRITER_IDLE && list_empty(&holder->steps);
     const uint64_t seen_ns = max_u64(holder->alive_ns, holder->idle_ns);
     if (!writer_holder_has_waiters(d)) {
         if (idle)
@@ -568,8 +568,8 @@ void writer_holder_check(struct database *d)
 
 bool writer_holder_needs_leader(const struct database *d)
 {
-    const struct writer_holder *holder = &d->write.holder;
-    const struct writer *writer = &d->write.writer;
+    const struct writer_holder *holder = &d->write->holder;
+    const struct writer *writer = &d->write->writer;
     const uint64_t idle_ns = env_now_ns(d->env) - holder->idle_ns;
 
     if (writer->count > 0 && writer->writes[0].step != WIRE_STEP_NONE)
@@ -582,25 +582,24 @@ bool writer_holder_needs_leader(const struct database *d)
 
 void writer_holder_on_rename(struct database *d)
 {
-    struct writer_holder *holder = &d->write.holder;
+    struct writer_holder *holder = &d->write->holder;
 
     holder->reserved_by = 0;
     if (holder->transaction && holder->of_program && !holder->ending)
-        holder->ending = renamed_text; /* a COMMIT is not interrupted */
-    for (struct list *l;
-         (l = list_pop_front(&holder->waiting));) /* they look their name up again */
-        list_push_back(&d->node->request.submitted, l);
+        holder->ending = renamed_text;    /* a COMMIT is not interrupted */
+    while (!list_empty(&holder->waiting)) /* they look their name up again */
+        request_pending_requeue(LIST_ENTRY(holder->waiting.next, struct request_pending, link));
     database_schedule(d);
 }
 
 bool writer_holder_expire(struct database *d)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    const struct writer_holder *holder = &d->write->holder;
     struct err_text text;
 
     if (holder->transaction && !holder->ending && !database_gate_has(d, USER_CLIENT)) {
         env_log_limited(
-            d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
+            d->env, &d->node->write->clients.log_limit, ENV_LOG_INFO, "store",
             "a transaction loses the writer, because other databases wait (-db-max-open); %s",
             holder_text(d, &text));
         if (holder->is_concurrent)
@@ -620,9 +619,9 @@ static void timer_fired(struct env_timer *t)
 
 void writer_holder_init(struct database *d)
 {
-    list_init(&d->write.holder.steps);
-    list_init(&d->write.holder.waiting);
-    list_init(&d->write.holder.blocked);
-    env_timer_init(&d->write.holder.review_timer, d->env, concurrent_review_timer_fired, d);
-    env_timer_init(&d->write.holder.timer, d->env, timer_fired, d);
+    list_init(&d->write->holder.steps);
+    list_init(&d->write->holder.waiting);
+    list_init(&d->write->holder.blocked);
+    env_timer_init(&d->write->holder.review_timer, d->env, concurrent_review_timer_fired, d);
+    env_timer_init(&d->write->holder.timer, d->env, timer_fired, d);
 }

@@ -11,7 +11,7 @@
  *
  * So replays take at most about half as long as the pauses that they make available to others. A
  * transaction that is not concurrent is not suspended for other writes. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 enum {
     CHEAP_NS = 1000 * 1000,
@@ -26,20 +26,20 @@ enum {
 static bool becomes_concurrent(const struct database *d, const struct wire_forward *f)
 {
     return f->step == WIRE_STEP_BEGIN && f->replay.records &&
-           d->apply.state.settings.concurrent_transactions == WIRE_SWITCH_ON;
+           d->state.settings.concurrent_transactions == WIRE_SWITCH_ON;
 }
 
 bool node_transactions_are_concurrent(struct node *n, uint64_t database_id)
 {
     const struct database *d = database_find_open(n, database_id);
 
-    return d && d->apply.state.settings.concurrent_transactions == WIRE_SWITCH_ON;
+    return d && d->state.settings.concurrent_transactions == WIRE_SWITCH_ON;
 }
 
 void writer_step_begin(struct database *d, uint32_t concurrent_count)
 {
-    struct writer *writer = &d->write.writer;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer *writer = &d->write->writer;
+    struct writer_holder *holder = &d->write->holder;
     struct writer_step *s = &writer->step;
     struct request_pending *req = writer->requests[0];
     struct wire_forward *f = &req->args.f;
@@ -110,7 +110,7 @@ static void counters_update(struct node_transaction_counters *c, const struct wr
 /* Returns how long the holder may be idle while others wait. */
 static uint64_t idle_limit_ns(const struct database *d)
 {
-    const struct writer_holder *holder = &d->write.holder;
+    const struct writer_holder *holder = &d->write->holder;
     const uint64_t limit_ns = d->node->config.transaction.idle_ms * ENV_MS_NS;
 
     if (!holder->is_resumable || holder->keeps_writer)
@@ -122,8 +122,8 @@ static uint64_t idle_limit_ns(const struct database *d)
 
 void writer_step_end(struct database *d)
 {
-    struct writer *writer = &d->write.writer;
-    struct writer_holder *holder = &d->write.holder;
+    struct writer *writer = &d->write->writer;
+    struct writer_holder *holder = &d->write->holder;
     const struct writer_step *s = &writer->step;
     struct request_pending *req = writer->requests[0];
     const struct wire_forward *f = &req->args.f;

@@ -10,7 +10,7 @@ static uint64_t long_log_release(uint64_t seed, uint64_t sync_ms)
     for (const struct member *m = t.members; m < t.members + NODES; m++)
         sim_disk_config(host_disk(m->host))->sync_ns = sync_ms * ENV_MS_NS;
     t.failure_percent = 0;
-    return leader()->node->replication.log.stat.disk_bytes;
+    return leader()->node->replication->log.stat.disk_bytes;
 }
 
 /* With syncs of 30 ms, one job of the log can outlast the heartbeat timeout of these nodes, and the
@@ -21,9 +21,9 @@ static void test_a_leader_stays_while_it_removes_a_long_log(void **state)
         const uint64_t kept_bytes = long_log_release(seed, 20);
         const uint64_t term = leader()->node->view.hard.term;
         for (int i = 0; i < 100; i++, run_ms(200)) /* the removals must not count as a slow sync */
-            assert_in_range(leader()->node->speed.report.log.least_ms, 0, 99);
+            assert_in_range(leader()->node->speed->report.log.least_ms, 0, 99);
         assert_int_equal(leader()->node->view.hard.term, term);
-        assert_true(leader()->node->replication.log.stat.disk_bytes < kept_bytes / 4);
+        assert_true(leader()->node->replication->log.stat.disk_bytes < kept_bytes / 4);
         end();
     }
 }
@@ -47,7 +47,7 @@ static void stop_begin(struct env *e, void *ctx)
 static const struct node *stop_during_removal(uint64_t kept_bytes, bool transfers)
 {
     struct member *m = leader();
-    for (int i = 0; m->node->replication.log.stat.disk_bytes > kept_bytes - 8 * 4096;
+    for (int i = 0; m->node->replication->log.stat.disk_bytes > kept_bytes - 8 * 4096;
          i++, run_ms(20))
         assert_true(i < 1000);
     stopped_count = 0;
@@ -65,7 +65,7 @@ static void test_a_stop_completes_the_removal_of_a_long_log(void **state)
     assert_int_equal(stopped_count, 2);
     /* The size of the log also depends on how many entries the successor has added meanwhile. */
     assert_true(n->view.snapshot_index > 400);
-    assert_in_range(n->view.snapshot_index - n->replication.log.stat.first_index, 0, 40);
+    assert_in_range(n->view.snapshot_index - n->replication->log.stat.first_index, 0, 40);
     end();
 }
 
@@ -93,6 +93,6 @@ static void test_a_second_signal_ends_the_wait_for_the_removal(void **state)
     assert_true(host_call(m->host, waits_skip, m));
     run_ms(1000);
     assert_int_equal(stopped_count, 2);
-    assert_true(n->replication.log.stat.disk_bytes > kept_bytes / 4);
+    assert_true(n->replication->log.stat.disk_bytes > kept_bytes / 4);
     end();
 }

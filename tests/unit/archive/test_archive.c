@@ -4,8 +4,9 @@
  * The model computes the value of table t after each committed entry, without SQLite.
  *
  *   archive_test_archive [RESTORES [FIRST_SEED [TESTS]]] */
+#include "../node/node_state.h"
 #include "archive_int.h"
-#include "snapshot_module_int.h"
+#include "node_load_int.h"
 
 #include <env/world.h>
 #include <rq/api.h>
@@ -377,7 +378,7 @@ static void write_one(struct member *m)
 
 static void load_taken(void *ctx)
 {
-    node_load_give(((struct node *)ctx)->loads.at[0], slice_of(load_bytes, (size_t)load_size),
+    node_load_give(((struct node *)ctx)->loads->at[0], slice_of(load_bytes, (size_t)load_size),
                    true);
 }
 
@@ -823,7 +824,8 @@ static void load_large(uint64_t ns_per_byte, unsigned failure_percent, uint64_t 
     struct member *m = leader();
     (void)host_call(m->host, load_begin, m);
     for (uint64_t ms = 0; ms < 1000 * limit_s && t.loads == 0; ms++) {
-        m->node->snapshot->segment.keep_bytes = m->node->space.archive.keep_bytes = KEEP_BYTES;
+        m->node->snapshot->segment.keep_bytes = m->node->write->space.archive.keep_bytes =
+            KEEP_BYTES;
         run_ms(1);
     }
     assert_int_equal(t.loads, 1);

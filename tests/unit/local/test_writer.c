@@ -374,7 +374,7 @@ static void test_reports_to_a_frozen_leader_do_not_accumulate(void **state)
     RUN_UNTIL(th.began);
     host_pause(t.a.host);
     run_ms(300);
-    assert_int_equal(home->node->request.table.live_count, 1);
+    assert_int_equal(home->node->request->table.live_count, 1);
     host_resume(t.a.host);
     assert_int_equal(result(&th), 0);
 }

@@ -222,8 +222,8 @@ static UNUSED void expect_everywhere(const char *sql, int64_t value)
     run_ms(1000);
     RUN_UNTIL(caught_up(&t.a) && caught_up(&t.b) && caught_up(&t.c));
     for (int i = 0; i < 3; i++) {
-        assert_int_equal(all[i]->node->default_db->apply.state.checksum,
-                         t.a.node->default_db->apply.state.checksum);
+        assert_int_equal(all[i]->node->default_db->state.checksum,
+                         t.a.node->default_db->state.checksum);
         assert_int_equal(number(all[i], sql), value);
         node_check(all[i]->node);
     }

@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "snapshot_module_int.h" /* and node_int.h: tests look at private state */
+#include "node_state.h"
 #include <cmocka.h>
 #include <env/world.h>
 #include <stdlib.h>

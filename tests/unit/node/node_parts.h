@@ -2,7 +2,7 @@
 #ifndef NODE_PARTS_H
 #define NODE_PARTS_H
 
-#include "node_int.h"
+#include "node_state.h"
 
 static inline bool never_impaired(const struct node *n)
 {
@@ -11,13 +11,10 @@ static inline bool never_impaired(const struct node *n)
 }
 
 /* n: zeros, with env, events and config. On its LOOP; the memory ends with the simulated host. */
-static void node_parts_init(struct node *n)
+static void partial_node_init(struct node *n)
 {
-    database_pool_init(n);
-    log_route_init(n);
-    request_stall_init(n);
-    snapshot_module_create(n);
-    statement_tables_init(&n->request.statements, mem_plan_of(0).statement_tables);
+    n->config.db.memory.statement_tables = mem_plan_of(0).statement_tables;
+    node_parts_init(n, mem_must_zalloc(node_parts_bytes()));
     n->default_db = database_new(database_slot_new(n, catalog_add_default(&n->catalog)));
     n->default_db->phase = NODE_OPEN;
 }

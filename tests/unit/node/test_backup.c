@@ -139,8 +139,7 @@ static void boot(struct env *e, void *ctx)
     n->events = &events;
     n->config.limits = limits_complete((struct limits){0});
     n->config.part_bytes = PART_BYTES;
-    request_read_init(n);
-    node_parts_init(n);
+    partial_node_init(n);
     t.job.run = open_run;
     t.job.done = job_done;
     env_job_submit(e, ENV_LANE_APPLY, &t.job);
@@ -185,15 +184,15 @@ static void free_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    request_table_fini(&t.node.request.table);
+    request_table_fini(&t.node.request->table);
 }
 
 static int tear_down(void **state)
 {
     (void)state;
-    assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0); /* every test leaves none */
-    assert_int_equal(t.node.default_db->read.client_backups.vacuumed, 0);
-    assert_int_equal(t.node.request.table.live_count, 0);
+    assert_int_equal(t.node.read->backups[WIRE_BACKUP_FOR_CLIENT], 0); /* every test leaves none */
+    assert_int_equal(t.node.default_db->read->client_backups.vacuumed, 0);
+    assert_int_equal(t.node.request->table.live_count, 0);
     in_lane(list_run);
     assert_int_equal(t.copies, 0);
     in_lane(close_run);
@@ -340,7 +339,7 @@ static void test_a_backup_that_is_not_pulled_ends_with_an_error(void **state)
         run_ms(LIMIT_PARTS_STALL_MS);
         assert_int_equal(k->ends, 1);
         assert_int_equal(k->rc, ERR_TIMEOUT);
-        assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+        assert_int_equal(t.node.read->backups[WIRE_BACKUP_FOR_CLIENT], 0);
     }
 }
 
@@ -434,7 +433,7 @@ static void test_a_backup_can_be_canceled_at_any_time(void **state)
             run_ms(1000);
             assert_int_equal(k->parts, parts);
             assert_int_equal(k->ends, ends);
-            assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+            assert_int_equal(t.node.read->backups[WIRE_BACKUP_FOR_CLIENT], 0);
         }
     }
 }
@@ -461,7 +460,7 @@ static void test_a_new_database_ends_it(void **state)
     pull(k);
     assert_int_equal(k->ends, 1);
     assert_int_equal(k->rc, ERR_CANCELED);
-    assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+    assert_int_equal(t.node.read->backups[WIRE_BACKUP_FOR_CLIENT], 0);
     ask(&t.requesters[1], WIRE_BACKUP_BINARY);
     assert_int_equal(t.requesters[1].rc, ERR_FULL);
 }
@@ -475,7 +474,7 @@ static void test_a_stop_ends_it(void **state)
     t.node.default_db->phase = NODE_STOPPING;
     pull(k);
     assert_int_equal(k->rc, ERR_CANCELED);
-    assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+    assert_int_equal(t.node.read->backups[WIRE_BACKUP_FOR_CLIENT], 0);
 }
 
 static void test_leftovers_of_a_crash_are_removed(void **state)

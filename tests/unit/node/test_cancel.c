@@ -132,11 +132,11 @@ static void test_the_leader_is_notified_of_a_canceled_request(void **state)
         struct asked k = {.at = &t.b, .kind = kinds[i / 2], .wait_index = 1000000};
         assert_true(host_call(t.b.host, submit_now, &k));
         run_ms(100);
-        assert_int_equal(t.a.node->request.table.live_count, 1);
+        assert_int_equal(t.a.node->request->table.live_count, 1);
         assert_true(host_call(t.b.host, i % 2 ? cancel_now : forget_now, &k));
         run_ms(100);
-        assert_int_equal(t.a.node->request.table.live_count, 0);
-        assert_int_equal(t.b.node->request.table.live_count, 0);
+        assert_int_equal(t.a.node->request->table.live_count, 0);
+        assert_int_equal(t.b.node->request->table.live_count, 0);
         assert_int_equal(k.answered, i % 2);
         assert_int_equal(k.rc, i % 2 ? ERR_CANCELED : 0);
     }
@@ -216,7 +216,7 @@ static void test_a_group_that_is_ended_too_late_reports_success(void **state)
     for (int way = 0; way < 3; way++) { /* by the first client, the second, an operator */
         begin();
         assert_true(host_call(t.a.host, submit_two_now, asked));
-        const struct writer *x = &t.a.node->default_db->write.writer;
+        const struct writer *x = &t.a.node->default_db->write->writer;
         while (!(x->count == 2 && x->batch.done == 2) && !asked[0].answered)
             (void)world_run_for(t.world, 1000);
         assert_int_equal(x->state, WRITER_RUNNING);
@@ -262,7 +262,7 @@ static void test_the_oldest_requests_are_listed(void **state)
     assert_true(host_call(t.b.host, end_all_now, &t.b));
     run_ms(100);
     assert_int_equal(asked[3].rc, ERR_SQL);
-    assert_int_equal(t.a.node->request.table.live_count, 0);
+    assert_int_equal(t.a.node->request->table.live_count, 0);
     world_destroy(t.world);
 }
 

@@ -131,8 +131,7 @@ static void test_the_repair_of_a_leader_waits_for_its_proposals(void **state)
     assert_true(host_call(t.a.host, damage_now, one_of(&t.a)));
     for (const uint64_t end_ns = world_now_ns(t.world) + 250 * ENV_MS_NS;
          world_now_ns(t.world) < end_ns;) {
-        t.b.node->databases.watch.refuses_entries = t.c.node->databases.watch.refuses_entries =
-            true;
+        t.b.node->pool->watch.refuses_entries = t.c.node->pool->watch.refuses_entries = true;
         assert_true(world_step(t.world));
     }
     assert_int_equal(t.a.node->counters.repairs, 0);
@@ -146,7 +145,7 @@ static void test_a_repair_ends_a_series_of_the_leader(void **state)
 
     (void)state;
     submit(&c, &t.a, "INSERT INTO t VALUES(randomblob(4000000))");
-    RUN_UNTIL(one_of(&t.a)->write.writer.needs_entry);
+    RUN_UNTIL(one_of(&t.a)->write->writer.needs_entry);
     assert_true(host_call(t.a.host, damage_now, one_of(&t.a)));
     RUN_UNTIL(t.a.node->counters.repairs == 1);
     const bool written = await(&c) == 0;
@@ -303,7 +302,7 @@ static void test_a_leader_that_cannot_apply_rarely_transfers_leadership(void **s
     for (int step = 0; step < 300; step++, run_ms(100)) {
         for (int i = 0; i < 3; i++) {
             all[i]->node->config.limits.database_idle_ms = 60000;
-            (void)err_set(&one_of(all[i])->apply.obstacle, 0, "a test");
+            (void)err_set(&one_of(all[i])->obstacle, 0, "a test");
         }
     }
     assert_in_range(t.a.node->view.hard.term, term + 1, term + 3);
@@ -339,9 +338,9 @@ static void fresh_check(struct env *e, void *ctx)
     bool *fresh = ctx;
 
     (void)e;
-    t.c.node->read.freshness.announced++; /* a committed entry has not arrived yet */
+    t.c.node->read->freshness.announced++; /* a committed entry has not arrived yet */
     *fresh = read_freshness_check(t.c.node, &req);
-    t.c.node->read.freshness.announced--;
+    t.c.node->read->freshness.announced--;
 }
 
 static void test_strict_freshness_compares_two_times_of_one_entry(void **state)
@@ -389,12 +388,12 @@ static void test_a_slow_database_leaves_its_node_a_candidate(void **state)
     run_ms(6000);
     assert_true(has_condition(&t.c, HEALTH_DATABASE_BEHIND));
     assert_false(has_condition(&t.c, HEALTH_APPLY_STALLED));
-    assert_int_equal(t.c.node->speed.report.candidacy, WIRE_LEADS_WITH_DELAY);
+    assert_int_equal(t.c.node->speed->report.candidacy, WIRE_LEADS_WITH_DELAY);
     links_set(&t.c, false); /* after an interruption, all databases count */
     run_ms(8000);
     links_set(&t.c, true);
     run_ms(8000);
-    assert_int_equal(t.c.node->speed.report.candidacy, WIRE_LEADS_IF_NEEDED);
+    assert_int_equal(t.c.node->speed->report.candidacy, WIRE_LEADS_IF_NEEDED);
     database_gate_leave(one_of(&t.c), USER_APPLY);
 }
 
@@ -453,7 +452,7 @@ static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
     rows_add("one", 1);
     log_delete();
     submit(&c, &t.a, "INSERT INTO t VALUES(randomblob(20000000))");
-    RUN_UNTIL(d->applied_index > d->apply.state.complete_index);
+    RUN_UNTIL(d->applied_index > d->state.complete_index);
     host_crash(t.b.host, HOST_CRASH_POWER);
     run_ms(20);
     host_start(t.c.host, boot, &t.c);

@@ -163,7 +163,7 @@ static void test_only_a_running_statement_delays_the_transfer_for_disk_space(voi
         run_ms(1500);
         long_delete_submit(&deletes[i]);
         assert_true(leads(&t.a));
-        assert_true(t.a.node->space.low);
+        assert_true(t.a.node->write->space.low);
     }
     for (; leads(&t.a); run_ms(500)) {
         assert_false(answered(&deletes[1]));
@@ -213,7 +213,7 @@ static void test_each_512th_close_returns_memory(void **state)
         assert_int_equal(rows_of(&t.a, "one"), 1);
         const struct database_slot *s = catalog_find(&n->catalog, slice_str("one"))->ctx;
         RUN_UNTIL(s->database->phase == NODE_STOPPED);
-        assert_int_equal(s->database->opening.trims, number == 512);
+        assert_int_equal(s->database->opening->trims, number == 512);
         RUN_UNTIL(n->databases.count == 0);
     }
 }
@@ -285,7 +285,7 @@ static void test_the_entries_of_dropped_databases_are_deleted(void **state)
     assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
     assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "two", ""), 0);
     const uint64_t index = t.a.node->routed_index;
-    t.a.node->config.limits.databases_log_bytes = t.a.node->route.bytes + 100000;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->route->bytes + 100000;
     for (int i = 0; i < 5; i++, run_ms(200)) {
         create("brief", 0);
         assert_int_equal(write_to(&t.a, "brief", "INSERT INTO t VALUES(randomblob(30000))"), 0);
@@ -316,7 +316,7 @@ static void test_an_open_database_does_not_keep_the_entries_of_default(void **st
 
     (void)state;
     t.a.node->config.snapshot.entries = 2;
-    t.a.node->config.limits.databases_log_bytes = t.a.node->route.bytes + 100000;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->route->bytes + 100000;
     for (int i = 0; i < 20; i++, run_ms(200))
         execute("INSERT INTO t(x) VALUES(randomblob(30000))");
     assert_int_equal(t.a.node->counters.databases.closed, 0);
@@ -429,13 +429,13 @@ static void test_one_database_cannot_have_all_pending_requests(void **state)
             assert_int_equal(answered(&calls[i]), i >= 6);
             limits->pending_count = by_bytes ? 100 : 8;
             if (by_bytes && i == 0)
-                limits->pending_bytes = 8 * (uint32_t)t.b.node->request.table.live_bytes;
+                limits->pending_bytes = 8 * (uint32_t)t.b.node->request->table.live_bytes;
         }
         assert_int_equal(write_to(&t.b, "default", "INSERT INTO t(x) VALUES(1)"), 0);
         assert_int_equal(change(&t.b, WIRE_CATALOG_DROP, name, ""), 0);
         for (int i = 0; i < 8; i++)
             assert_int_equal(await(&calls[i]), i >= 6 ? ERR_FULL : ERR_NO_DATABASE);
-        assert_int_equal(t.b.node->request.table.counted.bytes, 0);
+        assert_int_equal(t.b.node->request->table.counted.bytes, 0);
     }
 }
 
@@ -545,7 +545,7 @@ static void test_an_open_database_does_not_keep_changes_of_the_catalog(void **st
     const uint64_t index = t.a.node->routed_index;
 
     (void)state;
-    t.a.node->config.limits.databases_log_bytes = t.a.node->route.bytes + 200;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->route->bytes + 200;
     for (int i = 0; i < 20; i++, run_ms(200))
         assert_int_equal(change(&t.a, WIRE_CATALOG_CREATE, "one", ""), ERR_EXISTS);
     assert_true(t.a.node->saved.index > index);
@@ -578,8 +578,8 @@ static void catch_up_during_a_long_write(bool pauses)
     submit(&endless, &t.a, ENDLESS "INSERT INTO t SELECT i FROM c WHERE i < 0");
     run_ms(100);
     EACH_DATABASE (t.a.node, d) /* like one long instruction, which cannot pause */
-        if (!pauses && d->write.writer.state == WRITER_RUNNING)
-            d->write.writer.started_ns += 3600 * ENV_S_NS;
+        if (!pauses && d->write->writer.state == WRITER_RUNNING)
+            d->write->writer.started_ns += 3600 * ENV_S_NS;
     execute("INSERT INTO t(x) VALUES(1)");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(1000);

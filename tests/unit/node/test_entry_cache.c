@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "node_int.h"
+#include "replication_module_int.h"
 
 static struct entry_cache cache;
 

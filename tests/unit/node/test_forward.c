@@ -109,7 +109,7 @@ static void test_only_a_node_without_data_waits_for_its_restore(void **state)
     submit(&direct, &t.a, "DELETE FROM t");
     assert_int_equal(await(&direct), 0);
     assert_int_equal(await(&forwarded), 0);
-    t.a.node->default_db->apply.state.changed_index = 0;
+    t.a.node->default_db->state.changed_index = 0;
     submit(&forwarded, &t.b, "DELETE FROM t");
     assert_int_equal(await(&forwarded), ERR_NOT_READY); /* before its timeout */
     world_destroy(t.world);
@@ -121,7 +121,7 @@ static void test_the_busy_timeout_applies_only_to_transactions(void **state)
 
     (void)state;
     t.a.node->config.transaction.wait_ms = 1;
-    t.a.node->default_db->write.writer.stopping = true; /* it is idle, but starts nothing */
+    t.a.node->default_db->write->writer.stopping = true; /* it is idle, but starts nothing */
     submit(&c, &t.b, "DELETE FROM t");
     run_ms(t.a.node->config.apply_timeout_ms - 100);
     assert_false(answered(&c));
@@ -186,10 +186,10 @@ static void test_a_large_http_request_avoids_a_temporary_connection(void **state
     assert_int_not_equal(permanent, peer_conn_of(t.a.node->peers, t.b.node->id));
     assert_int_equal(large_http_conn(), permanent);
 
-    const uint32_t conn_count = t.a.node->replication.conn_count;
+    const uint32_t conn_count = t.a.node->replication->conn_count;
     assert_true(host_call(t.b.host, dial_leader, &dialled));
     run_ms(1000);
-    assert_true(t.a.node->replication.conn_count > conn_count);
+    assert_true(t.a.node->replication->conn_count > conn_count);
     assert_int_equal(large_http_conn(), permanent);
     world_destroy(t.world);
 }

@@ -63,9 +63,8 @@ static void boot(struct env *e, void *ctx)
     static const struct node_events events = {.database_job_ended = job_ended,
                                               .databases_changed = databases_changed};
     n->events = &events;
-    request_read_init(n);
-    env_turn_init(&n->request.turn, e, turn_run, n);
-    node_parts_init(n);
+    env_turn_init(&n->turn, e, turn_run, n);
+    partial_node_init(n);
     t.job.run = open_run;
     t.job.done = job_done;
     env_job_submit(e, ENV_LANE_READ, &t.job);
@@ -207,7 +206,7 @@ static void test_a_repair_does_not_install_a_malformed_snapshot(void **state)
 static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
 {
     (void)state;
-    t.node.default_db->applied_index = t.node.routed_index = t.node.route.target = 10;
+    t.node.default_db->applied_index = t.node.routed_index = t.node.committed_index = 10;
     for (int i = 0; i < 2; i++) {
         call_run(receive_run);
         assert_true(host_call(t.host, install_now, NULL));

@@ -28,7 +28,7 @@ static void joins_again(void)
     host_post(t.b.host, 0, join_now, &t.b);
     run_ms(10000);
     assert_true(t.b.joined);
-    assert_int_equal(conf_list_latest(&t.b.node->replication.confs)->count, 3);
+    assert_int_equal(node_conf(t.b.node)->count, 3);
     world_destroy(t.world);
 }
 
@@ -104,7 +104,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     execute("INSERT INTO t VALUES(3)");
     run_ms(1000);
     assert_int_equal(t.b.node->default_db->applied_index, t.a.node->default_db->applied_index);
-    assert_int_equal(conf_list_latest(&t.b.node->replication.confs)->count, 2);
+    assert_int_equal(node_conf(t.b.node)->count, 2);
     world_destroy(t.world);
 }
 

@@ -44,7 +44,7 @@ static void test_a_leader_with_a_full_disk_sends_all_its_entries(void **state)
     host_crash(t.b.host, HOST_CRASH_POWER);
     sim_disk_config(host_disk(t.a.host))->quota_bytes = 1;
     submit(&unstored, &t.a, "INSERT INTO t(x) VALUES(randomblob(50000))");
-    RUN_UNTIL(t.a.node->replication.log.full);
+    RUN_UNTIL(t.a.node->replication->log.full);
     const uint64_t last_index = t.a.node->view.last_index;
     host_start(t.c.host, boot, &t.c);
     run_ms(5000);
@@ -80,14 +80,14 @@ static void test_entries_that_a_snapshot_overtakes_still_reach_the_log(void **st
     host_crash(t.b.host, HOST_CRASH_POWER); /* so that nothing commits without c */
     sim_disk_config(host_disk(t.c.host))->sync_ns = 300 * ENV_MS_NS;
     submit(&calls[0], &t.a, "INSERT INTO t(x) VALUES(1)");
-    RUN_UNTIL(n->replication.log.busy);
+    RUN_UNTIL(n->replication->log.busy);
     submit(&calls[1], &t.a, "INSERT INTO t(x) VALUES(2)");
-    RUN_UNTIL(n->replication.log.range_pending);
+    RUN_UNTIL(n->replication->log.range_pending);
     assert_true(host_call(t.c.host, report_installed_snapshot, NULL));
-    assert_true(n->view.durable_index >= n->replication.log.range_first);
-    RUN_UNTIL(n->replication.log.stat.last_index == n->view.last_index - 1);
-    assert_non_null(entry_cache_get(&n->replication.cache, n->view.last_index));
-    RUN_UNTIL(n->replication.log.stat.last_index == n->view.last_index);
+    assert_true(n->view.durable_index >= n->replication->log.range_first);
+    RUN_UNTIL(n->replication->log.stat.last_index == n->view.last_index - 1);
+    assert_non_null(entry_cache_get(&n->replication->cache, n->view.last_index));
+    RUN_UNTIL(n->replication->log.stat.last_index == n->view.last_index);
     world_destroy(t.world);
 }
 
@@ -101,13 +101,13 @@ static void expect_a_postponed_snapshot(const char *sql)
     run_ms(1000);
     fill_the_disk_of_c();
     struct node *n = t.a.node;
-    uint64_t index = n->default_db->stored.index, log_bytes = n->replication.log.stat.disk_bytes;
+    uint64_t index = n->default_db->stored.index, log_bytes = n->replication->log.stat.disk_bytes;
     uint64_t waiting = 0; /* bytes of changed pages, or of new log */
     n->default_db->snapshot->taking->policy.late_receiver = t.c.node->id;
     while (waiting <= 2 * POSTPONED_BYTES && n->default_db->stored.index == index) {
-        log_bytes = min_u64(log_bytes, n->replication.log.stat.disk_bytes); /* by a compaction */
-        uint64_t grown = n->replication.log.stat.disk_bytes - log_bytes;
-        uint64_t changed = n->default_db->apply.state.bytes_since_snapshot;
+        log_bytes = min_u64(log_bytes, n->replication->log.stat.disk_bytes); /* by a compaction */
+        uint64_t grown = n->replication->log.stat.disk_bytes - log_bytes;
+        uint64_t changed = n->default_db->state.bytes_since_snapshot;
         waiting = grown > changed ? grown : changed;
         execute_at(&t.a, sql);
         run_ms(100);
@@ -171,7 +171,7 @@ static void test_a_follower_replies_while_a_snapshot_replaces_its_long_log(void 
     t.a.node->config.reap.voter_ms = 800;
     run_ms(10000);
     assert_false(was_logged("reaped"));
-    assert_in_range(t.c.node->replication.log.stat.disk_bytes, 1, 8 * 16 * 1024); /* with spares */
+    assert_in_range(t.c.node->replication->log.stat.disk_bytes, 1, 8 * 16 * 1024); /* with spares */
     expect_everywhere("SELECT count(*) FROM t", 3);
     world_destroy(t.world);
 }
@@ -252,10 +252,10 @@ static void test_a_node_that_is_removed_during_its_start_keeps_raft_running(void
     run_ms(100 * 1000);
     assert_true(removal.done);
     assert_true(removal.rc == 0);
-    assert_false(t.a.node->replication.stopped);
+    assert_false(t.a.node->replication->stopped);
     node_cluster_ready(t.a.node);
     run_ms(5000);
-    assert_true(t.a.node->replication.stopped);
+    assert_true(t.a.node->replication->stopped);
     world_destroy(t.world);
 }
 
@@ -263,7 +263,7 @@ static void test_a_node_that_is_removed_during_its_start_keeps_raft_running(void
 
 static struct member_change *catching_up(void)
 {
-    struct list *changes = &t.a.node->membership.changes;
+    struct list *changes = &t.a.node->membership->changes;
     struct member_change *c =
         list_empty(changes) ? NULL : LIST_ENTRY(changes->next, struct member_change, link);
 
@@ -378,7 +378,7 @@ static void test_writes_are_not_slowed_down_forever(void **state)
 
     (void)state;
     join_over_a_slow_link();
-    const struct write_module *writer = &t.a.node->write;
+    const struct write_module *writer = t.a.node->write;
     for (int i = 0; i < 3000 && !t.a.node->snapshot->catch_up.learner.given_up; i++) {
         execute_at(&t.a, "REPLACE INTO t VALUES(1, randomblob(12000))");
         run_ms(50);

@@ -1,6 +1,6 @@
 /* Tests the recorded commit times of entries and the durations of their log jobs. */
 #include "env/env_sim.h"
-#include "node_int.h"
+#include "replication_module_int.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -18,6 +18,7 @@ static int setup(void **state)
     sim_disk_config_default(&config, 1);
     disk = sim_disk_create(&config);
     node = mem_must_zalloc(sizeof(*node));
+    node->replication = mem_must_zalloc(sizeof(*node->replication));
     node->env = env_sim_create(disk, 1);
     return 0;
 }
@@ -27,6 +28,7 @@ static int teardown(void **state)
     (void)state;
     env_sim_destroy(node->env);
     sim_disk_destroy(disk);
+    mem_free(node->replication);
     mem_free(node);
     return 0;
 }
@@ -48,7 +50,7 @@ static void test_each_entry_has_the_time_of_the_commit_that_covered_it(void **st
     assert_int_equal(latency_commit_ns(node, 5), third_ns);
     assert_int_equal(latency_commit_ns(node, 9), third_ns);
     assert_int_equal(latency_commit_ns(node, 10), 0);
-    assert_int_equal(node->replication.latency.commit_count,
+    assert_int_equal(node->replication->latency.commit_count,
                      0); /* nothing is kept of what was asked for */
 }
 
@@ -90,7 +92,7 @@ static void test_a_sync_is_that_of_the_newest_job_with_the_entry(void **state)
         latency_on_sync(node, 100 + i, 1, 900);
     assert_int_equal(latency_sync_ns(node, 5), 0); /* discarded */
     assert_int_equal(latency_sync_ns(node, 100), 900);
-    assert_int_equal(node->replication.latency.times.log_sync.count, 2 + NODE_SYNC_SAMPLES);
+    assert_int_equal(node->replication->latency.times.log_sync.count, 2 + NODE_SYNC_SAMPLES);
 }
 
 int main(void)

@@ -4,7 +4,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "speed_int.h"
+#include "speed_module_int.h"
 #include <cmocka.h>
 
 static struct leader_field f;

@@ -126,8 +126,8 @@ static void close_run(struct env_job *j)
 {
     (void)j;
     for (uint32_t i = 0; i < CONNECTIONS; i++)
-        if (t.node.default_db->read.readers[i].reader)
-            db_reader_close(t.node.default_db->read.readers[i].reader);
+        if (t.node.default_db->read->readers[i].reader)
+            db_reader_close(t.node.default_db->read->readers[i].reader);
     db_close(t.node.default_db->db);
     t.node.default_db->db = NULL;
 }
@@ -155,8 +155,7 @@ static void boot(struct env *e, void *ctx)
     n->config.read_short_ms = LIMIT_READ_SHORT_MS;
     n->config.read_timeout_ns = 20 * ENV_S_NS;
     n->config.part_bytes = PART_BYTES;
-    request_read_init(n);
-    node_parts_init(n);
+    partial_node_init(n);
     t.job.run = open_run;
     t.job.done = job_done;
     env_job_submit(e, ENV_LANE_APPLY, &t.job);
@@ -210,8 +209,8 @@ static void free_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    request_table_fini(&t.node.request.table);
-    statement_tables_fini(&t.node.request.statements);
+    request_table_fini(&t.node.request->table);
+    statement_tables_fini(&t.node.request->statements);
 }
 
 static int tear_down(void **state)
@@ -219,9 +218,9 @@ static int tear_down(void **state)
     (void)state;
     assert_int_equal(database_gate_count(t.node.default_db, USER_READER),
                      0); /* every test leaves them free */
-    assert_int_equal(t.node.read.reads_running, 0);
-    assert_int_equal(t.node.read.parts_count, 0);
-    assert_int_equal(t.node.request.table.live_count, 0);
+    assert_int_equal(t.node.read->reads_running, 0);
+    assert_int_equal(t.node.read->parts_count, 0);
+    assert_int_equal(t.node.request->table.live_count, 0);
     assert_true(host_call(t.host, close_now, NULL));
     run_ms(1000);
     assert_null(t.node.default_db->db);
@@ -482,7 +481,7 @@ static void test_a_read_canceled_while_running_gets_no_reply(void **state)
 
     (void)state;
     assert_true(host_call(t.host, ask_now, &q));
-    assert_int_equal(t.node.read.reads_running, 1);
+    assert_int_equal(t.node.read->reads_running, 1);
     assert_true(host_call(t.host, forget_now, k));
     run_ms(1000);
     assert_int_equal(k->parts + k->ends, 0);
@@ -561,7 +560,7 @@ static void test_a_long_read_frees_its_slot_for_others(void **state)
     run_ms(2 * LIMIT_READ_SHORT_MS);
     expect_text(&t.requesters[1], "7\n");
     assert_int_equal(t.requesters[0].ends, 0);
-    assert_int_equal(t.node.read.places.long_count, 1);
+    assert_int_equal(t.node.read->places.long_count, 1);
     run_ms(20000);
     expect_text(&t.requesters[0], "50000\n");
 }

@@ -4,7 +4,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node_int.h"
+#include "read_module_int.h"
 #include <cmocka.h>
 
 enum { S = 1000000000 };

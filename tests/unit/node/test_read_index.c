@@ -48,11 +48,8 @@ static void boot(struct env *e, void *ctx)
     n->view.role = RAFT_FOLLOWER;
     n->view.leader = LEADER;
     n->view.hard.term = 4;
-    env_turn_init(&n->request.turn, e, turn_ran, n);
-    node_parts_init(&t.node);
-    read_index_init(n);
-    list_init(&n->read.confirming);
-    request_retry_init(n);
+    env_turn_init(&n->turn, e, turn_ran, n);
+    partial_node_init(&t.node);
     t.count = 0;
     for (uint32_t i = 0; i < WAITS; i++) {
         memset(&t.waits[i], 0, sizeof(t.waits[i]));
@@ -117,7 +114,7 @@ static void apply_to(struct env *e, void *ctx)
 /* Two reads share a request. A third read arrives after the request was sent. */
 static void ask_two_and_one(struct env *e, void *ctx)
 {
-    struct read_index_state *x = &t.node.read.index;
+    struct read_index_state *x = &t.node.read->index;
 
     (void)e;
     (void)ctx;
@@ -176,7 +173,7 @@ static void give_up(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     list_remove(&t.waits[0].link);
-    t.node.read.index.late = true;
+    t.node.read->index.late = true;
     t.node.view.leader = 0; /* no leader for a new request yet */
     read_index_end_of_turn(&t.node);
 }
@@ -184,7 +181,7 @@ static void give_up(struct env *e, void *ctx)
 /* Returns the reads that wait for the next request, in order, as digits. */
 static uint32_t unsent(void)
 {
-    const struct list *head = &t.node.read.index.unsent;
+    const struct list *head = &t.node.read->index.unsent;
     uint32_t digits = 0;
 
     for (const struct list *l = head->next; l != head; l = l->next)

@@ -80,8 +80,7 @@ static void expect_healed(struct server *s)
     assert_true(s->open);
     assert_false(s->node->default_db->snapshot->repair.active);
     assert_int_equal(s->node->default_db->applied_index, t.a.node->default_db->applied_index);
-    assert_int_equal(s->node->default_db->apply.state.checksum,
-                     t.a.node->default_db->apply.state.checksum);
+    assert_int_equal(s->node->default_db->state.checksum, t.a.node->default_db->state.checksum);
     node_check(s->node);
 }
 

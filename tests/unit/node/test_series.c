@@ -82,8 +82,8 @@ static void test_followers_combine_their_work_and_catch_up_in_a_pause(void **sta
 {
     (void)state;
     run_ms(2000);
-    assert_true(t.b.node->replication.log.stat.batch_count +
-                    t.c.node->replication.log.stat.batch_count <
+    assert_true(t.b.node->replication->log.stat.batch_count +
+                    t.c.node->replication->log.stat.batch_count <
                 t.answered * 3 / 2);
     (void)lagging();
     s.writing = false;
@@ -121,7 +121,7 @@ static void test_each_contact_announces_the_commit_index(void **state)
 
     (void)state;
     for (int i = 0; i < 500; i++) {
-        const struct read_freshness *f = &followers[i % 2]->read.freshness;
+        const struct read_freshness *f = &followers[i % 2]->read->freshness;
         uint64_t committed = t.a.node->view.commit_index;
         run_ms(STEP_MS);
         uint64_t contact_ns = f->contact_ns;
@@ -174,7 +174,7 @@ static void write_many(struct env *e, void *ctx)
 static void group_write(int count)
 {
     assert_true(host_call(t.a.host, write_many, &count));
-    while (t.a.node->request.table.live_count > 0)
+    while (t.a.node->request->table.live_count > 0)
         (void)world_run_for(t.world, 10 * 1000);
 }
 
@@ -188,13 +188,13 @@ static void test_large_entries_stay_in_memory_only_for_a_follower(void **state)
     host_crash(t.c.host, HOST_CRASH_POWER);
     for (int i = 0; i < 15; i++)
         group_write(100);
-    assert_true(t.a.node->replication.cache.bytes > 5 * MB);
-    assert_true(t.b.node->replication.cache.bytes < 4 * MB);
+    assert_true(t.a.node->replication->cache.bytes > 5 * MB);
+    assert_true(t.b.node->replication->cache.bytes < 4 * MB);
     host_start(t.c.host, boot, &t.c);
     run_ms(5000);
     group_write(1);
     run_ms(100);
-    assert_true(t.a.node->replication.cache.bytes <= 2 * MB);
+    assert_true(t.a.node->replication->cache.bytes <= 2 * MB);
 }
 
 static void contact_check(struct env *e, void *ctx)

@@ -45,7 +45,7 @@ static void abandon_reads(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    assert_false(list_empty(&t.a.node->default_db->read.short_reads.batch));
+    assert_false(list_empty(&t.a.node->default_db->read->short_reads.batch));
     for (int i = 0; i < READS; i++)
         node_abandon(t.a.node, tickets[i]);
 }
@@ -76,7 +76,7 @@ static void test_reads_can_be_abandoned_in_a_batch_and_in_its_queue(void **state
     assert_true(host_call(t.a.host, abandon_reads, NULL));
     run_ms(2000);
     assert_int_equal(t.answered, 0);
-    assert_int_equal(t.a.node->request.table.live_count, 0);
+    assert_int_equal(t.a.node->request->table.live_count, 0);
     world_destroy(t.world);
 }
 

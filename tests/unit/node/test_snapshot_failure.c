@@ -68,8 +68,8 @@ static void test_writes_do_not_wait_for_a_sequence_of_failing_snapshots(void **s
     (void)state;
     n->default_db->capture.sink.sync = sync_fails;
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk);
-    n->space.reclaim = RECLAIM_RUNNING;
-    n->space.write_ns = 0; /* the next write checks the space */
+    n->write->space.reclaim = RECLAIM_RUNNING;
+    n->write->space.write_ns = 0; /* the next write checks the space */
     assert_true(host_call(t.a.host, snapshots_begin, n));
     submit(&c, &t.a, "INSERT INTO t(x) VALUES(1)");
     for (int i = 0; i < 50 && leads(&t.a); i++)

@@ -50,7 +50,7 @@ static void look(void)
 {
     uint64_t used = sim_disk_used_bytes(host_disk(t.a.host));
 
-    const uint64_t wal_bytes = t.a.node->default_db->apply.state.wal_bytes;
+    const uint64_t wal_bytes = t.a.node->default_db->state.wal_bytes;
     seen.wal_bytes = wal_bytes > seen.wal_bytes ? wal_bytes : seen.wal_bytes;
     seen.disk_bytes = used > seen.disk_bytes ? used : seen.disk_bytes;
 }
@@ -162,7 +162,7 @@ static void test_vacuum_needs_five_times_the_database(void **state)
     struct sim_disk *disk = host_disk(t.a.host);
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + (uint64_t)LONG_BYTES / 10 * 52;
     execute("VACUUM");
-    assert_int_equal(t.a.node->default_db->apply.state.counters.vacuums.failed, 0);
+    assert_int_equal(t.a.node->default_db->state.counters.vacuums.failed, 0);
     run_ms(10000);
     assert_int_equal(t.a.node->default_db->stored.index, t.a.node->default_db->applied_index);
     assert_in_range(spilled_bytes(), 0, WAL_LIMIT_BYTES);

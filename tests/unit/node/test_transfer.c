@@ -48,8 +48,7 @@ static void expect_equal(void)
     run_ms(3000);
     assert_int_equal(t.b.node->counters.installs, 1);
     assert_int_equal(t.b.node->default_db->applied_index, t.a.node->default_db->applied_index);
-    assert_int_equal(t.b.node->default_db->apply.state.checksum,
-                     t.a.node->default_db->apply.state.checksum);
+    assert_int_equal(t.b.node->default_db->state.checksum, t.a.node->default_db->state.checksum);
     node_check(t.a.node);
     node_check(t.b.node);
 }

@@ -1,6 +1,7 @@
 /* test_upload.c — tests the upload of a client's file into the log: its disk usage, and the cleanup
  * after a refusal, a cancel or a shutdown. */
 #include "node_fixture.h"
+#include "node_load_int.h"
 #include "snapshot_taking_int.h"
 #include <openssl/sha.h>
 #include <sqlite3.h>
@@ -128,13 +129,13 @@ static void upload_start(struct slice file, bool announced)
 
 static void upload_wait(void)
 {
-    for (int i = 0; i < 100000 && (up.done == 0 || t.a.node->loads.at[0]); i++) {
+    for (int i = 0; i < 100000 && (up.done == 0 || t.a.node->loads->at[0]); i++) {
         (void)world_run_for(t.world, ENV_MS_NS / 2);
         uint64_t now = disk_bytes();
         up.disk_most = now > up.disk_most ? now : up.disk_most;
     }
     assert_int_equal(up.done, 1);
-    assert_null(t.a.node->loads.at[0]);
+    assert_null(t.a.node->loads->at[0]);
 }
 
 static void upload_file(struct slice file, bool announced)
@@ -330,7 +331,7 @@ static void test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluste
 static bool before_chunks(void *ctx)
 {
     (void)ctx;
-    return t.a.node->default_db->apply.state.load_bytes_since_snapshot == 0;
+    return t.a.node->default_db->state.load_bytes_since_snapshot == 0;
 }
 
 static void test_a_load_that_loses_its_leader_names_a_slow_disk(void **state)
@@ -416,8 +417,8 @@ static void costs_measure(void)
     run_ms(1000);
     for (int i = 0; i < 3; i++) {
         cost[i].written = bytes_written(servers[i]) - cost[i].written;
-        assert_int_equal(servers[i]->node->default_db->apply.state.checksum,
-                         t.a.node->default_db->apply.state.checksum);
+        assert_int_equal(servers[i]->node->default_db->state.checksum,
+                         t.a.node->default_db->state.checksum);
         print_message("%s: %llu KB written, at most %llu KB used\n", servers[i]->name,
                       (unsigned long long)cost[i].written / 1024,
                       (unsigned long long)cost[i].used_most / 1024);
@@ -564,13 +565,13 @@ static void test_an_interrupted_vacuum_frees_its_space(void **state)
     cluster_start();
     upload_start(file_large, true);
     costs_measure();
-    const uint64_t checksum = t.b.node->default_db->apply.state.checksum;
+    const uint64_t checksum = t.b.node->default_db->state.checksum;
     assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
     (void)world_run_while(t.world, 10 * ENV_S_NS, before_half, NULL);
     assert_false(before_half(NULL));
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     run_ms(10000);
-    assert_int_equal(t.b.node->default_db->apply.state.checksum, checksum);
+    assert_int_equal(t.b.node->default_db->state.checksum, checksum);
     assert_int_equal(snapshot_store_now(t.b.node->default_db->snapshot->stored.store)
                          ->set[SNAPSHOT_LOAD]
                          .page_count,
@@ -647,9 +648,9 @@ static void test_canceled_at_any_time_it_leaves_nothing(void **state)
         else
             installed++;
         assert_true(host_call(t.a.host, cancel_now, NULL));
-        for (int i = 0; i < 20000 && t.a.node->loads.at[0]; i++)
+        for (int i = 0; i < 20000 && t.a.node->loads->at[0]; i++)
             run_ms(1);
-        assert_null(t.a.node->loads.at[0]);
+        assert_null(t.a.node->loads->at[0]);
         assert_in_range(up.done, 0, 1);
         run_ms(50);
         expect_nothing_left();
@@ -720,7 +721,7 @@ static void text_add(const char *sql)
 
 static uint64_t loads(void)
 {
-    return t.a.node->default_db->apply.state.counters.loads;
+    return t.a.node->default_db->state.counters.loads;
 }
 
 static void test_a_large_text_is_executed_on_a_copy(void **state)
@@ -754,7 +755,7 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
         (void)world_run_for(t.world, ns);
         assert_true(host_call(t.a.host, cancel_now, NULL));
         run_ms(1000);
-        assert_null(t.a.node->loads.at[0]);
+        assert_null(t.a.node->loads->at[0]);
         assert_int_equal(database_gate_count(t.a.node->default_db, USER_BACKUP), 0);
         expect_nothing_left();
     }
@@ -829,7 +830,7 @@ static void test_a_suspended_load_continues_or_is_replaced_or_expires(void **sta
             run_ms(turn % 4 ? 2000 : 4000);
         assert_int_equal(loads(), before);
         if (turn % 4 == 0) {
-            assert_null(t.a.node->loads.at[0]);
+            assert_null(t.a.node->loads->at[0]);
         } else {
             resumable.offset = turn % 4 == 3 ? 0 : resumable.offset;
             assert_true(host_call(t.a.host, resumable_now, NULL));

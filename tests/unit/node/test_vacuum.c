@@ -29,7 +29,7 @@ static void end(bool vacuumed, bool as_file)
                       251);
     run_ms(5000);
     const struct node *n = t.c.node;
-    assert_int_equal(n->default_db->apply.state.page_count < 300, vacuumed);
+    assert_int_equal(n->default_db->state.page_count < 300, vacuumed);
     assert_int_equal(n->default_db->snapshot->replace.index != 0, as_file);
     assert_int_equal(
         snapshot_store_now(n->default_db->snapshot->stored.store)->set[SNAPSHOT_LOAD].page_count,
@@ -60,7 +60,7 @@ static int vacuum_beside_reader(struct server *at, bool is_backup, bool late)
 
     if (late) {
         submit(&vacuum, &t.a, "VACUUM");
-        RUN_UNTIL(t.b.node->default_db->apply.state.load_bytes_since_snapshot > 0);
+        RUN_UNTIL(t.b.node->default_db->state.load_bytes_since_snapshot > 0);
     }
     if (!is_backup)
         reader = (struct call){.is_query = true, .step = WIRE_STEP_SNAPSHOT, .transaction = 7};
@@ -192,7 +192,7 @@ static void test_the_leader_stops_while_it_asks(void **state)
     begin(true);
     links_set(&t.b, false);
     submit(&c, &t.a, "VACUUM");
-    RUN_UNTIL(t.a.node->default_db->write.writer.vacuum.survey.asking);
+    RUN_UNTIL(t.a.node->default_db->write->writer.vacuum.survey.asking);
     t.statements_may_fail = true; /* the next leader executes it, and is interrupted */
     stop_a();
     assert_true(answered(&c));
@@ -264,14 +264,14 @@ static void configure_automatic(struct node_config *c)
 
 static uint64_t vacuums_while_writing(int ms)
 {
-    const uint64_t before = t.a.node->default_db->write.maintenance.vacuums;
+    const uint64_t before = t.a.node->default_db->write->maintenance.vacuums;
 
     for (int i = 0; i < ms / 100; i++) {
         execute_at(&t.a, "DELETE FROM t WHERE id = (SELECT min(id) FROM t);"
                          "INSERT INTO t(x) VALUES(randomblob(4000))");
         run_ms(100);
     }
-    return t.a.node->default_db->write.maintenance.vacuums - before;
+    return t.a.node->default_db->write->maintenance.vacuums - before;
 }
 
 /* Each link needs 4 s for the database. */
@@ -316,7 +316,7 @@ static void test_an_automatic_vacuum_waits_for_a_snapshot_but_not_for_a_dead_mem
     const uint64_t index = t.a.node->view.last_index;
     slow_links_to_c();
     host_start(t.c.host, boot, &t.c);
-    RUN_UNTIL(t.a.node->write.catching_up != 0);
+    RUN_UNTIL(t.a.node->write->catching_up != 0);
     assert_in_range(vacuums_while_writing(2000), 0, 1); /* one may have begun before */
     for (int i = 0; i < 200 && t.c.node->default_db->applied_index < index; i++)
         (void)vacuums_while_writing(100);

@@ -44,8 +44,8 @@ static void end(void)
 /* Notes the size of the WAL, and returns `done`. */
 static bool measure(const struct server *s, bool done)
 {
-    if (s->node->default_db->apply.state.wal_used_bytes > longest_bytes)
-        longest_bytes = s->node->default_db->apply.state.wal_used_bytes;
+    if (s->node->default_db->state.wal_used_bytes > longest_bytes)
+        longest_bytes = s->node->default_db->state.wal_used_bytes;
     return done;
 }
 
@@ -117,12 +117,12 @@ static void test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log(vo
     (void)state;
     begin();
     struct node *n = t.c.node;
-    n->replication.cache.bytes_max = WAL_BYTES / 4;
+    n->replication->cache.bytes_max = WAL_BYTES / 4;
     database_gate_enter(n->default_db, USER_LOG_READ);
     for (unsigned i = 0; i < WRITES; i++)
         execute_at(&t.a, update_of(i, ", x = randomblob(3900)"));
     run_ms(5000);
-    assert_in_range(n->replication.cache.bytes, 0, WAL_BYTES / 2);
+    assert_in_range(n->replication->cache.bytes, 0, WAL_BYTES / 2);
     assert_in_range(n->view.last_index, 0, t.a.node->view.last_index / 2);
     assert_int_equal(n->view.leader, t.a.node->id);
     database_gate_leave(n->default_db, USER_LOG_READ);
@@ -184,7 +184,7 @@ static void test_a_large_snapshot_waits_while_writes_continue(void **state)
     assert_string_equal(snapshot_take_step_name(t.a.node->default_db), "postponed");
     run_ms(1000); /* the writes have ended */
     assert_string_equal(snapshot_take_step_name(t.a.node->default_db), "idle");
-    assert_int_equal(t.a.node->default_db->apply.state.wal_used_bytes, 0);
+    assert_int_equal(t.a.node->default_db->state.wal_used_bytes, 0);
     c->limits.replay_bytes = 100 * ROWS * 4096; /* the work of a restart stays limited */
     assert_in_range(snapshots_beside_writes(300), 2, 6);
     world_destroy(t.world);

@@ -15,12 +15,12 @@ static void small_entries(struct node_config *c)
 
 static bool is_running(void)
 {
-    return t.a.node->default_db->write.writer.state == WRITER_RUNNING;
+    return t.a.node->default_db->write->writer.state == WRITER_RUNNING;
 }
 
 static bool is_unpublished(void)
 {
-    return t.a.node->default_db->write.writer.unpublished_count > 0;
+    return t.a.node->default_db->write->writer.unpublished_count > 0;
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
@@ -111,8 +111,8 @@ static void test_other_entries_do_not_wait_for_a_long_write(void **state)
         assert_int_equal(await(&long_one), 0);
         assert_true(long_one.reply.index > read.reply.index);
         RUN_UNTIL(stored && caught_up(&t.b));
-        assert_int_equal(t.a.node->default_db->apply.state.changed_index, long_one.reply.index);
-        assert_int_equal(t.b.node->default_db->apply.state.changed_index, long_one.reply.index);
+        assert_int_equal(t.a.node->default_db->state.changed_index, long_one.reply.index);
+        assert_int_equal(t.b.node->default_db->state.changed_index, long_one.reply.index);
         world_destroy(t.world);
     }
 }
@@ -274,7 +274,7 @@ static void test_a_write_waits_for_space_in_the_log(void **state)
     submit(&held, &t.a, "INSERT INTO t(x) VALUES(1)");
     RUN_UNTIL(is_running());
     sim_disk_config(host_disk(t.a.host))->faults.nospc_ppm = 1000000;
-    RUN_UNTIL(t.a.node->replication.log.full);
+    RUN_UNTIL(t.a.node->replication->log.full);
     assert_int_equal(number(&t.a, ROWS), 0);
     assert_false(answered(&held));
     sim_disk_config(host_disk(t.a.host))->faults.nospc_ppm = 0;
@@ -327,8 +327,8 @@ static void elect_after_lease_end(struct env *e, void *ctx)
 
     (void)e;
     (void)ctx;
-    for (uint32_t i = 0; i < n->request.table.cap; i++) {
-        struct request_pending *req = n->request.table.slots[i];
+    for (uint32_t i = 0; i < n->request->table.cap; i++) {
+        struct request_pending *req = n->request->table.slots[i];
         if (req && req->state == REQUEST_WRITE_QUEUED)
             req->args.f.lease_token = 7;
     }
@@ -356,7 +356,7 @@ static void tick_disarm(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    env_timer_disarm(&t.a.node->replication.tick);
+    env_timer_disarm(&t.a.node->replication->tick);
 }
 
 /* Without its tick, the leader notices the end of its lease in the step that proposes. */
@@ -377,7 +377,7 @@ static void test_leadership_ends_in_the_step_that_proposes(void **state)
         assert_true(t.a.node->view.last_index > last);
         assert_false(leads(&t.a));
         assert_int_equal(await(&lost), ERR_LEADERSHIP_LOST);
-        assert_int_equal(t.a.node->default_db->write.writer.state, WRITER_IDLE);
+        assert_int_equal(t.a.node->default_db->write->writer.state, WRITER_IDLE);
         assert_false(is_unpublished());
         expect_taken_back();
     }
@@ -403,8 +403,7 @@ static void test_a_write_that_runs_during_a_transfer_is_executed_once(void **sta
 
 static bool within_series(const struct server *s)
 {
-    return s->node->default_db->applied_index >=
-           s->node->default_db->apply.state.complete_index + 3;
+    return s->node->default_db->applied_index >= s->node->default_db->state.complete_index + 3;
 }
 
 static void test_a_large_write_is_published_at_once_and_has_few_bytes_in_flight(void **state)
@@ -421,7 +420,8 @@ static void test_a_large_write_is_published_at_once_and_has_few_bytes_in_flight(
         world_link_set(t.world, t.a.host, t.b.host, false);
         assert_int_equal(number(&t.a, ROWS) | number(&t.b, ROWS), 0);
         run_ms(100);
-        assert_in_range(t.a.node->default_db->write.writer.unpublished_bytes, 32 * 1024, 48 * 1024);
+        assert_in_range(t.a.node->default_db->write->writer.unpublished_bytes, 32 * 1024,
+                        48 * 1024);
         assert_false(answered(&large));
         world_links_heal(t.world);
         host_resume(t.c.host);
@@ -534,7 +534,7 @@ static void test_a_node_stops_while_it_classifies_requests(void **state)
 
     (void)state;
     cluster_begin(1, false, NULL);
-    t.a.node->default_db->apply.state.bytes_since_snapshot = 0; /* no snapshot delays the stop */
+    t.a.node->default_db->state.bytes_since_snapshot = 0; /* no snapshot delays the stop */
     for (size_t i = 0; i < CALLS; i++) {
         calls[i] = (struct call){.is_request = true, .on_leader = true};
         submit(&calls[i], &t.a, "INSERT INTO t(x) VALUES(1)");

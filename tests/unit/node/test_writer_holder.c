@@ -156,7 +156,7 @@ static void test_rollback_ends_a_wait_and_a_running_statement(void **state)
     /* A simulated job runs to its end at once, so the ROLLBACK must arrive before it starts. */
     holder.db_timeout_ns = ENV_S_NS;
     step_submit(&holder, WIRE_STEP_CONTINUE, ENDLESS "SELECT max(i) FROM c");
-    RUN_UNTIL(t.a.node->default_db->write.writer.state == WRITER_RUNNING);
+    RUN_UNTIL(t.a.node->default_db->write->writer.state == WRITER_RUNNING);
     rollback.transaction = holder.transaction;
     submit(&rollback, &t.a, NULL);
     assert_int_equal(await(&rollback), 0);
@@ -188,9 +188,9 @@ static void test_an_abandoned_holder_expires_although_nothing_waits(void **state
     run_ms(ABANDONED_MS - 1000);
     assert_int_equal(step(&c, WIRE_STEP_CONTINUE, INSERT), 0);
     run_ms(ABANDONED_MS - 1000);
-    assert_int_equal(t.a.node->default_db->write.holder.transaction, c.transaction);
+    assert_int_equal(t.a.node->default_db->write->holder.transaction, c.transaction);
     run_ms(2000);
-    assert_int_equal(t.a.node->default_db->write.holder.transaction, 0);
+    assert_int_equal(t.a.node->default_db->write->holder.transaction, 0);
     expect_aborted(&c, "-tx-timeout");
     expect_everywhere(ROWS, 0);
 }
@@ -285,12 +285,12 @@ static void test_a_waiting_transaction_does_not_limit_the_wait_of_a_write(void *
     struct call waiting, write = {0};
 
     (void)state;
-    t.a.node->default_db->write.writer.barrier_index = UINT64_MAX; /* as during a long load */
+    t.a.node->default_db->write->writer.barrier_index = UINT64_MAX; /* as during a long load */
     submit(&write, &t.a, INSERT);
     run_ms(WAIT_MS / 2);
     begin(&waiting, &t.a, INSERT);
     run_ms(WAIT_MS * 3 / 4);
-    t.a.node->default_db->write.writer.barrier_index = 0;
+    t.a.node->default_db->write->writer.barrier_index = 0;
     assert_int_equal(await(&write), 0);
     assert_int_equal(await(&waiting), 0);
 }
@@ -469,7 +469,7 @@ static void test_a_node_that_stops_ends_holder_and_waiters(void **state)
     begin(&waiter, &t.a, INSERT);
     holder.db_timeout_ns = ENV_S_NS;
     step_submit(&holder, WIRE_STEP_CONTINUE, ENDLESS "SELECT max(i) FROM c");
-    RUN_UNTIL(t.a.node->default_db->write.writer.state == WRITER_RUNNING);
+    RUN_UNTIL(t.a.node->default_db->write->writer.state == WRITER_RUNNING);
     stop_a();
     assert_true(answered(&holder));
     assert_true(answered(&waiter));

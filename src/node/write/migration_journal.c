@@ -3,7 +3,7 @@
  * That must begin before the state from which a migration starts. For a tool, that state is an exact fork,
  * and the catalog learns of the migration only later. So the leader also records for some time after such a
  * fork. If it loses its leadership meanwhile, the journal has a gap, which the merge notices. */
-#include "node_int.h"
+#include "write_module_int.h"
 
 #include <rq/node/version.h>
 
@@ -23,7 +23,7 @@ bool migration_is_pending(const struct database *d)
 
 void migration_journal_decide(struct database *d)
 {
-    struct writer_journal *j = &d->write.writer.journal;
+    struct writer_journal *j = &d->write->writer.journal;
     const struct wire_migration *m = catalog_migrations_find(&d->node->catalog.migrations, d->id);
 
     if (m && m->id > j->fork_index) /* it has followed that fork */
@@ -32,21 +32,21 @@ void migration_journal_decide(struct database *d)
         (migration_is_pending(d) || (j->until_ns && env_now_ns(d->env) < j->until_ns)) &&
         is_possible(d->node);
     if (records && !j->records)
-        j->unrecorded_index = d->write.writer.proposed_index;
+        j->unrecorded_index = d->write->writer.proposed_index;
     j->records = records;
 }
 
 bool migration_writer_is_idle(const struct database *d)
 {
-    const struct writer *w = &d->write.writer;
+    const struct writer *w = &d->write->writer;
 
     return w->state == WRITER_IDLE && !w->needs_entry && w->unpublished_count == 0 &&
-           d->write.holder.transaction == 0;
+           d->write->holder.transaction == 0;
 }
 
 bool migration_journal_has_begun(const struct database *d)
 {
-    const struct writer_journal *j = &d->write.writer.journal;
+    const struct writer_journal *j = &d->write->writer.journal;
 
     return !is_possible(d->node) || migration_writer_is_idle(d) ||
            (j->records && database_current_index(d) >= j->unrecorded_index);
@@ -54,7 +54,7 @@ bool migration_journal_has_begun(const struct database *d)
 
 bool migration_journal_prepare_fork(struct database *d)
 {
-    struct writer_journal *j = &d->write.writer.journal;
+    struct writer_journal *j = &d->write->writer.journal;
 
     j->fork_index = d->node->view.last_index;
     j->until_ns = env_now_ns(d->env) + AFTER_FORK_S * ENV_S_NS;
