@@ -60,12 +60,14 @@ static const struct node *stop_during_removal(uint64_t kept_bytes, bool transfer
 static void test_a_stop_completes_the_removal_of_a_long_log(void **state)
 {
     const uint64_t kept_bytes = long_log_release(3, 30);
+    const struct archive *archive = leader()->archive;
     const struct node *n = stop_during_removal(kept_bytes, true);
     run_ms(20000);
     assert_int_equal(stopped_count, 2);
-    /* The size of the log also depends on how many entries the successor has added meanwhile. */
-    assert_true(n->view.snapshot_index > 400);
-    assert_in_range(n->view.snapshot_index - n->replication->log.stat.first_index, 0, 40);
+    /* The log keeps what the stopped uploader has not seen in the store, however much the successor adds. */
+    const uint64_t needless_index = min_u64(n->view.snapshot_index, archive_counters(archive).index);
+    assert_true(needless_index > 400);
+    assert_in_range(needless_index + 1 - n->replication->log.stat.first_index, 0, 40);
     end();
 }
 
