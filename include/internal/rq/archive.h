@@ -305,8 +305,7 @@ struct archive_counters {
 struct archive_counters archive_counters(const struct archive *a);
 /* Returns the error of the last round or snapshot; "": none. Borrowed until the next turn. */
 const char *archive_error(const struct archive *a);
-/* Returns the recipients of the last upload, which follow their file. Call it only in done() of
- * archive_update. */
+/* Returns the recipients of the last upload, which follow their file. */
 struct age_keys archive_recipients(const struct archive *a);
 bool archive_is_stalled(const struct archive *a); /* see objstore_count_stalls */
 /* Writes the object `auto_backups.archive` of /status. */

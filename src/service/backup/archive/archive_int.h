@@ -1,7 +1,7 @@
 /* archive_int.h — private functions of the archive module. A file calls only files below it:
  *
  *   archive_verify.c                          what is intact, and the moments that it restores
- *   archive_writer.c     archive_restore.c    rounds of uploads; the databases of one moment
+ *   archive_writer*.c    archive_restore.c    rounds of uploads; the databases of one moment
  *   archive_snapshot.c   archive_plan.c       images and their manifest; the objects for a target
  *   archive_retention.c  archive_reader.c     what is removed; single segments, for the history
  *   archive_summary.c    archive_merge.c      what the store has; which small segments become one
@@ -16,7 +16,7 @@
 #include <rq/archive/lineage.h>
 #include <rq/catalog.h>
 #include <rq/db.h>
-#include <rq/env_task.h>
+#include <rq/env_proc.h>
 #include <rq/node/export.h>
 #include <rq/snapshot_store.h>
 #include <rq/util/assert.h>
@@ -314,58 +314,38 @@ int archive_file_get(struct archive_file *f, enum archive_record *kind, struct b
 bool archive_file_is_at_end(struct archive_file *f);
 void archive_file_close(struct archive_file *f); /* also after errors; f is zeroed */
 
-/* ---- archive_upload.c: LOOP ------------------------------------------------------------------ */
+/* ---- archive_upload.c ------------------------------------------------------------------------ */
 
-enum archive_outcome {
-    ARCHIVE_STORED,
-    ARCHIVE_FAILED,     /* with `why`; the store may have the object */
-    ARCHIVE_UNREADABLE, /* with `why`: the node cannot read the source */
-    ARCHIVE_COMPACTED,  /* no connected member has the entries of the segment */
-    ARCHIVE_TERM_OVER,
-};
-struct archive_upload_config { /* all borrowed */
-    struct env *env;
+struct archive_uploader { /* all borrowed */
+    struct env_proc *proc;
     struct node *node;
+    struct objstore *store; /* nothing else may use it during an upload */
     const char *dir;
     const struct age_keys *recipients;
-    const char *name;        /* of its temporary file */
-    void (*done)(void *ctx); /* once for each upload, in a later turn */
-    void *ctx;
+    const char *name; /* of its temporary file */
 };
 struct archive_upload {
-    enum { ARCHIVE_UPLOAD_IDLE, ARCHIVE_UPLOAD_READING, ARCHIVE_UPLOAD_SENDING } step;
-    /* Set by the caller before an upload. */
+    /* The upload sets its keys and checksum, the times of a segment, and the indexes and size of an image,
+     * which includes `last`. */
+    struct archive_object object;
     struct node_export_parent parents[NODE_EXPORT_PARENTS]; /* of an image */
     struct node_export_passed passed;                       /* by its earlier pieces */
     uint64_t piece_bytes; /* after so many, an image ends as a piece, and a segment early */
-    struct slice content; /* of a manifest; borrowed until done() */
+    struct slice content; /* of a manifest */
     /* Results. */
-    struct archive_object object;
-    enum archive_outcome outcome;
-    bool is_store_full; /* the cause of ARCHIVE_FAILED */
-    uint64_t bytes;     /* of the stored object */
+    uint64_t bytes; /* of the stored object */
     struct err_text why;
-
-    /* Private. */
-    struct archive_upload_config config;
-    char path[DB_PATH_MAX];
-    struct env_task task;
-    struct objstore *store;
-    uint64_t index;         /* that the object must include */
-    uint64_t part_ns;       /* start of the current part */
-    uint64_t busy_since_ns; /* start of the wait for a part of an image */
-    struct archive_file file;
-    struct buf part;
-    bool complete;
 };
-void archive_upload_init(struct archive_upload *u, const struct archive_upload_config *config);
-/* Begin to upload o (copied). The upload sets its keys and checksum, the times of a segment, and the
- * indexes and size of an image, which includes o->last. Nothing else may use the store until done().
- * A node allows one segment and one image at a time. */
-void archive_upload_begin(struct archive_upload *u, struct objstore *store,
-                          const struct archive_object *o);
-/* Stop as a part of a stopping task. Afterwards u has no resources. */
-void archive_upload_stop(struct archive_upload *u, struct env_task *owner);
+/* Upload u->object, in the body of by->proc. A node allows one segment and one image at a time. Whoever stops
+ * the procedure must call node_export_cancel and entry_fetch_cancel in the same turn.
+ *   returns  0
+ *            ERR_IO          with `why`; the store may have the object
+ *            ERR_NOSPC       the same, because the store is full
+ *            ERR_NOT_READY   with `why`: the node cannot read the source
+ *            ERR_NOT_FOUND   no connected member has the entries of the segment
+ *            ERR_NOT_LEADER  the term of an image or a segment is over
+ *            ERR_CANCELED    the procedure is stopping */
+int archive_upload_run(const struct archive_uploader *by, struct archive_upload *u) MUST_USE;
 /* Free bytes above the reserve of the node; UINT64_MAX: unknown. run() */
 uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
@@ -374,8 +354,8 @@ uint64_t archive_spare_bytes(struct env *e, const char *dir);
 struct archive_snapshot;
 struct archive_snapshot_result {
     int rc; /* 0; ERR_NOT_LEADER: its term or branch has ended; ERR_NOT_READY: it is partial */
-    const char *why; /* borrowed */
-    uint64_t bytes;  /* that were stored; 0: none */
+    struct err_text why;
+    uint64_t bytes; /* that were stored; 0: none */
 };
 struct archive_snapshot_config { /* all borrowed */
     struct env *env;
@@ -393,14 +373,15 @@ enum archive_snapshot_cause {
     ARCHIVE_IF_READABLE, /* it ends if the database that has failed last time still fails */
 };
 /* With the id of the branch in `at`: store a snapshot of the present catalog. One at a time.
- * Nothing else may use the store until done(). */
-void archive_snapshot_begin(struct archive_snapshot *s, struct objstore *store,
-                            const struct node_export_position *at,
-                            enum archive_snapshot_cause cause);
+ * Nothing else may use the store until done(). Returns 0, or ERR_NOMEM without calling done(). */
+int archive_snapshot_begin(struct archive_snapshot *s, struct objstore *store,
+                           const struct node_export_position *at,
+                           enum archive_snapshot_cause cause) MUST_USE;
 /* The next image of this database will be a full one, even if the database is unchanged. */
 void archive_snapshot_distrust(struct archive_snapshot *s, uint64_t database_id);
-void archive_snapshot_stop(struct archive_snapshot *s, struct env_task *owner); /* as a part */
-void archive_snapshot_destroy(struct archive_snapshot *s);
+/* stopped() is called once, in a later turn; done() is not. See archive_upload_run for the node. */
+void archive_snapshot_stop(struct archive_snapshot *s, void (*stopped)(void *ctx), void *ctx);
+void archive_snapshot_destroy(struct archive_snapshot *s); /* s may be NULL */
 
 /* ---- archive_db.c: run() of APPLY ------------------------------------------------------------ */
 
