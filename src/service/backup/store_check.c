@@ -1,10 +1,8 @@
-/* store_check.c — implements rq/backup/store_check.h.
- *
- *   list the store ─► read the claim of its owner ─► ask each member in that claim ─► result */
+/* store_check.c — implements rq/backup/store_check.h. check_run has the order. */
 #include <rq/backup/store_check.h>
 
 #include <rq/archive/lineage.h>
-#include <rq/env_task.h>
+#include <rq/env_proc.h>
 #include <rq/node/recovery.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
@@ -18,14 +16,21 @@ struct store_check {
     struct env *env;
     struct node *node; /* NULL: it may have stopped */
     const char *path, *dir;
+    struct env_proc proc; /* runs one check */
     enum store_content result;
-    uint64_t next_ns; /* of the next check */
-    uint32_t asking;  /* members that have not answered yet */
-    struct err_text obstacle;
+    char destination[OBJSTORE_DESTINATION_MAX]; /* a job writes it while the result is unknown */
+    uint64_t next_ns;                           /* of the next check */
     struct env_log_limit log_limit;
 
-    struct env_task task; /* its job owns the remaining fields while it runs */
-    char destination[OBJSTORE_DESTINATION_MAX];
+    /* Inquiries cannot be withdrawn, so these outlast a check that is canceled. */
+    uint64_t owner_id;
+    uint32_t asking;          /* members that have not answered yet */
+    struct err_text obstacle; /* to a new cluster; "": none */
+};
+
+/* What the store has. */
+struct survey {
+    struct store_check *check;
     bool has_backup;
     bool is_deleted;        /* that backup is only in earlier versions of the objects */
     struct wire_conf owner; /* without members: none */
@@ -34,50 +39,46 @@ struct store_check {
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
 /* An account that was set up for rqlite may only have access to the export. */
-static int content_read(struct store_check *c, struct objstore *store,
-                        const struct objstore_config *settings, struct archive_listing *listing)
+static int content_read(struct survey *s, struct objstore *store,
+                        const struct objstore_config *settings, struct archive_listing *listing,
+                        struct err_text *why)
 {
+    const atomic_bool *cancel = &s->check->proc.cancel;
     struct objstore_found export = {.hidden = true};
-    int rc = 0;
 
     if (settings->exports && !settings->timestamp)
-        rc = objstore_stat(store, 0, 0, &export, &c->task.cancel, &c->task.why);
-    if (rc != 0)
-        return rc;
-    rc = archive_listing_read(listing, store, &c->task.cancel, &c->task.why);
+        TRY(objstore_stat(store, 0, 0, &export, cancel, why));
+    int rc = archive_listing_read(listing, store, cancel, why);
     if (rc != 0 && (rc != ERR_DENIED || export.hidden))
         return rc;
-    c->has_backup = listing->count + listing->old.count > 0 ||
+    s->has_backup = listing->count + listing->old.count > 0 ||
                     (export.exists && export.fingerprint != settings->replace) ||
-                    (settings->timestamp && objstore_oldest_stamp(store, &c->task.cancel) != 0);
-    c->is_deleted = false;
-    if (c->has_backup || rc != 0)
+                    (settings->timestamp && objstore_oldest_stamp(store, cancel) != 0);
+    if (s->has_backup || rc != 0)
         return 0;
-    rc = objstore_archive_has_versions(store, &c->is_deleted, &c->task.cancel, &c->task.why);
-    c->has_backup = c->is_deleted;
+    rc = objstore_archive_has_versions(store, &s->is_deleted, cancel, why);
+    s->has_backup = s->is_deleted;
     return rc;
 }
 
-static int look_run(void *ctx)
+static int store_read(void *survey, struct err_text *why)
 {
-    struct store_check *c = ctx;
+    struct survey *s = survey;
+    struct store_check *c = s->check;
     struct objstore_config settings;
     struct archive_listing listing = {.count = 0};
     char path[PATH_BYTES];
     struct archive_access access = {
-        .env = c->env, .download_path = path, .cancel = &c->task.cancel};
+        .env = c->env, .download_path = path, .cancel = &c->proc.cancel};
 
-    c->owner.count = 0;
     (void)snprintf(path, sizeof(path), "%s/rqlite-backup-temp-claim", c->dir);
-    int rc = objstore_open(c->env, c->path, OBJSTORE_LIST, &settings, &access.store, &c->task.why);
-    if (rc != 0)
-        return rc;
+    TRY(objstore_open(c->env, c->path, OBJSTORE_LIST, &settings, &access.store, why));
     (void)snprintf(c->destination, sizeof(c->destination), "%s",
                    objstore_destination(access.store));
-    rc = content_read(c, access.store, &settings, &listing);
+    int rc = content_read(s, access.store, &settings, &listing, why);
     const struct archive_claim *owner = archive_claims_owner(&listing.claims);
     if (rc == 0 && owner)
-        rc = archive_claim_read(&access, owner, &c->owner, &c->task.why);
+        rc = archive_claim_read(&access, owner, &s->owner, why);
     mem_free(listing.at);
     objstore_free(access.store);
     return rc;
@@ -100,26 +101,11 @@ bool store_check_is_same_place(struct env *e, const char *restore_path, const ch
 
 /* ---- the check ------------------------------------------------------------------------------- */
 
-static void check_end(struct store_check *c)
-{
-    const bool waits = c->obstacle.text[0] != '\0';
-
-    if (waits && c->node)
-        env_log_limited(c->env, &c->log_limit, ENV_LOG_WARN, "cluster",
-                        "creating no cluster yet: %s", c->obstacle.text);
-    if (!waits && c->is_deleted)
-        env_log_limited(c->env, &c->log_limit, ENV_LOG_WARN, "cluster",
-                        "%.200s " ARCHIVE_DELETED_TEXT, c->destination);
-    if (!waits)
-        c->result = c->has_backup ? STORE_HAS_BACKUP : STORE_EMPTY;
-    c->next_ns = env_now_ns(c->env) + (waits ? RETRY_MS : VALID_MS) * ENV_MS_NS;
-}
-
 /* A node that refuses the inquiry, for example because of another secret, may be a member too. */
 static void member_answered(void *ctx, int rc, const struct wire_identity *member, const char *why)
 {
     struct store_check *c = ctx;
-    const unsigned long long id = c->owner.cluster_id;
+    const unsigned long long id = c->owner_id;
 
     if (rc == 0 && member->cluster_id == id && member->successor_id == 0)
         (void)err_set(&c->obstacle, 0,
@@ -132,46 +118,74 @@ static void member_answered(void *ctx, int rc, const struct wire_identity *membe
                       why);
     ASSERT(c->asking > 0);
     if (--c->asking == 0)
-        check_end(c);
+        env_proc_wake(&c->proc);
 }
 
-static void looked(void *ctx)
+static int members_ask(struct store_check *c, const struct wire_conf *owner)
 {
-    struct store_check *c = ctx;
+    c->owner_id = owner->cluster_id;
+    c->asking = owner->count;
+    for (uint32_t i = 0; i < owner->count; i++) {
+        const int rc = node_inquire(c->node, owner->members[i].addr, member_answered, c);
+        if (rc != 0)
+            member_answered(c, rc, NULL, err_text_of(rc));
+    }
+    while (c->asking > 0)
+        TRY(env_proc_wait(&c->proc, ENV_NEVER));
+    return 0;
+}
+
+/* Fills *s and c->obstacle. Returns 0 or ERR_CANCELED. */
+static int obstacle_find(struct store_check *c, struct survey *s)
+{
+    struct err_text why = {""};
 
     c->obstacle.text[0] = '\0';
-    if (c->task.rc != 0 || !c->node) {
-        (void)err_set(&c->obstacle, 0,
-                      "the store of -auto-backup may have a backup, but cannot be read (%.300s). "
-                      "Create the bucket or directory, or correct the access to it. To create a "
-                      "cluster anyway, add that flag only afterwards",
-                      text_or(c->task.why.text, err_text_of(c->task.rc)));
-        check_end(c);
-        return;
-    }
-    if (c->owner.count > 0 && !c->has_backup)
+    const int rc = env_proc_job(&c->proc, ENV_LANE_READ, store_read, s, &why);
+    if (env_proc_is_stopping(&c->proc))
+        return ERR_CANCELED;
+    if (rc != 0 || !c->node)
+        return err_set(&c->obstacle, 0,
+                       "the store of -auto-backup may have a backup, but cannot be read (%.300s). "
+                       "Create the bucket or directory, or correct the access to it. To create a "
+                       "cluster anyway, add that flag only afterwards",
+                       text_or(why.text, err_text_of(rc)));
+    if (s->owner.count > 0 && !s->has_backup)
         (void)err_set(
             &c->obstacle, 0,
             "the store belongs to cluster %016llx, which had data, but has uploaded none. "
             "If none of its nodes has survived, remove the folder .archive/owner of %.200s",
-            (unsigned long long)c->owner.cluster_id, c->destination);
-    c->asking = c->owner.count + 1;
-    for (uint32_t i = 0; i < c->owner.count; i++) {
-        const int rc = node_inquire(c->node, c->owner.members[i].addr, member_answered, c);
-        if (rc != 0)
-            member_answered(c, rc, NULL, err_text_of(rc));
-    }
-    if (--c->asking == 0)
-        check_end(c);
+            (unsigned long long)s->owner.cluster_id, c->destination);
+    return members_ask(c, &s->owner);
+}
+
+static void check_run(void *check)
+{
+    struct store_check *c = check;
+    struct survey s = {.check = c};
+
+    if (obstacle_find(c, &s) != 0)
+        return;
+    const bool waits = c->obstacle.text[0] != '\0';
+    if (waits && c->node)
+        env_log_limited(c->env, &c->log_limit, ENV_LOG_WARN, "cluster",
+                        "creating no cluster yet: %s", c->obstacle.text);
+    if (!waits && s.is_deleted)
+        env_log_limited(c->env, &c->log_limit, ENV_LOG_WARN, "cluster",
+                        "%.200s " ARCHIVE_DELETED_TEXT, c->destination);
+    if (!waits)
+        c->result = s.has_backup ? STORE_HAS_BACKUP : STORE_EMPTY;
+    c->next_ns = env_now_ns(c->env) + (waits ? RETRY_MS : VALID_MS) * ENV_MS_NS;
 }
 
 enum store_content store_check_result(struct store_check *c, struct node *n)
 {
     c->node = n;
-    if (env_now_ns(c->env) >= c->next_ns && c->asking == 0 && !env_task_is_running(&c->task)) {
-        c->result = STORE_UNKNOWN;
-        env_task_run(&c->task, ENV_LANE_READ, look_run, looked);
-    }
+    if (env_now_ns(c->env) < c->next_ns || env_proc_is_running(&c->proc))
+        return c->result;
+    c->result = STORE_UNKNOWN;
+    if (!env_proc_is_stopping(&c->proc)) /* without memory, the next call tries again */
+        (void)!env_proc_start(&c->proc, check_run, NULL, c);
     return c->result;
 }
 
@@ -192,7 +206,7 @@ struct store_check *store_check_create(struct env *e, const char *path, const ch
     c->env = e;
     c->path = path;
     c->dir = dir;
-    env_task_init(&c->task, e, c);
+    env_proc_init(&c->proc, e);
     return c;
 }
 
@@ -204,7 +218,7 @@ void store_check_forget_node(struct store_check *c)
 void store_check_stop(struct store_check *c, void (*stopped)(void *ctx), void *ctx)
 {
     c->node = NULL;
-    env_task_stop(&c->task, NULL, stopped, ctx);
+    env_proc_stop(&c->proc, stopped, ctx);
 }
 
 void store_check_destroy(struct store_check *c)
