@@ -1,7 +1,5 @@
-/* auto_backup.c — decides when the leader makes a backup, and reports the result.
- *
- *   open ─► wait ─┬─► in a new term: list the store, to find the age of the last backup ─► wait
- *                 └─► when it is due or requested: update the archive ─► export ─► wait
+/* auto_backup.c — decides when the leader makes a backup, and reports the result. schedule_step has the
+ * order.
  *
  * The schedule and the age follow the store, so restarts and elections neither postpone a backup nor
  * hide that one is missing. A failure is logged and counted; the next interval tries again. */
@@ -11,7 +9,7 @@
 #include "backup_verify.h"
 #include <rq/archive.h>
 #include <rq/catalog.h>
-#include <rq/env_task.h>
+#include <rq/env_proc.h>
 #include <rq/env_watch.h>
 #include <rq/http.h>
 #include <rq/json/fields.h>
@@ -39,32 +37,21 @@ struct backup_health {
     struct err_text error;      /* of the last backup since then; "": none */
 };
 
-/* The backup that is being made. */
-struct backup_attempt {
-    uint64_t began_ns;
-    struct archive_counters before;
-    size_t request_count;  /* the first requests, which it answers */
-    struct err_text error; /* of the archive; "": none */
-};
-
 struct auto_backup {
     struct env *env;
     struct node *node; /* NULL after auto_backup_stop: the node may have stopped */
     struct auto_backup_config config;
-    bool opened;
+    struct env_proc proc;
     struct archive *archive;
-    struct backup_verify *verify;
+    struct backup_verify *verify; /* NULL: the service has not opened; see is_open */
     struct backup_export *export; /* NULL: not configured */
-
-    struct env_task task; /* its job owns the next two fields while it runs */
     struct objstore *store;
     struct objstore_config settings;
 
-    atomic_uint stalls; /* of the store */
-    bool is_waiting, is_finishing;
+    atomic_uint stalls;    /* of the store */
+    bool is_finishing;     /* no further backup begins */
     bool repairs_export;   /* the next backup begins at once */
     uint64_t term, due_ns; /* of the schedule; 0: none */
-    struct backup_attempt attempt;
     struct backup_request {
         api_backup_done_fn *done;
         void *ctx;
@@ -74,30 +61,19 @@ struct auto_backup {
     uint64_t last_index, last_ns; /* of the last upload by this process, and its duration */
     struct api_transfers counters;
     struct backup_health health;
+
+    struct {
+        uint32_t waits;
+        void (*done)(void *ctx);
+        void *ctx;
+    } stop;
 };
 
-static void check(void *ctx);
-
-/* ---- in the lane ----------------------------------------------------------------------------- */
-
-static int open_run(void *ctx)
+/* Until then, a job may use the store and the settings. */
+static bool is_open(const struct auto_backup *b)
 {
-    struct auto_backup *b = ctx;
-    int rc = objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store,
-                           &b->task.why);
-    objstore_count_stalls(b->store, &b->stalls);
-    return rc;
+    return b->verify != NULL;
 }
-
-static int conditions_run(void *ctx)
-{
-    struct auto_backup *b = ctx;
-    if (b->settings.exports && !b->settings.timestamp)
-        objstore_conditions_test(b->store, &b->task.cancel);
-    return 0;
-}
-
-/* ---- a backup -------------------------------------------------------------------------------- */
 
 static bool is_leader(const struct auto_backup *b)
 {
@@ -109,24 +85,9 @@ static uint64_t interval_ns(const struct auto_backup *b)
     return max_u64((uint64_t)b->settings.interval_ns, INTERVAL_MIN_MS * ENV_MS_NS);
 }
 
-static void check_later(void *ctx)
+static bool has_data(const struct auto_backup *b)
 {
-    struct auto_backup *b = ctx;
-    uint64_t ns = min_u64(interval_ns(b), WATCH_MS * ENV_MS_NS);
-
-    if (b->term != 0)
-        ns = min_u64(ns, b->due_ns - min_u64(b->due_ns, env_now_ns(b->env)));
-    b->is_waiting = true;
-    env_task_after(&b->task, b->request_count > 0 ? 0 : ns, check);
-}
-
-static void requests_answer(struct auto_backup *b, size_t count, int rc, const char *why)
-{
-    for (; count > 0; count--) {
-        const struct backup_request first = b->requests[0];
-        memmove(b->requests, b->requests + 1, --b->request_count * sizeof(first));
-        first.done(first.ctx, rc, b->stored_index, why);
-    }
+    return catalog_last_change(node_catalog(b->node), 0) != 0;
 }
 
 static void age_set(struct auto_backup *b, uint64_t ns)
@@ -135,26 +96,63 @@ static void age_set(struct auto_backup *b, uint64_t ns)
     b->health.age_at_ns = env_now_ns(b->env);
 }
 
-/* rc: 0, ERR_NOT_LEADER, or ERR_IO with why. */
-static void attempt_end(struct auto_backup *b, int rc, const char *why)
+/* A time in the future is from a wrong clock. It counts as equally far in the past, so that it cannot
+ * postpone a backup. */
+static uint64_t age_of(const struct auto_backup *b, uint64_t ms)
 {
-    if (rc == 0) {
-        age_set(b, env_now_ns(b->env) - b->attempt.began_ns);
-        if (b->stored_index != 0) /* else the cluster is new, and there is no backup */
-            b->health.current_wall_ns = env_wall_ns(b->env) - (int64_t)b->health.age_ns;
-        b->health.error.text[0] = '\0';
-    } else if (rc != ERR_NOT_LEADER) {
-        b->counters.uploads_failed++;
-        (void)err_set(&b->health.error, rc, "%s", why);
-        env_error(b->env, "uploader", "failed to upload to %s: %s", objstore_destination(b->store),
-                  why);
+    const uint64_t now_ms = (uint64_t)env_wall_ns(b->env) / ENV_MS_NS;
+
+    return min_u64(max_u64(now_ms, ms) - min_u64(now_ms, ms), INT64_MAX / ENV_MS_NS) * ENV_MS_NS;
+}
+
+/* ---- the archive ----------------------------------------------------------------------------- */
+
+/* The end of an archive_update. The next round may begin before the procedure continues. */
+struct update {
+    struct auto_backup *backup;
+    bool has_ended;
+    int rc;
+    struct archive_counters counters;
+    struct err_text why; /* "" if rc is 0 */
+};
+
+static void update_ended(void *update, int rc)
+{
+    struct update *u = update;
+    const struct archive *a = u->backup->archive;
+
+    u->has_ended = true;
+    u->rc = err_set(&u->why, rc, "%s", rc != 0 ? archive_error(a) : "");
+    u->counters = archive_counters(a);
+    env_proc_wake(&u->backup->proc);
+}
+
+/* Returns 0 or ERR_CANCELED. The archive stops together with the procedure, and then no longer uses *u. */
+static int archive_await(struct auto_backup *b, bool needs_snapshot, struct update *u)
+{
+    *u = (struct update){.backup = b};
+    archive_update(b->archive, needs_snapshot, update_ended, u);
+    while (!u->has_ended)
+        TRY(env_proc_wait(&b->proc, ENV_NEVER));
+    return 0;
+}
+
+/* ---- a backup -------------------------------------------------------------------------------- */
+
+struct attempt {
+    uint64_t began_ns;
+    struct archive_counters before;
+    size_t request_count; /* the first requests, which it answers */
+    struct err_text why;  /* "": it has not failed */
+};
+
+static void requests_answer(struct auto_backup *b, size_t count, int rc, const char *why)
+{
+    for (; count > 0; count--) {
+        const struct backup_request first = b->requests[0];
+        memmove(b->requests, b->requests + 1, --b->request_count * sizeof(first));
+        first.done(first.ctx, rc, b->stored_index, why);
     }
-    if (rc == ERR_NOT_LEADER)
-        b->term = 0;
-    b->counters.uploading = false;
-    b->due_ns = env_now_ns(b->env) + interval_ns(b);
-    requests_answer(b, b->attempt.request_count, rc, why);
-    check_later(b);
 }
 
 static void upload_count(struct auto_backup *b, uint64_t index, uint64_t bytes, uint64_t ns)
@@ -172,131 +170,172 @@ static void upload_count(struct auto_backup *b, uint64_t index, uint64_t bytes, 
             (unsigned long long)bytes, objstore_destination(b->store), took);
 }
 
-static void exported(void *ctx, const struct backup_export_result *r)
+/* Returns as backup_store. t->why is the error of the archive. */
+static int export_store(struct auto_backup *b, struct attempt *t, const struct update *u)
 {
-    struct auto_backup *b = ctx;
-    const char *why = text_or(r->why, b->attempt.error.text);
+    const struct archive_counters *c = &u->counters;
+    const struct backup_export_folder folder = {u->rc == 0, c->is_owner, c->parents,
+                                                c->snapshot_index, c->branch_id};
+    struct backup_export_result r;
 
-    if (r->outcome == BACKUP_EXPORT_STORED)
-        upload_count(b, r->index, r->bytes, r->upload_ns);
-    if (r->outcome == BACKUP_EXPORT_STORED || r->outcome == BACKUP_EXPORT_SAME_ID)
-        backup_verify_on_export(b->verify);
-    if (why[0] == '\0') {
-        b->counters.uploads_skipped += r->outcome == BACKUP_EXPORT_UNCHANGED;
-        b->counters.uploads_skipped_id += r->outcome == BACKUP_EXPORT_SAME_ID;
+    if (t->request_count > 0)
+        backup_export_distrust(b->export);
+    TRY(backup_export_run(b->export, folder, &r));
+    if (r.outcome == BACKUP_EXPORT_NOT_LEADER) {
+        t->why.text[0] = '\0';
+        return ERR_NOT_LEADER;
     }
-    b->counters.ids_failed += r->outcome == BACKUP_EXPORT_NO_ID;
-    if (r->outcome == BACKUP_EXPORT_NOT_LEADER)
-        attempt_end(b, ERR_NOT_LEADER, NULL);
+    if (r.outcome == BACKUP_EXPORT_STORED)
+        upload_count(b, r.index, r.bytes, r.upload_ns);
+    if (r.outcome == BACKUP_EXPORT_STORED || r.outcome == BACKUP_EXPORT_SAME_ID)
+        backup_verify_on_export(b->verify);
+    if (r.outcome == BACKUP_EXPORT_NO_ID || r.outcome == BACKUP_EXPORT_FAILED)
+        t->why = r.why;
+    b->counters.ids_failed += r.outcome == BACKUP_EXPORT_NO_ID;
+    if (t->why.text[0] != '\0')
+        return ERR_IO;
+    b->counters.uploads_skipped += r.outcome == BACKUP_EXPORT_UNCHANGED;
+    b->counters.uploads_skipped_id += r.outcome == BACKUP_EXPORT_SAME_ID;
+    return 0;
+}
+
+/* Without an export, the counters are about the archive. */
+static void archive_count(struct auto_backup *b, const struct attempt *t,
+                          const struct archive_counters *c)
+{
+    if (c->snapshots > t->before.snapshots ||
+        (b->settings.archive && c->newest_index > b->last_index))
+        upload_count(b, c->newest_index, c->snapshot_bytes - t->before.snapshot_bytes,
+                     env_now_ns(b->env) - t->began_ns);
     else
-        attempt_end(b, why[0] ? ERR_IO : 0, why);
+        b->counters.uploads_skipped++;
 }
 
 /* A failure of the archive does not prevent the export of the owner. An account that was set up for rqlite
  * may have no access to the claims; then only the mark of the export protects it. */
-static void archived(void *ctx, int rc)
+static bool may_export(const struct update *u)
 {
-    struct auto_backup *b = ctx;
-    struct backup_attempt *t = &b->attempt;
-    const struct archive_counters c = archive_counters(b->archive);
-
-    b->settings.recipients = archive_recipients(b->archive);
-    if (rc == 0)
-        b->stored_index = c.newest_index;
-    else
-        (void)err_set(&t->error, rc, "%s", archive_error(b->archive));
-    const bool may_export = c.is_owner || (rc == ERR_DENIED && c.rival_id == 0);
-    if (rc == ERR_VERSION || (rc != 0 && rc != ERR_NOT_LEADER && !may_export)) {
-        attempt_end(b, ERR_IO, t->error.text);
-        return;
-    }
-    if (b->export && rc != ERR_NOT_LEADER) {
-        if (t->request_count > 0)
-            backup_export_distrust(b->export);
-        backup_export_begin(b->export,
-                            (struct backup_export_folder){rc == 0, c.is_owner, c.parents,
-                                                          c.snapshot_index, c.branch_id});
-        return;
-    }
-    if (rc == 0 && (c.snapshots > t->before.snapshots ||
-                    (b->settings.archive && c.newest_index > b->last_index)))
-        upload_count(b, c.newest_index, c.snapshot_bytes - t->before.snapshot_bytes,
-                     env_now_ns(b->env) - t->began_ns);
-    else if (rc == 0)
-        b->counters.uploads_skipped++;
-    attempt_end(b, rc == ERR_DENIED ? ERR_IO : rc, t->error.text);
+    if (u->rc == ERR_VERSION)
+        return false;
+    return u->rc == 0 || u->counters.is_owner || (u->rc == ERR_DENIED && u->counters.rival_id == 0);
 }
 
-/* Segments make a snapshot unnecessary, except for an export that outlasts them. */
-static void attempt_begin(struct auto_backup *b)
+/* Returns 0, ERR_CANCELED, ERR_NOT_LEADER, or ERR_IO with t->why. */
+static int backup_store(struct auto_backup *b, struct attempt *t)
 {
-    const bool has_data = catalog_last_change(node_catalog(b->node), 0) != 0;
-    const bool needs_snapshot = has_data && (!b->settings.archive || b->settings.timestamp);
+    /* Segments make a snapshot unnecessary, except for an export that outlasts them. */
+    const bool needs_snapshot = has_data(b) && (!b->settings.archive || b->settings.timestamp);
+    struct update u;
 
-    b->health.needs_backup = has_data;
+    TRY(archive_await(b, needs_snapshot || t->request_count > 0, &u));
+    b->settings.recipients = archive_recipients(b->archive);
+    t->why = u.why;
+    if (u.rc == ERR_NOT_LEADER)
+        return ERR_NOT_LEADER;
+    if (u.rc == 0)
+        b->stored_index = u.counters.newest_index;
+    if (b->export && may_export(&u))
+        return export_store(b, t, &u);
+    if (u.rc != 0)
+        return ERR_IO;
+    archive_count(b, t, &u.counters);
+    return 0;
+}
+
+static void attempt_record(struct auto_backup *b, const struct attempt *t, int rc)
+{
+    if (rc == 0) {
+        age_set(b, env_now_ns(b->env) - t->began_ns);
+        if (b->stored_index != 0) /* else the cluster is new, and there is no backup */
+            b->health.current_wall_ns = env_wall_ns(b->env) - (int64_t)b->health.age_ns;
+        b->health.error.text[0] = '\0';
+    } else if (rc == ERR_NOT_LEADER) {
+        b->term = 0;
+    } else {
+        b->counters.uploads_failed++;
+        b->health.error = t->why;
+        env_error(b->env, "uploader", "failed to upload to %s: %s", objstore_destination(b->store),
+                  t->why.text);
+    }
+}
+
+/* Returns 0 or ERR_CANCELED. */
+static int attempt_run(struct auto_backup *b)
+{
+    struct attempt t = {.began_ns = env_now_ns(b->env),
+                        .before = archive_counters(b->archive),
+                        .request_count = b->request_count};
+
+    b->health.needs_backup = has_data(b);
     b->repairs_export = false;
     b->counters.uploading = true;
-    b->attempt = (struct backup_attempt){.began_ns = env_now_ns(b->env),
-                                         .before = archive_counters(b->archive),
-                                         .request_count = b->request_count};
-    archive_update(b->archive, needs_snapshot || b->request_count > 0, archived, b);
+    const int rc = backup_store(b, &t);
+    b->counters.uploading = false;
+    if (rc == ERR_CANCELED)
+        return rc;
+    attempt_record(b, &t, rc);
+    b->due_ns = env_now_ns(b->env) + interval_ns(b);
+    requests_answer(b, t.request_count, rc, t.why.text);
+    return 0;
 }
 
 /* ---- the schedule ---------------------------------------------------------------------------- */
 
-/* A time in the future is from a wrong clock. It counts as equally far in the past, so that it cannot
- * postpone a backup. */
-static uint64_t age_of(const struct auto_backup *b, uint64_t ms)
+/* Lists the store, to find the age of the last backup. Returns 0 or ERR_CANCELED. */
+static int term_begin(struct auto_backup *b, uint64_t term)
 {
-    const uint64_t now_ms = (uint64_t)env_wall_ns(b->env) / ENV_MS_NS;
+    struct update u;
 
-    return min_u64(max_u64(now_ms, ms) - min_u64(now_ms, ms), INT64_MAX / ENV_MS_NS) * ENV_MS_NS;
-}
-
-static void listed(void *ctx, int rc)
-{
-    struct auto_backup *b = ctx;
-    const struct archive_counters c = archive_counters(b->archive);
+    b->term = term;
+    b->health.needs_backup = has_data(b);
+    TRY(archive_await(b, false, &u));
+    const struct archive_counters *c = &u.counters;
     /* With segments, a snapshot does not tell when the last export was made. */
-    const bool knows_last = c.snapshot_ms != 0 && !c.is_partial && !b->settings.archive;
-
-    if (c.newest_ms != 0 && c.newest_index < catalog_last_change(node_catalog(b->node), 0))
-        age_set(b, age_of(b, c.newest_ms));
+    const bool knows_last = c->snapshot_ms != 0 && !c->is_partial && !b->settings.archive;
+    if (c->newest_ms != 0 && c->newest_index < catalog_last_change(node_catalog(b->node), 0))
+        age_set(b, age_of(b, c->newest_ms));
     b->due_ns = env_now_ns(b->env);
-    if (rc == 0 && knows_last)
-        b->due_ns += interval_ns(b) - min_u64(interval_ns(b), age_of(b, c.snapshot_ms));
-    if (rc == ERR_NOT_LEADER)
+    if (u.rc == 0 && knows_last)
+        b->due_ns += interval_ns(b) - min_u64(interval_ns(b), age_of(b, c->snapshot_ms));
+    if (u.rc == ERR_NOT_LEADER)
         b->term = 0;
-    else if (rc != 0)
-        (void)err_set(&b->health.error, rc, "%s", archive_error(b->archive));
+    else if (u.rc != 0)
+        b->health.error = u.why;
     else
         backup_verify_on_listing(b->verify);
-    check_later(b);
+    return 0;
 }
 
-static void check(void *ctx)
+/* Does what is due now. Returns 0 or ERR_CANCELED. */
+static int schedule_step(struct auto_backup *b)
 {
-    struct auto_backup *b = ctx;
     const struct node_export_position now = node_export_position(b->node);
 
-    b->is_waiting = false;
-    if (b->is_finishing)
-        return;
     if (!now.leads) {
         b->term = 0;
         b->health.needs_backup = false;
         age_set(b, 0);
         requests_answer(b, b->request_count, ERR_NOT_LEADER, NULL);
-        check_later(b);
-    } else if (b->term != now.term) {
-        b->term = now.term;
-        b->health.needs_backup = catalog_last_change(node_catalog(b->node), 0) != 0;
-        archive_update(b->archive, false, listed, b);
-    } else if (b->request_count > 0 || b->repairs_export || env_now_ns(b->env) >= b->due_ns) {
-        attempt_begin(b);
-    } else {
-        check_later(b);
+        return 0;
     }
+    if (b->term != now.term)
+        return term_begin(b, now.term);
+    if (b->request_count > 0 || b->repairs_export || env_now_ns(b->env) >= b->due_ns)
+        return attempt_run(b);
+    return 0;
+}
+
+/* Waits until something may be due. Returns 0 or ERR_CANCELED. */
+static int schedule_await(struct auto_backup *b)
+{
+    uint64_t until_ns = env_now_ns(b->env) + min_u64(interval_ns(b), WATCH_MS * ENV_MS_NS);
+
+    if (b->request_count > 0)
+        return env_proc_sleep(&b->proc, 0);
+    if (b->term != 0)
+        until_ns = min_u64(until_ns, b->due_ns);
+    const int rc = env_proc_wait(&b->proc, until_ns);
+    return rc == ERR_TIMEOUT ? 0 : rc;
 }
 
 int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
@@ -307,28 +346,46 @@ int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
     if (b->request_count == REQUESTS_MAX)
         return err_set(why, ERR_BUSY, "too many requests wait for a backup: try again");
     b->requests[b->request_count++] = (struct backup_request){done, ctx};
-    if (b->is_waiting)
-        check_later(b);
+    env_proc_wake(&b->proc);
     return 0;
 }
 
 uint64_t auto_backup_rival(const struct auto_backup *b)
 {
-    return b->opened && b->node ? archive_counters(b->archive).rival_id : 0;
+    return is_open(b) && b->node ? archive_counters(b->archive).rival_id : 0;
 }
 
 bool auto_backup_is_owner(const struct auto_backup *b)
 {
-    return b->opened && b->node && archive_counters(b->archive).is_owner;
+    return is_open(b) && b->node && archive_counters(b->archive).is_owner;
 }
 
 void auto_backup_take_over(struct auto_backup *b, uint64_t rival_id)
 {
-    if (b->opened && b->node)
+    if (is_open(b) && b->node)
         archive_take_over(b->archive, rival_id);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
+
+static int store_open(void *backup, struct err_text *why)
+{
+    struct auto_backup *b = backup;
+    const int rc =
+        objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store, why);
+
+    objstore_count_stalls(b->store, &b->stalls);
+    return rc;
+}
+
+static int conditions_test(void *backup, struct err_text *)
+{
+    struct auto_backup *b = backup;
+
+    if (b->settings.exports && !b->settings.timestamp)
+        objstore_conditions_test(b->store, &b->proc.cancel);
+    return 0;
+}
 
 static void export_replace(void *ctx, const struct export_defect *defect)
 {
@@ -353,38 +410,48 @@ static int verify_start(struct auto_backup *b)
     return b->verify ? 0 : ERR_NOMEM;
 }
 
-static void opened(void *ctx)
+static int export_create(struct auto_backup *b)
 {
-    struct auto_backup *b = ctx;
-    const struct backup_export_config export = {.env = b->env,
+    const struct backup_export_config config = {.proc = &b->proc,
                                                 .node = b->node,
                                                 .dir = b->config.dir,
                                                 .store = b->store,
-                                                .settings = &b->settings,
-                                                .done = exported,
-                                                .ctx = b};
+                                                .settings = &b->settings};
+
+    b->export = backup_export_create(&config);
+    return b->export ? 0 : ERR_NOMEM;
+}
+
+static int service_open(struct auto_backup *b, struct err_text *why)
+{
     char interval[32];
 
-    if (b->task.rc == 0 && b->settings.exports) {
-        b->export = backup_export_create(&export);
-        b->task.rc = b->export ? 0 : ERR_NOMEM;
-    }
-    if (b->task.rc == 0)
-        b->task.rc = archive_start(b->env, b->node, b->config.path, b->config.dir, &b->settings,
-                                   &b->archive);
-    if (b->task.rc == 0)
-        b->task.rc = verify_start(b);
-    if (b->task.rc != 0) {
-        b->config.failed(b->config.ctx, text_or(b->task.why.text, err_text_of(b->task.rc)));
-        return;
-    }
-    b->opened = true;
+    TRY(env_proc_job(&b->proc, ENV_LANE_READ, store_open, b, why));
+    if (b->settings.exports)
+        TRY(export_create(b));
+    TRY(archive_start(b->env, b->node, b->config.path, b->config.dir, &b->settings, &b->archive));
+    TRY(verify_start(b));
     age_set(b, 0);
     b->counters.upload_interval_ns = (uint64_t)b->settings.interval_ns;
     interval[http_duration_text(b->settings.interval_ns, interval)] = '\0';
     env_log(b->env, "uploader", "starting upload to %s every %s%s", objstore_destination(b->store),
             interval, b->settings.recipients.count > 0 ? ", encrypted" : "");
-    env_task_run(&b->task, ENV_LANE_READ, conditions_run, check);
+    return env_proc_job(&b->proc, ENV_LANE_READ, conditions_test, b, NULL);
+}
+
+static void service_run(void *backup)
+{
+    struct auto_backup *b = backup;
+    struct err_text why = {""};
+
+    const int rc = service_open(b, &why);
+    if (rc != 0 && !env_proc_is_stopping(&b->proc))
+        b->config.failed(b->config.ctx, text_or(why.text, err_text_of(rc)));
+    if (rc != 0)
+        return;
+    while (!b->is_finishing)
+        if (schedule_step(b) != 0 || schedule_await(b) != 0)
+            return;
 }
 
 int auto_backup_check_config(struct env *e, const char *path, bool writes, struct err_text *why)
@@ -409,27 +476,43 @@ int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_co
     b->env = e;
     b->node = n;
     b->config = *config;
-    env_task_init(&b->task, e, b);
-    env_task_run(&b->task, ENV_LANE_READ, open_run, opened);
+    env_proc_init(&b->proc, e);
+    if (env_proc_start(&b->proc, service_run, NULL, b) != 0) {
+        mem_free(b);
+        return ERR_NOMEM;
+    }
     *out = b;
     return 0;
 }
 
 bool auto_backup_finish(struct auto_backup *b, void (*done)(void *ctx), void *ctx)
 {
-    b->is_finishing = b->opened && archive_finish(b->archive, done, ctx);
+    b->is_finishing = is_open(b) && archive_finish(b->archive, done, ctx);
     return b->is_finishing;
+}
+
+static void part_stopped(void *backup)
+{
+    struct auto_backup *b = backup;
+
+    if (--b->stop.waits == 0)
+        b->stop.done(b->stop.ctx);
 }
 
 void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx)
 {
-    env_task_stop(&b->task, NULL, stopped, ctx);
-    if (b->export)
-        backup_export_stop(b->export, env_task_part_stopped, env_task_part(&b->task));
-    if (b->verify)
-        backup_verify_stop(b->verify, env_task_part_stopped, env_task_part(&b->task));
-    if (b->archive)
-        archive_stop(b->archive, env_task_part_stopped, env_task_part(&b->task));
+    b->stop.done = stopped;
+    b->stop.ctx = ctx;
+    b->stop.waits = 1;
+    env_proc_stop(&b->proc, part_stopped, b);
+    if (b->verify) {
+        b->stop.waits++;
+        backup_verify_stop(b->verify, part_stopped, b);
+    }
+    if (b->archive) {
+        b->stop.waits++;
+        archive_stop(b->archive, part_stopped, b);
+    }
     b->node = NULL;
     requests_answer(b, b->request_count, ERR_NOT_READY, "the node is stopping");
 }
@@ -438,7 +521,7 @@ void auto_backup_destroy(struct auto_backup *b)
 {
     if (!b)
         return;
-    ASSERT(!env_task_is_running(&b->task));
+    ASSERT(!env_proc_is_running(&b->proc));
     backup_verify_destroy(b->verify);
     archive_destroy(b->archive);
     backup_export_destroy(b->export);
@@ -452,7 +535,7 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
 {
     struct json_writer w;
     char text[32], time[DATE_WALL_TEXT_MAX];
-    if (!b->opened) /* until then, a job may use the store */
+    if (!is_open(b))
         return;
     json_writer_init(&w, out, false, 0);
     json_object_begin(&w);
@@ -495,7 +578,7 @@ void auto_backup_health(const struct auto_backup *b, struct health *h)
     enum { HUNG_S = 30, LOSS_SHOWN_MS = 6 * 3600 * 1000 };
     struct api_transfers t;
 
-    if (!b->opened || !b->node)
+    if (!is_open(b) || !b->node)
         return;
     if (!is_leader(b)) { /* the errors of a former leader are out of date */
         follower_health(b, h);
@@ -551,9 +634,9 @@ void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out
     /* No backup is known, so the age must not count from the start of this process. */
     if (b->health.needs_backup && archive_counters(b->archive).snapshot_ms == 0)
         out->backup_age_ns = age_of(b, 0);
-    if (b->opened)
+    if (is_open(b))
         out->verification = backup_verify_counters(b->verify);
-    if (!b->opened || !b->settings.archive)
+    if (!is_open(b) || !b->settings.archive)
         return;
     const struct archive_counters c = archive_counters(b->archive);
     out->archives = true;

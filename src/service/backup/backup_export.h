@@ -5,6 +5,7 @@
 
 #include <rq/archive.h>
 #include <rq/backup/export_check.h>
+#include <rq/env_proc.h>
 #include <rq/node.h>
 #include <rq/objstore.h>
 
@@ -18,19 +19,17 @@ enum backup_export_outcome {
 };
 struct backup_export_result {
     enum backup_export_outcome outcome;
-    const char *why;                  /* NO_ID, FAILED: borrowed; else NULL */
+    struct err_text why;              /* NO_ID, FAILED */
     uint64_t index, bytes, upload_ns; /* STORED */
 };
 
 struct backup_export;
 struct backup_export_config { /* all borrowed until backup_export_destroy */
-    struct env *env;
+    struct env_proc *proc;
     struct node *node;
     const char *dir; /* contains the copy of the database during an upload */
     struct objstore *store;
     const struct objstore_config *settings;
-    void (*done)(void *ctx, const struct backup_export_result *result); /* in a later turn */
-    void *ctx;
 };
 /* Returns NULL without memory. */
 struct backup_export *backup_export_create(const struct backup_export_config *config);
@@ -41,14 +40,14 @@ struct backup_export_folder { /* what the folder .archive has */
     struct archive_parents parents;
     uint64_t snapshot_index, branch_id;
 };
-/* The next backup_export_begin looks at the stored object even if nothing has changed. */
+/* The next backup_export_run looks at the stored object even if nothing has changed. */
 void backup_export_distrust(struct backup_export *b);
-/* The next backup_export_begin uploads the database if the store still has this defect (copied). */
+/* The next backup_export_run uploads the database if the store still has this defect (copied). */
 void backup_export_replace(struct backup_export *b, const struct export_defect *defect);
-/* Upload the database if it has changed. One call at a time; it uses the store until done(). */
-void backup_export_begin(struct backup_export *b, struct backup_export_folder folder);
-/* The node may stop after this call. stopped() is called once, in a later turn; done() is not. */
-void backup_export_stop(struct backup_export *b, void (*stopped)(void *ctx), void *ctx);
-void backup_export_destroy(struct backup_export *b); /* after stopped(); b may be NULL */
+/* Upload the database if it has changed. Call it in the body of config.proc; it uses the store meanwhile.
+ * Returns 0 with a result, or ERR_CANCELED if the procedure is stopping. */
+int backup_export_run(struct backup_export *b, struct backup_export_folder folder,
+                      struct backup_export_result *result) MUST_USE;
+void backup_export_destroy(struct backup_export *b); /* b may be NULL */
 
 #endif
