@@ -15,6 +15,7 @@
 #include "data_dir.h"
 
 #include <rq/db.h>
+#include <rq/env_replace.h>
 #include <rq/format_marker.h>
 #include <rq/node/old_directory.h>
 #include <rq/snapshot_store.h>
@@ -262,24 +263,6 @@ static int database_clear_unless_used(const struct claim *c)
     return rc;
 }
 
-static int owned_write(const struct claim *c)
-{
-    char path[PATH_BYTES], part[PATH_BYTES];
-    struct env_file *f = NULL;
-
-    int rc = env_file_open(c->env, path_of(c, "owned.new", part), ENV_FILE_CREATE, &f);
-    if (rc == 0)
-        rc = env_file_truncate(f, 0);
-    if (rc == 0 && buf_len(&c->owned) > 0)
-        rc = env_file_write(f, buf_slice(&c->owned).data, buf_len(&c->owned), 0);
-    if (rc == 0)
-        rc = env_file_sync(f);
-    env_file_close(f);
-    if (rc == 0)
-        rc = env_file_rename(c->env, part, path_of(c, "owned", path));
-    return rc ? rc : env_dir_sync(c->env, c->dir);
-}
-
 /* Clears the database file and writes `owned`, both under the lock of the directory. changed: the
  * list differs in more than the tag. The lock shows that no node is running in the directory, whose
  * temporary files the caller would remove. The node reports other errors of the directory and of
@@ -299,7 +282,7 @@ static int claim_store(struct claim *c, bool changed)
     rc = database_clear_unless_used(c);
     int write_rc = 0;
     if (rc == 0 && (changed || c->tag))
-        write_rc = owned_write(c);
+        write_rc = env_file_replace(c->env, path_of(c, "owned", path), buf_slice(&c->owned), NULL);
     (void)!env_file_remove(c->env, path_of(c, "owned.new", path)); /* of a failed attempt */
     env_lock_release(lock);
     if (write_rc == ERR_NOSPC && !changed) /* a full disk must not prevent the start */

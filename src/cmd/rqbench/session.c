@@ -281,7 +281,8 @@ static bool run_all(struct session *s)
 {
     const struct bench_options *o = s->options;
     struct report reports[SERVERS];
-    struct report_pair *rounds = mem_must_zalloc(mem_array_bytes(o->rounds, sizeof(*rounds)));
+    struct report_pair *rounds =
+        mem_must_zalloc(mem_array_bytes((size_t)o->rounds, sizeof(*rounds)));
     bool good = true;
     for (uint32_t i = 0; good && i < s->server_count; i++)
         good = prepare(s, &s->servers[i]);

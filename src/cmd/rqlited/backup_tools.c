@@ -689,8 +689,7 @@ static int result_save(struct tool *t, const struct archive_plan *plan, struct s
     json_object_begin(&w);
     result_write(plan, list, &w);
     json_object_end(&w);
-    const int rc =
-        output_folder_finish(t->access.env, t->download_path, t->call->operands[1], &text, why);
+    const int rc = output_folder_finish(t->access.env, t->call->operands[1], &text, why);
     buf_fini(&text);
     return rc;
 }

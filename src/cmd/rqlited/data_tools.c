@@ -86,8 +86,7 @@ static int databases_choose(struct data_report *r, const char *name, struct err_
 }
 
 /* It is the last file, so it shows that the export has ended. */
-static int report_save(const struct data_report *r, const char *part, const char *output,
-                       struct err_text *why)
+static int report_save(const struct data_report *r, const char *output, struct err_text *why)
 {
     struct json_writer w;
     struct buf text;
@@ -97,7 +96,7 @@ static int report_save(const struct data_report *r, const char *part, const char
     json_object_begin(&w);
     data_report_write(r, &w);
     json_object_end(&w);
-    const int rc = output_folder_finish(r->call->env, part, output, &text, why);
+    const int rc = output_folder_finish(r->call->env, output, &text, why);
     buf_fini(&text);
     return rc;
 }
@@ -118,7 +117,7 @@ static int databases_replay(struct data_report *r, const char *output, struct er
         if (rc == 0 && output && offline_has_content(d))
             rc = output_folder_add(r->call->env, part, output, data_report_file_name(d, name), why);
     }
-    return rc == 0 && output ? report_save(r, part, output, why) : rc;
+    return rc == 0 && output ? report_save(r, output, why) : rc;
 }
 
 /* ---- the tools ------------------------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 /* output_folder.c — places the files that a tool saves (output_folder.h). */
 #include "output_folder.h"
 
+#include <rq/env_replace.h>
 #include <rq/http.h>
 #include <rq/json/fields.h>
 #include <rq/wire/catalog.h>
@@ -46,18 +47,14 @@ int output_folder_add(struct env *e, const char *part, const char *folder, const
     return rc ? err_set(why, rc, "cannot write %s: %s", path, err_text_of(rc)) : 0;
 }
 
-int output_folder_finish(struct env *e, const char *part, const char *folder, struct buf *text,
-                         struct err_text *why)
+int output_folder_finish(struct env *e, const char *folder, struct buf *text, struct err_text *why)
 {
-    struct env_file *file = NULL;
+    char path[PATH_BYTES];
     int rc = buf_append_byte(text, '\n');
 
-    rc = rc ? rc : env_file_open(e, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &file);
-    rc = rc ? rc : env_file_write(file, buf_slice(text).data, buf_len(text), 0);
-    env_file_close(file);
-    if (rc)
-        return err_set(why, rc, "cannot write %s/databases.json: %s", folder, err_text_of(rc));
-    return output_folder_add(e, part, folder, "databases.json", why);
+    (void)snprintf(path, sizeof(path), "%s/databases.json", folder);
+    rc = rc ? rc : env_file_replace(e, path, buf_slice(text), NULL);
+    return rc ? err_set(why, rc, "cannot write %s: %s", path, err_text_of(rc)) : 0;
 }
 
 void output_folder_record_write(const struct wire_database *d, struct json_writer *w)

@@ -13,8 +13,8 @@ int output_folder_create(struct env *e, const char *folder, struct err_text *why
 /* Moves the file `part` into the folder. It gets its name only when it is durable. */
 int output_folder_add(struct env *e, const char *part, const char *folder, const char *name,
                       struct err_text *why) MUST_USE;
-/* Adds databases.json with this text and a line feed. part: for a temporary file. */
-int output_folder_finish(struct env *e, const char *part, const char *folder, struct buf *text,
+/* Adds databases.json with this text and a line feed. */
+int output_folder_finish(struct env *e, const char *folder, struct buf *text,
                          struct err_text *why) MUST_USE;
 /* Writes the members "path" and "limits" as in GET /databases. */
 void output_folder_record_write(const struct wire_database *d, struct json_writer *w);
