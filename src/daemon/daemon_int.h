@@ -4,7 +4,8 @@
  *   daemon_start.c   the order of the start
  *   daemon_stop.c    the order of the stop
  *   daemon_node.c    opens and closes the node
- *   daemon_api.c     configures the API, and passes its requests to the services */
+ *   daemon_api.c     configures the API, and passes its requests to the services
+ *   daemon_state.c   the reasons to stop, and the observer */
 #ifndef RQ_DAEMON_INT_H
 #define RQ_DAEMON_INT_H
 
@@ -76,11 +77,13 @@ static inline bool daemon_has_failed(const struct daemon *d)
     return d->failure.text[0] != '\0';
 }
 
-/* ---- daemon.c -------------------------------------------------------------------------------- */
+/* ---- daemon_state.c -------------------------------------------------------------------------- */
 
 void daemon_observer_notify(const struct daemon *d);
 /* A fatal error after the flags were parsed: logs it, and begins the stop. Returns ERR_CANCELED. */
 int daemon_fail(struct daemon *d, const char *what, const char *why);
+
+/* ---- countdown.c ----------------------------------------------------------------------------- */
 
 /* Counts the callbacks that the procedure waits for, also after its cancellation. */
 struct countdown {
