@@ -3,7 +3,7 @@
  * depend on its size. */
 #include "archive_int.h"
 
-enum { STEP_BYTES = 1024 * 1024 };
+#include <rq/db/rebuild.h>
 
 static int source_page(void *ctx, unsigned set, uint32_t number, void *dst)
 {
@@ -65,8 +65,9 @@ static int update_page(void *ctx, unsigned set, uint32_t number, const void *byt
 }
 
 /* Updates the stored snapshot to the applied index, which db_entry.prepared requires. */
-static int snapshot_take(struct archive_db *d, struct err_text *why)
+static int snapshot_take(void *ctx, struct err_text *why)
 {
+    struct archive_db *d = ctx;
     struct db_snapshot *s;
     uint32_t known[DB_SET_COUNT];
     bool done;
@@ -94,49 +95,34 @@ static int snapshot_take(struct archive_db *d, struct err_text *why)
 int archive_db_apply(struct archive_db *d, struct db_entry *entries, uint32_t count,
                      struct err_text *why)
 {
-    int rc = count > 0 ? db_apply(d->db, entries, count, why) : 0;
-    while (rc == DB_PREPARE) {
-        struct db_state state;
-        db_state(d->db, &state);
-        uint32_t done = 0;
-        while (done < count && entries[done].index <= state.applied_index)
-            done++;
-        ASSERT(done < count);
-        entries[done].prepared = true;
-        rc = snapshot_take(d, why);
-        if (rc == 0)
-            rc = db_apply(d->db, entries + done, count - done, why);
-    }
-    return rc;
+    return db_rebuild_apply(d->db, entries, count, snapshot_take, d, why);
+}
+
+struct saving {
+    struct env *env;
+    const atomic_bool *cancel;
+    uint64_t progress_ns;
+};
+
+static int part_seen(void *ctx, uint64_t offset, struct slice)
+{
+    struct saving *s = ctx;
+
+    objstore_progress(s->env, &s->progress_ns, "saved", offset, 0);
+    return atomic_load(s->cancel) ? ERR_CANCELED : 0;
 }
 
 int archive_db_save(struct archive_db *d, struct env *e, const char *path,
                     const atomic_bool *cancel, struct err_text *why)
 {
-    const struct db_backup_config config = {.format = DB_BACKUP_DELETE};
-    struct db_backup *backup;
+    struct saving saving = {.env = e, .cancel = cancel};
     struct env_file *file = NULL;
-    struct buf part;
-    uint64_t offset = 0, progress_ns = 0;
-    int rc = db_backup_begin(d->db, &config, &backup, why);
-    if (rc != 0)
-        return rc;
-    buf_init(&part, 4 * STEP_BYTES);
-    rc = env_file_open(e, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &file);
-    for (int step = DB_MORE; rc == 0 && step == DB_MORE; offset += buf_len(&part)) {
-        objstore_progress(e, &progress_ns, "saved", offset, 0);
-        buf_truncate(&part, 0);
-        step = atomic_load(cancel) ? ERR_CANCELED : db_backup_step(backup, &part, STEP_BYTES, why);
-        rc = step == DB_MORE ? 0 : step;
-        if (rc == 0 && buf_len(&part) > 0)
-            rc = env_file_write(file, buf_slice(&part).data, buf_len(&part), offset);
-    }
-    const bool is_incomplete = rc != 0 && file;
+
+    TRY(env_file_open(e, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &file));
+    const int rc = db_rebuild_save(d->db, file, part_seen, &saving, why);
     env_file_close(file);
-    if (is_incomplete)
+    if (rc != 0)
         (void)!env_file_remove(e, path);
-    buf_fini(&part);
-    db_backup_end(backup);
     return rc;
 }
 
