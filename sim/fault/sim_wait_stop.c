@@ -23,8 +23,8 @@ static void armed_stop_try(struct sim_server *v, const struct env_proc_site *sit
     struct sim_wait_stop *x = s->wait_stop;
     struct sim_wait_counts *counts = sim_waits_at(&s->result->waits, site);
 
-    if (!x->begin || v->role != SIM_ROLE_MEMBER ||
-        prng_below(&x->rng, 4 + counts->reached * counts->reached) != 0 || !x->begin(s, v))
+    if (!x->begin || v->role != SIM_ROLE_MEMBER || prng_below(&x->rng, 2 + counts->reached) != 0 ||
+        !x->begin(s, v))
         return;
     world_trace(s->world, "%s is stopped at %s:%d", v->name, site->file, site->line);
     x->begin = NULL;
