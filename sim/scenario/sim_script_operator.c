@@ -216,6 +216,8 @@ static void drill_runs_on_a_copy(struct site *x)
 
     site_link_all(x, drill, !is_isolated);
     site_peers_file_put(drill);
+    /* Only a branch restarts it after its file was refused. It is then a plain clone. */
+    drill->server->halt_expected = !is_isolated && x->sim->plan.stop_places;
     site_start(drill);
     if (is_isolated) {
         (void)site_await_ready(x, drill);
@@ -228,6 +230,7 @@ static void drill_runs_on_a_copy(struct site *x)
         accepts_no_write(x, drill, "a copy that reaches its original");
     }
     site_wipe(x, drill);
+    drill->server->halt_expected = false;
 }
 
 static void file_reaches_a_healthy_member(struct site *x)
