@@ -42,7 +42,9 @@ static void wait_begins(void *sim, struct host *h, struct env_proc *p,
         return;
     sim_waits_at(&s->result->waits, site)->reached++;
     world_trace(s->world, "wait %s %s:%d", v->name, site->file, site->line);
-    if (places && !s->result->violated && sim_stop_places_want(places, &s->result->waits, site) &&
+    /* Oracle L13 allows no second fault while it freezes the leader. */
+    const bool may_branch = places && !s->result->violated && !s->programs.election;
+    if (may_branch && sim_stop_places_want(places, &s->result->waits, site) &&
         sim_stop_branch(v, site))
         s->wait_stop->to_hold = p;
     else
