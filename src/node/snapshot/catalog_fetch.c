@@ -23,6 +23,23 @@ enum { ASK_MS = 2000, AGAIN_MS = 200, LOG_MS = 10 * 1000 };
 enum { DAMAGE_AGAIN_MS = 2000, DAMAGE_WAIT_MS = 30 * 1000 };
 enum { PAIR_BYTES = 2 * sizeof(uint64_t) };
 
+static const struct machine_state fetch_states[] = {
+    [FETCH_IDLE] = {"idle", TO(FETCH_CATALOG)},
+    [FETCH_CATALOG] = {"catalog", TO(FETCH_CATALOG) | TO(FETCH_DATABASES) | TO(FETCH_IDLE)},
+    [FETCH_DATABASES] = {"databases", TO(FETCH_CATALOG) | TO(FETCH_DATABASES) | TO(FETCH_STORE) |
+                                          TO(FETCH_IDLE)},
+    [FETCH_STORE] = {"store", TO(FETCH_RESET_LOG) | TO(FETCH_IDLE)},
+    [FETCH_RESET_LOG] = {"reset_log", TO(FETCH_IDLE)},
+};
+static const struct machine fetch_machine = MACHINE("catalog fetch", fetch_states);
+
+static void step_set(struct node *n, enum fetch_step step)
+{
+    machine_check(&fetch_machine, n->fetch_step, step);
+    ASSERT(step < FETCH_STORE || n->catalog.index >= n->snapshot->fetch.target.index);
+    n->fetch_step = step;
+}
+
 void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index)
 {
     struct catalog_fetch *f = &n->snapshot->fetch;
@@ -32,7 +49,7 @@ void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index)
     const bool has_new_leader = n->fetch_step < FETCH_STORE && from != f->from;
     if (n->fetch_step != FETCH_IDLE && !has_new_leader)
         return;
-    n->fetch_step = FETCH_CATALOG;
+    step_set(n, FETCH_CATALOG);
     *f = (struct catalog_fetch){.from = from,
                                 .installs = n->counters.installs,
                                 .offered_index = index,
@@ -192,7 +209,7 @@ static int catalog_receive(struct node *n, struct slice body)
         return ERR_PROTOCOL;
     PROBE(CATALOG_FETCHED, true);
     fetch_indexes_set(&n->catalog, &reply);
-    n->fetch_step = FETCH_DATABASES;
+    step_set(n, FETCH_DATABASES);
     f->target = reply.target;
     f->next_id = 0;
     f->failures = n->counters.snapshot_receive.failed;
@@ -231,7 +248,7 @@ static void database_give_up(struct database *d, uint64_t index)
 {
     struct database_slot *s = d->slot;
 
-    if (d->snapshot->receiver.active || database_gate_has(d, USER_APPLY | USER_LOG_READ) ||
+    if (snapshot_receive_is_active(d) || database_gate_has(d, USER_APPLY | USER_LOG_READ) ||
         d->snapshot->install.step != INSTALL_IDLE || d->snapshot->replace.step != REPLACE_IDLE ||
         repair_must_stop_node(d))
         return;
@@ -252,7 +269,8 @@ static raft_id source_choose(const struct database *d)
     const struct wire_conf *conf = node_conf(n);
     const raft_id leader = n->snapshot->fetch.from;
 
-    if (!d->snapshot->receiver.over || d->snapshot->receiver.from != leader || !conf)
+    if (d->snapshot->receiver.failure == RECEIVE_NO_FAILURE ||
+        d->snapshot->receiver.from != leader || !conf)
         return leader;
     const uint64_t first = (uint32_t)env_random_u64(n->env);
     for (uint32_t i = 0; i < conf->count; i++) {
@@ -270,11 +288,12 @@ static void database_fetch(struct database *d, uint64_t index)
     const struct snapshot_receiver *receiver = &d->snapshot->receiver;
     struct catalog_fetch *f = &d->node->snapshot->fetch;
     const uint64_t now_ns = env_now_ns(d->env);
-    const uint64_t again_ms = receiver->met_damage ? DAMAGE_AGAIN_MS : AGAIN_MS;
+    const bool met_damage = receiver->failure == RECEIVE_SENDER_DAMAGED;
+    const uint64_t again_ms = met_damage ? DAMAGE_AGAIN_MS : AGAIN_MS;
 
-    if (receiver->met_damage && f->damage_ns == 0)
+    if (met_damage && f->damage_ns == 0)
         f->damage_ns = now_ns;
-    const bool delays_others = node_is_shared(d->node) && receiver->met_damage &&
+    const bool delays_others = node_is_shared(d->node) && met_damage &&
                                now_ns - f->damage_ns >= DAMAGE_WAIT_MS * ENV_MS_NS;
     /* A repair needs the applied index. The leader may be unable to reach it without this node. */
     const bool needs_newer = !is_usable && d->applied_index > index;
@@ -332,7 +351,7 @@ static void raft_notify(struct node *n)
         .u.snapshot = {
             .index = target->index, .term = target->term, .conf = &conf, .installed = true}};
 
-    n->fetch_step = FETCH_IDLE;
+    step_set(n, FETCH_IDLE);
     if (raft_driver_is_shut_down(n)) /* the next start finds the catalog */
         return;
     wire_conf_to_raft(&target->conf, n->id, n->store_id, &conf);
@@ -362,7 +381,7 @@ static void log_replace(struct node *n)
         raft_notify(n);
         return;
     }
-    n->fetch_step = FETCH_RESET_LOG;
+    step_set(n, FETCH_RESET_LOG);
     log_writer_reset(n, f->target.index, f->target.term);
 }
 
@@ -381,12 +400,12 @@ void catalog_fetch_progress(struct node *n)
 
     if (n->fetch_step == FETCH_CATALOG || n->fetch_step == FETCH_DATABASES) {
         if (is_needless(n))
-            n->fetch_step = FETCH_IDLE;
+            step_set(n, FETCH_IDLE);
         else
             catalog_ask(n);
     }
     if (n->fetch_step == FETCH_DATABASES && databases_fetch(n)) {
-        n->fetch_step = FETCH_STORE;
+        step_set(n, FETCH_STORE);
         catalog_save_demand(n, f->target.index);
     }
     if (n->fetch_step == FETCH_STORE && n->snapshot->catalog.durable_index >= f->target.index)

@@ -20,9 +20,22 @@
 
 enum { READS_TIMEOUT_MS = 2000, AGAIN_MS = 1000, TRANSFER_PAUSE_MS = 10000 };
 
+static const struct machine_state replace_states[] = {
+    [REPLACE_IDLE] = {"idle", TO(REPLACE_WAIT_READERS)},
+    [REPLACE_WAIT_READERS] = {"wait_readers", TO(REPLACE_WAIT_SNAPSHOT) | TO(REPLACE_APPLY) |
+                                                  TO(REPLACE_STALLED) | TO(REPLACE_IDLE)},
+    [REPLACE_WAIT_SNAPSHOT] = {"wait_snapshot",
+                               TO(REPLACE_APPLY) | TO(REPLACE_STALLED) | TO(REPLACE_IDLE)},
+    [REPLACE_STALLED] = {"stalled", TO(REPLACE_IDLE)},
+    [REPLACE_APPLY] = {"apply", TO(REPLACE_STALLED) | TO(REPLACE_IDLE)},
+};
+static const struct machine replace_machine = MACHINE("main file replacement", replace_states);
+
 static void step_set(struct database *d, enum replace_step step)
 {
-    ASSERT((step == REPLACE_WAIT_READERS) == (d->snapshot->replace.step == REPLACE_IDLE));
+    machine_check(&replace_machine, d->snapshot->replace.step, step);
+    ASSERT(step == REPLACE_IDLE || d->phase == NODE_OPEN);
+    ASSERT(step != REPLACE_APPLY || !database_gate_has(d, USERS_READING | USER_APPLY));
     d->snapshot->replace.step = step;
     access_state_update(d);
 }
@@ -156,8 +169,6 @@ static void stall(struct database *d)
     const char *obstacle = r->lacks_space ? err_text_of(ERR_NOSPC) : snapshot_take_obstacle(d);
     struct err_text why;
 
-    ASSERT(r->step != REPLACE_STALLED);
-    ASSERT(d->phase == NODE_OPEN);
     ASSERT(!r->task.queued);
     (void)err_set(&r->stall, ERR_NOT_READY,
                   "writes are refused until a load or a large VACUUM has been applied, which needs "
@@ -244,7 +255,6 @@ void main_file_replace_begin(struct database *d)
 {
     struct main_file_replace *r = &d->snapshot->replace;
 
-    ASSERT(r->step == REPLACE_IDLE);
     ASSERT(!database_gate_has(d, USER_APPLY));
     ASSERT(log_apply_awaited(d).index > 0);
     r->lacks_space = false;

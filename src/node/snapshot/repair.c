@@ -50,7 +50,7 @@ bool repair_refuses_leadership(const struct database *d)
     const struct repair *r = &d->snapshot->repair;
 
     return r->exclusive &&
-           (r->tries < r->led_tries + FOLLOWER_TRIES || d->snapshot->receiver.active ||
+           (r->tries < r->led_tries + FOLLOWER_TRIES || snapshot_receive_is_active(d) ||
             d->snapshot->install.step != INSTALL_IDLE);
 }
 
@@ -130,7 +130,7 @@ static void leader_try(struct database *d)
     struct repair *r = &d->snapshot->repair;
     const bool in_series = r->quiet_term != d->node->view.hard.term && writer_silence(d);
 
-    if (d->snapshot->receiver.active || d->snapshot->install.step != INSTALL_IDLE)
+    if (snapshot_receive_is_active(d) || d->snapshot->install.step != INSTALL_IDLE)
         return;
     const raft_id from = source_choose(d);
     /* Only a new term ends the series; or the repair as leader has failed too often. */
@@ -174,7 +174,7 @@ static void attempt_due(struct env_timer *timer)
     } else if (d->node->view.role == RAFT_LEADER) {
         env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
         leadership_offer(d);
-    } else if (!d->snapshot->receiver.active && d->snapshot->install.step == INSTALL_IDLE) {
+    } else if (!snapshot_receive_is_active(d) && d->snapshot->install.step == INSTALL_IDLE) {
         raft_id from = source_choose(d);
         if (from == 0)
             return;

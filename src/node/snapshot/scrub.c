@@ -118,6 +118,19 @@ void scrub_stop(struct database *d)
 
 /* ---- closed databases ------------------------------------------------------------------------ */
 
+static const struct machine_state visit_states[] = {
+    [VISIT_NONE] = {"none", TO(VISIT_OPENING)},
+    [VISIT_OPENING] = {"opening", TO(VISIT_READING) | TO(VISIT_NONE)},
+    [VISIT_READING] = {"reading", TO(VISIT_NONE)},
+};
+static const struct machine visit_machine = MACHINE("scrub visit", visit_states);
+
+static void visit_step_set(struct scrub_round *r, enum visit_step step)
+{
+    machine_check(&visit_machine, r->step, step);
+    r->step = step;
+}
+
 bool scrub_keeps_open(const struct database *d)
 {
     const struct node *n = d->node;
@@ -148,7 +161,7 @@ static void visit_begin(struct node *n)
     *r = (struct scrub_round){.id = record->database.id, .began_ns = now_ns};
     if (record->database.local.stored_index == 0)
         return;
-    r->step = VISIT_OPENING;
+    visit_step_set(r, VISIT_OPENING);
     if (!record->ctx) {
         r->used_ns = now_ns;
         (void)database_slot_want(n, record);
@@ -163,7 +176,7 @@ static void visit_read(struct database *d)
     const double bytes = (double)d->slot->record->database.local.bytes;
     const double share = bytes / (2 * (double)d->node->snapshot->catalog.total_bytes + bytes + 1);
 
-    r->step = VISIT_READING;
+    visit_step_set(r, VISIT_READING);
     if (r->used_ns)
         r->used_ns = d->used_ns;
     if (s->passes > 0)
@@ -188,12 +201,12 @@ void scrub_round_check(struct node *n)
     struct database *d = database_find_open(n, r->id);
     /* The database was dropped or closed, or cannot be opened. */
     if (!slot || slot->not_before_ns) {
-        r->step = VISIT_NONE;
+        visit_step_set(r, VISIT_NONE);
     } else if (d && r->step == VISIT_OPENING) {
         visit_read(d);
     } else if (d && (d->snapshot->scrub.end_ns == 0 || d->snapshot->scrub.passes > 0 ||
                      d->snapshot->repair.active)) {
-        r->step = VISIT_NONE;
+        visit_step_set(r, VISIT_NONE);
         if (d->used_ns != r->used_ns)
             return;
         /* Only the visit has used the database. Counting it as long idle makes the pool close it. */

@@ -8,18 +8,24 @@
 
 enum { READS_TIMEOUT_MS = 2000 };
 
+static const struct machine_state install_states[] = {
+    [INSTALL_IDLE] = {"idle", TO(INSTALL_WAIT)},
+    [INSTALL_WAIT] = {"wait", TO(INSTALL_SWITCH)},
+    [INSTALL_SWITCH] = {"switch", TO(INSTALL_IDLE)},
+};
+static const struct machine install_machine = MACHINE("snapshot install", install_states);
+
 static void step_set(struct database *d, enum install_step step)
 {
-    ASSERT((step == INSTALL_WAIT) == (d->snapshot->install.step == INSTALL_IDLE));
+    machine_check(&install_machine, d->snapshot->install.step, step);
+    ASSERT(!d->snapshot->install.task.queued);
+    ASSERT(step == INSTALL_SWITCH || !d->snapshot->install.receive);
     d->snapshot->install.step = step;
     access_state_update(d);
 }
 
 static void install_over(struct database *d)
 {
-    ASSERT(d->snapshot->install.step != INSTALL_IDLE);
-    ASSERT(!d->snapshot->install.receive);
-    ASSERT(!d->snapshot->install.task.queued);
     env_timer_disarm(&d->snapshot->install.timeout);
     step_set(d, INSTALL_IDLE);
     log_apply_start_next(d);
@@ -237,10 +243,7 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
     const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
     struct snapshot_state state;
 
-    ASSERT(install->step == INSTALL_IDLE);
-    ASSERT(!install->task.queued);
-    ASSERT(!install->receive);
-    ASSERT(!d->snapshot->receiver.active);
+    ASSERT(!snapshot_receive_is_active(d));
     step_set(d, INSTALL_WAIT);
     install->receive = receive;
     install->in_place = snapshot_sink_is_patch(receive);
@@ -268,7 +271,6 @@ void snapshot_install_empty(struct database *d)
     struct snapshot_install *install = &d->snapshot->install;
 
     ASSERT(d->snapshot->repair.exclusive); /* so the reads are canceled */
-    ASSERT(!install->receive);
     step_set(d, INSTALL_WAIT);
     install->in_place = false;
     install->index = install->term = 0;

@@ -94,14 +94,14 @@ void snapshot_module_close(struct database *d)
 
 bool snapshot_module_has_transfers(const struct database *d)
 {
-    return d->snapshot->receiver.active || d->snapshot->sender_count > 0;
+    return snapshot_receive_is_active(d) || d->snapshot->sender_count > 0;
 }
 
 void snapshot_module_check(const struct database *d)
 {
     const struct database_snapshots *s = d->snapshot;
 
-    ASSERT(!s->receiver.active || s->install.step == INSTALL_IDLE);
+    ASSERT(!snapshot_receive_is_active(d) || s->install.step == INSTALL_IDLE);
     ASSERT(list_empty(&s->senders) == (s->sender_count == 0));
     ASSERT(d->access == access_state(d));
 }
@@ -113,7 +113,7 @@ void snapshot_module_status(const struct database *d, struct node_status *out)
     out->snapshot_index = d->stored.index;
     out->snapshot_term = d->stored.term;
     out->snapshot_step = snapshot_take_step_name(d);
-    out->transfers.receiving = s->receiver.active;
+    out->transfers.receiving = snapshot_receive_is_active(d);
     out->transfers.sending = s->sender_count;
     out->repair.held = s->repair.exclusive;
     out->repair.since_ns = s->repair.since_ns;

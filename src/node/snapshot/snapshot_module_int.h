@@ -7,6 +7,7 @@
 #include <rq/node/entry_fetch.h>
 #include <rq/node/export.h>
 #include <rq/snapshot_store.h>
+#include <rq/util/machine.h>
 
 /* ---- snapshot_tasks.c ------------------------------------------------------------------------ */
 
@@ -190,27 +191,40 @@ void mirror_watch_stop(struct database *d);
 
 enum { NODE_SNAPSHOT_WINDOW = 4 }; /* chunks of a transfer that may be in flight */
 
+enum receiver_phase {
+    RECEIVER_IDLE,
+    RECEIVER_CLEANING,   /* a job removes the pages of an interrupted transfer */
+    RECEIVER_WAITING,    /* for chunk `next` */
+    RECEIVER_DESCRIBING, /* a job makes the next summary */
+    RECEIVER_STORING,    /* a job stores chunk `next`, possibly after a pause */
+    RECEIVER_FILLING,    /* all chunks are stored; jobs copy the pages that are equal */
+    RECEIVER_ABANDONED,  /* the transfer has failed, but its job has not ended */
+    RECEIVER_CLOSING,    /* a job closes the files of the failed transfer */
+};
+
 struct snapshot_receiver {
+    enum receiver_phase phase;
+    /* Of the current transfer, or else of the last one. */
+    enum { RECEIVE_NO_FAILURE, RECEIVE_FAILED, RECEIVE_SENDER_DAMAGED } failure;
     struct snapshot_task task;
     struct io_throttle throttle;
+    /* The result of the last job that has written pages. */
+    enum { SINK_LACKS_CHUNKS, SINK_LACKS_EQUAL_PAGES, SINK_READY } content;
     uint64_t chunk_bytes;   /* written since the last sync */
-    bool active;            /* until all its resources are released */
-    bool over;              /* it has failed, and waits for its job */
-    bool storing;           /* the task processes chunk `next` */
     bool last_resort;       /* see struct wire_snapshot_req */
     bool may_revert;        /* the stored snapshot would be recent enough, if it were intact */
-    bool met_damage;        /* the sender has ended the last transfer, because it is damaged */
     bool needs_new_files;   /* another process has prevented a patch */
-    bool complete, ready;   /* results of the job: all chunks are stored; it can be installed */
     uint64_t repairs_begun; /* the counter of the node, before the first page was described */
     uint64_t began_ns, not_before_ns;
     uint64_t logged_ns, phase_bytes; /* for the lines about the progress */
     struct buf summaries[2];         /* for the chunks `next` and `next` + 1 */
     uint32_t summary_count;
     bool described;           /* the last summary, which is empty, was made */
-    struct env_timer cleanup; /* removes the pages of an interrupted transfer */
-    bool had_leader;          /* when that timer last fired */
-    bool is_obsolete;         /* the incoming files are removed when the database is closed */
+    struct receiver_cleanup { /* of the pages of an interrupted transfer */
+        struct env_timer timer;
+        bool had_leader; /* when the timer last fired */
+        bool at_close;   /* the database has stopped before the timer fired */
+    } cleanup;
     raft_id from;
     uint64_t index;    /* the snapshot must include this entry */
     uint64_t transfer; /* number that the sender has assigned; 0: none yet */
@@ -235,6 +249,8 @@ void snapshot_send_close(struct database *d); /* APPLY */
 void snapshot_send_fini(struct database *d);
 
 void snapshot_receive_init(struct database *d);
+/* Returns true from the start of a transfer until all its resources are released. */
+bool snapshot_receive_is_active(const struct database *d);
 void snapshot_receive_free_buffers(struct database *d);
 /* Requests a snapshot that includes the entry at index. No effect during another transfer. */
 void snapshot_receive_start(struct database *d, raft_id from, uint64_t index);
@@ -356,7 +372,7 @@ struct scrub {
 /* Visits the pooled databases, one at a time. */
 struct scrub_round {
     uint64_t id; /* of the current or last one */
-    enum { VISIT_NONE, VISIT_OPENING, VISIT_READING } step;
+    enum visit_step { VISIT_NONE, VISIT_OPENING, VISIT_READING } step;
     uint64_t began_ns;
     uint64_t used_ns; /* database.used_ns if it was opened for the visit; else 0 */
 };

@@ -20,6 +20,47 @@ static struct snapshot_receiver *receiver_of(struct snapshot_task *t)
     return LIST_ENTRY(t, struct snapshot_receiver, task);
 }
 
+/* ---- phases ---------------------------------------------------------------------------------- */
+
+static const struct machine_state receiver_states[] = {
+    [RECEIVER_IDLE] = {"idle", TO(RECEIVER_WAITING) | TO(RECEIVER_CLEANING)},
+    [RECEIVER_CLEANING] = {"cleaning", TO(RECEIVER_IDLE)},
+    [RECEIVER_WAITING] = {"waiting",
+                          TO(RECEIVER_DESCRIBING) | TO(RECEIVER_STORING) | TO(RECEIVER_CLOSING)},
+    [RECEIVER_DESCRIBING] = {"describing",
+                             TO(RECEIVER_WAITING) | TO(RECEIVER_ABANDONED) | TO(RECEIVER_CLOSING)},
+    [RECEIVER_STORING] = {"storing", TO(RECEIVER_WAITING) | TO(RECEIVER_FILLING) |
+                                         TO(RECEIVER_ABANDONED) | TO(RECEIVER_CLOSING)},
+    [RECEIVER_FILLING] = {"filling", TO(RECEIVER_IDLE) | TO(RECEIVER_CLOSING)},
+    [RECEIVER_ABANDONED] = {"abandoned", TO(RECEIVER_CLOSING)},
+    [RECEIVER_CLOSING] = {"closing", TO(RECEIVER_IDLE)},
+};
+static const struct machine receiver_machine = MACHINE("snapshot receiver", receiver_states);
+
+static bool needs_sender(enum receiver_phase phase)
+{
+    return phase == RECEIVER_WAITING || phase == RECEIVER_DESCRIBING || phase == RECEIVER_STORING;
+}
+
+/* A database that stops stays in its phase. */
+static void phase_set(struct snapshot_receiver *receiver, enum receiver_phase to)
+{
+    machine_check(&receiver_machine, receiver->phase, to);
+    ASSERT(receiver->task.queued == (to == RECEIVER_ABANDONED));
+    ASSERT(!env_timer_armed(&receiver->throttle.timer));
+    ASSERT(env_timer_armed(&receiver->timer) == needs_sender(to));
+    ASSERT(receiver->conn == 0 || needs_sender(to));
+    ASSERT(to != RECEIVER_IDLE || !receiver->receive);
+    receiver->phase = to;
+}
+
+bool snapshot_receive_is_active(const struct database *d)
+{
+    const enum receiver_phase phase = d->snapshot->receiver.phase;
+
+    return phase != RECEIVER_IDLE && phase != RECEIVER_CLEANING;
+}
+
 /* ---- end of a transfer ----------------------------------------------------------------------- */
 
 static void disconnect(struct database *d)
@@ -43,9 +84,7 @@ static void suspend_run(struct snapshot_task *t)
 
 static void dropped(struct snapshot_task *t)
 {
-    ASSERT(receiver_of(t)->over);
-    ASSERT(!receiver_of(t)->receive);
-    receiver_of(t)->active = false;
+    phase_set(receiver_of(t), RECEIVER_IDLE);
     snapshot_receive_free_buffers(t->database);
 }
 
@@ -54,8 +93,7 @@ static void receiver_drop(struct database *d)
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
     bool full = receiver->task.rc == ERR_NOSPC;
 
-    ASSERT(receiver->over);
-    ASSERT(receiver->conn == 0);
+    phase_set(receiver, RECEIVER_CLOSING);
     if (full) { /* each attempt reads the whole database of both nodes */
         uint64_t now_ns = env_now_ns(d->env);
         receiver->not_before_ns = now_ns + (now_ns - receiver->began_ns);
@@ -73,7 +111,7 @@ static void cleanup_run(struct snapshot_task *t)
 
 static void cleaned(struct snapshot_task *t)
 {
-    ASSERT(!receiver_of(t)->active);
+    phase_set(receiver_of(t), RECEIVER_IDLE);
 }
 
 /* A leader repeats its offer within a few heartbeats. Without an offer, its log is enough. */
@@ -82,34 +120,35 @@ static void cleanup_due(struct env_timer *timer)
     struct database *d = timer->ctx;
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
-    if (receiver->active || receiver->task.queued || d->snapshot->install.step != INSTALL_IDLE ||
-        d->snapshot->repair.active || d->node->view.leader == 0 || !receiver->had_leader) {
+    if (receiver->phase != RECEIVER_IDLE || d->snapshot->install.step != INSTALL_IDLE ||
+        d->snapshot->repair.active || d->node->view.leader == 0 || !receiver->cleanup.had_leader) {
         snapshot_receive_clean_later(d);
-        receiver->had_leader = d->node->view.leader != 0;
+        receiver->cleanup.had_leader = d->node->view.leader != 0;
     } else {
+        phase_set(receiver, RECEIVER_CLEANING);
         snapshot_tasks_submit(d, &receiver->task, ENV_LANE_READ, cleanup_run, cleaned);
     }
 }
 
 void snapshot_receive_clean_later(struct database *d)
 {
-    d->snapshot->receiver.had_leader = false;
-    env_timer_arm(&d->snapshot->receiver.cleanup, CLEANUP_MS * ENV_MS_NS);
+    d->snapshot->receiver.cleanup.had_leader = false;
+    env_timer_arm(&d->snapshot->receiver.cleanup.timer, CLEANUP_MS * ENV_MS_NS);
 }
 
 static void receiver_end(struct database *d, const char *why)
 {
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
-    ASSERT(receiver->active);
-    ASSERT(!receiver->over);
     env_warn(d->env, "snapshot", "%sreceiving a snapshot failed: %s", d->label, why);
     d->node->counters.snapshot_receive.failed++;
     env_timer_disarm(&receiver->timer);
     disconnect(d);
-    receiver->over = true;
+    receiver->failure = RECEIVE_FAILED;
     io_throttle_stop(&receiver->throttle);
-    if (!receiver->task.queued) /* otherwise done() of the task does it */
+    if (receiver->task.queued)
+        phase_set(receiver, RECEIVER_ABANDONED);
+    else
         receiver_drop(d);
 }
 
@@ -120,7 +159,7 @@ static void request_send(struct database *d)
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     ASSERT(receiver->connected);
-    ASSERT(!receiver->over);
+    ASSERT(needs_sender(receiver->phase));
     struct buf *out =
         peer_frame_begin(d->node->peers, receiver->conn, WIRE_SNAPSHOT_REQ, receiver->stream);
     struct wire_snapshot_req q = {.database_id = d->id,
@@ -156,16 +195,16 @@ static void describe_run(struct snapshot_task *t)
 }
 
 /* A snapshot that is incomplete or too old may still have the pages that are damaged here. */
-static void revert_if_unusable(struct snapshot_task *t)
+static void revert_if_unusable(struct snapshot_task *t, bool *complete)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
 
-    if (t->rc == 0 && receiver->complete &&
+    if (t->rc == 0 && *complete &&
         snapshot_sink_metadata(receiver->receive)->index < receiver->index)
         t->rc = err_set(&t->why, ERR_PROTOCOL, "it is older than the stored snapshot");
     if (t->rc == ERR_PROTOCOL && snapshot_sink_revert(receiver->receive)) {
         t->rc = 0;
-        receiver->complete = true;
+        *complete = true;
     }
 }
 
@@ -175,35 +214,41 @@ static void chunk_run(struct snapshot_task *t)
     struct snapshot_chunk *c = &receiver->ring[receiver->next % NODE_SNAPSHOT_WINDOW];
     struct slice chunk = buf_slice(&c->bytes);
     uint64_t began_ns = env_now_ns(t->database->env);
+    bool complete = false;
 
-    ASSERT(!receiver->complete);
+    ASSERT(receiver->content == SINK_LACKS_CHUNKS);
     if (c->packed) {
         t->rc = snapshot_unpack(chunk, &receiver->raw);
         chunk = buf_slice(&receiver->raw);
     }
     if (t->rc == 0)
-        t->rc = snapshot_sink_chunk(receiver->receive, chunk, &receiver->complete, &t->why);
+        t->rc = snapshot_sink_chunk(receiver->receive, chunk, &complete, &t->why);
     if (receiver->may_revert)
-        revert_if_unusable(t);
+        revert_if_unusable(t, &complete);
     receiver->chunk_bytes += chunk.len;
     if (t->rc == 0 && receiver->chunk_bytes >= receiver->throttle.chunk_bytes) {
         receiver->chunk_bytes = 0;
         t->rc = snapshot_sink_flush(receiver->receive);
         io_throttle_measured(&receiver->throttle, env_now_ns(t->database->env) - began_ns);
     }
-    receiver->ready = t->rc == 0 && receiver->complete && snapshot_sink_is_patch(receiver->receive);
+    if (t->rc == 0 && complete)
+        receiver->content =
+            snapshot_sink_is_patch(receiver->receive) ? SINK_READY : SINK_LACKS_EQUAL_PAGES;
 }
 
 static void fill_run(struct snapshot_task *t)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
     uint64_t began_ns = env_now_ns(t->database->env);
+    bool filled = false;
 
-    t->rc = snapshot_sink_fill(receiver->receive, receiver->throttle.chunk_bytes, &receiver->ready,
-                               &t->why);
+    ASSERT(receiver->content == SINK_LACKS_EQUAL_PAGES);
+    t->rc = snapshot_sink_fill(receiver->receive, receiver->throttle.chunk_bytes, &filled, &t->why);
     if (t->rc == 0)
-        t->rc = receiver->ready ? snapshot_sink_finalize(receiver->receive)
-                                : snapshot_sink_flush(receiver->receive);
+        t->rc = filled ? snapshot_sink_finalize(receiver->receive)
+                       : snapshot_sink_flush(receiver->receive);
+    if (t->rc == 0 && filled)
+        receiver->content = SINK_READY;
     io_throttle_measured(&receiver->throttle, env_now_ns(t->database->env) - began_ns);
 }
 
@@ -212,16 +257,14 @@ static bool job_succeeded(struct snapshot_task *t)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
 
-    ASSERT(receiver->active);
-    receiver->storing = false;
     if (t->database->phase != NODE_OPEN)
         return false;
-    if (receiver->over)
+    if (receiver->phase == RECEIVER_ABANDONED)
         receiver_drop(t->database);
     else if (t->rc)
         receiver_end(t->database, t->why.text[0] ? t->why.text : err_text_of(t->rc));
     receiver->contact_ns = env_now_ns(t->database->env);
-    return !receiver->over;
+    return receiver->phase != RECEIVER_CLOSING;
 }
 
 /* Pauses only help a node that serves and appends to its log meanwhile. */
@@ -252,13 +295,14 @@ static void job_start_next(struct database *d)
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
     ASSERT(receiver->arrived - receiver->next <= NODE_SNAPSHOT_WINDOW);
-    if (receiver->task.queued || receiver->storing)
+    if (receiver->phase != RECEIVER_WAITING)
         return;
     /* There are two buffers, and each summary is kept until its answer is stored. */
     if (!receiver->described && receiver->summary_count < receiver->next + 2) {
+        phase_set(receiver, RECEIVER_DESCRIBING);
         snapshot_tasks_submit(d, &receiver->task, ENV_LANE_READ, describe_run, describe_done);
     } else if (receiver->next < receiver->arrived) {
-        receiver->storing = true;
+        phase_set(receiver, RECEIVER_STORING);
         io_throttle_submit(&receiver->throttle, is_urgent(d), chunk_run, chunk_done);
     }
 }
@@ -269,6 +313,7 @@ static void describe_done(struct snapshot_task *t)
 
     if (!job_succeeded(t))
         return;
+    phase_set(receiver, RECEIVER_WAITING);
     /* An empty summary follows the last page. */
     receiver->described = buf_len(&receiver->summaries[receiver->summary_count % 2]) == 0;
     receiver->summary_count++;
@@ -282,9 +327,10 @@ static void receiver_complete(struct database *d)
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
     struct snapshot_sink *receive = receiver->receive;
 
-    ASSERT(receiver->active && receiver->ready);
+    ASSERT(receiver->content == SINK_READY);
     receiver->receive = NULL;
-    receiver->active = receiver->needs_new_files = false;
+    receiver->needs_new_files = false;
+    phase_set(receiver, RECEIVER_IDLE);
     snapshot_receive_free_buffers(d);
     snapshot_receive_clean_later(d);
     snapshot_install_start(d, receive);
@@ -295,10 +341,10 @@ static void fill_done(struct snapshot_task *t)
 {
     struct snapshot_receiver *receiver = receiver_of(t);
 
-    ASSERT(receiver->complete);
+    ASSERT(receiver->phase == RECEIVER_FILLING);
     if (!job_succeeded(t))
         return;
-    if (!receiver->ready) {
+    if (receiver->content != SINK_READY) {
         progress_log(t->database, "copying the pages that are equal",
                      receiver->throttle.chunk_bytes);
         io_throttle_submit(&receiver->throttle, is_urgent(t->database), fill_run, fill_done);
@@ -314,12 +360,13 @@ static void chunk_done(struct snapshot_task *t)
 
     if (!job_succeeded(t))
         return;
-    PROBE(CHUNK_STORED, !receiver->complete);
+    const bool complete = receiver->content != SINK_LACKS_CHUNKS;
+    PROBE(CHUNK_STORED, !complete);
     ASSERT(receiver->next < receiver->arrived);
     const struct snapshot_chunk *c = &receiver->ring[receiver->next++ % NODE_SNAPSHOT_WINDOW];
     const uint64_t bytes = buf_len(c->packed ? &receiver->raw : &c->bytes);
     d->node->counters.snapshot_receive.stored_bytes += bytes;
-    if (receiver->complete || (receiver->described && receiver->next == receiver->summary_count))
+    if (complete || (receiver->described && receiver->next == receiver->summary_count))
         receiver->phase_bytes = 0;
     else if (receiver->next > receiver->summary_count)
         progress_log(d, "receiving the pages that differ", bytes);
@@ -328,11 +375,13 @@ static void chunk_done(struct snapshot_task *t)
                      (uint64_t)SUMMARY_CHUNKS * d->node->config.snapshot_chunk_bytes);
     if (receiver->connected)
         request_send(d);
-    if (receiver->complete) {
+    if (complete) {
         env_timer_disarm(&receiver->timer);
         disconnect(d);
+        phase_set(receiver, RECEIVER_FILLING);
         fill_done(t);
     } else {
+        phase_set(receiver, RECEIVER_WAITING);
         job_start_next(d);
     }
 }
@@ -342,8 +391,7 @@ void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wir
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
     struct wire_snapshot_res res;
 
-    if (!receiver->active || receiver->over || c != receiver->conn ||
-        frame->stream != receiver->stream)
+    if (!needs_sender(receiver->phase) || c != receiver->conn || frame->stream != receiver->stream)
         return;
     receiver->contact_ns = env_now_ns(d->env);
     int rc = wire_snapshot_res_get(frame->body, &res);
@@ -355,8 +403,9 @@ void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wir
         /* The log does not reach back to a stored snapshot that is older than it should be. */
         d->snapshot->repair.sender_damaged |=
             res.rc == ERR_CORRUPT && d->stored.index >= d->least_index;
-        receiver->met_damage = res.rc == ERR_CORRUPT;
         receiver_end(d, text);
+        if (res.rc == ERR_CORRUPT)
+            receiver->failure = RECEIVE_SENDER_DAMAGED;
         return;
     }
     if (rc || res.seq != receiver->arrived ||
@@ -402,7 +451,7 @@ static void receiver_dial(struct database *d)
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
     const char *addr = addr_of(d->node, receiver->from);
 
-    ASSERT(receiver->active);
+    ASSERT(needs_sender(receiver->phase));
     ASSERT(receiver->conn == 0);
     receiver->connected = false;
     receiver->stream = peer_next_stream(d->node->peers);
@@ -414,7 +463,7 @@ void snapshot_receive_on_connect(struct database *d, peer_conn c)
 {
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
-    if (!receiver->active || receiver->over || c != receiver->conn)
+    if (!needs_sender(receiver->phase) || c != receiver->conn)
         return;
     ASSERT(!receiver->connected);
     receiver->connected = true;
@@ -428,7 +477,8 @@ void snapshot_receive_on_connect(struct database *d, peer_conn c)
         PROBE(TRANSFER_RESUMED, true);
         d->node->counters.snapshot_receive.resumed++;
     }
-    if (!receiver->storing && receiver->summary_count > 0) /* otherwise after the job */
+    /* Otherwise the request follows the job. */
+    if (receiver->phase != RECEIVER_STORING && receiver->summary_count > 0)
         request_send(d);
 }
 
@@ -437,11 +487,11 @@ void snapshot_receive_on_disconnect(struct database *d, peer_conn c)
 {
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
-    if (d->phase != NODE_OPEN || !receiver->active || receiver->over || receiver->conn != c)
+    if (d->phase != NODE_OPEN || !needs_sender(receiver->phase) || receiver->conn != c)
         return;
     receiver->conn = 0;
     receiver->connected = false;
-    receiver->arrived = receiver->next + (receiver->storing ? 1 : 0);
+    receiver->arrived = receiver->next + (receiver->phase == RECEIVER_STORING ? 1 : 0);
 }
 
 static void polled(struct env_timer *timer)
@@ -450,8 +500,7 @@ static void polled(struct env_timer *timer)
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
     uint64_t silent_ns = env_now_ns(d->env) - receiver->contact_ns;
 
-    ASSERT(receiver->active);
-    ASSERT(!receiver->over);
+    ASSERT(needs_sender(receiver->phase));
     if (receiver->task.queued)
         silent_ns = 0; /* the delay is caused by this node */
     if (silent_ns > TIMEOUT_MS * ENV_MS_NS) {
@@ -475,17 +524,17 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
     if (d->phase == NODE_OPEN)
         snapshot_receive_clean_later(d);
     /* Beside a stalled snapshot, the received one could not be installed. */
-    if (receiver->active || d->snapshot->install.step != INSTALL_IDLE || d->phase != NODE_OPEN ||
-        snapshot_take_stalled(d) || receiver->task.queued ||
+    if (receiver->phase != RECEIVER_IDLE || d->snapshot->install.step != INSTALL_IDLE ||
+        d->phase != NODE_OPEN || snapshot_take_stalled(d) ||
         env_now_ns(d->env) < receiver->not_before_ns)
         return;
     env_log(d->env, "snapshot", "%srequesting a snapshot of index %llu or later", d->label,
             (unsigned long long)index);
     ASSERT(from != d->node->id);
     ASSERT(!receiver->receive);
-    receiver->active = true;
-    receiver->met_damage = false;
-    receiver->complete = receiver->over = receiver->storing = receiver->described = false;
+    receiver->failure = RECEIVE_NO_FAILURE;
+    receiver->content = SINK_LACKS_CHUNKS;
+    receiver->described = false;
     receiver->last_resort = repair_is_last_resort(&d->snapshot->repair);
     receiver->may_revert = receiver->last_resort && index == d->stored.index;
     receiver->repairs_begun = d->node->counters.repairs_begun;
@@ -495,6 +544,7 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
     receiver->next = receiver->arrived = receiver->summary_count = 0;
     receiver->began_ns = receiver->logged_ns = receiver->contact_ns = env_now_ns(d->env);
     env_timer_arm(&receiver->timer, POLL_MS * ENV_MS_NS);
+    phase_set(receiver, RECEIVER_WAITING);
     receiver_dial(d);
     job_start_next(d);
 }
@@ -511,7 +561,7 @@ void snapshot_receive_init(struct database *d)
     buf_init(&receiver->raw, NODE_CHUNK_MAX);
     buf_init(&receiver->summaries[0], NODE_CHUNK_MAX);
     buf_init(&receiver->summaries[1], NODE_CHUNK_MAX);
-    env_timer_init(&receiver->cleanup, d->env, cleanup_due, d);
+    env_timer_init(&receiver->cleanup.timer, d->env, cleanup_due, d);
     env_timer_init(&receiver->timer, d->env, polled, d);
 }
 
@@ -520,11 +570,12 @@ void snapshot_receive_stop(struct database *d)
 {
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
 
-    receiver->is_obsolete = env_timer_armed(&receiver->cleanup) && d->node->phase == NODE_OPEN &&
-                            (receiver->began_ns || (d->slot->record && !d->slot->record->clean));
+    receiver->cleanup.at_close =
+        env_timer_armed(&receiver->cleanup.timer) && d->node->phase == NODE_OPEN &&
+        (receiver->began_ns || (d->slot->record && !d->slot->record->clean));
     disconnect(d);
     env_timer_disarm(&d->snapshot->receiver.timer);
-    env_timer_disarm(&d->snapshot->receiver.cleanup);
+    env_timer_disarm(&d->snapshot->receiver.cleanup.timer);
     io_throttle_stop(&d->snapshot->receiver.throttle);
 }
 
@@ -534,7 +585,7 @@ void snapshot_receive_close(struct database *d)
     snapshot_sink_suspend(d->snapshot->receiver.receive);
     snapshot_sink_suspend(d->snapshot->install.receive);
     d->snapshot->receiver.receive = d->snapshot->install.receive = NULL;
-    if (d->snapshot->receiver.is_obsolete)
+    if (d->snapshot->receiver.cleanup.at_close)
         snapshot_incoming_remove(d->snapshot->stored.store);
 }
 

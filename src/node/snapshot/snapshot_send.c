@@ -18,7 +18,29 @@ struct snapshot_sent_chunk {
     bool packed;
 };
 
+enum sender_phase {
+    SENDER_AWAITS_SUMMARY,
+    SENDER_COMPARES, /* chunk `made` will answer the summary */
+    SENDER_SENDS_PAGES,
+    SENDER_AWAITS_ACK, /* the last chunk was made */
+    SENDER_ABANDONED,  /* the transfer has ended, but its job has not */
+    SENDER_CLOSING,    /* a job closes the source; then the sender is freed */
+};
+
+static const struct machine_state sender_states[] = {
+    [SENDER_AWAITS_SUMMARY] = {"awaits_summary", TO(SENDER_COMPARES) | TO(SENDER_CLOSING)},
+    [SENDER_COMPARES] = {"compares", TO(SENDER_AWAITS_SUMMARY) | TO(SENDER_SENDS_PAGES) |
+                                         TO(SENDER_ABANDONED) | TO(SENDER_CLOSING)},
+    [SENDER_SENDS_PAGES] = {"sends_pages",
+                            TO(SENDER_AWAITS_ACK) | TO(SENDER_ABANDONED) | TO(SENDER_CLOSING)},
+    [SENDER_AWAITS_ACK] = {"awaits_ack", TO(SENDER_CLOSING)},
+    [SENDER_ABANDONED] = {"abandoned", TO(SENDER_CLOSING)},
+    [SENDER_CLOSING] = {"closing", 0},
+};
+static const struct machine sender_machine = MACHINE("snapshot sender", sender_states);
+
 struct snapshot_sender {
+    enum sender_phase phase;
     struct snapshot_task task;
     struct list link;
     raft_id to;
@@ -27,12 +49,12 @@ struct snapshot_sender {
     uint32_t stream;
     uint32_t acked, sent, made; /* numbers of chunks: acknowledged; sent; created */
     uint32_t window;
-    bool zstd, last, over; /* last: the newest chunk is the last one */
-    bool outrun;           /* see snapshot_source_is_outrun */
-    bool nothing;          /* the last job created no chunk */
-    bool omits_damage;
-    enum { AWAITS_SUMMARY, HAS_SUMMARY, SENDS_PAGES } phase;
-    struct buf summary; /* chunk `made` answers it */
+    bool zstd, omits_damage;
+    struct {
+        bool has_chunk, is_last;
+        bool is_outrun; /* see snapshot_source_is_outrun */
+    } result;           /* of the last job */
+    struct buf summary;
     struct snapshot_source *send;
     struct snapshot_sent_chunk ring[NODE_SNAPSHOT_WINDOW]; /* chunks acked .. made - 1 */
     struct buf raw;
@@ -49,6 +71,20 @@ static struct snapshot_sender *sender_of(struct snapshot_task *t)
 static struct snapshot_sent_chunk *chunk_of(struct snapshot_sender *sender, uint32_t number)
 {
     return &sender->ring[number % NODE_SNAPSHOT_WINDOW];
+}
+
+static bool has_ended(enum sender_phase phase)
+{
+    return phase == SENDER_ABANDONED || phase == SENDER_CLOSING;
+}
+
+static void phase_set(struct snapshot_sender *sender, enum sender_phase to)
+{
+    machine_check(&sender_machine, sender->phase, to);
+    ASSERT(sender->task.queued == (to == SENDER_ABANDONED));
+    ASSERT(!env_timer_armed(&sender->pause));
+    ASSERT(!has_ended(to) || (sender->conn == 0 && !env_timer_armed(&sender->timeout)));
+    sender->phase = to;
 }
 
 /* ---- end of a transfer ----------------------------------------------------------------------- */
@@ -76,19 +112,22 @@ static void sender_end_run(struct snapshot_task *t)
 
 static void sender_end_done(struct snapshot_task *t)
 {
-    ASSERT(sender_of(t)->over);
+    ASSERT(sender_of(t)->phase == SENDER_CLOSING);
     sender_free(sender_of(t));
 }
 
 static void sender_end(struct snapshot_sender *sender)
 {
-    sender->over = true;
     sender->conn = 0;
     env_timer_disarm(&sender->timeout);
     env_timer_disarm(&sender->pause);
-    if (!sender->task.queued) /* otherwise done() of the task calls this function again */
-        snapshot_tasks_submit(sender->task.database, &sender->task, ENV_LANE_READ, sender_end_run,
-                              sender_end_done);
+    if (sender->task.queued) {
+        phase_set(sender, SENDER_ABANDONED);
+        return;
+    }
+    phase_set(sender, SENDER_CLOSING);
+    snapshot_tasks_submit(sender->task.database, &sender->task, ENV_LANE_READ, sender_end_run,
+                          sender_end_done);
 }
 
 static void res_send(struct node *n, peer_conn c, uint32_t stream,
@@ -110,7 +149,7 @@ void snapshot_send_refuse(struct node *n, peer_conn c, uint32_t stream, int rc, 
 
 static void sender_fail(struct snapshot_sender *sender, int rc, const char *text)
 {
-    ASSERT(!sender->over);
+    ASSERT(!has_ended(sender->phase));
     env_warn(sender->task.database->env, "snapshot", "%ssending a snapshot failed: %s",
              sender->task.database->label, text);
     if (rc == ERR_CORRUPT)
@@ -146,26 +185,31 @@ static void timed_out(struct env_timer *timer)
 
 static void sender_progress(struct snapshot_sender *sender);
 
-static void make_run(struct snapshot_task *t)
+static int chunk_read(struct snapshot_sender *sender, bool compares)
 {
-    struct snapshot_sender *sender = sender_of(t);
+    struct snapshot_task *t = &sender->task;
     struct snapshot_store *store = t->database->snapshot->stored.store;
 
-    ASSERT(!sender->last);
-    if (!sender->send)
-        t->rc = sender->omits_damage ? snapshot_source_begin_damaged(store, &sender->send)
-                                     : snapshot_source_begin(store, &sender->send);
     buf_reset(&sender->raw, NODE_CHUNK_MAX);
-    if (t->rc == 0 && sender->phase == HAS_SUMMARY)
-        t->rc = snapshot_source_compare(sender->send, buf_slice(&sender->summary), &sender->raw,
-                                        &t->why);
-    else if (t->rc == 0)
-        t->rc = snapshot_source_next(sender->send, t->database->node->config.snapshot_chunk_bytes,
-                                     &sender->raw, &sender->last, &t->why);
-    sender->nothing = buf_len(&sender->raw) == 0;
-    sender->outrun = t->rc == 0 && snapshot_source_is_outrun(sender->send);
-    if (t->rc || sender->nothing)
+    if (!sender->send)
+        TRY(sender->omits_damage ? snapshot_source_begin_damaged(store, &sender->send)
+                                 : snapshot_source_begin(store, &sender->send));
+    if (compares)
+        return snapshot_source_compare(sender->send, buf_slice(&sender->summary), &sender->raw,
+                                       &t->why);
+    return snapshot_source_next(sender->send, t->database->node->config.snapshot_chunk_bytes,
+                                &sender->raw, &sender->result.is_last, &t->why);
+}
+
+/* It must not read the phase, which the LOOP may change meanwhile. */
+static void chunk_make(struct snapshot_sender *sender, bool compares)
+{
+    ASSERT(!sender->result.is_last);
+    sender->task.rc = chunk_read(sender, compares);
+    sender->result.has_chunk = sender->task.rc == 0 && buf_len(&sender->raw) > 0;
+    if (!sender->result.has_chunk)
         return;
+    sender->result.is_outrun = snapshot_source_is_outrun(sender->send);
     struct snapshot_sent_chunk *c = chunk_of(sender, sender->made);
     ASSERT(buf_len(&c->bytes) == 0);
     c->packed = sender->zstd && snapshot_pack(buf_slice(&sender->raw), &c->bytes) == 0;
@@ -176,6 +220,16 @@ static void make_run(struct snapshot_task *t)
     }
 }
 
+static void compare_run(struct snapshot_task *t)
+{
+    chunk_make(sender_of(t), true);
+}
+
+static void pages_run(struct snapshot_task *t)
+{
+    chunk_make(sender_of(t), false);
+}
+
 static void made(struct snapshot_task *t)
 {
     struct snapshot_sender *sender = sender_of(t);
@@ -183,22 +237,27 @@ static void made(struct snapshot_task *t)
 
     if (d->phase != NODE_OPEN)
         return;
-    if (sender->over) {
+    if (sender->phase == SENDER_ABANDONED) {
         sender_end(sender);
     } else if (t->rc) {
         sender_fail(sender, t->rc, t->why.text[0] ? t->why.text : err_text_of(t->rc));
-    } else if (sender->nothing) { /* the stored snapshot is being updated */
+    } else if (!sender->result.has_chunk) { /* the stored snapshot is being updated */
+        ASSERT(!sender->result.is_last);
         sender->has_paused = true;
         env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
         catch_up_on_chunk(d);
         d->node->snapshot->catch_up.learner.outrun |=
-            sender->outrun && sender->to == d->node->snapshot->catch_up.learner.id;
-        if (sender->outrun)
+            sender->result.is_outrun && sender->to == d->node->snapshot->catch_up.learner.id;
+        if (sender->result.is_outrun)
             snapshot_policy_on_outrun(d, sender->to);
         ASSERT(sender->made - sender->acked < sender->window);
         sender->made++;
-        sender->phase = buf_len(&sender->summary) ? AWAITS_SUMMARY : SENDS_PAGES;
+        if (sender->phase == SENDER_COMPARES)
+            phase_set(sender,
+                      buf_len(&sender->summary) ? SENDER_AWAITS_SUMMARY : SENDER_SENDS_PAGES);
+        else if (sender->result.is_last)
+            phase_set(sender, SENDER_AWAITS_ACK);
         sender_progress(sender);
     }
 }
@@ -214,7 +273,7 @@ static void sender_progress(struct snapshot_sender *sender)
 {
     struct database *d = sender->task.database;
 
-    ASSERT(!sender->over);
+    ASSERT(!has_ended(sender->phase));
     ASSERT(sender->acked <= sender->sent);
     ASSERT(sender->sent <= sender->made);
     ASSERT(sender->window <= NODE_SNAPSHOT_WINDOW);
@@ -232,12 +291,15 @@ static void sender_progress(struct snapshot_sender *sender)
     }
     if (sender->conn && sender->sent < sender->made)
         peer_drained_want(d->node->peers, sender->conn);
-    if (sender->task.queued || sender->last || sender->made - sender->acked >= sender->window ||
-        sender->phase == AWAITS_SUMMARY || env_timer_armed(&sender->pause))
+    if (sender->phase != SENDER_COMPARES && sender->phase != SENDER_SENDS_PAGES)
+        return;
+    if (sender->task.queued || sender->made - sender->acked >= sender->window ||
+        env_timer_armed(&sender->pause))
         return;
     buf_reset(&chunk_of(sender, sender->made)->bytes, NODE_CHUNK_MAX);
     chunk_of(sender, sender->made)->packed = false;
-    snapshot_tasks_submit(d, &sender->task, ENV_LANE_READ, make_run, made);
+    snapshot_tasks_submit(d, &sender->task, ENV_LANE_READ,
+                          sender->phase == SENDER_COMPARES ? compare_run : pages_run, made);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -269,7 +331,8 @@ static struct snapshot_sender *sender_find(struct database *d, raft_id to, uint6
 {
     for (struct list *at = d->snapshot->senders.next; at != &d->snapshot->senders; at = at->next) {
         struct snapshot_sender *sender = LIST_ENTRY(at, struct snapshot_sender, link);
-        if (!sender->over && sender->to == to && (transfer == 0 || sender->transfer == transfer))
+        if (!has_ended(sender->phase) && sender->to == to &&
+            (transfer == 0 || sender->transfer == transfer))
             return sender;
     }
     return NULL;
@@ -333,8 +396,8 @@ void snapshot_send_on_request(struct database *d, peer_conn c, const struct wire
         return;
     }
     d->node->counters.snapshot_send.bytes += q.summary.len;
-    if (sender->phase == AWAITS_SUMMARY && q.next == sender->made) {
-        sender->phase = HAS_SUMMARY;
+    if (sender->phase == SENDER_AWAITS_SUMMARY && q.next == sender->made) {
+        phase_set(sender, SENDER_COMPARES);
         buf_truncate(&sender->summary, 0);
         if (buf_append_slice(&sender->summary, q.summary)) {
             sender_fail(sender, sender->summary.failed, err_text_of(sender->summary.failed));
@@ -350,8 +413,7 @@ void snapshot_send_on_request(struct database *d, peer_conn c, const struct wire
     }
     sender->silent_ms = 0;
     env_timer_arm(&sender->timeout, LATE_MS * ENV_MS_NS);
-    /* While the task is queued, `last` belongs to its lane. */
-    if (!sender->task.queued && sender->last && sender->acked == sender->made)
+    if (sender->phase == SENDER_AWAITS_ACK && sender->acked == sender->made)
         sender_end(sender);
     else
         sender_progress(sender);

@@ -21,30 +21,35 @@ enum { BLOCKED_POLL_MS = 20, BEHIND_CHUNKS = 2, DEMAND_MS = 1000 };
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-#define TO(step) (1U << SNAPSHOT_##step)
-static const struct {
-    const char *name;
-    enum env_lane lane;
-    unsigned next; /* while the node stops, IDLE too: the next start completes a sealed journal */
-} steps[] = {
-    [SNAPSHOT_IDLE] = {.name = "idle", .next = TO(CAPTURE)},
-    [SNAPSHOT_CAPTURE] = {"capture", ENV_LANE_APPLY, TO(WRITE) | TO(RELEASE) | TO(IDLE)},
-    [SNAPSHOT_WRITE] = {"write", ENV_LANE_READ, TO(WRITE) | TO(WAIT_READERS) | TO(RELEASE)},
-    [SNAPSHOT_WAIT_READERS] = {"wait_readers", ENV_LANE_READ, TO(WAIT_READERS) | TO(COPY)},
-    [SNAPSHOT_COPY] = {"copy", ENV_LANE_READ, TO(COPY) | TO(CHECKPOINT) | TO(FINISH)},
-    [SNAPSHOT_CHECKPOINT] = {"checkpoint", ENV_LANE_READ, TO(CHECKPOINT) | TO(RELEASE)},
-    [SNAPSHOT_RELEASE] = {"release", ENV_LANE_APPLY, TO(COPY) | TO(FINISH) | TO(IDLE)},
-    [SNAPSHOT_FINISH] = {"finish", ENV_LANE_READ, TO(FINISH) | TO(IDLE)},
+static const struct machine_state take_states[] = {
+    [SNAPSHOT_IDLE] = {"idle", TO(SNAPSHOT_CAPTURE)},
+    [SNAPSHOT_CAPTURE] = {"capture", TO(SNAPSHOT_WRITE) | TO(SNAPSHOT_RELEASE) | TO(SNAPSHOT_IDLE)},
+    [SNAPSHOT_WRITE] = {"write",
+                        TO(SNAPSHOT_WRITE) | TO(SNAPSHOT_WAIT_READERS) | TO(SNAPSHOT_RELEASE)},
+    [SNAPSHOT_WAIT_READERS] = {"wait_readers",
+                               TO(SNAPSHOT_WAIT_READERS) | TO(SNAPSHOT_COPY) | TO(SNAPSHOT_IDLE)},
+    [SNAPSHOT_COPY] = {"copy", TO(SNAPSHOT_COPY) | TO(SNAPSHOT_CHECKPOINT) | TO(SNAPSHOT_FINISH) |
+                                   TO(SNAPSHOT_IDLE)},
+    [SNAPSHOT_CHECKPOINT] = {"checkpoint",
+                             TO(SNAPSHOT_CHECKPOINT) | TO(SNAPSHOT_RELEASE) | TO(SNAPSHOT_IDLE)},
+    [SNAPSHOT_RELEASE] = {"release", TO(SNAPSHOT_COPY) | TO(SNAPSHOT_FINISH) | TO(SNAPSHOT_IDLE)},
+    [SNAPSHOT_FINISH] = {"finish", TO(SNAPSHOT_FINISH) | TO(SNAPSHOT_IDLE)},
 };
+static const struct machine take_machine = MACHINE("snapshot", take_states);
+
+static enum env_lane lane_of(enum snapshot_step step)
+{
+    return step == SNAPSHOT_CAPTURE || step == SNAPSHOT_RELEASE ? ENV_LANE_APPLY : ENV_LANE_READ;
+}
 
 static void step_done(struct snapshot_task *t);
 
 static void move(struct snapshot_take *take, enum snapshot_step to)
 {
-    unsigned allowed =
-        steps[take->step].next | (take->task.database->phase != NODE_OPEN ? TO(IDLE) : 0);
-
-    ASSERT(allowed & (1U << to));
+    machine_check(&take_machine, take->step, to);
+    /* Only a stop interrupts a sealed journal. The next start completes it. */
+    ASSERT(to != SNAPSHOT_IDLE || take->journal == JOURNAL_NONE || take->result == SNAPSHOT_DONE ||
+           take->task.database->phase != NODE_OPEN);
     ASSERT(!take->task.queued);
     ASSERT(!env_timer_armed(&take->retry));
     ASSERT(!env_timer_armed(&take->throttle.timer));
@@ -58,7 +63,7 @@ static void move(struct snapshot_take *take, enum snapshot_step to)
 static void step_start(struct snapshot_take *take, enum snapshot_step step)
 {
     move(take, step);
-    snapshot_tasks_submit(take->task.database, &take->task, steps[step].lane, snapshot_jobs_run,
+    snapshot_tasks_submit(take->task.database, &take->task, lane_of(step), snapshot_jobs_run,
                           step_done);
 }
 
@@ -83,7 +88,7 @@ static void step_start_throttled(struct snapshot_take *take, enum snapshot_step 
     const struct database *d = take->task.database;
     const bool is_behind = wal_pace_is_exceeded(d) || wal_pace_is_half_used(d);
 
-    ASSERT(steps[step].lane == ENV_LANE_READ);
+    ASSERT(lane_of(step) == ENV_LANE_READ);
     move(take, step);
     /* Now the speed of the snapshot matters more than the latency of the log. */
     if (is_behind &&
@@ -154,7 +159,6 @@ static void end(struct snapshot_take *take)
     enum snapshot_result result = take->result; /* the reply may start the next snapshot */
 
     ASSERT(!take->pinned || d->phase != NODE_OPEN);
-    ASSERT(take->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || d->phase != NODE_OPEN);
     move(take, SNAPSHOT_IDLE);
     take->rewrite_all = false;
     disk_reserve_note_snapshot(d, 0);
@@ -356,7 +360,7 @@ static void step_done(struct snapshot_task *t)
 {
     struct snapshot_take *take = LIST_ENTRY(t, struct snapshot_take, task);
 
-    ASSERT(t->lane == steps[take->step].lane);
+    ASSERT(t->lane == lane_of(take->step));
     if (take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY)
         wal_pace_on_progress(t->database, take->chunk_bytes);
     switch (take->step) {
@@ -466,7 +470,7 @@ const char *snapshot_take_step_name(const struct database *d)
 {
     const struct snapshot_taking *s = d->snapshot->taking;
 
-    return s->policy.postponed.end_ns ? "postponed" : steps[s->take.step].name;
+    return s->policy.postponed.end_ns ? "postponed" : take_states[s->take.step].name;
 }
 
 void snapshot_take_cancel(struct database *d)

@@ -743,7 +743,7 @@ static void test_a_repair_does_not_rely_on_an_earlier_comparison(void **state)
     world_link_tune(t.world, t.a.host, t.c.host, 20 * ENV_MS_NS, 0);
     assert_true(host_call(t.c.host, receive_now, NULL));
     RUN_UNTIL(t.c.node->default_db->snapshot->receiver.described);
-    assert_true(t.c.node->default_db->snapshot->receiver.active);
+    assert_true(snapshot_receive_is_active(t.c.node->default_db));
     flip(LIVE, 2 * 4096 + 100);
     assert_true(host_call(t.c.host, damage_report, &t.c));
     expect_only_repaired(&t.c);
