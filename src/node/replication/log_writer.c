@@ -2,7 +2,7 @@
  * time.
  *
  * This is group commit without a timer. While a job syncs, new work is combined into "hard state to
- * save" and "the disk must equal the cache from range_first on"; the next job writes all of it in
+ * save" and "the disk must equal the cache from `first` on"; the next job writes all of it in
  * one batch. Overwritten entries need no special case: the range is read from the cache when the
  * job starts, and STORED reports the newest output that the job covers.
  *
@@ -11,12 +11,35 @@
 #include "replication_module_int.h"
 #include <rq/format_marker.h>
 #include <rq/node/version.h>
+#include <rq/util/machine.h>
 
 enum { LOG_RETRY_MS = 250, LOG_HINT_STEP = 64 };
 
 /* Entries and votes wait for a job, so a long log is removed in several jobs. A job adds at most one
  * segment, so the removal keeps up. */
 enum { COMPACT_SEGMENTS_MAX = 4 };
+
+static const struct machine_state log_states[] = {
+    [LOG_WRITER_IDLE] = {"idle", TO(LOG_WRITER_WRITING)},
+    [LOG_WRITER_WRITING] = {"writing", TO(LOG_WRITER_IDLE) | TO(LOG_WRITER_FULL)},
+    [LOG_WRITER_FULL] = {"full", TO(LOG_WRITER_RETRYING)},
+    [LOG_WRITER_RETRYING] = {"retrying", TO(LOG_WRITER_IDLE) | TO(LOG_WRITER_FULL)},
+};
+static const struct machine log_machine = MACHINE("log writer", log_states);
+
+static bool has_job(enum log_writer_phase phase)
+{
+    return phase == LOG_WRITER_WRITING || phase == LOG_WRITER_RETRYING;
+}
+
+static void phase_set(struct log_writer *l, enum log_writer_phase to)
+{
+    machine_check(&log_machine, l->phase, to);
+    ASSERT(!env_timer_armed(&l->retry));
+    ASSERT(has_job(to) || l->run_count == 0); /* only a job holds references to entries */
+    ASSERT(l->seq_stored <= l->run_seq && l->run_seq <= l->seq_pending);
+    l->phase = to;
+}
 
 /* A full disk must not keep the job from freeing space, so the next job then tries again. Until
  * then, an older release refuses the directory because of the stored configuration. */
@@ -34,40 +57,37 @@ static void log_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct replication_module, log.job)->node;
     struct log_writer *l = &n->replication->log;
+    struct log_store *store = n->replication->log_store;
+    const struct log_work *w = &l->running;
     uint64_t began_ns = env_now_ns(n->env);
 
-    ASSERT(n->replication->log_store);
-    ASSERT(l->run_range || l->run_count == 0);
+    ASSERT(store);
+    ASSERT(w->has_range || l->run_count == 0);
     l->rc = l->run_version > l->marked_version ? directory_mark(n) : 0;
-    if (!l->rc && l->run_hard && l->run_settings.cluster_id)
-        l->rc = log_store_recovery_save(n->replication->log_store, &l->run_hard_value,
-                                        l->run_settings.cluster_id);
-    else if (!l->rc && l->run_hard)
-        l->rc = log_store_hard_save(n->replication->log_store, &l->run_hard_value);
-    log_store_keep_free(n->replication->log_store,
-                        l->run_reset ? 0 : l->run_settings.keep_free_bytes);
-    if (!l->rc && l->run_range && !l->run_reset) /* a reset would remove the entries anyway */
-        l->rc =
-            log_store_append(n->replication->log_store, l->run_first, l->run_entries, l->run_count);
-    if (!l->rc && l->run_reset)
-        l->rc = log_store_reset(n->replication->log_store, l->run_reset_index, l->run_reset_term);
+    if (!l->rc && w->has_hard && l->run_settings.cluster_id)
+        l->rc = log_store_recovery_save(store, &w->hard, l->run_settings.cluster_id);
+    else if (!l->rc && w->has_hard)
+        l->rc = log_store_hard_save(store, &w->hard);
+    log_store_keep_free(store, w->has_reset ? 0 : l->run_settings.keep_free_bytes);
+    if (!l->rc && w->has_range && !w->has_reset) /* a reset would remove the entries anyway */
+        l->rc = log_store_append(store, w->first, l->run_entries, l->run_count);
+    if (!l->rc && w->has_reset)
+        l->rc = log_store_reset(store, w->reset.index, w->reset.term);
     if (!l->rc) /* after each batch, so that damage to it is not taken for a torn write */
-        l->rc = log_store_hint(n->replication->log_store, l->run_hint);
+        l->rc = log_store_hint(store, l->run_hint);
     l->write_ns = env_now_ns(n->env) - began_ns;
-    if (!l->rc && l->run_compact)
-        l->rc = log_store_compact(n->replication->log_store, l->run_compact_index,
-                                  l->run_compact_term, COMPACT_SEGMENTS_MAX);
+    if (!l->rc && w->has_compact)
+        l->rc = log_store_compact(store, w->compact.index, w->compact.term, COMPACT_SEGMENTS_MAX);
     /* The compaction may free the space that the new entries need. It ends before the last stored
      * entry, so it needs no term. */
-    if (l->rc == ERR_NOSPC && l->run_compact && !l->run_reset && l->run_first > 2) {
-        uint64_t index =
-            l->run_compact_index < l->run_first - 2 ? l->run_compact_index : l->run_first - 2;
-        if (log_store_compact(n->replication->log_store, index, 0, UINT32_MAX))
+    if (l->rc == ERR_NOSPC && w->has_compact && !w->has_reset && w->first > 2) {
+        uint64_t index = w->compact.index < w->first - 2 ? w->compact.index : w->first - 2;
+        if (log_store_compact(store, index, 0, UINT32_MAX))
             l->rc = ERR_IO;
     }
-    l->compact_continues = !l->rc && l->run_compact &&
-                           log_store_can_compact(n->replication->log_store, l->run_compact_index);
-    log_store_stat(n->replication->log_store, &l->run_stat);
+    l->compact_continues =
+        !l->rc && w->has_compact && log_store_can_compact(store, w->compact.index);
+    log_store_stat(store, &l->run_stat);
     l->run_ns = env_now_ns(n->env) - began_ns;
 }
 
@@ -77,15 +97,14 @@ static void log_no_space(struct node *n)
 {
     struct log_writer *l = &n->replication->log;
 
-    ASSERT(!env_timer_armed(&l->retry));
     PROBE(LOG_FULL, true);
-    l->full = true;
+    phase_set(l, LOG_WRITER_FULL);
     /* The next job must cover both the failed entries and those that were added meanwhile. */
-    if (l->run_range && (!l->range_pending || l->run_first < l->range_first))
-        l->range_first = l->run_first;
-    l->range_pending |= l->run_range;
-    l->reset_pending |= l->run_reset;
-    l->compact_pending |= l->run_compact;
+    if (l->running.has_range && (!l->pending.has_range || l->running.first < l->pending.first))
+        l->pending.first = l->running.first;
+    l->pending.has_range |= l->running.has_range;
+    l->pending.has_reset |= l->running.has_reset;
+    l->pending.has_compact |= l->running.has_compact;
     env_timer_arm(&l->retry, LOG_RETRY_MS * ENV_MS_NS);
 }
 
@@ -119,10 +138,11 @@ static uint64_t written_index(const struct node *n)
     const struct log_writer *l = &n->replication->log;
     uint64_t index = n->view.durable_index;
 
-    if (l->range_pending)
-        index = min_u64(index, l->range_first - 1);
-    if (l->busy && l->run_range) /* with a full disk, the next job needs them again */
-        index = min_u64(index, l->run_first - 1);
+    if (l->pending.has_range)
+        index = min_u64(index, l->pending.first - 1);
+    if (has_job(l->phase) &&
+        l->running.has_range) /* with a full disk, the next job needs them again */
+        index = min_u64(index, l->running.first - 1);
     return index;
 }
 
@@ -142,14 +162,11 @@ static void log_done(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct replication_module, log.job)->node;
     struct log_writer *l = &n->replication->log;
 
-    ASSERT(l->busy);
-    ASSERT(l->run_seq <= l->seq_pending);
-    l->busy = false;
     l->stat = l->run_stat;
     if (l->run_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS)
         l->slow_ns = env_now_ns(n->env);
-    if (l->rc == 0 && l->run_range)
-        latency_on_sync(n, l->run_first, l->run_count, l->write_ns);
+    if (l->rc == 0 && l->running.has_range)
+        latency_on_sync(n, l->running.first, l->run_count, l->write_ns);
     for (uint32_t i = 0; i < l->run_count; i++)
         entry_cache_unref(l->run_refs[i]);
     l->run_count = 0;
@@ -162,12 +179,11 @@ static void log_done(struct env_job *job)
     if (l->rc)
         env_halt(n->env, "the Raft log cannot be written: a write or sync failed, and what was "
                          "written since the last good sync cannot be trusted");
-    l->full = false;
-    l->compact_pending |= l->compact_continues;
+    phase_set(l, LOG_WRITER_IDLE);
+    l->pending.has_compact |= l->compact_continues;
     uint64_t seq = l->run_seq; /* the calls below may start the next job */
-    if (l->run_reset)
+    if (l->running.has_reset)
         n->events->log_reset(n);
-    ASSERT(seq >= l->seq_stored);
     if (seq > l->seq_stored && n->replication->raft) {
         l->seq_stored = seq;
         message_send_release_deferred(n);
@@ -200,7 +216,7 @@ void log_writer_stop(struct node *n)
 
 void log_writer_fini(struct node *n)
 {
-    ASSERT(!n->replication->log.busy);
+    ASSERT(!has_job(n->replication->log.phase));
     ASSERT(n->replication->log.run_count == 0);
     env_timer_disarm(&n->replication->log.retry);
     mem_free(n->replication->log.run_entries);
@@ -210,9 +226,9 @@ void log_writer_fini(struct node *n)
 void log_writer_save_hard_state(struct node *n, const struct raft_hard *hard, uint64_t seq)
 {
     ASSERT(seq >= n->replication->log.seq_pending);
-    ASSERT(hard->term >= n->replication->log.hard.term);
-    n->replication->log.hard = *hard;
-    n->replication->log.hard_pending = true;
+    ASSERT(hard->term >= n->replication->log.pending.hard.term);
+    n->replication->log.pending.hard = *hard;
+    n->replication->log.pending.has_hard = true;
     n->replication->log.seq_pending = seq;
 }
 
@@ -223,27 +239,27 @@ void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq)
     ASSERT(first > 0);
     ASSERT(seq >= l->seq_pending);
     ASSERT(seq > l->seq_stored);
-    if (!l->range_pending || first < l->range_first)
-        l->range_first = first;
-    l->range_pending = true;
+    if (!l->pending.has_range || first < l->pending.first)
+        l->pending.first = first;
+    l->pending.has_range = true;
     l->seq_pending = seq;
 }
 
 void log_writer_reset(struct node *n, uint64_t index, uint64_t term)
 {
-    ASSERT(!n->replication->log.reset_pending);
+    ASSERT(!n->replication->log.pending.has_reset);
     ASSERT(term <= n->view.hard.term);
-    n->replication->log.reset_pending = true;
-    n->replication->log.reset_index = index;
-    n->replication->log.reset_term = term;
+    n->replication->log.pending.has_reset = true;
+    n->replication->log.pending.reset.index = index;
+    n->replication->log.pending.reset.term = term;
     log_writer_compact(n, index, term);
 }
 
 void log_writer_compact(struct node *n, uint64_t index, uint64_t term)
 {
-    n->replication->log.compact_pending = true;
-    n->replication->log.compact_index = index;
-    n->replication->log.compact_term = term;
+    n->replication->log.pending.has_compact = true;
+    n->replication->log.pending.compact.index = index;
+    n->replication->log.pending.compact.term = term;
     log_writer_start_next(n);
 }
 
@@ -251,24 +267,27 @@ bool log_writer_is_compacting(const struct node *n)
 {
     const struct log_writer *l = &n->replication->log;
 
-    return (l->compact_pending && !l->full) || (l->busy && l->run_compact);
+    return (l->pending.has_compact && !log_writer_is_full(n)) ||
+           (has_job(l->phase) && l->running.has_compact);
 }
 
 bool log_writer_is_full(const struct node *n)
 {
-    return n->replication->log.full;
+    const enum log_writer_phase phase = n->replication->log.phase;
+
+    return phase == LOG_WRITER_FULL || phase == LOG_WRITER_RETRYING;
 }
 
 bool log_writer_is_busy(const struct node *n)
 {
-    return n->replication->log.busy;
+    return has_job(n->replication->log.phase);
 }
 
 uint64_t log_writer_running_ns(const struct node *n)
 {
     const struct log_writer *l = &n->replication->log;
 
-    return l->busy ? env_now_ns(n->env) - l->started_ns : 0;
+    return has_job(l->phase) ? env_now_ns(n->env) - l->started_ns : 0;
 }
 
 bool log_writer_was_slow(const struct node *n, uint64_t within_ns)
@@ -310,15 +329,14 @@ static void log_take_range(struct node *n)
     uint64_t end = n->replication->cache.first +
                    n->replication->cache.count; /* index after the newest entry */
 
-    ASSERT(l->range_first >= n->replication->cache.first && l->range_first <= end);
-    uint32_t count = (uint32_t)(end - l->range_first);
+    ASSERT(l->running.first >= n->replication->cache.first && l->running.first <= end);
+    uint32_t count = (uint32_t)(end - l->running.first);
     log_reserve(l, count);
     for (uint32_t i = 0; i < count; i++) {
-        struct log_entry *e = entry_cache_get(&n->replication->cache, l->range_first + i);
+        struct log_entry *e = entry_cache_get(&n->replication->cache, l->running.first + i);
         l->run_refs[i] = entry_cache_ref(e);
         l->run_entries[i] = entry_cache_wire(e);
     }
-    l->run_first = l->range_first;
     l->run_count = count;
 }
 
@@ -327,30 +345,24 @@ void log_writer_start_next(struct node *n)
     struct log_writer *l = &n->replication->log;
     const uint32_t version = cluster_version_committed(n);
 
-    if (l->hard_pending) /* it needs no space */
+    if (l->pending.has_hard) /* it needs no space */
         env_timer_disarm(&l->retry);
-    bool has_work = l->hard_pending || l->range_pending || l->reset_pending || l->compact_pending;
+    bool has_work = l->pending.has_hard || l->pending.has_range || l->pending.has_reset ||
+                    l->pending.has_compact;
     has_work |= version > l->run_version;
-    if (n->phase != NODE_OPEN || l->busy || !has_work || env_timer_armed(&l->retry) ||
+    if (n->phase != NODE_OPEN || has_job(l->phase) || !has_work || env_timer_armed(&l->retry) ||
         n->view.defers)
         return;
 
     /* Copies the pending work, except entries, into the job. */
     l->run_version = version;
-    l->run_hard = l->hard_pending;
-    l->run_hard_value = l->hard;
     l->run_settings = l->settings;
-    l->run_reset = l->reset_pending;
-    l->run_reset_index = l->reset_index;
-    l->run_reset_term = l->reset_term;
-    l->run_compact = l->compact_pending;
-    l->run_compact_index = l->compact_index;
-    l->run_compact_term = l->compact_term;
-    l->hard_pending = l->reset_pending = l->compact_pending = false;
+    l->running = l->pending;
+    l->pending.has_hard = l->pending.has_range = false;
+    l->pending.has_reset = l->pending.has_compact = false;
 
-    l->run_range = l->range_pending;
     l->run_count = 0;
-    if (l->run_range)
+    if (l->running.has_range)
         log_take_range(n);
     l->run_seq = l->seq_pending;
     l->run_hint = 0;
@@ -359,8 +371,7 @@ void log_writer_start_next(struct node *n)
         l->run_hint = n->view.commit_index;
         l->hint_written = l->run_hint;
     }
-    l->range_pending = false;
-    l->busy = true;
+    phase_set(l, l->phase == LOG_WRITER_FULL ? LOG_WRITER_RETRYING : LOG_WRITER_WRITING);
     l->started_ns = env_now_ns(n->env);
     env_job_submit(n->env, ENV_LANE_LOG, &l->job);
 }

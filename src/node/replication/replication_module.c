@@ -42,7 +42,7 @@ struct log_store *replication_log_store(struct node *n)
 
 void replication_log_close(struct node *n)
 {
-    ASSERT(!n->replication->log.busy);
+    ASSERT(!log_writer_is_busy(n));
     if (n->replication->log_store)
         log_store_close(n->replication->log_store);
     n->replication->log_store = NULL;
@@ -69,7 +69,7 @@ bool replication_module_has_jobs(const struct node *n)
     for (uint32_t i = 0; i < n->replication->link_count; i++)
         if (n->replication->links[i].load.busy)
             return true;
-    return n->replication->log.busy;
+    return log_writer_is_busy(n);
 }
 
 void replication_module_check(const struct node *n)

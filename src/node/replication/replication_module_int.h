@@ -68,10 +68,24 @@ struct conf_list {
 
 /* ---- log_writer.c ---------------------------------------------------------------------------- */
 
+enum log_writer_phase {
+    LOG_WRITER_IDLE,
+    LOG_WRITER_WRITING,
+    LOG_WRITER_FULL,     /* the last job ended with ERR_NOSPC */
+    LOG_WRITER_RETRYING, /* a job repeats its work */
+};
+
+/* What one job writes. A value counts only with its flag. */
+struct log_work {
+    bool has_hard, has_range, has_reset, has_compact;
+    struct raft_hard hard;
+    uint64_t first; /* the disk must become equal to the cache from here to its end */
+    struct wire_position reset, compact;
+};
+
 struct log_writer {
+    enum log_writer_phase phase;
     struct env_job job;
-    bool busy;
-    bool full; /* the last job ended with ERR_NOSPC */
     struct log_writer_settings {
         uint64_t keep_free_bytes; /* see log_store_keep_free */
         uint64_t cluster_id;      /* after a recovery: it is saved with each hard state; else 0 */
@@ -86,18 +100,13 @@ struct log_writer {
     struct log_store_stat stat; /* after the last job */
 
     /* Work for the next job. */
-    bool hard_pending, range_pending, reset_pending, compact_pending;
-    uint64_t reset_index, reset_term, compact_index, compact_term;
-    struct raft_hard hard;
-    uint64_t range_first; /* the disk must become equal to the cache from here to its end */
+    struct log_work pending;
     uint64_t seq_pending; /* newest output of Raft that needs a sync */
 
     /* Work and results of the running job. */
-    bool run_hard, run_range, run_reset, run_compact;
-    uint64_t run_reset_index, run_reset_term, run_compact_index, run_compact_term;
+    struct log_work running;
     bool compact_continues; /* result: the job has left segments for the next one to remove */
-    struct raft_hard run_hard_value;
-    uint64_t run_first, run_seq, run_hint;
+    uint64_t run_seq, run_hint;
     uint32_t run_count, run_cap;
     struct wire_entry *run_entries;
     struct log_entry **run_refs;

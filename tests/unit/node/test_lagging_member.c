@@ -44,7 +44,7 @@ static void test_a_leader_with_a_full_disk_sends_all_its_entries(void **state)
     host_crash(t.b.host, HOST_CRASH_POWER);
     sim_disk_config(host_disk(t.a.host))->quota_bytes = 1;
     submit(&unstored, &t.a, "INSERT INTO t(x) VALUES(randomblob(50000))");
-    RUN_UNTIL(t.a.node->replication->log.full);
+    RUN_UNTIL(log_writer_is_full(t.a.node));
     const uint64_t last_index = t.a.node->view.last_index;
     host_start(t.c.host, boot, &t.c);
     run_ms(5000);
@@ -80,11 +80,11 @@ static void test_entries_that_a_snapshot_overtakes_still_reach_the_log(void **st
     host_crash(t.b.host, HOST_CRASH_POWER); /* so that nothing commits without c */
     sim_disk_config(host_disk(t.c.host))->sync_ns = 300 * ENV_MS_NS;
     submit(&calls[0], &t.a, "INSERT INTO t(x) VALUES(1)");
-    RUN_UNTIL(n->replication->log.busy);
+    RUN_UNTIL(log_writer_is_busy(n));
     submit(&calls[1], &t.a, "INSERT INTO t(x) VALUES(2)");
-    RUN_UNTIL(n->replication->log.range_pending);
+    RUN_UNTIL(n->replication->log.pending.has_range);
     assert_true(host_call(t.c.host, report_installed_snapshot, NULL));
-    assert_true(n->view.durable_index >= n->replication->log.range_first);
+    assert_true(n->view.durable_index >= n->replication->log.pending.first);
     RUN_UNTIL(n->replication->log.stat.last_index == n->view.last_index - 1);
     assert_non_null(entry_cache_get(&n->replication->cache, n->view.last_index));
     RUN_UNTIL(n->replication->log.stat.last_index == n->view.last_index);

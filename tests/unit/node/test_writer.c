@@ -274,7 +274,7 @@ static void test_a_write_waits_for_space_in_the_log(void **state)
     submit(&held, &t.a, "INSERT INTO t(x) VALUES(1)");
     RUN_UNTIL(is_running());
     sim_disk_config(host_disk(t.a.host))->faults.nospc_ppm = 1000000;
-    RUN_UNTIL(t.a.node->replication->log.full);
+    RUN_UNTIL(log_writer_is_full(t.a.node));
     assert_int_equal(number(&t.a, ROWS), 0);
     assert_false(answered(&held));
     sim_disk_config(host_disk(t.a.host))->faults.nospc_ppm = 0;
