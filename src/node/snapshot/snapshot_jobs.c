@@ -32,16 +32,16 @@ static int growth_check(struct snapshot_take *take)
     struct database *d = take->task.database;
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     const struct snapshot_metadata *now = snapshot_store_now(d->snapshot->stored.store);
-    uint64_t bytes = 0, free_bytes = 0;
+    struct disk_room room;
+    uint64_t bytes = 0;
 
     for (unsigned i = 0; i < DB_SET_LOAD; i++) /* the file of a load has grown already */
         if (m->page_count[i] > now->set[i].page_count)
             bytes += (uint64_t)(m->page_count[i] - now->set[i].page_count) * m->page_bytes[i];
-    /* The end of the journal is not written yet. */
-    return bytes && env_disk_free(d->env, d->dir, &free_bytes) == 0 &&
-                   free_bytes < bytes + bytes / 128 + take->chunk_bytes
-               ? ERR_NOSPC
-               : 0;
+    if (bytes == 0 || disk_room_measure(d->env, d->dir, &room) != 0)
+        return 0;
+    /* The end of the journal is not written yet. The reserve is meant for snapshots. */
+    return room.free_bytes < bytes + bytes / 128 + take->chunk_bytes ? ERR_NOSPC : 0;
 }
 
 /* Writes one chunk of changed pages to the journal, and seals it after the last one. */

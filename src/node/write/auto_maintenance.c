@@ -93,10 +93,11 @@ static void submit(struct database *d, const char *sql)
 static void space_run(struct env_job *job)
 {
     struct database *d = LIST_ENTRY(job, struct database_writes, maintenance.job)->database;
+    struct disk_room room;
 
     /* If the free space is unknown, the VACUUM is tried: it reports a full disk itself. */
-    if (env_disk_free(d->env, d->dir, &d->write->maintenance.free_bytes))
-        d->write->maintenance.free_bytes = UINT64_MAX;
+    d->write->maintenance.free_bytes =
+        disk_room_measure(d->env, d->dir, &room) == 0 ? room.free_bytes : UINT64_MAX;
 }
 
 /* Returns the disk space for a VACUUM. The temporary file and a WAL on disk each take the size of the

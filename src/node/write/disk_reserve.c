@@ -22,8 +22,26 @@
 #include <rq/cdc/space.h>
 #include <rq/db/memory.h>
 #include <rq/sql.h>
+#include <rq/util/machine.h>
 
 enum { CHECK_MS = 1000, PAUSE_MS = 10000 };
+
+/* A write that began before a reclaim can find no space at any step, and so begin it again. */
+static const struct machine_state reclaim_states[] = {
+    [RECLAIM_IDLE] = {"idle", TO(RECLAIM_RUNNING)},
+    [RECLAIM_RUNNING] = {"running", TO(RECLAIM_ENDED)},
+    [RECLAIM_ENDED] = {"ended", TO(RECLAIM_CHECKING) | TO(RECLAIM_RUNNING)},
+    [RECLAIM_CHECKING] = {"checking", TO(RECLAIM_IDLE) | TO(RECLAIM_RUNNING)},
+};
+static const struct machine reclaim_machine = MACHINE("reclaim", reclaim_states);
+
+static void reclaim_set(struct disk_reserve *s, enum reclaim_step to)
+{
+    machine_check(&reclaim_machine, s->reclaim, to);
+    ASSERT(to != RECLAIM_CHECKING || s->in_lane);
+    ASSERT(to != RECLAIM_IDLE || !s->in_lane); /* writes continue with a new result */
+    s->reclaim = to;
+}
 
 /* Only an attempt shows a quota. The failed write does not, because it may have been very large. */
 static bool quota_is_reached(const struct disk_reserve *s)
@@ -48,13 +66,10 @@ static bool quota_is_reached(const struct disk_reserve *s)
 static void check_run(struct env_job *job)
 {
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
-    uint64_t size = 0;
+    struct disk_check *c = &s->check;
 
-    s->run_known = env_disk_free(s->env, s->dir, &s->run_free_bytes) == 0 &&
-                   env_disk_size(s->env, s->dir, &size) == 0;
-    s->run_reserve_bytes = limit_disk_reserve(size);
-    s->run_over_quota =
-        s->run_probes && s->run_free_bytes > s->run_reserve_bytes && quota_is_reached(s);
+    c->is_known = disk_room_measure(s->env, s->dir, &c->room) == 0;
+    c->is_over_quota = c->probes && disk_room_spare(&c->room) > 0 && quota_is_reached(s);
 }
 
 /* Returns true if the node has several databases, and has recently refused a write for lack of
@@ -155,16 +170,16 @@ bool disk_reserve_awaits_member(struct node *n)
     struct disk_reserve *s = &n->write->space;
     uint64_t bytes = 0;
 
-    s->awaits_member = false;
+    s->member.is_active = false;
     if (!disk_reserve_is_near(n) ||
         s->free_bytes > 2 * (s->reserve_bytes + n->config.replication.window_bytes))
         return false;
     raft_driver_view_refresh(n);
     uint64_t index = log_writer_replicated_index(n), now_ns = env_now_ns(n->env);
-    if (index != s->member_index)
-        s->member_ns = 0;
-    s->member_index = index;
-    if (s->member_ns && now_ns - s->member_ns >= PROGRESS_MS * ENV_MS_NS)
+    if (index != s->member.index)
+        s->member.ns = 0;
+    s->member.index = index;
+    if (s->member.ns && now_ns - s->member.ns >= PROGRESS_MS * ENV_MS_NS)
         return false;
     while (index < n->view.last_index && bytes <= s->reserve_bytes / 8) {
         uint32_t size;
@@ -173,10 +188,10 @@ bool disk_reserve_awaits_member(struct node *n)
             break;
         bytes += size;
     }
-    s->awaits_member = bytes > s->reserve_bytes / 8;
-    if (s->awaits_member && s->member_ns == 0)
-        s->member_ns = now_ns;
-    return s->awaits_member;
+    s->member.is_active = bytes > s->reserve_bytes / 8;
+    if (s->member.is_active && s->member.ns == 0)
+        s->member.ns = now_ns;
+    return s->member.is_active;
 }
 
 /* A DELETE does not shrink the file, so its free pages count for most of the reserve. After the
@@ -202,15 +217,15 @@ static void check_done(struct env_job *job)
     struct database *sole = node_sole_database(n);
 
     s->in_lane = false;
-    s->free_bytes = s->run_free_bytes;
-    s->reserve_bytes = s->run_reserve_bytes;
-    if (s->run_probes)
-        s->over_quota = s->run_over_quota;
+    s->free_bytes = s->check.room.free_bytes;
+    s->reserve_bytes = s->check.room.reserve_bytes;
+    if (s->check.probes)
+        s->over_quota = s->check.is_over_quota;
     if (s->reclaim == RECLAIM_CHECKING)
-        s->reclaim = RECLAIM_IDLE;
+        reclaim_set(s, RECLAIM_IDLE);
     /* If the free space is unknown, a full disk is reported by the write itself. */
     if (s->reclaim == RECLAIM_IDLE)
-        s->low = s->run_known && disk_is_low(n, sole ? sole->state.freelist_count : 0);
+        s->low = s->check.is_known && disk_is_low(n, sole ? sole->state.freelist_count : 0);
     if (s->over_quota && s->for_write)
         s->refused_ns = env_now_ns(n->env);
     /* Another leader helps only if writes need the space, and no reclaim may still free it. */
@@ -235,10 +250,10 @@ static void check_start(struct node *n)
     s->checked_bytes = n->write->space.total.changed;
     s->in_lane = true;
     if (s->reclaim == RECLAIM_ENDED)
-        s->reclaim = RECLAIM_CHECKING;
+        reclaim_set(s, RECLAIM_CHECKING);
     /* The probe must not take the space that a reclaim needs. */
-    s->run_probes = (s->needs_probe || s->over_quota) && s->reclaim != RECLAIM_RUNNING;
-    if (s->run_probes)
+    s->check.probes = (s->needs_probe || s->over_quota) && s->reclaim != RECLAIM_RUNNING;
+    if (s->check.probes)
         s->needs_probe = false;
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
 }
@@ -250,10 +265,10 @@ uint64_t disk_reserve_spare(struct node *n)
     ASSERT(n->phase == NODE_OPEN);
     if (!s->in_lane && is_old(n, s->checked_ns))
         check_start(n);
-    if (s->in_lane || !s->run_known)
+    if (s->in_lane || !s->check.is_known)
         return 0;
     /* At least 1, because 0 means that the space is unknown. */
-    return s->free_bytes > s->reserve_bytes ? s->free_bytes - s->reserve_bytes : 1;
+    return max_u64(disk_room_spare(&(struct disk_room){s->free_bytes, s->reserve_bytes}), 1);
 }
 
 /* Captured rows fill the log and cdc/ even if few pages change. Returns true if a check is due. */
@@ -469,7 +484,7 @@ bool disk_reserve_is_checking(const struct node *n)
 
 bool disk_reserve_has_member_wait(const struct node *n)
 {
-    return n->write->space.awaits_member;
+    return n->write->space.member.is_active;
 }
 
 void disk_reserve_note_snapshot(struct database *d, uint64_t bytes)
@@ -485,10 +500,20 @@ enum reclaim_step disk_reserve_reclaim_step(const struct node *n)
 void disk_reserve_reclaim_begin(struct node *n)
 {
     if (n->write->space.reclaim == RECLAIM_IDLE)
-        n->write->space.reclaim = RECLAIM_RUNNING;
+        reclaim_set(&n->write->space, RECLAIM_RUNNING);
+}
+
+void disk_reserve_on_no_space(struct node *n, bool is_refused)
+{
+    struct disk_reserve *s = &n->write->space;
+
+    if (s->reclaim != RECLAIM_RUNNING)
+        reclaim_set(s, RECLAIM_RUNNING);
+    if (is_refused)
+        s->needs_probe = s->for_write = true;
 }
 
 void disk_reserve_reclaim_end(struct node *n)
 {
-    n->write->space.reclaim = RECLAIM_ENDED;
+    reclaim_set(&n->write->space, RECLAIM_ENDED);
 }

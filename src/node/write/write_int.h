@@ -156,6 +156,18 @@ void auto_maintenance_stop(struct database *d);
 /* Logs a VACUUM that has ended. */
 void auto_maintenance_on_applied(struct database *d);
 
+/* ---- disk_room.c ----------------------------------------------------------------------------- */
+
+struct disk_room {
+    uint64_t free_bytes;    /* including the reserve */
+    uint64_t reserve_bytes; /* it depends on the size of the disk */
+};
+
+/* Measures the disk of a directory. run() of any lane. Returns the error of env. */
+int disk_room_measure(struct env *e, const char *dir, struct disk_room *out) MUST_USE;
+/* Returns what is free beyond the reserve. Only work that frees space may take more. */
+uint64_t disk_room_spare(const struct disk_room *room);
+
 /* ---- disk_reserve.c -------------------------------------------------------------------------- */
 
 /* No write is started or applied while disk space is reclaimed. */

@@ -359,13 +359,15 @@ struct disk_reserve {
     bool for_write;   /* a write has asked for the running job */
     uint32_t repeats; /* writers with `repeats` */
     enum reclaim_step reclaim;
-    bool awaits_member;     /* the last result of disk_reserve_awaits_member */
-    uint64_t member_index;  /* the last entry that the slowest member has */
-    uint64_t member_ns;     /* since when writes wait for it to get more; 0: they do not */
-    uint64_t checked_ns;    /* when the last job was submitted; 0: never */
-    uint64_t write_ns;      /* when a write last asked for a job; 0: never */
-    uint64_t checked_bytes; /* total.changed at checked_ns */
-    struct disk_use total;  /* of the open databases */
+    struct member_wait {
+        bool is_active; /* the last result of disk_reserve_awaits_member */
+        uint64_t index; /* the last entry that the slowest member has */
+        uint64_t ns;    /* since when writes wait for it to get more; 0: they do not */
+    } member;
+    uint64_t checked_ns;                 /* when the last job was submitted; 0: never */
+    uint64_t write_ns;                   /* when a write last asked for a job; 0: never */
+    uint64_t checked_bytes;              /* total.changed at checked_ns */
+    struct disk_use total;               /* of the open databases */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
     uint64_t transfer_due_ns;            /* since when the next one waits; 0: it does not */
@@ -375,16 +377,18 @@ struct disk_reserve {
         bool (*hurry)(void *ctx);
         void *hurry_ctx;
     } archive;
-
-    /* Results of the running job. */
-    bool run_probes; /* its input */
-    bool run_known, run_over_quota;
-    uint64_t run_free_bytes, run_reserve_bytes;
+    struct disk_check { /* belongs to the job while it runs */
+        bool probes;    /* its input: it looks for a quota */
+        bool is_known, is_over_quota;
+        struct disk_room room;
+    } check;
 };
 
 void disk_reserve_init(struct node *n);
 /* Returns an upper limit for the bytes that snapshots still need for the applied entries. */
 uint64_t disk_reserve_pending(const struct node *n);
+/* A job of a writer has found no space. is_refused: its write is not repeated after the reclaim. */
+void disk_reserve_on_no_space(struct node *n, bool is_refused);
 /* Returns true if the next write must wait until the slowest member has more entries. */
 bool disk_reserve_awaits_member(struct node *n);
 /* Returns a text for the client if disk space or memory is too low for this write; else NULL. */

@@ -258,20 +258,17 @@ static void job_failed(struct database *d)
     /* The requests have not caused these failures, so none of them is refused. */
     bool interrupted = writer->lost || writer->rc == ERR_CORRUPT ||
                        (writer->stopping && writer->rc == ERR_CANCELED);
-    struct disk_reserve *space = &d->node->write->space;
     const bool plain_write_failed =
         writer->count > 0 && !writer->batch.has_entry && writer->writes[0].step == WIRE_STEP_NONE;
     repeats_set(d,
                 writer->rc == ERR_NOSPC && plain_write_failed && !writer->repeats && !interrupted);
-    if (writer->rc == ERR_NOSPC)
-        space->reclaim = RECLAIM_RUNNING;
     uint32_t refused_count = 1;
     if (interrupted || writer->repeats)
         refused_count = 0;
     else if (writer->batch.has_entry) /* the writes were executed, but their common entry failed */
         refused_count = writer->batch.done;
-    if (writer->rc == ERR_NOSPC && refused_count > 0)
-        space->needs_probe = space->for_write = true;
+    if (writer->rc == ERR_NOSPC)
+        disk_reserve_on_no_space(d->node, refused_count > 0);
     give_back(writer, refused_count);
     while (writer->count > 0)
         request_refuse(d, writer->requests[--writer->count]);
