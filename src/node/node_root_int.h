@@ -22,19 +22,28 @@ struct node_start {
 };
 
 /* node_stop.c */
+enum stop_step {
+    STOP_NONE,
+    STOP_HANDING_OVER,  /* until the other nodes do not need this one */
+    STOP_EXPORTING,     /* the last export runs */
+    STOP_EXPORTED,      /* its owner is told that it is over */
+    STOP_SAVING,        /* until the snapshots and the catalog are stored */
+    STOP_SAVED,         /* until the timer fires, outside of the callback that has found that */
+    STOP_DISCONNECTING, /* everything is canceled; until all connections are closed */
+    STOP_DRAINING,      /* until the jobs of all lanes have ended */
+    STOP_CLOSING,       /* jobs close `default` and the log */
+};
+
 struct node_stop {
+    enum stop_step step;
     struct env_job job;
     struct env_timer timer; /* starts the next step */
     uint64_t follows_ns;    /* since when it waits for the requests of other nodes */
     uint64_t quiet_ns;      /* from then on, no further request of another node is expected */
     bool skips_waits;
-    bool peers_done; /* all connections are closed */
-    bool saving;     /* waits for the snapshots and the stored catalog */
-    bool closing;    /* the jobs that close `default` and the log have started */
     void (*done)(void *ctx);
     void *ctx;
     struct node_last_export export; /* its functions are NULL if there is none */
-    bool is_exporting;
 };
 
 /* The one allocation of a node. */

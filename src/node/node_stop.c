@@ -7,8 +7,30 @@
 #include "node_root_int.h"
 
 #include <rq/node/leader.h>
+#include <rq/util/machine.h>
 
 enum { STOP_SNAPSHOT_MS = 20 * 1000, SUCCESSOR_MS = 5000, POLL_MS = 5 };
+
+static const struct machine_state stop_states[] = {
+    [STOP_NONE] = {"none", TO(STOP_HANDING_OVER)},
+    [STOP_HANDING_OVER] = {"handing_over", TO(STOP_EXPORTING) | TO(STOP_SAVING)},
+    [STOP_EXPORTING] = {"exporting", TO(STOP_EXPORTED)},
+    [STOP_EXPORTED] = {"exported", TO(STOP_SAVING)},
+    [STOP_SAVING] = {"saving", TO(STOP_SAVED) | TO(STOP_DISCONNECTING)},
+    [STOP_SAVED] = {"saved", TO(STOP_DISCONNECTING)},
+    [STOP_DISCONNECTING] = {"disconnecting", TO(STOP_DRAINING)},
+    [STOP_DRAINING] = {"draining", TO(STOP_CLOSING)},
+    [STOP_CLOSING] = {"closing", 0},
+};
+static const struct machine stop_machine = MACHINE("node stop", stop_states);
+
+static void step_set(struct node *n, enum stop_step to)
+{
+    machine_check(&stop_machine, n->stop->step, to);
+    ASSERT(to < STOP_DISCONNECTING ||
+           (n->phase == NODE_STOPPING && !env_timer_armed(&n->stop->timer)));
+    n->stop->step = to;
+}
 
 static bool lanes_idle(const struct node *n)
 {
@@ -69,16 +91,16 @@ static bool awaits_compaction(const struct node *n)
 
 void node_stop_progress(struct node *n)
 {
-    if (n->stop->saving && !catalog_save_is_pending(n) && !awaits_compaction(n)) {
-        n->stop->saving = false;
+    if (n->stop->step == STOP_SAVING && !catalog_save_is_pending(n) && !awaits_compaction(n)) {
+        step_set(n, STOP_SAVED);
         env_timer_arm(&n->stop->timer, 0);
     }
     if (n->phase == NODE_STOPPING)
         EACH_DATABASE (n, d)
             database_pool_close_if_stopped(d);
-    if (n->phase != NODE_STOPPING || !n->stop->peers_done || n->stop->closing || !lanes_idle(n))
+    if (n->stop->step != STOP_DRAINING || !lanes_idle(n))
         return;
-    n->stop->closing = true;
+    step_set(n, STOP_CLOSING);
     log_writer_stop(n);
     read_long_close(n);
     cpu_share_stop(n);
@@ -90,21 +112,19 @@ void node_stop_progress(struct node *n)
 static void peers_stopped(void *ctx)
 {
     struct node *n = ctx;
-    ASSERT(n->phase == NODE_STOPPING);
-    ASSERT(!n->stop->peers_done);
-    n->stop->peers_done = true;
+
+    step_set(n, STOP_DRAINING);
     node_stop_progress(n);
 }
 
 static void stop_now(struct node *n)
 {
-    ASSERT(!n->stop->closing);
     n->phase = NODE_STOPPING;
     env_timer_disarm(&n->stop->timer);
+    step_set(n, STOP_DISCONNECTING);
     raft_driver_stop(n);
     member_change_stop(n);
     leader_transfer_cancel(n);
-    n->stop->saving = false;
     node_load_stop(n);
     migration_stop(n);
     database_pool_stop(n);
@@ -147,7 +167,7 @@ static void stop_snapshot(struct node *n)
     }
     if (n->phase == NODE_OPEN)
         catalog_save_demand(n, n->routed_index);
-    n->stop->saving = true;
+    step_set(n, STOP_SAVING);
     node_stop_progress(n);
 }
 
@@ -175,7 +195,7 @@ static void last_export_ended(struct env_timer *t)
 {
     struct node *n = t->ctx;
 
-    n->stop->is_exporting = false;
+    step_set(n, STOP_EXPORTED);
     node_export_last_cancel(n);
     stop_snapshot(n);
 }
@@ -193,7 +213,7 @@ static bool last_export_begin(struct node *n)
         node_export_last_cancel(n);
         return false;
     }
-    n->stop->is_exporting = true;
+    step_set(n, STOP_EXPORTING);
     env_timer_init(&n->stop->timer, n->env, last_export_ended, n);
     env_timer_arm(&n->stop->timer, n->config.shutdown_timeout_ms * ENV_MS_NS);
     return true;
@@ -213,13 +233,13 @@ static void stop_when_unused(struct env_timer *t)
 
 void node_export_last_offer(struct node *n, struct node_last_export last)
 {
-    ASSERT(!n->stop->done);
+    ASSERT(n->stop->step == STOP_NONE);
     n->stop->export = last;
 }
 
 void node_export_last_end(struct node *n)
 {
-    if (n->stop->is_exporting)
+    if (n->stop->step == STOP_EXPORTING)
         env_timer_arm(&n->stop->timer, 0);
 }
 
@@ -233,7 +253,7 @@ void node_stop_skip_waits(struct node *n)
 void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)
 {
     ASSERT(n->phase == NODE_OPENING || n->phase == NODE_OPEN);
-    ASSERT(!n->stop->done);
+    step_set(n, STOP_HANDING_OVER);
     node_decline_leadership(n);
     n->stop->done = stopped;
     n->stop->ctx = ctx;

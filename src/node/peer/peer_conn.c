@@ -9,8 +9,25 @@
 #include <rq/util/assert.h>
 #include <rq/util/clamp.h>
 #include <rq/util/endian.h>
+#include <rq/util/machine.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
+
+static const struct machine_state conn_states[] = {
+    [PEER_CONNECTING] = {"connecting", TO(PEER_HANDSHAKE) | TO(PEER_CLOSING)},
+    [PEER_HANDSHAKE] = {"handshake", TO(PEER_OPEN) | TO(PEER_LEAVING) | TO(PEER_CLOSING)},
+    [PEER_OPEN] = {"open", TO(PEER_LEAVING) | TO(PEER_CLOSING)},
+    [PEER_LEAVING] = {"leaving", TO(PEER_CLOSING)},
+    [PEER_CLOSING] = {"closing", 0},
+};
+static const struct machine conn_machine = MACHINE("peer connection", conn_states);
+
+static void state_set(struct peer_conn_state *conn, enum peer_state to)
+{
+    machine_check(&conn_machine, conn->state, to);
+    ASSERT(to != PEER_OPEN || conn->protocol != 0);
+    conn->state = to;
+}
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
@@ -28,7 +45,7 @@ void peer_conn_end(struct peer_conn_state *conn, int rc)
         rc != ERR_IDENTITY)
         conn->set->counters.unidentified++;
     conn->end_rc = conn->state == PEER_LEAVING ? 0 : rc;
-    conn->state = PEER_CLOSING;
+    state_set(conn, PEER_CLOSING);
     env_timer_disarm(&conn->timer);
     output_drop(conn);
     if (conn->replies_to_rqlite) /* the reply fits into the buffer of the socket */
@@ -40,9 +57,10 @@ void peer_conn_end(struct peer_conn_state *conn, int rc)
 /* Waits until the other end has read the last frame and closed the connection. */
 static void leave(struct peer_conn_state *conn)
 {
-    ASSERT(conn->state != PEER_CLOSING);
     ASSERT(conn->out_ready == 0); /* that frame was flushed */
-    conn->state = PEER_LEAVING;
+    if (conn->state !=
+        PEER_LEAVING) /* the owner can both close and refuse it in handshake_done() */
+        state_set(conn, PEER_LEAVING);
     output_drop(conn);
     env_timer_arm(&conn->timer, PEER_LEAVING_MS * ENV_MS_NS);
 }
@@ -133,8 +151,7 @@ static void timer_fired(struct env_timer *t)
 
 static void handshake_begin(struct peer_conn_state *conn)
 {
-    ASSERT(conn->state == PEER_CONNECTING);
-    conn->state = PEER_HANDSHAKE;
+    state_set(conn, PEER_HANDSHAKE);
     conn->last_contact_ns = env_now_ns(conn->set->env);
     env_timer_arm(&conn->timer, conn->set->config.hello_timeout_ms * ENV_MS_NS);
     env_stream_read_start(conn->stream);
@@ -210,9 +227,7 @@ static int handshake_take(struct peer_conn_state *conn, struct slice body)
         return handshake_refuse(conn, rc, &h);
     conn->id = h.id;
 
-    ASSERT(conn->state == PEER_HANDSHAKE);
-    ASSERT(conn->protocol != 0);
-    conn->state = PEER_OPEN;
+    state_set(conn, PEER_OPEN);
     conn->opened_ns = env_now_ns(s->env);
     env_timer_disarm(&conn->timer);
     if (s->config.idle_timeout_ms > 0)
@@ -528,7 +543,6 @@ int peer_conn_dial(struct peer_set *s, const char *addr, uint64_t timeout_ms,
         return ERR_NOMEM;
     conn->dialled = true;
     s->counters.dialled++;
-    conn->state = PEER_CONNECTING;
     int rc = env_stream_connect(s->config.net, addr, &conn_events, conn, &conn->stream);
     if (rc) {
         peer_conn_table_remove(conn);

@@ -18,8 +18,30 @@
 #include <rq/db/space.h>
 #include <rq/node/clock.h>
 #include <rq/node/version.h>
+#include <rq/util/machine.h>
 
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
+
+static const struct machine_state writer_states[] = {
+    [WRITER_IDLE] = {"idle", TO(WRITER_RUNNING)},
+    [WRITER_RUNNING] = {"running", TO(WRITER_MADE) | TO(WRITER_IDLE)},
+    [WRITER_MADE] = {"made", TO(WRITER_SERIES) | TO(WRITER_IDLE)},
+    [WRITER_SERIES] = {"series", TO(WRITER_RUNNING) | TO(WRITER_IDLE)},
+};
+static const struct machine writer_machine = MACHINE("writer", writer_states);
+
+static void state_set(struct database *d, enum writer_state to)
+{
+    struct writer *writer = &d->write->writer;
+
+    machine_check(&writer_machine, writer->state, to);
+    ASSERT(to == WRITER_IDLE || !writer->lost);
+    if (writer->state == WRITER_RUNNING)
+        database_gate_leave(d, USER_WRITER);
+    if (to == WRITER_RUNNING)
+        database_gate_enter(d, USER_WRITER);
+    writer->state = to;
+}
 
 /* Queues the requests from number `first` on again. Each goes to the front of the queue, so the
  * loop runs backwards to keep their order. */
@@ -119,7 +141,7 @@ void writer_on_appended(struct database *d)
     if (last && writer->batch.as_file)
         writer->barrier_index = d->node->view.last_index;
     buf_reset(&writer->entry, ENTRY_KEEP_BYTES);
-    writer->state = last ? WRITER_IDLE : WRITER_SERIES;
+    state_set(d, last ? WRITER_IDLE : WRITER_SERIES);
     for (uint32_t i = 0; last && i < writer->count; i++) {
         struct request_pending *req = writer->requests[i];
         req->in_lane = false;
@@ -334,9 +356,8 @@ static void job_done(struct env_job *job)
     const bool made = ok && !writer->lost && writer->batch.has_entry;
 
     ASSERT(writer->state == WRITER_RUNNING);
-    database_gate_leave(d, USER_WRITER);
+    state_set(d, made ? WRITER_MADE : WRITER_IDLE);
     cpu_share_writer_ended(d);
-    writer->state = made ? WRITER_MADE : WRITER_IDLE;
     holder->idle_ns = env_now_ns(d->env);
     for (uint32_t i = 0; writer->executes && i < writer->count; i++)
         writer->requests[i]->cost.write_began_ns = writer->started_ns;
@@ -355,7 +376,7 @@ static void job_done(struct env_job *job)
     if (holder->transaction && !writer->batch.in_transaction)
         writer_holder_end(d);
     if (made && buf_len(&writer->entry) == 0) /* the first job of a VACUUM */
-        writer->state = WRITER_SERIES;
+        state_set(d, WRITER_SERIES);
     else if (made)
         entry_propose(d);
     else
@@ -379,8 +400,7 @@ static void job_submit(struct database *d, bool executes)
     writer->db = d->db;
     if (executes)
         writer->started_ns = env_now_ns(d->env);
-    writer->state = WRITER_RUNNING;
-    database_gate_enter(d, USER_WRITER);
+    state_set(d, WRITER_RUNNING);
     database_job_submit(d, ENV_LANE_APPLY, &writer->job);
     cpu_share_writer_started(d, &writer->job);
 }
@@ -613,7 +633,8 @@ void writer_on_step_down(struct database *d)
         database_schedule(d);
     if (writer->state == WRITER_RUNNING)
         return;
-    writer->state = WRITER_IDLE;
+    if (writer->state != WRITER_IDLE)
+        state_set(d, WRITER_IDLE);
     buf_reset(&writer->entry, 0);
     give_back(writer, 0);
 }
