@@ -11,6 +11,7 @@
  * takes no part in Raft, but it keeps its directory, and answers inquiries. The file raft/stopped makes
  * that outlast a restart. It has two hexadecimal numbers: the ids of the cluster and of its successor. */
 #include "membership_module_int.h"
+#include <rq/env_replace.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
 
@@ -18,28 +19,19 @@ enum { INQUIRY_PAUSE_MS = 200, ID_DIGITS = 16, RECORD_BYTES = 2 * (ID_DIGITS + 1
 
 /* ---- stopping -------------------------------------------------------------------------------- */
 
-static const char *path_of(const struct node *n, const char *name, char out[DB_PATH_MAX + 32])
+static const char *path_of(const struct node *n, char out[DB_PATH_MAX + 32])
 {
-    (void)snprintf(out, DB_PATH_MAX + 32, "%s/raft%s", n->dir, name);
+    (void)snprintf(out, DB_PATH_MAX + 32, "%s/raft/stopped", n->dir);
     return out;
 }
 
 static int record_write(const struct node *n, const struct stop_record *record)
 {
-    char part[DB_PATH_MAX + 32], path[DB_PATH_MAX + 32], text[RECORD_BYTES + 1];
-    struct env_file *f = NULL;
+    char path[DB_PATH_MAX + 32], text[RECORD_BYTES + 1];
 
     (void)snprintf(text, sizeof(text), "%016llx %016llx\n", (unsigned long long)record->cluster_id,
                    (unsigned long long)record->successor_id);
-    int rc = env_file_open(n->env, path_of(n, "/stopped.new", part), ENV_FILE_CREATE, &f);
-    if (rc == 0)
-        rc = env_file_write(f, text, RECORD_BYTES, 0);
-    if (rc == 0)
-        rc = env_file_sync(f);
-    env_file_close(f);
-    if (rc == 0)
-        rc = env_file_rename(n->env, part, path_of(n, "/stopped", path));
-    return rc ? rc : env_dir_sync(n->env, path_of(n, "", path));
+    return env_file_replace(n->env, path_of(n, path), slice_of(text, RECORD_BYTES), NULL);
 }
 
 /* Without the file, the node stops again when it learns the reason again. */
@@ -122,7 +114,7 @@ int succession_open(struct node *n, struct err_text *why)
 
     buf_init(&text, 2 * RECORD_BYTES);
     struct err_text unused;
-    int rc = env_file_load(n->env, path_of(n, "/stopped", path), &text, &unused);
+    int rc = env_file_load(n->env, path_of(n, path), &text, &unused);
     struct slice rest = buf_slice(&text);
     if (rc == 0 && !(hex_parse(text_cut(&rest, ' '), &s->written.cluster_id) &&
                      hex_parse(text_cut(&rest, '\n'), &s->written.successor_id)))

@@ -11,6 +11,7 @@
 #include "snapshot_module_int.h"
 
 #include <rq/db/mirror.h>
+#include <rq/sqlite_lock.h>
 
 static void retired_close(struct main_file_guard *g, uint32_t i)
 {
@@ -49,8 +50,8 @@ int main_file_guard_place(struct database *d, struct err_text *why)
     ASSERT(d->live);
     if (database_is_shared(d) && !g->next) {
         g->next = snapshot_main_take(store);
-        if (g->next)
-            db_file_exclude_others(g->next);
+        if (g->next) /* after a failure, db_open tries again */
+            (void)!sqlite_lock_exclude_others(g->next);
     }
     const int rc = snapshot_place_finalize(store, why);
     if (rc) /* their space may be needed */

@@ -15,9 +15,6 @@ int db_mirror_check(struct db *d) MUST_USE;
  * APPLY. */
 int db_mirror_open(struct db *d) MUST_USE;
 
-/* Locks a main file before other processes can find it, for db_source.main_file. If that fails, db_open
- * tries again. */
-void db_file_exclude_others(struct env_file *main_file);
 /* Like db_close, but gives the caller the open main file, or NULL, unless main_file is NULL. While it is
  * open, no further connection of another process can begin to read it. */
 void db_close_but_main(struct db *d, struct env_file **main_file);

@@ -176,11 +176,6 @@ static int main_open(struct db_files *f, const struct db_source *source)
     return rc ? rc : env_file_protect(f->env, f->path, true);
 }
 
-void db_file_exclude_others(struct env_file *main_file)
-{
-    (void)!sqlite_lock_exclude_others(main_file);
-}
-
 /* SQLite locks this byte for a moment before it takes its SHARED lock. */
 void db_shared_admit_no_more(struct db_files *f)
 {
