@@ -109,7 +109,8 @@ static void tick(struct node *n)
     migration_check(n);
 }
 
-/* A job of a lane has ended: these two continue everything that waits for this. */
+/* A job of a lane has ended: these two count what it has changed, and start what may follow. Whoever
+ * waits for the users of a database is woken by its gate. */
 static void job_ended(struct node *n)
 {
     snapshot_policy_reclaim(n);
@@ -127,9 +128,6 @@ static void database_job_ended(struct database *d)
     wal_pace_update(d);
     request_write_resume(d);
     snapshot_policy_check(d);
-    main_file_replace_progress(d);
-    snapshot_install_progress(d);
-    database_pool_close_if_stopped(d);
     job_ended(d->node);
 }
 

@@ -95,9 +95,6 @@ void node_stop_progress(struct node *n)
         step_set(n, STOP_SAVED);
         env_timer_arm(&n->stop->timer, 0);
     }
-    if (n->phase == NODE_STOPPING)
-        EACH_DATABASE (n, d)
-            database_pool_close_if_stopped(d);
     if (n->stop->step != STOP_DRAINING || !lanes_idle(n))
         return;
     step_set(n, STOP_CLOSING);

@@ -153,6 +153,8 @@ void database_stop(struct database *d)
     d->phase = NODE_STOPPING;
     d->node->pool->closing += d->is_pooled;
     list_remove(&d->idle_link);
+    if (d->is_pooled)
+        database_pool_close_soon(d);
     access_state_update(d);
     auto_maintenance_stop(d);
     if (d->capture.cdc) {

@@ -25,7 +25,6 @@ bool database_pool_is_busy(const struct node *n);
 /* Stops dropped databases and opens wanted ones now. Schedules the rest: catch-up, storing the
  * catalog, and closing idle databases. */
 void database_pool_wake(struct node *n);
-void database_pool_close_if_stopped(struct database *d);
 /* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
 void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 

@@ -28,11 +28,15 @@ struct capture_pool {
 struct database_opening {
     struct database *database;
     struct env_job job;
-    bool may_repair; /* there is another voter, so damaged records may be discarded */
-    bool trims;      /* its close returns free memory to the system */
+    struct gate_waiter closer; /* after its stop */
+    bool may_repair;           /* there is another voter, so damaged records may be discarded */
+    bool trims;                /* its close returns free memory to the system */
     int rc;
     struct err_text why;
 };
+
+/* d has stopped. It is closed when its last user has left, but not within this call. */
+void database_pool_close_soon(struct database *d);
 
 /* database_watch.c */
 struct database_watch {

@@ -70,16 +70,29 @@ static bool trim_is_due(struct node *n)
     return (n->counters.databases.closed + p->closing) % TRIM_CLOSES == 0;
 }
 
-void database_pool_close_if_stopped(struct database *d)
+enum { USERS_BEFORE_CLOSE = USER_CLIENT | USERS_IN_FLIGHT };
+
+static void close_if_unused(struct database *d)
 {
-    if (!d->is_pooled || d->phase != NODE_STOPPING || database_gate_has(d, USER_CLIENT) ||
-        database_has_jobs(d))
+    if (d->phase != NODE_STOPPING)
         return;
+    if (database_gate_has(d, USER_CLIENT) || database_has_jobs(d)) {
+        database_gate_await(d, USERS_BEFORE_CLOSE, &d->opening->closer);
+        return;
+    }
     d->opening->trims = trim_is_due(d->node);
     d->phase = NODE_STOPPED;
     d->opening->job.run = close_run;
     d->opening->job.done = close_done;
     database_job_submit(d, ENV_LANE_APPLY, &d->opening->job);
+}
+
+void database_pool_close_soon(struct database *d)
+{
+    ASSERT(d->is_pooled && d->phase == NODE_STOPPING);
+    database_gate_waiter_init(&d->opening->closer, close_if_unused);
+    database_gate_await(d, USERS_BEFORE_CLOSE, &d->opening->closer);
+    database_gate_wake(d); /* it may have no users */
 }
 
 /* Returns true if closing d would interrupt a request, a transfer or work of the node itself.
@@ -113,7 +126,7 @@ static bool close_begin(struct database *d)
     if (d->slot->unsaved_index || database_gate_has(d, USER_SNAPSHOT))
         return snapshot_take_demand(d);
     database_stop(d);
-    database_pool_close_if_stopped(d);
+    close_if_unused(d);
     return true;
 }
 
@@ -206,7 +219,7 @@ static void dropped_stop(struct database *d)
         else
             request_pending_fail(req, ERR_CANCELED, NULL);
     }
-    database_pool_close_if_stopped(d);
+    close_if_unused(d);
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -505,7 +518,6 @@ static void check(struct env_timer *timer)
     database_watch_check(n);
     node_capture_pool_check(n);
     EACH_DATABASE (n, d) {
-        database_pool_close_if_stopped(d);
         if (d->phase != NODE_OPEN)
             continue;
         request_quota_space_update(d);

@@ -141,6 +141,8 @@ static void job_submit(void *database, struct env_job *job)
 static void job_ended(void *ctx)
 {
     struct database *d = ctx;
+
+    database_gate_wake(d); /* a close also waits for cdc_idle */
     d->events->database_job_ended(d);
 }
 

@@ -168,6 +168,21 @@ void database_gate_leave(struct database *d, enum database_user user); /* it has
 bool database_gate_has(const struct database *d, unsigned users);
 uint32_t database_gate_count(const struct database *d, enum database_user user);
 
+/* It is part of the state of its database, and needs no cleanup. */
+struct gate_waiter {
+    struct list link;
+    unsigned users;
+    void (*woken)(struct database *d);
+};
+
+void database_gate_waiter_init(struct gate_waiter *w, void (*woken)(struct database *d));
+/* Calls woken() once, at the end of the turn in which the last of these users leaves, or in which
+ * database_gate_wake is called. Others may have entered by then, so it must look again. A further call
+ * replaces the wait. */
+void database_gate_await(struct database *d, unsigned users, struct gate_waiter *w);
+/* Wakes all waiters, because something other than a user may have ended their wait. */
+void database_gate_wake(struct database *d);
+
 /* ---- cpu_share.c ----------------------------------------------------------------------------- */
 
 /* A job that executes statements, for cpu_share.c. */

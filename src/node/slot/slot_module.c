@@ -28,7 +28,8 @@ static void database_init(struct database *d, void *memory)
 {
     d->activity = memory;
     d->activity->database = d;
+    database_gate_init(d);
 }
 
-const struct database_part slot_database_part = {.bytes = sizeof(struct database_activity),
-                                                 .init = database_init};
+const struct database_part slot_database_part = {
+    .bytes = sizeof(struct database_activity), .init = database_init, .fini = database_gate_fini};

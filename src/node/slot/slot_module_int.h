@@ -18,7 +18,12 @@ struct database_jobs {
 struct database_gate {
     unsigned present;
     uint32_t counts[DATABASE_USER_KINDS];
+    struct list waiting, woken; /* struct gate_waiter */
+    struct env_turn turn;       /* calls those that are woken */
 };
+
+void database_gate_init(struct database *d);
+void database_gate_fini(struct database *d);
 
 /* ---- cpu_share.c ----------------------------------------------------------------------------- */
 

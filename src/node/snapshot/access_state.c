@@ -29,4 +29,5 @@ void access_state_update(struct database *d)
         d->write_refusal = DATABASE_DAMAGED_TEXT;
     else
         d->write_refusal = "the leader's database is being repaired";
+    database_gate_wake(d); /* these operations wait for each other, or give way */
 }

@@ -82,12 +82,14 @@ static void space_probe(struct snapshot_task *t)
     (void)snapshot_tasks_remove_spare(t->database);
 }
 
+static void stall(struct database *d);
+static void progress(struct database *d);
+
 static void space_probed(struct snapshot_task *t)
 {
     t->database->snapshot->replace.lacks_space = t->rc != 0;
+    progress(t->database);
 }
-
-static void stall(struct database *d);
 
 static void old_file_close(struct snapshot_task *t)
 {
@@ -96,7 +98,7 @@ static void old_file_close(struct snapshot_task *t)
 
 static void old_file_closed(struct snapshot_task *t)
 {
-    main_file_replace_progress(t->database); /* a further replacement has waited for this task */
+    progress(t->database); /* a further replacement has waited for this task */
 }
 
 /* The entry was applied, or the remaining entries need the same treatment. */
@@ -106,7 +108,7 @@ static void replaced(struct snapshot_task *t)
     struct main_file_replace *r = &d->snapshot->replace;
 
     ASSERT(r->step == REPLACE_APPLY);
-    space_probed(t);
+    r->lacks_space = t->rc != 0;
     if (r->lacks_space) {
         if (!given_back(d, "the entry was not applied here yet"))
             stall(d);
@@ -201,16 +203,24 @@ static void stalled_retry(struct database *d)
     }
 }
 
-void main_file_replace_progress(struct database *d)
+static void progress(struct database *d)
 {
     struct main_file_replace *r = &d->snapshot->replace;
 
-    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || database_gate_has(d, USER_APPLY) ||
-        r->task.queued || given_back(d, "the database of this node is being replaced"))
+    /* done() of the task continues. */
+    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || r->task.queued)
+        return;
+    if (database_gate_has(d, USER_APPLY)) {
+        database_gate_await(d, USER_APPLY, &r->waiter);
+        return;
+    }
+    if (given_back(d, "the database of this node is being replaced"))
         return;
     if (r->step == REPLACE_STALLED) {
-        if (!snapshot_is_current(d) || r->lacks_space)
+        if (!snapshot_is_current(d) || r->lacks_space) {
+            database_gate_await(d, USER_SNAPSHOT, &r->waiter); /* it may begin later */
             return;
+        }
         env_log(d->env, "store", "the snapshot has succeeded: writes are accepted");
         env_timer_disarm(&r->timer);
         step_set(d, REPLACE_IDLE);
@@ -221,14 +231,17 @@ void main_file_replace_progress(struct database *d)
         stall(d);
         return;
     }
-    if (database_gate_has(d, USERS_READING))
+    if (database_gate_has(d, USERS_READING)) {
+        database_gate_await(d, USERS_READING, &r->waiter);
         return;
+    }
     env_timer_disarm(&r->timer);
     if (!snapshot_is_current(d)) {
         if (r->step == REPLACE_WAIT_SNAPSHOT) { /* it has failed */
             stall(d);
         } else {
             step_set(d, REPLACE_WAIT_SNAPSHOT);
+            database_gate_await(d, USERS_READING, &r->waiter);
             snapshot_take_begin(d);
         }
         return;
@@ -248,7 +261,7 @@ static void timer_fired(struct env_timer *timer)
         request_read_cancel_all(d, true);
     if (d->snapshot->replace.step == REPLACE_STALLED)
         stalled_retry(d);
-    main_file_replace_progress(d);
+    progress(d);
 }
 
 void main_file_replace_begin(struct database *d)
@@ -261,7 +274,7 @@ void main_file_replace_begin(struct database *d)
     step_set(d, REPLACE_WAIT_READERS);
     request_read_cancel_all(d, false);
     env_timer_arm(&r->timer, READS_TIMEOUT_MS * ENV_MS_NS);
-    main_file_replace_progress(d);
+    progress(d);
 }
 
 void main_file_replace_stop(struct database *d)
@@ -283,5 +296,6 @@ void main_file_replace_stop(struct database *d)
 void main_file_replace_init(struct database *d)
 {
     d->snapshot->replace.task.database = d;
+    database_gate_waiter_init(&d->snapshot->replace.waiter, progress);
     env_timer_init(&d->snapshot->replace.timer, d->env, timer_fired, d);
 }

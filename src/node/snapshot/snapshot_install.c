@@ -184,7 +184,7 @@ static uint64_t repair_index_min(const struct database *d)
 
 /* Continues when nothing uses the old database. If a snapshot of this node is stalled, the received
  * one is dropped, so that reads continue. */
-void snapshot_install_progress(struct database *d)
+static void progress(struct database *d)
 {
     struct snapshot_install *install = &d->snapshot->install;
     bool stalled = snapshot_take_stalled(d);
@@ -202,9 +202,13 @@ void snapshot_install_progress(struct database *d)
     /* A stalled snapshot is not awaited: the received one is dropped instead. */
     const unsigned awaited = stalled ? USERS_OF_CONTENT & ~USER_SNAPSHOT : USERS_OF_CONTENT;
 
-    if (install->step != INSTALL_WAIT || d->phase != NODE_OPEN ||
-        d->snapshot->replace.step != REPLACE_IDLE || database_gate_has(d, awaited))
+    ASSERT(install->step == INSTALL_WAIT);
+    if (d->phase != NODE_OPEN)
         return;
+    if (d->snapshot->replace.step != REPLACE_IDLE || database_gate_has(d, awaited)) {
+        database_gate_await(d, awaited, &install->waiter);
+        return;
+    }
     ASSERT(install->receive || install->index == 0);
     step_set(d, INSTALL_SWITCH);
     PROBE(INSTALL_TOO_LATE, late);
@@ -263,7 +267,7 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
     }
     request_read_cancel_all(d, false);
     env_timer_arm(&install->timeout, READS_TIMEOUT_MS * ENV_MS_NS);
-    snapshot_install_progress(d);
+    progress(d);
 }
 
 void snapshot_install_empty(struct database *d)
@@ -274,7 +278,7 @@ void snapshot_install_empty(struct database *d)
     step_set(d, INSTALL_WAIT);
     install->in_place = false;
     install->index = install->term = 0;
-    snapshot_install_progress(d);
+    progress(d);
 }
 
 static void timed_out(struct env_timer *timer)
@@ -284,6 +288,7 @@ static void timed_out(struct env_timer *timer)
 
 void snapshot_install_init(struct database *d)
 {
+    database_gate_waiter_init(&d->snapshot->install.waiter, progress);
     env_timer_init(&d->snapshot->install.timeout, d->env, timed_out, d);
 }
 

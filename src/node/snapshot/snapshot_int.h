@@ -96,12 +96,10 @@ void snapshot_receive_on_connect(struct database *d, peer_conn c);
 void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wire_frame *f);
 void snapshot_receive_on_disconnect(struct database *d, peer_conn c);
 
-/* ---- snapshot_install.c, main_file_replace.c ------------------------------------------------- */
+/* ---- main_file_replace.c --------------------------------------------------------------------- */
 
-void snapshot_install_progress(struct database *d);
 /* The first entry of the current batch replaces the main file. */
 void main_file_replace_begin(struct database *d);
-void main_file_replace_progress(struct database *d);
 
 /* ---- page_repair.c --------------------------------------------------------------------------- */
 

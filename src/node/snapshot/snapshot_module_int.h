@@ -269,6 +269,7 @@ enum install_step {
 
 struct snapshot_install {
     enum install_step step;
+    struct gate_waiter waiter;
     struct snapshot_task task;
     struct env_timer timeout; /* interrupts running reads */
     struct snapshot_sink *receive;
@@ -300,6 +301,7 @@ enum replace_step {
 struct main_file_replace {
     bool lacks_space; /* for the files of the new database */
     enum replace_step step;
+    struct gate_waiter waiter;
     struct snapshot_task task;
     struct env_timer timer; /* limits WAIT_READERS; repeats a failed snapshot */
     uint64_t index, term;   /* of the entry */

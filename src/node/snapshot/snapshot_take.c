@@ -183,6 +183,7 @@ static void stall(struct snapshot_take *take, const struct err_text *obstacle)
     if (take->obstacle.text[0] == '\0')
         env_warn(d->env, "snapshot", "%swaiting: %s", d->label, obstacle->text);
     take->obstacle = *obstacle;
+    database_gate_wake(d); /* nobody waits for a stalled snapshot */
     d->node->counters.snapshots_asked_failed += take->manual.done != NULL;
     take->manual.started = false;
     manual_reply(take, ERR_BUSY, obstacle->text);

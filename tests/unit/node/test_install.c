@@ -22,7 +22,7 @@ static struct {
 
 static void job_ended(struct database *d)
 {
-    snapshot_install_progress(d);
+    (void)d;
 }
 
 /* The pool is not woken, because its checks need an open database. */
@@ -216,6 +216,11 @@ static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
     assert_int_equal(t.node.default_db->applied_index, 10);
 }
 
+static void read_end(struct env *, void *)
+{
+    database_gate_leave(t.node.default_db, USER_READER);
+}
+
 static void test_nothing_is_switched_during_a_read(void **state)
 {
     (void)state;
@@ -225,7 +230,9 @@ static void test_nothing_is_switched_during_a_read(void **state)
     run_ms(60000);
     assert_int_equal(t.node.default_db->access, ACCESS_INSTALLING);
     assert_int_equal(t.node.default_db->snapshot->install.step, INSTALL_WAIT);
-    database_gate_leave(t.node.default_db, USER_READER);
+    assert_true(host_call(t.host, read_end, NULL));
+    run_ms(1000); /* no job ends, so only the gate can wake the installation */
+    assert_int_equal(t.node.default_db->snapshot->install.step, INSTALL_IDLE);
 }
 
 static void look_again(struct env *e, void *ctx)
@@ -234,7 +241,6 @@ static void look_again(struct env *e, void *ctx)
     (void)ctx;
     database_gate_leave(t.node.default_db, USER_READER);
     t.node.default_db->snapshot->install.index = 10;
-    snapshot_install_progress(t.node.default_db);
 }
 
 /* The sender follows a leader of a later term. After an install, the log on disk would start above
