@@ -140,8 +140,8 @@ static uint64_t written_index(const struct node *n)
 
     if (l->pending.has_range)
         index = min_u64(index, l->pending.first - 1);
-    if (has_job(l->phase) &&
-        l->running.has_range) /* with a full disk, the next job needs them again */
+    /* With a full disk, the next job needs them again. */
+    if (has_job(l->phase) && l->running.has_range)
         index = min_u64(index, l->running.first - 1);
     return index;
 }

@@ -10,7 +10,6 @@
  * All functions run in tasks of the stored snapshot. */
 #include "snapshot_module_int.h"
 
-#include <rq/db/mirror.h>
 #include <rq/sqlite_lock.h>
 
 static void retired_close(struct main_file_guard *g, uint32_t i)
