@@ -8,9 +8,8 @@
 
 static void load_drop(struct node_load *u)
 {
-    ASSERT(u->notified);
+    ASSERT(!node_load_has_client(u));
     node_load_fail(u, ERR_CANCELED, NULL);
-    env_turn_schedule(&u->turn);
 }
 
 /* Drops a suspended load for which no client has come, or asks its new client for the next
@@ -19,10 +18,10 @@ static void client_timer_fired(struct env_timer *t)
 {
     struct node_load *u = t->ctx;
 
-    ASSERT(u->client.suspended);
-    if (u->notified)
+    ASSERT(node_load_is_suspended(u));
+    if (!node_load_has_client(u))
         load_drop(u);
-    else if (!u->over)
+    else if (!node_load_is_over(u))
         u->config.taken(u->config.ctx);
 }
 
@@ -30,8 +29,9 @@ static void client_timer_fired(struct env_timer *t)
  * proposed, the load needs no client. */
 static bool is_resumable_by(const struct node_load *u, const struct node_load_args *ask)
 {
-    return u && u->config.resumable && ask->resumable && u->client.received > 0 && !u->over &&
-           u->state < LOAD_INSTALLING && slice_equal(u->config.user, ask->user) &&
+    return u && u->config.resumable && ask->resumable && u->client.received > 0 &&
+           !node_load_is_over(u) && u->phase < LOAD_INSTALLING &&
+           slice_equal(u->config.user, ask->user) &&
            memcmp(u->config.sha256, ask->sha256, sizeof(ask->sha256)) == 0;
 }
 
@@ -39,19 +39,19 @@ static bool is_resumable_by(const struct node_load *u, const struct node_load_ar
 static int load_resume(struct node_load *u, const struct node_load_args *ask,
                        struct node_load **out)
 {
-    if (!is_resumable_by(u, ask) || !u->notified || ask->offset != u->client.received)
+    if (!is_resumable_by(u, ask) || node_load_has_client(u) || ask->offset != u->client.received)
         return ERR_NOT_FOUND;
     const bool sizes_are_known = (ask->bytes != 0 || ask->empty) && u->config.bytes != 0;
     if (sizes_are_known && ask->bytes != u->config.bytes - u->client.received)
         return ERR_NOT_FOUND;
-    ASSERT(u->client.suspended);
     env_log(u->node->env, "load", "%scontinued at byte %llu", node_load_label(u),
             (unsigned long long)u->client.received);
-    u->notified = false;
+    node_load_client_set(u, LOAD_CLIENT_RESUMING);
     u->config.ctx = ask->ctx;
-    u->confirmed.ns = env_now_ns(u->node->env);
+    u->advanced_ns = env_now_ns(u->node->env);
     env_timer_disarm(&u->client.timer);
-    if (u->state == LOAD_WAITING || u->last) /* otherwise taken() follows the running job */
+    if (u->phase == LOAD_WAITING ||
+        u->client.has_given_all) /* otherwise taken() follows the running job */
         env_timer_arm(&u->client.timer, 0);
     *out = u;
     return 0;
@@ -82,7 +82,7 @@ uint64_t node_load_suspend(struct node *n, const struct node_load_args *ask)
 
     if (!is_resumable_by(u, ask))
         return 0;
-    if (!u->notified) { /* this node has not noticed that the connection is broken */
+    if (node_load_has_client(u)) { /* this node has not noticed that the connection is broken */
         node_load_cancel(u);
         u->config.done(u->config.ctx, ERR_BUSY, WIRE_OUTCOME_NOT_EXECUTED,
                        "another request has taken over this load", NULL);
@@ -91,16 +91,6 @@ uint64_t node_load_suspend(struct node *n, const struct node_load_args *ask)
 }
 
 /* ---- functions for the client's request ------------------------------------------------------ */
-
-static void load_turn(struct env_turn *t)
-{
-    node_load_progress(t->ctx);
-}
-
-static void load_poll(struct env_timer *t)
-{
-    node_load_progress(t->ctx);
-}
 
 /* Copies a borrowed text, and makes the slice point to the copy. */
 static void text_keep(struct slice *text, void *copy, size_t cap)
@@ -124,7 +114,7 @@ int node_load_begin(struct node *n, const struct node_load_args *config, struct 
     if (config->offset)
         return load_resume(former, config, out);
     const bool may_replace_former =
-        former && former->client.suspended && former->notified && !former->next;
+        former && former->client.state == LOAD_CLIENT_SUSPENDED && !former->next;
     if (former && !may_replace_former)
         return ERR_BUSY;
     if (place == NODE_LOADS)
@@ -142,62 +132,54 @@ int node_load_begin(struct node *n, const struct node_load_args *config, struct 
     text_keep(&u->config.database, u->target.name, sizeof(u->target.name));
     text_keep(&u->config.from, u->target.from, sizeof(u->target.from));
     text_keep(&u->config.path, u->target.path, sizeof(u->target.path));
-    u->copy.index = config->if_index;
     /* The two bits keep the id apart from the generations of snapshots and from the ids of
      * VACUUMs. */
     u->id = env_random_u64(n->env) | UINT64_C(1) << 63 | 1;
     u->logged_ns = env_now_ns(n->env);
     buf_init(&u->bytes, LIMIT_HTTP_BODY_BYTES);
-    env_turn_init(&u->turn, n->env, load_turn, u);
-    env_timer_init(&u->timer, n->env, load_poll, u);
-    node_load_paths(n, place, u->body_path, u->pages_path, sizeof(u->body_path));
     env_timer_init(&u->client.timer, n->env, client_timer_fired, u);
-    *out = u;
-    if (former) {
-        former->next = u;
-        load_drop(former);
-    } else {
-        node_load_start(u);
+    const int rc = node_load_start(u, former);
+    if (rc) {
+        mem_wipe(u->client.credentials, sizeof(u->client.credentials));
+        mem_free(u);
+        return rc;
     }
+    if (former)
+        load_drop(former);
+    *out = u;
     return 0;
 }
 
 void node_load_give(struct node_load *u, struct slice bytes, bool last)
 {
-    if (u->over)
+    if (node_load_is_over(u))
         return; /* done() will be called */
-    ASSERT(!u->notified);
-    ASSERT(u->client.suspended || !u->last);
-    u->client.suspended = false;
-    if (u->last) { /* it was suspended with the complete file */
+    ASSERT(node_load_has_client(u));
+    ASSERT(u->client.state == LOAD_CLIENT_RESUMING || !u->client.has_given_all);
+    if (u->client.state == LOAD_CLIENT_RESUMING)
+        node_load_client_set(u, LOAD_CLIENT_PRESENT);
+    env_proc_wake(&u->proc);
+    if (u->client.has_given_all) { /* it was suspended with the complete file */
         if (bytes.len > 0 || !last)
             node_load_fail(u, ERR_INVALID, "the body continues after the end of the file");
-        if (u->over || u->client.step_due)
-            env_turn_schedule(&u->turn);
         return;
     }
-    ASSERT(u->state == LOAD_WAITING);
+    ASSERT(u->phase == LOAD_WAITING);
+    node_load_phase_set(u, LOAD_WORKING);
     u->client.received += bytes.len;
-    u->last = last;
-    if (buf_append_slice(&u->bytes, bytes)) {
+    u->client.has_given_all = last;
+    if (buf_append_slice(&u->bytes, bytes))
         node_load_fail(u, u->bytes.failed, NULL);
-        env_turn_schedule(&u->turn);
-        return;
-    }
-    u->state = LOAD_WRITING;
-    u->space.bytes_max = node_load_bytes_max(u);
-    node_load_job_submit(u, node_load_write_run);
 }
 
 void node_load_cancel(struct node_load *u)
 {
-    u->notified = true;
-    if (u->state >= LOAD_INSTALLING)
-        return;
     if (is_resumable_by(u, &u->config)) {
-        u->client.suspended = true;
+        node_load_client_set(u, LOAD_CLIENT_SUSPENDED);
         env_timer_arm(&u->client.timer, node_load_interruption_ns(u));
-    } else {
-        load_drop(u);
+        return;
     }
+    node_load_client_forget(u);
+    if (u->phase < LOAD_INSTALLING)
+        load_drop(u);
 }

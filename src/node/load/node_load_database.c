@@ -24,35 +24,45 @@ struct node_request node_load_request(const struct node_load *u, enum wire_reque
                                  .waits_while_connected = u->config.waits_while_connected};
 }
 
-static void fail(struct node_load *u, int rc, const char *why)
+/* The reply for which the procedure waits. */
+struct reply {
+    struct node_load *load;
+    uint32_t pending;
+    int rc;
+    enum wire_outcome outcome;
+    char text[WIRE_TEXT_MAX + 1];
+    uint64_t raft_index;
+};
+
+static void answered(void *reply, const struct node_answer *a)
 {
-    node_load_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
-    env_turn_schedule(&u->turn);
+    struct reply *r = reply;
+
+    r->pending = 0;
+    r->rc = a->rc;
+    r->outcome = a->outcome;
+    r->raft_index = a->raft_index;
+    (void)snprintf(r->text, sizeof(r->text), "%s", a->rc && a->text ? a->text : "");
+    env_proc_wake(&r->load->proc);
 }
 
-/* Counts a request as pending, or ends the load if node_submit has returned the error rc. */
-static void submitted(struct node_load *u, int rc)
+/* done() is called when the next load may start, or at once if it would otherwise wait for other
+ * nodes. A failed creation first frees its name. */
+int node_load_await_replies(struct node_load *u, const uint32_t *pending)
 {
-    if (rc)
-        node_load_over(
-            u, rc, u->state == LOAD_COMPLETING ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
-            NULL);
-    else
-        u->in_flight++;
+    while (*pending > 0 && env_proc_wait(&u->proc, ENV_NEVER) == 0)
+        continue;
+    if (*pending > 0 && u->config.creates)
+        node_load_drop_incomplete(u);
+    else if (*pending > 0)
+        node_load_notify(u);
+    while (*pending > 0)
+        env_proc_wait_always(&u->proc);
+    return node_load_is_over(u) ? ERR_CANCELED : 0;
 }
 
-/* Counts the reply to a request of the load ctx, and lets the load continue. ctx NULL: no load
- * waits. */
-static void answered(void *ctx, const struct node_answer *a)
+static void answer_ignore(void *, const struct node_answer *)
 {
-    struct node_load *u = ctx;
-
-    (void)a;
-    if (!u)
-        return;
-    ASSERT(u->in_flight > 0);
-    u->in_flight--;
-    env_turn_schedule(&u->turn);
 }
 
 /* ---- changes of the catalog ------------------------------------------------------------------ */
@@ -73,7 +83,7 @@ static int change_submit(struct node *n, struct node_request r, const struct wir
 
 /* Submits a change of the load's database. CREATE makes it as an incomplete one, ALTER completes
  * it, and DROP removes it only if it is still incomplete. */
-static void change(struct node_load *u, enum wire_catalog_operation operation, node_reply_fn *reply)
+static int change(struct node_load *u, enum wire_catalog_operation operation, struct reply *reply)
 {
     struct wire_catalog_change c = {.operation = operation,
                                     .name = u->config.database,
@@ -90,83 +100,96 @@ static void change(struct node_load *u, enum wire_catalog_operation operation, n
     struct node_request r = node_load_request(u, WIRE_EXECUTE);
     if (operation == WIRE_CATALOG_DROP) /* a load that was fenced must leave nothing behind */
         r.f.lease_token = 0;
-    submitted(u, change_submit(u->node, r, &c, reply, u));
+    *reply = (struct reply){.load = u, .pending = 1};
+    return change_submit(u->node, r, &c, answered, reply);
 }
 
-static void created(void *ctx, const struct node_answer *a)
+static int database_create(struct node_load *u)
 {
-    struct node_load *u = ctx;
+    struct reply reply;
 
-    answered(u, a);
-    if (a->rc) {
-        node_load_over(u, a->rc, a->outcome, a->text); /* the entry may still be committed */
-        return;
+    TRY(change(u, WIRE_CATALOG_CREATE, &reply));
+    const int rc = node_load_await_replies(u, &reply.pending);
+    if (reply.rc) { /* the entry may still be committed */
+        node_load_over(u, reply.rc, reply.outcome, reply.text);
+        return reply.rc;
     }
-    u->config.database_id = a->raft_index;
+    u->config.database_id = reply.raft_index;
     u->target.incomplete = true;
     u->target.renewed_ns = env_now_ns(u->node->env);
+    return rc;
 }
 
-static void completed(void *ctx, const struct node_answer *a)
+/* After any error here, the file is installed, and an earlier attempt may have succeeded. */
+int node_load_complete(struct node_load *u)
 {
-    struct node_load *u = ctx;
-
-    answered(u, a);
-    if (a->rc == 0)
-        u->target.incomplete = false;
-    else if (node_load_repeats(u, a))
-        u->again_ns = env_now_ns(u->node->env) + LOAD_AGAIN_MS * ENV_MS_NS;
-    else /* an earlier attempt may have succeeded */
-        node_load_over(u, a->rc, WIRE_OUTCOME_UNKNOWN, a->text);
-}
-
-void node_load_complete(struct node_load *u)
-{
-    ASSERT(u->target.incomplete && u->in_flight == 0);
-    if (env_now_ns(u->node->env) < u->again_ns)
-        env_timer_arm_at(&u->timer, u->again_ns);
-    else
-        change(u, WIRE_CATALOG_ALTER, completed);
+    while (u->target.incomplete) {
+        struct reply reply;
+        const int rc = change(u, WIRE_CATALOG_ALTER, &reply);
+        if (rc) {
+            node_load_over(u, rc, WIRE_OUTCOME_UNKNOWN, NULL);
+            return rc;
+        }
+        TRY(node_load_await_replies(u, &reply.pending));
+        if (reply.rc == 0) {
+            u->target.incomplete = false;
+        } else if (node_load_may_repeat(u, reply.rc)) {
+            TRY(env_proc_sleep(&u->proc, LOAD_AGAIN_MS * ENV_MS_NS));
+        } else {
+            node_load_over(u, reply.rc, WIRE_OUTCOME_UNKNOWN, reply.text);
+            return reply.rc;
+        }
+    }
+    return 0;
 }
 
 void node_load_drop_incomplete(struct node_load *u)
 {
-    ASSERT(u->over && u->config.database_id != 0);
+    struct reply reply;
+
+    if (!u->target.incomplete || !u->config.creates)
+        return;
+    ASSERT(node_load_is_over(u) && u->config.database_id != 0);
     u->target.incomplete = false;
-    change(u, WIRE_CATALOG_DROP, answered);
+    if (change(u, WIRE_CATALOG_DROP, &reply))
+        return;
+    while (reply.pending > 0)
+        env_proc_wait_always(&u->proc);
 }
 
 /* ---- the database ---------------------------------------------------------------------------- */
 
-static void found(void *ctx, const struct node_answer *a)
+/* The record exists now, but perhaps no longer when the procedure continues. */
+static void found(void *reply, const struct node_answer *a)
 {
-    struct node_load *u = ctx;
+    struct node_load *u = ((struct reply *)reply)->load;
     const struct catalog_record *record = catalog_find_id(&u->node->catalog, a->database_id);
 
-    answered(u, a);
+    answered(reply, a);
     if (a->rc) {
-        fail(u, a->rc, a->text);
+        node_load_fail(u, a->rc, a->text);
         return;
     }
     const uint64_t incomplete = record->database.settings[WIRE_DATABASE_INCOMPLETE];
     u->target.incomplete = incomplete == WIRE_NOT_RESTORED;
     if (incomplete == WIRE_BEING_CREATED && u->config.database_id == 0)
-        fail(u, ERR_NOT_READY, "the database is still being created");
+        node_load_fail(u, ERR_NOT_READY, "the database is still being created");
     else
         u->config.database_id = a->database_id;
 }
 
-void node_load_find(struct node_load *u)
+int node_load_find(struct node_load *u)
 {
     struct node_request r = node_load_request(u, WIRE_QUERY);
+    struct reply reply = {.load = u, .pending = 1};
 
+    if (u->config.creates)
+        return database_create(u);
     r.finds = true;
     r.f.level = WIRE_LEVEL_LINEARIZABLE;
     r.f.payload = slice_str("");
-    if (u->config.creates)
-        change(u, WIRE_CATALOG_CREATE, created);
-    else
-        submitted(u, node_submit(u->node, &r, found, u, NULL));
+    TRY(node_submit(u->node, &r, found, &reply, NULL));
+    return node_load_await_replies(u, &reply.pending);
 }
 
 bool node_load_lost_database(const struct node_load *u)
@@ -175,7 +198,7 @@ bool node_load_lost_database(const struct node_load *u)
     const struct catalog_record *record = catalog_find(c, u->config.database);
     const uint64_t id = u->config.database_id;
 
-    if (u->state == LOAD_FINDING || id == 0)
+    if (u->phase == LOAD_FINDING || id == 0)
         return false;
     if (id > c->index) /* this node has not applied the creation yet */
         return false;
@@ -218,38 +241,46 @@ uint64_t node_load_bytes_max(const struct node_load *u)
     return FACTOR * limit + LIMIT_LOAD_TEXT_BYTES;
 }
 
-bool node_load_fork_is_too_large(const struct node_load *u)
+bool node_load_fork_is_too_large(const struct node_load *u, uint64_t bytes)
 {
     const uint64_t limit = setting(u, WIRE_DATABASE_MAX_BYTES);
 
     return u->config.fork.on && limit && limit != u->config.fork.source_limit &&
-           u->written >= limit + WIRE_PAGE_BYTES;
+           bytes >= limit + WIRE_PAGE_BYTES;
 }
 
-bool node_load_hold(struct node_load *u)
+/* Sets u->database, or asks for it to be opened. */
+static void hold_try(struct node_load *u)
 {
     struct node *n = u->node;
     struct catalog_record *record = catalog_find_id(&n->catalog, u->config.database_id);
     struct database *d = database_find_open(n, u->config.database_id);
-    const uint64_t now_ns = env_now_ns(n->env);
 
-    if (u->database)
-        return true;
     if (d && database_admits_requests(d) && d->turn.state == TURN_RUNNING) {
         d->slot->for_load = false;
         u->database = d;
         database_gate_enter(d, USER_CLIENT);
-        return true;
-    }
-    if (record) /* a follower may not have its creation yet */
+        node_load_phase_set(u, LOAD_WORKING);
+        env_proc_wake(&u->proc);
+    } else if (record) { /* a follower may not have its creation yet */
         database_slot_want(n, record)->for_load = true;
-    if (u->target.wanted_ns == 0)
-        u->target.wanted_ns = now_ns;
-    if ((now_ns - u->target.wanted_ns) / ENV_MS_NS >= u->config.timeout_ms)
-        fail(u, ERR_TIMEOUT, "timed out waiting for the database to be opened");
-    else
-        env_timer_arm(&u->timer, ENV_MS_NS);
-    return false;
+    }
+}
+
+int node_load_hold(struct node_load *u)
+{
+    const uint64_t deadline_ns =
+        env_now_ns(u->node->env) + min_u64(u->config.timeout_ms, INT64_MAX / ENV_MS_NS) * ENV_MS_NS;
+
+    node_load_phase_set(u, LOAD_OPENING);
+    hold_try(u);
+    while (u->phase == LOAD_OPENING) { /* node_load_check_catalog tries again */
+        const int rc = env_proc_wait(&u->proc, deadline_ns);
+        if (rc == ERR_TIMEOUT)
+            node_load_fail(u, rc, "timed out waiting for the database to be opened");
+        TRY(rc);
+    }
+    return 0;
 }
 
 static struct node_load *load_of(const struct database *d)
@@ -266,17 +297,18 @@ bool node_load_needs_place(const struct database *d)
 {
     const struct node_load *u = load_of(d);
 
-    return u && !u->over && u->state != LOAD_EXECUTING;
+    return u && !node_load_is_over(u) && u->phase != LOAD_EXECUTING;
 }
 
 void node_load_end_turn(const struct database *d)
 {
     struct node_load *u = load_of(d);
 
-    if (u && !u->over && u->state == LOAD_EXECUTING)
-        fail(u, ERR_FULL,
-             "the load has kept its database open for too long while other databases waited "
-             "for memory or for a place (-db-max-open), try again");
+    if (u && !node_load_is_over(u) && u->phase == LOAD_EXECUTING)
+        node_load_fail(
+            u, ERR_FULL,
+            "the load has kept its database open for too long while other databases waited "
+            "for memory or for a place (-db-max-open), try again");
 }
 
 /* ---- at intervals ---------------------------------------------------------------------------- */
@@ -295,7 +327,7 @@ static void renew(struct node_load *u)
         .operation = WIRE_CATALOG_ALTER, .name = u->config.database, .id = u->config.database_id};
 
     u->target.renewed_ns = env_now_ns(u->node->env);
-    (void)change_submit(u->node, node_load_request(u, WIRE_EXECUTE), &c, answered, NULL);
+    (void)change_submit(u->node, node_load_request(u, WIRE_EXECUTE), &c, answer_ignore, NULL);
 }
 
 /* Drops the databases that are being created and have not changed after this index. The next search
@@ -319,7 +351,7 @@ static void abandoned_drop(struct node *n, uint64_t index)
                                               .settings[WIRE_DATABASE_INCOMPLETE] =
                                                   WIRE_BEING_CREATED};
         env_warn(n->env, "load", "dropping the database %s: its creation was interrupted", d->name);
-        (void)change_submit(n, r, &c, answered, NULL);
+        (void)change_submit(n, r, &c, answer_ignore, NULL);
         count++;
     }
 }
@@ -340,18 +372,21 @@ void node_load_check_catalog(struct node *n)
     struct node_loads *all = n->loads;
     const bool same_term = all->searched.term == n->view.hard.term;
 
-    for (uint32_t i = 1; all->count > 0 && i < NODE_LOADS; i++) {
+    for (uint32_t i = 0; all->count > 0 && i < NODE_LOADS; i++) {
         struct node_load *u = all->at[i];
-        if (!u || u->over)
+        if (!u || node_load_is_over(u))
             continue;
         /* Only its reply tells the outcome of an installation. */
-        if (u->state < LOAD_INSTALLING && node_load_lost_database(u))
-            fail(u, ERR_NO_DATABASE, "the database was dropped or renamed during the load");
-        else if (u->state < LOAD_INSTALLING && creation_is_fenced(u))
-            fail(u, ERR_FENCED, err_text_of(ERR_FENCED));
+        if (u->phase < LOAD_INSTALLING && node_load_lost_database(u))
+            node_load_fail(u, ERR_NO_DATABASE,
+                           "the database was dropped or renamed during the load");
+        else if (u->phase < LOAD_INSTALLING && creation_is_fenced(u))
+            node_load_fail(u, ERR_FENCED, err_text_of(ERR_FENCED));
         else if (u->target.incomplete && u->config.creates &&
                  has_passed(n, u->target.renewed_ns, RENEW_HEARTBEATS))
             renew(u);
+        if (u->phase == LOAD_OPENING && !node_load_is_over(u))
+            hold_try(u);
     }
     if (n->view.role != RAFT_LEADER ||
         (same_term && !has_passed(n, all->searched.ns, ABANDONED_HEARTBEATS)))

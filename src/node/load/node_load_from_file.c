@@ -1,9 +1,10 @@
 /* node_load_from_file.c — the client of a load whose file is on this node. */
-#include <rq/node/load_file.h>
+#include "node_load_int.h"
 
+#include <rq/node/load_file.h>
 #include <rq/util/text.h>
 
-enum { PART_BYTES = 1024 * 1024, RETRY_MS = 5 };
+enum { PART_BYTES = 1024 * 1024 };
 
 struct feed {
     struct env_proc *proc;
@@ -73,18 +74,23 @@ static void load_ended(void *feed, int rc, enum wire_outcome outcome, const char
 
 static int load_begin(struct feed *f, struct node *n, struct node_load_args args)
 {
+    const uint64_t deadline_ns =
+        env_now_ns(n->env) + min_u64(args.timeout_ms, INT64_MAX / ENV_MS_NS) * ENV_MS_NS;
+
     args.bytes = f->bytes;
     args.taken = part_taken;
     args.done = load_ended;
     args.text = NULL;
     args.ctx = f;
-    for (uint64_t waited_ms = 0;; waited_ms += RETRY_MS) {
+    for (;;) {
         const int rc = node_load_begin(n, &args, &f->load);
         if (rc == ERR_BUSY)
             return err_set(&f->why, rc, "another load is in progress");
-        if (rc != ERR_FULL || waited_ms >= args.timeout_ms)
+        if (rc != ERR_FULL)
             return rc;
-        TRY(env_proc_sleep(f->proc, RETRY_MS * ENV_MS_NS));
+        const int waited = node_load_await_place(f->proc, n, deadline_ns);
+        if (waited)
+            return waited == ERR_TIMEOUT ? ERR_FULL : waited;
     }
 }
 

@@ -1,5 +1,5 @@
-/* node_load_int.h — state of a load, shared by its steps on the LOOP thread (node_load.c) and
- * its jobs (node_load_file.c). */
+/* node_load_int.h — a load: what its procedure (node_load.c) shares with its client, with the events
+ * of the node, and with its jobs. */
 #ifndef RQ_NODE_LOAD_INT_H
 #define RQ_NODE_LOAD_INT_H
 
@@ -12,166 +12,180 @@
 struct node_loads {
     struct node_load *at[NODE_LOADS]; /* NULL: free; the first is for `default` */
     uint32_t count;
+    uint32_t long_job_count;                     /* those that count toward the limit */
+    struct list long_job_waiters, place_waiters; /* of procedures */
     struct {
         uint64_t term, index, ns;
     } searched; /* when this leader last looked for abandoned incomplete databases */
 };
 
-enum { LOAD_POLL_MS = 20, LOAD_AGAIN_MS = 100 };
+enum { LOAD_AGAIN_MS = 100 };
 
-enum load_state {
-    LOAD_FINDING,    /* finds or creates a database other than `default` */
-    LOAD_OPENING,    /* creates the file for the received bytes */
-    LOAD_WAITING,    /* waits for the next bytes of the client */
-    LOAD_WRITING,    /* appends them to the file */
-    LOAD_CHECKING,   /* validates the complete file */
-    LOAD_REWRITING,  /* converts it to the page size of this node */
-    LOAD_COPYING,    /* stores a backup of the database, on which SQL text is then executed */
-    LOAD_EXECUTING,  /* makes a database file from SQL text */
-    LOAD_OFFERING,   /* moves the file to where the stored snapshot can adopt it */
-    LOAD_SENDING,    /* proposes the chunks */
-    LOAD_INSTALLING, /* has proposed the entry that replaces the database */
-    LOAD_SNAPSHOT,   /* only after a boot */
-    LOAD_COMPLETING, /* makes the created database usable */
-    LOAD_CLOSING,    /* removes the files */
+/* The parts of the procedure in which an event has different effects. */
+enum load_phase {
+    LOAD_FINDING,    /* its database */
+    LOAD_WORKING,    /* on the file, or on its chunks */
+    LOAD_WAITING,    /* for the next bytes of the client */
+    LOAD_OPENING,    /* it waits for its database */
+    LOAD_EXECUTING,  /* SQL text, which can take any time */
+    LOAD_INSTALLING, /* it has proposed the entry that replaces the database */
+    LOAD_INSTALLED,
+    LOAD_CLOSING,
+};
+
+enum load_client_state {
+    LOAD_CLIENT_PRESENT,
+    LOAD_CLIENT_SUSPENDED, /* another one may continue the load, or replace it */
+    LOAD_CLIENT_RESUMING,  /* until the first node_load_give of that one */
+    LOAD_CLIENT_GONE,      /* done() was called or is not wanted */
 };
 
 struct node_load {
     struct node *node;
     struct node_load_args config;
-    uint32_t place;            /* in node_loads.at */
+    uint64_t id;            /* identifies the load in its log entries */
+    uint32_t place;         /* in node_loads.at */
+    struct node_load *next; /* replaces this load, and gets its place */
+    struct env_proc proc;   /* canceled when the result is final */
+    enum load_phase phase;
     struct database *database; /* kept open from the end of the check on; NULL before */
+    struct buf bytes;          /* the part of a file that is being written or read */
+    uint64_t advanced_ns;      /* the last confirmed entry, or the arrival of a new client */
+    uint64_t logged_ns;        /* the start, or the last line about the progress */
+    bool has_proposed;         /* a chunk */
     struct {
         char name[WIRE_DATABASE_MAX], from[WIRE_DATABASE_MAX], path[WIRE_DATABASE_PATH_MAX];
-        struct mem_account *memory; /* for the jobs; also set for `default` */
-        uint64_t wanted_ns;         /* since when the load waits for it to be open; 0: not yet */
-        bool incomplete;            /* the load must complete it, or drop it if it has created it */
-        uint64_t renewed_ns;        /* when the load last told the leader that it still runs */
-    } target;                       /* a database other than `default` */
-    bool notified;                  /* done() was called or is not wanted */
-    bool over;                      /* the outcome below is final: nothing more is proposed */
+        bool incomplete;     /* the load must complete it, or drop it if it has created it */
+        uint64_t renewed_ns; /* when the load last told the leader that it still runs */
+    } target;                /* a database other than `default` */
+    struct {
+        enum load_client_state state;
+        uint8_t credentials[WIRE_USER_MAX + WIRE_PASSWORD_MAX];
+        uint64_t received; /* bytes, before decompression */
+        bool has_given_all;
+        struct env_timer timer; /* ends the wait for a client, or calls taken() of a new one */
+    } client;
     struct {
         int rc;
         enum wire_outcome outcome;
+        bool is_text; /* nothing was loaded: `bytes` is for config.text() */
         char message[WIRE_TEXT_MAX + 1];
-        const char *served_by;
-        char served_text[WIRE_ADDR_MAX + 1];
+        char served_by[WIRE_ADDR_MAX + 1]; /* "": this node */
     } result;
-    enum load_state state;
-    char body_path[DB_PATH_MAX + 32], pages_path[DB_PATH_MAX + 32];
-
-    struct {
-        uint8_t credentials[WIRE_USER_MAX + WIRE_PASSWORD_MAX];
-        uint64_t received; /* bytes of the client, before decompression */
-        SHA256_CTX sha256; /* of them, if the load is resumable; used by jobs */
-        bool suspended;    /* from the loss of a client to the first node_load_give of the next */
-        bool step_due;     /* a step was omitted meanwhile */
-        struct env_timer timer; /* ends the wait for a client, or calls taken() of a new one */
-    } client;
-    struct node_load *next; /* replaces this load, and starts when its files are removed */
-
-    struct env_job job;
-    bool has_job; /* `job` runs, or waits for its turn */
-    struct {
-        bool waits;            /* for the long jobs of other loads */
-        struct env_timer turn; /* armed while the job counts toward LONG_JOBS */
-        uint64_t statement_ns; /* from node_load_statement_ns */
-    } long_job;
-    struct env_file *file;
-    struct buf bytes;      /* received bytes that are being written, or the next chunks */
-    bool last;             /* the client has given the last bytes of the file */
-    struct gunzip *gunzip; /* NULL: the file is not compressed */
-    struct db_import file_facts;
-    bool is_text;   /* the file is SQL text */
-    bool pass_text; /* that text is small, and is in `bytes` for config.text() */
-    atomic_bool canceled;
-    struct {
-        uint64_t ticket; /* of the backup that is being stored; 0: none */
-        uint64_t index;  /* SQL text: the backup has all changes up to here; 0: no backup */
-    } copy;
-    struct db_import_dump dump;
-    uint64_t hole_bytes; /* of the received file: pages of zeros, which were not written */
-    uint64_t written;    /* size of u->file */
-    struct {
-        uint64_t checked;       /* `written` at the last space_check */
-        uint64_t spare_bytes;   /* free disk space beyond the need of that check */
-        uint64_t members_bytes; /* the other members have space for so many */
-        uint64_t bytes_max;     /* of each file */
-    } space;
-    int rc;
-    struct err_text why;
-
-    uint64_t id;    /* identifies the load in its log entries */
-    uint64_t total; /* size of the database file in bytes */
-    uint64_t sent;  /* offset of the next chunk */
-    struct {
-        uint64_t bytes; /* at least so many are committed */
-        uint64_t ns;    /* since when */
-    } confirmed;
-    enum {
-        LOAD_ALONE,     /* one proposal at a time, so a refusal is not caused by an earlier one */
-        LOAD_PIPELINED, /* after a success */
-        LOAD_REWINDING, /* after a failure: continues at `confirmed` when nothing is pending */
-    } flow;
-    uint64_t again_ns;  /* REWINDING: not before */
-    uint32_t digest;    /* CRC-32C of the bytes that were read for chunks */
-    uint32_t in_flight; /* requests whose callbacks still refer to this load */
-    struct db_checksum checksum;
-    bool proposed;          /* a chunk was proposed */
-    struct env_turn turn;   /* calls done() outside of the caller's functions */
-    struct env_timer timer; /* continues after a wait for a snapshot or for other members */
-    uint64_t logged_ns;     /* the start, or the last line about the progress */
-    struct member_survey members;
 };
 
-/* The paths of the received file, and of the database that is made from it. */
-void node_load_paths(const struct node *n, uint32_t place, char *body, char *pages, size_t cap);
+/* The files of a load, on the stack of its procedure. A running job owns all of it. */
+struct load_files {
+    const struct node_load *load;
+    char body_path[DB_PATH_MAX + 32];  /* as received */
+    char pages_path[DB_PATH_MAX + 32]; /* the database that is made from that, if necessary */
+    struct buf *bytes;                 /* node_load.bytes */
+    struct err_text why;
 
-/* node_load.c */
-void node_load_start(struct node_load *u);    /* takes its place, which must be free */
-void node_load_progress(struct node_load *u); /* continues after any event */
-void node_load_job_submit(struct node_load *u, void (*run)(struct env_job *job));
-const char *node_load_label(const struct node_load *u); /* begins its lines in the log */
+    /* Set before a job, because they can change at any time. */
+    struct mem_account *memory;
+    uint64_t statement_ns, bytes_max;
 
-/* node_load_send.c */
-/* Proposes what is due. Returns true if node_load_read_run must follow. */
-bool node_load_send(struct node_load *u);
-/* Submits an entry that makes all members discard the chunks; its result is ignored. */
-void node_load_drop_chunks(const struct node_load *u);
-/* Returns how long the load waits for a new client or a new leader. */
-uint64_t node_load_interruption_ns(const struct node_load *u);
-/* Sets the outcome and cancels the job; only the first call counts. It may notify the client. */
+    struct env_file *file;
+    uint64_t written;    /* size of `file` */
+    uint64_t hole_bytes; /* of the received file: pages of zeros, which were not written */
+    struct {
+        uint64_t checked;     /* `written` at the last check */
+        uint64_t spare_bytes; /* free disk space beyond the need of that check */
+    } space;
+    struct gunzip *gunzip; /* NULL: the file is not compressed */
+    SHA256_CTX sha256;     /* of the client's bytes, if the load is resumable */
+
+    enum { LOAD_DATABASE, LOAD_SMALL_TEXT, LOAD_TEXT } content;
+    struct db_import facts;
+    struct db_import_dump dump;
+    uint64_t total;    /* size of the database file */
+    uint64_t if_index; /* as in struct wire_load */
+};
+
+/* Reads the database file in chunks. */
+struct load_reader {
+    struct load_files *files;
+    struct buf *chunks; /* LIMIT_LOAD_WINDOW */
+    uint64_t at;        /* offset of the next chunk; it may be set back */
+    uint32_t digest;    /* CRC-32C */
+    struct db_checksum checksum;
+};
+
+/* Below, functions that return an int wait in the procedure, except node_load_start and the jobs. */
+
+/* ---- node_load.c ----------------------------------------------------------------------------- */
+
+/* Starts the procedure. Returns 0 or ERR_NOMEM. former: has the place; may be NULL. */
+int node_load_start(struct node_load *u, struct node_load *former) MUST_USE;
+/* For any procedure: waits until a load ends. Returns as env_proc_wait. */
+int node_load_await_place(struct env_proc *p, struct node *n, uint64_t deadline_ns) MUST_USE;
+
+/* ---- node_load_state.c ----------------------------------------------------------------------- */
+
+void node_load_phase_set(struct node_load *u, enum load_phase phase);
+/* Sets the result, and cancels the procedure; only the first call counts. */
 void node_load_over(struct node_load *u, int rc, enum wire_outcome outcome, const char *why);
 void node_load_fail(struct node_load *u, int rc, const char *why); /* nothing was loaded */
-void node_load_notify(struct node_load *u); /* tells the client the outcome, once */
-/* Returns true if a proposal that has failed or was refused is sent again. */
-bool node_load_repeats(const struct node_load *u, const struct node_answer *a);
+static inline bool node_load_is_over(const struct node_load *u)
+{
+    return atomic_load(&u->proc.cancel);
+}
+const char *node_load_label(const struct node_load *u); /* begins its lines in the log */
+bool node_load_progress_is_due(struct node_load *u);    /* true: the caller logs it */
 
-/* node_load_database.c */
+void node_load_client_set(struct node_load *u, enum load_client_state state);
+void node_load_client_forget(struct node_load *u); /* none of its functions is called any more */
+bool node_load_has_client(const struct node_load *u);
+int node_load_await_bytes(struct node_load *u) MUST_USE; /* the next ones, in u->bytes */
+bool node_load_is_suspended(const struct node_load *u);
+int node_load_await_client(struct node_load *u) MUST_USE; /* while it is suspended */
+void node_load_notify(struct node_load *u);               /* tells the client the result, once */
+
+/* Returns how long the load waits for a new client or a new leader. */
+uint64_t node_load_interruption_ns(const struct node_load *u);
+bool node_load_may_continue(const struct node_load *u); /* after an interruption */
+/* Returns true if a request that has failed with rc is worth another attempt. */
+bool node_load_may_repeat(const struct node_load *u, int rc);
+
+/* ---- node_load_send.c ------------------------------------------------------------------------ */
+
+/* Proposes the chunks and the installation. */
+int node_load_send(struct node_load *u, struct load_files *f) MUST_USE;
+/* Submits an entry that makes all members discard the chunks; its result is ignored. */
+void node_load_drop_chunks(const struct node_load *u);
+
+/* ---- node_load_database.c -------------------------------------------------------------------- */
+
 /* Returns a request for the database of the load, with the credentials of its client. */
 struct node_request node_load_request(const struct node_load *u, enum wire_request_kind kind);
-/* Each submits a request, which counts in in_flight, or ends the load. */
-void node_load_find(struct node_load *u); /* sets config.database_id */
-void node_load_complete(struct node_load *u);
+/* Waits until no reply is pending, even if the load is over. Returns 0 or ERR_CANCELED. */
+int node_load_await_replies(struct node_load *u, const uint32_t *pending);
+int node_load_find(struct node_load *u) MUST_USE; /* or creates it; sets config.database_id */
+int node_load_hold(struct node_load *u) MUST_USE; /* sets `database` */
+int node_load_complete(struct node_load *u) MUST_USE;
+/* Drops the database if the load has created it, and has not completed it. It waits. */
 void node_load_drop_incomplete(struct node_load *u);
-bool node_load_hold(struct node_load *u); /* sets `database`; false: not yet, or it has ended */
 uint64_t node_load_statement_ns(const struct node_load *u); /* in a dump; 0: no limit */
 /* Returns the size limit for each temporary file of the load. */
 uint64_t node_load_bytes_max(const struct node_load *u);
-bool node_load_fork_is_too_large(const struct node_load *u);
+bool node_load_fork_is_too_large(const struct node_load *u, uint64_t bytes);
 /* Returns true if the database was dropped or renamed after the load had found it. */
 bool node_load_lost_database(const struct node_load *u);
 
-/* The run() of node_load.job, in the READ lane. A failure sets rc, and usually `why`. */
-void node_load_open_run(struct env_job *job);
-void node_load_write_run(struct env_job *job); /* appends `bytes`, decompressed */
-void node_load_check_run(struct env_job *job); /* sets is_text, pass_text and file_facts */
-void node_load_rewrite_run(struct env_job *job);
-void node_load_copy_run(struct env_job *job);    /* appends `bytes` to the copy of the database */
-void node_load_execute_run(struct env_job *job); /* executes the SQL text on that copy */
-/* Opens the database file, and offers it to the stored snapshot. */
-void node_load_offer_run(struct env_job *job);
-void node_load_read_run(struct env_job *job);  /* the next chunks into `bytes`; none: closes */
-void node_load_close_run(struct env_job *job); /* removes the files */
+/* ---- node_load_file.c: jobs for a struct load_files, which usually set its `why` --------------- */
+
+void load_files_init(struct load_files *f, struct node_load *u);
+env_proc_work_fn load_files_create;
+env_proc_work_fn load_files_receive;     /* appends the client's `bytes`, decompressed */
+env_proc_work_fn load_files_append;      /* appends `bytes` as they are */
+env_proc_work_fn load_files_check;       /* sets content, facts and total */
+env_proc_work_fn load_files_rewrite;     /* with the page size of this node */
+env_proc_work_fn load_files_append_copy; /* appends `bytes` to a copy of the database */
+env_proc_work_fn load_files_execute;     /* the SQL text, on that copy if there is one */
+env_proc_work_fn load_files_offer;       /* to the stored snapshot; opens the database file */
+env_proc_work_fn load_files_read_chunks; /* for a struct load_reader */
+env_proc_work_fn load_files_close;
+env_proc_work_fn load_files_remove;
 
 #endif

@@ -57,3 +57,37 @@ bool member_survey_step(struct node *n, struct member_survey *s)
     }
     return true;
 }
+
+/* ---- in a procedure -------------------------------------------------------------------------- */
+
+struct awaited_survey {
+    struct member_survey survey;
+    struct env_proc *proc;
+};
+
+static void proc_wake(struct member_survey *s)
+{
+    env_proc_wake(LIST_ENTRY(s, struct awaited_survey, survey)->proc);
+}
+
+int member_survey_require_space(struct env_proc *p, struct node *n, uint64_t bytes,
+                                const char *subject, struct err_text *why)
+{
+    struct awaited_survey awaited = {.survey.answered = proc_wake, .proc = p};
+    struct member_survey *s = &awaited.survey;
+
+    if (bytes < n->config.limits.load_bytes_since_snapshot) /* it fits into the reserve */
+        return 0;
+    while (!member_survey_step(n, s)) {
+        while (s->asking) /* the question cannot be withdrawn */
+            env_proc_wait_always(p);
+        const uint64_t now_ns = env_now_ns(n->env);
+        TRY(env_proc_sleep(p, s->again_ns > now_ns ? s->again_ns - now_ns : 0));
+    }
+    if (s->spare_bytes == 0 || s->spare_bytes >= bytes)
+        return 0;
+    return err_set(why, ERR_NOSPC,
+                   "%s needs %llu MB of free disk space beyond the reserve, node %s has %llu",
+                   subject, (unsigned long long)(bytes >> 20), s->fullest,
+                   (unsigned long long)(s->spare_bytes >> 20));
+}

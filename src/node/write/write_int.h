@@ -5,6 +5,7 @@
 
 #include "request_int.h"
 #include <rq/db/replay.h>
+#include <rq/env_proc.h>
 #include <rq/node/writers.h>
 #include <rq/util/clamp.h>
 #include <rq/util/prng.h>
@@ -104,6 +105,10 @@ struct member_survey {
 };
 /* Asks the next member and returns false, or returns true if all members have been asked. */
 bool member_survey_step(struct node *n, struct member_survey *s);
+/* A whole survey, in the procedure p. Returns ERR_NOSPC if another member is known to lack the space for
+ * a file of this size; the text begins with `subject`. Otherwise 0 or ERR_CANCELED. */
+int member_survey_require_space(struct env_proc *p, struct node *n, uint64_t bytes,
+                                const char *subject, struct err_text *why) MUST_USE;
 /* Sets the answer of this node to a survey: m->spare_bytes and m->reading. */
 void member_survey_fill(struct node *n, uint64_t database_id, struct wire_meta *m);
 

@@ -19,7 +19,7 @@ static struct {
     uint64_t announced; /* bytes; 0: not */
     uint32_t taken, done;
     int rc;
-    bool unknown, empty_last, adds;
+    bool unknown, empty_last, adds, boots;
     char why[WIRE_TEXT_MAX + 1];
     uint64_t disk_most;
 } up;
@@ -84,6 +84,7 @@ static void upload_text(void *ctx, struct slice sql)
 static void begin_now(struct env *e, void *ctx)
 {
     const struct node_load_args ask = {.bytes = up.announced,
+                                       .boot = up.boots,
                                        .timeout_ms = 30000,
                                        .taken = upload_taken,
                                        .done = upload_done,
@@ -701,6 +702,29 @@ static void test_a_node_that_stops_ends_it(void **state)
     assert_true(ended > 3);
 }
 
+static void loads_stop_now(struct env *, void *)
+{
+    node_load_stop(t.a.node);
+}
+
+static void test_a_stop_does_not_deny_an_installed_file(void **)
+{
+    node_start(true);
+    memset(&up, 0, sizeof(up));
+    up.file = file_small;
+    up.boots = true;
+    assert_true(host_call(t.a.host, begin_now, NULL));
+    while (up.done == 0 && t.a.node->loads->at[0]->phase != LOAD_INSTALLED)
+        (void)world_run_for(t.world, ENV_MS_NS / 100);
+    assert_int_equal(up.done, 0); /* it waits for its snapshot */
+    assert_true(host_call(t.a.host, loads_stop_now, NULL));
+    upload_wait();
+    assert_int_equal(up.rc, ERR_CANCELED);
+    assert_true(up.unknown);
+    expect_table();
+    world_destroy(t.world);
+}
+
 /* ---- SQL text -------------------------------------------------------------------------------- */
 
 static const char text_create[] = "CREATE TABLE added(x);\nINSERT INTO added SELECT id FROM t;";
@@ -865,6 +889,7 @@ int main(void)
         cmocka_unit_test(test_canceled_at_any_time_it_leaves_nothing),
         cmocka_unit_test(test_a_suspended_load_continues_or_is_replaced_or_expires),
         cmocka_unit_test(test_a_node_that_stops_ends_it),
+        cmocka_unit_test(test_a_stop_does_not_deny_an_installed_file),
         cmocka_unit_test(test_a_large_text_is_executed_on_a_copy),
         cmocka_unit_test(test_a_text_canceled_at_any_time_leaves_nothing),
     };
