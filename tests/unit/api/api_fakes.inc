@@ -6,7 +6,9 @@
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
 #include <rq/node/migration.h>
+#include <rq/node/memory.h>
 #include <rq/node/role.h>
+#include <rq/node/upload.h>
 #include <rq/node/version.h>
 #include <rq/node/webhook.h>
 #include <rq/node/writers.h>
@@ -200,6 +202,16 @@ const char *node_data_refusal(const struct node *n)
     (void)n;
     return NULL;
 }
+bool node_memory_is_used_only_by(const struct node *, uint64_t)
+{
+    return false;
+}
+
+void node_upload_path(const struct node *, uint32_t, char out[NODE_UPLOAD_PATH_MAX])
+{
+    out[0] = '\0';
+}
+
 void node_snapshot_release(struct node *n, uint64_t transaction)
 {
     (void)n;
