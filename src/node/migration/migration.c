@@ -11,20 +11,17 @@
  * begins its own attempt. */
 #include "migration_attempt_int.h"
 
-enum { POLL_MS = 10, AGAIN_MS = 200, ATTEMPTS_MAX = 3 };
+enum { AGAIN_MS = 200, ATTEMPTS_MAX = 3 };
 
 struct migration {
     struct node *node;
     uint64_t id, database_id;
-    uint64_t term;          /* in which this node runs it */
-    uint64_t barrier_index; /* the database must have applied it before the next decision */
-    uint64_t not_before_ns;
+    uint64_t term; /* in which this node runs it */
+    struct env_proc proc;
+    struct env_timer watch;            /* armed during an attempt */
     struct migration_attempt *attempt; /* NULL: none runs */
     uint32_t attempt_count;
     struct migration_result result; /* of the last attempt */
-    bool is_changing;               /* a change of the catalog is pending */
-    struct env_turn turn;
-    struct env_timer timer;
 };
 
 /* Returns NULL if there is nothing more to do for this node. */
@@ -41,156 +38,178 @@ static const struct wire_migration *record_of(const struct migration *m)
 
 /* ---- changes of the catalog ------------------------------------------------------------------ */
 
-static void changed(void *ctx, const struct node_answer *a)
-{
-    struct migration *m = ctx;
+struct change_reply {
+    struct env_proc *proc;
+    bool has_come;
+    int rc;
+};
 
-    m->is_changing = false;
-    if (a->rc)
-        m->not_before_ns = env_now_ns(m->node->env) + AGAIN_MS * ENV_MS_NS;
-    env_turn_schedule(&m->turn);
+static void changed(void *reply, const struct node_answer *a)
+{
+    struct change_reply *r = reply;
+
+    r->has_come = true;
+    r->rc = a->rc;
+    env_proc_wake(r->proc);
 }
 
-/* The next decision repeats a change that has failed. */
-static void change_submit(struct migration *m, const struct wire_catalog_change *change)
+static int change_submit(struct node *n, const struct wire_catalog_change *change,
+                         struct change_reply *reply)
 {
     struct node_request r = {.f = {.kind = WIRE_EXECUTE,
                                    .level = WIRE_LEVEL_WEAK,
-                                   .timeout_ms = m->node->config.apply_timeout_ms},
+                                   .timeout_ms = n->config.apply_timeout_ms},
                              .redirect = true};
-    struct buf payload;
+    [[gnu::cleanup(buf_fini)]] struct buf payload;
 
     buf_init(&payload, 2 * WIRE_TEXT_MAX + 1024);
-    if (wire_cmd_catalog(&payload, change) == 0) {
-        r.f.payload = buf_slice(&payload);
-        m->is_changing = node_submit(m->node, &r, changed, m, NULL) == 0;
-    }
-    buf_fini(&payload);
+    TRY(wire_cmd_catalog(&payload, change));
+    r.f.payload = buf_slice(&payload);
+    return node_submit(n, &r, changed, reply, NULL);
 }
 
-/* Returns false if there is no such fork any more. One in the trash belongs to the operator. */
-static bool fork_drop(struct migration *m, uint64_t id)
+static int catalog_change(struct migration *m, const struct wire_catalog_change *change)
+{
+    struct change_reply reply = {.proc = &m->proc};
+
+    TRY(change_submit(m->node, change, &reply));
+    while (!reply.has_come)
+        env_proc_wait_always(&m->proc);
+    return reply.rc;
+}
+
+/* Returns NULL if there is no such fork any more. One in the trash belongs to the operator. */
+static const struct wire_database *fork_find(const struct migration *m, uint64_t id)
 {
     const struct catalog_record *fork = id ? catalog_find_id(&m->node->catalog, id) : NULL;
 
-    if (!fork || wire_database_is_in_trash(&fork->database))
-        return false;
-    change_submit(m, &(struct wire_catalog_change){.operation = WIRE_CATALOG_DROP,
-                                                   .name = slice_str(fork->database.name),
-                                                   .id = id});
-    return true;
+    return fork && !wire_database_is_in_trash(&fork->database) ? &fork->database : NULL;
 }
 
-static void end_record(struct migration *m, const struct wire_migration *run,
-                       const struct wire_database *database, enum wire_migration_state state)
+/* Drops one fork, or records the end if there is none to drop. */
+static int end_step(struct migration *m, const struct wire_migration *run,
+                    const struct wire_database *database, enum wire_migration_state state)
 {
     const bool keeps_forks = state == WIRE_MIGRATION_FAILED || state == WIRE_MIGRATION_REHEARSED;
     const bool has_succeeded =
         state == WIRE_MIGRATION_SWITCHED || state == WIRE_MIGRATION_REHEARSED;
     const struct slice why = slice_str(m->result.why.text);
+    const struct wire_database *fork = fork_find(m, run->fork_id);
     struct wire_catalog_change change = {
         .operation = WIRE_CATALOG_MIGRATE,
         .name = slice_str(database->name),
         .id = database->id,
         .migration = {.state = state, .id = m->id, .rows = m->result.rows}};
 
-    if (!keeps_forks && (fork_drop(m, run->fork_id) || fork_drop(m, run->base_id)))
-        return;
+    if (!fork)
+        fork = fork_find(m, run->base_id);
+    if (fork && !keeps_forks)
+        return catalog_change(m, &(struct wire_catalog_change){.operation = WIRE_CATALOG_DROP,
+                                                               .name = slice_str(fork->name),
+                                                               .id = fork->id});
     change.migration.has_rows = has_succeeded && m->attempt_count > 0;
     if (state == WIRE_MIGRATION_FAILED)
         change.migration.error = slice_of(why.data, (size_t)min_u64(why.len, WIRE_TEXT_MAX));
-    change_submit(m, &change);
+    return catalog_change(m, &change);
 }
 
-/* ---- the next step --------------------------------------------------------------------------- */
+/* ---- attempts -------------------------------------------------------------------------------- */
 
 static bool has_failed(const struct migration *m)
 {
     return m->result.rc == ERR_SQL || m->attempt_count >= ATTEMPTS_MAX;
 }
 
-static void decide(struct migration *m, const struct wire_migration *run)
-{
-    struct node *n = m->node;
-    struct catalog_record *record = catalog_find_id(&n->catalog, m->database_id);
-
-    ASSERT(record); /* a drop removes the migration */
-    const struct database *d = migration_database_open(n, record);
-    if (!d || database_current_index(d) < m->barrier_index ||
-        !database_access_allows(d, USE_BACKUP))
-        return;
-    if (d->state.migration_id == m->id) {
-        end_record(m, run, &record->database, WIRE_MIGRATION_SWITCHED);
-    } else if (run->state == WIRE_MIGRATION_CANCELING) {
-        end_record(m, run, &record->database, WIRE_MIGRATION_CANCELED);
-    } else if (run->rehearses && m->attempt_count > 0 && m->result.rc == 0) {
-        end_record(m, run, &record->database, WIRE_MIGRATION_REHEARSED);
-    } else if (has_failed(m)) {
-        end_record(m, run, &record->database, WIRE_MIGRATION_FAILED);
-    } else {
-        m->attempt = migration_attempt_begin(n, run, &m->turn);
-        env_turn_schedule(&m->turn);
-    }
-}
-
-static void attempt_continue(struct migration *m)
+static void attempt_watch(struct migration *m)
 {
     const struct wire_migration *run = record_of(m);
-    struct node *n = m->node;
 
     if (!run)
         migration_attempt_cancel(m->attempt, "this node no longer runs the migration");
     else if (run->state == WIRE_MIGRATION_CANCELING)
         migration_attempt_cancel(m->attempt, "it was canceled");
-    if (!migration_attempt_step(m->attempt, &m->result))
-        return;
-    m->attempt = NULL;
-    m->attempt_count++;
-    m->barrier_index = n->view.last_index;
-    if (m->result.rc == 0)
-        return;
-    /* The error of a statement or of a conflict can contain values. */
-    env_log(n->env, "store", "an attempt of the migration %llu has ended: %s",
-            (unsigned long long)m->id,
-            m->result.rc == ERR_SQL ? "it has failed; /migrations shows why" : m->result.why.text);
-    if (!has_failed(m))
-        m->not_before_ns = env_now_ns(n->env) + AGAIN_MS * ENV_MS_NS;
+    migration_attempt_watch(m->attempt);
 }
 
-static void migration_free(struct migration *m)
+static void watch_fired(struct env_timer *t)
 {
+    env_timer_arm(t, MIGRATION_POLL_MS * ENV_MS_NS);
+    attempt_watch(t->ctx);
+}
+
+/* Returns an error if another attempt is to follow. */
+static int attempt_make(struct migration *m, const struct wire_migration *run)
+{
+    m->attempt = migration_attempt_begin(m->node, run, &m->proc);
+    if (!m->attempt)
+        return ERR_NOMEM;
+    env_timer_arm(&m->watch, MIGRATION_POLL_MS * ENV_MS_NS);
+    m->result = migration_attempt_await(m->attempt);
+    env_timer_disarm(&m->watch);
+    m->attempt = NULL;
+    m->attempt_count++;
+    if (m->result.rc == 0)
+        return 0;
+    /* The error of a statement or of a conflict can contain values. */
+    env_log(m->node->env, "store", "an attempt of the migration %llu has ended: %s",
+            (unsigned long long)m->id,
+            m->result.rc == ERR_SQL ? "it has failed; /migrations shows why" : m->result.why.text);
+    return has_failed(m) ? 0 : m->result.rc;
+}
+
+/* ---- the procedure --------------------------------------------------------------------------- */
+
+/* Returns the state with which the migration ends, or WIRE_MIGRATION_RUNNING if it needs an attempt. */
+static enum wire_migration_state decide(const struct migration *m, const struct wire_migration *run,
+                                        const struct database *d)
+{
+    if (d->state.migration_id == m->id)
+        return WIRE_MIGRATION_SWITCHED;
+    if (run->state == WIRE_MIGRATION_CANCELING)
+        return WIRE_MIGRATION_CANCELED;
+    if (run->rehearses && m->attempt_count > 0 && m->result.rc == 0)
+        return WIRE_MIGRATION_REHEARSED;
+    return has_failed(m) ? WIRE_MIGRATION_FAILED : WIRE_MIGRATION_RUNNING;
+}
+
+static void migration_run(void *migration)
+{
+    struct migration *m = migration;
+    struct node *n = m->node;
+    uint64_t barrier_index = n->view.last_index; /* the database must have applied it */
+
+    for (const struct wire_migration *run; (run = record_of(m));) {
+        struct catalog_record *record = catalog_find_id(&n->catalog, m->database_id);
+        ASSERT(record); /* a drop removes the migration */
+        const struct database *d = migration_database_open(n, record);
+        if (!d || database_current_index(d) < barrier_index ||
+            !database_access_allows(d, USE_BACKUP)) {
+            if (env_proc_sleep(&m->proc, MIGRATION_POLL_MS * ENV_MS_NS))
+                return;
+            continue;
+        }
+        const enum wire_migration_state state = decide(m, run, d);
+        int rc;
+        if (state == WIRE_MIGRATION_RUNNING) {
+            rc = attempt_make(m, run);
+            barrier_index = n->view.last_index;
+        } else {
+            rc = end_step(m, run, &record->database, state);
+        }
+        if (rc && record_of(m) && env_proc_sleep(&m->proc, AGAIN_MS * ENV_MS_NS))
+            return;
+    }
+}
+
+static void migration_free(void *migration)
+{
+    struct migration *m = migration;
     struct node *n = m->node;
 
-    env_turn_cancel(&m->turn);
-    env_timer_disarm(&m->timer);
     mem_free(m);
     n->migration = NULL;
     migration_check(n);
     n->events->job_ended(n);
-}
-
-static void progress(struct migration *m)
-{
-    env_timer_arm(&m->timer, POLL_MS * ENV_MS_NS);
-    if (m->attempt)
-        attempt_continue(m);
-    if (m->attempt || m->is_changing)
-        return;
-    const struct wire_migration *run = record_of(m);
-    if (!run)
-        migration_free(m);
-    else if (env_now_ns(m->node->env) >= m->not_before_ns)
-        decide(m, run);
-}
-
-static void turn_due(struct env_turn *t)
-{
-    progress(t->ctx);
-}
-
-static void timer_fired(struct env_timer *t)
-{
-    progress(t->ctx);
 }
 
 /* ---- for the rest of the node ---------------------------------------------------------------- */
@@ -210,18 +229,24 @@ void migration_check(struct node *n)
     *m = (struct migration){.node = n,
                             .id = all->at[i].stored.id,
                             .database_id = all->at[i].stored.database_id,
-                            .term = n->view.hard.term,
-                            .barrier_index = n->view.last_index};
-    env_turn_init(&m->turn, n->env, turn_due, m);
-    env_timer_init(&m->timer, n->env, timer_fired, m);
-    env_turn_schedule(&m->turn);
-    n->migration = m;
+                            .term = n->view.hard.term};
+    env_proc_init(&m->proc, n->env);
+    env_timer_init(&m->watch, n->env, watch_fired, m);
+    if (env_proc_start(&m->proc, migration_run, migration_free, m)) /* the next check tries again */
+        mem_free(m);
+    else
+        n->migration = m;
 }
 
 void migration_stop(struct node *n)
 {
-    if (n->migration)
-        env_turn_schedule(&n->migration->turn);
+    struct migration *m = n->migration;
+
+    if (!m)
+        return;
+    env_proc_cancel(&m->proc);
+    if (m->attempt)
+        attempt_watch(m);
 }
 
 bool migration_uses(const struct database *d)

@@ -1,14 +1,9 @@
 /* migration_attempt.c — migrates a copy of the database on the leader, and switches to it.
- *
- *   OPENING ─► SURVEYING ─► COPYING ─► EXECUTING ─► MERGING ─► SENDING ─┬─► CLOSING ─► INSTALLING ─► REMOVING
- *                                                      ▲                │ the round has held the writer
- *                                                      ├────────────────┤ it was long
- *                                                      ├── STORING ◄────┤ the next snapshot is large
- *                                                      └── HOLDING ◄────┘ otherwise
+ * attempt_perform has the order of the steps.
  *
  * A *round* applies the rows that have changed to the copy, and sends its changed pages as the chunks of a
  * load. Writes wait only during the last round and the installation. A round that holds the writer for too
- * long releases it, and becomes an ordinary one. After any failure, REMOVING follows. */
+ * long releases it, and becomes an ordinary one. */
 #include "migration_attempt_int.h"
 
 #include <rq/db/memory.h>
@@ -25,62 +20,34 @@ enum {
     SMALL_SNAPSHOT_BYTES = 16 * 1024 * 1024,
 };
 
-enum phase {
-    PHASE_OPENING,   /* the databases */
-    PHASE_SURVEYING, /* asks the members for their disk space */
-    PHASE_COPYING,
-    PHASE_EXECUTING,
-    PHASE_MERGING,
-    PHASE_SENDING,
-    PHASE_STORING, /* waits for a snapshot, so that the one of the installation is short */
-    PHASE_HOLDING, /* waits until the writes that have begun are applied */
-    PHASE_CLOSING, /* ends the pins, for which the installation would wait */
-    PHASE_INSTALLING,
-    PHASE_REMOVING,
-};
-
 enum { ORIGINAL, BASE, FORK, DATABASES };
-
-struct rounds {
-    uint32_t count;
-    uint64_t began_ns;             /* of the current one */
-    uint32_t chunk_count;          /* of the current one */
-    uint64_t last_ns, shortest_ns; /* durations */
-    uint32_t stalls, holds, snapshots;
-    uint64_t stored_index; /* STORING waits for it */
-    uint64_t held_ns;      /* since when the writer is held and idle; 0: it is not */
-};
 
 struct migration_attempt {
     struct node *node;
-    struct env_turn *wake;
+    struct env_proc proc; /* canceled when the result is final */
+    struct env_proc *owner;
     struct wire_migration run;
     struct buf texts; /* has its slices */
-    enum phase phase;
-    uint64_t phase_ns; /* when it began */
-    bool is_over;      /* the result is final */
     struct migration_result result;
-    atomic_bool canceled;
+    const char *activity; /* node_migration.phase */
+    uint32_t round_count;
 
     struct database *databases[DATABASES]; /* NULL: not used, or not open yet */
     bool reads_databases;
-    struct member_survey members;
-    uint64_t file_bytes; /* of the database that is copied */
-    struct rounds rounds;
-    uint32_t in_flight; /* requests whose callbacks refer to this attempt */
-    bool has_proposed;
+    struct env_timer hold; /* armed during a round that holds the writer, which it releases */
+    bool is_installing;    /* the switch is proposed, so only its reply tells the result */
+    struct load_sender sender;
 
     /* For the jobs. */
-    struct env_job job;
-    bool has_job;
     int (*work)(struct migration_attempt *a);
-    int rc;
     struct err_text why;
+    uint64_t file_bytes; /* of the database that is copied */
     struct db_migration_config config;
-    struct db_migration *migration; /* NULL until the copy begins, and after REMOVING has begun */
+    struct db_migration
+        *migration; /* NULL until the copy begins, and after its removal has begun */
     struct db_migration *removed;
-    struct buf chunks[LIMIT_LOAD_WINDOW]; /* the empty ones are last */
-    bool has_read_all;
+    struct buf *chunks; /* of the sender */
+    bool has_read_all;  /* of this round */
     struct wire_load install;
     char path[MIGRATION_PATH_BYTES];
 };
@@ -95,29 +62,49 @@ static uint64_t elapsed_ms(const struct migration_attempt *a, uint64_t since_ns)
     return (env_now_ns(a->node->env) - since_ns) / ENV_MS_NS;
 }
 
-static void phase_set(struct migration_attempt *a, enum phase phase)
+static bool is_over(const struct migration_attempt *a)
 {
-    a->phase = phase;
-    a->phase_ns = env_now_ns(a->node->env);
-    env_turn_schedule(a->wake);
+    return atomic_load(&a->proc.cancel);
 }
 
-/* Sets the result; only the first call counts. */
+/* Sets the result; only the first call counts. Writes must not wait for a job that still runs. */
 static void finish(struct migration_attempt *a, int rc, const char *why)
 {
-    if (a->is_over)
+    if (is_over(a))
         return;
-    a->is_over = true;
-    atomic_store(&a->canceled, true);
-    a->result.rc = rc;
-    (void)err_set(&a->result.why, rc, "%s", why && why[0] ? why : err_text_of(rc));
-    env_turn_schedule(a->wake);
+    a->result.rc = err_set(&a->result.why, rc, "%s", text_or(why, err_text_of(rc)));
+    env_proc_cancel(&a->proc);
+    if (a->databases[ORIGINAL])
+        env_timer_arm(&a->hold, 0);
 }
 
 void migration_attempt_cancel(struct migration_attempt *a, const char *why)
 {
-    if (a->phase != PHASE_INSTALLING)
+    if (!a->is_installing)
         finish(a, ERR_CANCELED, why);
+}
+
+/* Whatever replaces or closes a database waits for its readers. */
+void migration_attempt_watch(struct migration_attempt *a)
+{
+    for (size_t i = 0; i < DATABASES; i++) {
+        const struct database *d = a->databases[i];
+        if (d && (d->phase != NODE_OPEN ||
+                  (a->reads_databases && !database_access_allows(d, USE_BACKUP))))
+            migration_attempt_cancel(a, "the database was dropped, replaced or repaired meanwhile");
+    }
+}
+
+/* Follows each wait whose result is rc, so that the next step finds the databases usable. */
+static int after_wait(struct migration_attempt *a, int rc)
+{
+    migration_attempt_watch(a);
+    return is_over(a) ? ERR_CANCELED : rc;
+}
+
+static int poll_wait(struct migration_attempt *a)
+{
+    return after_wait(a, env_proc_sleep(&a->proc, MIGRATION_POLL_MS * ENV_MS_NS));
 }
 
 /* ---- the databases --------------------------------------------------------------------------- */
@@ -136,28 +123,45 @@ bool migration_attempt_uses(const struct migration_attempt *a, const struct data
     return a->databases[ORIGINAL] == d || a->databases[BASE] == d || a->databases[FORK] == d;
 }
 
-/* Returns true when all are open, and have applied what was committed before the attempt. */
-static bool databases_open(struct migration_attempt *a)
+/* Waits until all are open, and have applied what was committed before the attempt. */
+static int databases_open(struct migration_attempt *a)
 {
     const uint64_t ids[DATABASES] = {a->run.database_id, a->run.base_id, a->run.fork_id};
-    bool are_open = true;
+    const uint64_t began_ns = env_now_ns(a->node->env);
 
-    for (size_t i = 0; i < (a->run.fork_id ? DATABASES : 1); i++) {
-        struct catalog_record *record = catalog_find_id(&a->node->catalog, ids[i]);
-        if (!record || record->database.settings[WIRE_DATABASE_INCOMPLETE]) {
-            finish(a, ERR_SQL,
-                   "the database, its fork or its base was removed: cancel the migration");
-            return false;
+    for (;;) {
+        bool are_open = true;
+        for (size_t i = 0; i < (a->run.fork_id ? DATABASES : 1); i++) {
+            struct catalog_record *record = catalog_find_id(&a->node->catalog, ids[i]);
+            if (!record || record->database.settings[WIRE_DATABASE_INCOMPLETE])
+                return err_set(
+                    &a->why, ERR_SQL,
+                    "the database, its fork or its base was removed: cancel the migration");
+            struct database *d = a->databases[i];
+            if (!d && (d = a->databases[i] = migration_database_open(a->node, record)))
+                database_gate_enter(d, USER_CLIENT);
+            are_open &= d && database_current_index(d) >= a->run.id &&
+                        database_access_allows(d, USE_BACKUP);
         }
-        struct database *d = a->databases[i];
-        if (!d && (d = a->databases[i] = migration_database_open(a->node, record)))
-            database_gate_enter(d, USER_CLIENT);
-        are_open &=
-            d && database_current_index(d) >= a->run.id && database_access_allows(d, USE_BACKUP);
+        if (are_open)
+            return 0;
+        if (elapsed_ms(a, began_ns) >= OPEN_MS)
+            return err_set(&a->why, ERR_TIMEOUT,
+                           "the database and its forks cannot be opened: see -db-max-open");
+        TRY(poll_wait(a));
     }
-    if (!are_open && elapsed_ms(a, a->phase_ns) >= OPEN_MS)
-        finish(a, ERR_TIMEOUT, "the database and its forks cannot be opened: see -db-max-open");
-    return are_open;
+}
+
+static void databases_release(struct migration_attempt *a)
+{
+    for (size_t i = 0; i < DATABASES; i++) {
+        struct database *d = a->databases[i];
+        a->databases[i] = NULL;
+        if (!d)
+            continue;
+        database_gate_leave(d, USER_CLIENT);
+        a->node->events->database_job_ended(d);
+    }
 }
 
 static void reading_set(struct migration_attempt *a, bool reads)
@@ -175,24 +179,17 @@ static void reading_set(struct migration_attempt *a, bool reads)
     }
 }
 
-/* Whatever replaces or closes a database waits for its readers. */
-static void databases_watch(struct migration_attempt *a)
+static int writer_await(struct migration_attempt *a, bool (*is_ready)(const struct database *d),
+                        uint64_t since_ns)
 {
-    for (size_t i = 0; a->phase < PHASE_INSTALLING && i < DATABASES; i++) {
-        const struct database *d = a->databases[i];
-        if (d && (d->phase != NODE_OPEN ||
-                  (a->reads_databases && !database_access_allows(d, USE_BACKUP))))
-            finish(a, ERR_CANCELED, "the database was dropped, replaced or repaired meanwhile");
+    while (!is_ready(a->databases[ORIGINAL])) {
+        if (elapsed_ms(a, since_ns) >= WAIT_MS)
+            return err_set(&a->why, ERR_SQL,
+                           "a write or a transaction has kept the migration waiting for a minute: "
+                           "GET /db/writers shows it");
+        TRY(poll_wait(a));
     }
-}
-
-static void hold_set(struct migration_attempt *a, bool holds)
-{
-    struct database *d = a->databases[ORIGINAL];
-
-    a->rounds.held_ns = 0;
-    if (d)
-        write_admission_hold(d, holds);
+    return 0;
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
@@ -255,248 +252,175 @@ static int remove_work(struct migration_attempt *a)
     return 0;
 }
 
-static void job_run(struct env_job *job)
+static int work_run(void *attempt, struct err_text *)
 {
-    struct migration_attempt *a = LIST_ENTRY(job, struct migration_attempt, job);
+    struct migration_attempt *a = attempt;
     const struct database *d = a->databases[ORIGINAL];
     const struct mem_scope outer = mem_enter(d ? d->memory : NULL, MEM_LIMITED);
 
     a->why.text[0] = '\0';
-    a->rc = a->work(a);
+    const int rc = a->work(a);
     (void)mem_leave(outer);
+    return rc;
 }
 
-static void job_done(struct env_job *job)
+static int job_run(struct migration_attempt *a, int (*work)(struct migration_attempt *a))
 {
-    struct migration_attempt *a = LIST_ENTRY(job, struct migration_attempt, job);
-
-    a->has_job = false;
-    if (a->rc)
-        finish(a, a->rc, a->why.text);
-    env_turn_schedule(a->wake);
-}
-
-static void job_submit(struct migration_attempt *a, int (*work)(struct migration_attempt *a))
-{
-    ASSERT(!a->has_job);
-    a->has_job = true;
     a->work = work;
-    a->job.run = job_run;
-    a->job.done = job_done;
-    env_job_submit(a->node->env, ENV_LANE_READ, &a->job);
+    return after_wait(a, env_proc_job(&a->proc, ENV_LANE_READ, work_run, a, NULL));
 }
 
-/* ---- entries --------------------------------------------------------------------------------- */
-
-static void answered(void *ctx, const struct node_answer *answer)
+static int confined_job_run(struct migration_attempt *a, int (*work)(struct migration_attempt *a))
 {
-    struct migration_attempt *a = ctx;
-    const struct slice error =
-        answer->rc ? slice_str("") : a->node->config.codec->error_of(answer->body);
-    struct err_text why;
+    struct long_job job;
 
-    ASSERT(a->in_flight > 0);
-    a->in_flight--;
-    (void)text_copy(why.text, sizeof(why.text), error);
+    a->work = work;
+    long_job_begin(&job, &a->proc, work_run, a, NULL);
+    env_job_confine(&job.job);
+    return after_wait(a, long_job_await(&job));
+}
+
+/* ---- for the sender -------------------------------------------------------------------------- */
+
+static int answer_judge(void *attempt, const struct node_answer *answer, const char *refusal)
+{
+    struct migration_attempt *a = attempt;
+
     /* These two are refusals: by the size limit of the database, and by an operator. */
     if (answer->rc == ERR_TOO_BIG || answer->rc == ERR_SQL)
         finish(a, ERR_SQL, answer->text);
     else if (answer->rc)
         finish(a, answer->rc, answer->text);
-    else if (error.len > 0)
-        finish(a, ERR_ABORTED, why.text);
-    env_turn_schedule(a->wake);
+    else if (refusal)
+        finish(a, ERR_ABORTED, refusal);
+    return is_over(a) ? ERR_CANCELED : 0;
+}
+
+static int chunks_read(void *attempt, struct buf chunks[LIMIT_LOAD_WINDOW])
+{
+    struct migration_attempt *a = attempt;
+
+    a->chunks = chunks;
+    return a->has_read_all ? 0 : job_run(a, read_work);
 }
 
 /* An entry is never forwarded: another leader has its own attempt. */
-static void propose(struct migration_attempt *a, struct slice payload)
+static struct node_request request_make(const void *attempt)
 {
+    const struct migration_attempt *a = attempt;
     const struct database *d = a->databases[ORIGINAL];
-    const struct node_request r = {.f = {.kind = WIRE_LOAD,
-                                         .database = slice_str(d->id ? database_name(d) : ""),
-                                         .database_id = d->id,
-                                         .level = WIRE_LEVEL_WEAK,
-                                         .timeout_ms = WAIT_MS,
-                                         .further = true,
-                                         .payload = payload},
-                                   .redirect = true};
-    const int rc = node_submit(a->node, &r, answered, a, NULL);
 
-    if (rc)
-        finish(a, rc, NULL);
-    else
-        a->in_flight++;
-}
-
-static void load_propose(struct migration_attempt *a, enum wire_cmd_kind kind,
-                         struct wire_load load)
-{
-    struct buf payload;
-
-    buf_init(&payload, 1024 + load.migration.commands.len);
-    if (wire_cmd_load(&payload, kind, &load))
-        finish(a, ERR_NOMEM, NULL);
-    else
-        propose(a, buf_slice(&payload));
-    buf_fini(&payload);
-}
-
-/* Returns true when all pages of the round are committed. The next chunks are read meanwhile. */
-static bool chunks_send(struct migration_attempt *a)
-{
-    struct database *d = a->databases[ORIGINAL];
-
-    write_admission_end_chunks_wait(d);
-    if (buf_len(&a->chunks[0]) > 0) {
-        if (a->in_flight > 0 || write_admission(d, WORK_CHUNKS) != DELAY_NONE)
-            return false;
-        for (size_t i = 0; i < LIMIT_LOAD_WINDOW && buf_len(&a->chunks[i]) > 0 && !a->is_over;
-             i++) {
-            propose(a, buf_slice(&a->chunks[i]));
-            buf_truncate(&a->chunks[i], 0);
-            a->rounds.chunk_count++;
-            a->has_proposed = true;
-        }
-    }
-    if (!a->has_read_all && !a->is_over)
-        job_submit(a, read_work);
-    return !a->has_job && a->in_flight == 0 && !a->is_over;
+    return (struct node_request){.f = {.kind = WIRE_LOAD,
+                                       .database = slice_str(d->id ? database_name(d) : ""),
+                                       .database_id = d->id,
+                                       .level = WIRE_LEVEL_WEAK,
+                                       .timeout_ms = WAIT_MS,
+                                       .further = true},
+                                 .redirect = true};
 }
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-static void round_begin(struct migration_attempt *a)
-{
-    a->rounds.count++;
-    a->rounds.began_ns = env_now_ns(a->node->env);
-    a->rounds.chunk_count = 0;
-    a->has_read_all = false;
-    phase_set(a, PHASE_MERGING);
-    job_submit(a, merge_work);
-}
+struct rounds {
+    uint64_t last_ns, shortest_ns; /* durations */
+    bool last_was_short;
+    uint32_t stalls, holds, snapshots;
+};
 
-static void catch_up_fail(struct migration_attempt *a)
+static int merge(struct migration_attempt *a)
 {
-    finish(a, ERR_SQL,
-           "the migration cannot catch up with the writes of the application without stopping "
-           "them: run it when there are fewer writes, or without being online");
+    a->activity = "catching up";
+    a->round_count++;
+    TRY(job_run(a, merge_work));
+    a->result.rows = db_migration_progress(a->migration).rows;
+    return 0;
 }
 
 /* On a slow link, no round is shorter than one window of chunks. */
-static void round_end(struct migration_attempt *a)
+static int round_run(struct migration_attempt *a, struct rounds *r)
 {
-    struct rounds *r = &a->rounds;
-    struct database *d = a->databases[ORIGINAL];
+    const uint64_t began_ns = env_now_ns(a->node->env), chunks_before = a->sender.chunk_count;
 
-    r->last_ns = env_now_ns(a->node->env) - r->began_ns;
-    const bool is_minimal = r->count > 1 && r->chunk_count <= LIMIT_LOAD_WINDOW &&
+    TRY(merge(a));
+    if (a->round_count == 1)
+        a->activity = "sending";
+    a->has_read_all = false;
+    TRY(after_wait(a, load_sender_send(&a->sender, LIMIT_LOAD_WINDOW)));
+    r->last_ns = env_now_ns(a->node->env) - began_ns;
+    const bool is_minimal = a->round_count > 1 &&
+                            a->sender.chunk_count - chunks_before <= LIMIT_LOAD_WINDOW &&
                             r->last_ns < 2 * a->node->config.heartbeat_timeout_ms * ENV_MS_NS;
-    const bool is_short = r->last_ns < SHORT_ROUND_MS * ENV_MS_NS || is_minimal;
     const bool is_shorter = r->shortest_ns == 0 || r->last_ns < r->shortest_ns / 10 * 9;
-    const bool needs_snapshot =
-        d->state.changed_bytes > SMALL_SNAPSHOT_BYTES || database_gate_has(d, USER_SNAPSHOT);
-
+    r->last_was_short = r->last_ns < SHORT_ROUND_MS * ENV_MS_NS || is_minimal;
     if (is_shorter)
         r->shortest_ns = r->last_ns;
-    r->stalls = is_short || is_shorter ? 0 : r->stalls + 1;
-    if (r->held_ns) {
-        phase_set(a, PHASE_CLOSING);
-        job_submit(a, close_work);
-    } else if (r->stalls >= STALLS_MAX || r->holds >= STALLS_MAX) {
-        catch_up_fail(a);
-    } else if (!is_short) {
-        round_begin(a);
-    } else if (needs_snapshot && r->snapshots < SNAPSHOTS_MAX) {
-        r->snapshots++;
-        r->stored_index = d->state.complete_index;
-        phase_set(a, PHASE_STORING);
-    } else {
-        r->holds++;
-        hold_set(a, true);
-        phase_set(a, PHASE_HOLDING);
-    }
+    r->stalls = r->last_was_short || is_shorter ? 0 : r->stalls + 1;
+    return 0;
 }
 
-static void hold_watch(struct migration_attempt *a)
-{
-    const struct rounds *r = &a->rounds;
-    const uint64_t limit_ms = max_u64(HOLD_MS, 2 * r->last_ns / ENV_MS_NS);
-
-    if (r->held_ns && a->phase < PHASE_CLOSING && elapsed_ms(a, r->held_ns) >= limit_ms)
-        hold_set(a, false);
-}
-
-static void writer_wait_limit(struct migration_attempt *a)
-{
-    if (elapsed_ms(a, a->phase_ns) >= WAIT_MS)
-        finish(a, ERR_SQL,
-               "a write or a transaction has kept the migration waiting for a minute: "
-               "GET /db/writers shows it");
-}
-
-static void holding_step(struct migration_attempt *a)
-{
-    if (migration_writer_is_idle(a->databases[ORIGINAL])) {
-        a->rounds.held_ns = env_now_ns(a->node->env);
-        round_begin(a);
-    } else {
-        writer_wait_limit(a);
-    }
-}
-
-static void storing_step(struct migration_attempt *a)
+/* Waits for a snapshot, so that the one of the installation is short. */
+static int snapshot_await(struct migration_attempt *a)
 {
     struct database *d = a->databases[ORIGINAL];
+    const uint64_t index = d->state.complete_index, began_ns = env_now_ns(a->node->env);
 
-    if (d->stored.index >= a->rounds.stored_index || elapsed_ms(a, a->phase_ns) >= WAIT_MS)
-        round_begin(a);
-    else
+    a->activity = "catching up";
+    while (d->stored.index < index && elapsed_ms(a, began_ns) < WAIT_MS) {
         (void)snapshot_take_demand(d);
-}
-
-/* ---- the beginning --------------------------------------------------------------------------- */
-
-static void member_answered(struct member_survey *s)
-{
-    struct migration_attempt *a = LIST_ENTRY(s, struct migration_attempt, members);
-
-    a->in_flight--;
-}
-
-/* Returns true if the members have answered, and have the space. */
-static bool members_have_space(struct migration_attempt *a)
-{
-    struct member_survey *s = &a->members;
-    struct err_text why;
-
-    if (a->file_bytes <
-        a->node->config.limits.load_bytes_since_snapshot) /* it fits into the reserve */
-        return true;
-    if (env_now_ns(a->node->env) < s->again_ns)
-        return false;
-    s->answered = member_answered;
-    if (!member_survey_step(a->node, s)) {
-        a->in_flight++;
-        return false;
+        TRY(poll_wait(a));
     }
-    if (s->spare_bytes == 0 || s->spare_bytes >= a->file_bytes)
-        return true;
-    (void)err_set(
-        &why, 0,
-        "the migration needs %llu MB of free disk space beyond the reserve, node %s has %llu",
-        (unsigned long long)(a->file_bytes >> 20), s->fullest,
-        (unsigned long long)(s->spare_bytes >> 20));
-    finish(a, ERR_SQL, why.text);
-    return false;
+    return 0;
 }
 
-static bool journal_has_begun(struct migration_attempt *a)
+static void hold_expired(struct env_timer *t)
 {
-    if (migration_journal_has_begun(a->databases[ORIGINAL]))
-        return true;
-    writer_wait_limit(a);
-    return false;
+    const struct migration_attempt *a = t->ctx;
+
+    write_admission_hold(a->databases[ORIGINAL], false);
 }
+
+/* Holds the writer, and waits until the writes that have begun are applied. */
+static int writer_hold(struct migration_attempt *a, const struct rounds *r)
+{
+    a->activity = "switching";
+    write_admission_hold(a->databases[ORIGINAL], true);
+    TRY(writer_await(a, migration_writer_is_idle, env_now_ns(a->node->env)));
+    env_timer_arm(&a->hold, max_u64(HOLD_MS * ENV_MS_NS, 2 * r->last_ns));
+    return 0;
+}
+
+/* Runs rounds until one has held the writer to its end. The writer then stays held. */
+static int catch_up(struct migration_attempt *a)
+{
+    const struct database *d = a->databases[ORIGINAL];
+    struct rounds r = {};
+
+    for (;;) {
+        TRY(round_run(a, &r));
+        if (env_timer_armed(&a->hold))
+            break;
+        if (r.stalls >= STALLS_MAX || r.holds >= STALLS_MAX)
+            return err_set(&a->why, ERR_SQL,
+                           "the migration cannot catch up with the writes of the application "
+                           "without stopping them: run it when there are fewer writes, or without "
+                           "being online");
+        if (!r.last_was_short)
+            continue;
+        const bool needs_snapshot =
+            d->state.changed_bytes > SMALL_SNAPSHOT_BYTES || database_gate_has(d, USER_SNAPSHOT);
+        if (needs_snapshot && r.snapshots < SNAPSHOTS_MAX) {
+            r.snapshots++;
+            TRY(snapshot_await(a));
+        } else {
+            r.holds++;
+            TRY(writer_hold(a, &r));
+        }
+    }
+    env_timer_disarm(&a->hold);
+    return 0;
+}
+
+/* ---- the procedure --------------------------------------------------------------------------- */
 
 /* A statement gets the time of a write, and a second for each megabyte. The file of a database with a size
  * limit can exceed that limit until a VACUUM. */
@@ -521,176 +445,161 @@ static void config_set(struct migration_attempt *a)
                        mem_budget_cache_max(c->budget, db_memory_plan(c)->check_cache) / 4,
                    .timeout_ns = timeout_ns ? timeout_ns + (a->file_bytes >> 20) * ENV_S_NS : 0,
                    .copy_bytes = limit_bytes ? a->file_bytes + 2 * limit_bytes : LIMIT_LOAD_BYTES,
-                   .canceled = &a->canceled}};
+                   .canceled = &a->proc.cancel}};
 }
 
-static void copy_begin(struct migration_attempt *a)
+static bool databases_are_readable(const struct migration_attempt *a)
 {
     for (size_t i = 0; i < DATABASES; i++)
         if (a->databases[i] && !database_access_allows(a->databases[i], USE_BACKUP))
-            return; /* it is being replaced */
+            return false;
+    return true;
+}
+
+/* Waits until the copy may begin. */
+static int prepare(struct migration_attempt *a)
+{
+    const uint64_t began_ns = env_now_ns(a->node->env);
+
+    config_set(a);
+    TRY(job_run(a, space_check));
+    const int rc =
+        member_survey_require_space(&a->proc, a->node, a->file_bytes, "the migration", &a->why);
+    TRY(after_wait(a, rc == ERR_NOSPC ? ERR_SQL : rc));
+    for (;;) {
+        TRY(writer_await(a, migration_journal_has_begun, began_ns));
+        if (databases_are_readable(a))
+            return 0;
+        TRY(poll_wait(a)); /* one is being replaced */
+    }
+}
+
+static int copy(struct migration_attempt *a)
+{
     a->config.original = a->databases[ORIGINAL]->db;
     a->config.base = a->run.fork_id ? a->databases[BASE]->db : NULL;
     a->config.fork = a->run.fork_id ? a->databases[FORK]->db : NULL;
     a->migration = db_migration_create(a->node->env, &a->config);
-    if (!a->migration) {
-        finish(a, ERR_NOMEM, NULL);
-        return;
-    }
+    if (!a->migration)
+        return ERR_NOMEM;
     reading_set(a, true);
-    phase_set(a, PHASE_COPYING);
-    job_submit(a, copy_work);
-    env_job_confine(&a->job);
+    a->activity = "copying";
+    return confined_job_run(a, copy_work);
+}
+
+static int install(struct migration_attempt *a)
+{
+    a->activity = "switching";
+    TRY(job_run(a, close_work)); /* ends the pins, for which the installation would wait */
+    a->is_installing = true;
+    reading_set(a, false);
+    TRY(load_sender_propose(&a->sender, WIRE_CMD_LOAD_INSTALL, &a->install));
+    return load_sender_await(&a->sender);
+}
+
+static int attempt_perform(struct migration_attempt *a)
+{
+    TRY(after_wait(a, 0));
+    TRY(databases_open(a));
+    a->sender.database = a->databases[ORIGINAL];
+    TRY(prepare(a));
+    TRY(copy(a));
+    a->activity = "executing";
+    TRY(confined_job_run(a, execute_work));
+    if (a->run.rehearses)
+        return merge(a);
+    TRY(catch_up(a));
+    return install(a);
+}
+
+/* Chunks that an installation of unknown outcome still needs precede this drop in the log. If it fails,
+ * they expire. */
+static void chunks_drop(struct migration_attempt *a)
+{
+    if (a->sender.chunk_count > 0 && a->sender.database->phase == NODE_OPEN &&
+        a->node->view.role == RAFT_LEADER)
+        (void)!load_sender_propose(&a->sender, WIRE_CMD_LOAD_DROP,
+                                   &(struct wire_load){.id = a->config.load_id});
+}
+
+static void attempt_run(void *attempt)
+{
+    struct migration_attempt *a = attempt;
+    const int rc = attempt_perform(a);
+
+    finish(a, rc, rc ? a->why.text : NULL);
+    a->activity = "ending";
+    env_timer_disarm(&a->hold);
+    if (a->databases[ORIGINAL])
+        write_admission_hold(a->databases[ORIGINAL], false);
+    if (a->result.rc)
+        chunks_drop(a);
+    a->removed = a->migration;
+    a->migration = NULL;
+    a->work = remove_work;
+    (void)!env_proc_job_always(&a->proc, ENV_LANE_READ, work_run, a, NULL);
+    reading_set(a, false);
+    while (a->sender.pending > 0)
+        env_proc_wait_always(&a->proc);
+    databases_release(a);
+}
+
+/* ---- for the owner --------------------------------------------------------------------------- */
+
+static void attempt_ended(void *attempt)
+{
+    env_proc_wake(((struct migration_attempt *)attempt)->owner);
+}
+
+static void attempt_free(struct migration_attempt *a)
+{
+    load_sender_fini(&a->sender);
+    buf_fini(&a->texts);
+    mem_free(a);
 }
 
 struct migration_attempt *migration_attempt_begin(struct node *n, const struct wire_migration *run,
-                                                  struct env_turn *wake)
+                                                  struct env_proc *owner)
 {
     struct migration_attempt *a = mem_zalloc(sizeof(*a));
 
     if (!a)
         return NULL;
+    a->node = n;
+    a->owner = owner;
+    a->activity = "preparing";
+    a->sender = (struct load_sender){.proc = &a->proc,
+                                     .request = request_make,
+                                     .read = chunks_read,
+                                     .judge = answer_judge,
+                                     .ctx = a};
+    load_sender_init(&a->sender);
+    env_proc_init(&a->proc, n->env);
+    env_timer_init(&a->hold, n->env, hold_expired, a);
     buf_init(&a->texts, 2 * WIRE_MIGRATION_STATEMENTS_MAX);
     wire_migration_put(&a->texts, run);
-    struct slice copy = buf_slice(&a->texts);
-    if (a->texts.failed || wire_migration_take(&copy, &a->run)) {
-        buf_fini(&a->texts);
-        mem_free(a);
+    struct slice text = buf_slice(&a->texts);
+    if (a->texts.failed || wire_migration_take(&text, &a->run) ||
+        env_proc_start(&a->proc, attempt_run, attempt_ended, a)) {
+        attempt_free(a);
         return NULL;
     }
-    a->node = n;
-    a->wake = wake;
-    for (size_t i = 0; i < LIMIT_LOAD_WINDOW; i++)
-        buf_init(&a->chunks[i], LIMIT_LOAD_CHUNK_BYTES + 1024);
-    phase_set(a, PHASE_OPENING);
     return a;
 }
 
-/* ---- steps ----------------------------------------------------------------------------------- */
-
-/* The job of the phase has ended. */
-static void phase_step(struct migration_attempt *a)
+struct migration_result migration_attempt_await(struct migration_attempt *a)
 {
-    switch (a->phase) {
-    case PHASE_OPENING:
-        if (databases_open(a)) {
-            config_set(a);
-            phase_set(a, PHASE_SURVEYING);
-            job_submit(a, space_check);
-        }
-        return;
-    case PHASE_SURVEYING:
-        if (a->in_flight == 0 && members_have_space(a) && journal_has_begun(a))
-            copy_begin(a);
-        return;
-    case PHASE_COPYING:
-        phase_set(a, PHASE_EXECUTING);
-        job_submit(a, execute_work);
-        env_job_confine(&a->job);
-        return;
-    case PHASE_EXECUTING:
-        round_begin(a);
-        return;
-    case PHASE_MERGING:
-        a->result.rows = db_migration_progress(a->migration).rows;
-        if (a->run.rehearses)
-            finish(a, 0, NULL);
-        else
-            phase_set(a, PHASE_SENDING);
-        return;
-    case PHASE_SENDING:
-        if (chunks_send(a))
-            round_end(a);
-        return;
-    case PHASE_STORING:
-        storing_step(a);
-        return;
-    case PHASE_HOLDING:
-        holding_step(a);
-        return;
-    case PHASE_CLOSING:
-        phase_set(a, PHASE_INSTALLING);
-        reading_set(a, false);
-        load_propose(a, WIRE_CMD_LOAD_INSTALL, a->install);
-        return;
-    case PHASE_INSTALLING:
-        if (a->in_flight == 0)
-            finish(a, 0, NULL);
-        return;
-    case PHASE_REMOVING:
-        break;
-    }
-    UNREACHABLE();
-}
-
-/* Chunks that an installation of unknown outcome still needs precede this drop in the log. */
-static void removal_begin(struct migration_attempt *a)
-{
-    struct database *d = a->databases[ORIGINAL];
-
-    phase_set(a, PHASE_REMOVING);
-    if (d)
-        write_admission_end_chunks_wait(d);
-    if (d && a->has_proposed && a->result.rc && d->phase == NODE_OPEN &&
-        a->node->view.role == RAFT_LEADER)
-        load_propose(a, WIRE_CMD_LOAD_DROP, (struct wire_load){.id = a->config.load_id});
-    a->removed = a->migration;
-    a->migration = NULL;
-    job_submit(a, remove_work);
-}
-
-static void attempt_free(struct migration_attempt *a)
-{
-    for (size_t i = 0; i < DATABASES; i++) {
-        struct database *d = a->databases[i];
-        a->databases[i] = NULL;
-        if (!d)
-            continue;
-        database_gate_leave(d, USER_CLIENT);
-        a->node->events->database_job_ended(d);
-    }
-    for (size_t i = 0; i < LIMIT_LOAD_WINDOW; i++)
-        buf_fini(&a->chunks[i]);
-    buf_fini(&a->texts);
-    mem_free(a);
-}
-
-bool migration_attempt_step(struct migration_attempt *a, struct migration_result *result)
-{
-    databases_watch(a);
-    hold_watch(a);
-    if (!a->is_over && !a->has_job)
-        phase_step(a);
-    if (!a->is_over)
-        return false;
-    ASSERT(a->phase != PHASE_INSTALLING || a->in_flight == 0);
-    hold_set(a, false);
-    if (a->has_job)
-        return false;
-    if (a->phase != PHASE_REMOVING) {
-        removal_begin(a);
-        return false;
-    }
-    reading_set(a, false);
-    if (a->in_flight > 0)
-        return false;
-    *result = a->result;
+    while (env_proc_is_running(&a->proc))
+        env_proc_wait_always(a->owner);
+    const struct migration_result result = a->result;
     attempt_free(a);
-    return true;
+    return result;
 }
 
 void migration_attempt_show(const struct migration_attempt *a, struct node_migration *out)
 {
-    static const char *const names[] = {
-        [PHASE_OPENING] = "preparing",   [PHASE_SURVEYING] = "preparing",
-        [PHASE_COPYING] = "copying",     [PHASE_EXECUTING] = "executing",
-        [PHASE_MERGING] = "catching up", [PHASE_SENDING] = "catching up",
-        [PHASE_STORING] = "catching up", [PHASE_HOLDING] = "switching",
-        [PHASE_CLOSING] = "switching",   [PHASE_INSTALLING] = "switching",
-        [PHASE_REMOVING] = "ending"};
-
-    out->phase = a->phase == PHASE_SENDING && a->rounds.count == 1 ? "sending" : names[a->phase];
-    out->rounds = a->rounds.count;
+    out->phase = a->activity;
+    out->rounds = a->round_count;
     if (a->migration)
         out->progress = db_migration_progress(a->migration);
 }

@@ -6,6 +6,8 @@
 #include "node_int.h"
 #include <rq/node/migration.h>
 
+enum { MIGRATION_POLL_MS = 10 }; /* for changes of a database that nothing reports */
+
 enum { MIGRATION_PATH_BYTES = DB_PATH_MAX + 32 };
 void migration_path(const struct node *n, char out[MIGRATION_PATH_BYTES]);
 
@@ -20,12 +22,15 @@ struct migration_result {
 };
 
 struct migration_attempt;
-/* run: copied. wake: scheduled when migration_attempt_step has something to do. NULL: out of memory. */
+/* Starts the procedure of an attempt, for the procedure `owner`, which must then call
+ * migration_attempt_await. run: copied. NULL: out of memory. */
 struct migration_attempt *migration_attempt_begin(struct node *n, const struct wire_migration *run,
-                                                  struct env_turn *wake);
-/* Continues the attempt; call it also at short intervals. Returns true if the attempt has ended: then it is
- * freed, has released everything, and *result is set. */
-bool migration_attempt_step(struct migration_attempt *a, struct migration_result *result);
+                                                  struct env_proc *owner);
+/* Waits until the attempt has ended and has released everything, and frees it. */
+struct migration_result migration_attempt_await(struct migration_attempt *a);
+/* Ends the attempt if something waits to replace or close one of its databases. Call it at intervals of
+ * MIGRATION_POLL_MS. */
+void migration_attempt_watch(struct migration_attempt *a);
 /* Makes it end soon, unless it has proposed the switch. why: static. */
 void migration_attempt_cancel(struct migration_attempt *a, const char *why);
 bool migration_attempt_uses(const struct migration_attempt *a, const struct database *d);
