@@ -6,7 +6,6 @@
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
 #include <rq/node/migration.h>
-#include <rq/node/memory.h>
 #include <rq/node/role.h>
 #include <rq/node/upload.h>
 #include <rq/node/version.h>
