@@ -261,8 +261,10 @@ struct sim_callbacks {
     /* called on the stack of v */
     void (*repair)(struct sim_server *v, enum probe_repair event, uint64_t database_id);
     void (*scripted_client_done)(struct sim *s, const struct sim_client_op *d);
-    void (*branched)(
-        struct sim *s); /* between two events, in a branch of the run; NULL: no branch */
+    /* between two events, in a branch of the run; NULL: no branch */
+    void (*branched)(struct sim *s);
+    /* at a later wait of a member; false: no stop may begin now. It is reset after a stop */
+    bool (*stop_at_wait)(struct sim *s, struct sim_server *v);
 };
 
 struct sim {
@@ -611,8 +613,6 @@ void sim_probe_fault(struct sim *s, enum sim_family f, struct prng *r);
 /* sim_wait_stop.c */
 void sim_wait_stop_create(struct sim *s);
 void sim_wait_stop_destroy(struct sim *s);
-/* At a later wait of a member, begin(s, member) is called. It returns false if no stop may begin now. */
-void sim_wait_stop_arm(struct sim *s, bool (*begin)(struct sim *s, struct sim_server *v));
 
 /* sim_stop_branch.c */
 /* On the stack of v, which begins this wait. Like fork(), it returns twice: true in a copy of the

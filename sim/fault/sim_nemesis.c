@@ -460,7 +460,7 @@ static bool inject_stop(struct sim *s)
 
     if (!stop_begin(s, v))
         return false;
-    sim_wait_stop_arm(s, stop_begin_later);
+    s->on.stop_at_wait = stop_begin_later;
     if (s->forming || !prng_chance_ppm(&s->nemesis->rng, 250000))
         return true;
     const uint64_t step_ns = draw_ms(s, 1500, 6000) / count;

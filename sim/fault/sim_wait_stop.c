@@ -11,9 +11,8 @@ enum { HOLD_S = 15 };
 
 struct sim_wait_stop {
     struct prng rng;
-    bool (*begin)(struct sim *s, struct sim_server *v); /* NULL: no stop is armed */
-    const struct env_proc *to_hold;                     /* in a branch, until its wait ends */
-    const struct env_proc *held;                        /* then, until it continues */
+    const struct env_proc *to_hold; /* in a branch, until its wait ends */
+    const struct env_proc *held;    /* then, until it continues */
 };
 
 /* The chance falls with each visit of a place, so a rare one is not hidden by the frequent ones. */
@@ -23,11 +22,11 @@ static void armed_stop_try(struct sim_server *v, const struct env_proc_site *sit
     struct sim_wait_stop *x = s->wait_stop;
     struct sim_wait_counts *counts = sim_waits_at(&s->result->waits, site);
 
-    if (!x->begin || v->role != SIM_ROLE_MEMBER || prng_below(&x->rng, 2 + counts->reached) != 0 ||
-        !x->begin(s, v))
+    if (!s->on.stop_at_wait || v->role != SIM_ROLE_MEMBER ||
+        prng_below(&x->rng, 2 + counts->reached) != 0 || !s->on.stop_at_wait(s, v))
         return;
     world_trace(s->world, "%s is stopped at %s:%d", v->name, site->file, site->line);
-    x->begin = NULL;
+    s->on.stop_at_wait = NULL;
     counts->stops++;
 }
 
@@ -74,11 +73,6 @@ static void wait_ends(void *sim, struct host *h, struct env_proc *p,
     if (p == s->wait_stop->to_hold)
         hold(s->wait_stop, p, site);
     sim_waits_at(&s->result->waits, site)->canceled += v->stopping && atomic_load(&p->cancel);
-}
-
-void sim_wait_stop_arm(struct sim *s, bool (*begin)(struct sim *s, struct sim_server *v))
-{
-    s->wait_stop->begin = begin;
 }
 
 void sim_wait_stop_create(struct sim *s)
