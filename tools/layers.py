@@ -32,7 +32,8 @@ DOCUMENT = "docs/architecture.md"
 FOLDERS = ["util", "env", "raft", "format", "storage", "auth", "node", "api", "service", "daemon", "client", "mount", "lib", "cmd"]
 
 # Public headers whose name is not the one of their module.
-HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_meter": "env", "env_proc": "env", "env_watch": "env",
+HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_meter": "env", "env_proc": "env", "env_progress": "env",
+                 "env_room": "env", "env_watch": "env",
                  "env_replace": "env", "format_marker": "env", "sqlite_lock": "env"}
 # raft.h also has the plain types of terms, messages and members, for modules that transport or store them.
 TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}

@@ -160,9 +160,9 @@ int objstore_get(struct objstore *s, int64_t wall_ns, const char *path, int64_t 
 /* Limit the speed of all further downloads, which then log no progress. */
 void objstore_download_limit(struct objstore *s, uint64_t bytes_per_s);
 
-/* Log the progress of a restore every ten seconds: "VERB 3 of 9 MiB". *next_ns: 0 at first. total:
+/* Log the progress of a restore every ten seconds: "VERB 3 of 9 MiB". *since_ns: 0 at first. total:
  * 0 if it is unknown. LOOP and run(). */
-void objstore_progress(struct env *e, uint64_t *next_ns, const char *verb, uint64_t bytes,
+void objstore_progress(struct env *e, uint64_t *since_ns, const char *verb, uint64_t bytes,
                        uint64_t total);
 
 /* ---- objects of the log archive -------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 /* api_import_file.c — the file of an import: it is stored, checked, and turned into statements. */
 #include "api_import.h"
 
+#include <rq/env_room.h>
 #include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 
@@ -85,14 +86,11 @@ static void body_received(struct api_request *r, struct slice bytes, bool is_las
 
 static int file_append(struct env *e, struct api_import_file *f, struct slice bytes)
 {
-    uint64_t free_bytes = 0;
-
     if (!f->handle) {
         (void)!env_file_remove(e, f->path); /* its removal may have failed earlier */
         TRY(env_file_open(e, f->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &f->handle));
     }
-    TRY(env_disk_free(e, f->path, &free_bytes));
-    if (free_bytes < bytes.len + LIMIT_DISK_RESERVE_BYTES)
+    if (disk_room_spare_at(e, f->path) < bytes.len)
         return ERR_NOSPC;
     if (bytes.len > 0)
         TRY(env_file_write(f->handle, bytes.data, bytes.len, f->bytes));

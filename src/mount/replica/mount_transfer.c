@@ -10,6 +10,7 @@
  * readers, so its pages go directly to the main file. */
 #include "mount_int.h"
 
+#include <rq/env_progress.h>
 #include <rq/util/crc.h>
 
 enum { ROUNDS_MAX = 32, PROGRESS_MS = 5000, WAIT_MS = 1000 };
@@ -20,7 +21,7 @@ struct transfer {
     const uint64_t *end_ns;       /* NULL: no limit */
     struct wire_version from, to; /* of this round */
     struct buf staged;            /* numbers of the pages that have a staged_crc */
-    uint64_t progress_ns;         /* time of the next log line */
+    uint64_t progress_ns;         /* the start, or the last log line */
     uint32_t received;            /* pages */
     bool blocks_program;          /* it runs on the thread of a lock */
     bool has_waited;              /* continues() has been called */
@@ -186,9 +187,8 @@ static void progress_log(struct transfer *t, uint32_t number)
 {
     const struct mount *m = t->replica->mount;
 
-    if (mount_now_ns(m) < t->progress_ns)
+    if (!env_progress_is_due(m->config.env, &t->progress_ns, PROGRESS_MS))
         return;
-    t->progress_ns = mount_deadline_ns(m, PROGRESS_MS);
     env_log(m->config.env, "mount", "%s: updating the replica: %u of %u MB", t->replica->name,
             number / 256, t->to.page_count / 256);
 }
@@ -270,7 +270,7 @@ static int transfer_run(struct transfer *t)
     struct replica *r = t->replica;
 
     memcpy(t->first, r->first, PAGE);
-    t->progress_ns = mount_deadline_ns(r->mount, PROGRESS_MS);
+    t->progress_ns = mount_now_ns(r->mount);
     for (int round = 0; round < ROUNDS_MAX; round++) {
         int rc = round_run(t);
         if (rc)

@@ -107,12 +107,13 @@ static int space_check(struct load_files *f, uint64_t bytes)
     const bool shares = atomic_load(&f->load->node->is_shared);
     const uint64_t taken = f->written > f->hole_bytes ? f->written - f->hole_bytes : 0;
     const uint64_t for_others = shares ? taken / 3 : 0;
-    const uint64_t need = (bytes > for_others ? bytes : for_others) + LIMIT_DISK_RESERVE_BYTES;
-    uint64_t free_bytes = 0;
+    struct disk_room room;
 
-    int rc = env_disk_free(f->load->node->env, f->load->node->dir, &free_bytes);
+    int rc = disk_room_measure(f->load->node->env, f->load->node->dir, &room);
     if (rc)
         return err_set(&f->why, rc, "the free disk space is not known: %s", err_text_of(rc));
+    const uint64_t need = max_u64(bytes, for_others) + room.reserve_bytes;
+    const uint64_t free_bytes = room.free_bytes;
     f->space.checked = f->written;
     f->space.spare_bytes = shares ? (free_bytes - need) / 4 * 3 : free_bytes - need;
     if (free_bytes >= need)

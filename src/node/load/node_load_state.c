@@ -1,9 +1,10 @@
 /* node_load_state.c — the phase, the result and the client of a load: what both its procedure and the
  * events of the node change. */
 #include "node_load_int.h"
+#include <rq/env_progress.h>
 #include <rq/util/machine.h>
 
-enum { PROGRESS_S = 10, INTERRUPTION_MS = 15 * 60 * 1000 };
+enum { PROGRESS_MS = 10 * 1000, INTERRUPTION_MS = 15 * 60 * 1000 };
 
 static const struct machine_state load_states[] = {
     [LOAD_FINDING] = {"finding", TO(LOAD_WORKING) | TO(LOAD_CLOSING)},
@@ -48,12 +49,7 @@ const char *node_load_label(const struct node_load *u)
 
 bool node_load_progress_is_due(struct node_load *u)
 {
-    const uint64_t now_ns = env_now_ns(u->node->env);
-
-    if (now_ns - u->logged_ns < PROGRESS_S * ENV_S_NS)
-        return false;
-    u->logged_ns = now_ns;
-    return true;
+    return env_progress_is_due(u->node->env, &u->logged_ns, PROGRESS_MS);
 }
 
 /* ---- the client ------------------------------------------------------------------------------ */

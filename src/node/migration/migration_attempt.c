@@ -198,17 +198,18 @@ static int writer_await(struct migration_attempt *a, bool (*is_ready)(const stru
 static int space_check(struct migration_attempt *a)
 {
     enum { COPIES = 3 };
-    const uint64_t need = COPIES * a->file_bytes + LIMIT_DISK_RESERVE_BYTES;
-    uint64_t *max = &a->config.limits.copy_bytes, free_bytes = 0;
-    const int rc = env_disk_free(a->node->env, a->node->dir, &free_bytes);
+    uint64_t *max = &a->config.limits.copy_bytes;
+    struct disk_room room;
+    const int rc = disk_room_measure(a->node->env, a->node->dir, &room);
 
     if (rc)
         return err_set(&a->why, rc, "the free disk space is not known: %s", err_text_of(rc));
-    if (free_bytes < need)
-        return err_set(&a->why, ERR_SQL,
-                       "the migration needs %llu MB of free disk space, the leader has %llu",
-                       (unsigned long long)(need >> 20), (unsigned long long)(free_bytes >> 20));
-    *max = min_u64(*max, (free_bytes - LIMIT_DISK_RESERVE_BYTES) / 2);
+    const uint64_t need = COPIES * a->file_bytes + room.reserve_bytes;
+    if (room.free_bytes < need)
+        return err_set(
+            &a->why, ERR_SQL, "the migration needs %llu MB of free disk space, the leader has %llu",
+            (unsigned long long)(need >> 20), (unsigned long long)(room.free_bytes >> 20));
+    *max = min_u64(*max, disk_room_spare(&room) / 2);
     return 0;
 }
 

@@ -10,6 +10,7 @@
  * stored, as long as the sender keeps the transfer. After a restart of either node, or with another
  * sender, the pages are compared again, including those that have arrived. */
 #include "snapshot_module_int.h"
+#include <rq/env_progress.h>
 #include <rq/wire/delta.h>
 
 enum { POLL_MS = 200, TIMEOUT_MS = 20 * 1000, CLEANUP_MS = 10 * 1000, LOG_MS = 10 * 1000 };
@@ -276,12 +277,10 @@ static bool is_urgent(const struct database *d)
 static void progress_log(struct database *d, const char *phase, uint64_t bytes)
 {
     struct snapshot_receiver *receiver = &d->snapshot->receiver;
-    const uint64_t now_ns = env_now_ns(d->env);
 
     receiver->phase_bytes += bytes;
-    if (now_ns - receiver->logged_ns < LOG_MS * ENV_MS_NS)
+    if (!env_progress_is_due(d->env, &receiver->logged_ns, LOG_MS))
         return;
-    receiver->logged_ns = now_ns;
     env_log(d->env, "snapshot", "%s%s: %llu MB so far", d->label, phase,
             (unsigned long long)(receiver->phase_bytes >> 20));
 }

@@ -6,6 +6,7 @@
 #include "request_int.h"
 #include <rq/db/replay.h>
 #include <rq/env_proc.h>
+#include <rq/env_room.h>
 #include <rq/node/writers.h>
 #include <rq/util/clamp.h>
 #include <rq/util/prng.h>
@@ -160,18 +161,6 @@ bool auto_maintenance_before_close(struct database *d);
 void auto_maintenance_stop(struct database *d);
 /* Logs a VACUUM that has ended. */
 void auto_maintenance_on_applied(struct database *d);
-
-/* ---- disk_room.c ----------------------------------------------------------------------------- */
-
-struct disk_room {
-    uint64_t free_bytes;    /* including the reserve */
-    uint64_t reserve_bytes; /* it depends on the size of the disk */
-};
-
-/* Measures the disk of a directory. run() of any lane. Returns the error of env. */
-int disk_room_measure(struct env *e, const char *dir, struct disk_room *out) MUST_USE;
-/* Returns what is free beyond the reserve. Only work that frees space may take more. */
-uint64_t disk_room_spare(const struct disk_room *room);
 
 /* ---- disk_reserve.c -------------------------------------------------------------------------- */
 

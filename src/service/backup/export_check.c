@@ -9,6 +9,7 @@
 #include "backup_note.h"
 #include "export_file.h"
 #include <rq/db.h>
+#include <rq/env_room.h>
 #include <rq/limits.h>
 #include <rq/util/crc.h>
 #include <rq/util/mem.h>
@@ -114,10 +115,8 @@ static int space_check(const struct attempt *t, struct err_text *why)
 {
     struct env *e = t->check->access->env;
     const char *dir = t->check->node_dir;
-    uint64_t free_bytes = 0, size = 0;
 
-    if (!dir || env_disk_free(e, dir, &free_bytes) != 0 || env_disk_size(e, dir, &size) != 0 ||
-        free_bytes >= limit_disk_reserve(size) + t->note.bytes)
+    if (!dir || disk_room_spare_at(e, dir) >= t->note.bytes)
         return 0;
     return err_set(why, ERR_NOSPC, "%s has no space for the export of %" PRIu64 " bytes", dir,
                    t->note.bytes);

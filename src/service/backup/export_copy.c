@@ -6,6 +6,7 @@
  * Requests of clients have priority: after each step, the copy pauses for as long as the step took. */
 #include "export_copy.h"
 
+#include <rq/env_room.h>
 #include <rq/limits.h>
 #include <rq/node/export.h>
 #include <rq/util/clamp.h>
@@ -64,14 +65,11 @@ struct copier {
 static int space_check(struct copier *c, struct err_text *why)
 {
     const uint64_t written = c->plain.bytes + c->packed.bytes;
-    uint64_t free_bytes = 0, size = 0;
 
     if (written > 0 && written - c->checked_bytes < SPACE_CHECK_BYTES)
         return 0;
     c->checked_bytes = written;
-    if (env_disk_free(c->env, c->dir, &free_bytes) != 0 ||
-        env_disk_size(c->env, c->dir, &size) != 0 ||
-        free_bytes >= limit_disk_reserve(size) + SPACE_CHECK_BYTES)
+    if (disk_room_spare_at(c->env, c->dir) >= SPACE_CHECK_BYTES)
         return 0;
     return err_set(why, ERR_NOSPC, "a copy of the database does not fit on the disk of %s", c->dir);
 }

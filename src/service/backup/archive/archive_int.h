@@ -346,8 +346,6 @@ struct archive_upload {
  *            ERR_NOT_LEADER  the term of an image or a segment is over
  *            ERR_CANCELED    the procedure is stopping */
 int archive_upload_run(const struct archive_uploader *by, struct archive_upload *u) MUST_USE;
-/* Free bytes above the reserve of the node; UINT64_MAX: unknown. run() */
-uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
 /* ---- archive_snapshot.c: LOOP ---------------------------------------------------------------- */
 

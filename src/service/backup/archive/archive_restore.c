@@ -8,6 +8,7 @@
  * time: the first that has entries gets them at once, and those of the others wait in a file each. */
 #include "archive_int.h"
 
+#include <rq/env_room.h>
 #include <rq/util/text.h>
 
 #define WORK_DIR "%s/rqlite-restore-replay"     /* of the open database */
@@ -103,8 +104,8 @@ void archive_restore_remove_leftovers(struct env *e, const char *dir)
 
 static int space_check(const struct restore *r, uint64_t bytes)
 {
-    return r->config->is_online && archive_spare_bytes(r->env, r->config->dir) < bytes ? ERR_NOSPC
-                                                                                       : 0;
+    return r->config->is_online && disk_room_spare_at(r->env, r->config->dir) < bytes ? ERR_NOSPC
+                                                                                      : 0;
 }
 
 /* A restore needs two copies at a time: the download or the stored snapshot, and the database. */

@@ -7,6 +7,7 @@
  * whatever the outcome. */
 #include "archive_int.h"
 
+#include <rq/env_room.h>
 #include <rq/node.h>
 #include <rq/node/entry_fetch.h>
 #include <rq/node/version.h>
@@ -32,14 +33,6 @@ struct transfer {
 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
-
-uint64_t archive_spare_bytes(struct env *e, const char *dir)
-{
-    uint64_t free_bytes = 0, size = 0;
-    if (env_disk_free(e, dir, &free_bytes) != 0 || env_disk_size(e, dir, &size) != 0)
-        return UINT64_MAX;
-    return free_bytes > limit_disk_reserve(size) ? free_bytes - limit_disk_reserve(size) : 0;
-}
 
 static int file_remove(void *transfer, struct err_text *)
 {
@@ -70,7 +63,7 @@ static int part_append(void *transfer, struct err_text *why)
     struct transfer *t = transfer;
     int rc = ERR_NOSPC;
 
-    if (archive_spare_bytes(t->env, t->by.dir) >= 2 * buf_len(&t->bytes))
+    if (disk_room_spare_at(t->env, t->by.dir) >= 2 * buf_len(&t->bytes))
         rc = record_put(t, ARCHIVE_RECORD_PART, buf_slice(&t->bytes));
     buf_reset(&t->bytes, 0);
     return rc ? file_failed(t, rc, why) : 0;

@@ -7,6 +7,7 @@
 #include "archive_int.h"
 
 #include <rq/archive/verify.h>
+#include <rq/env_room.h>
 #include <rq/json/fields.h>
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
@@ -241,7 +242,7 @@ static void space_check(struct round *r, const struct archive_object *image)
 
     for (; image; image = archive_image_parent(image))
         bytes = max_u64(bytes, image->bytes);
-    if (dir && archive_spare_bytes(r->v->access->env, dir) < bytes)
+    if (dir && disk_room_spare_at(r->v->access->env, dir) < bytes)
         r->rc = err_set(r->why, ERR_NOSPC, "%s has no space for an image of %" PRIu64 " bytes", dir,
                         bytes);
 }

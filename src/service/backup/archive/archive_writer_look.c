@@ -1,6 +1,7 @@
 /* archive_writer_look.c — keeps the uploader's listing of the store, and the summary of it. */
 #include "archive_writer.h"
 
+#include <rq/env_room.h>
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
 
@@ -138,7 +139,7 @@ static int store_read(void *look, struct err_text *why)
      * may be a volume that is not mounted. */
     TRY(store_open(a, &a->store, why));
     TRY(store_open(a, &a->snapshot_store, why));
-    a->spare_bytes = archive_spare_bytes(a->env, a->dir);
+    a->spare_bytes = disk_room_spare_at(a->env, a->dir);
     if (l->may_change_keys && recipients_renew(a))
         l->extent = LOOK_ALL;
     if (l->extent != LOOK_ALL) {

@@ -8,6 +8,7 @@
 #include "db_dump_keys.h"
 #include "db_int.h"
 
+#include <rq/env_progress.h>
 #include <rq/sql/script.h>
 #include <rq/util/lines.h>
 
@@ -136,9 +137,8 @@ static int text_run(struct dump_run *x, struct err_text *why)
                    (rest.len > 0 || x->offset == x->size))
                 rc = statement_run(x, statement, why);
         }
-        if (env_now_ns(x->run.env) - x->reported_ns < REPORT_MS * ENV_MS_NS)
+        if (!env_progress_is_due(x->run.env, &x->reported_ns, REPORT_MS))
             continue;
-        x->reported_ns = env_now_ns(x->run.env);
         env_log(x->run.env, "load", "executed %llu of %llu MB of SQL text",
                 (unsigned long long)(x->offset >> 20), (unsigned long long)(x->size >> 20));
     }

@@ -6,6 +6,7 @@
  * VACUUM makes would be replicated as part of a valid page. */
 #include "db_int.h"
 #include <rq/db/space.h>
+#include <rq/env_room.h>
 #include <rq/util/crc.h>
 
 /* Bytes written between two checks of the free disk space. */
@@ -91,15 +92,15 @@ static int share_exceeded(const struct db_temp *t, const char *resource)
  * full disk. */
 static bool disk_share_allows(const struct db_temp *t, uint64_t own_bytes)
 {
-    uint64_t free_bytes = 0, size = 0;
+    struct disk_room room;
 
-    if (env_disk_free(t->env, t->dir, &free_bytes) || env_disk_size(t->env, t->dir, &size))
+    if (disk_room_measure(t->env, t->dir, &room) != 0)
         return true;
-    const uint64_t reserve = limit_disk_reserve(size);
+    const uint64_t reserve = room.reserve_bytes;
     if (own_bytes <= reserve / 8)
         return true;
     const uint64_t second_reserve = own_bytes < reserve ? own_bytes : reserve;
-    return free_bytes >= reserve + second_reserve + own_bytes / 3;
+    return room.free_bytes >= reserve + second_reserve + own_bytes / 3;
 }
 
 /* Reduces to `size` what the file counts against the working space. */
@@ -291,11 +292,11 @@ static int to_disk(struct db_temp_file *f)
 
 int db_temp_space_check(const struct db_temp *t, unsigned reserves)
 {
-    uint64_t free_bytes = 0, size = 0;
+    struct disk_room room;
 
-    if (env_disk_free(t->env, t->dir, &free_bytes) || env_disk_size(t->env, t->dir, &size))
+    if (disk_room_measure(t->env, t->dir, &room) != 0)
         return 0; /* the free space is unknown; the write itself reports an error */
-    return free_bytes < reserves * limit_disk_reserve(size) ? ERR_NOSPC : 0;
+    return room.free_bytes < reserves * room.reserve_bytes ? ERR_NOSPC : 0;
 }
 
 static int space_check(struct db_temp_file *f, size_t len)
