@@ -15,7 +15,7 @@ struct reading {
     size_t names;
     struct layout named;
     bool follows_row; /* a line above it is as wide, and is no comment */
-    uint64_t widths;  /* of the records so far; see width_bit */
+    uint64_t widths;  /* of the records since the last empty one; see width_bit */
     /* The first record with a value beyond its first field. What precedes it may be a title. */
     struct layout wide;
     size_t field_count;
@@ -112,7 +112,9 @@ static void record_note(const struct sample *s, const struct csv_reader *r, size
         out->named = layout_of(s, r, bytes);
         out->follows_row = (out->widths & width_bit(width)) != 0;
     }
-    if (!slice_begins_with(s->text, "#"))
+    if (width == 0) /* it sets off a title */
+        out->widths = 0;
+    else if (!slice_begins_with(s->text, "#"))
         out->widths |= width_bit(width);
     if (out->field_count > 0) {
         later_record_note(s, r, out);

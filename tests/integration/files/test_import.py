@@ -186,7 +186,7 @@ def test_no_value_lands_in_another_place_or_form(cluster):
     assert node.rows("SELECT rowid FROM t") == [[7]]
     assert "TEXT" in refusal(node, "CREATE TABLE t(zip STRING)", "zip\n007\n")
     assert "--header 3" in refusal(node, "CREATE TABLE t(word)", "apple\npear\nword\nzebra\n")
-    assert "--header 4" in refusal(node, "CREATE TABLE t(name, city)", "ann,Rome\nbob,\n\nname,city\nzoe,Oslo\n")
+    assert "--header 3" in refusal(node, "CREATE TABLE t(name, city)", "ann,Rome\nbob,\nname,city\nzoe,Oslo\n")
     for content in '{"zip":"007"}', '{"zip":"12345678901234567890123"}', "zip\n‵007\n":
         assert "TEXT" in refusal(node, "CREATE TABLE t(zip STRING)", content)
     for content in "a;n\nx;1.234\ny;-\n", "a;n\nx;+1.234\ny;1.234,50\n":

@@ -8,6 +8,7 @@
 #include <math.h>
 #include <rq/import/csv_value.h>
 #include <rq/util/prng.h>
+#include <stdlib.h>
 
 #include "import_run.h"
 
@@ -29,7 +30,7 @@ struct export {
 };
 
 /* Joins parts that have a meaning for a reader or for a spreadsheet. */
-static struct slice text_draw(struct export *e)
+static void text_draw(struct export *e)
 {
     /* clang-format off */
     static const char *const parts[] = {
@@ -43,7 +44,18 @@ static struct slice text_draw(struct export *e)
         (void)buf_append_str(&e->bytes, PICK(&e->random, parts));
     if (prng_below(&e->random, 50) == 0)
         (void)buf_append_byte(&e->bytes, '\0');
-    return buf_slice(&e->bytes);
+}
+
+/* Returns true if SQLite would have stored the drawn text as a number, so that no table can have it. */
+static bool text_is_converted(struct export *e, const char *declared_type)
+{
+    const char *text = text_terminate(&e->bytes);
+    char *end;
+
+    if (!declared_type[0] || text_is_one_of(slice_str(declared_type), "TEXT VARCHAR(9) BLOB"))
+        return false;
+    (void)strtod(text, &end);
+    return end > text && slice_trim(slice_str(end)).len == 0;
 }
 
 static struct slice blob_draw(struct export *e)
@@ -114,7 +126,10 @@ static void value_add(struct export *e, const struct exported_column *c)
         real_put(&e->file, value.real);
         break;
     case WIRE_TEXT:
-        value.bytes = text_draw(e);
+        do
+            text_draw(e);
+        while (!e->creates && text_is_converted(e, c->declared_type));
+        value.bytes = buf_slice(&e->bytes);
         csv_text_put(&e->file, value.bytes, declared_type, &e->style);
         break;
     case WIRE_BLOB:
