@@ -57,8 +57,15 @@ static void marker_remove(const struct fs *fs, struct fs_copy *c)
     c->marker = 0;
 }
 
+void fs_copy_release(struct fs *fs, struct fs_node *n)
+{
+    if (n && atomic_exchange(&n->copy.is_held, false))
+        fs_node_forget(fs, n, 1);
+}
+
 void fs_copy_keep(struct fs *fs, struct fs_node *n)
 {
+    fs_copy_release(fs, n);
     marker_remove(fs, &n->copy);
     n->copy.is_new = false;
 }
@@ -68,6 +75,7 @@ void fs_copy_discard(struct fs *fs, struct fs_node *n)
     fs_tree_discard(fs, n);
     marker_remove(fs, &n->copy);
     state_set(&n->copy, FS_COPY_ENDED);
+    fs_copy_release(fs, n);
 }
 
 static void unfinished_clean(struct fs *fs, const struct fs_place *p, const char *marker)
@@ -240,6 +248,22 @@ static void copy_abandon(struct fs *fs, struct fs_node *n)
     }
 }
 
+/* Only the node knows that bytes are missing, and a later rename or lock must refuse the file. */
+static void hold_update(struct fs *fs, const struct fs_handle *h)
+{
+    struct fs_copy *c = &h->node->copy;
+    struct stat st;
+
+    if (c->space != FS_SPACE_SIZED || fstat(h->fd, &st) || st.st_nlink == 0 ||
+        !lacks_bytes(c, st.st_size)) {
+        fs_copy_release(fs, h->node);
+        return;
+    }
+    fs_node_hold(fs, h->node);
+    if (atomic_exchange(&c->is_held, true))
+        fs_node_forget(fs, h->node, 1);
+}
+
 /* A child process that closes an inherited descriptor also gets here, while the copy continues. */
 int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last)
 {
@@ -254,6 +278,7 @@ int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last
     if (c->state == FS_COPY_REFUSED && (is_last || thread == h->opener) &&
         h->node->plain_writers <= 1)
         copy_abandon(fs, h->node);
+    hold_update(fs, h);
     pthread_mutex_unlock(&c->mutex);
     return error;
 }

@@ -97,8 +97,9 @@ struct fs_copy { /* fs_copy.c: a local file that may become a database when it i
     int error;                      /* of the last attempt to import it */
     _Atomic uint64_t written_bytes; /* since it was empty, or else since its node exists */
     _Atomic enum fs_space space;
-    bool is_new;  /* the file had no content before, so a refusal may remove it */
-    ino_t marker; /* the number of its marker; 0: none */
+    atomic_bool is_held; /* it was closed with unwritten space; that holds a reference */
+    bool is_new;         /* the file had no content before, so a refusal may remove it */
+    ino_t marker;        /* the number of its marker; 0: none */
 };
 
 /* An inode of the kernel; its address is the number. */
@@ -532,6 +533,7 @@ const char *fs_copy_refusal(const struct fs_node *n, off_t bytes);
 /* With copy.mutex. After the first, neither a refusal nor a crash removes the file. The second removes it. */
 void fs_copy_keep(struct fs *fs, struct fs_node *n);
 void fs_copy_discard(struct fs *fs, struct fs_node *n);
+void fs_copy_release(struct fs *fs, struct fs_node *n); /* at its removal; n may be NULL */
 void fs_copy_clean(struct fs *fs); /* before the mount: removes interrupted copies */
 
 /* ---- fs_import.c ----------------------------------------------------------------------------- */

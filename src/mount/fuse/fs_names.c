@@ -419,8 +419,10 @@ static int name_remove(struct call *c, int flags)
 
     if (fs_retry_result(c->fs, thread, c->place.path, &error))
         return error;
-    if (!n || !n->database)
+    if (!n || !n->database) {
+        fs_copy_release(c->fs, n);
         return fs_tree_remove(c->fs, &c->place, flags);
+    }
     if (n->kind == MOUNT_MAIN)
         return fs_database_vacate(n->database);
     /* A program that removes a database may begin with its other files. */
@@ -568,6 +570,7 @@ static int name_change(const struct call *from, struct call *to, unsigned flags)
         return rename_errno(fs_import_move(n->database, to->place.path));
     if (flags & FS_RENAME_EXCHANGE)
         return fs_tree_rename(to->fs, &from->place, &to->place, flags);
+    fs_copy_release(to->fs, to->node);
     if (S_ISREG(from->st.st_mode) && fs_import_is_needed(to->fs, n, to->place.path))
         return rename_errno(change_run(from, to, fs_import_at_rename));
     return fs_tree_rename(to->fs, &from->place, &to->place, flags);

@@ -245,6 +245,8 @@ def test_interrupted_copy_into_preallocated_space(folder, resize):
     assert (os.listdir(folder.path), folder.databases()) == ([], {})
     folder.python(script % ("a.db", "b, 0"))
     folder.python(script % ("b.kept", "b[:-4096], 0"))
+    if os.geteuid() == 0:  # the kernel then forgets the file
+        folder.sh("mount --internal-only --options-mode=ignore -o remount,nosuid,nodev $(dirname $M)")
     folder.sh("mv $M/b.kept $M/a.db", fails=True)
     assert (folder.http("SELECT count(*) FROM t"), folder.trash()) == ([[1]], [])
 
