@@ -250,6 +250,7 @@ static void test_without_space_nothing_changes(void **state)
         assert_int_equal(up.rc, 0);
         run_ms(5000);
         struct sim_disk *disk = host_disk(t.a.host);
+        sim_disk_config(disk)->foreign_bytes = UINT64_C(4) << 30; /* so it has the whole reserve */
         sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + LIMIT_DISK_RESERVE_BYTES +
                                              (announced ? file_large.len : 0) - 4096;
         if (!announced)
