@@ -92,51 +92,66 @@ static int cancel_check(const struct env_proc *p, const struct env_proc_site *si
     return site->is_cancelable && atomic_load(&p->cancel) ? ERR_CANCELED : 0;
 }
 
-static int suspend(struct env_proc *p, const struct env_proc_site *site, enum env_proc_state state)
+static void suspend(struct env_proc *p, const struct env_proc_site *site, enum env_proc_state state)
 {
     p->state = state;
     p->env->ops->coroutine.yield(p, site);
-    return cancel_check(p, site);
 }
 
-struct proc_job {
-    struct env_job job;
-    struct env_proc *proc;
-    env_proc_work_fn *work;
-    void *ctx;
-    struct err_text *why;
-    int rc;
-};
-
-static void job_run(struct env_job *job)
+static void work_run(struct env_job *job)
 {
-    struct proc_job *j = LIST_ENTRY(job, struct proc_job, job);
+    struct env_proc_work *w = LIST_ENTRY(job, struct env_proc_work, job);
 
-    j->rc = j->work(j->ctx, j->why);
+    w->rc = w->function(w->ctx, w->why);
 }
 
-static void job_done(struct env_job *job)
+static void work_done(struct env_job *job)
 {
-    resume(LIST_ENTRY(job, struct proc_job, job)->proc);
+    struct env_proc_work *w = LIST_ENTRY(job, struct env_proc_work, job);
+
+    w->is_running = false;
+    if (w->proc->state == ENV_PROC_IN_JOB)
+        resume(w->proc);
+    else
+        env_proc_wake(w->proc);
+}
+
+void env_proc_work_begin(struct env_proc_work *w, struct env_proc *p, enum env_lane lane,
+                         env_proc_work_fn *work, void *ctx, struct err_text *why)
+{
+    *w = (struct env_proc_work){.job = {.run = work_run, .done = work_done},
+                                .is_running = true,
+                                .proc = p,
+                                .function = work,
+                                .ctx = ctx,
+                                .why = why};
+    env_job_submit(p->env, lane, &w->job);
+}
+
+int env_proc_work_await_at(struct env_proc_work *w, const struct env_proc_site *site)
+{
+    while (w->is_running)
+        suspend(w->proc, site, ENV_PROC_IN_JOB);
+    TRY(cancel_check(w->proc, site));
+    return w->rc;
 }
 
 int env_proc_job_at(struct env_proc *p, const struct env_proc_site *site, enum env_lane lane,
                     env_proc_work_fn *work, void *ctx, struct err_text *why)
 {
-    struct proc_job j = {
-        .job = {.run = job_run, .done = job_done}, .proc = p, .work = work, .ctx = ctx, .why = why};
+    struct env_proc_work w;
 
     TRY(cancel_check(p, site));
-    env_job_submit(p->env, lane, &j.job);
-    TRY(suspend(p, site, ENV_PROC_IN_JOB));
-    return j.rc;
+    env_proc_work_begin(&w, p, lane, work, ctx, why);
+    return env_proc_work_await_at(&w, site);
 }
 
 int env_proc_sleep_at(struct env_proc *p, const struct env_proc_site *site, uint64_t ns)
 {
     TRY(cancel_check(p, site));
     env_timer_arm(&p->timer, ns);
-    return suspend(p, site, ENV_PROC_SLEEPING);
+    suspend(p, site, ENV_PROC_SLEEPING);
+    return cancel_check(p, site);
 }
 
 int env_proc_wait_at(struct env_proc *p, const struct env_proc_site *site, uint64_t deadline_ns)
@@ -146,5 +161,6 @@ int env_proc_wait_at(struct env_proc *p, const struct env_proc_site *site, uint6
         return ERR_TIMEOUT;
     if (deadline_ns != ENV_NEVER)
         env_timer_arm_at(&p->timer, deadline_ns);
-    return suspend(p, site, ENV_PROC_WAITING);
+    suspend(p, site, ENV_PROC_WAITING);
+    return cancel_check(p, site);
 }

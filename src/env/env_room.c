@@ -6,12 +6,10 @@
 
 int disk_room_measure(struct env *e, const char *path, struct disk_room *out)
 {
-    uint64_t size;
-
-    out->reserve_bytes = 0;
+    *out = (struct disk_room){};
     TRY(env_disk_free(e, path, &out->free_bytes));
-    TRY(env_disk_size(e, path, &size));
-    out->reserve_bytes = limit_disk_reserve(size);
+    TRY(env_disk_size(e, path, &out->size_bytes));
+    out->reserve_bytes = limit_disk_reserve(out->size_bytes);
     return 0;
 }
 
@@ -25,4 +23,11 @@ uint64_t disk_room_spare_at(struct env *e, const char *path)
     struct disk_room room;
 
     return disk_room_measure(e, path, &room) == 0 ? disk_room_spare(&room) : UINT64_MAX;
+}
+
+uint64_t disk_room_free_at(struct env *e, const char *path)
+{
+    uint64_t free_bytes;
+
+    return env_disk_free(e, path, &free_bytes) == 0 ? free_bytes : UINT64_MAX;
 }

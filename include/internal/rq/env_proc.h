@@ -71,6 +71,23 @@ static inline bool env_proc_is_stopping(const struct env_proc *p)
 #define env_proc_job_always(p, lane, work, ctx, why)                                               \
     env_proc_job_at(p, ENV_PROC_SITE(false), lane, work, ctx, why)
 
+/* The two halves of env_proc_job, for a body that acts meanwhile: above all, calls env_job_confine. The
+ * second half must follow the first, also after a cancellation. */
+struct env_proc_work {
+    struct env_job job;
+    bool is_running; /* the procedure is woken when this ends */
+
+    /* Private. */
+    struct env_proc *proc;
+    env_proc_work_fn *function;
+    void *ctx;
+    struct err_text *why;
+    int rc;
+};
+void env_proc_work_begin(struct env_proc_work *w, struct env_proc *p, enum env_lane lane,
+                         env_proc_work_fn *work, void *ctx, struct err_text *why);
+#define env_proc_work_await(w) env_proc_work_await_at(w, ENV_PROC_SITE(true))
+
 /* Returns 0 after this time, or ERR_CANCELED. */
 #define env_proc_sleep(p, ns) env_proc_sleep_at(p, ENV_PROC_SITE(true), ns)
 
@@ -100,6 +117,7 @@ struct env_proc_site {
     })
 int env_proc_job_at(struct env_proc *p, const struct env_proc_site *site, enum env_lane lane,
                     env_proc_work_fn *work, void *ctx, struct err_text *why) MUST_USE;
+int env_proc_work_await_at(struct env_proc_work *w, const struct env_proc_site *site) MUST_USE;
 int env_proc_sleep_at(struct env_proc *p, const struct env_proc_site *site, uint64_t ns) MUST_USE;
 int env_proc_wait_at(struct env_proc *p, const struct env_proc_site *site,
                      uint64_t deadline_ns) MUST_USE;

@@ -5,6 +5,7 @@
 #include <rq/env.h>
 
 struct disk_room {
+    uint64_t size_bytes;
     uint64_t free_bytes;    /* including the reserve */
     uint64_t reserve_bytes; /* it depends on the size of the disk */
 };
@@ -15,5 +16,7 @@ int disk_room_measure(struct env *e, const char *path, struct disk_room *out) MU
 uint64_t disk_room_spare(const struct disk_room *room);
 /* Both in one call. Returns UINT64_MAX after an error, which leaves it to the write to fail. */
 uint64_t disk_room_spare_at(struct env *e, const char *path);
+/* The same including the reserve, for work that may use it or that has a reserve of its own. */
+uint64_t disk_room_free_at(struct env *e, const char *path);
 
 #endif

@@ -59,23 +59,4 @@ int load_sender_propose(struct load_sender *s, enum wire_cmd_kind kind,
 /* Waits until nothing is pending. Returns 0, the error of judge(), or at once ERR_CANCELED. */
 int load_sender_await(struct load_sender *s) MUST_USE;
 
-/* ---- long_job.c ------------------------------------------------------------------------------ */
-
-/* A job that keeps a processor busy for a long time. Unlike env_proc_job, it lets its procedure act
- * meanwhile: above all, call env_job_confine. */
-struct long_job {
-    struct env_job job;
-    struct env_proc *proc; /* is woken when is_running ends */
-    env_proc_work_fn *work;
-    void *ctx;
-    struct err_text *why;
-    bool is_running;
-    int rc;
-};
-
-/* Submits work(ctx, why) to the READ lane. long_job_await must follow, also after a cancellation. */
-void long_job_begin(struct long_job *j, struct env_proc *p, env_proc_work_fn *work, void *ctx,
-                    struct err_text *why);
-int long_job_await(struct long_job *j) MUST_USE; /* returns as env_proc_job */
-
 #endif

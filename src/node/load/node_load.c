@@ -75,21 +75,21 @@ static int long_job_turn_take(struct node_load *u)
 
 static int long_job_run(struct node_load *u, struct load_files *f, env_proc_work_fn *work)
 {
-    struct long_job job;
+    struct env_proc_work job;
 
     job_prepare(u, f);
     if (u->place == 0)
         return env_proc_job(&u->proc, ENV_LANE_READ, work, f, NULL);
     TRY(long_job_turn_take(u));
     const uint64_t turn_end_ns = env_now_ns(u->node->env) + TURN_MS * ENV_MS_NS;
-    long_job_begin(&job, &u->proc, work, f, NULL);
+    env_proc_work_begin(&job, &u->proc, ENV_LANE_READ, work, f, NULL);
     while (job.is_running && env_proc_wait(&u->proc, turn_end_ns) == 0)
         continue;
     if (job.is_running)
         env_job_confine(&job.job);
     u->node->loads->long_job_count--;
     long_job_wake_next(u->node->loads);
-    return long_job_await(&job);
+    return env_proc_work_await(&job);
 }
 
 /* Appends u->bytes to a file. */

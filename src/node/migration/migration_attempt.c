@@ -273,12 +273,12 @@ static int job_run(struct migration_attempt *a, int (*work)(struct migration_att
 
 static int confined_job_run(struct migration_attempt *a, int (*work)(struct migration_attempt *a))
 {
-    struct long_job job;
+    struct env_proc_work job;
 
     a->work = work;
-    long_job_begin(&job, &a->proc, work_run, a, NULL);
+    env_proc_work_begin(&job, &a->proc, ENV_LANE_READ, work_run, a, NULL);
     env_job_confine(&job.job);
-    return after_wait(a, long_job_await(&job));
+    return after_wait(a, env_proc_work_await(&job));
 }
 
 /* ---- for the sender -------------------------------------------------------------------------- */

@@ -268,7 +268,8 @@ uint64_t disk_reserve_spare(struct node *n)
     if (s->in_lane || !s->check.is_known)
         return 0;
     /* At least 1, because 0 means that the space is unknown. */
-    return max_u64(disk_room_spare(&(struct disk_room){s->free_bytes, s->reserve_bytes}), 1);
+    const struct disk_room room = {.free_bytes = s->free_bytes, .reserve_bytes = s->reserve_bytes};
+    return max_u64(disk_room_spare(&room), 1);
 }
 
 /* Captured rows fill the log and cdc/ even if few pages change. Returns true if a check is due. */

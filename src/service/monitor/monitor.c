@@ -2,6 +2,7 @@
  * wait for the disk. A request gets the last result, and starts the next job early. */
 #include <rq/monitor.h>
 
+#include <rq/env_room.h>
 #include <rq/health.h>
 #include <rq/otlp.h>
 #include <rq/util/clamp.h>
@@ -97,13 +98,15 @@ static void measure_run(struct env_job *job)
     struct monitor *m = LIST_ENTRY(job, struct monitor, job);
     struct scan top = {.m = m, .path = m->dir};
     struct env_file_facts record;
+    struct disk_room room;
     char path[PATH_BYTES];
 
     m->found = (struct api_disk){.size_bytes = 0};
     m->file_count = 0;
-    if (env_disk_free(m->env, m->dir, &m->found.free_bytes) != 0 ||
-        env_disk_size(m->env, m->dir, &m->found.size_bytes) != 0)
+    if (disk_room_measure(m->env, m->dir, &room) != 0)
         return;
+    m->found.free_bytes = room.free_bytes;
+    m->found.size_bytes = room.size_bytes;
     (void)snprintf(path, sizeof(path), "%s/snapshot/record.a", m->dir);
     if (env_file_stat(m->env, path, &record) == 0)
         m->found.snapshot_wall_ns = record.changed_ns;

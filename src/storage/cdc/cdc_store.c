@@ -15,6 +15,7 @@
 #include "cdc_int.h"
 #include <rq/env_meter.h>
 #include <rq/env_replace.h>
+#include <rq/env_room.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/hex.h>
@@ -347,10 +348,10 @@ uint64_t cdc_store_bytes(const struct cdc_store *s)
  * quarter of the reserve always stays, for the readers that follow the newest groups. */
 static bool lacks_space(const struct cdc_store *s)
 {
-    uint64_t reserve = atomic_load(&s->reserve_bytes), free_bytes = 0;
+    const uint64_t reserve = atomic_load(&s->reserve_bytes);
 
     return reserve && cdc_store_bytes(s) > reserve / 4 &&
-           env_disk_free(s->env, s->dir, &free_bytes) == 0 && free_bytes < 3 * reserve;
+           disk_room_free_at(s->env, s->dir) < 3 * reserve;
 }
 
 /* Ends the last segment early, so that it can be deleted. Delivered lines that cannot be written

@@ -12,6 +12,7 @@
  * is overwritten. Segments are removed oldest first, so a gap between numbers is always damage. */
 #include "log_store_int.h"
 #include <rq/env_meter.h>
+#include <rq/env_room.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <stdio.h>
@@ -134,11 +135,8 @@ void log_store_keep_free(struct log_store *l, uint64_t bytes)
 static int blank_create(struct log_store *l, uint64_t bytes, char name[LOG_STORE_NAME_MAX],
                         struct env_file **out)
 {
-    uint64_t free_bytes = 0;
-
     snprintf(name, LOG_STORE_NAME_MAX, "spare.new");
-    if (l->keep_free_bytes && env_disk_free(l->env, l->dir, &free_bytes) == 0 &&
-        free_bytes < bytes + l->keep_free_bytes)
+    if (l->keep_free_bytes && disk_room_free_at(l->env, l->dir) < bytes + l->keep_free_bytes)
         return ERR_NOSPC;
     int rc = log_store_file_remove(l, name);
     if (rc == 0)

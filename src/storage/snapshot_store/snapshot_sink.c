@@ -7,6 +7,7 @@
  *
  * A plain sink has no store. It writes the main set to a file of the caller. */
 #include "snapshot_store_int.h"
+#include <rq/env_room.h>
 #include <rq/util/endian.h>
 #include <rq/util/newer.h>
 
@@ -333,12 +334,13 @@ bool snapshot_sink_is_patch(const struct snapshot_sink *sink)
 static int plan_take(const struct snapshot_sink *sink, uint64_t added_bytes, uint64_t total_bytes,
                      struct err_text *why)
 {
-    uint64_t incoming = sink->incoming_bytes + added_bytes, free_bytes = 0;
+    uint64_t incoming = sink->incoming_bytes + added_bytes;
     uint64_t peak = patches(sink, incoming, total_bytes) ? 2 * incoming : total_bytes;
 
-    if (!sink->store || peak <= sink->incoming_bytes ||
-        env_disk_free(sink->store->env, sink->store->dir, &free_bytes) != 0 ||
-        free_bytes >= peak - sink->incoming_bytes)
+    if (!sink->store || peak <= sink->incoming_bytes)
+        return 0;
+    const uint64_t free_bytes = disk_room_free_at(sink->store->env, sink->store->dir);
+    if (free_bytes >= peak - sink->incoming_bytes)
         return 0;
     return err_set(why, ERR_NOSPC,
                    "no space left in %s: the snapshot needs %llu bytes, and %llu are free",

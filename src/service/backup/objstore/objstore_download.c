@@ -15,6 +15,7 @@
 #include "objstore_int.h"
 
 #include <inttypes.h>
+#include <rq/env_room.h>
 #include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -162,12 +163,12 @@ static int get_checked(struct objstore *s, const char *name, struct objstore_dow
 int objstore_download_run(struct objstore *s, const char *name, struct objstore_download *d,
                           struct err_text *why)
 {
-    uint64_t free_bytes = 0;
+    struct disk_room room;
     int rc = resume(s, name, d);
     if (rc != 0)
         return err_set(why, rc, "the file for the download: %s", err_text_of(rc));
-    if (d->path && env_disk_free(s->env, d->path, &free_bytes) == 0)
-        d->room = free_bytes + d->bytes;
+    if (d->path && disk_room_measure(s->env, d->path, &room) == 0)
+        d->room = room.free_bytes + d->bytes;
     d->pace = s->pace.bytes_per_s ? &s->pace : NULL;
     rc = get_checked(s, name, d, why);
     if (lacks_room(d))

@@ -7,6 +7,7 @@
 
 #include <rq/db/memory.h>
 #include <rq/db/salvage.h>
+#include <rq/env_room.h>
 #include <rq/util/crc.h>
 
 void db_series_drop(struct db *d)
@@ -31,14 +32,13 @@ static bool lacks_space(struct db *d)
 {
     enum { CHECK_FRAMES = 64 };
     const struct db_position base = db_wal_published(&d->files), tip = db_wal_tip(&d->files);
-    uint64_t earlier = d->files.dirty.count, free_bytes = 0;
+    uint64_t earlier = d->files.dirty.count;
 
     if (!d->config.live || (tip.frames + 1) % CHECK_FRAMES != 0)
         return false;
     uint64_t pages = 2 * (earlier < base.page_count ? earlier : base.page_count) + tip.frames -
                      base.frames + d->series.files[DB_SET_MAIN].added;
-    return env_disk_free(d->env, d->temp.dir, &free_bytes) == 0 &&
-           free_bytes < pages * WAL_FRAME_BYTES;
+    return disk_room_free_at(d->env, d->temp.dir) < pages * WAL_FRAME_BYTES;
 }
 
 static bool is_salvaged(const struct db *d, unsigned set)

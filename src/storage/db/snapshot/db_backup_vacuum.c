@@ -7,6 +7,8 @@
  * caller, which chose the path, removes it. */
 #include "db_int.h"
 
+#include <rq/env_room.h>
+
 enum { CHUNK_BYTES = 64 * 1024, SLACK_BYTES = 1024 * 1024 };
 
 struct db_vacuum {
@@ -53,7 +55,7 @@ void db_backup_vacuum_free(struct db_vacuum *v)
 static int space_check(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
 {
     sqlite3_stmt *s = NULL;
-    uint64_t need = 0, left = 0;
+    uint64_t need = 0;
     char dir[DB_PATH_MAX];
 
     int rc = sqlite3_prepare_v2(
@@ -65,7 +67,8 @@ static int space_check(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
     char *slash = strrchr(dir, '/');
     if (slash)
         *slash = '\0';
-    if (env_disk_free(v->files.env, slash ? dir : ".", &left) == 0 && left / 10 * 9 < need)
+    const uint64_t left = disk_room_free_at(v->files.env, slash ? dir : ".");
+    if (left / 10 * 9 < need)
         return err_set(why, ERR_NOSPC, "a vacuumed copy may need %llu bytes, %llu are free",
                        (unsigned long long)need, (unsigned long long)left);
     return 0;

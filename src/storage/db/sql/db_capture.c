@@ -16,6 +16,7 @@
 #include "db_renumbering.h"
 #include "db_steps.h"
 #include <rq/db/space.h>
+#include <rq/env_room.h>
 
 enum { KEEP_BYTES = 256 * 1024 }; /* memory that an emptied buffer keeps */
 
@@ -522,9 +523,7 @@ int db_capture_room_check(struct db *d, uint64_t end)
     uint64_t needed = r->pending_bytes + 2 * bytes + growth + r->reserve_bytes / 4;
     if (free_bytes >= 2 * (needed + r->reserve_bytes))
         return 0; /* the estimate is so far above the need that no system call is necessary */
-    if (env_disk_free(d->env, r->dir, &free_bytes) == 0 && free_bytes < needed)
-        return ERR_NOSPC;
-    return 0;
+    return disk_room_free_at(d->env, r->dir) < needed ? ERR_NOSPC : 0;
 }
 
 void db_capture_truncate(struct db_capture *c, size_t len)

@@ -9,6 +9,7 @@
  *
  * docs/internals/sqlite-assumptions.md lists the behaviour of SQLite that this file relies on. */
 #include "db_int.h"
+#include <rq/env_room.h>
 #include <rq/util/endian.h>
 
 const char db_vfs_writer_name[] = "rq-writer";
@@ -124,7 +125,7 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
 {
     enum { CHECK_BYTES = 256 * 1024 };
     struct db_wal_room *r = &s->wal.room;
-    uint64_t bytes = end > r->from ? end - r->from : 0, free_bytes = 0;
+    const uint64_t bytes = end > r->from ? end - r->from : 0;
 
     if (r->memory_bytes && bytes > r->memory_bytes) {
         db_exec_context()->over_memory_limit = true;
@@ -147,9 +148,7 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
     if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
         return 0;
     r->checked = end;
-    if (env_disk_free(s->env, r->dir, &free_bytes) != 0)
-        return 0; /* the write itself reports a full disk */
-    return free_bytes < disk_bytes_needed(r, bytes) ? ERR_NOSPC : 0;
+    return disk_room_free_at(s->env, r->dir) < disk_bytes_needed(r, bytes) ? ERR_NOSPC : 0;
 }
 
 static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t offset)
