@@ -78,7 +78,7 @@ class Model:
                 attempt()
                 return SUCCESS
             except error_types as error:
-                self.failures.append((Span(began, time.monotonic(), part), repr(error)))
+                self.failures.append((Span(began, time.monotonic(), part), f"{time.strftime('%X')} {error!r}"))
                 if time.monotonic() > deadline:
                     raise RuntimeError(f"a write has failed for {PATIENCE_S} s") from error
                 time.sleep(0.2)
@@ -231,6 +231,7 @@ class Soak:
         values, began = collections.defaultdict(list), time.monotonic()
 
         self.elect(first)
+        self.wait_for_all()  # if node 2 was the leader, it must first answer the writes that were forwarded to it
         second.pause()
         with self.store_unavailable():
             self.sample(values, began + 0.1 * seconds)
@@ -341,7 +342,7 @@ def run(soak, args):
                        for name, each in clients.items() for write in each.failed()]
     print(", ".join(f"{len(each.writes)} {name}" for name, each in clients.items()))
     print(f"{len(model.failures)} failed attempts, {lib.installed(soak.nodes[1])} snapshots installed")
-    problems = [f"{times} times without a fault: {text}" for text, times in collections.Counter(model.unexcused_failures()).most_common(10)]
+    problems = [f"without a fault: {text}" for text in model.unexcused_failures()[:10]]
     return [*problems, *growth(cycles), *soak.node_problems(), *soak.backup_problems()]
 
 
