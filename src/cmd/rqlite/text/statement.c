@@ -136,15 +136,20 @@ static bool is_row_verb(struct sql_token t)
     return text_is_one_of(t.text, "INSERT UPDATE DELETE REPLACE");
 }
 
-/* For WITH … INSERT the verb comes later. It is found at any level, so a name with this text makes
- * a read count as a write, which is harmless. */
-static bool has_row_verb(struct sql_tokens tokens)
+/* Returns the verb of a statement whose WITH was read. It follows the parentheses of the last table. */
+static struct sql_token verb_after_with(struct sql_tokens tokens)
 {
-    for (struct sql_token t = sql_tokens_next(&tokens);
-         t.kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_SEMICOLON; t = sql_tokens_next(&tokens))
-        if (is_row_verb(t))
-            return true;
-    return false;
+    size_t depth = 0;
+    bool follows_parentheses = false;
+
+    for (;;) {
+        const struct sql_token t = sql_tokens_next(&tokens);
+        const bool continues_tables = sql_token_is(t, "AS") || slice_equal_str(t.text, ",");
+        if (t.kind == SQL_TOKEN_END || (follows_parentheses && !continues_tables))
+            return t;
+        depth += slice_equal_str(t.text, "(");
+        follows_parentheses = depth > 0 && slice_equal_str(t.text, ")") && --depth == 0;
+    }
 }
 
 bool statement_changes_rows(struct slice statement)
@@ -153,7 +158,7 @@ bool statement_changes_rows(struct slice statement)
 
     sql_tokens_init(&tokens, statement);
     const struct sql_token first = sql_tokens_next(&tokens);
-    return sql_token_is(first, "WITH") ? has_row_verb(tokens) : is_row_verb(first);
+    return is_row_verb(sql_token_is(first, "WITH") ? verb_after_with(tokens) : first);
 }
 
 static enum statement_kind kind_of_one(struct slice statement)
@@ -165,7 +170,7 @@ static enum statement_kind kind_of_one(struct slice statement)
     if (text_is_one_of(first.text, "SELECT VALUES EXPLAIN PRAGMA"))
         return STATEMENT_READ;
     if (sql_token_is(first, "WITH"))
-        return has_row_verb(tokens) ? STATEMENT_WRITE : STATEMENT_READ;
+        return is_row_verb(verb_after_with(tokens)) ? STATEMENT_WRITE : STATEMENT_READ;
     if (sql_token_is(first, "BEGIN"))
         return STATEMENT_BEGIN;
     if (sql_token_is(first, "COMMIT") || sql_token_is(first, "END"))
