@@ -179,6 +179,34 @@ static void test_a_full_disk_of_the_leader_is_not_taken_for_a_full_store(void **
     }
 }
 
+static void end_marker_report(struct env *, void *member)
+{
+    const struct archive_object bad = fields_of(newest_of(".end"));
+
+    archive_replace(((struct member *)member)->archive, &bad);
+}
+
+static void test_a_damaged_end_marker_is_replaced_although_an_upload_fails(void **state)
+{
+    begin(4, 3600, ENTRIES_MAX);
+    run_ms(3000);
+    t.writes = false;
+    run_ms(300000); /* from now on, markers are rare */
+    struct object *marker = newest_of(".end");
+    marker->bytes[marker->len / 2] ^= 1;
+    struct env *e = host_env(leader()->host);
+    struct env_ops ops = *(real_ops = e->ops);
+    ops.file_open = open_without_space;
+    e->ops = &ops;
+    assert_true(host_call(leader()->host, end_marker_report, leader()));
+    run_ms(200);
+    e->ops = real_ops;
+    cluster_stop();
+    assert_int_equal(problems_count(), 0);
+    assert_int_equal(verification.warnings, 0);
+    end();
+}
+
 static void load_timer_expired(struct env_timer *timer)
 {
     load_begin(NULL, timer->ctx);

@@ -1043,6 +1043,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_late_manifest_of_a_former_leader_is_no_problem),
         cmocka_unit_test(test_a_manifest_is_verified_after_the_retention_was_omitted),
         cmocka_unit_test(test_the_snapshot_before_a_drop_is_verified_in_a_later_term),
+        cmocka_unit_test(test_a_damaged_end_marker_is_replaced_although_an_upload_fails),
         cmocka_unit_test(test_a_full_disk_of_the_leader_is_not_taken_for_a_full_store),
         cmocka_unit_test(test_a_time_near_a_wrong_clock_is_refused),
         cmocka_unit_test(test_nodes_that_start_with_a_wrong_clock_remove_nothing),

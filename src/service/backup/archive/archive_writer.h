@@ -93,7 +93,7 @@ struct archive_ownership {
 
 struct archive_log {
     bool lacks_entries; /* the log does not continue the archive */
-    bool has_bad_end;
+    bool has_bad_end;   /* a verification could not read the end marker */
     struct archive_object bad_segments[ARCHIVE_BAD_SEGMENTS_MAX];
     size_t bad_segment_count;
 };

@@ -251,6 +251,7 @@ static struct archive_object marker_of_now(const struct archive *a)
     return end;
 }
 
+/* Stores a new end marker, unless the stored one says the same and is intact. */
 static int end_mark(struct archive *a, struct err_text *why)
 {
     const struct archive_object *stored = &a->summary.end;
@@ -261,10 +262,11 @@ static int end_mark(struct archive *a, struct err_text *why)
                          marker_time_is_due(a, end.ms) || a->log.has_bad_end ||
                          archive_has_other_keys(&a->settings, stored);
 
-    a->log.has_bad_end = false;
     if (!differs || end.last == 0 || end.last < stored->last)
         return 0;
-    return object_store(a, end, false, why);
+    TRY(object_store(a, end, false, why));
+    a->log.has_bad_end = false;
+    return 0;
 }
 
 /* ---- the step -------------------------------------------------------------------------------- */
