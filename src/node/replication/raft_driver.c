@@ -228,7 +228,8 @@ const struct raft *node_raft(const struct node *n)
 
 void raft_driver_view_refresh(struct node *n)
 {
-    raft_view_get(n->replication->raft, &n->view);
+    if (!n->replication->stopped) /* Raft itself would still report a leader */
+        raft_view_get(n->replication->raft, &n->view);
 }
 
 int raft_driver_create(struct node *n, const struct log_store_recovered *log,
