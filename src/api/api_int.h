@@ -280,7 +280,8 @@ struct api_route;
  * closes, the operation sends no response. It continues unless disconnected() ends it. */
 struct api_op {
     struct api_conn *conn; /* NULL: the client has disconnected */
-    /* Called when the client disconnects; may free the operation. May be NULL. */
+    /* Called when the client disconnects; may free the operation, because no reply of src/node follows.
+     * May be NULL. */
     void (*disconnected)(struct api_op *op);
     /* Called instead of src/node when a part of the response was sent. May be NULL. */
     void (*part_sent)(struct api_op *op);

@@ -48,6 +48,7 @@ static struct node_config node_config_of(struct daemon *d, const struct raft_tim
     c.peers.join_password = d->secrets.join_password;
     c.peers.secrets = d->secrets.of_nodes.count > 0 ? &d->secrets.of_nodes : NULL;
     c.auth_queue = d->secrets.auth_queue;
+    /* With a store, the daemon first checks that it has no backup (cluster_may_create). */
     c.bootstrap = b || (d->found.creates_cluster && !has_store);
     c.start.awaits_recovery = d->listed.count > 0;
     c.start.may_move = d->flags->join_count > 0 || d->flags->disco_mode[0] != '\0';

@@ -114,7 +114,9 @@ struct api_transaction_statements api_transaction_statements_of(struct slice pay
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
                              const struct api_transaction_statements *statements,
                              struct node_answer *now);
-/* Returns true if the BEGIN of t itself excludes other writes, as BEGIN IMMEDIATE does in SQLite. */
+/* Returns true if the BEGIN of t itself excludes other writes, as BEGIN IMMEDIATE does in SQLite.
+ * That depends on a setting of the database, which this node may learn late. It then takes the writer
+ * needlessly, or with the first statement. */
 bool api_transaction_locks_at_begin(const struct api_transaction *t);
 /* Takes the writer without a statement. Overwrites the payload of the request's connection. */
 bool api_transaction_lock(struct api_transaction *t, const struct api_transaction_request *ask,

@@ -1,5 +1,5 @@
 /* sql_token.c — splits SQL text into tokens, with the rules of SQLite's tokenizer (SQLite
- * tokenize.c, "sqlite3GetToken"; version 3.40).
+ * tokenize.c, "sqlite3GetToken").
  *
  * A check before the execution must split the text exactly as SQLite does. Otherwise a comment or a
  * quote could hide a statement from the check. Two rules are unusual, but intended: a NUL byte ends

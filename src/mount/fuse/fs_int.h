@@ -541,7 +541,8 @@ void fs_copy_clean(struct fs *fs); /* before the mount: removes interrupted copi
 /* With copy.mutex. *is_wanted: otherwise n is an ordinary local file. */
 int fs_import_at_close(struct fs *fs, struct fs_node *n, bool *is_wanted);
 void fs_import_abandon(struct fs *fs, struct fs_node *n); /* before a refused file is removed */
-/* Returns true if the local file n must not simply get this path. */
+/* Returns true if the local file n must not simply get this path. A file that cannot be opened may: if
+ * it is a database, fs_import_at_lock decides when a program uses it. */
 bool fs_import_is_needed(struct fs *fs, struct fs_node *n, const char *path);
 /* Refuses the local file n as the new content of the database at this path, unless it is complete. */
 int fs_import_check(struct fs *fs, struct fs_node *n, const char *path);

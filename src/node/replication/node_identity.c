@@ -35,6 +35,9 @@ bool node_lacks_first_entry(const struct node *n)
 
     if (missing == 0 || !conf)
         return false;
-    return conf->cluster_id != n->cluster_id ||
-           (conf->former[0].cluster_id != 0 && missing == conf->former[0].last_index + 1);
+    /* Otherwise the entry is missing because the data directory was replaced by an older copy. */
+    const bool is_yet_to_be_appended = conf->cluster_id != n->cluster_id;
+    const bool is_yet_to_be_durable =
+        conf->former[0].cluster_id != 0 && missing == conf->former[0].last_index + 1;
+    return is_yet_to_be_appended || is_yet_to_be_durable;
 }

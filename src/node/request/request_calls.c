@@ -53,6 +53,8 @@ bool request_calls_first(const struct request_pending *req, struct slice *sql, u
     return s.count > 0;
 }
 
+/* Returns true if the writer has run the request's SQL, or will. Commands of other kinds wait in the same
+ * state to be proposed. */
 static bool uses_writer(const struct request_pending *req)
 {
     const enum wire_cmd_kind kind = request_command(req);

@@ -203,7 +203,9 @@ static int others_drop(struct lead *l)
     }
 }
 
-/* Records the order to take over the store; with only one of its databases, there is none. */
+/* The record in the catalog allows later leaders to continue the backups in this store
+ * (archive_owner.c). A restore of one database must not, so it records zeros, which also erase the record
+ * of an earlier attempt. */
 static int source_record(struct lead *l)
 {
     const struct auto_restore *r = l->restore;

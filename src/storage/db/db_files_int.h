@@ -168,7 +168,8 @@ struct db_wal {
     struct db_page_table table;
     struct db_spill spill;
     struct list pins; /* oldest first */
-    /* The pin of the running snapshot; NULL: none. It is not in `pins`, because it must not expire. */
+    /* The pin of the running snapshot; NULL: none. It is not in `pins`, because it must not expire.
+     * It changes with both mutexes, this one and that of db.view. */
     const struct db_pin *snapshot;
     uint32_t snapshot_pages; /* that it stores; db.view protects this field */
     struct db_retained retained;

@@ -22,7 +22,12 @@
 
 /* PRAGMA foreign_keys has no effect inside a transaction, so a whole file gets one value. Prisma and
  * Drizzle switch foreign keys off only for a part of a file. Such a file runs without them, unless
- * that could change the result of its other parts. */
+ * that could change the result of its other parts:
+ *
+ *   INSERT, UPDATE, DROP TABLE   a skipped check or action leaves a row without its parent, which a check
+ *                                at the end finds
+ *   DELETE, REPLACE              the file is refused: if it inserts the parent again, nothing shows that
+ *                                ON DELETE was skipped */
 struct foreign_keys {
     struct slice pragma;       /* the last one so far; empty: none */
     bool is_off;               /* by that PRAGMA */

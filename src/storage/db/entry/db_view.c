@@ -221,6 +221,7 @@ static uint64_t pages_awaiting_snapshot(const struct db_files *f)
     return f->wal.snapshot ? f->dirty.count : 0;
 }
 
+/* With view.mutex. */
 static void state_fill(struct db *d, struct db_state *out)
 {
     const struct db_view *v = &d->view;

@@ -106,7 +106,8 @@ static void on_write(struct db_sink *s, int64_t last_insert_id, int64_t rows_aff
 {
     struct db_results *r = results_of(s);
 
-    /* The arguments are either these two counters, or zeros. */
+    /* The arguments are either these two counters, or zeros. Later statements can read the counters in
+     * both cases, so a replay must have the same. */
     fold(r, ITEM_WRITE, (uint64_t)db_session_rowid(r->run->conn));
     fold(r, ITEM_NUMBER, (uint64_t)r->run->session->changes);
     if (r->client)
