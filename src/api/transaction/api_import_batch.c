@@ -210,10 +210,12 @@ int api_import_batch_commit(struct api_import *m, struct api_import_batch *b)
     const bool is_submitted = api_transaction_commit(t, &ask, batch_key(m, b, key), &now);
     TRY(api_import_answer_await(m, is_submitted, &now));
     m->is_in_doubt = t->state == API_TRANSACTION_UNKNOWN;
-    if (key_is_known(a))
+    /* A known key that leaves the transaction open is from an earlier request, whose entry may still be
+     * lost. Only api_import_batch_ask waits for that entry. */
+    if (t->state == API_TRANSACTION_COMMITTED && key_is_known(a))
         b->ignored = 0;
     else if (a->rc || t->state != API_TRANSACTION_COMMITTED || a->kind != API_BODY_RESULTS)
-        failure_take(m, b); /* without a->rc, a deferred foreign key is violated */
+        failure_take(m, b); /* without a->rc, that or a deferred foreign key is the cause */
     return 0;
 }
 
