@@ -153,7 +153,8 @@ enum wire_outcome sim_failure_check(const struct sim_answer *a)
     const unsigned causes = causes_of(a, f);
     const char *code = f.rc ? wire_failure_code(f.rc) : "of a statement";
     const enum wire_outcome outcome = f.rc ? f.outcome : WIRE_OUTCOME_NOT_EXECUTED;
-    const bool is_of_sql = f.rc == 0 || f.rc == ERR_SQL;
+    /* In libSQL, the code SQL is not that of a statement, and other results may have errors of their own. */
+    const bool is_of_sql = f.rc == 0 || a->failure.rc == ERR_SQL;
 
     sim_evaluated(s, SIM_C15);
     if (is_of_sql && (strstr(a->body, "scratch") || strstr(a->body, "FOREIGN KEY")))
