@@ -212,23 +212,13 @@ static void dispatch_step(struct request_pending *req, bool leader)
         request_forward(req);
 }
 
-/* Returns true for an entry of a loaded file. A database that awaits its restore, or whose restore
- * has failed, gets its content through these, so they are not refused. */
-static bool is_part_of_file(const struct request_pending *req)
-{
-    struct wire_cmd cmd;
-
-    return req->args.f.kind == WIRE_LOAD && wire_cmd_open(req->args.f.payload, false, &cmd) == 0 &&
-           wire_cmd_loads(&cmd);
-}
-
 /* Returns true if the request needs the data of `default`, whose restore has failed. A lookup and a
  * health check need none, and a load replaces it. */
 static bool needs_lost_default(const struct request_pending *req)
 {
     return db_state_is_not_restored(&req->node->default_db->state) &&
            req->args.f.database.len == 0 && !req->args.finds && !req->args.health &&
-           !is_part_of_file(req);
+           !request_is_part_of_file(req);
 }
 
 /* A follower can install the backup before its leader does. It is ready then, so its requests wait. */
@@ -336,7 +326,8 @@ void request_route_dispatch(struct request_pending *req)
         return;
     }
     /* The restore would overwrite a write. */
-    if (node_awaits_restore(req->node) && !is_part_of_file(req)) {
+    /* The restore itself brings the content as a file. */
+    if (node_awaits_restore(req->node) && !request_is_part_of_file(req)) {
         dispatch_before_restore(req);
         return;
     }

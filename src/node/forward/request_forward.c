@@ -324,7 +324,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         list_remove(&req->link);
         if (n->view.leader == from->id)
             request_retry_on_resigned(n);
-        if (knows_successor && req->args.f.kind != WIRE_LOAD) {
+        if (knows_successor && !request_is_part_of_file(req)) {
             request_retry(req, ERR_NO_LEADER, NULL);
             request_retry_now(n);
         } else {

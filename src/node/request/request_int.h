@@ -193,6 +193,14 @@ static inline enum wire_cmd_kind request_command(const struct request_pending *r
     return req->args.f.kind < WIRE_BACKUP ? wire_cmd_kind_of(req->args.f.payload) : 0;
 }
 
+/* Returns true for an entry of a loaded file; false for a load of SQL text, which is a plain write. */
+static inline bool request_is_part_of_file(const struct request_pending *req)
+{
+    const enum wire_cmd_kind kind = request_command(req);
+
+    return req->args.f.kind == WIRE_LOAD && wire_cmd_loads(&(struct wire_cmd){.kind = kind});
+}
+
 static inline bool request_may_write(const struct request_pending *req)
 {
     return req->args.f.kind != WIRE_QUERY && req->args.f.kind != WIRE_BACKUP;

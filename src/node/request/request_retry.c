@@ -71,7 +71,7 @@ bool node_awaits_successor(const struct node *n)
 /* A load repeats its chunks itself, in their order. */
 static bool awaits_successor(const struct request_pending *req)
 {
-    return node_awaits_successor(req->node) && req->args.f.kind != WIRE_LOAD;
+    return node_awaits_successor(req->node) && !request_is_part_of_file(req);
 }
 
 void request_retry(struct request_pending *req, int rc, const char *text)
