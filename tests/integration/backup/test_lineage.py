@@ -87,6 +87,25 @@ def test_a_restore_takes_the_successor(cluster, export):
     assert "manifest is missing" in restored(cluster, path)
 
 
+def test_a_successor_that_has_ended_in_its_first_snapshot_is_no_problem(cluster):
+    def remove(*kinds):
+        for name in (name for kind in kinds for name in objects(cluster, f"{successor}*.{kind}")):
+            os.remove(name)
+
+    node, path = started(cluster, export=False)
+    node.kill()
+    new = cluster.start("new", flags=["-auto-restore", path, "-auto-backup", path])
+    stored(new, "restored")
+    successor = new.status("store.cluster_id")
+    new.kill()
+    remove("manifest")
+    assert cluster.run("backup", "verify", path)[0] == 1
+    remove("log", "end")
+    status, output = cluster.run("backup", "verify", path)[:2]
+    assert status == 0, output
+    assert "a snapshot is unfinished" in output
+
+
 def test_only_a_current_export_replaces_a_lost_image(cluster):
     def images_remove():
         for image in objects(cluster, "?" * 16 + "-0-*.image"):

@@ -103,6 +103,8 @@ static struct archive_finding finding_of(const struct archive_object *o, const c
     return f;
 }
 
+#define UNFINISHED_TEXT "no manifest uses it: a snapshot is unfinished"
+
 static void warning_add(struct round *r, const struct archive_object *o, const char *text)
 {
     struct archive_finding f = finding_of(o, text);
@@ -399,7 +401,7 @@ static void references_check(struct round *r)
             manifest_require(r, &end, m->previous_base);
     for (const struct archive_object *o = r->images.begin; o < r->images.end; o++)
         if (o->last > r->manifests.end[-1].last)
-            warning_add(r, o, "no manifest uses it: a snapshot is unfinished");
+            warning_add(r, o, UNFINISHED_TEXT);
 }
 
 /* ---- manifests ------------------------------------------------------------------------------- */
@@ -602,6 +604,19 @@ static int listing_renew(struct archive_verifier *v, struct err_text *why)
     return 0;
 }
 
+/* Returns true if this cluster has never announced a backup, and the store has that of another one. */
+static bool has_ended_in_first_snapshot(const struct round *r)
+{
+    const struct archive_listing *l = &r->v->listing;
+
+    if (r->manifests.begin < r->manifests.end || r->end_index != 0)
+        return false;
+    for (size_t i = 0; i < l->count; i++)
+        if (l->at[i].kind == ARCHIVE_MANIFEST)
+            return true;
+    return false;
+}
+
 static void round_run(struct round *r, bool is_repeated)
 {
     struct archive_verifier *v = r->v;
@@ -619,7 +634,11 @@ static void round_run(struct round *r, bool is_repeated)
     objects_read(r, r->segments);
     objects_read(r, span_of(r, ARCHIVE_DROPPED));
     objects_read(r, span_of(r, ARCHIVE_END));
-    if (r->manifests.begin == r->manifests.end) {
+    if (has_ended_in_first_snapshot(r)) {
+        for (const struct archive_object *o = r->images.begin; o < r->images.end; o++)
+            warning_add(r, o, UNFINISHED_TEXT);
+        r->report->lacks_newest = true;
+    } else if (r->manifests.begin == r->manifests.end) {
         newest_manifest_missing(r);
     } else {
         gaps_find(r);
