@@ -115,7 +115,8 @@ static bool migration_open(struct session *s, struct opened *m)
     (void)snprintf(path, sizeof(path), "db/migration?base=%s&fork=%s", base, m->fork);
     (void)fprintf(stderr, "Copying the database %s to %s and %s.\n", database, base, m->fork);
     if (!fork_create(s, base, database)) {
-        if (client_reply(s->client)->status == 409)
+        const int status = client_reply(s->client)->status;
+        if (status == 409 || status == 0) /* without a reply, the copy may be another command's */
             (void)fputs(
                 "If `rqlite online` shows an open migration, switch or cancel it. Otherwise "
                 "remove what is left of these two with `.database drop`.\n",
