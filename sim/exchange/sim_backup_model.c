@@ -282,6 +282,21 @@ static void expiry_check(struct model *m)
                    last->index);
 }
 
+/* While clients' loads have all places, a restore waits for one of them. */
+static void places_check(struct sim_player *p)
+{
+    for (int i = 1; i <= LIMIT_LOADS; i++)
+        sim_player_run(p,
+                       "PUT /databases/slow%d\n201\nconnection %d\nto leader\nraw\n"
+                       "| POST /databases/slow%d/db/load HTTP/1.1␍⏎Host: sim␍⏎"
+                       "Content-Length: 8192␍⏎␍⏎SQLite format 3«00»\nsilent 0.01s",
+                       i, i, i);
+    sim_player_run(p, "connection %d\nto leader\n{at old}/restore\nsilent 2s", LIMIT_LOADS + 1);
+    for (int i = 1; i <= LIMIT_LOADS; i++)
+        sim_player_run(p, "connection %d\ndisconnect\nDELETE /databases/slow%d\n200", i, i);
+    sim_player_run(p, "connection %d\n200 or 201\nDELETE /databases/old\n200", LIMIT_LOADS + 1);
+}
+
 /* The store gets no further object until the retention has removed some. */
 static void full_store_check(struct model *m)
 {
@@ -308,6 +323,7 @@ void sim_backup_model_run(struct sim_player *p)
     struct model *m = calloc(1, sizeof(*m));
 
     ASSERT(m);
+    places_check(p);
     m->player = p;
     m->now.at[DEFAULT].number = ++m->numbers;
     row_add(m, DEFAULT);

@@ -14,7 +14,7 @@ extern const struct sim_exchange_file {
     const unsigned char *text;
 } sim_exchange_files[];
 
-enum { SIM_NUMBERED_CONNECTIONS = 10 };
+enum { SIM_NUMBERED_CONNECTIONS = 20 };
 
 struct sim_player {
     struct sim *sim;

@@ -326,6 +326,12 @@ static void stranger_launch(struct sim_player *p, const char *flags)
     stranger_start(p, flags);
 }
 
+static void stranger_restart(struct sim_player *p, const char *flags)
+{
+    server_kill(p, "stranger");
+    stranger_start(p, flags);
+}
+
 static void stranger_copy(struct sim_player *p, const char *unused)
 {
     (void)unused;
@@ -589,6 +595,7 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"recorder", recorder_set, false},
         {"recorded", recorded_expect, false},
         {"launch", stranger_launch, false},
+        {"restart", stranger_restart, false},
         {"copy", stranger_copy, false},
         {"revert", stranger_revert, false},
         {"store", sim_player_store_command, false},

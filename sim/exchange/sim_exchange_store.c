@@ -5,6 +5,8 @@
 #include <rq/util/assert.h>
 #include <stdlib.h>
 
+enum { ALWAYS_PPM = 1000 * 1000 };
+
 /* Only `default` needs no leader. */
 static uint64_t id_of(struct sim_player *p, const char *name)
 {
@@ -93,6 +95,7 @@ static void count_expect(struct sim_player *p, const char *text)
 void sim_player_store_command(struct sim_player *p, const char *text)
 {
     struct sim_store *store = &p->sim->peers->store;
+    struct sim_peer_faults *faults = &p->sim->peers->all[0]->faults;
     const char *rest;
 
     if ((rest = sim_word_skip(text, "refuses")))
@@ -103,6 +106,13 @@ void sim_player_store_command(struct sim_player *p, const char *text)
         object_lose(p, rest);
     else if ((rest = sim_word_skip(text, "has")))
         count_expect(p, rest);
+    else if ((rest = sim_word_skip(text, "takes")))
+        *faults =
+            (struct sim_peer_faults){.slow_ppm = ALWAYS_PPM, .slow_ns = sim_player_duration(rest)};
+    else if (sim_word_skip(text, "disappears"))
+        *faults = (struct sim_peer_faults){.refused_ppm = ALWAYS_PPM};
+    else if (sim_word_skip(text, "returns"))
+        *faults = (struct sim_peer_faults){};
     else if (sim_word_skip(text, "fills"))
         store->count_max = store->count;
     else if (sim_word_skip(text, "heals"))
