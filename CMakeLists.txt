@@ -115,7 +115,7 @@ rq_module(import DIR src/format/import DEPS rq_json rq_wire rq_util m)
 rq_module(websocket DIR src/format/websocket DEPS rq_util PkgConfig::OPENSSL ${WSLAY_LIBRARY})
 target_include_directories(rq_websocket SYSTEM PRIVATE ${WSLAY_INCLUDE_DIR})
 rq_module(hrana DIR src/format/hrana DEPS rq_json rq_sql rq_wire rq_util)
-rq_module(auth DEPS rq_config rq_util PkgConfig::CJSON PkgConfig::OPENSSL ${CRYPT_LIBRARY})
+rq_module(auth DEPS rq_config rq_wire rq_util PkgConfig::CJSON PkgConfig::OPENSSL ${CRYPT_LIBRARY})
 target_include_directories(rq_auth SYSTEM PRIVATE ${CRYPT_INCLUDE_DIR})
 rq_module(auth_queue DIR src/auth/queue DEPS rq_env rq_auth rq_util)
 

@@ -127,6 +127,7 @@ nav:
       - For operators:
           - reference/daemon.md
           - reference/configuration.md
+          - reference/permissions.md
           - reference/operations.md
           - reference/backup-costs.md
           - reference/cluster-folder.md

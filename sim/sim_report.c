@@ -436,7 +436,7 @@ static bool skips_print(FILE *out, const struct sim_sums *all)
  * pinned one it then keeps the writer, and so never waits for a claim (docs/decisions/0083). */
 static bool probe_can_occur(enum sim_probe probe)
 {
-    return RQ_SQLITE_HAS_ROWID_HOOK || probe != SIM_PROBE_STEP_BLOCKED;
+    return RQ_SQLITE_HAS_HOOKS || probe != SIM_PROBE_STEP_BLOCKED;
 }
 
 bool sim_totals_print(FILE *out, const struct sim_sums *all, bool all_profiles)

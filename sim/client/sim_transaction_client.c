@@ -379,7 +379,7 @@ static bool results_may_change(const struct sim_transaction_client *c)
 {
     const struct transaction *t = &c->t;
     /* Only the pinned SQLite reserves ids. A load can bring rows with the reserved ids. */
-    const bool keeps_ids = RQ_SQLITE_HAS_ROWID_HOOK && !c->sim->plan.loads && t->sign_up.is_drawn &&
+    const bool keeps_ids = RQ_SQLITE_HAS_HOOKS && !c->sim->plan.loads && t->sign_up.is_drawn &&
                            t->is_concurrent && !may_be_forgotten(c) &&
                            !sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
 

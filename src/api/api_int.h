@@ -318,9 +318,11 @@ struct api_request { /* part of its connection; valid until the response */
     const struct api_route *route;
     const struct api_request *handshake; /* of its WebSocket; NULL: it came over HTTP */
     const struct auth_basic *basic;      /* credentials of the request; NULL: none */
+    struct slice privileges;             /* rq/wire/privileges.h */
     struct auth_queue_request auth_queue_request;
-    struct { /* api_auth_check */
-        bool or_read_only;
+    struct {                 /* api_auth_check */
+        unsigned options;    /* enum api_auth_option */
+        struct arena *arena; /* for `privileges`; NULL: that of the connection */
         void (*done)(struct api_request *r, enum auth_queue_result answer);
         void (*again)(struct api_request *r); /* api_auth_also */
         bool has_database;                    /* the default database of its user was considered */
@@ -799,7 +801,8 @@ api_node_request(const struct api_request *r, enum wire_request_kind kind, struc
                                        .linearizable_timeout_ms = 10 * 1000,
                                        .payload = payload,
                                        .user = api_auth_user(r),
-                                       .password = api_auth_password(r)}};
+                                       .password = api_auth_password(r),
+                                       .privileges = r->privileges}};
 }
 /* Like node_submit, but returns ERR_NOT_OPEN while there is no node. */
 static inline int api_submit(struct api *a, const struct node_request *request,
@@ -855,12 +858,15 @@ static inline bool api_node_status(const struct api *a, struct node_status *out)
         memset(out, 0, sizeof(*out));
     return out->open;
 }
+enum api_auth_option {
+    API_AUTH_OR_READ_ONLY = 1, /* `query` alone suffices too, and sets r->read_only */
+    API_AUTH_OR_TABLES = 2,    /* permissions for some tables suffice too, and set r->privileges */
+};
 /* Checks that r->basic has all of perms for r->database, and counts and logs the result. A request
  * for data without names_database first gets the default database of its user.
- * or_read_only: `query`
- * alone suffices too, and sets r->read_only. done() is called once, possibly before this returns,
- * but never with AUTH_QUEUE_LATER, and not if the request is dropped. */
-void api_auth_check(struct api_request *r, uint32_t perms, bool or_read_only,
+ * done() is called once, possibly before this returns, but never with AUTH_QUEUE_LATER, and not if the
+ * request is dropped. */
+void api_auth_check(struct api_request *r, uint32_t perms, unsigned options,
                     void (*done)(struct api_request *r, enum auth_queue_result answer));
 /* For a permission that only adds to the response of an authorized request: as api_auth_check, but
  * a refusal is neither logged nor counted. */

@@ -24,9 +24,10 @@ enum {
     ANY = ~0U >> 1,
 };
 enum {
-    OR_READ_ONLY = 1 << 30, /* beside the bits of enum auth_perm: see api_auth_check */
+    OR_READ_ONLY = 1 << 30, /* beside the bits of enum auth_perm: see enum api_auth_option */
+    OR_TABLES = 1 << 22,    /* the same; only for endpoints that do nothing but submit SQL */
     OF_LIBSQL = 1 << 29,    /* no permission: the endpoint responds in the format of libSQL */
-    PERMS_OF_SQL = AUTH_QUERY | AUTH_EXECUTE | OR_READ_ONLY,
+    PERMS_OF_SQL = AUTH_QUERY | AUTH_EXECUTE | OR_READ_ONLY | OR_TABLES,
     PERMS_OF_LIBSQL = PERMS_OF_SQL | OF_LIBSQL,
 };
 
@@ -81,8 +82,10 @@ static const struct api_route route_table[] = {
     {"/console/tickets/", CLUSTER, PREFIX, true, DELETE, AUTH_UI, API_COUNT_NONE,
      api_console_ticket_withdraw},
     {"/console", CLUSTER, PREFIX, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
-    {"/db/execute", CREATES, SLASH, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, execute_handle},
-    {"/db/query", CREATES, SLASH, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
+    {"/db/execute", CREATES, SLASH, true, POST, AUTH_EXECUTE | OR_TABLES, API_COUNT_EXECUTIONS,
+     execute_handle},
+    {"/db/query", CREATES, SLASH, true, GET | POST, AUTH_QUERY | OR_TABLES, API_COUNT_QUERIES,
+     api_db_query},
     {"/db/request", CREATES, SLASH, true, POST, PERMS_OF_SQL, API_COUNT_REQUESTS, api_db_request},
     {"/db/transaction", DATABASE, EXACT, true, POST, PERMS_OF_SQL, API_COUNT_REQUESTS,
      api_db_transaction},
@@ -526,11 +529,13 @@ static void route_authorize(struct api_request *r)
 {
     const bool shows = r->route == &database_route && r->message->method == HTTP_METHOD_GET;
     const uint32_t perms = shows ? (uint32_t)AUTH_SHOW : r->route->perms;
+    const unsigned options = (perms & OR_READ_ONLY ? API_AUTH_OR_READ_ONLY : 0) |
+                             (perms & OR_TABLES ? API_AUTH_OR_TABLES : 0);
 
     if (perms == 0)
         route_handle(r);
     else
-        api_auth_check(r, perms & ~(uint32_t)(OR_READ_ONLY | OF_LIBSQL), perms & OR_READ_ONLY,
+        api_auth_check(r, perms & ~(uint32_t)(OR_READ_ONLY | OR_TABLES | OF_LIBSQL), options,
                        route_authorized);
 }
 

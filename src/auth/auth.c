@@ -12,6 +12,7 @@ int auth_create(struct slice json, const uint8_t key[AUTH_KEY_BYTES], struct aut
     if (!a)
         return err_set(why, ERR_NOMEM, "out of memory");
     memcpy(a->key, key, sizeof(a->key));
+    buf_init(&a->privileges, AUTH_FILE_MAX);
     int rc = auth_digest_start(why);
     if (rc == 0)
         rc = auth_load(a, json, why);
@@ -27,6 +28,7 @@ void auth_destroy(struct auth *a)
 {
     if (!a)
         return;
+    buf_fini(&a->privileges);
     mem_free(a->rules);
     mem_free(a->users);
     mem_free(a);
@@ -69,7 +71,9 @@ static bool is_of_trash(struct slice database)
     return text_take(&database, "trash-") && text_number(database, UINT64_MAX, &id);
 }
 
-static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, struct slice database)
+/* Returns the permissions of r for a database, and appends its privileges unless `privileges` is NULL. */
+static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, struct slice database,
+                          struct buf *privileges)
 {
     const bool is_default = database.len == 0 || slice_equal_str(database, AUTH_DEFAULT_DATABASE);
     uint32_t perms = r->perms | (is_default ? r->default_perms : 0);
@@ -79,17 +83,24 @@ static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, str
         return 0;
     if (is_of_trash(database)) /* it may have belonged to any tenant */
         return perms;
-    for (uint32_t i = r->first_rule; i < r->first_rule + r->rule_count; i++)
-        if (fnmatch(a->rules[i].pattern, name, 0) == 0)
-            perms |= a->rules[i].perms;
+    for (uint32_t i = r->first_rule; i < r->first_rule + r->rule_count; i++) {
+        const struct auth_rule *rule = &a->rules[i];
+        if (fnmatch(rule->pattern, name, 0) != 0)
+            continue;
+        perms |= rule->perms;
+        if (privileges && rule->privilege_bytes > 0)
+            (void)buf_append(privileges, buf_slice(&a->privileges).data + rule->privileges_at,
+                             rule->privilege_bytes);
+    }
     return perms;
 }
 
 static bool granted_for(const struct auth *a, const struct auth_user *u, uint32_t perms,
                         struct slice database)
 {
-    const uint32_t all = AUTH_OF_USER | AUTH_DELETED_DATA | perms_for(a, &a->everyone, database) |
-                         (u ? perms_for(a, &u->rights, database) : 0);
+    const uint32_t all = AUTH_OF_USER | AUTH_DELETED_DATA |
+                         perms_for(a, &a->everyone, database, NULL) |
+                         (u ? perms_for(a, &u->rights, database, NULL) : 0);
 
     return (all & AUTH_ALL) != 0 || (perms & ~all) == 0;
 }
@@ -133,6 +144,17 @@ void auth_patterns(const struct auth *a, const struct auth_request *q, struct bu
         patterns_append(a, &u->rights, out);
 }
 
+void auth_privileges(const struct auth *a, const struct auth_request *q, struct buf *out)
+{
+    const struct auth_user *u = client_find(a, q);
+    uint32_t perms = perms_for(a, &a->everyone, q->database, out);
+
+    if (u)
+        perms |= perms_for(a, &u->rights, q->database, out);
+    if (perms & AUTH_QUERY)
+        wire_privileges_add(out, WIRE_ACTION_SELECT, slice_str(""));
+}
+
 bool auth_patterns_match(struct slice patterns, const char *name)
 {
     while (patterns.len > 0)
@@ -155,8 +177,9 @@ static struct auth_digest pair_digest(const struct auth *a, const struct auth_re
 enum auth_decision auth_decide(struct auth *a, const struct auth_request *q, struct auth_hash *hash)
 {
     ASSERT(q->perms != 0);
-    /* What these two return depends on the user, so its password must be checked. */
-    const bool is_personal = q->perms == AUTH_LIST || q->perms == AUTH_OF_USER;
+    /* What these allow depends on the user, so its password must be checked. */
+    const bool is_personal = q->perms == AUTH_LIST || q->perms == AUTH_OF_USER ||
+                             (q->perms & (AUTH_TABLES | AUTH_TABLE_WRITES));
     if (granted(a, NULL, q) && (!is_personal || q->user.len == 0))
         return AUTH_DECISION_YES; /* permitted to all users, even with wrong credentials */
     if (q->user.len == 0 || q->user.len > AUTH_USER_MAX || q->password.len > AUTH_PASSWORD_MAX ||

@@ -13,6 +13,7 @@
 #include <rq/auth.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
+#include <rq/wire/privileges.h>
 
 /* Keyed hash of a text. The duration of a comparison does not depend on the content. */
 struct auth_digest {
@@ -50,10 +51,17 @@ static inline bool auth_name_is_valid(const char *name, const char *characters)
     return len > 0 && len <= AUTH_DATABASE_MAX && strspn(name, characters) == len;
 }
 
+/* Returns the permissions of a client whose privileges have these actions. */
+static inline uint32_t auth_perms_of_actions(unsigned actions)
+{
+    return AUTH_SHOW | AUTH_TABLES | (actions & WIRE_ACTIONS_WRITE ? AUTH_TABLE_WRITES : 0);
+}
+
 /* The permissions for the databases that match a pattern. */
 struct auth_rule {
     char pattern[AUTH_DATABASE_MAX + 1];
-    uint32_t perms; /* not 0 */
+    uint32_t perms;                          /* not 0 */
+    uint32_t privileges_at, privilege_bytes; /* in auth.privileges */
 };
 
 struct auth_rights {
@@ -77,6 +85,7 @@ struct auth {
     struct auth_rights everyone; /* the user "*" */
     struct auth_rule *rules;
     uint32_t rule_count, rule_cap;
+    struct buf privileges; /* those of all rules */
     bool has_default_databases;
     /* Hash with the highest cost in the file; empty: the file has no hash. */
     char decoy[AUTH_HASH_TEXT + 1];
@@ -86,7 +95,7 @@ struct auth {
     struct auth_user *users; /* unique names, without "*" */
 };
 
-/* Fill users, everyone, rules and decoy. Returns 0, or an error with `why`. */
+/* Fill users, everyone, rules, privileges and decoy. Returns 0, or an error with `why`. */
 int auth_load(struct auth *a, struct slice json, struct err_text *why) MUST_USE;
 
 #endif

@@ -4,6 +4,7 @@
 #include "auth_int.h"
 
 #include <rq/util/base64.h>
+#include <rq/util/text.h>
 #include <rq/util/text_file.h>
 
 #include <cjson/cJSON.h>
@@ -14,8 +15,8 @@ enum {
     KEY_BYTES = 32,
     SIGNATURE_BYTES = 64,
     CLOCK_SKEW_S = 60, /* the clock of the issuer may be ahead */
-    PERMS_READ = AUTH_QUERY | AUTH_BACKUP | AUTH_SHOW,
-    PERMS_WRITE = PERMS_READ | AUTH_EXECUTE | AUTH_DELETED_DATA,
+    PERMS_READ = AUTH_QUERY | AUTH_BACKUP | AUTH_SHOW | AUTH_TABLES,
+    PERMS_WRITE = PERMS_READ | AUTH_EXECUTE | AUTH_DELETED_DATA | AUTH_TABLE_WRITES,
 };
 
 struct auth_jwt {
@@ -171,6 +172,7 @@ struct verdict {
     uint32_t perms;        /* each claim can only remove some */
     bool expired, unsupported, has_unknown, states_access;
     bool states_databases; /* otherwise the token is only for `default` */
+    const cJSON *rules;    /* the claim `perm`; NULL: none */
 };
 
 /* The value of `a`, or a key of `p`. ATTACH is refused for everyone. */
@@ -203,29 +205,73 @@ static uint32_t scopes_perms(struct verdict *v, const cJSON *scopes)
     return perms;
 }
 
-/* Turso's `perm`: [{"t":tables,"a":actions}, …], where null means all tables. Only two cases are
- * permissions here: reading all tables, and all actions on all tables. */
-static uint32_t rules_perms(struct verdict *v, const cJSON *rules)
-{
-    static const char *const actions[] = {"data_read",    "data_add",   "data_update",
-                                          "data_delete",  "schema_add", "schema_update",
-                                          "schema_delete"};
-    const uint32_t read = 1, all = (1U << COUNT(actions)) - 1;
-    uint32_t allowed = 0;
+/* Turso's actions. The first four have the bits of enum wire_action. */
+static const char *const action_names[] = {"data_read",    "data_add",   "data_update",
+                                           "data_delete",  "schema_add", "schema_update",
+                                           "schema_delete"};
+enum { ACTIONS_ALL = (1 << COUNT(action_names)) - 1 };
 
-    for (const cJSON *rule = rules->child; rule; rule = rule->next) {
-        for (const cJSON *list = rule->child; list; list = list->next) {
-            v->unsupported |= !cJSON_IsNull(list) && !(is_named(list, "a") && cJSON_IsArray(list));
-            for (const cJSON *action = list->child; action; action = action->next) {
-                const uint32_t bit =
-                    name_bit(cJSON_GetStringValue(action), actions, COUNT(actions));
-                v->unsupported |= bit == 0;
-                allowed |= bit;
-            }
+/* One rule of Turso's `perm`: {"t":tables,"a":actions}, where null means all tables. */
+struct rule {
+    const cJSON *tables; /* an array of names; NULL: all */
+    uint32_t actions;
+};
+
+/* Returns false if the rule has anything that is not understood. */
+static bool rule_read(const cJSON *json, struct rule *out)
+{
+    *out = (struct rule){};
+    for (const cJSON *list = json->child; list; list = list->next) {
+        const bool has_actions = is_named(list, "a");
+        if (cJSON_IsNull(list))
+            continue;
+        if (!cJSON_IsArray(list) || !(has_actions || (is_named(list, "t") && !out->tables)))
+            return false;
+        if (!has_actions)
+            out->tables = list;
+        for (const cJSON *item = list->child; item; item = item->next) {
+            const char *name = text_or(cJSON_GetStringValue(item), "");
+            const uint32_t action = name_bit(name, action_names, COUNT(action_names));
+            if (name[0] == '\0' || (has_actions && action == 0))
+                return false;
+            out->actions |= has_actions ? action : 0;
         }
     }
-    v->unsupported |= !cJSON_IsArray(rules) || (allowed != read && allowed != all);
-    return allowed == all ? PERMS_WRITE : PERMS_READ;
+    return cJSON_IsObject(json);
+}
+
+/* Only a token with all actions on all tables may change the schema. */
+static uint32_t rules_perms(struct verdict *v, const cJSON *rules)
+{
+    uint32_t on_all = 0, on_any = 0;
+    struct rule rule;
+
+    for (const cJSON *json = rules->child; json; json = json->next) {
+        v->unsupported |= !rule_read(json, &rule);
+        on_any |= rule.actions;
+        on_all |= rule.tables ? 0 : rule.actions;
+    }
+    v->unsupported |= v->rules || !cJSON_IsArray(rules) || on_any == 0;
+    v->rules = rules;
+    if (on_all == ACTIONS_ALL)
+        return PERMS_WRITE;
+    return auth_perms_of_actions(on_any) | (on_all & WIRE_ACTION_SELECT ? PERMS_READ : 0);
+}
+
+/* v: of a valid token. Its other claims may have taken the right to write. */
+static void privileges_append(const struct verdict *v, struct buf *out)
+{
+    const unsigned allowed =
+        WIRE_ACTION_SELECT | (v->perms & AUTH_TABLE_WRITES ? WIRE_ACTIONS_WRITE : 0);
+    struct rule rule;
+
+    for (const cJSON *json = v->rules ? v->rules->child : NULL; json && rule_read(json, &rule);
+         json = json->next) {
+        if (!rule.tables)
+            wire_privileges_add(out, rule.actions & allowed, slice_str(""));
+        for (const cJSON *name = rule.tables ? rule.tables->child : NULL; name; name = name->next)
+            wire_privileges_add(out, rule.actions & allowed, slice_str(name->valuestring));
+    }
 }
 
 static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
@@ -327,7 +373,7 @@ static cJSON *part_parse(const uint8_t *start, const uint8_t *end)
 }
 
 uint32_t auth_jwt_perms(struct auth_jwt *j, const struct auth_request *q, int64_t now_s,
-                        struct buf *patterns, enum auth_jwt_fault *fault)
+                        struct buf *out, enum auth_jwt_fault *fault)
 {
     const struct slice token = q->password;
     const uint8_t *end = token.data + token.len;
@@ -348,9 +394,10 @@ uint32_t auth_jwt_perms(struct auth_jwt *j, const struct auth_request *q, int64_
         *fault = AUTH_JWT_UNSUPPORTED;
     else if (v.has_unknown && !v.states_access)
         *fault = AUTH_JWT_AMBIGUOUS;
-    if (*fault == AUTH_JWT_OTHER && q->perms == AUTH_LIST &&
-        patterns_append(valid, now_s, patterns))
+    if (*fault == AUTH_JWT_OTHER && q->perms == AUTH_LIST && patterns_append(valid, now_s, out))
         v.perms |= AUTH_LIST;
+    if (*fault == AUTH_JWT_OTHER && (q->perms & v.perms) == AUTH_TABLES && out)
+        privileges_append(&v, out);
     cJSON_Delete(header);
     cJSON_Delete(claims);
     return *fault == AUTH_JWT_OTHER ? v.perms : 0;
@@ -362,7 +409,7 @@ const char *auth_jwt_fault_text(enum auth_jwt_fault fault)
         [AUTH_JWT_OTHER] = "The token is invalid, or lacks the permission for this database",
         [AUTH_JWT_EXPIRED] = "The JWT has expired",
         [AUTH_JWT_UNSUPPORTED] =
-            "The JWT has a restriction that is not supported: use only the claim a, with ro or rw",
+            "The JWT has a restriction that is not supported: use only the claims a and perm",
         [AUTH_JWT_AMBIGUOUS] = ("The JWT has an unknown claim, which may be a restriction: add the "
                                 "claim a, with ro or rw"),
     };

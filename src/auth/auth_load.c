@@ -1,5 +1,5 @@
 /* auth_load.c — reads the credentials file: a JSON array of {username, password, token, perms,
- * databases, default_database} (http-api.md §16.1).
+ * databases, tables, default_database} (http-api.md §16.1).
  *
  * A misinterpreted file could allow too much, so whatever has no clear meaning is refused. */
 #include "auth_int.h"
@@ -17,6 +17,7 @@ static const struct config_key entry_keys[] = {
     {.name = "token", .type = CONFIG_TEXT},
     {.name = "perms", .type = CONFIG_TEXTS},
     {.name = "databases", .type = CONFIG_OBJECT},
+    {.name = "tables", .type = CONFIG_OBJECT},
     {.name = "default_database", .type = CONFIG_TEXT},
     {},
 };
@@ -59,12 +60,6 @@ static int rule_parse(const struct json_value *item, struct auth_rule *out, stru
 {
     uint32_t perms = 0;
 
-    if (!text_copy(out->pattern, sizeof(out->pattern), item->key) ||
-        !auth_name_is_valid(out->pattern, AUTH_NAME_CHARACTERS "*?"))
-        return config_refuse(
-            why, item, NULL,
-            "a pattern has 1 to %d lower case letters, digits or characters of -_*?",
-            AUTH_DATABASE_MAX);
     /* An empty array would look like an exception to another pattern. */
     if (item->kind != JSON_VALUE_ARRAY || item->count == 0)
         return config_refuse(why, item, NULL,
@@ -88,7 +83,9 @@ static int rule_parse(const struct json_value *item, struct auth_rule *out, stru
     return 0;
 }
 
-static int rule_add(struct auth *a, const struct json_value *item, struct err_text *why)
+/* Adds a rule without permissions, whose pattern is the key of `item`. */
+static int rule_add(struct auth *a, const struct json_value *item, struct auth_rule **out,
+                    struct err_text *why)
 {
     if (a->rule_count == a->rule_cap) {
         const uint32_t cap = a->rule_cap ? a->rule_cap * 2 : 16;
@@ -98,8 +95,102 @@ static int rule_add(struct auth *a, const struct json_value *item, struct err_te
         a->rules = rules;
         a->rule_cap = cap;
     }
-    return rule_parse(item, &a->rules[a->rule_count++], why);
+    struct auth_rule *rule = *out = &a->rules[a->rule_count++];
+    *rule = (struct auth_rule){};
+    if (!text_copy(rule->pattern, sizeof(rule->pattern), item->key) ||
+        !auth_name_is_valid(rule->pattern, AUTH_NAME_CHARACTERS "*?"))
+        return config_refuse(
+            why, item, NULL,
+            "a pattern has 1 to %d lower case letters, digits or characters of -_*?",
+            AUTH_DATABASE_MAX);
+    return 0;
 }
+
+static int databases_parse(struct auth *a, const struct json_value *entry, struct err_text *why)
+{
+    struct auth_rule *rule;
+
+    for (auto item = json_first(json_field(entry, "databases")); item; item = item->next) {
+        TRY(rule_add(a, item, &rule, why));
+        TRY(rule_parse(item, rule, why));
+    }
+    return 0;
+}
+
+/* ---- tables ---------------------------------------------------------------------------------- */
+
+static unsigned action_of(struct slice name)
+{
+    struct slice names = slice_str(WIRE_ACTION_NAMES);
+
+    for (unsigned action = 1; names.len > 0; action <<= 1)
+        if (slice_equal(text_cut(&names, ' '), name))
+            return action;
+    return 0;
+}
+
+/* table: a member such as "film": ["select"]. */
+static int actions_parse(const struct json_value *table, unsigned *out, struct err_text *why)
+{
+    if (table->key.len == 0 || table->kind != JSON_VALUE_ARRAY || table->count == 0)
+        return config_refuse(why, table, NULL,
+                             "a table needs a name and an array such as [\"select\"]");
+    *out = 0;
+    for (auto name = json_first(table); name; name = name->next) {
+        if (action_of(name->text) == 0)
+            return config_refuse_unknown(why, name, "action", name->text, WIRE_ACTION_NAMES);
+        *out |= action_of(name->text);
+    }
+    return 0;
+}
+
+/* item: a member of `tables`. */
+static int privileges_parse(struct auth *a, const struct json_value *item, struct auth_rule *out,
+                            struct err_text *why)
+{
+    if (item->kind != JSON_VALUE_OBJECT || item->count == 0)
+        return config_refuse(why, item, NULL,
+                             "tables are grouped by their database, as in "
+                             "{\"default\": {\"film\": [\"select\"]}}");
+    out->privileges_at = (uint32_t)buf_len(&a->privileges);
+    for (auto table = json_first(item); table; table = table->next) {
+        unsigned actions = 0;
+        TRY(actions_parse(table, &actions, why));
+        wire_privileges_add(&a->privileges, actions,
+                            slice_equal_str(table->key, "*") ? slice_str("") : table->key);
+        out->perms |= auth_perms_of_actions(actions);
+    }
+    out->privilege_bytes = (uint32_t)buf_len(&a->privileges) - out->privileges_at;
+    return a->privileges.failed ? err_set(why, ERR_NOMEM, "out of memory") : 0;
+}
+
+/* `tables` only adds permissions, so that a release which ignores the key allows nothing. But it reads
+ * like a limit of the others, and is therefore refused beside any that would reach all data. */
+static int tables_parse(struct auth *a, const struct json_value *entry, uint32_t perms,
+                        struct err_text *why)
+{
+    const struct json_value *tables = json_field(entry, "tables");
+    const size_t bytes_before = buf_len(&a->privileges);
+    struct auth_rule *rule;
+
+    if (tables &&
+        ((perms & ~(uint32_t)(AUTH_STATUS | AUTH_READY)) || json_field(entry, "databases")))
+        return config_refuse(why, entry, "tables",
+                             "tables does not limit the other permissions of this user: remove "
+                             "databases, and all perms except status and ready");
+    for (auto item = json_first(tables); item; item = item->next) {
+        TRY(rule_add(a, item, &rule, why));
+        TRY(privileges_parse(a, item, rule, why));
+    }
+    if (buf_len(&a->privileges) - bytes_before > AUTH_PRIVILEGES_MAX)
+        return config_refuse(why, entry, "tables",
+                             "the names of these tables have more than %d bytes: divide them among "
+                             "several users",
+                             AUTH_PRIVILEGES_MAX);
+    return 0;
+}
+
+/* ---- users ----------------------------------------------------------------------------------- */
 
 static int rights_parse(struct auth *a, const struct json_value *entry, struct auth_rights *out,
                         struct err_text *why)
@@ -113,14 +204,13 @@ static int rights_parse(struct auth *a, const struct json_value *entry, struct a
                              "default_database is not the name of a database, which has 1 to %d "
                              "lower case letters, digits or characters of -_",
                              AUTH_DATABASE_MAX);
-    int rc = perms_parse(json_field(entry, "perms"), &perms, why);
+    TRY(perms_parse(json_field(entry, "perms"), &perms, why));
     *out =
         (struct auth_rights){.perms = perms & ~(uint32_t)AUTH_OF_DATA, .first_rule = a->rule_count};
     (void)text_copy(out->default_database, sizeof(out->default_database), slice_str(name));
     a->has_default_databases |= has_default;
-    for (const struct json_value *item = json_first(json_field(entry, "databases"));
-         item && rc == 0; item = item->next)
-        rc = rule_add(a, item, why);
+    TRY(databases_parse(a, entry, why));
+    TRY(tables_parse(a, entry, perms, why));
     out->rule_count = a->rule_count - out->first_rule;
     if (perms & AUTH_OF_DATA)
         out->default_perms = (perms & AUTH_OF_DATA) | AUTH_SHOW;
@@ -130,10 +220,8 @@ static int rights_parse(struct auth *a, const struct json_value *entry, struct a
         out->perms |= AUTH_LIMITS | AUTH_SHOW | AUTH_LIST;
     if (out->default_perms || out->rule_count > 0)
         out->perms |= AUTH_LIST;
-    return rc;
+    return 0;
 }
-
-/* ---- users ----------------------------------------------------------------------------------- */
 
 static int token_set(const struct auth *a, const struct json_value *entry, struct auth_user *u,
                      struct err_text *why)

@@ -103,7 +103,7 @@ if(NOT sqlite_folder)
   else()
     target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_PREUPDATE=0)
   endif()
-  target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_ROWID_HOOK=0)
+  target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_HOOKS=0)
   return()
 endif()
 
@@ -115,9 +115,9 @@ sqlite_check_version("${sqlite_version}" "compiled in")
 # tests spend much of their time in it. On arm64, a fused multiply-add would round some time stamps to another day than on amd64.
 set(sqlite_options -O2 -w -fPIC -fvisibility=hidden -ffp-contract=off)
 
-# Only the pinned version gets the hooks for concurrent transactions, because they are tested only with that version.
+# Only the pinned version gets the hooks for concurrent transactions and for permissions, because they are tested only with it.
 set(sqlite_hook_files ${CMAKE_SOURCE_DIR}/src/storage/db/write/db_sqlite_hook.h ${CMAKE_CURRENT_LIST_DIR}/sqlite_cursor_hook.inc
-  ${CMAKE_CURRENT_LIST_DIR}/sqlite_rowid_hook.inc)
+  ${CMAKE_CURRENT_LIST_DIR}/sqlite_rowid_hook.inc ${CMAKE_CURRENT_LIST_DIR}/sqlite_authorizer_hook.inc)
 set(sqlite_hook "")
 if(NOT RQ_SQLITE_AMALGAMATION)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${sqlite_hook_files})
@@ -146,6 +146,13 @@ function(sqlite_insert_hook from to)
     "  struct db_sqlite_hook *const pFollowingHook = rqFollowingHook(db);\n  RqFollower follower = {0, 0};\n")
   sqlite_insert("" "    nVmStep++;\n" "    if( __builtin_expect(pFollowingHook!=0, 0) ) rqFollow(p, pFollowingHook, &follower, pOp);\n")
   sqlite_insert("" "      assert( v>0 );  /* EV: R-40812-03570 */\n    }\n" "${text_of_sqlite_rowid_hook}")
+  sqlite_insert("${text_of_sqlite_authorizer_hook}" "static int SQLITE_NOINLINE realAuthCheck(\n" "")
+  sqlite_insert("  if( rqAuthorizeOwnChange(pParse, code, zArg1, zArg3) ) return SQLITE_DENY;\n"
+    "  rc = db->xAuth(db->pAuthArg,code,zArg1,zArg2,zArg3,pParse->zAuthContext);\n" "")
+  sqlite_insert("      if( rqAuthorizeOwn(pParse, SQLITE_READ, pTab, pFrom) ) return WRC_Abort;\n"
+    "      if( !IsVirtual(pTab) && cannotBeFunction(pParse, pFrom) ){\n" "")
+  sqlite_insert("" "  pSrc = sqlite3LocateTableItem(pParse, 0, pItem);\n" # INSERT … SELECT * without the query planner
+    "  if( rqAuthorizeOwn(pParse, SQLITE_READ, pSrc, pItem) ) return 0;\n")
   # A merge of FTS5 segments keeps the delete flag of a hidden entry, on which programs with SQLite before 3.44 rely
   # (src/storage/db/sql/db_fts5_flags.h). With secure-delete, that flag would keep a deleted term in the file.
   sqlite_insert("" "      pRes->bTermEq = 1;\n      if( p1->iRowid==p2->iRowid ){\n"
@@ -187,7 +194,7 @@ else()
   endif()
 endif()
 target_include_directories(rq_sqlite SYSTEM INTERFACE ${sqlite_folder})
-target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_PREUPDATE=1 RQ_SQLITE_HAS_ROWID_HOOK=$<NOT:$<BOOL:${RQ_SQLITE_AMALGAMATION}>>)
+target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_PREUPDATE=1 RQ_SQLITE_HAS_HOOKS=$<NOT:$<BOOL:${RQ_SQLITE_AMALGAMATION}>>)
 target_link_libraries(rq_sqlite INTERFACE Threads::Threads m dl)
 
 # Compiles SQLite unless the cache has it. rq_sqlite cannot be named instead, because it is an imported target in that case.

@@ -49,6 +49,10 @@ enum auth_perm {
 #define AUTH_PERM_(name, text) AUTH_##name = 1 << AUTH_PERM_BIT_##name,
     AUTH_PERM_TABLE(AUTH_PERM_)
 #undef AUTH_PERM_
+    /* The client is limited to some tables, or may change some. Each is required alone, in place of
+     * `query` or `execute`; wrong credentials never have them. */
+    AUTH_TABLES = 1 << 20,
+    AUTH_TABLE_WRITES = 1 << 21,
     /* Required in addition where a permission for data has an effect on the whole cluster. All users
      * have it, but no signed token. */
     AUTH_OF_USER = 1 << 23,
@@ -72,6 +76,7 @@ enum {
     AUTH_DATABASE_MAX = 63,  /* bytes of the name of a database, or of a pattern */
     AUTH_USERS_MAX = 4096,
     AUTH_FILE_MAX = 1024 * 1024,
+    AUTH_PRIVILEGES_MAX = 12 * 1024, /* bytes of the privileges of one user */
     AUTH_COST_MAX = 15, /* limit for a bcrypt hash: beyond it, one check takes seconds */
     AUTH_KEY_BYTES = 16,
     AUTH_HASH_TEXT = 60, /* length of a bcrypt hash */
@@ -97,6 +102,9 @@ struct auth_request {
     uint32_t perms;              /* bits of enum auth_perm; all of them are required */
     struct slice database;       /* a valid name, borrowed; empty: `default` */
     struct slice new_name;       /* of a rename, which needs perms for both names; empty: none */
+    /* For auth_queue_ask, if perms are `query`, `execute` or both: permissions for some tables suffice
+     * too, and the caller enforces them. */
+    bool or_tables;
 };
 
 /* A password check for bcrypt. It contains copies, so that another thread can use it. */
@@ -123,6 +131,8 @@ bool auth_grants(const struct auth *a, const struct auth_request *q);
 struct slice auth_default_database(const struct auth *a, const struct auth_request *q);
 /* Appends patterns for the databases with AUTH_SHOW. q: it was granted AUTH_LIST. */
 void auth_patterns(const struct auth *a, const struct auth_request *q, struct buf *out);
+/* Appends the privileges (rq/wire/privileges.h) for q->database. q: it was granted AUTH_TABLES. */
+void auth_privileges(const struct auth *a, const struct auth_request *q, struct buf *out);
 /* patterns: each ends with a NUL. */
 bool auth_patterns_match(struct slice patterns, const char *name);
 
@@ -150,10 +160,10 @@ enum auth_jwt_fault {
     AUTH_JWT_AMBIGUOUS,   /* it has an unknown claim, and none that states its access */
 };
 /* Returns the permissions that the token q->password has for q->database at now_s (Unix
- * time); 0: it is refused because of *fault. patterns: as for auth_patterns; may be NULL. The first
- * use of a token takes about 0.1 ms for each key. */
+ * time); 0: it is refused because of *fault. The first use of a token takes about 0.1 ms for each key.
+ *   out  may be NULL; for AUTH_LIST as of auth_patterns, for AUTH_TABLES as of auth_privileges */
 uint32_t auth_jwt_perms(struct auth_jwt *j, const struct auth_request *q, int64_t now_s,
-                        struct buf *patterns, enum auth_jwt_fault *fault);
+                        struct buf *out, enum auth_jwt_fault *fault);
 const char *auth_jwt_fault_text(enum auth_jwt_fault fault); /* for the client; static, no quotes */
 
 /* ---- HTTP Basic (RFC 7617), and the same as a Bearer token ----------------------------------- */

@@ -55,6 +55,7 @@ struct auth_queue_request {
     /* Set by the caller: equal for requests of one client address (auth_queue_source). */
     uint32_t source;
     enum auth_jwt_fault fault;     /* result: why a token was refused */
+    bool is_limited;               /* result, with YES: only through auth_request.or_tables */
     struct list link;              /* private */
     bool waiting;                  /* it is pending; the caller only reads it */
     bool granted;                  /* private: result if the password is correct */
@@ -79,6 +80,9 @@ struct slice auth_queue_default_database(const struct auth_queue *queue,
 /* Like auth_patterns, also for signed tokens. queue may be NULL. Returns out->failed. */
 int auth_queue_patterns(struct auth_queue *queue, const struct auth_request *q,
                         struct buf *out) MUST_USE;
+/* For a request that is_limited: writes its list of privileges (rq/wire/privileges.h). Returns out->failed. */
+int auth_queue_privileges(struct auth_queue *queue, const struct auth_request *q,
+                          struct buf *out) MUST_USE;
 /* The client of w has closed its side of the connection. It may have disconnected, or still read
  * its response: other clients are served first, and the reply is not delayed. No effect if w is not
  * pending. */

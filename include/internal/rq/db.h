@@ -304,10 +304,11 @@ struct db_limit {
 };
 /* One request. All pointers are borrowed during db_write. */
 struct db_write {
-    struct slice payload; /* valid unsealed wire_cmd of kind EXECUTE or REQUEST */
-    bool of_program;      /* instead, it is a valid request of rq/wire/pages.h, with a step */
-    struct slice user;    /* for the commands of the entry; at most WIRE_USER_MAX bytes */
-    struct db_sink *sink; /* may be NULL for WIRE_STEP_ROLLBACK, and with of_program */
+    struct slice payload;    /* valid unsealed wire_cmd of kind EXECUTE or REQUEST */
+    bool of_program;         /* instead, it is a valid request of rq/wire/pages.h, with a step */
+    struct slice user;       /* for the commands of the entry; at most WIRE_USER_MAX bytes */
+    struct slice privileges; /* rq/wire/privileges.h */
+    struct db_sink *sink;    /* may be NULL for WIRE_STEP_ROLLBACK, and with of_program */
     bool qualify_columns;
     bool describe; /* the statements are described, not executed */
     /* The outcome of a key includes the result codes of errors. Needs CLUSTER_VERSION_1_4. */
@@ -682,9 +683,10 @@ int db_reader_open(struct db *d, struct db_reader **out, struct err_text *why) M
 void db_reader_close(struct db_reader *r); /* run() of READ */
 
 struct db_query {
-    struct slice payload; /* borrowed: wire_cmd (sealed or not) of kind QUERY or REQUEST */
-    struct slice user;    /* borrowed like the payload; for db_running_of_thread */
-    bool transaction;     /* all statements read the same state */
+    struct slice payload;    /* borrowed: wire_cmd (sealed or not) of kind QUERY or REQUEST */
+    struct slice user;       /* borrowed like the payload; for db_running_of_thread */
+    struct slice privileges; /* borrowed like the payload; rq/wire/privileges.h */
+    bool transaction;        /* all statements read the same state */
     bool qualify_columns;
     bool describe; /* statements are prepared and described, not executed */
     /* The caller uses this reader whenever it is free, so it keeps its schema longer than others. */
@@ -762,7 +764,7 @@ void db_short_close(struct db_short *s); /* s may be NULL. run() of READ */
 /* Returns false if s is NULL, or must be opened again because schema, statistics or settings have
  * changed. LOOP or READ. */
 bool db_short_is_current(const struct db_short *s);
-/* Try a query. Of q only these are used: payload (at most LIMIT_SHORT_REQUEST_BYTES), sink,
+/* Try a query. Of q only these are used: payload (at most LIMIT_SHORT_REQUEST_BYTES), privileges, sink,
  * calls, qualify_columns, and pause, which ends the attempt. Returns the number of SQL texts if all have
  * succeeded; the sink then has the results of db_query. Returns 0 after any error or limit: discard
  * the output of the sink, and use db_query; or, if *uncached is not 0, pass that page to

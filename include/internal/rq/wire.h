@@ -387,7 +387,9 @@ struct wire_forward {
     struct slice payload;
     /* Credentials of the client, which the leader checks; user.len 0: none. */
     struct slice user, password;
-    bool further; /* LOAD: not the first chunk; used to count loads */
+    struct slice
+        privileges; /* rq/wire/privileges.h; unless it is empty, it needs CLUSTER_VERSION_1_4 */
+    bool further;   /* LOAD: not the first chunk; used to count loads */
     struct wire_session session;
     enum wire_step step;  /* other than NONE: the kind is REQUEST or PAGES; session.own is set */
     uint64_t transaction; /* with a step: a random number, not 0, that the client's node chose */

@@ -270,7 +270,7 @@ void api_health(struct api_request *r)
     if (r->has_prefix)
         api_ready(r);
     else if (r->basic) /* a wrong password is logged, as everywhere */
-        api_auth_check(r, AUTH_STATUS, false, health_authorized);
+        api_auth_check(r, AUTH_STATUS, 0, health_authorized);
     else
         api_auth_optional(r, AUTH_STATUS, health_authorized);
 }

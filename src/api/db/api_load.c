@@ -509,7 +509,7 @@ static void source_authorize(struct api_request *r, enum auth_queue_result answe
         r->database = op->plan.from;
     /* In the past, the name may have been that of another tenant. */
     api_auth_check(r, AUTH_BACKUP | AUTH_DELETED_DATA | (op->plan.at.len > 0 ? AUTH_DATABASES : 0),
-                   false, creation_begin);
+                   0, creation_begin);
 }
 
 /* The leader demands the same permissions of the requests that a follower forwards for this. */
@@ -523,5 +523,5 @@ void api_database_create_from(struct api_request *r, const struct api_database_p
     op->database = r->database;
     op->op.disconnected = load_disconnected;
     api_op_watch_disks(&op->op, plan->at.len > 0);
-    api_auth_check(r, AUTH_LOAD, false, plan->file ? creation_begin : source_authorize);
+    api_auth_check(r, AUTH_LOAD, 0, plan->file ? creation_begin : source_authorize);
 }

@@ -249,6 +249,7 @@ static void execute(struct channel *c, struct api_socket_message *m)
                                            .params = handshake->params,
                                            .handshake = handshake,
                                            .basic = handshake->basic,
+                                           .privileges = m->privileges,
                                            .read_only = m->read_only};
     c->conn.busy = true;
     c->request = m->parsed.request;

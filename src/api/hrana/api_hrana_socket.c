@@ -123,6 +123,9 @@ static void credentials_checked(struct api_request *r, enum auth_queue_result an
         api_socket_message_free(s, m);
     } else {
         m->read_only = r->read_only;
+        m->privileges = r->privileges;
+        m->bytes += m->privileges.len;
+        s->pending_bytes += m->privileges.len;
         list_remove(&m->link);
         api_socket_channels_add(s, m);
     }
@@ -139,7 +142,9 @@ static void credentials_check(struct api_socket *s)
         auth_bearer_parse(m->token, &s->credentials);
         r->basic = &s->credentials;
     }
-    api_auth_check(r, AUTH_QUERY | AUTH_EXECUTE, true, credentials_checked);
+    r->auth.arena = &inbox_first(s)->arena;
+    api_auth_check(r, AUTH_QUERY | AUTH_EXECUTE, API_AUTH_OR_READ_ONLY | API_AUTH_OR_TABLES,
+                   credentials_checked);
 }
 
 struct parsing {

@@ -19,7 +19,8 @@ struct api_socket_message {
     size_t copied_bytes; /* part of them that is stored SQL */
     struct slice text;
     struct hrana_message parsed;
-    bool read_only;
+    bool read_only; /* these two as in struct api_request */
+    struct slice privileges;
 };
 
 struct api_socket {

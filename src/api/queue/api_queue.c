@@ -6,6 +6,7 @@
 
 #include <rq/util/endian.h>
 #include <rq/wire/joined.h>
+#include <rq/wire/privileges.h>
 
 enum { KEEP_BYTES = 64 * 1024 }; /* size of the batch buffer that is kept between batches */
 
@@ -16,8 +17,8 @@ struct queue_item {
     /* It begins or ends a transaction, which must not include the writes of other requests. */
     bool alone;
     bool is_transaction;
-    size_t len, user_len, password_len;
-    uint8_t bytes[]; /* payload, user, password */
+    size_t len, user_len, password_len, privileges_len;
+    uint8_t bytes[]; /* payload, user, password, privileges */
 };
 
 static struct queue_item *item_of(struct list *l)
@@ -47,6 +48,11 @@ static struct slice item_password(const struct queue_item *item)
     return slice_of(item->bytes + item->len + item->user_len, item->password_len);
 }
 
+static struct slice item_privileges(const struct queue_item *item)
+{
+    return slice_of(item_password(item).data + item->password_len, item->privileges_len);
+}
+
 static void item_free(struct queue_item *item)
 {
     mem_wipe(item->bytes + item->len, item->user_len + item->password_len);
@@ -58,7 +64,7 @@ static void secrets_drop(struct api_queue_batch *b)
     if (b->secrets.cap > 0)
         mem_wipe(b->secrets.data, b->secrets.cap);
     buf_reset(&b->secrets, 0);
-    b->user_len = 0;
+    b->user_len = b->password_len = 0;
 }
 
 void api_queue_init(struct api_queue *q, const struct api_queue_config *config, uint64_t start)
@@ -77,7 +83,7 @@ void api_queue_init(struct api_queue *q, const struct api_queue_config *config, 
     list_init(&q->singles);
     list_init(&q->batch.items);
     buf_init(&q->batch.payload, LIMIT_ENTRY_BYTES);
-    buf_init(&q->batch.secrets, WIRE_USER_MAX + WIRE_PASSWORD_MAX);
+    buf_init(&q->batch.secrets, WIRE_USER_MAX + WIRE_PASSWORD_MAX + WIRE_PRIVILEGES_MAX);
 }
 
 static void items_free(struct list *items)
@@ -143,7 +149,8 @@ static struct queue_item *item_new(const struct api_queue_entry *e)
     bool known = e->user.len <= WIRE_USER_MAX && e->password.len <= WIRE_PASSWORD_MAX;
     size_t user_len = known ? e->user.len : 0;
     size_t password_len = known ? e->password.len : 0;
-    struct queue_item *item = mem_alloc(sizeof(*item) + e->payload.len + user_len + password_len);
+    struct queue_item *item =
+        mem_alloc(sizeof(*item) + e->payload.len + user_len + password_len + e->privileges.len);
     if (!item)
         return NULL;
     item->statement_count = e->statement_count;
@@ -152,9 +159,11 @@ static struct queue_item *item_new(const struct api_queue_entry *e)
     item->len = e->payload.len;
     item->user_len = user_len;
     item->password_len = password_len;
+    item->privileges_len = e->privileges.len;
     bytes_copy(item->bytes, e->payload);
     bytes_copy(item->bytes + item->len, slice_of(e->user.data, user_len));
     bytes_copy(item->bytes + item->len + user_len, slice_of(e->password.data, password_len));
+    bytes_copy(item->bytes + item->len + user_len + password_len, e->privileges);
     return item;
 }
 
@@ -201,7 +210,8 @@ uint64_t api_queue_due_ns(const struct api_queue *q)
 static bool same_client(const struct queue_item *a, const struct queue_item *b)
 {
     return b->statement_count == 0 || (slice_equal(item_user(a), item_user(b)) &&
-                                       slice_equal(item_password(a), item_password(b)));
+                                       slice_equal(item_password(a), item_password(b)) &&
+                                       slice_equal(item_privileges(a), item_privileges(b)));
 }
 
 /* Returns the list from which the next batch is taken. */
@@ -303,8 +313,10 @@ static int batch_secrets(struct api_queue *q)
     if (!author || b->statement_count == 0)
         return 0;
     b->user_len = author->user_len;
+    b->password_len = author->password_len;
     (void)buf_append_slice(&b->secrets, item_user(author));
-    return buf_append_slice(&b->secrets, item_password(author));
+    (void)buf_append_slice(&b->secrets, item_password(author));
+    return buf_append_slice(&b->secrets, item_privileges(author));
 }
 
 /* Moves the elements to the batch, which keeps them until it is complete. The queue has space for

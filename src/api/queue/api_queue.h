@@ -40,8 +40,8 @@ struct api_queue_batch { /* removed from the queue, and not complete */
     struct list items;  /* its elements */
     uint64_t sequence;  /* highest sequence number of its elements */
     struct buf payload; /* sent to src/node, the same bytes in every attempt */
-    struct buf secrets; /* credentials of the client: user, then password */
-    size_t user_len;
+    struct buf secrets; /* credentials of the client: user, password, privileges */
+    size_t user_len, password_len;
 };
 
 /* The content of a request. All fields are borrowed. */
@@ -51,6 +51,7 @@ struct api_queue_entry {
     bool alone;                  /* api_queue_transaction_of(payload) is not UNUSED */
     bool is_transaction;         /* all of its statements take effect, or none */
     struct slice user, password; /* checked by the leader; user of len 0: none */
+    struct slice privileges;     /* rq/wire/privileges.h */
 };
 
 struct api_queue {

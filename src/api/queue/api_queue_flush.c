@@ -188,6 +188,7 @@ static void flush_attempt(struct api_queued *d)
     struct api *a = d->api;
     const struct api_queue_batch *b = &d->queue.batch;
     const struct slice secrets = buf_slice(&b->secrets);
+    const size_t privileges_at = b->user_len + b->password_len;
     const struct catalog_record *record = record_of(d);
     if (record)
         memcpy(d->database, record->database.name, sizeof(d->database));
@@ -201,8 +202,10 @@ static void flush_attempt(struct api_queued *d)
               .payload = buf_slice(&b->payload),
               .client.program = NODE_WRITERS_QUEUE_PROGRAM,
               .user = slice_of(secrets.data, b->user_len),
-              .password = slice_of(b->user_len ? secrets.data + b->user_len : NULL,
-                                   secrets.len - b->user_len)},
+              .password =
+                  slice_of(secrets.len ? secrets.data + b->user_len : NULL, b->password_len),
+              .privileges = slice_of(secrets.len ? secrets.data + privileges_at : NULL,
+                                     secrets.len - privileges_at)},
         .waits_while_connected = true,
     };
     ASSERT(d->queue.batch.under_way);

@@ -335,7 +335,9 @@ static void decoded(struct api_request *r, void *state)
 
 static void database_bound(struct api_request *r, const struct node_answer *a)
 {
-    struct decoding d = {.entry = {.user = api_auth_user(r), .password = api_auth_password(r)}};
+    struct decoding d = {.entry = {.user = api_auth_user(r),
+                                   .password = api_auth_password(r),
+                                   .privileges = r->privileges}};
     const struct node *n = r->conn->api->node;
     struct err_text why;
 

@@ -4,6 +4,7 @@
 #include "api_auth.h"
 
 #include <rq/util/text.h>
+#include <rq/wire/privileges.h>
 
 static_assert((int)AUTH_JWT_MAX <= (int)WIRE_PASSWORD_MAX, "tokens are forwarded as passwords");
 static_assert((int)AUTH_DATABASE_MAX == (int)WIRE_DATABASE_MAX, "both limit the same names");
@@ -91,15 +92,41 @@ static bool default_database_choose(struct api_request *r, uint32_t perms)
     return true;
 }
 
+/* Like ask, with the options of api_auth_check. */
+static enum auth_queue_result check_ask(struct api_request *r, uint32_t perms)
+{
+    struct auth_request access = auth_request_of(r, perms);
+
+    access.or_tables = (r->auth.options & API_AUTH_OR_TABLES) != 0;
+    return auth_queue_ask(r->conn->api->auth_queue, &access, &r->auth_queue_request);
+}
+
+/* Returns false without memory. */
+static bool privileges_keep(struct api_request *r)
+{
+    const struct auth_request client = auth_request_of(r, AUTH_TABLES);
+    struct arena *arena = r->auth.arena ? r->auth.arena : &r->conn->arena;
+    [[gnu::cleanup(buf_fini)]] struct buf list;
+
+    buf_init(&list, WIRE_PRIVILEGES_MAX);
+    if (auth_queue_privileges(r->conn->api->auth_queue, &client, &list) != 0)
+        return false;
+    r->privileges =
+        slice_of(arena_dup(arena, buf_slice(&list).data, buf_len(&list)), buf_len(&list));
+    return r->privileges.data != NULL;
+}
+
 static void checked(struct auth_queue_request *w, enum auth_queue_result answer)
 {
     struct api_request *r = LIST_ENTRY(w, struct api_request, auth_queue_request);
     uint64_t *counters = r->conn->api->counters;
 
-    if (answer == AUTH_QUEUE_NO && r->auth.or_read_only && !r->read_only) {
+    if (answer == AUTH_QUEUE_NO && (r->auth.options & API_AUTH_OR_READ_ONLY) && !r->read_only) {
         r->read_only = true;
-        answer = ask(r, AUTH_QUERY);
+        answer = check_ask(r, AUTH_QUERY);
     }
+    if (answer == AUTH_QUEUE_YES && w->is_limited && !privileges_keep(r))
+        answer = AUTH_QUEUE_FULL;
     if (answer == AUTH_QUEUE_YES) {
         counters[API_COUNT_AUTH_OK]++;
     } else if (answer == AUTH_QUEUE_NO) {
@@ -110,17 +137,19 @@ static void checked(struct auth_queue_request *w, enum auth_queue_result answer)
         r->auth.done(r, answer);
 }
 
-void api_auth_check(struct api_request *r, uint32_t perms, bool or_read_only,
+void api_auth_check(struct api_request *r, uint32_t perms, unsigned options,
                     void (*done)(struct api_request *r, enum auth_queue_result answer))
 {
-    r->auth.or_read_only = or_read_only;
+    r->auth.options = options;
     r->auth.done = done;
     r->read_only = false;
+    if (options & API_AUTH_OR_TABLES) /* a later check of another permission must keep the limit */
+        r->privileges = slice_of(NULL, 0);
     r->auth_queue_request.done = checked;
     if (r->conn->api->auth_queue)
         r->auth_queue_request.source = auth_queue_source(env_stream_peer(r->conn->stream));
     checked(&r->auth_queue_request,
-            default_database_choose(r, perms) ? ask(r, perms) : AUTH_QUEUE_FULL);
+            default_database_choose(r, perms) ? check_ask(r, perms) : AUTH_QUEUE_FULL);
 }
 
 static void checked_optional(struct auth_queue_request *w, enum auth_queue_result answer)

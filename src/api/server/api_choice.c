@@ -237,7 +237,7 @@ void api_choice_prepare(struct api_request *r, bool binds, api_catalog_fn *done)
     r->choice.read_only = r->read_only;
     r->choice.done = done;
     if (r->conn->api->databases.auto_create && !api_choice_is_known(r))
-        api_auth_check(r, AUTH_DATABASES, false, creation_authorized);
+        api_auth_check(r, AUTH_DATABASES, 0, creation_authorized);
     else
         prepared(r);
 }

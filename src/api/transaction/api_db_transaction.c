@@ -408,7 +408,8 @@ void api_db_transaction(struct api_request *r)
         api_refuse(r, ERR_INVALID, why.text);
         return;
     }
-    if (r->read_only && t.action == ACTION_TERMINATE) /* only its own transaction */
+    if ((r->read_only || r->privileges.len > 0) &&
+        t.action == ACTION_TERMINATE) /* only its own transaction */
         t.action = ACTION_ROLLBACK;
     struct api_stream *s =
         t.action == ACTION_TERMINATE ? api_stream_find(r, t.id) : api_stream_take(r, t.id, true);

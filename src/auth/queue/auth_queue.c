@@ -15,6 +15,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <rq/util/mem.h>
+#include <rq/wire/privileges.h>
 
 enum {
     DELAY_FACTOR = 4,
@@ -370,6 +371,27 @@ static bool token_allows(struct auth_queue *queue, const struct auth_request *q,
     return (q->perms & ~auth_jwt_perms(queue->jwt, q, now_s, NULL, fault)) == 0;
 }
 
+/* Like auth_decide, also for signed tokens. */
+static enum auth_decision decide(struct auth_queue *queue, const struct auth_request *q,
+                                 struct auth_hash *hash, enum auth_jwt_fault *fault)
+{
+    const enum auth_decision verdict = auth_decide(queue->auth, q, hash);
+
+    *fault = AUTH_JWT_OTHER;
+    return verdict == AUTH_DECISION_NO && token_allows(queue, q, fault) ? AUTH_DECISION_YES
+                                                                        : verdict;
+}
+
+/* Returns what a client that is limited to some tables needs in place of q. */
+static struct auth_request request_for_tables(const struct auth_request *q)
+{
+    struct auth_request limited = *q;
+
+    ASSERT((q->perms & ~(uint32_t)(AUTH_QUERY | AUTH_EXECUTE)) == 0);
+    limited.perms = q->perms & AUTH_EXECUTE ? AUTH_TABLE_WRITES : AUTH_TABLES;
+    return limited;
+}
+
 bool auth_queue_allows_now(struct auth_queue *queue, const struct auth_request *q)
 {
     struct auth_hash hash;
@@ -377,9 +399,9 @@ bool auth_queue_allows_now(struct auth_queue *queue, const struct auth_request *
 
     if (!queue)
         return true;
-    const enum auth_decision verdict = auth_decide(queue->auth, q, &hash);
+    const enum auth_decision verdict = decide(queue, q, &hash, &fault);
     mem_wipe(&hash, sizeof(hash));
-    return verdict == AUTH_DECISION_YES || token_allows(queue, q, &fault);
+    return verdict == AUTH_DECISION_YES;
 }
 
 enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct auth_request *q,
@@ -388,12 +410,18 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
     struct auth_hash hash;
     ASSERT(!w->waiting);
     ASSERT(w->done != NULL);
+    w->is_limited = false;
     if (!queue)
         return AUTH_QUEUE_YES;
-    enum auth_decision verdict = auth_decide(queue->auth, q, &hash);
-    w->fault = AUTH_JWT_OTHER;
-    if (verdict == AUTH_DECISION_NO && token_allows(queue, q, &w->fault))
-        return AUTH_QUEUE_YES;
+    struct auth_request asked = *q;
+    enum auth_decision verdict = decide(queue, &asked, &hash, &w->fault);
+    const bool lacks_perms = verdict == AUTH_DECISION_NO ||
+                             (verdict == AUTH_DECISION_HASH && !auth_grants(queue->auth, &asked));
+    if (lacks_perms && q->or_tables) {
+        w->is_limited = true;
+        asked = request_for_tables(q);
+        verdict = decide(queue, &asked, &hash, &w->fault);
+    }
     if (verdict != AUTH_DECISION_HASH)
         return verdict == AUTH_DECISION_YES ? AUTH_QUEUE_YES : AUTH_QUEUE_NO;
     struct auth_queue_check *c = check_find(queue, &hash);
@@ -402,7 +430,7 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
     mem_wipe(&hash, sizeof(hash));
     if (!c)
         return AUTH_QUEUE_FULL;
-    w->granted = auth_grants(queue->auth, q);
+    w->granted = auth_grants(queue->auth, &asked);
     w->waiting = true;
     w->half_closed = false;
     w->due_ns = 0;
@@ -427,6 +455,20 @@ int auth_queue_patterns(struct auth_queue *queue, const struct auth_request *q, 
     auth_patterns(queue->auth, q, out);
     if (queue->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER))
         (void)auth_jwt_perms(queue->jwt, q, env_wall_ns(queue->env) / (int64_t)ENV_S_NS, out,
+                             &fault);
+    return out->failed;
+}
+
+int auth_queue_privileges(struct auth_queue *queue, const struct auth_request *q, struct buf *out)
+{
+    struct auth_request asked = *q;
+    enum auth_jwt_fault fault;
+
+    asked.perms = AUTH_TABLES;
+    wire_privileges_begin(out);
+    auth_privileges(queue->auth, &asked, out);
+    if (queue->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER))
+        (void)auth_jwt_perms(queue->jwt, &asked, env_wall_ns(queue->env) / (int64_t)ENV_S_NS, out,
                              &fault);
     return out->failed;
 }

@@ -23,7 +23,7 @@
  *   forward  u8 kind, u8 level, u8 flags (1 further, 2 in parts, 4 repeated, 8 replay), u8 step, u32
  *            encode options, u64 timeout ms, u64 linearizable timeout ms, u64 db timeout ns, u64 wait
  *            index, u64 transaction, with flag 4 or 8 u64 begin index, with flag 8 replay, session,
- *            T user, T password, B command
+ *            T user, T password, with flag 64 B privileges, B command
  *   forward reply
  *            u16 rc, u8 flags (1 more, 2 in transaction, 4 receipt), u8 outcome, session, u64 raft
  *            index, u64 queue, u64 sync, u64 quorum, u64 apply, u64 wait, u64 run ns, B error text, B
@@ -35,6 +35,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/text.h>
 #include <rq/wire.h>
+#include <rq/wire/privileges.h>
 
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2, FLAG_RESTORES = 4 };
 enum { FLAG_LEADER = 1, FLAG_READY = 2, FLAG_USAGE = 4, FLAG_SPARE = 16, FLAG_READING = 32 };
@@ -44,7 +45,8 @@ enum {
     FLAG_REPEATED = 4,
     FLAG_REPLAY = 8,
     FLAG_CLIENT = 16,
-    FLAG_TOKEN = 32
+    FLAG_TOKEN = 32,
+    FLAG_PRIVILEGES = 64
 };
 enum { FLAG_RESUMABLE = 1, FLAG_RECORDS = 2, FLAG_CONCURRENT = 4 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2, FLAG_RECEIPT = 4, FLAG_SUSPENDED = 8 };
@@ -436,10 +438,12 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_u8(out, (uint8_t)f->kind);
     wire_give_u8(out, (uint8_t)f->level);
     wire_give_u8(
-        out, (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
-                       (f->repeated ? FLAG_REPEATED : 0) | (f->replay.serial ? FLAG_REPLAY : 0) |
-                       (client_is_known(&f->client) ? FLAG_CLIENT : 0) |
-                       (f->lease_token ? FLAG_TOKEN : 0) | (f->database.len ? FLAG_DATABASE : 0)));
+        out,
+        (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
+                  (f->repeated ? FLAG_REPEATED : 0) | (f->replay.serial ? FLAG_REPLAY : 0) |
+                  (client_is_known(&f->client) ? FLAG_CLIENT : 0) |
+                  (f->lease_token ? FLAG_TOKEN : 0) | (f->privileges.len ? FLAG_PRIVILEGES : 0) |
+                  (f->database.len ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)f->step);
     wire_give_u32(out, f->encode_options);
     wire_give_u64(out, f->timeout_ms);
@@ -458,6 +462,8 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
         give_client(out, &f->client);
     if (f->lease_token)
         wire_give_u64(out, f->lease_token);
+    if (f->privileges.len)
+        give_bytes(out, f->privileges);
     give_bytes(out, f->payload);
     if (f->database.len) {
         wire_give_text(out, f->database, WIRE_DATABASE_MAX);
@@ -472,8 +478,9 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     uint8_t kind = wire_take_u8(&r);
     uint8_t level = wire_take_u8(&r);
 
-    uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED | FLAG_REPLAY |
-                                            FLAG_CLIENT | FLAG_TOKEN | FLAG_DATABASE);
+    uint8_t flags =
+        wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED | FLAG_REPLAY |
+                                FLAG_CLIENT | FLAG_TOKEN | FLAG_PRIVILEGES | FLAG_DATABASE);
     f->repeated = (flags & FLAG_REPEATED) != 0;
     f->further = (flags & FLAG_FURTHER) != 0;
     f->in_parts = (flags & FLAG_IN_PARTS) != 0;
@@ -496,6 +503,9 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
         take_client(&r, &f->client);
     f->lease_token = flags & FLAG_TOKEN ? wire_take_u64(&r) : 0;
     r.bad |= (flags & FLAG_TOKEN) && f->lease_token == 0;
+    f->privileges = flags & FLAG_PRIVILEGES ? take_bytes(&r) : slice_of(NULL, 0);
+    r.bad |= (flags & FLAG_PRIVILEGES) &&
+             (f->privileges.len == 0 || !wire_privileges_are_valid(f->privileges));
     f->payload = take_bytes(&r);
     f->database = flags & FLAG_DATABASE ? wire_take_database(&r) : slice_of(NULL, 0);
     f->database_id = f->database.len ? wire_take_u64(&r) : 0;

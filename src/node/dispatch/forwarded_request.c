@@ -10,6 +10,7 @@
  * (http-api.md §11.1). */
 #include "dispatch_module_int.h"
 #include <rq/node/leases.h>
+#include <rq/wire/privileges.h>
 
 struct incoming_request {
     struct list link; /* in dispatch.authorizing while auth_queue checks the credentials */
@@ -111,16 +112,36 @@ static bool size_refuses(struct incoming_request *s, size_t bytes)
     return true;
 }
 
+/* The file of this node limits the client to some tables. f keeps only what that of the other node
+ * allows too. `list` gets the memory of f->privileges. */
+static int privileges_narrow(const struct node *n, struct wire_forward *f, struct buf *list)
+{
+    const struct auth_request client = {
+        .user = f->user, .password = f->password, .database = f->database};
+    [[gnu::cleanup(buf_fini)]] struct buf own;
+
+    buf_init(&own, WIRE_PRIVILEGES_MAX);
+    TRY(auth_queue_privileges(n->config.auth_queue, &client, &own));
+    TRY(wire_privileges_intersect(buf_slice(&own),
+                                  f->privileges.len > 0 ? f->privileges : buf_slice(&own), list));
+    f->privileges = buf_slice(list);
+    return 0;
+}
+
 static void run_forward(struct incoming_request *s, struct slice body)
 {
     const struct peer_conns_entry *from = peer_conns_find(s->node, s->conn);
     struct node_request r = {.forwarded = true, .origin = from ? from->id : 0};
     struct wire_pages_request pages;
     struct wire_cmd cmd;
+    [[gnu::cleanup(buf_fini)]] struct buf privileges;
 
+    buf_init(&privileges, 2 * WIRE_PRIVILEGES_MAX);
     if (size_refuses(s, body.len))
         return;
     int rc = wire_forward_get(body, &r.f);
+    if (rc == 0 && s->wait.is_limited)
+        rc = privileges_narrow(s->node, &r.f, &privileges);
     /* A backup is validated where it is created. A node reads pages only from its own database. */
     if (rc == 0 && r.f.kind == WIRE_PAGES)
         rc = r.f.step ? wire_pages_request_get(r.f.payload, &pages) : ERR_PROTOCOL;
@@ -300,6 +321,7 @@ static int forward_question(const struct wire_forward *f, struct auth_request *q
         wire_cmd_open(f->payload, false, &cmd) == 0 && (cmd.flags & WIRE_CMD_STORED) &&
         f->database.len > 0)
         q->perms |= AUTH_DATABASES;
+    q->or_tables = f->kind <= WIRE_REQUEST && wire_cmd_kind_of(f->payload) <= WIRE_CMD_QUERY;
     if (f->kind >= WIRE_BACKUP || wire_cmd_kind_of(f->payload) != WIRE_CMD_CATALOG)
         return 0;
     if (wire_cmd_open(f->payload, false, &cmd) || wire_catalog_change_get(cmd.body, &change))

@@ -55,11 +55,17 @@ static void forward_release(struct request_pending *req)
 /* Returns false if nothing was sent, and the request has not ended. */
 static bool forward_send(struct request_pending *req, peer_conn c)
 {
+    static const char no_tables_text[] =
+        "the leader runs a release without permissions for tables: finish the upgrade";
     struct node *n = req->node;
+    const bool needs_1_4 = (req->args.f.encode_options & ~(uint32_t)NODE_ENCODE_OPTIONS_1_3) ||
+                           req->args.f.privileges.len > 0;
 
-    if (c && (req->args.f.encode_options & ~(uint32_t)NODE_ENCODE_OPTIONS_1_3) &&
+    if (c && needs_1_4 &&
         peer_protocol_of(n->peers, c) < WIRE_PROTOCOL_OFFSET + CLUSTER_VERSION_1_4) {
-        request_pending_fail(req, ERR_NOT_READY, NODE_NEWER_OPTION_TEXT);
+        request_pending_fail(req, ERR_NOT_READY,
+                             req->args.f.privileges.len > 0 ? no_tables_text
+                                                            : NODE_NEWER_OPTION_TEXT);
         return true;
     }
     struct buf *out = peer_frame_begin(n->peers, c, WIRE_FORWARD_REQ, forward_stream(req));

@@ -42,6 +42,7 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, bo
     const struct db_query q = {
         .payload = req->args.f.payload,
         .user = req->args.f.user,
+        .privileges = req->args.f.privileges,
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .sink = conn ? codec->sink_new(req->args.f.encode_options, &req->out) : NULL,
         .pause = output_is_large,

@@ -108,6 +108,7 @@ static void read_query(struct request_pending *req)
     struct db_query q = {
         .payload = req->args.f.payload,
         .user = req->args.f.user,
+        .privileges = req->args.f.privileges,
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = (req->args.f.encode_options & codec->describe_option) != 0,

@@ -129,7 +129,7 @@ struct request_pending {
     /* A copy of the argument of node_submit, whose slices point to `payload` and `credentials`. The
      * execution updates f.session. */
     struct node_request args;
-    uint8_t *credentials;     /* user, then password; NULL: none */
+    uint8_t *credentials;     /* user, password, privileges; NULL: none */
     struct log_entry *marker; /* large strong read: its entry, without the statements; or NULL */
     struct log_entry *payload;
     struct env_timer timer;

@@ -258,20 +258,27 @@ static struct request_pending *slot_alloc(struct node *n)
     return req;
 }
 
-/* The request outlives the memory of its caller. request_pending_free wipes the copy. */
-static int credentials_copy(struct request_pending *req, const struct wire_forward *f)
+/* Moves *text to `at`, and returns the end of the copy. */
+static uint8_t *text_move(struct slice *text, uint8_t *at)
 {
-    req->args.f.user = req->args.f.password = slice_of(NULL, 0);
+    if (text->len > 0)
+        text->data = memcpy(at, text->data, text->len);
+    return at + text->len;
+}
+
+/* The request outlives the memory of its caller. request_pending_free wipes the copy. */
+static int credentials_copy(struct request_pending *req)
+{
+    struct wire_forward *f = &req->args.f;
+
     if (f->user.len == 0 || f->user.len > WIRE_USER_MAX || f->password.len > WIRE_PASSWORD_MAX)
-        return 0; /* no credentials */
-    req->credentials = mem_alloc(f->user.len + f->password.len);
+        f->user = f->password = slice_of(NULL, 0); /* no credentials */
+    if (f->user.len + f->privileges.len == 0)
+        return 0;
+    req->credentials = mem_alloc(f->user.len + f->password.len + f->privileges.len);
     if (!req->credentials)
         return ERR_NOMEM;
-    memcpy(req->credentials, f->user.data, f->user.len);
-    if (f->password.len)
-        memcpy(req->credentials + f->user.len, f->password.data, f->password.len);
-    req->args.f.user = slice_of(req->credentials, f->user.len);
-    req->args.f.password = slice_of(req->credentials + f->user.len, f->password.len);
+    (void)text_move(&f->privileges, text_move(&f->password, text_move(&f->user, req->credentials)));
     return 0;
 }
 
@@ -351,7 +358,7 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     t->live_count++;
     t->live_bytes += payload->len;
     req->state = REQUEST_SUBMITTED;
-    *rc = credentials_copy(req, &r->f);
+    *rc = credentials_copy(req);
     if (*rc == 0)
         return req;
     request_pending_free(req);

@@ -459,6 +459,7 @@ static void batch_add(struct database *d, struct list *queue)
     writer->writes[writer->count] = (struct db_write){
         .payload = req->args.f.payload,
         .user = req->args.f.user,
+        .privileges = req->args.f.privileges,
         .of_program = of_program,
         .sink = req->sink,
         .calls = request_calls(req),

@@ -48,7 +48,10 @@ struct db_exec_context {
     uint64_t random_stream, random_blocks;
     int machine_rc; /* first ERR_* of the VFS or the allocator since the statement started */
     bool over_memory_limit; /* the job has exceeded its limit, not the memory of the machine */
-    const char *refused;    /* reason for a denial by the authorizer; static text */
+    const char *refused;    /* reason for a denial by the authorizer; static text, or `denial` */
+    /* Set only while a statement of a client with privileges is prepared or executed (db_privileges.c). */
+    const struct db_privileges *privileges;
+    struct err_text denial;
     const char
         *sql_error; /* reason for the last ERR_SQL of this job; static text, space_error or NULL */
     struct err_text space_error;
@@ -151,6 +154,7 @@ int db_extensions_install(struct env *e, sqlite3 *conn, struct err_text *why) MU
 /* A *volatile* function is one of an extension that is not declared as deterministic. Returns true if
  * r->at.stmt may call one. It overwrites the error of the connection. */
 bool db_extensions_volatile_in(const struct db_run *r);
+bool db_extensions_is_volatile(struct env *e, const char *function);
 bool db_extensions_have_volatile(struct env *e);
 /* Execute internal SQL. Returns 0, or as db_machine_code. */
 int db_exec(sqlite3 *conn, const char *sql, struct err_text *why);
@@ -256,6 +260,25 @@ bool db_text_contains(struct slice text, const char *word);
 /* Returns true if this PRAGMA has the same result on a read connection as on the writer. */
 bool db_pragma_reads(const struct sql_pragma *p, bool own_settings);
 
+/* ---- clients that are limited to some tables (db_privileges.c) ----------------------------------- */
+
+struct db_privileges {
+    struct slice list; /* rq/wire/privileges.h; borrowed */
+    uint64_t id;       /* a hash of the list; 0: the client has no such limit */
+    struct env *env;
+    bool has_session; /* as wire_session.own */
+    /* Of the statement that was prepared last. SQLite does not tell the authorizer about these. */
+    bool replaces, returns_rows;
+};
+struct db_privileges db_privileges_of(struct env *e, struct slice list, bool has_session);
+/* Precedes the first statement of sql. Returns NULL, or why its kind is not allowed; static. */
+const char *db_privileges_statement_begin(struct db_privileges *g, struct slice sql);
+/* For an authorizer. Returns false, and sets db_exec_context.refused, if db_exec_context.privileges do not
+ * allow the action. */
+bool db_privileges_allow(int action, const char *a, const char *b, const char *trigger);
+/* After such a refusal: adds to its text if a privilege names no table of the database. */
+void db_privileges_explain(const struct db_privileges *g, struct db_authorizer *authorizer);
+
 /* ---- the transaction of a client (db_open_transaction.c) ------------------------------------- */
 
 #define DB_HALF_STATEMENT_TEXT                                                                     \
@@ -328,6 +351,8 @@ struct db_stmt {
     struct list link; /* LRU: newest last */
     struct db_stmt *bucket_next;
     uint64_t hash;
+    uint64_t
+        privileges_id; /* it has passed the authorizer only for clients with these privileges */
     sqlite3_stmt *stmt;
     bool read_only, is_explain, is_dml, is_insert, is_pragma;
     bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
@@ -364,10 +389,11 @@ void db_stmts_clear(struct db_stmts *c); /* after a schema change: the statement
 void db_bindings_clear(sqlite3_stmt *stmt);
 uint64_t db_stmts_hash(struct slice sql);
 /* Returns the cached `plain` statement for the complete text, or NULL. */
-struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql);
+struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql, uint64_t privileges_id);
 void db_stmts_used(struct db_stmts *c, struct db_stmt *s); /* marks s as most recently used */
 /* Prepare the first statement of sql. *tail is the remaining text. *out is NULL for comments and
- * blanks. The statement is cached if it is the complete text, of SQL_CLASS_ORDINARY, and `plain`.
+ * blanks. The statement is cached if it is the complete text, of SQL_CLASS_ORDINARY, and `plain`,
+ * for the privileges of db_exec_context.
  * Returns a SQLite code. */
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail);
@@ -497,6 +523,7 @@ struct db_run {
     sqlite3 *conn;
     struct db_stmts *stmts;
     struct db_authorizer *authorizer;
+    struct db_privileges privileges; /* of the client; zeros: it is not limited */
     struct env *env;
     enum db_run_mode mode;
     bool qualify;

@@ -333,7 +333,8 @@ def test_each_claim_restricts_a_token(cluster):
         "[]": [{"iat": 1, "sub": "x", "id": None}, {"a": "rw", "team": 7}, {"p": {"ro": None, "rw": here}}, {"perm": [{"t": None, "a": actions}]}],
         "BLOCKED": [{"a": "ro", "p": {"rw": here}}, {"a": "rw", "p": {"ro": here}}, {"a": "roa"}, {"a": "rw", "perm": [{"t": None, "a": ["data_read"]}]}],
         "unknown claim": [{"readonly": True}, {"A": "ro"}, {"a": None, "role": "reader"}],
-        "not supported": [{"a": "rw", "perm": [{"t": ["t"], "a": actions}]}, {"perm": [{"a": actions[:2]}]}, {"perm": []}, {"a": "rw", "scope": "read"},
+        "SQLITE_AUTH": [{"a": "rw", "perm": [{"t": ["t"], "a": actions}]}, {"perm": [{"a": actions[:2]}]}],
+        "not supported": [{"perm": [{"t": [""], "a": actions}]}, {"perm": [{"t": "t", "a": actions}]}, {"perm": []}, {"a": "rw", "scope": "read"},
                           {"gid": "g"}, {"p": {"rw": here, "deny": here}}, {"p": {"rw": {**here, "tables": ["t"]}}}, {"a": 1, "p": {"rw": here}}],
         "invalid": [{"id": "other", "p": {"rw": here}}, {"id": "default\0x"}, {"p": "rw"}],
     }

@@ -137,7 +137,7 @@ static const char *rows(const char *table)
 
 static void needs_hook(void)
 {
-    if (!RQ_SQLITE_HAS_ROWID_HOOK)
+    if (!RQ_SQLITE_HAS_HOOKS)
         skip();
 }
 
@@ -326,7 +326,7 @@ static void test_only_reserved_rowids_let_an_insert_give_up_the_writer(void **st
     (void)step(&ann, "UPDATE t SET n=1");
     assert_false(ann.step.result.keeps_writer);
     (void)step(&ann, "INSERT INTO t(n) VALUES('a')");
-    assert_int_equal(ann.step.result.keeps_writer, !RQ_SQLITE_HAS_ROWID_HOOK);
+    assert_int_equal(ann.step.result.keeps_writer, !RQ_SQLITE_HAS_HOOKS);
     (void)step(&bob, "CREATE INDEX i ON first(n)");
     assert_true(bob.step.result.keeps_writer);
 }

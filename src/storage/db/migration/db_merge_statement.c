@@ -44,7 +44,7 @@ int db_merge_statement_step(struct db_merge *m, struct db_stmt **out)
     struct slice tail;
     int rc = m->parameters.failed ? SQLITE_NOMEM : sqlite3_str_errcode(m->sql);
 
-    *out = rc ? NULL : db_stmts_find(&m->stmts, sql);
+    *out = rc ? NULL : db_stmts_find(&m->stmts, sql, 0);
     if (*out)
         db_stmts_used(&m->stmts, *out);
     else if (rc == SQLITE_OK)

@@ -1,6 +1,6 @@
 /* db_authorizer.c — refuses SQL that would reach beyond the database: other files, and code. It
  * also records what a statement uses. SQLite calls the authorizer while it prepares a statement.
- * db_pragma.c decides about PRAGMAs. */
+ * db_pragma.c decides about PRAGMAs, and db_privileges.c about clients that are limited to some tables. */
 #include "db_int.h"
 
 static bool same_word(const char *a, const char *b)
@@ -33,6 +33,8 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     ASSERT(g->mode <= DB_AUTHORIZER_OFF);
     if (g->mode == DB_AUTHORIZER_OFF)
         return SQLITE_OK;
+    if (db_exec_context()->privileges && !db_privileges_allow(action, a, b, trigger))
+        return SQLITE_DENY;
     if (g->collects_names)
         db_names_note(g, action, a, b);
     if (g->drop)

@@ -106,6 +106,19 @@ bool db_extensions_have_volatile(struct env *e)
     return loaded && loaded->volatile_functions;
 }
 
+bool db_extensions_is_volatile(struct env *e, const char *function)
+{
+    const struct loaded *loaded = *env_loaded_code(e);
+    struct slice rest = slice_str(loaded ? text_or(loaded->volatile_functions, "") : "");
+
+    while (rest.len > 0) {
+        struct slice line = text_cut(&rest, '\n');
+        if (slice_equal_str_nocase(text_cut(&line, '('), function))
+            return true;
+    }
+    return false;
+}
+
 /* row: of EXPLAIN (https://sqlite.org/opcode.html). */
 static bool is_volatile_call(const struct loaded *loaded, sqlite3_stmt *row)
 {

@@ -281,6 +281,32 @@ static int session_check(struct db_authorizer *g, const struct pragma_rule *rule
     return SQLITE_OK;
 }
 
+/* ---- clients that are limited to some tables ------------------------------------------------- */
+
+/* Such a client cannot weaken a constraint, or change the setting of other clients. */
+static bool switch_is_for_limited(const struct db_authorizer *g, const struct pragma_rule *rule,
+                                  const char *value)
+{
+    const bool on = text_is_one_of(slice_str(value), SQL_PRAGMA_ON);
+
+    if (!is_named(rule, "foreign_keys"))
+        return !on;
+    return on == db_foreign_keys_are_on(g->conn) ||
+           (on && db_exec_context()->privileges->has_session);
+}
+
+static bool is_for_limited(const struct db_authorizer *g, const struct pragma_rule *rule,
+                           const char *value)
+{
+    if (text_is_one_of(slice_str(rule->name), "integrity_check quick_check foreign_key_check"))
+        return false; /* they read all tables */
+    if (!value)
+        return rule->plain != PLAIN_CHANGE;
+    if (rule->value == VALUE_OF_SESSION)
+        return switch_is_for_limited(g, rule, value);
+    return rule->value != VALUE_CHANGE;
+}
+
 /* ---- the decision ---------------------------------------------------------------------------- */
 
 static const char query_changes_text[] = "attempt to change database via query operation";
@@ -337,6 +363,11 @@ int db_pragma(struct db_authorizer *g, const char *name, const char *value, cons
     const struct pragma_rule *rule = rule_find(name);
 
     ASSERT(g->mode != DB_AUTHORIZER_OFF);
+    if (db_exec_context()->privileges && !is_for_limited(g, rule, value))
+        return refuse(refusal, "not authorized: a client with permissions for tables may not send "
+                               "this PRAGMA");
+    if (db_exec_context()->privileges && rule->plain == PLAIN_OPTIMIZE)
+        return SQLITE_IGNORE; /* libraries send it when they close a connection */
     return value ? value_check(g, rule, value, refusal) : plain_check(g, rule, refusal);
 }
 

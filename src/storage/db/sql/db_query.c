@@ -420,6 +420,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         .conn = r->conn,
         .stmts = &r->stmts,
         .authorizer = &r->authorizer,
+        .privileges = db_privileges_of(r->db->env, q->privileges, q->session.own),
         .env = r->db->env,
         .mode = DB_RUN_QUERY,
         .qualify = q->qualify_columns,
@@ -508,7 +509,7 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
         return db_pragma_reads(&p, r->authorizer.own_settings);
     if (sql_classify(sql) == SQL_CLASS_ALONE || db_alter_column_is(sql))
         return false;
-    s = db_stmts_find(&r->stmts, sql);
+    s = db_stmts_find(&r->stmts, sql, 0);
     if (!s && db_work_must_stop())
         return false;
     db_names_begin(&r->authorizer, sql);
@@ -529,7 +530,7 @@ static bool text_reads(struct db_reader *r, struct slice sql)
 {
     struct slice rest = sql, statement;
 
-    if (db_stmts_find(&r->stmts, sql))
+    if (db_stmts_find(&r->stmts, sql, 0))
         return statement_reads(r, sql);
     while (sql_split_next(&rest, &statement))
         if (!statement_reads(r, statement))

@@ -26,6 +26,17 @@ static uint64_t clock_of(const struct db_run *r)
     return r->sink && !r->sink->untimed ? env_now_ns(r->env) : 0;
 }
 
+/* Until privileges_leave, SQLite prepares and executes only the SQL of the client. */
+static void privileges_enter(const struct db_run *r)
+{
+    db_exec_context()->privileges = r->privileges.id ? &r->privileges : NULL;
+}
+
+static void privileges_leave(void)
+{
+    db_exec_context()->privileges = NULL;
+}
+
 /* ---- rows ------------------------------------------------------------------------------------ */
 
 static void read_value(sqlite3_stmt *s, int i, struct db_value *v)
@@ -434,9 +445,11 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     g->statistics = g->triggers = g->changes = g->counts_directly = g->rowid = false;
     g->foreign_keys = 0;
     db_names_begin(g, sql);
+    privileges_enter(r);
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_CORRUPT && schema_read_again(g))
         rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
+    privileges_leave();
     if (rc == SQLITE_OK && *out) {
         (*out)->statistics = g->statistics;
         (*out)->triggers = g->triggers && (*out)->is_dml;
@@ -611,16 +624,20 @@ static bool vacuum_check(const struct db_run *r, struct slice sql)
 /* Prepares the first statement of *rest, or takes it from the cache, and moves *rest after it.
  * Returns false if this fails or the machine failed. *out is NULL if the text contains only
  * comments. executes: false if the statement is only described. */
-static bool take_statement(const struct db_run *r, struct slice *rest, struct db_stmt **out,
+static bool take_statement(struct db_run *r, struct slice *rest, struct db_stmt **out,
                            bool executes)
 {
     struct slice tail = slice_of(rest->data + rest->len, 0);
 
     db_exec_context()->running.sql = *rest;
     r->authorizer->vacuum = false;
+    const char *refusal =
+        r->privileges.id ? db_privileges_statement_begin(&r->privileges, *rest) : NULL;
+    if (refusal)
+        return fail(r, r->mode == DB_RUN_QUERY, SQLITE_AUTH, refusal);
     /* A lookup reads all of *rest, so it must not be repeated for each statement of a script. */
     const bool is_script = r->dump || (r->at.ran && rest->len > DB_SHORT_TEXT_BYTES);
-    *out = is_script ? NULL : db_stmts_find(r->stmts, *rest);
+    *out = is_script ? NULL : db_stmts_find(r->stmts, *rest, r->privileges.id);
     if (*out) {
         db_stmts_used(r->stmts, *out);
         *rest = tail;
@@ -668,6 +685,8 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         db_stmt_release(*out);
     if (db_exec_context()->machine_rc)
         return false;
+    if (rc == SQLITE_AUTH && db_exec_context()->refused == db_exec_context()->denial.text)
+        db_privileges_explain(&r->privileges, r->authorizer);
     /* A PRAGMA may have been executed before the error was found. */
     if (r->schema_touched && sql_classify(*rest) > SQL_CLASS_TRANSACTION)
         *r->schema_touched = true;
@@ -778,7 +797,9 @@ static bool run_on(struct db_run *r)
     ASSERT(!changes_in_query(r, r->at.stmt));
     if (r->capture)
         db_capture_statement_begin(r->capture);
+    privileges_enter(r);
     step(r);
+    privileges_leave();
     if (r->at.paused)
         return true;
     bool ok = statement_end(r);

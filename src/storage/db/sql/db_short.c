@@ -85,10 +85,12 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
 {
     struct db_short *s = ctx;
     bool allowed = (action == SQLITE_SELECT && select_is_allowed(s)) || action == SQLITE_READ ||
+                   action == DB_AUTHORIZE_OWN + SQLITE_READ ||
                    (action == SQLITE_FUNCTION && b && function_is_linear(b));
 
     (void)schema;
-    (void)view;
+    if (db_exec_context()->privileges && !db_privileges_allow(action, a, b, view))
+        return SQLITE_DENY;
     if (s->reader->authorizer.collects_names)
         db_names_note(&s->reader->authorizer, action, a, b);
     return allowed ? SQLITE_OK : SQLITE_DENY;
@@ -307,7 +309,7 @@ static bool text_run(struct db_short *s, struct db_run *run, struct slice sql)
         skipped->count--;
         return false;
     }
-    if (s->on_loop && db_stmts_find(run->stmts, sql))
+    if (s->on_loop && db_stmts_find(run->stmts, sql, run->privileges.id))
         s->cached_sql = sql;
     else if (s->on_loop && !may_prepare_on_loop(s, sql))
         return false;
@@ -331,6 +333,7 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *
     struct db_run run = {.conn = r->conn,
                          .stmts = &r->stmts,
                          .authorizer = &r->authorizer,
+                         .privileges = db_privileges_of(r->db->env, q->privileges, false),
                          .env = r->db->env,
                          .mode = DB_RUN_QUERY,
                          .qualify = q->qualify_columns,

@@ -74,17 +74,19 @@ uint64_t db_stmts_hash(struct slice sql)
     return crc32c(0, sql.data, sql.len);
 }
 
-struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql)
+struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql, uint64_t privileges_id)
 {
     if (c->count == 0)
         return NULL;
     ASSERT(!list_empty(&c->lru));
     struct db_stmt *newest = LIST_ENTRY(c->lru.prev, struct db_stmt, link);
-    if (slice_equal(sql, slice_of(newest->sql, newest->sql_len)))
+    if (newest->privileges_id == privileges_id &&
+        slice_equal(sql, slice_of(newest->sql, newest->sql_len)))
         return newest;
     uint64_t hash = db_stmts_hash(sql);
     for (struct db_stmt *s = c->buckets[hash & (c->bucket_count - 1)]; s; s = s->bucket_next)
-        if (s->hash == hash && slice_equal(sql, slice_of(s->sql, s->sql_len)))
+        if (s->hash == hash && s->privileges_id == privileges_id &&
+            slice_equal(sql, slice_of(s->sql, s->sql_len)))
             return s;
     return NULL;
 }
@@ -259,7 +261,8 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
         return rc;
     }
     stmt_describe(s, sql);
-    if (keep && tail->len == 0 && s->plain && !db_stmts_find(c, sql)) {
+    s->privileges_id = db_exec_context()->privileges ? db_exec_context()->privileges->id : 0;
+    if (keep && tail->len == 0 && s->plain && !db_stmts_find(c, sql, s->privileges_id)) {
         s->sql_len = sql.len;
         s->hash = db_stmts_hash(sql);
         memcpy(s->sql, sql.data, sql.len);

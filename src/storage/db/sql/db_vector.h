@@ -39,7 +39,7 @@ struct db_vector_index {
     char *query; /* returns vector and key of each row; free it with sqlite3_free */
 };
 /* Reads the definition of an index from the schema. name may be NULL. Returns false with the error
- * in why. */
+ * in why, also if the client may not read its table. */
 bool db_vector_index_find(sqlite3 *conn, const char *name, struct db_vector_index *out,
                           struct err_text *why) MUST_USE;
 

@@ -196,6 +196,19 @@ struct slice db_vector_index_error(const char *text)
 
 /* ---- the stored index ------------------------------------------------------------------------ */
 
+/* The client has chosen this table, although the text of its statement names only the index. */
+static bool may_read(struct sql_token table, struct err_text *why)
+{
+    if (!db_exec_context()->privileges)
+        return true;
+    char *name = db_name_of(table);
+    const bool allowed =
+        name && db_privileges_allow(DB_AUTHORIZE_OWN + SQLITE_READ, name, DB_KIND_STORED, NULL);
+
+    sqlite3_free(name);
+    return allowed || err_set(why, 0, "%s", text_or(db_exec_context()->refused, "out of memory"));
+}
+
 static bool stored_parse(sqlite3 *conn, const char *sql, struct db_vector_index *out,
                          struct err_text *why)
 {
@@ -210,7 +223,7 @@ static bool stored_parse(sqlite3 *conn, const char *sql, struct db_vector_index 
     if (!valid || strncmp(marker, after_column, strlen(after_column)) != 0 ||
         !sql_tokens_take(&t, ") WHERE ("))
         return err_set(why, 0, "vector index(search): this is not a vector index");
-    char *key = table_read(conn, &d, why);
+    char *key = may_read(d.table, why) ? table_read(conn, &d, why) : NULL;
     if (!key)
         return false;
     const struct slice condition = sql_tokens_until(&t, NULL);

@@ -47,7 +47,7 @@ static enum effect effect_of(const struct db *d, const struct wire_cmd *cmd)
     uint32_t params;
 
     while (effect != EFFECT_CONNECTION && wire_cmd_next(&c, &sql, &params) == 0) {
-        if (db_stmts_find(&d->writer.stmts, sql))
+        if (db_stmts_find(&d->writer.stmts, sql, 0))
             continue; /* cached statements only read or change rows */
         while (effect != EFFECT_CONNECTION && sql_split_next(&sql, &statement)) {
             enum effect e = statement_effect(statement);

@@ -27,8 +27,11 @@ static uint64_t fingerprint_of(const struct db_write *req, const struct wire_cmd
 {
     if (req->step == WIRE_STEP_COMMIT) /* the same with and without a record */
         return prng_hash(prng_mix(prng_mix(c->kind, 0), req->transaction), "", 0);
-    return prng_hash(prng_mix(prng_mix(c->kind, c->flags), req->transaction), c->body.data,
-                     c->body.len);
+    const uint64_t print = prng_hash(prng_mix(prng_mix(c->kind, c->flags), req->transaction),
+                                     c->body.data, c->body.len);
+    /* A client must not get the stored rows of one that has other permissions. */
+    return req->privileges.len > 0 ? prng_hash(print, req->privileges.data, req->privileges.len)
+                                   : print;
 }
 
 void db_keys_time_set(struct db *d, int64_t earliest_ns, int64_t latest_ns)

@@ -21,7 +21,7 @@ static void on_row_changed(void *ctx, int operation, const char *schema, const c
     struct db_replay *r = ctx;
 
     (void)schema;
-    if (operation == SQLITE_INSERT && !RQ_SQLITE_HAS_ROWID_HOOK)
+    if (operation == SQLITE_INSERT && !RQ_SQLITE_HAS_HOOKS)
         r->step->result.keeps_writer = true;
     if (operation == SQLITE_INSERT || !r->results.out || r->changed_rows++ >= WIRE_CLAIMS_MAX)
         return;
@@ -58,7 +58,7 @@ void db_replay_fini(struct db_replay *r)
 
 int db_replay_install(struct db_replay *r, sqlite3 *conn)
 {
-#if RQ_SQLITE_HAS_ROWID_HOOK
+#if RQ_SQLITE_HAS_HOOKS
     return sqlite3_set_clientdata(conn, DB_SQLITE_HOOK_NAME, &r->hook, NULL) ? ERR_NOMEM : 0;
 #else
     (void)r;
@@ -105,7 +105,7 @@ static int64_t clock_of(struct db_writer *writer, int64_t wall_ns, bool is_repla
 static void text_begin(struct db_replay *r)
 {
     r->changed_rows = r->found_rows = 0;
-    r->hook.opened_trees = RQ_SQLITE_HAS_ROWID_HOOK ? 0 : UINT64_MAX;
+    r->hook.opened_trees = RQ_SQLITE_HAS_HOOKS ? 0 : UINT64_MAX;
 }
 
 struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,

@@ -323,7 +323,8 @@ static int alone_run(struct request *exec)
     bool transaction = (exec->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
     struct slice settings;
 
-    if (!exec->req->describe && db_settings_change_is(exec->cmd, &settings))
+    if (!exec->req->describe && !exec->run.privileges.id &&
+        db_settings_change_is(exec->cmd, &settings))
         return settings_run(exec, settings);
     if (!exec->req->session.own && !exec->run.dump && db_text_contains(exec->cmd.body, "pragma"))
         exec->run.last_settings = last_settings_find(exec->cmd);
@@ -397,6 +398,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .conn = writer->conn,
         .stmts = &writer->stmts,
         .authorizer = &writer->authorizer,
+        .privileges = db_privileges_of(d->env, exec->req->privileges, exec->req->session.own),
         .env = d->env,
         .mode = exec->cmd.kind == WIRE_CMD_REQUEST ? DB_RUN_REQUEST : DB_RUN_EXECUTE,
         .qualify = sink == exec->req->sink && exec->req->qualify_columns,
@@ -413,7 +415,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .schema_touched = &writer->schema_touched,
         .plans_changed = &exec->plans_changed,
         .in_transaction = exec->place != DB_ALONE,
-        .dump = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
+        .dump = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) && exec->req->privileges.len == 0,
         .names_line = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
         .failure = &exec->failure,
         .must_stop = must_stop,

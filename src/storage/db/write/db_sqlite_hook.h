@@ -1,6 +1,6 @@
 /* db_sqlite_hook.h — the interface of the only changes that rqlited makes to SQLite
  * (docs/decisions/0083). tools/cmake/sqlite.cmake copies this file and tools/cmake/sqlite_*.inc into the
- * pinned version. They do nothing for a connection without this client data.
+ * pinned version. They do nothing for a connection without this client data or an authorizer.
  *
  * A b-tree is named by its root page. A row is *later* if another transaction has inserted it above a
  * rowid that the open transaction has generated. */
@@ -8,6 +8,15 @@
 #define RQ_DB_SQLITE_HOOK_H
 
 #define DB_SQLITE_HOOK_NAME "rqlited hook" /* of the client data */
+
+/* The authorizer is also called with this number added to SQLITE_READ, SQLITE_INSERT, SQLITE_UPDATE or
+ * SQLITE_DELETE, for each table or view that the text of a statement names itself. It is not called so for
+ * what views, triggers, foreign keys and virtual tables do. The arguments are the name and one of these
+ * kinds. SQLite's own calls cannot tell a view from a CTE of that name, and omit the columns of USING. */
+enum { DB_AUTHORIZE_OWN = 1000 };
+#define DB_KIND_STORED "stored"
+#define DB_KIND_VIRTUAL "virtual"
+#define DB_KIND_FUNCTION "function" /* a virtual table that needs no CREATE, such as json_each */
 
 /* A set of b-trees has one bit for each, which several of them may share. */
 #define DB_TREE_BIT(root) ((root) % 64U)
