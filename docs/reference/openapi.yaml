@@ -4163,7 +4163,7 @@ components:
           type: integer
           format: int64
         scan_steps:
-          description: The number of rows that full scans have visited, or that were put into automatic indexes.
+          description: The number of steps from one row to the next, in tables, indexes and sorts. A search for one key needs none.
           type: integer
           format: int64
         total_time:

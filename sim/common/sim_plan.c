@@ -453,4 +453,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     /* The server notices only after seconds that the client of a change stream has left. */
     if (p->captures && p->services.streams)
         p->connection_max = 0;
+    /* A mount keeps several connections open, and must be served in the end. */
+    if (p->connection_max > 0 && p->connection_max < 4 * p->mount_count)
+        p->connection_max = 4 * p->mount_count;
 }

@@ -100,7 +100,7 @@ static const struct help help_table[] = {
     {"db-max-ro-conns", "connections that read at the same time, at most; 0: 1024"},
     {"db-read-timeout", "a read may compute for so long, unless it has db_timeout; 0: no limit"},
     {"auto-vacuum-int", "period of automatic VACUUM; 0: off"},
-    {"auto-optimize-int", "period of automatic ANALYZE; 0: off"},
+    {"auto-optimize-int", "period of a full ANALYZE; 0: no automatic statistics"},
 
     {NULL, "Raft"},
     {"raft-log-level", "lowest level of Raft's log lines: ERROR, WARN, INFO, DEBUG"},

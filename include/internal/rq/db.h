@@ -433,10 +433,10 @@ uint64_t db_capture_flush(struct db *d);
 struct db_query_counts {
     uint64_t statements, errors, transactions;
 };
-/* SQL of requests with WIRE_CMD_MAINTENANCE (automatic maintenance). They do not change
- * changed_index. */
+/* Requests with WIRE_CMD_MAINTENANCE (automatic maintenance) do not change changed_index. Their time is
+ * recorded if they begin with one of these statements; the second is for the statistics of all tables. */
 #define DB_MAINTENANCE_VACUUM "VACUUM"
-#define DB_MAINTENANCE_OPTIMIZE "ANALYZE"
+#define DB_MAINTENANCE_OPTIMIZE "ANALYZE sqlite_schema -- all tables"
 struct db_maintenance_time {
     int64_t wall_ns; /* time in the entry; 0: never */
     uint64_t index;
@@ -450,7 +450,8 @@ struct db_maintenance_counts {
 };
 struct db_counters { /* Since db_open. Only the leader counts writes. */
     struct db_query_counts executions, requests;
-    uint64_t loads; /* of database files */
+    uint64_t changed_rows; /* also those that were rolled back */
+    uint64_t loads;        /* of database files */
     struct db_maintenance_counts vacuums, optimizes;
     uint64_t open_ns;
     uint64_t checkpoints, checkpoint_last_ns, checkpoint_errors;
@@ -464,6 +465,7 @@ struct db_state { /* of the published view */
     uint64_t checksum;          /* of all pages of the database and of the idempotency keys */
     uint64_t main_sum;          /* checksum of the pages of the database alone */
     uint64_t changed_index;     /* last entry that changed data */
+    uint64_t plans_index;       /* last entry that changed schema, statistics or settings */
     /* Fingerprint of the stored backup that the cluster was restored from (wire_load.origin).
      * DB_ORIGIN_UNKNOWN after a LOAD_AWAIT entry; 0: there was no restore. */
     uint64_t origin;

@@ -538,7 +538,7 @@ enum { /* flags */
        WIRE_CMD_IF_INDEX = 4, /* a condition of EXECUTE or REQUEST; set by the builder */
        WIRE_CMD_IF = 8,
        WIRE_CMD_IS = 16,
-       WIRE_CMD_MAINTENANCE = 32, /* automatic maintenance by the leader: one statement (rq/db.h) */
+       WIRE_CMD_MAINTENANCE = 32, /* automatic maintenance by the leader (rq/db.h) */
        /* EXECUTE of a dump: it must end its own transaction, and changes of settings are undone.
         * With TRANSACTION: its statements begin and end that transaction, and the first error ends
         * the entry. */
@@ -670,7 +670,9 @@ void wire_cmd_if_open(const struct wire_cmd *c, struct wire_cmd *condition);
 /* Returns true if the command needs the writer even if it only reads (key or condition). Reads only
  * the head. */
 bool wire_cmd_must_log(struct slice payload);
-bool wire_cmd_has_record(struct slice payload); /* reads only the head */
+/* These two read only the head. */
+bool wire_cmd_has_record(struct slice payload);
+bool wire_cmd_is_maintenance(struct slice payload);
 /* Read the next statement: SQL text and number of parameters. Unread parameters of the previous one
  * are skipped. Returns 0, or ERR_EOF at the end. */
 int wire_cmd_next(struct wire_cmd *c, struct slice *sql, uint32_t *param_count) MUST_USE;

@@ -696,6 +696,12 @@ bool wire_cmd_has_record(struct slice payload)
     return payload.len >= WIRE_CMD_HEAD && (get_u16(payload.data + AT_FLAGS) & WIRE_CMD_RECORD);
 }
 
+bool wire_cmd_is_maintenance(struct slice payload)
+{
+    return payload.len >= WIRE_CMD_HEAD &&
+           (get_u16(payload.data + AT_FLAGS) & WIRE_CMD_MAINTENANCE);
+}
+
 static void keep_rest(struct wire_cmd *c, const struct wire_reader *r)
 {
     ASSERT(!r->bad); /* wire_cmd_open has validated all of it */

@@ -119,11 +119,7 @@ void request_quota_release(struct request_pending *req)
 
 bool request_quota_is_maintenance(const struct request_pending *req)
 {
-    struct wire_cmd c;
-
-    /* Its command is short; a long one is not decoded on the LOOP. */
-    return request_command(req) && req->payload->len < 256 &&
-           wire_cmd_open(req->args.f.payload, false, &c) == 0 && (c.flags & WIRE_CMD_MAINTENANCE);
+    return request_command(req) && wire_cmd_is_maintenance(req->args.f.payload);
 }
 
 /* Returns the statement_timeout of the database; 0: none. Automatic maintenance gets more time,

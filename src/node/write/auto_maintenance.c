@@ -1,9 +1,10 @@
-/* auto_maintenance.c — automatic VACUUM and ANALYZE. The leader executes them at intervals, like
- * writes of clients. The interval starts at the last one, which every node has from the log, or at
+/* auto_maintenance.c — automatic VACUUM and ANALYZE. The leader executes them at intervals, and submits
+ * them like writes of clients. The interval starts at the last one, which every node has from the log, or at
  * the first write. Nothing is executed if there was no write since, or if the setting
- * maintenance is off.
+ * maintenance is off. Statistics also follow changes (auto_statistics.c).
  *
- *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► submit a write
+ *   check (timer) ─► due? ─┬► VACUUM: enough disk space? (READ lane) ─┬► submit a write
+ *                          └► gather statistics (READ lane) ──────────┘
  *
  * A VACUUM writes the whole database again: to a temporary file, the WAL, the log and, with the
  * next snapshot, to the journal of the stored snapshot. A large result becomes a new file instead,
@@ -12,7 +13,7 @@
 
 enum {
     CHECK_MIN_MS = 100,
-    CHECK_MAX_MS = 10 * 1000,
+    CHECK_MAX_MS = 2 * 1000,
     /* Minimum delay of a VACUUM after one was postponed for lack of disk space, or timed out. */
     PUT_OFF_MS = 10 * 60 * 1000,
     SUBMIT_TIMEOUT_MS = 60 * 1000,
@@ -54,38 +55,62 @@ static bool is_due(const struct database *d, const struct db_maintenance_time *l
 
 /* ---- submitting a write ---------------------------------------------------------------------- */
 
-static void answered(void *ctx, const struct node_answer *a)
+static void answered(struct database *d, const struct node_answer *a)
 {
-    struct database *d = ctx;
-
     database_gate_leave(d, USER_MAINTENANCE);
-    if (a->rc == ERR_NOSPC || a->rc == ERR_TIMEOUT) /* each attempt holds the writer */
-        d->write->maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
         env_log(d->env, "store", "%sautomatic maintenance: %s", d->label,
                 a->text && a->text[0] ? a->text : err_text_of(a->rc));
 }
 
-static void submit(struct database *d, const char *sql)
+/* Returns as node_submit. */
+static int submit(struct database *d, struct slice payload, node_reply_fn *reply)
 {
-    struct node_request r = {.forwarded = true}; /* no effect if this node is no longer leader */
+    const struct node_request r = {.f = {.kind = WIRE_EXECUTE,
+                                         .database = slice_str(database_name(d)),
+                                         .database_id = d->id,
+                                         .timeout_ms = SUBMIT_TIMEOUT_MS,
+                                         .payload = payload},
+                                   .forwarded =
+                                       true}; /* no effect if this node is no longer leader */
+
+    TRY(node_submit(d->node, &r, reply, d, NULL));
+    database_gate_enter(d, USER_MAINTENANCE);
+    return 0;
+}
+
+static void vacuumed(void *ctx, const struct node_answer *a)
+{
+    struct database *d = ctx;
+
+    if (a->rc == ERR_NOSPC || a->rc == ERR_TIMEOUT) /* each attempt holds the writer */
+        d->write->maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
+    answered(d, a);
+}
+
+static void vacuum_submit(struct database *d)
+{
     struct buf b;
 
     buf_init(&b, LIMIT_ENTRY_BYTES);
     wire_cmd_begin(&b, WIRE_CMD_EXECUTE, WIRE_CMD_MAINTENANCE, slice_of(NULL, 0));
-    wire_cmd_statement(&b, slice_str(sql));
-    int rc = wire_cmd_finish(&b);
-    r.f.kind = WIRE_EXECUTE;
-    r.f.database = slice_str(database_name(d));
-    r.f.database_id = d->id;
-    r.f.timeout_ms = SUBMIT_TIMEOUT_MS;
-    r.f.payload = buf_slice(&b);
-    database_gate_enter(d, USER_MAINTENANCE);
-    if (rc == 0)
-        rc = node_submit(d->node, &r, answered, d, NULL);
-    if (rc)
-        database_gate_leave(d, USER_MAINTENANCE); /* the next check tries again */
+    wire_cmd_statement(&b, slice_str(DB_MAINTENANCE_VACUUM));
+    if (wire_cmd_finish(&b) == 0)
+        (void)submit(d, buf_slice(&b), vacuumed); /* after a failure, the next check tries again */
     buf_fini(&b);
+}
+
+static void statistics_stored(void *ctx, const struct node_answer *a)
+{
+    if (a->rc)
+        auto_statistics_failed(ctx);
+    answered(ctx, a);
+}
+
+static void statistics_store(struct database *d, struct slice payload)
+{
+    if (!may_check(d) || submit(d, payload, statistics_stored) != 0)
+        auto_statistics_failed(d);
 }
 
 /* ---- disk space ------------------------------------------------------------------------------ */
@@ -124,7 +149,7 @@ static void space_known(struct env_job *job)
                  "%sautomatic VACUUM put off: it needs %llu bytes of disk, %llu are free", d->label,
                  (unsigned long long)needed, (unsigned long long)u->free_bytes);
     } else if (may_check(d)) {
-        submit(d, DB_MAINTENANCE_VACUUM);
+        vacuum_submit(d);
     }
     d->events->database_job_ended(d);
 }
@@ -158,6 +183,13 @@ static bool vacuum_awaits_member(struct database *d)
     return u->awaits_member;
 }
 
+static bool statistics_follow_changes(const struct database *d)
+{
+    return d->state.settings.maintenance == WIRE_SWITCH_ON &&
+           d->node->config.maintenance.optimize_interval_ms != 0;
+}
+
+/* Starts what an interval demands. */
 static void check(struct database *d)
 {
     struct auto_maintenance *u = &d->write->maintenance;
@@ -173,14 +205,18 @@ static void check(struct database *d)
         u->job.done = space_known;
         env_job_submit(d->env, ENV_LANE_READ, &u->job);
     } else if (is_due(d, &last->optimize, d->node->config.maintenance.optimize_interval_ms)) {
-        submit(d, DB_MAINTENANCE_OPTIMIZE);
+        auto_statistics_gather(d, true, statistics_store);
     }
 }
 
 static void check_fired(struct env_timer *timer)
 {
-    env_timer_arm(timer, check_every_ms(timer->ctx) * ENV_MS_NS);
-    check(timer->ctx);
+    struct database *d = timer->ctx;
+
+    env_timer_arm(timer, check_every_ms(d) * ENV_MS_NS);
+    check(d);
+    if (may_check(d) && statistics_follow_changes(d) && auto_statistics_may_be_outdated(d))
+        auto_statistics_gather(d, false, statistics_store);
 }
 
 bool auto_maintenance_before_close(struct database *d)
@@ -227,4 +263,5 @@ void auto_maintenance_stop(struct database *d)
 void auto_maintenance_init(struct database *d)
 {
     env_timer_init(&d->write->maintenance.timer, d->env, check_fired, d);
+    auto_statistics_init(d);
 }

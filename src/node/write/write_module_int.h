@@ -4,6 +4,8 @@
 #define RQ_NODE_WRITE_MODULE_INT_H
 
 #include "node_int.h"
+#include <rq/db/statistics.h>
+#include <rq/util/clamp.h>
 
 /* ---- write_client.c -------------------------------------------------------------------------- */
 
@@ -322,6 +324,35 @@ uint64_t hosts_reported_ns(const struct node *n, uint64_t id);
 void hosts_on_lease_removed(struct node *n, struct slice name); /* forgets its silent hosts */
 void hosts_forget(struct node *n); /* all hosts: when the leadership ends, and at the end */
 
+/* ---- auto_statistics.c ----------------------------------------------------------------------- */
+
+struct statistics_mark { /* what can outdate statistics, at one moment */
+    uint64_t term;       /* 0: they were not checked since the database was opened */
+    uint64_t loads, plans_index, changed_rows;
+};
+
+struct auto_statistics {
+    struct statistics_mark checked;
+    uint64_t began_ns, not_before_ns; /* of the last job, and of the next one */
+    struct gate_waiter waiter;
+    atomic_bool canceled;
+    void (*store)(struct database *d, struct slice payload);
+    /* These belong to the job while it runs. */
+    struct env_job job;
+    struct db_statistics_order order;
+    struct buf payload;
+    struct env_log_limit failure_log;
+    int rc;
+};
+
+void auto_statistics_init(struct database *d);
+bool auto_statistics_may_be_outdated(const struct database *d); /* since the last job */
+/* Starts a job, unless one runs for any database, or it is too early. If that has new statistics, it
+ * calls store() with their write. */
+void auto_statistics_gather(struct database *d, bool renews_all,
+                            void (*store)(struct database *d, struct slice payload));
+void auto_statistics_failed(struct database *d); /* that write has */
+
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 
 struct auto_maintenance {
@@ -429,6 +460,7 @@ struct database_writes {
     struct writer writer;
     struct writer_holder holder;
     struct auto_maintenance maintenance;
+    struct auto_statistics statistics;
     struct load_pace pace;
     struct write_load load;
     /* The last results of write_admission: for WORK_LOAD, WORK_CHUNKS, and any other work. */
@@ -453,8 +485,9 @@ struct write_module {
     struct write_clients clients;
     struct lease_module leases;
     struct disk_reserve space;
-    struct host_table *hosts; /* NULL: none has reported to this leader */
-    uint32_t pause_ms;        /* least time between the starts of two batches; set by catch_up.c */
+    struct database *gatherer; /* the one whose statistics a job gathers; NULL: none */
+    struct host_table *hosts;  /* NULL: none has reported to this leader */
+    uint32_t pause_ms;         /* least time between the starts of two batches; set by catch_up.c */
     raft_id catching_up; /* a member that joins or needs a snapshot; 0: none. Set by catch_up.c */
     uint64_t strong_read_term; /* of the last strong read */
 };

@@ -546,6 +546,7 @@ struct db_run {
     bool dump;                /* statements that only dumps contain are accepted */
     struct err_text *failure; /* receives the first error, if it is empty; may be NULL */
     struct db_dump_keys *dump_keys; /* NULL: no foreign key is postponed */
+    bool marks_edits;               /* see db_edited_statistics.h */
     bool names_line; /* the error of a text with several lines begins with "line N: " */
     /* From here on, the SQL of a request without a session only sets PRAGMAs. May be NULL. */
     const uint8_t *last_settings;

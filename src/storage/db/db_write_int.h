@@ -427,11 +427,9 @@ int db_page_commit_part(struct db *d, const struct db_write *req, struct err_tex
  * error. Returns 0 or a system error. */
 int db_cond_evaluate(struct db *d, const struct wire_cmd *cmd, struct db_run *run, bool *met);
 
-/* Around automatic maintenance: begin limits the rows that ANALYZE reads; end removes that limit,
- * and records the time of the run, also of a failed one. */
 /* After a request that has set PRAGMA analysis_limit. Returns 0 or a system error. */
 int db_analysis_limit_reset(struct db *d);
-int db_maintenance_begin(struct db *d); /* both return 0 or a system error */
-int db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns);
+/* Records the time of automatic maintenance, also if it has failed. */
+void db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns);
 
 #endif

@@ -234,7 +234,8 @@ def test_random_statements_show_and_change_nothing_forbidden(system, nodes, opti
             for owner in owners if number % 4 == 0 and sql.startswith(("SELECT", "WITH")) else []:
                 owner.post("/db/query", [sql])  # so that the statement is cached
             first, second = (comparable(getattr(caller, way)(sql)) for caller in generator.rng.choice(pairs))
-            assert first == second and "hidden2" not in second, (way, sql)
+            assert first == second, (way, sql)
+            assert "hidden2" not in second, (way, sql)
             successes += "error" not in first and "message" not in first
             if number % 20 == 0 or number == rounds - 1:
                 assert fixed_state() == before, f"after statement {number}"
@@ -299,7 +300,7 @@ def test_no_other_endpoint_is_open(system, nodes, method, path):
 
 def test_the_shell_works_for_such_a_user(nodes):
     status, output = shell(nodes[1], ".tables", "SELECT name FROM staff_list;", flags=["-u", ANALYST, "--database", "twin-a"])
-    assert status == 0 and "film" in output and "bob" in output, output
+    assert (status, "film" in output, "bob" in output) == (0, True, True), output
 
 
 def test_a_forwarded_write_needs_the_permission_of_both_nodes(cluster):

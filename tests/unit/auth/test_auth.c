@@ -444,8 +444,9 @@ static void test_permissions_for_databases(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        const struct auth_request q = {slice_str(rows[i].user), slice_str("s"), rows[i].perms,
-                                       slice_str(rows[i].database), slice_str(rows[i].new_name)};
+        const struct auth_request q = {
+            slice_str(rows[i].user),     slice_str("s"), rows[i].perms, slice_str(rows[i].database),
+            slice_str(rows[i].new_name), false};
         if ((auth_decide(a, &q, &hash) == AUTH_DECISION_YES) != rows[i].granted)
             fail_msg("row %zu", i);
     }

@@ -2,6 +2,8 @@
  * about them. */
 #include "db_replicas.h"
 
+#include <rq/db/statistics.h>
+
 static const char *maintenance(struct node_db *n, const char *sql)
 {
     return apply_many(n, 'u', &sql, 1);
@@ -66,26 +68,109 @@ static void test_a_snapshot_stores_the_last_time(void **state)
     fake_store_fini(&fake_store);
 }
 
-/* Half of 5,000 rows have one value, which is the last in the index: the first thousand rows are
- * all different. */
-static void test_only_automatic_analyze_is_bounded(void **state)
+static struct buf gathered(struct node_db *n, struct db_statistics_order order)
 {
-    static const char sql[] = "SELECT stat FROM sqlite_stat1 WHERE idx='i'";
+    struct buf payload;
+
+    buf_init(&payload, LIMIT_ENTRY_BYTES);
+    assert_int_equal(db_statistics_gather(n->db, &order, &payload, &n->why), 0);
+    return payload;
+}
+
+/* Returns false if there is nothing to store. */
+static bool store(struct node_db *n, struct buf payload)
+{
+    if (buf_len(&payload) == 0)
+        return false;
+    assert_null(strstr(apply_payload(n, payload_take(&payload), false), "error"));
+    return true;
+}
+
+static bool check(struct node_db *n)
+{
+    return store(n, gathered(n, (struct db_statistics_order){.counts_all = true}));
+}
+
+static void expect_statistics(struct node_db *n, const char *expected)
+{
+    char rows[400];
+
+    (void)snprintf(rows, sizeof(rows), "columns s:\nrow %s\nend\n", expected);
+    assert_string_equal(apply(n, 'r',
+                              "SELECT group_concat(ifnull(idx, tbl) || '=' || stat, ','"
+                              " ORDER BY ifnull(idx, tbl)) AS s FROM sqlite_stat1"),
+                        rows);
+}
+
+/* Half of 5,000 rows have one value, which is the last in the index: a sample of the first rows would miss it. */
+static void test_statistics_are_exact_and_follow_large_changes(void **)
+{
     struct db_config c = config_default();
     struct node_db n;
 
-    (void)state;
+    node_db_init(&n, 5, &c);
+    (void)apply(&n, 'e',
+                "CREATE TABLE small(k PRIMARY KEY) WITHOUT ROWID; INSERT INTO small VALUES(1)");
+    assert_false(check(&n));
+    rows_make(&n);
+    const uint64_t changed_index = state_of(&n).changed_index;
+    assert_true(check(&n));
+    expect_statistics(&n, "i=5000 2,small=1 1");
+    assert_int_equal(state_of(&n).changed_index, changed_index);
+    assert_int_equal(state_of(&n).maintenance.optimize.index, 0);
+    assert_false(check(&n));
+
+    (void)apply(&n, 'e', "DELETE FROM t WHERE id <= 900");
+    assert_false(check(&n));
+    (void)apply(&n, 'e', "CREATE INDEX j ON t(id % 2) WHERE v = 9999");
+    assert_true(check(&n));
+    expect_statistics(&n, "i=4100 3,j=2500 1250,small=1 1");
+    assert_false(check(&n));
+    (void)apply(&n, 'e', "DELETE FROM t");
+    assert_true(check(&n));
+    expect_statistics(&n, "j=0 0,small=1 1");
+    assert_false(check(&n));
+    node_db_fini(&n);
+}
+
+static void test_edited_statistics_stay_until_the_client_analyzes(void **)
+{
+    const struct db_statistics_order all = {.renews_all = true};
+    struct db_config c = config_default();
+    struct node_db n;
+
     node_db_init(&n, 5, &c);
     rows_make(&n);
-    (void)apply(&n, 'e', "ANALYZE");
-    assert_string_equal(apply(&n, 'r', sql), "columns stat:\nrow 5000 2\nend\n");
-    (void)maintenance(&n, DB_MAINTENANCE_OPTIMIZE);
-    char bounded[200];
-    (void)snprintf(bounded, sizeof(bounded), "%s", apply(&n, 'r', sql));
-    assert_null(strstr(bounded, "5000 2"));
-    assert_non_null(strstr(bounded, "row "));
-    (void)apply(&n, 'e', "ANALYZE");
-    assert_string_equal(apply(&n, 'r', sql), "columns stat:\nrow 5000 2\nend\n");
+    (void)apply(&n, 'e', "CREATE TABLE other(a); INSERT INTO other VALUES(1); ANALYZE");
+    (void)apply(&n, 'e', "INSERT INTO other VALUES(2)");
+    const struct buf before_the_edit = gathered(&n, all);
+    const char *const edit[] = {"UPDATE sqlite_stat1 SET stat = '7 7' WHERE idx = 'i'",
+                                "SELECT changes() AS a, total_changes() AS b"};
+    assert_non_null(strstr(apply_many(&n, 'r', edit, 2), "row 1|1"));
+    assert_true(store(&n, before_the_edit));
+    expect_statistics(&n, "i=7 7,other=2");
+    assert_false(check(&n));
+    assert_true(store(&n, gathered(&n, all)));
+    expect_statistics(&n, "i=7 7,other=2");
+
+    (void)apply(&n, 'e', "ANALYZE t; DELETE FROM t WHERE v = 9999");
+    assert_true(check(&n));
+    expect_statistics(&n, "i=2500 1,other=2");
+    node_db_fini(&n);
+}
+
+static void test_an_index_that_was_dropped_meanwhile_gets_no_statistics(void **)
+{
+    struct db_config c = config_default();
+    struct node_db n;
+
+    node_db_init(&n, 5, &c);
+    rows_make(&n);
+    (void)apply(&n, 'e', "CREATE INDEX j ON t(id)");
+    const struct buf payload = gathered(&n, (struct db_statistics_order){.counts_all = true});
+    (void)apply(&n, 'e', "DROP INDEX i");
+    assert_true(store(&n, payload));
+    expect_statistics(&n, "j=5000 1");
     node_db_fini(&n);
 }
 
@@ -94,7 +179,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_last_time_is_known_and_nothing_counts_as_changed),
         cmocka_unit_test(test_a_snapshot_stores_the_last_time),
-        cmocka_unit_test(test_only_automatic_analyze_is_bounded),
+        cmocka_unit_test(test_statistics_are_exact_and_follow_large_changes),
+        cmocka_unit_test(test_edited_statistics_stay_until_the_client_analyzes),
+        cmocka_unit_test(test_an_index_that_was_dropped_meanwhile_gets_no_statistics),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

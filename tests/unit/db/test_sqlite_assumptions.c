@@ -461,6 +461,21 @@ static void test_the_texts_for_virtual_tables(void **state)
                    SQL_MESSAGE_SHADOW_TRIGGER);
 }
 
+static void test_the_steps_through_a_range_are_counted(void **state)
+{
+    sqlite3_stmt *s;
+
+    (void)state;
+    run("CREATE TABLE r(a, b); CREATE INDEX r_a ON r(a); INSERT INTO r "
+        "VALUES(1,1),(1,2),(1,3),(1,4)");
+    assert_int_equal(sqlite3_prepare_v2(conn, "SELECT 1 FROM r WHERE a=1 AND b=9", -1, &s, NULL),
+                     SQLITE_OK);
+    assert_int_equal(sqlite3_step(s), SQLITE_DONE);
+    assert_int_equal(sqlite3_stmt_status(s, SQLITE_STMTSTATUS_FULLSCAN_STEP, 0), 0);
+    assert_int_equal(sqlite3_stmt_status(s, 0, 0), 3);
+    assert_int_equal(sqlite3_finalize(s), SQLITE_OK);
+}
+
 #define WITH_DATABASE(test) cmocka_unit_test_setup_teardown(test, database_create, database_remove)
 
 int main(void)
@@ -478,6 +493,7 @@ int main(void)
         WITH_DATABASE(test_a_read_lock_lasts_as_long_as_its_transaction),
         WITH_DATABASE(test_the_write_lock_is_released_after_the_header_is_written),
         WITH_DATABASE(test_a_restart_and_a_recovery_ask_for_several_locks),
+        WITH_DATABASE(test_the_steps_through_a_range_are_counted),
         WITH_DATABASE(test_the_texts_for_unknown_names),
         WITH_DATABASE(test_the_text_of_a_syntax_error),
         WITH_DATABASE(test_the_texts_of_integrity_check),

@@ -18,7 +18,7 @@ static inline uint32_t db_call_bucket(uint64_t ns)
 
 struct db_call_totals {
     uint64_t calls, errors, conflicts, rows_returned, rows_changed;
-    uint64_t scan_steps; /* rows visited by full scans, or put into automatic indexes */
+    uint64_t scan_steps; /* from one row to the next, in tables, indexes and sorts */
     uint64_t total_ns, wait_ns, max_ns;
 };
 

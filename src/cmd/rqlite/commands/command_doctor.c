@@ -134,9 +134,9 @@ static void scan_print(struct buf *out, const struct json_value *v)
     form_fill(out,
               "\nnote: a statement in the database {database} probably lacks an index\n"
               "  SQL:    {sql}\n"
-              "  Cause:  no node is at fault. In the cluster, {calls} calls have made {scan_steps} "
-              "steps of full scans, to return "
-              "{rows_returned} rows and change {rows_changed}.\n"
+              "  Cause:  no node is at fault. In the cluster, {calls} calls have read {scan_steps} "
+              "rows, to return "
+              "{rows_returned} and change {rows_changed}.\n"
               "  Remedy: If it needs only a few of those rows, create an index on the columns by "
               "which it filters, joins or sorts. "
               "`.statements` shows its plan.\n",

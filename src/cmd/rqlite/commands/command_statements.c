@@ -118,7 +118,8 @@ static void totals_put(struct buf *out, const struct json_value *v)
         count_of(v, "rows_returned"), count_of(v, "rows_changed"), count_of(v, "scan_steps"),
         count_of(v, "errors"), count_of(v, "conflicts"));
     if (json_member_is_true(v, "lacks_index"))
-        (void)buf_append_str(out, "  It probably lacks an index.\n");
+        (void)buf_append_str(
+            out, "  It reads far more rows than it returns, so it probably lacks an index.\n");
 }
 
 static void response_print(struct session *s, const struct json_value *root)

@@ -234,6 +234,7 @@ static void state_fill(struct db *d, struct db_state *out)
     out->transaction_index = v->state.last_index;
     out->main_sum = v->state.files[DB_SET_MAIN].sum;
     out->changed_index = v->state.changed_index;
+    out->plans_index = v->state.plans_index;
     out->origin = v->origin.fingerprint;
     out->origin_index = v->origin.index;
     out->migration_id = v->migration_id;

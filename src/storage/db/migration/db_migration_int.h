@@ -50,6 +50,11 @@ int db_past_read(const struct db_past *p, uint32_t number, uint8_t *page) MUST_U
  * then releases that file, so that the database retains no pages for it. */
 int db_past_keys_open(struct db_past *p, sqlite3 **out, struct err_text *why) MUST_USE;
 void db_past_keys_release(struct db_past *p); /* may be repeated */
+/* Pins the published state, and begins a transaction on it that may change a few pages, but cannot commit.
+ * f: zeros; it must not move. The caller closes it, also after an error. */
+int db_past_draft_open(struct db_past_file *f, struct db *d, sqlite3 **out,
+                       struct err_text *why) MUST_USE;
+void db_past_draft_close(struct db_past_file *f, sqlite3 *conn);
 /* Sets c->files and c->written. numbers: has the bytes of c->written afterwards. */
 int db_past_compare(struct db_past *const states[DB_SIDES], struct db_comparison *c,
                     struct buf *numbers, struct err_text *why) MUST_USE;

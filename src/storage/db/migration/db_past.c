@@ -41,8 +41,8 @@ static int file_read(void *ctx, void *dst, size_t len, uint64_t offset)
 }
 
 /* The caller closes *out, also after an error. */
-static int file_connect(const struct db *d, struct db_past_file *f, sqlite3 **out,
-                        struct err_text *why)
+static int file_connect(const struct db *d, struct db_past_file *f, enum db_conn_kind kind,
+                        sqlite3 **out, struct err_text *why)
 {
     struct db_config config = d->config;
 
@@ -55,13 +55,13 @@ static int file_connect(const struct db *d, struct db_past_file *f, sqlite3 **ou
                             .read = file_read,
                             .read_ctx = f};
     config.cache_pages = 256;
-    return db_conn_open(&f->files, &config, DB_CONN_READER, out, why);
+    return db_conn_open(&f->files, &config, kind, out, why);
 }
 
 int db_past_keys_open(struct db_past *p, sqlite3 **out, struct err_text *why)
 {
     ASSERT(p->keys.pin.files);
-    return file_connect(p->db, &p->keys, out, why);
+    return file_connect(p->db, &p->keys, DB_CONN_READER, out, why);
 }
 
 void db_past_keys_release(struct db_past *p)
@@ -87,7 +87,7 @@ int db_past_open(struct db_past *p, struct db *d, struct err_text *why)
 
     int rc = db_merge_failed(page_read(&p->main, 1, first, &crc), why);
     p->journal_sum = db_journal_sum(&p->state, crc);
-    rc = rc ? rc : file_connect(d, &p->main, &conn, why);
+    rc = rc ? rc : file_connect(d, &p->main, DB_CONN_READER, &conn, why);
     if (rc == 0) {
         db_digits_set(conn, p->settings.real_digits);
         rc = db_merge_failed(db_schema_read(&p->schema, conn), why);
@@ -111,6 +111,25 @@ void db_past_close(struct db_past *p)
     db_pin_end(&p->main.pin);
     db_retained_trim(&p->db->files);
     memset(p, 0, sizeof(*p));
+}
+
+int db_past_draft_open(struct db_past_file *f, struct db *d, sqlite3 **out, struct err_text *why)
+{
+    sqlite3_mutex_enter(d->view.mutex);
+    db_pin_begin(&f->pin, &d->files);
+    sqlite3_mutex_leave(d->view.mutex);
+    f->files.bytes_max = 1; /* a commit fails instead of writing */
+    TRY(file_connect(d, f, DB_CONN_CHECKING, out, why));
+    return db_exec(*out, "PRAGMA query_only=OFF;PRAGMA journal_mode=MEMORY;BEGIN", why);
+}
+
+void db_past_draft_close(struct db_past_file *f, sqlite3 *conn)
+{
+    struct db_files *pinned = f->pin.files;
+
+    db_conn_close(conn);
+    db_pin_end(&f->pin);
+    db_retained_trim(pinned);
 }
 
 /* ---- the pages that differ ------------------------------------------------------------------- */

@@ -145,6 +145,7 @@ static uint64_t time_take(const struct db_run *r)
 void db_call_end(const struct db_run *r, bool ok)
 {
     enum { UNPREPARED_ID = 1 };
+    enum { OTHER_STEPS = 0 }; /* a counter without a name (docs/internals/sqlite-assumptions.md) */
     const struct db_stmt *s = r->at.stmt;
     const uint64_t ns = time_take(r);
     struct db_call_totals t = {.calls = 1,
@@ -165,6 +166,7 @@ void db_call_end(const struct db_run *r, bool ok)
         return;
     }
     t.scan_steps = counter_take(s->stmt, SQLITE_STMTSTATUS_FULLSCAN_STEP) +
+                   counter_take(s->stmt, OTHER_STEPS) +
                    counter_take(s->stmt, SQLITE_STMTSTATUS_AUTOINDEX);
     if (ok && s->is_dml)
         t.rows_changed = (uint64_t)sqlite3_changes64(r->conn);

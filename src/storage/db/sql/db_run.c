@@ -13,6 +13,7 @@
  *   REQUEST    DML, other changes            all reads, EXPLAIN, RETURNING
  *   QUERY      (a change is an error)        all statements */
 #include "db_dump_keys.h"
+#include "db_edited_statistics.h"
 #include "db_int.h"
 #include <rq/sql/message.h>
 #include <rq/sql/variables.h>
@@ -790,16 +791,28 @@ static void command_note(const struct db_run *r, bool ok)
         db_commands_follow(r->commands, s->stmt);
 }
 
+/* The marks do not count as changes of the client. */
+static void edits_mark(const struct db_run *r, const char *statistics_before)
+{
+    const int64_t total = sqlite3_total_changes64(r->conn);
+
+    db_edited_statistics_end(r->authorizer, statistics_before);
+    r->session->total_shift -= (uint64_t)(sqlite3_total_changes64(r->conn) - total);
+}
+
 /* Steps r->at.stmt to its end or to a pause. Returns false if it failed. */
 static bool run_on(struct db_run *r)
 {
     ASSERT(r->at.stmt);
     ASSERT(!changes_in_query(r, r->at.stmt));
+    const bool edits = r->marks_edits && r->at.stmt->statistics && r->at.stmt->is_dml;
+    char *statistics_before = edits ? db_edited_statistics_begin(r->authorizer) : NULL;
     if (r->capture)
         db_capture_statement_begin(r->capture);
     privileges_enter(r);
     step(r);
     privileges_leave();
+    ASSERT(!edits || !r->at.paused);
     if (r->at.paused)
         return true;
     bool ok = statement_end(r);
@@ -808,6 +821,9 @@ static bool run_on(struct db_run *r)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
     if (r->commands)
         command_note(r, ok);
+    if (ok && statistics_before)
+        edits_mark(r, statistics_before);
+    sqlite3_free(statistics_before);
     volatile_check(r); /* SQLite may have prepared it again, with other triggers */
     int refused = ok ? schemas_check(r) : 0;
     if (refused) { /* the whole write is taken back */

@@ -1,54 +1,34 @@
-/* db_maintenance.c — automatic VACUUM and ANALYZE, which the leader executes at intervals
- * (rq/db.h). The time of the last ones is part of the replicated state, so every later leader has
- * it. Called by db_request.c.
- *
- * ANALYZE reads a limited number of rows of each index, so a large table costs no more than a small
- * one. */
+/* db_maintenance.c — records the automatic VACUUM and ANALYZE of the leader (rq/db.h). The time of the last
+ * ones is part of the replicated state, so every later leader has it. Called by db_request.c. */
 #include "db_int.h"
-
-enum { ANALYSIS_ROWS = 1000 };
-
-static int analysis_limit(struct db *d, int rows)
-{
-    char sql[64];
-
-    (void)snprintf(sql, sizeof(sql), "PRAGMA analysis_limit=%d", rows);
-    return db_exec_internal(&d->writer.authorizer, sql, NULL);
-}
 
 int db_analysis_limit_reset(struct db *d)
 {
-    const int rc = analysis_limit(d, 0);
+    const int rc = db_exec_internal(&d->writer.authorizer, "PRAGMA analysis_limit=0", NULL);
 
     d->writer.authorizer.analysis_limit = rc != 0;
     return rc;
 }
 
-static bool is_vacuum(const struct wire_cmd *cmd)
+static bool begins_with(struct wire_cmd cmd, const char *statement)
 {
-    struct wire_cmd c = *cmd;
     struct slice sql;
     uint32_t params;
 
-    return wire_cmd_next(&c, &sql, &params) == 0 && slice_equal_str(sql, DB_MAINTENANCE_VACUUM);
+    return wire_cmd_next(&cmd, &sql, &params) == 0 && slice_equal_str(sql, statement);
 }
 
-int db_maintenance_begin(struct db *d)
+void db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns)
 {
-    return analysis_limit(d, ANALYSIS_ROWS);
-}
-
-int db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns)
-{
-    bool vacuum = is_vacuum(cmd);
-    struct db_maintenance_time *last =
-        vacuum ? &d->writer.state.maintenance.vacuum : &d->writer.state.maintenance.optimize;
+    const struct db_maintenance_time now = {.wall_ns = d->writer.wall_ns, .index = DB_THIS_ENTRY};
+    const bool vacuum = begins_with(*cmd, DB_MAINTENANCE_VACUUM);
     struct db_maintenance_counts *counts = vacuum ? &d->counters.vacuums : &d->counters.optimizes;
 
-    last->wall_ns = d->writer.wall_ns;
-    last->index = DB_THIS_ENTRY;
+    if (vacuum)
+        d->writer.state.maintenance.vacuum = now;
+    else if (begins_with(*cmd, DB_MAINTENANCE_OPTIMIZE))
+        d->writer.state.maintenance.optimize = now;
     counts->done += !failed;
     counts->failed += failed;
     counts->last_ns = env_now_ns(d->env) - began_ns;
-    return analysis_limit(d, 0);
 }

@@ -358,26 +358,24 @@ static int body_run(struct request *exec)
     bool maintenance = (exec->cmd.flags & WIRE_CMD_MAINTENANCE) != 0;
     const struct wire_cmd whole = exec->cmd;
     uint64_t began_ns = maintenance ? env_now_ns(exec->d->env) : 0;
-    int rc = maintenance ? db_maintenance_begin(exec->d) : 0;
+    int rc;
 
     counts_of(exec->d, &exec->cmd)->transactions += transaction;
     exec->run.as_autocommit = exec->place == DB_TOGETHER && !transaction;
     /* Only a dump may write the tables in which virtual tables store their data. */
     if (exec->run.dump)
         (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
-    if (rc == 0) {
-        if (exec->place == DB_ALONE)
-            rc = exec->run.dump ? dump_run(exec) : alone_run(exec);
-        else if (transaction)
-            rc = savepoint_run(exec);
-        else
-            rc = statements_run(exec, false);
-    }
+    if (exec->place == DB_ALONE)
+        rc = exec->run.dump ? dump_run(exec) : alone_run(exec);
+    else if (transaction)
+        rc = savepoint_run(exec);
+    else
+        rc = statements_run(exec, false);
     if (exec->run.dump)
         (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
-    int ended = maintenance ? db_maintenance_end(exec->d, &whole, exec->failed, began_ns) : 0;
-    if (ended == 0 && exec->run.authorizer->analysis_limit)
-        ended = db_analysis_limit_reset(exec->d);
+    if (maintenance)
+        db_maintenance_end(exec->d, &whole, exec->failed, began_ns);
+    const int ended = exec->run.authorizer->analysis_limit ? db_analysis_limit_reset(exec->d) : 0;
     return rc ? rc : ended;
 }
 
@@ -416,6 +414,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .plans_changed = &exec->plans_changed,
         .in_transaction = exec->place != DB_ALONE,
         .dump = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) && exec->req->privileges.len == 0,
+        .marks_edits = !(exec->cmd.flags & (WIRE_CMD_LOAD_TEXT | WIRE_CMD_MAINTENANCE)),
         .names_line = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
         .failure = &exec->failure,
         .must_stop = must_stop,
@@ -424,6 +423,7 @@ static int execute(struct request *exec, struct db_sink *sink)
     };
     db_exec_context()->running = (struct db_running){.user = exec->req->user};
     int rc = session_enter(d, exec->req, exec->cmd.flags);
+    const int64_t total_changes = sqlite3_total_changes64(writer->conn);
     if (rc == 0 && (exec->cmd.flags & (WIRE_CMD_IF | WIRE_CMD_IF_INDEX)))
         rc = db_cond_evaluate(d, &exec->cmd, &exec->run, &met);
     if (rc == 0 && met &&
@@ -433,6 +433,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         rc = reads_replay(exec);
     else if (rc == 0 && met && !exec->run.stopped)
         rc = body_run(exec);
+    d->counters.changed_rows += (uint64_t)(sqlite3_total_changes64(writer->conn) - total_changes);
     if (writer->schema_touched)
         writer->deferred_keys = DB_DEFERRED_UNKNOWN;
     if (exec->plans_changed)
