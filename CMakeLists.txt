@@ -174,6 +174,7 @@ rq_module(runner DIR src/daemon/runner DEPS rq_daemon rq_env_uv rq_platform)
 # Clients, libraries, the mount, and the code of the programs.
 rq_module(client_pages DIR src/client/pages DEPS rq_wire rq_util)
 rq_module(client_lease DIR src/client/lease DEPS rq_client_pages rq_wire rq_util)
+rq_module(stepwise DIR src/client/stepwise DEPS rq_json rq_sql rq_util)
 rq_module(local DIR src/lib/rqlite-node/local DEPS rq_client_pages rq_node)
 rq_module(embed DIR src/lib/rqlite-node/embed DEPS rq_local rq_runner)
 rq_module(process DIR src/cmd/rqlited SUBDIRS cluster DEPS rq_offline rq_runner)
@@ -195,7 +196,8 @@ if(RQ_HAS_MOUNT)
 else()
   add_library(rq_mount_fuse INTERFACE)
 endif()
-rq_module(shell DIR src/cmd/rqlite SUBDIRS terminal session commands input run DEPS rq_mount_fuse rq_supervisor rq_shell_text rq_platform rq_fetch rq_client_http rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
+rq_module(shell DIR src/cmd/rqlite SUBDIRS terminal session postgres commands input run DEPS rq_mount_fuse rq_supervisor rq_stepwise rq_shell_text rq_platform rq_fetch rq_client_http rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
+target_include_directories(rq_shell SYSTEM PRIVATE ${LIBPQ_INCLUDE_DIRS})
 rq_module(bench DIR src/cmd/rqbench DEPS rq_env_uv rq_tls rq_http_client rq_json rq_cli rq_wire rq_util m)
 
 # The simulator.
@@ -205,7 +207,7 @@ if(RQ_SANITIZE)
   target_compile_definitions(rq_env_sim PRIVATE RQ_SANITIZED)
 endif()
 target_compile_options(rq_env_sim PRIVATE ${speed_options})
-rq_module(sim DIR sim SUBDIRS common oracle peer cluster history client mount application fault exchange scenario explain DEPS rq_env_sim rq_daemon rq_offline rq_local rq_mount_replica rq_client_lease rq_client_pages PkgConfig::CJSON PkgConfig::PCRE2 PkgConfig::ZLIB m)
+rq_module(sim DIR sim SUBDIRS common oracle peer cluster history client mount application fault exchange scenario explain DEPS rq_env_sim rq_daemon rq_offline rq_local rq_mount_replica rq_stepwise rq_client_lease rq_client_pages PkgConfig::CJSON PkgConfig::PCRE2 PkgConfig::ZLIB m)
 # The HTTP exchanges that the simulator replays are compiled in, so that rqsim runs without the source tree.
 file(GLOB exchanges CONFIGURE_DEPENDS sim/exchange/files/*.txt tests/compat/exchanges/*.txt)
 list(APPEND exchanges ${CMAKE_SOURCE_DIR}/tests/compat/deviations.txt)
@@ -217,8 +219,9 @@ target_sources(rq_sim PRIVATE ${CMAKE_BINARY_DIR}/sim_exchange_files.c)
 list(JOIN rq_features " " features)
 set_property(SOURCE src/api/admin/api_licenses.c src/cmd/rqlite/main.c src/daemon/runner/runner.c
   src/service/backup/objstore/objstore.c src/service/backup/objstore/objstore_xml.c src/service/extensions/unpack/unpack.c
+  src/cmd/rqlite/postgres/pg_source.c
   APPEND PROPERTY COMPILE_DEFINITIONS "RQ_FEATURES=\"${features}\"" RQ_HAS_MOUNT=${RQ_HAS_MOUNT} RQ_HAS_SUPERVISOR=${RQ_HAS_SUPERVISOR}
-  RQ_HAS_OBJECT_STORES=${RQ_HAS_OBJECT_STORES} RQ_HAS_EXTENSION_ARCHIVES=${RQ_HAS_EXTENSION_ARCHIVES})
+  RQ_HAS_OBJECT_STORES=${RQ_HAS_OBJECT_STORES} RQ_HAS_EXTENSION_ARCHIVES=${RQ_HAS_EXTENSION_ARCHIVES} RQ_HAS_POSTGRES=${RQ_HAS_POSTGRES})
 set_property(SOURCE src/cmd/rqlite/run/launch.c APPEND PROPERTY COMPILE_DEFINITIONS "RQ_BINDIR_TO_LIBDIR=\"${bindir_to_libdir}\"")
 
 if(RQ_SMALL)

@@ -19,6 +19,8 @@ nav:
           - use/prisma.md
           - use/sqlalchemy.md
           - use/django.md
+          - use/go.md
+          - use/java.md
 
       - HTTP and SQL:
           - use/api.md
@@ -30,6 +32,7 @@ nav:
           - use/databases.md
           - use/migrations.md
           - use/online-migrations.md
+          - use/purge.md
 
       - Existing applications:
           - use/libsql.md
@@ -40,6 +43,7 @@ nav:
           - use/workflows.md
           - use/library.md
           - use/from-rqlite.md
+          - use/from-postgresql.md
 
       - Tools:
           - use/shell.md
@@ -77,6 +81,7 @@ nav:
           - use/disaster.md
           - use/dropped-table.md
           - use/dropped-table-node.md
+          - use/wrong-update.md
           - use/dropped-database.md
           - use/lost-quorum.md
           - use/restore-cluster.md
@@ -120,6 +125,7 @@ nav:
           - reference/library.md
           - reference/clients.md
           - reference/from-rqlite.md
+          - reference/from-postgresql.md
           - reference/import.md
           - reference/console.md
           - reference/shell-and-tools.md

@@ -8,9 +8,12 @@
 #include <rq/shell_text/options.h>
 #include <rq/shell_text/params.h>
 #include <rq/shell_text/plan.h>
+#include <rq/shell_text/postgres.h>
 #include <rq/shell_text/print.h>
 #include <rq/shell_text/statement.h>
+#include <rq/sql.h>
 #include <rq/sql/script.h>
+#include <rq/stepwise.h>
 #include <rq/util/assert.h>
 #include <rq/util/lines.h>
 
@@ -178,6 +181,49 @@ static void check_address(struct slice input)
     }
 }
 
+static void check_postgres(struct slice input)
+{
+    static const struct postgres_column columns[] = {{"i", "integer", POSTGRES_INTEGER},
+                                                     {"s", "text", POSTGRES_TEXT},
+                                                     {"e", "public.e", POSTGRES_ENUM}};
+    const struct postgres_scope scope = {.columns = columns, .count = 3, .value = columns};
+    struct postgres_value value;
+    struct buf out;
+
+    buf_init(&out, SIZE_MAX / 8);
+    if (postgres_expression_translate(input, &scope, NULL, &out) == POSTGRES_UNTRANSLATED) {
+        ASSERT(buf_len(&out) == 0);
+    } else { /* it cannot leave the parentheses that it is put in */
+        struct sql_tokens tokens;
+        sql_tokens_init(&tokens, buf_slice(&out));
+        ASSERT(sql_tokens_until(&tokens, ",").len == buf_len(&out));
+    }
+    (void)postgres_default_translate(input, &columns[1], &out);
+    for (enum postgres_form form = POSTGRES_OTHER; form <= POSTGRES_INSTANT; form++)
+        if (postgres_value_convert(form, input, &out, &value) == 0)
+            ASSERT(value.bytes.len <= input.len);
+    buf_fini(&out);
+}
+
+/* Each request must be JSON. */
+static void check_stepwise(struct slice input)
+{
+    static const char response[] =
+        "{\"results\":[{\"values\":[[\"table\",0]]},{\"values\":[[\"a\",1]]}]}";
+    struct stepwise *run;
+    struct arena arena;
+
+    if (stepwise_create(&run, input, false, NULL) != 0)
+        return;
+    arena_init(&arena, SIZE_MAX / 2);
+    do
+        ASSERT(json_value_parse(stepwise_request(run).body, &arena));
+    while (stepwise_status(run).stage == STEPWISE_NOT_BEGUN &&
+           stepwise_take(run, json_value_parse(slice_str(response), &arena), NULL) == 0);
+    arena_fini(&arena);
+    stepwise_destroy(run);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     check_reply(slice_of(data, size));
@@ -186,5 +232,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_colors(slice_of(data, size));
     check_params(slice_of(data, size));
     check_address(slice_of(data, size));
+    check_postgres(slice_of(data, size));
+    check_stepwise(slice_of(data, size));
     return 0;
 }

@@ -3,6 +3,7 @@
  * same data (S2, S4), and the histories are linearizable (C1). */
 #include "sim_epoch.h"
 #include "sim_int.h"
+#include "sim_model.h"
 #include "sim_text.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
@@ -246,10 +247,23 @@ static void check_bytes(struct sim *s)
     }
 }
 
-/* ---- C21 ------------------------------------------------------------------------------------- */
+/* ---- C21, C22 -------------------------------------------------------------------------------- */
+
+static void check_tables_in(struct sim *s, struct slice file)
+{
+    sqlite3 *copy = sim_model_restore(file, false);
+
+    if (!copy)
+        sim_violate(s, SIM_C21, "the backup with the imported and purged tables is no database");
+    if (copy && s->files.importer)
+        sim_import_client_check(s, copy);
+    if (copy && s->files.purger)
+        sim_purge_client_check(s, copy);
+    (void)sqlite3_close(copy);
+}
 
 /* One node is enough, because S2 has compared their files. */
-static void check_imports(struct sim *s)
+static void check_tables(struct sim *s)
 {
     for (int round = 0; round < COPY_ROUNDS && !s->result->violated; round++) {
         struct sim_server *v = sim_leader(s);
@@ -258,13 +272,13 @@ static void check_imports(struct sim *s)
             v ? sim_single_request(s, v, "GET", "/db/backup", "", 20 * ENV_S_NS, &status) : NULL;
         const bool is_taken = file && status == 200;
         if (is_taken)
-            sim_import_client_check(s, slice_of(file, sim_single_request_len(s)));
+            check_tables_in(s, slice_of(file, sim_single_request_len(s)));
         free(file);
         if (is_taken)
             return;
         (void)sim_go(s, AGAIN_S * ENV_S_NS, NULL);
     }
-    sim_violate(s, SIM_L1, "the leader serves no backup with the imported tables");
+    sim_violate(s, SIM_L1, "the leader serves no backup with the imported and purged tables");
 }
 
 /* ---- C2–C7, C9, C10 -------------------------------------------------------------------------- */
@@ -411,8 +425,8 @@ void sim_final_check_final(struct sim *s)
         return;
     world_net(s->world)->cut = SIM_SPLIT_WHOLE; /* fewer events for the large responses */
     check_bytes(s);
-    if (s->files.importer)
-        check_imports(s);
+    if (s->files.importer || s->files.purger)
+        check_tables(s);
     sim_tenants_check_final(s);
     free(check_equal(s, "SELECT+*+FROM+ledger+ORDER+BY+n"));
     free(check_equal(s, "SELECT+*+FROM+kv+ORDER+BY+k"));

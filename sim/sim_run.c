@@ -145,6 +145,7 @@ static void phase_faults(struct sim *s)
     sim_applications_create(s);
     sim_leases_create(s);
     sim_import_client_create(s);
+    sim_purge_client_create(s);
     if (s->plan.scenario) {
         sim_script_play(s, s->plan.scenario);
         return;
@@ -213,6 +214,7 @@ static void finish(struct sim *s)
     sim_loader_destroy(s);
     sim_saver_destroy(s);
     sim_import_client_destroy(s);
+    sim_purge_client_destroy(s);
     sim_page_client_destroy(s);
     sim_schema_client_destroy(s);
     sim_operator_client_destroy(s);

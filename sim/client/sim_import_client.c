@@ -353,17 +353,13 @@ void sim_import_client_create(struct sim *s)
     file_begin(c);
 }
 
-void sim_import_client_check(struct sim *s, struct slice database)
+void sim_import_client_check(struct sim *s, sqlite3 *copy)
 {
     const struct sim_import_client *c = s->files.importer;
-    sqlite3 *copy = sim_model_restore(database, false);
 
     ASSERT(!c->actor.http.due);
-    if (!copy)
-        sim_violate(s, SIM_C21, "the backup with the imported tables is no database");
-    for (uint32_t i = 0; copy && i < c->file_count; i++)
+    for (uint32_t i = 0; i < c->file_count; i++)
         sim_import_file_check(&c->files[i], s, copy);
-    (void)sqlite3_close(copy);
 }
 
 void sim_import_client_destroy(struct sim *s)

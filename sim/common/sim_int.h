@@ -33,6 +33,7 @@
  *      sim_load_client.c             a client that loads databases
  *      sim_backup_client.c           a client that makes backups, and oracle S6
  *      sim_import_client.c           a client that imports files into tables, oracle C21
+ *      sim_purge_client.c            a client that changes rows in steps, oracle C22
  *      sim_schema_client.c           a client with generated SQL and a model, oracle C16
  *      sim_operator_client.c         a client for the other endpoints and invalid requests, C17
  *      sim_change_client.c           a client that follows /db/changes
@@ -312,6 +313,7 @@ struct sim {
         struct sim_load_client *loader;     /* NULL: none */
         struct sim_backup_client *saver;    /* NULL: none */
         struct sim_import_client *importer; /* NULL: none */
+        struct sim_purge_client *purger;    /* NULL: none */
     } files;
     struct sim_page_client *page_client;         /* NULL: none */
     struct sim_schema_client *schema_client;     /* NULL: none */
@@ -479,11 +481,16 @@ bool sim_loader_is_busy(const struct sim *s);
 void sim_saver_create(struct sim *s);
 void sim_saver_destroy(struct sim *s);
 
+struct sqlite3;
 /* sim_import_client.c */
 void sim_import_client_create(struct sim *s);
 void sim_import_client_destroy(struct sim *s);
 /* Compares a database file with the responses, after the clients have stopped. */
-void sim_import_client_check(struct sim *s, struct slice database);
+void sim_import_client_check(struct sim *s, struct sqlite3 *copy);
+/* sim_purge_client.c; likewise */
+void sim_purge_client_create(struct sim *s);
+void sim_purge_client_destroy(struct sim *s);
+void sim_purge_client_check(struct sim *s, struct sqlite3 *copy);
 
 /* sim_page_client.c */
 void sim_page_client_create(struct sim *s);

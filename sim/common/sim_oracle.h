@@ -63,6 +63,7 @@
     X(C19, "a mount or an application never goes back, shows its writes, and is not too stale")    \
     X(C20, "the snapshot of an application is a committed state, and its pages do not change")     \
     X(C21, "a table has the rows that the responses of its imports allow, each once")              \
+    X(C22, "a statement in steps changes each selected row once, and no other")                    \
     X(T1, "each database has the name and the rows of its model")                                  \
     X(T2, "no data, key, event or error text of one database appears in another")                  \
     X(T3, "sign-ups in further databases are atomic and serializable, and keep their ids")         \

@@ -323,13 +323,14 @@ static void draw_tenants(struct sim_plan *p)
         p->think_ns += p->think_ns / 2;
 }
 
-/* A load would take the imported tables away. */
-static void draw_imports(struct sim_plan *p)
+/* A load would take the tables of these clients away. */
+static void draw_imports_and_purges(struct sim_plan *p)
 {
     struct prng r;
 
     prng_init(&r, prng_mix(p->world.seed, 0x696d706fU));
     p->imports = p->world.net.cut != SIM_SPLIT_BYTE && !p->loads && prng_chance_ppm(&r, 350000);
+    p->purges = p->world.net.cut != SIM_SPLIT_BYTE && !p->loads && prng_chance_ppm(&r, 300000);
 }
 
 static void draw_mounts(struct sim_plan *p)
@@ -444,7 +445,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_clients(p);
     sim_bounds_draw(p);
     draw_tenants(p);
-    draw_imports(p);
+    draw_imports_and_purges(p);
     draw_mounts(p);
     draw_applications(p);
     draw_speeds(p);

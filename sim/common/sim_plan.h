@@ -163,6 +163,7 @@ struct sim_plan {
         bool generates_sql; /* sim_schema_client.c */
         bool operates;      /* sim_operator_client.c */
         bool imports;       /* sim_import_client.c */
+        bool purges;        /* sim_purge_client.c */
     };
     bool unusual_http; /* clients also send chunks, read slowly, and close their side early */
     enum sim_storage_case_kind storage_case;

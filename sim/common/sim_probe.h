@@ -53,6 +53,7 @@
     X(TENANT_SIGN_UP, "client: a sign-up commits in a further database")                           \
     X(TENANT_CONFLICT, "client: a sign-up gets a conflict in a further database")                  \
     X(MIGRATION_MERGED, "client: an online migration switches after it has merged rows")           \
+    X(STATISTICS_GATHERED, "leader: a table gets statistics without a client")                     \
     X(IMPORT_CANCELED, "client: a DELETE stops an import")                                         \
     X(IMPORT_CONTINUED, "client: an import is completed with `after`")                             \
     X(TENANT_PAST, "sim: further databases are restored to an index before their last row")        \

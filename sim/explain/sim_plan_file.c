@@ -33,6 +33,7 @@ static const struct field plan_fields[] = {
     SIMPLEST(disk.unsafe_overwrite, 0, 1),
     SIMPLEST(loads, 0, 1),
     SIMPLEST(imports, 0, 1),
+    SIMPLEST(purges, 0, 1),
     SIMPLEST(captures, 0, 1),
     SIMPLEST(services.faults_at_start, 0, 1),
     SIMPLEST(services.start, SIM_START_JOIN, SIM_START_COUNT - 1),

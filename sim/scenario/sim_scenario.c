@@ -45,7 +45,7 @@ void sim_scenario_draw(struct sim_plan *p, const struct sim_scenario *sc, uint64
     p->holder_idle_ms = 10; /* far below the limits of the scripts */
     p->holder_ms = 20;
     p->bulk_rows_max = 3;
-    p->loads = p->imports = false;
+    p->loads = p->imports = p->purges = false;
     p->unusual_http = p->generates_sql = p->operates = p->all_concurrent = false;
     p->limits = (struct limits){0};
     p->stream_idle_ms = LIMIT_STREAM_IDLE_MS;

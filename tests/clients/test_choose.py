@@ -21,27 +21,35 @@ ROWS = [row.strip("| `").replace("| `", "| ").split(" | ") for row in PAGE.split
 SQL = '"INSERT INTO t SELECT n + 1 FROM t"'
 
 
+def recommended(driver, language):
+    """The program of such a line first rolls back the same statement."""
+    return driver == next(row[1] for row in ROWS if row[0] == language)
+
+
 def python(driver, line):
     if driver != "sqlite3":
         version = {"pyrqlite": "2.2.3", "libsql": "0.1.11", "apsw": "3.55.0.0"}[driver]
         os.environ["PYTHONPATH"] = packages.pip(f"driver_{driver}", [f"{driver}=={version}"])
     module = "pyrqlite.dbapi2" if driver == "pyrqlite" else driver
-    return sys.executable, "-c", f"import {module}; {line}; db.execute({SQL}); {'' if driver == 'apsw' else 'db.commit()'}"
+    undone = f"db.execute({SQL}); db.rollback();" if recommended(driver, "Python") else ""
+    return sys.executable, "-c", f"import {module}; {line}; {undone} db.execute({SQL}); {'' if driver == 'apsw' else 'db.commit()'}"
 
 
 def php(_driver, line):
-    return "php", "-r", f"{line} $db->exec({SQL});"
+    return "php", "-r", f"{line} $db->beginTransaction(); $db->exec({SQL}); $db->rollBack(); $db->exec({SQL});"
 
 
 def ruby(_driver, line):
-    return "ruby", "-rsqlite3", "-e", f"{line}; db.execute({SQL})"
+    return "ruby", "-rsqlite3", "-e", f"{line}; db.transaction; db.execute({SQL}); db.rollback; db.execute({SQL})"
 
 
 def node_js(driver, line):
     os.environ["NODE_PATH"] = packages.npm("drivers", ["rqlite-js@2.5.7", "@babel/runtime@7.28.4", "@libsql/client@0.18.0", "better-sqlite3@13.3.0"])
     name, method = {"rqlite-js": ("{ DataApiClient }", "execute"), "@libsql/client": ("{ createClient }", "execute"),
                     "better-sqlite3": ("Database", "exec"), "node:sqlite": ("{ DatabaseSync }", "exec")}[driver]
-    return packages.conda("nodejs", ["nodejs=24.16.0"]) + "/node", "-e", f"const {name} = require('{driver}'); {line}; db.{method}({SQL})"
+    undone = f"const tx = await db.transaction(); await tx.execute({SQL}); await tx.rollback();" if recommended(driver, "Node.js") else ""
+    return (packages.conda("nodejs", ["nodejs=24.16.0"]) + "/node", "-e",
+            f"const {name} = require('{driver}'); {line}; (async () => {{ {undone} await db.{method}({SQL}) }})()")
 
 
 def go(driver, line):
@@ -50,8 +58,9 @@ def go(driver, line):
         shutil.copy(file, ".")
     if "mattn" in driver:
         subprocess.run(["go", "get", f"{driver}@v1.14.58"], check=True)
+    undone = f"tx, _ := db.Begin(); if _, err = tx.Exec({SQL}); err == nil {{ err = tx.Rollback() }};" if recommended(driver, "Go") else ""
     pathlib.Path("main.go").write_text(f"""package main; import ("database/sql"; _ "{driver}")
-        func main() {{ {line}; if err == nil {{ _, err = db.Exec({SQL}) }}; if err != nil {{ panic(err) }} }}""")
+        func main() {{ {line}; {undone} if err == nil {{ _, err = db.Exec({SQL}) }}; if err != nil {{ panic(err) }} }}""")
     subprocess.run(["env", f"CGO_ENABLED={'mattn' in driver:d}", "CGO_CFLAGS=-O0", "go", "build", "-o", "main", "main.go"], check=True)
     return ["./main"]
 
@@ -60,7 +69,8 @@ def rust(_driver, line):
     pathlib.Path("Cargo.toml").write_text("""package = {name = "main", version = "0.0.0", edition = "2024"}
         bin = [{name = "main", path = "main.rs"}]
         dependencies.rusqlite = {version = "=0.44.0", features = ["bundled"]}""")
-    pathlib.Path("main.rs").write_text(f"fn main() -> rusqlite::Result<()> {{ {line} db.execute_batch({SQL}) }}")
+    pathlib.Path("main.rs").write_text(f"""fn main() -> rusqlite::Result<()> {{
+        {line} let tx = db.unchecked_transaction()?; tx.execute_batch({SQL})?; tx.rollback()?; db.execute_batch({SQL}) }}""")
     subprocess.run(["cargo", "build", "--quiet", "--target-dir", program("packages/rusqlite")], check=True)
     return [program("packages/rusqlite/debug/main")]
 
@@ -69,7 +79,8 @@ def java(_driver, line):
     wanted = "org.xerial:sqlite-jdbc:3.55.0.0"
     folder = packages.install("sqlite_jdbc", [wanted], lambda to: ["mvn", "-q", "dependency:copy", f"-Dartifact={wanted}", f"-DoutputDirectory={to}"])
     pathlib.Path("Main.java").write_text(f"""import java.sql.*;
-        class Main {{ public static void main(String[] a) throws Exception {{ {line} db.createStatement().execute({SQL}); }} }}""")
+        class Main {{ public static void main(String[] a) throws Exception {{ {line} db.setAutoCommit(false);
+            db.createStatement().execute({SQL}); db.rollback(); db.createStatement().execute({SQL}); db.setAutoCommit(true); }} }}""")
     return "java", "-cp", f"{folder}/*", "Main.java"
 
 

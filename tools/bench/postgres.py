@@ -1,15 +1,9 @@
 """PostgreSQL as a reference for the benchmarks: a primary and two standbys; each commit is synced on two of the three."""
-import contextlib
-import glob
 import math
-import os
 import re
-import shutil
-import signal
-import subprocess
-import tempfile
 
-from harness import free_ports, until
+from harness import until
+from harness.postgres import Server
 
 SCHEMA = """
 CREATE TABLE plain(id serial PRIMARY KEY, name text);
@@ -37,21 +31,10 @@ COMMIT;""",
 }
 
 
-class Postgres(contextlib.ExitStack):
+class Postgres(Server):
     def start(self, schema=SCHEMA, relay=lambda port: port):
         """relay: returns the port at which the standbys reach the given one."""
-        on_path = shutil.which("initdb")  # Debian does not put it there
-        folders = [os.path.dirname(os.path.realpath(on_path))] if on_path else glob.glob("/usr/lib/postgresql/*/bin")
-        assert folders, "PostgreSQL is not installed (Debian: package postgresql)"
-        self.programs, self.ports = max(folders), free_ports(3)
-        self.root = self.enter_context(tempfile.TemporaryDirectory(prefix="rqlited-postgres.", dir=os.environ.get("RQ_TEST_FOLDER") or None))
-        self.how = {"cwd": self.root, "env": dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(self.ports[0]), PGDATABASE="postgres")}
-        if os.getuid() == 0:  # the server refuses to run as root
-            self.how["user"] = "postgres"
-            shutil.chown(self.root, "postgres")
-        self.run("initdb", "--auth=trust", "--no-sync", "0")
-        self.serve(0, "-c", "synchronous_standby_names=ANY 1 (*)")
-        until(lambda: self.run("pg_isready", check=False).returncode == 0, lambda: "PostgreSQL starts")
+        self.start_primary("-c", "synchronous_standby_names=ANY 1 (*)")
         for number in (1, 2):
             self.run("pg_basebackup", "--checkpoint=fast", "--write-recovery-conf", "-D", str(number))
             self.serve(number, "-c", f"primary_conninfo=host=127.0.0.1 port={relay(self.ports[0])}")
@@ -59,18 +42,6 @@ class Postgres(contextlib.ExitStack):
         until(lambda: self.run("psql", "-Atc", standbys).stdout == "2\n", lambda: "two standbys connect")
         self.run("psql", "-c", schema)
         return self
-
-    def run(self, program, *arguments, check=True, **more):
-        done = subprocess.run([os.path.join(self.programs, program), *arguments], capture_output=True, text=True, timeout=3600,
-                              check=False, **self.how, **more)
-        assert done.returncode == 0 or not check, f"{program}: {done.stderr}"
-        return done
-
-    def serve(self, number, *arguments):
-        command = [os.path.join(self.programs, "postgres"), "-D", str(number), "-p", str(self.ports[number]), "-k", self.root]
-        server = self.enter_context(subprocess.Popen([*command, *arguments], stderr=subprocess.DEVNULL, **self.how))
-        self.callback(server.send_signal, signal.SIGQUIT)
-        return server
 
     def rate(self, workload, clients, seconds, port=None):
         """Transactions per second. port: of a relay to the primary."""

@@ -96,3 +96,4 @@ endif()
 rq_feature(mount FUSE fuse3>=3.7 libfuse3-dev) # only its headers: the library is loaded when it is needed
 rq_feature(object-stores EXPAT expat libexpat1-dev)
 rq_feature(extension-archives LIBARCHIVE libarchive libarchive-dev)
+rq_feature(postgres LIBPQ libpq libpq-dev) # only its headers, as for the mount

@@ -163,8 +163,8 @@ def system_packages(release, arch, files):
         "conflicts": ["rqlite"],  # its programs have the same names
         "contents": contents,
         "scripts": {"postinstall": "tools/release/postinstall", "preremove": "tools/release/preremove"},
-        "overrides": {"deb": {"depends": ["libc6", "passwd"], "recommends": ["ca-certificates"], "suggests": ["fuse3"]},
-                      "rpm": {"depends": ["glibc", "shadow-utils"], "suggests": ["fuse3", "fuse3-libs"]}},
+        "overrides": {"deb": {"depends": ["libc6", "passwd"], "recommends": ["ca-certificates"], "suggests": ["fuse3", "libpq5"]},
+                      "rpm": {"depends": ["glibc", "shadow-utils"], "suggests": ["fuse3", "fuse3-libs", "libpq"]}},
         "rpm": {"buildhost": "localhost"},
     }
     (folder / "nfpm.json").write_text(json.dumps(config))

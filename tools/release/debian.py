@@ -31,8 +31,8 @@ LIBRARIES = {
 SOURCES = {"cjson": "MIT", "curl": "curl", "wslay": "MIT"}
 # Source packages of LIBRARIES whose archives are compiled again: Debian's address `stderr` in a way that a shared library cannot.
 RECOMPILED = ["bzip2", "libuv1", "nghttp2"]
-# Only its headers are used; the program loads the library of the system.
-HEADERS = ["libfuse3-dev"]
+# Only their headers are used; the program loads the libraries of the system.
+HEADERS = ["libfuse3-dev", "libpq-dev"]
 # Only in the image.
 IMAGE = {"busybox": "GPL-2.0-only", "ca-certificates": "MPL-2.0", "libc6": "LGPL-2.1-or-later", "ncurses-base": "X11"}
 # Other packages have only a link to the copyright file of these.

@@ -21,7 +21,7 @@ def error_at_start(cluster, *flags):
 
 
 def test_version_lists_the_features(cluster):
-    features = [("+" if is_built(name) else "-") + name for name in ("mount", "object-stores", "extension-archives")]
+    features = [("+" if is_built(name) else "-") + name for name in ("mount", "object-stores", "extension-archives", "postgres")]
     assert f"features: {' '.join(features)}\n" in cluster.run("-version")[2]
 
 

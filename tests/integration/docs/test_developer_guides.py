@@ -1,5 +1,7 @@
 """Follows the guides for developers in docs/use, and compares the output that they show."""
 import os
+import pathlib
+import re
 import subprocess
 import sys
 
@@ -8,6 +10,7 @@ import pytest
 from harness import ROOT, librqlite, packages, program
 from harness.documents import Terminal
 from harness.node import sanitized
+from harness.postgres import Server
 
 pytestmark = [pytest.mark.needs("curl", "jq", "sqlite3", "openssl"), pytest.mark.xdist_group("port_4001")]
 
@@ -50,6 +53,15 @@ def setup_commands(guide):
         return f"mkdir project && cd project && export PYTHONPATH={folder} PATH=$PATH:{folder}/bin{programs}"
     if guide == "single":
         return f"export PATH=$PATH:{packages.conda('gitea', ['gitea=1.25.5'])} GITEA_I_AM_BEING_UNSAFE_RUNNING_AS_ROOT=true"
+    if guide == "go":
+        module = f"{ROOT}/tests/clients/libsql_go"
+        folder = packages.install("guide_go", [pathlib.Path(module, "go.mod").read_text(encoding="ascii")],
+                                  lambda to: ["sh", "-c", f"mkdir {to} && GOMODCACHE={to}/modules GOFLAGS=-modcacherw go -C {module} mod download"])
+        return f"mkdir bank-go && cp {module}/go.* bank-go && export GOMODCACHE={folder}/modules GOCACHE={folder}/cache GOFLAGS=-buildvcs=false"
+    if guide == "java":
+        libraries = re.search(r"for library in (.*);", pathlib.Path(ROOT, "docs/use/java.md").read_text(encoding="utf-8"))[1].split()
+        script = 'for library; do mvn -q dependency:copy -Dartifact=$library -DoutputDirectory="$0" || exit; done'
+        return f"mkdir bank-java && ln -s {packages.install('guide_java', libraries, lambda to: ['sh', '-c', script, to, *libraries])} bank-java/lib"
     return f"export LD_LIBRARY_PATH={os.path.dirname(librqlite.library())}"
 
 
@@ -75,7 +87,7 @@ def start_node(terminal):
 
 
 @pytest.mark.parametrize("guide", [
-    "api", "sql", "transactions", "concurrent-transactions", "shell", "import", "online-migrations", "programs",
+    "api", "sql", "transactions", "concurrent-transactions", "shell", "import", "purge", "online-migrations", "programs",
     pytest.param("mount", marks=pytest.mark.fuse),
     pytest.param("rqbench", marks=pytest.mark.slow),
     pytest.param("libsql", marks=[pytest.mark.slow, pytest.mark.needs("npm")])])
@@ -83,6 +95,13 @@ def test_guide_with_one_node(guide, setup_commands, terminal):
     start_node(terminal)
     assert terminal.type(setup_commands)[0] == 0
     terminal.follow(f"docs/use/{guide}.md")
+
+
+def test_from_postgresql(terminal):
+    start_node(terminal)
+    with Server() as source:
+        typed(terminal, f"SOURCE={source.start_primary().url()} PATH=$PATH:{source.programs}")
+        terminal.follow("docs/use/from-postgresql.md")
 
 
 def test_row_changes(terminal):
@@ -110,7 +129,9 @@ def test_a_database_for_each_tenant(terminal):
 
 @pytest.mark.slow
 @pytest.mark.needs("haproxy", "npm", "git")
-@pytest.mark.parametrize("guide", ["drizzle", "prisma", "sqlalchemy", "django", pytest.param("single", marks=pytest.mark.fuse)])
+@pytest.mark.parametrize("guide", ["drizzle", "prisma", "sqlalchemy", "django", pytest.param("single", marks=pytest.mark.fuse),
+                                   pytest.param("go", marks=pytest.mark.needs("go")),
+                                   pytest.param("java", marks=[pytest.mark.fuse, pytest.mark.needs("mvn", "java")])])
 def test_application_survives_a_failure(guide, setup_commands, terminal):
     terminal.follow("docs/use/app-cluster.md")
     assert terminal.type(setup_commands)[0] == 0

@@ -86,6 +86,7 @@ def test_encrypted_backup_and_recoveries(minio, reader):
     reader.expect("SELECT count(*) FROM old_orders", "2")
     reader.do("rqlite -e 'DROP TABLE orders'")
     reader.read("dropped-table-node")
+    reader.read("wrong-update")
     reader.read("dropped-database", "To practise, drop a database", "Find the drop", "Restore it by its name", "Check the result")
     reader.read("disaster")
     reader.do("kill $(cat node?.pid); wait $(cat node?.pid)")

@@ -44,11 +44,11 @@ def test_one_message_lists_all_that_is_missing(tmp_path, libraries):
 
 
 def test_optional_libraries_may_be_missing(tmp_path, libraries):
-    for name in "fuse3", "expat", "libarchive", "cmocka":
+    for name in "fuse3", "expat", "libarchive", "libpq", "cmocka":
         (libraries / f"{name}.pc").unlink()
     status, output = configure(tmp_path, "-DRQ_SQLITE_ALLOW_KNOWN_BUGS=ON")
     assert status == 0, output
-    assert "Features: -mount -object-stores -extension-archives" in output
+    assert "Features: -mount -object-stores -extension-archives -postgres" in output
     assert not (tmp_path / "rqlited").exists(), "it has tried to download SQLite"
 
 

@@ -70,7 +70,8 @@ int statement_split_words(struct slice argument, const char *home, struct arena 
                           struct statement_words *w) MUST_USE;
 /* Removes the first word and the blanks after it from text. Returns the word with its quotes. */
 struct slice statement_take_word(struct slice *text);
-/* True if the text contains .connect or .migrate with a user in its address. */
+/* True if the text contains .connect or .migrate with a user in its address, or a URL with a password as
+ * a parameter. */
 bool statement_has_credentials(struct slice text);
 
 #endif

@@ -26,22 +26,22 @@ export function connection({ origins, database, user, file: stem = database ?? '
   const pyrqlite = [`host="${hostname}"`, `port=${port || (protocol === 'https:' ? 443 : 80)}`, protocol === 'https:' && 'scheme="https"',
     user && `user=${JSON.stringify(user)}, password="PASSWORD"`].filter(Boolean).join(', ');
   const rows = [
-    !database && ['Python', 'pyrqlite', 'HTTP', `db = pyrqlite.dbapi2.connect(${pyrqlite})`], // it cannot name a database
-    ['Python', 'libsql', 'libSQL', `db = libsql.connect("${url}"${user ? `, auth_token=${token}` : ''})`],
     ['Python', 'sqlite3', 'run', 'db = sqlite3.connect("app.db", timeout=30)'],
+    ['Python', 'libsql', 'libSQL', `db = libsql.connect("${url}"${user ? `, auth_token=${token}` : ''})`],
     ['Python', 'apsw', 'mount', `db = apsw.Connection("${file}"); db.setbusytimeout(30000)`],
+    !database && ['Python', 'pyrqlite', 'HTTP', `db = pyrqlite.dbapi2.connect(${pyrqlite})`], // it cannot name a database
     ['PHP', 'PDO', 'run', "$db = new PDO('sqlite:app.db');"],
     ['Ruby', 'sqlite3', 'mount', `db = SQLite3::Database.new('${file}'); db.busy_timeout = 30000`],
-    ['Node.js', 'rqlite-js', 'HTTP', `const db = new DataApiClient('${withUser}${path}')`],
     ['Node.js', '@libsql/client', 'libSQL', `const db = createClient({ url: '${libsql}'${user ? `, authToken: ${token}` : ''} })`],
     ['Node.js', 'better-sqlite3', 'mount', `const db = new Database('${file}', { timeout: 30000 })`],
     ['Node.js', 'node:sqlite', 'mount', `const db = new DatabaseSync('${file}', { timeout: 30000 })`],
-    !database && ['Go', 'github.com/rqlite/gorqlite/stdlib', 'HTTP', `db, err := sql.Open("rqlite", "${withUser}")`], // nor can this
+    ['Node.js', 'rqlite-js', 'HTTP', `const db = new DataApiClient('${withUser}${path}')`],
     ['Go', 'github.com/tursodatabase/libsql-client-go/libsql', 'libSQL', `db, err := sql.Open("libsql", "${url}${user ? `?authToken=${inUrl(user)}:PASSWORD` : ''}")`],
     ['Go', 'github.com/mattn/go-sqlite3', 'mount', `db, err := sql.Open("sqlite3", "${file}?_txlock=immediate&_busy_timeout=30000")`],
     ['Go', 'modernc.org/sqlite', 'mount', `db, err := sql.Open("sqlite", "${file}?_txlock=immediate&_pragma=busy_timeout(30000)")`],
+    !database && ['Go', 'github.com/rqlite/gorqlite/stdlib', 'HTTP', `db, err := sql.Open("rqlite", "${withUser}")`], // nor can this
     ['Rust', 'rusqlite', 'mount', `let db = rusqlite::Connection::open("${file}")?;`],
-    ['Java', 'sqlite-jdbc', 'mount', `var db = DriverManager.getConnection("jdbc:sqlite:${file}?busy_timeout=30000");`],
+    ['Java', 'sqlite-jdbc', 'mount', `var db = DriverManager.getConnection("jdbc:sqlite:${file}?busy_timeout=30000&transaction_mode=IMMEDIATE");`],
   ];
   return { url, commands, drivers: rows.filter(Boolean).map(([language, driver, way, line]) => ({ language, driver, way, line })) };
 }

@@ -169,9 +169,17 @@ void command_dump(struct session *s, const struct statement_words *w)
 
 enum source { SOURCE_TEXT, SOURCE_SQLITE, SOURCE_GZIP };
 
+/* The beginnings of pg_dump's custom format, of its SQL, and of the SQL of pg_dumpall. */
+static bool is_of_pg_dump(struct slice head)
+{
+    return slice_begins_with(head, "PGDMP") ||
+           slice_begins_with(head, "--\n-- PostgreSQL database") ||
+           slice_begins_with(head, "--\r\n-- PostgreSQL database");
+}
+
 static FILE *file_open(struct session *s, const char *path, enum source *kind)
 {
-    char head[sizeof(magic) - 1] = "";
+    char head[32] = "";
     struct stat facts;
     FILE *f = session_open(s, path);
     if (!f)
@@ -181,8 +189,13 @@ static FILE *file_open(struct session *s, const char *path, enum source *kind)
     } else if (fstat(fileno(f), &facts) != 0 || !S_ISREG(facts.st_mode)) {
         /* Its size is unknown, and its first bytes cannot be read again. */
         session_error(s, "%s is not a regular file: copy it to one, or run SQL with .read", path);
+    } else if (is_of_pg_dump(slice_of(head, sizeof(head)))) {
+        session_error(s,
+                      "%s is a dump of PostgreSQL: copy the running database with .migrate "
+                      "postgres://…, see docs/use/from-postgresql.md",
+                      path);
     } else {
-        if (memcmp(head, magic, sizeof(head)) == 0)
+        if (memcmp(head, magic, sizeof(magic) - 1) == 0)
             *kind = SOURCE_SQLITE;
         else if (memcmp(head, "\x1f\x8b", 2) == 0)
             *kind = SOURCE_GZIP;

@@ -1,6 +1,6 @@
 /* command_migrate.c — `.migrate`: copies the database of rqlite v10 into an empty cluster, from the
  * directory of a stopped node or from a running one (docs/use/from-rqlite.md). It only reads the
- * source, and refuses a copy that could lack a write.
+ * source, and refuses a copy that could lack a write. PostgreSQL is left to command_postgres.c.
  *
  * rqlite keeps db.sqlite at its last snapshot, and later writes in db.sqlite-wal and in its log. A
  * graceful stop takes a snapshot, and each snapshot writes size and checksum of db.sqlite to the
@@ -39,22 +39,28 @@ static void client_select(struct session *s, struct client *c, const char *needs
     s->permission_hint = needs;
 }
 
+/* Returns an index of the log at which the database had no tables; 0 after printing a message. */
+static uint64_t target_empty_index(struct session *s)
+{
+    const struct json_value *root =
+        session_get(s, "db/query?level=strong&raft_index&"
+                       "q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1");
+    const struct json_value *first = json_first(json_member(root, "results"));
+    const uint64_t index = json_member_u64(root, "raft_index");
+
+    if (index > 0 && json_member(first, "columns") && !json_member(first, "values"))
+        return index;
+    if (root)
+        session_error(s,
+                      "the database of %s is not empty, and was not changed: migrate into a new "
+                      "cluster or a new database",
+                      client_address(s->client));
+    return 0;
+}
+
 static bool target_is_empty(struct session *s)
 {
-    const struct json_value *root = session_get(
-        s,
-        "db/"
-        "query?level=strong&q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1");
-    const struct json_value *results = json_member(root, "results");
-    const struct json_value *first = json_first(results);
-
-    if (json_member(first, "columns") && !json_member(first, "values"))
-        return true;
-    if (root)
-        session_error(
-            s, "the database of %s is not empty, and was not changed: migrate into a new cluster",
-            client_address(s->client));
-    return false;
+    return target_empty_index(s) > 0;
 }
 
 /* ---- from a directory ------------------------------------------------------------------------ */
@@ -322,39 +328,55 @@ static void source_copy(struct session *s, struct client *source, const char *fi
                      (unsigned long long)p.index);
 }
 
-static void from_cluster(struct session *s, const char *url)
+static void from_cluster(struct session *s, const char *url, const char *file)
 {
-    const char *folder = getenv("TMPDIR");
-    char file[PATH_BYTES];
     struct connect_storage storage = {.url = ""};
     struct client *source = NULL;
 
     if (!command_connect_source(s, url, getenv("RQLITE_MIGRATE_USER"), &storage, &source))
         return;
-    (void)snprintf(file, sizeof(file), "%s/rqlite-migrate-XXXXXX", folder ? folder : "/var/tmp");
-    int fd = mkstemp(file);
+    source_copy(s, source, file);
+    client_destroy(source);
+}
+
+/* Both kinds of servers are copied through a temporary file. */
+static void from_server(struct session *s, const struct statement_words *w, uint64_t empty_index)
+{
+    const struct slice url = slice_str(w->words[0]);
+    char file[PATH_BYTES];
+
+    (void)snprintf(file, sizeof(file), "%s/rqlite-migrate-XXXXXX",
+                   text_or(getenv("TMPDIR"), "/var/tmp"));
+    const int fd = mkstemp(file);
     if (fd < 0) {
         session_error(s, "create %s: %s; TMPDIR selects the folder", file, reason_of(errno));
-    } else {
-        (void)close(fd);
-        source_copy(s, source, file);
-        (void)unlink(file);
+        return;
     }
-    client_destroy(source);
+    (void)close(fd);
+    if (slice_begins_with(url, "postgres://") || slice_begins_with(url, "postgresql://"))
+        command_postgres_migrate(s, w, file, empty_index);
+    else
+        from_cluster(s, w->all, file);
+    (void)unlink(file);
 }
 
 void command_migrate(struct session *s, const struct statement_words *w)
 {
-    s->permission_hint = target_needs;
+    const bool is_url = strstr(w->all, "://") != NULL;
+
     /* The message omits the argument: it may be an address with a password. */
-    if (w->count == 0 || (!strstr(w->all, "://") && access(w->all, F_OK) != 0 && errno == ENOENT)) {
-        session_error(s, "please specify the URL of a running rqlite (http://…), or the existing "
-                         "data directory of a stopped one");
-    } else if (target_is_empty(s)) {
-        if (strstr(w->all, "://"))
-            from_cluster(s, w->all);
-        else
-            from_directory(s, w->all);
+    if (w->count == 0 || (is_url && !strstr(w->words[0], "://")) ||
+        (!is_url && access(w->all, F_OK) != 0 && errno == ENOENT)) {
+        session_error(s,
+                      "please specify first the URL of PostgreSQL (postgres://…) or of a running "
+                      "rqlite (http://…), or the existing data directory of a stopped rqlite");
+        return;
     }
+    s->permission_hint = target_needs;
+    const uint64_t empty_index = target_empty_index(s);
+    if (empty_index > 0 && is_url)
+        from_server(s, w, empty_index);
+    else if (empty_index > 0)
+        from_directory(s, w->all);
     s->permission_hint = NULL;
 }

@@ -82,6 +82,9 @@ static const struct command query_commands[] = {
      .run = command_explain},
     {".watch [SECONDS [COUNT]] [SQL]", "Repeat a query, by default the last one",
      .run = command_watch},
+    {".stepwise [--continue] SQL",
+     "Run a large DELETE or UPDATE in short steps, beside other writes", .run = command_stepwise,
+     .needs = "a DELETE or an UPDATE", .traits = RAW_TEXT | NO_TRANSACTION | NO_SETTINGS},
     {".edit", "Change the last statement with $VISUAL or $EDITOR, and run it", .run = command_edit},
     {".history [TEXT]", "Show the earlier inputs that contain TEXT", .run = command_history},
     {".param [set|unset|list|clear] [NAME] [VALUE]", "Values for :NAME, @NAME, $NAME and ?NUMBER",
@@ -140,8 +143,10 @@ static const struct command copy_commands[] = {
      .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
     {".boot FILE", "Replace the database of a single node", .run = command_boot,
      .needs = "an input file to boot with", .traits = DESTRUCTIVE | NO_TRANSACTION},
-    {".migrate URL|DIRECTORY", "Copy the database of rqlite into this empty cluster",
-     .run = command_migrate},
+    {".migrate URL|DIRECTORY",
+     "Copy a database of rqlite or PostgreSQL into this empty one; the latter takes --dry-run, "
+     "--schema, --accept and --text",
+     .run = command_migrate, .traits = NO_TRANSACTION},
     {0}};
 
 static const struct command database_commands[] = {

@@ -370,5 +370,6 @@ static bool has_at_sign_after(struct slice text, const char *command)
 
 bool statement_has_credentials(struct slice text)
 {
-    return has_at_sign_after(text, ".connect") || has_at_sign_after(text, ".migrate");
+    return has_at_sign_after(text, ".connect") || has_at_sign_after(text, ".migrate") ||
+           (text_contains(text, "://") && text_contains(text, "password="));
 }
