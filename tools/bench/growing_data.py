@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """growing_data — a purge, automatic statistics and a copy from PostgreSQL, at real size.
 
-    tools/bench/growing_data.py build/release                 about five minutes
+    tools/bench/growing_data.py build/release                 about ten minutes
     tools/bench/growing_data.py build/release --only purge
 
 Three nodes with -on-disk and default flags. The table of `purge` and `copy` is that of large_table.py, of 620 MB.
@@ -26,7 +26,6 @@ from collections.abc import Iterator
 import large_table
 from harness import Cluster, Node, wait_leader
 
-INSERTS_S = 40
 QUERIES = [f"SELECT count(*), max(note) FROM orders WHERE {condition}" for condition in (
     "state = 'done' AND customer = 7", "customer = 7 AND state = 'done'", "country = 1 AND customer = 7", "state = 'done' AND country = 1",
     "state = 'open' AND day = 400", "country = 1 AND day = 400", "customer = 7 AND day = 400", "day > 990 AND customer = 7", "state = 'done' AND day > 990",
@@ -40,19 +39,18 @@ QUERIES = [f"SELECT count(*), max(note) FROM orders WHERE {condition}" for condi
 
 def shell(given: argparse.Namespace, node: Node, command: str) -> tuple[float, float]:
     """Returns the seconds, and the most memory of the shell in MB."""
+    report = '.shell grep VmHWM /proc/$PPID/status'  # getrusage would count the memory of this script too
     begun = time.monotonic()
-    with subprocess.Popen([f"{given.build}/rqlite", "-p", str(node.http), "-t", "1h", "-e", command], stdout=subprocess.DEVNULL) as process:
-        _, status, usage = os.wait4(process.pid, 0)
-    assert status == 0, command
-    return time.monotonic() - begun, usage.ru_maxrss / 1024
+    output = subprocess.check_output([f"{given.build}/rqlite", "-p", str(node.http), "-t", "1h", "-e", command, "-e", report], text=True)
+    return time.monotonic() - begun, int(output.split()[-2]) / 1024
 
 
 @contextlib.contextmanager
-def inserts(given: argparse.Namespace, node: Node, sql: str) -> Iterator[None]:
+def inserts(given: argparse.Namespace, node: Node, sql: str, seconds: int) -> Iterator[None]:
     """They begin before the block and end after it, because later work can delay them too. Latency counts from the planned time."""
     workload = pathlib.Path(given.folder, "workload")
     workload.write_text(f"1 /db/execute {sql}\n", encoding="ascii")
-    flags = f"-a 127.0.0.1:{node.http} -json -timeout 1h -c 32 -d {INSERTS_S}s -r 500 -workload {workload}"
+    flags = f"-a 127.0.0.1:{node.http} -json -timeout 1h -c 32 -d {seconds}s -r 500 -workload {workload}"
     with subprocess.Popen([f"{given.build}/rqbench", *flags.split()], stdout=subprocess.PIPE) as bench:
         time.sleep(1)
         yield
@@ -71,7 +69,7 @@ def purge(given: argparse.Namespace) -> None:
             with contextlib.ExitStack() as stack:
                 leader = large_table.Rqlited(stack, given, given.build, path).leader
                 os.sync()
-                with inserts(given, leader, large_table.INSERT.format(uuid=":hex(32)", account=":rand(0,99999)")):
+                with inserts(given, leader, large_table.INSERT.format(uuid=":hex(32)", account=":rand(0,99999)"), 80 if prefix else 25):
                     command = f"{prefix}DELETE FROM event WHERE {condition}"
                     print(f"{command}: {shell(given, leader, command)[0]:.1f} s", flush=True)
     os.unlink(path)
@@ -94,7 +92,7 @@ def statistics(given: argparse.Namespace) -> None:
                        + "".join(f"CREATE INDEX by_{column} ON orders({column});" for column in ("customer", "day", "shop", "country", "state")))
         without = plans()
         shell(given, leader, f".import {path} orders")
-        with inserts(given, leader, "INSERT INTO log VALUES(:rand(0,9))"):
+        with inserts(given, leader, "INSERT INTO log VALUES(:rand(0,9))", 35):
             time.sleep(29)
             automatic = plans()
             print("statistics:", flush=True)

@@ -13,7 +13,7 @@
 /* A step is meant to take TARGET_MS. The leader rolls back one that exceeds LIMIT_MS, as where the selected
  * rows suddenly become dense. Only that reduces a step below ROWS_USUAL, because the time of a statement may
  * not depend on its rows. */
-enum { TARGET_MS = 10, LIMIT_MS = 50, ROWS_USUAL = 100, ROWS_MAX = 1000 * 1000 };
+enum { TARGET_MS = 8, LIMIT_MS = 40, ROWS_USUAL = 100, ROWS_MAX = 1000 * 1000 };
 
 enum phase { PHASE_DESCRIBE, PHASE_EXPLAIN, PHASE_BEGIN, PHASE_STEP, PHASE_END, PHASE_DONE };
 

@@ -139,7 +139,7 @@ static const char *key_columns(struct stepwise_sql *q, bool collates, const char
         const struct stepwise_key_column *c = &q->key.columns[i];
         (void)buf_printf(&b, "%s%s.%s", i ? ", " : "", alias(q), quoted(q, c->name, '"'));
         if (collates)
-            (void)buf_printf(&b, " COLLATE %s", quoted(q, c->collation, '"'));
+            (void)buf_printf(&b, " COLLATE %s", quoted(q, c->collation, '`'));
         (void)buf_append_str(&b, direction);
     }
     return kept(q, &b);
@@ -154,7 +154,7 @@ static const char *key_limit(struct stepwise_sql *q, const char *operator, const
     (void)buf_printf(&b, "likelihood((%s) %s (", key_columns(q, false, ""), operator);
     for (uint32_t i = 0; i < q->key.count; i++)
         (void)buf_printf(&b, "%s(SELECT %s_%u FROM %s) COLLATE %s", i ? ", " : "", position, i + 1,
-                         progress_table(q), quoted(q, q->key.columns[i].collation, '"'));
+                         progress_table(q), quoted(q, q->key.columns[i].collation, '`'));
     (void)buf_append_str(&b, "), 0.001)");
     return kept(q, &b);
 }

@@ -96,7 +96,8 @@ def test_each_type_has_its_form_whatever_the_settings_of_the_server(cluster, sou
     literals = ", ".join("'" + text.replace("'", "''") + "'" for _, text, _ in FORMS)
     source.execute(f"""CREATE TYPE mood AS ENUM ('sad', 'it''s'); CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE DOMAIN small AS positive;
         CREATE TABLE t({", ".join(f"c{i} {form[0]}" for i, form in enumerate(FORMS))}); INSERT INTO t VALUES({literals}); INSERT INTO t DEFAULT VALUES;
-        CREATE TABLE defaults({", ".join(f"c{i} {kind} DEFAULT '{text.replace("'", "''")}'" for i, (kind, text, _) in enumerate(FORMS) if kind not in WITHOUT_DEFAULT)});
+        CREATE TABLE defaults({", ".join(f"c{i} {kind} DEFAULT '{text.replace("'", "''")}'"
+                                         for i, (kind, text, _) in enumerate(FORMS) if kind not in WITHOUT_DEFAULT)});
         {"".join(f"ALTER DATABASE {source.name} SET {s};" for s in ("DateStyle='German'", "TimeZone='Asia/Tokyo'", "bytea_output=escape",
                                                                       "extra_float_digits=-5", "client_encoding=LATIN1", "quote_all_identifiers=on"))}""")
     assert "Nothing is left out" in migrate(node, source)
@@ -125,7 +126,8 @@ def test_constraints_defaults_and_sequences_keep_working(cluster, source):
     assert "Nothing is left out" in migrate(node, source)
     assert node.rows("SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY 1") == [
         ["events"], ["index"], ["notes"], ["orders"], ["plain"]]
-    node.execute("""INSERT INTO "index"("a ""b") VALUES('x'); INSERT INTO orders("values") VALUES(50); INSERT INTO orders("values", state) VALUES(50, 'paid')""")
+    node.execute("""INSERT INTO "index"("a ""b") VALUES('x'); INSERT INTO orders("values") VALUES(50);
+                    INSERT INTO orders("values", state) VALUES(50, 'paid')""")
     *row, key = exact(node, "SELECT id, state, code, price, twice, ok, abs(unixepoch(at) - unixepoch()) < 60, day = date(at), tags, key "
                             "FROM orders WHERE id = 4")[0]
     assert (row, uuid.UUID(key).version, str(uuid.UUID(key))) == ([4, "new", "x", 0.0, -2, 1, 1, 1, "[]"], 4, key)
@@ -134,7 +136,8 @@ def test_constraints_defaults_and_sequences_keep_working(cluster, source):
             "UPDATE orders SET code = 'bad'": "CHECK", "UPDATE orders SET code = 'long'": "CHECK", "UPDATE orders SET kind = 'c'": "CHECK",
             "UPDATE orders SET price = -0.01": "CHECK", "UPDATE orders SET ok = 't'": "CHECK", "UPDATE orders SET state = 'paid'": "UNIQUE",
             'UPDATE orders SET "values" = 1': "FOREIGN KEY", """INSERT INTO "index"("a ""b") VALUES('x')""": "UNIQUE",
-            "INSERT INTO plain DEFAULT VALUES": "NOT NULL", "INSERT INTO events VALUES('2020-05-05', 1)": "UNIQUE", "DELETE FROM events": "FOREIGN KEY"}.items():
+            "INSERT INTO plain DEFAULT VALUES": "NOT NULL", "INSERT INTO events VALUES('2020-05-05', 1)": "UNIQUE",
+            "DELETE FROM events": "FOREIGN KEY"}.items():
         assert error_of(node, statement).startswith(constraint), statement
     node.execute('BEGIN; INSERT INTO plain VALUES(1, 2); INSERT INTO plain VALUES(2, 1); COMMIT; DELETE FROM "index"')
     assert node.rows("SELECT (SELECT count(*) FROM orders), count(*) FROM events") == [[2, 2]]
