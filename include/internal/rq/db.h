@@ -544,7 +544,7 @@ enum db_import_checks {
 };
 struct db_import_limits {
     uint64_t memory_bytes; /* for SQLite; more gives ERR_NOMEM; 0: no limit */
-    uint64_t cache_bytes;  /* the part of it for pages during integrity_check; 0: little */
+    uint64_t cache_bytes;  /* the part of it for pages during the checks; 0: little */
     /* For SQLite, which gets further time for the size of the file; more gives ERR_INVALID; 0: none. */
     uint64_t timeout_ns;
     uint64_t copy_bytes;         /* of the file that db_import_rewrite writes; 0: no limit */

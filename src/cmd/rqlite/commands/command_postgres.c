@@ -203,8 +203,7 @@ static void migrate(struct migration *m, const char *url, uint64_t empty_index)
     if (rc == 0)
         rc = file_build(m, source, &why);
     pg_source_close(source);
-    /* The file is new, and the node checks the digest of the transfer. */
-    (void)snprintf(path, sizeof(path), "db/load?no_integrity_check&if_index=%llu",
+    (void)snprintf(path, sizeof(path), "db/load?if_index=%llu",
                    (unsigned long long)empty_index);
     if (rc == ERR_CANCELED)
         session_interrupted(m->session, false);

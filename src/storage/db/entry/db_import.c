@@ -293,8 +293,8 @@ static int values_check(struct db_import_file *i, enum db_import_checks checks, 
 
 /* ---- the content ----------------------------------------------------------------------------- */
 
-/* integrity_check looks each row up in each index. With a small cache it would read a page for each of
- * those lookups. */
+/* integrity_check looks each row up in each index, and without it digits_find does. With a small cache they
+ * would read a page for each of those lookups. */
 static int cache_enlarge(sqlite3 *conn, uint64_t bytes, struct err_text *why)
 {
     const uint64_t kilobytes = min_u64(bytes / 1024, INT32_MAX);
@@ -316,7 +316,7 @@ static int content_check(struct env *e, const char *path, enum db_import_checks 
     int rc = db_import_open(e, path, &i, why);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
-    if (rc == 0 && checks == DB_IMPORT_ALL)
+    if (rc == 0)
         rc = cache_enlarge(i->conn, limits.cache_bytes, why);
     if (rc == 0 && checks == DB_IMPORT_ALL)
         (void)sqlite3_drop_modules(i->conn, NULL);
