@@ -186,7 +186,8 @@ static void check_postgres(struct slice input)
     static const struct postgres_column columns[] = {{"i", "integer", POSTGRES_INTEGER},
                                                      {"s", "text", POSTGRES_TEXT},
                                                      {"e", "public.e", POSTGRES_ENUM}};
-    const struct postgres_scope scope = {.columns = columns, .count = 3, .value = columns};
+    const struct postgres_scope scope = {
+        .columns = columns, .count = 3, .value = columns, .spelling = {true, true}};
     struct postgres_value value;
     struct buf out;
 
@@ -198,10 +199,10 @@ static void check_postgres(struct slice input)
         sql_tokens_init(&tokens, buf_slice(&out));
         ASSERT(sql_tokens_until(&tokens, ",").len == buf_len(&out));
     }
-    (void)postgres_default_translate(input, &columns[1], &out);
+    (void)postgres_default_translate(input, &columns[1], scope.spelling, &out);
     for (enum postgres_form form = POSTGRES_OTHER; form <= POSTGRES_INSTANT; form++)
-        if (postgres_value_convert(form, input, &out, &value) == 0)
-            ASSERT(value.bytes.len <= input.len);
+        if (postgres_value_convert(form, scope.spelling, input, &out, &value) == 0)
+            ASSERT(value.bytes.len <= input.len + strlen(".000000"));
     buf_fini(&out);
 }
 

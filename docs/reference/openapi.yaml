@@ -2950,7 +2950,7 @@ components:
     password:
       type: http
       scheme: basic
-      description: A user from the credentials file of `-auth`.
+      description: A user from the credentials file of `-auth`. One with `tables` can only send SQL (permissions.md).
     token:
       type: http
       scheme: bearer

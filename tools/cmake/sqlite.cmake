@@ -146,7 +146,11 @@ function(sqlite_insert_hook from to)
     "  struct db_sqlite_hook *const pFollowingHook = rqFollowingHook(db);\n  RqFollower follower = {0, 0};\n")
   sqlite_insert("" "    nVmStep++;\n" "    if( __builtin_expect(pFollowingHook!=0, 0) ) rqFollow(p, pFollowingHook, &follower, pOp);\n")
   sqlite_insert("" "      assert( v>0 );  /* EV: R-40812-03570 */\n    }\n" "${text_of_sqlite_rowid_hook}")
+  # In a subquery, SQLite would let a column or an alias of the client give `true` or "text" another meaning inside a view.
+  sqlite_insert("#define rqIsStoredView(T) ((T) && IsView(T) && !((T)->tabFlags & TF_Ephemeral))\n" "#define EXCLUDED_TABLE_NUMBER  2\n" "")
   sqlite_insert("${text_of_sqlite_authorizer_hook}" "static int SQLITE_NOINLINE realAuthCheck(\n" "")
+  sqlite_insert("        if( rqIsStoredView(pItem->pSTab) ) sqlite3ResolveSelectNames(pParse, pItem->u4.pSubq->pSelect, 0); else\n"
+    "        sqlite3ResolveSelectNames(pParse, pItem->u4.pSubq->pSelect, pOuterNC);\n" "")
   sqlite_insert("  if( rqAuthorizeOwnChange(pParse, code, zArg1, zArg3) ) return SQLITE_DENY;\n"
     "  rc = db->xAuth(db->pAuthArg,code,zArg1,zArg2,zArg3,pParse->zAuthContext);\n" "")
   sqlite_insert("      if( rqAuthorizeOwn(pParse, SQLITE_READ, pTab, pFrom) ) return WRC_Abort;\n"

@@ -26,7 +26,7 @@ struct stepwise_status {
 };
 
 /*   sql        copied
- *   continues  take up the unfinished run of this statement; otherwise there must be none for its table
+ *   continues  take up the unfinished run of this statement; otherwise no run of its table may have changed rows
  *   returns    0; ERR_INVALID, ERR_NOMEM */
 int stepwise_create(struct stepwise **out, struct slice sql, bool continues,
                     struct err_text *why) MUST_USE;

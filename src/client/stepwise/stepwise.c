@@ -19,7 +19,7 @@ enum phase { PHASE_DESCRIBE, PHASE_EXPLAIN, PHASE_BEGIN, PHASE_STEP, PHASE_END, 
 
 struct stepwise {
     enum phase phase;
-    bool continues;
+    bool continues, replaces; /* an earlier run */
     uint64_t step_rows;
     struct stepwise_status status;
 
@@ -155,7 +155,9 @@ static int earlier_run_check(struct stepwise *s, const struct json_value *run, s
     if (!run && s->continues)
         return err_set(why, ERR_NOT_FOUND,
                        "this table has no unfinished run: it has finished, or has never begun");
-    if (!run)
+    /* A run that has changed nothing, as after an error in its first step, is simply replaced. */
+    s->replaces = run && !s->continues && number_at(run, 1) == 0;
+    if (!run || s->replaces)
         return 0;
     if (!slice_equal(text_at(run, 0), s->statement.whole))
         return err_set(why, ERR_INVALID,
@@ -163,10 +165,11 @@ static int earlier_run_check(struct stepwise *s, const struct json_value *run, s
                        "text of SELECT statement FROM %s, or give it up with DROP TABLE %s",
                        table, table);
     if (!s->continues)
-        return err_set(why, ERR_EXISTS,
-                       "this statement has an unfinished run: add --continue, or give it up with "
-                       "DROP TABLE %s",
-                       table);
+        return err_set(
+            why, ERR_EXISTS,
+            "this statement has an unfinished run: use .stepwise continue, or give it up with "
+            "DROP TABLE %s",
+            table);
     s->status.changed = number_at(run, 1);
     return 0;
 }
@@ -182,11 +185,13 @@ static int description_take(struct stepwise *s, const struct json_value *results
     return stepwise_sql_explain(&s->sql, rows_of(results, STEPWISE_COLUMNS));
 }
 
-/* instruction: a row of EXPLAIN. */
-static bool opens_one_of(const struct json_value *instruction, const struct json_value *root_pages)
+/* A virtual table may read any table, as a full-text index does with its content. instruction: a row of EXPLAIN. */
+static bool may_read(const struct json_value *instruction, const struct json_value *root_pages)
 {
     enum { OPCODE = 1, P2 = 3 };
 
+    if (slice_equal_str(text_at(instruction, OPCODE), "VOpen"))
+        return true;
     if (!text_is_one_of(text_at(instruction, OPCODE), "OpenRead ReopenIdx"))
         return false;
     for (const struct json_value *page = json_first(root_pages); page; page = page->next)
@@ -214,15 +219,16 @@ static int explanation_take(struct stepwise *s, const struct json_value *results
     TRY(results_check(results, UINT32_MAX, why));
     for (const struct json_value *i = json_first(rows_of(results, STEPWISE_PROGRAM)); i;
          i = i->next)
-        if (opens_one_of(i, rows_of(results, STEPWISE_ROOT_PAGES)))
+        if (may_read(i, rows_of(results, STEPWISE_ROOT_PAGES)))
             return err_set(
                 why, ERR_INVALID,
-                "a subquery or a join reads the table itself, so later steps would see "
-                "the changes of earlier ones: copy what it needs into another table first");
+                "a subquery or a join reads the table itself, or a virtual table that may do "
+                "so. Later steps would see the changes of earlier ones: copy what it needs "
+                "into another table first");
     if (s->continues)
         return step_compose(s);
     s->phase = PHASE_BEGIN;
-    return stepwise_sql_begin(&s->sql);
+    return stepwise_sql_begin(&s->sql, s->replaces);
 }
 
 static uint64_t rows_after(uint64_t rows, double seconds)

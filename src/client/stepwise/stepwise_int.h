@@ -17,7 +17,7 @@ struct stepwise_statement { /* the slices are parts of `whole`, and empty if the
 
     struct buf table, alias; /* names without quotes; without AS, both are equal */
     struct buf assigned;     /* the names of the columns that it sets, each with a NUL */
-    struct buf values;       /* what it sets them to, as result columns, each after a comma */
+    struct buf values; /* what it sets them to, as a list of expressions, each after a comma */
 };
 
 /* sql: borrowed. Returns 0; ERR_INVALID, ERR_NOMEM. In any case, call stepwise_statement_fini. */
@@ -54,7 +54,7 @@ enum stepwise_description {
     STEPWISE_COLUMNS,     /* name, position in the primary key */
     STEPWISE_PRIMARY_KEY, /* index, column, collation */
     STEPWISE_ROW_COUNT,
-    STEPWISE_EARLIER_RUN, /* its statement; an error if there is none */
+    STEPWISE_EARLIER_RUN, /* its statement and its changed rows; an error if there is none */
 };
 /* Likewise for stepwise_sql_explain. */
 enum stepwise_explanation { STEPWISE_PROGRAM, STEPWISE_ROOT_PAGES };
@@ -66,7 +66,8 @@ void stepwise_progress_table_put(const struct stepwise_statement *s, struct buf 
 int stepwise_sql_describe(struct stepwise_sql *q) MUST_USE;
 /* The program reads the table only if a subquery or a join of the statement does. */
 int stepwise_sql_explain(struct stepwise_sql *q, const struct json_value *columns) MUST_USE;
-int stepwise_sql_begin(struct stepwise_sql *q) MUST_USE;
+/* replaces: the progress table exists, and must still count no changed row. */
+int stepwise_sql_begin(struct stepwise_sql *q, bool replaces) MUST_USE;
 /* Its last result has one row: whether it was the last step, the changed rows, the examined rows. */
 int stepwise_sql_step(struct stepwise_sql *q, uint64_t rows) MUST_USE;
 int stepwise_sql_end(struct stepwise_sql *q) MUST_USE;

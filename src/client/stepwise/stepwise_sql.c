@@ -222,7 +222,8 @@ int stepwise_sql_describe(struct stepwise_sql *q)
     return body_end(q);
 }
 
-/* A row of unknown values takes the place of the table. */
+/* A row of unknown values takes the place of the table. The assigned values are part of the condition, where
+ * SQLite refuses aggregate and window functions: those would begin anew in each step. */
 int stepwise_sql_explain(struct stepwise_sql *q, const struct json_value *columns)
 {
     const struct stepwise_statement *s = q->statement;
@@ -232,9 +233,10 @@ int stepwise_sql_explain(struct stepwise_sql *q, const struct json_value *column
     for (const struct json_value *c = json_first(columns); c && c->child; c = c->next)
         (void)buf_printf(&row, "random() AS %s, ", quoted(q, c->child->text, '"'));
     (void)buf_append_str(&row, "random() AS rowid, random() AS oid, random() AS _rowid_");
-    body_add(q, formatted(q, "EXPLAIN SELECT 1%s FROM (SELECT %s) AS %s%s WHERE %s",
-                          plain(q, buf_slice(&s->values)), kept(q, &row), alias(q),
-                          clause(q, ", ", s->sources), users_condition(q)));
+    body_add(q, formatted(
+                    q, "EXPLAIN SELECT 1 FROM (SELECT %s) AS %s%s WHERE random() IN (0%s) AND (%s)",
+                    kept(q, &row), alias(q), clause(q, ", ", s->sources),
+                    plain(q, buf_slice(&s->values)), users_condition(q)));
     body_add(q,
              formatted(q, "SELECT rootpage FROM sqlite_schema WHERE tbl_name = %s COLLATE NOCASE",
                        table_name(q, '\'')));
@@ -242,10 +244,14 @@ int stepwise_sql_explain(struct stepwise_sql *q, const struct json_value *column
 }
 
 /* The user's statement runs for no row, so that one with an error leaves no progress table. */
-int stepwise_sql_begin(struct stepwise_sql *q)
+int stepwise_sql_begin(struct stepwise_sql *q, bool replaces)
 {
     body_begin(q);
     const char *progress = progress_table(q);
+    if (replaces) {
+        body_add(q, formatted(q, "UPDATE %s SET is_valid = changed = 0", progress));
+        body_add(q, formatted(q, "DROP TABLE %s", progress));
+    }
     body_add(q,
              formatted(q,
                        "CREATE TABLE %s(statement, layout, is_valid CONSTRAINT " STEPWISE_VALIDITY

@@ -6,7 +6,8 @@
 #include <rq/util/text.h>
 
 static const char usage[] =
-    "it takes DELETE FROM table [WHERE …], or UPDATE table SET … [FROM …] [WHERE …]";
+    "it takes DELETE FROM table [AS alias] [WHERE …], or UPDATE table [AS alias] SET … [FROM …] "
+    "[WHERE …]";
 
 /* Returns false if the next token is no name. */
 static bool name_take(struct sql_tokens *t, struct buf *out)
@@ -62,7 +63,7 @@ static struct slice clause_take(struct sql_tokens *t)
     }
 }
 
-/* As a result column, `(a, b) = value` becomes a comparison of the value with as many NULLs. */
+/* In that list, `(a, b) = value` becomes a comparison of the value with as many NULLs. */
 static bool assignment_take(struct sql_tokens *t, struct stepwise_statement *s)
 {
     const bool is_list = sql_tokens_take(t, "(");

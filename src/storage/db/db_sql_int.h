@@ -268,7 +268,7 @@ struct db_privileges {
     struct env *env;
     bool has_session; /* as wire_session.own */
     /* Of the statement that was prepared last. SQLite does not tell the authorizer about these. */
-    bool replaces, returns_rows;
+    bool replaces, skips_violations, returns_rows;
 };
 struct db_privileges db_privileges_of(struct env *e, struct slice list, bool has_session);
 /* Precedes the first statement of sql. Returns NULL, or why its kind is not allowed; static. */
@@ -278,6 +278,10 @@ const char *db_privileges_statement_begin(struct db_privileges *g, struct slice 
 bool db_privileges_allow(int action, const char *a, const char *b, const char *trigger);
 /* After such a refusal: adds to its text if a privilege names no table of the database. */
 void db_privileges_explain(const struct db_privileges *g, struct db_authorizer *authorizer);
+/* db_denial.c. Both return false after they have set the refusal of the running statement.
+ * needed: bits of enum wire_action. */
+bool db_denial_set(const char *format, ...) PRINTF_LIKE(1, 2);
+bool db_denial_unless_granted(const struct db_privileges *g, const char *table, unsigned needed);
 
 /* ---- the transaction of a client (db_open_transaction.c) ------------------------------------- */
 

@@ -271,8 +271,19 @@ def test_triggers_and_foreign_keys_act_for_their_owner(nodes):
         for sql in ("INSERT INTO signup(name) VALUES('eve')", "DELETE FROM basket WHERE id = 1", "INSERT INTO feedback(name) VALUES('fine')"):
             assert "error" not in analyst.by_queue(sql)
         assert "needs the permission delete for staff" in analyst.by_request("REPLACE INTO signup(name) VALUES('ann')")
+        for rule in ("IGNORE", "FAIL"):
+            assert "needs the permission insert for staff" in analyst.by_request(f"INSERT OR {rule} INTO signup(name) VALUES('ann')")
         assert '[["ann,bob,eve",2,2]]' in owner.by_request(
             "SELECT (SELECT group_concat(name) FROM staff), (SELECT sum(basket) FROM line), (SELECT count(*) FROM feedback)")
+
+
+def test_a_client_cannot_redefine_a_word_of_a_view(nodes):
+    with contextlib.ExitStack() as stack:
+        owner, analyst = Caller(stack, nodes[0], "twin-a", ROOT), Caller(stack, nodes[1], "twin-a", ANALYST)
+        owner.by_execute("""DROP VIEW staff_list;
+            CREATE VIEW staff_list AS SELECT id, iif(id = 1 AND (false OR name = "nobody"), password, name) AS name FROM staff""")
+        for alias in ('1 AS "false"', "'ann' AS nobody"):
+            assert '[["ann"]]' in analyst.by_request(f"SELECT (SELECT name FROM staff_list WHERE id = 1) FROM (SELECT {alias})")
 
 
 def test_stored_outcomes_and_open_transactions_of_others_are_out_of_reach(nodes):

@@ -68,7 +68,7 @@ def is_empty(node):
 
 
 def migrate(node, source, options=""):
-    status, output = shell(node, f".migrate {source.url} {options}")
+    status, output = shell(node, f".migrate {source.url} --forms plain {options}")
     assert status == 0, output
     return output
 
@@ -85,7 +85,7 @@ FORMS = [
     ("float8", "-0", 0.0), ("text", "", ""), ("text", "007", "007"), ("varchar(9)", "Grüße 😀\n\\", "Grüße 😀\n\\"), ("char(5)", "ab", "ab"),
     ("bytea", "\\x00ff27", [0, 255, 39]), ("bytea", "", []), ("uuid", "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11", "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"),
     ("json", "1.50", "1.50"), ("jsonb", '{"b":1,"a":[null]}', '{"a": [null], "b": 1}'), ("mood", "it's", "it's"), ("mood[]", "{sad}", '["sad"]'),
-    ("int[]", "{{1,NULL},{3,4}}", "[[1,null],[3,4]]"), ("text[]", "{}", "[]"), ("date", "0001-02-03", "0001-02-03"), ("time", "23:59:59.5", "23:59:59.5"),
+    ("int[]", "{{1,NULL},{3,4}}", "[[1,null],[3,4]]"), ("text[]", "{}", "[]"), ("date", "0001-02-03", "0001-02-03"), ("time", "23:59:59.5", "23:59:59.500000"),
     ("timestamp", "2024-03-04 05:06:07.123456", "2024-03-04 05:06:07.123456"), ("timestamptz", "2024-03-04 00:30:00+02", "2024-03-03 22:30:00"),
     ("small", "7", 7)]
 WITHOUT_DEFAULT = ("numeric(20,0)", "mood[]", "int[]")  # such a constant is a loss
@@ -106,6 +106,20 @@ def test_each_type_has_its_form_whatever_the_settings_of_the_server(cluster, sou
     assert exact(node, "SELECT * FROM defaults") == [[value for kind, _, value in FORMS if kind not in WITHOUT_DEFAULT]]
 
 
+@pytest.mark.parametrize(("forms", "hyphen", "zeros"), [("plain", "-", ""), ("django", "", ""), ("sqlalchemy", "", ".000000")])
+def test_times_and_uuids_are_spelled_as_the_application_does(cluster, source, forms, hyphen, zeros):
+    node, key = cluster.start(), "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
+    source.execute(f"""CREATE TABLE t(key uuid DEFAULT gen_random_uuid(), at timestamptz CHECK (at >= '2024-03-04Z') DEFAULT now(), t time);
+        INSERT INTO t VALUES('{key}', '2024-03-04Z', '01:02:03.25')""")
+    status, output = shell(node, f".migrate {source.url}")
+    assert (status, "--forms django" in output, is_empty(node)) == (1, True, True)
+    migrate(node, source, f"--forms {forms}")
+    assert node.rows("SELECT * FROM t") == [[key.replace("-", hyphen), f"2024-03-04 00:00:00{zeros}", "01:02:03.250000"]]
+    node.execute("DELETE FROM t; INSERT INTO t DEFAULT VALUES")
+    [[drawn, now, _]] = node.rows("SELECT * FROM t")
+    assert (len(drawn), len(now) in (26, 19 + len(zeros))) == (32 + 4 * len(hyphen), True)
+
+
 def test_constraints_defaults_and_sequences_keep_working(cluster, source):
     node = cluster.start()
     source.execute("""
@@ -115,8 +129,10 @@ def test_constraints_defaults_and_sequences_keep_working(cluster, source):
         CREATE TABLE orders(id serial PRIMARY KEY, "values" int REFERENCES "index" ON DELETE CASCADE, state state NOT NULL DEFAULT 'new', code code,
             kind varchar(5) CHECK (kind IN ('a', 'b')), price numeric(6,2) DEFAULT 0 CHECK (price >= 0),
             n int DEFAULT -1, twice int GENERATED ALWAYS AS (n * 2) STORED,
-            ok boolean DEFAULT true, at timestamptz DEFAULT now(), day date DEFAULT CURRENT_DATE, key uuid DEFAULT gen_random_uuid(), tags text[] DEFAULT '{}');
+            ok boolean DEFAULT true, at timestamptz DEFAULT now(), day date DEFAULT CURRENT_DATE, key uuid DEFAULT gen_random_uuid(),
+            tags text[] DEFAULT ARRAY[]::text[]);
         CREATE UNIQUE INDEX one_paid ON orders("values", n DESC) INCLUDE (price) WHERE state = 'paid';
+        CREATE TABLE single(a int); CREATE UNIQUE INDEX ON single(('a'::text));
         CREATE TABLE plain(id bigint PRIMARY KEY, next bigint REFERENCES plain DEFERRABLE INITIALLY DEFERRED);
         CREATE TABLE events(day date, id int, PRIMARY KEY(day, id)) PARTITION BY RANGE(day);
         CREATE TABLE events_1 PARTITION OF events FOR VALUES FROM ('2020-01-01') TO ('2021-01-01'); CREATE TABLE events_2 PARTITION OF events DEFAULT;
@@ -125,7 +141,7 @@ def test_constraints_defaults_and_sequences_keep_working(cluster, source):
         INSERT INTO orders(n) VALUES(1), (2), (3); DELETE FROM orders WHERE n = 3;""")
     assert "Nothing is left out" in migrate(node, source)
     assert node.rows("SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB 'sqlite_*' ORDER BY 1") == [
-        ["events"], ["index"], ["notes"], ["orders"], ["plain"]]
+        ["events"], ["index"], ["notes"], ["orders"], ["plain"], ["single"]]
     node.execute("""INSERT INTO "index"("a ""b") VALUES('x'); INSERT INTO orders("values") VALUES(50);
                     INSERT INTO orders("values", state) VALUES(50, 'paid')""")
     *row, key = exact(node, "SELECT id, state, code, price, twice, ok, abs(unixepoch(at) - unixepoch()) < 60, day = date(at), tags, key "
@@ -137,7 +153,7 @@ def test_constraints_defaults_and_sequences_keep_working(cluster, source):
             "UPDATE orders SET price = -0.01": "CHECK", "UPDATE orders SET ok = 't'": "CHECK", "UPDATE orders SET state = 'paid'": "UNIQUE",
             'UPDATE orders SET "values" = 1': "FOREIGN KEY", """INSERT INTO "index"("a ""b") VALUES('x')""": "UNIQUE",
             "INSERT INTO plain DEFAULT VALUES": "NOT NULL", "INSERT INTO events VALUES('2020-05-05', 1)": "UNIQUE",
-            "DELETE FROM events": "FOREIGN KEY"}.items():
+            "DELETE FROM events": "FOREIGN KEY", "INSERT INTO single VALUES(1), (2)": "UNIQUE"}.items():
         assert error_of(node, statement).startswith(constraint), statement
     node.execute('BEGIN; INSERT INTO plain VALUES(1, 2); INSERT INTO plain VALUES(2, 1); COMMIT; DELETE FROM "index"')
     assert node.rows("SELECT (SELECT count(*) FROM orders), count(*) FROM events") == [[2, 2]]
@@ -166,7 +182,7 @@ def test_nothing_is_lost_unless_it_is_accepted(cluster, source):
         "foreign-key": ["t.t_o_fkey"], "view": ["v"], "trigger": ["t.same"], "function": ["lower"], "extension": ["citext"], "policy": ["t"],
         "privilege": ["t"], "comment": ["t"]}), output
     accept = re.search(r"--accept \S+$", output)[0]
-    assert shell(node, f".migrate {source.url} {accept.replace('type', 'type:t.host')}")[1].endswith("add --accept type\n")
+    assert shell(node, f".migrate {source.url} --forms plain {accept.replace('type', 'type:t.host')}")[1].endswith("add --accept type\n")
     assert 'CREATE UNIQUE INDEX "folded"' in migrate(node, source, "--dry-run")
     assert is_empty(node)
     migrate(node, source, accept.replace("type", "type:t.host") + " --text t.mail")
@@ -181,7 +197,7 @@ def test_a_value_without_an_exact_form_changes_nothing(cluster, source):
                        ("numeric(30,0)", "9223372036854775808"), ("date", "infinity"), ("date", "0044-03-15 BC"),
                        ("timestamptz", "10000-01-01"), ("timestamp", "-infinity"), ("int[]", "[0:1]={1,2}")]:
         source.execute(f"DROP TABLE IF EXISTS t; CREATE TABLE t(c {kind}); INSERT INTO t VALUES('{text}')")
-        status, output = shell(node, f".migrate {source.url}")
+        status, output = shell(node, f".migrate {source.url} --forms plain")
         assert (status, "without an exact form" in output, "--text t.c" in output, is_empty(node)) == (1, True, True, True), (kind, text, output)
     source.execute("ALTER TABLE t ADD third numeric DEFAULT 0; UPDATE t SET third = 1 / 3.0")
     migrate(node, source, "--text t.c --accept rounding:t.third")
@@ -212,11 +228,13 @@ def test_bad_requests_say_what_to_do(cluster, source, tmp_path):
     assert is_empty(node)
     node.execute("CREATE TABLE mine(n)")
     refusal(f".migrate {source.url}", "is not empty")
+    source.execute('DROP TABLE "T"')
+    assert "CREATE TABLE" in migrate(node, source, "--dry-run")
 
 
 def test_it_copies_one_state_and_replaces_no_write(cluster, source):
     node = cluster.start()
-    source.execute("CREATE TABLE a(n int); CREATE TABLE b(n int); INSERT INTO a VALUES(1); INSERT INTO b VALUES(1)")
+    source.execute("CREATE TABLE a(n int); CREATE TABLE b(n serial PRIMARY KEY); INSERT INTO a VALUES(1); INSERT INTO b VALUES(1)")
     with source.transaction("LOCK b"):
         process = shell_start([node], f".migrate {source.url}")
         source.wait_blocked()
@@ -228,11 +246,15 @@ def test_it_copies_one_state_and_replaces_no_write(cluster, source):
         node.execute("CREATE TABLE mine(n)")
     assert (shell_end(process)[0], node.rows("SELECT name FROM sqlite_schema")) == (1, [["mine"]])
     node.execute("DROP TABLE mine")
-    with concurrent.futures.ThreadPoolExecutor(1) as pool, source.transaction("LOCK b; INSERT INTO a VALUES(2); INSERT INTO b VALUES(2)"):
-        copy = pool.submit(migrate, node, source)
-        source.wait_blocked()
-    copy.result()
-    assert node.rows("SELECT a.n, b.n FROM a, b") == [[1, 1]]
+    # The first change makes the copy wait before its snapshot, and the second between the two tables.
+    for change in ("ALTER TABLE a ALTER n TYPE bigint",
+                   "ALTER SEQUENCE b_n_seq RENAME TO s; ALTER SEQUENCE s RENAME TO b_n_seq; INSERT INTO a VALUES(2); INSERT INTO b VALUES(2)"):
+        with concurrent.futures.ThreadPoolExecutor(1) as pool, source.transaction(change):
+            copy = pool.submit(migrate, node, source)
+            source.wait_blocked()
+        copy.result()
+        assert node.rows("SELECT a.n, b.n FROM a, b") == [[1, 1]]
+        node.execute("DROP TABLE a; DROP TABLE b")
 
 
 def expression(draw, kind, depth):

@@ -25,7 +25,7 @@ TABLES = [
     ("(a TEXT COLLATE NOCASE, b, v, PRIMARY KEY(a COLLATE BINARY)) WITHOUT ROWID", "char(65 + 32 * (i % 2)) || (i / 2), 0"),
 ]
 STATEMENTS = [
-    'UPDATE "the ""t""" SET v = v + 10000 WHERE v % 3 = 0 OR v IS DISTINCT FROM v -- a comment',
+    'UPDATE "the ""t""" SET v = v + 10000 WHERE v % 3 = 0 -- a comment\n OR v IS DISTINCT FROM v',
     'update or abort main.[the "t"] AS x set (v) = (select x.v * 2);',
     'UPDATE `the "t"` AS x SET v = other.v + x.v FROM other WHERE other.n = x.v',
     'DELETE FROM "the ""t""" WHERE v > 900 AND v NOT IN (SELECT v FROM other)',
@@ -52,7 +52,7 @@ def interrupted(node, statement):
     until(lambda: len(counts(node)) == 2, "the run has begun", 60)
     process.send_signal(signal.SIGINT)
     status, output = shell_end(process)
-    assert (status, "--continue" in output) == (130, True), output
+    assert (status, ".stepwise continue" in output) == (130, True), output
 
 
 def test_the_effect_is_that_of_the_whole_statement(cluster):
@@ -82,7 +82,8 @@ def test_what_steps_would_get_wrong_is_refused(cluster):
             ("DELETE FROM t WHERE", "it takes DELETE FROM table"),
             ("DELETE FROM t x WHERE 0", "it takes DELETE FROM table"),
             ("INSERT INTO t DEFAULT VALUES", "it takes DELETE FROM table"),
-            ("--restart DELETE FROM t", "usage"),
+            ("--dry-run DELETE FROM t", "no option"),
+            ("DELETE FROM t --dry-run", "no option"),
             ("DELETE FROM t WHERE 0) OR (1", "balanced"),
             ("DELETE FROM t WHERE 0; DELETE FROM t", "one statement"),
             ("DELETE FROM t WHERE a < ?", "no parameters"),
@@ -99,10 +100,27 @@ def test_what_steps_would_get_wrong_is_refused(cluster):
             ("DELETE FROM t WHERE v < (SELECT avg(v) FROM main.t)", "reads the table itself"),
             ("UPDATE t SET b = (SELECT max(v) FROM w)", "reads the table itself"),
             ("UPDATE t SET b = p.b FROM t AS p WHERE p.a = t.v + 1", "reads the table itself"),
-            ("--continue DELETE FROM t", "no unfinished run")]:
+            ("DELETE FROM t WHERE a IN (SELECT rowid FROM f LIMIT 150)", "virtual table that may"),
+            ("UPDATE t SET b = row_number() OVER (ORDER BY a) FROM (SELECT 1)", "misuse of window function"),
+            ("UPDATE t SET b = count(*) FROM (SELECT 1)", "misuse of aggregate"),
+            ("continue DELETE FROM t", "no unfinished run")]:
         status, output = shell(node, f".stepwise {statement}")
         assert (status, message in output) == (1, True), (statement, output)
     assert (counts(node), tables(node)) == ([[0, 300]], before)
+
+
+def test_a_statement_in_a_script_ends_with_its_semicolon(cluster, tmp_path):
+    node = cluster.start()
+    table_fill(node, 300)
+    (tmp_path / "purge.sql").write_text("-- nightly\n.stepwise DELETE FROM t\n  WHERE a < 100 -- old\n  AND a > 89;\n.stepwise DELETE FROM t\nWHERE a = 0")
+    assert shell(node, f".read {tmp_path}/purge.sql") == (0, "10 rows affected\n1 row affected\n")
+
+
+def test_a_run_that_has_changed_nothing_is_replaced(cluster):
+    node = cluster.start()
+    table_fill(node, 300, columns="a INTEGER PRIMARY KEY, b NOT NULL, v")
+    assert shell(node, ".stepwise UPDATE t SET b = NULL")[0] == 1
+    assert shell(node, f".stepwise {ADD}") == (0, "300 rows affected\n")
 
 
 @pytest.mark.parametrize("victim", ["leader", "own node"])
@@ -122,11 +140,11 @@ def test_an_interrupted_run_is_continued_only_on_request(cluster):
     node = cluster.start()
     table_fill(node, 3000, 3000)
     interrupted(node, ADD)
-    assert "add --continue" in shell(node, f".stepwise {ADD}")[1]
-    assert "another statement" in shell(node, f".stepwise --continue {ADD} WHERE 1")[1]
+    assert "use .stepwise continue" in shell(node, f".stepwise {ADD}")[1]
+    assert "another statement" in shell(node, f".stepwise continue {ADD} WHERE 1")[1]
     node.execute("INSERT INTO t VALUES(5000, 0, 0); VACUUM")
-    helper = shell_start([node], f".stepwise --continue {ADD}")
-    results = [shell(node, f".stepwise --continue {ADD}"), shell_end(helper)]
+    helper = shell_start([node], f".stepwise continue {ADD}")
+    results = [shell(node, f".stepwise continue {ADD}"), shell_end(helper)]
     assert (0, "3000 rows affected\n") in results
     assert (counts(node), tables(node)) == ([[0, 1], [1, 3000]], ["t"])
 
@@ -138,7 +156,7 @@ def test_a_position_that_may_have_moved_is_not_used(cluster, change):
     interrupted(node, ADD)
     node.execute(change)
     before = counts(node)
-    status, output = shell(node, f".stepwise --continue {ADD}")
+    status, output = shell(node, f".stepwise continue {ADD}")
     assert (status, "no longer valid" in output, counts(node)) == (1, True, before), output
 
 
@@ -150,7 +168,7 @@ def test_a_failed_step_can_be_repaired_and_slow_rows_get_through(cluster):
     assert (status, "CHECK constraint failed" in output) == (1, True), output
     assert counts(node)[1] == [1, int(re.search(r"at least (\d+) rows", output)[1])]
     node.execute("UPDATE t SET b = 0 WHERE a = 900")
-    assert shell(node, f".stepwise --continue {ADD}") == (0, "1000 rows affected\n")
+    assert shell(node, f".stepwise continue {ADD}") == (0, "1000 rows affected\n")
     assert counts(node) == [[1, 1000]]
 
 

@@ -71,6 +71,22 @@ def test_cluster(cluster, flags):
         node.terminate()
 
 
+def test_statistics_follow_rows_indexes_and_loads_with_default_flags(cluster):
+    def wait_statistics(node, *expected):
+        until(lambda: node.request("POST", "/db/query", ["SELECT stat FROM sqlite_stat1 ORDER BY idx"]).json()["results"][0].get("values")
+              == [[stat] for stat in expected], "the statistics are those of ANALYZE", 30)
+
+    node, other = cluster.start("1"), cluster.start("2")
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE INDEX a ON t(a)")
+    node.execute("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 6000) INSERT INTO t SELECT i, i % 2, i % 100 FROM n")
+    index = node.request("POST", "/db/execute?raft_index", ["CREATE INDEX b ON t(b)"]).json()["raft_index"]
+    wait_statistics(node, "6000 3000", "6000 60")
+    node.request("POST", f"/db/execute?if_index={index}", ["DELETE FROM t WHERE id > 2000"]).result()
+    wait_statistics(node, "2000 1000", "2000 20")
+    assert other.request("POST", "/db/load", node.request("GET", "/db/backup?fmt=sql&tables=t").body).status == 200
+    wait_statistics(other, "2000 1000", "2000 20")
+
+
 def test_off(cluster):
     node = cluster.start("off", flags=["-auto-optimize-int", "0s"])
     fill(node)

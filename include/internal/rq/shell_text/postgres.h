@@ -27,6 +27,15 @@ enum postgres_form {
     POSTGRES_INSTANT, /* timestamp with time zone */
 };
 
+/* SQLite has no types for times and UUIDs, and compares their texts. So they must be written as the application
+ * writes them. */
+struct postgres_spelling {
+    bool omits_hyphens;       /* of a UUID */
+    bool keeps_zero_fraction; /* of a second. Any other fraction has six digits */
+};
+/* Returns true if the spelling matters for this form. */
+bool postgres_form_is_spelled(enum postgres_form form);
+
 /* Returns the form of a built-in type that is no array. name: without a modifier. */
 enum postgres_form postgres_form_of(struct slice name);
 /* Removes the name of such a type from the front of *rest. Returns POSTGRES_OTHER if there is none. */
@@ -41,7 +50,8 @@ struct postgres_value {
     struct slice bytes; /* part of the input, or of `scratch` */
 };
 /* Converts a value that is not NULL. Returns 0; ERR_INVALID: it has no exact form; ERR_NOMEM. */
-int postgres_value_convert(enum postgres_form form, struct slice text, struct buf *scratch,
+int postgres_value_convert(enum postgres_form form, struct postgres_spelling spelling,
+                           struct slice text, struct buf *scratch,
                            struct postgres_value *out) MUST_USE;
 
 struct postgres_column {
@@ -55,6 +65,7 @@ struct postgres_scope {
     size_t count;
     const struct postgres_column
         *value; /* what VALUE means in the check of a domain; may be NULL */
+    struct postgres_spelling spelling;
 };
 
 enum postgres_translation {
@@ -73,6 +84,7 @@ enum postgres_translation postgres_expression_translate(struct slice text,
 /* The same for the default of a column, which may also take the time or draw a UUID. */
 enum postgres_translation postgres_default_translate(struct slice text,
                                                      const struct postgres_column *column,
+                                                     struct postgres_spelling spelling,
                                                      struct buf *out);
 
 #endif

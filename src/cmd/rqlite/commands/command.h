@@ -83,10 +83,8 @@ bool command_file_send_database(struct session *s, const char *file, const char 
 command_fn command_folder_restore, command_folder_save;
 /* command_migrate.c */
 command_fn command_migrate;
-/* command_postgres.c: the work of .migrate for PostgreSQL. file: empty, for its own use. empty_index: an index at
- * which the database had no tables. */
-void command_postgres_migrate(struct session *s, const struct statement_words *w, const char *file,
-                              uint64_t empty_index);
+/* command_postgres.c: the work of .migrate for PostgreSQL. file: empty, for its own use. */
+void command_postgres_migrate(struct session *s, const struct statement_words *w, const char *file);
 /* command_local.c */
 command_fn command_cd, command_history, command_log, command_print;
 /* command_program.c */

@@ -9,6 +9,7 @@
 
 #include "connect.h"
 #include "members.h"
+#include "query.h"
 #include "reason.h"
 
 #include <rq/json/value.h>
@@ -37,30 +38,6 @@ static void client_select(struct session *s, struct client *c, const char *needs
 {
     s->client = c;
     s->permission_hint = needs;
-}
-
-/* Returns an index of the log at which the database had no tables; 0 after printing a message. */
-static uint64_t target_empty_index(struct session *s)
-{
-    const struct json_value *root =
-        session_get(s, "db/query?level=strong&raft_index&"
-                       "q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1");
-    const struct json_value *first = json_first(json_member(root, "results"));
-    const uint64_t index = json_member_u64(root, "raft_index");
-
-    if (index > 0 && json_member(first, "columns") && !json_member(first, "values"))
-        return index;
-    if (root)
-        session_error(s,
-                      "the database of %s is not empty, and was not changed: migrate into a new "
-                      "cluster or a new database",
-                      client_address(s->client));
-    return 0;
-}
-
-static bool target_is_empty(struct session *s)
-{
-    return target_empty_index(s) > 0;
 }
 
 /* ---- from a directory ------------------------------------------------------------------------ */
@@ -170,7 +147,7 @@ static void directory_load(struct session *s, const char *dir, const struct mapp
         return;
     }
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", dir);
-    if (target_is_empty(s) && command_file_load(s, path))
+    if (query_empty_index(s) > 0 && command_file_load(s, path))
         (void)printf("It has the writes of that node up to index %llu.\n",
                      (unsigned long long)index);
 }
@@ -319,7 +296,7 @@ static void source_copy(struct session *s, struct client *source, const char *fi
     client_select(s, target, target_needs);
     if (!ok || !is_unchanged(s, source, &p, "so nothing was loaded: stop its clients first"))
         return;
-    if (!target_is_empty(s) || !command_file_load(s, file))
+    if (query_empty_index(s) == 0 || !command_file_load(s, file))
         return;
     if (is_unchanged(
             s, source, &p,
@@ -340,7 +317,7 @@ static void from_cluster(struct session *s, const char *url, const char *file)
 }
 
 /* Both kinds of servers are copied through a temporary file. */
-static void from_server(struct session *s, const struct statement_words *w, uint64_t empty_index)
+static void from_server(struct session *s, const struct statement_words *w)
 {
     const struct slice url = slice_str(w->words[0]);
     char file[PATH_BYTES];
@@ -353,9 +330,9 @@ static void from_server(struct session *s, const struct statement_words *w, uint
         return;
     }
     (void)close(fd);
-    if (slice_begins_with(url, "postgres://") || slice_begins_with(url, "postgresql://"))
-        command_postgres_migrate(s, w, file, empty_index);
-    else
+    if (slice_begins_with(url, "postgres"))
+        command_postgres_migrate(s, w, file);
+    else if (query_empty_index(s) > 0)
         from_cluster(s, w->all, file);
     (void)unlink(file);
 }
@@ -373,10 +350,9 @@ void command_migrate(struct session *s, const struct statement_words *w)
         return;
     }
     s->permission_hint = target_needs;
-    const uint64_t empty_index = target_empty_index(s);
-    if (empty_index > 0 && is_url)
-        from_server(s, w, empty_index);
-    else if (empty_index > 0)
+    if (is_url)
+        from_server(s, w);
+    else if (query_empty_index(s) > 0)
         from_directory(s, w->all);
     s->permission_hint = NULL;
 }

@@ -4,6 +4,7 @@
 
 #include "notice.h"
 #include "pg_copy.h"
+#include "query.h"
 #include "reason.h"
 
 #include <rq/util/endian.h>
@@ -20,13 +21,32 @@ struct migration {
     struct session *session;
     const char *file;
     struct pg_choices choices;
-    bool is_dry_run;
+    bool is_dry_run, has_spelling;
     struct buf accepted, as_text;
 
     struct pg_plan plan;
     struct buf counts; /* a JSON array of queries, each with a row if a table has another count */
     uint64_t rows, tables;
 };
+
+static bool spelling_read(struct migration *m, const char *name)
+{
+    static const struct {
+        const char *name;
+        struct postgres_spelling spelling;
+    } spellings[] = {{"plain", {}},
+                     {"django", {.omits_hyphens = true}},
+                     {"sqlalchemy", {.omits_hyphens = true, .keeps_zero_fraction = true}}};
+
+    for (size_t i = 0; i < sizeof(spellings) / sizeof(spellings[0]); i++) {
+        if (strcmp(name, spellings[i].name) == 0) {
+            m->choices.spelling = spellings[i].spelling;
+            m->has_spelling = true;
+            return true;
+        }
+    }
+    return false;
+}
 
 /* Returns false if they are not valid. */
 static bool options_read(struct migration *m, const struct statement_words *w)
@@ -43,7 +63,7 @@ static bool options_read(struct migration *m, const struct statement_words *w)
             (void)buf_printf(&m->accepted, "%s,", value);
         else if (value && strcmp(option, "--text") == 0)
             (void)buf_printf(&m->as_text, "%s,", value);
-        else
+        else if (!value || strcmp(option, "--forms") != 0 || !spelling_read(m, value))
             return false;
         i++;
     }
@@ -99,9 +119,19 @@ static int plan_confirm(const struct migration *m, struct err_text *why)
     buf_init(&refused, ERR_TEXT_MAX);
     plan_print(m, &refused);
     int rc = refused.failed;
-    if (rc == 0 && buf_len(&refused) > 0 && !m->is_dry_run)
+    if (m->plan.depends_on_spelling && !m->has_spelling) {
+        (void)puts("Times and UUIDs become texts, which must look like those that your application "
+                   "writes to SQLite.");
+        (void)fflush(stdout);
+        if (!m->is_dry_run)
+            rc = err_set(why, ERR_INVALID,
+                         "add --forms django, --forms sqlalchemy, or else --forms plain%s%.*s",
+                         buf_len(&refused) ? "; to accept these losses, add --accept " : "",
+                         (int)buf_len(&refused), text_or((const char *)refused.data, ""));
+    } else if (rc == 0 && buf_len(&refused) > 0 && !m->is_dry_run) {
         rc = err_set(why, ERR_INVALID, "to accept these losses, add --accept %.*s",
                      (int)buf_len(&refused), (const char *)refused.data);
+    }
     buf_fini(&refused);
     return rc;
 }
@@ -193,18 +223,20 @@ static void counts_compare(const struct migration *m)
                         ": ");
 }
 
-static void migrate(struct migration *m, const char *url, uint64_t empty_index)
+static void migrate(struct migration *m, const char *url)
 {
+    const uint64_t empty_index = m->is_dry_run ? 0 : query_empty_index(m->session);
     struct pg_source *source = NULL;
     struct err_text why = {""};
     char path[96];
 
+    if (!m->is_dry_run && empty_index == 0)
+        return;
     int rc = pg_source_open(&source, url, &why);
     if (rc == 0)
         rc = file_build(m, source, &why);
     pg_source_close(source);
-    (void)snprintf(path, sizeof(path), "db/load?if_index=%llu",
-                   (unsigned long long)empty_index);
+    (void)snprintf(path, sizeof(path), "db/load?if_index=%llu", (unsigned long long)empty_index);
     if (rc == ERR_CANCELED)
         session_interrupted(m->session, false);
     else if (rc)
@@ -213,18 +245,19 @@ static void migrate(struct migration *m, const char *url, uint64_t empty_index)
         counts_compare(m);
 }
 
-void command_postgres_migrate(struct session *s, const struct statement_words *w, const char *file,
-                              uint64_t empty_index)
+void command_postgres_migrate(struct session *s, const struct statement_words *w, const char *file)
 {
     struct migration m = {.session = s, .file = file, .choices.schema = "public"};
 
+    s->permission_hint = "the user needs the permissions query and load. Use -u or RQLITE_USER";
     buf_init(&m.accepted, PG_TEXT_BYTES_MAX);
     buf_init(&m.as_text, PG_TEXT_BYTES_MAX);
     buf_init(&m.counts, PG_TEXT_BYTES_MAX);
     if (options_read(&m, w))
-        migrate(&m, w->words[0], empty_index);
+        migrate(&m, w->words[0]);
     else
         session_error(s, "usage: .migrate postgres://… [--dry-run] [--schema NAME] "
+                         "[--forms plain|django|sqlalchemy] "
                          "[--accept KIND[:NAME],…] [--text TABLE.COLUMN,…]");
     pg_plan_fini(&m.plan);
     buf_fini(&m.counts);

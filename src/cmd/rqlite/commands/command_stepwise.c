@@ -1,10 +1,12 @@
 /* command_stepwise.c — `.stepwise`: sends the requests of rq/stepwise.h, and says how far they have come. */
 #include "command.h"
 
+#include "confirm.h"
 #include "interrupt.h"
 #include "notice.h"
 #include "progress.h"
 
+#include <rq/sql.h>
 #include <rq/stepwise.h>
 
 /* Returns false after printing a message. */
@@ -53,27 +55,37 @@ static void run_to_end(struct session *s, struct stepwise *run)
     else if (status.stage == STEPWISE_UNFINISHED)
         notice_print(
             s->errors,
-            "at least %llu rows are changed: to go on, repeat the command with --continue; "
-            "to give up, run DROP TABLE %s\n",
+            "at least %llu rows are changed: to go on, run .stepwise continue with the same "
+            "statement; to give up, run DROP TABLE %s\n",
             rows, status.progress_table);
+}
+
+/* To SQL, an option such as --dry-run is a comment, so the statement would simply run. */
+static bool has_comment_at_an_end(struct slice sql)
+{
+    const struct slice first = sql_first_token(sql).text, last = sql_last_token(sql).text;
+
+    return first.len > 0 && (first.data != sql.data || last.data + last.len != sql.data + sql.len);
 }
 
 void command_stepwise(struct session *s, const struct statement_words *w)
 {
+    const bool continues = slice_equal_str_nocase(slice_str(w->words[0]), "continue");
     struct slice sql = w->raw;
     struct stepwise *run;
     struct err_text why;
 
-    /* To SQL, an option would be a comment. */
-    const bool continues = strcmp(w->words[0], "--continue") == 0;
     if (continues)
         (void)statement_take_word(&sql);
-    if (slice_begins_with(sql, "--")) {
-        session_error(s, "usage: .stepwise [--continue] SQL");
+    if (has_comment_at_an_end(slice_trim(sql)) || slice_begins_with(sql, "--")) {
+        session_error(s,
+                      "usage: .stepwise [continue] SQL; it takes no option, and no comment before "
+                      "or after the statement");
     } else if (stepwise_create(&run, sql, continues, &why) != 0) {
         session_error(s, ".stepwise: %s", why.text);
     } else {
-        run_to_end(s, run);
+        if (!confirm_applies(s) || !statement_is_destructive(sql) || confirm_ask(s))
+            run_to_end(s, run);
         stepwise_destroy(run);
     }
 }

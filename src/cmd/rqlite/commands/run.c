@@ -42,7 +42,8 @@ enum trait {
     CHOOSES_TARGET =
         32, /* it is refused in ~/.rqliterc, where it would override the command line */
     NO_ARGUMENT = 64,
-    ONE_ARGUMENT = 128, /* at most */
+    ONE_ARGUMENT = 128,  /* at most */
+    ENDS_LIKE_SQL = 256, /* with a semicolon, because a condition may follow in the next line */
 };
 
 struct command {
@@ -82,9 +83,10 @@ static const struct command query_commands[] = {
      .run = command_explain},
     {".watch [SECONDS [COUNT]] [SQL]", "Repeat a query, by default the last one",
      .run = command_watch},
-    {".stepwise [--continue] SQL",
+    {".stepwise [continue] SQL;",
      "Run a large DELETE or UPDATE in short steps, beside other writes", .run = command_stepwise,
-     .needs = "a DELETE or an UPDATE", .traits = RAW_TEXT | NO_TRANSACTION | NO_SETTINGS},
+     .needs = "a DELETE or an UPDATE",
+     .traits = RAW_TEXT | ENDS_LIKE_SQL | NO_TRANSACTION | NO_SETTINGS},
     {".edit", "Change the last statement with $VISUAL or $EDITOR, and run it", .run = command_edit},
     {".history [TEXT]", "Show the earlier inputs that contain TEXT", .run = command_history},
     {".param [set|unset|list|clear] [NAME] [VALUE]", "Values for :NAME, @NAME, $NAME and ?NUMBER",
@@ -145,7 +147,7 @@ static const struct command copy_commands[] = {
      .needs = "an input file to boot with", .traits = DESTRUCTIVE | NO_TRANSACTION},
     {".migrate URL|DIRECTORY",
      "Copy a database of rqlite or PostgreSQL into this empty one; the latter takes --dry-run, "
-     "--schema, --accept and --text",
+     "--schema, --forms, --accept and --text",
      .run = command_migrate, .traits = NO_TRANSACTION},
     {0}};
 
@@ -630,6 +632,13 @@ static bool lines_are_terminated(struct run_lines *l)
     return statement_terminates_trigger(slice_of(text.data + tested, text.len - tested));
 }
 
+static bool ends_like_sql(struct slice text)
+{
+    const struct command *c = command_find(first_word(slice_trim(text)));
+
+    return c && c->traits & ENDS_LIKE_SQL;
+}
+
 /* Adds a line, which includes its end, and runs the text if it is a command or a semicolon ends it.
  * A command is recognized only between statements. */
 static void line_add(struct session *s, struct run_lines *l, struct slice line)
@@ -645,7 +654,7 @@ static void line_add(struct session *s, struct run_lines *l, struct slice line)
         session_error(s, "the input contains a NUL byte, so it is not SQL text: convert UTF-16 to "
                          "UTF-8; load a database or a compressed file with .restore");
         lines_abort(s, l);
-    } else if (first && trimmed.len > 0 &&
+    } else if (first && trimmed.len > 0 && !ends_like_sql(trimmed) &&
                (trimmed.data[0] == '.' || command_find(first_word(trimmed)))) {
         line_command_run(s, l, trimmed);
     } else if (statement_line_append(&l->scan, line, &l->text) != 0) {
@@ -683,6 +692,10 @@ static void semicolon_hint(struct session *s)
 /* Returns true if Enter runs a text that has no semicolon at its end. */
 static bool ends_with_line(struct session *s, struct slice sql)
 {
+    if (ends_like_sql(sql)) {
+        semicolon_hint(s);
+        return false;
+    }
     if (s->input.multiline)
         return statement_is_terminated(sql);
     if (statement_is_open(s->parser, sql))

@@ -23,6 +23,7 @@ struct tally {
 struct copy {
     sqlite3 *db;
     const struct pg_table *table;
+    struct postgres_spelling spelling;
     sqlite3_stmt *insert;
     struct buf scratch;
     struct tally sent, stored;
@@ -151,7 +152,7 @@ static int value_refuse(const struct pg_table *t, const struct postgres_column *
                    may_round ? ", or --accept rounding" : "");
 }
 
-/* The bytes of a BLOB are in the scratch buffer, which the next column may use. */
+/* The bytes can be in the scratch buffer, which the next column may use. */
 static int value_bind(sqlite3_stmt *s, int number, const struct postgres_value *v)
 {
     switch (v->type) {
@@ -161,7 +162,7 @@ static int value_bind(sqlite3_stmt *s, int number, const struct postgres_value *
         return sqlite3_bind_double(s, number, v->real);
     case SQLITE_TEXT:
         return sqlite3_bind_text64(s, number, (const char *)v->bytes.data, v->bytes.len,
-                                   SQLITE_STATIC, SQLITE_UTF8);
+                                   SQLITE_TRANSIENT, SQLITE_UTF8);
     case SQLITE_BLOB:
         return sqlite3_bind_blob64(s, number, v->bytes.data, v->bytes.len, SQLITE_TRANSIENT);
     default:
@@ -179,8 +180,9 @@ static int row_take(void *ctx, const struct slice *row, struct err_text *why)
 
     for (size_t i = 0; i < t->column_count; i++) {
         struct postgres_value v = {.type = SQLITE_NULL};
-        const int rc =
-            row[i].data ? postgres_value_convert(t->columns[i].form, row[i], &c->scratch, &v) : 0;
+        const int rc = row[i].data ? postgres_value_convert(t->columns[i].form, c->spelling, row[i],
+                                                            &c->scratch, &v)
+                                   : 0;
         if (rc)
             return rc == ERR_INVALID ? value_refuse(t, &t->columns[i], row[i], why) : rc;
         crc = checksum_continue(crc, &v);
@@ -262,8 +264,11 @@ int pg_copy_table(sqlite3 *db, const struct pg_plan *plan, const struct pg_table
 
     if (!sums)
         return ERR_NOMEM;
-    struct copy c = {
-        .db = db, .table = t, .sent.sums = sums, .stored.sums = sums + t->column_count};
+    struct copy c = {.db = db,
+                     .table = t,
+                     .spelling = plan->choices->spelling,
+                     .sent.sums = sums,
+                     .stored.sums = sums + t->column_count};
     buf_init(&c.scratch, SIZE_MAX / 4);
     progress_begin(&c.progress, t->name, t->estimated_rows);
     const int rc = table_copy(&c, plan->source, why);

@@ -13,7 +13,7 @@ static const struct {
     {"rounding", "numbers with more than 15 digits are rounded"},
     {"inheritance", "each table keeps only its own rows"},
     {"partition",
-     "merged into one table, without the constraints and indexes of single partitions"},
+     "merged into one table, without the constraints, defaults and indexes of single partitions"},
     {"sequence", "left out; the application must supply these numbers"},
     {"default", "left out"},
     {"time-zone", "this default takes the time in UTC, not in the time zone of the session"},
@@ -57,6 +57,9 @@ static const char losses_sql[] =
     "  AND oid IN (SELECT inhparent FROM pg_inherits UNION SELECT inhrelid FROM pg_inherits)"
     " UNION SELECT 'partition', name FROM rel WHERE relispartition AND oid IN ("
     "  SELECT conrelid FROM pg_constraint WHERE conislocal AND conparentid = 0 AND coninhcount = 0"
+    "  UNION SELECT adrelid FROM pg_attrdef WHERE pg_get_expr(adbin, adrelid) NOT IN (SELECT"
+    "   pg_get_expr(d.adbin, d.adrelid) FROM pg_attrdef d WHERE d.adrelid = "
+    "pg_partition_root(rel.oid))"
     "  UNION SELECT indrelid FROM pg_index WHERE indexrelid NOT IN (SELECT inhrelid FROM "
     "pg_inherits))"
     " UNION SELECT 'trigger', name || '.' || tgname FROM rel JOIN pg_trigger ON tgrelid = rel.oid"

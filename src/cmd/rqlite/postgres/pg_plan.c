@@ -11,32 +11,6 @@ static const char tables_sql[] =
     " FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace"
     " WHERE nspname = $1 AND relkind IN ('r', 'p') AND NOT relispartition ORDER BY relname DESC";
 
-const char *pg_plan_keep(struct pg_plan *plan, struct slice text)
-{
-    const char *copy = arena_dup(&plan->arena, text.data, text.len);
-
-    plan->lacks_memory |= !copy;
-    return text_or(copy, "");
-}
-
-const char *pg_plan_keep_buf(struct pg_plan *plan, const struct buf *text)
-{
-    plan->lacks_memory |= text->failed != 0;
-    return pg_plan_keep(plan, buf_slice(text));
-}
-
-const char *pg_plan_member_name(struct pg_plan *plan, const struct pg_table *t, struct slice member)
-{
-    struct buf name;
-
-    buf_init(&name, PG_TEXT_BYTES_MAX);
-    (void)buf_printf(&name, "%s.", t->name);
-    (void)buf_append_slice(&name, member);
-    const char *kept = pg_plan_keep_buf(plan, &name);
-    buf_fini(&name);
-    return kept;
-}
-
 static int table_add(void *ctx, const struct slice *row, struct err_text *)
 {
     struct pg_plan *plan = ctx;
@@ -54,7 +28,6 @@ static int table_add(void *ctx, const struct slice *row, struct err_text *)
     return 0;
 }
 
-/* TRUNCATE and some forms of ALTER TABLE would make a table look empty to this transaction. */
 static int tables_lock(struct pg_plan *plan, struct err_text *why)
 {
     struct buf sql;
@@ -68,6 +41,25 @@ static int tables_lock(struct pg_plan *plan, struct err_text *why)
         sql.failed ? ERR_NOMEM : pg_source_query(plan->source, text, NULL, NULL, NULL, why);
     buf_fini(&sql);
     return rc;
+}
+
+/* After TRUNCATE and some forms of ALTER TABLE, a table looks empty to all earlier snapshots. So the locks
+ * precede the first query of the transaction, which takes its snapshot, and the tables are listed twice. */
+static int transaction_begin(struct pg_plan *plan, struct err_text *why)
+{
+    const struct pg_table *locked = plan->tables;
+
+    TRY(pg_source_query(plan->source, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY", NULL,
+                        NULL, NULL, why));
+    TRY(tables_lock(plan, why));
+    plan->tables = NULL;
+    TRY(pg_source_query(plan->source, tables_sql, plan->choices->schema, table_add, plan, why));
+    const struct pg_table *seen = plan->tables;
+    for (; locked && seen && strcmp(locked->relation, seen->relation) == 0; seen = seen->next)
+        locked = locked->next;
+    if (locked || seen)
+        return err_set(why, ERR_INVALID, "tables were created or dropped just now: try again");
+    return 0;
 }
 
 static bool has_column(const struct pg_plan *plan, struct slice name)
@@ -116,7 +108,7 @@ int pg_plan_make(struct pg_plan *plan, struct pg_source *source, const struct pg
             why, ERR_INVALID,
             "the schema %s has no tables: check the database in the URL, or give --schema",
             choices->schema);
-    TRY(tables_lock(plan, why));
+    TRY(transaction_begin(plan, why));
     for (struct pg_table *t = plan->tables; t; t = t->next)
         TRY(pg_table_define(plan, t, why));
     TRY(pg_losses_of_schema_add(plan, why));

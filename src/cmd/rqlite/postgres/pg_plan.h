@@ -14,6 +14,7 @@ struct pg_choices { /* the lists are separated by commas */
     const char *schema;
     struct slice accepted; /* KIND or KIND:NAME */
     struct slice as_text;  /* TABLE.COLUMN */
+    struct postgres_spelling spelling;
 };
 
 struct pg_loss {
@@ -41,6 +42,7 @@ struct pg_table {
 struct pg_plan {
     struct pg_table *tables;
     struct pg_loss *losses; /* in the order of their discovery */
+    bool depends_on_spelling;
 
     /* private */
     struct pg_source *source;
@@ -50,7 +52,8 @@ struct pg_plan {
     bool lacks_memory;
 };
 
-/* Locks the tables against changes of their definition. source, choices: borrowed as long as the plan exists.
+/* Begins a transaction that sees one state, and locks the tables against changes of their definition.
+ * source, choices: borrowed as long as the plan exists.
  * In any case, call pg_plan_fini. Returns 0; ERR_INVALID, ERR_NOMEM, or an error of pg_source_query. */
 int pg_plan_make(struct pg_plan *plan, struct pg_source *source, const struct pg_choices *choices,
                  struct err_text *why) MUST_USE;

@@ -107,9 +107,7 @@ int pg_source_open(struct pg_source **out, const char *url, struct err_text *why
     TRY(connection_open(s, url, why));
     (void)text_copy(s->time_zone, sizeof(s->time_zone),
                     slice_str(text_or(s->pq.parameterStatus(s->connection, "TimeZone"), "")));
-    TRY(pg_source_query(s, settings_sql, NULL, NULL, NULL, why));
-    return pg_source_query(s, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY", NULL, NULL, NULL,
-                           why);
+    return pg_source_query(s, settings_sql, NULL, NULL, NULL, why);
 }
 
 void pg_source_close(struct pg_source *s)

@@ -1,4 +1,4 @@
-/* pg_source.h — reads one state of a PostgreSQL database, with libpq. That library is loaded only now, so the
+/* pg_source.h — sends queries to PostgreSQL, with libpq. That library is loaded only now, so the
  * shell runs without it. */
 #ifndef RQ_SHELL_PG_SOURCE_H
 #define RQ_SHELL_PG_SOURCE_H
@@ -8,7 +8,7 @@
 
 struct pg_source;
 
-/* Connects, and begins a transaction that only reads. In any case, call pg_source_close.
+/* Connects. In any case, call pg_source_close.
  *   returns  0; ERR_NOT_SUPPORTED, ERR_INVALID, ERR_UNREACHABLE, ERR_SQL, ERR_NOMEM */
 int pg_source_open(struct pg_source **out, const char *url, struct err_text *why) MUST_USE;
 void pg_source_close(struct pg_source *s); /* s may be NULL */

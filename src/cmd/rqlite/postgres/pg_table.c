@@ -148,7 +148,7 @@ static void default_put(struct definition *d, const struct postgres_column *c,
 
     buf_truncate(&d->part, 0);
     const enum postgres_translation result =
-        postgres_default_translate(slice_str(expression), c, &d->part);
+        postgres_default_translate(slice_str(expression), c, d->scope.spelling, &d->part);
     if (result == POSTGRES_UNTRANSLATED || result == POSTGRES_FOLDS_ASCII) {
         loss_add(d, "default", c->name, expression);
         return;
@@ -192,6 +192,7 @@ static void column_define(struct definition *d, size_t i)
     const struct postgres_column *c = &d->columns[i];
     const char **f = d->fields[i];
 
+    d->plan->depends_on_spelling |= postgres_form_is_spelled(c->form);
     selection_add(d, c);
     name_put(&d->create, i == 0 ? "\n  " : ",\n  ", c->name, " ");
     type_put(d, c, f);
@@ -270,6 +271,9 @@ static int index_key_take(void *ctx, const struct slice *row, struct err_text *)
 
     if (!is_true(text_of(row[PG_INDEX_IS_ORDINARY])))
         d->translation = POSTGRES_UNTRANSLATED;
+    if (slice_begins_with(row[PG_INDEX_KEY],
+                          "('")) /* SQLite would take a lone string for a column */
+        (void)buf_append_byte(&d->keys, '+');
     index_expression_add(d, row[PG_INDEX_KEY]);
     if (is_true(text_of(row[PG_INDEX_KEY_DESCENDS])))
         (void)buf_append_str(&d->keys, " DESC");
@@ -350,6 +354,7 @@ int pg_table_define(struct pg_plan *plan, struct pg_table *t, struct err_text *w
     d->plan = plan;
     d->table = t;
     d->scope.columns = d->columns;
+    d->scope.spelling = plan->choices->spelling;
     d->translation = POSTGRES_TRANSLATED;
     for (size_t i = 0; i < TEXT_COUNT; i++)
         buf_init(texts[i], PG_TEXT_BYTES_MAX);

@@ -735,3 +735,22 @@ void query_abandon(struct session *s)
         session_error(s, "no COMMIT: the transaction was rolled back");
     transaction_drop(s);
 }
+
+uint64_t query_empty_index(struct session *s)
+{
+    const struct json_value *root =
+        session_get(s, "db/query?level=strong&raft_index&"
+                       "q=SELECT+1+FROM+sqlite_schema+WHERE+name+NOT+GLOB+'sqlite_*'+LIMIT+1");
+    const struct json_value *first = json_first(json_member(root, "results"));
+    const uint64_t index = json_member_u64(root, "raft_index");
+    const char *name = client_database(s->client);
+
+    if (index > 0 && json_member(first, "columns") && !json_member(first, "values"))
+        return index;
+    if (root)
+        session_error(s,
+                      "the %s%s of %s is not empty, and was not changed: make a new one with "
+                      ".database create NAME, and choose it with -D NAME",
+                      name[0] ? "database " : "default database", name, client_address(s->client));
+    return 0;
+}

@@ -31,5 +31,7 @@ void query_abandon(struct session *s);
 bool query_has_objects(struct session *s);
 /* The same for one table or view, but false if that is unknown. */
 bool query_has_table(struct session *s, const char *name);
+/* For .migrate: returns an index of the log at which the database had no tables; 0 after printing a message. */
+uint64_t query_empty_index(struct session *s);
 
 #endif

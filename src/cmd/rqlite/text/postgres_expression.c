@@ -108,7 +108,7 @@ static bool converts(enum postgres_form from, enum postgres_form to)
     return from == to || (is_in(from, NUMBERS) && to == POSTGRES_FLOAT) ||
            (from == POSTGRES_INTEGER && to == POSTGRES_WHOLE) ||
            (is_in(from, FORM(INTEGER) | DECIMALS) && is_in(to, FORM(DECIMAL) | FORM(ROUNDED))) ||
-           (is_in(from, FORM(PADDED) | FORM(ENUM) | FORM(UUID)) && to == POSTGRES_TEXT);
+           (is_in(from, FORM(PADDED) | FORM(ENUM)) && to == POSTGRES_TEXT);
 }
 
 /* ---- names and constants --------------------------------------------------------------------- */
@@ -186,6 +186,19 @@ static enum postgres_form type_take(struct parser *p)
     return text_take(&p->rest, "[]") ? POSTGRES_ARRAY : form;
 }
 
+/* text: from which it was converted. */
+static void converted_put(struct buf *out, const struct postgres_value *v, struct slice text)
+{
+    if (v->type == SQLITE_INTEGER)
+        (void)buf_append_i64(out, v->integer);
+    else if (v->type == SQLITE_FLOAT)
+        (void)buf_append_slice(out, text);
+    else if (v->type == SQLITE_BLOB)
+        (void)buf_printf(out, "x'%.*s'", (int)text.len - 2, (const char *)text.data + 2);
+    else
+        text_quote(out, v->bytes, '\'');
+}
+
 static void value_put(struct parser *p, enum postgres_form form, struct slice text)
 {
     struct postgres_value v;
@@ -194,18 +207,11 @@ static void value_put(struct parser *p, enum postgres_form form, struct slice te
     if (form == POSTGRES_ARRAY) /* only the empty one needs no parser */
         text = slice_str(slice_equal_str(text, "{}") ? "[]" : "");
     buf_init(&scratch, TEXT_BYTES_MAX);
-    require(p, postgres_value_convert(form, text, &scratch, &v) == 0 && isfinite(v.real));
+    require(p, postgres_value_convert(form, p->scope->spelling, text, &scratch, &v) == 0 &&
+                   isfinite(v.real));
+    if (!p->has_failed)
+        converted_put(p->out, &v, text);
     buf_fini(&scratch);
-    if (p->has_failed)
-        return;
-    if (v.type == SQLITE_INTEGER)
-        (void)buf_append_i64(p->out, v.integer);
-    else if (v.type == SQLITE_FLOAT)
-        (void)buf_append_slice(p->out, text);
-    else if (v.type == SQLITE_BLOB)
-        (void)buf_printf(p->out, "x'%.*s'", (int)text.len - 2, (const char *)text.data + 2);
-    else
-        text_quote(p->out, v.bytes, '\'');
 }
 
 /* The opening quote was taken. */
@@ -260,8 +266,7 @@ static enum postgres_form call_take(struct parser *p, const struct function *f)
 
 static enum postgres_form array_take(struct parser *p)
 {
-    if (!slice_begins_with(p->rest, "]"))
-        require(p, is_in(list_take(p), FORM(INTEGER) | FORM(TEXT) | FORM(ENUM) | FORM(UUID)));
+    require(p, is_in(list_take(p), FORM(INTEGER) | FORM(TEXT) | FORM(ENUM)));
     require(p, replaced(p, "]", ")"));
     return POSTGRES_ARRAY;
 }
@@ -276,6 +281,8 @@ static enum postgres_form primary_take(struct parser *p)
     for (size_t i = 0; i < sizeof(functions) / sizeof(functions[0]); i++)
         if (replaced(p, functions[i].text, functions[i].translation))
             return call_take(p, &functions[i]);
+    if (replaced(p, "ARRAY[]::", "'[]'"))
+        return type_take(p);
     if (replaced(p, "ARRAY[", "json_array("))
         return array_take(p);
     if (replaced(p, "NULL::", "NULL"))
@@ -393,6 +400,7 @@ enum postgres_translation postgres_expression_translate(struct slice text,
 
 #define UUID_END "%03x-%04x-%012x', "
 #define UUID_RANDOM_END "random() & 0xfff, random() & 0x3fff | 0x8000, random() & 0xffffffffffff)"
+#define NOW "datetime('now', 'subsec') || '000'"
 #define UNIX_MS "CAST(round(unixepoch('subsec') * 1000) AS INTEGER)"
 
 static const char uuid_4[] =
@@ -401,15 +409,19 @@ static const char uuid_7[] =
     "format('%08x-%04x-7" UUID_END UNIX_MS " >> 16, " UNIX_MS " & 0xffff, " UUID_RANDOM_END;
 
 /* Returns the expression for the present time in a column of this form; NULL if there is none. */
-static const char *now_in(enum postgres_form form)
+static const char *now_in(enum postgres_form form, struct postgres_spelling spelling)
 {
     if (form == POSTGRES_DATE)
         return "date('now')";
-    return is_in(form, FORM(TIMESTAMP) | FORM(INSTANT)) ? "datetime('now', 'subsec')" : NULL;
+    if (!is_in(form, FORM(TIMESTAMP) | FORM(INSTANT)))
+        return NULL;
+    return spelling.keeps_zero_fraction ? NOW : "replace(" NOW ", '.000000', '')";
 }
 
-enum postgres_translation
-postgres_default_translate(struct slice text, const struct postgres_column *column, struct buf *out)
+enum postgres_translation postgres_default_translate(struct slice text,
+                                                     const struct postgres_column *column,
+                                                     struct postgres_spelling spelling,
+                                                     struct buf *out)
 {
     const bool is_zoned = column->form == POSTGRES_INSTANT;
     const bool is_now =
@@ -420,17 +432,21 @@ postgres_default_translate(struct slice text, const struct postgres_column *colu
     const bool is_utc_now = slice_equal_str_nocase(text, "timezone('utc'::text, now())") ||
                             slice_equal_str_nocase(text, "(now() AT TIME ZONE 'utc'::text)");
 
-    if ((is_now || is_utc_now) && now_in(column->form)) {
-        (void)buf_append_str(out, now_in(column->form));
+    if ((is_now || is_utc_now) && now_in(column->form, spelling)) {
+        (void)buf_append_str(out, now_in(column->form, spelling));
         return is_zoned == is_now ? POSTGRES_TRANSLATED : POSTGRES_USES_UTC;
     }
-    if (converts(POSTGRES_UUID, column->form) &&
+    if (is_in(column->form, FORM(UUID) | FORM(TEXT)) &&
         text_is_one_of(text, "gen_random_uuid() (gen_random_uuid())::text uuidv4() uuidv7() "
                              "public.gen_random_uuid() public.uuid_generate_v4()")) {
-        (void)buf_append_str(out, slice_equal_str(text, "uuidv7()") ? uuid_7 : uuid_4);
+        const char *uuid = slice_equal_str(text, "uuidv7()") ? uuid_7 : uuid_4;
+        if (column->form == POSTGRES_UUID && spelling.omits_hyphens)
+            (void)buf_printf(out, "replace(%s, '-', '')", uuid);
+        else
+            (void)buf_append_str(out, uuid);
         return POSTGRES_TRANSLATED;
     }
     /* A default names no column, but it may name the type of its own. */
-    const struct postgres_scope scope = {.columns = column, .count = 1};
+    const struct postgres_scope scope = {.columns = column, .count = 1, .spelling = spelling};
     return postgres_expression_translate(text, &scope, column, out);
 }

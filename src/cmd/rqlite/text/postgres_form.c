@@ -50,17 +50,23 @@ enum postgres_form postgres_form_of(struct slice name)
 }
 
 /* A column declared as NUMERIC would store 5.00 as an integer, and then divide it like one. One declared as
- * JSON or UUID would turn some texts into numbers. */
+ * JSON or UUID would turn some texts into numbers. The HTTP API would return a DATE or a TIMESTAMP in another
+ * form than the stored one, which a client then could not search for. */
 const char *postgres_form_declared(enum postgres_form form)
 {
     static const char *const names[POSTGRES_INSTANT + 1] = {
-        [POSTGRES_BOOLEAN] = "BOOLEAN",     [POSTGRES_INTEGER] = "INTEGER",
-        [POSTGRES_WHOLE] = "INTEGER",       [POSTGRES_DECIMAL] = "REAL",
-        [POSTGRES_ROUNDED] = "REAL",        [POSTGRES_FLOAT] = "REAL",
-        [POSTGRES_BYTES] = "BLOB",          [POSTGRES_DATE] = "DATE",
-        [POSTGRES_TIMESTAMP] = "TIMESTAMP", [POSTGRES_INSTANT] = "TIMESTAMP"};
+        [POSTGRES_BOOLEAN] = "BOOLEAN", [POSTGRES_INTEGER] = "INTEGER",
+        [POSTGRES_WHOLE] = "INTEGER",   [POSTGRES_DECIMAL] = "REAL",
+        [POSTGRES_ROUNDED] = "REAL",    [POSTGRES_FLOAT] = "REAL",
+        [POSTGRES_BYTES] = "BLOB"};
 
     return text_or(names[form], "TEXT");
+}
+
+bool postgres_form_is_spelled(enum postgres_form form)
+{
+    return form == POSTGRES_UUID || form == POSTGRES_TIME || form == POSTGRES_TIMESTAMP ||
+           form == POSTGRES_INSTANT;
 }
 
 static bool is_digit(uint8_t byte)
@@ -118,7 +124,6 @@ static int bytes_convert(struct slice text, struct buf *scratch, struct postgres
 {
     if (!text_take(&text, "\\x") || text.len % 2 != 0)
         return ERR_INVALID;
-    buf_truncate(scratch, 0);
     uint8_t *bytes = buf_reserve(scratch, text.len / 2 + 1);
     if (!bytes)
         return ERR_NOMEM;
@@ -146,10 +151,43 @@ static int moment_convert(struct slice text, const char *zone, struct postgres_v
     return is_usual ? 0 : ERR_INVALID;
 }
 
-int postgres_value_convert(enum postgres_form form, struct slice text, struct buf *scratch,
-                           struct postgres_value *out)
+static int spelled(struct buf *scratch, struct postgres_value *out)
+{
+    out->bytes = buf_slice(scratch);
+    return scratch->failed ? ERR_NOMEM : 0;
+}
+
+/* PostgreSQL omits the zeros at the end of a fraction. */
+static int fraction_spell(struct postgres_spelling spelling, struct buf *scratch,
+                          struct postgres_value *out)
+{
+    enum { FRACTION_DIGITS = 6 };
+    struct slice fraction = out->bytes;
+    const struct slice seconds = text_cut(&fraction, '.');
+
+    if (fraction.len == 0 && !spelling.keeps_zero_fraction)
+        return 0;
+    if (fraction.len > FRACTION_DIGITS)
+        return ERR_INVALID;
+    (void)buf_append_slice(scratch, seconds);
+    (void)buf_append_byte(scratch, '.');
+    (void)buf_append_slice(scratch, fraction);
+    (void)buf_append(scratch, "000000", FRACTION_DIGITS - fraction.len);
+    return spelled(scratch, out);
+}
+
+static int hyphens_omit(struct buf *scratch, struct postgres_value *out)
+{
+    for (struct slice rest = out->bytes; rest.len > 0;)
+        (void)buf_append_slice(scratch, text_cut(&rest, '-'));
+    return spelled(scratch, out);
+}
+
+int postgres_value_convert(enum postgres_form form, struct postgres_spelling spelling,
+                           struct slice text, struct buf *scratch, struct postgres_value *out)
 {
     *out = (struct postgres_value){.type = SQLITE_TEXT, .bytes = text};
+    buf_truncate(scratch, 0);
     switch (form) {
     case POSTGRES_BOOLEAN:
         out->type = SQLITE_INTEGER;
@@ -170,17 +208,20 @@ int postgres_value_convert(enum postgres_form form, struct slice text, struct bu
         return slice_begins_with(text, "[") ? 0 : ERR_INVALID;
     case POSTGRES_BYTES:
         return bytes_convert(text, scratch, out);
+    case POSTGRES_UUID:
+        return spelling.omits_hyphens ? hyphens_omit(scratch, out) : 0;
     case POSTGRES_DATE:
-    case POSTGRES_TIMESTAMP:
         return moment_convert(text, "", out);
+    case POSTGRES_TIME:
+        return fraction_spell(spelling, scratch, out);
+    case POSTGRES_TIMESTAMP:
     case POSTGRES_INSTANT:
-        return moment_convert(text, "+00", out);
+        TRY(moment_convert(text, form == POSTGRES_INSTANT ? "+00" : "", out));
+        return fraction_spell(spelling, scratch, out);
     case POSTGRES_OTHER:
     case POSTGRES_TEXT:
     case POSTGRES_ENUM:
-    case POSTGRES_UUID:
     case POSTGRES_JSON:
-    case POSTGRES_TIME:
         break;
     }
     return 0;

@@ -7,7 +7,6 @@
 #include "db_int.h"
 
 #include <rq/wire/privileges.h>
-#include <stdarg.h>
 
 struct db_privileges db_privileges_of(struct env *e, struct slice list, bool has_session)
 {
@@ -47,37 +46,14 @@ const char *db_privileges_statement_begin(struct db_privileges *g, struct slice 
                          "BEGIN COMMIT END ROLLBACK SAVEPOINT RELEASE"))
         return "not authorized: a client with permissions for tables may only read and change rows";
     g->replaces = has_words(statement, "REPLACE INTO") || has_words(statement, "UPDATE OR REPLACE");
+    g->skips_violations =
+        has_words(statement, "INSERT OR IGNORE") || has_words(statement, "UPDATE OR IGNORE") ||
+        has_words(statement, "INSERT OR FAIL") || has_words(statement, "UPDATE OR FAIL");
     g->returns_rows = sql_has_word(statement, "RETURNING");
     return NULL;
 }
 
 /* ---- the authorizer -------------------------------------------------------------------------- */
-
-PRINTF_LIKE(1, 2) static bool deny(const char *format, ...)
-{
-    struct db_exec_context *now = db_exec_context();
-    va_list arguments;
-
-    va_start(arguments, format);
-    (void)vsnprintf(now->denial.text, sizeof(now->denial.text), format, arguments);
-    va_end(arguments);
-    now->refused = now->denial.text;
-    return false;
-}
-
-static bool has_actions(const struct db_privileges *g, const char *table, unsigned needed)
-{
-    const unsigned missing = needed & ~wire_privileges_actions(g->list, table);
-    struct slice names = slice_str(WIRE_ACTION_NAMES);
-
-    for (unsigned action = 1; names.len > 0; action <<= 1) {
-        const struct slice name = text_cut(&names, ' ');
-        if (missing & action)
-            return deny("not authorized: this statement needs the permission %.*s for %.200s",
-                        (int)name.len, (const char *)name.data, table);
-    }
-    return true;
-}
 
 /* The functions of PRAGMAs pass the authorizer again when they are executed, and so does the table of
  * vector_top_k. Others, such as dbstat, show what is in tables. */
@@ -99,15 +75,24 @@ static bool change_is_allowed(const struct db_privileges *g, enum wire_action ac
     unsigned needed = action;
 
     if (sqlite3_strnicmp(table, "sqlite_", (int)strlen("sqlite_")) == 0)
-        return deny("not authorized: a client with permissions for tables may not change %.200s",
-                    table);
+        return db_denial_set(
+            "not authorized: a client with permissions for tables may not change %.200s", table);
     if (action != WIRE_ACTION_INSERT || g->returns_rows)
         needed |= WIRE_ACTION_SELECT;
     if (g->replaces)
         needed |= WIRE_ACTION_DELETE;
     if (strcmp(kind, DB_KIND_STORED) != 0)
         needed |= WIRE_ACTIONS_WRITE;
-    return has_actions(g, table, needed);
+    return db_denial_unless_granted(g, table, needed);
+}
+
+/* The client's rule for conflicts also overrides those in the statements of triggers. With it, a client could
+ * delete rows of their tables, or keep its own change without that of the trigger. */
+static bool rule_is_allowed(const struct db_privileges *g, const char *table)
+{
+    if (g->skips_violations)
+        return db_denial_unless_granted(g, table, WIRE_ACTIONS_WRITE);
+    return !g->replaces || db_denial_unless_granted(g, table, WIRE_ACTION_DELETE);
 }
 
 /* The SQL that a function executes would count as that of the schema. */
@@ -115,7 +100,8 @@ static bool function_is_allowed(const struct db_privileges *g, const char *name)
 {
     if (sqlite3_stricmp(name, "rtreecheck") != 0 && !db_extensions_is_volatile(g->env, name))
         return true;
-    return deny("not authorized: a client with permissions for tables may not call %.200s", name);
+    return db_denial_set("not authorized: a client with permissions for tables may not call %.200s",
+                         name);
 }
 
 bool db_privileges_allow(int action, const char *a, const char *b, const char *trigger)
@@ -124,7 +110,7 @@ bool db_privileges_allow(int action, const char *a, const char *b, const char *t
 
     switch (action) {
     case DB_AUTHORIZE_OWN + SQLITE_READ:
-        return is_readable_by_all(a, b) || has_actions(g, a, WIRE_ACTION_SELECT);
+        return is_readable_by_all(a, b) || db_denial_unless_granted(g, a, WIRE_ACTION_SELECT);
     case DB_AUTHORIZE_OWN + SQLITE_INSERT:
         return change_is_allowed(g, WIRE_ACTION_INSERT, a, b);
     case DB_AUTHORIZE_OWN + SQLITE_UPDATE:
@@ -132,8 +118,8 @@ bool db_privileges_allow(int action, const char *a, const char *b, const char *t
     case DB_AUTHORIZE_OWN + SQLITE_DELETE:
         return change_is_allowed(g, WIRE_ACTION_DELETE, a, b);
     case SQLITE_INSERT:
-    case SQLITE_UPDATE: /* REPLACE also overrides the rule for conflicts in the statements of triggers */
-        return !trigger || !g->replaces || has_actions(g, a, WIRE_ACTION_DELETE);
+    case SQLITE_UPDATE:
+        return !trigger || rule_is_allowed(g, a);
     case SQLITE_FUNCTION:
         return function_is_allowed(g, b);
     case SQLITE_DELETE:
@@ -145,7 +131,7 @@ bool db_privileges_allow(int action, const char *a, const char *b, const char *t
     case SQLITE_PRAGMA: /* db_pragma.c decides */
         return true;
     default:
-        return deny(
+        return db_denial_set(
             "not authorized: a client with permissions for tables may not change the schema");
     }
 }

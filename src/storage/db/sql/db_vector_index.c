@@ -13,6 +13,7 @@
 #include "db_vector.h"
 
 #include <rq/util/text.h>
+#include <rq/wire/privileges.h>
 
 #define MARKER "/* libsql_vector_idx metric="
 /* Plain SQLite has no function that raises an error with a chosen text. But the error for an
@@ -203,7 +204,7 @@ static bool may_read(struct sql_token table, struct err_text *why)
         return true;
     char *name = db_name_of(table);
     const bool allowed =
-        name && db_privileges_allow(DB_AUTHORIZE_OWN + SQLITE_READ, name, DB_KIND_STORED, NULL);
+        name && db_denial_unless_granted(db_exec_context()->privileges, name, WIRE_ACTION_SELECT);
 
     sqlite3_free(name);
     return allowed || err_set(why, 0, "%s", text_or(db_exec_context()->refused, "out of memory"));
