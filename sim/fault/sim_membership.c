@@ -224,10 +224,19 @@ bool sim_members_await(struct sim *s, uint32_t seconds, bool (*are_back)(struct 
     return false;
 }
 
+/* A demoted member is a replica, for which the leader does not slow the writes down. */
+static bool awaits_promotion(const struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (s->members->back[i].is_demoted && !sim_conf_votes(s, &s->servers[i]))
+            return true;
+    return false;
+}
+
 bool sim_members_learner_is_too_slow(struct sim *s)
 {
     return sim_skipped(s, SIM_SKIP_SLOW_JOIN,
-                       !s->stop_clients && s->members->had_longest_pause &&
+                       !s->stop_clients && (s->members->had_longest_pause || awaits_promotion(s)) &&
                            learner_stays_behind(s));
 }
 
