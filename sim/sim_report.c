@@ -180,7 +180,7 @@ enum {
     LEAST_EVALUATIONS = 10000,
     LEAST_R1 = 1000, /* also R4, S4, S6, L1: checked once or a few times per seed */
     LEAST_N4 = 20,
-    LEAST_SERVICES = 100, /* only some seeds have an object store, or a mount */
+    LEAST_SERVICES = 100, /* only some seeds have an object store, a mount, or a purge */
     LEAST_R9 = 10,        /* only when a log is truncated */
     LEAST_P1 = 200,
     LEAST_N1 = 100,
@@ -258,6 +258,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_L9:
     case SIM_C19:
     case SIM_C20:
+    case SIM_C22:
         return LEAST_SERVICES;
     case SIM_N1:
         return LEAST_N1;

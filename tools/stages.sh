@@ -70,10 +70,10 @@ run_pytest() {
     tools/pytest --build="build/$1" -q --durations=25 -m "$2" -n $((jobs < 5 ? 3 * jobs + 1 : 16)) --dist loadgroup "${@:3}"
 }
 
-# run_scenarios <rqsim> [option…]: what once stopped a cluster, on purpose; bounds on waits and on changes of term.
+# run_scenarios <rqsim> <seeds> [option…]: what once stopped a cluster, on purpose; bounds on waits and on changes of term.
 run_scenarios() {
     local file status=0
-    "$1" scenario all 1..3 --jobs "$jobs" "${@:2}" || status=1
+    "$1" scenario all "$2" --jobs "$jobs" "${@:3}" || status=1
     for file in tests/scenarios/*.txt; do
         "$1" scenario "$file" --jobs "$jobs" || status=1
     done

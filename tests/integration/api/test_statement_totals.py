@@ -101,7 +101,7 @@ def test_lifetime_and_limit(db, node):
 def test_shell_shows_a_missing_index(db, node):
     for plan in ("SCAN big", "SEARCH big"):
         db.post("/db/query", ["SELECT i FROM big WHERE i IN (5, 6)"])
-        shown = shell(node, f".use {db.name}", ".statements --order scan_steps --limit 1")
+        shown = shell(node, f".use {db.name}", ".statements --order scan_steps --limit 2")  # CREATE INDEX scans too
         assert "SELECT i FROM big WHERE i IN (?)\n  calls" in shown
         assert plan in shown
         assert ("lacks an index" in shown) == (plan == "SCAN big")
