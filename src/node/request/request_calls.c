@@ -117,17 +117,14 @@ NOINLINE static void slow_log(const struct request_pending *req, uint64_t run_ns
         (void)snprintf(slowest, sizeof(slowest), "; statement %u took %llu ms", c->slowest.number,
                        (unsigned long long)(c->slowest.ns / ENV_MS_NS));
     shown_write(c, sql, shown, sizeof(shown));
-    const bool has_blocked = uses_writer(req) && run_ns > wait_ns && c->count > 0 &&
-                             sql_begins_with(sql, "DELETE UPDATE");
     /* The many writes that wait for a slow one must not use up the lines for slow ones. */
     struct request_module *m = req->node->request;
-    env_log_limited(
-        req->node->env, wait_ns > run_ns ? &m->wait_log : &m->slow_log, ENV_LOG_WARN, "slow",
-        "%sa %s with %u statement%s took %llu ms%s%s%.*s%s%s: %s", req->database->label,
-        uses_writer(req) ? "write" : "read", count, count == 1 ? "" : "s",
-        (unsigned long long)(run_ns / ENV_MS_NS), waited, req->credentials ? ", user " : "",
-        (int)req->args.f.user.len, req->credentials ? (const char *)req->credentials : "", slowest,
-        has_blocked ? "; to let other writes pass, use the shell's .stepwise" : "", shown);
+    env_log_limited(req->node->env, wait_ns > run_ns ? &m->wait_log : &m->slow_log, ENV_LOG_WARN,
+                    "slow", "%sa %s with %u statement%s took %llu ms%s%s%.*s%s: %s",
+                    req->database->label, uses_writer(req) ? "write" : "read", count,
+                    count == 1 ? "" : "s", (unsigned long long)(run_ns / ENV_MS_NS), waited,
+                    req->credentials ? ", user " : "", (int)req->args.f.user.len,
+                    req->credentials ? (const char *)req->credentials : "", slowest, shown);
 }
 
 /* Counts a request that has executed no statement: BEGIN, COMMIT, or one that has failed before.

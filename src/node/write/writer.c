@@ -341,8 +341,9 @@ static void long_write_log(struct database *d)
     write_client_statement_set(&client, sql);
     env_warn(
         d->env, "store",
-        "%sa write has stopped the others for %llu ms; a migration or a VACUUM can run without "
-        "that (docs/use/online-migrations.md); %s",
+        "%sa write has stopped the others for %llu ms; a DELETE or an UPDATE can run without that "
+        "as .stepwise of the shell (docs/use/purge.md), and so can a migration or a VACUUM "
+        "(docs/use/online-migrations.md); %s",
         d->label, (unsigned long long)(req->cost.write_ns / ENV_MS_NS),
         write_client_text(d->node, &client, &text));
 }

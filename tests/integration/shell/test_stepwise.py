@@ -1,4 +1,5 @@
 """`.stepwise` has the effect of its statement, whatever the key of the table, and whatever interrupts it."""
+import concurrent.futures
 import contextlib
 import re
 import signal
@@ -172,8 +173,11 @@ def test_a_failed_step_can_be_repaired_and_slow_rows_get_through(cluster):
     assert counts(node) == [[1, 1000]]
 
 
-def test_a_slow_write_is_logged_with_the_command(cluster):
-    node = cluster.start(flags=["-log-slow", "20ms"])
-    table_fill(node, 300, 3000)
-    node.execute(ADD)
-    until(lambda: re.search(r"\.stepwise: UPDATE t", node.log()), "the log has the hint")
+def test_a_write_that_has_stopped_others_is_logged_with_the_command(cluster):
+    node = cluster.start()
+    table_fill(node, 1, 10 ** 12)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        pool.submit(node.request, "POST", "/db/execute?db_timeout=2s", [ADD])
+        until(lambda: ADD in node.request("GET", "/db/writers").text.replace("?", "1"), "it has the writer")
+        node.execute("DELETE FROM t")
+    until(lambda: re.search(r"stopped the others .* \.stepwise .*UPDATE t", node.log()), node.tail)
