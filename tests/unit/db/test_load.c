@@ -281,6 +281,23 @@ static void test_missing_chunk_changes_nothing(void **state)
     free(f.bytes);
 }
 
+/* A snapshot may begin before the entry is applied again. */
+static void test_chunk_without_memory_changes_nothing(void **)
+{
+    static const uint8_t page[4096] = {1};
+    const struct wire_load chunk = {.id = 7, .bytes = slice_of(page, sizeof(page))};
+    const char *refused;
+
+    bool has_failed = true;
+    for (unsigned long n = 1; has_failed; n++) {
+        mem_fault_arm(n);
+        has_failed = db_load_staging_put(node.db, &chunk, node.applied + 1, &refused) != 0;
+        mem_fault_arm(0);
+        db_context_idle();
+        assert_int_equal(db_load_staging_since_snapshot(node.db), has_failed ? 0 : sizeof(page));
+    }
+}
+
 static void test_damaged_chunk_changes_nothing(void **state)
 {
     (void)state;
@@ -652,6 +669,7 @@ int main(void)
         T(test_files_with_other_settings_stay_writable),
         T(test_reader_sees_old_or_new_only),
         T(test_missing_chunk_changes_nothing),
+        T(test_chunk_without_memory_changes_nothing),
         T(test_damaged_chunk_changes_nothing),
         T(test_chunk_after_the_last_is_refused),
         T(test_newer_load_replaces_an_older_one),

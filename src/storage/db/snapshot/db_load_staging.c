@@ -264,7 +264,9 @@ static int chunk_store(struct db *d, const struct wire_load *chunk)
     struct buf *numbers = &d->stage.order.numbers;
     const struct slice added = chunk->migration.numbers;
 
-    if (added.len > 0 && !buf_reserve(numbers, added.len)) {
+    if (added.len == 0)
+        return chunk_write(d, chunk);
+    if (!buf_reserve(numbers, added.len)) {
         numbers->failed = 0; /* the entry is applied again */
         return db_context_failed(ERR_NOMEM);
     }
