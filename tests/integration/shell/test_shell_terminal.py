@@ -227,6 +227,15 @@ def test_a_condition_on_the_next_line_belongs_to_its_statement(home):
         assert s.screen.text().count("only after a semicolon") == 1
 
 
+def test_stepwise_waits_for_its_semicolon_and_asks_like_sql(cluster, home):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(a); INSERT INTO t VALUES(1), (2), (3)")
+    s = Session(types.SimpleNamespace(port=node.http), home)
+    s.type(".stepwise DELETE FROM t\n").shows("...>").type("WHERE a = 1;\n").shows("1 row affected\n" + s.prompt)
+    s.type(".stepwise DELETE FROM t;\n").shows("[y/n]").type("n\n").shows("nothing was sent\n" + s.prompt).leave()
+    assert node.rows("SELECT a FROM t") == [[2], [3]]
+
+
 def test_first_session_with_a_node(cluster, home):
     """It begins with the examples of rqlite's first guides, which have no semicolons and no questions."""
     node = cluster.start()
