@@ -763,6 +763,7 @@ void sim_raft_snapshot_seen(struct sim *s, struct sim_server *v, uint64_t main_s
 bool sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t crc);
 void sim_raft_acked(struct sim *s, struct sim_server *v, uint64_t index, uint64_t term);
 void sim_raft_vote_seen(struct sim *s, uint32_t voter, uint64_t term, uint64_t candidate);
+uint64_t sim_raft_elected_term(const struct sim *s); /* the highest that has had a leader */
 uint64_t sim_raft_committed_term(const struct sim *s, uint64_t index); /* 0: not committed */
 uint64_t sim_raft_committed_ns(const struct sim *s, uint64_t index);   /* 0: not committed */
 

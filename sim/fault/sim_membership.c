@@ -304,6 +304,8 @@ static bool all_follow(struct sim *s)
     struct raft_view view, other;
 
     raft_view_get(node_raft(sim_leader(s)->node), &view);
+    if (view.hard.term < sim_raft_elected_term(s)) /* all that know of its successor may be down */
+        return false;
     for (uint32_t i = 0; i < view.peer_count; i++)
         if (view.peers[i].match < view.term_start_index)
             return false;

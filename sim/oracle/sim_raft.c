@@ -83,6 +83,7 @@ struct sim_raft_watch {
     uint64_t *committed;      /* term of the entry, by index */
     uint64_t *committed_when; /* term of the node that committed it first */
     uint64_t *committed_ns;   /* time of that */
+    uint64_t elected_term;    /* the highest that has had a leader */
     uint64_t crashed_term, crashed_ns; /* of the last leader whose process has ended */
     uint64_t committed_cap, committed_when_cap, committed_ns_cap, committed_last;
 };
@@ -174,6 +175,7 @@ static void map_empty(struct map *m)
 void sim_raft_forced(struct sim *s)
 {
     map_empty(&s->watch->leaders);
+    s->watch->elected_term = 0;
     map_empty(&s->watch->votes);
     map_empty(&s->watch->previous);
     map_empty(&s->watch->entries);
@@ -191,6 +193,11 @@ uint64_t sim_raft_committed_ns(const struct sim *s, uint64_t index)
     return index <= s->watch->committed_last ? s->watch->committed_ns[index] : 0;
 }
 
+uint64_t sim_raft_elected_term(const struct sim *s)
+{
+    return s->watch->elected_term;
+}
+
 /* ---- R1, R4 ---------------------------------------------------------------------------------- */
 
 static void check_new_leader(struct sim *s, struct sim_server *v, const struct raft *r,
@@ -201,6 +208,8 @@ static void check_new_leader(struct sim *s, struct sim_server *v, const struct r
 
     sim_evaluated(s, SIM_R1);
     s->result->elections++;
+    if (view->hard.term > w->elected_term)
+        w->elected_term = view->hard.term;
     uint64_t *leader = map_find(&w->leaders, view->hard.term, 0, &fresh);
     if (fresh)
         *leader = v->at + 1;
