@@ -85,6 +85,8 @@ def test_what_steps_would_get_wrong_is_refused(cluster):
             ("INSERT INTO t DEFAULT VALUES", "it takes DELETE FROM table"),
             ("--dry-run DELETE FROM t", "no option"),
             ("DELETE FROM t --dry-run", "no option"),
+            ("DELETE FROM t --dry-run\n;", "no option"),
+            ("DELETE FROM t --dry-run\nWHERE a > 0", "no option"),
             ("DELETE FROM t WHERE 0) OR (1", "balanced"),
             ("DELETE FROM t WHERE 0; DELETE FROM t", "one statement"),
             ("DELETE FROM t WHERE a < ?", "no parameters"),

@@ -61,11 +61,21 @@ static void run_to_end(struct session *s, struct stepwise *run)
 }
 
 /* To SQL, an option such as --dry-run is a comment, so the statement would simply run. */
-static bool has_comment_at_an_end(struct slice sql)
+static bool may_have_option(struct slice sql)
 {
-    const struct slice first = sql_first_token(sql).text, last = sql_last_token(sql).text;
+    struct sql_tokens tokens;
 
-    return first.len > 0 && (first.data != sql.data || last.data + last.len != sql.data + sql.len);
+    sql_tokens_init(&tokens, sql);
+    for (const uint8_t *gap = sql.data;;) {
+        const struct sql_token token = sql_tokens_next(&tokens);
+        const uint8_t *end = token.kind == SQL_TOKEN_END ? sql.data + sql.len : token.text.data;
+        for (; end - gap > 2; gap++)
+            if (gap[0] == '-' && gap[1] == '-' && gap[2] != '-' && !slice_byte_is_space(gap[2]))
+                return true;
+        if (token.kind == SQL_TOKEN_END)
+            return false;
+        gap = end + token.text.len;
+    }
 }
 
 void command_stepwise(struct session *s, const struct statement_words *w)
@@ -77,10 +87,10 @@ void command_stepwise(struct session *s, const struct statement_words *w)
 
     if (continues)
         (void)statement_take_word(&sql);
-    if (has_comment_at_an_end(slice_trim(sql)) || slice_begins_with(sql, "--")) {
+    if (may_have_option(sql) || slice_begins_with(sql, "--")) {
         session_error(s,
-                      "usage: .stepwise [continue] SQL; it takes no option, and no comment before "
-                      "or after the statement");
+                      "usage: .stepwise [continue] SQL; it takes no option, and a comment needs a "
+                      "space after --");
     } else if (stepwise_create(&run, sql, continues, &why) != 0) {
         session_error(s, ".stepwise: %s", why.text);
     } else {
