@@ -155,8 +155,9 @@ static int earlier_run_check(struct stepwise *s, const struct json_value *run, s
     if (!run && s->continues)
         return err_set(why, ERR_NOT_FOUND,
                        "this table has no unfinished run: it has finished, or has never begun");
-    /* A run that has changed nothing, as after an error in its first step, is simply replaced. */
-    s->replaces = run && !s->continues && number_at(run, 1) == 0;
+    /* A run whose first step has failed is simply replaced. That no row has changed would not suffice,
+     * because that number omits the writes of triggers. */
+    s->replaces = run && !s->continues && number_at(run, 2) == 0;
     if (!run || s->replaces)
         return 0;
     if (!slice_equal(text_at(run, 0), s->statement.whole))

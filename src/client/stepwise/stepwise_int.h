@@ -66,7 +66,7 @@ void stepwise_progress_table_put(const struct stepwise_statement *s, struct buf 
 int stepwise_sql_describe(struct stepwise_sql *q) MUST_USE;
 /* The program reads the table only if a subquery or a join of the statement does. */
 int stepwise_sql_explain(struct stepwise_sql *q, const struct json_value *columns) MUST_USE;
-/* replaces: the progress table exists, and must still count no changed row. */
+/* replaces: the progress table exists, and its run must still have made no step. */
 int stepwise_sql_begin(struct stepwise_sql *q, bool replaces) MUST_USE;
 /* Its last result has one row: whether it was the last step, the changed rows, the examined rows. */
 int stepwise_sql_step(struct stepwise_sql *q, uint64_t rows) MUST_USE;

@@ -218,7 +218,7 @@ int stepwise_sql_describe(struct stepwise_sql *q)
                           " ORDER BY c.seqno",
                           name));
     body_add(q, formatted(q, "SELECT count(*) FROM %s", table_name(q, '"')));
-    body_add(q, formatted(q, "SELECT statement, changed FROM %s", progress_table(q)));
+    body_add(q, formatted(q, "SELECT statement, changed, examined FROM %s", progress_table(q)));
     return body_end(q);
 }
 
@@ -249,7 +249,7 @@ int stepwise_sql_begin(struct stepwise_sql *q, bool replaces)
     body_begin(q);
     const char *progress = progress_table(q);
     if (replaces) {
-        body_add(q, formatted(q, "UPDATE %s SET is_valid = changed = 0", progress));
+        body_add(q, formatted(q, "UPDATE %s SET is_valid = examined = 0", progress));
         body_add(q, formatted(q, "DROP TABLE %s", progress));
     }
     body_add(q,

@@ -119,11 +119,24 @@ def test_a_statement_in_a_script_ends_with_its_semicolon(cluster, tmp_path):
     assert shell(node, f".read {tmp_path}/purge.sql") == (0, "10 rows affected\n1 row affected\n")
 
 
-def test_a_run_that_has_changed_nothing_is_replaced(cluster):
+def test_a_run_that_has_made_no_step_is_replaced(cluster):
     node = cluster.start()
     table_fill(node, 300, columns="a INTEGER PRIMARY KEY, b NOT NULL, v")
     assert shell(node, ".stepwise UPDATE t SET b = NULL")[0] == 1
     assert shell(node, f".stepwise {ADD}") == (0, "300 rows affected\n")
+
+
+def test_the_writes_of_triggers_are_not_repeated(cluster):
+    node = cluster.start()
+    table_fill(node, 300)
+    node.execute("CREATE TABLE seen(a); CREATE TABLE stop(a); INSERT INTO stop VALUES(250);"
+                 "CREATE TRIGGER instead BEFORE DELETE ON t BEGIN SELECT RAISE(ABORT, 'stopped') FROM stop WHERE a = old.a;"
+                 " INSERT INTO seen VALUES(old.a); SELECT RAISE(IGNORE); END")
+    assert "stopped" in shell(node, ".stepwise DELETE FROM t")[1]
+    node.execute("DELETE FROM stop")
+    assert "has an unfinished run" in shell(node, ".stepwise DELETE FROM t")[1]
+    assert shell(node, ".stepwise continue DELETE FROM t")[0] == 0
+    assert node.rows("SELECT count(*), count(DISTINCT a) FROM seen") == [[300, 300]]
 
 
 @pytest.mark.parametrize("victim", ["leader", "own node"])
