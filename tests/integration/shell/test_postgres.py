@@ -191,6 +191,13 @@ def test_nothing_is_lost_unless_it_is_accepted(cluster, source):
     assert [kind for kind in losses_in(output) if f"`{kind}`" not in documented] == []
 
 
+@pytest.mark.parametrize("change, lost", [("SET DEFAULT 2", {}), ("SET DEFAULT 1", {"partition": ["p"]}), ("DROP DEFAULT", {"partition": ["p"]})])
+def test_the_default_of_a_partition_is_compared_with_that_of_its_column(cluster, source, change, lost):
+    source.execute(f"""CREATE TABLE p(id int, gone int, a int DEFAULT 1, b int DEFAULT 2) PARTITION BY LIST(id); ALTER TABLE p DROP gone;
+                       CREATE TABLE p1 PARTITION OF p DEFAULT; ALTER TABLE p1 ALTER b {change}""")
+    assert losses_in(shell(cluster.start(), f".migrate {source.url} --dry-run")[1]) == lost
+
+
 def test_a_value_without_an_exact_form_changes_nothing(cluster, source):
     node = cluster.start()
     for kind, text in [("numeric", "NaN"), ("float8", "NaN"), ("numeric", "1234567890.1234567"), ("numeric", "1e-400"),
