@@ -6,7 +6,7 @@ project(rqlited VERSION ${release} LANGUAGES C)
 if((CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16) OR
    (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 22))
   message(FATAL_ERROR "The build needs GCC 16 or Clang 22, but ${CMAKE_C_COMPILER} has version ${CMAKE_C_COMPILER_VERSION}. "
-                      "Delete the build directory, and see docs/use/build.md.")
+                      "Delete the build directory, and see docs/use/install.md#build-from-source.")
 endif()
 set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)

@@ -1,18 +1,20 @@
 # The navigation of the documentation site, in the form of MkDocs. Every page must be listed here.
 # A page without a title is listed under its first heading.
 nav:
-  - Home: README.md
-
-  - Tutorial:
-      - tutorial/README.md
-      - tutorial/cluster.md
-      - tutorial/failover.md
-      - tutorial/application.md
-      - tutorial/backup.md
+  - Start:
+      - README.md
+      - Tutorial:
+          - tutorial/README.md
+          - tutorial/cluster.md
+          - tutorial/failover.md
+          - tutorial/application.md
+          - tutorial/backup.md
+      - reference/known-limits.md
+      - performance.md
+      - glossary.md
 
   - Guides for developers:
       - use/choose.md
-
       - Build an application:
           - use/app-cluster.md
           - use/drizzle.md
@@ -21,30 +23,23 @@ nav:
           - use/django.md
           - use/go.md
           - use/java.md
-
       - HTTP and SQL:
           - use/api.md
-          - use/sql.md
           - use/transactions.md
-          - use/concurrent-transactions.md
-          - use/repeating-transactions.md
+          - use/sql.md
           - use/changes.md
           - use/databases.md
           - use/migrations.md
-          - use/online-migrations.md
           - use/purge.md
-
       - Existing applications:
-          - use/libsql.md
           - use/programs.md
           - use/mount.md
-          - use/mount-service.md
           - use/single.md
           - use/workflows.md
           - use/library.md
-          - use/from-rqlite.md
+          - use/libsql.md
           - use/from-postgresql.md
-
+          - use/from-rqlite.md
       - Tools:
           - use/shell.md
           - use/import.md
@@ -53,71 +48,44 @@ nav:
           - use/rqbench.md
 
   - Guides for operators:
-      - Install:
+      - Set up:
           - use/install.md
-          - use/build.md
-
-          - use/deploy/README.md
+          - use/security.md
           - use/deploy/systemd.md
           - use/deploy/container.md
           - use/deploy/kubernetes.md
-          - use/deploy/helm.md
-
-      - Set up:
-          - use/production.md
-          - use/clustering.md
-          - use/security.md
           - use/discovery.md
           - use/balancer.md
           - use/monitoring.md
-          - use/disk-encryption.md
           - use/extensions.md
-
-      - Back up and recover:
+          - use/production.md
+      - Backups:
           - use/backups.md
-          - use/backup-tools.md
           - use/object-lock.md
-          - use/manual-backup.md
           - use/disaster.md
-          - use/dropped-table.md
-          - use/dropped-table-node.md
-          - use/wrong-update.md
-          - use/dropped-database.md
+          - use/undo.md
           - use/lost-quorum.md
           - use/restore-cluster.md
-          - use/data-directory.md
-
-      - Maintain:
-          - use/operations.md
-          - use/upgrade.md
           - use/old-data.md
+      - Maintain:
+          - use/upgrade.md
           - use/members.md
-          - use/replace-node.md
-          - use/leader.md
           - use/rotation.md
-
-      - Solve problems:
-          - use/health.md
-          - use/slow-requests.md
-          - use/full-disk.md
           - use/troubleshooting.md
+          - use/slow-requests.md
 
   - Reference:
-      - glossary.md
-      - reference/known-limits.md
-
-      - performance.md
-
       - For developers:
           - reference/endpoints.md # generated from reference/openapi.yaml
           - reference/http-api.md
           - reference/errors.md
-
           - reference/sql.md
           - reference/transactions.md
           - reference/databases.md
           - reference/migrations.md
           - reference/changes.md
+          - reference/loads.md
+          - reference/import.md
           - reference/libsql.md
           - reference/programs.md
           - reference/mount.md
@@ -126,40 +94,39 @@ nav:
           - reference/clients.md
           - reference/from-rqlite.md
           - reference/from-postgresql.md
-          - reference/import.md
-          - reference/console.md
-          - reference/shell-and-tools.md
-
       - For operators:
-          - reference/daemon.md
+          - reference/flags.md
           - reference/configuration.md
-          - reference/permissions.md
-          - reference/operations.md
-          - reference/backup-costs.md
-          - reference/cluster-folder.md
-          - reference/offline-tools.md
+          - reference/daemon.md
+          - reference/cluster.md
+          - reference/security.md
+          - reference/backups.md
           - reference/monitoring.md
+          - reference/metrics.md
           - reference/resources.md
           - reference/versions.md
+      - Tools:
+          - reference/shell.md
+          - reference/console.md
+          - reference/rqbench.md
 
-  - Internals:
-      - internals/maintaining.md
+  - Design:
       - architecture.md
-
-      - Design:
-          - internals/replication.md
-          - internals/identity.md
-          - internals/storage.md
-          - internals/formats.md
-
-          - internals/databases.md
-          - internals/mount.md
-          - internals/library.md
-          - internals/clocks.md
-          - internals/sqlite-assumptions.md
-
-      - Tests:
+      - internals/replication.md
+      - internals/storage.md
+      - internals/runtime.md
+      - internals/transactions.md
+      - internals/databases.md
+      - internals/cluster.md
+      - internals/backups.md
+      - internals/programs.md
+      - internals/mount.md
+      - internals/library.md
+      - internals/sql.md
+      - internals/tools.md
+      - internals/formats.md
+      - For contributors:
           - internals/testing.md
           - internals/simulator.md
-          - reference/simulation.md
+          - internals/releases.md
           - internals/defects.md

@@ -434,7 +434,8 @@ static bool skips_print(FILE *out, const struct sim_sums *all)
 }
 
 /* Each transaction of the workload inserts a row before it changes one. With another SQLite than the
- * pinned one it then keeps the writer, and so never waits for a claim (docs/decisions/0083). */
+ * pinned one it then keeps the writer, and so never waits for a claim
+ * (internals/transactions.md, "Suspend and replay"). */
 static bool probe_can_occur(enum sim_probe probe)
 {
     return RQ_SQLITE_HAS_HOOKS || probe != SIM_PROBE_STEP_BLOCKED;

@@ -1,4 +1,4 @@
-# docs/internals/formats.md, "Making a release", describes the variable and the secrets.
+# internals/releases.md, "Making a release", describes the variable and the secrets.
 name: Release
 
 on:

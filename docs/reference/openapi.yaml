@@ -5,7 +5,7 @@ info:
   version: "1"
   description: |
     rqlited is SQLite, replicated by Raft. You can send a request to any node. If the request needs the leader, the
-    node forwards it. References such as http-api.md §1 lead to the rules in the folder `docs/reference`.
+    node forwards it. References such as docs/reference/http-api.md#transport-and-common-rules lead to the rules in the folder `docs/reference`.
 
     **An error in SQL is not an HTTP error.** The status is 200, and the error is in the JSON document. Check `error`
     at the top level and in each result.
@@ -15,17 +15,18 @@ info:
     explains both, and when to repeat a request.
 
     **Flags.** A flag is a query parameter that is on with the value `true` or without a value, and otherwise off
-    (http-api.md §2.1). Unknown parameters are ignored.
+    (docs/reference/http-api.md#query-parameters). Unknown parameters are ignored.
 
     **Databases.** The operations that have the header `X-Namespace` work on one database, normally `default`. Choose
     another database with that header, or with a prefix in the path, as in `/databases/shop/db/query`.
 
     **Permissions.** If the node has a credentials file, the user needs all permissions that the operation lists in
-    `x-permissions`. The value `any` means that any one permission is enough (http-api.md §16).
+    `x-permissions`. The value `any` means that any one permission is enough (docs/reference/security.md#users).
 
     **Responses of every operation.** `OPTIONS` always gets 200, and a wrong method gets 405. A malformed request gets
     400, one that is too large gets 413, 414 or 431, one from a web page of another site gets 403, and one for another
-    cluster gets 421. An overloaded node responds with 503 (http-api.md §1).
+    cluster gets 421. An overloaded node responds with 503, and a failure of the cluster can give any status from 500 on
+    (docs/reference/http-api.md#transport-and-common-rules).
 
 servers:
   - url: http://localhost:4001
@@ -44,7 +45,7 @@ tags:
   - name: SQL
     description: Read and write with one request.
   - name: Transactions
-    description: Keep a transaction open over several requests (http-api.md §22.9).
+    description: Keep a transaction open over several requests (docs/reference/transactions.md#limits).
   - name: Import
     description: Add the rows of a CSV, TSV or JSON file to a table (import.md).
   - name: Databases
@@ -73,7 +74,7 @@ paths:
       x-permissions: [execute]
       description: >-
         The leader executes the statements in order, and responds when a quorum has stored their changes. Without
-        `transaction`, a failed statement does not stop the following ones (http-api.md §6.1).
+        `transaction`, a failed statement does not stop the following ones (docs/reference/http-api.md#executing-statements).
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/transaction"
@@ -89,7 +90,7 @@ paths:
         - name: queue
           in: query
           description: >-
-            Put the statements into a queue in memory and respond at once. A crash loses the queue (http-api.md §12).
+            Put the statements into a queue in memory and respond at once. A crash loses the queue (docs/reference/http-api.md#queued-writes).
           schema: {$ref: "#/components/schemas/Flag"}
         - name: wait
           in: query
@@ -155,7 +156,7 @@ paths:
       tags: [SQL]
       summary: Read with SQL in the URL
       x-permissions: [query]
-      description: Runs a query on a connection that cannot write. `level` decides which node reads (http-api.md §10).
+      description: Runs a query on a connection that cannot write. `level` decides which node reads (docs/reference/http-api.md#read-consistency).
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/q"
@@ -252,7 +253,7 @@ paths:
       x-permissions: [query]
       description: >-
         Accepts any mix of reads and writes. If all statements only read, the request runs like `/db/query`. Otherwise
-        the leader executes all of them (http-api.md §6.3), which also needs the permission `execute`.
+        the leader executes all of them (docs/reference/http-api.md#executing-statements), which also needs the permission `execute`.
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/idempotency_key"
@@ -869,7 +870,7 @@ paths:
       x-permissions: [backup]
       description: >-
         Returns one database as of one log index, including all writes that were acknowledged before the request. If the
-        backup fails after its first byte, the node closes the connection (http-api.md §13.1).
+        backup fails after its first byte, the node closes the connection (docs/reference/loads.md#downloads).
       parameters:
         - $ref: "#/components/parameters/database"
         - name: fmt
@@ -939,7 +940,7 @@ paths:
       x-permissions: [load]
       description: >-
         A database file replaces the database on all nodes. SQL text is executed on the existing database. The node
-        recognises the format, and compression with gzip, from the body (http-api.md §13.3).
+        recognises the format, and compression with gzip, from the body (docs/reference/loads.md#loads).
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/no_integrity_check"
@@ -1017,7 +1018,7 @@ paths:
       tags: [Backups]
       summary: Replace the database of a single node
       x-permissions: [load]
-      description: Replaces the database `default` in a cluster of one node, and takes a snapshot (http-api.md §13.4).
+      description: Replaces the database `default` in a cluster of one node, and takes a snapshot (docs/reference/loads.md#loads).
       parameters:
         - $ref: "#/components/parameters/no_integrity_check"
       requestBody: {$ref: "#/components/requestBodies/Content"}
@@ -1096,7 +1097,7 @@ paths:
       x-permissions: [backup]
       description: >-
         Responds when the object store has all writes that were acknowledged before the request. The user needs the
-        permission for `default`, and a signed token does not suffice (operations.md §1.8).
+        permission for `default`, and a signed token does not suffice (docs/reference/backups.md#uploads).
       parameters:
         - $ref: "#/components/parameters/redirect"
       responses:
@@ -1133,7 +1134,7 @@ paths:
       x-permissions: [query]
       description: >-
         Streams the committed changes that the receiving node has captured. Each line contains the changes of one log
-        entry (operations.md §3.4).
+        entry (docs/reference/changes.md#the-stream).
       parameters:
         - $ref: "#/components/parameters/database"
         - name: after
@@ -1168,7 +1169,7 @@ paths:
           schema: {type: string, enum: [sse]}
       responses:
         "200":
-          description: The stream. operations.md §3.2 describes its lines.
+          description: The stream. docs/reference/changes.md#groups-and-events describes its lines.
           content:
             application/x-ndjson: {}
             text/event-stream: {}
@@ -1214,7 +1215,7 @@ paths:
       tags: [SQL]
       summary: Update the statistics of the query planner
       x-permissions: [optimize]
-      description: The leader analyzes the tables whose statistics are missing or outdated (http-api.md §13.6).
+      description: The leader analyzes the tables whose statistics are missing or outdated (docs/reference/loads.md).
       parameters:
         - $ref: "#/components/parameters/database"
         - name: limit
@@ -1253,7 +1254,7 @@ paths:
       tags: [Activity]
       summary: List committed commands
       x-permissions: [backup]
-      description: Searches the log of the receiving node and then the log archive, newest first (http-api.md §22.10).
+      description: Searches the log of the receiving node and then the log archive, newest first (docs/reference/monitoring.md#the-history-of-commands).
       parameters:
         - $ref: "#/components/parameters/database"
         - name: limit
@@ -1337,7 +1338,7 @@ paths:
       summary: Cancel a request
       x-permissions: [status, query, execute]
       description: >-
-        The client of the canceled request gets an error, unless its write has just finished (http-api.md §22.8).
+        The client of the canceled request gets an error, unless its write has just finished (docs/reference/monitoring.md#running-requests).
       parameters:
         - $ref: "#/components/parameters/listed_id"
         - $ref: "#/components/parameters/database"
@@ -1376,7 +1377,7 @@ paths:
       x-permissions: [status, query]
       description: >-
         Each database has one writer. The node gets these lists from the leader, and waits 3 s for it by default
-        (http-api.md §22.8).
+        (docs/reference/monitoring.md#running-requests).
       parameters:
         - $ref: "#/components/parameters/database"
         - $ref: "#/components/parameters/all_writers"
@@ -1406,7 +1407,7 @@ paths:
         - $ref: "#/components/parameters/timeout"
       responses:
         "200":
-          description: The work was ended, and none of its changes are kept. http-api.md §22.8 has the exception.
+          description: The work was ended, and none of its changes are kept. docs/reference/monitoring.md#running-requests has the exception.
           content:
             application/json:
               schema: {type: object}
@@ -1453,7 +1454,7 @@ paths:
       summary: Show the totals of each statement
       x-permissions: [status, query]
       description: >-
-        Adds up the totals of all members, and waits 2 s for them by default. No leader is needed (http-api.md §22.11).
+        Adds up the totals of all members, and waits 2 s for them by default. No leader is needed (docs/reference/monitoring.md#statements).
       parameters:
         - $ref: "#/components/parameters/database"
         - name: order
@@ -1613,7 +1614,7 @@ paths:
       x-permissions: [leader-ops]
       description: >-
         The body names the new leader, and is read as JSON whatever its type. Without an ID, any voter can
-        become the leader (http-api.md §14.4).
+        become the leader (docs/reference/cluster.md#which-node-leads).
       parameters:
         - name: wait
           in: query
@@ -1668,7 +1669,7 @@ paths:
       tags: [Cluster]
       summary: Make a read replica a voter
       x-permissions: [promote]
-      description: The request can be repeated (http-api.md §14.8).
+      description: The request can be repeated (docs/reference/cluster.md#read-replicas).
       parameters:
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/redirect"
@@ -1695,7 +1696,7 @@ paths:
       tags: [Cluster]
       summary: Make a voter a read replica
       x-permissions: [demote]
-      description: The request can be repeated (http-api.md §14.8).
+      description: The request can be repeated (docs/reference/cluster.md#read-replicas).
       parameters:
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/redirect"
@@ -1724,7 +1725,7 @@ paths:
       x-permissions: [remove, load]
       description: >-
         The node asks the other members and lists the store of `-auto-backup`. It changes nothing. `rqlited recover` prints
-        this text (daemon.md §8).
+        this text (docs/reference/cluster.md#recovery).
       responses:
         "200":
           description: The facts, the plan and the command that orders it; or that there is nothing to recover.
@@ -1741,7 +1742,7 @@ paths:
       x-permissions: [remove, load]
       description: >-
         Without a leader, the node forms a new cluster from the survivors. With a leader, the cluster replaces the one that it
-        is a copy of, or the one that owns its store. The request can be repeated (daemon.md §8).
+        is a copy of, or the one that owns its store. The request can be repeated (docs/reference/cluster.md#recovery).
       requestBody:
         required: true
         content:
@@ -1839,7 +1840,7 @@ paths:
       tags: [Node]
       summary: Check that the node is ready
       x-permissions: [ready]
-      description: The response has one line for each check (http-api.md §14.6).
+      description: The response has one line for each check (docs/reference/monitoring.md#probes).
       parameters:
         - $ref: "#/components/parameters/probe_noleader"
         - $ref: "#/components/parameters/reads"
@@ -1872,7 +1873,7 @@ paths:
       x-permissions: []
       description: >-
         Runs the checks of `/readyz`. A user with the permission `status` gets JSON, and other clients get the text of
-        `/readyz` (http-api.md §14.7).
+        `/readyz` (docs/reference/monitoring.md#conditions).
       parameters:
         - name: local
           in: query
@@ -1908,7 +1909,7 @@ paths:
       tags: [Node]
       summary: Show the state of the node
       x-permissions: [status]
-      description: The node responds even if its disk or its database is stuck (http-api.md §15.1).
+      description: The node responds even if its disk or its database is stuck (docs/reference/monitoring.md#counters-of-rqlite).
       parameters:
         - $ref: "#/components/parameters/pretty"
         - name: key
@@ -1958,7 +1959,7 @@ paths:
         - $ref: "#/components/parameters/pretty"
       responses:
         "200":
-          description: The samples (http-api.md §15.7).
+          description: The samples (docs/reference/monitoring.md#counters-of-rqlite).
           content:
             application/json:
               schema:
@@ -2035,7 +2036,7 @@ paths:
           example: http
       responses:
         "200":
-          description: The counters (http-api.md §15.3).
+          description: The counters (docs/reference/monitoring.md#counters-of-rqlite).
           content:
             application/json:
               schema: {type: object}
@@ -2150,7 +2151,7 @@ paths:
       summary: Open the web console
       x-permissions: [ui]
       description: >-
-        `HEAD` works too. `/console` redirects to this page (http-api.md §15.6).
+        `HEAD` works too. `/console` redirects to this page (docs/reference/monitoring.md#counters-of-rqlite).
       responses:
         "200":
           description: The page.
@@ -2950,7 +2951,7 @@ components:
     password:
       type: http
       scheme: basic
-      description: A user from the credentials file of `-auth`. One with `tables` can only send SQL (permissions.md).
+      description: A user from the credentials file of `-auth`. One with `tables` can only send SQL (docs/reference/security.md#permissions-for-tables).
     token:
       type: http
       scheme: bearer
@@ -3017,12 +3018,12 @@ components:
     transaction:
       name: transaction
       in: query
-      description: Run all statements in one transaction (http-api.md §7).
+      description: Run all statements in one transaction (docs/reference/http-api.md#transactions-within-a-request).
       schema: {$ref: "#/components/schemas/Flag"}
     level:
       name: level
       in: query
-      description: The consistency of a read, in any letter case (http-api.md §10).
+      description: The consistency of a read, in any letter case (docs/reference/http-api.md#read-consistency).
       schema: {type: string, enum: [none, weak, linearizable, strong, auto], default: linearizable}
     catalog_level:
       name: level
@@ -3033,7 +3034,7 @@ components:
       name: freshness
       in: query
       description: >-
-        With level `none`, fail if the node has had no contact with the leader for this long (http-api.md §10.4).
+        With level `none`, fail if the node has had no contact with the leader for this long (docs/reference/http-api.md#freshness-freshness_strict).
       schema: {$ref: "#/components/schemas/Duration"}
     freshness_strict:
       name: freshness_strict
@@ -3048,30 +3049,30 @@ components:
     last_insert_id:
       name: last_insert_id
       in: query
-      description: The first value of `last_insert_rowid()`, from an earlier response (http-api.md §6.8).
+      description: The first value of `last_insert_rowid()`, from an earlier response (docs/reference/http-api.md#last_insert_id-and-rows_affected).
       allowEmptyValue: true
       schema: {type: integer, format: int64}
     rows_affected:
       name: rows_affected
       in: query
-      description: The first value of `changes()`, from an earlier response (http-api.md §6.8).
+      description: The first value of `changes()`, from an earlier response (docs/reference/http-api.md#last_insert_id-and-rows_affected).
       allowEmptyValue: true
       schema: {type: integer, format: int64, minimum: 0}
     wait_index:
       name: wait_index
       in: query
-      description: Read only after the node has applied this log index (http-api.md §22.3).
+      description: Read only after the node has applied this log index (docs/reference/http-api.md#freshness-freshness_strict).
       schema: {type: integer, format: int64, minimum: 0}
     idempotency_key:
       name: Idempotency-Key
       in: header
       description: >-
-        A unique value that makes the request safe to repeat. The write is applied at most once (http-api.md §22.1).
+        A unique value that makes the request safe to repeat. The write is applied at most once (docs/reference/http-api.md#idempotency-keys).
       schema: {type: string, pattern: "^[!-~]+$", maxLength: 255}
     if_index:
       name: if_index
       in: query
-      description: Write only if the database has not changed after this log index (http-api.md §22.2).
+      description: Write only if the database has not changed after this log index (docs/reference/http-api.md#conditional-writes).
       schema: {type: integer, format: int64, minimum: 0}
     if:
       name: if
@@ -3086,12 +3087,12 @@ components:
     lease:
       name: X-Rqlite-Lease
       in: header
-      description: Write only while the lease with this token is held (http-api.md §22.12).
+      description: Write only while the lease with this token is held (docs/reference/leases.md#fencing-tokens).
       schema: {type: string, pattern: "^[0-9a-f]+$", maxLength: 16}
     associative:
       name: associative
       in: query
-      description: Return each row as an object (http-api.md §5.4).
+      description: Return each row as an object (docs/reference/http-api.md#associative-form).
       schema: {$ref: "#/components/schemas/Flag"}
     blob_array:
       name: blob_array
@@ -3101,24 +3102,24 @@ components:
     exact_blobs:
       name: exact_blobs
       in: query
-      description: Encode every BLOB as a BLOB, even in a text column (http-api.md §5.6.4).
+      description: Encode every BLOB as a BLOB, even in a text column (docs/reference/http-api.md#values).
       schema: {$ref: "#/components/schemas/Flag"}
     exact_values:
       name: exact_values
       in: query
-      description: Turn all conversions of values off, so that the JSON shows their storage class (http-api.md §5.6.6).
+      description: Turn all conversions of values off, so that the JSON shows their storage class (docs/reference/http-api.md#exact_values).
       schema: {$ref: "#/components/schemas/Flag"}
     qualify_columns:
       name: qualify_columns
       in: query
-      description: Put the name of the table before each column name (http-api.md §6.6).
+      description: Put the name of the table before each column name (docs/reference/http-api.md#executing-statements).
       schema: {$ref: "#/components/schemas/Flag"}
     errors:
       name: errors
       in: query
       description: >-
         With `v1`, the result of a failed statement has only `error`, and with `v2` only `error_v2`. Otherwise it has
-        both (http-api.md §5.7).
+        both (docs/reference/http-api.md#error-texts-of-statements).
       schema: {type: string}
     raft_index:
       name: raft_index
@@ -3143,18 +3144,18 @@ components:
     db_timeout:
       name: db_timeout
       in: query
-      description: The limit on the total run time of the SQL (http-api.md §6.9).
+      description: The limit on the total run time of the SQL (docs/reference/http-api.md#db_timeout).
       schema: {$ref: "#/components/schemas/Duration"}
     timeout:
       name: timeout
       in: query
       description: >-
-        The limit on waiting for other nodes and for resources, normally 30s. It does not limit SQL (http-api.md §2.3).
+        The limit on waiting for other nodes and for resources, normally 30s. It does not limit SQL (docs/reference/http-api.md#query-parameters).
       schema: {$ref: "#/components/schemas/Duration"}
     retries:
       name: retries
       in: query
-      description: The number of additional attempts to contact another node (http-api.md §11.4).
+      description: The number of additional attempts to contact another node (docs/reference/http-api.md#forwarding-and-redirection-to-the-leader).
       schema: {type: integer, format: int64}
     redirect:
       name: redirect
@@ -3539,7 +3540,7 @@ components:
     Statement:
       description: >-
         Either SQL text, or an array of SQL text followed by its parameters. An object in that array gives parameters by
-        name (http-api.md §4).
+        name (docs/reference/http-api.md#statement-request-bodies).
       oneOf:
         - type: string
         - type: array
@@ -3551,7 +3552,8 @@ components:
               - {type: object, additionalProperties: {$ref: "#/components/schemas/Value"}}
     Value:
       description: >-
-        A SQL value. An array of bytes is a BLOB. See http-api.md §4.2 for parameters and http-api.md §5.6 for results.
+        A SQL value. An array of bytes is a BLOB. See docs/reference/http-api.md#parameter-values for parameters and docs/reference/http-api.md#values
+        for results.
       anyOf:
         - {type: integer, format: int64}
         - type: number
@@ -3617,11 +3619,11 @@ components:
       required: [results]
       properties:
         results:
-          description: One entry for each statement, in order (http-api.md §5.2).
+          description: One entry for each statement, in order (docs/reference/http-api.md#response-documents).
           type: array
           items: {$ref: "#/components/schemas/Result"}
         error:
-          description: Present if the request as a whole has failed (http-api.md §5.1).
+          description: Present if the request as a whole has failed (docs/reference/http-api.md#response-documents).
           type: string
         time:
           description: With `timings`, the seconds from the request to the response on the receiving node.
@@ -3641,7 +3643,7 @@ components:
       type: object
       properties:
         last_insert_id:
-          description: SQLite's `last_insert_rowid()` after a write that has changed rows. It is omitted if it is 0 or unknown (http-api.md §6.8).
+          description: SQLite's `last_insert_rowid()` after a write that has changed rows. It is omitted if it is 0 or unknown (docs/reference/http-api.md#last_insert_id-and-rows_affected).
           type: integer
           format: int64
         rows_affected:
@@ -4179,7 +4181,7 @@ components:
             consistency level.
           type: number
         lacks_index:
-          description: Whether an index would probably help (http-api.md §22.11).
+          description: Whether an index would probably help (docs/reference/monitoring.md#statements).
           type: boolean
     Unanswered:
       type: object
@@ -4408,7 +4410,7 @@ components:
       type: object
       properties:
         auto_backups:
-          description: Present with `-auto-backup` (operations.md §1.4).
+          description: Present with `-auto-backup` (docs/reference/backups.md#the-export).
           type: object
         build:
           type: object
@@ -4427,7 +4429,7 @@ components:
             compiler_toolchain: {type: string}
             compiler_command: {type: string}
         cdc:
-          description: Present with `-cdc-config` (operations.md §3.3).
+          description: Present with `-cdc-config` (docs/reference/changes.md#the-webhook).
           type: object
         cluster:
           type: object
@@ -4459,7 +4461,7 @@ components:
               format: int64
             saved_index: {type: integer, format: int64}
         disco:
-          description: Present with `-disco-mode` (daemon.md §4).
+          description: Present with `-disco-mode` (docs/reference/cluster.md#discovery).
           type: object
         extensions:
           type: object
@@ -4470,7 +4472,7 @@ components:
               description: Present if extensions are loaded.
               type: string
             other_digests:
-              description: Present if other members have different extensions (operations.md §4).
+              description: Present if other members have different extensions (docs/reference/daemon.md#extensions).
               type: object
         http: {$ref: "#/components/schemas/HttpStatus"}
         last_backup_time:
@@ -4501,7 +4503,7 @@ components:
             executable: {type: string}
             hostname: {type: string}
         otlp_metrics:
-          description: Present with `-otlp-endpoint` (operations.md §5).
+          description: Present with `-otlp-endpoint` (docs/reference/monitoring.md#opentelemetry).
           type: object
         runtime:
           description: For compatibility with rqlite.
@@ -4570,7 +4572,7 @@ components:
           description: False while the node is starting. The other fields are then omitted.
           type: boolean
         ready:
-          description: Whether the store passes its check in `/readyz` (http-api.md §14.6).
+          description: Whether the store passes its check in `/readyz` (docs/reference/monitoring.md#probes).
           type: boolean
         not_ready:
           description: The reason, if `ready` is false.
@@ -4629,7 +4631,7 @@ components:
         conflict:
           description: >-
             Present if other nodes contradict the membership or the log of this node. It gives the reason and the next
-            step (daemon.md §3.15).
+            step (docs/reference/cluster.md#conflicts-of-membership).
           type: string
         clock_differences:
           description: For each member whose clock differs by more than 1 s, the duration by which that clock is ahead.

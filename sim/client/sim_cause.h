@@ -44,7 +44,7 @@ enum sim_cause {
 bool sim_cause_excuses(const struct sim_http_client *client, unsigned causes);
 
 /* A key can expire early if a majority of the clocks jump, because a node cannot detect a jump from
- * before its start (docs/internals/clocks.md). */
+ * before its start (internals/cluster.md, "Clocks"). */
 bool sim_clocks_may_expire_keys(const struct sim *s);
 
 #endif

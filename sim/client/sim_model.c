@@ -22,7 +22,7 @@ static bool is_libsql(const struct sim_form *f)
     return f->endpoint >= SIM_PIPELINE;
 }
 
-/* ---- values (http-api.md §5.6) --------------------------------------------------------------- */
+/* ---- values ---------------------------------------------------------------------------------- */
 
 static struct slice bytes_of(sqlite3_stmt *s, int i)
 {
@@ -165,7 +165,7 @@ static void typed_value_put(struct sim_text *out, sqlite3_stmt *s, int i)
     sim_text_add(out, "}");
 }
 
-/* ---- rows of rqlite's API (§5.2 to §5.5) ----------------------------------------------------- */
+/* ---- rows of rqlite's API -------------------------------------------------------------------- */
 
 static int compare_columns(const void *a, const void *b)
 {
@@ -279,7 +279,8 @@ static bool only_reads(sqlite3_stmt *s)
     return sqlite3_stmt_readonly(s) && !begins_with_one_of(s, ",CREATE,DROP,");
 }
 
-/* Only a text that changes rows has an id and a count (§6.8). */
+/* Only a text that changes rows has an id and a count
+ * (reference/http-api.md, "last_insert_id and rows_affected"). */
 static void counts_put(struct sim_text *out, sqlite3 *model)
 {
     const long long id = sqlite3_last_insert_rowid(model), changes = sqlite3_changes64(model);
@@ -478,7 +479,7 @@ bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, st
         /* tests/upstream/sqlite_stale_schema_after_rollback.sh */
         (void)sqlite3_exec(model, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
         rc = sqlite3_prepare_v2(model, sql, -1, &s, &sql);
-        if (s) /* the last statement has the result (§6.4) */
+        if (s) /* the last statement has the result (reference/http-api.md, "Executing statements") */
             sim_text_truncate(out, start);
         if (s && f->endpoint == SIM_QUERY && !only_reads(s))
             rc = SQLITE_READONLY;

@@ -1,6 +1,7 @@
 /* sim_model — a plain SQLite database as the model of the cluster. It executes what the cluster has
  * executed, and writes the expected results as patterns for sim_json_matches. It uses no code of
- * the server: the formats follow http-api.md §5 and the specification of Hrana.
+ * the server: the formats follow reference/http-api.md, "Response documents" and the specification of
+ * Hrana.
  *
  * SQLite allocates from the current memory pool, so all calls for one database need the same. */
 #ifndef SIM_MODEL_H

@@ -19,7 +19,9 @@ static const struct sim_operator_request readiness = {
     "GET", "/readyz", .expected = {{200, "[+]node ok\n[+]leader ok\n[+]store ok\n[+]db ok"}},
     .check = SIM_CHECK_READY, .needs_quiet = true};
 
-/* http-api.md §13.5, §14, §15, §22.6, §22.8. */
+/* reference/daemon.md, "Snapshots" and docs/reference/http-api.md and
+ * reference/monitoring.md, "Counters of rqlite" and docs/reference/metrics.md and
+ * reference/monitoring.md, "Running requests". */
 static const struct sim_operator_request operations[] = {
     {"GET", "/status", NULL, NULL,
      .expected =

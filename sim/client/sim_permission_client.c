@@ -1,5 +1,6 @@
 /* sim_permission_client.c — sends requests as users with few permissions, in seeds with -auth
- * (oracle A1). The table below is written from http-api.md §16.3, not from the table of routes.
+ * (oracle A1). The table below is written from reference/security.md, "Permissions", not from the
+ * table of routes.
  *
  * A request that the node must refuse would change a row that every read checks, or remove a
  * member. A user can also have a permission on the receiving node only: then the leader must refuse

@@ -79,7 +79,7 @@ static void writes_draw(struct sim_schema_client *c)
         (void)sim_schema_step_add(c, "PRAGMA foreign_keys=ON", false);
     if (begins)
         (void)sim_schema_step_add(c, "BEGIN", false);
-    if (c->transaction) /* reads alone would continue after an error (http-api.md §6.3) */
+    if (c->transaction) /* reads alone would continue after an error (reference/http-api.md, "Executing statements") */
         (void)sim_schema_step_add(c, "{insert}", true);
     mixture_draw(c, false);
     if (begins) {
@@ -201,7 +201,8 @@ static void model_execute(struct sim_schema_client *c, const char *sql)
     (void)sqlite3_exec(c->model, sql, NULL, NULL, NULL);
 }
 
-/* http-api.md §6 and §7, and docs/reference/transactions.md. Returns false if a statement has failed. */
+/* reference/http-api.md, "Executing statements" and "Transactions within a request", and
+ * docs/reference/transactions.md. Returns false if a statement has failed. */
 static bool steps_expect(struct sim_schema_client *c, struct sim_text *out)
 {
     bool held = c->handle[0] != '\0', failed = false;

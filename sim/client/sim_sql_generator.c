@@ -9,7 +9,7 @@
  *
  * {v} and {k} may become parameters. A table with a hidden rowid always has an index, because
  * VACUUM would change its rowids otherwise. FTS4 is left out: last_insert_rowid() would differ from
- * the model (http-api.md §6.8). */
+ * the model (reference/http-api.md, "last_insert_id and rows_affected"). */
 #include "sim_sql_generator.h"
 #include <rq/util/assert.h>
 #include <stdio.h>

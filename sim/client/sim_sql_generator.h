@@ -11,7 +11,8 @@ enum sim_binding { SIM_LITERALS, SIM_POSITIONAL, SIM_NAMED };
 struct sim_statement {
     struct sim_text sql;     /* for the server */
     struct sim_text literal; /* for the model: with literals instead of the parameters */
-    /* The parameters as a JSON list without brackets: as in http-api.md §4.1, and for libSQL. */
+    /* The parameters as a JSON list without brackets: as in
+     * reference/http-api.md, "Statement request bodies", and for libSQL. */
     struct sim_text params, args;
     enum sim_binding binding;
     uint32_t param_count;

@@ -1,5 +1,5 @@
 /* sim_durability.c — checks that a node makes votes, log entries and writes durable before it
- * confirms them (oracles P1–P3, simulation.md §18.1).
+ * confirms them (oracles P1–P3, internals/simulator.md, "Durability").
  *
  * The tap reads the bytes that leave a node. A granted vote, an append acknowledgement or a
  * successful write is a promise. For each promise the check computes what recovery would find after

@@ -1,5 +1,6 @@
 /* sim_plan.c — draws the configuration of a seed. Most fault families are off, and the remaining
- * ones are frequent. Half of the seeds use extreme values for the settings (simulation.md §16). */
+ * ones are frequent. Half of the seeds use extreme values for the settings
+ * (internals/simulator.md, "Faults"). */
 #include "sim_plan.h"
 #include <rq/util/clamp.h>
 #include <rq/wire/delta.h>

@@ -1,4 +1,4 @@
-/* sim_nemesis.c — injects random faults within the fault budget (simulation.md §11).
+/* sim_nemesis.c — injects random faults within the fault budget (internals/simulator.md, "Faults").
  *
  * Always allowed, on any number of nodes: crashes, power failures, pauses, partitions, resets,
  * packet loss, stalls, slowness, full disks, reported I/O errors. Damage of durable data: one node per seed,
@@ -403,7 +403,7 @@ static bool inject_rot(struct sim *s)
     v->halt_expected = true;
     host_crash(v->host, HOST_CRASH_PROCESS);
     /* If a power failure removed the hint before the next start, no program could tell this damage
-     * from a torn write (docs/decisions/0100). So the kernel writes its cache first. */
+     * from a torn write (internals/storage.md, "Torn or damaged"). So the kernel writes its cache first. */
     if (hits_last)
         sim_disk_make_durable(c.disk);
     return true;

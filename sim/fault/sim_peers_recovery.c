@@ -197,7 +197,7 @@ static bool all_come_back(struct sim *s)
     return false;
 }
 
-/* Such a node has crashed during a catch-up, and refuses the file (docs/decisions/0055). */
+/* Such a node has crashed during a catch-up, and refuses the file (docs/internals/databases.md). */
 static bool has_snapshot_beyond_log(struct sim *s, struct sim_server *v)
 {
     const struct sim_power_loss *x = sim_power_loss_take(s, v);

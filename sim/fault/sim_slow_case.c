@@ -112,8 +112,9 @@ static void latency_check(const struct sim_slow_case *c, uint32_t servers)
                     min_u64(ns / ENV_MS_NS, PATIENCE_MS), c->normal_ns / ENV_MS_NS);
 }
 
-/* A leader with a higher priority stays until a round trip takes 400 ms (docs/decisions/0085). The
- * usual delay is below that, and so is the time of a small entry with the usual bandwidth. */
+/* A leader with a higher priority stays until a round trip takes 400 ms
+ * (internals/cluster.md, "Slow leaders"). The usual delay is below that, and so is the time of a small
+ * entry with the usual bandwidth. */
 static uint32_t strength_percent(const struct sim_slow_case *c, uint32_t server)
 {
     const struct sim_plan *p = &c->through->sim->plan;

@@ -1,4 +1,5 @@
-/* sim_raft.c — oracles R1–R11, P5, S1, S5 and L2 (simulation.md §18.2), run after every event.
+/* sim_raft.c — oracles R1–R11, P5, S1, S5 and L2 (internals/simulator.md, "Raft safety"), run after
+ * every event.
  *
  * Some tables are kept across restarts of a node: the leader of each term, the vote of each node
  * and term, the term of each committed index, the term before each (index, term), a checksum of the

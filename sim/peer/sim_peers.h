@@ -99,7 +99,7 @@ void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const cha
 /* With the store "file": checks the durable backup on the disk of v, and returns its last row. */
 uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v);
 
-/* A part of the archive, as the names describe it (operations.md §12.2). */
+/* A part of the archive, as the names describe it (internals/backups.md, "Objects"). */
 struct sim_range {
     uint64_t cluster, first, last, first_ms, last_ms;
 };

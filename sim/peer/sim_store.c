@@ -118,8 +118,8 @@ void sim_store_on_log(void *sim, struct host *h, const char *component, const ch
         sim_violate(s, SIM_B3, "the store has lost nothing, but %s", line);
 }
 
-/* Without conditions a late upload can win (operations.md §1.6). With a time in their names,
- * backups do not replace each other. */
+/* Without conditions a late upload can win (reference/backups.md, "The export"). With a time in their
+ * names, backups do not replace each other. */
 static void backup_check(struct sim *s, const struct sim_object *o, struct slice bytes)
 {
     const struct sim_services *x = &s->plan.services;

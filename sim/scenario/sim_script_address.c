@@ -1,5 +1,5 @@
 /* sim_script_address.c — scenarios in which the addresses of members change, a name
- * resolves to a former address, or a cluster shrinks (docs/internals/identity.md). */
+ * resolves to a former address, or a cluster shrinks (docs/internals/cluster.md). */
 #include "sim_member.h"
 #include "sim_script_ask.h"
 #include <stdlib.h>

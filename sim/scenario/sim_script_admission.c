@@ -1,5 +1,6 @@
 /* sim_script_admission.c — scenarios about the nodes that may connect, join, and create a cluster
- * (daemon.md §3.5, §3.12, §9.6). */
+ * (reference/cluster.md, "Creating a cluster of several nodes" and "Equal names and addresses" and
+ * reference/security.md, "The Raft port"). */
 #include "sim_script_ask.h"
 #include <rq/node.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* sim_script_lease.c — when the lease of an application moves, when it stays, and what happens to the
- * writes of its holder (docs/decisions/0090). */
+ * writes of its holder (internals/programs.md, "Leases"). */
 #include "sim_lease.h"
 #include "sim_script_ask.h"
 #include "sim_slow.h"

@@ -1,5 +1,5 @@
 /* sim_script_operator.c — an operator who loses nodes and sites, and makes mistakes. Each episode begins and
- * ends with a healthy cluster, which sim_site.c then checks (docs/internals/identity.md). */
+ * ends with a healthy cluster, which sim_site.c then checks (docs/internals/cluster.md). */
 #include "sim_script_ask.h"
 #include "sim_site.h"
 #include <stdio.h>

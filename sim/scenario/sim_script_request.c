@@ -210,8 +210,9 @@ static bool leader_defers(struct sim *s)
     return view.defers;
 }
 
-/* Returns true if the leader lets an entry wait for the next ones (docs/decisions/0020). A long
- * write comes first, so that all transactions wait for the writer. */
+/* Returns true if the leader lets an entry wait for the next ones
+ * (internals/replication.md, "Combining work under steady writes"). A long write comes first, so that
+ * all transactions wait for the writer. */
 static bool transactions_defer(struct sim_script *g, struct sim_server *leader, int count)
 {
     static const char body[] = "{\"requests\":[{\"type\":\"sequence\",\"sql\":\"BEGIN IMMEDIATE;"

@@ -1,5 +1,5 @@
 /* sim_script_slow.c — scenarios with slow disks, links and processors, and with priorities
- * (docs/decisions/0085). They use the default timeouts, so a unit is one second. */
+ * (internals/cluster.md, "Slow leaders"). They use the default timeouts, so a unit is one second. */
 #include "sim_script_ask.h"
 #include "sim_slow.h"
 #include <stdlib.h>

@@ -1,5 +1,6 @@
 /* sim_script_stop.c — nodes are stopped and started in turn, and no request may fail
- * (docs/decisions/0084). The script acts as the balancer: it sends nothing to a node that stops. */
+ * (internals/cluster.md, "Planned stops"). The script acts as the balancer: it sends nothing to a node
+ * that stops. */
 #include "sim_script_ask.h"
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* sim_site — machines with which a script plays an operator (sim_script_operator.c). They are strangers, so
  * they can form any number of clusters, which share one store. The site knows which rows each of them must
- * have (docs/internals/identity.md, "Invariants"). */
+ * have (internals/cluster.md, "Invariants"). */
 #ifndef SIM_SITE_H
 #define SIM_SITE_H
 

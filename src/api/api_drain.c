@@ -1,5 +1,5 @@
-/* api_drain.c — the first part of a planned stop (docs/decisions/0084). The node is not ready,
- * but it serves all requests.
+/* api_drain.c — the first part of a planned stop (internals/cluster.md, "Planned stops"). The node is
+ * not ready, but it serves all requests.
  *
  *   BALANCERS ─► STREAMS ─► CONNECTIONS ─► ENDED
  *

@@ -1,5 +1,5 @@
-/* api_origin.c — refuses requests from web pages of other sites (http-api.md §1.2). Called by
- * api_route.c for every request.
+/* api_origin.c — refuses requests from web pages of other sites
+ * (reference/http-api.md, "Other sites and host names"). Called by api_route.c for every request.
  *
  * CORS only keeps a page from reading a response. A browser still sends a POST of a form, and opens
  * a WebSocket, so without this check any page could use a node that the browser can reach. A site

@@ -1,7 +1,8 @@
 /* api_unsupported.c — refuses a request if its endpoint would ignore a part of it, and the client
- * would then get another result than it has asked for (http-api.md §2.4). Parameters that are
- * harmless where they do not apply, such as `level` on a write, are accepted: client libraries send
- * them with every request. Called by api_route.c before the endpoint. */
+ * would then get another result than it has asked for
+ * (reference/http-api.md, "Parts that an endpoint does not support"). Parameters that are harmless
+ * where they do not apply, such as `level` on a write, are accepted: client libraries send them with
+ * every request. Called by api_route.c before the endpoint. */
 #include "api_int.h"
 
 #include <rq/sql/nul.h>

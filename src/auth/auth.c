@@ -1,4 +1,4 @@
-/* auth.c — decides if a user may do something (http-api.md §16.2). */
+/* auth.c — decides if a user may do something (reference/security.md, "Users"). */
 #include "auth_int.h"
 
 #include <rq/util/text.h>

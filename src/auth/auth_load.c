@@ -1,5 +1,5 @@
 /* auth_load.c — reads the credentials file: a JSON array of {username, password, token, perms,
- * databases, tables, default_database} (http-api.md §16.1).
+ * databases, tables, default_database} (reference/security.md, "Users").
  *
  * A misinterpreted file could allow too much, so whatever has no clear meaning is refused. */
 #include "auth_int.h"

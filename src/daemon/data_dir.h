@@ -1,5 +1,5 @@
 /* data_dir.h — refuses a data directory with files of another program, before anything in it is
- * changed (docs/reference/daemon.md §1.6). */
+ * changed (reference/daemon.md, "Data directory"). */
 #ifndef RQ_DAEMON_DATA_DIR_H
 #define RQ_DAEMON_DATA_DIR_H
 

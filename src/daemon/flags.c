@@ -1,4 +1,4 @@
-/* flags.c — parses flags in Go's syntax with one table (daemon.md §1.2, §1.3). flags_check.c checks
+/* flags.c — parses flags in Go's syntax with one table (docs/reference/flags.md). flags_check.c checks
  * combinations of flags. */
 #include "flags_int.h"
 
@@ -13,7 +13,7 @@ static const struct cli_flag flag_table[] = {
 #define FLAG_ROW(kind, field, name, value) {name, CLI_##kind, offsetof(struct flags, field)},
     FLAGS_TABLE(FLAG_ROW)
 #undef FLAG_ROW
-    /* Other names (daemon.md §12.2, P-5). */
+    /* Other names (docs/reference/flags.md). */
     {"raft-timeout", CLI_TIME, offsetof(struct flags, raft_heartbeat_timeout)},
     {"otlp-metrics-interval", CLI_TIME, offsetof(struct flags, otlp_interval)},
 };

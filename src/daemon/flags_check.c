@@ -1,4 +1,4 @@
-/* flags_check.c — checks combinations of flags in the order of daemon.md §1.4, tables (b) and (d);
+/* flags_check.c — checks combinations of flags in the order of docs/reference/flags.md, tables (b) and (d);
  * the first error is reported. The numbers in comments are the rows of table (d). */
 #include "flags_int.h"
 
@@ -175,7 +175,7 @@ static int check_join(const struct flags *f, struct err_text *why)
     for (uint32_t i = 0; i < f->join_count; i++) {
         const char *join = f->joins[i];
         bool own = false;
-        /* A URL (P-1). An invalid one, such as "http://nonsense", is accepted here; joining fails
+        /* A URL. An invalid one, such as "http://nonsense", is accepted here; joining fails
          * later. */
         if (cluster_address_is_url(join))
             own = is_own_url(f, join);

@@ -1,4 +1,5 @@
-/* flags_help.c — prints the usage text of -h (daemon.md §1.2), and the meaning of each flag, in groups.
+/* flags_help.c — prints the usage text of -h (docs/reference/flags.md), and the meaning of each flag,
+ * in groups.
  * Type and default come from the table of flags. A test checks that this file contains every flag
  * exactly once. */
 #include "flags_int.h"

@@ -16,7 +16,7 @@ bool flags_is_default(const struct flags *f, const struct cli_flag *row);
 /* Calls cli_flag_parse until it stores nothing, and returns its last result. */
 enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct flags *out,
                              struct err_text *why);
-/* Checks table (b) of daemon.md §1.4. Returns 0, or ERR_INVALID with the text. */
+/* Checks table (b) of docs/reference/flags.md. Returns 0, or ERR_INVALID with the text. */
 int flags_check_reap(const struct flags *f, struct err_text *why) MUST_USE;
 /* Checks table (d) in its order, and sets the defaults that depend on other flags. Returns like
  * flags_check_reap. */

@@ -1,4 +1,4 @@
-/* flags_unused.c — finds flags that are valid, but do not do what they say (daemon.md §1.4). They
+/* flags_unused.c — finds flags that are valid, but do not do what they say (docs/reference/flags.md). They
  * are not refused, because rqlite accepts the same command lines. */
 #include "flags_int.h"
 #include "node_config.h"

@@ -9,7 +9,7 @@
  * the start. */
 struct node_config node_config_of_flags(const struct flags *f, const struct daemon_config *c,
                                         const struct raft_timeouts *timing);
-/* daemon.md §1.3: case-insensitive; unknown values mean INFO. */
+/* docs/reference/flags.md: case-insensitive; unknown values mean INFO. */
 enum node_raft_log node_config_raft_log(const char *text);
 
 #endif

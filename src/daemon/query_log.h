@@ -1,4 +1,4 @@
-/* query_log.h — the value of -query-log (daemon.md §1.8). */
+/* query_log.h — the value of -query-log (reference/daemon.md, "The log"). */
 #ifndef RQ_DAEMON_QUERY_LOG_H
 #define RQ_DAEMON_QUERY_LOG_H
 

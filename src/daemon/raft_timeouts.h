@@ -1,5 +1,5 @@
-/* raft_timeouts.h — computes the timeouts of Raft from the flags (daemon.md §6). No side
- * effects. */
+/* raft_timeouts.h — computes the timeouts of Raft from the flags
+ * (reference/cluster.md, "Timeouts of Raft"). No side effects. */
 #ifndef RQ_DAEMON_TIMING_H
 #define RQ_DAEMON_TIMING_H
 

@@ -144,7 +144,7 @@ static int https_load(struct env *e, const struct flags *f, struct tls **out, st
 }
 
 /* TLS between nodes. A CA without a certificate would look like encryption but have no effect, so
- * it is refused (daemon.md Q-6). */
+ * it is refused. */
 static int node_tls_load(struct env *e, const struct flags *f, struct tls **out,
                          struct err_text *why)
 {

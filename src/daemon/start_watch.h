@@ -1,5 +1,5 @@
 /* start_watch.h — decides when the start of a node has ended for a service manager, whose user may
- * then restart the next node (docs/decisions/0040). LOOP thread. */
+ * then restart the next node (internals/cluster.md, "Readiness"). LOOP thread. */
 #ifndef RQ_DAEMON_START_WATCH_H
 #define RQ_DAEMON_START_WATCH_H
 

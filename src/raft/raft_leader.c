@@ -229,7 +229,8 @@ static void peer_replicate_window(struct raft *r, struct peer *p)
 
 /* Returns the time at which a peer in state REPLICATE gets its next APPEND_REQ; UINT64_MAX: it
  * needs none, or must reply first. During a streak of commits, messages that no client waits for
- * are combined (docs/decisions/0020). They leave when the streak pauses, whatever the reason is. */
+ * are combined (internals/replication.md, "Combining work under steady writes"). They leave when the
+ * streak pauses, whatever the reason is. */
 static uint64_t peer_due_ms(const struct raft *r, const struct peer *p)
 {
     bool has_entries = p->next <= r->terms.last_index;

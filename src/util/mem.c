@@ -51,7 +51,8 @@ static int fault_now(void)
 }
 
 /* glibc maps each block of this size anew, and page faults then take most of the time of a copy
- * (docs/decisions/0042). The advice covers the whole mapping, or realloc could not remap it. */
+ * (internals/runtime.md, "Large requests"). The advice covers the whole mapping, or realloc could not
+ * remap it. */
 static void huge_pages_advise(void *p, size_t len)
 {
 #if defined(__GLIBC__) && defined(MADV_HUGEPAGE)

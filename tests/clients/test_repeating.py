@@ -1,4 +1,4 @@
-"""Runs the functions of docs/use/repeating-transactions.md with the real libraries, and SQLAlchemy with threads.
+"""Runs the functions of use/transactions.md, "Repeat a transaction" with the real libraries, and SQLAlchemy with threads.
 
 A client in repeating/ prints an event and then waits for a line. After "ready" it runs one transaction after the other, on the
 same connection: it reads the counter, inserts that value twice ("first", "second"), and reports "committed" or "failed: …"."""
@@ -27,8 +27,8 @@ slow, fuse = pytest.mark.slow, pytest.mark.fuse
 
 
 def function_of(library):
-    guide = pathlib.Path(ROOT, "docs/use/repeating-transactions.md").read_text(encoding="utf-8")
-    return re.search(rf"^## {library}\n.*?^```\w+\n(.*?)^```", guide, re.M | re.S)[1]
+    guide = pathlib.Path(ROOT, "docs/use/transactions.md").read_text(encoding="utf-8")
+    return re.search(rf"^### {library}\n.*?^```\w+\n(.*?)^```", guide, re.M | re.S)[1]
 
 
 @pytest.fixture(scope="module", name="folder")

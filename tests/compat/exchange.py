@@ -33,7 +33,7 @@ undoes gzip; "keep name" keeps the response body; "closed": the server must clos
 place of a request line sends the body lines as they are; "pause" between them waits until the server has read. A status may be
 given as a choice: "200 or 204".
 
-Every response must also have the common headers (http-api.md §1.3). Expected bytes deliberately cannot be recorded from a
+Every response must also have the common headers (reference/http-api.md, "Headers of every response"). Expected bytes deliberately cannot be recorded from a
 response, because they would match any behaviour of the server.
 """
 import base64
@@ -63,7 +63,7 @@ MATCHERS = {
 }
 COUNTED = {"digits": rb"[0-9]{%d}", "HEX": rb"[0-9A-F]{%d}", "bytes": rb".{%d}"}
 MARK = re.compile(r"<(?:(\d+) (digits|HEX|bytes)|(" + "|".join(MATCHERS) + r"))(?::([a-z]+))?>")
-SOURCES = re.compile(r"spec( §[0-9.]+)?|rqlite v10(\.[0-9]+)+")
+SOURCES = re.compile(r"spec|rqlite v10(\.[0-9]+)+")
 
 
 class Malformed(Exception):
@@ -426,7 +426,7 @@ class Player:
             self.names.update({n: v.decode("latin-1") for n, v in found.groupdict().items()})
 
     def compare_common(self, answer):
-        """Checks the headers of http-api.md §1.3. The response to a protocol error (bad request line) has none of them."""
+        """Checks the headers of reference/http-api.md, "Headers of every response". The response to a protocol error (bad request line) has none of them."""
         if answer.status in (400, 408, 413, 431, 501, 505) and answer.get("X-Rqlite-Version") is None:
             return
         for name, pattern in (("X-Rqlite-Version", r"v?\d.*"), ("Access-Control-Allow-Methods", "OPTIONS, GET, POST, DELETE"),

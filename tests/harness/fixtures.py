@@ -56,7 +56,7 @@ def migrations(node):
 
 
 def merged_segments(root):
-    """The field `b` of their names has the number of their parts (docs/reference/operations.md §12.2)."""
+    """The field `b` of their names has the number of their parts (internals/backups.md, "Objects")."""
     return [path for path in pathlib.Path(root).glob("store/db.archive/[!.]*.log*") if path.name.split("-")[8] != "0"]
 
 

@@ -1,4 +1,4 @@
-# dependencies.cmake — finds what the build needs, and decides which optional features are built (docs/use/build.md).
+# dependencies.cmake — finds what the build needs, and decides which optional features are built (use/install.md, "Build from source").
 #
 # No search stops the configuration. Each one records what it has not found, and rq_report_dependencies() lists all of it at once.
 option(RQ_ALL_FEATURES "require the libraries of all optional features that are not turned OFF" OFF)
@@ -54,7 +54,7 @@ function(rq_report_dependencies)
   get_property(missing GLOBAL PROPERTY RQ_MISSING)
   if(missing)
     message(FATAL_ERROR "The build needs the following, which were not found:\n${missing}"
-                        "On Debian, tools/prepare installs them. For other systems, see docs/use/build.md.")
+                        "On Debian, tools/prepare installs them. For other systems, see docs/use/install.md#build-from-source.")
   endif()
   list(JOIN rq_features " " features)
   message(STATUS "Features: ${features}")

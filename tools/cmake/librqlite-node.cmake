@@ -1,4 +1,4 @@
-# librqlite-node.cmake — a node as a library (docs/decisions/0062-one-object-for-both-libraries.md).
+# librqlite-node.cmake — a node as a library (internals/library.md, "One object for both libraries").
 #
 # The modules that rqlited is linked from, and their SQLite, become one relocatable object. Only the functions of
 # <rqlite_node.h> stay global in it. The shared and the static library both consist of that object.

@@ -8,7 +8,7 @@
 #   RQ_SQLITE_REUSE=ON               (in all presets) compile the pinned version once, and keep it in the cache beside its source
 #   RQ_SQLITE_QUICK=ON               (in the preset quick) unless the cache has that build, compile with less optimization
 #
-# Why: docs/decisions/0009-pinned-sqlite.md.
+# Why: internals/sql.md, "The pinned SQLite".
 set(RQ_SQLITE "auto" CACHE STRING "SQLite to link: auto, pinned or system")
 set_property(CACHE RQ_SQLITE PROPERTY STRINGS auto pinned system)
 set(RQ_SQLITE_AMALGAMATION "" CACHE PATH "folder with sqlite3.c and sqlite3.h to compile in instead of the pinned version")

@@ -1,4 +1,4 @@
-# The configuration of the documentation site. tools/docs builds it, and docs/decisions/0098-documentation-site.md has the reasons.
+# The configuration of the documentation site. tools/docs builds it, and internals/releases.md, "The manual" has the reasons.
 INHERIT: ../../docs/navigation.yml
 
 site_name: rqlited
@@ -13,9 +13,8 @@ exclude_docs: |
   node_modules/
   __pycache__/
 
-# The decisions have a generated index, and a file of the repository is reached from the page that links to it.
+# A file of the repository is reached from the page that links to it.
 not_in_nav: |
-  /decisions/0*.md
   /files/
 
 validation:

@@ -123,10 +123,5 @@ def page_blocks(document):
 
 def render(path):
     """Citations of other documents become links."""
-    def section_link(match):
-        title = re.search(rf"^#+ ({re.escape(match[2])}\.? .*)", (path.parent / match[1]).read_text(encoding="utf-8"), re.M)[1]
-        return f"[{match[0]}]({match[1]}#{anchor(title)})"
-
     text = "\n\n".join(filter(None, page_blocks(yaml.safe_load(path.read_bytes()))))
-    text = re.sub(r"\bdocs/([\w/-]+\.md)", r"[\1](../\1)", text)
-    return re.sub(r"([\w-]+\.md)\s§(\d+(?:\.\d+)*)", section_link, text)
+    return re.sub(r"\bdocs/([\w/-]+\.md)(#[\w-]+)?", r"[\1](../\1\2)", text)

@@ -1,7 +1,7 @@
 """A hook of MkDocs that makes the site complete without the repository.
 
 Documents link to examples, manifests, headers and folders by their relative paths. This hook generates a page below files/ for each
-such target, and redirects the link to it. It also adds the manual pages and an index of the decisions to the navigation.
+such target, and redirects the link to it. It also adds the manual pages to the navigation.
 A link to a missing file stays as it is, so that MkDocs reports it."""
 import os
 import pathlib
@@ -14,9 +14,8 @@ from mkdocs.structure.files import File
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 MANUALS = sorted((DOCS / "man").iterdir())
-DECISIONS = DOCS / "decisions"
 OPENAPI = DOCS / "reference/openapi.yaml"
-PROJECT = (DECISIONS, ROOT / "CONTRIBUTING.md", ROOT / "CHANGELOG.md", ROOT / "SECURITY.md")
+PROJECT = (ROOT / "CONTRIBUTING.md", ROOT / "CHANGELOG.md", ROOT / "SECURITY.md")
 IMAGES = (".png", ".svg")
 LANGUAGES = {".h": "c", ".mjs": "js", ".service": "ini", ".env": "sh", ".yml": "yaml"}  # otherwise the suffix is the language
 CODE_OR_LINK = re.compile(r"^ *```.*?^ *```|`[^`\n]*`|\]\((?P<path>[^)\s#:]+)(?P<anchor>#[^)\s]*)?\)", re.M | re.S)
@@ -25,8 +24,6 @@ NOT_SEARCHED = "---\nsearch: {exclude: true}\n---\n"
 
 def page_of(path):
     """The place in the site that shows this file or folder of the repository."""
-    if path == DECISIONS:
-        return "decisions/README.md"
     if path == OPENAPI:
         return "reference/endpoints.md"
     if path in MANUALS:
@@ -49,14 +46,6 @@ def manual_page(path):
     return f'# {path.stem}({path.suffix[1:]})\n\n<div class="manual">\n{html}</div>\n'
 
 
-def decision_index():
-    lines = ["# Decisions", "", "Each page records a decision that would be expensive to change, with its reasons and costs.", ""]
-    for path in sorted(DECISIONS.glob("0*.md")):
-        title = path.read_text(encoding="utf-8").splitlines()[0].removeprefix("# ")
-        lines.append(f"- [{title}]({path.name})")
-    return "\n".join(lines)
-
-
 class Site:
     def __init__(self, files, config):
         self.files, self.config = files, config
@@ -71,8 +60,6 @@ class Site:
         return place
 
     def content_of(self, path):
-        if path == DECISIONS:
-            return decision_index()
         if path == OPENAPI:
             return openapi_page.render(path)
         if path in MANUALS:
@@ -119,7 +106,7 @@ def relative(place, document):
 def on_config(config):
     sections = {title: pages for section in config.nav for title, pages in section.items()}
     sections["Reference"].append({"Manual pages": [page_of(path) for path in MANUALS]})
-    sections["Internals"].append({"The project": [page_of(path) for path in PROJECT]})
+    sections["Design"].append({"The project": [page_of(path) for path in PROJECT]})
 
 
 def on_files(files, config):
@@ -132,6 +119,6 @@ def on_files(files, config):
 
 def on_page_markdown(markdown, page, **_):
     """A search lists the guides before the internals."""
-    if page.file.src_uri.startswith(("decisions/", "internals/", "man/", "files/")):
+    if page.file.src_uri.startswith(("internals/", "man/", "files/")):
         page.meta.setdefault("search", {"boost": 0.3})
     return markdown

@@ -1,4 +1,4 @@
-/* age.h — encrypts and decrypts in the format age v1 with X25519 keys (docs/decisions/0052).
+/* age.h — encrypts and decrypts in the format age v1 with X25519 keys (internals/backups.md, "Encryption").
  *
  * A reader returns only bytes that it has authenticated, and refuses a truncated file when it is
  * opened. Memory use does not depend on the size of the file. All functions are for run() of a job,

@@ -1,5 +1,5 @@
 /* archive.h — the stored form of backups: the folder "<path>.archive" of an object store, its one
- * uploader and its one restore (docs/reference/operations.md §12, docs/decisions/0076).
+ * uploader and its one restore (docs/reference/backups.md, docs/internals/backups.md).
  *
  *   manifest ─► for each database an image ─► its parent ─► … ─► a full image
  *   └─► with "archive": true, the segments of the log after it

@@ -1,5 +1,5 @@
-/* auth.h — the credentials file, and the permissions of its users (http-api.md §16). Pure: no
- * clock, random numbers or files. Thread: one at a time in the process, except auth_hash_run.
+/* auth.h — the credentials file, and the permissions of its users (reference/security.md, "Users").
+ * Pure: no clock, random numbers or files. Thread: one at a time in the process, except auth_hash_run.
  *
  *   question ─► auth_decide ─► YES, NO
  *                    └──────► HASH: bcrypt is necessary, which takes 50–250 ms

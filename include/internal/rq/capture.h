@@ -1,5 +1,5 @@
-/* capture.h — the value of -cdc-config (operations.md §3.1): capture_config.c reads it, and
- * capture_endpoint.c delivers envelopes to a URL or to stdout.
+/* capture.h — the value of -cdc-config (reference/changes.md, "Configuration"): capture_config.c reads
+ * it, and capture_endpoint.c delivers envelopes to a URL or to stdout.
  *
  * The daemon creates it at the start, so an invalid configuration is refused before the node
  * opens. It is constant afterwards. The cdc module calls config.post for each attempt, and is

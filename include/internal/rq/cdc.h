@@ -1,5 +1,6 @@
 /* cdc.h — the captured row changes of one database on one node: stores them, passes them to readers, and delivers
- * them to an endpoint (operations.md §3; docs/decisions/0016). The node module owns the object.
+ * them to an endpoint (docs/reference/changes.md; internals/sql.md, "Row changes"). The node module
+ * owns the object.
  *
  * A group is the changes of one log entry as one line of JSON (rq/db.h, struct db_capture_sink).
  * "lines" are complete groups in ascending order of their indexes. The watermark is the index up to

@@ -37,8 +37,8 @@ enum cli_outcome {
     CLI_BAD,    /* why contains the reason, with the text of Go's flag package; no field changed */
 };
 /* Parse the flag at argv[*at]: -name, --name, -name=value, -name value. out: the struct with the
- * fields. Call it until it returns another value than CLI_STORED. Source: docs/reference/daemon.md
- * §1.3. */
+ * fields. Call it until it returns another value than CLI_STORED. Source: docs/reference/flags.md.
+ * */
 enum cli_outcome cli_flag_parse(const struct cli_flags *flags, int argc, const char *const *argv,
                                 int *at, void *out, const struct cli_flag **taken,
                                 struct err_text *why);

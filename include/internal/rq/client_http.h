@@ -76,7 +76,7 @@ bool client_http_is_ahead(const struct client_http *client);
  * returns true. Otherwise returns false at once. */
 bool client_http_sleep(int milliseconds);
 
-/* ---- the cluster that the URLs stand for (docs/internals/identity.md) ------------------------------- */
+/* ---- the cluster that the URLs stand for ----------------------------------------------------- */
 
 #define CLIENT_HTTP_CLUSTER_HEADER "X-Rqlite-Cluster"
 /* Returns the id of the cluster; 0: not known yet. All clients of the process that have the same nodes

@@ -1,4 +1,5 @@
-/* client_lease.h — acquires, renews and releases the lease of an application (docs/decisions/0090).
+/* client_lease.h — acquires, renews and releases the lease of an application
+ * (internals/programs.md, "Leases").
  * Pure: the caller sends the requests and reads the clock; client_http_lease_step does that in a real
  * program. One thread at a time.
  *

@@ -1,5 +1,5 @@
 /* client_pages.h — the database of a cluster as one connection of librqlite sees it: a snapshot, its
- * cached pages, and the changed pages of a transaction (docs/decisions/0036). Pure: the caller
+ * cached pages, and the changed pages of a transaction (docs/internals/programs.md). Pure: the caller
  * sends the requests and reads the clock. One thread at a time.
  *
  *   begin ─► read, fetch … ─► lock ─► write … ─► commit ─► end
@@ -145,7 +145,7 @@ struct client_pages_request { /* borrowed until the next call */
     bool any_node;     /* it needs nothing that the last node keeps for this client */
     bool begins_write; /* it asks for the writer, before the commit of its transaction */
     /* Other clients compete for the writer, so the response can take long. Only this wait may be
-     * ended by a busy handler (docs/decisions/0093). */
+     * ended by a busy handler (internals/programs.md, "Only another client makes a database locked"). */
     bool waits;
     bool may_be_cut_short; /* an early attempt, with time and nodes left for further ones */
 };

@@ -1,5 +1,5 @@
 /* cluster.h — makes an open node a member of its cluster, depending on its options and its stored
- * state (daemon.md §3.1). LOOP thread.
+ * state (reference/cluster.md, "What a starting node does"). LOOP thread.
  *
  * The daemon calls cluster_enter when the node is open. It joins a cluster, creates one alone or with
  * other nodes, or continues with the stored configuration; cluster.c has the table. It changes
@@ -20,8 +20,8 @@ struct cluster_owner { /* cluster_enter calls these, in its procedure */
     struct node *(*create_cluster)(void *ctx, const struct wire_conf *initial_members);
     void *ctx;
 };
-/* The flags of the same names (daemon.md §1.2). Texts are borrowed until cluster_destroy; times are
- * in nanoseconds. */
+/* The flags of the same names (docs/reference/flags.md). Texts are borrowed until cluster_destroy;
+ * times are in nanoseconds. */
 struct cluster_options {
     const char *node_id, *raft_addr, *raft_adv_addr;
     const char *const *joins;

@@ -1,5 +1,6 @@
-/* daemon.h — one node with all its parts, from its flags to the closed database (daemon.md §1.9,
- * §1.10). rqlited runs one daemon over libuv, and the simulator runs one on each simulated host.
+/* daemon.h — one node with all its parts, from its flags to the closed database
+ * (reference/daemon.md, "Start" and "Signals").
+ * rqlited runs one daemon over libuv, and the simulator runs one on each simulated host.
  * LOOP thread.
  *
  * The daemon owns every other module of the node, and is the only one that reads the flags.

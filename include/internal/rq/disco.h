@@ -1,8 +1,10 @@
-/* disco.h — discovers other nodes: with names in DNS, or one record in Consul or etcd (daemon.md
- * §4).
+/* disco.h — discovers other nodes: with names in DNS, or one record in Consul or etcd
+ * (reference/cluster.md, "Discovery").
+ *
  *
  * Network requests run in a job of lane READ, and are canceled soon after their procedure
- * (docs/decisions/0029). The lane should have one thread more than reads need. LOOP only.
+ * (internals/runtime.md, "Outbound requests"). The lane should have one thread more than reads need.
+ * LOOP only.
  *
  * The cluster module is the only caller. A claim of the record is atomic in the service, so only
  * one of several new nodes creates the cluster. */

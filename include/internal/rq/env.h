@@ -278,7 +278,8 @@ void env_stream_read_bulk(struct env_stream *s, bool bulk);
 int env_stream_write(struct env_stream *s, const struct slice *parts, size_t count,
                      size_t pending_max) MUST_USE;
 /* Bytes that the kernel has not accepted yet. It grows only in env_stream_write, so one short write
- * may not be counted (docs/decisions/0021). Only env_stream_finish ensures that all is sent. */
+ * may not be counted (internals/runtime.md, "Batches of socket transfers"). Only env_stream_finish
+ * ensures that all is sent. */
 size_t env_stream_pending(const struct env_stream *s);
 /* Address of the peer, "ip:port" ("?" if unknown); borrowed until closed(). */
 const char *env_stream_peer(const struct env_stream *s);
@@ -342,8 +343,8 @@ enum env_log_level {
 const char *env_log_level_name(enum env_log_level level); /* static: "debug", "info", … */
 bool env_log_level_parse(const char *name, enum env_log_level *out); /* ignores case */
 
-/* Write a log line to stderr (daemon.md §1.8). The simulator writes it to the trace. LOOP and
- * run(). */
+/* Write a log line to stderr (reference/daemon.md, "The log"). The simulator writes it to the trace.
+ * LOOP and run(). */
 void env_log_at(struct env *e, enum env_log_level level, const char *component, const char *fmt,
                 ...) PRINTF_LIKE(4, 5);
 #define env_log(e, ...) env_log_at(e, ENV_LOG_INFO, __VA_ARGS__)
@@ -363,7 +364,8 @@ void env_log_limited(struct env *e, struct env_log_limit *limit, enum env_log_le
 
 /* Stop the node after an error that it cannot recover from (untrusted disk, system error while
  * applying). Logs reason and ends the process with status 1; in the simulator or in another program, only
- * the node (docs/decisions/0061). LOOP and run(), without a locked mutex. Never returns. */
+ * the node (internals/library.md, "A halt does not end the process"). LOOP and run(), without a locked
+ * mutex. Never returns. */
 [[noreturn]] void env_halt(struct env *e, const char *reason);
 /* Returns true after env_halt on another thread. The result of a job is then never used, and a long
  * computation must end. Any thread. */

@@ -1,4 +1,5 @@
-/* env_meter.h — measures how well the machine serves this process (docs/decisions/0085). */
+/* env_meter.h — measures how well the machine serves this process
+ * (internals/cluster.md, "Slow leaders"). */
 #ifndef RQ_ENV_METER_H
 #define RQ_ENV_METER_H
 

@@ -1,4 +1,5 @@
-/* env_proc.h — sequential work that is written as one blocking function (docs/decisions/0114).
+/* env_proc.h — sequential work that is written as one blocking function
+ * (internals/runtime.md, "Procedures").
  *
  * The body of a procedure runs only while the LOOP waits for it. So it may do all that a callback may,
  * without locks, and must not block except in the waits below. Any state can change during a wait.

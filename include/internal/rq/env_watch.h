@@ -1,5 +1,5 @@
 /* env_watch.h — tells the LOOP that a disk or the standard error does not respond
- * (docs/decisions/0089). */
+ * (internals/runtime.md, "Operations that hang"). */
 #ifndef RQ_ENV_WATCH_H
 #define RQ_ENV_WATCH_H
 

@@ -1,4 +1,4 @@
-/* extensions.h — SQLite extensions (-extensions-path; docs/reference/operations.md §4).
+/* extensions.h — SQLite extensions (-extensions-path; reference/daemon.md, "Extensions").
  *
  * The daemon loads them once, before the node opens, and they stay loaded until it has stopped.
  * They are loaded from copies in the data directory, so the digest that the members compare

@@ -1,5 +1,5 @@
 /* fetch.h — implements env_fetch and env_resolve with libcurl and c-ares. env_uv and the shell use
- * it; env_fetch.h has the contracts (docs/decisions/0029).
+ * it; env_fetch.h has the contracts (internals/runtime.md, "Outbound requests").
  *
  * This is the only module that calls these libraries. It initializes them for the first request,
  * and keeps no state between requests except for one set of connections. */

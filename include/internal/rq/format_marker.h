@@ -1,6 +1,7 @@
 /* format_marker.h — the empty file `format.N` says that its directory may contain data of version N
- * (docs/decisions/0095). Version 1 has no marker. A directory has the markers of all its versions, so a
- * program looks only for the first one that it does not support. run() of any lane. */
+ * (internals/formats.md, "Newer data is refused untouched"). Version 1 has no marker. A directory has
+ * the markers of all its versions, so a program looks only for the first one that it does not support.
+ * run() of any lane. */
 #ifndef RQ_FORMAT_MARKER_H
 #define RQ_FORMAT_MARKER_H
 

@@ -1,5 +1,5 @@
 /* history.h — finds committed commands in the node's log and, before that, in the log archive
- * (http-api.md §22.10). It serves one query at a time. LOOP thread.
+ * (reference/monitoring.md, "The history of commands"). It serves one query at a time. LOOP thread.
  *
  * The daemon creates it for the first request to /db/history. It only reads. It is idle,
  * searching or stopping. An accepted query gets exactly one result, with the newest commands

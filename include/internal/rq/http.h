@@ -131,17 +131,18 @@ struct http_param {
     struct slice key, value; /* decoded */
     bool has_value;          /* true for "key=" and "key=v"; false for "key" */
 };
-/* Parse a query string. Returns 0; ERR_INVALID with the texts of http-api.md §2.1 ("invalid
- * semicolon separator in query", "invalid URL escape \"%zz\""); ERR_TOO_BIG: more than max
- * parameters; ERR_NOMEM. */
+/* Parse a query string. Returns 0; ERR_INVALID with the texts of
+ * reference/http-api.md, "Query parameters" ("invalid semicolon separator in query", "invalid URL
+ * escape \"%zz\""); ERR_TOO_BIG: more than max parameters; ERR_NOMEM. */
 int http_query_parse(struct slice query, struct arena *a, struct http_param *out, uint32_t max,
                      uint32_t *count, struct err_text *why) MUST_USE;
-/* Convert a Go duration (http-api.md §2.2) to nanoseconds. Returns 0 or ERR_INVALID. */
+/* Convert a Go duration (reference/http-api.md, "Query parameters") to nanoseconds. Returns 0 or
+ * ERR_INVALID. */
 int http_duration_parse(struct slice text, int64_t *out_ns) MUST_USE;
 /* Write a Go duration: "1m30s", "50ms", "19.479µs", "0s". dst: at least 32 bytes. Returns the
  * length. */
 size_t http_duration_text(int64_t ns, char *dst);
-/* Split "host:port" as Go's SplitHostPort does (daemon.md §1.4). Returns 0 or ERR_INVALID. */
+/* Split "host:port" as Go's SplitHostPort does (docs/reference/flags.md). Returns 0 or ERR_INVALID. */
 int http_host_port_split(struct slice addr, struct slice *host, struct slice *port) MUST_USE;
 
 /* ---- writing --------------------------------------------------------------------------------- */

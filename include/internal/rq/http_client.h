@@ -1,5 +1,6 @@
 /* http_client.h — the HTTP client that runs on the LOOP, over the streams of env. A joining node
- * and rqbench use it (docs/decisions/0045). It has one connection and one request at a time.
+ * and rqbench use it (internals/runtime.md, "Outbound requests"). It has one connection and one
+ * request at a time.
  *
  * Each request gets exactly one call of replied(), in a later turn and within the timeout, unless
  * the client is closed before. A request is never repeated. The connection is opened for the first

@@ -51,7 +51,7 @@ struct json_reader {
 void json_reader_init(struct json_reader *r, struct slice input, uint32_t depth_max,
                       struct arena *arena);
 /* Returns the next event. Unpaired surrogates and invalid UTF-8 in strings are errors of the
- * encoding (http-api.md §4.1). A byte order mark is a syntax error. */
+ * encoding (reference/http-api.md, "Statement request bodies"). A byte order mark is a syntax error. */
 enum json_event json_next(struct json_reader *r);
 /* Skip the rest of the value that began with the last event. Returns its last event; JSON_ERROR if
  * it is not JSON. No effect for scalars and keys. */
@@ -60,8 +60,9 @@ enum json_event json_skip(struct json_reader *r);
 /* ---- writing --------------------------------------------------------------------------------- */
 
 /* Writes into out, which has a maximum size; errors are stored in out->failed. Compact, or pretty
- * with four spaces per level (http-api.md §5.9). Strings as in §5.6.3 (HTML-safe escapes, U+FFFD
- * for invalid UTF-8), reals as in §5.6.2. */
+ * with four spaces per level (reference/http-api.md, "Response documents"). Strings as in
+ * reference/http-api.md, "Values" (HTML-safe escapes, U+FFFD for invalid UTF-8), reals as in
+ * reference/http-api.md, "Values". */
 struct json_writer {
     struct buf *out;
     bool pretty;
@@ -104,7 +105,8 @@ bool json_cursor_null(struct json_cursor *c) MUST_USE;
 /* Ends the array if `complete`. Otherwise the caller continues it with the writer. */
 void json_cursor_end(struct json_writer *w, struct json_cursor c, bool complete);
 
-/* Write the shortest decimal text that reads back as the same double, in the notation of §5.6.2. v:
+/* Write the shortest decimal text that reads back as the same double, in the notation of
+ * reference/http-api.md, "Values". v:
  * finite. dst: at least 32 bytes. Returns the length. Independent of the locale. */
 size_t json_real_text(double v, char *dst);
 /* Convert the text of a JSON number, correctly rounded. Independent of the locale. */

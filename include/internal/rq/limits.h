@@ -111,8 +111,8 @@ enum {
     LIMIT_THREAD_STACK_BYTES = 64 * 1024 * 1024,
     LIMIT_STATEMENT_CACHE_BYTES = 8 * 1024 * 1024, /* prepared statements of one connection */
     LIMIT_JSON_DEPTH = 100,
-    /* A larger request is decoded in a job, not on the LOOP (docs/decisions/0042). So many of these
-     * jobs run at a time; further ones wait. */
+    /* A larger request is decoded in a job, not on the LOOP (internals/runtime.md, "Large requests").
+     * So many of these jobs run at a time; further ones wait. */
     LIMIT_LOOP_DECODE_BYTES = 32 * 1024,
     LIMIT_DECODE_JOBS = 2,
 
@@ -195,7 +195,8 @@ enum {
     /* Recent log entries in memory on a leader whose followers lack them; otherwise 1/32 of it.
      * Older ones are read from disk. */
     LIMIT_ENTRY_CACHE_BYTES = 64 * 1024 * 1024,
-    /* A read with a larger request or result gets a job of its own (docs/decisions/0015). */
+    /* A read with a larger request or result gets a job of its own
+     * (internals/runtime.md, "Short reads"). */
     LIMIT_SHORT_REQUEST_BYTES = 2048,
     LIMIT_SHORT_RESULT_BYTES = 16 * 1024,
 

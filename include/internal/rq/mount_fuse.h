@@ -1,5 +1,5 @@
 /* mount_fuse.h — `rqlite mount`: the FUSE file system above rq/mount_replica.h (docs/use/mount.md,
- * docs/decisions/0058). It is built only for Linux. */
+ * internals/mount.md, "FUSE and the cache process"). It is built only for Linux. */
 #ifndef RQ_MOUNT_FUSE_H
 #define RQ_MOUNT_FUSE_H
 

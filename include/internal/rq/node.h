@@ -294,9 +294,9 @@ typedef void node_reply_fn(void *ctx, const struct node_answer *a);
  */
 int node_submit(struct node *n, const struct node_request *r, node_reply_fn *reply, void *ctx,
                 uint64_t *ticket) MUST_USE;
-/* Transactions over several requests (docs/decisions/0027, 0083). One request of a transaction may be
- * pending at a time, except ROLLBACK. Replies have no parts. BEGIN, COMMIT and ROLLBACK as SQL text
- * fail as a statement; savepoints work. Replies by f.step:
+/* Transactions over several requests (internals/transactions.md, "A transaction holds the writer",
+ * 0083). One request of a transaction may be pending at a time, except ROLLBACK. Replies have no
+ * parts. BEGIN, COMMIT and ROLLBACK as SQL text fail as a statement; savepoints work. Replies by f.step:
  *
  *   BEGIN, CONTINUE  At once, without a log entry. in_transaction is false if a statement has
  *                    rolled the transaction back (OR ROLLBACK, RAISE(ROLLBACK)); later statements
@@ -352,7 +352,7 @@ void node_abandon(struct node *n, uint64_t ticket);
  * not be called inside of reply. LOOP. */
 void node_cancel(struct node *n, uint64_t ticket);
 
-/* An SQL request that has no reply yet (http-api.md §22.8). */
+/* An SQL request that has no reply yet (reference/monitoring.md, "Running requests"). */
 struct node_running {
     uint64_t id;          /* for node_running_end */
     const char *database; /* its name; NULL: it is the one that was asked for. Borrowed like sql. */
@@ -494,7 +494,7 @@ int node_load_begin(struct node *n, const struct node_load_args *ask,
 void node_load_give(struct node_load *u, struct slice bytes, bool last);
 /* The client has disconnected: done() is not called. An installation that was proposed continues.
  * Before that, the load is dropped or, if it is resumable, suspended for a limited time
- * (http-api.md §13.3). */
+ * (reference/loads.md, "Loads"). */
 void node_load_cancel(struct node_load *u);
 /* Returns the offset at which the load with ask's user and digest can be continued; 0: it cannot.
  * If it still has a client, it is suspended, and done() is called at once with ERR_BUSY. */
@@ -514,8 +514,9 @@ int node_join(struct node *n, const char *raft_addr, uint64_t timeout_ms,
  * takes effect only after this call. */
 void node_cluster_ready(struct node *n);
 
-/* Bootstrap with other nodes (daemon.md §3.5): notify all nodes until the set is complete; request
- * the reservations; then create the node again with `bootstrap` and `initial_members`. */
+/* Bootstrap with other nodes (reference/cluster.md, "Creating a cluster of several nodes"): notify all
+ * nodes until the set is complete; request the reservations; then create the node again with
+ * `bootstrap` and `initial_members`. */
 
 /* Notify the node at raft_addr, which may be this one, that this node is ready to bootstrap. done()
  * is called exactly once. */
@@ -676,7 +677,7 @@ struct node_status {
         const char *text; /* description of the damage; "": none. Borrowed for this turn. */
         int64_t since_ns; /* wall clock; start of the last repair of `default` */
     } repair;
-    /* Static texts (docs/internals/storage.md, "States"); NULL until the node is open. */
+    /* Static texts (internals/storage.md, "Taking a snapshot"); NULL until the node is open. */
     const char *database_access, *snapshot_step;
     const char *write_delay; /* why writes wait, or "none"; static; NULL until the node is open */
     struct {
@@ -697,8 +698,8 @@ static inline const struct node_member_view *node_status_self(const struct node_
 }
 
 /* Returns true if the node has synced and applied all entries that were committed when a leader
- * reported this term and commit index (docs/decisions/0040). The commit index of a new leader can
- * be too low, so an entry of its term is required as well (thesis §6.4). That is enough on the
+ * reported this term and commit index (internals/cluster.md, "Readiness"). The commit index of a new
+ * leader can be too low, so an entry of its term is required as well (thesis §6.4). That is enough on the
  * leader, which acknowledges a write only after applying it. */
 static inline bool node_has_caught_up(const struct node_status *s, uint64_t term,
                                       uint64_t commit_index)

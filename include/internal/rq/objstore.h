@@ -2,10 +2,10 @@
  * Storage, or a directory.
  *
  * Automatic backups are written to it, and automatic restores are read from it
- * (docs/reference/operations.md §1, §2). Functions marked run() block. Call them in a job of lane READ,
- * one at a time for each struct objstore. Each request has time limits, is repeated after network
- * and server errors, and ends soon after *cancel is set. Memory use does not depend on the size of
- * the object. */
+ * (docs/reference/backups.md and reference/backups.md, "Restores"). Functions marked run() block. Call
+ * them in a job of lane READ, one at a time for each struct objstore. Each request has time limits, is
+ * repeated after network and server errors, and ends soon after *cancel is set. Memory use does not
+ * depend on the size of the object. */
 #ifndef RQ_OBJSTORE_H
 #define RQ_OBJSTORE_H
 
@@ -35,7 +35,7 @@ struct objstore_config {
     uint64_t replace;         /* backup: fingerprint of an object that may be replaced; 0: none */
     int64_t timeout_ns;       /* restore: > 0 */
     bool continue_on_failure; /* restore */
-    bool archive;             /* backup: also write the log archive (operations.md §12) */
+    bool archive;             /* backup: also write the log archive (docs/reference/backups.md) */
     int64_t archive_interval_ns, archive_snapshot_ns; /* with archive: > 0 */
     int64_t archive_retention_ns;   /* 0, only without archive: just the newest snapshot stays */
     bool omits_retention;           /* that value is the default */
@@ -46,8 +46,8 @@ struct objstore_config {
         archive_merge_count; /* with archive: of the small segments that become one; 0: none do */
     int64_t verify_interval_ns; /* backup; 0: the cluster does not verify it */
     uint64_t verify_bytes_per_s;
-    /* For the caller, which encrypts and decrypts (operations.md §1.7); count 0: it does not. The
-     * identities are read only for the uses that download. */
+    /* For the caller, which encrypts and decrypts (reference/backups.md, "Encryption"); count 0: it
+     * does not. The identities are read only for the uses that download. */
     struct age_keys recipients, identities;
     bool archive_allow_plaintext; /* plain objects are read although there are identities */
 };
@@ -55,8 +55,9 @@ struct objstore_config {
 /* The object, and its server or directory. */
 struct objstore;
 
-/* Read the configuration file at path: expand environment variables, then parse JSON (operations.md
- * §1, §2).
+/* Read the configuration file at path: expand environment variables, then parse JSON
+ * (docs/reference/backups.md and reference/backups.md, "Restores").
+ *
  *   config   filled on success
  *   out      objstore_free frees it
  *   returns  0; ERR_INVALID, ERR_TOO_BIG, ERR_NOMEM, or the error of a file. why begins with
@@ -122,11 +123,12 @@ bool objstore_is_directory(const struct objstore *s);
 /* ---- transfers ------------------------------------------------------------------------------- */
 
 /* Find out whether an S3 server checks the conditions of writes, and log a warning if not
- * (operations.md §1.6). Does nothing once the server has answered. run() */
+ * (reference/backups.md, "The export"). Does nothing once the server has answered. run() */
 void objstore_conditions_test(struct objstore *s, const atomic_bool *cancel);
 
 /* Read the state of the object.
- *   wall_ns     time for the name of the object (operations.md §1.5); 0: the name as configured
+ *   wall_ns     time for the name of the object (reference/backups.md, "The export"); 0: the name as
+ * configured
  *   timeout_ns  limit for a time without progress; 0: only the limits of each request
  *   returns     0, also if there is no object; otherwise an error with `why`. run() */
 int objstore_stat(struct objstore *s, int64_t wall_ns, int64_t timeout_ns,
@@ -139,7 +141,7 @@ struct objstore_upload { /* all borrowed */
     int64_t wall_ns;                       /* as for objstore_stat */
     const struct objstore_found *expected; /* result of objstore_stat for that time */
 };
-/* Store a file as the object, if the object is still as expected (operations.md §1.6).
+/* Store a file as the object, if the object is still as expected (reference/backups.md, "The export").
  *   returns  0          the object is complete
  *            ERR_STALE  another writer has changed the object, which stays as it is
  *            another error with `why`: the object is unchanged, or complete. run() */
@@ -172,8 +174,8 @@ void objstore_progress(struct env *e, uint64_t *since_ns, const char *verb, uint
 
 enum { OBJSTORE_ARCHIVE_OBJECTS_MAX = 1000 * 1000 }; /* that one configuration may retain */
 
-/* If the name of the object begins with a time (operations.md §1.5), use the folder of the name
- * without it from now on, and return that Unix time in seconds; else 0. */
+/* If the name of the object begins with a time (reference/backups.md, "The export"), use the folder of
+ * the name without it from now on, and return that Unix time in seconds; else 0. */
 int64_t objstore_archive_unstamp(struct objstore *s);
 /* After an error the object is absent or complete. */
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,

@@ -1,4 +1,5 @@
-/* offline.h — reads the data directory of a stopped node, for `rqlited data` (docs/decisions/0079).
+/* offline.h — reads the data directory of a stopped node, for `rqlited data`
+ * (internals/storage.md, "Reading a stopped node").
  *
  *   offline_open: catalog, log, and the records of the snapshots ─► offline_replay, for each database
  *

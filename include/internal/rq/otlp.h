@@ -1,5 +1,6 @@
 /* otlp.h — sends counters to an OpenTelemetry collector at intervals, with OTLP over gRPC
- * (docs/reference/operations.md §5). LOOP only. One job at a time blocks a thread of the READ lane.
+ * (reference/monitoring.md, "OpenTelemetry"). LOOP only. One job at a time blocks a thread of the READ
+ * lane.
  *
  * The monitor owns it. A slow or missing collector delays no request: an export is skipped while
  * the previous one runs, and none is queued. One last export is attempted when the node stops. */

@@ -1,6 +1,6 @@
 /* platform.h — everything that only Linux offers, each with a fallback in libuv and POSIX
- * (docs/decisions/0031). Only the libuv driver and the programs use it. Any thread, unless
- * stated otherwise. */
+ * (internals/runtime.md, "What only Linux has"). Only the libuv driver and the programs use it. Any
+ * thread, unless stated otherwise. */
 #ifndef RQ_PLATFORM_H
 #define RQ_PLATFORM_H
 
@@ -31,7 +31,7 @@ void platform_notify_service_manager(const char *state);
  * because some file systems have no modes. */
 void platform_copy_mode(const char *path, const struct stat *model);
 
-/* ---- processors (docs/decisions/0068) -------------------------------------------------------- */
+/* ---- processors ------------------------------------------------------------------------------ */
 
 /* Returns the first processor that this thread may use; -1: it has no other, or cannot choose. */
 int platform_cpu_to_spare(void);
@@ -39,7 +39,7 @@ int platform_thread_id(void); /* of this thread; never 0 */
 /* Adds a processor to those that a thread may use, or removes it. Errors are ignored. */
 void platform_thread_allow_cpu(int thread, int cpu, bool allowed);
 
-/* ---- idle threads (docs/decisions/0019) ------------------------------------------------------ */
+/* ---- idle threads ---------------------------------------------------------------------------- */
 
 /* Threads without work wait in it. Each event wakes one of them. */
 struct platform_waiter;
@@ -65,7 +65,7 @@ bool platform_waiter_watch_loop(struct platform_waiter *w, bool on);
 /* Wakes one thread at due_ms of uv_hrtime, and replaces the previous time. false: it has failed. */
 bool platform_waiter_set_timer(struct platform_waiter *w, uint64_t due_ms);
 
-/* ---- batches of socket transfers (docs/decisions/0021); one thread at a time ----------------- */
+/* ---- batches of socket transfers; one thread at a time --------------------------------------- */
 
 struct platform_ring;
 

@@ -5,13 +5,13 @@
 
 #include <rq/runner.h>
 
-void banner_print(void); /* to stdout (daemon.md §1.8) */
+void banner_print(void); /* to stdout (reference/daemon.md, "The log") */
 
 /* Computes the options of the log, and then sets the time zone of the process to UTC. Call it
  * before the first thread starts. Returns 0; ERR_INVALID or ERR_NOMEM with `why`. */
 int log_options_of(const struct flags *f, struct env_uv_log *out, struct err_text *why) MUST_USE;
 
-/* ---- signals (daemon.md §1.10) --------------------------------------------------------------- */
+/* ---- signals --------------------------------------------------------------------------------- */
 
 /* The receiver of signals; both pointers are borrowed until the environment is destroyed. */
 struct signals {

@@ -286,8 +286,8 @@ struct raft_config {
     uint64_t lease_ms;
     /* While commits follow each other within this time, the commit index is sent only with entries,
      * and peers that the quorum does not need get entries less often. When commits pause for this
-     * time, or for a read of a follower, everything is sent (docs/decisions/0020). 0: no message is
-     * delayed. */
+     * time, or for a read of a follower, everything is sent
+     * (internals/replication.md, "Combining work under steady writes"). 0: no message is delayed. */
     uint64_t commit_delay_ms;
     uint32_t append_count_max; /* entries per APPEND_REQ, 1..RAFT_ENTRIES_PER_STEP */
     uint32_t append_bytes_max; /* bytes per APPEND_REQ; one entry may be larger */

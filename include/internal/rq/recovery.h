@@ -1,5 +1,5 @@
 /* recovery.h — forms a new cluster after a lost quorum, and lets a cluster replace another one
- * (docs/internals/identity.md). Both happen only on an order of the operator: a request of
+ * (docs/internals/cluster.md). Both happen only on an order of the operator: a request of
  * `rqlited recover`, or the file raft/peers.json. LOOP thread, except where stated.
  *
  *   ask the old members and list the store ─► plan ─► refuse, wait, or act (rq/node/recovery.h) */

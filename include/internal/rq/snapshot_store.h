@@ -268,9 +268,9 @@ void snapshot_incoming_remove(struct snapshot_store *store);
 
 /* An increment is a transfer that omits the pages which no entry after its parent has written. The
  * parent is the same database at an earlier index of the same log, from any node. The store keeps
- * for each page the index of the update that last wrote it (docs/decisions/0077). It does not know
- * what happened before a received snapshot or a snapshot_replace, so an increment on a parent from
- * before those has all pages. So has one on index 0, or on an index above the stored one.
+ * for each page the index of the update that last wrote it (internals/backups.md, "Increments"). It
+ * does not know what happened before a received snapshot or a snapshot_replace, so an increment on a
+ * parent from before those has all pages. So has one on index 0, or on an index above the stored one.
  * But the last patch hides only the indexes that it has skipped.
  *
  * A chain is a full transfer and any number of increments, each on the one before it:

@@ -1,6 +1,7 @@
 /* sql.h — splits SQL text into tokens and classifies statements, without SQLite. Pure. It serves
- * checks before a connection is used, because preparing a PRAGMA already executes it (http-api.md
- * §8). Where SQLite itself can decide, use SQLite. */
+ * checks before a connection is used, because preparing a PRAGMA already executes it
+ * (reference/http-api.md, "Executing statements").
+ * Where SQLite itself can decide, use SQLite. */
 #ifndef RQ_SQL_H
 #define RQ_SQL_H
 

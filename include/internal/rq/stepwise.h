@@ -1,6 +1,6 @@
 /* stepwise.h — executes one DELETE or UPDATE as many short transactions, each for a range of the table's key
- * (docs/decisions/0117). It composes the requests and reads their responses, and its caller sends them. So the
- * shell and the simulator run the same code. */
+ * (internals/tools.md, "Statements in steps"). It composes the requests and reads their responses, and
+ * its caller sends them. So the shell and the simulator run the same code. */
 #ifndef RQ_STEPWISE_H
 #define RQ_STEPWISE_H
 

@@ -1,6 +1,7 @@
 /* supervisor.h — runs the program of `rqlite mount` and of `rqlite run --single`: holds its lease,
  * forwards signals, ends its process tree, reports to the leader, and serves /health and /metrics
- * (docs/use/single.md, docs/decisions/0091). It is built only for Linux. Only the main thread calls it, in this order:
+ * (docs/use/single.md, internals/programs.md, "The supervisor"). It is built only for Linux. Only the
+ * main thread calls it, in this order:
  *
  *   create ─► start ─► run ─► stop ─► destroy          after an error: stop, destroy */
 #ifndef RQ_SUPERVISOR_H

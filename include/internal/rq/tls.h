@@ -1,6 +1,6 @@
 /* tls.h — TLS as a filter over the streams of env.h. tls_net() returns an environment with only the
  * stream functions. A module that listens or connects through it uses TLS without any change: the
- * calls and events are the same (docs/decisions/0004-tls-as-a-filter.md).
+ * calls and events are the same (internals/runtime.md, "TLS").
  *
  *      owner ──env_stream_*──► TLS stream ──env_stream_*──► stream of the original environment
  *
@@ -11,7 +11,7 @@
  *            interrupted: ERR_RESET. An accepted stream with a failed handshake ends without data.
  *   finish   sends the closing alert
  * Handshakes run on the loop and take about 1 ms each. Those of accepted streams share 5 ms of each
- * turn (docs/decisions/0004). LOOP only. */
+ * turn (internals/runtime.md, "TLS"). LOOP only. */
 #ifndef RQ_TLS_H
 #define RQ_TLS_H
 

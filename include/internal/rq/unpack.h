@@ -1,5 +1,5 @@
 /* unpack.h — reads the files of a zip or tar.gz archive that is in memory and has no directories.
- * Pure; any thread. The archive is untrusted input (docs/reference/operations.md §4).
+ * Pure; any thread. The archive is untrusted input (reference/daemon.md, "Extensions").
  *
  * The extensions module calls it. It reports only regular files with plain names, so no entry
  * can lead out of the target folder, and it limits the total size of their content. */

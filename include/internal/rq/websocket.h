@@ -1,5 +1,5 @@
 /* websocket.h — the server's side of a WebSocket with text messages (RFC 6455), without I/O. The
- * library wslay does the framing (docs/decisions/0034). Pure: one thread at a time.
+ * library wslay does the framing (internals/tools.md, "Streams of libSQL"). Pure: one thread at a time.
  *
  * The API passes it the bytes of a libSQL connection after the upgrade, and sends the bytes that
  * it returns. */

@@ -139,7 +139,7 @@ struct wire_hello {
     struct slice raft_addr;   /* advertised address */
     struct slice api_url;     /* "http://host:port" */
     struct slice version;     /* "v10.x" of the program */
-    /* SQLite source id, hash of the options, architecture; may differ (daemon.md §14). */
+    /* SQLite source id, hash of the options, architecture; may differ (docs/reference/daemon.md). */
     struct slice sqlite;
     uint64_t start_id; /* random for each start of the node; 0 if protocol_max is below 9 */
 };
@@ -181,7 +181,7 @@ struct wire_member {
     char name[WIRE_NAME_MAX + 1];
     char addr[WIRE_ADDR_MAX + 1];
 };
-/* A cluster whose log this one continues after a recovery (docs/internals/identity.md). */
+/* A cluster whose log this one continues after a recovery (docs/internals/cluster.md). */
 enum { WIRE_FORMER_MAX = 4 };
 struct wire_former {
     uint64_t cluster_id; /* 0: none */
@@ -527,7 +527,7 @@ enum wire_cmd_kind {
     WIRE_CMD_LOAD_CHUNK,
     WIRE_CMD_LOAD_INSTALL,
     WIRE_CMD_LOAD_DROP,
-    /* The cluster is created to restore a backup (docs/internals/identity.md). */
+    /* The cluster is created to restore a backup (docs/internals/cluster.md). */
     WIRE_CMD_LOAD_AWAIT,
     WIRE_CMD_DELTA,   /* only in the log */
     WIRE_CMD_CATALOG, /* rq/wire/catalog.h; its request has the kind WIRE_EXECUTE */

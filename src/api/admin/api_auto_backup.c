@@ -1,4 +1,4 @@
-/* api_auto_backup.c — /auto-backup: makes the automatic backup now (operations.md §1.8). */
+/* api_auto_backup.c — /auto-backup: makes the automatic backup now (reference/backups.md, "Uploads"). */
 #include "api_int.h"
 
 #include <inttypes.h>

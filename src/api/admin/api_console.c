@@ -1,4 +1,5 @@
-/* api_console.c — sends the web console: / and /console/ (http-api.md §15.6), and /openapi.yaml.
+/* api_console.c — sends the web console: / and /console/
+ * (reference/monitoring.md, "Counters of rqlite"), and /openapi.yaml.
  *
  * The page requires the permission "ui", as in rqlite. The password dialog of the browser is not
  * used, because a browser would then add the password to requests that other web sites cause.

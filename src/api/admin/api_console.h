@@ -1,4 +1,5 @@
-/* api_console.h — the endpoints that only the page of the web console uses (http-api.md §15.6).
+/* api_console.h — the endpoints that only the page of the web console uses
+ * (reference/monitoring.md, "Counters of rqlite").
  * Private to src/api. LOOP. */
 #ifndef RQ_API_CONSOLE_H
 #define RQ_API_CONSOLE_H

@@ -1,4 +1,4 @@
-/* api_health.h — GET /health (http-api.md §14.7). LOOP. */
+/* api_health.h — GET /health (reference/monitoring.md, "Conditions"). LOOP. */
 #ifndef RQ_API_HEALTH_H
 #define RQ_API_HEALTH_H
 

@@ -1,5 +1,6 @@
-/* api_history.c — GET /db/history: committed commands, newest first (http-api.md §22.10); and
- * POST /db/restore, which takes a database back to a past moment (docs/reference/databases.md). */
+/* api_history.c — GET /db/history: committed commands, newest first
+ * (reference/monitoring.md, "The history of commands"); and POST /db/restore, which takes a database
+ * back to a past moment (docs/reference/databases.md). */
 #include "api_databases.h"
 
 #include <rq/catalog.h>

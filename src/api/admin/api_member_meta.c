@@ -1,6 +1,7 @@
 /* api_member_meta.c — requests information from a member, and repeats the request if the member
- * could not be contacted: `retries` extra attempts within `timeout` (http-api.md §11.4). Called by
- * api_nodes.c and api_ready.c. */
+ * could not be contacted: `retries` extra attempts within `timeout`
+ * (reference/http-api.md, "Forwarding and redirection to the leader"). Called by api_nodes.c and
+ * api_ready.c. */
 #include "api_int.h"
 
 enum { RETRY_MS = 100 }; /* a refused connection is opened again after about this time */

@@ -1,5 +1,6 @@
 /* api_members.c — DELETE /remove, and POST /leader, /promote and /demote: change the cluster
- * (http-api.md §14.4, §14.5, §14.8). */
+ * (reference/cluster.md, "Which node leads" and docs/reference/http-api.md and
+ * reference/cluster.md, "Read replicas"). */
 #include "api_int.h"
 
 #include <rq/json/value.h>
@@ -142,7 +143,7 @@ void api_remove(struct api_request *r)
         return;
     op->removes = true;
     /* No node has an empty name or one that is too long. Removing it succeeds, like removing any
-     * unknown node (§14.5). */
+     * unknown node (docs/reference/http-api.md). */
     if (id.len == 0 || id.len > WIRE_NAME_MAX) {
         member_done(op, ERR_NOT_FOUND, "nothing was removed: no node has such an ID");
         return;

@@ -160,16 +160,18 @@ static void metrics_process(const struct metrics *m)
     if (budget) {
         GAUGE("memory_budget_bytes", "Memory for databases, requests and caches.",
               budget->plan.budget);
-        GAUGE("memory_pages_bytes", "Part of it that the database in memory takes.", budget->pages);
-        GAUGE("memory_work_bytes", "Part of it that requests and caches take.",
+        GAUGE("memory_pages_bytes", "Part of the budget that the database in memory takes.",
+              budget->pages);
+        GAUGE("memory_work_bytes", "Part of the budget that requests and caches take.",
               mem_budget_work(budget));
-        COUNTER("memory_refusals_total", "Refusals because of that budget.", budget->refusals);
-        GAUGE("memory_changed_pages_bytes", "Part of that budget for pages that await a snapshot.",
+        COUNTER("memory_refusals_total", "Refusals because of the memory budget.",
+                budget->refusals);
+        GAUGE("memory_changed_pages_bytes", "Part of the budget for pages that await a snapshot.",
               budget->changed);
         const struct page_pool_stat cache = page_pool_stat(budget->pool);
-        GAUGE("page_cache_bytes", "Part of that budget that pages from disk take.",
+        GAUGE("page_cache_bytes", "Part of the budget that pages from disk take.",
               cache.copy_bytes);
-        COUNTER("page_cache_hits_total", "Pages that came from that cache.", cache.hits);
+        COUNTER("page_cache_hits_total", "Pages that came from the page cache.", cache.hits);
         COUNTER("page_cache_misses_total", "Pages that were read from files.", cache.misses);
     }
     COUNTER("log_lines_dropped_total", "Log lines that the standard error did not accept.",
@@ -177,7 +179,7 @@ static void metrics_process(const struct metrics *m)
     GAUGE("http_connections", "Open HTTP connections, without the reserve.",
           a->conn_count - a->overflow.reserve_count);
     GAUGE("http_connections_max", "The limit of open HTTP connections.", a->conn_max);
-    COUNTER("http_connections_refused_total", "HTTP connections refused because of that limit.",
+    COUNTER("http_connections_refused_total", "HTTP connections refused because of their limit.",
             a->overflow.refused);
 }
 
@@ -347,7 +349,7 @@ static void metrics_disk(const struct metrics *m)
     if (d.size_bytes == 0)
         return;
     GAUGE("disk_size_bytes", "Size of the file system of the data directory.", d.size_bytes);
-    GAUGE("disk_free_bytes", "Its free space.", d.free_bytes);
+    GAUGE("disk_free_bytes", "Free space of the file system of the data directory.", d.free_bytes);
     GAUGE("disk_reserve_bytes", "A leader with less free space refuses writes.",
           limit_disk_reserve(d.size_bytes));
     family(m, "disk_used_bytes", "gauge", "Disk space of the files in the data directory.");
@@ -369,7 +371,8 @@ static void metrics_certificates(const struct metrics *m)
     if (m->a->monitor.expiry)
         m->a->monitor.expiry(m->a->monitor.ctx, &http_s, &node_s);
     if (http_s || node_s)
-        family(m, name, "gauge", "Unix time at which a certificate or its chain expires.");
+        family(m, name, "gauge",
+               "Unix time at which a certificate or its chain expires, without the CA.");
     if (http_s)
         value_of(m, name, "use", "http", http_s);
     if (node_s)
@@ -387,7 +390,7 @@ static void metrics_store(const struct metrics *m)
     COUNTER("log_syncs_total", "Calls that made log files durable.", s->log.sync_count);
     GAUGE("entry_cache_bytes", "Recent entries in memory.", s->log.cache_bytes);
     GAUGE("db_bytes", "Size of the database as of its last commit.", s->db.page_count * page);
-    GAUGE("db_free_bytes", "Part of it that is free pages.", s->db.freelist_count * page);
+    GAUGE("db_free_bytes", "Size of the free pages of the database.", s->db.freelist_count * page);
     GAUGE("db_retained_bytes", "Older versions of pages that reads and backups need.",
           s->db.retained_bytes);
     COUNTER("db_readers_ended_total",
@@ -420,11 +423,12 @@ static void metrics_databases(const struct metrics *m)
 {
     const struct node_database_counters *d = &m->c.databases;
     GAUGE("databases", "Databases other than default.", d->count);
-    GAUGE("databases_open", "Those of them that are open.", d->open);
-    COUNTER("databases_opened_total", "Times that one of them was opened.", d->opened);
-    COUNTER("databases_closed_total", "Times that one of them was closed.", d->closed);
-    GAUGE("databases_bytes", "Sum of their sizes.", d->bytes);
-    GAUGE("databases_saved_index", "Their snapshots have all entries up to here.", d->saved_index);
+    GAUGE("databases_open", "Open databases other than default.", d->open);
+    COUNTER("databases_opened_total", "Times that a database was opened.", d->opened);
+    COUNTER("databases_closed_total", "Times that a database was closed.", d->closed);
+    GAUGE("databases_bytes", "Sum of the sizes of the databases other than default.", d->bytes);
+    GAUGE("databases_saved_index", "The snapshots of the databases have all entries up to here.",
+          d->saved_index);
 }
 
 static void metrics_migration(const struct metrics *m)
@@ -435,10 +439,12 @@ static void metrics_migration(const struct metrics *m)
 
     family(m, "migration_running", "gauge", "1 if this node runs an online migration.");
     value_of(m, "migration_running", "phase", now.phase, runs);
-    GAUGE("migration_done", "Bytes or statements of its phase that are done.", now.progress.done);
-    GAUGE("migration_planned", "Those that the phase has.", now.progress.total);
-    GAUGE("migration_rounds", "Its rounds of catching up.", now.rounds);
-    GAUGE("migration_rows", "Rows that these have applied.",
+    GAUGE("migration_done", "Bytes or statements of the migration's phase that are done.",
+          now.progress.done);
+    GAUGE("migration_planned", "Bytes or statements that the migration's phase has.",
+          now.progress.total);
+    GAUGE("migration_rounds", "Rounds in which the migration has caught up.", now.rounds);
+    GAUGE("migration_rows", "Rows that the migration's rounds have applied.",
           rows.inserted + rows.updated + rows.deleted);
 }
 
@@ -447,7 +453,7 @@ static void metrics_node(const struct metrics *m)
     const struct node_status *s = &m->s;
     const struct node_counters *c = &m->c;
     GAUGE("pending_requests", "Client requests in progress in this node.", s->pending_writes);
-    GAUGE("pending_request_bytes", "Their size.", s->pending_bytes);
+    GAUGE("pending_request_bytes", "Size of the client requests in progress.", s->pending_bytes);
     GAUGE("pending_reads", "Reads waiting for a connection to the database.", s->pending_reads);
     GAUGE("writers_waiting", "Writes and transactions waiting for the leader's writer.",
           c->writers.waiting);
@@ -458,7 +464,7 @@ static void metrics_node(const struct metrics *m)
              s->readers.open > s->readers.busy ? s->readers.open - s->readers.busy : 0);
     COUNTER("commands_proposed_total", "Requests whose log entry this node proposed.",
             c->commands_proposed);
-    COUNTER("command_bytes_proposed_total", "Size of the log entries that it proposed.",
+    COUNTER("command_bytes_proposed_total", "Size of the log entries that this node proposed.",
             c->command_bytes_proposed);
     family(m, "forwarded_total", "counter", "Client requests forwarded to the leader.");
     value_of(m, "forwarded_total", "kind", "execute", c->forwarded.executions);
@@ -498,7 +504,8 @@ static void metrics_verification(const struct metrics *m, const struct api_verif
         GAUGE("backup_restorable_index",
               "Newest moment of the backup that is not known to be lost. Only on the leader.",
               v->restorable_index);
-        GAUGE("backup_restorable_seconds", "Its Unix time. Only on the leader.",
+        GAUGE("backup_restorable_seconds",
+              "Unix time of the newest restorable moment. Only on the leader.",
               v->restorable_ms / 1000);
     }
     if (v->interval_ns == 0)
@@ -507,9 +514,10 @@ static void metrics_verification(const struct metrics *m, const struct api_verif
     value_of(m, "backup_verifications_total", "result", "intact", v->intact);
     value_of(m, "backup_verifications_total", "result", "damaged", v->damaged);
     value_of(m, "backup_verifications_total", "result", "failed", v->failed);
-    GAUGE("backup_verified_seconds", "Unix time of the last complete one; 0: none is known.",
-          v->verified_ms / 1000);
-    GAUGE("backup_verified_index", "Newest moment that it has found intact.", v->verified_index);
+    GAUGE("backup_verified_seconds",
+          "Unix time of the last complete verification; 0: none is known.", v->verified_ms / 1000);
+    GAUGE("backup_verified_index", "Newest moment that a verification has found intact.",
+          v->verified_index);
     duration_put(m, "backup_verify_interval_seconds", "Configured verify_interval.",
                  v->interval_ns);
     if (m->s.role != RAFT_LEADER)
@@ -530,13 +538,14 @@ static void metrics_backups(const struct metrics *m)
     value_of(m, "auto_backups_total", "result", "ok", t.uploads);
     value_of(m, "auto_backups_total", "result", "failed", t.uploads_failed);
     GAUGE("auto_backup_last_success_seconds",
-          "Unix time of the last successful one; 0: none since the start.",
+          "Unix time of the last successful backup; 0: none since the start.",
           (uint64_t)t.upload_wall_ns / ENV_S_NS);
     if (t.upload_interval_ns != 0 && m->s.role == RAFT_LEADER) {
         duration_put(m, "auto_backup_age_seconds",
                      "Time since the stored backup had all changes. Only on the leader.",
                      t.backup_age_ns);
-        duration_put(m, "auto_backup_interval_seconds", "Configured interval. Only on the leader.",
+        duration_put(m, "auto_backup_interval_seconds",
+                     "Configured interval of the backups. Only on the leader.",
                      t.upload_interval_ns);
     }
     if (t.upload_interval_ns != 0)

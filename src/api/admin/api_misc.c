@@ -3,7 +3,8 @@
 
 #include <rq/json/fields.h>
 
-/* Of Go's profiling endpoints only the command line is available (http-api.md §15.4). */
+/* Of Go's profiling endpoints only the command line is available
+ * (reference/monitoring.md, "Counters of rqlite"). */
 void api_pprof(struct api_request *r)
 {
     const struct api *a = r->conn->api;

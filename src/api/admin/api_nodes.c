@@ -1,5 +1,5 @@
 /* api_nodes.c — GET /nodes and GET /leader: lists the members and checks if they are reachable
- * (http-api.md §14.1–14.3). All members are contacted in parallel. The response is sent when the
+ * (docs/reference/http-api.md). All members are contacted in parallel. The response is sent when the
  * last one has replied or timed out. */
 #include "api_int.h"
 
@@ -69,7 +69,7 @@ static void versions_write(struct json_writer *w, struct version_range supported
     json_put_u64(w, "cluster_version_max", supported.max);
 }
 
-/* progress: also write the indexes and the usage of the member (http-api.md §14.1). */
+/* progress: also write the indexes and the usage of the member (docs/reference/http-api.md). */
 static void entry_write(struct json_writer *w, const struct nodes_entry *e, bool progress)
 {
     char duration[64];

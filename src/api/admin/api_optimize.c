@@ -1,5 +1,5 @@
 /* api_optimize.c — POST /db/optimize: analyzes the tables whose statistics SQLite considers outdated
- * (http-api.md §13.6). It is an ordinary write. But other nodes relay the HTTP request, because the
+ * (docs/reference/loads.md). It is an ordinary write. But other nodes relay the HTTP request, because the
  * leader would require the permission `execute` for a forwarded write. LOOP. */
 #include "api_int.h"
 

@@ -1,4 +1,4 @@
-/* api_ready.c — GET /readyz: can this node replace another one (http-api.md §14.6)?
+/* api_ready.c — GET /readyz: can this node replace another one (reference/monitoring.md, "Probes")?
  *
  *   node ok ─► leader known? ─► conditions? ─► leader replies? ─► ready, caught up? ─► SELECT 1
  *

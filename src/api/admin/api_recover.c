@@ -1,4 +1,5 @@
-/* api_recover.c — /recover: shows the plan of a recovery, or orders it (daemon.md §8). */
+/* api_recover.c — /recover: shows the plan of a recovery, or orders it
+ * (reference/cluster.md, "Recovery"). */
 #include "api_int.h"
 
 #include <rq/config.h>

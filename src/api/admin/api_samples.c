@@ -1,5 +1,6 @@
 /* api_samples.c — GET /metrics/samples and /metrics/metadata: values of this node from the last half
- * hour, under rqlite's names (http-api.md §15.7). They are kept in memory, in a ring of a fixed size.
+ * hour, under rqlite's names (reference/monitoring.md, "Counters of rqlite"). They are kept in memory,
+ * in a ring of a fixed size.
  * Only values that this program measures are included. LOOP. */
 #include "api_int.h"
 

@@ -1,4 +1,4 @@
-/* api_snapshot.c — /snapshot and /reap (http-api.md §13.5). */
+/* api_snapshot.c — /snapshot and /reap (reference/daemon.md, "Snapshots"). */
 #include "api_int.h"
 
 static void snapshot_done(void *ctx, int rc, const char *why)
@@ -15,7 +15,8 @@ static void snapshot_done(void *ctx, int rc, const char *why)
     mem_free(op);
 }
 
-/* A value of trailing_logs that is not positive means the configured value (§2.3). */
+/* A value of trailing_logs that is not positive means the configured value
+ * (reference/http-api.md, "Query parameters"). */
 void api_snapshot(struct api_request *r)
 {
     struct api *a = r->conn->api;

@@ -1,5 +1,6 @@
 /* api_statements.c — GET and DELETE /db/statements: the totals by statement of the whole cluster
- * (http-api.md §22.11). The other members get the same request with raw=ID, the id of the database:
+ * (reference/monitoring.md, "Statements"). The other members get the same request with raw=ID, the id
+ * of the database:
  * on a member that is behind, its name may still belong to another tenant. LOOP. */
 #include "api_statements.h"
 #include "api_choice.h"

@@ -1,5 +1,5 @@
-/* api_statements.h — /db/statements (http-api.md §22.11), and the list in which it merges the
- * statements of all members (api_statement_list.c). LOOP. */
+/* api_statements.h — /db/statements (reference/monitoring.md, "Statements"), and the list in which it
+ * merges the statements of all members (api_statement_list.c). LOOP. */
 #ifndef RQ_API_STATEMENTS_H
 #define RQ_API_STATEMENTS_H
 

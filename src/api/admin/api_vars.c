@@ -1,5 +1,5 @@
-/* api_vars.c — GET /debug/vars: counters (http-api.md §15.2, §15.3). api_imitation.c has
- * the list of maps and keys, and this file the values. */
+/* api_vars.c — GET /debug/vars: counters (reference/monitoring.md, "Counters of rqlite").
+ * api_imitation.c has the list of maps and keys, and this file the values. */
 #include "api_imitation.h"
 
 #include <rq/util/text.h>

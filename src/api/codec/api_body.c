@@ -1,5 +1,5 @@
 /* api_body.c — converts the statements of a request body to the payload of a command, without a
- * tree in between (http-api.md §4).
+ * tree in between (reference/http-api.md, "Statement request bodies").
  *
  * The body is read as a stream of events and written at once by the command builder; nothing is
  * executed before the whole body was read. After an error in a statement the rest of the body is
@@ -344,7 +344,7 @@ int api_body_statements(const struct api_request *r, uint32_t *count, struct err
     return body_read(&d, r->message->body, count);
 }
 
-/* ---- conditions (docs/use/api.md) ------------------------------------------------------------ */
+/* ---- conditions ------------------------------------------------------------------------------ */
 
 /* Adds the name of the parameter to the error text. */
 static int condition_refuse(struct decode *d, const char *param, int rc)

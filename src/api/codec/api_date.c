@@ -1,4 +1,4 @@
-/* api_date.c — formats times as RFC 3339, and parses SQLite's date texts (http-api.md §5.6.5).
+/* api_date.c — formats times as RFC 3339, and parses SQLite's date texts (reference/http-api.md, "Values").
  * Proleptic Gregorian calendar, no leap seconds, no time zones except offsets. No side effects. */
 #include "api_int.h"
 

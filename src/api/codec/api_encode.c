@@ -1,6 +1,7 @@
-/* api_encode.c — writes results as JSON while rows are read (http-api.md §5). Runs in the lane that
- * has the rows, on the node that executes the statements. The node that received the request writes
- * the envelope (api_db.c). It also reads the first byte:
+/* api_encode.c — writes results as JSON while rows are read
+ * (reference/http-api.md, "Response documents"). Runs in the lane that has the rows, on the node that
+ * executes the statements. The node that received the request writes the envelope (api_db.c). It also
+ * reads the first byte:
  *
  *   'R' [ {…}, {…} ]       the array of results
  *   'E' text               the whole request failed: the envelope's "error"

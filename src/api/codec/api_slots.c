@@ -1,9 +1,10 @@
 /* api_slots.c — finds a variable of a statement that gets no value, if objects are among the
  * parameters.
  *
- * An object gives values by name: {"a":1} is for :a, @a and $a (http-api.md §4.3). rqlite stores
- * NULL for every variable without a value, so a JSON document that was meant as one value would be
- * lost. Called by api_body.c only for statements with objects. No side effects. */
+ * An object gives values by name: {"a":1} is for :a, @a and $a
+ * (reference/http-api.md, "Parameter values"). rqlite stores NULL for every variable without a value,
+ * so a JSON document that was meant as one value would be lost. Called by api_body.c only for
+ * statements with objects. No side effects. */
 #include "api_int.h"
 
 #include <rq/sql.h>
@@ -97,7 +98,7 @@ int api_slots_check(const struct api_slots *given, struct slice sql, struct aren
     int rc = names_init(&s.by_name, given->count - given->first_named, arena);
     for (uint32_t i = 0; rc == 0 && i < given->count - given->first_named; i++) {
         if (given->names[i].len > 0 && !begins_with_letter(given->names[i]))
-            return 0; /* the statement fails for another reason, http-api.md §4.3 */
+            return 0; /* the statement fails for another reason, reference/http-api.md, "Parameter values" */
         if (given->names[i].len > 0)
             names_add(&s.by_name, given->names[i])->number = 1;
     }

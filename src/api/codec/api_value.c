@@ -1,14 +1,14 @@
 /* api_value.c — writes one SQLite value as JSON, depending on storage class and reported type
- * (http-api.md §5.5, §5.6). rqlite's conversions apply only to values that they do not damage, and
- * not at all with API_ENCODE_EXACT_VALUES. Called by api_encode.c in the lane that has the rows. No
- * side effects. */
+ * (reference/http-api.md, "Reported types" and "Values"). rqlite's conversions apply only to values
+ * that they do not damage, and not at all with API_ENCODE_EXACT_VALUES. Called by api_encode.c in the
+ * lane that has the rows. No side effects. */
 #include "api_int.h"
 
 #include <math.h>
 #include <rq/util/text.h>
 #include <rq/util/utf8.h>
 
-/* Exactly the types of §5.6.4; char(n), for example, is not one of them. */
+/* Exactly the types of reference/http-api.md, "Values"; char(n), for example, is not one of them. */
 static bool type_is_text_like(struct slice type)
 {
     static const char *const prefixes[] = {"varchar",          "varying character", "nchar",
@@ -44,7 +44,7 @@ const char *api_value_type(const struct db_value *v, uint32_t options)
         return "real";
     case DB_TEXT:
         return "text";
-    case DB_BLOB: /* §5.6.4: rqlite sends it as a string */
+    case DB_BLOB: /* reference/http-api.md, "Values": rqlite sends it as a string */
         return utf8_valid(v->bytes) ? "text" : "blob";
     case DB_NULL:
         break;

@@ -1,6 +1,6 @@
 /* api_backup.c — GET /db/backup: passes the parameters to src/node, and sends the bytes to the
- * client as they arrive (http-api.md §13.1). A small backup is one response with a known length; a
- * larger one is sent in parts. If it fails then, the connection closes without an end of the
+ * client as they arrive (reference/loads.md, "Downloads"). A small backup is one response with a known
+ * length; a larger one is sent in parts. If it fails then, the connection closes without an end of the
  * body. */
 #include "api_int.h"
 

@@ -1,5 +1,5 @@
 /* api_changes.c — GET /db/changes: the captured changes of this node, as lines of JSON or as
- * server-sent events (operations.md §3.4).
+ * server-sent events (reference/changes.md, "The stream").
  *
  * The next chunk is read when the last one was sent, so a slow client occupies one chunk. */
 #include "api_int.h"

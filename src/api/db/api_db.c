@@ -1,6 +1,7 @@
 /* api_db.c — /db/execute, /db/query, /db/request: converts the body to a payload, passes it to
- * src/node, and writes the envelope around the results (http-api.md §4–§6, §11). The results are
- * encoded by the node that has the rows. */
+ * src/node, and writes the envelope around the results
+ * (reference/http-api.md, "Statement request bodies"). The results are encoded by the node that has
+ * the rows. */
 #include "api_activity.h"
 #include "api_auth.h"
 
@@ -13,7 +14,7 @@
 
 static const struct slice no_text = {NULL, 0};
 
-/* ---- the envelope (§5.1) --------------------------------------------------------------------- */
+/* ---- the envelope ---------------------------------------------------------------------------- */
 
 struct envelope {
     struct slice results; /* encoded JSON; len 0: none */
@@ -135,7 +136,8 @@ void api_db_reply_nothing(struct api_request *r, const char *served_by)
 
 /* ---- the reply of src/node ------------------------------------------------------------------- */
 
-/* The results could not be encoded: status 500 with the header that names the node (§1.3, §5.6.2). */
+/* The results could not be encoded: status 500 with the header that names the node
+ * (reference/http-api.md, "Headers of every response" and "Values"). */
 static void fail_reply(struct api_request *r, struct slice text, const char *served_by)
 {
     const struct api_reply reply = {
@@ -209,8 +211,9 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
     envelope_reply(r, &v);
 }
 
-/* The whole request failed (§11.3 to §11.5). If something may have been written, the response is
- * status 200 with a top-level error, so that clients do not repeat the request automatically. */
+/* The whole request failed (reference/http-api.md, "Forwarding and redirection to the leader"). If
+ * something may have been written, the response is status 200 with a top-level error, so that clients
+ * do not repeat the request automatically. */
 static void failure_reply(struct api_request *r, struct wire_failure f, const char *text)
 {
     const int rc = f.rc;
@@ -331,13 +334,15 @@ static uint32_t encode_options(const struct api_params *p, enum wire_request_kin
     options |= api_params_has(p, API_FLAG_PRETTY) ? API_ENCODE_PRETTY : 0;
     options |= api_params_has(p, API_FLAG_TIMINGS) ? API_ENCODE_TIMINGS : 0;
     options |= api_params_has(p, API_FLAG_PHASES) ? API_ENCODE_PHASES : 0;
-    if (kind == WIRE_QUERY || kind == WIRE_REQUEST) /* §6.6 */
+    if (kind == WIRE_QUERY ||
+        kind == WIRE_REQUEST) /* reference/http-api.md, "Executing statements" */
         options |= api_params_has(p, API_FLAG_QUALIFY_COLUMNS) ? API_ENCODE_QUALIFY : 0;
     return options;
 }
 
-/* Returns the timeout of a linearizable read; an explicit 0 means 1 s (§2.3). A client that names no
- * level may not know linearizable_timeout, so its `timeout` limits this wait too. */
+/* Returns the timeout of a linearizable read; an explicit 0 means 1 s
+ * (reference/http-api.md, "Query parameters"). A client that names no level may not know
+ * linearizable_timeout, so its `timeout` limits this wait too. */
 static uint64_t linearizable_ms(const struct api_params *p, uint64_t default_ms)
 {
     if (!p->has_linearizable_timeout)
@@ -388,8 +393,9 @@ static void db_submit(struct api_request *r, const struct endpoint *endpoint)
     request.freshness_strict = api_params_has(p, API_FLAG_FRESHNESS_STRICT);
     request.retries = api_params_retries(p);
     request.waits_while_connected = !p->has_timeout;
-    /* §6.9: the limit was reached before the first statement, and nothing is sent to src/node. For
-     * a read, the time starts when it gets its connection; db checks it. */
+    /* reference/http-api.md, "db_timeout": the limit was reached before the first statement, and
+     * nothing is sent to src/node. For a read, the time starts when it gets its connection; db checks
+     * it. */
     bool logged = endpoint->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
     if (logged && request.f.db_timeout_ns > 0 &&
         env_now_ns(c->api->env) - r->started_ns >= request.f.db_timeout_ns) {
@@ -530,7 +536,8 @@ static void db_start(struct api_request *r, struct decoding *d)
                 sizeof(*d));
 }
 
-/* The body is one SQL text if the content type starts with exactly this text (§4.4), else JSON. */
+/* The body is one SQL text if the content type starts with exactly this text
+ * (reference/http-api.md, "Statement request bodies"), else JSON. */
 static void db_start_body(struct api_request *r, const struct endpoint *endpoint)
 {
     const bool plain =
@@ -539,8 +546,9 @@ static void db_start_body(struct api_request *r, const struct endpoint *endpoint
     db_start(r, &(struct decoding){.endpoint = endpoint, .json = !plain, .sql = r->message->body});
 }
 
-/* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a
- * transaction is open at its end, the text is incomplete, and the request fails. */
+/* /db/load with SQL text: executes one text without an additional transaction
+ * (reference/loads.md, "Loads"). If a transaction is open at its end, the text is incomplete, and the
+ * request fails. */
 void api_db_load_text(struct api_request *r, struct slice sql,
                       const char *(*refused)(struct slice sql))
 {

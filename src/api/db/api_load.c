@@ -1,7 +1,7 @@
-/* api_load.c — /db/load and /boot (http-api.md §13.3, §13.4), and the first content of a new database. Passes a database file, a compressed
- * body or a large SQL text to src/node in chunks. The next bytes are requested only when src/node
- * has stored the last ones, so a client that is faster than the disk has to wait. SQL text that
- * fits into one write is handled in api_db.c. */
+/* api_load.c — /db/load and /boot (reference/loads.md, "Loads"), and the first content of a new
+ * database. Passes a database file, a compressed body or a large SQL text to src/node in chunks. The
+ * next bytes are requested only when src/node has stored the last ones, so a client that is faster
+ * than the disk has to wait. SQL text that fits into one write is handled in api_db.c. */
 #include "api_databases.h"
 #include <rq/sql/script.h>
 #include <rq/util/base64.h>
@@ -143,7 +143,7 @@ static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *
                       outcome == WIRE_OUTCOME_EXECUTED
                           ? ""
                           : ": the database may have been loaded nevertheless");
-    else if (boot) /* every error has status 503 (§13.4) */
+    else if (boot) /* every error has status 503 (reference/loads.md, "Loads") */
         reply_message(r, 503, f, rc == ERR_INVALID ? "error swapping database file: " : "", why,
                       "");
     else

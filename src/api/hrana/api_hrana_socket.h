@@ -1,4 +1,4 @@
-/* api_hrana_socket.h — libSQL's protocol over a WebSocket (docs/decisions/0034). LOOP.
+/* api_hrana_socket.h — libSQL's protocol over a WebSocket (internals/tools.md, "Streams of libSQL"). LOOP.
  *
  *   conn->in ─► websocket ─► inbox ─► parser ─► credentials ─► a channel ─► api_hrana.c ─► out
  *

@@ -1,4 +1,4 @@
-/* api_queue.h — queued writes (http-api.md §12). Private to src/api.
+/* api_queue.h — queued writes (reference/http-api.md, "Queued writes"). Private to src/api.
  *
  *   api_queue_request.c   POST /db/execute?queue: adds a request; waits for space, or for the batch
  *   api_queue_flush.c     sends batches to src/node, one at a time; repeats each until it is

@@ -6,7 +6,7 @@
  * timer.
  *
  * A batch is forwarded with the credentials of its client. Another leader checks them with its own
- * file, as for a single request (http-api.md §11.1). */
+ * file, as for a single request (reference/http-api.md, "Forwarding and redirection to the leader"). */
 #include "api_queue.h"
 
 #include <rq/node/version.h>

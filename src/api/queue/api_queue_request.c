@@ -1,5 +1,6 @@
-/* api_queue_request.c — POST /db/execute?queue (http-api.md §12.1, §12.2). Parses the body first,
- * so that nothing invalid gets into the queue; then adds the request, and responds at once or, with
+/* api_queue_request.c — POST /db/execute?queue (reference/http-api.md, "Queued writes"). Parses the
+ * body first, so that nothing invalid gets into the queue; then adds the request, and responds at once
+ * or, with
  * `wait`, when the batch is complete. If the queue is full, the request waits for space, at most
  * for its `timeout`. Called by api_db_execute, and by api.c to create and stop the queue. */
 #include "api_choice.h"

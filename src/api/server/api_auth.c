@@ -1,5 +1,6 @@
 /* api_auth.c — reads the Authorization header, and reports that the leader has refused the client
- * (http-api.md §11.1, §16.2). src/auth/queue checks the credentials; api_route.c defines the
+ * (reference/http-api.md, "Forwarding and redirection to the leader" and
+ * reference/security.md, "Users"). src/auth/queue checks the credentials; api_route.c defines the
  * order of checks. */
 #include "api_auth.h"
 

@@ -1,5 +1,5 @@
 /* api_checkers.c — recognizes load balancers by their regular health checks, so that a planned stop
- * waits only if there is one (docs/decisions/0084). LOOP. */
+ * waits only if there is one (internals/cluster.md, "Planned stops"). LOOP. */
 #include "api_int.h"
 
 #include <rq/util/prng.h>

@@ -1,5 +1,5 @@
 /* api_job.c — runs the work on a large request in a job, so that the LOOP continues to send
- * heartbeats (docs/decisions/0042).
+ * heartbeats (internals/runtime.md, "Large requests").
  *
  *   api_job_start ─► waiting ─► in a lane: work() ─► then()
  *                       └──────────┴─ the request is dropped ─► the functions of api_job_release */

@@ -1,5 +1,6 @@
 /* api_params.c — parses and validates the query string before anything else is processed
- * (http-api.md §2). Called by api_route.c for every request except OPTIONS. No side effects. */
+ * (reference/http-api.md, "Query parameters"). Called by api_route.c for every request except OPTIONS.
+ * No side effects. */
 #include "api_int.h"
 
 #include <rq/util/clamp.h>
@@ -134,7 +135,8 @@ static int params_scan(const struct param_list *list, struct api_params *out, st
     return 0;
 }
 
-/* Checks the rules of §2.2 in their order; the first error is reported. */
+/* Checks the rules of reference/http-api.md, "Query parameters" in their order; the first error is
+ * reported. */
 static int params_validate(const struct param_list *list, struct api_params *out,
                            struct err_text *why)
 {

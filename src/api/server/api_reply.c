@@ -1,4 +1,5 @@
-/* api_reply.c — writes the header of every response (http-api.md §1.3, §1.4), and common kinds of
+/* api_reply.c — writes the header of every response
+ * (reference/http-api.md, "Headers of every response" and "Error bodies"), and common kinds of
  * responses. Endpoints call it exactly once per request. */
 #include "api_choice.h"
 

@@ -1,5 +1,6 @@
 /* api_stall.c — ends the requests whose operation waits for a disk that hangs: loads, snapshots,
- * change streams and the like (docs/decisions/0089). request_stall.c does that for node_submit. */
+ * change streams and the like (internals/runtime.md, "Operations that hang"). request_stall.c does
+ * that for node_submit. */
 #include "api_int.h"
 
 #include <rq/env_watch.h>

@@ -361,7 +361,10 @@ static void relay_failed(struct api_request *r, int rc)
     if (target_of(r).key.len > 0)
         outcome_ask(r);
     else if (rc == ERR_RESET && target_of(r).action == ACTION_COMMIT)
-        api_db_reply_error(r, 200, f, api_relay_text(rc)); /* as for a write (http-api.md §11.4) */
+        api_db_reply_error(
+            r, 200, f,
+            api_relay_text(
+                rc)); /* as for a write (reference/http-api.md, "Forwarding and redirection to the leader") */
     else if (rc == ERR_RESET)
         api_reply_error(r, 502, f, api_relay_text(rc));
     else if (rc == ERR_NOT_FOUND)

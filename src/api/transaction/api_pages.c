@@ -1,5 +1,5 @@
 /* api_pages.c — /db/pages/read and /db/pages/write, the endpoints of librqlite (rq/wire/pages.h,
- * docs/decisions/0036). Each request may go to any node.
+ * docs/internals/programs.md). Each request may go to any node.
  *
  *   SYNC     a linearizable read
  *   WAIT     a SYNC; while nothing has changed, a node_watch and then a SYNC of this node alone

@@ -1,4 +1,4 @@
-/* api_pages_hold.c — the request HOLD of librqlite (docs/decisions/0036). While it is open, this
+/* api_pages_hold.c — the request HOLD of librqlite (docs/internals/programs.md). While it is open, this
  * node reports to the leader that the program is alive, so its transaction does not count as idle.
  * If the client disconnects, the node frees the writer. If the node fails, the reports end, and the
  * usual limit applies.

@@ -1,8 +1,9 @@
-/* api_transaction.h — a transaction over several requests (docs/decisions/0027). This module owns its
- * state, on the node where it began, and chooses the step of each request to src/node. The lower
- * layers only have what it holds: a read connection (request_read.c), or the lock of the leader's
- * writer (writer_holder.c). They may take that away. The next step then resumes the transaction
- * from its record (docs/decisions/0083), or fails with ERR_ABORTED.
+/* api_transaction.h — a transaction over several requests
+ * (internals/transactions.md, "A transaction holds the writer"). This module owns its state, on the
+ * node where it began, and chooses the step of each request to src/node. The lower layers only have
+ * what it holds: a read connection (request_read.c), or the lock of the leader's writer
+ * (writer_holder.c). They may take that away. The next step then resumes the transaction from its
+ * record (internals/transactions.md, "Suspend and replay"), or fails with ERR_ABORTED.
  *
  *   NEW ──► READING ──► WAITING ──► WRITING ⇄ COMMITTING ──► COMMITTED, or UNKNOWN
  *    │                     ▲

@@ -1,5 +1,5 @@
 /* api_transaction_record.c — keeps the steps of a transaction, so that any leader can replay them
- * (docs/decisions/0083).
+ * (internals/transactions.md, "Suspend and replay").
  *
  * Room for a step is reserved before it is sent. If there is none, the leader makes no receipt, and
  * so knows that it must not suspend the transaction any more. */

@@ -1,5 +1,6 @@
-/* host_report.c — tells the leader about this host once a second (docs/decisions/0106). The requests block,
- * so they have their own thread. A report that fails is not repeated, because the next one replaces it. */
+/* host_report.c — tells the leader about this host once a second
+ * (internals/programs.md, "Reports of hosts"). The requests block, so they have their own thread. A
+ * report that fails is not repeated, because the next one replaces it. */
 #include "supervisor_int.h"
 
 #include <rq/json/fields.h>

@@ -1,4 +1,4 @@
-/* check.h — checks if a response is a success (docs/reference/shell-and-tools.md §2.2). No side
+/* check.h — checks if a response is a success (reference/rqbench.md, "Behaviour"). No side
  * effects. */
 #ifndef BENCH_CHECK_H
 #define BENCH_CHECK_H

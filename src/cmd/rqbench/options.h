@@ -1,4 +1,4 @@
-/* options.h — the command line of rqbench (docs/reference/shell-and-tools.md §2.1). */
+/* options.h — the command line of rqbench (docs/reference/rqbench.md). */
 #ifndef BENCH_OPTIONS_H
 #define BENCH_OPTIONS_H
 

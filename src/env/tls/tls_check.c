@@ -1,5 +1,5 @@
 /* tls_check.c — examines the certificate of this process as the other end of a connection would
- * (daemon.md §9.3). It uses the clock of the system, as handshakes do. Any thread. */
+ * (reference/security.md, "Renewal"). It uses the clock of the system, as handshakes do. Any thread. */
 #include "tls_int.h"
 
 #include <openssl/err.h>

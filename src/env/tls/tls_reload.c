@@ -1,5 +1,6 @@
-/* tls_reload.c — loads certificate, key and CA again when their files have changed (daemon.md
- * §9.3).
+/* tls_reload.c — loads certificate, key and CA again when their files have changed
+ * (reference/security.md, "Renewal").
+ *
  *
  * If the last check is more than a second old, a new handshake waits for another one: a READ job
  * reads the files and compares their digest. It does not use modification times, because a file

@@ -1,5 +1,5 @@
 /* batch.c — sends to many sockets, or receives from many, with one system call
- * (docs/decisions/0021). */
+ * (internals/runtime.md, "Batches of socket transfers"). */
 #include "env_uv_int.h"
 
 enum { BATCH_BYTES = UV_BATCH_MAX * UV_BATCH_TRANSFER_BYTES };

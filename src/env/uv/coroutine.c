@@ -1,5 +1,6 @@
 /* coroutine.c — a coroutine is a thread to which the thread of the loop hands its turn
- * (docs/decisions/0114). Exactly one of the two runs, and the other waits for its semaphore. */
+ * (internals/runtime.md, "Procedures"). Exactly one of the two runs, and the other waits for its
+ * semaphore. */
 #include "env_uv_int.h"
 #include <rq/util/mem.h>
 #include <setjmp.h>

@@ -1,4 +1,5 @@
-/* halt.c — env_halt, and how a guest calls its callbacks and jobs (docs/decisions/0061).
+/* halt.c — env_halt, and how a guest calls its callbacks and jobs
+ * (internals/library.md, "A halt does not end the process").
  *
  * In a guest, env_halt jumps back to where this file has called the callback or job. For libuv and
  * for the driver that call has simply returned, so their state stays valid. No callback or job begins

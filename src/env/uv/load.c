@@ -1,4 +1,5 @@
-/* load.c — adapts the use of threads and cores to the input of the loop (docs/decisions/0019).
+/* load.c — adapts the use of threads and cores to the input of the loop
+ * (internals/runtime.md, "Three shared threads").
  * Nothing here changes which callbacks run, only how soon. */
 #include "env_uv_int.h"
 #include <sched.h>

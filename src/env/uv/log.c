@@ -1,4 +1,4 @@
-/* log.c — formats log lines as text or JSON (daemon.md §1.8). */
+/* log.c — formats log lines as text or JSON (reference/daemon.md, "The log"). */
 #include "env_uv_int.h"
 #include <rq/util/date.h>
 #include <rq/util/utf8.h>

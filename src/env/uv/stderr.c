@@ -1,5 +1,5 @@
 /* stderr.c — a thread that writes the log lines, because the standard error may be a full pipe or a
- * file on a disk that hangs (docs/decisions/0089).
+ * file on a disk that hangs (internals/runtime.md, "Operations that hang").
  *
  * The thread that logs normally waits until its line is written, so that a crash loses no line. It
  * does not wait while the output is behind. Lines are then queued, and dropped if the queue is full. */

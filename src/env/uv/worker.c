@@ -1,5 +1,5 @@
 /* worker.c — three threads share three kinds of work: the LOOP, the lane LOG and the lane APPLY.
- * Each kind is done by at most one thread at a time (docs/decisions/0019).
+ * Each kind is done by at most one thread at a time (internals/runtime.md, "Three shared threads").
  *
  * To wake a thread takes longer than most jobs. So a thread that has nothing left to do in the loop
  * releases the loop, runs the job itself, and takes the loop again to call done():

@@ -1,4 +1,4 @@
-/* cli_flag.c — parses flags in the syntax of Go's flag package (docs/reference/daemon.md §1.3). No side
+/* cli_flag.c — parses flags in the syntax of Go's flag package (docs/reference/flags.md). No side
  * effects. */
 #include <rq/cli.h>
 #include <rq/http.h>

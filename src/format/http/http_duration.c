@@ -1,5 +1,5 @@
-/* http_duration.c — parses and writes durations as Go does (http-api.md §2.2; Go package time,
- * ParseDuration and Duration.String). Nanoseconds, signed 64 bits. */
+/* http_duration.c — parses and writes durations as Go does (reference/http-api.md, "Query parameters";
+ * Go package time, ParseDuration and Duration.String). Nanoseconds, signed 64 bits. */
 #include "http_int.h"
 
 #include <inttypes.h>

@@ -1,5 +1,6 @@
 /* http_url.c — request targets, query strings and host:port. The error texts are those of Go's
- * net/url and net, because clients see them (http-api.md §2.1, daemon.md §1.4). */
+ * net/url and net, because clients see them (reference/http-api.md, "Query parameters",
+ * docs/reference/flags.md). */
 #include "http_int.h"
 
 #include <rq/util/text.h>

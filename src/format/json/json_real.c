@@ -1,4 +1,4 @@
-/* json_real.c — exact conversion between doubles and text (docs/decisions/0044).
+/* json_real.c — exact conversion between doubles and text (internals/tools.md, "Parsers").
  *
  * snprintf and strtod do the rounding. strtod never gets a decimal point, and that of snprintf is
  * skipped, so the locale has no effect. Numbers of up to 15 digits need neither function: digits

@@ -1,4 +1,5 @@
-/* json_write.c — writes JSON into a buffer. Layout as in http-api.md §5.9, strings as in §5.6.3:
+/* json_write.c — writes JSON into a buffer. Layout as in reference/http-api.md, "Response documents",
+ * strings as in reference/http-api.md, "Values":
  * `<`, `>`, `&`, U+2028 and U+2029 are escaped, so that a response can be embedded in an HTML page.
  *
  * Errors are stored in the buffer; its owner checks them once at the end. */

@@ -16,45 +16,88 @@ struct code {
     const char *name; /* never changes */
 };
 
-/* docs/reference/errors.md and openapi.yaml have the same list. */
+/* tools/site/tables.py writes these rows into the manual, each with the comment above it. A test compares
+ * openapi.yaml with them. IO is first, because it stands for all errors without a row. */
 static const struct code codes[] = {
-    {ERR_IO, LASTING, "IO"}, /* first, because it stands for all errors without a row */
+    /* A disk or the store of the backups has failed. */
+    {ERR_IO, LASTING, "IO"},
+    /* The node knows no leader. */
     {ERR_NO_LEADER, TEMPORARY, "NO_LEADER"},
+    /* The request needs the leader, and has reached another node. */
     {ERR_NOT_LEADER, TEMPORARY, "NOT_LEADER"},
+    /* The leader has lost its role during the request. */
     {ERR_LEADERSHIP_LOST, TEMPORARY, "LEADERSHIP_LOST"},
+    /* The node or the database is starting, stopping, or being created, restored or repaired. `/readyz`
+     * and `/health` use it for their status 503. */
     {ERR_NOT_READY, TEMPORARY, "NOT_READY"},
     {ERR_NOT_OPEN, TEMPORARY, "NOT_READY"},
+    /* The node has no connection to the member that must execute the request. */
     {ERR_UNREACHABLE, TEMPORARY, "UNREACHABLE"},
     {ERR_IDENTITY, TEMPORARY, "UNREACHABLE"}, /* the other node does not know this one */
+    /* The node cannot connect to the leader. */
     {ERR_REFUSED, TEMPORARY, "REFUSED"},
+    /* The connection to another node was lost, or its reply could not be used. */
     {ERR_RESET, TEMPORARY, "RESET"},
+    /* The node stops, the database was replaced, or the client has closed its side of the connection.
+     * */
     {ERR_CANCELED, TEMPORARY, "CANCELED"},
+    /* Other transactions have kept the writer, or a similar operation is running. */
     {ERR_BUSY, TEMPORARY, "BUSY"},
+    /* The node has reached a limit of requests, queued writes, transactions, streams or backups. */
     {ERR_FULL, TEMPORARY, "FULL"},
+    /* The node or the database has reached its limit of connections. */
     {ERR_TOO_MANY_CONNECTIONS, TEMPORARY, "TOO_MANY_CONNECTIONS"},
+    /* The node does not belong to the cluster that the request names. */
     {ERR_WRONG_CLUSTER, TEMPORARY, "WRONG_CLUSTER"},
+    /* A time limit of the request has ended. */
     {ERR_TIMEOUT, LASTING, "TIMEOUT"},
+    /* The data of the node is older than `freshness` allows. */
     {ERR_STALE, LASTING, "STALE"},
+    /* The request needs more memory than the node or the database has left. */
     {ERR_NOMEM, LASTING, "NOMEM"},
+    /* The disk is nearly full. */
     {ERR_NOSPC, LASTING, "NOSPC"},
+    /* Stored data is damaged. */
     {ERR_CORRUPT, LASTING, "CORRUPT"},
+    /* The database could not be restored, and needs a load. */
     {ERR_NOT_RESTORED, LASTING, "NOT_RESTORED"},
+    /* The request or the file in it is not valid. */
     {ERR_INVALID, LASTING, "INVALID"},
+    /* A message between nodes is not valid. */
     {ERR_PROTOCOL, LASTING, "PROTOCOL"},
+    /* The request needs another release, or another cluster version. */
     {ERR_VERSION, LASTING, "VERSION"},
+    /* The endpoint lacks this method or feature, or the node was started without it. */
     {ERR_NOT_SUPPORTED, LASTING, "NOT_SUPPORTED"},
+    /* The credentials are wrong, or lack a permission. */
     {ERR_DENIED, LASTING, "DENIED"},
+    /* A transaction in the mode `read` has tried to write. */
     {ERR_READ_ONLY, LASTING, "READ_ONLY"},
+    /* The path, or the thing that it names, does not exist. */
     {ERR_NOT_FOUND, LASTING, "NOT_FOUND"},
+    /* The transaction or the stream has ended, or belongs to another client. */
     {ERR_NO_TRANSACTION, LASTING, "NO_TRANSACTION"},
+    /* The name is taken, or the lease is in use. */
     {ERR_EXISTS, LASTING, "EXISTS"},
+    /* The database does not exist, or was dropped or renamed. */
     {ERR_NO_DATABASE, FINAL, "NO_DATABASE"}, /* the next one with its name lacks the key */
+    /* The SQL has failed as a whole, or an operator, `db_timeout` or a limit of the database has ended
+     * it. Without the parameter `transaction`, earlier statements can be kept, so the outcome can be
+     * `unknown`. */
     {ERR_SQL, FINAL, "SQL"},
+    /* The request or its result is larger than a limit, or than the memory that is left for the result.
+     * */
     {ERR_TOO_BIG, FINAL, "TOO_BIG"},
+    /* A condition is not met. */
     {ERR_CONDITION, FINAL, "CONDITION"},
+    /* The transaction had a conflict, was idle or open for too long, or has failed in an earlier
+     * request. */
     {ERR_ABORTED, FINAL, "ABORTED"},
+    /* The lease of the writer has ended. */
     {ERR_FENCED, FINAL, "FENCED"},
+    /* The idempotency key was used for a different request. */
     {ERR_KEY_REUSED, FINAL, "KEY_REUSED"},
+    /* The outcome of an earlier commit cannot be known any more. */
     {ERR_KEY_LOST, FINAL, "KEY_LOST"},
 };
 enum { CODE_COUNT = sizeof(codes) / sizeof(codes[0]) };

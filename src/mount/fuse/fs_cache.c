@@ -1,5 +1,6 @@
 /* fs_cache.c — the cache process, which reads and changes the kernel's page cache by using the mount
- * like a program, and the calls that the serving process makes to it (docs/decisions/0058).
+ * like a program, and the calls that the serving process makes to it
+ * (internals/mount.md, "FUSE and the cache process").
  *
  * It works in the mount's hidden directory, where the files of a database are called KIND NAME,
  * such as "0app". In their own directory a lookup could wait for a lock of a program whose call

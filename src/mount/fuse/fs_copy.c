@@ -1,6 +1,6 @@
 /* fs_copy.c — follows the writes to a local file, and has a SQLite file imported when it is closed
- * (docs/decisions/0092). The tool gets the result from close(2). A new file that is refused is removed,
- * and so is one that the end of the mount has interrupted. */
+ * (internals/mount.md, "The directory"). The tool gets the result from close(2). A new file that is
+ * refused is removed, and so is one that the end of the mount has interrupted. */
 #include "fs_int.h"
 
 #include <dirent.h>

@@ -1,4 +1,5 @@
-/* fs_destination.c — tells by a path what happens to a SQLite file that gets it (docs/decisions/0092). */
+/* fs_destination.c — tells by a path what happens to a SQLite file that gets it
+ * (internals/mount.md, "The directory"). */
 #include "fs_int.h"
 
 /* A database that was removed declares its path too, because tools replace a file in two steps. */

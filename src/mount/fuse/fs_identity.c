@@ -1,5 +1,5 @@
 /* fs_identity.c — stores the id of the cluster beside the replicas, so that the next start uses the same
- * cluster (docs/internals/identity.md). An id is stored only after a node has confirmed it, so a mistyped
+ * cluster (docs/internals/cluster.md). An id is stored only after a node has confirmed it, so a mistyped
  * --cluster changes nothing. */
 #include "fs_int.h"
 

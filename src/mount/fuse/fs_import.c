@@ -1,5 +1,6 @@
 /* fs_import.c — turns a local file into a database, at close(2), rename(2) or SQLite's first lock
- * (docs/decisions/0092). The same calls refuse a SQLite file at a path that is neither declared nor local.
+ * (internals/mount.md, "The directory"). The same calls refuse a SQLite file at a path that is neither
+ * declared nor local.
  *
  * A WAL or journal that has arrived before is applied first. One can also follow, when mv has already
  * removed the source of the main file. So the original stays open until SQLite uses the database. */

@@ -1,6 +1,6 @@
 /* mount_verify.c — checks before each commit that its transaction has read the version on which it
- * will be committed (docs/decisions/0063). The check compares bytes, so it needs to know nothing
- * about the cause of a difference.
+ * will be committed (internals/mount.md, "A commit rests on the pages that its transaction has read").
+ * The check compares bytes, so it needs to know nothing about the cause of a difference.
  *
  *   rollback journal   SQLite has copied each page to the journal as it has read it
  *   WAL mode           the mount reads the pages and the WAL index through the kernel's cache

@@ -3,7 +3,8 @@
  *
  * A program that has to wait for another client gets SQLITE_BUSY, so that its own busy handler decides
  * for how long. Meanwhile a thread keeps its place in the queue, and then keeps the writer for its next
- * attempt. A program that only waits for the cluster is blocked (docs/decisions/0093). */
+ * attempt. A program that only waits for the cluster is blocked
+ * (internals/programs.md, "Only another client makes a database locked"). */
 #include "mount_int.h"
 
 #include <rq/util/crc.h>

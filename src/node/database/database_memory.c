@@ -1,5 +1,5 @@
 /* database_memory.c — frees the memory of idle connections and databases when the budget is short, and
- * logs its refusals (docs/decisions/0067). */
+ * logs its refusals (internals/runtime.md, "The memory budget"). */
 #include "database_module_int.h"
 
 #include <rq/util/clamp.h>

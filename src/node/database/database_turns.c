@@ -1,5 +1,6 @@
 /* database_turns.c — makes open databases give up their places while others wait for one
- * (docs/decisions/0069). database_pool.c closes a database as soon as nothing uses it. LOOP.
+ * (internals/databases.md, "Working space"). database_pool.c closes a database as soon as nothing uses
+ * it. LOOP.
  *
  *              no place was given            none was freed for IDLE_MS, and
  *              for TURN_MS                   a database has waited five times as long

@@ -7,7 +7,7 @@
  *                             └── invalid, queue full ────────────┘
  *
  * The other node has already checked the client. This node checks again with its own file
- * (http-api.md §11.1). */
+ * (reference/http-api.md, "Forwarding and redirection to the leader"). */
 #include "dispatch_module_int.h"
 #include <rq/node/leases.h>
 #include <rq/wire/privileges.h>
@@ -171,7 +171,7 @@ static void member_request_done(void *ctx, int rc, const char *why)
 }
 
 /* Returns why leadership cannot be transferred to a member, or why it cannot be removed
- * (http-api.md §14.4). */
+ * (reference/cluster.md, "Which node leads"). */
 static const char *member_request_text(const struct incoming_request *s, int rc, struct slice name)
 {
     if (rc == ERR_NOT_FOUND)

@@ -20,9 +20,10 @@ static uint32_t forward_stream(const struct request_pending *req)
     return ((req->generation << 14) ^ req->slot) | 0x80000000U;
 }
 
-/* Returns how long this node waits for each reply (http-api.md §11.4). A write may wait beyond the
- * client's timeout: a lost connection would end the request at once, so a leader that is connected
- * is still working on it. */
+/* Returns how long this node waits for each reply
+ * (reference/http-api.md, "Forwarding and redirection to the leader"). A write may wait beyond the
+ * client's timeout: a lost connection would end the request at once, so a leader that is connected is
+ * still working on it. */
 static uint64_t answer_limit_ms(const struct request_pending *req)
 {
     return req->args.waits_while_connected && request_may_write(req)

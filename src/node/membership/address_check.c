@@ -1,6 +1,6 @@
 /* address_check.c — checks that this node can resolve the address in a join or bootstrap request. A
  * name that cannot be resolved must not become part of a configuration, because all members would
- * try to connect to it in vain (daemon.md §3.4, §3.5).
+ * try to connect to it in vain (reference/cluster.md, "Joining" and "Creating a cluster of several nodes").
  *
  * The check opens a connection and closes it. This resolves the name and, with TLS, verifies the
  * certificate of the other node. It does not matter if the connection succeeds: a node can be

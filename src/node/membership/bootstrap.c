@@ -1,4 +1,5 @@
-/* bootstrap.c — several new nodes create a cluster together (daemon.md §3.5).
+/* bootstrap.c — several new nodes create a cluster together
+ * (reference/cluster.md, "Creating a cluster of several nodes").
  *
  *   each node notifies all others (NOTIFY) ─► the set of nodes is complete ─► one node requests a
  *   reservation from every node of the set ─► it creates the cluster

@@ -1,5 +1,6 @@
-/* join_check.c — keeps a join from displacing a member that runs, or one of another role (daemon.md §3.4,
- * §3.12). Called by member_change.c, on the leader.
+/* join_check.c — keeps a join from displacing a member that runs, or one of another role
+ * (reference/cluster.md, "Joining" and "Equal names and addresses").
+ * Called by member_change.c, on the leader.
  *
  * Two spellings of an address can lead to one process, and a new leader has not heard from each member yet.
  * So before the join enters the queue, the leader dials the addresses, and asks who is there:

@@ -1,7 +1,7 @@
 /* leader_transfer.c — transfers leadership on request (thesis §3.10), and reports the result.
  *
  * The transactions that hold a writer may finish first. No other one gets a writer meanwhile, but
- * plain writes continue (docs/decisions/0084). */
+ * plain writes continue (internals/cluster.md, "Planned stops"). */
 #include "membership_module_int.h"
 
 enum { HOLDERS_MS = 5000, POLL_MS = 2 };

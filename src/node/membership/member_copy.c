@@ -1,4 +1,4 @@
-/* member_copy.c — keeps a copy of a data directory from acting as its member (docs/internals/identity.md).
+/* member_copy.c — keeps a copy of a data directory from acting as its member (docs/internals/cluster.md).
  *
  * A copy has the store id of the member, and another start id. So has the member itself after a
  * restart, perhaps at a new address, while this node still has a connection to its former process. So

@@ -1,5 +1,6 @@
-/* member_reap.c — the leader removes members that were unreachable for too long (daemon.md §3.10).
- * Also handles the removal of this node (§3.8). */
+/* member_reap.c — the leader removes members that were unreachable for too long
+ * (reference/cluster.md, "Removal of unreachable members").
+ * Also handles the removal of this node (reference/cluster.md, "Removal"). */
 #include "membership_module_int.h"
 
 /* ---- reaping --------------------------------------------------------------------------------- */

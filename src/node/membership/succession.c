@@ -1,4 +1,4 @@
-/* succession.c — what a node does when its cluster has ended (docs/internals/identity.md).
+/* succession.c — what a node does when its cluster has ended (docs/internals/cluster.md).
  *
  * Nodes of different clusters refuse each other. After such a refusal, this node asks the other one for
  * its configuration, which names the clusters that it was recovered from.

@@ -1,5 +1,5 @@
-/* migration_int.h — the leader runs the online migrations of the catalog (docs/decisions/0107). This is
- * what the rest of the node uses. LOOP. */
+/* migration_int.h — the leader runs the online migrations of the catalog
+ * (internals/sql.md, "Online migrations"). This is what the rest of the node uses. LOOP. */
 #ifndef RQ_NODE_MIGRATION_INT_H
 #define RQ_NODE_MIGRATION_INT_H
 

@@ -1,5 +1,5 @@
 /* peer_secret.c — with -node-secret-file, both ends prove that they know a shared secret
- * (docs/decisions/0033). The secret itself is never sent.
+ * (internals/cluster.md, "The secret of the nodes"). The secret itself is never sent.
  *
  *   dialling end                       accepting end
  *   WIRE_CHALLENGE: random bytes  ──►

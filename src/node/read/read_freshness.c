@@ -1,5 +1,5 @@
 /* read_freshness.c — decides if this node may execute a read of level none that limits the age of
- * the data (http-api.md §10.4).
+ * the data (reference/http-api.md, "freshness, freshness_strict").
  *
  *   plain   the last contact with the leader is not older than the limit
  *   strict  also: all entries that the leader has announced as committed are applied, or the last

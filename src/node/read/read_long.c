@@ -9,12 +9,12 @@
  *
  * Places: config.reader_jobs for short reads, config.reader_long_jobs for long ones, and one for
  * health checks. SQLite cannot suspend a statement while it computes, so the statement is
- * interrupted and repeated. See docs/decisions/0012-long-reads.md.
+ * interrupted and repeated. See internals/runtime.md, "Long reads".
  *
  * Each database has its own queue, and the queues take turns. While other databases are in use, one
  * gets only its share of the places. A statement may not stop when it is interrupted, so a share
  * alone would not keep a place free. Therefore the first short read and the first long read of each
- * database can use LIMIT_FIRST_READS further places (docs/decisions/0068).
+ * database can use LIMIT_FIRST_READS further places (internals/runtime.md, "Shares of processors").
  *
  * The places limit the use of processors. So while a short read waits for the disk, another one may
  * start. */

@@ -1,5 +1,6 @@
 /* read_short.c — tries the reads of one turn together, on a connection where each has a small
- * limit of work (docs/decisions/0015). A job for each would cost more than a point read itself.
+ * limit of work (internals/runtime.md, "Short reads"). A job for each would cost more than a point
+ * read itself.
  *
  *   queue ─(end of the turn)─► batch ─┬─ complete ─► reply
  *     ▲                               ├─ limit reached, or any error ─► request_read.c

@@ -14,7 +14,7 @@
  *
  * The client's timeout limits the time to wait for a connection. db_timeout, or
  * config.read_timeout_ns, limits the execution; this time starts when the read has a connection
- * (http-api.md §6.9). */
+ * (reference/http-api.md, "db_timeout"). */
 #include "read_module_int.h"
 
 #include <rq/sql.h>

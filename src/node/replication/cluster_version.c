@@ -1,5 +1,5 @@
 /* cluster_version.c — follows the cluster version in the log, and keeps newer formats away from nodes
- * that cannot read them (docs/decisions/0094). member_change.c raises the version.
+ * that cannot read them (internals/formats.md, "The cluster version"). member_change.c raises the version.
  *
  * Every configuration contains the version. But unlike the members, a version takes effect only when
  * it is committed, and it also counts in a configuration of a former cluster, because a recovery

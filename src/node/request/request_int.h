@@ -271,9 +271,9 @@ void request_pending_next_part(struct request_pending *req);
 void request_pending_set_timeout(struct request_pending *req, uint64_t at_ns);
 /* Sets the state WRITE_QUEUED and its timeout. */
 void request_pending_wait_for_writer(struct request_pending *req);
-/* The client's timeout does not limit the execution of SQL (http-api.md §2.3). A forwarded read
- * still ends when the other node has stopped waiting, and request_stall.c ends any request that
- * cannot make progress. */
+/* The client's timeout does not limit the execution of SQL
+ * (reference/http-api.md, "Query parameters"). A forwarded read still ends when the other node has
+ * stopped waiting, and request_stall.c ends any request that cannot make progress. */
 void request_pending_clear_timeout(struct request_pending *req);
 /* Computes the phases of a request that went through the log, until applied_ns. */
 void request_pending_phases(const struct request_pending *req, uint64_t applied_ns,

@@ -1,4 +1,5 @@
-/* request_memory.c — the accounts of the databases in the memory budget (docs/decisions/0067). */
+/* request_memory.c — the accounts of the databases in the memory budget
+ * (internals/runtime.md, "The memory budget"). */
 #include "request_module_int.h"
 
 #include <rq/db/memory.h>

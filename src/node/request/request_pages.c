@@ -1,5 +1,5 @@
-/* request_pages.c — the requests of librqlite (rq/wire/pages.h, docs/decisions/0036). They are routed
- * like other reads and like the steps of other transactions, but they have no SQL and no sink: this
+/* request_pages.c — the requests of librqlite (rq/wire/pages.h, docs/internals/programs.md). They are
+ * routed like other reads and like the steps of other transactions, but they have no SQL and no sink: this
  * file makes their results. Their payloads were validated before node_submit. */
 #include "request_module_int.h"
 

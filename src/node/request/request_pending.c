@@ -347,7 +347,7 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     if (r->f.step != WIRE_STEP_NONE) /* the replies within a transaction have no parts */
         req->args.f.in_parts = false;
     /* One more attempt than the client requested: the first can fail on an old connection
-     * (http-api.md §11.4). */
+     * (reference/http-api.md, "Forwarding and redirection to the leader"). */
     req->forward.attempts_left = r->retries + 1;
     req->submitted_ns = env_now_ns(n->env);
     req->until_ns = req->submitted_ns + req->args.f.timeout_ms * ENV_MS_NS;

@@ -1,12 +1,12 @@
-/* request_retry.c — repeats attempts to reach the leader (http-api.md §11.4). Each request has one
- * attempt more than its client requested. The next attempt follows when there is a connection or
- * another leader, or after a pause. Without a leader a request fails at once, unless its client
- * requested retries, because this node detects a lost leader within milliseconds. Only requests
- * that certainly had no effect are repeated: reads, and writes of which nothing has left this
- * node.
+/* request_retry.c — repeats attempts to reach the leader
+ * (reference/http-api.md, "Forwarding and redirection to the leader"). Each request has one attempt
+ * more than its client requested. The next attempt follows when there is a connection or another
+ * leader, or after a pause. Without a leader a request fails at once, unless its client requested
+ * retries, because this node detects a lost leader within milliseconds. Only requests that certainly
+ * had no effect are repeated: reads, and writes of which nothing has left this node.
  *
  * After a leader has given up its leadership, its successor is expected at once. For one election
- * timeout, requests then wait without using up their attempts (docs/decisions/0084). */
+ * timeout, requests then wait without using up their attempts (internals/cluster.md, "Planned stops"). */
 #include "request_module_int.h"
 
 #include <rq/node/leader.h>

@@ -1,5 +1,5 @@
 /* request_running.c — lists the SQL requests that have no reply yet or still run, and ends one
- * for an operator (http-api.md §22.8). It reads the table of pending
+ * for an operator (reference/monitoring.md, "Running requests"). It reads the table of pending
  * requests when it is called; requests store nothing for it. LOOP. */
 #include "request_module_int.h"
 

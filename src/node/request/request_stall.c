@@ -1,5 +1,5 @@
 /* request_stall.c — fails the requests that wait for a disk or a quorum which makes no progress
- * (docs/decisions/0089).
+ * (internals/runtime.md, "Operations that hang").
  *
  * The timeout of a request limits neither its SQL nor its wait for a working writer, so its own timer
  * does not end it in those states. A job that hangs keeps the memory of its request. */

@@ -1,5 +1,5 @@
 /* cpu_share.c — keeps one processor free of the statements of costly databases, while other
- * databases are in use (docs/decisions/0068). LOOP.
+ * databases are in use (internals/runtime.md, "Shares of processors"). LOOP.
  *
  * A timer samples the jobs that execute statements. A database is costly while those that take
  * milliseconds keep more than half a thread busy. Without other databases than `default`, nothing

@@ -1,6 +1,6 @@
 /* page_repair.c — fetches a damaged page from the other members, while the node keeps serving
- * (docs/decisions/0053). The job that has found the damage waits for the page. If no member has that
- * version, the job fails as without this module, and repair.c takes over.
+ * (internals/storage.md, "Repair"). The job that has found the damage waits for the page. If no member
+ * has that version, the job fails as without this module, and repair.c takes over.
  *
  *   job:   FREE ─► CLAIMED ─► WANTED                      FOUND, MISSING ─► FREE
  *   LOOP:                     WANTED ─► ASKED ─► FILLING ─► FOUND, MISSING

@@ -4,7 +4,7 @@
  * all databases.
  *
  * A large snapshot is postponed while writes continue, because they would change most of its pages
- * again (docs/decisions/0104). */
+ * again (internals/storage.md, "Versions of pages"). */
 #include "snapshot_taking_int.h"
 
 enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000, FAILURE_PAUSE_MS = 1000 };

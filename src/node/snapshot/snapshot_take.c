@@ -6,7 +6,7 @@
  *
  * If the main file of the database is part of the stored snapshot (live), the snapshot must wait
  * for other processes that still read the old content of the file. Readers of this process get a
- * copy of that content (docs/decisions/0050).
+ * copy of that content (internals/storage.md, "Readers do not hold the WAL").
  *
  * Chunks are synced one by one, with a pause after each (io_throttle.c). Otherwise writes of
  * clients would wait for the disk. There is no pause if the next snapshot is due already, or if

@@ -1,4 +1,5 @@
-/* wal_pace.c — bounds the WAL when clients write faster than snapshots do (docs/decisions/0050).
+/* wal_pace.c — bounds the WAL when clients write faster than snapshots do
+ * (internals/storage.md, "Readers do not hold the WAL").
  *
  * The WAL has one version of each page that has changed since the last snapshot, and those that the
  * running snapshot needs. If clients change different pages faster than snapshots store them, each

@@ -1,5 +1,5 @@
 /* speed_int.h — measures the disk, links and processor of each member, and moves leadership to the
- * member that should have it (docs/decisions/0085). Included by node_int.h.
+ * member that should have it (internals/cluster.md, "Slow leaders"). Included by node_int.h.
  *
  *   speed.c             the interval, and this node's report
  *   leader_placement.c  acts on the choice

@@ -1,6 +1,6 @@
 /* auto_statistics.c — keeps the statistics of the query planner current. After changes, and at the interval
  * of -auto-optimize-int, the leader gathers them in a job of the lane READ, and stores them with a short
- * write (docs/decisions/0116). auto_maintenance.c decides when it may. */
+ * write (internals/sql.md, "Statistics of the planner"). auto_maintenance.c decides when it may. */
 #include "write_module_int.h"
 
 #include <rq/util/text.h>

@@ -1,5 +1,6 @@
 /* concurrent.c — what the leader knows about the concurrent transactions that are open
- * (docs/decisions/0083). All of it only avoids conflicts, so it may be lost at any time.
+ * (internals/transactions.md, "Suspend and replay"). All of it only avoids conflicts, so it may be
+ * lost at any time.
  *
  * - Reserved rowids, which other writes skip.
  * - Claims. If the claim of a new step and that of another transaction could not both commit, the

@@ -6,7 +6,7 @@
  *              └► low: refused, unless the write only deletes
  *
  * An applied entry needs space again when a snapshot stores it; that is pending. The levels, in
- * reserves that are free beyond what is pending (docs/decisions/0039):
+ * reserves that are free beyond what is pending (internals/storage.md, "Disk space"):
  *
  *   4    near: every node takes snapshots early, and writes wait for them
  *   3    delivered row changes are deleted (cdc_store.c; it ignores what is pending)

@@ -1,4 +1,5 @@
-/* hosts.c — the leader's table of hosts (rq/node/applications.h, docs/decisions/0106).
+/* hosts.c — the leader's table of hosts (rq/node/applications.h,
+ * internals/programs.md, "Reports of hosts").
  *
  * The table is only in memory, and a new leader begins with an empty one. It is sorted by application, so
  * the hosts of one application are adjacent. Within an application, those that have stopped are last. */

@@ -1,4 +1,5 @@
-/* lease_fence.c — keeps the writes of a lease's former holder out of the log (docs/decisions/0090).
+/* lease_fence.c — keeps the writes of a lease's former holder out of the log
+ * (internals/programs.md, "Leases").
  *
  * The leader checks the token of a write when it dispatches it. The entry follows later, so before it
  * proposes the end of a grant it refuses the token, dispatches the queued writes again, and waits for

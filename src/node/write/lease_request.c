@@ -1,5 +1,5 @@
 /* lease_request.c — answers the requests of the kind WIRE_LEASE on the leader, and decides when a lease
- * moves (docs/decisions/0090).
+ * moves (internals/programs.md, "Leases").
  *
  * A request without news waits in the state LEASE, and is then dispatched again, so each step here may
  * be repeated. Each lease has one change in the log at a time, so that change is decided on the grant to

@@ -1,5 +1,5 @@
 /* write_client.c — describes the client of a write for operators, and tells other members when the
- * client has lost the writer (docs/decisions/0088). Those messages may be lost. */
+ * client has lost the writer (internals/transactions.md, "Ending a holder"). Those messages may be lost. */
 #include "write_module_int.h"
 
 #include <rq/sql/redact.h>

@@ -1,4 +1,5 @@
-/* writer.c — executes writes on the leader, and proposes their changed pages (docs/decisions/0026).
+/* writer.c — executes writes on the leader, and proposes their changed pages
+ * (internals/replication.md, "Why the log carries pages").
  *
  *   IDLE ─► RUNNING: db_write, db_write_entry ─┬─► MADE ─► proposed ─┬─► IDLE
  *              ▲                               │                     └─► SERIES ─┐
@@ -169,7 +170,7 @@ void writer_on_appended(struct database *d)
 }
 
 /* Returns true if so many transactions wait that the next entry follows soon. One message and one
- * sync then serve several commits (docs/decisions/0020). */
+ * sync then serve several commits (internals/replication.md, "Combining work under steady writes"). */
 static bool many_wait(const struct writer_holder *holder)
 {
     const struct list *l = holder->waiting.next;
@@ -343,7 +344,7 @@ static void long_write_log(struct database *d)
         d->env, "store",
         "%sa write has stopped the others for %llu ms; a DELETE or an UPDATE can run without that "
         "as .stepwise of the shell (docs/use/purge.md), and so can a migration or a VACUUM "
-        "(docs/use/online-migrations.md); %s",
+        "(docs/use/migrations.md#migrate-without-stopping-the-writes); %s",
         d->label, (unsigned long long)(req->cost.write_ns / ENV_MS_NS),
         write_client_text(d->node, &client, &text));
 }

@@ -1,6 +1,6 @@
 /* writer_holder.c — the lock of the leader's writer: which transaction holds it between its requests,
- * and which ones wait for it (docs/decisions/0027). writer.c executes their steps. The state of a
- * transaction is on its client's node (api_transaction.h).
+ * and which ones wait for it (internals/transactions.md, "A transaction holds the writer"). writer.c
+ * executes their steps. The state of a transaction is on its client's node (api_transaction.h).
  *
  * A holder may be idle or slow as long as no other write waits, until it counts as abandoned: its
  * node may have failed, or its ROLLBACK may have been lost. If others wait, it loses the writer after
@@ -11,10 +11,10 @@
  * For a program that is connected, its node sends requests that show that (api_pages_hold.c). Sending
  * its pages has the time limit of a single write instead, and hold_ms then limits each pause. If the host of
  * the program reports to the leader, hold_ms counts only from its last work, and the holder also loses the
- * writer when that host is silent (docs/decisions/0106).
+ * writer when that host is silent (internals/programs.md, "Reports of hosts").
  *
  * A program can reserve the writer for one further transaction, which it has begun on the pages of the
- * present one (docs/decisions/0059). */
+ * present one (docs/internals/library.md). */
 #include "write_module_int.h"
 
 #include <rq/wire/host.h>

@@ -1,5 +1,5 @@
 /* writer_step.c — what the writer does around a step of a transaction with SQL, so that the
- * transaction can give up the writer afterwards (docs/decisions/0083).
+ * transaction can give up the writer afterwards (internals/transactions.md, "Suspend and replay").
  *
  * To suspend a transaction is to roll it back: the node of its client has the record. While other
  * writes wait, that happens

@@ -1,4 +1,4 @@
-/* auto_restore.c — loads a backup through the log of a new cluster (docs/internals/identity.md).
+/* auto_restore.c — loads a backup through the log of a new cluster (docs/internals/cluster.md).
  *
  * restore_run has the order, and term_lead that of a leader.
  *
@@ -10,8 +10,9 @@
  * `default` is loaded last, so no client sees a part of the databases. A leader first drops those of
  * an interrupted attempt, which may be of another backup.
  *
- * What a cluster has stored is loaded without checks by SQLite (docs/decisions/0065). A database whose
- * stored copy is damaged refuses its requests, and the others are restored. */
+ * What a cluster has stored is loaded without checks by SQLite
+ * (internals/backups.md, "What was stored is restored"). A database whose stored copy is damaged
+ * refuses its requests, and the others are restored. */
 #include <rq/backup/auto_restore.h>
 #include <rq/util/text.h>
 

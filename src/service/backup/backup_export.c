@@ -2,7 +2,7 @@
  * backup_export_run has the order.
  *
  * The comparison reads the state of the stored object and decides if it may be replaced
- * (docs/reference/operations.md §1.6). The upload succeeds only if the object still has that state.
+ * (reference/backups.md, "The export"). The upload succeeds only if the object still has that state.
  *
  * The identifier of an export is the index of the last entry that changed the database *before* the copy is
  * created: a change in the meantime causes another upload, and never a missing one. It includes the keys, so

@@ -1,5 +1,5 @@
 /* backup_export.h — the export: `default` as the single SQLite object that rqlite's configuration files
- * ask for (docs/reference/operations.md §1.4). auto_backup.c calls it after the archive. LOOP thread. */
+ * ask for (reference/backups.md, "The export"). auto_backup.c calls it after the archive. LOOP thread. */
 #ifndef RQ_BACKUP_EXPORT_H
 #define RQ_BACKUP_EXPORT_H
 

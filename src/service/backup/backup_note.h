@@ -1,5 +1,5 @@
 /* backup_note.h — notes: small JSON objects with fixed names in the folder .archive, which a leader leaves
- * for later verifications (docs/reference/operations.md §12.2). They have no data of a database, are never
+ * for later verifications (internals/backups.md, "Objects"). They have no data of a database, are never
  * encrypted, and no restore needs them. Both functions overwrite and remove a->download_path. run() */
 #ifndef RQ_BACKUP_NOTE_H
 #define RQ_BACKUP_NOTE_H

@@ -3,7 +3,8 @@
  *   wait ─► read all objects ─► request repairs ─► the uploader stores a snapshot ─► read what is new
  *
  * The result and the time of the next verification are kept in a note in the store, which each new
- * leader loads. So restarts and elections neither postpone nor repeat one (docs/decisions/0078). */
+ * leader loads. So restarts and elections neither postpone nor repeat one
+ * (internals/backups.md, "Verification"). */
 #include "backup_verify.h"
 
 #include "backup_note.h"

@@ -1,5 +1,5 @@
 /* backup_verify.h — the leader verifies the stored backup in each verify_interval, and has the uploader
- * replace what is missing or damaged (operations.md §12.8). LOOP thread. */
+ * replace what is missing or damaged (reference/backups.md, "Verification"). LOOP thread. */
 #ifndef RQ_BACKUP_VERIFY_H
 #define RQ_BACKUP_VERIFY_H
 

@@ -1,5 +1,5 @@
-/* restore_files.h — the files that -auto-restore loads (docs/reference/operations.md §2). They are made in the
- * data directory, without a node. auto_restore_remove_leftovers removes them. */
+/* restore_files.h — the files that -auto-restore loads (reference/backups.md, "Restores"). They are
+ * made in the data directory, without a node. auto_restore_remove_leftovers removes them. */
 #ifndef RQ_RESTORE_FILES_H
 #define RQ_RESTORE_FILES_H
 

@@ -1,5 +1,5 @@
 /* restore_source.h — decides whether -auto-restore reads the archive, the export, or both
- * (docs/reference/operations.md §2). run() */
+ * (reference/backups.md, "Restores"). run() */
 #ifndef RQ_RESTORE_SOURCE_H
 #define RQ_RESTORE_SOURCE_H
 

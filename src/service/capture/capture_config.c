@@ -1,4 +1,4 @@
-/* capture_config.c — reads and checks the value of -cdc-config (operations.md §3.1). */
+/* capture_config.c — reads and checks the value of -cdc-config (reference/changes.md, "Configuration"). */
 #include <rq/capture.h>
 
 #define PCRE2_CODE_UNIT_WIDTH 8

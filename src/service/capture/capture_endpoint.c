@@ -1,4 +1,5 @@
-/* capture_endpoint.c — delivers one envelope of changes to a URL or to stdout (operations.md §3.3).
+/* capture_endpoint.c — delivers one envelope of changes to a URL or to stdout
+ * (reference/changes.md, "The webhook").
  * It runs in one job at a time. */
 #include <arpa/inet.h>
 #include <netinet/in.h>

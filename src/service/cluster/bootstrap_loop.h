@@ -1,4 +1,5 @@
-/* bootstrap_loop.h — creates a cluster with other nodes, or joins it if it exists (daemon.md §3.5).
+/* bootstrap_loop.h — creates a cluster with other nodes, or joins it if it exists
+ * (reference/cluster.md, "Creating a cluster of several nodes").
  * Uses only the public headers of env and node. LOOP thread. */
 #ifndef RQ_DAEMON_BOOT_H
 #define RQ_DAEMON_BOOT_H

@@ -1,6 +1,6 @@
 /* discover.h — opens the discovery service that the flags -disco-mode, -disco-key and -disco-config
  * describe. While this node is leader, it reports its address to the service at intervals
- * (daemon.md §4.1, §4.3). LOOP thread. */
+ * (reference/cluster.md, "Consul and etcd"). LOOP thread. */
 #ifndef RQ_DAEMON_DISCOVER_H
 #define RQ_DAEMON_DISCOVER_H
 

@@ -1,6 +1,6 @@
 /* discovery_record.h — finds or creates a cluster with one record in Consul or etcd. The first node
  * that writes the record bootstraps the cluster. The other nodes join the node in the record
- * (daemon.md §4.3). LOOP. */
+ * (reference/cluster.md, "Consul and etcd"). LOOP. */
 #ifndef RQ_DAEMON_DISCOVERY_RECORD_H
 #define RQ_DAEMON_DISCOVERY_RECORD_H
 

@@ -51,7 +51,7 @@ struct resolution {
     char raft_addr[WIRE_ADDR_MAX + 1];
 };
 
-/* Every response of a node has its Raft address in a header, whatever the status (daemon.md P-1). */
+/* Every response of a node has its Raft address in a header, whatever the status. */
 static int response_read(struct resolution *r, const struct http_client_reply *reply)
 {
     const int rc = reply->rc;

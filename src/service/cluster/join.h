@@ -1,6 +1,6 @@
-/* join.h — contacts other nodes: requests to join their cluster (daemon.md §3.3, P-1), or notifies
- * them for a bootstrap (§3.5). Uses only the public headers of env and node, so it runs in any
- * environment. LOOP thread. */
+/* join.h — contacts other nodes: requests to join their cluster (reference/cluster.md, "Joining"), or
+ * notifies them for a bootstrap. Uses only the public headers of env and node,
+ * so it runs in any environment. LOOP thread. */
 #ifndef RQ_DAEMON_JOIN_H
 #define RQ_DAEMON_JOIN_H
 

@@ -1,5 +1,6 @@
 /* majority.h — collects the reservations of more than half of a list of addresses, which a node needs
- * before it creates a cluster (daemon.md §3.5). LOOP thread. */
+ * before it creates a cluster (reference/cluster.md, "Creating a cluster of several nodes"). LOOP
+ * thread. */
 #ifndef RQ_DAEMON_MAJORITY_H
 #define RQ_DAEMON_MAJORITY_H
 

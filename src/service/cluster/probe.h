@@ -1,5 +1,5 @@
 /* probe.h — checks if the addresses in -join are HTTP ports, or nodes of rqlite, which are common
- * mistakes (daemon.md §3.2). LOOP thread. */
+ * mistakes (reference/cluster.md, "Joining"). LOOP thread. */
 #ifndef RQ_DAEMON_PROBE_H
 #define RQ_DAEMON_PROBE_H
 

@@ -48,7 +48,7 @@ struct monitor {
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
-/* name: of a file or directory in the data directory (docs/architecture.md, "Files"). */
+/* name: of a file or directory in the data directory (reference/daemon.md, "Data directory"). */
 static uint64_t *sum_of(struct api_disk *d, const char *name)
 {
     if (strcmp(name, "raft") == 0)

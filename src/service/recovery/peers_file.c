@@ -1,5 +1,6 @@
 /* peers_file.c — reads and validates raft/peers.json, with which an operator asks for a recovery.
- * The refusals have the words of rqlite, because scripts search for them (daemon.md §8).
+ * The refusals have the words of rqlite, because scripts search for them
+ * (reference/cluster.md, "Recovery").
  *
  *   [{"id": "a", "address": "10.9.0.1:4002"},
  *    {"id": "b", "address": "10.9.0.2:4002", "non_voter": true}] */

@@ -1,5 +1,5 @@
 /* cdc_sender.c — delivers the groups after the watermark, one envelope at a time
- * (operations.md §3.3).
+ * (reference/changes.md, "The webhook").
  *
  *   IDLE ─► READING ─► (DELAYING ─► READING) ─► POSTING ⇄ BACKOFF ─► the watermark advances ─► IDLE
  *              └─► MISSING ─► another voter advances the watermark ─► IDLE

@@ -19,8 +19,8 @@
 
 /* ---- replicated state (snapshot/db_replicated.c) -------------------------------------------- */
 
-/* An entry is made before it has an index (docs/decisions/0049). Until then, and in the entry
- * itself, the fields that refer to it have this value. */
+/* An entry is made before it has an index (internals/replication.md, "The index of an entry"). Until
+ * then, and in the entry itself, the fields that refer to it have this value. */
 #define DB_THIS_ENTRY UINT64_MAX
 
 /* What the last entry of each transaction contains beside pages. All fields have 64 bits. */

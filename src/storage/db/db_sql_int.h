@@ -441,7 +441,7 @@ enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
  * corrected copy, which the caller frees with sqlite3_free. Otherwise returns NULL. */
 char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement);
 
-/* ---- the SQL of libSQL (docs/decisions/0035) ------------------------------------------------- */
+/* ---- the SQL of libSQL ----------------------------------------------------------------------- */
 
 #define DB_PURE_FUNCTION (SQLITE_UTF8 | SQLITE_DETERMINISTIC | SQLITE_INNOCUOUS)
 /* These return a SQLite code. */

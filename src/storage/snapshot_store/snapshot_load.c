@@ -1,5 +1,5 @@
 /* snapshot_load.c — writes each page of a load at most once, without changing what a record covers
- * before a journal is sealed (docs/decisions/0054).
+ * before a journal is sealed (internals/storage.md, "Loads").
  *
  * Pages beyond the record's count go directly to the page file, and are durable before the seal. Pages
  * of zeros become holes.

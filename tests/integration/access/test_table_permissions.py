@@ -1,4 +1,4 @@
-"""A client with permissions for tables learns nothing about the others, and changes only what it may (docs/reference/permissions.md)."""
+"""A client with permissions for tables learns nothing about the others, and changes only what it may (reference/security.md, "Permissions for tables")."""
 import contextlib
 import json
 import random

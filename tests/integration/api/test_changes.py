@@ -1,4 +1,4 @@
-"""Change capture and the change stream with real processes (docs/reference/operations.md §3)."""
+"""Change capture and the change stream with real processes (docs/reference/changes.md)."""
 import glob
 import http.server
 import json

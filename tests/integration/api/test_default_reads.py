@@ -1,4 +1,4 @@
-"""Tests reads whose client names no level: a quorum confirms them, and any node serves them (http-api.md §10).
+"""Tests reads whose client names no level: a quorum confirms them, and any node serves them (reference/http-api.md, "Read consistency").
 
 The scenarios reads_at_* of the simulator cover the moments around a change of leader."""
 import json

@@ -1,4 +1,4 @@
-"""`error_v2` and the parameter `errors` (http-api.md §5.7)."""
+"""`error_v2` and the parameter `errors` (reference/http-api.md, "Error texts of statements")."""
 from harness import start_all
 
 TEXT = "UNIQUE constraint failed: t.v"

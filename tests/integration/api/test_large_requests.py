@@ -1,4 +1,4 @@
-"""Large requests neither occupy the event loop nor stop the node (docs/decisions/0042)."""
+"""Large requests neither occupy the event loop nor stop the node (internals/runtime.md, "Large requests")."""
 import contextlib
 import gzip
 import json

@@ -1,4 +1,4 @@
-"""Compares docs/reference/openapi.yaml with the tables of routes in the source and with a real node (decision 97)."""
+"""Compares docs/reference/openapi.yaml with the tables of routes in the source and with a real node (internals/tools.md, "The OpenAPI description")."""
 
 import collections
 import gzip

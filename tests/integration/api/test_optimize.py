@@ -1,4 +1,4 @@
-"""POST /db/optimize (http-api.md §13.6)."""
+"""POST /db/optimize (docs/reference/loads.md)."""
 from harness import start_all
 
 # Only the first 2,000 keys differ, so an analysis of fewer rows gives another estimate than a complete one.

@@ -1,4 +1,4 @@
-"""A queued write is atomic if it asks for that, and its errors reach its own client, or else the log (http-api.md §12)."""
+"""A queued write is atomic if it asks for that, and its errors reach its own client, or else the log (reference/http-api.md, "Queued writes")."""
 import concurrent.futures
 
 import pytest

@@ -2,7 +2,7 @@
 
 Covers every level on every kind of node, and which node serves it; linearizable reads during writes while the leader is paused
 and resumed; wait_index directly after a write; freshness without contact to a leader; retries, redirects, no leader
-(http-api.md §10, §11; docs/use/api.md, "Reads")."""
+(reference/http-api.md, "Read consistency" and "Forwarding and redirection to the leader"; docs/use/api.md, "Reads")."""
 import contextlib
 import json
 import threading
@@ -85,7 +85,7 @@ def c(topology):
 
 @pytest.mark.quick
 def test_table(c):
-    """§10.7, except that the receiving node serves linearizable reads."""
+    """reference/http-api.md, "Read consistency", except that the receiving node serves linearizable reads."""
     here = {"none": (1, 1, 1), "weak": (1, 0, 0), "linearizable": (1, 1, 1), "strong": (1, 0, 0), "auto": (1, 0, 1)}
     kinds = (c.leader, c.followers[0], c.replica)
     for level in LEVELS:

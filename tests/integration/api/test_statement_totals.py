@@ -1,4 +1,4 @@
-"""/db/statements and `.statements` (http-api.md §22.11), the log of slow requests, and failed statements in the history."""
+"""/db/statements and `.statements` (reference/monitoring.md, "Statements"), the log of slow requests, and failed statements in the history."""
 import concurrent.futures
 import re
 import time

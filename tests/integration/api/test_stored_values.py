@@ -1,4 +1,4 @@
-"""A client gets the values that are stored. rqlite's conversions apply only where they lose nothing (http-api.md §5.6)."""
+"""A client gets the values that are stored. rqlite's conversions apply only where they lose nothing (reference/http-api.md, "Values")."""
 import json
 
 import pytest

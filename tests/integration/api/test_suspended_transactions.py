@@ -1,4 +1,4 @@
-"""Transactions that give up the writer (docs/decisions/0083): conflicts, limits, claims, and the loss of a leader."""
+"""Transactions that give up the writer (internals/transactions.md, "Suspend and replay"): conflicts, limits, claims, and the loss of a leader."""
 import concurrent.futures
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""A webhook that redirects (docs/reference/operations.md §3.3)."""
+"""A webhook that redirects (reference/changes.md, "The webhook")."""
 import base64
 import collections
 import http.server

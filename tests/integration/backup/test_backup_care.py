@@ -1,4 +1,4 @@
-"""Backups that survive their operator and an intruder, and that stay cheap (docs/reference/operations.md §12)."""
+"""Backups that survive their operator and an intruder, and that stay cheap (docs/reference/backups.md)."""
 import datetime
 import itertools
 import os

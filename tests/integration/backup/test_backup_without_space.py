@@ -1,4 +1,4 @@
-"""A full store, and a full disk during `rqlited backup restore` (docs/use/backup-tools.md)."""
+"""A full store, and a full disk during `rqlited backup restore` (use/backups.md, "Keep the private key off the nodes")."""
 import contextlib
 import os
 import pathlib

@@ -1,4 +1,4 @@
-"""A restore continues a download whose connection breaks (docs/reference/operations.md §2)."""
+"""A restore continues a download whose connection breaks (reference/backups.md, "Restores")."""
 import http.server
 import threading
 import time

@@ -1,4 +1,4 @@
-"""GET /db/history and `.commits` (http-api.md §22.10), and the procedure of docs/use/dropped-table-node.md."""
+"""GET /db/history and `.commits` (reference/monitoring.md, "The history of commands"), and the procedure of use/undo.md, "If the nodes have no room"."""
 import os
 import pathlib
 import re

@@ -1,5 +1,5 @@
 """What a cluster has stored is restored as it was, and one bad database does not take the others with it
-(docs/decisions/0065)."""
+(internals/backups.md, "What was stored is restored")."""
 import contextlib
 import errno
 import gzip

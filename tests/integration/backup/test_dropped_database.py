@@ -1,4 +1,4 @@
-"""A dropped database is restored by its name (docs/use/dropped-database.md)."""
+"""A dropped database is restored by its name (use/undo.md, "Recover a dropped database")."""
 import contextlib
 import os
 import re

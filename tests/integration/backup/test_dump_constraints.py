@@ -1,4 +1,4 @@
-"""A dump either loads, or fails with its cause (docs/reference/http-api.md §13.2). SQLite judges each case."""
+"""A dump either loads, or fails with its cause (reference/loads.md, "SQL text"). SQLite judges each case."""
 import contextlib
 import sqlite3
 

@@ -1,4 +1,4 @@
-"""Encrypted backups and archives (docs/reference/operations.md §1.7), in both directions with the program age."""
+"""Encrypted backups and archives (reference/backups.md, "Encryption"), in both directions with the program age."""
 import gzip
 import os
 import pathlib

@@ -1,4 +1,4 @@
-"""The export is verified and repaired, and `backup verify` restores the newest moment (docs/use/backup-tools.md)."""
+"""The export is verified and repaired, and `backup verify` restores the newest moment (use/backups.md, "Keep the private key off the nodes")."""
 import ctypes
 import gzip
 import os

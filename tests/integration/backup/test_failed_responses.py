@@ -1,4 +1,4 @@
-"""With HTTP/1.0, only a reset shows that a response in parts is incomplete (docs/reference/http-api.md §22.5)."""
+"""With HTTP/1.0, only a reset shows that a response in parts is incomplete (reference/http-api.md, "Results in parts")."""
 import contextlib
 import gzip
 import socket

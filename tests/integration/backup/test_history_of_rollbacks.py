@@ -1,4 +1,4 @@
-"""The history and the log of schema changes name only statements that were executed and committed (http-api.md §22.10)."""
+"""The history and the log of schema changes name only statements that were executed and committed (reference/monitoring.md, "The history of commands")."""
 import re
 import subprocess
 

@@ -1,4 +1,4 @@
-"""Incremental snapshots, their schedule, and POST /auto-backup (docs/reference/operations.md §1.8, §12.5)."""
+"""Incremental snapshots, their schedule, and POST /auto-backup (reference/backups.md, "Uploads" and "Snapshots of the databases")."""
 import os
 import pathlib
 import subprocess

@@ -1,4 +1,4 @@
-"""Which cluster a backup belongs to, and what a restore takes (docs/reference/operations.md §2, §12.7)."""
+"""Which cluster a backup belongs to, and what a restore takes (reference/backups.md, "Restores" and "The owner of a store")."""
 import contextlib
 import os
 import shutil

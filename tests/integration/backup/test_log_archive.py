@@ -1,4 +1,4 @@
-"""The log archive with real processes (docs/reference/operations.md §12): three nodes archive while their leader is killed; new
+"""The log archive with real processes (docs/reference/backups.md): three nodes archive while their leader is killed; new
 nodes restore random indexes (--rounds, at most 60), which are compared with a model."""
 import concurrent.futures
 import datetime

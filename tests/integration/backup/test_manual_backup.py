@@ -1,4 +1,4 @@
-"""`.backup --all` and `.restore --all` (docs/use/manual-backup.md, "All databases at once")."""
+"""`.backup --all` and `.restore --all` (use/import.md, "All databases at once")."""
 import contextlib
 import os
 import pathlib

@@ -1,5 +1,5 @@
 """A leader that has caught up from a snapshot gets the entries for the log archive from other members
-(docs/reference/operations.md §12.1)."""
+(reference/backups.md, "Uploads")."""
 import contextlib
 import sqlite3
 

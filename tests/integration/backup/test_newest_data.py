@@ -1,4 +1,4 @@
-"""A restore refuses if the store may have newer data than it would get (docs/reference/operations.md §2)."""
+"""A restore refuses if the store may have newer data than it would get (reference/backups.md, "Restores")."""
 import contextlib
 import json
 import os

@@ -1,4 +1,5 @@
-"""Automatic backups and restores (docs/reference/operations.md §1, §2): directories, and the servers of tests/harness/stores.py that are
+"""Automatic backups and restores (docs/reference/backups.md and reference/backups.md, "Restores"): directories, and the servers of
+tests/harness/stores.py that are
 compatible with S3 and Google Cloud Storage."""
 import contextlib
 import gzip

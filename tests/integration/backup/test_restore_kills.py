@@ -1,4 +1,4 @@
-"""kill -9 of nodes at random moments of an automatic restore (docs/reference/operations.md §2, facts O2.10 and O2.11).
+"""kill -9 of nodes at random moments of an automatic restore (reference/backups.md, "Restores", facts O2.10 and O2.11).
 
 Each round starts a new cluster with one object for -auto-restore and -auto-backup. The cluster is a single node, three nodes with
 -bootstrap-expect, or a first node and two that join it without -auto-restore. Once or twice the leader, any node or all nodes are

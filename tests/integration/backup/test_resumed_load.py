@@ -1,4 +1,4 @@
-"""A client continues a load whose connection has broken (docs/reference/http-api.md §13.3)."""
+"""A client continues a load whose connection has broken (reference/loads.md, "Loads")."""
 import base64
 import contextlib
 import gzip

@@ -1,4 +1,4 @@
-"""Backups and restores agree with the rules of S3 and Google Cloud Storage (docs/reference/operations.md §1.3, §1.4, §2).
+"""Backups and restores agree with the rules of S3 and Google Cloud Storage (reference/backups.md, "Object stores" and "The export" and "Restores").
 Tests that have to wait for a repeated request are slow; tests/unit/objstore/test_services.c has more of them."""
 import dataclasses
 import os

@@ -1,4 +1,4 @@
-"""`rqlited backup list`, `verify` and `restore`, and the leader's own verification (docs/use/backup-tools.md)."""
+"""`rqlited backup list`, `verify` and `restore`, and the leader's own verification (use/backups.md, "Keep the private key off the nodes")."""
 import datetime
 import fnmatch
 import json

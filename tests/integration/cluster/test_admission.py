@@ -1,4 +1,4 @@
-"""Which nodes may start, connect and join if clients need credentials (daemon.md §9.6)."""
+"""Which nodes may start, connect and join if clients need credentials (reference/security.md, "The Raft port")."""
 import base64
 import os
 import pathlib

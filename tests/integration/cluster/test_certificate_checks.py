@@ -1,4 +1,4 @@
-"""A node examines its own certificate (daemon.md §9.3), so that a mistake does not show only at the next restart of another node."""
+"""A node examines its own certificate (reference/security.md, "Renewal"), so that a mistake does not show only at the next restart of another node."""
 import os
 import pathlib
 import re

@@ -1,4 +1,4 @@
-"""Tests cluster formation: single node, forms of -join, -bootstrap-expect, restarts, changed names (daemon.md §1–§3, §12)."""
+"""Tests cluster formation: single node, forms of -join, -bootstrap-expect, restarts, changed names (docs/reference/daemon.md)."""
 import contextlib
 import os
 import re
@@ -13,7 +13,7 @@ from harness import eventually, free_ports, in_time, start_all, wait_equal, wait
 from harness.certificates import Certificates
 
 LIMIT_S = 30
-PROBE_S = 2  # does the address answer HTTP? (§3.2)
+PROBE_S = 2  # does the address answer HTTP? (reference/cluster.md, "Joining")
 
 
 # ---- helpers ------------------------------------------------------------------------------------------
@@ -30,7 +30,7 @@ def terminate_all(nodes):
         assert in_time(seconds, LIMIT_S), "too slow"
 
 
-# ---- §1 ------------------------------------------------------------------------------------------------
+# ---- docs/reference/daemon.md ------------------------------------------------------------------------------------------------
 
 @pytest.mark.quick
 def test_command_line(cluster):
@@ -142,7 +142,7 @@ def test_advertised_addresses(cluster):
     assert only["addr"] == f"localhost:{r}", only
 
 
-# ---- §3.3: -join -----------------------------------------------------------------------------------------
+# ---- reference/cluster.md, "Joining": -join -----------------------------------------------------------------------------------------
 
 @pytest.mark.quick
 def test_join_by_raft_address(cluster):
@@ -198,7 +198,7 @@ def test_join_gives_up(cluster):
 
 
 def test_address_must_resolve(cluster):
-    """§3.4: a name that the leader cannot resolve does not become a member"""
+    """reference/cluster.md, "Joining": a name that the leader cannot resolve does not become a member"""
     one = cluster.start("1")
     port = free_ports(1)[0]
     node = cluster.node("2", flags=["-join", f"localhost:{one.raft}", "-raft-adv-addr", f"nowhere.invalid:{port}", "-join-attempts", "1"])
@@ -208,7 +208,7 @@ def test_address_must_resolve(cluster):
 
 
 def test_bootstrap_addresses_must_resolve(cluster):
-    """§3.5: a node with an unresolvable address does not count for the bootstrap"""
+    """reference/cluster.md, "Creating a cluster of several nodes": a node with an unresolvable address does not count for the bootstrap"""
     port = free_ports(1)[0]
     nodes = cluster.expecting(3)
     lost = cluster.node("lost", (nodes[2].http, nodes[2].raft), nodes[2].flags + ["-raft-adv-addr", f"nowhere.invalid:{port}"])
@@ -243,7 +243,7 @@ def test_connect_timeout(cluster):
 
 
 def test_signal_ends_a_failing_join(cluster):
-    """§1.10: at once, with 1; D1.10"""
+    """reference/daemon.md, "Signals": at once, with 1; D1.10"""
     for target in ["http://nonsense", "localhost:1", "http://localhost:1,localhost:1"]:
         node = cluster.node("x" + str(len(target)), flags=["-join", target, "-join-attempts", "100"]).start()
         eventually(lambda: node.request("GET", "/readyz?noleader").status == 200, "the API is up while the node joins")
@@ -279,7 +279,8 @@ def test_replica_alone_is_refused(cluster):
     node.exits_with(1, "clustering failure: cannot create a new non-voting node without joining it to an existing cluster", 10)
 
 
-# ---- §3.7, §3.12: changed addresses and names ------------------------------------------------------------------
+# ---- reference/cluster.md, "Changed address" and "Equal names and addresses": changed addresses and names
+# ------------------------------------------------------------------
 
 
 def test_changed_ports(cluster):
@@ -301,7 +302,7 @@ def test_changed_ports(cluster):
 
 
 def test_address_reused_under_a_new_name(cluster):
-    """Q-4: the new member replaces the record at that address"""
+    """the new member replaces the record at that address"""
     one, two, three = cluster.three_by_join()
     one.execute("CREATE TABLE t (n INTEGER)")
     three.terminate()
@@ -312,7 +313,7 @@ def test_address_reused_under_a_new_name(cluster):
 
 
 def test_name_and_address_of_two_members(cluster):
-    """P-3: a joining node with the name of one member and the address of another replaces both"""
+    """a joining node with the name of one member and the address of another replaces both"""
     one, two, three = cluster.three_by_join()
     one.execute("CREATE TABLE t (n INTEGER)")
     four = cluster.node("4", flags=["-join", f"localhost:{one.raft}"]).start()
@@ -330,7 +331,7 @@ def test_name_and_address_of_two_members(cluster):
 
 
 def test_voter_moves_to_the_address_of_a_dead_voter(cluster):
-    """§3.4: the other voter may have moved too, so it stays a member until the operator removes it"""
+    """reference/cluster.md, "Joining": the other voter may have moved too, so it stays a member until the operator removes it"""
     one, two, three = cluster.three_by_join()
     three.kill()
     two.kill()
@@ -343,7 +344,7 @@ def test_voter_moves_to_the_address_of_a_dead_voter(cluster):
 
 
 def test_restart_without_join(cluster):
-    """§3.6: a member restarts without -join; with an unreachable -join target it continues"""
+    """reference/cluster.md, "Joining": a member restarts without -join; with an unreachable -join target it continues"""
     nodes = cluster.three_by_join()
     nodes[0].execute("CREATE TABLE t (n INTEGER)")
     for n in nodes:
@@ -401,7 +402,8 @@ def test_role_and_address_change_only_by_a_join(cluster):
     assert one.members()[node.name]["addr"] == f"localhost:{node.raft}"
 
 
-# ---- §3.5: -bootstrap-expect --------------------------------------------------------------------------------
+# ---- reference/cluster.md, "Creating a cluster of several nodes": -bootstrap-expect
+# --------------------------------------------------------------------------------
 
 
 @pytest.mark.quick
@@ -511,7 +513,7 @@ def test_signal_ends_a_bootstrap(cluster):
 
 
 def test_expect_alone_means_nothing(cluster):
-    """§1.4: without -join and -disco-mode the node bootstraps alone"""
+    """docs/reference/flags.md: without -join and -disco-mode the node bootstraps alone"""
     node = cluster.start("1", flags=["-bootstrap-expect", "3"])
     assert len(node.members()) == 1, "alone"
 

@@ -1,4 +1,4 @@
-"""Tests node discovery through DNS, Consul and etcd (daemon.md §4), with the servers of tests/harness/discovery.py."""
+"""Tests node discovery through DNS, Consul and etcd (reference/cluster.md, "Discovery"), with the servers of tests/harness/discovery.py."""
 import base64
 import contextlib
 import json
@@ -69,7 +69,7 @@ def test_dns(cluster):
 
 @pytest.mark.quick
 def test_dns_srv(cluster):
-    """§4.2: ports come with the records"""
+    """reference/cluster.md, "DNS": ports come with the records"""
     pairs = [free_ports(2) for _ in range(3)]
     resolver = Resolver({"_db._tcp.cluster.example": [("SRV", (r, f"n{i}.example")) for i, (_, r) in enumerate(pairs)],
                          **{f"n{i}.example": [("A", "127.0.0.1")] for i in range(3)}})
@@ -100,7 +100,7 @@ def test_dns_without_records(cluster):
 
 
 def test_bad_configurations(cluster):
-    """§4.1, D4.7"""
+    """reference/cluster.md, "Consul and etcd", D4.7"""
     for mode, config, arguments in [
             ("dns", "{", "clustering failure: error reading DNS configuration: "),
             ("consul-kv", "[{}]", "clustering failure: failed to start discovery service: create Consul config: "),
@@ -219,7 +219,7 @@ def test_consul_unavailable(cluster):
 
 
 def test_signal_ends_a_failing_join(cluster):
-    """Q-3: the record names a node that no longer exists"""
+    """the record names a node that no longer exists"""
     store = Consul()
     store.put("rqlite", {"id": "gone", "api_addr": "http://localhost:1", "addr": "localhost:1"})
     node = cluster.node("1", flags=seeded(store)).start()
@@ -232,7 +232,7 @@ def test_signal_ends_a_failing_join(cluster):
 
 @pytest.mark.timeout(300)
 def test_stale_record_of_this_node(cluster):
-    """Q-13: it names this node, which has lost its data: waited for a while, then overwritten"""
+    """it names this node, which has lost its data: waited for a while, then overwritten"""
     store = Consul()
     node = cluster.node("1", flags=seeded(store))
     store.put("rqlite", {"id": "1", "api_addr": "http://localhost:1", "addr": f"localhost:{node.raft}"})

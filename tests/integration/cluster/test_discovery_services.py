@@ -1,4 +1,4 @@
-"""Discovery follows the rules of DNS, of Consul's client and of etcd (docs/reference/daemon.md §4)."""
+"""Discovery follows the rules of DNS, of Consul's client and of etcd (reference/cluster.md, "Discovery")."""
 import contextlib
 import json
 import os

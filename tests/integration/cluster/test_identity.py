@@ -1,4 +1,4 @@
-"""Another cluster at a known address, a copy of a member, and requests that arrive late (docs/internals/identity.md)."""
+"""Another cluster at a known address, a copy of a member, and requests that arrive late (docs/internals/cluster.md)."""
 import contextlib
 import http.server
 import os

@@ -1,4 +1,5 @@
-"""Joins with the ID or the address of a member (daemon.md §3.12), and new nodes beside a cluster that is down (§3.5)."""
+"""Joins with the ID or the address of a member (reference/cluster.md, "Equal names and addresses"), and new nodes beside a cluster that is down
+(reference/cluster.md, "Creating a cluster of several nodes")."""
 import shutil
 import time
 

@@ -1,5 +1,5 @@
 """Tests membership changes: removal, leaving, reaping, transfer of leadership, read replicas, timeouts
-(daemon.md §3.8–§3.13, §5, §6)."""
+(reference/cluster.md, "Removal")."""
 import contextlib
 import signal
 import time
@@ -118,7 +118,7 @@ def test_leaving_on_shutdown(cluster):
 
 
 def test_leader_leaves(cluster):
-    """D3.10: two, then one that works alone; Q-5: and that one ends well, too"""
+    """D3.10: two, then one that works alone; and that one ends well, too"""
     nodes = cluster.expecting(2, more=["-raft-cluster-remove-shutdown"])
     start_all(nodes)
     nodes[0].execute("CREATE TABLE t (n INTEGER)")
@@ -188,7 +188,7 @@ def test_dead_replica_is_reaped(cluster):
 
 @pytest.mark.quick
 def test_transfer_to_a_chosen_node(cluster):
-    """D3.21, through leader and follower, with `wait` and without (Q-16)"""
+    """D3.21, through leader and follower, with `wait` and without"""
     nodes = cluster.three_by_join()
     for through_leader in (True, False):
         for path in ("/leader?wait", "/leader"):
@@ -277,7 +277,7 @@ def test_replica_does_not_count(cluster):
 # ---- timeouts --------------------------------------------------------------------------------------------------------
 
 def test_timeouts_are_checked(cluster):
-    """§6, D6.1"""
+    """reference/cluster.md, "Timeouts of Raft", D6.1"""
     for i, (flags, message) in enumerate([
             (["-raft-heartbeat-timeout=100ms"],
              "LeaderLeaseTimeout (500ms) cannot be larger than heartbeat timeout (100ms)"),

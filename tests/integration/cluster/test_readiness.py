@@ -1,4 +1,4 @@
-"""A node is ready when it can replace another one (docs/decisions/0040)."""
+"""A node is ready when it can replace another one (internals/cluster.md, "Readiness")."""
 import os
 import socket
 

@@ -171,7 +171,8 @@ def test_guide(cluster, tmp_path):
         try:
             for node, sections in zip(nodes, [[], ["See the progress"], ["Confirm the upgrade"]], strict=True):
                 install(node, program("rqlited_next"))
-                terminal.follow(guide, "Replace the program on each node", *sections)
+                for section in sections:
+                    terminal.follow(guide, section)
         finally:
             for node in nodes:
                 node.kill()

@@ -1,4 +1,4 @@
-"""A running node that is removed behind a load balancer (daemon.md §3.8)."""
+"""A running node that is removed behind a load balancer (reference/cluster.md, "Removal")."""
 import concurrent.futures
 import time
 

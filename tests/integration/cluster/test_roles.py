@@ -1,4 +1,4 @@
-"""/promote and /demote (http-api.md §14.8)."""
+"""/promote and /demote (reference/cluster.md, "Read replicas")."""
 import subprocess
 
 from harness import eventually, free_ports, program, start_all, wait_leader

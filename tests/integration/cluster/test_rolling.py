@@ -23,7 +23,7 @@ def kind_of(write):
         return {"ok": "ok", "lost": "cut", "unsent": "unsent"}[write.outcome]
     if response.status == 503 and response.headers["Retry-After"]:
         return "later"
-    if b'"error":"store not open"' in response.body:  # from a starting node, as in rqlite (http-api.md §5.3)
+    if b'"error":"store not open"' in response.body:  # from a starting node, as in rqlite (reference/http-api.md, "Response documents")
         return "starting"
     if b'connection reset by peer"' in response.body:  # the leader crashed during the request; the outcome is unknown
         return "unknown"

@@ -1,4 +1,4 @@
-"""A cluster is created, replaced or restored only on purpose (docs/internals/identity.md)."""
+"""A cluster is created, replaced or restored only on purpose (docs/internals/cluster.md)."""
 import contextlib
 import os
 import shutil

@@ -49,7 +49,7 @@ def test_what_a_first_start_creates(cluster):
 
 
 def test_raft_log_level(cluster):
-    """§1.3: which lines of Raft's are logged; any case, and what is no level is INFO"""
+    """docs/reference/flags.md: which lines of Raft's are logged; any case, and what is no level is INFO"""
     marks = ("[ERROR]", "[WARN]", "[INFO]", "[DEBUG]", "[TRACE]")
     for level, wanted in [("OFF", ()), ("error", ()), ("WARN", marks[1:2]), (None, marks[1:2]), ("Info", marks[1:3]), ("nonsense", marks[1:3]),
                           ("DEBUG", marks[1:4]), ("trace", marks[1:])]:

@@ -1,7 +1,8 @@
 """/status, /debug/vars, /metrics, /nodes and the other diagnostics of real nodes: one alone, then a leader,
 a follower and a read replica.
 
-The tables below hold names, types and samples transcribed from http-api.md §14 and §15, not from what the
+The tables below hold names, types and samples transcribed from docs/reference/http-api.md and reference/monitoring.md, "Counters of rqlite", not from
+what the
 program returns. /metrics is parsed strictly by the grammar of Prometheus' text format 0.0.4."""
 import concurrent.futures
 import json
@@ -23,7 +24,7 @@ DURATION = re.compile(r"-?(\d+h)?(\d+m)?(\d+(\.\d+)?(s|ms|µs|ns))?$")
 SIZE = re.compile(r"(\d\.\d|\d{1,4}) (B|kB|MB|GB|TB|PB|EB)$")
 ADDRESS = re.compile(r"[^/]+:\d+$")
 
-# http-api.md §15.3, word for word: expected maps and keys (D11.1).
+# reference/monitoring.md, "Counters of rqlite", word for word: expected maps and keys (D11.1).
 COUNTERS = {
     "http": """
         auth_fail auth_ok backups boot execute_stmts_rx executions leader_not_found loads num_readyz num_status
@@ -94,7 +95,7 @@ COUNTERS = {
 INT, BOOL, TEXT, LIST, MAP = "integer", "bool", "text", "list", "object"
 NANOSECONDS = INT
 
-# http-api.md §15.1 (D11.12): path, expected value. A type, an exact value, or a pattern.
+# reference/monitoring.md, "Counters of rqlite" (D11.12): path, expected value. A type, an exact value, or a pattern.
 STATUS = [
     ("build.version", re.compile(r"v?\d")), ("build.commit", TEXT), ("build.build_time", TEXT),
     ("build.compiler_toolchain", TEXT), ("build.release", TEXT), ("build.compatible_with", TEXT), ("build.compiler_command", TEXT),
@@ -164,7 +165,7 @@ STATUS = [
 POOL = ["max_open_connections", "open_connections", "in_use", "idle", "wait_count", "wait_duration", "max_idle_closed",
         "max_idle_time_closed", "max_lifetime_closed"]
 RECORDS = re.compile(r"store\.nodes|store\.raft\.bolt|network\.interfaces\.\w|conn_pool_stats")  # fixed order instead of sorted keys
-NODE_MEMBERS = ["id", "api_addr", "addr", "version", "voter", "reachable", "leader", "time", "time_s"]  # http-api.md §14.1
+NODE_MEMBERS = ["id", "api_addr", "addr", "version", "voter", "reachable", "leader", "time", "time_s"]  # docs/reference/http-api.md
 
 
 def fits(value, kind):
@@ -248,7 +249,7 @@ def check_vars(node):
     assert fits(tree["cmdline"], LIST), f"cmdline: {tree['cmdline']}"
     assert tree["cmdline"][0].endswith("rqlited"), f"cmdline: {tree['cmdline']}"
     assert tree["memstats"]["Alloc"] > 1 << 20, f"memstats: {tree['memstats']}"
-    # http-api.md §15.2: every entry on a line of its own, names ascending, a blank after ':' and ','.
+    # reference/monitoring.md, "Counters of rqlite": every entry on a line of its own, names ascending, a blank after ':' and ','.
     lines = text.split("\n")
     assert lines[0] == "{", f"/debug/vars: {lines[0]!r} … {lines[-2:]!r}"
     assert lines[-2:] == ["}", ""], f"/debug/vars: {lines[0]!r} … {lines[-2:]!r}"
@@ -356,7 +357,7 @@ def check_licenses(node, binary):
 def test_single_node(cluster):
     node = cluster.node("solo", flags=["-http-pprof"]).start()
     seen_early = False
-    while not seen_early:  # http-api.md §19: 200 as soon as the process listens
+    while not seen_early:  # reference/clients.md, "Applications on a mount": 200 as soon as the process listens
         try:
             early = node.request("GET", "/status")
             assert early.status == 200, f"early /status: {early.status} {early.body!r}"

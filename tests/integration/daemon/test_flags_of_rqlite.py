@@ -1,4 +1,4 @@
-"""The flags -query-log, -node-max-request-size, -write-queue-retry, -http-pprof and -cdc-as (daemon.md §1.3)."""
+"""The flags -query-log, -node-max-request-size, -write-queue-retry, -http-pprof and -cdc-as (docs/reference/flags.md)."""
 import re
 
 import pytest

@@ -1,4 +1,4 @@
-"""A standard error that nobody reads (daemon.md §1.8)."""
+"""A standard error that nobody reads (reference/daemon.md, "The log")."""
 import contextlib
 import os
 import signal

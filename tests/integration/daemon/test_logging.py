@@ -1,4 +1,4 @@
-"""The flags -log-…, the lines that clients can cause, and the messages to systemd (daemon.md §1.8, §10)."""
+"""The flags -log-…, the lines that clients can cause, and the messages to systemd (reference/daemon.md, "The log" and "Start")."""
 import datetime
 import json
 import os

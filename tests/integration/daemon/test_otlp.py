@@ -1,4 +1,4 @@
-"""OTLP (docs/reference/operations.md §5). The receiver is gRPC's own server with OpenTelemetry's message classes, installed with pip."""
+"""OTLP (reference/monitoring.md, "OpenTelemetry"). The receiver is gRPC's own server with OpenTelemetry's message classes, installed with pip."""
 import concurrent.futures
 import os
 import pathlib

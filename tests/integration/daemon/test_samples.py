@@ -1,4 +1,4 @@
-"""/metrics/samples and /metrics/metadata (http-api.md §15.7)."""
+"""/metrics/samples and /metrics/metadata (reference/monitoring.md, "Counters of rqlite")."""
 import datetime
 import urllib.parse
 

@@ -1,4 +1,4 @@
-"""A flag takes effect, is refused, or is named in a warning (daemon.md §1.4)."""
+"""A flag takes effect, is refused, or is named in a warning (docs/reference/flags.md)."""
 import re
 
 import pytest

@@ -14,8 +14,8 @@ from harness.tokens import key_and_flags
 from harness.websocket import WebSocket
 from integration.api.test_auth import HASH_OF_SECRET
 
-GUIDE = pathlib.Path(ROOT, "docs/reference/databases.md").read_text(encoding="utf-8")
-USERS = [*json.loads(re.search(r"## Permissions.*?```json(.*?)```", GUIDE, re.S)[1]),
+GUIDE = pathlib.Path(ROOT, "docs/reference/security.md").read_text(encoding="utf-8")
+USERS = [*json.loads(re.search(r"## Permissions for databases.*?```json(.*?)```", GUIDE, re.S)[1]),
          {"username": "root", "password": "secret", "perms": ["all"]},
          {"username": "plain", "password": "secret", "perms": ["query", "execute", "backup", "load", "pages", "status"]},
          {"username": "hashed", "password": HASH_OF_SECRET, "default_database": "acme", "databases": {"acme": ["query"]}},

@@ -1,4 +1,4 @@
-"""Automatic backups, the log archive and the history with several databases (docs/reference/operations.md §12.5)."""
+"""Automatic backups, the log archive and the history with several databases (reference/backups.md, "Snapshots of the databases")."""
 import datetime
 import glob
 import os

@@ -1,5 +1,5 @@
 """Costly statements end in time, and leave the event loop, threads and read connections to other databases
-(docs/decisions/0068)."""
+(internals/runtime.md, "Shares of processors")."""
 import contextlib
 import os
 import re

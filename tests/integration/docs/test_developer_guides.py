@@ -23,10 +23,9 @@ PIP = {"sqlalchemy": ["sqlalchemy==2.1.11", "alembic==1.21.0"], "django": ["djan
        "Temporal": ["temporalio==1.39.0"], "DBOS": ["dbos==3.9.0"], "MLflow": ["mlflow==3.19.0"],
        "LangGraph": ["langgraph==1.3.7", "langgraph-checkpoint-sqlite==3.2.0"],
        "analysis": ["duckdb==2.0.0", "pandas==3.1.2", "toolbox-server==1.15.0", "mcp==2.4.1"]}
-CLUSTER_STEPS = ["Create the certificates", "Create the users", "Start three nodes", "Create the database", "Prepare a failure"]
 # A further migration adds the column `late`, and the leader is killed before its switch. Each has the commands that
 # write it, that run the application, and that migrate.
-ONLINE = "admin -D bank online run {} -- bash -c '{} && kill_leader'"
+ONLINE = "rqlite -D bank online run {} -- bash -c '{} && kill_leader'"
 HAS_BEGUN = "until [ -s demo.log ]; do sleep 0.05; done"
 MIGRATIONS = {
     "django": ("sed -i '/owner =/a\\    late = models.TextField(null=True)' bank/models.py; on_cluster python manage.py makemigrations; "
@@ -35,9 +34,9 @@ MIGRATIONS = {
     "sqlalchemy": ("sed -i '/owner:/a\\    late: Mapped[str | None]' models.py; on_cluster alembic revision --autogenerate -m late; sed -i /late:/d models.py",
                    "on_cluster python demo.py", ONLINE.format("--file bank.db", "alembic upgrade head")),
     "drizzle": ("sed -i '/owner:/a\\  late: text(),' schema.mjs; npx drizzle-kit generate --name late; sed -i /late:/d schema.mjs", "node demo.mjs",
-                "DATABASE_TOKEN=admin:admin-secret " + ONLINE.format("--url-variable DATABASE_URL", "npx drizzle-kit migrate")),
+                "DATABASE_TOKEN=$RQLITE_USER " + ONLINE.format("--url-variable DATABASE_URL", "npx drizzle-kit migrate")),
     "prisma": ("sed -i '/owner /a\\  late String?' prisma/schema.prisma; npx prisma migrate dev --name late", "node demo.mjs",
-               "kill_leader; admin -e '.apply prisma/migrations bank --online'")}
+               "kill_leader; rqlite -e '.apply prisma/migrations bank --online'")}
 
 
 @pytest.fixture
@@ -86,8 +85,13 @@ def start_node(terminal):
     terminal.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
 
 
+def prepare_cluster(terminal):
+    terminal.follow("docs/use/security.md", "Create the keys and the flags", "Start the nodes", "Connect")
+    terminal.follow("docs/use/app-cluster.md")
+
+
 @pytest.mark.parametrize("guide", [
-    "api", "sql", "transactions", "concurrent-transactions", "shell", "import", "purge", "online-migrations", "programs",
+    "api", "sql", "transactions", "shell", "import", "purge", "programs",
     pytest.param("mount", marks=pytest.mark.fuse),
     pytest.param("rqbench", marks=pytest.mark.slow),
     pytest.param("libsql", marks=[pytest.mark.slow, pytest.mark.needs("npm")])])
@@ -133,28 +137,29 @@ def test_a_database_for_each_tenant(terminal):
                                    pytest.param("go", marks=pytest.mark.needs("go")),
                                    pytest.param("java", marks=[pytest.mark.fuse, pytest.mark.needs("mvn", "java")])])
 def test_application_survives_a_failure(guide, setup_commands, terminal):
-    terminal.follow("docs/use/app-cluster.md")
+    prepare_cluster(terminal)
+    terminal.follow("docs/use/balancer.md")
     assert terminal.type(setup_commands)[0] == 0
     terminal.follow(f"docs/use/{guide}.md")
     if guide in MIGRATIONS:
         prepare, application, migrate = MIGRATIONS[guide]
-        typed(terminal, f"{prepare}; export CLUSTER; export -f kill_leader")
+        typed(terminal, f"{prepare}; export -f kill_leader")
         assert "The database is migrated" in typed(terminal, f"{application} > demo.log 2>&1 & pid=$!; {HAS_BEGUN}; {migrate}")
         typed(terminal, "wait $pid || { cat demo.log; false; }")
         table = {"django": "bank_transfer", "prisma": "Transfer"}.get(guide, "transfers")
         counts = f"SELECT count(*), (SELECT count(*) FROM sqlite_schema WHERE sql LIKE '%late%') FROM {table}"
-        assert "300|1" in typed(terminal, f'admin -D bank -m list -e "{counts}"')
+        assert "300|1" in typed(terminal, f'rqlite -D bank -m list -e "{counts}"')
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("guide", ["sqlalchemy"])
 def test_alembic_keeps_collations_when_it_drops_a_column(guide, setup_commands, terminal):
-    terminal.follow("docs/use/app-cluster.md", *CLUSTER_STEPS)
+    prepare_cluster(terminal)
     typed(terminal, setup_commands)
     terminal.follow(f"docs/use/{guide}.md", "Create the project", "Create the tables")
-    typed(terminal, "admin -D bank -e 'ALTER TABLE accounts ADD owner VARCHAR COLLATE NOCASE; ALTER TABLE accounts ADD obsolete INTEGER'")
+    typed(terminal, "rqlite -D bank -e 'ALTER TABLE accounts ADD owner VARCHAR COLLATE NOCASE; ALTER TABLE accounts ADD obsolete INTEGER'")
     terminal.follow(f"docs/use/{guide}.md", "Change the schema")
-    schema = typed(terminal, "admin -D bank -m list -e '.schema accounts'")
+    schema = typed(terminal, "rqlite -D bank -m list -e '.schema accounts'")
     assert "COLLATE NOCASE" in schema
     assert "obsolete" not in schema
 
@@ -164,7 +169,7 @@ def test_alembic_keeps_collations_when_it_drops_a_column(guide, setup_commands, 
 @pytest.mark.needs("fusermount3")
 @pytest.mark.parametrize("guide", ["Temporal", "DBOS", "LangGraph", "MLflow"])
 def test_work_continues_on_another_host(guide, setup_commands, terminal):
-    terminal.follow("docs/use/app-cluster.md", *CLUSTER_STEPS)
+    prepare_cluster(terminal)
     typed(terminal, setup_commands)
     terminal.follow("docs/use/workflows.md", "Prepare two hosts", guide)
 
@@ -179,7 +184,7 @@ def duckdb_extension():
 @pytest.mark.fuse
 @pytest.mark.parametrize("guide", ["analysis"])
 def test_a_read_only_user_gets_data_out(guide, setup_commands, duckdb_extension, terminal):
-    terminal.follow("docs/use/app-cluster.md", *CLUSTER_STEPS)
+    prepare_cluster(terminal)
     typed(terminal, setup_commands)
     # The MCP client does not pass PYTHONPATH to its server.
     typed(terminal, 'site=$(python -m site --user-site) && mkdir -p "$site" && echo "$PYTHONPATH" > "$site/guide.pth"')

@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from common import output_of
-from harness import ROOT
+from harness import ROOT, program
 from harness.documents import Shell, as_on_a_terminal
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
@@ -69,8 +69,8 @@ def test_readme_survives_the_loss_of_a_node(shell, signal):
             shell.wait_for(f"curl -sf -o /dev/null localhost:{port}/readyz && echo ready", lambda seen: "ready" in seen)
 
     with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as f:
-        first, others, before, after, with_sqlite = re.findall(r"^```\w+\n(.*?)^```", f.read().split("## Quick start")[1], re.M | re.S)
-    shell.start(first.strip().replace("tools/run", "rqlited -node-id node1") + " & echo $! >first.pid\n" + others)
+        first, others, before, after, with_sqlite = re.findall(r"^```\w+\n(.*?)^```", f.read(), re.M | re.S)
+    shell.start(first.partition("#")[0].replace("tools/run", "rqlited -node-id node1") + " & echo $! >first.pid\n" + others)
     wait_until_ready()
     check(before)
     shell.run(f"kill -{signal} $(cat first.pid); tail --pid=$(cat first.pid) -s 0.1 -f /dev/null")
@@ -83,3 +83,7 @@ def test_readme_survives_the_loss_of_a_node(shell, signal):
 @pytest.mark.quick
 def test_chart_of_the_readme_shows_the_measured_speed():
     output_of(os.path.join(ROOT, "tools/site/speed_chart.py"), "--check")
+
+
+def test_generated_tables_are_current():
+    output_of(os.path.join(ROOT, "tools/site/tables.py"), "--check", os.path.dirname(program("rqlited")))

@@ -18,10 +18,22 @@ pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 LIMIT_S = 600  # for catching up, at any size
 
 
+# The functions of the guide to a secured cluster, for nodes without TLS and users, with which the harness can talk. The nodes log
+# to the shell instead of files, because it looks for reports of the sanitizers there.
+FUNCTIONS = """
+start_node() {
+    rqlited -node-id $1 -http-addr localhost:$((3999 + 2 * $1)) -raft-addr localhost:$((4000 + 2 * $1)) -bootstrap-expect 3 \\
+        -join localhost:4002,localhost:4004,localhost:4006 $(test -e backup.json && echo -auto-backup backup.json) "${@:2}" data$1 &
+}
+wait_ready() {
+    for n; do curl -fs --retry 600 --retry-delay 1 --retry-all-errors -o /dev/null localhost:$((3999 + 2 * n))/readyz; done
+}
+"""
+
+
 def commands(guide, *headings):
-    """The nodes log to the shell instead of files, because it looks for reports of the sanitizers there."""
     script = "".join(commands_of(f"docs/use/{guide}.md", heading) for heading in headings)
-    return re.sub(r">+ \S+\.log 2>&1", "", script)
+    return FUNCTIONS + re.sub(r">+ \S+\.log 2>&1", "", script).replace("https://", "http://")
 
 
 class Site:
@@ -33,7 +45,7 @@ class Site:
 
     def start(self, *flags):
         for node in self.nodes:
-            node.folder = str(self.shell.home / f"node{node.name}")
+            node.folder = str(self.shell.home / f"data{node.name}")
             node.flags = [*flags, *(["-join", "http://localhost:4001"] if node.name != "1" else [])]
             start_all([node])
         self.nodes[0].execute("CREATE TABLE large(v); CREATE TABLE t(id INTEGER PRIMARY KEY, number)")
@@ -64,7 +76,7 @@ class Site:
             assert other.request("POST", "/snapshot?trailing_logs=1", timeout_s=LIMIT_S).status in (200, 204)
 
     def wait_ready(self):
-        self.shell.run(commands("operations", "Wait until all nodes are ready"), limit_s=LIMIT_S)
+        self.shell.run(FUNCTIONS + "wait_ready 1 2 3", limit_s=LIMIT_S)
 
     def check_complete(self, *nodes):
         """At its first 200, a node must have the data, and vote."""
@@ -116,7 +128,7 @@ def test_rolling_upgrade(site, flags):
 def test_lost_disk(site):
     one, *_ = site.start()
     site.leave_behind(one)
-    site.shell.start(commands("replace-node", "Start the new node with an empty directory"))
+    site.shell.start(commands("members", "Replace a node"))
     site.check_complete(one)
 
 
@@ -124,11 +136,11 @@ def test_lost_disk(site):
 def test_older_copy(site):
     *_, three = site.start()
     three.terminate()
-    site.shell.run("cp -a node3 copy")
+    site.shell.run("cp -a data3 copy")
     site.leave_behind(start_all([three])[0])
     site.check_complete(three.start())
     three.terminate()
-    site.shell.run("rm -r node3 && mv copy node3")
+    site.shell.run("rm -r data3 && mv copy data3")
     site.check_complete(three.start())
 
 
@@ -151,7 +163,7 @@ def test_secret_changes_while_a_node_is_down(site):
 def test_removed_node_returns(site):
     one, _, three = site.start()
     site.leave_behind(three)
-    site.shell.wait_for(commands("health", "Which node is behind"), lambda seen: '"id":"3"' in seen)
+    site.shell.wait_for(commands("troubleshooting", "Which node is behind"), lambda seen: "id: 3" in seen)
     assert one.request("DELETE", "/remove", {"id": "3"}).status == 200
     site.shell.start(commands("members", "Add a removed node again"))
     site.check_complete(three)
@@ -162,7 +174,7 @@ def test_recovery_with_the_usual_flags(site):
     site.leave_behind(three)
     one.kill()
     plan(two)
-    site.shell.start(commands("lost-quorum", "Run the printed command", "Add new nodes").replace("-auto-backup backup.json", ""))
+    site.shell.start(commands("lost-quorum", "See the plan", "Run the printed command", "Add new nodes"))
     until(two.ready, "the recovered node is ready", 60)
     site.check_complete(two, one)
     one.execute("INSERT INTO t(number) VALUES(1)")
@@ -177,27 +189,26 @@ def test_archive_is_newer_than_the_survivor(site):
     plan(two.start())
     assert "LOSS: the backup has entries up to index" in site.shell.run(commands("lost-quorum", "See the plan"))
     two.terminate()
-    site.shell.start(commands("restore-cluster", "Start the first node"))
+    site.shell.start(commands("restore-cluster", "Start all nodes with empty directories"))
     site.check_complete(one)
 
 
 @pytest.mark.slow
 def test_backup_and_load_at_a_node_that_is_behind(site):
-    backup, load = commands("manual-backup", "Save a database"), commands("manual-backup", "Load a database")
     one, two, three = site.start()
     site.leave_behind(one)
     one.start()
     eventually(lambda: one.status("store.leader").get("node_id"), one.tail)
-    site.shell.run(backup.splitlines()[0], limit_s=LIMIT_S)
+    site.shell.run("rqlite -e '.backup copy.db'", limit_s=LIMIT_S)
     two.execute("DELETE FROM large")
-    site.shell.run(load, limit_s=LIMIT_S)
+    site.shell.run("rqlite -e '.restore copy.db'", limit_s=LIMIT_S)
     site.check_complete(one, two, three)
 
 
 @pytest.mark.slow
 def test_dropped_table(site):
-    copy = commands("dropped-table-node", "Copy the table back")
-    cascade = commands("dropped-table", "If the drop has changed other tables").replace("-D past", "-s http -p 5001")
+    cascade = commands("undo", "If the drop has changed other tables").replace("-D past", "-s http -p 5001")
+    separate_node = commands("undo", "Find the drop", "If the nodes have no room").replace("kill $PAST", f"{cascade}kill $PAST")
     one, _, three = site.start_with_archive()
     site.leave_behind(three)
     one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE TABLE items(id INTEGER PRIMARY KEY, name); INSERT INTO items VALUES(1, 'ink')")
@@ -205,16 +216,14 @@ def test_dropped_table(site):
     one.execute("DROP TABLE orders")
     one.execute("DELETE FROM items; UPDATE tickets SET order_id = NULL")
     site.wait_archived()
-    site.shell.start(commands("dropped-table", "Find the statement") + commands("dropped-table-node", "Start the temporary node"))
-    site.shell.wait_for("curl -sf localhost:5001/readyz", bool)
     three.start()
-    assert "error" not in site.shell.run(copy + cascade)
+    assert "error" not in site.shell.run(separate_node, limit_s=LIMIT_S)
     site.check_complete(three)
     assert three.rows("SELECT orders.id, name FROM orders, items") == [[7, "ink"]]
     assert three.rows("SELECT order_id FROM tickets") == [[7]]
     one.execute("DROP TABLE orders")
     with Writers([one], count=2):
-        site.shell.run(commands("dropped-table", "If the dump is large"))
+        site.shell.run(commands("undo", "If the dump is large"))
     assert one.rows("SELECT id FROM orders", "strong") == [[7]]
 
 
@@ -226,7 +235,7 @@ def test_large_dump_is_divided_only_between_rows(site):
     for _ in range(12):
         one.execute("INSERT INTO orders VALUES(?)", text)
     site.shell.run("rqlite -e '.dump orders.sql orders' -e 'DROP TABLE orders'", limit_s=LIMIT_S)
-    site.shell.run(commands("dropped-table", "If the dump is large").replace("| rqlite", "| tee parts.sql | rqlite"), limit_s=LIMIT_S)
+    site.shell.run(commands("undo", "If the dump is large").replace("| rqlite", "| tee parts.sql | rqlite"), limit_s=LIMIT_S)
     assert (site.shell.home / "parts.sql").read_text().count("COMMIT;") == 2
     assert one.rows("SELECT count(*), length(note) FROM orders GROUP BY 2", "strong") == [[12, len(text)]]
 
@@ -251,12 +260,12 @@ def test_disaster_of_a_drop(site):
     one.execute("DROP TABLE orders")
     one.execute("INSERT INTO large VALUES('later')")
     site.wait_ready()
-    site.shell.run(commands("dropped-table", "Find the statement", "Restore that moment into a second database", "Copy the table back",
+    site.shell.run(commands("undo", "Find the drop", "Restore that moment into a second database", "Copy the table back",
                             "Remove the second database"))
     assert one.rows("SELECT id, v FROM orders INDEXED BY by_id, large", "strong") == [[7, "later"]]
 
-    by_name = commands("dropped-database", "Find the drop", "Restore it by its name")
-    by_file = commands("dropped-database", "If the nodes lack the private key").replace("-identity backup.key", "")
+    by_name = commands("undo", "Restore it by its name").replace("products", "sqlite_schema")
+    by_file = commands("undo", "A dropped database without the key").replace("-identity backup.key", "")
     call(one, "DELETE", "/shop")
     call(one, "GET", "/shop", status=404)  # this node has applied the drop
     assert "-- drop database shop" in site.shell.run(by_name)
@@ -268,14 +277,14 @@ def test_disaster_of_a_drop(site):
 
 
 @pytest.mark.parametrize(("guide", "check", "recover", "lost"), [
-    ("lost-quorum", "See the plan", ["Run the printed command", "Add new nodes"], "node1 node3"),
-    ("restore-cluster", "Check the backup", ["Start the first node", "Add the other nodes"], "node1 node2 node3")], ids=["quorum", "site"])
+    ("lost-quorum", "See the plan", ["Run the printed command", "Add new nodes"], "data1 data3"),
+    ("restore-cluster", "Check the backup", ["Start all nodes with empty directories"], "data1 data2 data3")], ids=["quorum", "site"])
 def test_disaster_of_lost_nodes(site, guide, check, recover, lost):
     expected, (one, two, _) = before_the_disaster(site), site.nodes
     site.wait_archived()
     two.rows("SELECT 1", "linearizable")
     for node in site.nodes:
-        if f"node{node.name}" in lost:
+        if f"data{node.name}" in lost:
             node.kill()
     if two.running():
         plan(two)

@@ -1,4 +1,4 @@
-"""What the shell shows and writes: the stored values, and text that stays text (shell-and-tools.md §1.14)."""
+"""What the shell shows and writes: the stored values, and text that stays text (reference/shell.md, "Output modes")."""
 import csv
 import json
 import os

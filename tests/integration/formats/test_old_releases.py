@@ -1,4 +1,4 @@
-"""What each earlier release has stored opens whole (docs/decisions/0047). These tests run the programs of those releases, which
+"""What each earlier release has stored opens whole (internals/formats.md, "Old data"). These tests run the programs of those releases, which
 tools/convert-old-data builds from the history of git. storage/test_old_directories.py has the part that needs only recorded files."""
 import contextlib
 import itertools

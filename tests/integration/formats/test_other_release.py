@@ -88,7 +88,7 @@ def test_the_data_of_the_next_release_is_refused_from_the_confirmation_on(cluste
 
 
 def test_sqlite_computes_indexed_values_as_in_earlier_releases(cluster):
-    """SQLite 3.55 fails this. Before you pin it, solve what docs/decisions/0009 describes."""
+    """SQLite 3.55 fails this. Before you pin it, solve what internals/sql.md, "The pinned SQLite" describes."""
     node = cluster.start()
     node.execute("PRAGMA rqlite_settings='real_digits=15'")
     node.execute("CREATE TABLE t(lat); INSERT INTO t VALUES(1.0 / 3);"

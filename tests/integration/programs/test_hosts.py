@@ -1,4 +1,4 @@
-"""What the cluster knows about the hosts of applications (docs/decisions/0106)."""
+"""What the cluster knows about the hosts of applications (internals/programs.md, "Reports of hosts")."""
 import concurrent.futures
 import contextlib
 import json

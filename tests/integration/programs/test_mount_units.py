@@ -65,7 +65,7 @@ def test_application_of_the_guide_returns_after_a_crash_of_its_mount(cluster, no
     systemctl = Manager(cluster, node, "a")
     (systemctl.units / "gitea.service").write_text(f"[Service]\nExecStart=sh {systemctl.home}/app\nExecStop=sleep 1.5\n")
     (systemctl.units / "gitea.service.d").mkdir()
-    override = re.search(r"```ini\n(.*?)```", pathlib.Path(ROOT, "docs/use/mount-service.md").read_text(), re.S)[1]
+    override = re.search(r"```ini\n(.*?)```", pathlib.Path(ROOT, "docs/use/mount.md").read_text(), re.S)[1]
     (systemctl.units / "gitea.service.d/override.conf").write_text(override)
     systemctl("reenable gitea")
     systemctl("start gitea")

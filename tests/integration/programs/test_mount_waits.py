@@ -1,4 +1,5 @@
-"""What programs see while the cluster does not answer, and with little permission or space (docs/decisions/0093)."""
+"""What programs see while the cluster does not answer, and with little permission or space
+(internals/programs.md, "Only another client makes a database locked")."""
 import concurrent.futures
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""The rows that the leader derives from the pages of programs (docs/decisions/0105).
+"""The rows that the leader derives from the pages of programs (internals/programs.md, "Rows from pages").
 
 RQ_TRANSACTIONS=100000 gives the long run. RQ_OTHER_NODES lists further programs rqlited, with other versions of SQLite."""
 import contextlib

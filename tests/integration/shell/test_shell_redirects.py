@@ -1,4 +1,4 @@
-"""A gateway redirects the shell to its login page (docs/reference/shell-and-tools.md §1.6)."""
+"""A gateway redirects the shell to its login page (reference/shell.md, "Several nodes, redirects, repetition")."""
 import contextlib
 import sqlite3
 

@@ -1,6 +1,6 @@
 """Tests the requests of the shell and its handling of unusual responses, with a fake node (fake_node.py).
 
-S… are the facts of docs/reference/shell-and-tools.md."""
+S… are the facts of docs/reference/shell.md."""
 import base64
 import gzip
 import json

@@ -1,6 +1,6 @@
 """The shell at a terminal: keys, history, completion, colours, Ctrl-C. The node is a fake one (fake_node.py).
 
-S… are the facts of docs/reference/shell-and-tools.md."""
+S… are the facts of docs/reference/shell.md."""
 import contextlib
 import json
 import os

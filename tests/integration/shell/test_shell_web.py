@@ -1,4 +1,4 @@
-"""`.web` (shell-and-tools.md)."""
+"""`.web` (docs/reference/shell.md)."""
 import os
 import subprocess
 

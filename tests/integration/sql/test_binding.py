@@ -1,4 +1,4 @@
-"""Each value of a request is bound to its variable, or refused (docs/reference/http-api.md §4.3)."""
+"""Each value of a request is bound to its variable, or refused (reference/http-api.md, "Parameter values")."""
 import pytest
 
 from common import errors

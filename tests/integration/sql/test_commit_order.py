@@ -1,5 +1,5 @@
 """Interleaves random transactions of all modes on a node. Python's SQLite executes those that commit, one after the other in the
-order of their commits, and must have the same results and the same content (docs/decisions/0083).
+order of their commits, and must have the same results and the same content (internals/transactions.md, "Suspend and replay").
 
 It generates its own ids, except for the unordered tables of a database with concurrent transactions. It gets the random values and
 times that the client was told. One thread sends all requests, so the order is known."""

@@ -1,4 +1,4 @@
-"""SQLite extensions (docs/reference/operations.md §4), with sample_extension.c. Needs cc and sqlite3ext.h."""
+"""SQLite extensions (reference/daemon.md, "Extensions"), with sample_extension.c. Needs cc and sqlite3ext.h."""
 import io
 import os
 import signal

@@ -1,4 +1,4 @@
-"""A client gets only its own ids and counts (docs/reference/http-api.md §6.8)."""
+"""A client gets only its own ids and counts (reference/http-api.md, "last_insert_id and rows_affected")."""
 import subprocess
 
 import pytest

@@ -1,4 +1,4 @@
-"""`rqlited data inspect`, `verify` and `export` on the directories of stopped nodes (docs/use/data-directory.md)."""
+"""`rqlited data inspect`, `verify` and `export` on the directories of stopped nodes (use/disaster.md, "Export the databases of a stopped node")."""
 import contextlib
 import itertools
 import json

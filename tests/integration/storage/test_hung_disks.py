@@ -1,4 +1,4 @@
-"""Disks that never complete an operation (docs/decisions/0089)."""
+"""Disks that never complete an operation (internals/runtime.md, "Operations that hang")."""
 import concurrent.futures
 import socket
 import sqlite3

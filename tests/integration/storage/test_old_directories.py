@@ -1,4 +1,4 @@
-"""Data directories of releases 1.0 and 1.1 are converted, and older ones are refused untouched (docs/decisions/0047).
+"""Data directories of releases 1.0 and 1.1 are converted, and older ones are refused untouched (internals/formats.md, "Old data").
 formats/test_old_releases.py runs the old programs; these tests need only files that they have written.
 
 Each file in tests/fixtures/old has the directory of a node after old_data.record, and its result. The node `stopped` ran in memory and got

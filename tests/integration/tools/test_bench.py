@@ -1,6 +1,6 @@
 """Tests the load generator rqbench: its requests (with fake_node.py), its output, and a run against a real node.
 
-S… are facts of docs/reference/shell-and-tools.md."""
+S… are facts of docs/reference/shell.md."""
 import json
 import re
 import subprocess

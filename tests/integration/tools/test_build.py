@@ -1,4 +1,4 @@
-"""What CMake and tools/prepare do on a machine that lacks something (docs/use/build.md)."""
+"""What CMake and tools/prepare do on a machine that lacks something (use/install.md, "Build from source")."""
 import os
 import pathlib
 import pty

@@ -1,4 +1,4 @@
-"""`rqlited cluster` (docs/reference/cluster-folder.md). test_systemd_guide.py runs its script on hosts."""
+"""`rqlited cluster` (reference/security.md, "The cluster folder"). test_systemd_guide.py runs its script on hosts."""
 import base64
 import pathlib
 import re

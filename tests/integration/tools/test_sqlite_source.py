@@ -1,4 +1,4 @@
-"""tools/sqlite unpacks only what the pinned hash covers (docs/decisions/0009)."""
+"""tools/sqlite unpacks only what the pinned hash covers (internals/sql.md, "The pinned SQLite")."""
 import hashlib
 import importlib.machinery
 import types

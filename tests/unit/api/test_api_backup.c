@@ -1,5 +1,6 @@
 /* Tests GET /db/backup: the request to the node, and the response for each reply
- * (http-api.md §11, §13.1). */
+ * (reference/http-api.md, "Forwarding and redirection to the leader" and
+ * reference/loads.md, "Downloads"). */
 #include "api_fixture.h"
 
 static struct wire_backup asked; /* its names are borrowed until the response */

@@ -1,5 +1,5 @@
-/* Statement bodies (http-api.md §4): JSON in, payload out, read back with the payload's own
- * reader. */
+/* Statement bodies (reference/http-api.md, "Statement request bodies"): JSON in, payload out, read
+ * back with the payload's own reader. */
 #include "api_int.h"
 
 #include <setjmp.h>

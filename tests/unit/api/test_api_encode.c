@@ -1,4 +1,5 @@
-/* Results as JSON (http-api.md §5), driven through the codec as a database would. */
+/* Results as JSON (reference/http-api.md, "Response documents"), driven through the codec as a
+ * database would. */
 #include "api_int.h"
 
 #include <math.h>

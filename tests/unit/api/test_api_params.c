@@ -1,4 +1,4 @@
-/* Query parameters (http-api.md §2). */
+/* Query parameters (reference/http-api.md, "Query parameters"). */
 #include "api_int.h"
 
 #include <setjmp.h>

@@ -317,7 +317,8 @@ static void backup_begin(struct env *e, void *archive)
     archive_update(archive, true, backup_done, NULL);
 }
 
-/* A load or a VACUUM cancels a running backup (docs/decisions/0054), and the workload has both. */
+/* A load or a VACUUM cancels a running backup (internals/storage.md, "Loads"), and the workload has
+ * both. */
 static void backup_run(void)
 {
     for (int attempt = 0; attempt < 100; attempt++) {

@@ -1,4 +1,4 @@
-/* Tests the log archive in the simulated world (docs/reference/operations.md §12). Three nodes archive
+/* Tests the log archive in the simulated world (docs/reference/backups.md). Three nodes archive
  * to one store, which this file implements in place of the objstore module. A fourth host restores.
  *
  * The model computes the value of table t after each committed entry, without SQLite.

@@ -1,6 +1,6 @@
-/* Tests automatic restore and backup in the simulated world (docs/reference/operations.md §1, §2). A
- * node restores the file /store/db and backs its database up to the same file, while its process
- * and its machine crash at random times.
+/* Tests automatic restore and backup in the simulated world (docs/reference/backups.md and
+ * reference/backups.md, "Restores"). A node restores the file /store/db and backs its database up to
+ * the same file, while its process and its machine crash at random times.
  *
  * After each crash, the backup must be a complete database with the restored row, and no older than
  * before. At the end, the backup must contain the last write. */

@@ -1,4 +1,5 @@
-/* Tests the bootstrap of a cluster by several nodes (daemon.md §3.5) in the simulated world.
+/* Tests the bootstrap of a cluster by several nodes
+ * (reference/cluster.md, "Creating a cluster of several nodes") in the simulated world.
  * Complete nodes run the daemon's boot loop. They start at random times on a network with random
  * delays, refusals and resets, for many seeds.
  *

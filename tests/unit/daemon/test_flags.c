@@ -1,4 +1,4 @@
-/* The command line (daemon.md §1.2–§1.5). */
+/* The command line (docs/reference/flags.md). */
 #include "node_config.h"
 
 #include <rq/cluster.h>

@@ -1,4 +1,4 @@
-/* Timeouts that contradict each other (daemon.md §6). */
+/* Timeouts that contradict each other (reference/cluster.md, "Timeouts of Raft"). */
 #include "raft_timeouts.h"
 
 #include <setjmp.h>

@@ -1,5 +1,5 @@
 /* Tests that indexes and stored columns stay in agreement with the SQLite of the node, whatever a program
- * computes (docs/decisions/0105). */
+ * computes (internals/programs.md, "Rows from pages"). */
 #include "db_int.h"
 #include "db_program.h"
 

@@ -1,5 +1,5 @@
 /* Tests backups. A backup shows one point in time, regardless of concurrent writes and part sizes.
- * SQLite or this program can read it back. Formats: http-api.md §13. */
+ * SQLite or this program can read it back. Formats: docs/reference/loads.md. */
 #include "db_fixture.h"
 
 #define SQLITE_ENABLE_PREUPDATE_HOOK 1

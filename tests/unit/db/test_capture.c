@@ -1,4 +1,5 @@
-/* Tests the captured rows (docs/reference/operations.md §3.2) against the content of the database. */
+/* Tests the captured rows (reference/changes.md, "Groups and events") against the content of the
+ * database. */
 #include "db_fixture.h"
 #include <rq/cdc.h>
 #include <rq/util/prng.h>

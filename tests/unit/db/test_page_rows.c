@@ -1,4 +1,5 @@
-/* Tests the events for the commits of programs, and for changes of the schema (docs/decisions/0105). */
+/* Tests the events for the commits of programs, and for changes of the schema
+ * (internals/programs.md, "Rows from pages"). */
 #include "db_program.h"
 #include <rq/json/tree.h>
 #include <rq/util/text.h>

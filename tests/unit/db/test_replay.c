@@ -1,5 +1,6 @@
 /* test_replay.c — suspends a transaction after each step, lets others write, and replays it
- * (docs/decisions/0083). The tests keep the records and the reserved rowids, as nodes do. */
+ * (internals/transactions.md, "Suspend and replay"). The tests keep the records and the reserved
+ * rowids, as nodes do. */
 #include "db_fixture.h"
 #include <rq/db/replay.h>
 #include <rq/wire/delta.h>

@@ -17,7 +17,7 @@ static int64_t pragma(struct node_db *n, const char *name)
     return v;
 }
 
-/* Expected: http-api.md §15.1, the row of store.sqlite3.pragmas. */
+/* Expected: reference/monitoring.md, "Counters of rqlite", the row of store.sqlite3.pragmas. */
 static void test_facts_are_those_of_the_api_document(void **state)
 {
     struct node_db n;

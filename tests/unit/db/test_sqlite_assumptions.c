@@ -1,4 +1,5 @@
-/* test_sqlite_assumptions.c — one test for each row of docs/internals/sqlite-assumptions.md.
+/* test_sqlite_assumptions.c — one test for each row of
+ * internals/sql.md, "What the server assumes about SQLite".
  *
  * The tests use SQLite's own VFS, and only observe its calls. So a failure names the behaviour that
  * another version of SQLite has changed, independently of our VFS. */

@@ -1,4 +1,5 @@
-/* Tests the configuration of -disco-config, and the requests to Consul and etcd (daemon.md §4). */
+/* Tests the configuration of -disco-config, and the requests to Consul and etcd
+ * (reference/cluster.md, "Discovery"). */
 #include "disco_int.h"
 
 #include <rq/env_uv.h>

@@ -1,5 +1,6 @@
-/* A failing disk halts one of three nodes in a process, under load (docs/decisions/0061). The variable
- * RQ_ROUNDS adds so many halts at later and later file operations. */
+/* A failing disk halts one of three nodes in a process, under load
+ * (internals/library.md, "A halt does not end the process"). The variable RQ_ROUNDS adds so many halts
+ * at later and later file operations. */
 #include "nodes.h"
 #include <rq/local.h>
 #include <rq/util/assert.h>

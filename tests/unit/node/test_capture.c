@@ -1,4 +1,4 @@
-/* Tests the delivery of changes by three nodes in the simulated world (docs/reference/operations.md §3).
+/* Tests the delivery of changes by three nodes in the simulated world (docs/reference/changes.md).
  * The endpoint is slow, fails, and loses replies. Nodes crash at any call of the environment, are
  * cut off, and install snapshots. RQ_CAPTURE_SEEDS sets the number of runs.
  *

@@ -1,4 +1,5 @@
-/* test_read_freshness.c — when a read that bounds its age is refused (http-api.md §10.4). */
+/* test_read_freshness.c — when a read that bounds its age is refused
+ * (reference/http-api.md, "freshness, freshness_strict"). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,6 @@
 /* test_series.c — under steady writes, messages and syncs are combined. No read
- * waits for that, and a write waits for at most one delay (docs/decisions/0020). */
+ * waits for that, and a write waits for at most one delay
+ * (internals/replication.md, "Combining work under steady writes"). */
 #include "node_fixture.h"
 
 enum { DELAY_MS = 20 }; /* several times a simulated sync */

@@ -1,4 +1,5 @@
-/* Configuration files, names, signatures and the directory store (docs/reference/operations.md §1, §2).
+/* Configuration files, names, signatures and the directory store (docs/reference/backups.md and
+ * reference/backups.md, "Restores").
  * Servers are in tests/integration/backup/test_object_store.py. */
 #include "objstore_int.h"
 

@@ -1,5 +1,5 @@
-/* test_options.c — the option grammar of docs/reference/shell-and-tools.md §1.3, and addresses
- * (§1.4). */
+/* test_options.c — the option grammar of reference/shell.md, "Options and addresses", and addresses
+ * (reference/shell.md, "Options and addresses"). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

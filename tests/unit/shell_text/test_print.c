@@ -1,4 +1,4 @@
-/* test_print.c — each output mode of docs/reference/shell-and-tools.md §1.14. */
+/* test_print.c — each output mode of reference/shell.md, "Output modes". */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* lineage.h — which objects of an archive belong to a cluster, which cluster owns the store, and which one
- * a restore takes (docs/internals/identity.md). It needs only the names of the objects.
+ * a restore takes (docs/internals/cluster.md). It needs only the names of the objects.
  *
  * The objects with one `cluster_id` are a branch. The first branch of a cluster has the id of the
  * cluster. If another history of that cluster takes the store over, it uses the next id.

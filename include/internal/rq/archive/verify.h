@@ -1,6 +1,7 @@
 /* verify.h — reads the stored objects of one cluster back, and finds the moments that they
- * restore (docs/use/backup-tools.md, docs/decisions/0078). It never changes the store, and the cluster
- * may upload and remove objects meanwhile. Times are Unix times in milliseconds. */
+ * restore (use/backups.md, "Keep the private key off the nodes",
+ * internals/backups.md, "Verification"). It never changes the store, and the cluster may upload and
+ * remove objects meanwhile. Times are Unix times in milliseconds. */
 #ifndef RQ_ARCHIVE_VERIFY_H
 #define RQ_ARCHIVE_VERIFY_H
 

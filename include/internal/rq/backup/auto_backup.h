@@ -1,4 +1,4 @@
-/* auto_backup.h — automatic backups (-auto-backup; docs/reference/operations.md §1). LOOP thread.
+/* auto_backup.h — automatic backups (-auto-backup; docs/reference/backups.md). LOOP thread.
  *
  * The daemon starts the service on every node once a restore is no longer pending, but only the
  * leader uploads, and only if its cluster owns the store. It updates the archive (rq/archive.h), and then

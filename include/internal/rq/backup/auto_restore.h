@@ -1,5 +1,5 @@
-/* auto_restore.h — restores a backup into a new cluster (-auto-restore; docs/reference/operations.md
- * §2). LOOP thread.
+/* auto_restore.h — restores a backup into a new cluster (-auto-restore; reference/backups.md, "Restores").
+ * LOOP thread.
  *
  * The daemon starts the service before it opens the node, even without the flag, because the log
  * may say that a restore is pending. The backup is loaded through the log, and never replaces

@@ -1,5 +1,6 @@
 /* export_check.h — reads the export back, and compares it with the note that its upload has left
- * (docs/use/backup-tools.md, docs/decisions/0078). The cluster may replace the export meanwhile. run() */
+ * (use/backups.md, "Keep the private key off the nodes", internals/backups.md, "Verification"). The
+ * cluster may replace the export meanwhile. run() */
 #ifndef RQ_BACKUP_EXPORT_CHECK_H
 #define RQ_BACKUP_EXPORT_CHECK_H
 

@@ -1,5 +1,5 @@
 /* newer_export.h — the export goes on while uploads of the archive fail, so it can have a newer `default`
- * (docs/reference/offline-tools.md). run() */
+ * (reference/daemon.md, "Reading the directory of a stopped node"). run() */
 #ifndef RQ_BACKUP_NEWER_EXPORT_H
 #define RQ_BACKUP_NEWER_EXPORT_H
 

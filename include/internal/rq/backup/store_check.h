@@ -1,5 +1,5 @@
 /* store_check.h — looks at the store of -auto-backup before a node creates a cluster, so that no empty
- * cluster serves beside a backup (docs/internals/identity.md). A node that joins never needs it. LOOP. */
+ * cluster serves beside a backup (docs/internals/cluster.md). A node that joins never needs it. LOOP. */
 #ifndef RQ_BACKUP_STORE_CHECK_H
 #define RQ_BACKUP_STORE_CHECK_H
 

@@ -1,6 +1,6 @@
 /* leases.h — the part of the catalog that says who holds the lease of each application
- * (docs/decisions/0090). A lease has a record only while it is granted. Memory and threads: as in
- * rq/catalog.h. */
+ * (internals/programs.md, "Leases"). A lease has a record only while it is granted. Memory and
+ * threads: as in rq/catalog.h. */
 #ifndef RQ_CATALOG_LEASES_H
 #define RQ_CATALOG_LEASES_H
 

@@ -1,5 +1,5 @@
 /* lineage.h — the part of the catalog that tells where the data of a cluster comes from
- * (docs/internals/identity.md). Pure.
+ * (docs/internals/cluster.md). Pure.
  *
  * After a start from older copies of the directories, terms and indexes repeat with other entries. So
  * the log is divided into stretches: one begins with each term, and one with the first command of each

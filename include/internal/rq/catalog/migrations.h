@@ -1,5 +1,5 @@
 /* migrations.h — the part of the catalog that has the last online migration of each database
- * (docs/decisions/0107). Memory and threads: as in rq/catalog.h. */
+ * (internals/sql.md, "Online migrations"). Memory and threads: as in rq/catalog.h. */
 #ifndef RQ_CATALOG_MIGRATIONS_H
 #define RQ_CATALOG_MIGRATIONS_H
 

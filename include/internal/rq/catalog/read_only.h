@@ -1,4 +1,5 @@
-/* read_only.h — reads the stored catalog of a stopped node (docs/decisions/0079). run() of any lane. */
+/* read_only.h — reads the stored catalog of a stopped node
+ * (internals/storage.md, "Reading a stopped node"). run() of any lane. */
 #ifndef RQ_CATALOG_READ_ONLY_H
 #define RQ_CATALOG_READ_ONLY_H
 

@@ -1,4 +1,4 @@
-/* space.h — the disk space of stored row changes (docs/decisions/0039). LOOP. */
+/* space.h — the disk space of stored row changes (internals/storage.md, "Disk space"). LOOP. */
 #ifndef RQ_CDC_SPACE_H
 #define RQ_CDC_SPACE_H
 

@@ -1,4 +1,5 @@
-/* leave.h — removes this node from its cluster before it stops (daemon.md §3.9). LOOP thread. */
+/* leave.h — removes this node from its cluster before it stops
+ * (reference/cluster.md, "Leaving at a stop"). LOOP thread. */
 #ifndef RQ_CLUSTER_LEAVE_H
 #define RQ_CLUSTER_LEAVE_H
 

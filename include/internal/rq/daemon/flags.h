@@ -1,4 +1,4 @@
-/* flags.h — parses and checks the command line (daemon.md §1.2–§1.5). No side effects. */
+/* flags.h — parses and checks the command line (docs/reference/flags.md). No side effects. */
 #ifndef RQ_DAEMON_FLAGS_H
 #define RQ_DAEMON_FLAGS_H
 

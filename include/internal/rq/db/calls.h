@@ -1,6 +1,7 @@
-/* calls.h — what the statements of one request have cost (docs/decisions/0087). A *call* is one
- * execution of a statement for a client. The struct belongs to the request: the lane that executes
- * the request fills it, and the node reads it afterwards, so there is no lock. */
+/* calls.h — what the statements of one request have cost
+ * (internals/sql.md, "Statistics by statement"). A *call* is one execution of a statement for a
+ * client. The struct belongs to the request: the lane that executes the request fills it, and the node
+ * reads it afterwards, so there is no lock. */
 #ifndef RQ_DB_CALLS_H
 #define RQ_DB_CALLS_H
 

@@ -1,4 +1,5 @@
-/* erase.h — removes deleted content from the file of a fork (docs/decisions/0065). */
+/* erase.h — removes deleted content from the file of a fork
+ * (internals/backups.md, "What was stored is restored"). */
 #ifndef RQ_DB_ERASE_H
 #define RQ_DB_ERASE_H
 

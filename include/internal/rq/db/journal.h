@@ -1,5 +1,6 @@
 /* journal.h — while a database is being migrated, its writer records each changed row, in the order of the
- * writes (docs/decisions/0107). The record is replicated with them, and needs CLUSTER_VERSION_1_4. */
+ * writes (internals/sql.md, "Online migrations"). The record is replicated with them, and needs
+ * CLUSTER_VERSION_1_4. */
 #ifndef RQ_DB_JOURNAL_H
 #define RQ_DB_JOURNAL_H
 

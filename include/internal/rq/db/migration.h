@@ -1,5 +1,5 @@
 /* migration.h — makes a migrated copy of a database in a file, and keeps it up to date with the rows that
- * change in the original (docs/decisions/0107). The original is only read.
+ * change in the original (internals/sql.md, "Online migrations"). The original is only read.
  *
  *   create ─► copy ─► execute ─► merge ⇄ chunk ─► install ─► close ─► destroy
  *

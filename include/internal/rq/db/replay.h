@@ -1,5 +1,5 @@
 /* replay.h — what db_write and db_query need so that a step of a transaction can be executed again
- * (docs/decisions/0083). Both structs belong to the caller. */
+ * (internals/transactions.md, "Suspend and replay"). Both structs belong to the caller. */
 #ifndef RQ_DB_REPLAY_H
 #define RQ_DB_REPLAY_H
 

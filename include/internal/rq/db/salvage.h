@@ -1,5 +1,6 @@
 /* salvage.h — applies the log to a snapshot that may have damaged pages, so that all other pages are
- * saved in their newest version (docs/decisions/0079). A node never uses it. Thread: that of db_apply. */
+ * saved in their newest version (internals/storage.md, "Reading a stopped node"). A node never uses
+ * it. Thread: that of db_apply. */
 #ifndef RQ_DB_SALVAGE_H
 #define RQ_DB_SALVAGE_H
 

@@ -1,4 +1,5 @@
-/* space.h — disk space that a database needs besides its file (docs/decisions/0039, 0069). */
+/* space.h — disk space that a database needs besides its file (internals/storage.md, "Disk space",
+ * 0069). */
 #ifndef RQ_DB_SPACE_H
 #define RQ_DB_SPACE_H
 

@@ -1,5 +1,5 @@
 /* statistics.h — gathers the statistics of the query planner without the writer
- * (docs/decisions/0116). */
+ * (internals/sql.md, "Statistics of the planner"). */
 #ifndef RQ_DB_STATISTICS_H
 #define RQ_DB_STATISTICS_H
 

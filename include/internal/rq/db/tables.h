@@ -1,5 +1,5 @@
 /* db/tables.h — for tests and the simulator: the tables in memory that lead to a page or verify it
- * (docs/decisions/0038). */
+ * (internals/replication.md, "Each page is verified against its version"). */
 #ifndef RQ_DB_TABLES_H
 #define RQ_DB_TABLES_H
 

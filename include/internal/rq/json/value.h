@@ -1,5 +1,5 @@
 /* value.h — a JSON document that was read into an arena. Unlike cJSON, it keeps numbers as they
- * were written, so 64-bit integers are exact, and strings may contain NUL (docs/decisions/0030).
+ * were written, so 64-bit integers are exact, and strings may contain NUL (internals/tools.md, "Parsers").
  * Pure: any thread. */
 #ifndef RQ_JSON_VALUE_H
 #define RQ_JSON_VALUE_H

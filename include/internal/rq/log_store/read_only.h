@@ -1,5 +1,5 @@
 /* read_only.h — opens the log of a stopped node without changing any file, also if it is damaged
- * (docs/decisions/0079). Thread: run() of any lane, one call at a time. */
+ * (internals/storage.md, "Reading a stopped node"). Thread: run() of any lane, one call at a time. */
 #ifndef RQ_LOG_STORE_READ_ONLY_H
 #define RQ_LOG_STORE_READ_ONLY_H
 

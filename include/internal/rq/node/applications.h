@@ -1,5 +1,6 @@
-/* applications.h — the applications that use the cluster, and their hosts (docs/decisions/0106). Only the
- * leader knows the hosts, from their reports, so call these functions only on the leader. LOOP. */
+/* applications.h — the applications that use the cluster, and their hosts
+ * (internals/programs.md, "Reports of hosts"). Only the leader knows the hosts, from their reports, so
+ * call these functions only on the leader. LOOP. */
 #ifndef RQ_NODE_APPLICATIONS_H
 #define RQ_NODE_APPLICATIONS_H
 

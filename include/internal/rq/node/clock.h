@@ -1,4 +1,4 @@
-/* clock.h — the time according to the wall clocks of all members (docs/internals/clocks.md).
+/* clock.h — the time according to the wall clocks of all members (internals/cluster.md, "Clocks").
  *
  * Code that deletes or expires something by its age asks here, because the clock of this node can
  * be wrong. Times are nanoseconds since 1970. LOOP only; the functions neither wait nor fail. */

@@ -1,4 +1,5 @@
-/* health.h — the conditions of the cluster, as one node knows them (docs/use/health.md). LOOP only.
+/* health.h — the conditions of the cluster, as one node knows them
+ * (use/troubleshooting.md, "Ask the cluster"). LOOP only.
  * The functions wait neither for the disk nor for other members. */
 #ifndef RQ_NODE_HEALTH_H
 #define RQ_NODE_HEALTH_H

@@ -1,4 +1,4 @@
-/* identity.h — the cluster and the term that a node is in (docs/internals/identity.md). Unlike
+/* identity.h — the cluster and the term that a node is in (docs/internals/cluster.md). Unlike
  * node_status_get, these are cheap enough for each request. LOOP. */
 #ifndef RQ_NODE_IDENTITY_H
 #define RQ_NODE_IDENTITY_H

@@ -1,4 +1,5 @@
-/* leader.h — the present leader, and its planned replacement (docs/decisions/0084). LOOP. */
+/* leader.h — the present leader, and its planned replacement (internals/cluster.md, "Planned stops").
+ * LOOP. */
 #ifndef RQ_NODE_LEADER_H
 #define RQ_NODE_LEADER_H
 

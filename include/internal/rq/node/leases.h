@@ -1,5 +1,5 @@
-/* leases.h — the leases of applications (docs/decisions/0090). node_catalog lists them, and requests of
- * the kind WIRE_LEASE change them. LOOP. */
+/* leases.h — the leases of applications (internals/programs.md, "Leases"). node_catalog lists them,
+ * and requests of the kind WIRE_LEASE change them. LOOP. */
 #ifndef RQ_NODE_LEASES_H
 #define RQ_NODE_LEASES_H
 

@@ -1,5 +1,6 @@
-/* migration.h — what the leader knows about the online migration that it runs (docs/decisions/0107). A
- * change of the catalog starts one, and its record there has the outcome. LOOP. */
+/* migration.h — what the leader knows about the online migration that it runs
+ * (internals/sql.md, "Online migrations"). A change of the catalog starts one, and its record there
+ * has the outcome. LOOP. */
 #ifndef RQ_NODE_MIGRATION_H
 #define RQ_NODE_MIGRATION_H
 

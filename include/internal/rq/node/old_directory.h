@@ -1,5 +1,6 @@
-/* old_directory.h — data directories from before release 1.2 (docs/decisions/0047). Those of 1.0 and
- * 1.1 are converted, and older ones are refused. All functions are for run(), and an error comes with
+/* old_directory.h — data directories from before release 1.2 (internals/formats.md, "Old data"). Those
+ * of 1.0 and 1.1 are converted, and older ones are refused. All functions are for run(), and an error
+ * comes with
  * `why`. Only old_directory_rename changes files or needs the lock of the directory. */
 #ifndef RQ_NODE_OLD_DIRECTORY_H
 #define RQ_NODE_OLD_DIRECTORY_H

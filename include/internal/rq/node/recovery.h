@@ -1,5 +1,5 @@
 /* recovery.h — the steps with which a node forms a new cluster from its log, after its cluster has lost
- * its quorum (docs/internals/identity.md). src/service/recovery decides whether it does. All functions need
+ * its quorum (docs/internals/cluster.md). src/service/recovery decides whether it does. All functions need
  * an open node, and borrow their arguments. LOOP. */
 #ifndef RQ_NODE_RECOVERY_H
 #define RQ_NODE_RECOVERY_H

@@ -1,4 +1,5 @@
-/* role.h — makes a voter of a read replica, or the reverse (http-api.md §14.8). LOOP. */
+/* role.h — makes a voter of a read replica, or the reverse (reference/cluster.md, "Read replicas").
+ * LOOP. */
 #ifndef RQ_NODE_ROLE_H
 #define RQ_NODE_ROLE_H
 

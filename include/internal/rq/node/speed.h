@@ -1,4 +1,5 @@
-/* speed.h — how fast the disks, links and processors of the members are (docs/decisions/0085).
+/* speed.h — how fast the disks, links and processors of the members are
+ * (internals/cluster.md, "Slow leaders").
  * LOOP only; the functions neither wait nor fail. */
 #ifndef RQ_NODE_SPEED_H
 #define RQ_NODE_SPEED_H

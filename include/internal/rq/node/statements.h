@@ -1,5 +1,5 @@
 /* statements.h — the totals of the statements that this node has executed, for each database
- * (docs/decisions/0087). They are in memory only. LOOP. */
+ * (internals/sql.md, "Statistics by statement"). They are in memory only. LOOP. */
 #ifndef RQ_NODE_STATEMENTS_H
 #define RQ_NODE_STATEMENTS_H
 

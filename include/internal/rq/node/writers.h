@@ -1,5 +1,6 @@
 /* writers.h — the holders of the writers of all databases, and the writes that wait
- * (http-api.md §22.8; docs/decisions/0088). Only the leader has holders. LOOP. */
+ * (reference/monitoring.md, "Running requests"; internals/transactions.md, "Ending a holder"). Only
+ * the leader has holders. LOOP. */
 #ifndef RQ_NODE_WRITERS_H
 #define RQ_NODE_WRITERS_H
 

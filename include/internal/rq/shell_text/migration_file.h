@@ -1,5 +1,5 @@
 /* migration_file.h — the conventions of migration tools: what the name of a file says, and which part
- * of its text is to be run (docs/reference/databases.md, "Migration folders"). Pure. */
+ * of its text is to be run (reference/migrations.md, "Migration folders"). Pure. */
 #ifndef RQ_SHELL_TEXT_MIGRATION_FILE_H
 #define RQ_SHELL_TEXT_MIGRATION_FILE_H
 

@@ -1,5 +1,5 @@
 /* options.h — parses the command line, RQLITE_HOST and connection URLs of the shell
- * (docs/reference/shell-and-tools.md §1.2 to §1.4). Pure. */
+ * (reference/shell.md, "Options and addresses"). Pure. */
 #ifndef RQ_SHELL_TEXT_OPTIONS_H
 #define RQ_SHELL_TEXT_OPTIONS_H
 

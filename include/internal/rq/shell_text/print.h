@@ -1,4 +1,5 @@
-/* print.h — writes query results and nested documents as text (shell-and-tools.md §1.14, §1.15).
+/* print.h — writes query results and nested documents as text (reference/shell.md, "Output modes" and
+ * "Commands").
  * Pure: all output is appended to a buffer. */
 #ifndef RQ_SHELL_TEXT_PRINT_H
 #define RQ_SHELL_TEXT_PRINT_H

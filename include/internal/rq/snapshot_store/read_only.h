@@ -1,6 +1,7 @@
 /* read_only.h — reads the stored snapshot of a stopped node without changing any file, also if it is
- * damaged (docs/decisions/0079). It sees the snapshot that snapshot_store_open_placed would recover,
- * in either storage mode. Thread: run() of any lane, one call at a time. */
+ * damaged (internals/storage.md, "Reading a stopped node"). It sees the snapshot that
+ * snapshot_store_open_placed would recover, in either storage mode. Thread: run() of any lane, one
+ * call at a time. */
 #ifndef RQ_SNAPSHOT_STORE_READ_ONLY_H
 #define RQ_SNAPSHOT_STORE_READ_ONLY_H
 

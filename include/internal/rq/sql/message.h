@@ -1,6 +1,6 @@
 /* message.h — the only place that interprets the texts of SQLite. Each of them reports something for
- * which SQLite has no result code of its own. docs/internals/sqlite-assumptions.md lists them with
- * their tests. Pure: any thread. All texts are borrowed. */
+ * which SQLite has no result code of its own. internals/sql.md, "What the server assumes about SQLite"
+ * lists them with their tests. Pure: any thread. All texts are borrowed. */
 #ifndef RQ_SQL_MESSAGE_H
 #define RQ_SQL_MESSAGE_H
 

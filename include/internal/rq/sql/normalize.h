@@ -1,5 +1,6 @@
-/* normalize.h — the text of a statement without its values (http-api.md §22.11). Statements that
- * differ only in values, comments, white space or case have the same id. Pure: any thread. */
+/* normalize.h — the text of a statement without its values (reference/monitoring.md, "Statements").
+ * Statements that differ only in values, comments, white space or case have the same id. Pure: any
+ * thread. */
 #ifndef RQ_SQL_NORMALIZE_H
 #define RQ_SQL_NORMALIZE_H
 

@@ -1,4 +1,5 @@
-/* mem_budget.h — the memory budget of one node, and the share of each database (docs/decisions/0067).
+/* mem_budget.h — the memory budget of one node, and the share of each database
+ * (internals/runtime.md, "The memory budget").
  *
  *   limit of the process = reserve + plan.budget        plan.budget >= pages + changed + work + cache
  *

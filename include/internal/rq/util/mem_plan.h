@@ -1,5 +1,5 @@
 /* mem_plan.h — all shares of a node's memory, computed from the limit of its process
- * (docs/decisions/0067). /status shows them as store.memory.plan.
+ * (internals/runtime.md, "The memory budget"). /status shows them as store.memory.plan.
  *
  * The shares are upper limits of different things, and add up to more than the limit. mem_budget.h
  * keeps the sum of what is in use within `budget`. Pure: any thread. */

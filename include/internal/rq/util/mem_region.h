@@ -1,5 +1,6 @@
 /* mem_region.h — blocks that can also be freed all at once, when the code that owns them will never
- * run again: the pages of a halted node (docs/decisions/0061). Thread: any. */
+ * run again: the pages of a halted node (internals/library.md, "A halt does not end the process").
+ * Thread: any. */
 #ifndef RQ_UTIL_MEM_REGION_H
 #define RQ_UTIL_MEM_REGION_H
 

@@ -1,5 +1,5 @@
 /* page_pool.h — the versions of pages that are in memory, for all databases and connections of a node
- * (docs/decisions/0104).
+ * (internals/storage.md, "Versions of pages").
  *
  * A *held* page exists nowhere else, and stays until its owner releases or removes it. A *copy* is also in
  * a file, so the pool evicts it when it needs the room. The pool limits only the copies; whoever holds a

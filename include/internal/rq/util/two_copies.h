@@ -1,5 +1,6 @@
 /* two_copies.h — the rule for a record that is overwritten in place in two files, A and B: the hard
- * state, the record of a stored snapshot, and the catalog (docs/decisions/0074). Pure: any thread.
+ * state, the record of a stored snapshot, and the catalog (internals/storage.md, "Hard state"). Pure:
+ * any thread.
  *
  * A power failure can destroy a sector that is being written, even with the same bytes. Therefore:
  *

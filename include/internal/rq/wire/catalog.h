@@ -42,8 +42,8 @@ enum wire_catalog_operation {
     WIRE_CATALOG_CREATE = 1,
     WIRE_CATALOG_ALTER,
     WIRE_CATALOG_DROP,
-    WIRE_CATALOG_SOURCE,  /* records what a restore has read; its name is `default` */
-    WIRE_CATALOG_GRANT,   /* gives the lease with this name to a holder (docs/decisions/0090) */
+    WIRE_CATALOG_SOURCE, /* records what a restore has read; its name is `default` */
+    WIRE_CATALOG_GRANT, /* gives the lease with this name to a holder (internals/programs.md, "Leases") */
     WIRE_CATALOG_REVOKE,  /* leaves it without a holder */
     WIRE_CATALOG_MIGRATE, /* changes the online migration of the database */
 };

@@ -1,5 +1,5 @@
 /* delta.h — the log entry for writes that the leader has executed: the bytes of pages that changed
- * (docs/decisions/0026). Pure: any thread.
+ * (internals/replication.md, "Why the log carries pages"). Pure: any thread.
  *
  * It is a command of kind WIRE_CMD_DELTA (rq/wire.h) with this body:
  *

@@ -1,5 +1,6 @@
 /* host.h — what a host tells the leader about itself: the body of POST /applications
- * (docs/decisions/0106). A host is one process of `rqlite mount` or `rqlite run --single`.
+ * (internals/programs.md, "Reports of hosts"). A host is one process of `rqlite mount` or `rqlite run
+ * --single`.
  *
  * The body is a JSON object, which docs/reference/openapi.yaml describes. A node ignores unknown keys, so
  * the report needs no format number. All texts end with a NUL. */

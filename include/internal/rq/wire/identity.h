@@ -1,5 +1,5 @@
 /* identity.h — what a node tells other nodes about its cluster, its log and the addresses of members: the
- * bodies of WIRE_IDENTITY_RES and WIRE_SEEN_AT (docs/internals/identity.md). Pure: any thread. */
+ * bodies of WIRE_IDENTITY_RES and WIRE_SEEN_AT (docs/internals/cluster.md). Pure: any thread. */
 #ifndef RQ_WIRE_IDENTITY_H
 #define RQ_WIRE_IDENTITY_H
 

@@ -1,6 +1,6 @@
-/* joined.h — a command that joins several queued requests (http-api.md §12.3). Each of them is executed
- * as if it had come alone, but they share one idempotency key and one trip to the leader. It needs
- * CLUSTER_VERSION_1_4. Pure: any thread.
+/* joined.h — a command that joins several queued requests (reference/http-api.md, "Queued writes").
+ * Each of them is executed as if it had come alone, but they share one idempotency key and one trip to
+ * the leader. It needs CLUSTER_VERSION_1_4. Pure: any thread.
  *
  * It is an EXECUTE with the flags QUEUED and JOINED. In place of a condition (rq/wire.h) it has:
  *

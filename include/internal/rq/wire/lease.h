@@ -1,5 +1,5 @@
 /* lease.h — the messages about the lease of an application: the bodies of POST /leases/NAME and of its
- * response (docs/decisions/0090). Pure: any thread.
+ * response (internals/programs.md, "Leases"). Pure: any thread.
  *
  *   request:  u8 format, u8 operation, u64 claim, u64 serial, u64 token, u64 mark, u32 observed ms,
  *             u16 port, text host

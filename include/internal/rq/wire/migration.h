@@ -1,5 +1,5 @@
 /* migration.h — the record of an online migration, in the catalog and in its changes
- * (docs/decisions/0107). Pure: any thread. */
+ * (internals/sql.md, "Online migrations"). Pure: any thread. */
 #ifndef RQ_WIRE_MIGRATION_H
 #define RQ_WIRE_MIGRATION_H
 

@@ -1,5 +1,5 @@
 /* negotiation.h — how a client and a node agree on a format of the page protocol or of the lease
- * protocol (docs/decisions/0095). Pure: any thread.
+ * protocol (internals/formats.md, "Newer data is refused untouched"). Pure: any thread.
  *
  * The first byte of a request is its format, and the reply has the same format. A client begins with its
  * newest one. A node that does not accept it executes nothing, and responds with the status 400 and

@@ -1,5 +1,5 @@
 /* pages.h — the messages between librqlite and a node: bodies of POST /db/pages/read and
- * /db/pages/write, and of their responses (docs/decisions/0036, 0073). Pure: any thread.
+ * /db/pages/write, and of their responses (docs/internals/programs.md, 0073). Pure: any thread.
  *
  *   request:  u8 format, u8 operation, version, the fields of the operation, list
  *   reply:    u8 format, u8 result (0), u8 flags, version, u32 next page, list
@@ -80,7 +80,7 @@ enum wire_pages_operation {
      * frees the writer. The response ends some time after no such transaction has the writer. */
     WIRE_PAGES_HOLD,
     /* After this transaction, the next LOCK with the same hold id gets the writer first. Only for the
-     * connections of an embedded node (docs/decisions/0059); the HTTP API refuses it. */
+     * connections of an embedded node (docs/internals/library.md); the HTTP API refuses it. */
     WIRE_PAGES_RESERVE,
 
     /* A SYNC whose reply is held while the database has the pages of `version`, for at most

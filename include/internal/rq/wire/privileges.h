@@ -1,5 +1,5 @@
 /* privileges.h — what a client that is limited to some tables may do in one database
- * (docs/reference/permissions.md). Pure: any thread.
+ * (reference/security.md, "Permissions for tables"). Pure: any thread.
  *
  * A list of privileges is a sequence of: u8 actions, the name of a table or view, NUL. An empty name stands
  * for all tables. A client without such a limit has an empty list, so that of any other client begins

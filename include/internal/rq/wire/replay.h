@@ -1,6 +1,6 @@
-/* replay.h — the record from which a leader resumes a transaction (docs/decisions/0083). The node
- * that executes a step returns a receipt. The client's node keeps the payload and the receipt of
- * each step. Pure: any thread.
+/* replay.h — the record from which a leader resumes a transaction
+ * (internals/transactions.md, "Suspend and replay"). The node that executes a step returns a receipt.
+ * The client's node keeps the payload and the receipt of each step. Pure: any thread.
  *
  *   record    the session before the first step; for each step: u32 bytes, payload, u32 bytes,
  *             receipt

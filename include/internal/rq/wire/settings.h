@@ -1,5 +1,5 @@
-/* settings.h — the settings of a database (docs/decisions/0066). They are replicated beside its
- * pages, and stored in the header of each backup file. Pure: any thread. */
+/* settings.h — the settings of a database (internals/databases.md, "Settings"). They are replicated
+ * beside its pages, and stored in the header of each backup file. Pure: any thread. */
 #ifndef RQ_WIRE_SETTINGS_H
 #define RQ_WIRE_SETTINGS_H
 

@@ -1,5 +1,5 @@
 /* speed.h — the body of WIRE_SPEED: what a member has measured about itself
- * (docs/decisions/0085). Any thread. */
+ * (internals/cluster.md, "Slow leaders"). Any thread. */
 #ifndef RQ_WIRE_SPEED_H
 #define RQ_WIRE_SPEED_H
 

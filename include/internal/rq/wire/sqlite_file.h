@@ -32,8 +32,9 @@ enum {
 };
 /* SQLite never uses the page that contains this byte (fileformat2.html §1.4). */
 enum { FILE_LOCK_PAGE = 0x40000000 / WIRE_PAGE_BYTES + 1 };
-/* Digits in the text of a real number, which can be the key of an index (docs/decisions/0066). The
- * option is SQLITE_DBCONFIG_FP_DIGITS. Only SQLite 3.52 to 3.54 has it; others refuse it. */
+/* Digits in the text of a real number, which can be the key of an index
+ * (internals/databases.md, "Settings"). The option is SQLITE_DBCONFIG_FP_DIGITS. Only SQLite 3.52 to
+ * 3.54 has it; others refuse it. */
 enum { FILE_DIGITS_SHORT = 15, FILE_DIGITS_EXACT = 17, FILE_DIGITS_OPTION = 1023 };
 
 /* Returns the default digits of this SQLITE_VERSION_NUMBER. */

@@ -1,4 +1,4 @@
-/* command.h — the dot-commands (docs/reference/shell-and-tools.md §1.12). run.c contains their table. */
+/* command.h — the dot-commands (reference/shell.md, "Commands"). run.c contains their table. */
 #ifndef RQ_SHELL_COMMAND_H
 #define RQ_SHELL_COMMAND_H
 

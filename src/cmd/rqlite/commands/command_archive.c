@@ -1,5 +1,5 @@
 /* command_archive.c — commands for the automatic backup: list what it can restore
- * (docs/reference/operations.md §12.4), make it now, and restore a dropped database from it. */
+ * (reference/backups.md, "Reports"), make it now, and restore a dropped database from it. */
 #include "command.h"
 
 #include "members.h"

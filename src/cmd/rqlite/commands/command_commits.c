@@ -1,5 +1,5 @@
 /* command_commits.c — `.commits`: lists committed commands from GET /db/history, newest first
- * (docs/reference/shell-and-tools.md §1.12). */
+ * (reference/shell.md, "Commands"). */
 #include "command.h"
 
 #include "notice.h"

@@ -1,6 +1,6 @@
 /* command_doctor.c — .doctor and `rqlite doctor`: the conditions of the cluster, the checklist for
  * production, the applications, the holders of writers, long reads, and the statements that lack an index
- * (docs/use/health.md). The nodes judge; this file only prints. */
+ * (use/troubleshooting.md, "Ask the cluster"). The nodes judge; this file only prints. */
 #include "command.h"
 
 #include <rq/http.h>

@@ -1,5 +1,6 @@
 /* command_folder.c — `.backup --all` and `.restore --all`: copy databases to and from a folder
- * (docs/decisions/0081). The console writes and reads the same files (backup.mjs).
+ * (internals/backups.md, "Manual backups of all databases"). The console writes and reads the same
+ * files (backup.mjs).
  *
  *   NAME.sqlite      one for each database
  *   databases.json   {"databases":[{"name","size","limits","settings"} or {"name","missing":true}]}

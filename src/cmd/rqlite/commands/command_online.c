@@ -1,5 +1,6 @@
 /* command_online.c — .online and `rqlite online`: lets a tool migrate a fork of the chosen database, and then
- * switches to it (docs/use/online-migrations.md). The cluster has the state, so each step can be another call. */
+ * switches to it (use/migrations.md, "Migrate without stopping the writes"). The cluster has the
+ * state, so each step can be another call. */
 #include "command.h"
 
 #include "interrupt.h"

@@ -6,7 +6,7 @@
 
 #include <rq/shell_text/statement.h>
 
-/* Joins lines until a statement is complete (docs/reference/shell-and-tools.md §1.11). */
+/* Joins lines until a statement is complete (reference/shell.md, "Lines"). */
 struct run_lines {
     struct buf text; /* the collected lines, with their ends */
 

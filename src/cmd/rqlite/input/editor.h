@@ -1,5 +1,5 @@
 /* editor.h — line editing on a terminal with libedit: keys, history, completion, colours
- * (docs/reference/shell-and-tools.md §1.9). */
+ * (docs/reference/shell.md). */
 #ifndef RQ_SHELL_EDITOR_H
 #define RQ_SHELL_EDITOR_H
 

@@ -1,5 +1,5 @@
 /* input.h — reads lines from a terminal or a pipe, with the prompt where rqlite prints one
- * (docs/reference/shell-and-tools.md §1.8). */
+ * (reference/shell.md, "Terminals and pipes"). */
 #ifndef RQ_SHELL_INPUT_H
 #define RQ_SHELL_INPUT_H
 

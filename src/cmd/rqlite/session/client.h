@@ -1,6 +1,7 @@
 /* client.h — sends HTTP requests to one of several nodes. One request at a time, on
  * one thread. A request that has failed is repeated at the next node, if rq/wire/failure.h
- * allows that (docs/reference/shell-and-tools.md §1.5, §1.6). */
+ * allows that (reference/shell.md, "TLS, credentials, time limits" and "Several nodes, redirects,
+ * repetition"). */
 #ifndef RQ_SHELL_CLIENT_H
 #define RQ_SHELL_CLIENT_H
 

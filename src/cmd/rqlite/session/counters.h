@@ -1,7 +1,7 @@
 /* counters.h — last_insert_rowid() and changes() of the shell. The server keeps them only for one
  * request, so the shell sends the values of each response with its next statement
- * (docs/reference/http-api.md §6.8). A value that the shell does not know is left empty, and a statement
- * that needs it fails. */
+ * (reference/http-api.md, "last_insert_id and rows_affected"). A value that the shell does not know is
+ * left empty, and a statement that needs it fails. */
 #ifndef RQ_SHELL_COUNTERS_H
 #define RQ_SHELL_COUNTERS_H
 

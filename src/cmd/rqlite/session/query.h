@@ -1,4 +1,4 @@
-/* query.h — sends SQL to the server and prints the results (docs/reference/shell-and-tools.md §1.13). */
+/* query.h — sends SQL to the server and prints the results (reference/shell.md, "SQL"). */
 #ifndef RQ_SHELL_QUERY_H
 #define RQ_SHELL_QUERY_H
 

@@ -18,7 +18,7 @@
 #include <rq/shell_text/print.h>
 #include <rq/sql/script.h>
 
-/* Exit status of a script (docs/reference/shell-and-tools.md §1.18). */
+/* Exit status of a script (reference/shell.md, "Exit status"). */
 enum session_outcome {
     SESSION_GOOD = 0,
     SESSION_FAILED = 1, /* a statement or command */

@@ -1,6 +1,6 @@
 /* settings.h — the PRAGMA settings of a script, such as foreign_keys. The server keeps that one for
  * all clients, and the others for one request. So the shell keeps those of a script, and sends them
- * with each write to /db/load, which restores them afterwards (docs/decisions/0023-scripts.md). */
+ * with each write to /db/load, which restores them afterwards (internals/tools.md, "Scripts"). */
 #ifndef RQ_SHELL_SETTINGS_H
 #define RQ_SHELL_SETTINGS_H
 

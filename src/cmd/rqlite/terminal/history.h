@@ -1,5 +1,5 @@
 /* history.h — stores the inputs of this and earlier sessions, in memory and in a file with one
- * entry per line (docs/reference/shell-and-tools.md §1.10). */
+ * entry per line (reference/shell.md, "History"). */
 #ifndef RQ_SHELL_HISTORY_H
 #define RQ_SHELL_HISTORY_H
 

@@ -1,5 +1,6 @@
-/* options.c — parses the command line with a table of options (docs/reference/shell-and-tools.md
- * §1.3). */
+/* options.c — parses the command line with a table of options
+ * (reference/shell.md, "Options and addresses").
+ * */
 #include <rq/http.h>
 #include <rq/shell_text/options.h>
 #include <rq/util/assert.h>

@@ -1,4 +1,5 @@
-/* print_cell.c — reads a value of a result (http-api.md §5.6.6), and writes it as plain text. */
+/* print_cell.c — reads a value of a result (reference/http-api.md, "exact_values"), and writes it as
+ * plain text. */
 #include "print_int.h"
 
 #include <rq/util/hex.h>

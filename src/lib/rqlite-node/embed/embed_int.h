@@ -1,5 +1,6 @@
-/* embed_int.h — the implementation of rqlite_node.h (docs/decisions/0060). It guarantees that no call
- * uses a node after it was freed, and that the LOOP never waits for the application.
+/* embed_int.h — the implementation of rqlite_node.h (internals/library.md, "Handles and callbacks").
+ * It guarantees that no call uses a node after it was freed, and that the LOOP never waits for the
+ * application.
  *
  *   embed.c       open, close and exit
  *   operations.c  the other calls, as blocking sequences of requests

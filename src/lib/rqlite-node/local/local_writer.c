@@ -1,5 +1,5 @@
 /* local_writer.c — the connections to one database write one after the other, and share commits
- * (docs/decisions/0059).
+ * (docs/internals/library.md).
  *
  *   wait to be the owner ─┬─► LOCK ──────────┬─► write ─┬─► COMMIT alone
  *                         └─► join a bundle ─┘          └─► add to the bundle, pass on, wait for it

@@ -1,4 +1,4 @@
-/* archive_claim.c — the stored form of claims (docs/reference/operations.md §12.7).
+/* archive_claim.c — the stored form of claims (reference/backups.md, "The owner of a store").
  *
  *   owner/epoch-term-index-start-stretch-branch-cluster-parent-parent_index-time-tag.kind
  *

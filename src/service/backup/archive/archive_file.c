@@ -1,5 +1,5 @@
-/* archive_file.c — writes and reads the records of an archived object (docs/reference/operations.md
- * §12.2).
+/* archive_file.c — writes and reads the records of an archived object (internals/backups.md, "Objects").
+ *
  *
  *   | crc u32 | length u32 | version u8 | kind u8 | packed u8 | bytes |
  *

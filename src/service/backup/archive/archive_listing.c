@@ -1,5 +1,5 @@
 /* archive_listing.c — the list of stored objects. Their names alone determine the chains of images and
- * the ranges that can be restored (docs/reference/operations.md §12.2). Segments may overlap, and a database
+ * the ranges that can be restored (internals/backups.md, "Objects"). Segments may overlap, and a database
  * may have several images of one index: committed data is equal on all nodes of a cluster. */
 #include "archive_int.h"
 

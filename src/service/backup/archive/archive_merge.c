@@ -1,4 +1,4 @@
-/* archive_merge.c — replaces many small segments by one (docs/decisions/0111).
+/* archive_merge.c — replaces many small segments by one (internals/backups.md, "An archive that ages").
  *
  * A leader may have no key for its own segments. So it uploads their entries again from its log, and then
  * removes them. Segments may overlap, so each step leaves an archive that restores the same moments.

@@ -1,4 +1,4 @@
-/* archive_name.c — the names of objects (docs/reference/operations.md §12.2). Pure.
+/* archive_name.c — the names of objects (internals/backups.md, "Objects"). Pure.
  *
  *   cluster-database-last-base-time-term-detail-extra-extra-extra-stretch-keys-checksum.kind[.age][.vN]
  *

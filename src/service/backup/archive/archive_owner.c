@@ -1,4 +1,4 @@
-/* archive_owner.c — decides whether a leader may upload to its store (docs/internals/identity.md).
+/* archive_owner.c — decides whether a leader may upload to its store (docs/internals/cluster.md).
  *
  *   the owner is                                     this leader
  *   an earlier leader of its own history             claims the store for its term, and uploads

@@ -1,5 +1,5 @@
 /* archive_plan.c — finds the manifest and the index for the target of a restore, or says why the archive
- * does not have it (docs/reference/operations.md §12.3).
+ * does not have it (reference/backups.md, "Choosing a moment").
  *
  * A time is first turned into an index: the one before the first entry with a later time. Entries have
  * the time of the leader's clock. If the entries after that one show that a clock was wrong, the time

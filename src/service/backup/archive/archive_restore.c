@@ -1,5 +1,6 @@
-/* archive_restore.c — rebuilds one database or all of them as SQLite files (docs/reference/operations.md
- * §12.3).
+/* archive_restore.c — rebuilds one database or all of them as SQLite files
+ * (reference/backups.md, "Choosing a moment").
+ *
  *
  *   list ─► plan ─► manifest ─► segments ─► for each database: its chain of images, its entries
  *

@@ -1,4 +1,4 @@
-/* archive_retention.c — removes the objects that no kept moment needs (docs/reference/operations.md §12.6).
+/* archive_retention.c — removes the objects that no kept moment needs (reference/backups.md, "Retention").
  *
  * One manifest is the oldest that stays. Everything else follows from it, and is removed in an order
  * that leaves each remaining object usable, wherever the removal is interrupted:

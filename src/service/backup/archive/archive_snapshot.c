@@ -1,4 +1,5 @@
-/* archive_snapshot.c — stores a snapshot of all databases (docs/reference/operations.md §12.5).
+/* archive_snapshot.c — stores a snapshot of all databases
+ * (reference/backups.md, "Snapshots of the databases").
  * snapshot_store has the order.
  *
  * A manifest is stored only after its images. So a failure leaves the previous snapshot intact, and the

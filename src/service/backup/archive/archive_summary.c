@@ -1,5 +1,5 @@
 /* archive_summary.c — what a listing means for the uploader of one cluster, and its report to the
- * operator (docs/reference/operations.md §12.4). It neither reads nor changes the store. */
+ * operator (reference/backups.md, "Reports"). It neither reads nor changes the store. */
 #include "archive_int.h"
 
 #include <rq/json/fields.h>

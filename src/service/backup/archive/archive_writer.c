@@ -1,5 +1,5 @@
 /* archive_writer.c — the uploader: decides what the leader stores and removes, in rounds
- * (docs/reference/operations.md §12.1). round_run has the order, and archive_writer.h lists the parts.
+ * (reference/backups.md, "Uploads"). round_run has the order, and archive_writer.h lists the parts.
  *
  * The store is the only durable state: a new leader continues after what it lists. Followers only look at
  * the store, to keep the entries that it lacks, and to notice that uploads have stopped. */

@@ -1,5 +1,5 @@
 /* archive_writer_claim.c — lets a round upload only if a quorum has confirmed its leader, and if its cluster
- * owns the store (docs/internals/identity.md). archive_owner.c has the rules. */
+ * owns the store (docs/internals/cluster.md). archive_owner.c has the rules. */
 #include "archive_writer.h"
 
 #include <rq/node/recovery.h>

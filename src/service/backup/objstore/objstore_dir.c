@@ -1,5 +1,6 @@
-/* objstore_dir.c — stores backups in a local or mounted directory (operations.md §1.3, §1.6). Each
- * file is written under a temporary name, synced, then renamed.
+/* objstore_dir.c — stores backups in a local or mounted directory
+ * (reference/backups.md, "Object stores" and "The export"). Each file is written under a temporary
+ * name, synced, then renamed.
  *
  *   NAME                            the backup; its version is its size and checksum
  *   .NAME..mark-VERSION-CLUSTER-ID  empty. It is created before the rename, so a crash never leaves

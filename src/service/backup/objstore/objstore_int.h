@@ -64,7 +64,8 @@ enum { OBJSTORE_TIME_MAX = 24 };
 void objstore_time_text(int64_t wall_ns, char out[OBJSTORE_TIME_MAX]);
 /* "2013-05-24T00:00:00Z" to Unix seconds; 0: not such a time. */
 int64_t objstore_time_parse(struct slice text);
-/* name with the time before its last element (operations.md §1.5): "a/20130524000000_b". wall_ns 0:
+/* name with the time before its last element (reference/backups.md, "The export"):
+ * "a/20130524000000_b". wall_ns 0:
  * name. */
 void objstore_stamp(struct buf *out, const char *name, int64_t wall_ns);
 /* "crc32c=" and the four bytes, big-endian, in base64, as in Google's header X-Goog-Hash. */

@@ -1,5 +1,5 @@
 /* objstore_marks.c — keeps the mark of a backup in S3 a second time, in the name of an empty
- * object, because some servers and copying tools lose metadata (operations.md §1.6).
+ * object, because some servers and copying tools lose metadata (reference/backups.md, "The export").
  *
  *   NAME.marks/SIZExCRC32C-CLUSTER-ID
  *

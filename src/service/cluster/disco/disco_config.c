@@ -1,4 +1,4 @@
-/* disco_config.c — reads -disco-config, and sets the defaults (daemon.md §4.1–§4.3). */
+/* disco_config.c — reads -disco-config, and sets the defaults (reference/cluster.md, "Consul and etcd"). */
 #include "disco_int.h"
 
 #include <rq/config.h>

@@ -1,4 +1,5 @@
-/* db_trees.c — finds the records that a commit has changed, from its pages (docs/decisions/0105).
+/* db_trees.c — finds the records that a commit has changed, from its pages
+ * (internals/programs.md, "Rows from pages").
  *
  * A page does not name its b-tree, and SQLite does not write the pages above a changed one. So a map has
  * the parent of each page before the commit. A page is *touched* if it, or a page below it, was written.

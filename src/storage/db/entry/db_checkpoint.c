@@ -1,4 +1,5 @@
-/* db_checkpoint.c — tidies the versions of pages between two transactions (docs/decisions/0104):
+/* db_checkpoint.c — tidies the versions of pages between two transactions
+ * (internals/storage.md, "Versions of pages"):
  *
  *   free those that are replaced ─► shorten the writer's WAL index ─► write the main file, if allowed
  *

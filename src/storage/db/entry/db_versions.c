@@ -1,11 +1,11 @@
 /* db_versions.c — gives librqlite the pages of the database as of an earlier entry, and tells it
- * which pages have changed since (docs/decisions/0036).
+ * which pages have changed since (docs/internals/programs.md).
  *
  *   changed_at[page]   the last transaction that changed it; complete for those after `from`
  *   ring               former content, oldest first; complete for transactions after `floor`
  *
  * The ring serves the snapshots that have no lease on this node (db_lease.c).
- * docs/decisions/0074 explains why both exist.
+ * internals/storage.md, "Hard state" explains why both exist.
  *
  * Both contain commit numbers, because the leader notes a change before its entry has an index. A
  * version is the index of a transaction, so it contains a change if it is not below that number.

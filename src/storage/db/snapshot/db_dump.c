@@ -1,4 +1,5 @@
-/* db_dump.c — writes the database as SQL text (http-api.md §13.2) while it steps through the rows.
+/* db_dump.c — writes the database as SQL text (reference/loads.md, "SQL text") while it steps through
+ * the rows.
  * Called by db_backup.c, on a connection with an open read transaction. The memory is that of
  * SQLite's current row and the caller's buffer.
  *

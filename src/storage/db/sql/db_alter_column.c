@@ -1,4 +1,4 @@
-/* db_alter_column.c — libSQL's statement (docs/decisions/0035)
+/* db_alter_column.c — libSQL's statement (internals/sql.md, "The SQL of libSQL")
  *
  *   ALTER TABLE table ALTER COLUMN name TO name definition
  *

@@ -1,5 +1,6 @@
 /* db_bind.c — binds the parameters of a request to the statements of its text, by the rules of
- * http-api.md §4.3. The time is linear in the text and the parameters, apart from one sort. */
+ * reference/http-api.md, "Parameter values". The time is linear in the text and the parameters, apart
+ * from one sort. */
 #include "db_int.h"
 
 #include <rq/sql/variables.h>

@@ -145,7 +145,9 @@ static uint64_t time_take(const struct db_run *r)
 void db_call_end(const struct db_run *r, bool ok)
 {
     enum { UNPREPARED_ID = 1 };
-    enum { OTHER_STEPS = 0 }; /* a counter without a name (docs/internals/sqlite-assumptions.md) */
+    enum {
+        OTHER_STEPS = 0
+    }; /* a counter without a name (internals/sql.md, "What the server assumes about SQLite") */
     const struct db_stmt *s = r->at.stmt;
     const uint64_t ns = time_take(r);
     struct db_call_totals t = {.calls = 1,

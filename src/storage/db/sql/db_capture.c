@@ -1,4 +1,4 @@
-/* db_capture.c — captures what the SQL of clients changes (operations.md §3.2).
+/* db_capture.c — captures what the SQL of clients changes (reference/changes.md, "Groups and events").
  *
  *   rows: SQLite's pre-update hook ───────────────┬─► events ─► the next entry of the log
  *   schema: compared before and after a statement ┘             ─► the sink of each node (db_view.c)

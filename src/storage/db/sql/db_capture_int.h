@@ -1,5 +1,6 @@
-/* db_capture_int.h — the events of the next entry (operations.md §3.2). db_events.c encodes them, for
- * the SQL of clients (db_capture.c) and for the pages of programs (db_page_rows.c). */
+/* db_capture_int.h — the events of the next entry (reference/changes.md, "Groups and events").
+ * db_events.c encodes them, for the SQL of clients (db_capture.c) and for the pages of programs
+ * (db_page_rows.c). */
 #ifndef RQ_DB_CAPTURE_INT_H
 #define RQ_DB_CAPTURE_INT_H
 

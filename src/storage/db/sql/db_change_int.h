@@ -1,5 +1,5 @@
 /* db_change_int.h — the change of one row, as the journal of an online migration has it
- * (docs/decisions/0107).
+ * (internals/sql.md, "Online migrations").
  *
  *   sql/db_change.c          its encoding
  *   sql/db_written.c         what a statement writes, which SQLite's hook does not report

@@ -1,5 +1,6 @@
 /* db_commands.h — the statements that an entry records for /db/history and for the log of changes of the
- * schema (http-api.md §22.10). A statement is added once it was executed, and a rollback removes it again.
+ * schema (reference/monitoring.md, "The history of commands"). A statement is added once it was
+ * executed, and a rollback removes it again.
  * So an entry names only statements that it commits. */
 #ifndef RQ_DB_COMMANDS_H
 #define RQ_DB_COMMANDS_H

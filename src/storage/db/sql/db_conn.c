@@ -155,7 +155,8 @@ static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, 
         return err_set(why, ERR_NOMEM, "no memory for the functions of a connection");
     (void)sqlite3_extended_result_codes(conn, 1);
     /* A reader never commits, so it keeps SQLite's default of wal_autocheckpoint, which tools
-     * compare (http-api.md §19). The first read of the schema fixes the text encoding. */
+     * compare (reference/clients.md, "Applications on a mount"). The first read of the schema fixes
+     * the text encoding. */
     (void)snprintf(sql, sizeof(sql),
                    "PRAGMA synchronous=OFF;PRAGMA temp_store=FILE;PRAGMA recursive_triggers=OFF;"
                    "PRAGMA cache_size=%u;PRAGMA foreign_keys=OFF;%s",

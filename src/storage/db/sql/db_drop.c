@@ -74,7 +74,8 @@ static void actions_check(struct db_steps *s, const struct db_drop *drop)
 
 /* ---- a DROP without foreign keys ------------------------------------------------------------- */
 
-/* -fk-rebuild-prefix (docs/decisions/0034): returns true if there is a table that will replace this one.
+/* -fk-rebuild-prefix (internals/tools.md, "Streams of libSQL"): returns true if there is a table that
+ * will replace this one.
  * The step fails unless it has the parents of all child rows. */
 static bool replacement_check(struct db_steps *s, const char *prefix)
 {

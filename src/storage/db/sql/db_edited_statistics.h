@@ -1,5 +1,5 @@
 /* db_edited_statistics.h — marks the tables whose rows in sqlite_stat1 a client has changed, so that the
- * automatic ANALYZE leaves them alone (docs/decisions/0116).
+ * automatic ANALYZE leaves them alone (internals/sql.md, "Statistics of the planner").
  *
  * The mark is a further row without statistics. SQLite ignores it, and removes it with the others when
  * the table is analyzed or dropped. */

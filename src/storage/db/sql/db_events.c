@@ -1,5 +1,5 @@
-/* db_events.c — encodes changes of rows and of the schema as JSON (operations.md §3.2), within the size
- * limit of an entry. */
+/* db_events.c — encodes changes of rows and of the schema as JSON
+ * (reference/changes.md, "Groups and events"), within the size limit of an entry. */
 #include "db_capture_int.h"
 #include <rq/json/fields.h>
 #include <rq/util/utf8.h>

@@ -1,4 +1,4 @@
-/* db_extensions.c — the SQLite extensions of a node (docs/decisions/0018). db_conn.c loads
+/* db_extensions.c — the SQLite extensions of a node (internals/sql.md, "Extensions"). db_conn.c loads
  * them into every connection. */
 #include "db_int.h"
 
@@ -97,7 +97,7 @@ void db_extensions_close(struct env *e)
     *env_loaded_code(e) = NULL;
 }
 
-/* ---- functions that a replay cannot repeat (docs/decisions/0083) ----------------------------- */
+/* ---- functions that a replay cannot repeat --------------------------------------------------- */
 
 bool db_extensions_have_volatile(struct env *e)
 {

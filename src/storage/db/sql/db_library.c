@@ -1,5 +1,5 @@
 /* db_library.c — sets up SQLite for the process: allocator, threading mode, VFSes. Also identifies
- * the build of SQLite, which nodes compare in their handshake (daemon.md §14). */
+ * the build of SQLite, which nodes compare in their handshake (docs/reference/daemon.md). */
 #include "db_int.h"
 #include <rq/util/date.h>
 #include <rq/util/endian.h>

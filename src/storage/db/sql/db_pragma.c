@@ -401,7 +401,7 @@ bool db_pragma_reads(const struct sql_pragma *p, bool own_settings)
     return rule->value == VALUE_ARGUMENT || rule->value == VALUE_IGNORED;
 }
 
-/* ---- PRAGMAs for which the whole request is refused (http-api.md §8) ------------------------- */
+/* ---- PRAGMAs for which the whole request is refused ------------------------------------------ */
 
 static bool statement_is_disallowed(struct slice statement)
 {

@@ -1,5 +1,5 @@
 /* db_privileges.c — enforces the privileges of a client that is limited to some tables
- * (docs/decisions/0115). The authorizers call it.
+ * (internals/sql.md, "Permissions for tables"). The authorizers call it.
  *
  * The client needs a privilege for each table that its own text names. What the views, triggers, foreign keys
  * and virtual tables of the schema do in turn is allowed, because only a client without limits can define

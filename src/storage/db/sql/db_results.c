@@ -1,5 +1,6 @@
 /* db_results.c — computes a digest of the result of each text in a transaction. The first execution
- * appends it to a receipt, and a replay compares it with that receipt (docs/decisions/0083).
+ * appends it to a receipt, and a replay compares it with that receipt
+ * (internals/transactions.md, "Suspend and replay").
  *
  * The digest covers all that the client can see, except durations. It is SHA-256 with the secret seed
  * of the transaction as a prefix, so a client cannot choose two results with the same digest. */

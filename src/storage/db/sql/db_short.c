@@ -1,4 +1,4 @@
-/* db_short.c — a read connection on which no query can take long (docs/decisions/0015).
+/* db_short.c — a read connection on which no query can take long (internals/runtime.md, "Short reads").
  *
  * Counting instructions is not enough: SQLite cannot be interrupted within one, and one can call a
  * slow function or read a whole table. So each way to spend time has its own limit:

@@ -1,4 +1,5 @@
-/* db_simple.c — recognizes the queries that may be prepared on the LOOP (docs/decisions/0015).
+/* db_simple.c — recognizes the queries that may be prepared on the LOOP
+ * (internals/runtime.md, "Short reads").
  *
  * Nothing interrupts SQLite while it resolves names. So a query is simple only if everything that
  * SQLite looks at is small: a few tokens, and the definition of one ordinary table. */

@@ -1,5 +1,5 @@
-/* db_vector.h — vectors as libSQL stores them (docs/decisions/0035). Shared by the functions
- * (db_vector.c), the index (db_vector_index.c) and the search (db_vector_search.c).
+/* db_vector.h — vectors as libSQL stores them (internals/sql.md, "The SQL of libSQL"). Shared by the
+ * functions (db_vector.c), the index (db_vector_index.c) and the search (db_vector_search.c).
  *
  *   32 bits:  | float, little-endian | …
  *   64 bits:  | double, little-endian | … | 2 |      an odd length: the last byte is the type */

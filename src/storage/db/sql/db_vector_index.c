@@ -1,5 +1,5 @@
 /* db_vector_index.c — stores libSQL's vector index as an index that plain SQLite understands
- * (docs/decisions/0035). The statement
+ * (internals/sql.md, "The SQL of libSQL"). The statement
  *
  *   CREATE INDEX i ON t(libsql_vector_idx(v, 'metric=l2')) WHERE condition
  *

@@ -1,4 +1,4 @@
-/* db_lease.c — keeps the last snapshot of each client of librqlite readable (docs/decisions/0036).
+/* db_lease.c — keeps the last snapshot of each client of librqlite readable (docs/internals/programs.md).
  *
  * A lease is a pin that no request ends: it moves with the client's next snapshot, or expires. So a
  * busy client costs nothing, and an idle one at most one copy of each page (db_retained.c). A lease

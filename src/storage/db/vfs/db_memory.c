@@ -1,5 +1,5 @@
 /* db_memory.c — counts the versions of a database in memory as pages of the node's budget
- * (docs/decisions/0067), before they enter the pool. APPLY.
+ * (internals/runtime.md, "The memory budget"), before they enter the pool. APPLY.
  *
  * A write can be refused. Committed data cannot. */
 #include "db_int.h"

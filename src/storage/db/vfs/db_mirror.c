@@ -1,5 +1,5 @@
 /* db_mirror.c — lets other processes read a live database, whose changed pages are only in the pool
- * (docs/decisions/0104).
+ * (internals/storage.md, "Versions of pages").
  *
  * Usually the header of the shared WAL index is invalid, so SQLite in another process waits for up to ten
  * seconds. The node looks for such a process at intervals, and then writes what it needs to the WAL:

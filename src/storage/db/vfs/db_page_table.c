@@ -1,5 +1,5 @@
 /* db_page_table.c — the checksum and the place of each version of each page of a replicated file
- * (docs/decisions/0038).
+ * (internals/replication.md, "Each page is verified against its version").
  *
  *   pages[7] ─► older[9] ─► older[4]        the versions of page 7, from new to old
  *

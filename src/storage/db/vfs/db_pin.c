@@ -1,4 +1,5 @@
-/* db_pin.c — reads the pages of a replicated file as of one published state (docs/decisions/0050).
+/* db_pin.c — reads the pages of a replicated file as of one published state
+ * (internals/storage.md, "Readers do not hold the WAL").
  *
  * A pin delays no snapshot. So a version of a page can move while a pin needs it:
  *

@@ -1,4 +1,5 @@
-/* db_place.c — stores, reads and frees the bytes of one version of a page (docs/decisions/0104).
+/* db_place.c — stores, reads and frees the bytes of one version of a page
+ * (internals/storage.md, "Versions of pages").
  *
  * A new version goes to the pool, or to the spill file if the memory budget has no room for it. A database
  * in memory has counted the room before (db_memory.c). The pool may also have a copy of a version that is

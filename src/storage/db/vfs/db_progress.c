@@ -1,5 +1,5 @@
 /* db_progress.c — decides when a running statement checks its deadline and whether it is canceled
- * (docs/decisions/0068).
+ * (internals/runtime.md, "Shares of processors").
  *
  * One instruction can call a slow function, so the number of instructions says little about time.
  * SQLite therefore calls the progress handler often, and the handler only looks whether the timer

@@ -1,6 +1,6 @@
 /* db_retained.c — frees the versions of pages that the published state has replaced, and keeps those that a
- * pin sees (docs/decisions/0050). So one reader costs at most one copy of each page, however much is
- * written.
+ * pin sees (internals/storage.md, "Readers do not hold the WAL"). So one reader costs at most one copy
+ * of each page, however much is written.
  *
  * A version that is still in the main file costs nothing, until that file is written. All others are
  * *retained*: the first ones in the pool, further ones in the spill file. Their total is limited. At the

@@ -7,7 +7,8 @@
  * the handle of the main file. Errors are recorded with db_context_failed, so that a failure of the
  * machine is not reported as a failure of the statement.
  *
- * docs/internals/sqlite-assumptions.md lists the behaviour of SQLite that this file relies on. */
+ * internals/sql.md, "What the server assumes about SQLite" lists the behaviour of SQLite that this
+ * file relies on. */
 #include "db_int.h"
 #include <rq/env_room.h>
 #include <rq/util/endian.h>

@@ -1,6 +1,8 @@
 /* db_wal.c — the two views of a replicated file, and access to its WAL without SQLite
- * (docs/decisions/0026). The format is that of https://sqlite.org/walformat.html §2.3.
- * docs/internals/sqlite-assumptions.md lists the behaviour of SQLite that this file relies on.
+ * (internals/replication.md, "Why the log carries pages"). The format is that of
+ * https://sqlite.org/walformat.html §2.3.
+ * internals/sql.md, "What the server assumes about SQLite" lists the behaviour of SQLite that this
+ * file relies on.
  *
  *   frames   | of applied entries | that Raft has not committed |
  *                                 ▲ published                   ▲ tip
@@ -21,7 +23,7 @@
  * and db_pin.c returns the version of their transaction.
  *
  * A WAL index has no checksums except for its header. db_page_table.c decides whether it has led to
- * the right version (docs/decisions/0038). */
+ * the right version (internals/replication.md, "Each page is verified against its version"). */
 #include "db_int.h"
 
 #include <rq/util/crc.h>

@@ -1,5 +1,5 @@
 /* db_later_rows.c — the rows that other clients have inserted above those of a concurrent transaction
- * (docs/decisions/0083).
+ * (internals/transactions.md, "Suspend and replay").
  *
  * A replay gives each row the rowid that it had before, so it can insert below the highest rowid. SQLite
  * itself never does that, and (SELECT max(id) FROM t) would then find the row of another client. So a

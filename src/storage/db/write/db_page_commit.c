@@ -1,5 +1,5 @@
 /* db_page_commit.c — appends the pages of a transaction of librqlite to the tip, as if the writer's
- * connection had committed them (docs/decisions/0036). Called by db_batch.c.
+ * connection had committed them (docs/internals/programs.md). Called by db_batch.c.
  *
  *   its key ─► is its version the tip? ─► has it the writer? ─► each page, with its checksum
  *           ─► header ─► schema ─► the changed rows (db_page_rows.c)

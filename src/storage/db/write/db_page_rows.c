@@ -1,5 +1,5 @@
 /* db_page_rows.c — derives what the commit of a program has changed from its pages
- * (docs/decisions/0105). Called by db_page_commit.c, after the pages were appended.
+ * (internals/programs.md, "Rows from pages"). Called by db_page_commit.c, after the pages were appended.
  *
  *   pair the trees before and after ─► compare them ─► verify each changed table ─► events ─► history
  *

@@ -1,4 +1,5 @@
-/* db_page_rows_int.h — what the leader finds out about the commit of a program (docs/decisions/0105).
+/* db_page_rows_int.h — what the leader finds out about the commit of a program
+ * (internals/programs.md, "Rows from pages").
  *
  *   db_page_rows.c     compares the trees before and after it, and handles each changed table:
  *   db_page_events.c     the events for its rows

@@ -1,6 +1,7 @@
 /* db_replay.c — follows the statements of a client's transaction on the writer: makes the receipt of
- * a new step, or compares a replayed step with its receipt (docs/decisions/0083). For a concurrent
- * transaction it also collects the claims. db_batch.c executes the steps. */
+ * a new step, or compares a replayed step with its receipt
+ * (internals/transactions.md, "Suspend and replay"). For a concurrent transaction it also collects the
+ * claims. db_batch.c executes the steps. */
 #include "db_int.h"
 
 /* For the cost of a replay. A clock would also count the time in which other threads ran. */

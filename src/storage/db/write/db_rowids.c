@@ -1,5 +1,5 @@
 /* db_rowids.c — chooses the rowids that SQLite generates on the writer, through the hook of
- * tools/cmake/sqlite_rowid_hook.inc (docs/decisions/0083).
+ * tools/cmake/sqlite_rowid_hook.inc (internals/transactions.md, "Suspend and replay").
  *
  *   any write                     gets a rowid above all that are reserved
  *   a concurrent transaction      also reserves that rowid, and lists it in its receipt

@@ -1,5 +1,5 @@
-/* db_settings_change.c — changes the settings of a database (docs/decisions/0066): for a client's
- * PRAGMA, and when a program begins to write. */
+/* db_settings_change.c — changes the settings of a database (internals/databases.md, "Settings"): for
+ * a client's PRAGMA, and when a program begins to write. */
 #include "db_schema_int.h"
 
 /* ---- the PRAGMA ------------------------------------------------------------------------------ */

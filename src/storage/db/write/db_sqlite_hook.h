@@ -1,6 +1,7 @@
 /* db_sqlite_hook.h — the interface of the only changes that rqlited makes to SQLite
- * (docs/decisions/0083). tools/cmake/sqlite.cmake copies this file and tools/cmake/sqlite_*.inc into the
- * pinned version. They do nothing for a connection without this client data or an authorizer.
+ * (internals/transactions.md, "Suspend and replay"). tools/cmake/sqlite.cmake copies this file and
+ * tools/cmake/sqlite_*.inc into the pinned version. They do nothing for a connection without this
+ * client data or an authorizer.
  *
  * A b-tree is named by its root page. A row is *later* if another transaction has inserted it above a
  * rowid that the open transaction has generated. */

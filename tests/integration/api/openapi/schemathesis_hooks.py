@@ -116,7 +116,7 @@ def is_lenient_by_design(case):
     if any(case.query.get(name) == "" for name in ("until", "mode", "level", "fmt", "ver", "at", "since", "limit")):  # an empty value counts as absent
         return True
     if {"queue", "wait"} <= case.query.keys() and "Missing request body" in str(case.meta.phase.data.description):
-        return True  # it waits for the earlier queued writes (http-api.md §12.1)
+        return True  # it waits for the earlier queued writes (reference/http-api.md, "Queued writes")
     # A log index is unsigned, but OpenAPI has only a signed format of 64 bits.
     indexes = [case.headers.get("Last-Event-ID"), *map(case.query.get, ("after", "before", "if_index"))]
     if any(str(index).isdecimal() and 2**63 <= int(index) < 2**64 for index in indexes):

@@ -1,4 +1,4 @@
-"""Requests and results in the JSON of rqlite's API (docs/reference/http-api.md §4 and §5)."""
+"""Requests and results in the JSON of rqlite's API (reference/http-api.md, "Statement request bodies" and "Response documents")."""
 import base64
 import datetime
 import re
