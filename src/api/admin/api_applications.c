@@ -184,7 +184,7 @@ static void application_show(void *listing, const struct node_application *a)
     api_json_tree_bool(item, "has_host", !a->lacks_host);
     if (a->lease)
         api_json_tree_add(item, "lease", api_lease_show(r->conn->api->node, a->lease));
-    cJSON *hosts = cJSON_AddArrayToObject(item, "hosts");
+    cJSON *hosts = api_json_tree_array(item, "hosts");
     for (uint32_t i = 0; i < a->host_count; i++)
         api_json_tree_add(hosts, NULL, host_show(r, a->hosts[i]));
     api_json_tree_add(l->applications, NULL, item);
@@ -193,7 +193,7 @@ static void application_show(void *listing, const struct node_application *a)
 static void list_reply(struct api_request *r)
 {
     cJSON *root = json_tree_object();
-    struct listing listing = {r, cJSON_AddArrayToObject(root, "applications")};
+    struct listing listing = {r, api_json_tree_array(root, "applications")};
 
     node_applications_visit(r->conn->api->node, application_show, &listing);
     api_json_tree_reply(r, root);

@@ -1,6 +1,7 @@
 /* api_imitation.c — the parts of /debug/vars and /status that describe Go's runtime, BoltDB and
  * other internals of rqlite. This program has no such parts, but monitoring scripts read these keys
- * (http-api.md §15). A key without an equivalent has a constant value, usually 0. */
+ * (reference/monitoring.md, "Counters of rqlite"). A key without an equivalent has a constant value,
+ * usually 0. */
 #include "api_imitation.h"
 
 /* ---- /debug/vars ----------------------------------------------------------------------------- */
@@ -164,7 +165,7 @@ void api_imitation_observer(cJSON *store, const struct api *a)
 
 void api_imitation_snapshot_cas(cJSON *store)
 {
-    cJSON_AddNullToObject(api_json_tree_object(store, "snapshot_cas"), "owner");
+    api_json_tree_add(api_json_tree_object(store, "snapshot_cas"), "owner", cJSON_CreateNull());
 }
 
 void api_imitation_snapshot_versions(cJSON *raft)

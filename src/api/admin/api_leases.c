@@ -150,7 +150,7 @@ static void list_reply(struct api_request *r)
     struct node *n = r->conn->api->node;
     const struct catalog_leases *all = &node_catalog(n)->leases;
     cJSON *root = json_tree_object();
-    cJSON *list = cJSON_AddArrayToObject(root, "leases");
+    cJSON *list = api_json_tree_array(root, "leases");
 
     for (uint32_t i = 0; i < all->count; i++)
         if (api_lease_is_shown(r, slice_str(all->at[i].stored.name)))

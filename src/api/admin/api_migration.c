@@ -104,7 +104,7 @@ static void list(struct api_request *r, const struct node_answer *found)
     }
     const struct node *n = r->conn->api->node;
     const struct catalog *c = node_catalog(n);
-    cJSON *root = json_tree_object(), *items = cJSON_AddArrayToObject(root, "migrations");
+    cJSON *root = json_tree_object(), *items = api_json_tree_array(root, "migrations");
 
     for (uint32_t i = 0; i < c->migrations.count; i++) {
         const struct wire_migration *m = &c->migrations.at[i].stored;
@@ -162,7 +162,7 @@ static void end_reply(struct api_request *r, const struct wire_migration *m)
         cJSON *result = cJSON_CreateObject();
         if (error[0])
             api_json_tree_text(result, "error", error);
-        api_json_tree_add(cJSON_AddArrayToObject(root, "results"), NULL, result);
+        api_json_tree_add(api_json_tree_array(root, "results"), NULL, result);
     }
     api_json_tree_add(root, "migration", record_show(r->conn->api->node, m));
     api_json_tree_reply(r, root);

@@ -1,5 +1,5 @@
 /* api_running.c — /db/running: the SQL requests and open transactions of this node, or of all
- * members (http-api.md §22.8). Called by api_route.c. LOOP. */
+ * members (reference/monitoring.md, "Running requests"). Called by api_route.c. LOOP. */
 #include "api_gather.h"
 #include "api_json_tree.h"
 
@@ -48,7 +48,7 @@ static cJSON *own_lists(struct api_request *r)
     uint32_t count = 0;
 
     cJSON *root = json_tree_object();
-    cJSON *list = cJSON_AddArrayToObject(root, "requests");
+    cJSON *list = api_json_tree_array(root, "requests");
     if (!list) {
         cJSON_Delete(root);
         return NULL;
@@ -71,7 +71,10 @@ static void cluster_reply(struct api_request *r, cJSON *own)
     buf_init(&text, LIMIT_RESULT_BYTES);
     api_json_tree_write(&text, own);
     cJSON_Delete(own);
-    api_gather_documents(r, of_all ? "/db/running?all" : "/db/running", &text);
+    if (text.failed)
+        api_refuse(r, text.failed, NULL);
+    else
+        api_gather_documents(r, of_all ? "/db/running?all" : "/db/running", &text);
     buf_fini(&text);
 }
 

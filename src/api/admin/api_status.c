@@ -1,6 +1,7 @@
-/* api_status.c — GET /status: the state of this node as one JSON document (http-api.md §15.1). Keys
- * are added in ascending order, which is also the order of the output. All values are copies, so a
- * node whose lanes are blocked still responds. The key store is written by api_status_store.c. */
+/* api_status.c — GET /status: the state of this node as one JSON document
+ * (reference/monitoring.md, "Counters of rqlite"). Keys are added in ascending order, which is also
+ * the order of the output. All values are copies, so a node whose lanes are blocked still responds.
+ * The key store is written by api_status_store.c. */
 #include "api_health.h"
 #include "api_imitation.h"
 
@@ -74,7 +75,7 @@ static void http_tls(cJSON *tls, const struct api_facts *f)
                        f->https.verify_client ? "RequireAndVerifyClientCert" : "NoClientCert");
     api_json_tree_text(tls, "enabled", "true");
     api_json_tree_text(tls, "key_file", f->https.key_file);
-    api_json_tree_add(cJSON_AddArrayToObject(tls, "next_protos"), NULL,
+    api_json_tree_add(api_json_tree_array(tls, "next_protos"), NULL,
                       cJSON_CreateString("http/1.1"));
 }
 
@@ -123,10 +124,10 @@ static void status_network(cJSON *root, const struct api *a)
         api_json_tree_text(out, "flags", f->flags);
         api_json_tree_text(out, "hardware_address", f->hardware_address);
         if (f->addr_count == 0) {
-            cJSON_AddNullToObject(out, "addresses");
+            api_json_tree_add(out, "addresses", cJSON_CreateNull());
             continue;
         }
-        cJSON *addresses = cJSON_AddArrayToObject(out, "addresses");
+        cJSON *addresses = api_json_tree_array(out, "addresses");
         for (uint32_t k = 0; addresses && k < f->addr_count; k++) {
             cJSON *address = cJSON_CreateObject();
             api_json_tree_text(address, "address", f->addrs[k]);
@@ -158,7 +159,9 @@ static void status_part(cJSON *root, const char *key, void (*write)(void *ctx, s
     buf_init(&text, 256 * 1024);
     if (write)
         write(ctx, &text);
-    if (buf_len(&text) > 0 && !text.failed)
+    if (text.failed)
+        api_json_tree_add(root, key, NULL);
+    else if (buf_len(&text) > 0)
         api_json_tree_add(
             root, key, cJSON_ParseWithLength((const char *)buf_slice(&text).data, buf_len(&text)));
     buf_fini(&text);

@@ -1,6 +1,6 @@
-/* api_status_store.c — /status, store (http-api.md §15.1): the current state of the node; values
- * that only a lane has are those after its last job. Features of rqlite that this program does not
- * have are omitted. */
+/* api_status_store.c — /status, store (reference/monitoring.md, "Counters of rqlite"): the current
+ * state of the node; values that only a lane has are those after its last job. Features of rqlite that
+ * this program does not have are omitted. */
 #include "api_imitation.h"
 
 #include <rq/node/clock.h>
@@ -78,7 +78,7 @@ static void status_snapshots(cJSON *out, const struct api *a, const struct node_
     api_json_tree_u64(out, "dir_size", /* estimate from the current size of the database */
                       s->snapshot_index ? s->db.page_count * (uint64_t)s->db_settings.page_size
                                         : 0);
-    cJSON *snapshots = cJSON_AddArrayToObject(out, "snapshots");
+    cJSON *snapshots = api_json_tree_array(out, "snapshots");
     char id[64];
     if (s->snapshot_index == 0)
         return;
@@ -196,7 +196,7 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
     uint64_t bytes = s->db.page_count * (uint64_t)s->db_settings.page_size;
     cJSON *sqlite = api_json_tree_object(store, "sqlite3");
     const char *option;
-    cJSON *options = cJSON_AddArrayToObject(sqlite, "compile_options");
+    cJSON *options = api_json_tree_array(sqlite, "compile_options");
     for (uint32_t i = 0; options && (option = db_library_option(i)) != NULL; i++)
         api_json_tree_add(options, NULL, cJSON_CreateString(option));
     api_imitation_sqlite_pools(sqlite, a, s);
@@ -226,7 +226,7 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
 
 static void status_members(cJSON *store, const struct node_status *s)
 {
-    cJSON *nodes = cJSON_AddArrayToObject(store, "nodes");
+    cJSON *nodes = api_json_tree_array(store, "nodes");
     for (uint32_t i = 0; nodes && i < s->member_count; i++) {
         cJSON *node = cJSON_CreateObject(); /* fixed order of keys */
         api_json_tree_text(node, "id", s->members[i].name);
@@ -244,7 +244,7 @@ static void status_behind(cJSON *store, const struct node_status *s)
         if (!s->members[i].behind_why)
             continue;
         if (!behind)
-            behind = cJSON_AddArrayToObject(store, "behind");
+            behind = api_json_tree_array(store, "behind");
         cJSON *node = cJSON_CreateObject(); /* fixed order of keys */
         api_json_tree_text(node, "id", s->members[i].name);
         api_json_tree_u64(node, "entries", s->members[i].behind);

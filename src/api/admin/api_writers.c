@@ -67,7 +67,7 @@ static void list_reply(struct api_request *r, const struct node_status *status)
     const struct node_writers_scope scope = {database_is_allowed, r};
     struct node *n = r->conn->api->node;
     cJSON *root = json_tree_object();
-    cJSON *holders = cJSON_AddArrayToObject(root, "holders");
+    cJSON *holders = api_json_tree_array(root, "holders");
     cJSON *waiting = cJSON_CreateArray();
 
     uint32_t omitted = node_writers_visit(n, NODE_WRITERS_HOLDING, &scope, writer_show, holders);

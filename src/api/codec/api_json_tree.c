@@ -1,6 +1,7 @@
 /* api_json_tree.c — builds and writes the JSON document of /status as a tree of cJSON. Integers are
- * stored as exact text. Escapes and indentation follow http-api.md §5. If memory is short, members
- * are missing from the tree. */
+ * stored as exact text. Escapes and indentation follow reference/http-api.md, "Response documents".
+ *
+ * If memory is short, a member cannot be added. Its parent records that, and the tree is then not written. */
 #include "api_json_tree.h"
 
 #include <rq/util/date.h>
@@ -8,30 +9,46 @@
 
 #include <stdio.h>
 
+enum { LACKS_A_MEMBER = 1 }; /* in `valueint`, which cJSON does not use for objects and arrays */
+
+/* Returns item, or NULL if it could not be added. */
+static cJSON *member_add(cJSON *parent, const char *key, cJSON *item)
+{
+    if (key ? cJSON_AddItemToObject(parent, key, item) : cJSON_AddItemToArray(parent, item))
+        return item;
+    cJSON_Delete(item);
+    if (parent)
+        parent->valueint = LACKS_A_MEMBER;
+    return NULL;
+}
+
 cJSON *api_json_tree_object(cJSON *parent, const char *key)
 {
-    return cJSON_AddObjectToObject(parent, key);
+    return member_add(parent, key, cJSON_CreateObject());
+}
+cJSON *api_json_tree_array(cJSON *parent, const char *key)
+{
+    return member_add(parent, key, cJSON_CreateArray());
 }
 void api_json_tree_add(cJSON *parent, const char *key, cJSON *item)
 {
-    if (!(key ? cJSON_AddItemToObject(parent, key, item) : cJSON_AddItemToArray(parent, item)))
-        cJSON_Delete(item);
+    (void)member_add(parent, key, item);
 }
 
 void api_json_tree_text(cJSON *parent, const char *key, const char *value)
 {
-    cJSON_AddStringToObject(parent, key, value ? value : "unknown");
+    api_json_tree_add(parent, key, cJSON_CreateString(value ? value : "unknown"));
 }
 void api_json_tree_texts(cJSON *parent, const char *key, const char *const *values, uint32_t count)
 {
-    cJSON *array = cJSON_AddArrayToObject(parent, key);
+    cJSON *array = api_json_tree_array(parent, key);
     for (uint32_t i = 0; array && i < count; i++)
         api_json_tree_add(array, NULL, cJSON_CreateString(values[i]));
 }
 
 void api_json_tree_bool(cJSON *parent, const char *key, bool value)
 {
-    cJSON_AddBoolToObject(parent, key, value);
+    api_json_tree_add(parent, key, cJSON_CreateBool(value));
 }
 
 void api_json_tree_u64(cJSON *parent, const char *key, uint64_t value)
@@ -39,14 +56,14 @@ void api_json_tree_u64(cJSON *parent, const char *key, uint64_t value)
     char text[24];
 
     (void)snprintf(text, sizeof(text), "%llu", (unsigned long long)value);
-    cJSON_AddRawToObject(parent, key, text);
+    api_json_tree_add(parent, key, cJSON_CreateRaw(text));
 }
 void api_json_tree_i64(cJSON *parent, const char *key, int64_t value)
 {
     char text[24];
 
     (void)snprintf(text, sizeof(text), "%lld", (long long)value);
-    cJSON_AddRawToObject(parent, key, text);
+    api_json_tree_add(parent, key, cJSON_CreateRaw(text));
 }
 void api_json_tree_duration(cJSON *parent, const char *key, int64_t ns)
 {
@@ -90,6 +107,20 @@ void api_json_tree_bytes(cJSON *parent, const char *key, uint64_t bytes)
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
+
+static bool is_complete(const cJSON *item)
+{
+    const cJSON *child;
+
+    if (!cJSON_IsObject(item) && !cJSON_IsArray(item))
+        return item != NULL;
+    cJSON_ArrayForEach(child, item)
+    {
+        if (!is_complete(child))
+            return false;
+    }
+    return item->valueint != LACKS_A_MEMBER;
+}
 
 /* Returns the child with the next key after `after` in byte order; NULL: no more. */
 static const cJSON *child_next(const cJSON *item, const char *after)
@@ -147,7 +178,7 @@ static void tree_write(struct json_writer *w, const cJSON *item, bool as_part)
 }
 
 /* Finds the member a.b.c, starting at item. Returns NULL if there is no such member. A value that
- * is not an object ends the search (§15.1). */
+ * is not an object ends the search (reference/monitoring.md, "Counters of rqlite"). */
 static const cJSON *tree_find(const cJSON *item, struct slice key)
 {
     bool more = key.len > 0;
@@ -172,7 +203,10 @@ void api_json_tree_write(struct buf *out, const cJSON *root)
     struct json_writer w;
 
     json_writer_init(&w, out, false, 0);
-    tree_write(&w, root, false);
+    if (is_complete(root))
+        tree_write(&w, root, false);
+    else
+        out->failed = ERR_NOMEM;
 }
 
 void api_json_tree_reply(struct api_request *r, cJSON *root)
@@ -188,7 +222,13 @@ void api_json_tree_reply(struct api_request *r, cJSON *root)
         tree_write(&w, item, part);
     else
         buf_append_str(&text, "{}");
-    api_reply_buf(r, API_TYPE_JSON, &text);
+    /* A request other than GET may have taken effect, so it must not look refused. */
+    if (!text.failed && is_complete(root))
+        api_reply_buf(r, API_TYPE_JSON, &text);
+    else if (r->message->method == HTTP_METHOD_GET)
+        api_refuse(r, text.failed ? text.failed : ERR_NOMEM, NULL);
+    else
+        api_conn_close(r->conn);
     buf_fini(&text);
     cJSON_Delete(root);
 }

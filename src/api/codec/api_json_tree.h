@@ -8,9 +8,10 @@
 #include <rq/json/tree.h>
 
 /* Members are written in the order in which they are added. Objects that are maps must get their
- * keys in ascending order (http-api.md §15.1). parent may be NULL. */
+ * keys in ascending order (reference/monitoring.md, "Counters of rqlite"). parent may be NULL. */
 cJSON *api_json_tree_object(cJSON *parent, const char *key);
-/* key: NULL for an array. item: transferred, also if it cannot be added; may be NULL. */
+cJSON *api_json_tree_array(cJSON *parent, const char *key);
+/* key: NULL for an array. item: transferred, also if it cannot be added; NULL: memory was short. */
 void api_json_tree_add(cJSON *parent, const char *key, cJSON *item);
 void api_json_tree_text(cJSON *parent, const char *key, const char *value); /* NULL: "unknown" */
 void api_json_tree_texts(cJSON *parent, const char *key, const char *const *values, uint32_t count);
@@ -27,7 +28,7 @@ void api_json_tree_bytes(cJSON *parent, const char *key, uint64_t bytes);
 /* Appends the document without white space. Errors are in out->failed. */
 void api_json_tree_write(struct buf *out, const cJSON *root);
 /* Responds with the document, or with the part that the parameter `key` selects: compact, sorted,
- * with numbers converted to doubles (§15.1). root: transferred. */
+ * with numbers converted to doubles (reference/monitoring.md, "Counters of rqlite"). root: transferred. */
 void api_json_tree_reply(struct api_request *r, cJSON *root);
 
 /* Adds "transactions": the open ones of a database (empty: `default`); absent if none of its

@@ -671,7 +671,7 @@ void api_streams_show(const struct api *a, struct slice database, cJSON *parent,
         if (!s || !s->transaction || s->database_id != id)
             continue;
         if (!list)
-            list = cJSON_AddArrayToObject(parent, "transactions");
+            list = api_json_tree_array(parent, "transactions");
         if (list && api_transaction_is_open(s->transaction))
             transaction_show(list, s, with_values);
     }

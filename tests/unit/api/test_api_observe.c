@@ -1,8 +1,10 @@
 /* Tests the diagnostic endpoints, and the checks that the storage endpoints make first. Expected
- * texts: http-api.md §13 to §15. */
+ * texts: docs/reference/loads.md. */
 #include "api_fixture.h"
 #include "api_json_tree.h"
 #include "env/sim_mem.h"
+
+#include <rq/util/text.h>
 
 static int setup_named(void **state)
 {
@@ -82,6 +84,29 @@ static void test_last_contact_has_three_forms(void **state)
     assert_string_equal(get("/status?key=store.raft.last_contact"), "\"never\"");
     fake.status.leader_contact_ns = 65163144;
     assert_string_equal(get("/status?key=store.raft.last_contact"), "\"65.163144ms\"");
+}
+
+static void test_status_is_complete_or_refused(void **state)
+{
+    (void)state;
+    char *whole = strdup(get("/status?key=store.nodes"));
+
+    for (unsigned long n = 1;; n++) {
+        static struct fake_stream s;
+        fake_connect(&s);
+        assert_non_null(buf_reserve(&s.written, 256 * 1024));
+        mem_fault_arm(n);
+        fake_send(&s, "GET /status?key=store.nodes HTTP/1.1\r\nHost: h\r\n\r\n");
+        const bool has_fired = mem_fault_fired();
+        mem_fault_arm(0);
+        const char *answer = text_terminate(&s.written);
+        if (strncmp(answer, "HTTP/1.1 200", 12) == 0)
+            assert_string_equal(body_of(answer), whole);
+        fake_stream_end(&s);
+        if (!has_fired)
+            break;
+    }
+    free(whole);
 }
 
 static void test_status_answers_before_the_store_is_open(void **state)
@@ -263,6 +288,7 @@ int main(void)
         T(test_numbers_of_a_part_pass_through_doubles),
         T(test_friendly_sizes_are_decimal),
         T(test_last_contact_has_three_forms),
+        T(test_status_is_complete_or_refused),
         T(test_status_answers_before_the_store_is_open),
         T(test_vars_are_laid_out_as_documented),
         T(test_vars_count_what_the_node_counts),
