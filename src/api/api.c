@@ -123,9 +123,28 @@ static void api_conn_removed(struct api *a)
     env_turn_schedule(&a->stopped.turn);
 }
 
+/* Tells the operator which requests a stop waits for, or cuts off. */
+static void requests_log(const struct api *a, const char *action)
+{
+    const struct api_request *oldest = NULL;
+    uint32_t count = 0;
+
+    for (const struct list *l = a->conns.next; l != &a->conns; l = l->next) {
+        const struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
+        count += c->busy;
+        if (c->busy && (!oldest || c->request.started_ns < oldest->started_ns))
+            oldest = &c->request;
+    }
+    if (oldest)
+        env_log(a->env, "http", "the stop %s %u requests; the oldest is for %s, from %s", action,
+                count, api_route_path(oldest), env_stream_peer(oldest->conn->stream));
+}
+
 static void api_grace_over(struct env_timer *t)
 {
     struct api *a = t->ctx;
+
+    requests_log(a, "cuts off");
     for (struct list *l = a->conns.next, *next; l != &a->conns; l = next) {
         next = l->next;
         api_conn_close(LIST_ENTRY(l, struct api_conn, link));
@@ -227,6 +246,7 @@ void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void
         next = l->next;
         api_conn_retire(LIST_ENTRY(l, struct api_conn, link));
     }
+    requests_log(a, "waits for");
     api_queue_stop(a);
     env_timer_arm(&a->stopped.grace, grace_ms * ENV_MS_NS);
     api_conn_removed(a); /* there may have been no connections */

@@ -49,7 +49,7 @@
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
 
-/* ---- query parameters (api_params.c; http-api.md §2) ----------------------------------------- */
+/* ---- query parameters ------------------------------------------------------------------------ */
 
 #define API_FLAG_TABLE(X)                                                                          \
     X(PRETTY, "pretty")                                                                            \
@@ -111,7 +111,7 @@ struct api_params { /* slices point into the query or the arena */
     /* last_insert_id and rows_affected. `own` is false if neither is given. */
     struct wire_session session;
 };
-/* Returns 0; ERR_INVALID with the texts of §2.1 and §2.2; ERR_NOMEM. */
+/* Returns 0; ERR_INVALID with the texts of reference/http-api.md, "Query parameters"; ERR_NOMEM. */
 int api_params_parse(struct slice query, struct arena *a, struct api_params *out,
                      struct err_text *why) MUST_USE;
 static inline bool api_params_has(const struct api_params *p, enum api_flag flag)
@@ -122,11 +122,11 @@ uint32_t api_params_retries(const struct api_params *p); /* negative counts as 0
 /* At least 1 ms; 0 means the default. */
 uint64_t api_params_timeout_ms(const struct api_params *p);
 
-/* ---- request bodies (api_body.c; §4) --------------------------------------------------------- */
+/* ---- request bodies -------------------------------------------------------------------------- */
 
 /* Decode the JSON form directly into a command payload. scratch: for strings with escapes; the
- * caller resets it. count: number of statements. Returns 0; ERR_INVALID with the texts of §4.1;
- * ERR_TOO_BIG; ERR_NOMEM. */
+ * caller resets it. count: number of statements. Returns 0; ERR_INVALID with the texts of
+ * reference/http-api.md, "Statement request bodies"; ERR_TOO_BIG; ERR_NOMEM. */
 int api_body_decode(struct slice body, enum wire_cmd_kind kind, uint16_t flags,
                     struct arena *scratch, struct buf *payload, uint32_t *count,
                     struct err_text *why) MUST_USE;
@@ -138,7 +138,7 @@ int api_body_statements(const struct api_request *r, uint32_t *count,
 /* Append the condition of the parameters `if` and `is` to that command. Returns 0; ERR_INVALID with a
  * text; ERR_NOMEM. */
 int api_body_condition(const struct api_request *r, struct err_text *why) MUST_USE;
-/* One text without parameters (§4.4, §4.5). */
+/* One text without parameters (reference/http-api.md, "Statement request bodies"). */
 int api_body_plain(struct slice sql, enum wire_cmd_kind kind, uint16_t flags,
                    struct buf *payload) MUST_USE;
 
@@ -153,7 +153,7 @@ struct api_slots {
 int api_slots_check(const struct api_slots *given, struct slice sql, struct arena *arena,
                     struct err_text *why) MUST_USE;
 
-/* ---- results (api_encode.c, api_value.c, api_date.c; §5) ------------------------------------- */
+/* ---- results --------------------------------------------------------------------------------- */
 
 enum { /* encode_options: sent with a forwarded request */
        API_ENCODE_ASSOCIATIVE = 1,
@@ -200,7 +200,8 @@ struct api_column {
 };
 /* These functions take the options API_ENCODE_…. */
 void api_column_classify(struct api_column *c, uint32_t options); /* fills kind from type */
-/* Writes "error" and "error_v2" into the result of a statement (§5.7). sqlite_rc: 0: none. */
+/* Writes "error" and "error_v2" into the result of a statement
+ * (reference/http-api.md, "Error texts of statements"). sqlite_rc: 0: none. */
 void api_error_put(struct json_writer *w, uint32_t options, int sqlite_rc, struct slice text);
 /* Writes the value of "results" for a request that failed as a whole.
  * unknown: it may have been applied. */
@@ -219,8 +220,8 @@ enum { API_TIME_TEXT_MAX = 48 };
 size_t api_time_text(int64_t seconds, uint32_t nanos, char *dst);
 /* Wall clock of env as RFC 3339. */
 size_t api_time_wall_text(int64_t wall_ns, char *dst);
-/* §5.6.5: convert a date, which may have a time, to RFC 3339. Returns the length, or 0 unless the
- * whole text is a valid date whose fraction fits into nine digits. */
+/* reference/http-api.md, "Values": convert a date, which may have a time, to RFC 3339. Returns the
+ * length, or 0 unless the whole text is a valid date whose fraction fits into nine digits. */
 size_t api_time_from_text(struct slice text, char *dst);
 /* Parses the same texts into whole milliseconds since 1970. Without an offset, the time is UTC. */
 bool api_time_parse_ms(struct slice text, int64_t *out);
@@ -613,7 +614,7 @@ void api_conn_watch_end(struct api_conn *c, bool is_closed); /* if c has one */
  * request. */
 void api_conn_retire(struct api_conn *c);
 
-/* Streamed bodies: files and large texts for /db/load and /boot (§13.3, §13.4). */
+/* Streamed bodies: files and large texts for /db/load and /boot (reference/loads.md, "Loads"). */
 enum { API_BODY_START_BYTES = 14 };
 bool api_body_is_sqlite(struct slice start);
 uint64_t api_body_announced_bytes(const struct http_message *m); /* 0: unknown */
@@ -626,7 +627,7 @@ bool api_body_streams(const void *api, const struct http_message *m, struct slic
 const char *api_form_not_statements(const struct http_message *m); /* for a body that is no JSON */
 const char *api_form_not_database(const struct http_message *m);   /* for a load */
 
-/* ---- responses (api_reply.c; §1.3, §1.4) ----------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------- */
 
 enum { API_REPLY_PARTS_MAX = 3 };
 struct api_reply {
@@ -652,11 +653,13 @@ void api_reply_part(struct api_request *r, struct slice bytes);
 void api_reply_end(struct api_request *r, struct slice bytes, struct slice tail);
 /* Abort the response: close the connection without ending the body. why is logged. */
 void api_reply_abort(struct api_request *r, const char *why);
-/* Responds with an error as one line of text (§1.4). text: NULL or "": that of f.rc. */
+/* Responds with an error as one line of text (reference/http-api.md, "Error bodies"). text: NULL or
+ * "": that of f.rc. */
 void api_reply_error(struct api_request *r, int status, struct wire_failure f, const char *text);
 /* The same for a request that was not executed, with the usual status of rc. */
 void api_refuse(struct api_request *r, int rc, const char *text);
-/* The same without a body. is_json: with the type JSON nevertheless (§1.4). */
+/* The same without a body. is_json: with the type JSON nevertheless
+ * (reference/http-api.md, "Error bodies"). */
 void api_refuse_empty(struct api_request *r, int rc, bool is_json);
 /* Responds with an error in the form that clients of libSQL show. */
 void api_reply_libsql_error(struct api_request *r, int status, struct wire_failure f,
@@ -693,7 +696,8 @@ static inline void api_failure_put(struct buf *head, struct wire_failure f)
 void api_reply_buf(struct api_request *r, const char *content_type, const struct buf *body);
 
 /* Helpers of several endpoints. */
-/* Respond with a 301 to the API of the leader, or with a 500 (§11.2, §11.3). */
+/* Respond with a 301 to the API of the leader, or with a 500
+ * (reference/http-api.md, "Forwarding and redirection to the leader"). */
 void api_redirect_leader(struct api_request *r);
 void api_leader_not_found(struct api_request *r, int status);
 /* Respond if f means: there is no leader; another node is leader and the client requested a
@@ -745,7 +749,7 @@ bool api_relay_unless_leader(struct api_request *r) MUST_USE;
 const char *api_relay_text(int rc); /* for the client; static */
 struct wire_failure api_relay_failure(int rc);
 
-/* ---- queued writes (api_queue_request.c; §12) ------------------------------------------------ */
+/* ---- queued writes --------------------------------------------------------------------------- */
 
 struct api_queue_view {
     struct api_queue_config config;
@@ -760,7 +764,7 @@ bool api_queue_idle(const struct api *a); /* no request is queued or in progress
 void api_queue_abandon(struct api *a);    /* discards the remaining requests and logs that */
 void api_queue_view_get(const struct api *a, struct api_queue_view *out);
 
-/* ---- keys and conditions (api_write_options.c; docs/use/api.md) ------------------------------ */
+/* ---- keys and conditions --------------------------------------------------------------------- */
 
 /* Start the payload of a request that may write, with its idempotency key and its condition.
  * Returns 0; ERR_INVALID with the text for a 400; ERR_NOMEM. Errors of the builder are reported
@@ -774,7 +778,7 @@ int api_write_options_key(const struct api_request *r, struct slice *key,
  * write. */
 const char *api_write_options_refused(const struct api_request *r);
 
-/* ---- credentials (api_auth.c; §16) ----------------------------------------------------------- */
+/* ---- credentials ----------------------------------------------------------------------------- */
 
 /* Fill r->basic from the Authorization header. 0, ERR_NOMEM. */
 int api_auth_read(struct api_request *r) MUST_USE;
@@ -885,20 +889,24 @@ int api_auth_patterns(const struct api_request *r, struct buf *out) MUST_USE;
  * If they are refused, now or after bcrypt, the connection is closed. Returns false if that has
  * happened now. */
 bool api_auth_continues(struct api_request *r, uint32_t perms);
-/* Respond that the leader, which is another node, denied access (§11.1). */
+/* Respond that the leader, which is another node, denied access
+ * (reference/http-api.md, "Forwarding and redirection to the leader"). */
 void api_auth_denied_remote(struct api_request *r, enum wire_outcome outcome);
 
 /* ---- routes ---------------------------------------------------------------------------------- */
 
 void api_dispatch(struct api_request *r); /* api_route.c */
+/* Returns the path of its endpoint, which has no names or ids of the client. */
+const char *api_route_path(const struct api_request *r);
 /* Responds and returns true if a web page that may not use the node has sent the request. */
 bool api_origin_refuses(struct api_request *r);
 
 /* What an endpoint does with a request of a certain method (api_unsupported.c). */
 enum api_use {
     API_USE_BODY = 1 << 0,
-    API_USE_STATEMENTS = 1 << 1, /* it takes SQL in the form of §4 */
-    API_USE_CONDITION = 1 << 2,  /* it supports conditions, or refuses them itself */
+    API_USE_STATEMENTS =
+        1 << 1, /* it takes SQL in the form of reference/http-api.md, "Statement request bodies" */
+    API_USE_CONDITION = 1 << 2, /* it supports conditions, or refuses them itself */
     API_USE_MODE = 1 << 3,
     API_USE_FORMAT = 1 << 4,
     API_USE_TABLES = 1 << 5,

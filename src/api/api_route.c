@@ -1,5 +1,6 @@
-/* api_route — the order of checks for every request, and the table of endpoints (http-api.md §1.2,
- * §1.5). Called through struct api's dispatch pointer.
+/* api_route — the order of checks for every request, and the table of endpoints
+ * (reference/http-api.md, "Other sites and host names").
+ * Called through struct api's dispatch pointer.
  *
  * tests/integration/api/test_openapi.py compares the routes with docs/reference/openapi.yaml. */
 #include "api_console.h"
@@ -55,7 +56,7 @@ enum route_scope {
 
 enum route_match {
     EXACT,
-    SLASH, /* a slash may follow the path (§1.5) */
+    SLASH, /* a slash may follow the path (reference/http-api.md, "Other sites and host names") */
     PREFIX,
 };
 
@@ -65,7 +66,7 @@ struct api_route {
     enum route_match match;
     bool json; /* empty responses also have the type JSON */
     int methods;
-    uint32_t perms;           /* all of them are needed (§16.3); 0: none */
+    uint32_t perms; /* all of them are needed (reference/security.md, "Permissions"); 0: none */
     enum api_counter counter; /* counts requests to this route, with any result */
     void (*handle)(struct api_request *r);
 };
@@ -609,12 +610,19 @@ static bool route_is_misdirected(struct api_request *r)
     if (known == 0 || (node && node_is_of_cluster(node, known)))
         return false;
     const unsigned long long own = node ? node_cluster_id(node) : 0;
-    (void)err_set(&why, 0,
-                  "this node belongs to cluster %016llx, not to %016llx. If the data has moved "
-                  "there, as by a restore, restart the mount or program with --cluster %016llx",
-                  own, (unsigned long long)known, own);
+    (void)err_set(
+        &why, 0,
+        "this node belongs to cluster %016llx, not to %016llx. Check the address. If that "
+        "cluster is lost, and this one replaces it, restart the mount or program with "
+        "--cluster %016llx",
+        own, (unsigned long long)known, own);
     api_refuse(r, ERR_WRONG_CLUSTER, own ? why.text : "this node is starting, joining or stopping");
     return true;
+}
+
+const char *api_route_path(const struct api_request *r)
+{
+    return r->route ? r->route->path : "an unknown path";
 }
 
 void api_dispatch(struct api_request *r)

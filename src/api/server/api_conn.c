@@ -45,6 +45,8 @@ enum {
     SHUTDOWN_FIN_MS = 500,
     RESERVE_MS = 5 * 1000, /* limit for the first byte of a connection in the reserve */
     LAST_REQUEST_MS = 100, /* when the server stops: limit for a request that may be on its way */
+    /* Behind a balancer, nothing else fails at a stop. So it is worth waiting out the pauses of clients. */
+    LAST_BALANCED_REQUEST_MS = 2 * 1000,
     /* Time in which a response is still sent to a client that has sent FIN. */
     HALF_CLOSED_MS = 250,
     /* One response can have LIMIT_RESULT_BYTES; more output is never pending (output_blocked). */
@@ -291,7 +293,8 @@ void api_conn_retire(struct api_conn *c)
         return;
     if (!c->busy && env_stream_pending(c->stream) == 0) {
         c->retiring = true;
-        conn_deadline_set(c, LAST_REQUEST_MS);
+        conn_deadline_set(c,
+                          c->api->drain.has_balancer ? LAST_BALANCED_REQUEST_MS : LAST_REQUEST_MS);
         return;
     }
     c->close_after = true;

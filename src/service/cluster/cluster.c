@@ -1,4 +1,5 @@
-/* cluster.c — implements the table of daemon.md §3.1, with one function per row.
+/* cluster.c — implements the table of reference/cluster.md, "What a starting node does", with one
+ * function per row.
  *
  *   -join                     ─► is it an HTTP port? ─► join
  *   -join, -bootstrap-expect  ─► is it an HTTP port? ─► bootstrap loop
@@ -30,7 +31,7 @@ struct cluster {
     struct report report; /* it runs only with Consul and etcd */
 };
 
-/* ---- join (§3.3) and boot (§3.5) ------------------------------------------------------------- */
+/* ---- join and boot --------------------------------------------------------------------------- */
 
 /* Returns true if the node has all that a join could give it. */
 static bool is_active_member(const struct search *s)
@@ -77,7 +78,7 @@ static int go_boot(struct search *s, struct err_text *why)
     return err_set(why, rc, "%s", rc == ERR_TIMEOUT ? "boot timeout" : "boot canceled");
 }
 
-/* ---- discovery (§4) -------------------------------------------------------------------------- */
+/* ---- discovery ------------------------------------------------------------------------------- */
 
 /* An emptied member can receive entries and snapshots before its join is committed. Their
  * configuration still lists the former data directory under the name of this node. Two other nodes
@@ -130,7 +131,7 @@ static int go_discover(struct cluster *c, struct search *s, struct err_text *why
     (void)snprintf(c->self.addr, sizeof(c->self.addr), "%s", o->raft_adv_addr);
     (void)snprintf(c->self.api_addr, sizeof(c->self.api_addr), "%s", c->config.api_url);
     if (go_record(s, &c->self) != 0)
-        return err_set(why, ERR_CANCELED, "%s", canceled_text);
+        return join_canceled(s, why);
     c->report.node = s->node;
     c->report.disco = c->disco;
     c->report.self = &c->self;

@@ -1,4 +1,4 @@
-"""A planned stop fails no request (docs/decisions/0084)."""
+"""A planned stop fails no request (internals/cluster.md, "Planned stops")."""
 import concurrent.futures
 import contextlib
 import http.client
@@ -36,6 +36,13 @@ def begin_stop(node):
     node.process.terminate()
     until(lambda: "received signal" in node.log_since_start(), "the node has got the signal")
     time.sleep(0.4)
+
+
+def await_closed_port(node):
+    with contextlib.suppress(ConnectionError):
+        for _ in range(5000):
+            socket.create_connection(("127.0.0.1", node.http)).close()
+            time.sleep(0.005)
 
 
 def test_a_transaction_finishes_through_other_nodes(cluster):
@@ -107,8 +114,7 @@ def test_a_slow_monitor_delays_no_stop(cluster):
 
 def test_a_transaction_that_begins_after_the_port_has_closed_keeps_its_connection(cluster):
     node = cluster.start(flags=PATIENT)
-    address = ("127.0.0.1", node.http)
-    kept = cluster.enter_context(contextlib.closing(http.client.HTTPConnection(*address, timeout=30)))
+    kept = cluster.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=30)))
 
     def post(path, *statements):
         kept.request("POST", path, json.dumps(statements) if statements else None)
@@ -118,10 +124,7 @@ def test_a_transaction_that_begins_after_the_port_has_closed_keeps_its_connectio
 
     post("/db/execute", TABLE)
     node.process.terminate()
-    with contextlib.suppress(ConnectionError):
-        for _ in range(5000):
-            socket.create_connection(address).close()
-            time.sleep(0.005)
+    await_closed_port(node)
     try:
         path = "/db/transaction/" + post("/db/transaction")["transaction"]
     except ConnectionError:
@@ -130,6 +133,33 @@ def test_a_transaction_that_begins_after_the_port_has_closed_keeps_its_connectio
     post(path, INSERT)
     post(path + "/commit")
     node.exits_with(0, "server stopped")
+
+
+def test_behind_a_balancer_a_kept_connection_outlasts_the_pause_of_its_client(cluster):
+    node = cluster.start(flags=PATIENT)
+    proxy.with_health_checks(cluster, [node], "200ms")
+    until(lambda: node.counter("http.num_readyz") >= 8, "the node knows the interval of the checks", 30)
+    kept = cluster.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.http, timeout=30)))
+    kept.request("POST", "/db/execute", json.dumps([TABLE]))
+    kept.getresponse().read()
+    node.process.terminate()
+    await_closed_port(node)
+    time.sleep(0.3)
+    kept.request("POST", "/db/execute", json.dumps([INSERT]))
+    answer = kept.getresponse()
+    assert (answer.status, answer.getheader("Connection")) == (200, "close")
+    assert json.load(answer)["results"][0]["rows_affected"] == 1
+    node.exits_with(0, "server stopped")
+
+
+def test_the_log_names_the_request_that_a_stop_waits_for(cluster):
+    node = cluster.start(flags=PATIENT)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        answer = pool.submit(node.request, "POST", "/db/query?db_timeout=2s", [f"SELECT max(i) FROM {series(10**11)}"])
+        until(lambda: "SELECT max" in node.request("GET", "/db/running").text, "the node executes the query")
+        node.terminate()
+        assert "query timeout" in answer.result().text
+    assert "the stop waits for 1 requests; the oldest is for /db/query, from 127.0.0.1:" in node.log()
 
 
 def test_writes_behind_a_long_statement_go_to_the_next_leader(cluster):
