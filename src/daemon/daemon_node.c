@@ -24,6 +24,7 @@ static void services_measure(void *ctx, struct health *h)
     if (d->backup)
         auto_backup_health(d->backup, h);
     monitor_health(d->monitor, d->node, h);
+    secrets_health(&d->secrets, h);
     api_activity_record(d->api);
 }
 

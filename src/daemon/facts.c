@@ -16,7 +16,7 @@ void facts_of_flags(const struct flags *f, struct api_facts *facts)
                                  .ca_file = f->http_ca_cert,
                                  .verify_client = f->http_verify_client};
     facts->checklist = (struct api_checklist_facts){
-        .lacks_credentials = flags_http_is_open(f),
+        .admits_strangers = flags_http_is_public(f) && !f->http_verify_client,
         .lacks_https = flags_http_is_public(f) && f->http_cert[0] == '\0',
         .lacks_node_credentials = !flags_is_loopback(f->raft_addr) && !flags_checks_nodes(f),
         .lacks_backup = f->auto_backup[0] == '\0' && !f->raft_non_voter};

@@ -8,6 +8,7 @@
 
 #include <rq/auth_queue.h>
 #include <rq/env_proc.h>
+#include <rq/health.h>
 #include <rq/peer.h>
 #include <rq/tls.h>
 
@@ -19,6 +20,7 @@ struct secrets_file {
     /* Puts a content to use. After an error nothing has changed. */
     int (*use)(struct secrets *s, struct slice content, struct err_text *why);
     uint64_t digest; /* of the last content, valid or not; 0: the file could not be read */
+    bool is_refused; /* the previous content is still in use */
 };
 
 struct secrets {
@@ -46,6 +48,7 @@ void secrets_destroy(struct secrets *s);
 /* From now on, changed files are loaded again. Returns 0 or ERR_NOMEM. */
 int secrets_watch(struct secrets *s) MUST_USE;
 void secrets_reload(struct secrets *s); /* reads all files now; not during the stop */
+void secrets_health(const struct secrets *s, struct health *h);
 
 /* For secrets.c: reads the file for the first time, and calls f->use. Blocks. */
 int secrets_file_load(struct secrets *s, struct secrets_file *f, struct err_text *why) MUST_USE;

@@ -1,7 +1,7 @@
 /* secrets_watch.c — loads the files of -auth, -auth-jwt-key-file and -node-secret-file again when
- * they have changed (daemon.md §9.4). It compares their content, because a file can change without
- * a new time. If the new content is invalid, the old one stays in use, and the error is logged
- * once. */
+ * they have changed (reference/security.md, "Users"). It compares their content, because a file can
+ * change without a new time. If the new content is invalid, the old one stays in use, and the error is
+ * logged once. */
 #include "secrets.h"
 
 #include <rq/util/mem.h>
@@ -52,6 +52,7 @@ static void file_reload(struct secrets *s, struct secrets_file *f, struct readin
     const int rc = r->rc ? r->rc : f->use(s, buf_slice(&r->content), &r->why);
     if (rc != ERR_NOMEM) /* else the next check tries again */
         f->digest = digest;
+    f->is_refused = rc != 0;
     if (rc == 0)
         env_log(s->env, "rqlited", "reloaded %s", f->path);
     else
@@ -113,4 +114,13 @@ void secrets_reload(struct secrets *s)
         tls_reload(s->node_tls);
     s->reload_wanted = true;
     env_proc_wake(&s->watch);
+}
+
+void secrets_health(const struct secrets *s, struct health *h)
+{
+    for (const struct secrets_file *f = s->files; f < s->files + SECRETS_FILE_COUNT; f++) {
+        if (f->is_refused)
+            health_raise(h, HEALTH_CREDENTIALS_REFUSED, NULL,
+                         "it still uses the previous content of %s", f->path);
+    }
 }

@@ -36,8 +36,6 @@ def test_sources_compile(tmp_path, target):
         flags = [word.replace(f"-isystem{include}", f"-idirafter{include}") for word in words if word.startswith(("-I", "-D", "-W", "-std", "-isystem"))]
         if "<crypt.h>" in pathlib.Path(command["file"]).read_text():  # Debian's uses macros of glibc
             flags += ["-D__THROW=", "-U__nonnull", "-D__nonnull(x)=", "-Wno-macro-redefined", "-Wno-builtin-macro-redefined"]
-        if target.endswith("freebsd") and command["file"].endswith("/cluster_nodes.c"):  # the workaround of docs/internals/defects.md
-            flags += ["-include", "sys/socket.h", "-include", "netinet/in.h"]
         try:
             run(programs.zig(WORK), "cc", "-target", target, *flags, "-Werror", f"-idirafter{include}", f"-idirafter{include}/x86_64-linux-gnu",
                 "-O0", "-g0", "-c", command["file"], "-o", tmp_path / "out.o", env={"ZIG_GLOBAL_CACHE_DIR": str(WORK / "zig-cache")})

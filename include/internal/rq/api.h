@@ -127,7 +127,7 @@ struct api_config {
         *database_domain;     /* the host NAME.domain chooses a database; NULL or "": none does */
     bool creates_databases;   /* at their first use */
     bool libsql_local_reads;  /* outside of transactions, libSQL's clients read at level none */
-    struct api_queue_config { /* queued writes (http-api.md §12) */
+    struct api_queue_config { /* queued writes (reference/http-api.md, "Queued writes") */
         uint32_t capacity, batch_size; /* requests; 0 has the effect of 1 */
         /* A batch waits at most this long for more requests; 0: no limit. */
         uint64_t timeout_ns;
@@ -157,7 +157,8 @@ struct api_config {
             bool verify_client;
         } https;
         struct api_checklist_facts { /* the first three are false on a loopback address */
-            bool lacks_credentials, lacks_https, lacks_node_credentials;
+            bool admits_strangers;   /* to the HTTP port, where only `auth_queue` can refuse them */
+            bool lacks_https, lacks_node_credentials;
             bool lacks_backup; /* false on a read replica, which uploads nothing */
         } checklist;
         const char *db_path;     /* path of the SQLite file; NULL: in memory */

@@ -1,6 +1,7 @@
 /* db.h — this node's copy of one replicated SQLite database. The leader executes writes and turns
  * their changed pages into log entries; every node applies these entries, and executes queries. See
- * docs/decisions/0026-replicate-pages.md, and docs/architecture.md for the path of a request.
+ * internals/replication.md, "Why the log carries pages", and docs/architecture.md for the path of a
+ * request.
  *
  * The database has two views. The tip is what the writer's connection sees; it is used only in lane
  * APPLY. The published view contains the applied entries; readers, backups, snapshots and other
@@ -26,8 +27,8 @@ enum {
 
 enum { DB_PATH_MAX = 1024 };
 
-/* Receives the rows that committed entries changed (operations.md §3). The first three fields select
- * what the leader puts into its entries. Called in APPLY. */
+/* Receives the rows that committed entries changed (docs/reference/changes.md). The first three fields
+ * select what the leader puts into its entries. Called in APPLY. */
 struct db_capture_sink {
     bool row_ids_only;
     bool shadow_tables; /* those in which virtual tables store their data are captured too */
@@ -123,6 +124,8 @@ int db_library_init(bool single_thread) MUST_USE;
  * Returns 0; ERR_NOT_SUPPORTED: the node must not start, and why names the version and the failed
  * step; ERR_NOMEM. Nothing remains in any case. Any thread. */
 int db_self_test(struct env *e, struct err_text *why) MUST_USE;
+/* Its first step alone: returns ERR_NOT_SUPPORTED if SQLite has a known bug that can corrupt data. */
+int db_version_check(struct env *e, struct err_text *why) MUST_USE;
 const char *db_library_version(void);      /* "3.54.1" */
 const char *db_library_option(uint32_t i); /* returns compile option i; NULL after the last one */
 /* Identity of the SQLite build: "3.54.1 ", source id, options that change results, CPU
@@ -248,7 +251,7 @@ struct db_source {
 
 /* Open the database with the content of source; NULL: an empty database. Existing files at path are
  * removed first: only the source and the log determine the content (docs/internals/storage.md,
- * "Start"). run() of APPLY. Returns 0; ERR_IO, ERR_NOSPC, ERR_NOMEM; ERR_CORRUPT: invalid state,
+ * "The stored snapshot"). run() of APPLY. Returns 0; ERR_IO, ERR_NOSPC, ERR_NOMEM; ERR_CORRUPT: invalid state,
  * or other pages than its checksums describe; ERR_VERSION: the state of an earlier program;
  * the error of source->page; ERR_BUSY: shared, and another process has the file open. */
 int db_open(struct env *e, const struct db_config *config, const struct db_source *source,
@@ -350,8 +353,8 @@ struct db_batch {
     bool in_transaction; /* a transaction is open: only CONTINUE, COMMIT or ROLLBACK may follow */
     bool has_entry;      /* db_write_entry must follow */
     bool pages_exceed;   /* the pages of a program were refused because of pages_max */
-    /* The entries may replace the main file (docs/decisions/0054). The next db_write must wait until
-     * they are applied. */
+    /* The entries may replace the main file (internals/storage.md, "Loads"). The next db_write must
+     * wait until they are applied. */
     bool as_file;
 };
 #define DB_KEY_AGE_NS (INT64_C(24) * 3600 * 1000000000)
@@ -652,7 +655,7 @@ bool db_page_find(struct db *d, struct db_page_id page, void *dst) MUST_USE;
 enum db_backup_format {
     DB_BACKUP_WAL,    /* an SQLite file with WAL mode in its header */
     DB_BACKUP_DELETE, /* an SQLite file with rollback journal mode in its header */
-    DB_BACKUP_SQL,    /* SQL text (http-api.md §13.2) */
+    DB_BACKUP_SQL,    /* SQL text (reference/loads.md, "SQL text") */
     DB_BACKUP_VACUUM, /* a vacuumed file, created at path first; header as DELETE */
 };
 struct db_backup_config {
@@ -757,8 +760,9 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
  * READ. */
 void db_pages_expire(struct db *d);
 
-/* A read connection for queries that are complete within microseconds (docs/decisions/0015). One
- * thread at a time may use it. Close it before the database, like a db_reader. */
+/* A read connection for queries that are complete within microseconds
+ * (internals/runtime.md, "Short reads"). One thread at a time may use it. Close it before the
+ * database, like a db_reader. */
 struct db_short;
 /* Open one and read the schema. Returns NULL after any error. run() of READ. */
 struct db_short *db_short_open(struct db *d);
@@ -806,7 +810,8 @@ struct db_running db_running_of_thread(void);
     "the request ends inside a transaction, which was rolled back; statements before it are "      \
     "kept: send BEGIN and COMMIT in one request, or use /db/transaction"
 
-/* Returns true if a statement must be refused according to http-api.md §8 ("disallowed pragma").
+/* Returns true if a statement must be refused according to
+ * reference/http-api.md, "Executing statements" ("disallowed pragma").
  * Only checks tokens; needs no connection; any lane. */
 bool db_disallowed_pragma(struct slice payload);
 

@@ -1,5 +1,6 @@
 /* health.h — the table of conditions, and the conditions that one node has found
- * (docs/use/health.md, docs/decisions/0086). LOOP only; nothing here waits or allocates.
+ * (use/troubleshooting.md, "Ask the cluster", internals/cluster.md, "Conditions"). LOOP only; nothing
+ * here waits or allocates.
  *
  * At each check, the code that measures something calls health_raise for what is wrong now. The
  * table decides when that becomes a condition, and when the condition ends. */
@@ -46,6 +47,7 @@ enum health_kind {
     HEALTH_APPLICATION_DOWN,
     HEALTH_MIGRATION_ABANDONED,
     HEALTH_CERTIFICATE_REFUSED,
+    HEALTH_CREDENTIALS_REFUSED,
     HEALTH_KINDS
 };
 

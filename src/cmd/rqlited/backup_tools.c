@@ -1,5 +1,6 @@
-/* backup_tools.c — `rqlited backup list`, `verify` and `restore` (docs/use/backup-tools.md). They read
- * the store with the functions that a node uses, and never write to it. */
+/* backup_tools.c — `rqlited backup list`, `verify` and `restore`
+ * (use/backups.md, "Keep the private key off the nodes"). They read the store with the functions that
+ * a node uses, and never write to it. */
 #include "output_folder.h"
 #include "subcommand.h"
 
@@ -801,4 +802,5 @@ static const struct subcommand tools[] = {
     },
 };
 
-const struct subcommand_family backup_tools = {"backup", tools, sizeof(tools) / sizeof(tools[0])};
+const struct subcommand_family backup_tools = {"backup", tools, sizeof(tools) / sizeof(tools[0]),
+                                               .uses_sqlite = true};

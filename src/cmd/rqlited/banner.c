@@ -1,4 +1,4 @@
-/* banner.c — prints the text at the start (daemon.md §1.8). */
+/* banner.c — prints the text at the start (reference/daemon.md, "The log"). */
 #include <rq/process.h>
 
 #include <poll.h>

@@ -1,5 +1,5 @@
 /* cluster_tools.c — `rqlited cluster init` and the commands that change its folder
- * (docs/reference/cluster-folder.md). None of them connects to a node. */
+ * (reference/security.md, "The cluster folder"). None of them connects to a node. */
 #include "cluster/cluster_int.h"
 #include "subcommand.h"
 
@@ -423,4 +423,5 @@ static const struct subcommand tools[] = {
      .run = renew_ca_run},
 };
 
-const struct subcommand_family cluster_tools = {"cluster", tools, sizeof(tools) / sizeof(tools[0])};
+const struct subcommand_family cluster_tools = {"cluster", tools, sizeof(tools) / sizeof(tools[0]),
+                                                .uses_sqlite = false};

@@ -1,5 +1,5 @@
 /* data_report.h — what `rqlited data` prints about a directory, as text or as JSON
- * (docs/use/data-directory.md). Thread: that of the tool. */
+ * (use/disaster.md, "Export the databases of a stopped node"). Thread: that of the tool. */
 #ifndef RQ_DATA_REPORT_H
 #define RQ_DATA_REPORT_H
 

@@ -1,5 +1,6 @@
-/* data_tools.c — `rqlited data inspect`, `verify` and `export` (docs/use/data-directory.md). It keeps
- * nodes out of the directory, and places the exported files. rq/offline.h does the reading. */
+/* data_tools.c — `rqlited data inspect`, `verify` and `export`
+ * (use/disaster.md, "Export the databases of a stopped node"). It keeps nodes out of the directory,
+ * and places the exported files. rq/offline.h does the reading. */
 #include "data_report.h"
 #include "output_folder.h"
 
@@ -233,4 +234,5 @@ static const struct subcommand tools[] = {
     },
 };
 
-const struct subcommand_family data_tools = {"data", tools, sizeof(tools) / sizeof(tools[0])};
+const struct subcommand_family data_tools = {"data", tools, sizeof(tools) / sizeof(tools[0]),
+                                             .uses_sqlite = true};

@@ -1,4 +1,4 @@
-/* log_options.c — turns the flags -log-… into the options of the log (daemon.md §1.8).
+/* log_options.c — turns the flags -log-… into the options of the log (reference/daemon.md, "The log").
  *
  * The process runs in UTC, so that SQLite's `localtime` is the same on all nodes. The offsets of
  * the log's time zone are therefore looked up in advance, before TZ is changed. */

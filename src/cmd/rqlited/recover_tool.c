@@ -136,4 +136,4 @@ static const struct subcommand tool = {
     .run = recover_run,
 };
 
-const struct subcommand_family recover_tool = {"recover", &tool, 1};
+const struct subcommand_family recover_tool = {"recover", &tool, 1, .uses_sqlite = false};

@@ -1,5 +1,6 @@
-/* stop_watch.c — ends the process if a disk that hangs prevents its stop (docs/decisions/0089). No
- * thread can be interrupted in a file operation, and the next start recovers as after a crash.
+/* stop_watch.c — ends the process if a disk that hangs prevents its stop
+ * (internals/runtime.md, "Operations that hang"). No thread can be interrupted in a file operation,
+ * and the next start recovers as after a crash.
  *
  * A timer of the LOOP watches the file operations. A thread watches the LOOP itself, which a page
  * fault can block: the WAL index and the program are mapped files. */

@@ -298,7 +298,9 @@ static void job_run(struct env_job *j)
     struct run *r = LIST_ENTRY(j, struct run, job);
 
     r->progress_ns = env_now_ns(r->call.env);
-    r->rc = r->tool->run(&r->call, &r->why);
+    r->rc = r->family->uses_sqlite ? db_version_check(r->call.env, &r->why) : 0;
+    if (r->rc == 0)
+        r->rc = r->tool->run(&r->call, &r->why);
     if (r->temp_dir[0] != '\0')
         folder_remove(r->call.env, r->temp_dir);
 }

@@ -47,6 +47,7 @@ struct subcommand_family {
     const char *name; /* the first word */
     const struct subcommand *tools;
     size_t count;
+    bool uses_sqlite; /* to build databases */
 };
 
 extern const struct subcommand_family cluster_tools;

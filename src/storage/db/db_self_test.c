@@ -1,4 +1,5 @@
-/* db_self_test.c — refuses a SQLite that this module does not understand (docs/decisions/0070).
+/* db_self_test.c — refuses a SQLite that this module does not understand
+ * (internals/sql.md, "The self-test").
  *
  * The VFS relies on behaviour that SQLite does not document: how frames are written, which page it
  * expects from a read, and how it uses the WAL index. With a version that differs, intact data would
@@ -148,9 +149,10 @@ static int step_run(struct self_test *t, const struct step *step, struct err_tex
     return rc;
 }
 
-/* The self-test cannot provoke every known bug, so the version decides (docs/decisions/0009).
+/* The self-test cannot provoke every known bug, so the version decides
+ * (internals/sql.md, "The pinned SQLite").
  * tools/cmake/sqlite.cmake defines the macros. */
-static int version_check(struct env *e, struct err_text *why)
+int db_version_check(struct env *e, struct err_text *why)
 {
     if (sqlite3_libversion_number() >= RQ_SQLITE_SAFE_NUMBER)
         return 0;
@@ -171,7 +173,7 @@ int db_self_test(struct env *e, struct err_text *why)
     struct self_test t = {.index = 0};
     const char *step_name = "opening a database";
 
-    int rc = version_check(e, why);
+    int rc = db_version_check(e, why);
     if (rc)
         return rc;
     rc = test_node_open(&t.leader, e);

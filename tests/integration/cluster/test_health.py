@@ -160,8 +160,11 @@ def test_doctor_runs_the_checklist(cluster):
     secret.write_text("the secret of the nodes")
     users = cluster.credentials("users.json", {"username": "*", "perms": ["status", "ready"]})
     backup = cluster.write_json("backup.json", {"type": "file", "interval": "1h", "sub": {"dir": f"{cluster.root}/store", "name": "db"}})
-    local, exposed, protected = start_all([cluster.node("local"), public("exposed"),
-                                           public("protected", *users, "-node-secret-file", str(secret), "-auto-backup", backup)])
+    everyone = cluster.credentials("everyone.json", {"username": "*", "perms": ["all"]})
+    local, exposed, protected, generous = start_all([cluster.node("local"), public("exposed"),
+                                                     public("protected", *users, "-node-secret-file", str(secret), "-auto-backup", backup),
+                                                     public("generous", *everyone, "-node-secret-file", str(secret))])
+    assert "no_credentials" in findings(generous)
     assert findings(local) == ["no_backup", "no_redundancy"]
     assert findings(protected) == ["no_tls", "no_redundancy"]
     table = (DOCS / "../reference/monitoring.md").read_text().split("\n### The checklist\n")[1].split("\n## ")[0]

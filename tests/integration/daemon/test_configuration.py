@@ -114,6 +114,9 @@ def test_invalid_credentials_are_not_reloaded(cluster):
     saved(cluster, path, [{"username": "ann", "password": ""}])
     eventually(lambda: "previous content stays in use: line 4, column 5: this user has an empty password" in node.log(), node.tail)
     node.execute("CREATE TABLE t(v)")
+    eventually(lambda: ("credentials_refused", node.name) in node.conditions(), node.tail)
+    saved(cluster, path, [everyone])
+    eventually(lambda: ("credentials_refused", node.name) not in node.conditions(), node.tail)
 
 
 def test_the_empty_value_of_an_unset_variable_is_refused(cluster):

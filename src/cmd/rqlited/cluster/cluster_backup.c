@@ -1,4 +1,4 @@
-/* cluster_backup.c — writes backup.json, the file of -auto-backup (operations.md §1.2). */
+/* cluster_backup.c — writes backup.json, the file of -auto-backup (reference/backups.md, "Keys"). */
 #include "cluster_int.h"
 
 #include <rq/util/text.h>

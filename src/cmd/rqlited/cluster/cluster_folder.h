@@ -1,6 +1,7 @@
 /* cluster_folder.h — the folder with the keys and the configuration of a cluster
- * (docs/reference/cluster-folder.md). A tool collects its changes in memory, and they are written
- * only if it succeeds. For run() of a tool; arguments are borrowed, and an error comes with `why`. */
+ * (reference/security.md, "The cluster folder"). A tool collects its changes in memory, and they are
+ * written only if it succeeds. For run() of a tool; arguments are borrowed, and an error comes with
+ * `why`. */
 #ifndef RQ_CLUSTER_FOLDER_H
 #define RQ_CLUSTER_FOLDER_H
 

@@ -6,8 +6,10 @@
 #include <rq/util/text.h>
 
 #include <arpa/inet.h>
+#include <netinet/in.h>
 #include <stdlib.h>
 #include <strings.h>
+#include <sys/socket.h>
 
 enum { HTTP_PORT = 4001, ID_BYTES_MAX = 200 };
 

@@ -1,5 +1,5 @@
-/* cluster_users.c — edits users.json, the credentials file of the nodes (http-api.md §16.1). It keeps
- * the entries that were written by hand. */
+/* cluster_users.c — edits users.json, the credentials file of the nodes
+ * (reference/security.md, "Users"). It keeps the entries that were written by hand. */
 #include "cluster_int.h"
 
 #include <rq/auth.h>
