@@ -105,7 +105,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch # otherwise each start would change the modes of the node's files
       containers:
         - name: rqlite
-          image: rqlited:1.3.0
+          image: rqlited:1.4.0
           resources:
             limits:
               memory: 512Mi
