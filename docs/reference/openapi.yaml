@@ -2151,7 +2151,7 @@ paths:
       summary: Open the web console
       x-permissions: [ui]
       description: >-
-        `HEAD` works too. `/console` redirects to this page (docs/reference/monitoring.md#counters-of-rqlite).
+        `HEAD` works too. `/console` redirects to this page (docs/reference/console.md#endpoints-of-the-page).
       responses:
         "200":
           description: The page.
@@ -4410,7 +4410,7 @@ components:
       type: object
       properties:
         auto_backups:
-          description: Present with `-auto-backup` (docs/reference/backups.md#the-export).
+          description: Present with `-auto-backup` (docs/reference/backups.md#reports).
           type: object
         build:
           type: object
@@ -4718,7 +4718,7 @@ components:
               description: Present if there is a problem.
               type: string
             serving: {type: boolean}
-            repaired_pages: {type: integer, format: int64}
+            repaired_pages: {type: integer, format: int64, description: Pages that were fetched singly.}
             repair:
               description: Counters of repairs.
               type: object

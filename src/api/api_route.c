@@ -1,5 +1,5 @@
 /* api_route — the order of checks for every request, and the table of endpoints
- * (reference/http-api.md, "Other sites and host names").
+ * (reference/http-api.md, "Transport and common rules").
  * Called through struct api's dispatch pointer.
  *
  * tests/integration/api/test_openapi.py compares the routes with docs/reference/openapi.yaml. */
@@ -56,7 +56,7 @@ enum route_scope {
 
 enum route_match {
     EXACT,
-    SLASH, /* a slash may follow the path (reference/http-api.md, "Other sites and host names") */
+    SLASH, /* a slash may follow the path */
     PREFIX,
 };
 

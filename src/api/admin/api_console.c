@@ -1,5 +1,5 @@
 /* api_console.c — sends the web console: / and /console/
- * (reference/monitoring.md, "Counters of rqlite"), and /openapi.yaml.
+ * (reference/console.md, "Endpoints of the page"), and /openapi.yaml.
  *
  * The page requires the permission "ui", as in rqlite. The password dialog of the browser is not
  * used, because a browser would then add the password to requests that other web sites cause.

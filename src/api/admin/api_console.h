@@ -1,5 +1,5 @@
 /* api_console.h — the endpoints that only the page of the web console uses
- * (reference/monitoring.md, "Counters of rqlite").
+ * (reference/console.md, "Endpoints of the page").
  * Private to src/api. LOOP. */
 #ifndef RQ_API_CONSOLE_H
 #define RQ_API_CONSOLE_H

@@ -1,6 +1,6 @@
 /* api_console_access.c — GET /console/access/NAME,NAME,…: tells the console what its user may do
  * in the cluster, in its default database, and in the named ones
- * (reference/monitoring.md, "Counters of rqlite"). Called by api_route.c.
+ * (reference/console.md, "Endpoints of the page"). Called by api_route.c.
  *
  * The response follows from the credentials alone, so it does not show which databases exist. */
 #include "api_choice.h"

@@ -1,5 +1,5 @@
 /* api_console_ticket.c — tickets, with which a request of the console takes effect at most once and
- * can be withdrawn (reference/monitoring.md, "Counters of rqlite"). Called by api_route.c.
+ * can be withdrawn (reference/console.md, "Endpoints of the page"). Called by api_route.c.
  *
  * A browser silently repeats a request if its connection breaks before the response, and most
  * endpoints have no idempotency key. A ticket is valid for one request, in the process that has

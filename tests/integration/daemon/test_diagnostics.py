@@ -24,7 +24,7 @@ DURATION = re.compile(r"-?(\d+h)?(\d+m)?(\d+(\.\d+)?(s|ms|µs|ns))?$")
 SIZE = re.compile(r"(\d\.\d|\d{1,4}) (B|kB|MB|GB|TB|PB|EB)$")
 ADDRESS = re.compile(r"[^/]+:\d+$")
 
-# reference/monitoring.md, "Counters of rqlite", word for word: expected maps and keys (D11.1).
+# The maps and keys of rqlite (D11.1).
 COUNTERS = {
     "http": """
         auth_fail auth_ok backups boot execute_stmts_rx executions leader_not_found loads num_readyz num_status
@@ -95,7 +95,7 @@ COUNTERS = {
 INT, BOOL, TEXT, LIST, MAP = "integer", "bool", "text", "list", "object"
 NANOSECONDS = INT
 
-# reference/monitoring.md, "Counters of rqlite" (D11.12): path, expected value. A type, an exact value, or a pattern.
+# The fields of /status (D11.12): path, expected value. A type, an exact value, or a pattern.
 STATUS = [
     ("build.version", re.compile(r"v?\d")), ("build.commit", TEXT), ("build.build_time", TEXT),
     ("build.compiler_toolchain", TEXT), ("build.release", TEXT), ("build.compatible_with", TEXT), ("build.compiler_command", TEXT),

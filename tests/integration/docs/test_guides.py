@@ -163,7 +163,7 @@ def test_secret_changes_while_a_node_is_down(site):
 def test_removed_node_returns(site):
     one, _, three = site.start()
     site.leave_behind(three)
-    site.shell.wait_for(commands("troubleshooting", "Which node is behind"), lambda seen: "id: 3" in seen)
+    site.shell.wait_for(commands("troubleshooting", "Which node is behind"), lambda seen: "id:3" in seen)
     assert one.request("DELETE", "/remove", {"id": "3"}).status == 200
     site.shell.start(commands("members", "Add a removed node again"))
     site.check_complete(three)

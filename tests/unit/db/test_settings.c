@@ -17,7 +17,7 @@ static int64_t pragma(struct node_db *n, const char *name)
     return v;
 }
 
-/* Expected: reference/monitoring.md, "Counters of rqlite", the row of store.sqlite3.pragmas. */
+/* Expected: what rqlite shows as store.sqlite3.pragmas in /status. */
 static void test_facts_are_those_of_the_api_document(void **state)
 {
     struct node_db n;

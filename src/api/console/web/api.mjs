@@ -4,7 +4,7 @@
 // (credentials: 'omit'): it would add them to requests that other sites cause, too.
 //
 // A browser silently repeats a request if its connection breaks before the response. So each write has an idempotency key if its endpoint
-// takes one, and otherwise a ticket that is valid for one request (reference/monitoring.md, "Counters of rqlite").
+// takes one, and otherwise a ticket that is valid for one request (reference/console.md, "Endpoints of the page").
 import { ResultReader, parse, stringify } from './json.mjs';
 import { whileReachable } from './reach.mjs';
 
