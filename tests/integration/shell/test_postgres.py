@@ -8,6 +8,7 @@ import pathlib
 import random
 import re
 import signal
+import sqlite3
 import subprocess
 import uuid
 
@@ -118,6 +119,20 @@ def test_times_and_uuids_are_spelled_as_the_application_does(cluster, source, fo
     node.execute("DELETE FROM t; INSERT INTO t DEFAULT VALUES")
     [[drawn, now, _]] = node.rows("SELECT * FROM t")
     assert (len(drawn), len(now) in (26, 19 + len(zeros))) == (32 + 4 * len(hyphen), True)
+
+
+@pytest.mark.parametrize("forms", ["plain", "sqlalchemy"])
+def test_a_program_with_an_old_sqlite_computes_the_defaults(cluster, source, forms):
+    """The module sqlite3 of the tests has Debian's SQLite."""
+    node = cluster.start()
+    source.execute("CREATE TABLE t(at timestamptz DEFAULT now(), key uuid DEFAULT gen_random_uuid())")
+    migrate(node, source, f"--forms {forms}")
+    with contextlib.closing(sqlite3.connect(":memory:")) as program:
+        program.execute(node.rows("SELECT sql FROM sqlite_schema WHERE name = 't'")[0][0])
+        program.execute("INSERT INTO t DEFAULT VALUES")
+        at, age_s, key = program.execute("SELECT at, (julianday('now') - julianday(at)) * 86400, key FROM t").fetchone()
+    assert re.fullmatch(r"[\d-]{10} [\d:]{8}(\.\d{6})?", at)
+    assert (abs(age_s) < 60, uuid.UUID(key).version) == (True, 4)
 
 
 def test_constraints_defaults_and_sequences_keep_working(cluster, source):

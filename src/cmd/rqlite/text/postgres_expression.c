@@ -398,15 +398,17 @@ enum postgres_translation postgres_expression_translate(struct slice text,
 
 /* ---- defaults -------------------------------------------------------------------------------- */
 
+/* A program computes a default with its own SQLite, so these use only what version 3.31 has. An older
+ * SQLite gives NULL for a modifier such as 'subsec', without an error. */
 #define UUID_END "%03x-%04x-%012x', "
 #define UUID_RANDOM_END "random() & 0xfff, random() & 0x3fff | 0x8000, random() & 0xffffffffffff)"
-#define NOW "datetime('now', 'subsec') || '000'"
-#define UNIX_MS "CAST(round(unixepoch('subsec') * 1000) AS INTEGER)"
+#define NOW "strftime('%Y-%m-%d %H:%M:%f000', 'now')"
+#define UNIX_MS "CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)"
 
 static const char uuid_4[] =
-    "format('%08x-%04x-4" UUID_END "random() & 0xffffffff, random() & 0xffff, " UUID_RANDOM_END;
+    "printf('%08x-%04x-4" UUID_END "random() & 0xffffffff, random() & 0xffff, " UUID_RANDOM_END;
 static const char uuid_7[] =
-    "format('%08x-%04x-7" UUID_END UNIX_MS " >> 16, " UNIX_MS " & 0xffff, " UUID_RANDOM_END;
+    "printf('%08x-%04x-7" UUID_END UNIX_MS " >> 16, " UNIX_MS " & 0xffff, " UUID_RANDOM_END;
 
 /* Returns the expression for the present time in a column of this form; NULL if there is none. */
 static const char *now_in(enum postgres_form form, struct postgres_spelling spelling)
