@@ -150,17 +150,24 @@ static int step_execute(struct api_import *m, struct api_import_batch *b, struct
     return 0;
 }
 
-/* A statement has many rows. To find the one that fails, they are sent again, one by one. If they fail
- * only together, the first failure stays. */
-static int failure_narrow(struct api_import *m, struct api_import_batch *b, size_t statement)
+/* A statement has many rows. To find the one that fails, they are sent again, one by one. The first failure
+ * stays if they fail only together, or with another error, as in a transaction that it has left half done. */
+static int failure_narrow(struct api_import *m, struct api_import_batch *b,
+                          const struct results *first)
 {
-    const struct import_lines lines = import_step_lines(&b->step, statement);
+    const struct import_lines lines = import_step_lines(&b->step, first->statement);
+    const struct err_text of_all_rows = b->failure.why;
+    struct err_text cause;
     struct results r;
 
     if (lines.first == lines.last || !api_transaction_is_open(m->transaction) ||
-        import_step_narrow(m->file.reader, &b->step, statement) != 0)
+        import_step_narrow(m->file.reader, &b->step, first->statement) != 0)
         return 0;
-    return step_execute(m, b, &r);
+    (void)text_copy(cause.text, sizeof(cause.text), first->error);
+    TRY(step_execute(m, b, &r));
+    if (r.has_error && !slice_equal_str(r.error, cause.text))
+        b->failure.why = of_all_rows;
+    return 0;
 }
 
 int api_import_batch_insert(struct api_import *m, struct api_import_batch *b, struct err_text *why)
@@ -172,7 +179,7 @@ int api_import_batch_insert(struct api_import *m, struct api_import_batch *b, st
         TRY(api_import_step_take(m, &b->step, why));
         TRY(step_execute(m, b, &r));
         if (r.has_error)
-            return failure_narrow(m, b, r.statement);
+            return failure_narrow(m, b, &r);
         if (m->counts_rows && r.inserted < b->step.rows)
             b->ignored += b->step.rows - r.inserted;
     }

@@ -205,6 +205,8 @@ def test_a_row_that_fails_is_named_and_takes_all_back(cluster):
     rows = "".join(f'{i if i != 120000 else 7},"two\nlines"\n' for i in range(130000))
     assert refusal(node, TABLE, "id,first_name\n" + rows) == "line 240002: UNIQUE constraint failed: t.id"
     assert "lines 2 to 3" in refusal(node, "CREATE TABLE t(id UNIQUE ON CONFLICT ROLLBACK)", "id\n1\n1\n")
+    mismatch = refusal(node, "CREATE TABLE t(id INTEGER PRIMARY KEY)", '{"id": "abc"}\n{"id": "def"}\n')
+    assert mismatch == "one of the lines 1 to 2: datatype mismatch"
     node.execute("PRAGMA foreign_keys=ON")
     assert "FOREIGN KEY" in refusal(node, "CREATE TABLE t(id PRIMARY KEY, p REFERENCES t DEFERRABLE INITIALLY DEFERRED)", "id,p\n1,2\n")
     node.execute("INSERT INTO t VALUES(1, 1)")  # the writer is free
