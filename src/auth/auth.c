@@ -117,6 +117,17 @@ bool auth_grants(const struct auth *a, const struct auth_request *q)
     return granted(a, user_find(a, q->user), q);
 }
 
+bool auth_lets_anyone_write(const struct auth *a)
+{
+    const struct auth_rights *r = &a->everyone;
+    uint32_t perms = r->perms | r->default_perms;
+
+    for (uint32_t i = r->first_rule; i < r->first_rule + r->rule_count; i++)
+        perms |= a->rules[i].perms;
+    return (perms & (AUTH_ALL | AUTH_EXECUTE | AUTH_LOAD | AUTH_DATABASES | AUTH_TABLE_WRITES)) !=
+           0;
+}
+
 struct slice auth_default_database(const struct auth *a, const struct auth_request *q)
 {
     const struct auth_user *u = a->has_default_databases ? client_find(a, q) : NULL;

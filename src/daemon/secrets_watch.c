@@ -50,9 +50,10 @@ static void file_reload(struct secrets *s, struct secrets_file *f, struct readin
     if (digest == f->digest && !even_if_unchanged)
         return;
     const int rc = r->rc ? r->rc : f->use(s, buf_slice(&r->content), &r->why);
-    if (rc != ERR_NOMEM) /* else the next check tries again */
+    if (rc != ERR_NOMEM) { /* else the next check tries again */
         f->digest = digest;
-    f->is_refused = rc != 0;
+        f->is_refused = rc != 0;
+    }
     if (rc == 0)
         env_log(s->env, "rqlited", "reloaded %s", f->path);
     else

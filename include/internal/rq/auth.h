@@ -126,6 +126,8 @@ enum auth_decision auth_decide(struct auth *a, const struct auth_request *q,
 /* Returns true if the user, with a correct password, has all of q->perms. Includes the permissions of
  * all users ("*"). */
 bool auth_grants(const struct auth *a, const struct auth_request *q);
+/* Returns true if the user "*" can change or drop some database. */
+bool auth_lets_anyone_write(const struct auth *a);
 /* Returns the database for requests of this user that name none, borrowed from a; empty: `default`.
  * It does not check a password. */
 struct slice auth_default_database(const struct auth *a, const struct auth_request *q);

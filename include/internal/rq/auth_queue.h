@@ -74,6 +74,8 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
                                       struct auth_queue_request *w);
 /* Returns true if auth_queue_ask would return AUTH_QUEUE_YES at once. It starts no job. */
 bool auth_queue_allows_now(struct auth_queue *queue, const struct auth_request *q);
+/* Like auth_lets_anyone_write. queue may be NULL. */
+bool auth_queue_lets_anyone_write(const struct auth_queue *queue);
 /* Like auth_default_database; the result is valid until auth_queue_replace. queue may be NULL. */
 struct slice auth_queue_default_database(const struct auth_queue *queue,
                                          const struct auth_request *q);

@@ -23,15 +23,13 @@ void api_checklist_write(const struct api *a, const struct node_status *status,
                          struct json_writer *w)
 {
     const struct api_checklist_facts *f = &a->facts.checklist;
-    const struct auth_request anonymous_write = {.perms = AUTH_EXECUTE};
     const struct {
         bool applies;
         const char *name, *cause, *remedy;
     } items[] = {
-        {f->admits_strangers && auth_queue_allows_now(a->auth_queue, &anonymous_write),
-         "no_credentials",
+        {f->admits_strangers && auth_queue_lets_anyone_write(a->auth_queue), "no_credentials",
          "other machines can reach the HTTP port, and change data without a password",
-         "Use -auth, and do not give the user * that permission (docs/use/security.md)."},
+         "Use -auth, and let the user * change nothing (docs/use/security.md)."},
         {f->lacks_https, "no_tls",
          "other machines can reach the HTTP port, and its traffic is not encrypted",
          "Use -http-cert and -http-key, unless only a proxy with TLS can reach the port."},

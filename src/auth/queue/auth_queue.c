@@ -439,6 +439,11 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
     return AUTH_QUEUE_LATER;
 }
 
+bool auth_queue_lets_anyone_write(const struct auth_queue *queue)
+{
+    return !queue || auth_lets_anyone_write(queue->auth);
+}
+
 struct slice auth_queue_default_database(const struct auth_queue *queue,
                                          const struct auth_request *q)
 {

@@ -160,11 +160,8 @@ def test_doctor_runs_the_checklist(cluster):
     secret.write_text("the secret of the nodes")
     users = cluster.credentials("users.json", {"username": "*", "perms": ["status", "ready"]})
     backup = cluster.write_json("backup.json", {"type": "file", "interval": "1h", "sub": {"dir": f"{cluster.root}/store", "name": "db"}})
-    everyone = cluster.credentials("everyone.json", {"username": "*", "perms": ["all"]})
-    local, exposed, protected, generous = start_all([cluster.node("local"), public("exposed"),
-                                                     public("protected", *users, "-node-secret-file", str(secret), "-auto-backup", backup),
-                                                     public("generous", *everyone, "-node-secret-file", str(secret))])
-    assert "no_credentials" in findings(generous)
+    local, exposed, protected = start_all([cluster.node("local"), public("exposed"),
+                                           public("protected", *users, "-node-secret-file", str(secret), "-auto-backup", backup)])
     assert findings(local) == ["no_backup", "no_redundancy"]
     assert findings(protected) == ["no_tls", "no_redundancy"]
     table = (DOCS / "../reference/monitoring.md").read_text().split("\n### The checklist\n")[1].split("\n## ")[0]
@@ -174,6 +171,19 @@ def test_doctor_runs_the_checklist(cluster):
     status, text = doctor(exposed, "--production")
     assert (status, "no_credentials: other machines can reach" in text) == (5, True)
     assert doctor(exposed, "--production", "--json")[0] == 5
+
+
+@pytest.mark.parametrize(("rights", "can_write"), [
+    ({"perms": ["all"]}, True), ({"perms": ["load"]}, True), ({"perms": ["databases"]}, True), ({"databases": {"shop-*": ["execute"]}}, True),
+    ({"tables": {"default": {"notes": ["insert"]}}}, True), ({"tables": {"default": {"notes": ["select"]}}}, False),
+    ({"perms": ["query", "backup"]}, False)])
+def test_the_checklist_finds_each_way_to_write_without_credentials(cluster, rights, can_write):
+    node = cluster.node("1")
+    users = cluster.credentials("users.json", {"username": "*", **rights, "perms": ["status", "ready", *rights.get("perms", [])]})
+    node.flags = ["-http-addr", f"0.0.0.0:{node.http}", "-http-adv-addr", f"localhost:{node.http}", *users]
+    start_all([node])
+    findings = [each["name"] for each in node.request("GET", "/health").json()["checklist"]]
+    assert ("no_credentials" in findings) == can_write
 
 
 def test_guide_lists_the_conditions_and_a_new_node_has_none(cluster):
