@@ -293,8 +293,10 @@ void api_conn_retire(struct api_conn *c)
         return;
     if (!c->busy && env_stream_pending(c->stream) == 0) {
         c->retiring = true;
-        conn_deadline_set(c,
-                          c->api->drain.has_balancer ? LAST_BALANCED_REQUEST_MS : LAST_REQUEST_MS);
+        /* Only the drain waits long, because its time limit and a second signal end it. It does not
+         * wait for a probe, which has used no database. */
+        const bool waits_long = c->api->drain.has_balancer && !c->api->stopping && c->has_owner;
+        conn_deadline_set(c, waits_long ? LAST_BALANCED_REQUEST_MS : LAST_REQUEST_MS);
         return;
     }
     c->close_after = true;

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from common import leader_first, series
-from harness import proxy, until, wait_leader
+from harness import in_time, proxy, until, wait_leader
 from harness.client import Client
 from harness.websocket import WebSocket
 
@@ -135,7 +135,8 @@ def test_a_transaction_that_begins_after_the_port_has_closed_keeps_its_connectio
     node.exits_with(0, "server stopped")
 
 
-def test_behind_a_balancer_a_kept_connection_outlasts_the_pause_of_its_client(cluster):
+def stop_behind_a_balancer(cluster):
+    """Returns a node that has closed its port, and a connection that it has kept."""
     node = cluster.start(flags=PATIENT)
     proxy.with_health_checks(cluster, [node], "200ms")
     until(lambda: node.counter("http.num_readyz") >= 8, "the node knows the interval of the checks", 30)
@@ -144,6 +145,20 @@ def test_behind_a_balancer_a_kept_connection_outlasts_the_pause_of_its_client(cl
     kept.getresponse().read()
     node.process.terminate()
     await_closed_port(node)
+    return node, kept
+
+
+def test_behind_a_balancer_a_second_signal_ends_the_wait_for_a_kept_connection(cluster):
+    node, kept = stop_behind_a_balancer(cluster)
+    began = time.monotonic()
+    node.process.terminate()
+    assert kept.sock.recv(1) == b""
+    assert in_time(time.monotonic() - began, 1)
+    node.exits_with(0, "server stopped")
+
+
+def test_behind_a_balancer_a_kept_connection_outlasts_the_pause_of_its_client(cluster):
+    node, kept = stop_behind_a_balancer(cluster)
     time.sleep(0.3)
     kept.request("POST", "/db/execute", json.dumps([INSERT]))
     answer = kept.getresponse()
