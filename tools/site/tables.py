@@ -65,6 +65,7 @@ def errors_markdown() -> str:
     advice = {"TEMPORARY": "yes", "LASTING": "only by step 3", "FINAL": "no"}
     source = (ROOT / "src/format/wire/wire_failure.c").read_text(encoding="utf-8")
     codes = re.findall(r'^    /\* ([A-Z](?:(?!\*/).)*) \*/\n    \{ERR_\w+, (\w+), "(\w+)"\}', source, re.M | re.S)
+    assert len(codes) == source.count("\n    {ERR_"), "each code in wire_failure.c needs a comment above it"
     rows = [[f"`{code}`", re.sub(r"\n +\* ?", " ", meaning).strip(), advice[prospect]] for meaning, prospect, code in codes]
     rows.sort(key=lambda row: list(advice.values()).index(row[2]))
     return "\n" + table(["`X-Rqlite-Error`", "Meaning", "Repeat"], rows) + "\n"

@@ -85,8 +85,9 @@ static void install_command_print(struct tool *t, const struct cluster_node *n)
 
 static void reinstall_print(struct tool *t)
 {
-    (void)buf_append_str(&t->output,
-                         "Send the change to each host with `rqlited cluster script`.\n");
+    (void)buf_append_str(
+        &t->output,
+        "If the nodes run on other hosts, send each the change with `rqlited cluster script`.\n");
 }
 
 /* ---- init ------------------------------------------------------------------------------------ */

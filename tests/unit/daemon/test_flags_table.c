@@ -1,5 +1,5 @@
-/* Tests every flag of docs/reference/flags.md and every check of docs/reference/flags.md. The tables
- * are derived from the specification, not from the program. */
+/* Tests every flag of docs/reference/flags.md, and every check of their values. The tables are derived from the
+ * specification, not from the program. */
 #include "flags_int.h"
 
 #include <rq/util/text.h>
@@ -106,14 +106,22 @@
     X("cpu-profile", TEXT, "")                                                                     \
     X("mem-profile", TEXT, "")                                                                     \
     X("trace-profile", TEXT, "")                                                                   \
-    /* beyond v10 (docs/reference/from-rqlite.md) */
-*X("db-read-timeout", TIME, "5m") X("restore-to", TEXT, "") X("restore-index", TEXT, "")
-    X("restore-database", TEXT, "") X("restore-cluster", TEXT, "") X("restore-as-of", TEXT, "")
-        X("on-disk", BOOL, "false") X("on-disk-path", TEXT, "") X("on-disk-startup", BOOL, "false")
-            X("raft-timeout", TIME, "1s") X("otlp-metrics-interval", TIME, "30s")
-                X("raft-no-freelist-sync", BOOL, "false") X("http-no-verify", BOOL, "false")
+    /* beyond v10 */                                                                               \
+    X("db-read-timeout", TIME, "5m")                                                               \
+    X("restore-to", TEXT, "")                                                                      \
+    X("restore-index", TEXT, "")                                                                   \
+    X("restore-database", TEXT, "")                                                                \
+    X("restore-cluster", TEXT, "")                                                                 \
+    X("restore-as-of", TEXT, "")                                                                   \
+    X("on-disk", BOOL, "false")                                                                    \
+    X("on-disk-path", TEXT, "")                                                                    \
+    X("on-disk-startup", BOOL, "false")                                                            \
+    X("raft-timeout", TIME, "1s")                                                                  \
+    X("otlp-metrics-interval", TIME, "30s")                                                        \
+    X("raft-no-freelist-sync", BOOL, "false")                                                      \
+    X("http-no-verify", BOOL, "false")
 
-                    static const struct {
+static const struct {
     const char *name;
     enum cli_kind kind;
     const char *value;

@@ -117,7 +117,10 @@ static int user_append(struct cluster_folder *f, cJSON *users, const struct clus
     if (u->database && !cluster_text_is_of(u->database, NAME_CHARACTERS "*?"))
         return err_set(why, ERR_INVALID, "-database must be the name of a database, or a pattern");
     if (user_find(users, u->name))
-        return err_set(why, ERR_EXISTS, "the user %s exists: choose another name", u->name);
+        return err_set(
+            why, ERR_EXISTS,
+            "the user %s exists: choose another name, or edit its permissions in users.json",
+            u->name);
     int rc = perms_parse(f, u, &perms, why);
     rc = rc ? rc : password_add(f, u->name, &hash, why);
     if (rc != 0)
