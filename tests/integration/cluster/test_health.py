@@ -239,9 +239,13 @@ def test_probes_answer_while_the_only_disk_hangs(cluster, name, sql):
 
 @pytest.mark.slow
 def test_follower_that_cannot_apply_leaves_the_balancer_alone(cluster):
-    leader, (follower, other), disks = with_disks(cluster, "write", ["-on-disk"])
-    disks[follower].delay(write=HANG, files="*/db.sqlite*")
+    leader, (follower, other), disks = with_disks(cluster, "read", ["-on-disk"])
     leader.execute(FILL)
+    follower.rows("SELECT 1", "linearizable")
+    follower.terminate()
+    start_all([follower])  # applying writes no file, but it must now read the pages that it changes
+    disks[follower].delay(read=HANG, files="*/db.sqlite")
+    leader.execute("UPDATE big SET b = 1")
     wait_for(other, "apply_stalled", follower.name, 10)
     assert statuses(follower) == [503, 503, 503, 200]
     assert statuses(other) == statuses(leader) == [200] * 4
