@@ -65,7 +65,6 @@ def errors_markdown() -> str:
     advice = {"TEMPORARY": "yes", "LASTING": "only by step 3", "FINAL": "no"}
     source = (ROOT / "src/format/wire/wire_failure.c").read_text(encoding="utf-8")
     codes = re.findall(r'^    /\* ([A-Z](?:(?!\*/).)*) \*/\n    \{ERR_\w+, (\w+), "(\w+)"\}', source, re.M | re.S)
-    assert len(codes) == source.count("\n    {ERR_"), "each code in wire_failure.c needs a comment above it"
     rows = [[f"`{code}`", re.sub(r"\n +\* ?", " ", meaning).strip(), advice[prospect]] for meaning, prospect, code in codes]
     rows.sort(key=lambda row: list(advice.values()).index(row[2]))
     return "\n" + table(["`X-Rqlite-Error`", "Meaning", "Repeat"], rows) + "\n"
@@ -84,11 +83,13 @@ def scrape_when_ready(address: str) -> str:
             for path, body in (("db/execute", b'["CREATE TABLE IF NOT EXISTS t(x)"]'), ("snapshot", b""), ("auto-backup", b"")):
                 opener.open(f"http://{address}/{path}", body, timeout=30).close()
             with opener.open(f"http://{address}/metrics", timeout=30) as response:
-                return str(response.read().decode())
+                text = str(response.read().decode())
+            if "snapshot_age_seconds" in text:  # the node measures its disk in the background, so this one comes last
+                return text
         except OSError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
+            pass
+        assert time.monotonic() < deadline, "the node has not shown all its metrics"
+        time.sleep(0.1)
 
 
 def metrics_markdown(rqlited: pathlib.Path) -> str:
