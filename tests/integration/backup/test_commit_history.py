@@ -46,6 +46,16 @@ def wait_archived(node):
     eventually(done, "the archive is up to date")
 
 
+def test_the_shell_says_when_no_command_matches(cluster):
+    node = cluster.start()
+    node.execute("CREATE TABLE t(x)")
+    typed = subprocess.run([program("rqlite"), "-p", str(node.http)], input=".commits DROP\n.commits CREATE\n", capture_output=True, text=True,
+                           check=True, timeout=60).stdout
+    assert typed.count("No command was found.") == 1
+    assert "CREATE TABLE t(x)" in typed
+    assert shell(node, ".commits DROP") == "", "a script gets only the commands"
+
+
 def test_pages_and_filters(cluster):
     node = cluster.start(flags=cluster.credentials("users.json", {"username": "ann", "password": "x", "perms": ["all"]},
                                                    {"username": "*", "perms": ["ready", "status", "backup"]}))

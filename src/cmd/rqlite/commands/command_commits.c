@@ -18,6 +18,7 @@ struct search {
     uint64_t left;        /* commands that are still to be printed */
     uint64_t before;      /* the next request asks for lower indexes; 0: there are none */
     uint64_t first_index; /* where the history begins; 0 until the search has reached it */
+    bool has_found;
 };
 
 static void filter_add(struct search *s, const char *name, const char *value)
@@ -89,6 +90,7 @@ static void page_print(struct session *session, const struct json_value *page, s
         (void)buf_append_str(&session->text, "  ");
         text_put(&session->text, json_member_text(c, "sql"));
         (void)buf_append_byte(&session->text, '\n');
+        s->has_found = true;
         if (s->left > 0)
             s->left--;
     }
@@ -134,6 +136,8 @@ void command_commits(struct session *session, const struct statement_words *w)
             (void)fprintf(stderr, "searching before index %llu; Ctrl-C stops\n",
                           (unsigned long long)s.before);
     }
+    if (ok && !s.has_found && !session->batch)
+        (void)printf("No command was found.\n");
     if (ok && s.first_index > 1 && !session->batch)
         (void)printf("The history of this node begins at index %llu.\n",
                      (unsigned long long)s.first_index);
