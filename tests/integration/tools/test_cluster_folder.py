@@ -110,6 +110,8 @@ def test_a_new_cluster_is_secured_and_backed_up_and_can_grow(cluster, folder):
     assert nodes[0].request("GET", "/health").json()["checklist"] == []
     output_of("sh", "-ec", f". {folder.path}/admin.env; {program('rqlite')} -e '.backup --now'")
     assert "Problems: 0" in output_of(cluster.binary, "backup", "verify", folder.path / "backup.json", "-identity", folder.path / "backup.key")
+    elsewhere = subprocess.run([cluster.binary, "backup", "verify", folder.path / "backup.json"], capture_output=True, text=True, timeout=60)
+    assert (elsewhere.returncode, "-identity PATH names another file" in elsewhere.stderr) == (1, True), elsewhere
     assert not [path for path in pathlib.Path(cluster.root, "store").rglob("*") if path.is_file() and b"confidential" in path.read_bytes()]
 
     voter, replica = start_all([folder.add("voter"), folder.add("replica", "-read-replica")])

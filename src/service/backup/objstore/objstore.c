@@ -276,6 +276,10 @@ static int encryption_read(struct env *e, const struct json_value *root, enum ob
     const bool may_download = use != OBJSTORE_BACKUP && use != OBJSTORE_LIST;
     if (use == OBJSTORE_RESTORE || (may_download && has_identities)) {
         const int rc = keys_read(e, root, AGE_IDENTITIES, &c->identities, why);
+        if (rc != 0 && use == OBJSTORE_INSPECT) {
+            const struct err_text reason = *why;
+            return err_set(why, rc, "%.400s; -identity PATH names another file", reason.text);
+        }
         /* The identity file may be named for restores, but be absent from the nodes. */
         if (rc == 0 || use != OBJSTORE_VERIFY)
             return rc;
