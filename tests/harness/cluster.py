@@ -1,5 +1,6 @@
 """Several nodes: their temporary directory, their start, and waiting until they agree."""
 import contextlib
+import http.client
 import json
 import os
 import shutil
@@ -132,7 +133,8 @@ def wait_equal(nodes, limit_s=60):
     def equal():
         held = [content(n) for n in nodes]
         return held[0] if all(h == held[0] for h in held) else time.sleep(0.08)  # reading all rows is expensive
-    return until(equal, lambda: f"equal rows: {[(n.name, t, len(r)) for n in nodes for t, r in content(n)[1].items()]}", limit_s, [Canceled])
+    canceled_by_load = [Canceled, http.client.IncompleteRead]  # before the response has begun, or within it
+    return until(equal, lambda: f"equal rows: {[(n.name, t, len(r)) for n in nodes for t, r in content(n)[1].items()]}", limit_s, canceled_by_load)
 
 
 def wait_equal_bytes(nodes, limit_s=30):
