@@ -2,7 +2,7 @@
  * Storage, or a directory.
  *
  * Automatic backups are written to it, and automatic restores are read from it
- * (docs/reference/backups.md and reference/backups.md, "Restores"). Functions marked run() block. Call
+ * (reference/backups.md, "Restores"). Functions marked run() block. Call
  * them in a job of lane READ, one at a time for each struct objstore. Each request has time limits, is
  * repeated after network and server errors, and ends soon after *cancel is set. Memory use does not
  * depend on the size of the object. */
@@ -56,7 +56,7 @@ struct objstore_config {
 struct objstore;
 
 /* Read the configuration file at path: expand environment variables, then parse JSON
- * (docs/reference/backups.md and reference/backups.md, "Restores").
+ * (reference/backups.md, "Restores").
  *
  *   config   filled on success
  *   out      objstore_free frees it

@@ -1,5 +1,5 @@
-/* cluster.c — implements the table of reference/cluster.md, "What a starting node does", with one
- * function per row.
+/* cluster.c — makes a starting node a member, in the way that its flags ask for
+ * (reference/cluster.md, "Forming a cluster").
  *
  *   -join                     ─► is it an HTTP port? ─► join
  *   -join, -bootstrap-expect  ─► is it an HTTP port? ─► bootstrap loop

@@ -1,4 +1,4 @@
-"""Automatic backups and restores (docs/reference/backups.md and reference/backups.md, "Restores"): directories, and the servers of
+"""Automatic backups and restores (reference/backups.md, "Restores"): directories, and the servers of
 tests/harness/stores.py that are
 compatible with S3 and Google Cloud Storage."""
 import contextlib
