@@ -278,6 +278,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_C21:
     case SIM_A1:
     case SIM_L5:
+    case SIM_S9:
     case SIM_D1:
     case SIM_T1:
     case SIM_T2:

@@ -28,6 +28,7 @@
     X(S6, "a backup has the state of one time between request and response")                       \
     X(S7, "a change is not visible outside of a transaction before it is committed")               \
     X(S8, "the captured changes are the committed ones, in order")                                 \
+    X(S9, "each installation of a load in the log takes effect")                                   \
     X(D1, "another process cannot write the database file, and reads its newest state")            \
     X(B1, "a backup is a committed state, and replaces neither a newer nor a foreign one")         \
     X(B2, "a restored node has the backup, or the state at the chosen index of the archive")       \

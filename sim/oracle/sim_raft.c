@@ -1,4 +1,4 @@
-/* sim_raft.c — oracles R1–R11, P5, S1, S5 and L2 (internals/simulator.md, "Raft safety"), run after
+/* sim_raft.c — oracles R1–R11, P5, S1, S5, S9 and L2 (internals/simulator.md, "Raft safety"), run after
  * every event.
  *
  * Some tables are kept across restarts of a node: the leader of each term, the vote of each node
@@ -680,6 +680,18 @@ static void states_note(struct sim *s, struct sim_server *v, const struct db_ent
         sim_violate(s, SIM_C20, "a snapshot on %s had the checksum of no committed state", v->name);
 }
 
+static void installations_check(struct sim *s, const struct db_entry *entries, uint32_t count)
+{
+    for (const struct db_entry *e = entries; e < entries + count; e++) {
+        if (e->kind != RAFT_ENTRY_NORMAL || wire_cmd_kind_of(e->payload) != WIRE_CMD_LOAD_INSTALL)
+            continue;
+        sim_evaluated(s, SIM_S9);
+        if (e->refused)
+            sim_violate(s, SIM_S9, "entry %llu was refused: %s", (unsigned long long)e->index,
+                        e->refused);
+    }
+}
+
 void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
                       const struct db_entry *entries, uint32_t count, const struct db_state *state)
 {
@@ -694,6 +706,7 @@ void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t
     m->applied = id == 0 ? index : m->applied;
     if (id == 0 && s->plan.application_count > 0)
         states_note(s, v, entries, count, state->main_sum);
+    installations_check(s, entries, count);
     uint64_t *known = map_find(&s->watch->checksums, index, id, &fresh);
     if (fresh) {
         *known = checksum;

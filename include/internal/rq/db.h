@@ -460,6 +460,16 @@ struct db_counters { /* Since db_open. Only the leader counts writes. */
     uint64_t checkpoints, checkpoint_last_ns, checkpoint_errors;
     uint64_t readers_ended; /* whose older versions of pages could not be kept */
 };
+/* The chunks of a load that have arrived. All except the last one have the same size. */
+struct db_load_staging_state {
+    uint64_t id; /* of the load; 0: none */
+    uint64_t bytes, chunk_bytes;
+    uint64_t touched; /* index of the entry with the latest chunk */
+    uint32_t digest;  /* crc32c of all bytes */
+    bool ended;       /* the latest chunk was shorter, so it is the last one */
+    /* Not 0: the chunks are those of a migration, and make a file of this size (db_load_order.c). */
+    uint32_t page_count;
+};
 struct db_state { /* of the published view */
     uint64_t applied_index, applied_term;
     /* Later applied entries belong to an incomplete series. A snapshot has this index. */
@@ -483,6 +493,7 @@ struct db_state { /* of the published view */
     uint64_t changed_bytes; /* the same, but each page counts once: the size of the next snapshot */
     uint64_t load_bytes_since_snapshot; /* part of both that is from a load */
     bool load_dropped;                  /* a snapshot would free the space of an abandoned load */
+    struct db_load_staging_state staged;
     uint64_t wal_used_bytes; /* the published versions of pages that only a snapshot can free */
     uint64_t statements_prepared, statements_cached; /* totals since db_open */
     uint64_t batches, batches_redone;
@@ -516,6 +527,11 @@ static inline bool db_state_is_not_restored(const struct db_state *s)
 }
 
 /* ---- loads: replacement of the database by a file -------------------------------------------- */
+
+struct wire_load;
+/* Returns why this installation would be refused if it were the next entry of the database and had this
+ * index; NULL: it would take effect. The text is static. */
+const char *db_install_refusal(const struct db_state *s, const struct wire_load *l, uint64_t index);
 
 /* Entries of kind LOAD_CHUNK contain the chunks of the file, in order. An entry of kind
  * LOAD_INSTALL replaces the database by it (struct db_replacer). Between snapshots, the chunks are

@@ -234,17 +234,95 @@ void request_write_on_appended(struct database *d, uint64_t first, uint32_t coun
     }
 }
 
+/* Encodes the result of an entry of a load. */
+static void load_result(struct request_pending *req, const char *refusal)
+{
+    const struct node_codec *codec = req->node->config.codec;
+
+    ASSERT(!req->sink);
+    req->sink = codec->sink_new(req->args.f.encode_options, &req->out);
+    req->rc = req->sink ? 0 : ERR_NOMEM;
+    if (!req->sink)
+        return;
+    if (refusal)
+        req->sink->ops->request_error(req->sink, slice_str(refusal));
+    else
+        req->sink->ops->write(req->sink, 0, 0, 0);
+    codec->sink_finish(req->sink);
+}
+
+/* Returns the first request of a load in the queue, and in *reads how many strong reads precede it. */
+static struct request_pending *first_of_load(const struct list *queue, uint32_t *reads)
+{
+    *reads = 0;
+    for (const struct list *l = queue->next; l != queue; l = l->next, ++*reads) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if (!is_strong_read(req))
+            return req;
+    }
+    return NULL;
+}
+
+static bool installs(const struct request_pending *req)
+{
+    return req && request_command(req) == WIRE_CMD_LOAD_INSTALL;
+}
+
+bool request_write_has_installation(const struct database *d)
+{
+    uint32_t reads;
+
+    return installs(first_of_load(&d->write->entry_queue, &reads));
+}
+
+static bool changes_are_applied(const struct database *d)
+{
+    const struct list *proposed = &d->write->proposed;
+
+    for (const struct list *l = proposed->next; l != proposed; l = l->next)
+        if (!is_strong_read(LIST_ENTRY(l, struct request_pending, link)))
+            return false;
+    return d->applied_index >= d->node->view.term_start_index;
+}
+
+/* Returns the installation that may be proposed now, if any. One that the nodes would refuse gets its
+ * reply here, because the history takes each installation in the log for one that took effect. */
+static const struct request_pending *installation_approve(struct database *d)
+{
+    uint32_t reads;
+    struct request_pending *req = first_of_load(&d->write->entry_queue, &reads);
+    struct wire_cmd cmd;
+
+    if (!installs(req) || !changes_are_applied(d))
+        return NULL;
+    const uint64_t index = d->node->view.last_index + reads + 1;
+    const char *refusal = wire_cmd_open(req->args.f.payload, false, &cmd) == 0
+                              ? db_install_refusal(&d->state, &cmd.load, index)
+                              : "the request is damaged";
+    if (!refusal)
+        return req;
+    list_remove(&req->link);
+    database_schedule(d);
+    load_result(req, refusal);
+    if (req->rc || req->out.failed)
+        request_pending_fail(req, ERR_NOMEM, NULL);
+    else
+        request_pending_reply(req, &(struct node_answer){.body = buf_slice(&req->out)});
+    return NULL;
+}
+
 void request_write_propose(struct database *d, bool loads)
 {
     struct list *queue = &d->write->entry_queue;
+    const struct request_pending *approved = loads ? installation_approve(d) : NULL;
     uint32_t count = 0;
 
     ASSERT(!d->write->writer.proposal);
     for (struct list *l = queue->next; l != queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
-        const struct log_entry *e = entry_of(LIST_ENTRY(l, struct request_pending, link));
-        if (!loads && wire_cmd_kind_of(slice_of(e->payload, e->len)) != WIRE_CMD_QUERY)
+        const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if ((!loads && !is_strong_read(req)) || (installs(req) && req != approved))
             break;
-        d->node->write->propose_bytes[count++] = e->len;
+        d->node->write->propose_bytes[count++] = entry_of(req)->len;
     }
     struct raft_in in = {.kind = RAFT_IN_PROPOSE,
                          .u.propose = {.count = count, .bytes = d->node->write->propose_bytes}};
@@ -258,24 +336,6 @@ void request_write_propose(struct database *d, bool loads)
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
-
-/* The result of an entry of a load is known when it is applied. */
-static void load_result(struct request_pending *req, const struct db_entry *e)
-{
-    const struct node_codec *codec = req->node->config.codec;
-
-    ASSERT(e->index == req->index && e->term == req->term);
-    ASSERT(!req->sink);
-    req->sink = codec->sink_new(req->args.f.encode_options, &req->out);
-    req->rc = req->sink ? 0 : ERR_NOMEM;
-    if (!req->sink)
-        return;
-    if (e->refused)
-        req->sink->ops->request_error(req->sink, slice_str(e->refused));
-    else
-        req->sink->ops->write(req->sink, 0, 0, 0);
-    codec->sink_finish(req->sink);
-}
 
 static void write_reply(struct request_pending *req, uint64_t now_ns)
 {
@@ -334,7 +394,8 @@ void request_write_on_applied(struct database *d, const struct db_entry *entries
         } else if (count > 0 && req->index >= entries[0].index) {
             while (entries->index < req->index)
                 entries++;
-            load_result(req, entries);
+            ASSERT(entries->index == req->index && entries->term == req->term);
+            load_result(req, entries->refused);
             write_reply(req, now_ns);
         } else { /* the entry of a load came within a snapshot, so its result is unknown */
             request_pending_fail(req, ERR_LEADERSHIP_LOST, NULL);

@@ -67,8 +67,10 @@ const char *write_admission_name(enum write_delay delay); /* static; NULL for DE
 void request_write_again(struct request_pending *req);
 /* Returns true if the next batch must run even without requests. */
 bool request_write_is_due(const struct database *d);
-/* Proposes the requests that are entries themselves: strong reads and, with `loads`, chunks. */
+/* Proposes the requests that are entries themselves: strong reads and, with `loads`, those of loads. */
 void request_write_propose(struct database *d, bool loads);
+/* Returns true if the last entry of a load is about to be proposed, so that no further write may begin. */
+bool request_write_has_installation(const struct database *d);
 /* The request, which is in no queue, waits until entry `index` is applied. */
 void request_write_proposed(struct request_pending *req, uint64_t index, struct list *proposed);
 /* Passes a proposal that Raft has appended to the entry cache, which takes a reference. Sets its

@@ -484,7 +484,7 @@ static bool next_installs(const struct list *queue)
            WIRE_CMD_LOAD_INSTALL;
 }
 
-/* Proposes the last entry of a load. */
+/* Proposes the last entry of a load, as soon as the earlier writes are applied. */
 static void install_propose(struct database *d)
 {
     ASSERT(d->write->writer.state == WRITER_IDLE && !d->write->writer.needs_entry);
@@ -577,7 +577,7 @@ static void start_next(struct database *d)
     } else if (write_admission(d, WORK_BATCH) == DELAY_NONE) {
         if (request_write_is_due(d))
             batch_submit(d, 0);
-        else if (!d->write->is_held)
+        else if (!d->write->is_held && !request_write_has_installation(d))
             waiting_start(d);
     }
 }

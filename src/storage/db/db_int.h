@@ -75,16 +75,6 @@ void db_settings_publish(struct db *d); /* those of view.state, for db_settings_
 
 /* ---- chunks of a load (db_load_staging.c) ---------------------------------------------------- */
 
-/* All chunks except the last one have the same size. */
-struct db_load_staging_state {
-    uint64_t id; /* of the load; 0: none */
-    uint64_t bytes, chunk_bytes;
-    uint64_t touched; /* index of the entry with the latest chunk */
-    uint32_t digest;  /* crc32c of all bytes */
-    bool ended;       /* the latest chunk was shorter, so it is the last one */
-    /* Not 0: the chunks are those of a migration, and make a file of this size (db_load_order.c). */
-    uint32_t page_count;
-};
 struct db_load_staging_part {
     uint64_t from, to;              /* byte range of the load in this part; equal: empty */
     struct db_backing memory, file; /* its first bytes; those that exceed the limit for memory */

@@ -260,3 +260,5 @@ def test_load_with_an_outdated_if_index_gets_412(cluster):
         assert (status, body.strip()) == (412, "the database has changed after if_index; nothing was loaded")
         assert node.rows("SELECT * FROM kept") == [[7]]
     load(nodes[0], path, "/db/load?if_index=1000000")
+    commands = nodes[0].request("GET", "/db/history?match=load").json()["commands"]
+    assert [command["sql"] for command in commands] == ["-- load of a database file"], "the history has no refused load"

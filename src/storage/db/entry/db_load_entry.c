@@ -57,9 +57,10 @@ const char *db_head_read(const uint8_t head[DB_HEAD_BYTES], uint64_t file_bytes,
 
 /* ---- installing ------------------------------------------------------------------------------ */
 
-static const char *install_refused(const struct db_load_staging_state *s, const struct wire_load *l)
+static const char *chunks_refused(const struct db_load_staging_state *s, const struct wire_load *l,
+                                  uint64_t index)
 {
-    if (s->id != l->id)
+    if (s->id != l->id || index - s->touched > LIMIT_LOAD_IDLE_ENTRIES)
         return "the load was canceled: another load started, or the next chunk arrived too late";
     if (s->bytes != l->at || s->page_count != l->migration.page_count)
         return "a chunk of the load is missing";
@@ -68,6 +69,23 @@ static const char *install_refused(const struct db_load_staging_state *s, const 
     if (s->bytes < DB_HEAD_BYTES)
         return "invalid SQLite data";
     return NULL;
+}
+
+static const char *condition_refused(uint64_t changed_index, const struct wire_load *l)
+{
+    if (l->origin && changed_index > 0)
+        return "the backup is not restored, because the database has data";
+    if (l->if_index && changed_index > l->if_index)
+        return "another client changed the database during the load or after if_index; nothing "
+               "was loaded: stop the other writers, or send the text in smaller parts";
+    return NULL;
+}
+
+const char *db_install_refusal(const struct db_state *s, const struct wire_load *l, uint64_t index)
+{
+    const char *refused = chunks_refused(&s->staged, l, index);
+
+    return refused ? refused : condition_refused(s->changed_index, l);
 }
 
 /* The entry was prepared, so the stored snapshot contains all pages. */
@@ -143,17 +161,13 @@ static int staged_open(struct db *d, const char **refused)
     return rc;
 }
 
-static int install(struct db *d, const struct wire_load *l, const char **refused,
+static int install(struct db *d, uint64_t index, const struct wire_load *l, const char **refused,
                    struct db_head *head)
 {
-    *refused = install_refused(&d->stage.now, l);
+    *refused = chunks_refused(&d->stage.now, l, index);
     if (*refused)
         return 0;
-    if (l->if_index && d->view.state.changed_index > l->if_index)
-        *refused = "another client changed the database during the load or after if_index; nothing "
-                   "was loaded: stop the other writers, or send the text in smaller parts";
-    if (l->origin && d->view.state.changed_index > 0)
-        *refused = "the backup is not restored, because the database has data";
+    *refused = condition_refused(d->view.state.changed_index, l);
     int rc = *refused ? 0 : staged_refused(d, head, refused);
     if (rc == 0 && !*refused && !l->was_stored)
         rc = staged_open(d, refused);
@@ -175,7 +189,7 @@ int db_load_entry_apply(struct db *d, struct db_entry *e, const struct wire_cmd 
     if (cmd->kind == WIRE_CMD_LOAD_CHUNK)
         return db_load_staging_put(d, &cmd->load, e->index, &e->refused);
     if (cmd->kind == WIRE_CMD_LOAD_INSTALL)
-        return install(d, &cmd->load, &e->refused, head);
+        return install(d, e->index, &cmd->load, &e->refused, head);
     if (cmd->kind == WIRE_CMD_LOAD_AWAIT && origin->fingerprint == 0)
         origin->fingerprint = DB_ORIGIN_UNKNOWN;
     if (cmd->kind == WIRE_CMD_LOAD_DROP && d->stage.now.id == cmd->load.id)

@@ -240,6 +240,7 @@ static void state_fill(struct db *d, struct db_state *out)
     out->migration_id = v->migration_id;
     out->maintenance = v->state.maintenance;
     out->load_bytes_since_snapshot = db_load_staging_since_snapshot(d);
+    out->staged = d->stage.now;
     out->load_dropped =
         d->stage.stored && (d->stage.now.id == 0 || db_load_staging_is_abandoned(d));
     out->bytes_since_snapshot =
