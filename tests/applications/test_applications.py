@@ -42,7 +42,7 @@ JAVASCRIPT = {
     "drizzle_kit": (["drizzle-kit@0.31.11", "drizzle-orm@0.45.4", CLIENT], ["drizzle_kit.mjs"], False),
     "astro": (["astro@6.4.8", "@astrojs/db@0.21.3"], ["astro.mjs"], True),  # Astro 7 has no command `db`
     "better_auth": (["better-auth@1.7.33", "@libsql/kysely-libsql@0.4.1", CLIENT], ["better_auth.mjs"], True),
-    "mastra": (["@mastra/libsql@1.31.1", "@mastra/core@1.85.0"], ["mastra.mjs"], True),
+    "mastra": (["@mastra/libsql@1.31.1", "@mastra/core@1.90.0"], ["mastra.mjs"], True),
     "langchain": (["--legacy-peer-deps", "@langchain/community@1.1.29", "@langchain/core@1.5.7", CLIENT], ["langchain.mjs"], True),
     "serverless": (["@tursodatabase/serverless@1.4.1"], ["websocket.mjs serverless"], False),
     "websocket": ([CLIENT], ["websocket.mjs"], False),

@@ -9,7 +9,7 @@ import pytest
 
 from harness import librqlite, packages, wait_equal_bytes
 
-PACKAGES = ["django==5.2.20", "asgiref==3.14.0", "sqlparse==0.6.1"]
+PACKAGES = ["django==5.2.20", "asgiref==3.14.1", "sqlparse==0.6.1"]
 SETTINGS = """from test_sqlite import *
 for alias, database in DATABASES.items():
     database["TEST"] = {{"NAME": f"{folder}/{{alias}}.db"}}

@@ -21,7 +21,7 @@ NPM = {"libsql": ["@libsql/client@0.18.0"],
        "prisma": ["prisma@7.10.1", "@prisma/client@7.10.1", "@prisma/adapter-libsql@7.10.1"]}
 PIP = {"sqlalchemy": ["sqlalchemy==2.1.11", "alembic==1.21.0"], "django": ["django==6.1.4"],
        "Temporal": ["temporalio==1.39.0"], "DBOS": ["dbos==3.9.0"], "MLflow": ["mlflow==3.19.0"],
-       "LangGraph": ["langgraph==1.3.7", "langgraph-checkpoint-sqlite==3.2.0"],
+       "LangGraph": ["langgraph==1.3.7", "langgraph-checkpoint-sqlite==3.2.1"],
        "analysis": ["duckdb==2.0.0", "pandas==3.1.2", "toolbox-server==1.15.0", "mcp==2.4.1"]}
 # A further migration adds the column `late`, and the leader is killed before its switch. Each has the commands that
 # write it, that run the application, and that migrate.
