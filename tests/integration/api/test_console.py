@@ -165,7 +165,7 @@ def test_sql(stage):
     assert stage.cells() == [["3"]]
     stage.sql("SELECT nowhere", ".results .error")
     assert "no such column: nowhere" in page.text(".results"), page.text(".results")
-    page.type(".editor textarea", "SELECT * FROM orders o JOIN customers c ON c.id = o.customer_id WHERE o.total > 100")
+    page.type(".editor textarea", "SELECT * FROM orders o CROSS JOIN customers c ON c.id = o.customer_id")  # statistics cannot change this order
     page.click("=Plan")
     page.wait_text(".plan", "SEARCH c USING INTEGER PRIMARY KEY")
     page.click("=History")

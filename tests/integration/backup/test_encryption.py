@@ -2,6 +2,7 @@
 import gzip
 import os
 import pathlib
+import shutil
 import subprocess
 
 import pytest
@@ -68,6 +69,7 @@ def test_backup_and_restore(cluster, no_compress):
     assert b.decrypt(stored) == plain
     assert plain.startswith(b"SQLite") == no_compress
     assert values(restoring(cluster, age_identity_file=joined(other.secret, b.secret))) == [VALUE]
+    shutil.rmtree(f"{stored}.archive", ignore_errors=True)  # beside a snapshot, a restore refuses the file of another program
     stored.write_bytes(other.encrypt(plain))
     assert values(restoring(cluster, age_identity_file=other.secret)) == [VALUE]
 

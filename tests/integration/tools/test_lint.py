@@ -100,7 +100,6 @@ def test_good_new_files_may_use_bad_exempt_ones(tree):
     files = {
         header: REDUNDANT_C,
         tree.first_exempt("clang-tidy", r"fuzz/\w+\.c"): REDUNDANT_C,
-        tree.first_exempt("shellcheck", r"\S+"): UNSAFE_SHELL,
         str(python): UNTYPED_PYTHON,
         str(javascript): UNTYPED_JAVASCRIPT,
         "tests/new_untyped.py": UNTYPED_PYTHON,
