@@ -51,14 +51,17 @@ def add_devices(root):
 
 
 def check_quick_start(cluster, wrapper, folder):
-    """Three nodes as in the README, and the shell. folder: of the programs, as the wrapper sees it."""
+    """Three nodes as in the README, the shell, and a stop of the leader. folder: of the programs, as the wrapper sees it."""
     first = cluster.node("1", wrapper=wrapper)
     nodes = [first, *(cluster.node(name, flags=["-join", f"http://localhost:{first.http}"], wrapper=wrapper) for name in "23")]
     for node in nodes:
         node.binary = f"{folder}/rqlited"
     start_all(nodes)
     sh(*wrapper, f"{folder}/rqlite", "-p", nodes[1].http, "-e", "CREATE TABLE t(x); INSERT INTO t VALUES('first')")
-    assert "first" in sh(*wrapper, f"{folder}/rqlite", "-p", nodes[2].http, "-e", "SELECT * FROM t")
+    assert wait_leader(nodes) is first
+    first.terminate()
+    nodes[1].execute("INSERT INTO t VALUES('second')")
+    assert "first,second" in sh(*wrapper, f"{folder}/rqlite", "-p", nodes[2].http, "-e", "SELECT group_concat(x) FROM t")
 
 
 def test_checksums():
