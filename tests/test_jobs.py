@@ -24,8 +24,7 @@ def test_a_job_selects_each_combination_of_markers():
 
 def test_the_list_of_nightly_tests_names_only_tests_that_exist():
     listed = found_in("tests/nightly.txt", r"^[^#].*")
-    done = subprocess.run([f"{ROOT}/tools/pytest", "--collect-only", "-q", "-m", "nightly", *{name.split("::")[0] for name in listed}],
-                          cwd=ROOT, capture_output=True, text=True, check=True)
+    done = subprocess.run([f"{ROOT}/tools/pytest", "--collect-only", "-q", "-m", "nightly"], cwd=ROOT, capture_output=True, text=True, check=True)
     assert sorted(line for line in done.stdout.splitlines() if "::" in line) == sorted(listed)
 
 
