@@ -1,4 +1,4 @@
-// MikroORM: creates and updates a schema with a relation, including the failures that docs/reference/clients.md describes.
+// MikroORM: creates and updates a schema with a relation, including the failure that docs/reference/clients.md describes.
 import assert from 'node:assert/strict'
 import { EntitySchema, MikroORM } from '@mikro-orm/libsql'
 import { killLeader, url } from './common.mjs'
@@ -24,18 +24,12 @@ const books = await orm.em.fork().findAll(Book, { populate: ['author'] })
 assert.deepEqual(books.map((book) => [book.author.name, book.author.city]), [['ann', 'here']])
 await orm.close()
 
-// A changed column makes it rebuild the table. Returns the number of child rows afterwards.
-async function rebuild(age, update) {
-  const { orm, Book } = await open({ age })
-  await update(orm)
-  assert.equal(await orm.schema.getUpdateSchemaSQL(), '')
-  const count = await orm.em.fork().count(Book)
-  await orm.close()
-  return count
-}
-assert.equal(await rebuild({ type: 'string' }, async (orm) => orm.em.getConnection().executeDump(await orm.schema.getUpdateSchemaSQL())), 1)
-// The client closes its stream after PRAGMA foreign_keys=OFF (tests/upstream/libsql_closes_stream.sh).
-assert.equal(await rebuild({ type: 'number' }, (orm) => orm.schema.update()), 0)
+// A changed column makes it rebuild the table, which must keep the child rows.
+const changed = await open({ age: { type: 'string' } })
+await changed.orm.schema.update()
+assert.equal(await changed.orm.schema.getUpdateSchemaSQL(), '')
+assert.equal(await changed.orm.em.fork().count(changed.Book), 1)
+await changed.orm.close()
 
 // tests/upstream/mikro_orm_generated_column.sh
 for (const dbName of ['local.db', url]) {

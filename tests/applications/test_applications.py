@@ -36,17 +36,17 @@ def run(cluster, options, commands, env, flags=()):
         assert alive[0].rows("PRAGMA integrity_check") == [["ok"]]
 
 
-# name: its packages, its commands, and whether it needs a newer Node.js than that of Debian
+# name: its packages and its commands
 JAVASCRIPT = {
-    "payload": (["payload@3.97.0", "@payloadcms/db-sqlite@3.97.0"], ["payload.mjs 1", "payload.mjs 2", "payload.mjs 3"], True),
-    "drizzle_kit": (["drizzle-kit@0.31.11", "drizzle-orm@0.45.4", CLIENT], ["drizzle_kit.mjs"], False),
-    "astro": (["astro@6.4.8", "@astrojs/db@0.21.3"], ["astro.mjs"], True),  # Astro 7 has no command `db`
-    "better_auth": (["better-auth@1.7.33", "@libsql/kysely-libsql@0.4.1", CLIENT], ["better_auth.mjs"], True),
-    "mastra": (["@mastra/libsql@1.31.1", "@mastra/core@1.90.0"], ["mastra.mjs"], True),
-    "langchain": (["--legacy-peer-deps", "@langchain/community@1.1.29", "@langchain/core@1.5.7", CLIENT], ["langchain.mjs"], True),
-    "serverless": (["@tursodatabase/serverless@1.4.1"], ["websocket.mjs serverless"], False),
-    "websocket": ([CLIENT], ["websocket.mjs"], False),
-    "mikro_orm": (["@mikro-orm/core@7.2.16", "@mikro-orm/libsql@7.2.16"], ["mikro_orm.mjs"], True),
+    "payload": (["payload@3.97.0", "@payloadcms/db-sqlite@3.97.0"], ["payload.mjs 1", "payload.mjs 2", "payload.mjs 3"]),
+    "drizzle_kit": (["drizzle-kit@0.31.11", "drizzle-orm@0.45.4", CLIENT], ["drizzle_kit.mjs"]),
+    "astro": (["astro@6.4.8", "@astrojs/db@0.21.3"], ["astro.mjs"]),  # Astro 7 has no command `db`
+    "better_auth": (["better-auth@1.7.33", "@libsql/kysely-libsql@0.4.1", CLIENT], ["better_auth.mjs"]),
+    "mastra": (["@mastra/libsql@1.31.1", "@mastra/core@1.90.0"], ["mastra.mjs"]),
+    "langchain": (["--legacy-peer-deps", "@langchain/community@1.1.29", "@langchain/core@1.5.7", CLIENT], ["langchain.mjs"]),
+    "serverless": (["@tursodatabase/serverless@1.4.1"], ["websocket.mjs serverless"]),
+    "websocket": ([CLIENT], ["websocket.mjs"]),
+    "mikro_orm": (["@mikro-orm/core@7.2.16", "@mikro-orm/libsql@7.2.16"], ["mikro_orm.mjs"]),
 }
 # further scripts, and the application whose packages they use
 VARIANTS = {"payload_push": "payload", "drizzle_kit_sqlite": "drizzle_kit"}
@@ -55,16 +55,14 @@ VARIANTS = {"payload_push": "payload", "drizzle_kit_sqlite": "drizzle_kit"}
 @pytest.mark.needs("haproxy")
 @pytest.mark.parametrize("name", [pytest.param(name, marks=[] if name == "websocket" else [slow]) for name in JAVASCRIPT | VARIANTS])
 def test_javascript(cluster, options, name):
-    wanted, commands, needs_newer = JAVASCRIPT[VARIANTS.get(name, name)]
+    wanted, commands = JAVASCRIPT[VARIANTS.get(name, name)]
     if name in VARIANTS:
         name, commands = VARIANTS[name], [f"{name}.mjs"]
-    path = f"{packages.conda('nodejs', ['nodejs=24.16.0'])}:{os.environ['PATH']}" if needs_newer else os.environ["PATH"]
     os.symlink(packages.npm(f"application_{name}", wanted), f"{cluster.root}/node_modules")
     pathlib.Path(cluster.root, "package.json").write_text('{"type": "module"}')
     for script in HERE.glob("*.mjs"):
         shutil.copy(script, cluster.root)
-    run(cluster, options, [["node", *command.split()] for command in commands], {"PATH": path},
-        ["-fk-rebuild-prefix", "__new_"] if name == "payload" else [])
+    run(cluster, options, [["node", *command.split()] for command in commands], {}, ["-fk-rebuild-prefix", "__new_"] if name == "payload" else [])
 
 
 @pytest.mark.needs("haproxy")

@@ -48,8 +48,7 @@ def node_js(driver, line):
     name, method = {"rqlite-js": ("{ DataApiClient }", "execute"), "@libsql/client": ("{ createClient }", "execute"),
                     "better-sqlite3": ("Database", "exec"), "node:sqlite": ("{ DatabaseSync }", "exec")}[driver]
     undone = f"const tx = await db.transaction(); await tx.execute({SQL}); await tx.rollback();" if recommended(driver, "Node.js") else ""
-    return (packages.conda("nodejs", ["nodejs=24.16.0"]) + "/node", "-e",
-            f"const {name} = require('{driver}'); {line}; (async () => {{ {undone} await db.{method}({SQL}) }})()")
+    return ("node", "-e", f"const {name} = require('{driver}'); {line}; (async () => {{ {undone} await db.{method}({SQL}) }})()")
 
 
 def go(driver, line):

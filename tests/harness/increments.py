@@ -20,7 +20,7 @@ SOURCES = f"{ROOT}/tests/applications/increment"
 def commands():
     go = packages.install("increment", ["see go.mod"], lambda to: ["env", "CGO_ENABLED=0", "go", "build", "-C", SOURCES, "-o", f"{to}/", "."], reuse=False)
     return {"Go": [f"{go}/increment"], "Python": [sys.executable, f"{SOURCES}/increment.py"],
-            "Node.js": [packages.conda("nodejs", ["nodejs=24.16.0"]) + "/node", "--no-warnings", f"{SOURCES}/increment.mjs"]}
+            "Node.js": ["node", "--no-warnings", f"{SOURCES}/increment.mjs"]}
 
 
 class Increments:
