@@ -284,11 +284,15 @@ def test_emptied_leader_creates_no_cluster_while_a_member_connects(cluster, new_
 def test_cluster_that_was_created_by_mistake_stops_reporting(cluster):
     """New nodes would join it. Its record has another key here, so that the leader does not interfere"""
     with contextlib.closing(Consul()) as store:
-        *_, emptied = (cluster.start(name, flags=seeded(store)) for name in "123")
+        *members, emptied = (cluster.start(name, flags=seeded(store)) for name in "123")
+        for member in members:  # a node that they have reached creates no cluster
+            member.pause()
         emptied.kill()
         shutil.rmtree(emptied.folder)
         emptied.flags = seeded(store, "other")
-        emptied.start()
+        emptied.start().wait_ready()
+        for member in members:
+            member.resume()
         eventually(lambda: "it serves no data" in emptied.log_since_start(), "it learns of its cluster")
         time.sleep(1)
         del store.store["other/leader"]
