@@ -31,6 +31,7 @@ REFUSALS = [
     # In Hrana, the type of an object decides which fields it needs.
     "one of sql and sql_id is required", "stmt is missing", "a batch needs steps", "store_sql needs sql_id", "a value is malformed",
     "the step of a condition must be", "a condition has an unknown type", "conds must be an array",
+    "a parameter must be null, a boolean",  # POST / leaves the types of its parameters open
     # Strings and bytes that have a syntax or a range of their own.
     "^(if|is): ", "SQL_[A-Z_]+|ARGS_INVALID", "this is no request of|the request has format",
     "invalid SQLite data", "contains? (a )?NUL|^invalid number|has no body|no SQL statement",
@@ -84,8 +85,8 @@ def before_call(context, case, kwargs):
     if "sql_id" in repr(case.body):
         case.body = prefer_sql_text(case.body)
     # These requests would wait for writes that never come.
-    if case.path == "/db/changes":
-        case.query.setdefault("nofollow", "true")
+    if case.path == "/db/changes" and str(case.query.get("nofollow", "false")).lower() in ("false", "0", "no", "off"):
+        case.query["nofollow"] = "true"
     if str(case.query.get("wait_index")).isdigit() and "wait_index" not in varied_parameters(case):
         case.query["wait_index"] = 1
     elif "wait_index" in case.query:
@@ -113,6 +114,8 @@ def is_lenient_by_design(case):
             return True
         if name not in known or isinstance(value, (list, dict)):  # an unknown name is ignored, and a value may be repeated
             return True
+    if case.path == "/db/running" and "cluster" in case.query:  # any text turns it on, because /db/changes takes an id under that name
+        return True
     if any(case.query.get(name) == "" for name in ("until", "mode", "level", "fmt", "ver", "at", "since", "limit")):  # an empty value counts as absent
         return True
     if {"queue", "wait"} <= case.query.keys() and "Missing request body" in str(case.meta.phase.data.description):
