@@ -234,7 +234,7 @@ static int explanation_take(struct stepwise *s, const struct json_value *results
 
 static uint64_t rows_after(uint64_t rows, double seconds)
 {
-    const double fitting = (double)rows * TARGET_MS / 1000 / seconds;
+    const double fitting = (double)rows * (double)TARGET_MS / 1000 / seconds;
     const uint64_t most = min_u64(2 * rows, ROWS_MAX);
 
     return seconds > 0 && fitting < (double)most

@@ -53,7 +53,7 @@ int platform_file_lock(int fd, struct flock *range)
  * so that is set to one that is ignored by default. */
 bool platform_file_is_open_elsewhere(int fd)
 {
-#if defined(F_SETLEASE)
+#if defined(F_SETLEASE) && defined(F_SETSIG)
     if (fcntl(fd, F_SETSIG, SIGURG) != 0)
         return false;
     if (fcntl(fd, F_SETLEASE, F_WRLCK) != 0)

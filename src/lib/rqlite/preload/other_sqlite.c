@@ -59,7 +59,7 @@ NOINLINE static bool file_refuse(int fd)
     return true;
 }
 
-/* The C library has two names for it. The labels keep its header from renaming one to the other. */
+/* glibc has two names for it. The labels keep its header from renaming one to the other. */
 int fcntl_checked(int fd, int command, ...) __asm__("fcntl");
 VFS_EXPORT int fcntl_checked(int fd, int command, ...)
 {
@@ -76,5 +76,7 @@ VFS_EXPORT int fcntl_checked(int fd, int command, ...)
         next_find();
     return next_fcntl(fd, command, argument);
 }
+#ifdef __GLIBC__
 VFS_EXPORT int fcntl64_checked(int fd, int command, ...) __asm__("fcntl64")
     __attribute__((alias("fcntl")));
+#endif
