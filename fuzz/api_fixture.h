@@ -48,11 +48,12 @@ static void api_world_opened(void *ctx, int rc, const char *why)
 static void api_world_boot(struct env *e, void *ctx)
 {
     struct api_world *w = ctx;
-    const struct api_config api_config = {.bind_addr = "n1:4001",
-                                          .adv_addr = "n1:4001",
-                                          .raft_addr = "n1:4002",
-                                          .version = "v10.3.0",
-                                          .queue = {64, 8, 50 * ENV_MS_NS, false}};
+    const struct api_config api_config = {
+        .bind_addr = "n1:4001",
+        .adv_addr = "n1:4001",
+        .raft_addr = "n1:4002",
+        .version = "v10.3.0",
+        .queue = {.capacity = 64, .batch_size = 8, .timeout_ns = 50 * ENV_MS_NS}};
     const struct node_config node_config = {.name = "n1",
                                             .dir = "data",
                                             .raft_bind = "n1:4002",

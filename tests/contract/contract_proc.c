@@ -179,7 +179,7 @@ static void waits_for_ever(void *trial)
 
     step_note(t, 'b');
     env_proc_wait_always(&t->proc);
-    CHECK(!"the body continues");
+    CHECK(false); /* the body must not continue */
 }
 
 static void test_an_environment_ends_with_a_waiting_procedure(struct contract *c)
