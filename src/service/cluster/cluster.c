@@ -42,7 +42,9 @@ static bool is_active_member(const struct search *s)
 /* The start of a member has succeeded, even if its join request has no reply yet. */
 static int join_canceled(const struct search *s, struct err_text *why)
 {
-    return err_set(why, ERR_CANCELED, "%s", is_active_member(s) ? "" : canceled_text);
+    const bool has_succeeded = s->node && is_active_member(s);
+
+    return err_set(why, ERR_CANCELED, "%s", has_succeeded ? "" : canceled_text);
 }
 
 static int go_join(struct search *s, struct err_text *why)

@@ -10,7 +10,7 @@
 struct search {
     struct env *env;
     struct env_proc *proc;
-    struct node *node; /* search_create_cluster replaces it */
+    struct node *node; /* search_create_cluster replaces it; NULL after that was canceled */
     const struct cluster_config *config;
     struct disco *disco; /* NULL: no discovery */
 };
