@@ -37,7 +37,8 @@ from storage_lib import MB
 
 # For each measure: the growth that counts as noise in addition to 5 %, and which sample stands for a cycle. The extremes of
 # descriptors depend on how close a sample is to a restart, or to a catch-up that fetches many databases.
-MEASURES = {"memory MB": (8, max), "descriptors": (3, statistics.median), "disk MB": (16, max)}
+# Those of the disk depend on whether a sample meets the temporary files of a backup or a snapshot.
+MEASURES = {"memory MB": (8, max), "descriptors": (3, statistics.median), "disk MB": (16, statistics.median)}
 RECOVERY_S = 5  # requests may still fail for so long after a fault
 PATIENCE_S = 120  # for a write with all its repetitions
 SUCCESS = types.SimpleNamespace(status=200, body=b"")  # for Writers, which would keep every real response
