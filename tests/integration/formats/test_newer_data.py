@@ -99,7 +99,7 @@ def test_a_flipped_bit_in_a_version_is_damage(cluster, root):
     for files, offset, _ in map(HEADS.get, ["hard state", "catalog", "record"]):
         raise_version(root / "node" / files, offset)
     node = cluster.start("node", flags=fixtures.NODE_FLAGS)
-    assert fixtures.databases(node)["busy"]["rows"] == ["busy 1", "only in the log"]
+    assert fixtures.databases(node) == json.loads((fixtures.releases()[-1] / "content.json").read_text())["databases"]
     node.kill()
     raise_version(min(root.glob("node/raft/*.seg")), 8)
     node.start().exits_with(1, "bad segment head")
