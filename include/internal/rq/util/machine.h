@@ -22,6 +22,7 @@ struct machine {
     const struct machine_state *states;
     unsigned state_count;
 };
+#undef MACHINE /* FreeBSD's <sys/param.h> names the processor with it */
 #define MACHINE(name, states) {name, states, sizeof(states) / sizeof((states)[0])}
 
 /* Aborts the process, naming both states, unless the table allows the transition. */

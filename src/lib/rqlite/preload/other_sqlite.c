@@ -28,10 +28,18 @@ __attribute__((constructor)) static void next_find(void)
     memcpy((void *)&next_fcntl, (const void *)&function, sizeof(function));
 }
 
+static bool sets_lock(int command)
+{
+#ifdef F_OFD_SETLK
+    if (command == F_OFD_SETLK || command == F_OFD_SETLKW)
+        return true;
+#endif
+    return command == F_SETLK || command == F_SETLKW;
+}
+
 static bool is_lock_of_sqlite(int command, const struct flock *range)
 {
-    if (command != F_SETLK && command != F_SETLKW && command != F_OFD_SETLK &&
-        command != F_OFD_SETLKW)
+    if (!sets_lock(command))
         return false;
     return range && range->l_type != F_UNLCK && range->l_start == SQLITE_PENDING_BYTE;
 }
