@@ -31,12 +31,12 @@ REFUSALS = [
     # In Hrana, the type of an object decides which fields it needs.
     "one of sql and sql_id is required", "stmt is missing", "a batch needs steps", "store_sql needs sql_id", "a value is malformed",
     "the step of a condition must be", "a condition has an unknown type", "conds must be an array",
-    "a parameter must be null, a boolean",  # POST / leaves the types of its parameters open
+    "a parameter must be null, a boolean", "a named parameter needs a name",  # POST / leaves the form of its parameters open
     # Strings and bytes that have a syntax or a range of their own.
     "^(if|is): ", "SQL_[A-Z_]+|ARGS_INVALID", "this is no request of|the request has format",
     "invalid SQLite data", "contains? (a )?NUL|^invalid number|has no body|no SQL statement",
     '"at" must be an index', "must be a size like", "must be a duration of at least", "path must be a relative path", "^until must be",
-    "directory must be an absolute path",
+    "directory must be an absolute path", "the option encoding takes a name",
     "a parameter is too long",  # the node counts bytes, and the schema counts characters
     r'^{"imported":\d+,"error":"(?!the option|an import has no option)', "takes a text without NUL",  # the file or the table of an import
     'the body must be ."replace"',  # 0 is no id of a cluster
