@@ -224,6 +224,8 @@ void request_write_on_appended(struct database *d, uint64_t first, uint32_t coun
         list_remove(&req->link);
         wire_cmd_set_database(e->payload, d->id);
         wire_cmd_seal(e->payload, e->len, entry_wall_ns(d), sqlite_build_id(d->node));
+        if (!is_strong_read(req))
+            d->write->writer.last_change_index = first + i;
         /* It replaces the pages on which further writes would be based. */
         if (request_command(req) == WIRE_CMD_LOAD_INSTALL) {
             d->write->writer.barrier_index = first + i;
@@ -268,21 +270,18 @@ static bool installs(const struct request_pending *req)
     return req && request_command(req) == WIRE_CMD_LOAD_INSTALL;
 }
 
-bool request_write_has_installation(const struct database *d)
+bool request_write_next_of_load_is(const struct database *d, enum wire_cmd_kind kind)
 {
     uint32_t reads;
+    const struct request_pending *req = first_of_load(&d->write->entry_queue, &reads);
 
-    return installs(first_of_load(&d->write->entry_queue, &reads));
+    return req && request_command(req) == kind;
 }
 
 static bool changes_are_applied(const struct database *d)
 {
-    const struct list *proposed = &d->write->proposed;
-
-    for (const struct list *l = proposed->next; l != proposed; l = l->next)
-        if (!is_strong_read(LIST_ENTRY(l, struct request_pending, link)))
-            return false;
-    return d->applied_index >= d->node->view.term_start_index;
+    return d->applied_index >= d->write->writer.last_change_index &&
+           d->applied_index >= d->node->view.term_start_index;
 }
 
 /* Returns the installation that may be proposed now, if any. One that the nodes would refuse gets its

@@ -145,15 +145,6 @@ static enum write_delay proposal_delay(struct database *d)
     return entry_awaits_memory(d) ? DELAY_MEMORY : DELAY_NONE;
 }
 
-/* Strong reads pass chunks, so a chunk is always at the end of the queue. */
-static bool has_queued_chunk(const struct database *d)
-{
-    const struct list *queue = &d->write->entry_queue;
-
-    return queue->prev != queue && request_command(LIST_ENTRY(queue->prev, struct request_pending,
-                                                              link)) == WIRE_CMD_LOAD_CHUNK;
-}
-
 static enum write_delay load_delay(struct database *d)
 {
     const struct writer *writer = &d->write->writer;
@@ -166,7 +157,8 @@ static enum write_delay load_delay(struct database *d)
         return DELAY_WRITER;
     if (d->node->write->space.reclaim != RECLAIM_IDLE)
         return DELAY_DISK;
-    return has_queued_chunk(d) ? load_pace_chunk_delay(d) : DELAY_NONE;
+    return request_write_next_of_load_is(d, WIRE_CMD_LOAD_CHUNK) ? load_pace_chunk_delay(d)
+                                                                 : DELAY_NONE;
 }
 
 enum write_delay write_admission(struct database *d, enum write_work work)
@@ -222,7 +214,7 @@ static enum write_delay present_delay(const struct database *d)
         return DELAY_TRANSACTION;
     if (has_queued)
         return DELAY_WRITER;
-    return has_queued_chunk(d) ? w->load_delay : DELAY_NONE;
+    return request_write_next_of_load_is(d, WIRE_CMD_LOAD_CHUNK) ? w->load_delay : DELAY_NONE;
 }
 
 const char *write_admission_name(enum write_delay delay)

@@ -69,8 +69,8 @@ void request_write_again(struct request_pending *req);
 bool request_write_is_due(const struct database *d);
 /* Proposes the requests that are entries themselves: strong reads and, with `loads`, those of loads. */
 void request_write_propose(struct database *d, bool loads);
-/* Returns true if the last entry of a load is about to be proposed, so that no further write may begin. */
-bool request_write_has_installation(const struct database *d);
+/* Returns true if the entry of a load that will be proposed next is of this kind. */
+bool request_write_next_of_load_is(const struct database *d, enum wire_cmd_kind kind);
 /* The request, which is in no queue, waits until entry `index` is applied. */
 void request_write_proposed(struct request_pending *req, uint64_t index, struct list *proposed);
 /* Passes a proposal that Raft has appended to the entry cache, which takes a reference. Sets its
@@ -125,6 +125,7 @@ struct writer {
     bool had_requests; /* the last batch was one of requests, so a transaction is next */
     uint64_t proposed_index;    /* see struct db_batch */
     uint64_t barrier_index;     /* nothing is executed before this entry is applied */
+    uint64_t last_change_index; /* of the latest proposal that is not a strong read */
     uint32_t unpublished_count; /* its entries that are proposed and not applied */
     uint64_t unpublished_bytes;
     struct {

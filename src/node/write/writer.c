@@ -137,6 +137,7 @@ void writer_on_appended(struct database *d)
     writer->last_batch.ns = env_now_ns(d->env);
     writer->last_batch.continues = !last;
     writer->needs_entry = !last;
+    writer->last_change_index = d->node->view.last_index;
     if (last)
         writer->proposed_index = d->node->view.last_index;
     if (last && writer->batch.as_file)
@@ -575,9 +576,10 @@ static void start_next(struct database *d)
         if (write_admission(d, WORK_STEP) == DELAY_NONE)
             holder_continue(d);
     } else if (write_admission(d, WORK_BATCH) == DELAY_NONE) {
+        const bool installs = request_write_next_of_load_is(d, WIRE_CMD_LOAD_INSTALL);
         if (request_write_is_due(d))
             batch_submit(d, 0);
-        else if (!d->write->is_held && !request_write_has_installation(d))
+        else if (!d->write->is_held && !installs)
             waiting_start(d);
     }
 }
@@ -629,6 +631,7 @@ void writer_on_step_down(struct database *d)
     writer->lost = true;
     repeats_set(d, false);
     writer->needs_entry = writer->last_batch.continues = false;
+    writer->last_change_index = 0;
     writer->barrier_index = writer->unpublished_bytes = writer->unpublished_count = 0;
     writer_holder_end(d);
     /* Without their timer, blocked steps would wait for the end of the running job. */

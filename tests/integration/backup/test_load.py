@@ -1,14 +1,18 @@
 """Tests loads of all kinds of SQLite database files through any node. A load is atomic, also with concurrent clients and killed
 leaders. Memory does not grow with the size of the file."""
+import concurrent.futures
 import os
+import socket
 import sqlite3
+import struct
 import threading
 import time
 
 import pytest
 
 from common import BOTH_MODES, post_file, small_quarantine
-from harness import NETWORK_ERRORS, Writers, free_ports, start_all, wait_equal, wait_leader
+from harness import NETWORK_ERRORS, Writers, free_ports, start_all, until, wait_equal, wait_leader
+from harness.transactions import Database
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -262,3 +266,35 @@ def test_load_with_an_outdated_if_index_gets_412(cluster):
     load(nodes[0], path, "/db/load?if_index=1000000")
     commands = nodes[0].request("GET", "/db/history?match=load").json()["commands"]
     assert [command["sql"] for command in commands] == ["-- load of a database file"], "the history has no refused load"
+
+
+def test_a_load_waits_for_the_commit_of_a_client_that_has_gone(cluster):
+    nodes = cluster.three([f"-raft-{name}-timeout=10s" for name in ("heartbeat", "election", "leader-lease")])
+    leader, *followers = nodes
+    db = Database(leader, "CREATE TABLE kept(n)")
+    path = make_file(os.path.join(cluster.root, "new.db"), 1)
+    index = leader.status("store.raft.last_log_index")
+    transaction = db.begin("write", "INSERT INTO kept VALUES(7)")
+
+    def requests():
+        writers = leader.request("GET", db.prefix + "/db/writers").json()
+        return [each.get("reason") for each in writers["holders"] + writers["waiting"]]
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        loading = pool.submit(post_file, leader, path, f"{db.prefix}/db/load?if_index={index}")
+        until(lambda: "transaction" in requests(), "the load waits for the transaction")
+        for node in followers:
+            node.pause()
+        with socket.create_connection(("localhost", leader.http)) as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            client.sendall(f"POST {transaction.path}/commit HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n".encode())
+            until(lambda: "quorum" in requests(), lambda: f"the commit is proposed: {requests()}")
+        until(lambda: "quorum" not in requests(), "the leader has noticed that the client has gone")
+        later = pool.submit(db, "INSERT INTO kept VALUES(8)")  # makes the leader look at the load again
+        until(lambda: len(requests()) == 2, "the next write waits")
+        for node in followers:
+            node.resume()
+        assert loading.result()[0] == 412
+        later.result()
+    assert db("SELECT n FROM kept") == [[7], [8]]
+    assert leader.request("GET", db.prefix + "/db/history?match=load").json()["commands"] == []
