@@ -18,7 +18,7 @@ def test_history_of_a_failover(cluster):
     home, other = (n for n in nodes if n is not old)
     other.execute("CREATE TABLE t(n)")
     for _ in range(7):
-        other.rows("SELECT * FROM t")
+        other.rows("SELECT 1")
     old.kill()
     new = wait_leader([home, other])
 
