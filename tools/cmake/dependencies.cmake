@@ -82,6 +82,10 @@ rq_require(PCRE2 libpcre2-8 libpcre2-dev)
 rq_require_files(WSLAY wslay wslay/wslay.h libwslay-dev)
 rq_require_files(CRYPT crypt crypt.h libcrypt-dev)
 pkg_check_modules(CRYPT QUIET libcrypt) # its version only: for /licenses
+find_package(Iconv QUIET) # part of glibc, but a library of its own on macOS and with conda-forge
+if(NOT Iconv_FOUND)
+  rq_missing("iconv")
+endif()
 if(BUILD_TESTING)
   rq_require(CMOCKA cmocka libcmocka-dev)
 endif()

@@ -68,10 +68,11 @@ file(GENERATE OUTPUT rqlite-node.map CONTENT "{ global: rqlite_node_*; local: *;
 
 # Without section groups, the application's linker cannot replace a section of the object with one of the same name.
 # In the build of tools/ci-coverage, the runtime of the counters must find their symbols.
+# Clang's AddressSanitizer adds a common symbol, which cannot be local.
 add_custom_command(OUTPUT rqlite-node.o DEPENDS ${node_archives} ${CMAKE_BINARY_DIR}/rqlite-node.ld VERBATIM
   COMMAND ${linker} rqlite-node.ld -o rqlite-node.o
   COMMAND ${CMAKE_OBJCOPY} --wildcard --keep-global-symbol=rqlite_node_* --keep-global-symbol=__llvm_profile_*
-    --remove-section=.group rqlite-node.o)
+    --keep-global-symbol=___asan_globals_registered --remove-section=.group rqlite-node.o)
 add_library(rqlite_node_static STATIC ${CMAKE_BINARY_DIR}/rqlite-node.o)
 add_library(rqlite_node_shared SHARED ${CMAKE_BINARY_DIR}/rqlite-node.o)
 add_dependencies(rqlite_node_static ${node_targets}) # unlike Ninja, make does not derive this from the files
