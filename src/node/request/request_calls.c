@@ -93,7 +93,10 @@ static void shown_write(const struct db_calls *c, struct slice sql, char *out, s
             return;
         }
     }
-    (void)sql_redact(statement, out, cap);
+    if (c->has_error) /* any word of it may be a value */
+        (void)text_copy(out, cap, slice_str("-- a statement that could not be prepared"));
+    else
+        (void)sql_redact(statement, out, cap);
 }
 
 NOINLINE static void slow_log(const struct request_pending *req, uint64_t run_ns, uint64_t wait_ns)

@@ -59,6 +59,15 @@ def test_a_working_node_shows_no_marker(cluster, server):
     assert found + leaks(node) == []
 
 
+def test_a_slow_statement_that_cannot_be_prepared_is_not_logged(cluster):
+    node = cluster.start(flags=["-log-slow", "50ms", "-tx-lock-idle", "500ms"])
+    node.execute("CREATE TABLE card(number)")
+    transaction = "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
+    node.request("POST", transaction, ["INSERT INTO card VALUES(1)"])
+    node.request("POST", "/db/execute", ["INSERT INTO card VALUES(hush_unquoted)"])
+    assert leaks(node) == []
+
+
 def test_refused_credentials_are_not_logged(cluster):
     node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready"]},
                                                    {"username": "al", "password": "hush_right", "token": "hush_token_of_al_0123", "perms": ["status"]}))
