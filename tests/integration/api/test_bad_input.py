@@ -362,12 +362,13 @@ def test_many_large_bodies(node):
         s.close()
 
 
-def test_too_many_connections(node):
+def test_too_many_connections(node, request):
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = CONNECTIONS_MAX + REFUSALS_MAX + 200
     if hard < wanted + 100:
         pytest.skip(f"only {hard} files may be open, {wanted + 100} are needed")
     sockets, query = [], b"GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    request.addfinalizer(lambda: [s.close() for s in sockets])  # after a failure, later tests would get descriptors that select() refuses
     for _ in range(CONNECTIONS_MAX):
         sockets.append(connect(node))
         sockets[-1].sendall(query + HEAD)  # an unused connection would be closed for a new one

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from harness import wait_equal, wait_leader
+from harness import until, wait_equal, wait_leader
 
 COUNT = "SELECT count(*) FROM t"
 # The leader stays while its followers are paused, so only a round of heartbeats can tell that it has no quorum.
@@ -69,6 +69,6 @@ def test_a_follower_serves_queries_and_forwards_the_rest(nodes):
         assert '"error"' not in response.text
         return response.headers["X-Rqlite-Served-By"]
 
-    assert served_by("/db/query", COUNT) == f"localhost:{follower.http}"
+    until(lambda: served_by("/db/query", COUNT) == f"localhost:{follower.http}", "the follower serves a query")  # a slow one forwards it
     assert served_by("/db/request", COUNT) == f"localhost:{leader.raft}"
     assert follower.request("POST", "/db/query?redirect", [COUNT]).status == 301

@@ -19,6 +19,7 @@ def test_it_analyzes_the_tables_that_need_it(cluster):
     def optimize(query=""):
         return replica.request("POST", "/db/optimize" + query, user="tuner:x")
 
+    assert leader.request("PATCH", "/databases/default", {"settings": {"maintenance": False}}, user="root:x").status == 200
     run(FILL.format("a") + ";" + FILL.format("b"))
     assert replica.request("POST", "/db/optimize").status == 401
     for limit in "-1", "many", "2147483648":

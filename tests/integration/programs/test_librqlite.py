@@ -221,6 +221,7 @@ def test_a_snapshot_that_begins_after_a_strong_read_survives_a_write(cluster):
 @pytest.mark.parametrize("flags", [[], ["-on-disk"]])
 def test_a_snapshot_and_a_cache_survive_large_changes(cluster, flags):
     node = cluster.start(flags=flags)
+    assert node.request("PATCH", "/databases/default", {"settings": {"maintenance": False}}).status == 200
     node.execute(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(1000, 3000)}; CREATE TABLE u(n)")
     reader, version = connect(cluster, [node]), page_protocol.reply(page_protocol.send(node, page_protocol.SYNC, lease_id=7)).version
     reader.executescript("BEGIN; SELECT * FROM u")

@@ -65,7 +65,7 @@ def test_without_apt_prepare_names_what_is_missing(tmp_path, libraries):
         (tmp_path / name).symlink_to(shutil.which(name))
     for name in "libuv", "liburing", "fuse3":
         (libraries / f"{name}.pc").unlink()
-    status, output = run(f"{ROOT}/tools/prepare", env={**os.environ, "PATH": str(tmp_path)})
+    status, output = run(f"{ROOT}/tools/prepare", env={**os.environ, "PATH": str(tmp_path), "CC": "cc"})
     assert status == 1
     assert [line.split()[2].rstrip(",") for line in output.splitlines()[1:]] == ["cmake", "ninja", "libuv", "liburing>=2.2"], output
 
