@@ -43,6 +43,10 @@ RECOVERY_S = 5  # requests may still fail for so long after a fault
 PATIENCE_S = 120  # for a write with all its repetitions
 SUCCESS = types.SimpleNamespace(status=200, body=b"")  # for Writers, which would keep every real response
 SCHEMA = ["CREATE TABLE IF NOT EXISTS fill(id INTEGER PRIMARY KEY, v BLOB, n)", "INSERT OR IGNORE INTO fill VALUES(1, randomblob(4000), 0)"]
+# A node keeps the last 32 MB of replaced pages for programs, until it closes their database. With one page for each commit that
+# takes half an hour to fill, and looks like a leak. With these rows it takes less than a cycle.
+BALLAST = ["CREATE TABLE IF NOT EXISTS ballast(id INTEGER PRIMARY KEY, v BLOB, n)",
+           *(f"INSERT OR IGNORE INTO ballast VALUES({row}, zeroblob(4000), 0)" for row in range(20))]
 COUNTS = "SELECT id, n FROM fill WHERE n>0"
 
 
@@ -159,7 +163,7 @@ class Application:
         try:
             # With mode=rw it creates no local file while the directory is not mounted.
             self.program = self.program or self.mount.connect(f"{self.mount.name}.db?mode=rw")
-            self.program("BEGIN IMMEDIATE", sql, "COMMIT")
+            self.program("BEGIN IMMEDIATE", sql, "UPDATE ballast SET n=1-n", "COMMIT")
         except (SqlError, BrokenPipeError):
             if self.program:
                 self.program.close()
@@ -328,6 +332,7 @@ def run(soak, args):
     senders = {"updates": (table.send, 4, args.rate), "writes of tenants": (tenants.send, 4, args.database_rate)}
     for mount in soak.mounts:
         tenants.create(serving[0], mount.name)
+        model.request(serving[0], "POST", f"/databases/{mount.name}/db/execute", BALLAST)
         senders[f"commits on {mount.name}"] = (Application(model, mount).send, 1, args.mount_rate)
     count, cycles = max(3, round(args.minutes / 2)), []
     with contextlib.ExitStack() as stack:
