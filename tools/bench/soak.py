@@ -11,7 +11,7 @@ while it leads, node 3 is killed while it leads, and the second mount is killed.
 time, so that a leak can accumulate in them.
 
 The first third of the cycles is the warm-up. The exit status is 1 if
-- the median of a measure is higher in the last third than in the second,
+- the median of a measure, or the lowest size of the backup store, is higher in the last third than in the second,
 - a request has failed although neither its leader nor its mount had a fault, or
 - a node or the restored backup differs from the model of the acknowledged writes."""
 import argparse
@@ -319,7 +319,9 @@ def digest_of(path):
 def growth(cycles):
     third = len(cycles) // 3
     for name, owner in cycles[0]:
-        early, late = (statistics.median(values[name, owner] for values in part) for part in (cycles[third:-third], cycles[-third:]))
+        # The store grows for several cycles until a full snapshot lets the older objects expire, so only its lowest size shows a leak.
+        typical = min if owner == "backup store" else statistics.median
+        early, late = (typical(values[name, owner] for values in part) for part in (cycles[third:-third], cycles[-third:]))
         print(f"{owner}, {name}: {early:.0f}, then {late:.0f}")
         if late > 1.05 * early + MEASURES[name][0]:
             yield f"growth of {name} of {owner}"
