@@ -319,7 +319,7 @@ def digest_of(path):
 def growth(cycles):
     third = len(cycles) // 3
     for name, owner in cycles[0]:
-        # The store grows for several cycles until a full snapshot lets the older objects expire, so only its lowest size shows a leak.
+        # The store grows for several cycles and then shrinks at once, so only its lowest size shows a leak.
         typical = min if owner == "backup store" else statistics.median
         early, late = (typical(values[name, owner] for values in part) for part in (cycles[third:-third], cycles[-third:]))
         print(f"{owner}, {name}: {early:.0f}, then {late:.0f}")
