@@ -104,6 +104,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     check_tokens(text);
     check_normalized(text);
+    (void)sql_redact_unchecked(text, shown, sizeof(shown));
     (void)sql_redact(text, shown, sizeof(shown));
     (void)sql_redact_schema(text, shown, sizeof(shown));
     (void)sql_classify_all(text);

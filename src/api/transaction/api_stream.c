@@ -644,8 +644,9 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
     if (with_values)
         api_json_tree_text(item, "last_statement", t->last_statement);
     else if (!s->all->api->auth_queue) /* the permission `status` does not include the schema */
-        api_json_tree_text(item, "last_statement",
-                           sql_redact(slice_str(t->last_statement), redacted, sizeof(redacted)));
+        api_json_tree_text(
+            item, "last_statement",
+            sql_redact_unchecked(slice_str(t->last_statement), redacted, sizeof(redacted)));
     api_json_tree_text(
         item, "mode",
         sql_transaction_mode_name(t->is_concurrent ? SQL_TRANSACTION_CONCURRENT : t->mode));

@@ -20,21 +20,49 @@ static void normalized_copy(struct slice statement, struct sql_names *names, cha
     (void)text_copy(out, cap, slice_of(normalized.text, normalized.len));
 }
 
-const char *sql_redact(struct slice sql, char *out, size_t cap)
+/* Shows the tokens that have been read, and marks that others follow. */
+static const char *read_tokens_copy(struct sql_tokens *tokens, char *out, size_t cap)
 {
     struct sql_names none = {0};
+
+    normalized_copy(slice_of(tokens->input.data, tokens->at), &none, out, cap);
+    if (sql_tokens_first(tokens).kind != SQL_TOKEN_END) {
+        const size_t len = strlen(out);
+        (void)text_copy(out + len, cap - len, slice_str(" ..."));
+    }
+    return out;
+}
+
+const char *sql_redact_unchecked(struct slice sql, char *out, size_t cap)
+{
+    static const char command_words[] =
+        "ALTER ANALYZE BEGIN COMMIT CREATE DELETE DROP EXISTS FROM IF IGNORE INDEX INSERT INTO NOT "
+        "OR PRAGMA REINDEX REPLACE SELECT TABLE TRIGGER UNIQUE UPDATE VACUUM VIEW WITH";
+    struct sql_tokens tokens, ahead;
+    struct sql_token t;
+    bool name_follows = false;
+
+    sql_tokens_init(&tokens, start_of(sql));
+    ahead = tokens;
+    for (t = sql_tokens_first(&ahead); text_is_one_of(t.text, command_words);
+         t = sql_tokens_next(&ahead)) {
+        name_follows = text_is_one_of(t.text, "EXISTS FROM INDEX INTO TABLE TRIGGER UPDATE VIEW");
+        tokens = ahead;
+    }
+    if (name_follows && (t.kind == SQL_TOKEN_WORD || t.kind == SQL_TOKEN_QUOTED))
+        tokens = ahead;
+    return read_tokens_copy(&tokens, out, cap);
+}
+
+const char *sql_redact(struct slice sql, char *out, size_t cap)
+{
     struct sql_tokens tokens;
 
     sql_tokens_init(&tokens, start_of(sql));
     struct sql_token t = sql_tokens_first(&tokens);
     while (t.kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_STRING && t.kind != SQL_TOKEN_SEMICOLON)
         t = sql_tokens_next(&tokens);
-    normalized_copy(slice_of(sql.data, tokens.at), &none, out, cap);
-    if (sql_tokens_first(&tokens).kind != SQL_TOKEN_END) {
-        const size_t len = strlen(out);
-        (void)text_copy(out + len, cap - len, slice_str(" ..."));
-    }
-    return out;
+    return read_tokens_copy(&tokens, out, cap);
 }
 
 /* SQLite takes an unknown name in double quotes as a string, but only within an expression. So the

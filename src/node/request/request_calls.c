@@ -37,6 +37,13 @@ struct request_summary request_calls_summary(const struct request_pending *req)
     return req->args.f.payload.len > SMALL_PAYLOAD_BYTES ? req->cost.summary : summary_read(req);
 }
 
+bool request_calls_have_succeeded(const struct request_pending *req)
+{
+    const struct db_calls *c = &req->cost.calls;
+
+    return !c->has_error && c->count >= request_calls_summary(req).count;
+}
+
 bool request_calls_first(const struct request_pending *req, struct slice *sql, uint32_t *count)
 {
     const struct request_summary s = request_calls_summary(req);
@@ -93,10 +100,7 @@ static void shown_write(const struct db_calls *c, struct slice sql, char *out, s
             return;
         }
     }
-    if (c->has_error) /* any word of it may be a value */
-        (void)text_copy(out, cap, slice_str("-- a statement that could not be prepared"));
-    else
-        (void)sql_redact(statement, out, cap);
+    (void)sql_redact_unchecked(statement, out, cap);
 }
 
 NOINLINE static void slow_log(const struct request_pending *req, uint64_t run_ns, uint64_t wait_ns)

@@ -321,6 +321,8 @@ static inline struct db_calls *request_calls(struct request_pending *req)
 void request_calls_discard(struct request_pending *req); /* it will be executed again */
 /* Takes a short time for a payload of any size. Any thread. */
 struct request_summary request_calls_summary(const struct request_pending *req);
+/* Returns true if SQLite has executed all its statements without an error. Not while a job has it. */
+bool request_calls_have_succeeded(const struct request_pending *req);
 
 /* ---- request_retry.c ------------------------------------------------------------------------- */
 

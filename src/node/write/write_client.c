@@ -24,10 +24,12 @@ void write_client_init(struct write_client *c, const struct request_pending *req
     (void)text_copy(c->user, sizeof(c->user), has_token ? slice_str("(a token)") : f->user);
 }
 
-void write_client_statement_set(struct write_client *c, struct slice sql)
+void write_client_statement_set(struct write_client *c, struct slice sql, bool is_valid_sql)
 {
-    if (sql.len > 0)
-        (void)text_copy(c->last_statement, sizeof(c->last_statement), sql);
+    if (sql.len == 0)
+        return;
+    (void)text_copy(c->last_statement, sizeof(c->last_statement), sql);
+    c->is_valid_sql = is_valid_sql;
 }
 
 static void part_append(struct err_text *out, const char *label, const char *value)
@@ -42,6 +44,7 @@ const char *write_client_text(struct node *n, const struct write_client *c, stru
 {
     const struct catalog_record *record = catalog_find_id(&n->catalog, c->database_id);
     const struct wire_member *member = node_member(n, c->node);
+    const struct slice sql = slice_str(c->last_statement);
     char statement[sizeof(c->last_statement)];
 
     (void)err_set(out, 0, "database %s", record ? record->database.name : "(dropped)");
@@ -50,7 +53,8 @@ const char *write_client_text(struct node *n, const struct write_client *c, stru
     part_append(out, "client", c->origin.address);
     part_append(out, "program", c->origin.program);
     part_append(out, "last statement:",
-                sql_redact(slice_str(c->last_statement), statement, sizeof(statement)));
+                c->is_valid_sql ? sql_redact(sql, statement, sizeof(statement))
+                                : sql_redact_unchecked(sql, statement, sizeof(statement)));
     return out->text;
 }
 

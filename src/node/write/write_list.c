@@ -316,7 +316,7 @@ static void client_get(const struct node *n, const struct entry *e, struct write
     else
         *out = (struct write_client){.node = n->id};
     if (e->request)
-        write_client_statement_set(out, request_calls_summary(e->request).last);
+        write_client_statement_set(out, request_calls_summary(e->request).last, false);
 }
 
 static const char *kind_name(enum entry_kind kind)

@@ -19,6 +19,7 @@ struct write_client {
     uint64_t began_ns, seen_ns;
     struct wire_client origin;
     char user[64], last_statement[200];
+    bool is_valid_sql; /* SQLite has executed that statement */
 };
 
 /* The load whose entries this leader has received last. */
@@ -43,7 +44,8 @@ struct write_clients {
 
 /* Describes the client of req, without a statement. */
 void write_client_init(struct write_client *c, const struct request_pending *req);
-void write_client_statement_set(struct write_client *c, struct slice sql); /* unless sql is empty */
+/* No effect if sql is empty. */
+void write_client_statement_set(struct write_client *c, struct slice sql, bool is_valid_sql);
 /* Returns the database, the client and its statement for a line of the log, stored in out. */
 const char *write_client_text(struct node *n, const struct write_client *c, struct err_text *out);
 /* Tells the client's node that its transaction has lost the writer. */

@@ -238,7 +238,7 @@ static void request_refuse(struct database *d, struct request_pending *req)
         struct write_client client;
         struct err_text text;
         write_client_init(&client, req);
-        write_client_statement_set(&client, request_calls_summary(req).last);
+        write_client_statement_set(&client, request_calls_summary(req).last, false);
         env_warn(d->env, "store", "%sa write was refused after %llu ms: %s; %s", d->label,
                  (unsigned long long)((env_now_ns(d->env) - writer->started_ns) / ENV_MS_NS),
                  writer->why.text, write_client_text(d->node, &client, &text));
@@ -340,7 +340,7 @@ static void long_write_log(struct database *d)
     if (req->cost.write_ns < LONG_MS * ENV_MS_NS || !others_wait)
         return;
     write_client_init(&client, req);
-    write_client_statement_set(&client, sql);
+    write_client_statement_set(&client, sql, request_calls_have_succeeded(req));
     env_warn(
         d->env, "store",
         "%sa write has stopped the others for %llu ms; a DELETE or an UPDATE can run without that "

@@ -338,7 +338,7 @@ static void client_set(struct write_client *c, const struct request_pending *req
     if (!known)
         return;
     c->id = known->id;
-    write_client_statement_set(c, slice_str(known->last_statement));
+    write_client_statement_set(c, slice_str(known->last_statement), known->is_valid_sql);
 }
 
 void writer_holder_begin(const struct request_pending *req)
@@ -439,7 +439,8 @@ static const char *holder_text(struct database *d, struct err_text *out)
     struct write_client *c = &d->write->holder.client;
 
     if (d->write->writer.count > 0)
-        write_client_statement_set(c, request_calls_summary(d->write->writer.requests[0]).last);
+        write_client_statement_set(c, request_calls_summary(d->write->writer.requests[0]).last,
+                                   false);
     return write_client_text(d->node, c, out);
 }
 

@@ -128,7 +128,8 @@ void writer_step_end(struct database *d)
     struct request_pending *req = writer->requests[0];
     const struct wire_forward *f = &req->args.f;
 
-    write_client_statement_set(&holder->client, s->last_statement);
+    write_client_statement_set(&holder->client, s->last_statement,
+                               request_calls_have_succeeded(req));
     holder->client.seen_ns = holder->idle_ns;
     counters_update(&d->node->counters.transactions, s);
     if (s->db.result.conflicts) {

@@ -59,13 +59,17 @@ def test_a_working_node_shows_no_marker(cluster, server):
     assert found + leaks(node) == []
 
 
-def test_a_slow_statement_that_cannot_be_prepared_is_not_logged(cluster):
-    node = cluster.start(flags=["-log-slow", "50ms", "-tx-lock-idle", "500ms"])
+def test_a_value_without_quotes_is_not_shown(cluster):
+    """Such a statement is invalid, and its value looks like a name."""
+    node = cluster.start(flags=["-log-slow", "50ms", "-tx-lock-idle", "1s"])
     node.execute("CREATE TABLE card(number)")
     transaction = "/db/transaction/" + node.request("POST", "/db/transaction").json()["transaction"]
-    node.request("POST", transaction, ["INSERT INTO card VALUES(1)"])
-    node.request("POST", "/db/execute", ["INSERT INTO card VALUES(hush_unquoted)"])
-    assert leaks(node) == []
+    node.request("POST", transaction, ["INSERT INTO card VALUES(1)", "UPDATE card SET number = hush_holder"])
+    found = leaks(node)
+    node.request("POST", "/db/execute", ["DELETE FROM card WHERE number = hush_waiting"])
+    lines = ["last statement: UPDATE card ...", "for the writer: DELETE FROM card ..."]
+    until(lambda: all(line in node.log() for line in lines) or leaks(node), node.tail)
+    assert found + leaks(node) == []
 
 
 def test_refused_credentials_are_not_logged(cluster):

@@ -124,7 +124,7 @@ def test_slow_statements_and_waits(cluster):
         until(lambda: waiter.done() or "DELETE" in db.request("GET", "/db/running").text, "the write waits")
         time.sleep(0.1)
         db.request("DELETE", holder)
-    for sql in (r"UPDATE t SET v=\?", "DELETE FROM t"):
+    for sql in (r"UPDATE t \.\.\.", "DELETE FROM t"):
         until(lambda sql=sql: re.search(rf"after waiting \d{{3,}} ms for the writer: {sql}", node.log()), node.tail)
     calls, errors, waited = db.totals("calls", "errors", "wait_time")["UPDATE t SET v=?"]
     assert (calls, errors) == (2, 1)

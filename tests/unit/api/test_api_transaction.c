@@ -21,7 +21,7 @@ static void begin(const char *query)
 
 static const char *target_of(const char *action)
 {
-    static char target[100];
+    static char target[128];
 
     snprintf(target, sizeof(target), "/db/transaction/%s%s", id, action);
     return target;
@@ -82,7 +82,7 @@ static void test_each_statement_is_sent_once(void **state)
                                                             .session.last_insert_rowid = 7}),
                "{\"results\":[{}]}");
     expect_has(ask("GET", "/status", "", NULL),
-               "\"last_statement\":\"SELECT ?\",\"mode\":"
+               "\"last_statement\":\"SELECT ...\",\"mode\":"
                "\"write\",\"state\":\"writing\",\"statements\":1}");
     post("", "", "[\"DELETE FROM t\"]");
     assert_int_equal(asked().statement_count, 1);

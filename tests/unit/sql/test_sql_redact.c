@@ -9,7 +9,27 @@
 
 static char out[200];
 
-static void test_unchecked_text_ends_at_its_first_string(void **state)
+static void test_unchecked_text_keeps_only_its_command_and_table(void **state)
+{
+    static const char *const rows[][2] = {
+        {"", ""},
+        {"BEGIN;", "BEGIN"},
+        {"UPDATE t SET mail = ann.lee@example.org", "UPDATE t ..."},
+        {"; insert /* note */ or replace into \"t\" values(secret)",
+         "insert or replace into \"t\" ..."},
+        {"DROP TABLE IF EXISTS t", "DROP TABLE IF EXISTS t"},
+        {"DELETE FROM 'secret'", "DELETE FROM ..."},
+        {"SELECT secret FROM t", "SELECT ..."},
+        {"secret, from a, file", " ..."},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+        assert_string_equal(sql_redact_unchecked(slice_str(rows[i][0]), out, sizeof(out)),
+                            rows[i][1]);
+}
+
+static void test_a_statement_ends_at_its_first_string(void **state)
 {
     static const char *const rows[][2] = {
         {"", ""},
@@ -41,7 +61,8 @@ static void test_a_change_of_the_schema_keeps_its_quoted_names(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_unchecked_text_ends_at_its_first_string),
+        cmocka_unit_test(test_unchecked_text_keeps_only_its_command_and_table),
+        cmocka_unit_test(test_a_statement_ends_at_its_first_string),
         cmocka_unit_test(test_a_change_of_the_schema_keeps_its_quoted_names),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,8 +6,11 @@
 
 #include <rq/util/slice.h>
 
-/* Replaces the values of the first statement by "?". The text may be invalid or incomplete. After a
- * misplaced quote, a value looks like a name, so the result ends at the first string. */
+/* Keeps only the command and its table, of a text that SQLite may refuse: there, a value whose quotes
+ * are missing or misplaced looks like a name. */
+const char *sql_redact_unchecked(struct slice sql, char *out, size_t cap);
+/* Replaces the values of a statement that SQLite executes by "?". The text may be cut or go on with
+ * other statements. The result ends at the first string. */
 const char *sql_redact(struct slice sql, char *out, size_t cap);
 /* Replaces the values of a CREATE, ALTER or DROP that SQLite has executed. */
 const char *sql_redact_schema(struct slice statement, char *out, size_t cap);
