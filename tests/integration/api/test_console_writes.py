@@ -15,6 +15,7 @@ pytestmark = pytest.mark.needs("chromium", "chromedriver")
 
 UNKNOWN = "unknown whether"
 CANCELED = "Canceled. Nothing was changed."
+PROBLEM = "dialog form > .error:not([hidden])"  # during an attempt, it is hidden but still has the text of the previous one
 
 
 class Desk:
@@ -175,7 +176,7 @@ def test_an_import_writes_once_if_its_response_is_lost(desk, tmp_path):
     desk.choose_import(tmp_path / "b.csv", b"n\n3\n")
     with desk.link.losing_response("POST /db/import", times=100):
         page.click("=Import")
-        page.wait_text("dialog form > .error", "unknown how many")
+        page.wait_text(PROBLEM, "unknown how many")
     page.click("=Import")
     desk.closed()
     assert desk.rows() == [[1], [2], [3]]
@@ -233,9 +234,12 @@ def test_a_balancer_cannot_send_the_repetition_to_another_node(desk, cluster, tm
     desk.open("sql", ".editor textarea", link.http)
     script = "PRAGMA foreign_keys=OFF; UPDATE t SET n = n - 10 WHERE n"
     desk.run(script, "has run to its end")
-    with link.losing_response("POST /db/load", times=3):  # the first two nodes may only refuse the ticket
-        desk.run(script, UNKNOWN)
-    assert nodes[0].rows("SELECT n FROM t", "strong") in ([[80]], [[90]])
+    with link.losing_response("POST /db/load", times=3):
+        desk.run(script, "change")
+    # The polls of the page move the balancer on, so all three attempts can reach nodes that only refuse the ticket.
+    outcome = desk.page.text(".results")
+    assert UNKNOWN in outcome or "it has changed nothing" in outcome
+    assert nodes[0].rows("SELECT n FROM t", "strong") in ([[[80]], [[90]]] if UNKNOWN in outcome else [[[90]]])
     desk.page.click("=Cluster")
     desk.choose_backup(backup_file(tmp_path / "large.db", 8 << 20))
     desk.page.click("=Restore")
@@ -379,17 +383,17 @@ def test_a_failed_import_leaves_no_rows_and_batches_are_continued(desk, tmp_path
     desk.table("n CHECK (n > 0)")
     desk.choose_import(tmp_path / "bad.csv", b"n\n1\n2\n3\n-4\n5\n")
     page.click("=Import")
-    page.wait_text("dialog form > .error", "Nothing was imported")
+    page.wait_text(PROBLEM, "Nothing was imported")
     assert desk.rows() == []
     page.run("document.querySelector('dialog details').open = true")
     page.type("dialog [name=batch]", "2")
     desk.previewed()
     for _ in range(2):
         page.click("=Import")
-        page.wait_text("dialog form > .error", "The first 2 rows")
+        page.wait_text(PROBLEM, "The first 2 rows")
     desk.choose_import(tmp_path / "good.csv", b"n\n1\n2\n3\n4\n5\n")
     page.click("=Import")
-    page.wait_text("dialog form > .error", "This file is not bad.csv")
+    page.wait_text(PROBLEM, "This file is not bad.csv")
     assert desk.rows() == [[1], [2]]
     page.click("=Import")
     page.wait_text("#toast", "3 rows imported")
