@@ -5,6 +5,7 @@ import pathlib
 import shutil
 import signal
 import subprocess
+import sys
 
 import pytest
 
@@ -29,11 +30,20 @@ def pytest_addoption(parser):
     add("--other-server", type=int, metavar="PORT", help="test_libraries.py: use this empty libSQL server, for comparison")
 
 
+def keep_paused_processes_paused(config):
+    """When a process group loses its last member whose parent is in another group of the session, the kernel sends SIGHUP and SIGCONT
+    to its stopped processes. The program of `--single` is such a member, and CI has no other. So this adds one that stays."""
+    parent = "import subprocess, sys; subprocess.run('cat', process_group=int(sys.argv[1]))"
+    process = subprocess.Popen([sys.executable, "-c", parent, str(os.getpgrp())], stdin=subprocess.PIPE, process_group=0)
+    config.add_cleanup(process.stdin.close)
+
+
 def pytest_configure(config):
     # A shell starts a background job with SIGINT ignored, and the nodes would inherit that. The workers of pytest-xdist
     # start later and inherit the correction. They could not make it, because they do not always run on their main thread.
     if not hasattr(config, "workerinput"):
         signal.signal(signal.SIGINT, signal.default_int_handler)
+        keep_paused_processes_paused(config)
     if config.option.build:
         os.environ["RQ_BUILD"] = os.path.abspath(config.option.build)
     if config.option.slow:

@@ -79,9 +79,7 @@ class Node:
         if self.wrapper:
             env["ASAN_OPTIONS"] = "detect_leaks=0"  # LeakSanitizer needs ptrace, which strace or missing capabilities prevent
         command = self.command()
-        # When a supervised program exits, its process group can become orphaned. In the group of pytest, the kernel would then send
-        # SIGHUP and SIGCONT to the nodes that other tests have paused.
-        supervises = "--" in command
+        supervises = "--" in command  # tests send signals to the whole process group of a supervisor
         with open(self.log_path, "ab") as log:
             self.log_offset = log.tell()
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env=env, start_new_session=supervises)
