@@ -22,7 +22,9 @@ def run(folder, options, *words, given=""):
 
 def own_sqlite(folder, options, file, before="true"):
     """plain_sqlite has SQLite compiled in. It reports a failed statement in its output, and exits with 0."""
-    return run(folder, options, "sh", "-c", f'{before}; exec "$0" "$1"', program("plain_sqlite"), file, given=TABLE.encode().hex() + "\n")
+    # AddressSanitizer would refuse to start after the library that `rqlite run` preloads.
+    script = f'{before}; ASAN_OPTIONS=verify_asan_link_order=0 exec "$0" "$1"'
+    return run(folder, options, "sh", "-c", script, program("plain_sqlite"), file, given=TABLE.encode().hex() + "\n")
 
 
 @pytest.mark.parametrize("file", ["new.db", "below/new.data"])
