@@ -368,13 +368,15 @@ def test_too_many_connections(node, request):
     if hard < wanted + 100:
         pytest.skip(f"only {hard} files may be open, {wanted + 100} are needed")
     sockets, query = [], b"GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: localhost\r\n\r\n"
+    # An unused connection would be closed for a new one. A body may pause for 30 s, but headers only for 10 s, which a busy machine needs here.
+    unfinished, end = post(b"/db/query", b'["SELECT 1"]')[:-1], b"]"
     request.addfinalizer(lambda: [s.close() for s in sockets])  # after a failure, later tests would get descriptors that select() refuses
     for _ in range(CONNECTIONS_MAX):
         sockets.append(connect(node))
-        sockets[-1].sendall(query + HEAD)  # an unused connection would be closed for a new one
+        sockets[-1].sendall(query + unfinished)
     assert {read_answer(s)[0] for s in sockets} == {200}
     for s in (sockets[0], sockets[-1]):
-        s.sendall(b"\r\n" + HEAD)
+        s.sendall(end + unfinished)
         assert read_answer(s)[0] == 200, "a connection within the limit"
     with connect(node) as s:
         s.sendall(query)
@@ -388,7 +390,7 @@ def test_too_many_connections(node, request):
     for s in sockets[1:] + refused:
         s.close()
     time.sleep(0.5)
-    sockets[0].sendall(b"\r\n")
+    sockets[0].sendall(end)
     assert read_answer(sockets[0])[0] == 200, "the first connection still serves"
     sockets[0].close()
 

@@ -146,6 +146,15 @@ def test_it_continues_in_the_archive(cluster):
     texts = ["CREATE TABLE t(x)", *(f"INSERT INTO t VALUES(randomblob(100000 + {i}))" for i in range(300))]  # more than one segment of the log
     for sql in texts:
         node.execute(sql)
+    first_segment = pathlib.Path(node.folder, "raft/0000000001.seg")
+
+    def compact():
+        """A snapshot needs a new entry, and keeps the segments that are not archived yet."""
+        node.request("GET", "/db/query?level=strong&q=SELECT+1")
+        node.request("POST", "/snapshot")
+        return not first_segment.exists()
+
+    eventually(compact, "the first commands are only in the archive")
     wait_archived(node)
     node.terminate()
     node.start().wait_ready()
