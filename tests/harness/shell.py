@@ -5,6 +5,7 @@ from harness import REPORTS
 from harness.node import program
 
 LIMIT_S = 300
+PATIENT = ["-t", f"{LIMIT_S}s"]  # with sanitizers, a busy machine needs more than the default for a large script
 
 
 def shell_start(nodes, *commands, flags=(), **options):

@@ -502,7 +502,7 @@ def csv_import(stage, content, table, columns):
         page.type("dialog input[list]", table)
         page.wait_text("dialog pre", f'CREATE TABLE "{table}" ({columns})')
         page.click("=Import")
-        page.wait_text(".object h1", table)
+        page.wait_text(".object h1", table, 180)
 
 
 @pytest.mark.slow

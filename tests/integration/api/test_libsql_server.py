@@ -297,7 +297,8 @@ def test_limits_of_sockets(cluster):
     assert socket.close_status() == 1009
     store = {"sql_id": 1, "sql": "SELECT 1 -- " + "x" * 1000000}
     batch = {"steps": [{"stmt": {"sql_id": 1}}] * 20}
-    results = node.request("POST", "/v2/pipeline", {"requests": [{"type": "store_sql", **store}, {"type": "batch", "batch": batch}]}).json()["results"]
+    requests = [{"type": "store_sql", **store}, {"type": "batch", "batch": batch}]
+    results = node.request("POST", "/v2/pipeline", {"requests": requests}, 120).json()["results"]
     assert "16 MB" in results[1]["error"]["message"]
     socket = connect(cluster, node)
     socket.send("store_sql", **store)

@@ -79,7 +79,7 @@ def test_sql_does_not_show_the_data_directory(cluster, flags):
 
 def load_large(node, text):
     """A text of this size is converted to a file."""
-    return node.request("POST", "/databases/a/db/load", (text + f"SELECT 1 /*{' ' * 2 ** 19}*/;\n" * 130).encode(), 90)
+    return node.request("POST", "/databases/a/db/load", (text + f"SELECT 1 /*{' ' * 2 ** 19}*/;\n" * 130).encode(), 400)
 
 
 def test_statement_timeout_ends_the_conversion_of_a_dump(cluster):

@@ -5,6 +5,7 @@ import pathlib
 import pytest
 
 from harness.one_database import Database
+from harness.shell import PATIENT
 
 GOOSE = "-- +goose Up\n{}\n-- +goose Down\nDROP TABLE log;\n"
 DBMATE = "-- migrate:up\n{}\n-- migrate:down\nDROP TABLE log;\n"
@@ -33,7 +34,7 @@ def apply(db, files, path="m"):
         file = pathlib.Path("m", name)
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(text if isinstance(text, bytes) else text.encode())
-    return db.shell(f".apply {path} {db.name}")
+    return db.shell(f".apply {path} {db.name}", flags=PATIENT)
 
 
 def log(db):

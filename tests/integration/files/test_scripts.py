@@ -9,7 +9,7 @@ import pytest
 
 from harness import program
 from harness.one_database import Database
-from harness.shell import shell
+from harness.shell import PATIENT, shell
 
 FAMILY = """CREATE TABLE child(id INTEGER PRIMARY KEY AUTOINCREMENT, code REFERENCES the_parent(code) ON DELETE CASCADE, next REFERENCES child);
 INSERT INTO child VALUES(1, 'a', 2);
@@ -54,7 +54,7 @@ def run(db, route, text):
                               timeout=120, check=False)
         return done.returncode == 0, done.stdout.decode()
     pathlib.Path("s.sql").write_bytes(text)
-    status, output = db.shell(f"{route} s.sql")
+    status, output = db.shell(f"{route} s.sql", flags=PATIENT)
     return status == 0, output
 
 

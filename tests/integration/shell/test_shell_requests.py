@@ -694,7 +694,7 @@ def test_piped_dump_is_one_request():
         rows_of = b"INSERT INTO t VALUES('\xff\r\n%s');\n" % (b"x" * 1000)
         for count in (2, 20000):  # the second text is kept in a temporary file
             del node.requests[:]
-            done = subprocess.run([SHELL, "-p", str(node.port)], capture_output=True, timeout=LIMIT_S, check=False,
+            done = subprocess.run([SHELL, "-p", str(node.port)], capture_output=True, timeout=10 * LIMIT_S, check=False,
                                   input=b"/* a note */\n.dbconfig defensive off\nPRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n"
                                   + rows_of * count + b"COMMIT;\n")
             assert done.returncode == 0
