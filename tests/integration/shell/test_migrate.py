@@ -60,11 +60,15 @@ def stopped_rqlite(cluster, later=()):
 
 
 def files_of(folder):
-    return {path: (path.stat().st_mtime_ns, path.stat().st_size) for path in pathlib.Path(folder).rglob("*")}
+    """Without the time of the WAL index, which has no data. Each reader of SQLite writes to it."""
+    return {path: (path.name.endswith("-shm") or path.stat().st_mtime_ns, path.stat().st_size) for path in pathlib.Path(folder).rglob("*")}
 
 
-def test_directory(cluster):
+@pytest.mark.parametrize("leftovers", [{}, {"db.sqlite-wal": 0, "db.sqlite-shm": 32768}], ids=["10.3", "10.11"])
+def test_directory(cluster, leftovers):
     node, folder = cluster.start(), stopped_rqlite(cluster, [NOOP, READ])
+    for name, size in leftovers.items():
+        (folder / name).write_bytes(bytes(size))
     before = files_of(folder)
     status, output = migrate(node, folder)
     assert status == 0, output
@@ -216,6 +220,9 @@ def test_real_directory(cluster):
     assert status == 0, output
     assert content(new) == expected
     assert files_of(old.folder) == before
+    eventually(old.start().ready, old.tail)
+    old.rows("SELECT 1", "strong")
+    assert content(old) == expected
 
 
 @pytest.mark.slow
@@ -230,7 +237,7 @@ def test_real_write_with_returning(cluster):
 @pytest.mark.slow
 def test_real_cluster(cluster, options):
     """--rounds: the size in units of 10 MB. It prints the time without writes, and goes back to rqlite."""
-    old, new = rqlite_start(cluster, 3), cluster.three(["-on-disk"])
+    old, new = rqlite_start(cluster, 3), cluster.three(["-on-disk", "-auto-optimize-int=0"])  # statistics could arrive after the backup
     old[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)")
     for _ in range(options.rounds or 3):
         old[0].execute("WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c WHERE i < 10000) "
