@@ -61,14 +61,16 @@ static void require_success(struct sim_script *g, struct sim_server *v, const ch
     free(answer);
 }
 
-static void fork_migrate(struct sim_script *g, struct sim_server *leader)
+/* `creation` and `changes` are bodies of /db/execute. */
+static void fork_migrate(struct sim_script *g, struct sim_server *leader, const char *creation,
+                         const char *changes)
 {
     require_success(g, leader, "PUT", ORIGINAL, "");
-    require_success(g, leader, "POST", ORIGINAL "/db/execute", schema);
+    require_success(g, leader, "POST", ORIGINAL "/db/execute", creation);
     require_success(g, leader, "PUT", "/databases/base", "{\"from\":\"shop\",\"exact\":true}");
     require_success(g, leader, "PUT", "/databases/fork", "{\"from\":\"base\",\"exact\":true}");
     require_success(g, leader, "PUT", ORIGINAL "/db/migration?base=base&fork=fork", "");
-    require_success(g, leader, "POST", "/databases/fork/db/execute", migration);
+    require_success(g, leader, "POST", "/databases/fork/db/execute", changes);
 }
 
 /* `number` is different in each call, and at least 1. */
@@ -171,7 +173,7 @@ static void play_fork(struct sim_script *g, struct sim_server *leader)
     static const char query[] = ORIGINAL "/db/query?level=linearizable";
     int status = 0;
 
-    fork_migrate(g, leader);
+    fork_migrate(g, leader, schema, migration);
     for (uint32_t i = 1; leader && i <= CHANGES; i++) {
         original_change(g, leader, i);
         if (prng_below(&g->rng, CHANGES) == 0)
@@ -205,4 +207,144 @@ static const struct sim_scenario in_a_fork = {
     .play = play_fork,
 };
 
-const struct sim_scenario *const sim_scripts_of_migrations[] = {&in_a_fork, NULL};
+/* ---- the rules of the merge (reference/migrations.md) ---------------------------------------- */
+
+#define SQL(text) "[\"" text "\"]"
+#define TABLE(rule)                                                                                \
+    "CREATE TABLE t(id INTEGER PRIMARY KEY, v " rule "); INSERT INTO t VALUES(1, 'a'), (2, 'b');"
+#define CHILD(name, rule) "CREATE TABLE " name "(id INTEGER PRIMARY KEY, parent " rule ");"
+#define CASCADE "REFERENCES t ON DELETE CASCADE"
+#define LOG_TRIGGER(name, value)                                                                   \
+    "CREATE TRIGGER " name " AFTER UPDATE ON t WHEN new.id > 0 BEGIN "                             \
+    "INSERT INTO log VALUES(" value "); END;"
+#define NEW_DEFAULT                                                                                \
+    "CREATE TABLE n(id INTEGER PRIMARY KEY, v DEFAULT 'new'); INSERT INTO n SELECT * FROM t;"      \
+    "DROP TABLE t; ALTER TABLE n RENAME TO t"
+
+struct merge_case {
+    const char *schema, *migration;
+    const char *change;       /* of the original, while the migration is open */
+    const char *refusal;      /* a part of the error of the switch; NULL: it succeeds */
+    const char *query, *rows; /* afterwards; a refusal leaves the original with its change */
+};
+
+static const struct merge_case merge_cases[] = {
+    {.schema = SQL(TABLE("")),
+     .migration = SQL("UPDATE t SET v = upper(v)"),
+     .change = SQL("UPDATE t SET v = 'x' WHERE id = 1"),
+     .refusal = "the migration has changed its column v",
+     .query = SQL("SELECT v FROM t"),
+     .rows = "[[\"x\"],[\"b\"]]"},
+    {.schema = SQL(TABLE("")),
+     .migration = SQL("DELETE FROM t WHERE id = 1"),
+     .change = SQL("UPDATE t SET v = 'x' WHERE id = 1"),
+     .refusal = "the migration has removed it",
+     .query = SQL("SELECT v FROM t"),
+     .rows = "[[\"x\"],[\"b\"]]"},
+    {.schema = SQL("CREATE TABLE t(v, w); INSERT INTO t VALUES('a', 1)"),
+     .migration = SQL("UPDATE t SET w = 2"),
+     .change = SQL("UPDATE t SET v = 'x'"),
+     .refusal = "so it may be another row",
+     .query = SQL("SELECT v, w FROM t"),
+     .rows = "[[\"x\",1]]"},
+    {.schema = SQL(TABLE("DEFAULT 'old'")),
+     .migration = SQL(NEW_DEFAULT),
+     .change = SQL("INSERT INTO t(id) VALUES(3)"),
+     .refusal = "may have got the default",
+     .query = SQL("SELECT v FROM t WHERE id = 3"),
+     .rows = "[[\"old\"]]"},
+    {.schema = SQL(TABLE("DEFAULT old")),
+     .migration = SQL(NEW_DEFAULT),
+     .change = SQL("INSERT INTO t VALUES(3, 'c')"),
+     .query = SQL("SELECT v, dflt_value FROM t, pragma_table_info('t') WHERE id = 3 AND cid = 1"),
+     .rows = "[[\"c\",\"'new'\"]]"},
+    {.schema = SQL(TABLE("") "CREATE TABLE log(v);" LOG_TRIGGER("logged", "new.v")),
+     .migration = SQL("DROP TRIGGER logged"),
+     .change = SQL("UPDATE t SET v = 'x' WHERE id = 1"),
+     .refusal = "the trigger logged may have written it",
+     .query = SQL("SELECT v FROM log"),
+     .rows = "[[\"x\"]]"},
+    {.schema = SQL(TABLE("") "CREATE TABLE log(v); CREATE VIEW one AS SELECT 1;" LOG_TRIGGER(
+         "logged", "(SELECT * FROM one)")),
+     .migration = SQL("DROP VIEW one; CREATE VIEW one AS SELECT 2"),
+     .change = SQL("UPDATE t SET v = 'x' WHERE id = 1"),
+     .refusal = "the trigger logged is new or changed, and writes to log",
+     .query = SQL("SELECT v FROM log"),
+     .rows = "[[1]]"},
+    {.schema = SQL(TABLE("")),
+     .migration = SQL("CREATE TABLE log(v);" LOG_TRIGGER("first", "1") LOG_TRIGGER("second", "2")),
+     .change = SQL("UPDATE t SET v = 'x' WHERE id = 1"),
+     .refusal = "fires together with another new one",
+     .query = SQL("SELECT name FROM sqlite_schema"),
+     .rows = "[[\"t\"]]"},
+    {.schema = SQL(TABLE("") CHILD("child", CASCADE) "INSERT INTO child VALUES(1, 1), (2, 2)"),
+     .migration = SQL("ALTER TABLE child ADD w; UPDATE child SET w = 7"),
+     .change = SQL("DELETE FROM t WHERE id = 1"),
+     .query = SQL("SELECT * FROM child"),
+     .rows = "[[2,2,7]]"},
+    {.schema = SQL(TABLE("") CHILD("child", CASCADE) "INSERT INTO child VALUES(1, 1), (2, 2)"),
+     .migration = SQL(CHILD("n", "") "INSERT INTO n SELECT * FROM child; DROP TABLE child;"
+                                     "ALTER TABLE n RENAME TO child"),
+     .change = SQL("DELETE FROM t WHERE id = 1"),
+     .refusal = "a cascade of its column parent may have written it",
+     .query = SQL("SELECT * FROM child"),
+     .rows = "[[2,2]]"},
+    {.schema = SQL(TABLE("")),
+     .migration = SQL(CHILD("child", CASCADE) "INSERT INTO child VALUES(1, 1)"),
+     .change = SQL("DELETE FROM t WHERE id = 1"),
+     .refusal = "FOREIGN KEY constraint failed",
+     .query = SQL("SELECT * FROM t"),
+     .rows = "[[2,\"b\"]]"},
+    {.schema = SQL(TABLE("") CHILD("child", CASCADE)),
+     .migration = SQL("INSERT INTO child VALUES(1, 1)"),
+     .change = SQL("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES(1, 'x')"),
+     .refusal = "may have given that key of t to another row",
+     .query = SQL("SELECT v, (SELECT count(*) FROM child) FROM t WHERE id = 1"),
+     .rows = "[[\"x\",0]]"},
+    {.schema = SQL(TABLE("") CHILD("child", CASCADE) "INSERT INTO child VALUES(1, 1)"),
+     .migration = SQL("ALTER TABLE t ADD w DEFAULT 7"),
+     .change = SQL("DELETE FROM t WHERE id = 1; INSERT INTO t VALUES(1, 'x');"
+                   "INSERT INTO child VALUES(2, 1)"),
+     .query = SQL("SELECT child.id, v, w FROM child JOIN t ON t.id = parent"),
+     .rows = "[[2,\"x\",7]]"},
+};
+
+/* Returns the next leader, or NULL after a violation. */
+static struct sim_server *merge_case_play(struct sim_script *g, struct sim_server *leader,
+                                          const struct merge_case *c)
+{
+    int status = 0;
+
+    fork_migrate(g, leader, c->schema, c->migration);
+    require_success(g, leader, "POST", ORIGINAL "/db/execute", c->change);
+    if (prng_below(&g->rng, 4) == 0)
+        leader = leader_crash(g, leader);
+    if (!leader)
+        return NULL;
+    sim_require_answer(g, ask(g, leader, "POST", ORIGINAL "/db/migration", "", &status),
+                       c->refusal ? c->refusal : "\"switched\"", c->migration);
+    if (c->refusal)
+        require_success(g, leader, "DELETE", ORIGINAL "/db/migration", "");
+    sim_require_answer(g, ask(g, leader, "POST", ORIGINAL "/db/query", c->query, &status), c->rows,
+                       c->migration);
+    require_success(g, leader, "DELETE", ORIGINAL, "");
+    return g->sim->result->violated ? NULL : leader;
+}
+
+static void play_merge_cases(struct sim_script *g, struct sim_server *leader)
+{
+    for (size_t i = 0; leader && i < sizeof(merge_cases) / sizeof(*merge_cases); i++)
+        leader = merge_case_play(g, leader, &merge_cases[i]);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario with_conflicts = {
+    .name = "migration_meets_conflicts",
+    .text = "a change meets a backfill, a default, a trigger or a foreign key of the migration; a "
+            "new leader refuses it too, unless its result is known",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_merge_cases,
+};
+
+const struct sim_scenario *const sim_scripts_of_migrations[] = {&in_a_fork, &with_conflicts, NULL};
