@@ -5,6 +5,7 @@
 #include "sim_script_ask.h"
 #include <inttypes.h>
 #include <rq/archive.h>
+#include <rq/backup/newer_export.h>
 #include <rq/json/fields.h>
 #include <rq/node/export.h>
 #include <rq/util/assert.h>
@@ -163,19 +164,25 @@ static int named_rows_count(uint32_t d, uint8_t *file, size_t len)
     return lacks_table || rc == SQLITE_DONE ? count : -1;
 }
 
-/* Returns the restored file of a database, which the caller frees; NULL: there is none. */
-static uint8_t *restored_read(struct sim_server *v, uint64_t id, size_t *len)
+/* Returns the bytes of the file, which the caller frees; NULL: there is none. */
+static uint8_t *file_read(struct sim_server *v, const char *path, size_t *len)
 {
-    char path[DB_PATH_MAX];
     uint64_t size = 0;
 
-    archive_restore_path("restored", id, path, sizeof(path));
     if (sim_disk_cache_size(host_disk(v->host), path, &size) != 0)
         return NULL;
     uint8_t *bytes = malloc(size + 1);
     ASSERT(bytes);
     (void)!sim_disk_cache_read(host_disk(v->host), path, bytes, size, 0, len);
     return bytes;
+}
+
+static uint8_t *restored_read(struct sim_server *v, uint64_t id, size_t *len)
+{
+    char path[DB_PATH_MAX];
+
+    archive_restore_path("restored", id, path, sizeof(path));
+    return file_read(v, path, len);
 }
 
 /* id: in the restored catalog; 0: it lacks the name. */
@@ -234,25 +241,32 @@ struct restore {
     struct err_text why;
 };
 
+/* The caller frees a->store, also after an error. */
+static int access_open(struct restore *r, struct archive_access *a)
+{
+    struct objstore_config settings;
+
+    *a = (struct archive_access){.env = r->env,
+                                 .download_path = "restored/download",
+                                 .timeout_ns = WAIT_S * (int64_t)ENV_S_NS,
+                                 .cancel = &r->cancel};
+    const int rc =
+        objstore_open(r->env, "/etc/backup.json", OBJSTORE_BACKUP, &settings, &a->store, &r->why);
+    if (rc != 0 || settings.recipients.count == 0)
+        return rc;
+    return age_keys_parse(slice_str(SIM_AGE_IDENTITIES), AGE_IDENTITIES, &a->identities, &r->why);
+}
+
 static void restore_run(struct env_job *j)
 {
     struct restore *r = (struct restore *)j;
-    struct objstore_config settings;
     struct catalog all = {.count = 0};
-    struct archive_restore_config c = {.access = {.env = r->env,
-                                                  .download_path = "restored/download",
-                                                  .timeout_ns = WAIT_S * (int64_t)ENV_S_NS,
-                                                  .cancel = &r->cancel},
-                                       .target = {.kind = ARCHIVE_TARGET_INDEX, .index = r->index},
+    struct archive_restore_config c = {.target = {.kind = ARCHIVE_TARGET_INDEX, .index = r->index},
                                        .dir = "restored",
                                        .plan = &r->plan,
                                        .all = &all};
 
-    r->rc = objstore_open(r->env, "/etc/backup.json", OBJSTORE_BACKUP, &settings, &c.access.store,
-                          &r->why);
-    if (r->rc == 0 && settings.recipients.count > 0)
-        r->rc = age_keys_parse(slice_str(SIM_AGE_IDENTITIES), AGE_IDENTITIES, &c.access.identities,
-                               &r->why);
+    r->rc = access_open(r, &c.access);
     if (r->rc == 0)
         r->rc = archive_restore(&c, &r->why);
     for (uint32_t d = 0; r->rc == 0 && d < NAMED_COUNT; d++) {
@@ -277,6 +291,16 @@ static void restore_submit(struct env *e, void *ctx)
     env_job_submit(e, ENV_LANE_READ, &r->job);
 }
 
+/* Returns true if the job has succeeded in time. */
+static bool restore_await(struct sim_server *v, struct restore *r)
+{
+    (void)host_call(v->host, restore_submit, r);
+    for (int i = 0; r->is_running && i < 20 * WAIT_S; i++)
+        (void)sim_go(v->sim, 50 * ENV_MS_NS, NULL);
+    sim_evaluated(v->sim, SIM_B3);
+    return !r->is_running && r->rc == 0;
+}
+
 /* The restored `default` is compared with the ledger at the end of the run. */
 static void restore_check(struct sim_server *v, uint64_t index)
 {
@@ -289,11 +313,7 @@ static void restore_check(struct sim_server *v, uint64_t index)
     if (s->result->violated)
         return;
     r = (struct restore){.job = {.run = restore_run, .done = restore_done}, .index = index};
-    (void)host_call(v->host, restore_submit, &r);
-    for (int i = 0; r.is_running && i < 20 * WAIT_S; i++)
-        (void)sim_go(s, 50 * ENV_MS_NS, NULL);
-    sim_evaluated(s, SIM_B3);
-    uint8_t *bytes = r.is_running || r.rc != 0 ? NULL : restored_read(v, WIRE_DEFAULT_ID, &got);
+    uint8_t *bytes = restore_await(v, &r) ? restored_read(v, WIRE_DEFAULT_ID, &got) : NULL;
     if (!bytes) {
         sim_violate(s, SIM_B3, "index %" PRIu64 " is reported as restorable, but: %s", index,
                     r.why.text);
@@ -608,4 +628,82 @@ static const struct sim_scenario lack = {
     .play = play_lack,
 };
 
-const struct sim_scenario *const sim_scripts_of_backups[] = {&losses, &restarts, &lack, NULL};
+/* ---- an export that is newer than the archive ------------------------------------------------ */
+
+#define NEWER_EXPORT_PATH "restored/export"
+
+static void plan_newer_export(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    p->services = (struct sim_services){.store = SIM_STORE_S3,
+                                        .archive = true,
+                                        .compress = p->seed % 2,
+                                        .encrypts = p->seed % 3 == 0,
+                                        .backup_ms = 1000,
+                                        .archive_ms = 200,
+                                        .archive_snapshot_ms = 86400000,
+                                        .retention_ms = 86400000};
+}
+
+static void newer_export_run(struct env_job *j)
+{
+    struct restore *r = (struct restore *)j;
+    struct archive_access access;
+
+    r->rc = access_open(r, &access);
+    if (r->rc == 0)
+        r->rc = env_dir_create(r->env, "restored");
+    if (r->rc == 0)
+        r->rc = newer_export_fetch(&access, 0, NEWER_EXPORT_PATH, &r->index, &r->why);
+    objstore_free(access.store);
+}
+
+/* Returns the index of the export that a restore takes; 0: it takes the archive. */
+static uint64_t newer_export_index(struct sim_server *v)
+{
+    static struct restore r; /* after a violation, its job outlasts this call */
+
+    r = (struct restore){.job = {.run = newer_export_run, .done = restore_done}};
+    if (!restore_await(v, &r))
+        sim_violate(v->sim, SIM_B3, "a restore cannot choose its source: %s", r.why.text);
+    return r.index;
+}
+
+static void play_newer_export(struct sim_script *g, struct sim_server *leader)
+{
+    enum { USER_VERSION_LAST_BYTE = 63 }; /* in the header of a SQLite file */
+    const struct request change = {"POST", "/db/execute?raft_index", "[\"PRAGMA user_version=7\"]",
+                                   "\"raft_index\":"};
+    struct sim *s = g->sim;
+    struct sim_store *store = &s->peers->store;
+    size_t len = 0;
+
+    sim_script_pass_ms(g, UPLOAD_MS);
+    store->count_max = store->count; /* only the export can still be replaced */
+    const uint64_t index = request_require(leader, change);
+    sim_script_pass_ms(g, UPLOAD_MS);
+
+    uint8_t *file =
+        newer_export_index(leader) == index ? file_read(leader, NEWER_EXPORT_PATH, &len) : NULL;
+    if (!file || len <= USER_VERSION_LAST_BYTE || file[USER_VERSION_LAST_BYTE] != 7)
+        sim_violate(s, SIM_B3, "a restore lacks index %" PRIu64 ", which the export has", index);
+    free(file);
+
+    store->count_max = 0;
+    sim_script_pass_ms(g, 4 * UPLOAD_MS); /* the uploader pauses after its failures */
+    if (newer_export_index(leader) != 0)
+        sim_violate(s, SIM_B3, "a restore takes the export, although the archive has caught up");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario newer_export = {
+    .name = "export_outruns_the_archive",
+    .text = "a full store still takes the export, which a restore prefers until the archive has "
+            "caught up",
+    .nodes = 3,
+    .plan = plan_newer_export,
+    .play = play_newer_export,
+};
+
+const struct sim_scenario *const sim_scripts_of_backups[] = {&losses, &restarts, &lack,
+                                                             &newer_export, NULL};
