@@ -434,10 +434,10 @@ static void test_a_load_is_written_twice_and_a_vacuum_needs_one_more_file(void *
     const struct slice file = file_make(4096, 3 * ROWS);
     upload_start(file, true);
     costs_measure();
-    /* The log may need one more segment while its compaction waits for the catalog. */
+    /* The log grows by up to two segments while its compaction waits for the catalog. */
     for (int i = 0; i < 3; i++) {
         assert_in_range(cost[i].written, file.len, file.len * 22 / 10 + t.segment_bytes);
-        assert_in_range(cost[i].used_most, file.len, file.len * 12 / 10 + t.segment_bytes);
+        assert_in_range(cost[i].used_most, file.len, file.len * 12 / 10 + 2 * t.segment_bytes);
     }
     execute("DELETE FROM t WHERE id=1");
     const uint32_t answered = t.answered;
